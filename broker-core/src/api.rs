@@ -4,17 +4,17 @@
 //! event-loop turn, and passes in [`Input::Wake`] when [`Broker::deadline`] is due. All protocol
 //! decisions are made in the core.
 
-use crate::auth::{AuthAnswer, AuthRequest, Credentials, Decision, Permissions};
+use crate::auth::{AuthRequest, AuthResponse, Credentials, Decision, Permissions};
 use crate::base::ids::{ConnId, Lsn, NodeId, ShardId, WriteId};
 use crate::base::limits::Limits;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::event::Event;
 use crate::extension::{Extension, RoutingStrategy, routing};
 pub(crate) use crate::limits::GroupLimits;
-use crate::membership::{Change, Directory, Member, Refusal};
-use crate::view::{TraceBatch, TraceFilter, View};
-use crate::wal::message_files::SegmentPort;
-pub(crate) use crate::wal::{DiskSpace, Record, Recovered, Snapshot};
+use crate::membership::{ClusterMetadata, Member, MemberChange, Refusal};
+use crate::view::{MonitoringView, TraceBatch, TraceFilter};
+use crate::wal::message_files::SegmentIoQueues;
+pub(crate) use crate::wal::{DiskSpace, Recovered, Snapshot, WalRecord};
 use bytes::Bytes;
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
@@ -68,9 +68,10 @@ pub struct Federation {
     /// Which nodes a publish is forwarded to.
     pub policy: RoutingPolicy,
     /// Whether messages for an unreachable node are queued or dropped.
-    pub forward: Forward,
+    pub forward: ForwardPolicy,
     /// The partition policy: which client requests are served during a network partition.
-    pub apart: PartitionPolicy,
+    #[serde(rename = "apart")]
+    pub partition_policy: PartitionPolicy,
 }
 
 /// The partition policy: whether a node serves each kind of client request while some peer is
@@ -116,7 +117,7 @@ pub enum RoutingPolicy {
     /// Messages received from a node are not forwarded again.
     Routes,
     /// Forward to the neighbours in a spanning tree, which forward in turn. Messages for an
-    /// unreachable node are dropped, as with [`Forward::Memory`].
+    /// unreachable node are dropped, as with [`ForwardPolicy::Memory`].
     Tree,
     /// Forward to all peers, which forward to all their peers except the sender, as MQTT bridges
     /// do. If the nodes form a cycle, a message loops forever; this policy exists to demonstrate
@@ -143,7 +144,7 @@ impl RoutingPolicy {
 /// How a federation handles messages for an unreachable node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Forward {
+pub enum ForwardPolicy {
     /// Messages for an unreachable node are queued on disk, subject to the queue limits. A publish
     /// is acknowledged once it is queued.
     #[default]
@@ -239,7 +240,7 @@ pub enum Input {
         /// Correlates the response with this request. Must be unique since the process started.
         request: u64,
         /// The requested change.
-        change: Change,
+        change: MemberChange,
     },
     /// Starts a graceful shutdown: clients are disconnected (0x8B), pending writes are persisted,
     /// and shard leadership is transferred to other members. The process must not exit before
@@ -292,7 +293,7 @@ pub enum Output {
         /// The identifier of this write.
         write: WriteId,
         /// The records. Their sequence numbers continue from the previous write.
-        records: Vec<Record>,
+        records: Vec<WalRecord>,
         /// False if nothing is waiting for the fsync, so it may be deferred and batched with a
         /// later write.
         urgent: bool,
@@ -304,8 +305,8 @@ pub enum Output {
     /// The current cluster membership as known to this node. The driver must maintain links to
     /// exactly these peers.
     Members {
-        /// The version of the cluster [`Directory`], the replicated list of members; 0 until this
-        /// node has learned the directory.
+        /// The version of the cluster [`ClusterMetadata`], the replicated list of members; 0 until this
+        /// node has learned the metadata.
         version: u64,
         /// The address of each member.
         members: BTreeMap<NodeId, String>,
@@ -314,7 +315,7 @@ pub enum Output {
     MembersChanged {
         /// The identifier of the request.
         request: u64,
-        /// The directory version in which the change is in effect, or the reason for refusing it.
+        /// The metadata version in which the change is in effect, or the reason for refusing it.
         result: Result<u64, Refusal>,
     },
     /// An event for logs and metrics.
@@ -370,7 +371,7 @@ pub enum MemoryPressure {
 
 /// The identity of a connected client, from which its permissions are derived.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Connected {
+pub struct ClientPrincipal {
     /// Its connection.
     pub conn: ConnId,
     /// Its client identifier.
@@ -412,11 +413,11 @@ pub trait Broker {
     }
     /// Responds to an enhanced authentication step. If a connecting client is authenticated,
     /// [`Output::Authenticate`] follows, with its user name and without a password.
-    fn answer_auth(&mut self, now: Instant, conn: ConnId, answer: AuthAnswer) {
+    fn answer_auth(&mut self, now: Instant, conn: ConnId, answer: AuthResponse) {
         let _ = (now, conn, answer);
     }
     /// Lists the connected clients, so that the driver can recompute their permissions.
-    fn connected(&self) -> Vec<Connected> {
+    fn connected(&self) -> Vec<ClientPrincipal> {
         Vec::new()
     }
     /// Replaces a client's permissions. `None` disconnects the client (0x87).
@@ -466,7 +467,7 @@ pub trait Broker {
         let _ = (now, topic, text);
     }
     /// Returns a read-only view of the node for monitoring, if the implementation has one.
-    fn view(&self) -> Option<&dyn View> {
+    fn view(&self) -> Option<&dyn MonitoringView> {
         None
     }
     /// Replaces the set of packet trace filters.
@@ -477,8 +478,8 @@ pub trait Broker {
     fn take_traced(&mut self) -> TraceBatch {
         TraceBatch::default()
     }
-    /// Returns this node's copy of the cluster directory, or `None` for a standalone node.
-    fn directory(&self) -> Option<&Directory> {
+    /// Returns this node's copy of the cluster metadata, or `None` for a standalone node.
+    fn metadata(&self) -> Option<&ClusterMetadata> {
         None
     }
     /// Returns the [`Node`](crate::broker::Node) behind this interface, so that the simulator can check its
@@ -507,7 +508,7 @@ pub trait Broker {
     /// The request and completion queues through which the driver reads and writes message segments, the
     /// files that hold long session queues.
     #[doc(hidden)]
-    fn segment_port(&mut self) -> Option<&mut SegmentPort> {
+    fn segment_port(&mut self) -> Option<&mut SegmentIoQueues> {
         None
     }
 }

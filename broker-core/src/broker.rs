@@ -18,15 +18,15 @@ mod view;
 pub use open_error::OpenError;
 
 use crate::api::{
-    Broker, ClusterSetup, Connected, DiskSpace, Durability, Federation, Input, MemoryPressure, Output,
+    Broker, ClientPrincipal, ClusterSetup, DiskSpace, Durability, Federation, Input, MemoryPressure, Output,
     RateLimits, Recovered, Setup, TimerKind,
 };
 use crate::architecture::Architecture;
-use crate::architecture::centralized::{Centralized, StandaloneState};
-use crate::architecture::federated::Federated;
+use crate::architecture::centralized::{CentralizedNode, StandaloneState};
+use crate::architecture::federated::FederatedNode;
 use crate::architecture::ownership::FoundingKey;
-use crate::architecture::ownership::{MemberSetup, Ownership};
-use crate::auth::{AuthAnswer, AuthRequest, ClientIds, Permissions};
+use crate::architecture::ownership::{MemberSetup, OwnershipNode};
+use crate::auth::{AuthRequest, AuthResponse, ClientIdPolicy, Permissions};
 use crate::base::collect::CollectBTree as _;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::rng::Rng;
@@ -37,12 +37,12 @@ use crate::gateway::annotator::MessageOptions;
 use crate::gateway::outbound::deliver::drop_event;
 use crate::gateway::{Gateway, PacketIdRanges};
 use crate::ids::{COUNTER_MAX, ConnId, Lsn, NodeId, ShardId};
-use crate::membership::Directory;
+use crate::membership::ClusterMetadata;
 use crate::replication::local;
-use crate::shard::{Effect, QueueLimits, ShardState, SnapshotError};
+use crate::shard::{QueueLimits, ShardState, SideEffect, SnapshotError};
 use crate::topic::{TopicFilter, TopicName};
-use crate::view::{TraceBatch, TraceFilter, View};
-use crate::wal::message_files::SegmentPort;
+use crate::view::{MonitoringView, TraceBatch, TraceFilter};
+use crate::wal::message_files::SegmentIoQueues;
 use bytestring::ByteString;
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -64,9 +64,9 @@ pub struct Node {
     now: Instant,
     gateway: Gateway,
     routing: Box<dyn Architecture>,
-    commands: admin::Commands,
+    commands: admin::PendingCommands,
     bridges: Bridges,
-    read_rules: read_rules::Review,
+    read_rules: read_rules::ReadRuleScan,
 }
 
 /// Opens a node on the data recovered from its disk.
@@ -142,7 +142,7 @@ fn open_federated(
     let peers = peers.into_iter().filter(|node| *node != own).collect();
     let StandaloneParts { routing, mut gateway, time_at_start } =
         open_standalone_parts(FeatureLevel::NEWEST, true, setup, recovered, now)?;
-    let routing = Federated::new(own, routing, federation, peers, &limits, &mut gateway);
+    let routing = FederatedNode::new(own, routing, federation, peers, &limits, &mut gateway);
     let mut node = Node::new(own, now, time_at_start, gateway, Box::new(routing));
     node.set_wall(now, wall);
     Ok(node)
@@ -167,7 +167,8 @@ fn open_member(
         limits: QueueLimits::from(&setup.limits),
         snapshot_log_bytes: setup.snapshot_log_bytes,
     };
-    let mut routing = Ownership::open(max_level, key, member, recovered, now).map_err(OpenError::Member)?;
+    let mut routing =
+        OwnershipNode::open(max_level, key, member, recovered, now).map_err(OpenError::Member)?;
     let rng =
         Rng::from_seed(setup.seed).fork("gateway").fork(&format!("{}.{}", setup.node, routing.boot_epoch()));
     let mut gateway = Gateway::new(setup.limits, id_ranges, rng);
@@ -181,7 +182,7 @@ fn open_member(
 
 /// The components of a standalone broker, which is also the basis of a federated node.
 struct StandaloneParts {
-    routing: Centralized,
+    routing: CentralizedNode,
     gateway: Gateway,
     time_at_start: WallTime,
 }
@@ -229,9 +230,9 @@ fn open_standalone_parts(
     gateway.set_time(now, time_at_start);
     gateway.event(Event::Recovered { entries, last, sessions: sessions as u64, messages: messages as u64 });
     dropped.into_iter().for_each(|event| gateway.record(event));
-    let standalone = StandaloneState { machine: state, last, log_bytes, snapshot_bytes };
+    let standalone = StandaloneState { state, last, log_bytes, snapshot_bytes };
     let mut routing =
-        Centralized::new(max_level, standalone, setup.durability, setup.snapshot_log_bytes, now);
+        CentralizedNode::new(max_level, standalone, setup.durability, setup.snapshot_log_bytes, now);
     if is_federated {
         routing.mark_federated();
     }
@@ -243,10 +244,10 @@ fn open_standalone_parts(
 /// Returns the event to emit for an effect of WAL replay. No clients are connected yet, so only
 /// message drops matter: the previous process may have crashed after logging the entry but before
 /// reporting the drop. A drop that it had already reported is reported a second time.
-fn replay_event(effect: Effect) -> Option<Event> {
+fn replay_event(effect: SideEffect) -> Option<Event> {
     match effect {
-        Effect::Dropped { client_id, message, reason } => Some(drop_event(client_id, &message, reason)),
-        Effect::BacklogDropped { client_id, count, reason } => {
+        SideEffect::Dropped { client_id, message, reason } => Some(drop_event(client_id, &message, reason)),
+        SideEffect::BacklogDropped { client_id, count, reason } => {
             Some(Event::BacklogDropped { client_id, count, reason })
         }
         _ => None,
@@ -267,7 +268,7 @@ impl Node {
 
     /// Restricts each user to its own client identifiers. Call this before the first client
     /// connects. By default any user may use any identifier.
-    pub fn bind_client_ids(&mut self, client_ids: ClientIds) {
+    pub fn bind_client_ids(&mut self, client_ids: ClientIdPolicy) {
         self.gateway.bind_client_ids(client_ids);
     }
 
@@ -327,7 +328,7 @@ impl Node {
     /// Returns the boot epoch of a cluster member, which increases at each start on the same data.
     /// Always 0 for a standalone node.
     pub fn boot_epoch(&self) -> u64 {
-        self.routing.life()
+        self.routing.boot_epoch()
     }
 
     /// Sets whether clients without a user name may connect (on by default). If not, an existing
@@ -454,7 +455,7 @@ impl Broker for Node {
         self.gateway.proven_user(conn)
     }
 
-    fn connected(&self) -> Vec<Connected> {
+    fn connected(&self) -> Vec<ClientPrincipal> {
         self.gateway.connected()
     }
 
@@ -475,7 +476,7 @@ impl Broker for Node {
         self.gateway.take_auth_requests()
     }
 
-    fn answer_auth(&mut self, now: Instant, conn: ConnId, answer: AuthAnswer) {
+    fn answer_auth(&mut self, now: Instant, conn: ConnId, answer: AuthResponse) {
         self.advance_to(now);
         self.gateway.answer_auth(conn, answer);
         self.settle();
@@ -511,8 +512,8 @@ impl Broker for Node {
         states.map(|state| (state.shard(), format!("{state:#?}"))).collect_btree()
     }
 
-    fn directory(&self) -> Option<&Directory> {
-        self.routing.directory()
+    fn metadata(&self) -> Option<&ClusterMetadata> {
+        self.routing.metadata()
     }
 
     fn inspect(&self) -> Option<&dyn Any> {
@@ -523,7 +524,7 @@ impl Broker for Node {
         Some(self)
     }
 
-    fn segment_port(&mut self) -> Option<&mut SegmentPort> {
+    fn segment_port(&mut self) -> Option<&mut SegmentIoQueues> {
         self.routing.segment_port()
     }
 
@@ -538,7 +539,7 @@ impl Broker for Node {
         self.settle();
     }
 
-    fn view(&self) -> Option<&dyn View> {
+    fn view(&self) -> Option<&dyn MonitoringView> {
         Some(self)
     }
 

@@ -53,15 +53,15 @@ pub enum Event {
     /// This node refuses a peer that claims to be a member but has lost some or all of that
     /// member's data. The peer is sent no frame other than the refusal, and must be replaced by a
     /// node with a new identifier.
-    StrangerRefused {
+    PeerIdentityRefused {
         /// The node identifier that the peer claims.
         peer: NodeId,
         /// The reason for the refusal.
         why: IdentityMismatch,
     },
     /// A member refuses this node, because this node has lost some or all of its data. The member
-    /// itself emits [`Event::StrangerRefused`].
-    TakenForStranger {
+    /// itself emits [`Event::PeerIdentityRefused`].
+    IdentityRejected {
         /// The member.
         peer: NodeId,
         /// The reason for the refusal.
@@ -201,22 +201,22 @@ pub enum Event {
         from: NodeId,
     },
     /// A client was refused, disconnected by the broker, or denied an operation.
-    ClientTrouble {
+    ClientIncident {
         /// The connection.
         conn: ConnId,
         /// The client.
         who: Box<ClientIdentity>,
         /// The kind of incident.
-        trouble: IncidentKind,
+        incident: IncidentKind,
         /// The reason code.
         code: u8,
         /// A human-readable reason.
         why: String,
     },
     /// Disk space is low: requests that would store new data are refused from now on.
-    NoRoom,
+    DiskFull,
     /// Enough disk space is available again.
-    RoomAgain,
+    DiskSpaceRecovered,
     /// This node started with an empty data directory, but a member knows this node's identifier
     /// with a different data directory, so data was lost. This node neither votes in Raft elections
     /// nor accepts clients, even after a restart, and must be replaced.
@@ -400,10 +400,10 @@ pub enum DropReason {
     /// A retained message would have exceeded the limits of the retained store.
     RetainedFull,
     /// A message could not be stored for lack of disk space or memory.
-    NoRoom,
+    DiskFull,
     /// A QoS 0 message was published during a network partition, at a federated node that is
     /// configured to refuse publishes then.
-    Apart,
+    Partition,
     /// A QoS 0 message could not pass between members in order: its shard had lost its leader, or a
     /// message of its publisher's next connection had overtaken it.
     InTransit,
@@ -419,8 +419,8 @@ impl DropReason {
         DropReason::NotAuthorized,
         DropReason::PacketTooLarge,
         DropReason::RetainedFull,
-        DropReason::NoRoom,
-        DropReason::Apart,
+        DropReason::DiskFull,
+        DropReason::Partition,
         DropReason::InTransit,
     ];
 
@@ -434,8 +434,8 @@ impl DropReason {
             DropReason::NotAuthorized => "not_authorized",
             DropReason::PacketTooLarge => "packet_too_large",
             DropReason::RetainedFull => "retained_full",
-            DropReason::NoRoom => "no_room",
-            DropReason::Apart => "apart",
+            DropReason::DiskFull => "no_room",
+            DropReason::Partition => "apart",
             DropReason::InTransit => "in_transit",
         }
     }

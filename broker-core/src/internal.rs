@@ -29,7 +29,7 @@ pub mod annotation {
 
 /// The driver's interface to the archive's queue.
 pub mod archive {
-    pub use crate::broker::archive::{ArchivePort, can_record, session_name};
+    pub use crate::broker::archive::{ArchiveHandle, can_record, session_name};
     pub use crate::gateway::archive::ArchiveDelivery;
     pub use crate::message::recording::BARRIER_TOPIC;
 }
@@ -49,11 +49,11 @@ pub mod base {
 
 /// The driver's interface to the bridges.
 pub mod bridge {
-    pub use crate::bridge::config::{BridgeConfig, Protocol, RULES_MAX, Rule};
+    pub use crate::bridge::config::{BridgeConfig, BridgeProtocol, RULES_MAX, Rule};
     pub use crate::bridge::members::MemberReport;
     pub use crate::bridge::port::{BridgeEntry, SocketCommand, SocketEvent, SocketId};
     pub use crate::bridge::status::{BridgeCounters, BridgeState, BridgeStatus, connection_event};
-    pub use crate::broker::bridges::{BridgePort, statuses};
+    pub use crate::broker::bridges::{BridgeHandle, statuses};
     pub use crate::message::dead_letters::DeadLetter;
 }
 
@@ -63,12 +63,12 @@ pub mod gateway {
 
 /// Read-only access to the internals of a node, for the simulator's state monitor.
 pub mod inspect {
-    pub use crate::architecture::inspect::{Inspect, LeaderView, ReplicaView, StateView, StreamView};
+    pub use crate::architecture::inspect::{LeaderView, NodeInspector, ReplicaView, StateView, StreamView};
     pub use crate::architecture::ownership::inspect::{
         apply_meta_entry, batched_frames, obsolete_claim, raft_claim, restore_meta,
     };
     pub use crate::gateway::inspect::QueueView;
-    pub use crate::membership::directory::DirectoryUpdate;
+    pub use crate::membership::metadata::MetadataUpdate;
     pub use crate::raft::{RaftClaim, RaftView};
     pub use crate::replication::node_log::inspect::{
         MemberMetadata, MemberRecord, MemberSnapshot, MetadataChange,
@@ -83,9 +83,9 @@ pub mod latency_budget {
 
 #[cfg(feature = "simulation")]
 pub mod markers {
-    pub use crate::markers::{BuggifyPoint, Hooks, Installed, Marker, install};
-    pub use crate::markers::{Lowered, Threshold, lower_thresholds, with_election_ticks};
-    pub use crate::variants::Variant;
+    pub use crate::markers::{BuggifyPoint, HooksGuard, Marker, SimulationHooks, install};
+    pub use crate::markers::{Threshold, ThresholdGuard, lower_thresholds, with_election_ticks};
+    pub use crate::variants::CoveredVariant;
 }
 
 pub mod message {
@@ -93,7 +93,7 @@ pub mod message {
 }
 
 pub mod probe {
-    pub use crate::probe::{FrameView, Probe};
+    pub use crate::probe::{FrameView, ProbeEvent};
 }
 
 pub mod raft {
@@ -116,5 +116,7 @@ pub mod topic {
 pub mod backlog {
     pub use crate::architecture::segment_files::{SegmentFile, SegmentFiles};
     pub use crate::base::backlog_policy::{BacklogOptions, BacklogPolicy, Overflow};
-    pub use crate::wal::message_files::{Extent, SegmentCompletion, SegmentId, SegmentPort, SegmentRequest};
+    pub use crate::wal::message_files::{
+        SegmentCompletion, SegmentExtent, SegmentId, SegmentIoQueues, SegmentRequest,
+    };
 }

@@ -14,7 +14,7 @@
 //! | [`broker`] | opens a standalone node, a cluster member or a federated node |
 //! | [`auth`] | credentials, authentication decisions and topic permissions |
 //! | [`wal`] | the write-ahead log, on any implementation of [`wal::disk::Disk`] |
-//! | [`membership`] | the cluster directory and membership changes |
+//! | [`membership`] | the cluster metadata and membership changes |
 //! | [`extension`] | routing strategies and placement policies of other crates |
 //! | [`event`], [`view`] | events for logs and metrics; read-only queries for monitoring |
 //! | [`codec`] | MQTT packets, usable without the broker |
@@ -128,8 +128,8 @@ mod variants;
 pub mod internal;
 
 pub use api::{
-    Availability, Broker, ClusterSetup, Connected, Durability, Federation, Forward, Input, MemoryPressure,
-    Output, PartitionPolicy, RateLimits, RoutingPolicy, SHARDS_MAX, Setup, TimerKind,
+    Availability, Broker, ClientPrincipal, ClusterSetup, Durability, Federation, ForwardPolicy, Input,
+    MemoryPressure, Output, PartitionPolicy, RateLimits, RoutingPolicy, SHARDS_MAX, Setup, TimerKind,
 };
 #[doc(inline)]
 pub use base::{feature_level::FeatureLevel, ids, limits, time};

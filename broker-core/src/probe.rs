@@ -1,13 +1,13 @@
 //! Probes: the steps of messages and requests through a node, for the account of a failed simulation.
 //!
-//! `probe!(step)` reports a [`Probe`], or a value that converts into an optional one. The argument is
+//! `probe!(step)` reports a [`ProbeEvent`], or a value that converts into an optional one. The argument is
 //! evaluated only while the simulator records probes, and the macro generates no code without the cargo
 //! feature `simulation`. `probe!(state: shard_state)` lets the simulator read a shard's state. A probe
 //! changes nothing.
 
-use crate::base::ids::{ConnId, Index, NodeId, PacketId, Position, ShardId};
+use crate::base::ids::{ConnId, LogIndex, NodeId, PacketId, QueuePos, ShardId};
 use crate::message::Message;
-use crate::shard::{Attachment, Entry, GatewayId, Op, Verdict};
+use crate::shard::{ApplyResult, FencingToken, GatewayId, Op, ShardEntry};
 use bytes::Bytes;
 use bytestring::ByteString;
 
@@ -17,7 +17,7 @@ macro_rules! probe {
         $crate::markers::probe_state($state)
     };
     ($step:expr) => {
-        $crate::markers::probe::<$crate::probe::Probe>(|| $step.into())
+        $crate::markers::probe::<$crate::probe::ProbeEvent>(|| $step.into())
     };
 }
 
@@ -26,16 +26,16 @@ macro_rules! probe {
     (state: $state:expr) => {};
     ($step:expr) => {{
         // The closure is never called. It keeps the step's variables in use.
-        let _ = || -> Option<$crate::probe::Probe> { $step.into() };
+        let _ = || -> Option<$crate::probe::ProbeEvent> { $step.into() };
     }};
 }
 
 /// A diagnostic trace event: one step in a node's handling of a connection, message or request.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "each variant describes its fields")]
-pub enum Probe {
+pub enum ProbeEvent {
     /// The gateway has accepted a connection.
-    Connected { conn: ConnId, client_id: ByteString, session: Attachment },
+    Connected { conn: ConnId, client_id: ByteString, session: FencingToken },
     /// The gateway has accepted a PUBLISH.
     PublishAccepted { conn: ConnId, payload: Bytes },
     /// The gateway has treated a QoS 2 PUBLISH as a retransmission.
@@ -50,10 +50,10 @@ pub enum Probe {
     /// The node has rejected a frame. `frame` describes it for the failure report.
     FrameRejected { from: NodeId, frame: String, reason: String },
     /// The shard's leader has tried to propose an entry.
-    Proposed { shard: ShardId, entry: Box<Entry>, is_accepted: bool },
+    Proposed { shard: ShardId, entry: Box<ShardEntry>, is_accepted: bool },
     /// The node has applied an entry. It reports the shard's state just before and after this probe. The
     /// entries of a standalone node have no index.
-    Applied { index: Option<Index>, entry: Box<Entry>, verdict: Verdict },
+    Applied { index: Option<LogIndex>, entry: Box<ShardEntry>, verdict: ApplyResult },
     /// The gateway has matched a message against the subscriptions of its clean sessions.
     Matched { payload: Bytes, conns: Vec<ConnId> },
     /// The gateway has put a message into one of a connection's buffers, which `buffer` names.
@@ -64,17 +64,17 @@ pub enum Probe {
     LeaseLost { shard: ShardId, closed: Vec<ConnId> },
 }
 
-impl Probe {
+impl ProbeEvent {
     pub(crate) fn stopped(payload: &Bytes, action: &'static str, reason: &'static str) -> Self {
-        Probe::PublishStopped { payload: payload.clone(), action, reason }
+        ProbeEvent::PublishStopped { payload: payload.clone(), action, reason }
     }
 
     pub(crate) fn buffered(conn: ConnId, message: &Message, buffer: &'static str) -> Self {
-        Probe::Buffered { conn, payload: message.payload.clone(), buffer }
+        ProbeEvent::Buffered { conn, payload: message.payload.clone(), buffer }
     }
 
-    pub(crate) fn applied(index: Option<Index>, entry: &Entry, verdict: &Verdict) -> Self {
-        Probe::Applied { index, entry: Box::new(entry.clone()), verdict: verdict.clone() }
+    pub(crate) fn applied(index: Option<LogIndex>, entry: &ShardEntry, verdict: &ApplyResult) -> Self {
+        ProbeEvent::Applied { index, entry: Box::new(entry.clone()), verdict: verdict.clone() }
     }
 }
 
@@ -88,7 +88,7 @@ pub struct FrameView {
     /// The gateway and the sequence number of a request or of its answer.
     pub request: Option<(GatewayId, u64)>,
     /// The connection that the frame concerns.
-    pub session: Option<Attachment>,
+    pub session: Option<FencingToken>,
     /// The client identifier of a session query or of its response.
     pub client_id: Option<ByteString>,
     /// A term or a queue position, with its name.
@@ -96,8 +96,8 @@ pub struct FrameView {
     /// The operation of a request, or of a frame from another shard's outbox.
     pub op: Option<Op>,
     /// The verdict of an answer.
-    pub verdict: Option<Verdict>,
+    pub verdict: Option<ApplyResult>,
     /// The payloads of the frame's messages, except those in `op`. Each has its position in a session's queue
     /// or in the gateway's queue for clean sessions.
-    pub items: Vec<(Bytes, Option<Position>)>,
+    pub items: Vec<(Bytes, Option<QueuePos>)>,
 }

@@ -3,25 +3,25 @@
 //! Each list becomes a `match` without a wildcard, so a new variant does not compile until it is listed.
 //! The full cluster campaign then fails unless a run reaches that variant.
 
-use crate::admin::Command;
+use crate::admin::AdminCommand;
 use crate::admin::backup::BackupRequest;
 use crate::architecture::ownership::peer::admin_frame::AdminFrame;
 use crate::architecture::ownership::peer::frame::{Frame, SegmentFrame};
 use crate::architecture::ownership::peer::link_frame::LinkFrame;
-use crate::markers::{Counted, reach_variant};
-use crate::membership::Change;
-use crate::membership::directory::MetaOp;
-use crate::replication::node_log::record::Body;
+use crate::markers::{CoveredEnum, reach_variant};
+use crate::membership::MemberChange;
+use crate::membership::metadata::MetaOp;
+use crate::replication::node_log::record::RecordBody;
 use crate::shard::admin::AdminOp;
 use crate::shard::admin::restore::RestoreOp;
 use crate::shard::backlog::BacklogOp;
 use crate::shard::connection_op::ConnectionOp;
 use crate::shard::late_wills::WillOp;
-use crate::shard::{Op, PeerOp};
+use crate::shard::{CrossShardOp, Op};
 
 /// A variant of a log operation, WAL record, peer frame or command.
 #[derive(Clone, Copy, Debug)]
-pub struct Variant {
+pub struct CoveredVariant {
     /// The variant's path, such as `Op::Publish`.
     pub name: &'static str,
     /// The reason why the variant cannot occur in a cluster, if there is one.
@@ -33,15 +33,15 @@ macro_rules! variants {
     (@reason) => { None };
     (@reason $reason:literal) => { Some($reason) };
     ($($kind:ident { $($variant:ident $(($inner:ident))? $(= $reason:literal)?,)* })*) => {
-        impl Variant {
+        impl CoveredVariant {
             /// All variants, in the order of the indexes that the hooks receive.
-            pub const ALL: &[Variant] = &[$($(Variant {
+            pub const ALL: &[CoveredVariant] = &[$($(CoveredVariant {
                 name: concat!(stringify!($kind), "::", stringify!($variant)),
                 not_in_cluster: variants!(@reason $($reason)?),
             },)*)*];
         }
 
-        $(impl Counted for $kind {
+        $(impl CoveredEnum for $kind {
             fn count(&self) {
                 match self {
                     $($kind::$variant { $(0: $inner,)? .. } => {
@@ -55,10 +55,10 @@ macro_rules! variants {
     };
 }
 
-/// The index of the variant `name` in [`Variant::ALL`].
+/// The index of the variant `name` in [`CoveredVariant::ALL`].
 const fn index(name: &str) -> usize {
     let mut index = 0;
-    while !Variant::ALL[index].name.as_bytes().eq_ignore_ascii_case(name.as_bytes()) {
+    while !CoveredVariant::ALL[index].name.as_bytes().eq_ignore_ascii_case(name.as_bytes()) {
         index += 1;
     }
     index
@@ -68,17 +68,17 @@ variants! {
     // Counted when a replica applies the entry.
     Op {
         Boot = "a cluster's leader logs `Lead` instead",
-        Clock = "a member stores its clock offsets in `Body::Clocks` instead",
+        Clock = "a member stores its clock offsets in `RecordBody::Clocks` instead",
         Adopt = "only federated nodes migrate sessions",
         Attach = "only logs of feature level 1 have it",
         Own = "only logs from the rise to feature level 2 have it",
         Tick, Detach, Publish, Release, Subscribe, Unsubscribe, Progress, Lead, GatewayLost, Touch,
-        Hear, Unhear, Heard, StreamConfirmed, Peer(op), Report, Level, AttachAs, PublishAgain, AskTaken,
+        SubscribeClean, UnsubscribeClean, CleanProgress, StreamConfirmed, Peer(op), Report, Level, AttachAs, RetryUnlogged, AskTaken,
         SetReadRules, Admin(op), Connection(op), Backlog(op), ProgressBatch, Will(op), Suspension,
         Downtime,
         Retained,
     }
-    PeerOp { Bind, Unbind, Route, Unroute, Retire, Publish, ReadRules, PublishDue, CleanMember, }
+    CrossShardOp { Bind, Unbind, Route, Unroute, Retire, Publish, ReadRules, PublishDue, CleanMember, }
     AdminOp {
         ChangeSettings = "a cluster changes its settings with `MetaOp::Settings`",
         MarkArchive = "the archive runs in the operations campaign",
@@ -96,36 +96,36 @@ variants! {
         Connected, Closed, Stuck,
     }
     MetaOp { Change(change), Move, Settled, Gone, Lead, Raise, Settings, }
-    Change { Join, Drain, Serve, Leave, Replace, Replicas, Address, }
+    MemberChange { Join, Drain, Serve, Leave, Replace, Replicas, Address, }
 
     // Counted when a member appends the record to its WAL.
-    Body {
-        BootEpoch, GroupUpdate, SnapshotPiece, Base, ReplicaRemoved, Directory, DataDirId, PeerIntroduced,
-        Cluster, Clocks, DirectoryUpdate,
+    RecordBody {
+        BootEpoch, GroupUpdate, SnapshotPiece, Base, ReplicaRemoved, Metadata, DataDirId, PeerHelloSeen,
+        Cluster, Clocks, MetadataUpdate,
     }
 
     // Counted when a member decodes the frame of another member.
     Frame {
-        Raft, LeaderAnnouncement, Request, Answer, Feed, FeedStart, Push, HubFeed, HubPush, Retired9 = "retired",
-        VolatilePush, Evicted, OpenConnections, Renew, Renewed, Forward, Confirmed, Retired17 = "retired",
+        Raft, LeaderAnnouncement, Request, Answer, StreamQueue, StreamStart, Push, StreamCleanQueue, CleanPush, Retired9 = "retired",
+        Qos0Push, Evicted, OpenConnections, Renew, Renewed, Forward, Confirmed, Retired17 = "retired",
         Retired18 = "retired", Retired19 = "retired", Change, Changed, Settled, Returned, Recall, Recalled, Yield, Yielded,
-        Introduction, HandshakeRejected, EncodedDirectory, UnsupportedLevel, Retired32 = "retired",
+        Hello, HandshakeRejected, EncodedMetadata, UnsupportedLevel, Retired32 = "retired",
         UserSessionResponse, UnloggedPublish, UnloggedAnswer, UnloggedPush, LeaderCheck, LeaderCheckResponse,
-        HubPushRetry, DelegateAnswer, DelegationDeclined, CoalescedHeartbeat, Identity, Disk, Status,
-        VolatilePushFrom, VolatileInTerm, SessionQueryInTerm, Admin(frame), Segment(frame), ShardKey,
-        PushBatch, Batch, DiskLatency, FlushFeed, FeedFlushed, Link(frame), StartQuery, StartResponse,
+        CleanPushRetry, DelegateAnswer, DelegationDeclined, CoalescedHeartbeat, Identity, Disk, Status,
+        Qos0PushFrom, Qos0PublishInTerm, SessionQueryInTerm, Admin(frame), Segment(frame), ShardKey,
+        PushBatch, Batch, DiskLatency, FlushStream, StreamFlushed, Link(frame), StartQuery, StartResponse,
         Clocks,
         RetainedPending, DeferrableAppend, Expedite, Drain, Drained, SessionQueryWithAge, Superseded,
         RecordedFilters,
     }
     AdminFrame {
-        ChangeSettings, SettingsChanged, Export, Exported, Exchanges, DirectoryUpdate, DirectoryRequest,
+        ChangeSettings, SettingsChanged, Export, Exported, Exchanges, MetadataUpdate, MetadataRequest,
     }
     SegmentFrame { Fetch, File, Obsolete, Unavailable, }
     LinkFrame { Chunk, AckRequest, Ack, Lagging, Slow, }
 
     // Counted when the command is submitted.
-    Command {
+    AdminCommand {
         StoreDeadLetter = "the simulated operator skips no message",
         SkipMessage = "the simulated operator skips no message",
         MarkArchive = "the archive runs in the operations campaign",

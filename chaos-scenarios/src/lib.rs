@@ -22,7 +22,7 @@
 //! let family = families::find("lost-pubrel").expect("the scenario exists");
 //! let trial = trial::run(family, 7);
 //! assert!(trial.messages > 0);
-//! assert_eq!(trial.ending(), trial::Ending::Holds, "{:?}", trial.causes());
+//! assert_eq!(trial.ending(), trial::TrialOutcome::Holds, "{:?}", trial.causes());
 //! ```
 
 pub mod check;

@@ -32,7 +32,7 @@ fn assert_judged(option: BrokerOption, uncaused: &str, ignored: &str) {
 
 #[test]
 fn dropping_the_newest_is_judged() {
-    assert_judged(BrokerOption::DropNewest, "TakenOrRefused", "NackJustified");
+    assert_judged(BrokerOption::DropNewest, "QueuedOrRefused", "NackJustified");
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn refusing_when_full_is_judged() {
 
 #[test]
 fn upgraded_qos0_is_judged() {
-    assert_judged(BrokerOption::UpgradeQos0, "OverlapAndIds", "OverlapAndIds");
+    assert_judged(BrokerOption::UpgradeQos0, "OverlappingSubscriptions", "OverlappingSubscriptions");
 }
 
 #[test]

@@ -3,11 +3,11 @@
 
 mod relay;
 
-use chaos_scenarios::check::situations;
-use chaos_scenarios::check::trial::{self, Ending, Trial};
+use chaos_scenarios::check::coverage_points;
+use chaos_scenarios::check::trial::{self, TrialOutcome, TrialResult};
 use chaos_scenarios::generate::families::{ScenarioFamily, cluster};
 use quorate_testbed::length::{is_full, short_or_full};
-use relay::Relayed;
+use relay::RelayFactory;
 use sim::scenario::{FaultKind, Scenario};
 use sim::{RunOptions, TraceHash};
 use std::collections::BTreeSet;
@@ -62,11 +62,11 @@ fn needs_others(family: &ScenarioFamily, seed: u64) -> bool {
         })
 }
 
-fn run(family: &ScenarioFamily, seed: u64) -> Trial {
-    run_on(&Relayed { acknowledges: false }, family, seed)
+fn run(family: &ScenarioFamily, seed: u64) -> TrialResult {
+    run_on(&RelayFactory { acknowledges: false }, family, seed)
 }
 
-fn run_on(cluster: &Relayed, family: &ScenarioFamily, seed: u64) -> Trial {
+fn run_on(cluster: &RelayFactory, family: &ScenarioFamily, seed: u64) -> TrialResult {
     let scenario = family.scenario(seed);
     let mut trial = trial::judge(family, &scenario, &sim::run(&scenario, cluster, RunOptions::default()));
     // A relay has no lease: it refuses and closes clients as soon as it loses its link to the broker.
@@ -75,14 +75,14 @@ fn run_on(cluster: &Relayed, family: &ScenarioFamily, seed: u64) -> Trial {
 }
 
 /// The failure of a run, if it has one.
-fn failure(trial: &Trial) -> Option<String> {
+fn failure(trial: &TrialResult) -> Option<String> {
     let crash = trial.crash.as_ref().map(|words| format!("crash: {words}"));
-    let broken = trial.broken.first().map(|broken| format!("{}: {}", broken.name, broken.because));
+    let broken = trial.broken.first().map(|broken| format!("{}: {}", broken.name, broken.violation));
     let what = crash.or(broken).unwrap_or_default();
-    (trial.ending() != Ending::Holds).then(|| format!("{} {}: {what}", trial.story, trial.seed))
+    (trial.ending() != TrialOutcome::Holds).then(|| format!("{} {}: {what}", trial.family, trial.seed))
 }
 
-fn assert_hold(trials: impl Iterator<Item = Trial>) {
+fn assert_hold(trials: impl Iterator<Item = TrialResult>) {
     let failures: Vec<String> = trials.filter_map(|trial| failure(&trial)).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
@@ -92,18 +92,20 @@ fn cluster_families_hold_and_reach_every_situation_that_needs_no_second_leader()
     let own = cluster::all().iter().filter(|family| !family.name.starts_with("cluster/"));
     // The dense swarms give each node and shard its own limits, which a single broker cannot have.
     let own = own.filter(|family| !family.name.starts_with("dense-"));
-    let trials: Vec<Trial> = own
+    let trials: Vec<TrialResult> = own
         .take(short_or_full(16, usize::MAX))
         .flat_map(|family| (0..short_or_full(1, SEEDS)).map(move |seed| (family, seed)))
         .filter(|(family, seed)| !needs_others(family, *seed))
         .map(|(family, seed)| run(family, seed))
         .collect();
-    let reached: BTreeSet<&str> = trials.iter().flat_map(|trial| trial.situations.keys().copied()).collect();
+    let reached: BTreeSet<&str> =
+        trials.iter().flat_map(|trial| trial.coverage_points.keys().copied()).collect();
     assert_hold(trials.into_iter());
     if !is_full() {
         return;
     }
-    let missing: Vec<&str> = situations::names_of_cluster().filter(|name| !reached.contains(name)).collect();
+    let missing: Vec<&str> =
+        coverage_points::names_of_cluster().filter(|name| !reached.contains(name)).collect();
     assert_eq!(missing, NEVER, "the stand-in has no elections, leases, replicas or membership");
 }
 
@@ -127,9 +129,10 @@ fn single_node_families_hold_on_a_cluster() {
 #[test]
 fn premature_acknowledgement_by_a_gateway_is_detected() {
     let family =
-        cluster::all().iter().find(|family| family.name == "split-views").expect("the family exists");
-    let cluster = Relayed { acknowledges: true };
-    let loses = |seed| run_on(&cluster, family, seed).broken.iter().any(|broken| broken.name == "AckOwned");
+        cluster::all().iter().find(|family| family.name == "partial-partitions").expect("the family exists");
+    let cluster = RelayFactory { acknowledges: true };
+    let loses =
+        |seed| run_on(&cluster, family, seed).broken.iter().any(|broken| broken.name == "NoAcknowledgedLoss");
     assert!((0..200).any(loses), "no checker detected a premature acknowledgement in 200 partitions");
 }
 

@@ -176,7 +176,7 @@ fn gnu_parallel_retries_and_resumes_over_ssh() {
     let commands = replace(&replace(&commands, "/32", "/3"), "seq 32", "seq 3");
 
     let sandbox = Sandbox::new();
-    let _server = sshd::Server::start(&sandbox, &["broken", "healthy"]);
+    let _server = sshd::SshServer::start(&sandbox, &["broken", "healthy"]);
     sandbox.write("hosts", "broken\nhealthy\nunreachable\n");
     // A file in place of a directory makes every part fail on one host, and part 3 on the other.
     let obstacle = "healthy/chaos-campaign-1/campaign/3.pieces";

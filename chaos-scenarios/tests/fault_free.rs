@@ -4,14 +4,14 @@
 use broker_core::Setup;
 use broker_core::limits::Limits;
 use chaos_scenarios::check::architectures;
-use chaos_scenarios::check::fault_free::{Check, compare_twins, compare_with_single_node};
+use chaos_scenarios::check::fault_free::{FaultFreeCheck, compare_twins, compare_with_single_node};
 use quorate_testbed::length::short_or_full;
-use sim::{Opener, Production};
+use sim::{BrokerFactory, CoreFactory};
 use std::ops::Range;
 
 fn assert_holds(kind: &str, seeds: Range<u64>) {
     for architecture in architectures::ALL {
-        let check = Check::find(&format!("{kind}/{}", architecture.name)).expect("the check exists");
+        let check = FaultFreeCheck::find(&format!("{kind}/{}", architecture.name)).expect("the check exists");
         for seed in seeds.clone() {
             let report = check
                 .run(seed, false, |_| unreachable!("no process is profiled"))
@@ -46,7 +46,7 @@ fn io_and_turns_grow_linearly_in_every_architecture() {
 
 #[test]
 fn a_seed_selects_the_same_script_every_time() {
-    let check = Check::find("reference/ownership").expect("the check exists");
+    let check = FaultFreeCheck::find("reference/ownership").expect("the check exists");
     let lines = |seed| {
         check
             .run(seed, true, |_| unreachable!("no process is profiled"))
@@ -59,7 +59,7 @@ fn a_seed_selects_the_same_script_every_time() {
 
 #[test]
 fn cluster_delivers_whatever_a_single_node_delivers() {
-    let check = Check::find("differential/ownership").expect("the check exists");
+    let check = FaultFreeCheck::find("differential/ownership").expect("the check exists");
     for seed in 0..short_or_full(2, 24) {
         let report = check
             .run(seed, false, |_| unreachable!("no process is profiled"))
@@ -72,7 +72,7 @@ fn cluster_delivers_whatever_a_single_node_delivers() {
 fn comparison_finds_messages_that_only_the_cluster_drops() {
     let short_queues = |options, setup: Setup, recovered, now| {
         let limits = Limits { queue_messages_max: 1, inflight_max: 1, ..setup.limits };
-        Production.open(options, Setup { limits, ..setup }, recovered, now)
+        CoreFactory.open(options, Setup { limits, ..setup }, recovered, now)
     };
     let architecture = architectures::find("single-log").expect("the check exists").kind;
     let lines =
@@ -83,7 +83,7 @@ fn comparison_finds_messages_that_only_the_cluster_drops() {
 #[test]
 fn twin_runs_have_the_same_outcomes() {
     for name in ["twins/ownership", "twins/single-log"] {
-        let check = Check::find(name).expect("the check exists");
+        let check = FaultFreeCheck::find(name).expect("the check exists");
         for seed in 0..short_or_full(4, 100) {
             let report = check
                 .run(seed, false, |_| unreachable!("no process is profiled"))
@@ -97,7 +97,7 @@ fn twin_runs_have_the_same_outcomes() {
 fn twins_find_a_limit_that_only_the_cluster_has() {
     let one_subscription = |options, setup: Setup, recovered, now| {
         let limits = Limits { subscriptions_max: 1, ..setup.limits };
-        Production.open(options, Setup { limits, ..setup }, recovered, now)
+        CoreFactory.open(options, Setup { limits, ..setup }, recovered, now)
     };
     let architecture = architectures::find("ownership").expect("the check exists").kind;
     let mut reports = (0..20)

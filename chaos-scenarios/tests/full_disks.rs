@@ -4,9 +4,9 @@
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use chaos_scenarios::check::model::Model;
-use chaos_scenarios::check::trial::{self, Ending};
+use chaos_scenarios::check::trial::{self, TrialOutcome};
 use chaos_scenarios::generate::families;
-use sim::history::{History, What};
+use sim::history::{EventKind, History};
 use sim::scenario::{Architecture, FaultKind, Scenario};
 use std::collections::BTreeMap;
 
@@ -27,7 +27,13 @@ fn runs(name: &'static str, seeds: u64) -> impl Iterator<Item = (Scenario, Histo
         }
         let outcome = trial::perform(&scenario);
         let trial = trial::judge(family, &scenario, &outcome);
-        assert_eq!(trial.ending(), Ending::Holds, "{name} {seed}: {:?} {:?}", trial.crash, trial.broken);
+        assert_eq!(
+            trial.ending(),
+            TrialOutcome::Holds,
+            "{name} {seed}: {:?} {:?}",
+            trial.crash,
+            trial.broken
+        );
         (scenario, outcome.history)
     })
 }
@@ -36,9 +42,9 @@ fn runs(name: &'static str, seeds: u64) -> impl Iterator<Item = (Scenario, Histo
 fn full_nodes(history: &History) -> BTreeMap<NodeId, bool> {
     let mut full = BTreeMap::new();
     for record in &history.records {
-        match &record.what {
-            What::Broker { node, event: Event::NoRoom } => drop(full.insert(*node, true)),
-            What::Broker { node, event: Event::RoomAgain } | What::NodeUp { node } => {
+        match &record.kind {
+            EventKind::Broker { node, event: Event::DiskFull } => drop(full.insert(*node, true)),
+            EventKind::Broker { node, event: Event::DiskSpaceRecovered } | EventKind::NodeUp { node } => {
                 full.entry(*node).and_modify(|is_full| *is_full = false);
             }
             _ => {}
@@ -60,7 +66,7 @@ fn assert_recovers(name: &'static str, seeds: u64) {
             continue;
         }
         let model = Model::new(&scenario, &history);
-        let last = model.published.values().max_by_key(|message| message.first().place).expect("some");
+        let last = model.published.values().max_by_key(|message| message.first().index).expect("some");
         assert!(last.acknowledged.is_some(), "{run}: the last message was refused: {:?}", last.refused);
     }
     assert!(filled * 2 >= seeds, "{name}: only {filled} of {seeds} runs filled a disk");
@@ -97,7 +103,7 @@ fn a_backlog_migrates_to_and_from_a_full_disk() {
     for seed in [45, 54, 82, 117, 179, 252, 309, 350, 664, 847] {
         let scenario = family.scenario(seed);
         let trial = trial::judge(family, &scenario, &trial::perform(&scenario));
-        assert_eq!(trial.ending(), Ending::Holds, "seed {seed}: {:?} {:?}", trial.crash, trial.broken);
+        assert_eq!(trial.ending(), TrialOutcome::Holds, "seed {seed}: {:?} {:?}", trial.crash, trial.broken);
     }
 }
 
@@ -109,9 +115,9 @@ fn a_consumer_drains_its_backlog_while_another_program_fills_the_disk() {
         let Some(filler) = filler else { continue };
         let model = Model::new(&scenario, &history);
         let delivered: BTreeMap<_, _> =
-            model.deliveries.iter().flatten().rev().map(|one| (one.tag, model.at(one.place))).collect();
+            model.deliveries.iter().flatten().rev().map(|one| (one.tag, model.at(one.index))).collect();
         let backlog = model.published.values().filter(|message| {
-            !message.retain && message.acknowledged.is_some_and(|place| model.at(place) < filler.from)
+            !message.retain && message.acknowledged.is_some_and(|index| model.at(index) < filler.from)
         });
         for message in backlog {
             let at = delivered.get(&Some(message.tag));

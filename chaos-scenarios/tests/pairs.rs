@@ -5,7 +5,7 @@ use chaos_scenarios::check::trial;
 use chaos_scenarios::generate::families::{self, ScenarioFamily};
 use chaos_scenarios::run::campaign;
 use serde_json::{Value, json};
-use sim::history::{Packet, What};
+use sim::history::{EventKind, Packet};
 use sim::scenario::FaultKind;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -96,10 +96,10 @@ fn the_checkers_of_a_single_cluster_judge_a_bridged_swarm() {
     let mut outcome = trial::perform(&scenario);
     assert_eq!(trial::judge(dense_swarm(), &scenario, &outcome).broken, []);
     for record in &mut outcome.history.records {
-        if let What::Received { packet: Packet::Publish(publish), .. } = &mut record.what {
+        if let EventKind::Received { packet: Packet::Publish(publish), .. } = &mut record.kind {
             publish.subscription_ids = vec![12_345];
         }
     }
     let broken = trial::judge(dense_swarm(), &scenario, &outcome).broken;
-    assert!(broken.iter().any(|it| it.name == "OverlapAndIds"), "{broken:?}");
+    assert!(broken.iter().any(|it| it.name == "OverlappingSubscriptions"), "{broken:?}");
 }

@@ -1,7 +1,7 @@
 //! Runs the scenario files in `regressions/`. Each must pass with the unmodified broker. `ci/regressions`
 //! checks that each fails with the seeded bug that it names.
 
-use chaos_scenarios::check::trial::{self, Ending};
+use chaos_scenarios::check::trial::{self, TrialOutcome};
 use chaos_scenarios::generate::scenario_file::ScenarioFile;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -29,13 +29,13 @@ fn every_scenario_holds() {
     let mut failures = Vec::new();
     for path in files() {
         let file = ScenarioFile::load(&path).unwrap_or_else(|error| panic!("{error}"));
-        let (first, family, mut messages) = (file.seed(), file.into_story(), 0);
+        let (first, family, mut messages) = (file.seed(), file.into_family(), 0);
         for seed in first..first + SEEDS_MAX {
             let run = trial::run(family, seed);
-            if run.ending() != Ending::Holds {
+            if run.ending() != TrialOutcome::Holds {
                 failures.push(format!(
                     "cargo run --bin chaos -- replay {} {seed}: {:?}",
-                    run.story,
+                    run.family,
                     run.cause()
                 ));
             }
@@ -55,7 +55,7 @@ fn every_scenario_names_an_existing_seeded_bug_or_says_why_it_has_none() {
         let header = |prefix: &str| text.lines().find_map(|line| line.strip_prefix(prefix));
         match (header("# Seeded bug: "), header("# No seeded bug: ")) {
             (Some(bug), None) => {
-                let patch = package().join(format!("mistakes/{bug}.patch"));
+                let patch = package().join(format!("seeded-bugs/{bug}.patch"));
                 assert!(patch.is_file(), "{} names {}, which is missing", path.display(), patch.display());
             }
             (None, Some(_)) => {}

@@ -85,7 +85,7 @@ fn the_seeded_bug_of_a_file_has_its_current_and_its_released_key() {
     for key in ["seeded_bug", "mistake"] {
         let text = format!("{key} = \"early-acknowledgement\"\n{EXAMPLE}");
         let file = ScenarioFile::parse("a.toml".as_ref(), &text).unwrap();
-        assert_eq!(file.mistake(), SeededBug::EarlyAcknowledgement, "{key}");
+        assert_eq!(file.seeded_bug(), SeededBug::EarlyAcknowledgement, "{key}");
     }
 }
 
@@ -139,7 +139,7 @@ fn an_exempt_violation_is_named_and_can_be_shrunk() {
     let (status, text) = shell(folder.path(), "chaos replay run.toml 1");
     let lines: Vec<&str> = text.lines().collect();
     assert!(status == 0 && lines[0].ends_with("all promises hold"), "{text}");
-    assert!(lines[1].starts_with("exempt violations") && text.contains("19 Resume: "), "{text}");
+    assert!(lines[1].starts_with("exempt violations") && text.contains("19 SessionResumed: "), "{text}");
     let (status, text) = shell(folder.path(), "chaos shrink run.toml 1 --out small");
     assert!(status == 2 && text.contains("add --strict"), "{text}");
     let (status, text) = shell(folder.path(), "chaos shrink run.toml 1 --strict --out small");

@@ -1,13 +1,13 @@
 //! The TOML configuration file. Every option is documented, and unknown options are rejected.
 //!
-//! [`Source`] reads the file, and its errors give file, line, key and remedy. [`Config`] holds the
+//! [`ConfigSource`] reads the file, and its errors give file, line, key and remedy. [`Config`] holds the
 //! options, and [`Config::check`] rejects contradictory or unsafe values. [`template`] lists every option.
 
 #[doc(inline)]
 pub use quorate_common::config::{
     AclAccess, AclAction, AclRule, AdmissionLimits, AlertOptions, ArchitectureOption, AreaLevels,
-    AuthOptions, ClusterOptions, Config, Discovery, DurabilityOption, InvalidOption, LOG_AREAS, LogFormat,
-    LogLevel, LogOptions, MONITORING_PORT, MemberNames, MemberOption, MonitoringOptions, NetOptions, Network,
-    ParseDiscoveryError, ParseNetworkError, ProtectionOptions, ProxyOptions, Source, StorageOptions,
-    TlsOptions, WebSocketOptions, markdown, template, template_in,
+    AuthOptions, ClusterOptions, Config, ConfigSource, DiscoveryMethod, DurabilityOption, InvalidOption,
+    IpNetwork, LOG_AREAS, LogFormat, LogLevel, LogOptions, MONITORING_PORT, MemberNames, MemberOption,
+    MonitoringOptions, NetOptions, ParseDiscoveryError, ParseNetworkError, ProtectionOptions, ProxyOptions,
+    StorageOptions, TlsOptions, WebSocketOptions, markdown, template, template_in,
 };

@@ -17,15 +17,15 @@
 //! Validate a configuration file:
 //!
 //! ```
-//! use real_runtime::config::Source;
+//! use real_runtime::config::ConfigSource;
 //!
 //! let dir = tempfile::tempdir()?;
 //! let path = dir.path().join("quorate.toml");
 //! std::fs::write(&path, "[limits]\nconnections_max = 500\n")?;
-//! assert_eq!(Source::read(&path)?.checked()?.limits.connections_max, 500);
+//! assert_eq!(ConfigSource::read(&path)?.checked()?.limits.connections_max, 500);
 //!
 //! std::fs::write(&path, "[limits]\nconections_max = 500\n")?;
-//! let error = Source::read(&path)?.checked().unwrap_err();
+//! let error = ConfigSource::read(&path)?.checked().unwrap_err();
 //! assert!(error.to_string().contains("connections_max"));
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
@@ -33,7 +33,7 @@
 //! Embed a standalone node, connect a client and shut down:
 //!
 //! ```
-//! use broker_core::wal::{DataId, Wal, WalOptions};
+//! use broker_core::wal::{DataDirId, Wal, WalOptions};
 //! use broker_core::{Durability, Setup, broker, ids::NodeId, limits::Limits};
 //! use real_runtime::*;
 //! use std::task::{Context, Poll};
@@ -56,7 +56,7 @@
 //! let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
 //! tokio::task::LocalSet::new().block_on(&runtime, async {
 //!     // Recover the log and open the core. In production, `data_id` and `seed` are random.
-//!     let options = WalOptions { node: NodeId(1), data_id: DataId(1), segment_bytes: 1 << 16 };
+//!     let options = WalOptions { node: NodeId(1), data_id: DataDirId(1), segment_bytes: 1 << 16 };
 //!     let (wal, recovered) = Wal::open(FileDisk::open(dir.path())?, options)?;
 //!     let (clock, limits) = (Clock::start_with_system(), Limits::default());
 //!     let bounds = EventLoopLimits {
@@ -82,7 +82,7 @@
 //!     let node = Node::new(NodeParts {
 //!         broker: Box::new(core),
 //!         storage: Box::new(queue),
-//!         authenticator: Authenticator::anonymous(Anonymous::new([].into())),
+//!         authenticator: Authenticator::anonymous(AnonymousAuth::new([].into())),
 //!         clock,
 //!         bounds,
 //!     });
@@ -121,10 +121,10 @@ pub use commands::run as run_cli;
 pub use quorate_common::{address::Address, error::Failure};
 #[doc(inline)]
 pub use quorate_node::{
-    auth::{Anonymous, PasswordGate, Passwords},
+    auth::{AnonymousAuth, PasswordAuth, Passwords},
     node::run::{NodeHandles, RunError, ShutdownSignal, run_node},
     node::{AuthLimits, Authenticator, EventLoopLimits, Node, NodeParts, SharedNode},
-    storage::{Completions, DiskQueue, DiskQueueLimits, DiskThread, Storage, StorageError},
+    storage::{DiskQueue, DiskQueueLimits, DiskThread, Storage, StorageError, WriteCompletions},
     storage::{dir_lock::DataDirError, file_disk::FileDisk},
     transport::{Listener, Net, Stream, TokioNet},
     util::clock::{Clock, wall as wall_time},

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 
 /// A log event: its area (the tracing target), level and name.
-type Entry = (String, String, String);
+type LogEventSpec = (String, String, String);
 
 const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 
@@ -48,7 +48,7 @@ fn events_doc_lists_every_alert() {
 }
 
 /// Parses the table rows of the page. The heading above a row gives its area.
-fn entries(page: &str) -> BTreeSet<Entry> {
+fn entries(page: &str) -> BTreeSet<LogEventSpec> {
     let mut area = "";
     let mut entries = BTreeSet::new();
     for line in page.lines() {
@@ -62,7 +62,7 @@ fn entries(page: &str) -> BTreeSet<Entry> {
     entries
 }
 
-fn read_folder(folder: &Path, logged: &mut BTreeSet<Entry>) {
+fn read_folder(folder: &Path, logged: &mut BTreeSet<LogEventSpec>) {
     for entry in fs::read_dir(folder).expect("the folder is readable") {
         let path = entry.expect("the folder is readable").path();
         let name = path.file_name().and_then(|name| name.to_str()).expect("the name is UTF-8");
@@ -77,7 +77,7 @@ fn read_folder(folder: &Path, logged: &mut BTreeSet<Entry>) {
 }
 
 /// Finds the log macro calls of `level` in `code`. Each must start with `name:` and `target:`.
-fn lines_of(path: &Path, code: &str, level: &str) -> Vec<Entry> {
+fn lines_of(path: &Path, code: &str, level: &str) -> Vec<LogEventSpec> {
     let prefix = format!("{level}!(");
     let calls = code.split(&prefix).skip(1);
     let entry = |call: &str| {

@@ -1,9 +1,9 @@
 //! Simulated MQTT clients. They exchange encoded packets with the broker, as real clients do.
 //!
-//! A client keeps the in-flight exchanges of both directions in a [`Store`]. It reconnects after a
+//! A client keeps the in-flight exchanges of both directions in a [`SessionStore`]. It reconnects after a
 //! connection loss, retransmits, acknowledges and pings. Its operations come from the script or
-//! from a random workload. Its [`Conduct`](crate::scenario::Conduct) sets delays, timeouts and
-//! backoff.
+//! from a random workload. Its [`ClientBehaviour`](crate::scenario::ClientBehaviour) sets delays, timeouts
+//! and backoff.
 
 mod connection;
 mod context;
@@ -15,33 +15,33 @@ mod store;
 mod wire;
 mod workload;
 
-pub(crate) use store::Store;
+pub(crate) use store::SessionStore;
 
-use crate::history::{ClientNo, Closer, Publish, Tag, Version, What};
-use crate::measure::Library;
+use crate::history::{ClientIndex, ClosedBy, EventKind, MessageId, Publish, Version};
+use crate::measure::ClientLibrary;
 use crate::scenario::{
-    Action, BrokerOption, CleanStart, ClientSpec, FaultKind, Milestone, Scenario, Span, StepId,
+    Action, BrokerOption, CleanStart, ClientSpec, FaultKind, RandomRange, Scenario, StepId, StepProgress,
 };
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::Instant;
 use bytestring::ByteString;
 use connection::OpenConnection;
-pub(crate) use context::{ClientContext, ClientFaults, Command, Traffic};
-use request::{Kind, Request};
+pub(crate) use context::{ClientCommand, ClientContext, ClientFaults, ClientTraffic};
+use request::{Request, RequestKind};
 use sans_io_sim::rng::RngStream;
 use std::collections::{BTreeMap, VecDeque};
-use workload::Work;
+use workload::WorkloadState;
 
 /// The maximum reconnect backoff once all faults have ended. Before that, a client may back off for longer.
 const HEALED_BACKOFF_MS_MAX: u64 = 3_000;
 
 /// A simulated MQTT client.
 #[derive(Debug)]
-pub(crate) struct Client {
-    pub(crate) number: ClientNo,
+pub(crate) struct SimClient {
+    pub(crate) number: ClientIndex,
     spec: ClientSpec,
     /// The real library that the client imitates. Set only in runs that measure performance.
-    pub(crate) library: Option<Library>,
+    pub(crate) library: Option<ClientLibrary>,
     /// Whether the client logs in as a different user than the other clients with its identifier.
     other_user: bool,
     /// Whether the client speaks MQTT 3.1 in place of 3.1.1.
@@ -75,16 +75,16 @@ pub(crate) struct Client {
     subscriptions: BTreeMap<ByteString, Request>,
     next_number: u32,
     received: u32,
-    work: Option<Work>,
+    work: Option<WorkloadState>,
 }
 
-impl Client {
+impl SimClient {
     /// Creates a client. With `other_user`, it logs in as a different user than the other clients that have
     /// the same client identifier.
-    pub(crate) fn new(scenario: &Scenario, number: ClientNo, other_user: bool) -> Self {
+    pub(crate) fn new(scenario: &Scenario, number: ClientIndex, other_user: bool) -> Self {
         let spec = scenario.clients[number.index()].clone();
-        let work = spec.workload.clone().map(Work::new);
-        Client {
+        let work = spec.workload.clone().map(WorkloadState::new);
+        SimClient {
             number,
             library: None,
             rng: RngStream::new(scenario.seed, &format!("client {number}")),
@@ -126,7 +126,7 @@ impl Client {
         self.rng.reseed(seed);
     }
 
-    /// The time of the next call to [`Client::on_time`].
+    /// The time of the next call to [`SimClient::on_time`].
     pub(crate) fn deadline(&self) -> Option<Instant> {
         if !self.up || self.faults.stalled {
             return None;
@@ -137,7 +137,7 @@ impl Client {
         let timeout = connection.and_then(OpenConnection::timeout_at);
         let ping = connection.and_then(OpenConnection::ping_at);
         let reconnect = if self.connection.is_none() { self.reconnect_at } else { None };
-        let work = if self.healed { None } else { self.work.as_ref().and_then(Work::next_at) };
+        let work = if self.healed { None } else { self.work.as_ref().and_then(WorkloadState::next_at) };
         [acks, timeout, ping, reconnect, work].into_iter().flatten().min()
     }
 
@@ -154,7 +154,7 @@ impl Client {
         self.send_acks(cx);
         if let Some(connection) = &self.connection {
             if connection.timeout_at().is_some_and(|at| at <= now) {
-                self.close(cx, false, Closer::Client);
+                self.close(cx, false, ClosedBy::Client);
             } else if connection.ping_at().is_some_and(|at| at <= now) {
                 self.ping(cx);
             }
@@ -178,28 +178,28 @@ impl Client {
             }
             Action::Publish(spec) => self.publish(cx, spec, Some(step)),
             Action::Subscribe { filters, subscription_id } => {
-                let kind = Kind::subscribe(self.spec.version, filters, *subscription_id);
+                let kind = RequestKind::subscribe(self.spec.version, filters, *subscription_id);
                 self.request(cx, Request { kind, step: Some(step) });
             }
             Action::Unsubscribe { filters } => {
                 let filters = filters.iter().map(|filter| filter.as_str().into()).collect();
-                self.request(cx, Request { kind: Kind::Unsubscribe { filters }, step: Some(step) });
+                self.request(cx, Request { kind: RequestKind::Unsubscribe { filters }, step: Some(step) });
             }
             Action::Disconnect(disconnect) => {
                 self.disconnect(cx, Some(*disconnect));
-                cx.reached(Some(step), Milestone::Done);
+                cx.reached(Some(step), StepProgress::Done);
             }
             Action::Drop => {
                 self.disconnect(cx, None);
-                cx.reached(Some(step), Milestone::Done);
+                cx.reached(Some(step), StepProgress::Done);
             }
             Action::Ping => {
                 self.ping(cx);
-                cx.reached(Some(step), Milestone::Done);
+                cx.reached(Some(step), StepProgress::Done);
             }
-            Action::Misdeed(misdeed) => {
-                self.misbehave(cx, misdeed);
-                cx.reached(Some(step), Milestone::Done);
+            Action::Misdeed(violation) => {
+                self.misbehave(cx, violation);
+                cx.reached(Some(step), StepProgress::Done);
             }
         }
     }
@@ -213,11 +213,11 @@ impl Client {
         // If another client has taken the session over, that client keeps it.
         let keeps_session = self.spec.keeps_session() || !self.owned_last(cx.store);
         if self.connection.is_some() {
-            self.close(cx, false, Closer::Network);
+            self.close(cx, false, ClosedBy::Network);
         }
         for (conn, _) in std::mem::take(&mut self.superseded) {
-            cx.commands.push(Command::Close(conn, false));
-            cx.record(What::Closed { client: self.number, conn, by: Closer::Network });
+            cx.commands.push(ClientCommand::Close(conn, false));
+            cx.record(EventKind::Closed { client: self.number, conn, by: ClosedBy::Network });
         }
         self.pending.clear();
         self.requests.clear();
@@ -226,7 +226,7 @@ impl Client {
             cx.store.take_abandoned();
             cx.store.must_start_clean = true;
         }
-        cx.record(What::ClientDown { client: self.number, keeps_session });
+        cx.record(EventKind::ClientDown { client: self.number, keeps_session });
     }
 
     /// Restarts the client's process after a crash.
@@ -235,7 +235,7 @@ impl Client {
             return;
         }
         self.up = true;
-        cx.record(What::ClientUp { client: self.number });
+        cx.record(EventKind::ClientUp { client: self.number });
         if self.wants_connection {
             self.reconnect_at = Some(cx.now());
         }
@@ -252,13 +252,13 @@ impl Client {
         self.healed = true;
         self.spec.conduct.refuse_percent = 0;
         self.spec.conduct.double_pubrel_percent = 0;
-        self.spec.conduct.ack_ms = Span::exactly(0);
+        self.spec.conduct.ack_ms = RandomRange::exactly(0);
         self.spec.conduct.backoff.max_ms = self.spec.conduct.backoff.max_ms.min(HEALED_BACKOFF_MS_MAX);
         self.spec.clean_start = CleanStart::Never;
         if resumes_session && (self.wants_connection || (self.connects > 0 && self.spec.keeps_session())) {
             if !self.owns(cx.store) {
                 // Another client had taken the session over, and has disconnected since.
-                self.close(cx, false, Closer::Client);
+                self.close(cx, false, ClosedBy::Client);
             }
             self.wants_connection = true;
             self.attempts = 0;
@@ -272,17 +272,17 @@ impl Client {
     }
 
     /// Whether the client's current connection is the latest one to use `store`, which clients may share.
-    pub(crate) fn owns(&self, store: &Store) -> bool {
+    pub(crate) fn owns(&self, store: &SessionStore) -> bool {
         self.connection.as_ref().is_some_and(|connection| store.owner == Some(connection.conn))
     }
 
     /// Whether no other client has used the shared session store since this client last connected.
-    fn owned_last(&self, store: &Store) -> bool {
+    fn owned_last(&self, store: &SessionStore) -> bool {
         store.owner == self.last_conn
     }
 
     /// Whether the client has no pending work.
-    pub(crate) fn is_quiescent(&self, store: &Store) -> bool {
+    pub(crate) fn is_quiescent(&self, store: &SessionStore) -> bool {
         if !self.wants_connection {
             return true;
         }
@@ -291,9 +291,9 @@ impl Client {
     }
 
     /// Handles a connection that the broker closed, or that broke.
-    pub(crate) fn on_end(&mut self, cx: &mut ClientContext<'_>, conn: ConnId, by: Closer) {
+    pub(crate) fn on_end(&mut self, cx: &mut ClientContext<'_>, conn: ConnId, by: ClosedBy) {
         if self.superseded.remove(&conn).is_some() {
-            cx.record(What::Closed { client: self.number, conn, by });
+            cx.record(EventKind::Closed { client: self.number, conn, by });
             return;
         }
         if self.connection.as_ref().is_some_and(|connection| connection.conn == conn) {
@@ -301,8 +301,8 @@ impl Client {
         }
     }
 
-    fn next_tag(&mut self) -> Tag {
-        let tag = Tag { publisher: self.number, number: self.next_number };
+    fn next_tag(&mut self) -> MessageId {
+        let tag = MessageId { publisher: self.number, number: self.next_number };
         self.next_number += 1;
         tag
     }
@@ -310,9 +310,9 @@ impl Client {
 
 impl ClientContext<'_> {
     /// Reports the progress (`milestone`) of a scripted operation, so that steps waiting for it can start.
-    fn reached(&mut self, step: Option<StepId>, milestone: Milestone) {
+    fn reached(&mut self, step: Option<StepId>, milestone: StepProgress) {
         if let Some(step) = step {
-            self.commands.push(Command::Reached(step, milestone));
+            self.commands.push(ClientCommand::Reached(step, milestone));
         }
     }
 }

@@ -1,12 +1,12 @@
 //! All clients of a run, with their session stores, their script and their faults. The simulator and
 //! the external engines share this code.
 
-use crate::client::{Client, ClientContext, ClientFaults, Command, Store, Traffic};
-use crate::context::{ClientEvent, CoreTime, SimContext, SimEvent};
-use crate::history::{ClientNo, Closer};
-use crate::measure::{Environment, Measurements, TrafficMeter};
-use crate::scenario::{ClientSpec, FaultKind, PublishSpec, Scenario, Step};
-use crate::script::Script;
+use crate::client::{ClientCommand, ClientContext, ClientFaults, ClientTraffic, SessionStore, SimClient};
+use crate::context::{ClientEvent, CoreClock, SimContext, SimEvent};
+use crate::history::{ClientIndex, ClosedBy};
+use crate::measure::{MeasurementEnvironment, Measurements, TrafficMeter};
+use crate::scenario::{ClientSpec, FaultKind, PublishSpec, Scenario, ScriptStep};
+use crate::script::ScriptScheduler;
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
@@ -24,53 +24,53 @@ const QUIESCENCE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The network that carries the clients' connections.
 pub(crate) trait Transport {
     fn context(&mut self) -> &mut SimContext;
-    fn open(&mut self, conn: ConnId, client: ClientNo, node: NodeId);
+    fn open(&mut self, conn: ConnId, client: ClientIndex, node: NodeId);
     fn write(&mut self, conn: ConnId, bytes: Bytes);
     fn close(&mut self, conn: ConnId, orderly: bool);
 }
 
 #[derive(Debug)]
-pub(crate) struct Clients {
-    clients: Vec<Client>,
+pub(crate) struct SimClients {
+    clients: Vec<SimClient>,
     /// The time of each client's earliest scheduled timer.
     timers: Vec<Option<Instant>>,
-    stores: Vec<Store>,
+    stores: Vec<SessionStore>,
     /// The index of each client's store. Clients with the same client identifier share a store.
     store_of: Vec<usize>,
     /// The clients that use each store.
-    users: Vec<Vec<ClientNo>>,
+    users: Vec<Vec<ClientIndex>>,
     /// The active faults of each client.
     faults: Vec<BTreeMap<FaultId, FaultKind>>,
-    script: Script,
-    traffic: Traffic,
-    /// See [`Environment::closed_loop`].
-    closed_loop: BTreeMap<ClientNo, (ClientNo, PublishSpec)>,
+    script: ScriptScheduler,
+    traffic: ClientTraffic,
+    /// See [`MeasurementEnvironment::closed_loop`].
+    closed_loop: BTreeMap<ClientIndex, (ClientIndex, PublishSpec)>,
     /// Present in a run that measures performance.
     pub(crate) meter: Option<TrafficMeter>,
     /// A reusable buffer for the commands that a client emits. It is empty between calls.
-    commands: Vec<Command>,
+    commands: Vec<ClientCommand>,
 }
 
-impl Clients {
+impl SimClients {
     /// Creates the clients, and schedules the timed steps of the script.
     pub(crate) fn new(scenario: &Scenario, context: &mut SimContext) -> Self {
         let count = scenario.clients.len();
-        let numbers = (0..count).map(|index| ClientNo(index as u32));
+        let numbers = (0..count).map(|index| ClientIndex(index as u32));
         let other_user_clients = scenario.other_user_clients();
         let store_of = assign_stores(scenario, &other_user_clients);
         let mut users = vec![Vec::new(); count];
         numbers.clone().for_each(|number| users[store_of[number.index()]].push(number));
-        Clients {
+        SimClients {
             clients: numbers
-                .map(|number| Client::new(scenario, number, other_user_clients.contains(&number)))
+                .map(|number| SimClient::new(scenario, number, other_user_clients.contains(&number)))
                 .collect(),
             timers: vec![None; count],
-            stores: store_of.iter().map(|_| Store::default()).collect(),
+            stores: store_of.iter().map(|_| SessionStore::default()).collect(),
             store_of,
             users,
             faults: vec![BTreeMap::new(); count],
-            script: Script::begin(scenario, context),
-            traffic: Traffic::default(),
+            script: ScriptScheduler::begin(scenario, context),
+            traffic: ClientTraffic::default(),
             closed_loop: BTreeMap::new(),
             meter: None,
             commands: Vec::new(),
@@ -78,7 +78,7 @@ impl Clients {
     }
 
     /// Prepares a run that measures performance.
-    pub(crate) fn measure(&mut self, scenario: &Scenario, environment: &Environment) {
+    pub(crate) fn measure(&mut self, scenario: &Scenario, environment: &MeasurementEnvironment) {
         self.meter = Some(TrafficMeter::new(scenario, environment));
         self.traffic.readings = Some(Vec::new());
         self.closed_loop.clone_from(&environment.closed_loop);
@@ -118,13 +118,13 @@ impl Clients {
     }
 
     /// The session store of each client.
-    pub(crate) fn stores(&self) -> &[Store] {
+    pub(crate) fn stores(&self) -> &[SessionStore] {
         &self.stores
     }
 
     /// Replaces the first `stores.len()` session stores with those of an earlier run, to continue its
     /// sessions.
-    pub(crate) fn adopt(&mut self, stores: Vec<Store>) {
+    pub(crate) fn adopt(&mut self, stores: Vec<SessionStore>) {
         self.stores.splice(..stores.len(), stores);
     }
 
@@ -137,10 +137,10 @@ impl Clients {
             ClientEvent::Timer(number) => {
                 let now = transport.context().core_now();
                 self.timers[number.index()].take_if(|scheduled| *scheduled <= now);
-                self.drive(transport, number, Client::on_time);
+                self.drive(transport, number, SimClient::on_time);
             }
             ClientEvent::Step(id) => {
-                if let Some(step) = Script::step(scenario, id) {
+                if let Some(step) = ScriptScheduler::step(scenario, id) {
                     self.perform(transport, step);
                 }
             }
@@ -148,7 +148,7 @@ impl Clients {
     }
 
     /// Performs `step`, unless the safety phase is over.
-    pub(crate) fn perform(&mut self, transport: &mut impl Transport, step: &Step) {
+    pub(crate) fn perform(&mut self, transport: &mut impl Transport, step: &ScriptStep) {
         if !transport.context().is_healed() {
             self.drive(transport, step.client, |client, cx| client.act(cx, step.id, &step.action));
         }
@@ -157,7 +157,7 @@ impl Clients {
     pub(crate) fn on_bytes(
         &mut self,
         transport: &mut impl Transport,
-        number: ClientNo,
+        number: ClientIndex,
         conn: ConnId,
         bytes: &[u8],
     ) {
@@ -170,9 +170,9 @@ impl Clients {
     pub(crate) fn on_closed(
         &mut self,
         transport: &mut impl Transport,
-        number: ClientNo,
+        number: ClientIndex,
         conn: ConnId,
-        by: Closer,
+        by: ClosedBy,
     ) {
         self.drive(transport, number, |client, cx| client.on_end(cx, conn, by));
     }
@@ -196,9 +196,9 @@ impl Clients {
         self.clients[number.index()].set_faults(ClientFaults::combine(active.values()));
         self.schedule_timer(transport.context(), number);
         if has_started && is_crash(kind) {
-            self.drive(transport, number, Client::crash);
+            self.drive(transport, number, SimClient::crash);
         } else if !has_started && !stays_down {
-            self.drive(transport, number, Client::restart);
+            self.drive(transport, number, SimClient::restart);
         }
     }
 
@@ -235,22 +235,22 @@ impl Clients {
     }
 
     /// The clients that have unfinished work.
-    pub(crate) fn unfinished(&self) -> impl Iterator<Item = ClientNo> {
+    pub(crate) fn unfinished(&self) -> impl Iterator<Item = ClientIndex> {
         let is_unfinished =
-            |client: &&Client| !client.is_quiescent(&self.stores[self.store_of[client.number.index()]]);
+            |client: &&SimClient| !client.is_quiescent(&self.stores[self.store_of[client.number.index()]]);
         self.clients.iter().filter(is_unfinished).map(|client| client.number)
     }
 
-    fn numbers(&self) -> impl Iterator<Item = ClientNo> + use<> {
-        (0..self.clients.len()).map(|index| ClientNo(index as u32))
+    fn numbers(&self) -> impl Iterator<Item = ClientIndex> + use<> {
+        (0..self.clients.len()).map(|index| ClientIndex(index as u32))
     }
 
     /// Runs `action` on a client, carries out its commands, and schedules its next timer.
     fn drive(
         &mut self,
         transport: &mut impl Transport,
-        number: ClientNo,
-        action: impl FnOnce(&mut Client, &mut ClientContext<'_>),
+        number: ClientIndex,
+        action: impl FnOnce(&mut SimClient, &mut ClientContext<'_>),
     ) {
         let client = &mut self.clients[number.index()];
         let store = &mut self.stores[self.store_of[number.index()]];
@@ -260,22 +260,22 @@ impl Clients {
         let mut deliveries = 0;
         for command in self.commands.drain(..) {
             match (&command, &mut self.meter) {
-                (Command::Open(conn, node), Some(meter)) => {
+                (ClientCommand::Open(conn, node), Some(meter)) => {
                     meter.on_open(transport.context().core_now(), *conn, number, *node);
                 }
-                (Command::Write(conn, bytes), Some(meter)) => {
+                (ClientCommand::Write(conn, bytes), Some(meter)) => {
                     meter.on_sent(transport.context().core_now(), *conn, bytes);
                 }
                 _ => {}
             }
             match command {
-                Command::Open(conn, node) => transport.open(conn, number, node),
-                Command::Write(conn, bytes) => transport.write(conn, bytes),
-                Command::Close(conn, orderly) => transport.close(conn, orderly),
-                Command::Reached(step, milestone) => {
+                ClientCommand::Open(conn, node) => transport.open(conn, number, node),
+                ClientCommand::Write(conn, bytes) => transport.write(conn, bytes),
+                ClientCommand::Close(conn, orderly) => transport.close(conn, orderly),
+                ClientCommand::Reached(step, milestone) => {
                     self.script.reached(transport.context(), step, milestone);
                 }
-                Command::Received(count) => {
+                ClientCommand::Received(count) => {
                     deliveries += 1;
                     self.script.received(transport.context(), number, count);
                 }
@@ -289,7 +289,7 @@ impl Clients {
         }
     }
 
-    fn schedule_timer(&mut self, context: &mut SimContext, number: ClientNo) {
+    fn schedule_timer(&mut self, context: &mut SimContext, number: ClientIndex) {
         let Some(deadline) = self.clients[number.index()].deadline() else { return };
         let (at, scheduled) = (deadline.max(context.core_now()), &mut self.timers[number.index()]);
         if scheduled.is_none_or(|scheduled| at < scheduled) {
@@ -300,7 +300,7 @@ impl Clients {
 
     /// The client that continues the session of client `number` once all faults have ended. Of the clients
     /// that share the session, it is the one that is connected to it, or else the first.
-    fn session_keeper(&self, number: ClientNo) -> ClientNo {
+    fn session_keeper(&self, number: ClientIndex) -> ClientIndex {
         let store = self.store_of[number.index()];
         let users = &self.users[store];
         let owner = users.iter().find(|user| self.clients[user.index()].owns(&self.stores[store]));
@@ -309,18 +309,18 @@ impl Clients {
 }
 
 /// An action that publishes `spec` `times` times. It is a separate function because a closure within the
-/// generic [`Clients::drive`] would instantiate `drive` recursively without end.
-fn publish_times(spec: PublishSpec, times: u32) -> impl FnOnce(&mut Client, &mut ClientContext<'_>) {
+/// generic [`SimClients::drive`] would instantiate `drive` recursively without end.
+fn publish_times(spec: PublishSpec, times: u32) -> impl FnOnce(&mut SimClient, &mut ClientContext<'_>) {
     move |client, cx| (0..times).for_each(|_| client.publish(cx, &spec, None))
 }
 
 /// Maps each client to the index of its session store. Clients with the same client identifier share the
 /// store of the first of them. A client without an identifier, or with another user's identifier, has its own
 /// store.
-fn assign_stores<'a>(scenario: &'a Scenario, other_user_clients: &BTreeSet<ClientNo>) -> Vec<usize> {
+fn assign_stores<'a>(scenario: &'a Scenario, other_user_clients: &BTreeSet<ClientIndex>) -> Vec<usize> {
     let mut first: BTreeMap<&'a str, usize> = BTreeMap::new();
     let store = |(index, spec): (usize, &'a ClientSpec)| {
-        let is_alone = spec.client_id.is_empty() || other_user_clients.contains(&ClientNo(index as u32));
+        let is_alone = spec.client_id.is_empty() || other_user_clients.contains(&ClientIndex(index as u32));
         if is_alone { index } else { *first.entry(&spec.client_id).or_insert(index) }
     };
     scenario.clients.iter().enumerate().map(store).collect()

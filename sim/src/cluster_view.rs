@@ -10,7 +10,7 @@ pub(crate) struct ClusterView {
     /// The node that last reported to lead each shard.
     pub(crate) leaders: BTreeMap<ShardId, NodeId>,
     /// The feature level and the member list that each running member reports.
-    pub(crate) directories: BTreeMap<NodeId, (FeatureLevel, Vec<NodeId>)>,
+    pub(crate) metadata_versions: BTreeMap<NodeId, (FeatureLevel, Vec<NodeId>)>,
 }
 
 impl ClusterView {
@@ -36,6 +36,6 @@ impl ClusterView {
     /// shard is led by its preferred leader.
     pub(crate) fn is_settled(&self, scenario: &Scenario) -> bool {
         (!scenario.phases.until_led || self.leaders == scenario.leaders())
-            && self.directories.values().all(|(level, _)| *level == FeatureLevel::NEWEST)
+            && self.metadata_versions.values().all(|(level, _)| *level == FeatureLevel::NEWEST)
     }
 }

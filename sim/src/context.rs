@@ -1,14 +1,14 @@
 //! The events that the broker's simulation schedules, and the simulation context that queues them.
 
-use crate::history::{ClientNo, What};
+use crate::history::{ClientIndex, EventKind};
 use crate::scenario::StepId;
 use crate::time;
 use broker_core::ids::ConnId;
 use broker_core::time::{Duration, Instant};
-use sans_io_sim::world::Context;
+use sans_io_sim::world::WorldContext;
 
 /// The engine's time, event queue, history and trace.
-pub(crate) type SimContext = Context<SimEvent, What>;
+pub(crate) type SimContext = WorldContext<SimEvent, EventKind>;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum SimEvent {
@@ -48,19 +48,19 @@ pub(crate) enum NodeEvent {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ClientEvent {
-    Timer(ClientNo),
+    Timer(ClientIndex),
     /// A step of the scenario's script is due.
     Step(StepId),
 }
 
 /// Reads the time and schedules events with the broker core's `Instant` instead of the simulation engine's.
-pub(crate) trait CoreTime {
+pub(crate) trait CoreClock {
     fn core_now(&self) -> Instant;
     fn schedule_at(&mut self, at: Instant, event: SimEvent);
     fn schedule_in(&mut self, delay: Duration, event: SimEvent);
 }
 
-impl CoreTime for SimContext {
+impl CoreClock for SimContext {
     fn core_now(&self) -> Instant {
         time::to_core(self.now())
     }

@@ -1,6 +1,6 @@
 //! The history of a run, as its clients observed it. It is the only input of the checkers.
 //!
-//! These types are the MQTT view of the engine's history, [`sans_io_sim::world::History`]. The
+//! These types are the MQTT view of the engine's history, [`sans_io_sim::world::WorldHistory`]. The
 //! engine records the run, and its entries are converted into [`Record`]s when the run ends.
 //!
 //! Records are in chronological order. A packet counts as received when the client *processed* it.
@@ -18,15 +18,15 @@ mod socket;
 mod state_violation;
 
 pub use admin::AdminEvent;
-pub use backup::{BackupEvent, Damage, ReportedLosses, RestoreRun, SalvageReport};
-pub use bridge::{BridgeEvent, DeadLetterFate};
+pub use backup::{BackupEvent, DamagedRange, ReportedLosses, RestoreRun, SalvageReport};
+pub use bridge::{BridgeEvent, DeadLetterAction};
 #[doc(hidden)]
 pub use display::group_name;
 pub use packet::{
-    Ack, ConnAck, Connect, Disconnect, Granted, Packet, Publish, Qos, Subscribe, Subscription, Tag,
+    Ack, AckReasons, ConnAck, Connect, Disconnect, MessageId, Packet, Publish, QoS, Subscribe, Subscription,
     Unsubscribe, Version, Will,
 };
-pub use socket::Socket;
+pub use socket::SocketTimes;
 pub use state_violation::{StateInvariant, StateViolation};
 
 use broker_core::FeatureLevel;
@@ -44,16 +44,16 @@ pub const HEALTH_SAMPLE_PERIOD: Duration = Duration::from_millis(500);
 /// A client of the scenario, identified by its position in `Scenario::clients`. Several clients may
 /// share one MQTT client identifier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct ClientNo(pub u32);
+pub struct ClientIndex(pub u32);
 
-impl ClientNo {
+impl ClientIndex {
     /// The client's number as an index into the scenario's list of clients.
     pub const fn index(self) -> usize {
         self.0 as usize
     }
 }
 
-impl fmt::Display for ClientNo {
+impl fmt::Display for ClientIndex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "c{}", self.0)
     }
@@ -83,17 +83,17 @@ pub struct Record {
     /// a node's own clock may run at another rate.
     pub at: Instant,
     /// The event.
-    pub what: What,
+    #[serde(rename = "what")]
+    pub kind: EventKind,
 }
 
 /// A history event. Connection numbers are unique within a run.
-#[doc(alias("Event", "HistoryEvent"))]
 #[derive(Clone, Debug, Serialize)]
-pub enum What {
+pub enum EventKind {
     /// A client opened a connection. It has not sent CONNECT yet.
     Opened {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
         /// The new connection.
         conn: ConnId,
         /// The node.
@@ -102,16 +102,16 @@ pub enum What {
     /// A connection ended, as the client saw it.
     Closed {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
         /// The connection.
         conn: ConnId,
         /// The party that closed the connection.
-        by: Closer,
+        by: ClosedBy,
     },
     /// A client sent a packet: all of its bytes were written to the connection.
     Sent {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
         /// The connection.
         conn: ConnId,
         /// The packet.
@@ -122,7 +122,7 @@ pub enum What {
     /// that is a retransmission, not a second delivery.
     Received {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
         /// The connection.
         conn: ConnId,
         /// The packet.
@@ -131,20 +131,20 @@ pub enum What {
     /// A client's process died. Its operating system resets its connections.
     ClientDown {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
         /// Whether the client's session store survives. The store holds the in-flight exchanges of
         /// both directions.
         keeps_session: bool,
     },
-    /// A client process restarted after [`What::ClientDown`].
+    /// A client process restarted after [`EventKind::ClientDown`].
     ClientUp {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
     },
     /// A client received bytes that are not a valid packet. This is a broker bug under any fault.
     Undecodable {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
         /// The connection.
         conn: ConnId,
         /// The error message of the client's codec.
@@ -182,7 +182,7 @@ pub enum What {
         /// The node.
         node: NodeId,
         /// The reason.
-        why: NodeDown,
+        why: DownReason,
     },
     /// A node has a link to another node. The node reports this itself.
     PeerUp {
@@ -213,7 +213,7 @@ pub enum What {
     End {
         /// The clients that still had pending work, such as an unacknowledged packet or a
         /// connection that they could not establish. Empty if all clients were quiescent.
-        restless: Vec<ClientNo>,
+        restless: Vec<ClientIndex>,
     },
     /// An internal event of a broker node. Clients cannot observe it, and histories of third-party
     /// brokers have none.
@@ -239,7 +239,7 @@ pub enum What {
     /// The simulator found a violated invariant in the nodes' internal state. A run records at most one.
     StateViolation(Box<StateViolation>),
     /// Marks a history from the simulator, whose times are exact: every delay comes from the scenario or from
-    /// a timer of the broker. Recorded once, just before [`What::End`].
+    /// a timer of the broker. Recorded once, just before [`EventKind::End`].
     ExactTiming,
     /// The progress of the operator's backup.
     Backup(BackupEvent),
@@ -247,7 +247,7 @@ pub enum What {
     /// not process it.
     Ignored {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
         /// The older connection.
         conn: ConnId,
         /// The packet.
@@ -266,13 +266,13 @@ pub enum What {
         bytes: u64,
     },
     /// The node's end of each client connection. Only the simulator records this, once, before
-    /// [`What::ExactTiming`].
-    Sockets(BTreeMap<ConnId, Socket>),
+    /// [`EventKind::ExactTiming`].
+    Sockets(BTreeMap<ConnId, SocketTimes>),
 }
 
 /// The party that closed a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Closer {
+pub enum ClosedBy {
     /// The client closed the connection, with or without a DISCONNECT.
     Client,
     /// The broker closed the connection gracefully: all data that it had sent was delivered.
@@ -283,7 +283,7 @@ pub enum Closer {
 
 /// Why a node went down.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum NodeDown {
+pub enum DownReason {
     /// The process was killed. Writes that the operating system had accepted survive.
     Killed,
     /// The host lost power. Unsynced writes are lost, torn or reordered.
@@ -301,40 +301,40 @@ impl History {
     ///
     /// # Panics
     /// If time runs backwards.
-    pub fn push(&mut self, at: Instant, what: What) {
+    pub fn push(&mut self, at: Instant, kind: EventKind) {
         assert!(
             self.records.last().is_none_or(|last| last.at <= at),
             "history records must be in chronological order"
         );
-        self.records.push(Record { at, what });
+        self.records.push(Record { at, kind });
     }
 
     /// The records that concern `client`.
-    pub fn of_client(&self, client: ClientNo) -> impl Iterator<Item = &Record> {
-        self.records.iter().filter(move |record| record.what.client() == Some(client))
+    pub fn of_client(&self, client: ClientIndex) -> impl Iterator<Item = &Record> {
+        self.records.iter().filter(move |record| record.kind.client() == Some(client))
     }
 
     /// The broker's own events. Empty for a third-party broker.
     pub fn events(&self) -> impl Iterator<Item = (Instant, NodeId, &Event)> {
-        self.records.iter().filter_map(|record| match &record.what {
-            What::Broker { node, event } => Some((record.at, *node, event)),
+        self.records.iter().filter_map(|record| match &record.kind {
+            EventKind::Broker { node, event } => Some((record.at, *node, event)),
             _ => None,
         })
     }
 }
 
-impl What {
+impl EventKind {
     /// The client that the record concerns.
-    pub fn client(&self) -> Option<ClientNo> {
+    pub fn client(&self) -> Option<ClientIndex> {
         match self {
-            What::Opened { client, .. }
-            | What::Closed { client, .. }
-            | What::Sent { client, .. }
-            | What::Received { client, .. }
-            | What::Ignored { client, .. }
-            | What::ClientDown { client, .. }
-            | What::ClientUp { client }
-            | What::Undecodable { client, .. } => Some(*client),
+            EventKind::Opened { client, .. }
+            | EventKind::Closed { client, .. }
+            | EventKind::Sent { client, .. }
+            | EventKind::Received { client, .. }
+            | EventKind::Ignored { client, .. }
+            | EventKind::ClientDown { client, .. }
+            | EventKind::ClientUp { client }
+            | EventKind::Undecodable { client, .. } => Some(*client),
             _ => None,
         }
     }
@@ -342,12 +342,12 @@ impl What {
     /// The connection that the record concerns, as the client saw it.
     pub fn conn(&self) -> Option<ConnId> {
         match self {
-            What::Opened { conn, .. }
-            | What::Closed { conn, .. }
-            | What::Sent { conn, .. }
-            | What::Received { conn, .. }
-            | What::Ignored { conn, .. }
-            | What::Undecodable { conn, .. } => Some(*conn),
+            EventKind::Opened { conn, .. }
+            | EventKind::Closed { conn, .. }
+            | EventKind::Sent { conn, .. }
+            | EventKind::Received { conn, .. }
+            | EventKind::Ignored { conn, .. }
+            | EventKind::Undecodable { conn, .. } => Some(*conn),
             _ => None,
         }
     }

@@ -11,25 +11,25 @@
 //!
 //! ```
 //! use broker_core::time::Instant;
-//! use sim::history::{Qos, Version};
-//! use sim::scenario::{Action, ClientSpec, PublishSpec, Scenario, When};
-//! use sim::{Production, RunOptions};
+//! use sim::history::{QoS, Version};
+//! use sim::scenario::{Action, ClientSpec, PublishSpec, Scenario, Trigger};
+//! use sim::{CoreFactory, RunOptions};
 //!
 //! let mut scenario = Scenario::single_node("example", 7);
 //! let client = scenario.client(ClientSpec::durable("sensor", Version::V5));
-//! let publish = Action::Publish(PublishSpec::new("temperature", Qos::AtLeastOnce));
-//! scenario.step(When::At(Instant::from_millis(100)), client, publish);
+//! let publish = Action::Publish(PublishSpec::new("temperature", QoS::AtLeastOnce));
+//! scenario.step(Trigger::At(Instant::from_millis(100)), client, publish);
 //!
-//! let outcome = sim::run(&scenario, &Production, RunOptions::default());
+//! let outcome = sim::run(&scenario, &CoreFactory, RunOptions::default());
 //! assert_eq!(outcome.stats.published, 1);
-//! assert_eq!(outcome.trace, sim::run(&scenario, &Production, RunOptions::default()).trace);
+//! assert_eq!(outcome.trace, sim::run(&scenario, &CoreFactory, RunOptions::default()).trace);
 //! ```
 
 mod backup;
+mod broker_factory;
 mod client;
 mod clients;
 mod cluster_view;
-pub mod conductor;
 mod context;
 pub mod disk;
 pub mod history;
@@ -39,22 +39,22 @@ pub mod measure;
 mod monitor;
 mod nemesis;
 mod node;
-mod opener;
 mod operator;
 mod run;
 pub mod scenario;
+pub mod scenario_driver;
 mod script;
 mod system;
 mod time;
 mod trace;
 mod world_config;
 
+pub use broker_factory::{BrokerFactory, CoreFactory};
 #[doc(hidden)]
-pub use markers::{Observer, Reach};
-pub use opener::{Opener, Production};
+pub use markers::{MarkerCounts, ProbeObserver};
 #[doc(hidden)]
 pub use run::{ObservedRun, run_guided, run_measured, run_observed, run_probed};
-pub use run::{Outcome, RunOptions, Stats, run};
+pub use run::{RunOptions, RunOutcome, RunStats, run};
 pub use sans_io_sim::panics;
 pub use sans_io_sim::world::TraceHash;
 pub use trace::TraceEvent;

@@ -3,12 +3,12 @@
 
 mod observer;
 
-pub use observer::Observer;
+pub use observer::ProbeObserver;
 
 use crate::scenario::FaultKind;
 use broker_core::ids::NodeId;
-use broker_core::internal::markers::{BuggifyPoint, Hooks, Marker, Variant};
-use broker_core::internal::probe::Probe;
+use broker_core::internal::markers::{BuggifyPoint, CoveredVariant, Marker, SimulationHooks};
+use broker_core::internal::probe::ProbeEvent;
 use broker_core::time::Instant;
 use sans_io_sim::Rng;
 use sans_io_sim::fault::FaultId;
@@ -20,13 +20,13 @@ use std::rc::Rc;
 
 /// How often a run reached each coverage marker and variant, and took the rare path at each buggify point.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reach {
+pub struct MarkerCounts {
     markers: Vec<u32>,
     buggified: Vec<u32>,
     variants: Vec<u32>,
 }
 
-impl Reach {
+impl MarkerCounts {
     /// How often the run reached `marker`.
     pub fn of_marker(&self, marker: Marker) -> u32 {
         self.markers[marker as usize]
@@ -37,24 +37,24 @@ impl Reach {
         self.buggified[point as usize]
     }
 
-    /// How often the run reached the variant with this index in [`Variant::ALL`].
+    /// How often the run reached the variant with this index in [`CoveredVariant::ALL`].
     pub fn of_variant(&self, index: usize) -> u32 {
         self.variants[index]
     }
 }
 
-impl Default for Reach {
+impl Default for MarkerCounts {
     fn default() -> Self {
-        Reach {
+        MarkerCounts {
             markers: vec![0; Marker::ALL.len()],
             buggified: vec![0; BuggifyPoint::ALL.len()],
-            variants: vec![0; Variant::ALL.len()],
+            variants: vec![0; CoveredVariant::ALL.len()],
         }
     }
 }
 
 /// An active [`FaultKind::Buggify`].
-struct EnabledPoint {
+struct ActiveBuggifyPoint {
     point: BuggifyPoint,
     node: Option<NodeId>,
     one_in: u32,
@@ -68,19 +68,19 @@ pub(crate) struct CoreHooks {
     node: Cell<Option<NodeId>>,
     /// The distinct coverage markers that the running node has reached since [`CoreHooks::enter`].
     latest: RefCell<Vec<Marker>>,
-    reach: RefCell<Reach>,
-    enabled: RefCell<BTreeMap<FaultId, EnabledPoint>>,
+    reach: RefCell<MarkerCounts>,
+    enabled: RefCell<BTreeMap<FaultId, ActiveBuggifyPoint>>,
     /// The message of the first internal consistency check that has failed in a broker core since
     /// [`CoreHooks::take_failed_audit`].
     failed_audit: RefCell<Option<String>>,
     /// The time of the event that the node is handling.
     now: Cell<Instant>,
     /// Receives the nodes' trace events. Set only while a failed run is replayed to explain the failure.
-    observer: Option<Rc<RefCell<dyn Observer>>>,
+    observer: Option<Rc<RefCell<dyn ProbeObserver>>>,
 }
 
 impl CoreHooks {
-    pub(crate) fn with_observer(observer: Rc<RefCell<dyn Observer>>) -> Self {
+    pub(crate) fn with_observer(observer: Rc<RefCell<dyn ProbeObserver>>) -> Self {
         CoreHooks { observer: Some(observer), ..CoreHooks::default() }
     }
 
@@ -107,12 +107,12 @@ impl CoreHooks {
         self.failed_audit.take()
     }
 
-    pub(crate) fn take_reach(&self) -> Reach {
+    pub(crate) fn take_reach(&self) -> MarkerCounts {
         self.reach.take()
     }
 
     /// Adds the variants that a second run, such as the restore of a backup, has reached.
-    pub(crate) fn add_variants(&self, other: &Reach) {
+    pub(crate) fn add_variants(&self, other: &MarkerCounts) {
         let mut reach = self.reach.borrow_mut();
         reach.variants.iter_mut().zip(&other.variants).for_each(|(count, more)| *count += more);
     }
@@ -124,7 +124,7 @@ impl CoreHooks {
         if phase == FaultPhase::Started {
             // The random stream does not depend on the fault's id, which a shrinker may change.
             let rng = Rng::from_seed(seed).fork(&format!("{} {}", point.name(), now.as_nanos()));
-            self.enabled.borrow_mut().insert(id, EnabledPoint { point, node, one_in, rng });
+            self.enabled.borrow_mut().insert(id, ActiveBuggifyPoint { point, node, one_in, rng });
         } else {
             self.enabled.borrow_mut().remove(&id);
         }
@@ -137,7 +137,7 @@ impl CoreHooks {
     }
 }
 
-impl Hooks for CoreHooks {
+impl SimulationHooks for CoreHooks {
     fn reach(&self, marker: Marker) {
         self.reach.borrow_mut().markers[marker as usize] += 1;
         let mut latest = self.latest.borrow_mut();
@@ -166,7 +166,7 @@ impl Hooks for CoreHooks {
 
     fn record(&self, probe: Box<dyn Any>) {
         if let Some((observer, node)) = self.observer.as_ref().zip(self.node.get()) {
-            let probe = probe.downcast::<Probe>().expect("the macro `probe!` reports only this type");
+            let probe = probe.downcast::<ProbeEvent>().expect("the macro `probe!` reports only this type");
             observer.borrow_mut().on_probe(self.now.get(), node, *probe);
         }
     }

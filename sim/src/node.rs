@@ -20,8 +20,8 @@ mod trace;
 
 pub(crate) use commands::QueuedCommand;
 pub(crate) use context::NodeContext;
-pub(crate) use cpu::Cpu;
+pub(crate) use cpu::SimCpu;
 pub(crate) use directory_copy::DirectoryCopy;
 pub(crate) use enhanced_auth::AUTH_METHOD;
-pub(crate) use logins::Logins;
+pub(crate) use logins::LoginModel;
 pub(crate) use process::Process;

@@ -1,9 +1,9 @@
 //! The cluster's operator, who requests membership changes one at a time and retries each request
 //! until a node answers.
 
-use crate::scenario::{AdminCommand, FaultKind};
+use crate::scenario::{FaultKind, OperatorCommand};
 use broker_core::Input;
-use broker_core::membership::{Change, Member};
+use broker_core::membership::{Member, MemberChange};
 use broker_core::time::Duration;
 use sans_io_sim::world::FaultPhase;
 use std::collections::VecDeque;
@@ -12,30 +12,30 @@ use std::collections::VecDeque;
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
 
 #[derive(Debug, Default)]
-pub(crate) struct Operator {
+pub(crate) struct SimOperator {
     /// The changes that have no answer yet. The first one is in progress.
-    pending: VecDeque<Change>,
+    pending: VecDeque<MemberChange>,
     /// The number of the latest request.
     request: u64,
 }
 
-impl Operator {
+impl SimOperator {
     /// Queues the membership change, if any, that the start or the end of this fault requires. Returns
     /// whether the operator should send a request now.
     pub(crate) fn on_fault(&mut self, kind: &FaultKind, phase: FaultPhase) -> bool {
         let change = match (phase, kind) {
             (FaultPhase::Started, &FaultKind::Join { node }) => {
-                Change::Join { node, member: Member::plain(node, "") }
+                MemberChange::Join { node, member: Member::plain(node, "") }
             }
-            (FaultPhase::Started, &FaultKind::Leave { node }) => Change::Leave(node),
-            (FaultPhase::Started, &FaultKind::Drain { node }) => Change::Drain(node),
-            (FaultPhase::Ended, &FaultKind::Drain { node }) => Change::Serve(node),
+            (FaultPhase::Started, &FaultKind::Leave { node }) => MemberChange::Leave(node),
+            (FaultPhase::Started, &FaultKind::Drain { node }) => MemberChange::Drain(node),
+            (FaultPhase::Ended, &FaultKind::Drain { node }) => MemberChange::Serve(node),
             (FaultPhase::Started, &FaultKind::Replace { old, new, .. }) => {
-                Change::Replace { old, new, address: String::new() }
+                MemberChange::Replace { old, new, address: String::new() }
             }
-            (FaultPhase::Started, &FaultKind::SetReplicas { replicas }) => Change::Replicas(replicas),
-            (FaultPhase::Started, &FaultKind::Admin { node, command: AdminCommand::SetAddress }) => {
-                Change::Address { node, address: format!("moved-{}:1", self.request) }
+            (FaultPhase::Started, &FaultKind::SetReplicas { replicas }) => MemberChange::Replicas(replicas),
+            (FaultPhase::Started, &FaultKind::Admin { node, command: OperatorCommand::SetAddress }) => {
+                MemberChange::Address { node, address: format!("moved-{}:1", self.request) }
             }
             _ => return false,
         };

@@ -1,13 +1,13 @@
 //! Running a scenario.
 
 use crate::backup::target_scenario;
-use crate::client::Store;
-use crate::context::{CoreTime, SimContext};
-use crate::history::{BackupEvent, FaultId, History, NodeDown, Packet, Record, RestoreRun, What};
-use crate::markers::{CoreHooks, Observer, Reach};
-use crate::measure::{Environment, Measurements};
+use crate::broker_factory::{BrokerFactory, CoreFactory};
+use crate::client::SessionStore;
+use crate::context::{CoreClock, SimContext};
+use crate::history::{BackupEvent, DownReason, EventKind, FaultId, History, Packet, Record, RestoreRun};
+use crate::markers::{CoreHooks, MarkerCounts, ProbeObserver};
+use crate::measure::{MeasurementEnvironment, Measurements};
 use crate::nemesis::BrokerNemesis;
-use crate::opener::{Opener, Production};
 use crate::scenario::Scenario;
 use crate::system::BrokerSystem;
 use crate::time;
@@ -17,7 +17,7 @@ use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::markers::{install, lower_thresholds, with_election_ticks};
 use broker_core::time::Instant;
 use sans_io_sim::disk::CrashModel;
-use sans_io_sim::world::{Ending, Entry, HistoryEvent, Run, TraceHash, World};
+use sans_io_sim::world::{HistoryEntry, HistoryEvent, RunEnd, TraceHash, World, WorldRun};
 use sans_io_sim::{Node, StopReason};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -47,7 +47,7 @@ impl Default for RunOptions {
 
 /// The result of a run.
 #[derive(Clone, Debug)]
-pub struct Outcome {
+pub struct RunOutcome {
     /// The history, as the clients observed it.
     pub history: History,
     /// The hash of the run's trace.
@@ -58,14 +58,14 @@ pub struct Outcome {
     /// for each shard.
     pub states: BTreeMap<NodeId, BTreeMap<ShardId, String>>,
     /// The statistics of the run.
-    pub stats: Stats,
+    pub stats: RunStats,
     /// The reason why the run crashed: the broker's panic message, or a report of a livelock.
     pub crash: Option<String>,
 }
 
 /// The statistics of the run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stats {
+pub struct RunStats {
     /// Events of the trace.
     pub events: u64,
     /// Simulated time that passed, in milliseconds.
@@ -82,23 +82,23 @@ pub struct Stats {
     pub frame_bytes: u64,
 }
 
-impl Outcome {
+impl RunOutcome {
     /// Converts the engine's result.
-    pub(crate) fn from_engine(scenario: &Scenario, run: Run<What>, crash: Option<String>) -> Self {
+    pub(crate) fn from_engine(scenario: &Scenario, run: WorldRun<EventKind>, crash: Option<String>) -> Self {
         let records: Vec<Record> =
             run.history.into_iter().filter_map(|entry| to_record(scenario, entry)).collect();
         let mut stats =
-            Stats { events: run.trace_len, simulated_ms: run.end.as_millis(), ..Stats::default() };
+            RunStats { events: run.trace_len, simulated_ms: run.end.as_millis(), ..RunStats::default() };
         for record in &records {
-            match &record.what {
-                What::Opened { .. } => stats.connections += 1,
-                What::Sent { packet: Packet::Publish(_), .. } => stats.published += 1,
-                What::Received { packet: Packet::Publish(_), .. } => stats.delivered += 1,
+            match &record.kind {
+                EventKind::Opened { .. } => stats.connections += 1,
+                EventKind::Sent { packet: Packet::Publish(_), .. } => stats.published += 1,
+                EventKind::Received { packet: Packet::Publish(_), .. } => stats.delivered += 1,
                 _ => {}
             }
         }
         let events = run.trace.map(|events| events.into_iter().map(TraceEvent::from).collect());
-        Outcome {
+        RunOutcome {
             history: History { records },
             trace: run.hash,
             events,
@@ -109,41 +109,41 @@ impl Outcome {
     }
 }
 
-/// Converts an entry of the engine's history. Returns `None` if [`What`] has no variant for it.
-fn to_record(scenario: &Scenario, entry: Entry<What>) -> Option<Record> {
+/// Converts an entry of the engine's history. Returns `None` if [`EventKind`] has no variant for it.
+fn to_record(scenario: &Scenario, entry: HistoryEntry<EventKind>) -> Option<Record> {
     let id = |node: Node| scenario.topology.nodes[node.0].node;
     let what = match entry.event {
         HistoryEvent::System(what) => what,
-        HistoryEvent::NodeUp(node) => What::NodeUp { node: id(node) },
+        HistoryEvent::NodeUp(node) => EventKind::NodeUp { node: id(node) },
         HistoryEvent::NodeDown(node, reason) => {
             let why = match reason {
-                StopReason::Killed => NodeDown::Killed,
-                StopReason::PowerLost => NodeDown::PowerLost,
-                StopReason::Halted(error) => NodeDown::DiskFailed(error),
-                StopReason::Panicked(message) => NodeDown::Panicked(message),
-                StopReason::Stopped => NodeDown::Stopped,
+                StopReason::Killed => DownReason::Killed,
+                StopReason::PowerLost => DownReason::PowerLost,
+                StopReason::Halted(error) => DownReason::DiskFailed(error),
+                StopReason::Panicked(message) => DownReason::Panicked(message),
+                StopReason::Stopped => DownReason::Stopped,
                 other => unreachable!("a broker process does not end with {other:?}"),
             };
-            What::NodeDown { node: id(node), why }
+            EventKind::NodeDown { node: id(node), why }
         }
-        HistoryEvent::NodeRefused(node, why) => What::NodeRefused { node: id(node), why },
-        HistoryEvent::LinkUp(node, peer) => What::PeerUp { node: id(node), peer: id(peer) },
-        HistoryEvent::LinkDown(node, peer) => What::PeerDown { node: id(node), peer: id(peer) },
-        HistoryEvent::FaultStarted(fault, _) => What::FaultStarted { fault: FaultId(fault.0) },
-        HistoryEvent::FaultEnded(fault) => What::FaultEnded { fault: FaultId(fault.0) },
-        HistoryEvent::Healed => What::Healed,
+        HistoryEvent::NodeRefused(node, why) => EventKind::NodeRefused { node: id(node), why },
+        HistoryEvent::LinkUp(node, peer) => EventKind::PeerUp { node: id(node), peer: id(peer) },
+        HistoryEvent::LinkDown(node, peer) => EventKind::PeerDown { node: id(node), peer: id(peer) },
+        HistoryEvent::FaultStarted(fault, _) => EventKind::FaultStarted { fault: FaultId(fault.0) },
+        HistoryEvent::FaultEnded(fault) => EventKind::FaultEnded { fault: FaultId(fault.0) },
+        HistoryEvent::Healed => EventKind::Healed,
         _ => return None,
     };
-    Some(Record { at: time::to_core(entry.at), what })
+    Some(Record { at: time::to_core(entry.at), kind: what })
 }
 
-/// Runs `scenario` on cores that `opener` opens. The same scenario always gives exactly the same
+/// Runs `scenario` on cores that `factory` opens. The same scenario always gives exactly the same
 /// outcome.
 ///
 /// # Panics
 /// If the scenario has no node, or refers to a client or a node that it does not have.
-pub fn run(scenario: &Scenario, opener: &dyn Opener, options: RunOptions) -> Outcome {
-    simulate(scenario, opener, options, Extras::default()).0
+pub fn run(scenario: &Scenario, factory: &dyn BrokerFactory, options: RunOptions) -> RunOutcome {
+    simulate(scenario, factory, options, RunExtras::default()).0
 }
 
 /// A run's outcome, with the scenario that replays it and the instrumented code locations that it reached.
@@ -153,23 +153,23 @@ pub struct ObservedRun {
     /// [`run`] gives the same outcome for this scenario.
     pub scenario: Scenario,
     /// The result.
-    pub outcome: Outcome,
+    pub outcome: RunOutcome,
     /// The coverage markers and fault injection (buggify) points in the broker that the run reached.
-    pub reach: Reach,
+    pub reach: MarkerCounts,
 }
 
 /// Like [`run`], and also counts how often the broker reaches each `marker!` in its code.
-pub fn run_observed(scenario: Scenario, opener: &dyn Opener, options: RunOptions) -> ObservedRun {
-    let (outcome, reach, _) = simulate(&scenario, opener, options, Extras::default());
+pub fn run_observed(scenario: Scenario, factory: &dyn BrokerFactory, options: RunOptions) -> ObservedRun {
+    let (outcome, reach, _) = simulate(&scenario, factory, options, RunExtras::default());
     ObservedRun { scenario, outcome, reach }
 }
 
 /// Like [`run_observed`], with a nemesis that adds faults and steps to the scenario while it runs. These are
 /// deterministic: they depend only on the scenario and the broker code.
-pub fn run_guided(mut scenario: Scenario, opener: &dyn Opener, options: RunOptions) -> ObservedRun {
+pub fn run_guided(mut scenario: Scenario, factory: &dyn BrokerFactory, options: RunOptions) -> ObservedRun {
     let nemesis = BrokerNemesis::new(&mut scenario);
     let (outcome, reach, nemesis) =
-        simulate(&scenario, opener, options, Extras { nemesis: Some(nemesis), ..Extras::default() });
+        simulate(&scenario, factory, options, RunExtras { nemesis: Some(nemesis), ..RunExtras::default() });
     nemesis.expect("the run returns its nemesis").add_injections_to(&mut scenario);
     ObservedRun { scenario, outcome, reach }
 }
@@ -178,46 +178,46 @@ pub fn run_guided(mut scenario: Scenario, opener: &dyn Opener, options: RunOptio
 /// does not change the run.
 pub fn run_probed(
     scenario: &Scenario,
-    opener: &dyn Opener,
+    factory: &dyn BrokerFactory,
     options: RunOptions,
-    observer: Rc<RefCell<dyn Observer>>,
-) -> Outcome {
+    observer: Rc<RefCell<dyn ProbeObserver>>,
+) -> RunOutcome {
     let hooks = Rc::new(CoreHooks::with_observer(observer));
-    simulate(scenario, opener, options, Extras { hooks, ..Extras::default() }).0
+    simulate(scenario, factory, options, RunExtras { hooks, ..RunExtras::default() }).0
 }
 
 /// Runs `scenario` in `environment`, to [measure](crate::measure) its performance.
 pub fn run_measured(
     scenario: &Scenario,
-    environment: &Environment,
+    environment: &MeasurementEnvironment,
     options: RunOptions,
-) -> (Outcome, Measurements) {
+) -> (RunOutcome, Measurements) {
     let mut measurements = Measurements::default();
-    let extras = Extras { measured: Some((environment, &mut measurements)), ..Extras::default() };
-    let run = || simulate(scenario, &Production, options, extras).0;
+    let extras = RunExtras { measured: Some((environment, &mut measurements)), ..RunExtras::default() };
+    let run = || simulate(scenario, &CoreFactory, options, extras).0;
     (with_election_ticks(environment.election_ticks, run), measurements)
 }
 
 /// The optional parts of a run.
 #[derive(Default)]
-struct Extras<'a> {
-    measured: Option<(&'a Environment, &'a mut Measurements)>,
+struct RunExtras<'a> {
+    measured: Option<(&'a MeasurementEnvironment, &'a mut Measurements)>,
     nemesis: Option<BrokerNemesis>,
     hooks: Rc<CoreHooks>,
     /// The file that the run restores.
     backup: Option<Vec<u8>>,
     /// Session stores from an earlier run, which the clients at the same indices start with.
-    stores: Vec<Store>,
+    stores: Vec<SessionStore>,
 }
 
 /// Runs `scenario`. Returns the outcome, the coverage markers and fault injection (buggify) points that the
 /// broker reached, and the nemesis.
 fn simulate(
     scenario: &Scenario,
-    opener: &dyn Opener,
+    factory: &dyn BrokerFactory,
     options: RunOptions,
-    extras: Extras<'_>,
-) -> (Outcome, Reach, Option<BrokerNemesis>) {
+    extras: RunExtras<'_>,
+) -> (RunOutcome, MarkerCounts, Option<BrokerNemesis>) {
     let mut config = world_config(scenario);
     config.end_at = options.until.map_or(config.end_at, |until| time::to_engine(until).min(config.end_at));
     config.reseed = options.reseed.map(|(at, seed)| (time::to_engine(at), seed));
@@ -226,7 +226,7 @@ fn simulate(
     let nodes = config.nodes.len();
     let mut world = World::new(config);
     (0..nodes).for_each(|node| world.host(Node(node)).disk.set_crash_model(CrashModel::HARSH));
-    let mut system = BrokerSystem::new(scenario, opener, &mut world.context);
+    let mut system = BrokerSystem::new(scenario, factory, &mut world.context);
     let is_target = extras.backup.is_some();
     (system.nemesis, system.hooks, system.backup.input) = (extras.nemesis, extras.hooks, extras.backup);
     system.clients.adopt(extras.stores);
@@ -242,22 +242,24 @@ fn simulate(
     }
     let _installed = extras.measured.is_none().then(|| install(system.hooks.clone()));
     let mut crash = match world.run(&mut system) {
-        Ending::Panic(_, message) => Some(message),
-        Ending::Livelock => Some("livelock: the run has exceeded its limit of events".to_owned()),
+        RunEnd::Panic(_, message) => Some(message),
+        RunEnd::Livelock => Some("livelock: the run has exceeded its limit of events".to_owned()),
         _ => None,
     };
     system.finish(&mut world.context);
     if crash.is_none() && !is_target {
-        crash = restore(scenario, opener, &mut system, &mut world.context);
+        crash = restore(scenario, factory, &mut system, &mut world.context);
     }
-    world.context.record(What::End { restless: system.unfinished_clients() });
-    let mut outcome = Outcome::from_engine(scenario, world.finish(), crash);
+    world.context.record(EventKind::End { restless: system.unfinished_clients() });
+    let mut outcome = RunOutcome::from_engine(scenario, world.finish(), crash);
     // Inserts these records here and not through the engine, so that they do not change the trace hash.
     let records = &mut outcome.history.records;
-    if let Some(end) = records.last().filter(|record| matches!(record.what, What::End { .. })) {
+    if let Some(end) = records.last().filter(|record| matches!(record.kind, EventKind::End { .. })) {
         let (at, index) = (end.at, records.len() - 1);
-        records
-            .splice(index..index, [system.take_sockets(), What::ExactTiming].map(|what| Record { at, what }));
+        records.splice(
+            index..index,
+            [system.take_sockets(), EventKind::ExactTiming].map(|kind| Record { at, kind }),
+        );
     }
     (outcome.stats.frames, outcome.stats.frame_bytes) = (system.frames, system.frame_bytes);
     if let Some((_, measurements)) = extras.measured {
@@ -273,7 +275,7 @@ fn simulate(
 /// Returns the error message if that run crashed.
 fn restore(
     source: &Scenario,
-    opener: &dyn Opener,
+    factory: &dyn BrokerFactory,
     system: &mut BrokerSystem<'_>,
     context: &mut SimContext,
 ) -> Option<String> {
@@ -281,12 +283,12 @@ fn restore(
     let scenario = target_scenario(source, &started, &system.backup.faults, context.core_now());
     let stores = system.backup.stores.take();
     let clients_keep_state = stores.is_some();
-    let extras = Extras { backup: Some(file), stores: stores.unwrap_or_default(), ..Extras::default() };
-    let (Outcome { history, trace, crash, .. }, reach, _) =
-        simulate(&scenario, opener, RunOptions::default(), extras);
+    let extras = RunExtras { backup: Some(file), stores: stores.unwrap_or_default(), ..RunExtras::default() };
+    let (RunOutcome { history, trace, crash, .. }, reach, _) =
+        simulate(&scenario, factory, RunOptions::default(), extras);
     system.hooks.add_variants(&reach);
     context.trace("restored", &[trace.0], b"");
     let run = RestoreRun { scenario, history, clients_keep_state };
-    context.record(What::Backup(BackupEvent::Restored(Box::new(run))));
+    context.record(EventKind::Backup(BackupEvent::Restored(Box::new(run))));
     crash.map(|message| format!("in the target of the restore: {message}"))
 }

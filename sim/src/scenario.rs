@@ -2,7 +2,7 @@
 //!
 //! The same scenario always gives exactly the same run. Clients, steps and faults are independent
 //! items that refer to each other by id, so that a shrinker can remove them one at a time. A
-//! `ClientNo` is an index into the list of clients, so clients keep their positions. A step that
+//! `ClientIndex` is an index into the list of clients, so clients keep their positions. A step that
 //! waits for a removed step never runs.
 
 mod admin;
@@ -13,20 +13,23 @@ mod options;
 mod sites;
 mod step;
 
-pub use admin::{AdminCommand, BridgeCommand};
+pub use admin::{BridgeCommand, OperatorCommand};
 #[doc(hidden)]
 pub use broker_core::internal::markers::{BuggifyPoint, Threshold};
-pub use client::{Backoff, CleanStart, ClientSpec, Conduct, Roams, Span, Weights, WillSpec, Workload};
+pub use client::{
+    Backoff, CleanStart, ClientBehaviour, ClientSpec, FailoverPolicy, OpWeights, RandomRange, WillSpec,
+    Workload,
+};
 pub use fault::{Direction, Fault, FaultKind};
 pub use options::BrokerOption;
 pub use sans_io_sim::world::LinkConfig;
-pub(crate) use sites::Sites;
-pub use step::{Action, Milestone, Misdeed, PublishSpec, Step, StepId, When};
+pub(crate) use sites::BridgedSites;
+pub use step::{Action, ProtocolViolation, PublishSpec, ScriptStep, StepId, StepProgress, Trigger};
 
-use crate::history::ClientNo;
+use crate::history::ClientIndex;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::limits::{GroupLimits, Limits};
-use broker_core::membership::{Directory, Member};
+use broker_core::membership::{ClusterMetadata, Member};
 use broker_core::time::{Duration, Instant};
 use broker_core::{ClusterSetup, Durability, Federation, auth};
 use serde::{Deserialize, Serialize};
@@ -46,14 +49,14 @@ pub struct Scenario {
     /// The access lists, in the order in which they take effect. Each authentication uses the
     /// latest list that has taken effect. If there is none, everything is allowed.
     pub acl: Vec<AccessList>,
-    /// The clients. A client's position here is its [`ClientNo`].
+    /// The clients. A client's position here is its [`ClientIndex`].
     pub clients: Vec<ClientSpec>,
     /// The scripted operations of the clients. A client may also have a random [`Workload`].
-    pub steps: Vec<Step>,
+    pub steps: Vec<ScriptStep>,
     /// The faults.
     pub faults: Vec<Fault>,
     /// How long the phases of the run last.
-    pub phases: Phases,
+    pub phases: PhaseDurations,
 }
 
 /// The broker architecture.
@@ -81,7 +84,7 @@ pub struct Topology {
     /// The nodes. [`Architecture::Centralized`] uses only the first one.
     pub nodes: Vec<NodeSpec>,
     /// The one-way latency between clients and nodes. It is drawn anew for each chunk of bytes sent.
-    pub latency_us: Span,
+    pub latency_us: RandomRange,
     /// The network between nodes.
     pub peers: LinkConfig,
 }
@@ -96,11 +99,11 @@ pub struct NodeSpec {
     /// The durability that a write must reach before the node acknowledges it.
     pub durability: Durability,
     /// How long a disk sync takes, in microseconds.
-    pub sync_us: Span,
+    pub sync_us: RandomRange,
     /// How long a non-urgent write may wait for other writes before it is synced, in milliseconds.
     pub lazy_sync_ms: u64,
     /// How long a check of credentials takes, in microseconds.
-    pub auth_us: Span,
+    pub auth_us: RandomRange,
     /// How long the node's supervisor waits before it restarts a process that ended by itself, in
     /// milliseconds.
     pub restart_ms: u64,
@@ -127,9 +130,9 @@ impl Default for NodeSpec {
             node: NodeId(1),
             limits: Limits::default(),
             durability: Durability::Sync,
-            sync_us: Span { min: 500, max: 3_000 },
+            sync_us: RandomRange { min: 500, max: 3_000 },
             lazy_sync_ms: 50,
-            auth_us: Span { min: 0, max: 200 },
+            auth_us: RandomRange { min: 0, max: 200 },
             restart_ms: 100,
             segment_bytes: 32 << 10,
             snapshot_log_bytes: 32 << 10,
@@ -143,7 +146,7 @@ impl Default for NodeSpec {
 
 /// The durations of a run's safety phase (with faults) and liveness phase (after all faults have ended).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Phases {
+pub struct PhaseDurations {
     /// The length of the safety phase in milliseconds. Faults and workloads run in this phase. At
     /// its end, all faults heal.
     pub safety_ms: u64,
@@ -155,13 +158,13 @@ pub struct Phases {
     pub until_led: bool,
 }
 
-impl Default for Phases {
+impl Default for PhaseDurations {
     fn default() -> Self {
-        Phases { safety_ms: 5_000, liveness_ms: 10_000, until_led: false }
+        PhaseDurations { safety_ms: 5_000, liveness_ms: 10_000, until_led: false }
     }
 }
 
-impl Phases {
+impl PhaseDurations {
     /// The time at which all faults heal.
     pub fn heal_at(&self) -> Instant {
         Instant::ZERO + Duration::from_millis(self.safety_ms)
@@ -189,7 +192,7 @@ pub struct AccessList {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessRule {
     /// The client that the rule applies to. `None` means every client.
-    pub client: Option<ClientNo>,
+    pub client: Option<ClientIndex>,
     /// Whether the rule allows the action.
     pub allow: bool,
     /// The action that the rule applies to.
@@ -213,7 +216,7 @@ impl Scenario {
     pub fn single_node(name: &str, seed: u64) -> Self {
         let topology = Topology {
             nodes: vec![NodeSpec::default()],
-            latency_us: Span { min: 100, max: 1_000 },
+            latency_us: RandomRange { min: 100, max: 1_000 },
             peers: LinkConfig::default(),
         };
         Scenario {
@@ -225,7 +228,7 @@ impl Scenario {
             clients: Vec::new(),
             steps: Vec::new(),
             faults: Vec::new(),
-            phases: Phases::default(),
+            phases: PhaseDurations::default(),
         }
     }
 
@@ -248,7 +251,7 @@ impl Scenario {
         if nodes.is_empty() {
             return Err("the scenario has no node".to_owned());
         }
-        let is_client = |client: ClientNo| client.index() < self.clients.len();
+        let is_client = |client: ClientIndex| client.index() < self.clients.len();
         for (index, client) in self.clients.iter().enumerate() {
             if client.nodes.is_empty() || !client.nodes.iter().all(|node| nodes.contains(node)) {
                 return Err(format!(
@@ -319,7 +322,7 @@ impl Scenario {
         let setup = founder.and_then(|spec| self.cluster_setup(spec));
         setup.map_or_else(BTreeMap::new, |ClusterSetup { founders, shards, replicas, .. }| {
             let policy = self.founding_key().placement_policy();
-            Directory::bootstrap_with(policy, shards, replicas, founders).leaders_with(policy)
+            ClusterMetadata::bootstrap_with(policy, shards, replicas, founders).leaders_with(policy)
         })
     }
 
@@ -338,16 +341,16 @@ impl Scenario {
     }
 
     /// Adds a client.
-    pub fn client(&mut self, spec: ClientSpec) -> ClientNo {
+    pub fn client(&mut self, spec: ClientSpec) -> ClientIndex {
         let number = u32::try_from(self.clients.len()).expect("fewer than four billion clients");
         self.clients.push(spec);
-        ClientNo(number)
+        ClientIndex(number)
     }
 
     /// Adds a step.
-    pub fn step(&mut self, when: When, client: ClientNo, action: Action) -> StepId {
+    pub fn step(&mut self, when: Trigger, client: ClientIndex, action: Action) -> StepId {
         let id = StepId(self.steps.iter().map(|step| step.id.0 + 1).max().unwrap_or(0));
-        self.steps.push(Step { id, when, client, action });
+        self.steps.push(ScriptStep { id, when, client, action });
         id
     }
 
@@ -360,8 +363,8 @@ impl Scenario {
     }
 
     /// The clients that connect or have steps.
-    pub fn busy_clients(&self) -> impl Iterator<Item = ClientNo> + '_ {
-        let numbers = (0..self.clients.len()).map(|index| ClientNo(index as u32));
+    pub fn busy_clients(&self) -> impl Iterator<Item = ClientIndex> + '_ {
+        let numbers = (0..self.clients.len()).map(|index| ClientIndex(index as u32));
         numbers.filter(|number| {
             let connects = self.clients[number.index()].connect_at.is_some();
             connects
@@ -373,7 +376,7 @@ impl Scenario {
     }
 
     /// The clients that log in as a different user than the other clients with their identifiers.
-    pub(crate) fn other_user_clients(&self) -> BTreeSet<ClientNo> {
+    pub(crate) fn other_user_clients(&self) -> BTreeSet<ClientIndex> {
         let other_user = |fault: &Fault| match fault.kind {
             FaultKind::Stranger { client } => Some(client),
             _ => None,
@@ -382,12 +385,12 @@ impl Scenario {
     }
 
     /// Whether `client` logs in as a different user than the other clients with its identifier.
-    pub fn is_stranger(&self, client: ClientNo) -> bool {
+    pub fn is_stranger(&self, client: ClientIndex) -> bool {
         self.faults.iter().any(|fault| fault.kind == FaultKind::Stranger { client })
     }
 
     /// The permissions of `client` if it authenticates at the time `at`.
-    pub fn permissions(&self, client: ClientNo, at: Instant) -> auth::Permissions {
+    pub fn permissions(&self, client: ClientIndex, at: Instant) -> auth::Permissions {
         let Some(list) = self.acl.iter().rev().find(|list| list.from <= at) else {
             return auth::Permissions::all();
         };
@@ -398,12 +401,12 @@ impl Scenario {
 }
 
 impl AccessRule {
-    fn to_rule(&self) -> Option<auth::Rule> {
+    fn to_rule(&self) -> Option<auth::AclEntry> {
         let filter = broker_core::TopicFilter::parse(&self.filter.as_str().into()).ok()?;
         let action = match self.action {
             AccessAction::Publish => auth::Action::Publish,
             AccessAction::Subscribe => auth::Action::Subscribe,
         };
-        Some(auth::Rule { allow: self.allow, action, filter })
+        Some(auth::AclEntry { allow: self.allow, action, filter })
     }
 }

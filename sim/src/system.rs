@@ -9,55 +9,57 @@ mod settings;
 mod sockets;
 mod streams;
 
-use crate::backup::Backup;
-use crate::clients::Clients;
+use crate::backup::BackupState;
+use crate::broker_factory::BrokerFactory;
+use crate::clients::SimClients;
 use crate::cluster_view::ClusterView;
-use crate::context::{self, CoreTime, NodeEvent, SimContext, SimEvent};
-use crate::history::{self, ClientNo, Closer, What};
+use crate::context::{self, CoreClock, NodeEvent, SimContext, SimEvent};
+use crate::history::{self, ClientIndex, ClosedBy, EventKind};
 use crate::markers::CoreHooks;
-use crate::measure::{CpuModel, Measurements, Security};
-use crate::monitor::{Monitor, RunningNode};
+use crate::measure::{CpuModel, Measurements, SecurityCosts};
+use crate::monitor::{RunningNode, StateMonitor};
 use crate::nemesis::BrokerNemesis;
 use crate::node::{DirectoryCopy, NodeContext, Process};
-use crate::opener::Opener;
-use crate::operator::Operator;
-use crate::scenario::{FaultKind, Scenario, Sites};
+use crate::operator::SimOperator;
+use crate::scenario::{BridgedSites, FaultKind, Scenario};
 use crate::world_config::{engine_fault, engine_node, fault_kind};
 use broker_core::extension::RoutingOptions;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::{FeatureLevel, Input, Output, broker};
 use bytes::Bytes;
 use sans_io_sim::fault::{Fault, FaultId};
-use sans_io_sim::world::{ClientEvent, Exit, FaultPhase, PeerEvent, ServerEvent, StreamId, System, World};
+use sans_io_sim::world::{
+    ClientEvent, ExitReason, FaultPhase, PeerEvent, ServerEvent, StreamId, System, World,
+};
 use sans_io_sim::{Node, StopReason};
 use sockets::SocketRecorder;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use streams::{Paths, Streams, conn_of, stream_of};
+use streams::{NetworkPaths, StreamTransport, conn_of, stream_of};
 
 pub(crate) struct BrokerSystem<'a> {
     scenario: &'a Scenario,
-    opener: &'a dyn Opener,
+    factory: &'a dyn BrokerFactory,
     /// The process of each node, by its index in the topology.
     processes: Vec<Option<Box<Process>>>,
-    /// For each node, the latest version of the cluster directory in which it reported itself as a member.
+    /// For each node, the latest version of the cluster metadata in which it reported itself as a member.
     member_in: Vec<Option<u64>>,
-    pub(crate) clients: Clients,
-    paths: Paths<'a>,
+    pub(crate) clients: SimClients,
+    paths: NetworkPaths<'a>,
     sockets: SocketRecorder,
     cpu: Option<CpuModel>,
-    security: Option<Security>,
+    security: Option<SecurityCosts>,
     routing: RoutingOptions,
     /// The CPU usage of the terminated processes. Empty unless the run measures performance.
     measurements: Measurements,
     view: ClusterView,
     /// One state monitor for each site (a cluster or standalone node that bridges connect to others).
-    monitors: Vec<Monitor>,
-    sites: Option<Sites<'a>>,
+    monitors: Vec<StateMonitor>,
+    sites: Option<BridgedSites<'a>>,
     bridges: bridges::BridgeDriver,
-    operator: Operator,
+    operator: SimOperator,
     settings: settings::SettingsOracle,
-    pub(crate) backup: Backup,
+    pub(crate) backup: BackupState,
     pub(crate) hooks: Rc<CoreHooks>,
     /// Set only in a guided run, which injects faults in reaction to the events that it observes.
     pub(crate) nemesis: Option<BrokerNemesis>,
@@ -77,26 +79,27 @@ pub(crate) struct BrokerSystem<'a> {
 impl<'a> System for BrokerSystem<'a> {
     type Message = Bytes;
     type Event = SimEvent;
-    type Record = What;
+    type Record = EventKind;
 
     fn begin(&mut self, world: &mut World<Self>) {
         self.clients.begin(&mut world.context);
     }
 
-    fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), Exit> {
+    fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), ExitReason> {
         let program = FeatureLevel::new(world.version(node).try_into().expect("versions are feature levels"));
         self.hooks.enter(self.id(node));
         self.hooks.set_time(world.context.core_now());
         let id = self.id(node);
         self.hooks.on_start(id);
         if let Some(copy) = self.restores.get(&id) {
-            copy.restore(&world.host_mut(node).0.disk).map_err(|error| Exit::Error(error.to_string()))?;
+            copy.restore(&world.host_mut(node).0.disk)
+                .map_err(|error| ExitReason::Error(error.to_string()))?;
             self.restores.remove(&id);
         }
         let site = self.site(node);
         let mut process = Process::open(
             &mut node_context(world, self.scenario, &mut self.view, &mut self.monitors[site], node),
-            self.opener,
+            self.factory,
             program,
         )?;
         process.set_faults(self.overloads.values().filter(|kind| kind.node() == Some(id)));
@@ -122,8 +125,8 @@ impl<'a> System for BrokerSystem<'a> {
         self.sockets.on_stopped(node);
         self.observe_stop(node);
         self.bridges.on_stopped(node);
-        self.monitors.iter_mut().for_each(Monitor::on_topology_change);
-        self.view.directories.remove(&self.id(node));
+        self.monitors.iter_mut().for_each(StateMonitor::on_topology_change);
+        self.view.metadata_versions.remove(&self.id(node));
     }
 
     fn request_shutdown(&mut self, world: &mut World<Self>, node: Node) {
@@ -139,11 +142,11 @@ impl<'a> System for BrokerSystem<'a> {
             SimEvent::Client(context::ClientEvent::Step(id))
                 if let Some(step) = self.nemesis.as_ref().and_then(|nemesis| nemesis.step(id)) =>
             {
-                self.clients.perform(&mut Streams(world, &mut self.paths, &mut self.sockets), step);
+                self.clients.perform(&mut StreamTransport(world, &mut self.paths, &mut self.sockets), step);
             }
             SimEvent::Client(event) => {
                 self.clients.handle(
-                    &mut Streams(world, &mut self.paths, &mut self.sockets),
+                    &mut StreamTransport(world, &mut self.paths, &mut self.sockets),
                     self.scenario,
                     event,
                 );
@@ -176,7 +179,7 @@ impl<'a> System for BrokerSystem<'a> {
         world: &mut World<Self>,
         node: Node,
         event: SimEvent,
-    ) -> Result<(), Exit> {
+    ) -> Result<(), ExitReason> {
         let SimEvent::Node(event) = event else { unreachable!("{event:?} is not scheduled for a process") };
         self.step(world, node, event)
     }
@@ -235,11 +238,11 @@ impl<'a> System for BrokerSystem<'a> {
             return self.on_bridge_stream_event(world, stream, event);
         }
         let (client, conn) = (self.paths.client(stream, client), conn_of(stream));
-        let streams = &mut Streams(world, &mut self.paths, &mut self.sockets);
+        let streams = &mut StreamTransport(world, &mut self.paths, &mut self.sockets);
         match event {
             ClientEvent::Data(bytes) => self.clients.on_bytes(streams, client, conn, &bytes),
-            ClientEvent::Closed => self.clients.on_closed(streams, client, conn, Closer::Broker),
-            ClientEvent::Reset => self.clients.on_closed(streams, client, conn, Closer::Network),
+            ClientEvent::Closed => self.clients.on_closed(streams, client, conn, ClosedBy::Broker),
+            ClientEvent::Reset => self.clients.on_closed(streams, client, conn, ClosedBy::Network),
             other => unreachable!("a client has no input for {other:?}"),
         }
     }
@@ -256,7 +259,12 @@ impl<'a> System for BrokerSystem<'a> {
         let kind = &self.fault_kind(id).clone();
         self.hooks.on_fault(id, kind, phase, self.scenario.seed, world.context.core_now());
         self.monitors.iter_mut().for_each(|monitor| monitor.on_fault(kind));
-        self.clients.on_fault(&mut Streams(world, &mut self.paths, &mut self.sockets), id, kind, phase);
+        self.clients.on_fault(
+            &mut StreamTransport(world, &mut self.paths, &mut self.sockets),
+            id,
+            kind,
+            phase,
+        );
         if let FaultKind::PermanentFailure { node } | FaultKind::Replace { old: node, lost: true, .. } = *kind
             && phase == FaultPhase::Started
         {
@@ -270,7 +278,7 @@ impl<'a> System for BrokerSystem<'a> {
     }
 
     fn on_healed(&mut self, world: &mut World<Self>) {
-        self.clients.on_healed(&mut Streams(world, &mut self.paths, &mut self.sockets));
+        self.clients.on_healed(&mut StreamTransport(world, &mut self.paths, &mut self.sockets));
     }
 
     fn reseed(&mut self, seed: u64) {
@@ -280,15 +288,19 @@ impl<'a> System for BrokerSystem<'a> {
 }
 
 impl<'a> BrokerSystem<'a> {
-    pub(crate) fn new(scenario: &'a Scenario, opener: &'a dyn Opener, context: &mut SimContext) -> Self {
+    pub(crate) fn new(
+        scenario: &'a Scenario,
+        factory: &'a dyn BrokerFactory,
+        context: &mut SimContext,
+    ) -> Self {
         let nodes = &scenario.topology.nodes;
         BrokerSystem {
             scenario,
-            opener,
+            factory,
             processes: nodes.iter().map(|_| None).collect(),
             member_in: vec![None; nodes.len()],
-            clients: Clients::new(scenario, context),
-            paths: Paths::new(scenario),
+            clients: SimClients::new(scenario, context),
+            paths: NetworkPaths::new(scenario),
             sockets: SocketRecorder::default(),
             cpu: None,
             security: None,
@@ -296,13 +308,13 @@ impl<'a> BrokerSystem<'a> {
             measurements: Measurements::default(),
             view: ClusterView::default(),
             monitors: (0..scenario.sites().map_or(1, |sites| sites.nodes.len()))
-                .map(|_| Monitor::new())
+                .map(|_| StateMonitor::new())
                 .collect(),
             sites: scenario.sites(),
             bridges: bridges::BridgeDriver::default(),
-            operator: Operator::default(),
+            operator: SimOperator::default(),
             settings: settings::SettingsOracle::default(),
-            backup: Backup::default(),
+            backup: BackupState::default(),
             hooks: Rc::default(),
             nemesis: None,
             overloads: BTreeMap::new(),
@@ -315,13 +327,13 @@ impl<'a> BrokerSystem<'a> {
     }
 
     /// The clients that have unfinished work.
-    pub(crate) fn unfinished_clients(&self) -> Vec<ClientNo> {
+    pub(crate) fn unfinished_clients(&self) -> Vec<ClientIndex> {
         self.clients.unfinished().chain(self.unsettled_bridge()).collect()
     }
 
     /// The record of the nodes' sockets.
-    pub(crate) fn take_sockets(&mut self) -> What {
-        What::Sockets(self.sockets.take())
+    pub(crate) fn take_sockets(&mut self) -> EventKind {
+        EventKind::Sockets(self.sockets.take())
     }
 
     /// Runs the state monitor's final checks.
@@ -372,7 +384,7 @@ impl<'a> BrokerSystem<'a> {
     }
 
     /// Lets a process handle an event. Outputs that precede a failure are still sent.
-    fn step(&mut self, world: &mut World<Self>, node: Node, event: NodeEvent) -> Result<(), Exit> {
+    fn step(&mut self, world: &mut World<Self>, node: Node, event: NodeEvent) -> Result<(), ExitReason> {
         let mut outputs = std::mem::take(&mut self.outputs);
         self.hooks.enter(self.id(node));
         self.hooks.set_time(world.context.core_now());
@@ -496,7 +508,7 @@ impl<'a> BrokerSystem<'a> {
 fn running_nodes<'a>(
     scenario: &'a Scenario,
     processes: &'a [Option<Box<Process>>],
-    sites: Option<&Sites<'_>>,
+    sites: Option<&BridgedSites<'_>>,
     site: usize,
 ) -> Vec<RunningNode<'a>> {
     let nodes = scenario.topology.nodes.iter().zip(processes);
@@ -508,7 +520,7 @@ fn node_context<'a>(
     world: &'a mut World<BrokerSystem<'_>>,
     scenario: &'a Scenario,
     view: &'a mut ClusterView,
-    monitor: &'a mut Monitor,
+    monitor: &'a mut StateMonitor,
     node: Node,
 ) -> NodeContext<'a> {
     let process = world.process(node);

@@ -7,20 +7,20 @@ use broker_core::ids::NodeId;
 use broker_core::time::Duration;
 use sans_io_sim::Node;
 use sans_io_sim::fault::{self, FaultId, ScheduledFault};
-use sans_io_sim::world::{Network, NodeConfig, WorldConfig};
+use sans_io_sim::world::{NetworkConfig, NodeConfig, SimConfig};
 
 /// The engine's configuration for `scenario`.
-pub(crate) fn world_config(scenario: &Scenario) -> WorldConfig {
+pub(crate) fn world_config(scenario: &Scenario) -> SimConfig {
     let topology = &scenario.topology;
-    let mut config = WorldConfig::new(scenario.seed, 0);
+    let mut config = SimConfig::new(scenario.seed, 0);
     for spec in &topology.nodes {
         let mut node = NodeConfig::new(format!("node {}", spec.node));
         (node.wall_ms, node.restart_delay) = (spec.wall_ms, Duration::from_millis(spec.restart_ms));
         config.nodes.push(node);
     }
     config.network = match scenario.architecture {
-        Architecture::Centralized => Network::None,
-        _ => Network::Links(topology.peers),
+        Architecture::Centralized => NetworkConfig::None,
+        _ => NetworkConfig::Links(topology.peers),
     };
     (config.clients, config.client_latency_us) = (scenario.clients.len(), topology.latency_us);
     config.version = FeatureLevel::NEWEST.number().into();

@@ -4,36 +4,36 @@
 use crate::support::random_scenario::random_scenario;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
-use sim::history::{History, NodeDown, Packet, What};
+use sim::history::{DownReason, EventKind, History, Packet};
 use sim::scenario::{FaultKind, Scenario};
-use sim::{Outcome, Production, RunOptions, run};
+use sim::{CoreFactory, RunOptions, RunOutcome, run};
 
 const NODE: NodeId = NodeId(1);
 
 /// Runs the clients of a random scenario under one disk fault.
-fn run_with_fault(seed: u64, from_ms: u64, until_ms: u64, kind: FaultKind) -> (Scenario, Outcome) {
+fn run_with_fault(seed: u64, from_ms: u64, until_ms: u64, kind: FaultKind) -> (Scenario, RunOutcome) {
     run_with_faults(seed, vec![(from_ms, until_ms, kind)])
 }
 
 /// Runs the clients of a random scenario under disk faults. Each fault has a start, an end and a
 /// kind.
-fn run_with_faults(seed: u64, faults: Vec<(u64, u64, FaultKind)>) -> (Scenario, Outcome) {
+fn run_with_faults(seed: u64, faults: Vec<(u64, u64, FaultKind)>) -> (Scenario, RunOutcome) {
     let mut scenario = random_scenario(seed);
     scenario.faults.clear();
     for (from_ms, until_ms, kind) in faults {
         scenario.fault(from_ms, until_ms, kind);
     }
-    let outcome = run(&scenario, &Production, RunOptions::default());
+    let outcome = run(&scenario, &CoreFactory, RunOptions::default());
     assert_eq!(outcome.crash, None, "seed {seed}");
     (scenario, outcome)
 }
 
-fn count(history: &History, wanted: impl Fn(&What) -> bool) -> usize {
-    history.records.iter().filter(|record| wanted(&record.what)).count()
+fn count(history: &History, wanted: impl Fn(&EventKind) -> bool) -> usize {
+    history.records.iter().filter(|record| wanted(&record.kind)).count()
 }
 
 fn ends_quiescent(history: &History) -> bool {
-    matches!(history.records.last().map(|record| &record.what), Some(What::End { restless }) if restless.is_empty())
+    matches!(history.records.last().map(|record| &record.kind), Some(EventKind::End { restless }) if restless.is_empty())
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn a_node_recovers_from_torn_tails_after_power_losses() {
         let slow = (1_500, 2_000, FaultKind::SlowSync { node: NODE, extra_ms: 50 });
         let (_, outcome) =
             run_with_faults(seed, vec![slow, (2_000, 2_300, FaultKind::PowerLoss { node: NODE })]);
-        torn += count(&outcome.history, |what| matches!(what, What::LogRead { torn_tail: true, .. }));
+        torn += count(&outcome.history, |kind| matches!(kind, EventKind::LogRead { torn_tail: true, .. }));
         assert!(ends_quiescent(&outcome.history), "seed {seed}");
     }
     assert!(torn > 0, "forty power losses under load must tear at least one record");
@@ -57,10 +57,10 @@ fn bit_rot_is_detected_or_harmless() {
         let (_, outcome) = run_with_fault(seed, 3_000, 3_200, FaultKind::BitRot { node: NODE, bits: 3 });
         // A node detects a damaged WAL at startup, and a damaged file of queued messages when it reads the
         // file.
-        let is_detection = |what: &What| {
+        let is_detection = |kind: &EventKind| {
             matches!(
-                what,
-                What::NodeRefused { .. } | What::Broker { event: Event::SegmentDamaged { .. }, .. }
+                kind,
+                EventKind::NodeRefused { .. } | EventKind::Broker { event: Event::SegmentDamaged { .. }, .. }
             )
         };
         match count(&outcome.history, is_detection) {
@@ -80,7 +80,8 @@ fn a_failed_sync_or_write_restarts_the_node_once() {
         for kind in [FaultKind::FailSync { node: NODE }, FaultKind::FailWrite { node: NODE }] {
             let name = kind.name();
             let (_, outcome) = run_with_fault(seed, 1_000, 4_000, kind);
-            let failed = |what: &What| matches!(what, What::NodeDown { why: NodeDown::DiskFailed(_), .. });
+            let failed =
+                |kind: &EventKind| matches!(kind, EventKind::NodeDown { why: DownReason::DiskFailed(_), .. });
             assert_eq!(count(&outcome.history, failed), 1, "seed {seed}: {name}");
             assert!(ends_quiescent(&outcome.history), "seed {seed}: {name}");
         }
@@ -93,19 +94,27 @@ fn a_full_disk_is_reported_once_and_does_not_stop_the_node() {
     for seed in 0..40 {
         let (_, outcome) = run_with_fault(seed, 1_000, 4_000, FaultKind::DiskFull { node: NODE });
         let event = |wanted: Event| {
-            count(&outcome.history, |what| matches!(what, What::Broker { event, .. } if *event == wanted))
+            count(
+                &outcome.history,
+                |kind| matches!(kind, EventKind::Broker { event, .. } if *event == wanted),
+            )
         };
-        assert_eq!(count(&outcome.history, |what| matches!(what, What::NodeDown { .. })), 0, "seed {seed}");
-        let episodes = event(Event::NoRoom);
-        assert_eq!(event(Event::RoomAgain), episodes, "seed {seed}");
+        assert_eq!(
+            count(&outcome.history, |kind| matches!(kind, EventKind::NodeDown { .. })),
+            0,
+            "seed {seed}"
+        );
+        let episodes = event(Event::DiskFull);
+        assert_eq!(event(Event::DiskSpaceRecovered), episodes, "seed {seed}");
         assert!(episodes <= 1, "seed {seed}: {episodes}");
         assert!(ends_quiescent(&outcome.history), "seed {seed}");
         refused += episodes;
-        let is_again = |what: &What| matches!(what, What::Broker { event: Event::RoomAgain, .. });
-        let again = outcome.history.records.iter().position(|record| is_again(&record.what));
+        let is_again =
+            |kind: &EventKind| matches!(kind, EventKind::Broker { event: Event::DiskSpaceRecovered, .. });
+        let again = outcome.history.records.iter().position(|record| is_again(&record.kind));
         let rest = again.map_or(&[][..], |again| &outcome.history.records[again..]);
-        let accepted = |what: &What| matches!(what, What::Received { packet: Packet::PubAck(ack), .. } if ack.reason < 0x80);
-        acknowledged_later += usize::from(rest.iter().any(|record| accepted(&record.what)));
+        let accepted = |kind: &EventKind| matches!(kind, EventKind::Received { packet: Packet::PubAck(ack), .. } if ack.reason < 0x80);
+        acknowledged_later += usize::from(rest.iter().any(|record| accepted(&record.kind)));
     }
     assert!(refused > 20, "{refused} of 40 runs ran out of space");
     assert!(acknowledged_later > refused * 3 / 4, "{acknowledged_later} of {refused} runs resumed");
@@ -116,8 +125,9 @@ fn a_node_survives_a_crash_in_each_early_disk_call_of_recovery() {
     for ops in 1..=12 {
         let kind = FaultKind::CrashInRecovery { node: NODE, ops, times: 2 };
         let (_, outcome) = run_with_fault(u64::from(ops), 2_000, 4_000, kind);
-        let downs =
-            count(&outcome.history, |what| matches!(what, What::NodeDown { why: NodeDown::PowerLost, .. }));
+        let downs = count(&outcome.history, |kind| {
+            matches!(kind, EventKind::NodeDown { why: DownReason::PowerLost, .. })
+        });
         assert!((1..=3).contains(&downs), "{ops}: {downs}");
         assert!(ends_quiescent(&outcome.history), "{ops}");
     }

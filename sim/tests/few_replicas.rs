@@ -4,14 +4,14 @@
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, NodeDown, Packet, Qos, Subscription, Version, What};
-use sim::scenario::{Action, ClientSpec, FaultKind, Milestone, NodeSpec, PublishSpec, Scenario, When};
-use sim::{Outcome, Production, RunOptions, run};
+use sim::history::{ClientIndex, DownReason, EventKind, Packet, QoS, Subscription, Version};
+use sim::scenario::{Action, ClientSpec, FaultKind, NodeSpec, PublishSpec, Scenario, StepProgress, Trigger};
+use sim::{CoreFactory, RunOptions, RunOutcome, run};
 
 const MESSAGES: u64 = 200;
 
 /// Three nodes under traffic: a fourth joins, one is drained, one leaves.
-fn scenario(seed: u64, replicas: u8) -> (Scenario, ClientNo) {
+fn scenario(seed: u64, replicas: u8) -> (Scenario, ClientIndex) {
     let mut scenario = Scenario::cluster("few replicas", seed, 3, 4, replicas);
     let joins = NodeSpec { node: NodeId(4), joins: true, ..NodeSpec::default() };
     scenario.topology.nodes.push(joins);
@@ -19,12 +19,12 @@ fn scenario(seed: u64, replicas: u8) -> (Scenario, ClientNo) {
     let spec = |name| ClientSpec { nodes: stays.clone(), ..ClientSpec::durable(name, Version::V5) };
     let subscriber = scenario.client(spec("subscriber"));
     let publisher = scenario.client(spec("publisher"));
-    let filters = vec![Subscription::plain("t/#", Qos::ExactlyOnce)];
-    let at = When::At(Instant::from_millis(3_000));
+    let filters = vec![Subscription::plain("t/#", QoS::ExactlyOnce)];
+    let at = Trigger::At(Instant::from_millis(3_000));
     let subscribed = scenario.step(at, subscriber, Action::Subscribe { filters, subscription_id: None });
     for number in 0..MESSAGES {
-        let publish = PublishSpec::new(&format!("t/{}", number % 8), Qos::ExactlyOnce);
-        let when = When::After { step: subscribed, milestone: Milestone::Done, delay_ms: 100 * number };
+        let publish = PublishSpec::new(&format!("t/{}", number % 8), QoS::ExactlyOnce);
+        let when = Trigger::After { step: subscribed, milestone: StepProgress::Done, delay_ms: 100 * number };
         scenario.step(when, publisher, Action::Publish(publish));
     }
     scenario.fault(4_000, 4_000, FaultKind::Join { node: NodeId(4) });
@@ -34,8 +34,8 @@ fn scenario(seed: u64, replicas: u8) -> (Scenario, ClientNo) {
     (scenario, subscriber)
 }
 
-fn count(outcome: &Outcome, is_it: impl Fn(&What) -> bool) -> usize {
-    outcome.history.records.iter().filter(|record| is_it(&record.what)).count()
+fn count(outcome: &RunOutcome, is_it: impl Fn(&EventKind) -> bool) -> usize {
+    outcome.history.records.iter().filter(|record| is_it(&record.kind)).count()
 }
 
 #[test]
@@ -43,21 +43,21 @@ fn a_node_joins_another_is_drained_and_a_third_leaves_with_one_replica_and_with_
     for replicas in [1, 2] {
         for seed in 0..5 {
             let (scenario, subscriber) = scenario(seed, replicas);
-            let outcome = run(&scenario, &Production, RunOptions::default());
+            let outcome = run(&scenario, &CoreFactory, RunOptions::default());
             let of = format!("{replicas} replicas, seed {seed}");
             assert_eq!(outcome.crash, None, "{of}");
-            let begun = count(&outcome, |what| {
-                matches!(what, What::Broker { node: NodeId(4), event: Event::ReplicaBegun { .. } })
+            let begun = count(&outcome, |kind| {
+                matches!(kind, EventKind::Broker { node: NodeId(4), event: Event::ReplicaBegun { .. } })
             });
             assert!(begun > 0, "{of}: the joining node received no replica");
             // The leaving node stops once neither it nor the drained node holds a replica.
-            let gone = count(&outcome, |what| {
-                matches!(what, What::NodeDown { node: NodeId(1), why: NodeDown::Stopped })
+            let gone = count(&outcome, |kind| {
+                matches!(kind, EventKind::NodeDown { node: NodeId(1), why: DownReason::Stopped })
             });
             assert_eq!(gone, 1, "{of}: the leaving node never stopped");
             let received = count(
                 &outcome,
-                |what| matches!(what, What::Received { client, packet: Packet::Publish(_), .. } if *client == subscriber),
+                |kind| matches!(kind, EventKind::Received { client, packet: Packet::Publish(_), .. } if *client == subscriber),
             );
             assert_eq!(received as u64, MESSAGES, "{of}");
         }

@@ -1,26 +1,26 @@
 //! Tests, in simulated time, that a latency budget delays light traffic within its bound, and no backlog.
 
 use broker_core::time::{Duration, Instant};
-use sim::history::{ClientNo, Packet, Qos, Subscription, Version, What};
-use sim::scenario::{Action, BrokerOption, ClientSpec, FaultKind, PublishSpec, Scenario, When};
-use sim::{Production, RunOptions, run};
+use sim::history::{ClientIndex, EventKind, Packet, QoS, Subscription, Version};
+use sim::scenario::{Action, BrokerOption, ClientSpec, FaultKind, PublishSpec, Scenario, Trigger};
+use sim::{CoreFactory, RunOptions, run};
 
 const BUDGET: Duration = Duration::from_millis(100);
 
-fn at(ms: u64) -> When {
-    When::At(Instant::from_millis(ms))
+fn at(ms: u64) -> Trigger {
+    Trigger::At(Instant::from_millis(ms))
 }
 
 /// One node and a cluster, in which a sensor sends `count` readings to the returned subscriber.
-fn labs(count: u64, every_ms: u64) -> [(Scenario, ClientNo); 2] {
+fn labs(count: u64, every_ms: u64) -> [(Scenario, ClientIndex); 2] {
     [Scenario::single_node("budget", 1), Scenario::cluster("budget", 1, 3, 1, 3)].map(|mut scenario| {
         let sensor = scenario.client(ClientSpec::durable("sensor", Version::V5));
         let logger = scenario
             .client(ClientSpec { receive_max: Some(4), ..ClientSpec::durable("logger", Version::V5) });
-        let filters = vec![Subscription::plain("a", Qos::AtLeastOnce)];
+        let filters = vec![Subscription::plain("a", QoS::AtLeastOnce)];
         scenario.step(at(3_000), logger, Action::Subscribe { filters, subscription_id: None });
         for number in 0..count {
-            let publish = Action::Publish(PublishSpec::new("a", Qos::AtLeastOnce));
+            let publish = Action::Publish(PublishSpec::new("a", QoS::AtLeastOnce));
             scenario.step(at(5_000 + every_ms * number), sensor, publish);
         }
         scenario.phases.safety_ms = 15_000;
@@ -33,11 +33,11 @@ fn deliveries(scenario: Scenario, count: usize) -> [Vec<Instant>; 2] {
     let mut paced = scenario.clone();
     paced.fault(0, 0, FaultKind::Configure { option: BrokerOption::LatencyBudget });
     [scenario, paced].map(|scenario| {
-        let outcome = run(&scenario, &Production, RunOptions::default());
+        let outcome = run(&scenario, &CoreFactory, RunOptions::default());
         assert_eq!(outcome.crash, None);
         let records = outcome.history.records.iter();
         let received =
-            records.filter(|it| matches!(it.what, What::Received { packet: Packet::Publish(_), .. }));
+            records.filter(|it| matches!(it.kind, EventKind::Received { packet: Packet::Publish(_), .. }));
         let times: Vec<Instant> = received.map(|record| record.at).collect();
         assert_eq!(times.len(), count);
         times

@@ -5,8 +5,8 @@ use broker_core::ids::{Lsn, NodeId};
 use broker_core::time::Instant;
 use broker_core::wal::Recovered;
 use broker_core::{Broker, Input, Output, Setup};
-use sim::history::{Disconnect, Packet, Qos, Subscription, Version, What};
-use sim::scenario::{Action, ClientSpec, PublishSpec, Scenario, When};
+use sim::history::{Disconnect, EventKind, Packet, QoS, Subscription, Version};
+use sim::scenario::{Action, ClientSpec, PublishSpec, Scenario, Trigger};
 use sim::{RunOptions, run};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -23,7 +23,7 @@ const PAUSE_MS: u64 = 20;
 
 /// The WAL and snapshot bytes that a member has written, and the WAL records that it cannot delete yet.
 #[derive(Debug, Default)]
-struct Written {
+struct WrittenBytes {
     log_bytes: u64,
     snapshots: u64,
     snapshot_bytes: u64,
@@ -35,7 +35,7 @@ struct Written {
     stored: VecDeque<Lsn>,
 }
 
-impl Written {
+impl WrittenBytes {
     fn store(&mut self, upto: Lsn) {
         self.stored.push_back(upto);
         if self.stored.len() > 2 {
@@ -71,7 +71,7 @@ impl Written {
 /// Wraps a production core and records its writes.
 struct RecordingCore {
     core: Box<dyn Broker>,
-    written: Rc<RefCell<Written>>,
+    written: Rc<RefCell<WrittenBytes>>,
 }
 
 impl Broker for RecordingCore {
@@ -88,24 +88,24 @@ impl Broker for RecordingCore {
         out[before..].iter().for_each(|output| self.written.borrow_mut().take(output));
     }
 
-    sim::forward_broker!(core: set_wall, deadline, set_room, snapshot_given_up, may_stop, directory);
+    sim::forward_broker!(core: set_wall, deadline, set_room, snapshot_given_up, may_stop, metadata);
 }
 
-fn at(ms: u64) -> When {
-    When::At(Instant::from_millis(ms))
+fn at(ms: u64) -> Trigger {
+    Trigger::At(Instant::from_millis(ms))
 }
 
 /// Runs three nodes to which a client publishes 80 MB with `qos`. `subscriber` subscribes to all
 /// topics, and then disconnects if `leaves` is set. Returns the writes of each node, and the number
 /// of delivered messages.
-fn written(qos: Qos, subscriber: ClientSpec, leaves: bool) -> (BTreeMap<NodeId, Written>, usize) {
+fn written(qos: QoS, subscriber: ClientSpec, leaves: bool) -> (BTreeMap<NodeId, WrittenBytes>, usize) {
     let mut scenario = Scenario::cluster("short logs", 1, 3, 4, 3);
     for node in &mut scenario.topology.nodes {
         (node.segment_bytes, node.snapshot_log_bytes) = (COMPACTION_BYTES, SNAPSHOT_LOG_BYTES);
     }
     let subscriber = scenario.client(subscriber);
     let publisher = scenario.client(ClientSpec::clean("publisher", Version::V5));
-    let filters = vec![Subscription::plain("t/#", Qos::AtLeastOnce)];
+    let filters = vec![Subscription::plain("t/#", QoS::AtLeastOnce)];
     scenario.step(at(3_000), subscriber, Action::Subscribe { filters, subscription_id: None });
     if leaves {
         scenario.step(at(3_500), subscriber, Action::Disconnect(Disconnect::default()));
@@ -119,7 +119,7 @@ fn written(qos: Qos, subscriber: ClientSpec, leaves: bool) -> (BTreeMap<NodeId, 
 
     let nodes = RefCell::new(BTreeMap::new());
     let open = |options, setup: Setup, recovered: Recovered, now: Instant| {
-        let written = Rc::new(RefCell::new(Written::default()));
+        let written = Rc::new(RefCell::new(WrittenBytes::default()));
         nodes.borrow_mut().insert(setup.node, written.clone());
         let core = broker_core::broker::open_with(options, setup, recovered, now)
             .map_err(|error| error.to_string())?;
@@ -129,18 +129,18 @@ fn written(qos: Qos, subscriber: ClientSpec, leaves: bool) -> (BTreeMap<NodeId, 
     let until = Some(scenario.phases.heal_at());
     let outcome = run(&scenario, &open, RunOptions { until, ..RunOptions::default() });
     assert_eq!(outcome.crash, None);
-    let is_delivery = |what: &What| matches!(what, What::Received { client, packet: Packet::Publish(_), .. } if *client == subscriber);
-    let received = outcome.history.records.iter().filter(|record| is_delivery(&record.what)).count();
+    let is_delivery = |kind: &EventKind| matches!(kind, EventKind::Received { client, packet: Packet::Publish(_), .. } if *client == subscriber);
+    let received = outcome.history.records.iter().filter(|record| is_delivery(&record.kind)).count();
     let nodes = nodes.into_inner().into_iter();
     (nodes.map(|(node, written)| (node, written.take())).collect(), received)
 }
 
 #[test]
 fn a_log_of_delivered_messages_is_compacted_soon_with_few_snapshots() {
-    let (nodes, received) = written(Qos::AtLeastOnce, ClientSpec::durable("subscriber", Version::V5), false);
+    let (nodes, received) = written(QoS::AtLeastOnce, ClientSpec::durable("subscriber", Version::V5), false);
     assert_eq!((nodes.len(), received), (3, MESSAGES as usize));
     for (node, written) in nodes {
-        let Written { log_bytes, snapshots, snapshot_bytes, retained_bytes_max, .. } = written;
+        let WrittenBytes { log_bytes, snapshots, snapshot_bytes, retained_bytes_max, .. } = written;
         assert!(log_bytes > u64::from(MESSAGES * PAYLOAD_BYTES), "node {node} has logged {log_bytes}");
         assert!(
             retained_bytes_max <= 2 * COMPACTION_BYTES + MIB,
@@ -153,9 +153,9 @@ fn a_log_of_delivered_messages_is_compacted_soon_with_few_snapshots() {
 
 #[test]
 fn a_log_of_queued_messages_is_not_copied_into_snapshots() {
-    let (nodes, received) = written(Qos::AtLeastOnce, ClientSpec::durable("subscriber", Version::V5), true);
+    let (nodes, received) = written(QoS::AtLeastOnce, ClientSpec::durable("subscriber", Version::V5), true);
     assert_eq!((nodes.len(), received), (3, 0));
-    for (node, Written { log_bytes, snapshots, .. }) in nodes {
+    for (node, WrittenBytes { log_bytes, snapshots, .. }) in nodes {
         assert!(log_bytes > u64::from(MESSAGES * PAYLOAD_BYTES), "node {node} has logged {log_bytes}");
         assert_eq!(snapshots, 0, "node {node} has copied undelivered messages into a snapshot");
     }
@@ -163,10 +163,10 @@ fn a_log_of_queued_messages_is_not_copied_into_snapshots() {
 
 #[test]
 fn messages_for_clean_sessions_only_are_not_logged() {
-    for qos in [Qos::AtLeastOnce, Qos::ExactlyOnce] {
+    for qos in [QoS::AtLeastOnce, QoS::ExactlyOnce] {
         let (nodes, received) = written(qos, ClientSpec::clean("subscriber", Version::V5), false);
         assert_eq!((nodes.len(), received), (3, MESSAGES as usize));
-        for (node, Written { log_bytes, .. }) in nodes {
+        for (node, WrittenBytes { log_bytes, .. }) in nodes {
             assert!(log_bytes < MIB, "node {node} has logged {log_bytes} with {qos:?}");
         }
     }

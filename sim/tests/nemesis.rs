@@ -6,9 +6,9 @@ use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::internal::markers::Marker;
 use broker_core::time::Instant;
-use sim::history::{Qos, Version};
-use sim::scenario::{Action, BuggifyPoint, ClientSpec, FaultKind, PublishSpec, Scenario, When};
-use sim::{Production, RunOptions, run, run_guided, run_observed};
+use sim::history::{QoS, Version};
+use sim::scenario::{Action, BuggifyPoint, ClientSpec, FaultKind, PublishSpec, Scenario, Trigger};
+use sim::{CoreFactory, RunOptions, run, run_guided, run_observed};
 
 /// Three nodes and two shards, and one publisher.
 fn cluster(seed: u64) -> Scenario {
@@ -17,9 +17,9 @@ fn cluster(seed: u64) -> Scenario {
     let nodes = vec![NodeId(1), NodeId(2), NodeId(3)];
     let publisher = scenario.client(ClientSpec { nodes, ..ClientSpec::durable("publisher", Version::V5) });
     for number in 0..50 {
-        let publish = PublishSpec::new(&format!("t/{}", number % 8), Qos::ExactlyOnce);
+        let publish = PublishSpec::new(&format!("t/{}", number % 8), QoS::ExactlyOnce);
         scenario.step(
-            When::At(Instant::from_millis(3_000 + 100 * number)),
+            Trigger::At(Instant::from_millis(3_000 + 100 * number)),
             publisher,
             Action::Publish(publish),
         );
@@ -32,11 +32,11 @@ fn the_scenario_of_a_guided_run_replays_it() {
     let (mut injected, mut actions) = (0, 0);
     for scenario in (0..8).flat_map(|seed| [cluster(seed), random_scenario(seed)]) {
         let (known, steps) = (scenario.faults.len(), scenario.steps.len());
-        let guided = run_guided(scenario, &Production, RunOptions::default());
+        let guided = run_guided(scenario, &CoreFactory, RunOptions::default());
         let (scenario, added) = (&guided.scenario, &guided.scenario.faults[known..]);
         assert_eq!(scenario.check(), Ok(()));
         assert!(added.iter().all(|fault| fault.until <= scenario.phases.heal_at()), "{added:?}");
-        let replayed = run(scenario, &Production, RunOptions::default());
+        let replayed = run(scenario, &CoreFactory, RunOptions::default());
         assert_eq!(replayed.trace, guided.outcome.trace, "{} {}", scenario.name, scenario.seed);
         injected += added.iter().filter(|fault| fault.from > Instant::ZERO).count();
         actions += scenario.steps.len() - steps;
@@ -50,11 +50,11 @@ fn a_buggify_point_acts_only_on_its_node_and_while_its_fault_lasts() {
     let mut scenario = cluster(1);
     scenario.topology.nodes.iter_mut().for_each(|spec| spec.snapshot_log_bytes = 1 << 30);
     let point = BuggifyPoint::EarlySnapshot;
-    let plain = run_observed(scenario.clone(), &Production, RunOptions::default());
+    let plain = run_observed(scenario.clone(), &CoreFactory, RunOptions::default());
     assert_eq!((plain.reach.of_buggify_point(point), plain.reach.of_marker(Marker::SnapshotStarted)), (0, 0));
 
     scenario.fault(4_000, 5_000, FaultKind::Buggify { point, node: Some(NodeId(2)), one_in: 1 });
-    let buggified = run_observed(scenario, &Production, RunOptions::default());
+    let buggified = run_observed(scenario, &CoreFactory, RunOptions::default());
     let snapshots =
         buggified.outcome.history.events().filter(|(_, _, event)| matches!(event, Event::Snapshot { .. }));
     let snapshots: Vec<(u64, NodeId)> = snapshots.map(|(at, node, _)| (at.as_millis(), node)).collect();
@@ -75,7 +75,7 @@ fn leadership_moves_to_the_only_node_that_does_not_transfer_it() {
     }
     let outcome = run(
         &scenario,
-        &Production,
+        &CoreFactory,
         RunOptions { until: Some(Instant::from_millis(8_000)), ..RunOptions::default() },
     );
     let leaders = outcome.history.events().filter_map(|(_, node, event)| match event {

@@ -5,32 +5,32 @@ use crate::support::peers;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
-use peers::{Entry, Frame, LinkEvent, Log, stub_cores};
-use sim::history::{Record, What};
-use sim::scenario::{FaultKind, Scenario, Span};
-use sim::{Outcome, RunOptions, run};
+use peers::{EventLog, LinkEvent, LoggedEvent, TestFrame, stub_cores};
+use sim::history::{EventKind, Record};
+use sim::scenario::{FaultKind, RandomRange, Scenario};
+use sim::{RunOptions, RunOutcome, run};
 use std::collections::BTreeMap;
 
 /// A cluster of stub cores, without clients.
 fn cluster(seed: u64, nodes: u32) -> Scenario {
     let mut scenario = Scenario::cluster("talkers", seed, nodes, 4, 3);
     scenario.phases.safety_ms = 8_000;
-    scenario.topology.peers.latency_us = Span { min: 100, max: 20_000 };
+    scenario.topology.peers.latency_us = RandomRange { min: 100, max: 20_000 };
     scenario
 }
 
-fn simulate(scenario: &Scenario) -> (Outcome, Log) {
-    let (opener, log) = stub_cores();
-    let outcome = run(scenario, &opener, RunOptions::default());
-    drop(opener);
+fn simulate(scenario: &Scenario) -> (RunOutcome, EventLog) {
+    let (factory, log) = stub_cores();
+    let outcome = run(scenario, &factory, RunOptions::default());
+    drop(factory);
     assert_eq!(outcome.crash, None, "seed {}", scenario.seed);
     let log = std::rc::Rc::into_inner(log).expect("the run is over").into_inner();
     (outcome, log)
 }
 
 /// The events that each process received from each peer, in order.
-fn by_link(log: &Log) -> BTreeMap<(NodeId, u32, NodeId), Vec<&Entry>> {
-    let mut links: BTreeMap<_, Vec<&Entry>> = BTreeMap::new();
+fn by_link(log: &EventLog) -> BTreeMap<(NodeId, u32, NodeId), Vec<&LoggedEvent>> {
+    let mut links: BTreeMap<_, Vec<&LoggedEvent>> = BTreeMap::new();
     for entry in &log.received {
         links.entry((entry.0, entry.1, entry.3)).or_default().push(entry);
     }
@@ -40,12 +40,12 @@ fn by_link(log: &Log) -> BTreeMap<(NodeId, u32, NodeId), Vec<&Entry>> {
 /// Asserts the link invariants. `Up` and `Down` alternate, and frames arrive only while the link is up. The
 /// frames between an `Up` and the next `Down` come from one connection of the sender, begin with its first
 /// frame and have no gaps. No frame of that connection arrives after the `Down`.
-fn assert_in_order(seed: u64, log: &Log) {
+fn assert_in_order(seed: u64, log: &EventLog) {
     for ((node, epoch, peer), entries) in by_link(log) {
         let about = format!("seed {seed}: node {node}, boot {epoch}, from node {peer}");
         let mut up = false;
-        let mut before: Option<Frame> = None;
-        let mut over: Option<Frame> = None;
+        let mut before: Option<TestFrame> = None;
+        let mut over: Option<TestFrame> = None;
         for (_, _, _, _, received) in entries {
             match received {
                 LinkEvent::Up => {
@@ -74,19 +74,19 @@ fn assert_in_order(seed: u64, log: &Log) {
 }
 
 /// The times, on the simulator's global clock, at which `node` saw its link to `peer` go down.
-fn downs(outcome: &Outcome, node: u32, peer: u32) -> Vec<Instant> {
+fn downs(outcome: &RunOutcome, node: u32, peer: u32) -> Vec<Instant> {
     let records = outcome.history.records.iter();
     let matching = records.filter(|record| {
-        matches!(record.what, What::PeerDown { node: local, peer: remote } if (local, remote) == (NodeId(node), NodeId(peer)))
+        matches!(record.kind, EventKind::PeerDown { node: local, peer: remote } if (local, remote) == (NodeId(node), NodeId(peer)))
     });
     matching.map(|record| record.at).collect()
 }
 
 /// The times, on the simulator's global clock, at which `node` saw its link to `peer` come up.
-fn ups(outcome: &Outcome, node: u32, peer: u32) -> Vec<Instant> {
+fn ups(outcome: &RunOutcome, node: u32, peer: u32) -> Vec<Instant> {
     let records = outcome.history.records.iter();
     let matching = records.filter(|record| {
-        matches!(record.what, What::PeerUp { node: local, peer: remote } if (local, remote) == (NodeId(node), NodeId(peer)))
+        matches!(record.kind, EventKind::PeerUp { node: local, peer: remote } if (local, remote) == (NodeId(node), NodeId(peer)))
     });
     matching.map(|record| record.at).collect()
 }
@@ -111,10 +111,10 @@ fn all_nodes_connect_and_frames_keep_their_order() {
 #[test]
 fn a_standalone_node_has_no_links() {
     let scenario = Scenario::single_node("alone", 1);
-    let (opener, log) = stub_cores();
-    let outcome = run(&scenario, &opener, RunOptions::default());
+    let (factory, log) = stub_cores();
+    let outcome = run(&scenario, &factory, RunOptions::default());
     let refused =
-        outcome.history.records.iter().any(|record| matches!(record.what, What::NodeRefused { .. }));
+        outcome.history.records.iter().any(|record| matches!(record.kind, EventKind::NodeRefused { .. }));
     assert!(refused, "the stub refuses a setup without a cluster");
     assert!(log.borrow().received.is_empty());
 }
@@ -174,7 +174,7 @@ fn a_paused_process_times_out_and_sees_the_link_down_when_it_resumes() {
         let (outcome, log) = simulate(&scenario);
         assert_in_order(seed, &log);
         assert_eq!(downs(&outcome, 1, 2), [Instant::from_millis(4_000)], "seed {seed}");
-        let received: Vec<&Entry> = by_link(&log)[&(NodeId(2), 1, NodeId(1))].clone();
+        let received: Vec<&LoggedEvent> = by_link(&log)[&(NodeId(2), 1, NodeId(1))].clone();
         let down = received.iter().find(|entry| entry.4 == LinkEvent::Down).expect("the link must go down");
         assert!(down.2 >= Instant::from_millis(5_500), "seed {seed}: received an event while paused");
         let mut short = cluster(seed, 3);
@@ -188,10 +188,10 @@ fn a_paused_process_times_out_and_sees_the_link_down_when_it_resumes() {
 fn linked<'a>(records: impl Iterator<Item = &'a Record>) -> Vec<(u32, u32)> {
     let mut links = Vec::new();
     for record in records {
-        match record.what {
-            What::PeerUp { node, peer } => links.push((node.0, peer.0)),
-            What::PeerDown { node, peer } => links.retain(|link| *link != (node.0, peer.0)),
-            What::NodeDown { node, .. } => links.retain(|(up, _)| *up != node.0),
+        match record.kind {
+            EventKind::PeerUp { node, peer } => links.push((node.0, peer.0)),
+            EventKind::PeerDown { node, peer } => links.retain(|link| *link != (node.0, peer.0)),
+            EventKind::NodeDown { node, .. } => links.retain(|(up, _)| *up != node.0),
             _ => {}
         }
     }
@@ -207,7 +207,7 @@ fn left_by(seed: u64, nodes: u32, kind: FaultKind) -> Vec<(u32, u32)> {
     assert_in_order(seed, &log);
     let healed: Vec<Instant> = (2..=nodes).flat_map(|peer| ups(&outcome, 1, peer).last().copied()).collect();
     assert_eq!(healed.len(), nodes as usize - 1, "seed {seed}: all nodes must reconnect");
-    linked(outcome.history.records.iter().take_while(|record| !matches!(record.what, What::Healed)))
+    linked(outcome.history.records.iter().take_while(|record| !matches!(record.kind, EventKind::Healed)))
 }
 
 #[test]
@@ -296,7 +296,7 @@ fn a_flapping_link_goes_down_repeatedly() {
 fn latency_and_low_bandwidth_delay_frames_in_one_direction() {
     let frames_in_time = |kind: FaultKind, from: u32, to: u32| {
         let mut scenario = cluster(3, 2);
-        scenario.topology.peers.latency_us = Span { min: 100, max: 200 };
+        scenario.topology.peers.latency_us = RandomRange { min: 100, max: 200 };
         scenario.fault(1_000, 8_000, kind);
         let (_, log) = simulate(&scenario);
         let received = &by_link(&log)[&(NodeId(to), 1, NodeId(from))];

@@ -2,17 +2,19 @@
 //! checkers of the broker's invariants are tested elsewhere.
 
 use crate::support::random_scenario::random_scenario;
-use sim::history::What;
+use sim::history::EventKind;
 use sim::scenario::Scenario;
-use sim::{Outcome, Production, RunOptions, run};
+use sim::{CoreFactory, RunOptions, RunOutcome, run};
 
-fn assert_sound(seed: u64, outcome: &Outcome) {
+fn assert_sound(seed: u64, outcome: &RunOutcome) {
     assert_eq!(outcome.crash, None, "seed {seed}");
     for record in &outcome.history.records {
-        match &record.what {
-            What::Undecodable { why, .. } => panic!("seed {seed}: a client could not read the broker: {why}"),
-            What::NodeRefused { why, .. } => panic!("seed {seed}: the node did not start: {why}"),
-            What::End { restless } => {
+        match &record.kind {
+            EventKind::Undecodable { why, .. } => {
+                panic!("seed {seed}: a client could not read the broker: {why}")
+            }
+            EventKind::NodeRefused { why, .. } => panic!("seed {seed}: the node did not start: {why}"),
+            EventKind::End { restless } => {
                 assert!(restless.is_empty(), "seed {seed}: {restless:?} have pending work");
             }
             _ => {}
@@ -23,7 +25,7 @@ fn assert_sound(seed: u64, outcome: &Outcome) {
 #[test]
 fn all_clients_become_quiescent_under_random_faults() {
     for seed in 0..60 {
-        assert_sound(seed, &run(&random_scenario(seed), &Production, RunOptions::default()));
+        assert_sound(seed, &run(&random_scenario(seed), &CoreFactory, RunOptions::default()));
     }
 }
 
@@ -32,8 +34,8 @@ fn a_random_scenario_gives_the_same_trace_twice() {
     for seed in 0..20 {
         let options = RunOptions { events: true, ..RunOptions::default() };
         let (first, second) = (
-            run(&random_scenario(seed), &Production, options),
-            run(&random_scenario(seed), &Production, options),
+            run(&random_scenario(seed), &CoreFactory, options),
+            run(&random_scenario(seed), &CoreFactory, options),
         );
         let events = first.events.iter().flatten().zip(second.events.iter().flatten());
         for (index, (one, other)) in events.enumerate() {
@@ -51,6 +53,6 @@ fn a_serialized_scenario_gives_the_same_run() {
         let bytes = postcard::to_allocvec(&scenario).expect("a scenario can be serialized");
         let again: Scenario = postcard::from_bytes(&bytes).expect("a scenario can be deserialized");
         let options = RunOptions::default();
-        assert_eq!(run(&scenario, &Production, options).trace, run(&again, &Production, options).trace);
+        assert_eq!(run(&scenario, &CoreFactory, options).trace, run(&again, &CoreFactory, options).trace);
     }
 }

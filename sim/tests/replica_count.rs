@@ -3,9 +3,9 @@
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
-use sim::history::{Packet, Qos, Version, What};
-use sim::scenario::{Action, ClientSpec, FaultKind, NodeSpec, PublishSpec, Scenario, When};
-use sim::{Outcome, Production, RunOptions, run};
+use sim::history::{EventKind, Packet, QoS, Version};
+use sim::scenario::{Action, ClientSpec, FaultKind, NodeSpec, PublishSpec, Scenario, Trigger};
+use sim::{CoreFactory, RunOptions, RunOutcome, run};
 use std::collections::{BTreeMap, BTreeSet};
 
 const SHARDS: u16 = 2;
@@ -21,27 +21,27 @@ fn at(scenario: &mut Scenario, at_ms: u64, kind: FaultKind) {
 }
 
 /// Runs the scenario, and asserts that node 1 acknowledges writes to all shards from `at_ms` on.
-fn assert_serves(mut scenario: Scenario, at_ms: u64) -> Outcome {
+fn assert_serves(mut scenario: Scenario, at_ms: u64) -> RunOutcome {
     let connect_at = Some(Instant::from_millis(at_ms));
     let spec = ClientSpec { nodes: vec![NodeId(1)], connect_at, ..ClientSpec::durable("probe", Version::V5) };
     let client = scenario.client(spec);
     for number in 0..PROBES {
         let publish =
-            PublishSpec { retain: true, ..PublishSpec::new(&format!("t/{number}"), Qos::AtLeastOnce) };
-        scenario.step(When::At(Instant::from_millis(at_ms + 1_000)), client, Action::Publish(publish));
+            PublishSpec { retain: true, ..PublishSpec::new(&format!("t/{number}"), QoS::AtLeastOnce) };
+        scenario.step(Trigger::At(Instant::from_millis(at_ms + 1_000)), client, Action::Publish(publish));
     }
     scenario.phases.safety_ms = at_ms + 2_000;
-    let outcome = run(&scenario, &Production, RunOptions::default());
+    let outcome = run(&scenario, &CoreFactory, RunOptions::default());
     assert_eq!(outcome.crash, None);
     let acknowledged = outcome.history.records.iter().filter(
-        |record| matches!(&record.what, What::Received { packet: Packet::PubAck(ack), .. } if ack.reason < 0x80),
+        |record| matches!(&record.kind, EventKind::Received { packet: Packet::PubAck(ack), .. } if ack.reason < 0x80),
     );
     assert_eq!(acknowledged.count(), PROBES, "seed {}", scenario.seed);
     outcome
 }
 
 /// The net change in the number of replicas of each Raft group whose replicas have changed.
-fn growth(outcome: &Outcome) -> Vec<i32> {
+fn growth(outcome: &RunOutcome) -> Vec<i32> {
     let mut changes: BTreeMap<ShardId, i32> = BTreeMap::new();
     for (_, _, event) in outcome.history.events() {
         match event {
@@ -54,9 +54,9 @@ fn growth(outcome: &Outcome) -> Vec<i32> {
 }
 
 /// The members at the end, as node 1 knows them.
-fn last_members(outcome: &Outcome) -> BTreeSet<u32> {
-    let last = outcome.history.records.iter().rev().find_map(|record| match &record.what {
-        What::Cluster { node: NodeId(1), members, .. } => Some(members),
+fn last_members(outcome: &RunOutcome) -> BTreeSet<u32> {
+    let last = outcome.history.records.iter().rev().find_map(|record| match &record.kind {
+        EventKind::Cluster { node: NodeId(1), members, .. } => Some(members),
         _ => None,
     });
     last.expect("node 1 reports its members").iter().map(|node| node.0).collect()

@@ -3,22 +3,22 @@
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Disconnect, Packet, Qos, Subscription, Version, What};
-use sim::scenario::{Action, ClientSpec, FaultKind, PublishSpec, Scenario, When};
-use sim::{Outcome, Production, RunOptions, run};
+use sim::history::{ClientIndex, Disconnect, EventKind, Packet, QoS, Subscription, Version};
+use sim::scenario::{Action, ClientSpec, FaultKind, PublishSpec, Scenario, Trigger};
+use sim::{CoreFactory, RunOptions, RunOutcome, run};
 use std::collections::BTreeMap;
 
 const KEPT: u32 = 10;
 const DROPPED: u32 = 25;
 const DROPPED_TOPICS: &str = "$SYS/brokers/+/publish/messages/dropped";
 
-fn at(ms: u64) -> When {
-    When::At(Instant::from_millis(ms))
+fn at(ms: u64) -> Trigger {
+    Trigger::At(Instant::from_millis(ms))
 }
 
 /// A subscriber is offline while its queue overflows. Another client subscribes to the nodes'
 /// counters of dropped messages.
-fn overflows(mut scenario: Scenario) -> (Scenario, ClientNo) {
+fn overflows(mut scenario: Scenario) -> (Scenario, ClientIndex) {
     for node in &mut scenario.topology.nodes {
         node.limits.queue_messages_max = KEPT;
         node.report_every_ms = Some(500);
@@ -27,14 +27,14 @@ fn overflows(mut scenario: Scenario) -> (Scenario, ClientNo) {
     let publisher = scenario.client(ClientSpec::durable("publisher", Version::V5));
     let watcher = scenario.client(ClientSpec::clean("watcher", Version::V5));
     let subscribe = |filter| Action::Subscribe {
-        filters: vec![Subscription::plain(filter, Qos::AtLeastOnce)],
+        filters: vec![Subscription::plain(filter, QoS::AtLeastOnce)],
         subscription_id: None,
     };
     scenario.step(at(3_000), away, subscribe("a"));
     scenario.step(at(3_000), watcher, subscribe(DROPPED_TOPICS));
     scenario.step(at(3_500), away, Action::Disconnect(Disconnect::default()));
     for number in 0..u64::from(KEPT + DROPPED) {
-        let publish = Action::Publish(PublishSpec::new("a", Qos::AtLeastOnce));
+        let publish = Action::Publish(PublishSpec::new("a", QoS::AtLeastOnce));
         scenario.step(at(4_000 + 10 * number), publisher, publish);
     }
     scenario.phases.safety_ms = 8_000;
@@ -42,9 +42,9 @@ fn overflows(mut scenario: Scenario) -> (Scenario, ClientNo) {
 }
 
 /// The last counts that each node published.
-fn counted(outcome: &Outcome, watcher: ClientNo) -> BTreeMap<String, u32> {
-    let counters = outcome.history.records.iter().filter_map(|record| match &record.what {
-        What::Received { client, packet: Packet::Publish(publish), .. } if *client == watcher => {
+fn counted(outcome: &RunOutcome, watcher: ClientIndex) -> BTreeMap<String, u32> {
+    let counters = outcome.history.records.iter().filter_map(|record| match &record.kind {
+        EventKind::Received { client, packet: Packet::Publish(publish), .. } if *client == watcher => {
             let count = std::str::from_utf8(&publish.payload).expect("a number");
             Some((publish.topic.to_string(), count.parse().expect("a number")))
         }
@@ -54,15 +54,15 @@ fn counted(outcome: &Outcome, watcher: ClientNo) -> BTreeMap<String, u32> {
 }
 
 /// The number of `Dropped` events in the history.
-fn recorded(outcome: &Outcome) -> usize {
-    let is_drop = |what: &What| matches!(what, What::Broker { event: Event::Dropped { .. }, .. });
-    outcome.history.records.iter().filter(|record| is_drop(&record.what)).count()
+fn recorded(outcome: &RunOutcome) -> usize {
+    let is_drop = |kind: &EventKind| matches!(kind, EventKind::Broker { event: Event::Dropped { .. }, .. });
+    outcome.history.records.iter().filter(|record| is_drop(&record.kind)).count()
 }
 
 #[test]
 fn a_dropped_message_is_recorded_by_each_replica_and_counted_once() {
     let (scenario, watcher) = overflows(Scenario::cluster("counts", 1, 3, 2, 3));
-    let outcome = run(&scenario, &Production, RunOptions::default());
+    let outcome = run(&scenario, &CoreFactory, RunOptions::default());
     let counted = counted(&outcome, watcher);
     assert_eq!((counted.len(), counted.values().sum()), (3, DROPPED), "{counted:?}");
     assert_eq!(recorded(&outcome), 3 * DROPPED as usize);
@@ -72,7 +72,7 @@ fn a_dropped_message_is_recorded_by_each_replica_and_counted_once() {
 fn a_restarted_node_does_not_count_replayed_drops() {
     let (mut scenario, watcher) = overflows(Scenario::single_node("counts", 1));
     scenario.fault(6_000, 6_100, FaultKind::Kill { node: NodeId(1) });
-    let outcome = run(&scenario, &Production, RunOptions::default());
+    let outcome = run(&scenario, &CoreFactory, RunOptions::default());
     let counted = counted(&outcome, watcher);
     assert_eq!(counted.into_values().collect::<Vec<u32>>(), [0]);
     assert!(recorded(&outcome) > DROPPED as usize, "the log replay must record the drops again");

@@ -7,9 +7,9 @@ use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use broker_core::wal::Recovered;
 use broker_core::{Broker, FeatureLevel, Setup};
-use sim::history::{NodeDown, What};
+use sim::history::{DownReason, EventKind};
 use sim::scenario::{FaultKind, NodeSpec, Scenario};
-use sim::{Opener, Outcome, Production, RunOptions, run};
+use sim::{BrokerFactory, CoreFactory, RunOptions, RunOutcome, run};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -18,9 +18,9 @@ const UPGRADE: FaultKind = FaultKind::Upgrade { node: NODE, orderly: true };
 
 /// Opens production cores, and records the feature level of each binary.
 #[derive(Default)]
-struct RecordingOpener(RefCell<Vec<FeatureLevel>>);
+struct RecordingFactory(RefCell<Vec<FeatureLevel>>);
 
-impl Opener for RecordingOpener {
+impl BrokerFactory for RecordingFactory {
     fn open(
         &self,
         options: OpenOptions,
@@ -29,22 +29,22 @@ impl Opener for RecordingOpener {
         now: Instant,
     ) -> Result<Box<dyn Broker>, String> {
         self.0.borrow_mut().push(options.max_level);
-        Production.open(options, setup, recovered, now)
+        CoreFactory.open(options, setup, recovered, now)
     }
 }
 
 /// Runs a single node under these faults. Returns the time of each process start in milliseconds, and whether
 /// it used the current binary.
-fn starts(faults: &[(u64, u64, FaultKind)]) -> (Vec<(u64, bool)>, Outcome) {
+fn starts(faults: &[(u64, u64, FaultKind)]) -> (Vec<(u64, bool)>, RunOutcome) {
     let mut scenario = Scenario::single_node("upgrade", 1);
     for (from_ms, until_ms, kind) in faults {
         scenario.fault(*from_ms, *until_ms, kind.clone());
     }
-    let opener = RecordingOpener::default();
-    let outcome = run(&scenario, &opener, RunOptions::default());
+    let factory = RecordingFactory::default();
+    let outcome = run(&scenario, &factory, RunOptions::default());
     assert_eq!(outcome.crash, None);
-    let ups = outcome.history.records.iter().filter(|record| matches!(record.what, What::NodeUp { .. }));
-    let programs = opener.0.into_inner();
+    let ups = outcome.history.records.iter().filter(|record| matches!(record.kind, EventKind::NodeUp { .. }));
+    let programs = factory.0.into_inner();
     let starts: Vec<_> = ups.map(|record| record.at.as_millis()).zip(programs.iter().copied()).collect();
     assert_eq!(starts.len(), programs.len(), "every start must succeed");
     (starts.into_iter().map(|(at, program)| (at, program == FeatureLevel::NEWEST)).collect(), outcome)
@@ -54,12 +54,13 @@ fn starts(faults: &[(u64, u64, FaultKind)]) -> (Vec<(u64, bool)>, Outcome) {
 fn a_node_runs_the_old_binary_until_its_upgrade_ends_and_the_current_one_afterwards() {
     assert_eq!(starts(&[(1_000, 1_200, FaultKind::Kill { node: NODE })]).0, [(0, true), (1_200, true)]);
     let kill = |from_ms| (from_ms, from_ms + 100, FaultKind::Kill { node: NODE });
-    for (orderly, why) in [(true, NodeDown::Stopped), (false, NodeDown::Killed)] {
+    for (orderly, why) in [(true, DownReason::Stopped), (false, DownReason::Killed)] {
         let upgrade = (2_000, 2_500, FaultKind::Upgrade { node: NODE, orderly });
         let (starts, outcome) = starts(&[kill(1_000), upgrade, kill(3_000)]);
         assert_eq!(starts, [(0, false), (1_100, false), (2_500, true), (3_100, true)]);
-        let ended = |what: &What| matches!(what, What::NodeDown { why: known, .. } if *known == why);
-        assert!(outcome.history.records.iter().any(|record| ended(&record.what)), "{why:?}");
+        let ended =
+            |kind: &EventKind| matches!(kind, EventKind::NodeDown { why: known, .. } if *known == why);
+        assert!(outcome.history.records.iter().any(|record| ended(&record.kind)), "{why:?}");
     }
 }
 
@@ -103,11 +104,11 @@ fn members_are_upgraded_one_by_one() {
     for (node, at_ms) in [(2, 2_000), (3, 3_000)] {
         scenario.fault(at_ms, at_ms + 500, FaultKind::Upgrade { node: NodeId(node), orderly: false });
     }
-    let opener = RecordingOpener::default();
-    let outcome = run(&scenario, &opener, RunOptions::default());
+    let factory = RecordingFactory::default();
+    let outcome = run(&scenario, &factory, RunOptions::default());
     assert_eq!(outcome.crash, None);
     let (new, old) = (FeatureLevel::NEWEST, FeatureLevel::OLDEST_SERVED);
-    assert_eq!(opener.0.into_inner(), [new, old, old, new, new]);
+    assert_eq!(factory.0.into_inner(), [new, old, old, new, new]);
 }
 
 #[test]
@@ -115,9 +116,9 @@ fn a_level_that_is_no_longer_supported_runs_as_the_oldest_served_level() {
     let mut scenario = Scenario::single_node("upgrade", 1);
     let upgrade = FaultKind::UpgradeFrom { node: NODE, orderly: true, level: FeatureLevel::new(2) };
     scenario.fault(2_000, 2_500, upgrade);
-    let opener = RecordingOpener::default();
-    assert_eq!(run(&scenario, &opener, RunOptions::default()).crash, None);
-    assert_eq!(opener.0.into_inner(), [FeatureLevel::OLDEST_SERVED, FeatureLevel::NEWEST]);
+    let factory = RecordingFactory::default();
+    assert_eq!(run(&scenario, &factory, RunOptions::default()).crash, None);
+    assert_eq!(factory.0.into_inner(), [FeatureLevel::OLDEST_SERVED, FeatureLevel::NEWEST]);
 }
 
 #[test]
@@ -128,18 +129,20 @@ fn a_cluster_stays_at_the_old_level_until_its_last_member_is_upgraded() {
         let upgrade = FaultKind::UpgradeFrom { node: NodeId(node), orderly: node == 2, level };
         scenario.fault(at_ms, at_ms + 500, upgrade);
     }
-    let opener = RecordingOpener::default();
-    let outcome = run(&scenario, &opener, RunOptions::default());
+    let factory = RecordingFactory::default();
+    let outcome = run(&scenario, &factory, RunOptions::default());
     assert_eq!(outcome.crash, None);
-    assert_eq!(opener.0.into_inner(), [[level; 3], [FeatureLevel::NEWEST; 3]].concat());
+    assert_eq!(factory.0.into_inner(), [[level; 3], [FeatureLevel::NEWEST; 3]].concat());
     let mut early = outcome.history.records.iter().take_while(|record| record.at.as_millis() < 5_000);
-    assert!(early.any(|record| matches!(record.what, What::Cluster { level: used, .. } if used == level)));
+    assert!(
+        early.any(|record| matches!(record.kind, EventKind::Cluster { level: used, .. } if used == level))
+    );
     assert!(risen_at(&outcome) >= Instant::from_millis(7_500));
 }
 
 /// A cluster whose last old member is upgraded after 1.5 to 2 seconds. If `join_at` is given, a
 /// node with an older binary joins then, and is upgraded much later.
-fn joined_at(join_at: Option<Instant>) -> Outcome {
+fn joined_at(join_at: Option<Instant>) -> RunOutcome {
     let (newcomer, orderly) = (NodeId(4), false);
     let mut scenario = Scenario::cluster("join", 1, 3, 1, 3);
     scenario.topology.nodes.push(NodeSpec { node: newcomer, joins: true, ..NodeSpec::default() });
@@ -151,16 +154,16 @@ fn joined_at(join_at: Option<Instant>) -> Outcome {
         let join = scenario.faults.last_mut().expect("the fault was just added");
         (join.from, join.until) = (at, at);
     }
-    let outcome = run(&scenario, &Production, RunOptions::default());
+    let outcome = run(&scenario, &CoreFactory, RunOptions::default());
     assert_eq!(outcome.crash, None);
     outcome
 }
 
 /// The time at which the first member began to use the newest feature level.
-fn risen_at(outcome: &Outcome) -> Instant {
+fn risen_at(outcome: &RunOutcome) -> Instant {
     let mut records = outcome.history.records.iter();
     let risen =
-        records.find(|record| matches!(record.what, What::Cluster { level: FeatureLevel::NEWEST, .. }));
+        records.find(|record| matches!(record.kind, EventKind::Cluster { level: FeatureLevel::NEWEST, .. }));
     risen.expect("the level rises").at
 }
 
@@ -168,11 +171,11 @@ fn risen_at(outcome: &Outcome) -> Instant {
 fn a_linked_node_with_an_older_binary_is_refused_when_the_level_rises() {
     let (mut refusing, mut undecodable) = (Vec::new(), Vec::new());
     for record in &joined_at(None).history.records {
-        match &record.what {
-            What::Broker { node, event: Event::PeerProgramTooOld { peer: NodeId(4), .. } } => {
+        match &record.kind {
+            EventKind::Broker { node, event: Event::PeerProgramTooOld { peer: NodeId(4), .. } } => {
                 refusing.push(node.0);
             }
-            What::Broker { event: Event::PeerFrameRefused { peer }, .. } => undecodable.push(peer.0),
+            EventKind::Broker { event: Event::PeerFrameRefused { peer }, .. } => undecodable.push(peer.0),
             _ => {}
         }
     }
@@ -190,7 +193,7 @@ fn the_level_waits_for_a_node_that_joins_just_before_it_rises() {
         let outcome = joined_at(Some(Instant::from_nanos(rises_at.as_nanos() - early.as_nanos() as u64)));
         let mut members_before_rise: BTreeMap<NodeId, &[NodeId]> = BTreeMap::new();
         for record in &outcome.history.records {
-            let What::Cluster { node, level, members } = &record.what else { continue };
+            let EventKind::Cluster { node, level, members } = &record.kind else { continue };
             if *level < FeatureLevel::NEWEST {
                 members_before_rise.insert(*node, members);
             } else if record.at < Instant::from_millis(8_100) {

@@ -1,7 +1,7 @@
 //! The WAL on a disk that crashes: at every call, with and without a power loss, and again during
 //! recovery.
 
-use crate::support::wal::{Model, OPTIONS, open, run_workload};
+use crate::support::wal::{OPTIONS, WalModel, open, run_workload};
 use broker_core::internal::base::rng::Rng;
 use broker_core::wal::disk::{Disk as _, DiskErrorKind};
 use broker_core::wal::{Wal, WalError, WalOptions};
@@ -12,7 +12,7 @@ fn is_crash(error: &WalError) -> bool {
 }
 
 /// Opens the WAL, and runs a workload until it completes or the disk crashes. Returns false after a crash.
-fn run_until_crash(disk: &SimDisk, model: &mut Model, rng: &mut Rng, rounds: u64) -> bool {
+fn run_until_crash(disk: &SimDisk, model: &mut WalModel, rng: &mut Rng, rounds: u64) -> bool {
     match open(disk, model).and_then(|mut wal| run_workload(&mut wal, model, rng, rounds)) {
         Ok(()) => true,
         Err(error) => {
@@ -28,7 +28,7 @@ fn a_crash_at_any_call_loses_nothing_that_was_synced() {
     let mut crash_at = 0;
     loop {
         let disk = SimDisk::new(root.fork("disk"));
-        let mut model = Model::default();
+        let mut model = WalModel::default();
         disk.crash_after_ops(crash_at);
         let finished = run_until_crash(&disk, &mut model, &mut root.fork("work"), 60);
         for survival in 0..8 {
@@ -56,11 +56,11 @@ fn a_crash_at_any_call_loses_nothing_that_was_synced() {
 
 #[test]
 fn a_log_survives_repeated_crashes() {
-    let mut coverage = Coverage::default();
+    let mut coverage = CrashCoverage::default();
     for seed in 0..400 {
         let mut rng = Rng::from_seed(seed);
         let disk = SimDisk::new(rng.fork("disk"));
-        let mut model = Model::default();
+        let mut model = WalModel::default();
         for _ in 0..12 {
             disk.crash_after_ops(rng.below(90));
             let opened = open(&disk, &mut model);
@@ -95,7 +95,7 @@ fn a_log_survives_repeated_crashes() {
 }
 
 /// Opens a WAL whose segments take several slices, and interleaves appends with slices of bulk work.
-fn run_sliced_workload(disk: &SimDisk, model: &mut Model, rng: &mut Rng) -> Result<(), WalError> {
+fn run_sliced_workload(disk: &SimDisk, model: &mut WalModel, rng: &mut Rng) -> Result<(), WalError> {
     let (mut wal, recovered) = Wal::open(disk.clone(), WalOptions { segment_bytes: 16 << 10, ..OPTIONS })?;
     model.check(&recovered, wal.last_lsn());
     assert!(!wal.disk_mut().list()?.iter().any(|name| name == "spare.tmp"));
@@ -124,7 +124,7 @@ fn a_crash_during_sliced_work_loses_nothing_that_was_synced() {
     for seed in 0..100 {
         let mut rng = Rng::from_seed(seed);
         let disk = SimDisk::new(rng.fork("disk"));
-        let mut model = Model::default();
+        let mut model = WalModel::default();
         for _ in 0..6 {
             disk.crash_after_ops(rng.below(250));
             if let Err(error) = run_sliced_workload(&disk, &mut model, &mut rng) {
@@ -141,7 +141,7 @@ fn a_crash_during_sliced_work_loses_nothing_that_was_synced() {
 }
 
 #[derive(Debug, Default)]
-struct Coverage {
+struct CrashCoverage {
     torn_tails: u64,
     sectors_torn: u64,
     names_undone: u64,

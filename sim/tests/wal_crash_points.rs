@@ -1,6 +1,6 @@
 //! The WAL in a real directory layout, at every crash point and with an I/O error in every call.
 
-use crate::support::wal::{Model, OPTIONS};
+use crate::support::wal::{OPTIONS, WalModel};
 use broker_core::wal::Wal;
 use broker_core::wal::disk::{Disk, DiskError, DiskErrorKind};
 use sans_io_sim::disk::CrashModel;
@@ -86,10 +86,10 @@ fn wal_test(ancestors: &'static [&str]) -> CrashTest<'static> {
     let open = move || {
         fs::create_dir_all(DATA)?;
         ancestors.iter().try_for_each(fs::sync_dir)?;
-        Ok::<_, sans_io_sim::Halt>(Wal::open(DataDirectory, OPTIONS)?)
+        Ok::<_, sans_io_sim::ProcessError>(Wal::open(DataDirectory, OPTIONS)?)
     };
     let workload = move |process: &Process| {
-        let ((mut wal, _), mut model) = (open()?, Model::default());
+        let ((mut wal, _), mut model) = (open()?, WalModel::default());
         for len in RECORD_BYTES {
             wal.append(&[model.record(len)])?;
             wal.sync()?;
@@ -98,7 +98,7 @@ fn wal_test(ancestors: &'static [&str]) -> CrashTest<'static> {
         Ok(wal.store_snapshot(&model.snapshot(2))?)
     };
     let recover = move |process: &Process| {
-        let ((wal, recovered), mut model) = (open()?, Model::default());
+        let ((wal, recovered), mut model) = (open()?, WalModel::default());
         RECORD_BYTES.into_iter().for_each(|len| drop(model.record(len)));
         model.durable = process.acknowledged().pop().unwrap_or(0);
         model.check(&recovered, wal.last_lsn());

@@ -1,11 +1,11 @@
 //! The files of the WAL, in normal operation and with bit rot, a full disk, I/O errors and foreign
 //! files. The tests check the errors that the WAL reports, and the files that it leaves unchanged.
 
-use crate::support::wal::{Model, OPTIONS, append, image, open, put, refused, run_workload, sync};
+use crate::support::wal::{OPTIONS, WalModel, append, image, open, put, refused, run_workload, sync};
 use broker_core::ids::{Lsn, NodeId};
 use broker_core::internal::base::rng::Rng;
 use broker_core::wal::disk::{Disk as _, DiskErrorKind};
-use broker_core::wal::{DataId, Wal, WalError, WalOptions};
+use broker_core::wal::{DataDirId, Wal, WalError, WalOptions};
 use sim::disk::SimDisk;
 
 fn disk() -> SimDisk {
@@ -13,8 +13,8 @@ fn disk() -> SimDisk {
 }
 
 /// A WAL of three segments that was closed cleanly.
-fn three_segments(disk: &SimDisk) -> Model {
-    let mut model = Model::default();
+fn three_segments(disk: &SimDisk) -> WalModel {
+    let mut model = WalModel::default();
     let mut wal = open(disk, &mut model).unwrap();
     for _ in 0..5 {
         append(&mut wal, &mut model, 5, 300);
@@ -28,7 +28,7 @@ fn three_segments(disk: &SimDisk) -> Model {
 #[test]
 fn a_preallocated_segment_is_used_for_the_next_rollover() {
     let disk = disk();
-    let mut model = Model::default();
+    let mut model = WalModel::default();
     let mut wal = open(&disk, &mut model).unwrap();
     assert_eq!((wal.report().segments, image(&disk).len()), (1, 1));
     wal.prepare().unwrap();
@@ -53,9 +53,9 @@ fn a_preallocated_segment_is_used_for_the_next_rollover() {
 fn a_segment_is_used_to_its_end() {
     for (body, segments) in [(4096 - 512 - 24, 1), (4096 - 512 - 24 + 1, 2)] {
         let disk = disk();
-        let mut model = Model::default();
+        let mut model = WalModel::default();
         let mut wal = open(&disk, &mut model).unwrap();
-        append(&mut wal, &mut model, 1, body - Model::MARK_BYTES);
+        append(&mut wal, &mut model, 1, body - WalModel::MARK_BYTES);
         assert_eq!(image(&disk).len(), segments, "with {body} bytes");
     }
 }
@@ -63,7 +63,7 @@ fn a_segment_is_used_to_its_end() {
 #[test]
 fn durable_records_are_not_synced_again() {
     let disk = disk();
-    let mut model = Model::default();
+    let mut model = WalModel::default();
     let mut wal = open(&disk, &mut model).unwrap();
     append(&mut wal, &mut model, 1, 100);
     let before = disk.counters().syncs;
@@ -81,7 +81,7 @@ fn durable_records_are_not_synced_again() {
 #[test]
 fn a_snapshot_does_not_wait_for_later_records() {
     let disk = disk();
-    let mut model = Model::default();
+    let mut model = WalModel::default();
     let mut wal = open(&disk, &mut model).unwrap();
     append(&mut wal, &mut model, 1, 100);
     sync(&mut wal, &mut model);
@@ -97,7 +97,7 @@ fn a_discarded_tail_is_fully_zeroed_in_a_long_segment() {
     let disk = disk();
     let options = WalOptions { segment_bytes: 1 << 18, ..OPTIONS };
     let name = "wal-0000000000000001";
-    let mut model = Model::default();
+    let mut model = WalModel::default();
     let (mut wal, _) = Wal::open(disk.clone(), options).unwrap();
     append(&mut wal, &mut model, 5, 40_000);
     // Corrupt the first record, as if its write had never reached the disk.
@@ -153,7 +153,7 @@ fn rot_anywhere_in_a_closed_log_is_refused_or_harmless() {
 #[test]
 fn rot_in_the_last_sync_alone_looks_like_a_torn_tail_and_loses_no_more_than_it() {
     let disk = disk();
-    let mut model = Model::default();
+    let mut model = WalModel::default();
     let mut wal = open(&disk, &mut model).unwrap();
     append(&mut wal, &mut model, 3, 100);
     sync(&mut wal, &mut model);
@@ -172,7 +172,7 @@ fn rot_in_the_last_sync_alone_looks_like_a_torn_tail_and_loses_no_more_than_it()
 #[test]
 fn a_later_record_that_survived_an_earlier_one_is_no_damage_when_neither_was_synced() {
     let disk = disk();
-    let mut model = Model::default();
+    let mut model = WalModel::default();
     let mut wal = open(&disk, &mut model).unwrap();
     append(&mut wal, &mut model, 1, 400);
     sync(&mut wal, &mut model);
@@ -197,7 +197,7 @@ fn a_later_record_that_survived_an_earlier_one_is_no_damage_when_neither_was_syn
 #[test]
 fn the_same_gap_is_damage_when_a_later_record_proves_that_it_was_synced() {
     let disk = disk();
-    let mut model = Model::default();
+    let mut model = WalModel::default();
     let mut wal = open(&disk, &mut model).unwrap();
     append(&mut wal, &mut model, 1, 400);
     append(&mut wal, &mut model, 1, 600);
@@ -215,7 +215,7 @@ fn the_same_gap_is_damage_when_a_later_record_proves_that_it_was_synced() {
 #[test]
 fn an_unreadable_snapshot_is_replaced_by_the_one_before_and_the_records_after_it() {
     let disk = disk();
-    let mut model = Model::default();
+    let mut model = WalModel::default();
     let mut wal = open(&disk, &mut model).unwrap();
     for _ in 0..4 {
         append(&mut wal, &mut model, 10, 500);
@@ -250,7 +250,7 @@ fn an_unreadable_snapshot_is_replaced_by_the_one_before_and_the_records_after_it
 #[test]
 fn a_snapshot_proves_that_the_records_it_covers_were_synced() {
     let disk = disk();
-    let mut model = Model::default();
+    let mut model = WalModel::default();
     let mut wal = open(&disk, &mut model).unwrap();
     append(&mut wal, &mut model, 3, 100);
     wal.store_snapshot(&model.snapshot(3)).unwrap();
@@ -264,7 +264,7 @@ fn a_snapshot_proves_that_the_records_it_covers_were_synced() {
 #[test]
 fn a_restarted_snapshot_leaves_nothing_of_the_abandoned_one() {
     let disk = disk();
-    let mut model = Model::default();
+    let mut model = WalModel::default();
     let mut wal = open(&disk, &mut model).unwrap();
     append(&mut wal, &mut model, 3, 100);
     sync(&mut wal, &mut model);
@@ -282,7 +282,7 @@ fn a_restarted_snapshot_leaves_nothing_of_the_abandoned_one() {
 #[test]
 #[should_panic(expected = "this snapshot job was superseded by a later one")]
 fn an_abandoned_snapshot_cannot_continue() {
-    let mut model = Model::default();
+    let mut model = WalModel::default();
     let mut wal = open(&disk(), &mut model).unwrap();
     append(&mut wal, &mut model, 3, 100);
     sync(&mut wal, &mut model);
@@ -296,7 +296,7 @@ fn a_spare_may_hold_another_logs_records() {
     let (one, other) = (disk(), disk());
     three_segments(&one);
     put(&other, "spare-0000000000000005", &image(&one)["wal-0000000000000001"]);
-    let options = WalOptions { data_id: DataId(2), ..OPTIONS };
+    let options = WalOptions { data_id: DataDirId(2), ..OPTIONS };
     drop(Wal::open(other.clone(), options).unwrap());
     assert_eq!(Vec::from_iter(image(&other).into_keys()), ["wal-0000000000000001"], "spare file reused");
     let (wal, recovered) = Wal::open(other, options).unwrap();
@@ -363,8 +363,8 @@ fn errors_name_the_missing_or_foreign_file() {
 fn files_of_two_data_directories_are_not_mixed() {
     let (one, other) = (disk(), disk());
     three_segments(&one);
-    let (mut wal, _) = Wal::open(other.clone(), WalOptions { data_id: DataId(2), ..OPTIONS }).unwrap();
-    append(&mut wal, &mut Model::default(), 30, 300);
+    let (mut wal, _) = Wal::open(other.clone(), WalOptions { data_id: DataDirId(2), ..OPTIONS }).unwrap();
+    append(&mut wal, &mut WalModel::default(), 30, 300);
     put(&one, "wal-0000000000000003", &image(&other)["wal-0000000000000003"]);
     let error = refused(&one).to_string();
     let expected = "wal-0000000000000003 belongs to data directory 0000000000000002, but the other files belong to 000000000000da7a";
@@ -402,7 +402,7 @@ fn snapshots_without_a_log_are_refused() {
 #[test]
 fn a_full_disk_stops_the_log_and_loses_nothing() {
     let disk = disk();
-    let mut model = Model::default();
+    let mut model = WalModel::default();
     let mut wal = open(&disk, &mut model).unwrap();
     append(&mut wal, &mut model, 10, 300);
     sync(&mut wal, &mut model);
@@ -431,7 +431,7 @@ fn records_recovered_after_a_failed_sync_are_durable() {
     for seed in 0..300 {
         let mut rng = Rng::from_seed(seed);
         let disk = SimDisk::new(rng.fork("disk"));
-        let mut model = Model::default();
+        let mut model = WalModel::default();
         let mut wal = open(&disk, &mut model).unwrap();
         run_workload(&mut wal, &mut model, &mut rng, 10).unwrap();
         disk.set_syncs_fail(true);
@@ -456,7 +456,7 @@ fn failing_syncs_during_recovery_do_no_harm() {
     for seed in 0..300 {
         let mut rng = Rng::from_seed(seed);
         let disk = SimDisk::new(rng.fork("disk"));
-        let mut model = Model::default();
+        let mut model = WalModel::default();
         let mut wal = open(&disk, &mut model).unwrap();
         run_workload(&mut wal, &mut model, &mut rng, 10).unwrap();
         wal.append(&[model.record(800), model.record(700)]).unwrap();
@@ -480,7 +480,7 @@ fn segments_are_recycled_and_their_old_records_never_return() {
     for seed in 0..100 {
         let mut rng = Rng::from_seed(seed);
         let disk = SimDisk::new(rng.fork("disk"));
-        let mut model = Model::default();
+        let mut model = WalModel::default();
         for _ in 0..4 {
             let mut wal = open(&disk, &mut model).unwrap();
             for _ in 0..6 {

@@ -1,11 +1,11 @@
 //! The WAL on a disk that is temporarily full. Queued writes are appended later, in order, and no
 //! synced record is lost.
 
-use crate::support::wal::{Model, OPTIONS, append, open, sync};
+use crate::support::wal::{OPTIONS, WalModel, append, open, sync};
 use broker_core::ids::WriteId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::wal::disk::{Disk, DiskError, DiskErrorKind};
-use broker_core::wal::{Backlog, Wal, WalError};
+use broker_core::wal::{PendingWrites, Wal, WalError};
 use sim::disk::SimDisk;
 use std::cell::Cell;
 use std::rc::Rc;
@@ -69,7 +69,7 @@ impl Disk for CopyOnWriteDisk {
 }
 
 #[derive(Debug, Default)]
-struct Coverage {
+struct DiskFullCoverage {
     waited: u64,
     resumed: u64,
     snapshots_refused: u64,
@@ -80,11 +80,11 @@ struct Coverage {
 fn run_workload(
     disk: &CopyOnWriteDisk,
     wal: &mut Wal<CopyOnWriteDisk>,
-    model: &mut Model,
+    model: &mut WalModel,
     rng: &mut Rng,
-    coverage: &mut Coverage,
+    coverage: &mut DiskFullCoverage,
 ) -> Result<(), WalError> {
-    let mut backlog = Backlog::default();
+    let mut backlog = PendingWrites::default();
     for write in 1..40 {
         match rng.below(8) {
             0 => disk.disk.set_capacity(Some(disk.disk.used_bytes() + rng.below(6_000))),
@@ -130,7 +130,7 @@ fn run_workload(
 
 #[test]
 fn no_synced_record_is_lost_with_intermittent_space_and_crashes() {
-    let mut coverage = Coverage::default();
+    let mut coverage = DiskFullCoverage::default();
     for seed in 0..400 {
         let mut rng = Rng::from_seed(seed);
         let disk = CopyOnWriteDisk {
@@ -138,7 +138,7 @@ fn no_synced_record_is_lost_with_intermittent_space_and_crashes() {
             bytes_left: Rc::new(Cell::new(usize::MAX)),
             unsynced_removal: None,
         };
-        let mut model = Model::default();
+        let mut model = WalModel::default();
         for _ in 0..6 {
             if rng.chance(1, 2) {
                 disk.disk.crash_after_ops(rng.below(200));
@@ -163,7 +163,7 @@ fn no_synced_record_is_lost_with_intermittent_space_and_crashes() {
             disk.disk.power_loss(&mut rng);
         }
     }
-    let Coverage { waited, resumed, snapshots_refused, crashes } = coverage;
+    let DiskFullCoverage { waited, resumed, snapshots_refused, crashes } = coverage;
     assert!(waited > 1_000 && resumed > 300 && snapshots_refused > 100 && crashes > 100, "{coverage:?}");
 }
 
@@ -172,7 +172,7 @@ fn the_reserve_survives_another_program_and_a_restart() {
     let mut rng = Rng::from_seed(1);
     let disk = SimDisk::new(rng.fork("disk"));
     disk.set_capacity(Some(1 << 20));
-    let mut model = Model::default();
+    let mut model = WalModel::default();
     drop(Wal::open(disk.clone(), OPTIONS).unwrap());
     // Another program takes all free space, including the space that the restart would release.
     disk.power_loss(&mut rng);
@@ -190,7 +190,7 @@ fn a_small_snapshot_fits_after_the_log_has_used_half_of_the_reserve_file() {
     const CAPACITY_BYTES: u64 = 128 << 10;
     let disk = SimDisk::new(Rng::from_seed(1).fork("disk"));
     disk.set_capacity(Some(CAPACITY_BYTES));
-    let mut model = Model::default();
+    let mut model = WalModel::default();
     let mut wal = open(&disk, &mut model).unwrap();
     // Fill the disk until half of the WAL's emergency reserve, which is four segments long, is used.
     while wal.disk_space().bytes > 2 * OPTIONS.segment_bytes {

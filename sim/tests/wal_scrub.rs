@@ -1,14 +1,14 @@
 //! Scrubbing of an open WAL. Recovery is the oracle: the scrub must report all damage that would fail the next
 //! start or lose a durable record, and a rewrite must repair it.
 
-use crate::support::wal::{Model, OPTIONS, append, image, open, put, sync};
+use crate::support::wal::{OPTIONS, WalModel, append, image, open, put, sync};
 use broker_core::internal::base::rng::Rng;
 use broker_core::wal::disk::Disk as _;
-use broker_core::wal::{Scrub, Wal};
+use broker_core::wal::{ScrubState, Wal};
 use sim::disk::SimDisk;
 
 /// Runs `scrub` to the end of its pass, and returns the damaged files.
-fn finish_pass(wal: &mut Wal<SimDisk>, scrub: &mut Scrub) -> Vec<String> {
+fn finish_pass(wal: &mut Wal<SimDisk>, scrub: &mut ScrubState) -> Vec<String> {
     while wal.scrub(scrub, &mut |_| {}).is_some() {}
     scrub.damaged().keys().cloned().collect()
 }
@@ -17,13 +17,13 @@ fn index(rng: &mut Rng, len: usize) -> usize {
     usize::try_from(rng.below(len as u64)).unwrap()
 }
 
-fn take_snapshot(wal: &mut Wal<SimDisk>, model: &Model) {
+fn take_snapshot(wal: &mut Wal<SimDisk>, model: &WalModel) {
     wal.store_snapshot(&model.snapshot(model.last())).unwrap();
 }
 
 /// An open WAL after a random workload, in which scrub steps are interleaved with the writes.
-fn used_wal(rng: &mut Rng, scrub: &mut Scrub) -> (SimDisk, Wal<SimDisk>, Model) {
-    let (disk, mut model) = (SimDisk::new(rng.fork("disk")), Model::default());
+fn used_wal(rng: &mut Rng, scrub: &mut ScrubState) -> (SimDisk, Wal<SimDisk>, WalModel) {
+    let (disk, mut model) = (SimDisk::new(rng.fork("disk")), WalModel::default());
     let mut wal = open(&disk, &mut model).unwrap();
     for _ in 0..rng.between(1, 40) {
         match rng.below(12) {
@@ -44,7 +44,7 @@ fn used_wal(rng: &mut Rng, scrub: &mut Scrub) -> (SimDisk, Wal<SimDisk>, Model) 
 }
 
 /// Whether a start on a copy of `disk` recovers the whole log from its newest snapshot.
-fn recovers_fully(disk: &SimDisk, model: &Model) -> bool {
+fn recovers_fully(disk: &SimDisk, model: &WalModel) -> bool {
     let copy = SimDisk::new(Rng::from_seed(0));
     image(disk).iter().for_each(|(name, content)| put(&copy, name, content));
     Wal::open(copy, OPTIONS)
@@ -52,7 +52,7 @@ fn recovers_fully(disk: &SimDisk, model: &Model) -> bool {
 }
 
 /// Rewrites the log while appends continue. A snapshot from before the rewrite may be stored first.
-fn rewrite(wal: &mut Wal<SimDisk>, model: &mut Model, scrub: &Scrub, rng: &mut Rng) {
+fn rewrite(wal: &mut Wal<SimDisk>, model: &mut WalModel, scrub: &ScrubState, rng: &mut Rng) {
     wal.begin_rewrite(scrub).unwrap();
     if model.last() > 1 && rng.chance(1, 3) {
         wal.store_snapshot(&model.snapshot(model.last() - 1)).unwrap();
@@ -67,7 +67,7 @@ fn rewrite(wal: &mut Wal<SimDisk>, model: &mut Model, scrub: &Scrub, rng: &mut R
 #[test]
 fn a_rewrite_replaces_all_files_durably() {
     for seed in 0..100 {
-        let (rng, scrub) = (&mut Rng::from_seed(seed), &mut Scrub::default());
+        let (rng, scrub) = (&mut Rng::from_seed(seed), &mut ScrubState::default());
         let (mut disk, mut wal, mut model) = used_wal(rng, scrub);
         image(&disk).keys().for_each(|name| disk.remove(name).unwrap());
         assert!(!finish_pass(&mut wal, scrub).is_empty());
@@ -81,7 +81,7 @@ fn a_rewrite_replaces_all_files_durably() {
 fn all_damage_that_harms_the_next_start_is_reported_and_repaired() {
     let (mut harmful, mut harmless) = (0, 0);
     for seed in 0..600 {
-        let (rng, scrub) = (&mut Rng::from_seed(seed), &mut Scrub::default());
+        let (rng, scrub) = (&mut Rng::from_seed(seed), &mut ScrubState::default());
         let (mut disk, mut wal, mut model) = used_wal(rng, scrub);
         let files = Vec::from_iter(image(&disk));
         let (name, mut content) = files[index(rng, files.len())].clone();
@@ -115,7 +115,8 @@ fn all_damage_that_harms_the_next_start_is_reported_and_repaired() {
 
 #[test]
 fn a_record_that_exceeds_a_step_is_verified_whole() {
-    let (disk, mut model, scrub) = (SimDisk::new(Rng::from_seed(1)), Model::default(), &mut Scrub::default());
+    let (disk, mut model, scrub) =
+        (SimDisk::new(Rng::from_seed(1)), WalModel::default(), &mut ScrubState::default());
     let mut wal = open(&disk, &mut model).unwrap();
     append(&mut wal, &mut model, 1, 1 << 20);
     sync(&mut wal, &mut model);
@@ -128,7 +129,8 @@ fn a_record_that_exceeds_a_step_is_verified_whole() {
 
 #[test]
 fn damage_ends_when_a_snapshot_covers_it() {
-    let (disk, mut model, scrub) = (SimDisk::new(Rng::from_seed(1)), Model::default(), &mut Scrub::default());
+    let (disk, mut model, scrub) =
+        (SimDisk::new(Rng::from_seed(1)), WalModel::default(), &mut ScrubState::default());
     let mut wal = open(&disk, &mut model).unwrap();
     append(&mut wal, &mut model, 20, 300);
     sync(&mut wal, &mut model);

@@ -8,22 +8,22 @@ use std::env;
 use std::net::SocketAddr;
 
 /// A broker on a free port of 127.0.0.1, with a temporary data directory. Dropping it kills it.
-pub struct Broker {
+pub struct TestBroker {
     process: Process,
     address: SocketAddr,
     dir: Workdir,
 }
 
-impl Broker {
+impl TestBroker {
     /// Starts a broker without data, and waits until it listens.
     pub fn start() -> Self {
-        Broker::start_in(Workdir::new())
+        TestBroker::start_in(Workdir::new())
     }
 
     /// Kills the broker with SIGKILL, and starts it again on the same data. Its address changes.
     pub fn crash_and_restart(self) -> Self {
         self.process.kill();
-        Broker::start_in(self.dir)
+        TestBroker::start_in(self.dir)
     }
 
     /// The MQTT address.
@@ -34,7 +34,7 @@ impl Broker {
     fn start_in(dir: Workdir) -> Self {
         if env::var_os("BROKER_UNDER_TEST").is_none_or(|name| name != "mosquitto") {
             let mut process = dir.start("serve --listen 127.0.0.1:0 --data data");
-            return Broker { address: process.address(), process, dir };
+            return TestBroker { address: process.address(), process, dir };
         }
         let address = free_address();
         let config = format!(
@@ -42,6 +42,6 @@ impl Broker {
              max_queued_messages 0",
             address.port()
         );
-        Broker { process: dir.start_mosquitto(&config, address), address, dir }
+        TestBroker { process: dir.start_mosquitto(&config, address), address, dir }
     }
 }

@@ -67,24 +67,24 @@ impl ConnectExt for Connect {
 }
 
 /// The transport of a [`Client`].
-pub trait Stream: Read + Write + Send {}
+pub trait ClientStream: Read + Write + Send {}
 
-impl<S: Read + Write + Send> Stream for S {}
+impl<S: Read + Write + Send> ClientStream for S {}
 
 /// An address to connect to, or an open TCP or TLS stream.
 pub trait Endpoint {
     /// Opens the transport.
-    fn open(self) -> io::Result<Box<dyn Stream>>;
+    fn open(self) -> io::Result<Box<dyn ClientStream>>;
 }
 
 impl Endpoint for SocketAddr {
-    fn open(self) -> io::Result<Box<dyn Stream>> {
+    fn open(self) -> io::Result<Box<dyn ClientStream>> {
         TcpStream::connect_timeout(&self, TIMEOUT)?.open()
     }
 }
 
 impl Endpoint for TcpStream {
-    fn open(self) -> io::Result<Box<dyn Stream>> {
+    fn open(self) -> io::Result<Box<dyn ClientStream>> {
         Ok(Box::new(with_timeouts(self)?))
     }
 }
@@ -153,7 +153,7 @@ pub struct Client {
     pub name: String,
     /// The broker's answer to CONNECT.
     pub answer: ConnAck,
-    connection: MqttClient<Box<dyn Stream>>,
+    connection: MqttClient<Box<dyn ClientStream>>,
     is_buffered: bool,
     /// The PUBLISH and PUBREL packets that arrived during a request.
     inbox: VecDeque<Packet>,
@@ -196,13 +196,13 @@ impl Client {
         Client::new(to.open().expect("the transport opens"), version)
     }
 
-    fn new(stream: Box<dyn Stream>, version: Version) -> Self {
+    fn new(stream: Box<dyn ClientStream>, version: Version) -> Self {
         let (name, is_buffered, inbox) = Default::default();
         let answer = ConnAck::new(false, ReasonCode::Success);
         Client { name, answer, connection: MqttClient::new(stream, version), is_buffered, inbox }
     }
 
-    fn try_handshake(stream: io::Result<Box<dyn Stream>>, connect: Connect) -> io::Result<Self> {
+    fn try_handshake(stream: io::Result<Box<dyn ClientStream>>, connect: Connect) -> io::Result<Self> {
         let mut client = Client::new(stream?, connect.version);
         client.name = connect.client_id.to_string();
         match client.try_request(Packet::Connect(Box::new(connect)))? {

@@ -1,9 +1,9 @@
 //! A [`quorate_process::Cluster`] for tests: it panics on errors, and captures each node's output.
 
-use crate::{Finished, Process, ProcessOutput, Workdir, free_address, poll_until};
+use crate::{FinishedProcess, Process, ProcessOutput, Workdir, free_address, poll_until};
 use broker_core::TopicName;
 use broker_core::internal::architecture::ownership::FoundingKey;
-use broker_core::membership::Placement;
+use broker_core::membership::ShardMap;
 use quorate_process::loopback::{CLIENTS_PORT, MEMBERS_PORT, host_of};
 use quorate_process::{Node, Signal, cluster_table, node_config, serve};
 use std::collections::BTreeMap;
@@ -191,7 +191,7 @@ impl Cluster {
     }
 
     /// Runs `quorate members` with the configuration of `node`.
-    pub fn members(&self, node: u8, line: &str) -> Finished {
+    pub fn members(&self, node: u8, line: &str) -> FinishedProcess {
         self.run(&format!("members --config {node}.toml {line}"))
     }
 
@@ -269,7 +269,7 @@ impl Cluster {
     /// Waits until the latest leader of the shard of `topic` is a running node. Needs the log level `debug`.
     pub fn leader_of(&mut self, topic: &str) -> u8 {
         let shards = self.settings.shards.unwrap_or(SHARDS);
-        let placement = Placement::new(shards).with_key_levels(FoundingKey::DEFAULT.levels);
+        let placement = ShardMap::new(shards).with_key_levels(FoundingKey::DEFAULT.levels);
         let shard = placement.topic_shard(&TopicName::parse(topic.into()).expect("the topic is valid"));
         let running = Vec::from_iter(self.running());
         let latest = || {
@@ -337,16 +337,16 @@ impl Cluster {
 
 /// The fields of a log line that names a shard's leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct LeaderKnown {
+struct LeaderLogLine {
     shard: u16,
     leader: u8,
     term: u64,
 }
 
-fn leader_known(line: &str) -> Option<LeaderKnown> {
+fn leader_known(line: &str) -> Option<LeaderLogLine> {
     let (_, fields) = line.split_once("leader known ")?;
     let field = |name: &str| fields.split(' ').find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
-    Some(LeaderKnown {
+    Some(LeaderLogLine {
         shard: field("shard")?.parse().ok()?,
         leader: field("leader")?.parse().ok()?,
         term: field("term")?.parse().ok()?,
@@ -355,12 +355,12 @@ fn leader_known(line: &str) -> Option<LeaderKnown> {
 
 #[cfg(test)]
 mod tests {
-    use super::{LeaderKnown, leader_known};
+    use super::{LeaderLogLine, leader_known};
 
     #[test]
     fn leader_log_lines_are_parsed() {
         let line = "2026-11-23T06:58:16.341862Z DEBUG shard leader known shard=3 leader=2 term=17";
-        assert_eq!(leader_known(line), Some(LeaderKnown { shard: 3, leader: 2, term: 17 }));
+        assert_eq!(leader_known(line), Some(LeaderLogLine { shard: 3, leader: 2, term: 17 }));
         assert_eq!(
             leader_known("2026-11-23T06:58:16.341862Z DEBUG became the shard leader shard=3 term=17"),
             None

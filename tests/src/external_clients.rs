@@ -4,7 +4,7 @@
 
 use crate::binaries::build_folder;
 use crate::installed::{are_installed, runs, skip};
-use crate::{Broker, Process, succeed};
+use crate::{Process, TestBroker, succeed};
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::process::Command;
@@ -29,7 +29,7 @@ pub fn python_with_paho() -> Option<PathBuf> {
 }
 
 /// Publishes with `mosquitto_pub`.
-pub fn publish(broker: &Broker, version: &str, arguments: &[&str]) {
+pub fn publish(broker: &TestBroker, version: &str, arguments: &[&str]) {
     succeed(to_broker(&mut Command::new("mosquitto_pub"), broker, version).args(arguments));
 }
 
@@ -42,12 +42,12 @@ pub struct Subscriber {
 
 impl Subscriber {
     /// Starts `mosquitto_sub` and waits until its subscriptions are acknowledged.
-    pub fn start(broker: &Broker, version: &str, arguments: &[&str]) -> Self {
+    pub fn start(broker: &TestBroker, version: &str, arguments: &[&str]) -> Self {
         Subscriber::start_with_format(broker, version, "%t %q %r %p", arguments)
     }
 
     /// As [`Subscriber::start`]; messages are printed in mosquitto's `format`.
-    pub fn start_with_format(broker: &Broker, version: &str, format: &str, arguments: &[&str]) -> Self {
+    pub fn start_with_format(broker: &TestBroker, version: &str, format: &str, arguments: &[&str]) -> Self {
         let mut command = Command::new("stdbuf");
         // Without line buffering, output to a pipe appears only when the buffer is full.
         command.args(["-oL", "mosquitto_sub"]);
@@ -71,13 +71,13 @@ impl Subscriber {
 }
 
 /// Creates or resumes a persistent session with the subscriptions in `arguments`, and disconnects.
-pub fn leave_session(broker: &Broker, version: &str, arguments: &[&str]) {
+pub fn leave_session(broker: &TestBroker, version: &str, arguments: &[&str]) {
     succeed(
         to_broker(&mut Command::new("mosquitto_sub"), broker, version).args(["-c", "-E"]).args(arguments),
     );
 }
 
-fn to_broker<'c>(command: &'c mut Command, broker: &Broker, version: &str) -> &'c mut Command {
+fn to_broker<'c>(command: &'c mut Command, broker: &TestBroker, version: &str) -> &'c mut Command {
     let address = broker.address();
     command.args(["-h", &address.ip().to_string(), "-p", &address.port().to_string(), "-V", version])
 }

@@ -14,14 +14,14 @@ use tokio::time::timeout;
 
 /// A request to a mock server, or the response to a malformed request.
 #[derive(Debug)]
-pub struct Message {
+pub struct HttpMessage {
     /// The first line and the headers. Each line ends with `\n`.
     pub head: String,
     /// Empty if the message has no `Content-Length`.
     pub body: Vec<u8>,
 }
 
-impl Message {
+impl HttpMessage {
     /// Reads one message.
     pub fn read(stream: impl Read) -> io::Result<Self> {
         let (mut reader, mut head) = (BufReader::new(stream), String::new());
@@ -33,7 +33,7 @@ impl Message {
         let length = |line: &str| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok();
         let mut body = vec![0; head.lines().find_map(length).unwrap_or(0)];
         reader.read_exact(&mut body)?;
-        Ok(Message { head: head.replace('\r', ""), body })
+        Ok(HttpMessage { head: head.replace('\r', ""), body })
     }
 
     /// The path of a request.
@@ -57,7 +57,7 @@ impl Message {
 pub struct Response {
     /// The headers, whose names are in lower case.
     pub headers: HeaderMap,
-    response: client::Response,
+    response: client::HttpResponse,
 }
 
 impl Response {
@@ -112,7 +112,7 @@ pub struct MockServer {
     /// The address on 127.0.0.1.
     pub address: SocketAddr,
     /// The requests that the server has received.
-    pub requests: Receiver<Message>,
+    pub requests: Receiver<HttpMessage>,
 }
 
 impl MockServer {
@@ -122,7 +122,7 @@ impl MockServer {
         let address = listener.local_addr().expect("the socket is bound");
         let (sender, requests) = mpsc::channel();
         let serve = Arc::new(move |mut stream: TcpStream| {
-            let request = Message::read(&stream)?;
+            let request = HttpMessage::read(&stream)?;
             let (status, body) = respond(request.path());
             // Sending fails if the test has ended and dropped the receiver.
             sender.send(request).map_err(io::Error::other)?;

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | run `quorate` commands and single nodes in a temporary directory | [`Workdir`] |
 //! | start, kill and restart the members of a cluster | [`Cluster`] |
-//! | test MQTT behaviour that any broker must have | [`Broker`] |
+//! | test MQTT behaviour that any broker must have | [`TestBroker`] |
 //! | run any other program | [`Process`] |
 //! | speak MQTT, packet by packet | [`Client`] |
 //! | check for lost and duplicated messages while nodes fail | [`workload::Workload`] |
@@ -33,13 +33,13 @@ mod workdir;
 pub mod workload;
 
 pub use binaries::{bench_binary, binary_under_test, chaos_binary, quorate_binary};
-pub use broker::Broker;
+pub use broker::TestBroker;
 pub use client::{
     Client, ConnectExt, Endpoint, PACKET_ID, ack, connack, dial, is_admitted, is_connection_lost,
     is_unavailable, qos1, return_code, v3, v5,
 };
 pub use cluster::{Cluster, ClusterBuilder};
-pub use process::{Finished, Process, ProcessOutput, run, run_with_input, send_signal, succeed};
+pub use process::{FinishedProcess, Process, ProcessOutput, run, run_with_input, send_signal, succeed};
 pub use wait::{TIMEOUT, block_on, eventually, poll_until, poll_within};
 pub use workdir::{SERVE, Workdir, await_ready};
 

@@ -17,12 +17,12 @@ const TELLING: &[u8] = &[
 
 /// A packet split into its first byte and the body after the Remaining Length.
 #[derive(Clone, Debug)]
-pub struct Parts {
+pub struct PacketParts {
     first: u8,
     body: Vec<u8>,
 }
 
-impl Parts {
+impl PacketParts {
     /// Splits a packet. `None` if `bytes` are not exactly one packet.
     pub fn of(bytes: &[u8]) -> Option<Self> {
         let (&first, rest) = bytes.split_first()?;
@@ -30,7 +30,7 @@ impl Parts {
         let length =
             rest[..length_bytes].iter().rev().fold(0, |len, byte| len << 7 | usize::from(byte & 0x7F));
         let body = rest[length_bytes..].to_vec();
-        (body.len() == length).then_some(Parts { first, body })
+        (body.len() == length).then_some(PacketParts { first, body })
     }
 
     /// Encodes the packet with a correct Remaining Length.
@@ -46,7 +46,7 @@ impl Parts {
 ///
 /// # Panics
 /// Never: the strategies reject nothing.
-pub fn corpus(version: Version, seed: u64, count: usize) -> Vec<Parts> {
+pub fn corpus(version: Version, seed: u64, count: usize) -> Vec<PacketParts> {
     let mut bytes = [0; 32];
     bytes[..8].copy_from_slice(&seed.to_le_bytes());
     let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &bytes);
@@ -56,7 +56,7 @@ pub fn corpus(version: Version, seed: u64, count: usize) -> Vec<Parts> {
         let packet = strategy.new_tree(&mut runner).expect("strategies reject nothing").current();
         let mut out = BytesMut::new();
         encode(version, &packet, &mut out);
-        Parts::of(&out).expect("a whole packet")
+        PacketParts::of(&out).expect("a whole packet")
     };
     std::iter::repeat_with(valid).take(count).collect()
 }
@@ -65,7 +65,7 @@ pub fn corpus(version: Version, seed: u64, count: usize) -> Vec<Parts> {
 ///
 /// # Panics
 /// If the corpus is empty.
-pub fn mutant(version: Version, corpus: &[Parts], rng: &mut Rng) -> Vec<u8> {
+pub fn mutant(version: Version, corpus: &[PacketParts], rng: &mut Rng) -> Vec<u8> {
     let mut parts = rng.pick(corpus).clone();
     for _ in 0..rng.between(1, 3) {
         match rng.below(8) {
@@ -111,7 +111,7 @@ fn splice(body: &mut Vec<u8>, other: &[u8], rng: &mut Rng) {
 
 /// Inserts a well-formed property that may be misplaced, duplicated or out of range. The enclosing lengths
 /// stay correct.
-fn mutate_properties(parts: &mut Parts, rng: &mut Rng) {
+fn mutate_properties(parts: &mut PacketParts, rng: &mut Rng) {
     let Some(list) = property_list(parts) else { return mutate_bytes(&mut parts.body, rng) };
     let (length_bytes, content) = list;
     let mut properties = parts.body[content.clone()].to_vec();
@@ -128,7 +128,7 @@ fn mutate_properties(parts: &mut Parts, rng: &mut Rng) {
 }
 
 /// The offsets of the Property Length and of the property list, if the packet is intact up to there.
-fn property_list(parts: &Parts) -> Option<(Range<usize>, Range<usize>)> {
+fn property_list(parts: &PacketParts) -> Option<(Range<usize>, Range<usize>)> {
     let text_at = |at: usize| {
         Some(2 + usize::from(u16::from_be_bytes([*parts.body.get(at)?, *parts.body.get(at + 1)?])))
     };

@@ -5,7 +5,7 @@ use crate::client::refusal;
 use crate::{Client, ConnectExt as _, TIMEOUT, block_on};
 use broker_core::codec::packet::{Connect, Publish};
 use broker_core::codec::{QoS, Version};
-use quorate_ledger::{Arrival, Sequence};
+use quorate_ledger::{ArrivalOrder, SequenceTracker};
 use quorate_loadgen::{ClientEvent, ClientTiming, ConnectionError, WorkloadClient};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -25,7 +25,7 @@ const END: &str = "end";
 
 /// A publisher of the messages 0, 1, 2 ... and `end` to one topic, with a session that persists.
 #[derive(Debug)]
-pub struct Publisher {
+pub struct NumberedPublisher {
     version: Version,
     topic: &'static str,
     qos: QoS,
@@ -34,10 +34,10 @@ pub struct Publisher {
     acknowledged: BTreeSet<u64>,
 }
 
-impl Publisher {
+impl NumberedPublisher {
     /// A publisher that has sent nothing yet. Its client identifier is the topic, and `qos` is 1 or 2.
     pub fn new(version: Version, topic: &'static str, qos: QoS) -> Self {
-        Publisher { version, topic, qos, sent: 0, has_ended: false, acknowledged: BTreeSet::new() }
+        NumberedPublisher { version, topic, qos, sent: 0, has_ended: false, acknowledged: BTreeSet::new() }
     }
 
     /// Connects to `address`, and publishes until `continues` returns false. Then publishes the last message,
@@ -58,7 +58,8 @@ impl Publisher {
         Session::new(self.version, self.topic, false)
     }
 
-    /// Like [`Publisher::run`], with an `interval` between the messages. It can be repeated after a failure.
+    /// Like [`NumberedPublisher::run`], with an `interval` between the messages. It can be repeated after a
+    /// failure.
     pub(crate) async fn resume(
         &mut self,
         session: &mut Session,
@@ -248,17 +249,19 @@ impl Session {
 /// arrivals are out of order \[MQTT-4.6.0-2, -3\], or a QoS 2 number is duplicated. \[MQTT-4.3.3\]
 pub fn violations(qos: QoS, sent: u64, acknowledged: &BTreeSet<u64>, received: &[u64]) -> Vec<String> {
     let mut found = Vec::new();
-    let mut sequence = Sequence::default();
+    let mut sequence = SequenceTracker::default();
     for &number in received {
         if number >= sent {
             found.push(format!("{number} was received but never sent"));
         }
         match sequence.receive(number) {
-            Arrival::Duplicate if qos == QoS::ExactlyOnce => {
+            ArrivalOrder::Duplicate if qos == QoS::ExactlyOnce => {
                 found.push(format!("{number} was received twice"));
             }
-            Arrival::Late => found.push(format!("{number} was first received after {}", sequence.end() - 1)),
-            Arrival::Newest | Arrival::Duplicate => {}
+            ArrivalOrder::Late => {
+                found.push(format!("{number} was first received after {}", sequence.end() - 1));
+            }
+            ArrivalOrder::Newest | ArrivalOrder::Duplicate => {}
         }
     }
     let lost = sequence.missing(0..sent).flatten().filter(|number| acknowledged.contains(number));

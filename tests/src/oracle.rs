@@ -9,21 +9,21 @@ use std::sync::Once;
 
 /// A third-party codec.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Oracle {
+pub enum CodecOracle {
     /// The crate mqttbytes.
     MqttBytes,
     /// The crate mqtt-proto.
     MqttProto,
 }
 
-impl Oracle {
+impl CodecOracle {
     /// Decodes and re-encodes `bytes`. An error is the name of the codec's error variant, or "panic".
     pub fn ask(self, version: Version, bytes: &[u8]) -> Result<Bytes, String> {
         without_panicking(|| match (self, version) {
-            (Oracle::MqttBytes, Version::V3) => mqttbytes_v3(bytes),
-            (Oracle::MqttBytes, Version::V5) => mqttbytes_v5(bytes),
-            (Oracle::MqttProto, Version::V3) => mqtt_proto_v3(bytes),
-            (Oracle::MqttProto, Version::V5) => mqtt_proto_v5(bytes),
+            (CodecOracle::MqttBytes, Version::V3) => mqttbytes_v3(bytes),
+            (CodecOracle::MqttBytes, Version::V5) => mqttbytes_v5(bytes),
+            (CodecOracle::MqttProto, Version::V3) => mqtt_proto_v3(bytes),
+            (CodecOracle::MqttProto, Version::V5) => mqtt_proto_v5(bytes),
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Assertions on the output and the exit of a child process, which cannot outlive its test.
 
 use crate::{TIMEOUT, poll_within};
-use quorate_process::{Output, StatusLine, Stream, WaitError};
+use quorate_process::{OutputLines, StatusLine, Stream, WaitError};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
@@ -11,20 +11,20 @@ use std::time::Duration;
 use std::{fmt, thread};
 
 /// Runs `command` until it exits.
-pub fn run(command: &mut Command) -> Finished {
+pub fn run(command: &mut Command) -> FinishedProcess {
     Process::start(command).finish()
 }
 
 /// Runs `command`, and asserts that it succeeds.
 #[track_caller]
-pub fn succeed(command: &mut Command) -> Finished {
+pub fn succeed(command: &mut Command) -> FinishedProcess {
     let finished = run(command);
     assert!(finished.status.success(), "{command:?}: {finished:?}");
     finished
 }
 
 /// Like [`run`], with `input` on standard input. It must fit into the buffer of a pipe.
-pub fn run_with_input(command: &mut Command, input: &[u8]) -> Finished {
+pub fn run_with_input(command: &mut Command, input: &[u8]) -> FinishedProcess {
     let (reader, mut writer) = io::pipe().expect("a pipe can be created");
     writer.write_all(input).expect("the pipe is open");
     drop(writer);
@@ -39,7 +39,7 @@ pub fn send_signal(pid: u32, signal: Signal) {
 
 /// A running child process. Dropping it kills it.
 pub struct Process {
-    pub(crate) child: quorate_process::Process,
+    pub(crate) child: quorate_process::ChildProcess,
     pub(crate) output: ProcessOutput,
 }
 
@@ -52,7 +52,7 @@ pub struct ProcessOutput {
     name: String,
     pid: u32,
     timeout: Duration,
-    output: Output,
+    output: OutputLines,
 }
 
 impl Process {
@@ -64,7 +64,7 @@ impl Process {
     /// Starts `command` with the redirections that it has, and captures the piped streams.
     pub fn spawn(command: &mut Command) -> Self {
         let name = format!("{command:?}").replace('"', "");
-        let mut child = quorate_process::Process::spawn(command)
+        let mut child = quorate_process::ChildProcess::spawn(command)
             .unwrap_or_else(|error| panic!("cannot start `{name}`: {error}"));
         Process { output: ProcessOutput::capture(name, &mut child), child }
     }
@@ -93,14 +93,14 @@ impl Process {
     /// Sends SIGTERM, and asserts that the process exits with status 0. A node waits up to 5 s for
     /// open connections, so drop its clients first.
     #[track_caller]
-    pub fn stop(self) -> Finished {
+    pub fn stop(self) -> FinishedProcess {
         self.terminate();
         self.finish().assert_success()
     }
 
     /// Waits until the process exits.
     #[track_caller]
-    pub fn finish(mut self) -> Finished {
+    pub fn finish(mut self) -> FinishedProcess {
         let ProcessOutput { name, timeout, output, .. } = &mut self.output;
         assert!(output.wait_until_closed(*timeout).is_ok(), "`{name}` did not exit within {timeout:?}");
         let try_wait = || self.child.try_wait().expect("the process is our child");
@@ -110,7 +110,12 @@ impl Process {
             let lines = output.iter().filter(|(stream, _)| *stream == wanted);
             lines.flat_map(|(_, line)| [line, "\n"]).collect()
         });
-        Finished { status, stdout, stderr, lines: output.iter().map(|(_, line)| line.clone()).collect() }
+        FinishedProcess {
+            status,
+            stdout,
+            stderr,
+            lines: output.iter().map(|(_, line)| line.clone()).collect(),
+        }
     }
 
     fn signal(&self, signal: Signal) {
@@ -135,8 +140,8 @@ impl DerefMut for Process {
 
 impl ProcessOutput {
     /// Starts to read the piped streams of `child`.
-    pub(crate) fn capture(name: String, child: &mut quorate_process::Process) -> Self {
-        ProcessOutput { name, pid: child.pid(), timeout: TIMEOUT, output: Output::capture(child) }
+    pub(crate) fn capture(name: String, child: &mut quorate_process::ChildProcess) -> Self {
+        ProcessOutput { name, pid: child.pid(), timeout: TIMEOUT, output: OutputLines::capture(child) }
     }
 
     /// The process id.
@@ -231,7 +236,7 @@ fn assert_printed<'a>(name: &str, description: &str, line: Result<&'a str, WaitE
 }
 
 /// The result of a child process.
-pub struct Finished {
+pub struct FinishedProcess {
     /// The exit status.
     pub status: ExitStatus,
     /// Standard output.
@@ -242,7 +247,7 @@ pub struct Finished {
     pub lines: Vec<String>,
 }
 
-impl Finished {
+impl FinishedProcess {
     /// Asserts that the exit status is 0.
     #[track_caller]
     pub fn assert_success(self) -> Self {
@@ -261,14 +266,14 @@ impl Finished {
         error
     }
 
-    /// Like [`Finished::error`], and asserts that the message contains `text`.
+    /// Like [`FinishedProcess::error`], and asserts that the message contains `text`.
     #[track_caller]
     pub fn assert_error(&self, status: i32, text: &str) {
         assert!(self.error(status).contains(text), "expected {text:?}: {self:?}");
     }
 }
 
-impl fmt::Debug for Finished {
+impl fmt::Debug for FinishedProcess {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}, stdout {:?}, stderr {:?}", self.status, self.stdout, self.stderr)
     }

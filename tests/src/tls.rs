@@ -1,6 +1,6 @@
 //! TLS clients, with the certificates of `quorate certs`.
 
-use crate::client::Stream;
+use crate::client::ClientStream;
 use crate::{Endpoint, dial};
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject as _;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 pub type TlsStream = StreamOwned<ClientConnection, TcpStream>;
 
 impl Endpoint for TlsStream {
-    fn open(self) -> io::Result<Box<dyn Stream>> {
+    fn open(self) -> io::Result<Box<dyn ClientStream>> {
         Ok(Box::new(self))
     }
 }

@@ -1,7 +1,9 @@
 //! A temporary working directory for `quorate` and other programs.
 
 use crate::installed::locate;
-use crate::{Finished, Process, binary_under_test, eventually, free_address, run, run_with_input, succeed};
+use crate::{
+    FinishedProcess, Process, binary_under_test, eventually, free_address, run, run_with_input, succeed,
+};
 use serde_json::Value;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -101,7 +103,7 @@ impl Workdir {
     }
 
     /// Runs `quorate` until it exits.
-    pub fn run(&self, line: &str) -> Finished {
+    pub fn run(&self, line: &str) -> FinishedProcess {
         run(&mut self.command(line))
     }
 
@@ -118,7 +120,7 @@ impl Workdir {
     }
 
     /// Like [`Workdir::run`], with `input` on standard input.
-    pub fn run_with_input(&self, line: &str, input: &str) -> Finished {
+    pub fn run_with_input(&self, line: &str, input: &str) -> FinishedProcess {
         run_with_input(&mut self.command(line), input.as_bytes())
     }
 

@@ -1,7 +1,7 @@
 //! Publishers and subscribers of numbered messages that run in the background, and fail over between the
 //! nodes of a cluster.
 
-use crate::numbered::{NumberedSubscriber, Publisher};
+use crate::numbered::{NumberedPublisher, NumberedSubscriber};
 use crate::{Cluster, TIMEOUT, block_on, is_connection_lost, is_unavailable};
 use broker_core::codec::{QoS, Version};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +29,7 @@ pub type SubscriberSpec = (u8, Version, &'static str, &'static str, &'static [us
 
 /// A publisher has received an acknowledgement, or a subscriber a message.
 #[derive(Clone, Copy, Debug)]
-pub struct Progress {
+pub struct ProgressEvent {
     /// The index of the client. Publishers come first.
     pub client: usize,
     /// The node that the client is connected to.
@@ -38,20 +38,20 @@ pub struct Progress {
 
 /// Running clients. Dropping the workload makes them stop.
 pub struct Workload {
-    shared: Arc<Shared>,
-    progress: Receiver<Progress>,
-    publishers: Vec<JoinHandle<Publisher>>,
+    shared: Arc<SharedWorkload>,
+    progress: Receiver<ProgressEvent>,
+    publishers: Vec<JoinHandle<NumberedPublisher>>,
     subscribers: Vec<(JoinHandle<NumberedSubscriber>, &'static [usize])>,
 }
 
-struct Shared {
-    state: Mutex<State>,
+struct SharedWorkload {
+    state: Mutex<WorkloadState>,
     changed: Condvar,
-    progress: Sender<Progress>,
+    progress: Sender<ProgressEvent>,
 }
 
 #[derive(Default)]
-struct State {
+struct WorkloadState {
     /// The nodes that clients may connect to.
     nodes: BTreeMap<u8, SocketAddr>,
     clients: Vec<ClientState>,
@@ -96,13 +96,13 @@ impl Workload {
     ) -> Self {
         let subscribe_at = *nodes.get(&2).unwrap_or_else(|| &nodes[&1]);
         let first_nodes = publishers.iter().map(|spec| spec.0).chain(subscribers.iter().map(|spec| spec.0));
-        let state = Mutex::new(State {
+        let state = Mutex::new(WorkloadState {
             nodes,
             clients: first_nodes.map(|node| ClientState { node, ..ClientState::default() }).collect(),
-            ..State::default()
+            ..WorkloadState::default()
         });
         let (sender, progress) = mpsc::channel();
-        let shared = Arc::new(Shared { state, changed: Condvar::new(), progress: sender });
+        let shared = Arc::new(SharedWorkload { state, changed: Condvar::new(), progress: sender });
         let subscribe = |(client, &(_, version, name, filter, sources)): (usize, &SubscriberSpec)| {
             let mut subscriber = NumberedSubscriber::subscribe(subscribe_at, version, name, &[filter]);
             let shared = shared.clone();
@@ -116,7 +116,7 @@ impl Workload {
             (thread, sources)
         };
         let publish = |(client, &(_, version, topic, qos)): (usize, &PublisherSpec)| {
-            let (mut publisher, shared) = (Publisher::new(version, topic, qos), shared.clone());
+            let (mut publisher, shared) = (NumberedPublisher::new(version, topic, qos), shared.clone());
             thread::spawn(move || {
                 let continues = || !shared.state().is_finishing;
                 let (mut session, record) = (publisher.session(), || shared.record(client));
@@ -164,7 +164,7 @@ impl Workload {
 
     /// Passes reports of progress to `is_done`, until it returns true.
     #[track_caller]
-    pub fn await_progress(&self, mut is_done: impl FnMut(Progress) -> bool) {
+    pub fn await_progress(&self, mut is_done: impl FnMut(ProgressEvent) -> bool) {
         let deadline = Instant::now() + FAILOVER_TIMEOUT;
         loop {
             let timeout = deadline.checked_duration_since(Instant::now());
@@ -197,7 +197,7 @@ impl Workload {
     }
 
     /// Lets the publishers end, and waits until the subscribers have received their last messages.
-    pub fn finish(mut self) -> Outcome {
+    pub fn finish(mut self) -> WorkloadOutcome {
         self.shared.state().is_finishing = true;
         let publishers = self.publishers.drain(..).map(|thread| thread.join().expect("the publisher ends"));
         let publishers = publishers.collect();
@@ -205,14 +205,14 @@ impl Workload {
             |(thread, sources): (JoinHandle<_>, _)| (thread.join().expect("the subscriber ends"), sources);
         let subscribers = self.subscribers.drain(..).map(join).collect();
         let longest_pauses = self.shared.state().clients.iter().map(|client| client.longest_pause).collect();
-        Outcome { publishers, subscribers, longest_pauses }
+        WorkloadOutcome { publishers, subscribers, longest_pauses }
     }
 
     /// Like [`Workload::finish`], for publishers whose `subscribers` use other nodes.
-    pub fn finish_with(self, subscribers: Workload) -> Outcome {
+    pub fn finish_with(self, subscribers: Workload) -> WorkloadOutcome {
         let (source, sink) = (self.finish(), subscribers.finish());
         let longest_pauses = [source.longest_pauses, sink.longest_pauses].concat();
-        Outcome { publishers: source.publishers, subscribers: sink.subscribers, longest_pauses }
+        WorkloadOutcome { publishers: source.publishers, subscribers: sink.subscribers, longest_pauses }
     }
 }
 
@@ -224,12 +224,12 @@ impl Drop for Workload {
     }
 }
 
-impl Shared {
+impl SharedWorkload {
     /// Calls `run` with the address of one node after another, until it succeeds.
     fn fail_over(&self, client: usize, mut run: impl FnMut(SocketAddr) -> io::Result<()>) {
         let mut first = self.state().clients[client].node;
         loop {
-            let has_no_node = |state: &mut State| state.nodes.is_empty() && !state.is_dropped;
+            let has_no_node = |state: &mut WorkloadState| state.nodes.is_empty() && !state.is_dropped;
             let waited = self.changed.wait_timeout_while(self.state(), FAILOVER_TIMEOUT, has_no_node);
             let (mut state, _) = waited.expect("the mutex is not poisoned");
             let next = state.nodes.range(first..).chain(&state.nodes).next().filter(|_| !state.is_dropped);
@@ -260,31 +260,32 @@ impl Shared {
         state.progress_count += 1;
         state.attempts = 0;
         // The receiver is gone if the test has failed.
-        let _ = self.progress.send(Progress { client, node: state.node });
+        let _ = self.progress.send(ProgressEvent { client, node: state.node });
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, WorkloadState> {
         self.state.lock().expect("the mutex is not poisoned")
     }
 }
 
 /// The clients of a finished [`Workload`].
-pub struct Outcome {
+pub struct WorkloadOutcome {
     /// The publishers, in the order of their specifications.
-    pub publishers: Vec<Publisher>,
+    pub publishers: Vec<NumberedPublisher>,
     /// Each subscriber, with the publishers that it matches.
     pub subscribers: Vec<(NumberedSubscriber, &'static [usize])>,
     /// For each client, the longest time without progress.
     pub longest_pauses: Vec<Duration>,
 }
 
-impl Outcome {
-    /// Applies [`Publisher::assert_delivered`] to each subscriber, and returns the number of messages.
+impl WorkloadOutcome {
+    /// Applies [`NumberedPublisher::assert_delivered`] to each subscriber, and returns the number of
+    /// messages.
     pub fn assert_delivered(&self) -> u64 {
         for (subscriber, sources) in &self.subscribers {
             sources.iter().for_each(|source| self.publishers[*source].assert_delivered(subscriber));
         }
-        self.publishers.iter().map(Publisher::sent).sum()
+        self.publishers.iter().map(NumberedPublisher::sent).sum()
     }
 }
 

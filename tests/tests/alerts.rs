@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
-use tests::{Client, Finished, TIMEOUT, Workdir, v3};
+use tests::{Client, FinishedProcess, TIMEOUT, Workdir, v3};
 
 /// An SMTP server without TLS. Answers each session's RCPT with the next of `replies`, and returns
 /// everything that the client sent in that session.
@@ -85,7 +85,7 @@ fn email(server: impl std::fmt::Display, options: &str) -> String {
 
 const LOGIN: &str = "user = 'bot'\npassword_file = 'smtp-password'";
 
-fn alerts_test(config: &str) -> Finished {
+fn alerts_test(config: &str) -> FinishedProcess {
     let dir = Workdir::new();
     // The password file is relative to the configuration, not to the working directory.
     fs::create_dir(dir.path("conf")).expect("a directory can be created");

@@ -6,7 +6,7 @@ use serde_json::Value;
 use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Duration;
-use tests::{Client, Finished, Process, Workdir, free_address, quorate_binary, v5};
+use tests::{Client, FinishedProcess, Process, Workdir, free_address, quorate_binary, v5};
 
 /// The timeout for one run.
 const BENCH_TIMEOUT: Duration = Duration::from_secs(120);
@@ -21,7 +21,7 @@ fn bench(address: SocketAddr, options: &str) -> Process {
 }
 
 /// Parses the JSON output into the name and the only round of each workload.
-fn measured(finished: &Finished) -> Vec<(String, Value)> {
+fn measured(finished: &FinishedProcess) -> Vec<(String, Value)> {
     assert!(finished.status.success(), "{finished:?}");
     assert_eq!(finished.stderr.contains("not a release build"), cfg!(debug_assertions), "{finished:?}");
     let workloads: Vec<Value> = serde_json::from_str(&finished.stdout).expect("the output is valid JSON");

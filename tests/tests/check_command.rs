@@ -7,7 +7,7 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use tests::{Client, Finished, Process, Workdir, free_address, v3};
+use tests::{Client, FinishedProcess, Process, Workdir, free_address, v3};
 
 /// The base configuration: an ephemeral port, and small log segments that are quick to create.
 const BASE: &str = "listen = ['127.0.0.1:0']\nstorage.segment_bytes = 65536\n";
@@ -21,7 +21,7 @@ fn dir_with(config: &str) -> Workdir {
 }
 
 /// Runs `quorate check` and asserts that it modified no files.
-fn check(dir: &Workdir) -> Finished {
+fn check(dir: &Workdir) -> FinishedProcess {
     let before = contents(dir.root());
     let finished = dir.run("check q.toml");
     assert!(contents(dir.root()) == before, "`quorate check` has modified a file");

@@ -6,7 +6,7 @@
 use broker_core::codec::{QoS, Version};
 use broker_core::internal::base::rng::Rng;
 use std::time::{Duration, Instant};
-use tests::workload::{Progress, PublisherSpec, Workload, median_and_maximum};
+use tests::workload::{ProgressEvent, PublisherSpec, Workload, median_and_maximum};
 use tests::{Cluster, number_from_env};
 
 /// The default number of rounds.
@@ -20,7 +20,7 @@ const SUBSCRIBER: usize = 2;
 
 /// The node or nodes to kill in each round.
 #[derive(Clone, Copy, Debug)]
-enum Victim {
+enum KillTarget {
     NodeOfTheSubscriber,
     NodeOfAPublisher,
     LeaderOfTheBusiestShard,
@@ -29,26 +29,26 @@ enum Victim {
 
 #[test]
 fn killing_the_node_with_the_subscriber_loses_and_duplicates_nothing() {
-    survives(Victim::NodeOfTheSubscriber, 1);
+    survives(KillTarget::NodeOfTheSubscriber, 1);
 }
 
 #[test]
 fn killing_the_node_with_a_publisher_loses_and_duplicates_nothing() {
-    survives(Victim::NodeOfAPublisher, 2);
+    survives(KillTarget::NodeOfAPublisher, 2);
 }
 
 #[test]
 fn killing_the_leader_of_the_busiest_shard_loses_and_duplicates_nothing() {
-    survives(Victim::LeaderOfTheBusiestShard, 3);
+    survives(KillTarget::LeaderOfTheBusiestShard, 3);
 }
 
 #[test]
 fn killing_all_nodes_at_once_loses_and_duplicates_nothing() {
-    survives(Victim::All, 4);
+    survives(KillTarget::All, 4);
 }
 
 /// Kills `victim` in every round, and checks the received messages.
-fn survives(victim: Victim, seed: u64) {
+fn survives(victim: KillTarget, seed: u64) {
     let rounds = number_from_env("QUORATE_KILL_ROUNDS", ROUNDS);
     let mut cluster = Cluster::of_three();
     let workload =
@@ -71,16 +71,16 @@ fn survives(victim: Victim, seed: u64) {
 
 /// Kills the victims, waits until all clients make progress, and restarts the victims. Returns the failover
 /// time of the publishers, and that of the subscriber if only its node was killed.
-fn kill(victim: Victim, cluster: &mut Cluster, workload: &Workload) -> (Duration, Option<Duration>) {
+fn kill(victim: KillTarget, cluster: &mut Cluster, workload: &Workload) -> (Duration, Option<Duration>) {
     let home = workload.node_of(SUBSCRIBER);
     let killed: Vec<u8> = match victim {
-        Victim::NodeOfTheSubscriber => vec![home],
-        Victim::NodeOfAPublisher => vec![workload.node_of(1)],
-        Victim::LeaderOfTheBusiestShard => {
+        KillTarget::NodeOfTheSubscriber => vec![home],
+        KillTarget::NodeOfAPublisher => vec![workload.node_of(1)],
+        KillTarget::LeaderOfTheBusiestShard => {
             let busiest = usize::from(workload.progress_count(1) > workload.progress_count(0));
             vec![cluster.leader_of(PUBLISHERS[busiest].2)]
         }
-        Victim::All => cluster.nodes().collect(),
+        KillTarget::All => cluster.nodes().collect(),
     };
     let restart = |cluster: &mut Cluster| {
         for node in &killed {
@@ -94,12 +94,12 @@ fn kill(victim: Victim, cluster: &mut Cluster, workload: &Workload) -> (Duration
         workload.remove_node(*node);
     }
     workload.discard_progress();
-    let is_all_down = matches!(victim, Victim::All);
+    let is_all_down = matches!(victim, KillTarget::All);
     if is_all_down {
         restart(cluster);
     }
     let (must_move, mut resumed) = (killed == [home], [None; 3]);
-    workload.await_progress(|Progress { client, node }| {
+    workload.await_progress(|ProgressEvent { client, node }| {
         if client != SUBSCRIBER || must_move && node != home {
             resumed[client].get_or_insert_with(|| start.elapsed());
         }

@@ -6,7 +6,7 @@ use std::fs;
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener};
 use std::process::Command;
-use tests::http::{Message, request};
+use tests::http::{HttpMessage, request};
 use tests::{Process, Workdir, chaos_binary, dial, eventually, poll_until, quorate_binary, run, send_signal};
 
 /// A `chaos demo` whose temporary files are in `dir`.
@@ -28,20 +28,20 @@ fn has_ended(pid: u64) -> bool {
         || fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| stat.contains(") Z "))
 }
 
-struct Demo {
+struct DemoProcess {
     process: Process,
     address: SocketAddr,
     dir: Workdir,
 }
 
-impl Demo {
+impl DemoProcess {
     fn start() -> Self {
         let dir = Workdir::new();
         let mut process = Process::start(&mut command(&dir, "--port 0"));
         let address = process
             .expect("the address", |line| line.strip_prefix("open http://")?.strip_suffix('/')?.parse().ok());
         process.await_output("both clusters are ready");
-        Demo { process, address, dir }
+        DemoProcess { process, address, dir }
     }
 
     fn state(&self) -> Value {
@@ -66,7 +66,7 @@ impl Demo {
 
 #[test]
 fn temporary_faults_act_on_both_sides_and_heal() {
-    let demo = Demo::start();
+    let demo = DemoProcess::start();
     let before = demo.pids();
     ["kill/1", "pause/2", "partition/3"].into_iter().for_each(|path| demo.act(path));
     let blocked = demo.await_sides(|side| side["nodes"][0]["pid"].is_null());
@@ -91,7 +91,7 @@ fn temporary_faults_act_on_both_sides_and_heal() {
 
 #[test]
 fn foreign_and_malformed_requests_change_nothing() {
-    let demo = Demo::start();
+    let demo = DemoProcess::start();
     // More silent connections than the server keeps must not lock other requests out.
     let _silent: Vec<_> = (0..100).map(|_| dial(demo.address)).collect();
     let own = format!("Host: {}\r\n", demo.address);
@@ -115,7 +115,7 @@ fn foreign_and_malformed_requests_change_nothing() {
     ] {
         let mut stream = dial(demo.address);
         write!(stream, "{line} HTTP/1.1\r\n{headers}\r\n").expect("the server reads the request");
-        let response = Message::read(stream).expect("the server responds");
+        let response = HttpMessage::read(stream).expect("the server responds");
         assert_eq!(response.status(), status, "{line} with {headers:.200}");
         // The answer to a malformed request has no content that a policy could restrict.
         let has_policy = response.head.contains("content-security-policy: default-src 'none'");
@@ -128,7 +128,7 @@ fn foreign_and_malformed_requests_change_nothing() {
 #[test]
 fn no_signal_leaves_a_process_or_a_file() {
     for signal in [Signal::TERM, Signal::HUP, Signal::KILL] {
-        let demo = Demo::start();
+        let demo = DemoProcess::start();
         demo.act("pause/1");
         let pids = demo.pids();
         assert_eq!((pids.len(), is_empty(&demo.dir)), (6, false));

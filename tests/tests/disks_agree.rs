@@ -3,13 +3,13 @@
 use broker_core::ids::{Lsn, NodeId};
 use broker_core::internal::base::rng::Rng;
 use broker_core::wal::disk::Disk;
-use broker_core::wal::{DataId, Record, Recovered, Snapshot, Wal, WalOptions};
+use broker_core::wal::{DataDirId, Recovered, Snapshot, Wal, WalOptions, WalRecord};
 use bytes::Bytes;
 use real_runtime::FileDisk;
 use sim::disk::SimDisk;
 use std::collections::BTreeMap;
 
-const OPTIONS: WalOptions = WalOptions { node: NodeId(1), data_id: DataId(1), segment_bytes: 8192 };
+const OPTIONS: WalOptions = WalOptions { node: NodeId(1), data_id: DataDirId(1), segment_bytes: 8192 };
 
 /// Opens the log, runs random appends, syncs and snapshots, and closes it.
 fn exercise<D: Disk>(disk: D, mut rng: Rng) -> (Recovered, String, BTreeMap<String, Vec<u8>>) {
@@ -17,7 +17,7 @@ fn exercise<D: Disk>(disk: D, mut rng: Rng) -> (Recovered, String, BTreeMap<Stri
     let report = wal.report().to_string();
     for _ in 0..30 {
         let len = usize::try_from(rng.below(1500)).unwrap();
-        let record = Record { lsn: wal.last_lsn().next(), body: Bytes::from(vec![7; len]) };
+        let record = WalRecord { lsn: wal.last_lsn().next(), body: Bytes::from(vec![7; len]) };
         wal.append(&[record]).unwrap();
         match rng.below(8) {
             0..4 => wal.sync().unwrap(),

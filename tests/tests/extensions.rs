@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use tests::external_clients::have_mosquitto;
-use tests::{Client, Cluster, Finished, Process, Workdir, poll_until, qos1, v5};
+use tests::{Client, Cluster, FinishedProcess, Process, Workdir, poll_until, qos1, v5};
 
 fn chaos() -> Workdir {
     Workdir::with_binary(Path::new(env!("CARGO_BIN_EXE_rendezvous-chaos")))
@@ -18,7 +18,7 @@ fn cluster(architecture: &str) -> Cluster {
     cluster
 }
 
-fn assert_echo(run: &Finished) {
+fn assert_echo(run: &FinishedProcess) {
     assert!(run.status.code() == Some(1) && run.stdout.contains("NoEcho"), "{}{}", run.stdout, run.stderr);
 }
 

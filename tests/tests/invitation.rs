@@ -1,6 +1,6 @@
 //! Tests that a new host joins a cluster with one command and an invitation token.
 
-use quorate_common::config::Source;
+use quorate_common::config::ConfigSource;
 use tests::installed::has_loopback_network;
 use tests::{Workdir, await_ready, free_address, free_hosts, run};
 
@@ -59,7 +59,7 @@ fn new_host_joins_with_a_token() {
     assert!(configuration.contains("[admin]\ntoken_file = \"./admin-token\""), "{configuration}");
     assert!(configuration.contains("webhook = ") && configuration.contains("[[bridge]]"), "{configuration}");
     let inherited =
-        Source::read(&own.join("quorate.toml")).and_then(|source| source.checked()).expect("valid");
+        ConfigSource::read(&own.join("quorate.toml")).and_then(|source| source.checked()).expect("valid");
     assert_eq!(
         (inherited.client_id_prefixes, inherited.limits.subscriptions_max),
         (vec!["%u:".to_owned()], 7)

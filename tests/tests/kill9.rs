@@ -6,7 +6,7 @@ use broker_core::codec::{Packet, QoS, Version};
 use broker_core::internal::base::rng::Rng;
 use std::iter;
 use tests::workload::Workload;
-use tests::{Broker, Client, v5};
+use tests::{Client, TestBroker, v5};
 
 /// How often the broker is killed.
 const KILLS: u64 = 20;
@@ -15,7 +15,7 @@ const KILLS: u64 = 20;
 fn twenty_kills_lose_no_acknowledged_message_and_duplicate_no_qos_2() {
     let publishers =
         [(1, Version::V3, "numbers/1", QoS::AtLeastOnce), (1, Version::V5, "numbers/2", QoS::ExactlyOnce)];
-    let mut broker = Broker::start();
+    let mut broker = TestBroker::start();
     let nodes = || [(1, broker.address())].into();
     let subscriber =
         Workload::start_at(nodes(), &[], &[(1, Version::V5, "subscriber", "numbers/#", &[0, 1])]);
@@ -37,7 +37,7 @@ fn twenty_kills_lose_no_acknowledged_message_and_duplicate_no_qos_2() {
 
 #[test]
 fn acknowledged_retained_messages_survive_a_kill() {
-    let broker = Broker::start();
+    let broker = TestBroker::start();
     let mut writer = Client::connect(broker.address(), v5("writer"));
     for (topic, payload) in [("r/kept", "old"), ("r/kept", "new"), ("r/cleared", "gone"), ("r/cleared", "")] {
         writer.publish_retained(topic, payload);

@@ -5,7 +5,7 @@ use broker_core::codec::{QoS, ReasonCode, Version};
 use std::collections::BTreeMap;
 use std::time::Instant;
 use tests::workload::{PublisherSpec, SubscriberSpec, Workload};
-use tests::{Cluster, Finished, connack, v5};
+use tests::{Cluster, FinishedProcess, connack, v5};
 
 /// The number of replicas: three for each of 16 shards and for the meta group.
 const REPLICAS: usize = 17 * 3;
@@ -52,7 +52,7 @@ fn change_members(cluster: &mut Cluster, workload: &Workload) {
     workload.add_node(cluster, 4);
     let after = table(&cluster.members(4, ""));
     assert_eq!(after[&4], row(cluster, 4, "serves", moved, "12.8"));
-    let held = |table: &BTreeMap<u8, Row>, node: u8| table[&node].replicas;
+    let held = |table: &BTreeMap<u8, MemberRow>, node: u8| table[&node].replicas;
     let given: usize = (1..=3).map(|node| held(&before, node) - held(&after, node)).sum();
     assert_eq!(given, moved, "replicas must move only to the fourth node: {after:?}");
     workload.await_all_clients(None);
@@ -151,20 +151,20 @@ fn change(cluster: &Cluster, node: u8, change: &str) -> (usize, Vec<String>) {
 
 /// A row of the table of `quorate members`.
 #[derive(Debug, PartialEq, Eq)]
-struct Row {
+struct MemberRow {
     address: String,
     standing: String,
     replicas: usize,
     share: String,
 }
 
-fn row(cluster: &Cluster, node: u8, standing: &str, replicas: usize, share: &str) -> Row {
+fn row(cluster: &Cluster, node: u8, standing: &str, replicas: usize, share: &str) -> MemberRow {
     let (standing, share) = (standing.to_owned(), share.to_owned());
-    Row { address: cluster.peer_address(node).to_string(), standing, replicas, share }
+    MemberRow { address: cluster.peer_address(node).to_string(), standing, replicas, share }
 }
 
 /// Parses the table of `quorate members` for a balanced cluster.
-fn table(printed: &Finished) -> BTreeMap<u8, Row> {
+fn table(printed: &FinishedProcess) -> BTreeMap<u8, MemberRow> {
     let (title, rows, last) = match &printed.lines[..] {
         [title, rows @ .., tolerance, last] if tolerance.starts_with("tolerates ") => (title, rows, last),
         other => panic!("{other:?}"),
@@ -175,7 +175,7 @@ fn table(printed: &Finished) -> BTreeMap<u8, Row> {
         let [node, address, standing, "1", "-", replicas, share] = words[..] else { panic!("{line}") };
         let (address, standing, share) = (address.to_owned(), standing.to_owned(), share.to_owned());
         let replicas = replicas.parse().expect("a number");
-        (node.parse().expect("a number"), Row { address, standing, replicas, share })
+        (node.parse().expect("a number"), MemberRow { address, standing, replicas, share })
     };
     rows.iter().map(row).collect()
 }

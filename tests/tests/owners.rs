@@ -4,7 +4,7 @@
 use broker_core::codec::packet::Connect;
 use broker_core::codec::{ReasonCode, Version};
 use std::net::SocketAddr;
-use tests::{Broker, Client, Cluster, ConnectExt as _};
+use tests::{Client, Cluster, ConnectExt as _, TestBroker};
 
 fn connect(address: SocketAddr, version: Version, client_id: &str, user: Option<&str>) -> Client {
     let connect = Connect { user_name: user.map(Into::into), ..Connect::new(version, client_id) };
@@ -40,7 +40,7 @@ fn assert_only_the_owner_resumes(here: SocketAddr, there: SocketAddr) {
 
 #[test]
 fn a_session_of_one_node_is_kept_from_other_users() {
-    let broker = Broker::start();
+    let broker = TestBroker::start();
     assert_only_the_owner_resumes(broker.address(), broker.address());
 }
 

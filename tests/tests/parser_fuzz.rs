@@ -12,15 +12,15 @@ use broker_core::internal::backup::{self, mosquitto};
 use broker_core::internal::base::rng::Rng;
 use broker_core::internal::replication::{NodeLog, local};
 use broker_core::internal::shard::ShardState;
-use broker_core::membership::Placement;
+use broker_core::membership::ShardMap;
 use broker_core::time::{Instant as CoreInstant, WallTime};
 use broker_core::wal::disk::Disk as _;
-use broker_core::wal::{DataId, Record, Recovered, Snapshot, Wal, WalOptions};
+use broker_core::wal::{DataDirId, Recovered, Snapshot, Wal, WalOptions, WalRecord};
 use bytes::Bytes;
-use quorate_common::config::{Source, template};
+use quorate_common::config::{ConfigSource, template};
 use quorate_node::peer::admin_protocol;
 use quorate_node::peer::admin_protocol::{AdminRequest, AdminResponse};
-use quorate_node::peer::frames::Splitter;
+use quorate_node::peer::frames::FrameSplitter;
 use real_runtime::Passwords;
 use real_runtime::internal::commands::import_acl::convert;
 use real_runtime::internal::commands::import_mosquitto;
@@ -60,7 +60,7 @@ const MOSQUITTO_CONF: [&str; 2] = [
 #[test]
 fn nearly_valid_input_breaks_no_parser() {
     if std::env::var_os(INSIDE).is_some() {
-        return Fuzz::new().run();
+        return ParserFuzzer::new().run();
     }
     let own = std::env::current_exe().expect("the test knows its executable");
     let command = format!("ulimit -v {ADDRESS_SPACE_KIB} && exec \"$0\" \"$@\"");
@@ -78,22 +78,22 @@ fn nearly_valid_input_breaks_no_parser() {
 }
 
 /// Runs a parser, and returns whether it accepts the input.
-type Parser = fn(&[Bytes], &Path) -> bool;
+type ParserFn = fn(&[Bytes], &Path) -> bool;
 
-struct Target {
+struct FuzzTarget {
     name: &'static str,
     corpus: Vec<Vec<Bytes>>,
-    parse: Parser,
+    parse: ParserFn,
 }
 
-struct Fuzz {
+struct ParserFuzzer {
     seed: u64,
     end: Option<Instant>,
     folder: tempfile::TempDir,
-    targets: Vec<Target>,
+    targets: Vec<FuzzTarget>,
 }
 
-impl Fuzz {
+impl ParserFuzzer {
     fn new() -> Self {
         let setting = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
         let kept = kept();
@@ -101,7 +101,7 @@ impl Fuzz {
             kinds.iter().flat_map(|kind| kept.get(*kind).expect("a known kind").clone()).collect::<Vec<_>>()
         };
         let text = |texts: &[&str]| texts.iter().map(|text| vec![Bytes::from((*text).to_owned())]).collect();
-        let target = |name, corpus, parse| Target { name, corpus, parse };
+        let target = |name, corpus, parse| FuzzTarget { name, corpus, parse };
         let targets = vec![
             target("frames of members", of(&["Frame", "Wire"]), |input, _| {
                 describe_frame(&input[0]).is_some()
@@ -117,7 +117,7 @@ impl Fuzz {
             }),
             target("snapshots of a shard", of(&["ShardState"]), |input, _| {
                 let restored =
-                    || [1, 16].map(|shards| ShardState::restore(input, Placement::new(shards)).is_ok());
+                    || [1, 16].map(|shards| ShardState::restore(input, ShardMap::new(shards)).is_ok());
                 ShardState::check_snapshot(FeatureLevel::NEWEST, input).is_ok() && restored().contains(&true)
             }),
             target("snapshots of a member", of(&["NodeSnapshot"]), |input, _| {
@@ -125,12 +125,12 @@ impl Fuzz {
                 NodeLog::open(&Recovered { snapshot, records: Vec::new() }, CoreInstant::ZERO).is_ok()
             }),
             target("records of a member", of(&["Body"]), |input, _| {
-                let record = Record { lsn: Lsn(1), body: input[0].clone() };
+                let record = WalRecord { lsn: Lsn(1), body: input[0].clone() };
                 NodeLog::open(&Recovered { snapshot: None, records: vec![record] }, CoreInstant::ZERO).is_ok()
             }),
             target("files of the log", vec![log_file()], read_log),
             target("configurations", text(&[&template(), LAB]), |input, folder| {
-                Source::read(&written(folder, &input[0])).is_ok_and(|source| source.checked().is_ok())
+                ConfigSource::read(&written(folder, &input[0])).is_ok_and(|source| source.checked().is_ok())
             }),
             target("password files", text(&[PASSWORDS]), |input, folder| {
                 let read = Passwords::read(&written(folder, &input[0]));
@@ -149,7 +149,7 @@ impl Fuzz {
         for (name, text) in [("passwd", PASSWORDS), ("acl", ACCESS)] {
             fs::write(folder.path().join(name), text).expect("writable");
         }
-        Fuzz {
+        ParserFuzzer {
             seed: setting("QUORATE_FUZZ_SEED").unwrap_or(1),
             end: setting("QUORATE_FUZZ_SECONDS").map(|seconds| Instant::now() + Duration::from_secs(seconds)),
             folder,
@@ -161,14 +161,14 @@ impl Fuzz {
         let mut rng = Rng::from_seed(self.seed).fork("parsers");
         let mut accepted = vec![0_u64; self.targets.len()];
         let mut inputs = 0;
-        for Target { name, corpus, parse } in &self.targets {
+        for FuzzTarget { name, corpus, parse } in &self.targets {
             let is_valid = corpus.iter().any(|input| parse(input, self.folder.path()));
             assert!(is_valid, "{name}: the parser accepts no valid input");
         }
         while self.end.map_or(inputs < INPUTS, |end| Instant::now() < end) {
             for (target, accepted) in self.targets.iter().zip(&mut accepted) {
                 let input = mutant(&target.corpus, &mut rng);
-                let report_on_panic = OnPanic { target: target.name, input: &input };
+                let report_on_panic = PanicReporter { target: target.name, input: &input };
                 let is_accepted = (target.parse)(&input, self.folder.path());
                 drop(report_on_panic);
                 *accepted += u64::from(is_accepted);
@@ -213,7 +213,7 @@ fn mosquitto_databases() -> Vec<Vec<Bytes>> {
 /// Every database that is accepted must give a valid backup.
 fn convert_database(input: &[Bytes], _: &Path) -> bool {
     let Ok(database) = mosquitto::Database::parse(input[0].clone()) else { return false };
-    let options = mosquitto::Options {
+    let options = mosquitto::ConversionOptions {
         id: 1,
         now: WallTime::from_millis(1),
         bridges: &BTreeMap::new(),
@@ -228,7 +228,7 @@ fn convert_database(input: &[Bytes], _: &Path) -> bool {
 
 fn operators_frame(input: &[Bytes], _: &Path) -> bool {
     let mut frames = Vec::new();
-    let split = Splitter::default().push(input[0].clone(), |frame| frames.push(frame));
+    let split = FrameSplitter::default().push(input[0].clone(), |frame| frames.push(frame));
     let is_known = |frame: &Bytes| {
         admin_protocol::decode::<AdminRequest>(frame).is_some()
             || admin_protocol::decode::<AdminResponse>(frame).is_some()
@@ -236,14 +236,14 @@ fn operators_frame(input: &[Bytes], _: &Path) -> bool {
     split.is_ok() && !frames.is_empty() && frames.iter().all(is_known)
 }
 
-const OPTIONS: WalOptions = WalOptions { node: NodeId(1), data_id: DataId(7), segment_bytes: 4_096 };
+const OPTIONS: WalOptions = WalOptions { node: NodeId(1), data_id: DataDirId(7), segment_bytes: 4_096 };
 
 /// The first file of a log with some records.
 fn log_file() -> Vec<Bytes> {
     let disk = SimDisk::new(Rng::from_seed(1));
     let (mut wal, _) = Wal::open(disk.clone(), OPTIONS).expect("an empty disk opens");
     let records =
-        (1..9).map(|lsn| Record { lsn: Lsn(lsn), body: Bytes::from(vec![lsn as u8; 40 * lsn as usize]) });
+        (1..9).map(|lsn| WalRecord { lsn: Lsn(lsn), body: Bytes::from(vec![lsn as u8; 40 * lsn as usize]) });
     wal.append(&records.collect::<Vec<_>>()).expect("the disk has space");
     wal.sync().expect("a disk that works");
     let mut disk = disk;
@@ -315,12 +315,12 @@ fn mutate_once(mut bytes: Vec<u8>, other: &[u8], rng: &mut Rng) -> Vec<u8> {
 }
 
 /// Prints the current input after a panic.
-struct OnPanic<'a> {
+struct PanicReporter<'a> {
     target: &'static str,
     input: &'a [Bytes],
 }
 
-impl Drop for OnPanic<'_> {
+impl Drop for PanicReporter<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("{}: {:?}", self.target, self.input);

@@ -11,7 +11,7 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 use tests::numbered::{NumberedSubscriber, violations};
-use tests::workload::{Outcome, PublisherSpec, Workload};
+use tests::workload::{PublisherSpec, Workload, WorkloadOutcome};
 use tests::{binary_under_test, eventually, number_from_env, succeed};
 
 const PUBLISHERS: [PublisherSpec; 2] =
@@ -26,7 +26,7 @@ const ACKNOWLEDGEMENTS_MIN: u64 = 40;
 
 /// The moment at which all nodes lose their power.
 #[derive(Clone, Copy, Debug)]
-enum Cut {
+enum PowerCutMoment {
     /// A publisher has just received an acknowledgement.
     AtAcknowledgement,
     /// The nodes are starting after another cut.
@@ -39,26 +39,26 @@ enum Cut {
     AfterCutOfOneNode,
 }
 
-const CUTS: [Cut; 6] = [
-    Cut::AfterShutdown,
-    Cut::AtAcknowledgement,
-    Cut::DuringRecovery,
-    Cut::AfterKill,
-    Cut::AtAcknowledgement,
-    Cut::AfterCutOfOneNode,
+const CUTS: [PowerCutMoment; 6] = [
+    PowerCutMoment::AfterShutdown,
+    PowerCutMoment::AtAcknowledgement,
+    PowerCutMoment::DuringRecovery,
+    PowerCutMoment::AfterKill,
+    PowerCutMoment::AtAcknowledgement,
+    PowerCutMoment::AfterCutOfOneNode,
 ];
 
 #[test]
 #[ignore = "ci/power-cuts runs it: it needs root"]
 fn one_node_loses_and_duplicates_nothing() {
-    let sent = Site::start(1, "").run(&PUBLISHERS, &CUTS.repeat(6)).assert_delivered();
+    let sent = PowerCutCluster::start(1, "").run(&PUBLISHERS, &CUTS.repeat(6)).assert_delivered();
     println!("one node: all {sent} messages arrived");
 }
 
 #[test]
 #[ignore = "ci/power-cuts runs it: it needs root"]
 fn three_nodes_lose_and_duplicate_nothing() {
-    let sent = Site::start(3, "").run(&PUBLISHERS, &CUTS.repeat(3)).assert_delivered();
+    let sent = PowerCutCluster::start(3, "").run(&PUBLISHERS, &CUTS.repeat(3)).assert_delivered();
     println!("three nodes: all {sent} messages arrived");
 }
 
@@ -67,8 +67,8 @@ fn three_nodes_lose_and_duplicate_nothing() {
 #[ignore = "ci/power-cuts runs it: it needs root"]
 fn async_durability_loses_acknowledged_messages() {
     // The shutdown persists the sessions, so only messages are lost.
-    let cuts = [&[Cut::AfterShutdown][..], &[Cut::AtAcknowledgement; 5]].concat();
-    let outcome = Site::start(1, "durability = 'async'").run(&PUBLISHERS[..1], &cuts);
+    let cuts = [&[PowerCutMoment::AfterShutdown][..], &[PowerCutMoment::AtAcknowledgement; 5]].concat();
+    let outcome = PowerCutCluster::start(1, "durability = 'async'").run(&PUBLISHERS[..1], &cuts);
     let publisher = &outcome.publishers[0];
     let (absent, _) = outcome.subscribers.last().expect("the absent subscriber is the last one");
     let received = absent.received(publisher.topic());
@@ -93,13 +93,13 @@ fn cut_discards_unsynced_data_and_names() {
 }
 
 /// Nodes with a modelled disk each.
-struct Site {
+struct PowerCutCluster {
     cluster: Cluster,
     addresses: Vec<SocketAddr>,
     rng: Rng,
 }
 
-impl Site {
+impl PowerCutCluster {
     fn start(nodes: usize, options: &str) -> Self {
         let mut rng = Rng::from_seed(number_from_env("QUORATE_POWER_CUT_SEED", 1));
         let mut cluster = Cluster::temporary(&binary_under_test()).unwrap();
@@ -109,14 +109,14 @@ impl Site {
             let flush_time = Duration::from_millis(rng.between(3, 25));
             node.add_disk(DiskModel { flush_time, ..DiskModel::SD_CARD }).unwrap();
         }
-        let mut site = Site { cluster, addresses, rng };
+        let mut site = PowerCutCluster { cluster, addresses, rng };
         site.start_nodes(None);
         site
     }
 
     /// Injects the `cuts`. One subscriber receives meanwhile, and another only afterwards, so all its
     /// messages come from the disks.
-    fn run(mut self, publishers: &[PublisherSpec], cuts: &[Cut]) -> Outcome {
+    fn run(mut self, publishers: &[PublisherSpec], cuts: &[PowerCutMoment]) -> WorkloadOutcome {
         let sources = &SOURCES[..publishers.len()];
         let mut absent =
             NumberedSubscriber::subscribe(self.addresses[0], Version::V5, "absent", &["numbers/#"]);
@@ -134,28 +134,28 @@ impl Site {
         outcome
     }
 
-    fn inject(&mut self, cut: Cut, workload: &Workload) {
+    fn inject(&mut self, cut: PowerCutMoment, workload: &Workload) {
         let all = Vec::from_iter(0..self.cluster.len());
         let is_replicated = all.len() > 1;
         match cut {
-            Cut::AtAcknowledgement => {}
-            Cut::DuringRecovery => {
+            PowerCutMoment::AtAcknowledgement => {}
+            PowerCutMoment::DuringRecovery => {
                 self.cut_power(&all);
                 self.cluster.start_all().unwrap();
                 let delay_ms_max = *self.rng.pick(&[200, 2_000]);
                 thread::sleep(Duration::from_millis(self.rng.below(delay_ms_max)));
                 self.cluster.check_running().unwrap();
             }
-            Cut::AfterKill => {
+            PowerCutMoment::AfterKill => {
                 self.cluster.kill_all().unwrap();
                 self.start_nodes(None);
                 workload.await_acknowledgements(1);
             }
-            Cut::AfterShutdown => {
+            PowerCutMoment::AfterShutdown => {
                 self.cluster.iter().for_each(|node| node.signal(Signal::TERM).unwrap());
                 eventually(|| self.cluster.iter_mut().all(|node| node.exit_status().unwrap().is_some()));
             }
-            Cut::AfterCutOfOneNode => {
+            PowerCutMoment::AfterCutOfOneNode => {
                 let node = *self.rng.pick(&all);
                 self.cut_power(&[node]);
                 if is_replicated {
@@ -193,7 +193,7 @@ impl Site {
     }
 }
 
-impl Drop for Site {
+impl Drop for PowerCutCluster {
     fn drop(&mut self) {
         if thread::panicking() {
             eprintln!("{}", self.cluster.logs().unwrap_or_else(|error| error.to_string()));

@@ -1,18 +1,18 @@
 //! Starts the nodes that `quorate prepare --architecture` sets up.
 
-use quorate_common::config::{ArchitectureOption, Source};
+use quorate_common::config::{ArchitectureOption, ConfigSource};
 use std::net::{Ipv4Addr, SocketAddr};
 use tests::installed::has_loopback_network;
 use tests::tls::encrypt;
 use tests::{Client, Process, Workdir, await_ready, v3};
 
-struct Deployment {
+struct PreparedDeployment {
     nodes: Vec<(Process, SocketAddr)>,
     dir: Workdir,
     printed: String,
 }
 
-impl Deployment {
+impl PreparedDeployment {
     /// Prepares and starts the nodes. Only their ports are changed.
     fn start(architecture: &str, count: usize) -> Self {
         let dir = Workdir::new();
@@ -22,7 +22,7 @@ impl Deployment {
         dir.succeed("certs lab/certs alice");
         let start = |node| {
             let path = dir.path(&format!("lab/node-{node}/quorate.toml"));
-            let config = Source::read(&path).and_then(|source| source.checked()).expect("valid");
+            let config = ConfigSource::read(&path).and_then(|source| source.checked()).expect("valid");
             assert_eq!(config.cluster.map_or("centralized", |it| it.architecture.name()), architecture);
             let mut node = dir.start_in(&format!("lab/node-{node}"), "serve --config quorate.toml");
             let address = node.address_of("mqtts");
@@ -32,7 +32,7 @@ impl Deployment {
         if count > 1 {
             await_ready(nodes.iter_mut().map(|(node, _)| node));
         }
-        Deployment { nodes, dir, printed }
+        PreparedDeployment { nodes, dir, printed }
     }
 
     fn connect(&self, index: usize, client_id: &str) -> Client {
@@ -55,7 +55,7 @@ fn a_message_crosses_the_nodes_of_each_architecture() {
             "flooding" => (2, Some("a static membership")),
             _ => (3, Some("a static membership")),
         };
-        let deployment = Deployment::start(name, count);
+        let deployment = PreparedDeployment::start(name, count);
         let tolerance = format!("tolerates {} node failure", u8::from(refusal.is_none()));
         assert!(deployment.printed.contains(&tolerance), "{}", deployment.printed);
         assert_eq!(
@@ -89,7 +89,7 @@ fn routes_gives_each_message_to_one_member_of_a_group() {
     if !has_loopback_network() {
         return;
     }
-    let deployment = Deployment::start("routes", 3);
+    let deployment = PreparedDeployment::start("routes", 3);
     let mut writer = deployment.connect(0, "writer");
     let members = [0, 1, 2].map(|index| {
         let (mut member, ready) =

@@ -10,14 +10,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use tests::installed::has_loopback_network;
-use tests::{Client, Finished, Process, Workdir, free_hosts, free_port_range, quorate_binary, v5};
+use tests::{Client, FinishedProcess, Process, Workdir, free_hosts, free_port_range, quorate_binary, v5};
 
 fn data(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/9b8caab/files").join(name)
 }
 
 /// Runs `quorate` until it exits.
-fn run(arguments: &[&str]) -> Finished {
+fn run(arguments: &[&str]) -> FinishedProcess {
     tests::run(Command::new(quorate_binary()).args(arguments))
 }
 

@@ -4,8 +4,8 @@ use chaos_scenarios::check::trial;
 use chaos_scenarios::generate::families::ScenarioFamily;
 use chaos_scenarios::run::engines::Engine;
 use chaos_scenarios::run::engines::conformance::{SCRIPTS, difference, promised};
-use chaos_scenarios::run::engines::process::{self, AbortOn, ProcessOptions};
-use sim::history::{History, What};
+use chaos_scenarios::run::engines::process::{self, AbortConditions, ProcessOptions};
+use sim::history::{EventKind, History};
 use std::thread;
 use tests::installed::has_loopback_network;
 use tests::quorate_binary;
@@ -18,8 +18,8 @@ fn real_nodes_agree_with_the_simulator_on_the_conformance_scripts() {
     if !has_loopback_network() {
         return;
     }
-    let options =
-        ProcessOptions::find(Some(quorate_binary()), AbortOn::Nothing).expect("the executable exists");
+    let options = ProcessOptions::find(Some(quorate_binary()), AbortConditions::Nothing)
+        .expect("the executable exists");
     // The runs are mostly idle, so they run concurrently.
     thread::scope(|scope| {
         for script in &SCRIPTS {
@@ -31,7 +31,7 @@ fn real_nodes_agree_with_the_simulator_on_the_conformance_scripts() {
 /// Even a campaign of a few minutes on real processes must inject these faults.
 #[test]
 fn the_first_seeds_of_a_campaign_have_packet_loss_small_disks_and_restarts_in_a_row() {
-    let scenarios = process::tasks(0, 12).into_iter().map(|task| task.story.scenario(task.seed));
+    let scenarios = process::tasks(0, 12).into_iter().map(|task| task.family.scenario(task.seed));
     let faults: Vec<Vec<&str>> =
         scenarios.map(|scenario| scenario.faults.iter().map(|fault| fault.kind.name()).collect()).collect();
     for (names, least) in
@@ -62,7 +62,8 @@ fn play(script: &ScenarioFamily, options: &ProcessOptions) {
 }
 
 fn reports_leaders(history: &History) -> bool {
-    let is_leading =
-        |what: &What| matches!(what, What::Broker { event: broker_core::event::Event::Leading { .. }, .. });
-    history.records.iter().any(|record| is_leading(&record.what))
+    let is_leading = |kind: &EventKind| {
+        matches!(kind, EventKind::Broker { event: broker_core::event::Event::Leading { .. }, .. })
+    };
+    history.records.iter().any(|record| is_leading(&record.kind))
 }

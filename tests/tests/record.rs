@@ -6,7 +6,8 @@ use chaos_scenarios::study::deployment::Deployment;
 use rustix::process::Signal;
 use std::net::{SocketAddr, TcpListener};
 use tests::{
-    Client, ConnectExt as _, Finished, Process, Workdir, chaos_binary, eventually, qos1, send_signal, v5,
+    Client, ConnectExt as _, FinishedProcess, Process, Workdir, chaos_binary, eventually, qos1, send_signal,
+    v5,
 };
 
 fn record(dir: &Workdir, arguments: &str) -> Process {
@@ -14,7 +15,7 @@ fn record(dir: &Workdir, arguments: &str) -> Process {
 }
 
 #[track_caller]
-fn assert_fails(finished: &Finished, text: &str) {
+fn assert_fails(finished: &FinishedProcess, text: &str) {
     assert!(finished.status.code() == Some(2) && finished.stderr.contains(text), "{text}: {finished:?}");
 }
 

@@ -2,17 +2,17 @@
 //! loses nor overwrites data.
 
 use broker_core::ids::NodeId;
-use broker_core::wal::{DataId, Record, Wal, WalOptions};
+use broker_core::wal::{DataDirId, Wal, WalOptions, WalRecord};
 use bytes::Bytes;
 use real_runtime::FileDisk;
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
-use tests::{Client, Cluster, ConnectExt as _, Finished, SERVE, Workdir, free_address, v3};
+use tests::{Client, Cluster, ConnectExt as _, FinishedProcess, SERVE, Workdir, free_address, v3};
 
 /// Writes `config`, and runs a node that must exit by itself.
-fn run_node(dir: &Workdir, config: &str, flags: &str) -> Finished {
+fn run_node(dir: &Workdir, config: &str, flags: &str) -> FinishedProcess {
     dir.write("q.toml", config);
     dir.run(&format!("{SERVE} {flags}"))
 }
@@ -160,10 +160,10 @@ fn newer_format_is_reported_and_left_unchanged() {
 /// killed.
 fn add_newer_record(data: &Path) {
     let options =
-        WalOptions { node: NodeId(1), data_id: DataId(0), segment_bytes: WalOptions::SEGMENT_BYTES };
+        WalOptions { node: NodeId(1), data_id: DataDirId(0), segment_bytes: WalOptions::SEGMENT_BYTES };
     let (mut wal, _) = Wal::open(FileDisk::open(data).expect("no node runs"), options).expect("a log");
     let body = Bytes::from_static(b"\xc8 a record of a future format");
-    wal.append(&[Record { lsn: wal.last_lsn().next(), body }]).expect("the append succeeds");
+    wal.append(&[WalRecord { lsn: wal.last_lsn().next(), body }]).expect("the append succeeds");
     wal.sync().expect("the sync succeeds");
 }
 

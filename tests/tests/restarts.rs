@@ -95,7 +95,7 @@ fn missing_links(cluster: &Cluster) -> Vec<(u8, NodeId)> {
 /// Asks `node` for the members that it has no link with.
 fn lost_members(cluster: &Cluster, node: u8) -> Vec<NodeId> {
     let secret = Secret::read(&cluster.path("secret")).expect("the cluster has a secret");
-    let operator = Identity { cluster: "lab".to_owned(), node: OPERATOR, life: 0, secret };
+    let operator = Identity { cluster: "lab".to_owned(), node: OPERATOR, boot_epoch: 0, secret };
     let request = async {
         let mut stream = TcpStream::connect(cluster.peer_address(node)).await?;
         dial(&mut stream, &operator, NodeId(node.into()), nonce()?, 0).await?;

@@ -1,8 +1,8 @@
 //! Renders the timeline of a failure in a real browser.
 
-use chaos_scenarios::check::case::Case;
+use chaos_scenarios::check::case::SimCase;
 use chaos_scenarios::check::trial;
-use chaos_scenarios::explain::report::Report;
+use chaos_scenarios::explain::report::FailureReport;
 use chaos_scenarios::explain::shrink;
 use chaos_scenarios::generate::families;
 use chaos_scenarios::generate::seeded_bugs::SeededBug;
@@ -44,14 +44,15 @@ fn a_browser_renders_the_violation() {
 /// The timeline page of a run that fails with a seeded bug, and its verdict.
 fn failure_page() -> (String, String) {
     let family = families::find("qos2-replay").expect("the scenario exists");
-    let seeds = (0..100).map(|seed| Case::of(family, seed, SeededBug::EarlyAcknowledgement));
+    let seeds = (0..100).map(|seed| SimCase::of(family, seed, SeededBug::EarlyAcknowledgement));
     let small = seeds.into_iter().find_map(|case| shrink::shrink(&case, 2, &|_, _| {}));
-    let shrink::Shrunk { case, .. } = small.expect("one of 100 seeds detects this bug");
+    let shrink::ShrinkResult { case, .. } = small.expect("one of 100 seeds detects this bug");
     let outcome = case.perform(RunOptions { events: true, ..RunOptions::default() });
-    let judged = trial::judge(case.story, &case.scenario, &outcome);
+    let judged = trial::judge(case.family, &case.scenario, &outcome);
     let (scenario, replay) = (&case.scenario, "chaos replay </script>");
     let verdict = format!("{} is violated", judged.finding().expect("the run violates an invariant").name);
-    let report = Report { scenario, outcome: &outcome, trial: &judged, reduced: None, replay, commit: None };
+    let report =
+        FailureReport { scenario, outcome: &outcome, trial: &judged, reduced: None, replay, commit: None };
     (report.page(None), verdict)
 }
 

@@ -4,10 +4,10 @@
 mod attach;
 mod experiments;
 
-use chaos_scenarios::check::trial::Trial;
+use chaos_scenarios::check::trial::TrialResult;
 use chaos_scenarios::generate::families;
 use chaos_scenarios::run::engines::torture::{Recipe, torture, turn};
-use sim::history::{Packet, Qos, Version, What};
+use sim::history::{EventKind, Packet, QoS, Version};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
@@ -31,7 +31,7 @@ fn load(start: &str, without: &[&str]) -> Result<Recipe, String> {
 }
 
 /// Runs a seed, with or without its faults, against a broker with this start command.
-fn run(start: &str, seed: u64, faults: bool) -> Result<Trial, String> {
+fn run(start: &str, seed: u64, faults: bool) -> Result<TrialResult, String> {
     let recipe = load(start, &[])?;
     torture(&recipe, turn(&recipe, seed), seed, faults).map(|attempt| attempt.trial)
 }
@@ -47,7 +47,13 @@ fn quorate_violates_no_invariant() {
     for run in runs {
         let trial = run.join().expect("the run does not panic").expect("the scenario runs");
         assert!(trial.broken.is_empty() && trial.crash.is_none(), "{trial:#?}");
-        assert!(trial.messages > 20, "{} seed {}: only {} messages", trial.story, trial.seed, trial.messages);
+        assert!(
+            trial.messages > 20,
+            "{} seed {}: only {} messages",
+            trial.family,
+            trial.seed,
+            trial.messages
+        );
         kills += trial.faults.get("kill").copied().unwrap_or(0);
     }
     assert!(kills > 3, "the broker was killed only {kills} times");
@@ -87,11 +93,11 @@ fn clients_avoid_the_features_that_a_recipe_excludes() {
         let attempt = torture(recipe, turn(recipe, seed), seed, true).expect("the scenario runs");
         assert!(attempt.trial.broken.is_empty() && attempt.trial.messages > 20, "{:#?}", attempt.trial);
         for record in &attempt.outcome.history.records {
-            let What::Sent { packet, .. } = &record.what else { continue };
+            let EventKind::Sent { packet, .. } = &record.kind else { continue };
             let is_supported = match packet {
                 Packet::Connect(connect) => connect.version == Version::V311,
-                Packet::Publish(publish) => publish.qos != Qos::ExactlyOnce,
-                Packet::Subscribe(request) => request.filters.iter().all(|one| one.qos != Qos::ExactlyOnce),
+                Packet::Publish(publish) => publish.qos != QoS::ExactlyOnce,
+                Packet::Subscribe(request) => request.filters.iter().all(|one| one.qos != QoS::ExactlyOnce),
                 _ => true,
             };
             assert!(is_supported, "seed {seed}: {packet:?}");

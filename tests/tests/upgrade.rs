@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use tests::numbered::{NumberedSubscriber, Publisher, violations};
-use tests::workload::{Outcome, PublisherSpec, SubscriberSpec, Workload};
+use tests::numbered::{NumberedPublisher, NumberedSubscriber, violations};
+use tests::workload::{PublisherSpec, SubscriberSpec, Workload, WorkloadOutcome};
 use tests::{Cluster, Workdir, binary_under_test, eventually, number_from_env};
 
 /// The default number of upgrades.
@@ -63,7 +63,7 @@ fn rolling_upgrades_lose_and_duplicate_nothing() {
 
 /// The result of one upgrade.
 #[derive(Debug, Default)]
-struct Report {
+struct UpgradeReport {
     /// The restarts, in order.
     steps: String,
     messages: u64,
@@ -81,9 +81,9 @@ struct Report {
     rose_in: Option<Duration>,
 }
 
-impl std::fmt::Display for Report {
+impl std::fmt::Display for UpgradeReport {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Report { steps, messages, lost, duplicated, .. } = self;
+        let UpgradeReport { steps, messages, lost, duplicated, .. } = self;
         write!(
             f,
             "{steps}; {messages} messages, {lost} lost, {duplicated} duplicated, longest pause {} ms \
@@ -99,7 +99,7 @@ impl std::fmt::Display for Report {
 }
 
 /// Upgrades one cluster. `level` is the newest feature level of the `released` version.
-fn upgrade(seed: u64, released: &Path, level: FeatureLevel) -> Report {
+fn upgrade(seed: u64, released: &Path, level: FeatureLevel) -> UpgradeReport {
     let mut cluster =
         Cluster::builder(3).dir(&Workdir::with_binary(released)).config(Cluster::FOR_TRAFFIC).start();
     await_level(&mut cluster, level);
@@ -114,8 +114,12 @@ fn upgrade(seed: u64, released: &Path, level: FeatureLevel) -> Report {
     let mut rolling =
         RollingUpgrade { cluster: &mut cluster, binaries, workload: &workload, rng, steps: String::new() };
     let order = ORDERS[usize::try_from(seed).expect("a small number") % ORDERS.len()];
-    let mut report = Report { rose_in: rolling.run(order, level), steps: rolling.steps, ..Report::default() };
-    let Outcome { publishers, subscribers, longest_pauses } = workload.finish();
+    let mut report = UpgradeReport {
+        rose_in: rolling.run(order, level),
+        steps: rolling.steps,
+        ..UpgradeReport::default()
+    };
+    let WorkloadOutcome { publishers, subscribers, longest_pauses } = workload.finish();
     let (published, received) = longest_pauses.split_at(PUBLISHERS.len());
     [report.published, report.received] =
         [published, received].map(|pauses| pauses.iter().copied().max().unwrap_or_default());
@@ -225,7 +229,7 @@ fn archived_numbers(cluster: &Cluster, node: u8, topic: &str) -> Vec<u64> {
 }
 
 /// Counts the lost and duplicated messages among those that `receiver` has, and collects all violations.
-fn check(publisher: &Publisher, received: &[u64], receiver: &str, report: &mut Report) {
+fn check(publisher: &NumberedPublisher, received: &[u64], receiver: &str, report: &mut UpgradeReport) {
     let once: BTreeSet<u64> = received.iter().copied().collect();
     report.lost += publisher.acknowledged().difference(&once).count();
     if publisher.qos() == QoS::ExactlyOnce {

@@ -47,7 +47,7 @@ const DRAIN_ROUNDS_MAX: u32 = 1_000;
 
 /// Counts of the nodes' peer traffic and WAL writes.
 #[derive(Default)]
-struct Work {
+struct IoCounters {
     frames: u64,
     frame_bytes: u64,
     /// The number of WAL writes that need an immediate fsync. The other writes share a later fsync.
@@ -56,7 +56,7 @@ struct Work {
 }
 
 /// The nodes under test, and the delivery state of their clients.
-struct Load {
+struct LoadTest {
     nodes: Vec<Node>,
     /// The inputs queued for each node's next event-loop turn.
     inputs: Vec<Vec<Input>>,
@@ -71,16 +71,16 @@ struct Load {
     packet_bytes: usize,
     delivered: u64,
     acknowledged: BTreeMap<ConnId, u64>,
-    work: Work,
+    work: IoCounters,
 }
 
-impl Load {
+impl LoadTest {
     fn new(qos: QoS, count: u32, is_durable: bool) -> Self {
         let durability = if count > 1 || is_durable { Durability::Sync } else { Durability::Async };
         let (nodes, inputs) =
             nodes::open(count, durability, FoundingKey::WHOLE_TOPIC, None).into_iter().unzip();
         let sample = publish(0, qos, 1);
-        let mut load = Load {
+        let mut load = LoadTest {
             nodes,
             inputs,
             now: Instant::ZERO,
@@ -92,7 +92,7 @@ impl Load {
             packet_bytes: PublishHead::of(&sample).packet_bytes(Version::V5),
             delivered: 0,
             acknowledged: BTreeMap::new(),
-            work: Work::default(),
+            work: IoCounters::default(),
         };
         // Run until every shard has a leader.
         while load.nodes.iter().any(|node| {
@@ -303,7 +303,7 @@ fn main() -> ExitCode {
         eprintln!("{nodes:?} is not a valid number of nodes");
         return ExitCode::from(2);
     };
-    let mut load = Load::new(qos, nodes, is_durable);
+    let mut load = LoadTest::new(qos, nodes, is_durable);
     for subscriber in 0..subscribers {
         let filter = if subscribers == publishers {
             format!("load/topic-{subscriber:02}")
@@ -346,7 +346,7 @@ fn main() -> ExitCode {
         load.acknowledge();
     }
     assert_eq!(load.delivered, expected, "every message is delivered once");
-    let Work { frames, frame_bytes, syncs, written_bytes } = load.work;
+    let IoCounters { frames, frame_bytes, syncs, written_bytes } = load.work;
     println!("{} {frames} {frame_bytes} {syncs} {written_bytes}", load.delivered);
     ExitCode::SUCCESS
 }

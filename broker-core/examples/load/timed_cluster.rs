@@ -25,17 +25,17 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The nodes and their MQTT 3.1.1 clients, which acknowledge each delivery at once.
 pub(crate) struct TimedCluster {
-    hosts: Vec<Host>,
+    hosts: Vec<TimedHost>,
     /// Indexed by the connection's identifier, less one.
     clients: Vec<Client>,
     pub(crate) now: Instant,
     pub(crate) delivered: usize,
 }
 
-struct Host {
+struct TimedHost {
     node: Node,
     inputs: Vec<Input>,
-    disk: Disk,
+    disk: TimedDisk,
 }
 
 struct Client {
@@ -46,7 +46,7 @@ struct Client {
 
 /// Runs one fsync at a time, which covers all writes before its start.
 #[derive(Default)]
-struct Disk {
+struct TimedDisk {
     /// The last write that awaits an fsync, and when that fsync is due.
     queued: Option<(WriteId, Instant)>,
     /// The last write of the running fsync, and when that fsync ends.
@@ -57,7 +57,8 @@ struct Disk {
 impl TimedCluster {
     pub(crate) fn new() -> Self {
         let nodes = nodes::open(3, Durability::Sync, FoundingKey::DEFAULT, Some(REPORT_INTERVAL));
-        let hosts = nodes.into_iter().map(|(node, inputs)| Host { node, inputs, disk: Disk::default() });
+        let hosts =
+            nodes.into_iter().map(|(node, inputs)| TimedHost { node, inputs, disk: TimedDisk::default() });
         TimedCluster { hosts: hosts.collect(), clients: Vec::new(), now: Instant::ZERO, delivered: 0 }
     }
 
@@ -155,7 +156,7 @@ impl TimedCluster {
     }
 }
 
-impl Host {
+impl TimedHost {
     /// Runs an event-loop turn, if the node has any input.
     fn turn(&mut self, now: Instant) -> Vec<Output> {
         if let Some((write, _)) = self.disk.syncing.take_if(|(_, end)| *end <= now) {
@@ -175,7 +176,7 @@ impl Host {
     }
 }
 
-impl Disk {
+impl TimedDisk {
     fn queue(&mut self, write: WriteId, due: Instant) {
         self.queued = Some((write, self.queued.map_or(due, |(_, earlier)| earlier.min(due))));
     }

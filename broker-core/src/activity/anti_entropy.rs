@@ -3,12 +3,12 @@
 //! A reader scans a member's tables in pages. Its first scan returns all records, and each further scan the
 //! records that have changed since the previous one began. Pages may be lost, repeated or reordered.
 //!
-//! A page is a version byte, a [`Page`] in postcard, the optional history of each of its devices in postcard,
-//! and the little-endian CRC-32C of all that. Members of feature level 4 write no histories, and ignore the
-//! bytes after the [`Page`].
+//! A page is a version byte, a [`SyncPage`] in postcard, the optional history of each of its devices in
+//! postcard, and the little-endian CRC-32C of all that. Members of feature level 4 write no histories, and
+//! ignore the bytes after the [`SyncPage`].
 
-use super::Activity;
-use super::bounded_table::{BoundedTable, Record};
+use super::ActivityTracker;
+use super::bounded_table::{BoundedTable, TableValue};
 use super::device_record::DeviceRecord;
 use super::silence::WatchState;
 use serde::{Deserialize, Serialize};
@@ -21,14 +21,14 @@ const PAGE_RECORDS_MAX: usize = 1_000;
 
 /// A reader's position at one member. The default reads all records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Cursor {
+pub struct SyncCursor {
     boot_id: u64,
-    devices: Scan,
-    watched: Scan,
+    devices: SyncScan,
+    watched: SyncScan,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Scan {
+struct SyncScan {
     /// The lowest change number that the reader lacks.
     since: u64,
     /// During a scan: the next slot, and the value of `since` for the next scan.
@@ -36,7 +36,7 @@ struct Scan {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Page<'a> {
+struct SyncPage<'a> {
     #[serde(borrow)]
     devices: Vec<(&'a str, Cow<'a, DeviceRecord>)>,
     #[serde(borrow)]
@@ -47,30 +47,30 @@ struct Page<'a> {
 #[derive(Debug, PartialEq, Eq)]
 pub struct InvalidPage;
 
-impl Cursor {
+impl SyncCursor {
     /// Whether the current scan has further pages.
     pub fn has_more(&self) -> bool {
         self.devices.resume.is_some() || self.watched.resume.is_some()
     }
 }
 
-impl Activity {
+impl ActivityTracker {
     /// A number that grows when a record changes, except for traffic that is not flushed yet.
     pub fn revision(&self) -> u64 {
         self.devices.changes + self.devices.merges + self.silence.changes + self.clock.steps()
     }
 
     /// Encodes the page at `cursor`, and advances the cursor.
-    pub fn export(&self, cursor: &mut Cursor) -> Vec<u8> {
+    pub fn export(&self, cursor: &mut SyncCursor) -> Vec<u8> {
         if cursor.boot_id != self.boot_id {
-            *cursor = Cursor { boot_id: self.boot_id, ..Cursor::default() };
+            *cursor = SyncCursor { boot_id: self.boot_id, ..SyncCursor::default() };
         }
         let is_first = !cursor.has_more();
         let devices =
             cursor.devices.next(&self.devices.table, self.devices.changes, is_first, |one| one.change);
         let watched =
             cursor.watched.next(&self.silence.table, self.silence.changes, is_first, |one| one.change);
-        let page = Page {
+        let page = SyncPage {
             devices: devices.into_iter().map(|(name, one)| (name, Cow::Borrowed(&one.record))).collect(),
             watched: watched.into_iter().map(|(name, one)| (name, one.state)).collect(),
         };
@@ -90,7 +90,7 @@ impl Activity {
         let (body, checksum) = page.split_last_chunk().ok_or(InvalidPage)?;
         let is_intact = crc32c::crc32c(body).to_le_bytes() == *checksum;
         let body = body.strip_prefix(&[VERSION]).filter(|_| is_intact).ok_or(InvalidPage)?;
-        let (Page { mut devices, watched }, mut rest) =
+        let (SyncPage { mut devices, watched }, mut rest) =
             postcard::take_from_bytes(body).map_err(|_| InvalidPage)?;
         if !rest.is_empty() {
             for (_, record) in &mut devices {
@@ -103,8 +103,8 @@ impl Activity {
     }
 }
 
-impl Scan {
-    fn next<'t, R: Record>(
+impl SyncScan {
+    fn next<'t, R: TableValue>(
         &mut self,
         table: &'t BoundedTable<R>,
         last_change: u64,

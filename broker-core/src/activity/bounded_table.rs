@@ -10,7 +10,7 @@ const OVERHEAD_BYTES: usize = 128;
 const EVICTED_DIVISOR: usize = 32;
 
 /// A value of a [`BoundedTable`].
-pub(super) trait Record: Default {
+pub(super) trait TableValue: Default {
     /// The memory that the record owns.
     fn heap_bytes(&self) -> usize;
     /// The record's class and its time of last use. The lowest priority is evicted first, so a flood of
@@ -19,7 +19,7 @@ pub(super) trait Record: Default {
 }
 
 #[derive(Debug)]
-pub(super) struct Entry<R> {
+pub(super) struct TableEntry<R> {
     pub(super) name: Rc<str>,
     pub(super) record: R,
     charged_bytes: usize,
@@ -28,7 +28,7 @@ pub(super) struct Entry<R> {
 /// An entry keeps its slot number until it is evicted.
 #[derive(Debug)]
 pub(super) struct BoundedTable<R> {
-    slots: Vec<Option<Entry<R>>>,
+    slots: Vec<Option<TableEntry<R>>>,
     free: Vec<u32>,
     index: BTreeMap<Rc<str>, u32>,
     /// A two-way cache of `index`, by the hash of the name. A collision only costs a lookup in `index`, so
@@ -38,7 +38,7 @@ pub(super) struct BoundedTable<R> {
     bytes_max: usize,
 }
 
-impl<R: Record> BoundedTable<R> {
+impl<R: TableValue> BoundedTable<R> {
     pub(super) fn new(bytes_max: usize) -> Self {
         let hints = vec![[0; 2]; 16];
         BoundedTable {
@@ -71,7 +71,7 @@ impl<R: Record> BoundedTable<R> {
             });
             let name = Rc::<str>::from(name);
             self.index.insert(name.clone(), slot);
-            self.slots[slot as usize] = Some(Entry { name, record: R::default(), charged_bytes: 0 });
+            self.slots[slot as usize] = Some(TableEntry { name, record: R::default(), charged_bytes: 0 });
             self.charge(slot);
             slot
         });
@@ -87,7 +87,8 @@ impl<R: Record> BoundedTable<R> {
     #[cold]
     pub(super) fn charge(&mut self, slot: u32) {
         let entry = self.entry(slot);
-        let bytes = OVERHEAD_BYTES + size_of::<Entry<R>>() + entry.name.len() + entry.record.heap_bytes();
+        let bytes =
+            OVERHEAD_BYTES + size_of::<TableEntry<R>>() + entry.name.len() + entry.record.heap_bytes();
         let before = std::mem::replace(&mut entry.charged_bytes, bytes);
         self.bytes = self.bytes - before + bytes;
         while self.bytes > self.bytes_max && self.index.len() > 1 {
@@ -109,13 +110,13 @@ impl<R: Record> BoundedTable<R> {
     }
 
     #[inline]
-    pub(super) fn at(&self, slot: u32) -> Option<&Entry<R>> {
+    pub(super) fn at(&self, slot: u32) -> Option<&TableEntry<R>> {
         self.slots.get(slot as usize)?.as_ref()
     }
 
     /// The entry in a slot that [`Self::slot_of`] has just returned.
     #[inline]
-    pub(super) fn entry(&mut self, slot: u32) -> &mut Entry<R> {
+    pub(super) fn entry(&mut self, slot: u32) -> &mut TableEntry<R> {
         self.slots[slot as usize].as_mut().expect("the slot is occupied")
     }
 
@@ -124,12 +125,12 @@ impl<R: Record> BoundedTable<R> {
     }
 
     /// The entries in the slots from `first` on.
-    pub(super) fn entries_from(&self, first: u32) -> impl Iterator<Item = (u32, &Entry<R>)> {
+    pub(super) fn entries_from(&self, first: u32) -> impl Iterator<Item = (u32, &TableEntry<R>)> {
         let slots = self.slots.iter().enumerate().skip(first as usize);
         slots.filter_map(|(slot, entry)| Some((slot as u32, entry.as_ref()?)))
     }
 
-    pub(super) fn entries_mut(&mut self) -> impl Iterator<Item = &mut Entry<R>> {
+    pub(super) fn entries_mut(&mut self) -> impl Iterator<Item = &mut TableEntry<R>> {
         self.slots.iter_mut().flatten()
     }
 

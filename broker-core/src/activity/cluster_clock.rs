@@ -32,16 +32,16 @@ pub struct ClockSample {
 #[derive(Debug, Default)]
 pub struct ClusterClock {
     own: NodeId,
-    time: Reading,
+    time: ClockAnchor,
     /// The wall clocks of the other members, each with its age when it was received.
-    peers: BTreeMap<NodeId, (Reading, Duration)>,
-    restart: Option<Restart>,
+    peers: BTreeMap<NodeId, (ClockAnchor, Duration)>,
+    restart: Option<RestartBoundary>,
     steps: u64,
 }
 
 /// A clock that read `ms` at the monotonic time `at`.
 #[derive(Clone, Copy, Debug, Default)]
-struct Reading {
+struct ClockAnchor {
     ms: u64,
     at: Instant,
 }
@@ -49,15 +49,15 @@ struct Reading {
 /// Separates the records of the previous process from the new ones. A step soon after a restart corrects a
 /// clock that only the new ones were dated by.
 #[derive(Clone, Copy, Debug)]
-struct Restart {
-    started: Reading,
+struct RestartBoundary {
+    started: ClockAnchor,
     /// The time after the newest loaded record, as it was stored.
     loaded_end_ms: u64,
 }
 
 /// Converts the recorded times when cluster time is stepped.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Step {
+pub(super) struct ClockStep {
     pub(super) by_ms: i64,
     /// The times before this one move by `older_by_ms` instead.
     from_ms: u64,
@@ -66,7 +66,7 @@ pub(super) struct Step {
 
 impl ClusterClock {
     pub(crate) fn new(own: NodeId, now: Instant, wall_ms: u64) -> Self {
-        ClusterClock { own, time: Reading { ms: wall_ms, at: now }, ..ClusterClock::default() }
+        ClusterClock { own, time: ClockAnchor { ms: wall_ms, at: now }, ..ClusterClock::default() }
     }
 
     /// The cluster time, in Unix milliseconds.
@@ -113,15 +113,15 @@ impl ClusterClock {
             let expected_ms = known.map_or(self.time, |(reading, _)| *reading).ms_at(now);
             let ms = expected_ms
                 .clamp(sample.wall_ms, sample.wall_ms.saturating_add(round_trip.as_millis() as u64));
-            self.peers.insert(sample.node, (Reading { ms, at: now }, age));
+            self.peers.insert(sample.node, (ClockAnchor { ms, at: now }, age));
         }
     }
 
     /// Continues after the records of the previous process, of which the newest has the time `newest_ms`.
     pub(super) fn resume(&mut self, now: Instant, newest_ms: u64) {
         let loaded_end_ms = newest_ms.saturating_add(1);
-        self.time = Reading { ms: self.now_ms(now).max(loaded_end_ms), at: now };
-        self.restart = Some(Restart { started: self.time, loaded_end_ms });
+        self.time = ClockAnchor { ms: self.now_ms(now).max(loaded_end_ms), at: now };
+        self.restart = Some(RestartBoundary { started: self.time, loaded_end_ms });
     }
 
     /// The median of the wall clocks, if those of a majority of the `members` are known. Of two middle values
@@ -139,34 +139,34 @@ impl ClusterClock {
     }
 
     /// Sets the clock, and returns the step if the records must move.
-    pub(super) fn set(&mut self, now: Instant, ms: u64) -> Option<Step> {
+    pub(super) fn set(&mut self, now: Instant, ms: u64) -> Option<ClockStep> {
         let by_ms = ms.wrapping_sub(self.now_ms(now)).cast_signed();
-        self.time = Reading { ms, at: now };
+        self.time = ClockAnchor { ms, at: now };
         if by_ms.unsigned_abs() < STEP_MS_MIN {
             return None;
         }
         self.steps += 1;
         self.restart.take_if(|restart| now.saturating_since(restart.started.at) >= CORRECTION_WINDOW);
-        let Some(Restart { started, loaded_end_ms }) = &mut self.restart else {
-            return Some(Step { by_ms, from_ms: 0, older_by_ms: 0 });
+        let Some(RestartBoundary { started, loaded_end_ms }) = &mut self.restart else {
+            return Some(ClockStep { by_ms, from_ms: 0, older_by_ms: 0 });
         };
         let from_ms = started.ms;
         started.ms = from_ms.saturating_add_signed(by_ms);
         // The loaded records move only as far as needed to precede the start, and return when they can.
         let older_by_ms =
             started.ms.min(*loaded_end_ms).wrapping_sub(from_ms.min(*loaded_end_ms)).cast_signed();
-        Some(Step { by_ms, from_ms, older_by_ms })
+        Some(ClockStep { by_ms, from_ms, older_by_ms })
     }
 }
 
-impl Reading {
+impl ClockAnchor {
     #[inline]
     fn ms_at(self, now: Instant) -> u64 {
         self.ms.saturating_add(now.as_millis()).saturating_sub(self.at.as_millis())
     }
 }
 
-impl Step {
+impl ClockStep {
     /// Converts a time. The value 0 stands for an unknown time, and stays.
     pub(super) fn apply(self, time_ms: &mut u64) {
         let moved = |ms: u64, by_ms| ms.saturating_add_signed(by_ms).max(1);

@@ -13,11 +13,11 @@ pub struct DeviceHistory {
     /// The last closed connections, newest first.
     pub connections: Vec<ClosedConnection>,
     /// The closed connection with the most publishes.
-    pub busiest: Usage,
+    pub busiest: ConnectionTraffic,
     /// The address of the last connection that was taken over, after the time of the takeover.
     pub taken_over: Option<(u64, Box<str>)>,
     /// The last refused login.
-    pub refused: Option<Box<Login>>,
+    pub refused: Option<Box<LoginAttempt>>,
     /// The last refusals, denials and closes for an error.
     pub errors: ErrorStreak,
     /// When an operator last cleared the record; 0 if never.
@@ -26,7 +26,7 @@ pub struct DeviceHistory {
 
 /// A connection attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Login {
+pub struct LoginAttempt {
     /// Sorts first, so that an unauthenticated client cannot replace the address and user of a device.
     pub is_accepted: bool,
     /// The time.
@@ -49,12 +49,12 @@ pub struct ClosedConnection {
     /// The CRC-32C of the client's IP address.
     pub host_hash: u32,
     /// The traffic.
-    pub usage: Usage,
+    pub usage: ConnectionTraffic,
 }
 
 /// The traffic of one connection. The numbers saturate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Usage {
+pub struct ConnectionTraffic {
     /// PUBLISH packets from the client.
     pub publishes: u32,
     /// The time from the start of the connection to the client's last packet.
@@ -79,7 +79,7 @@ pub struct ErrorStreak {
 impl DeviceHistory {
     pub(super) const EMPTY: &DeviceHistory = &DeviceHistory {
         connections: Vec::new(),
-        busiest: Usage { publishes: 0, active_ms: 0, idle_ms: 0, may_receive: false },
+        busiest: ConnectionTraffic { publishes: 0, active_ms: 0, idle_ms: 0, may_receive: false },
         taken_over: None,
         refused: None,
         errors: ErrorStreak { last_ms: 0, first_ms: 0, interval_ms: 0 },
@@ -121,11 +121,11 @@ impl DeviceHistory {
         size_of::<Self>()
             + self.connections.capacity() * size_of::<ClosedConnection>()
             + self.taken_over.as_ref().map_or(0, |(_, address)| address.len())
-            + self.refused.as_ref().map_or(0, |login| size_of::<Login>() + login.heap_bytes())
+            + self.refused.as_ref().map_or(0, |login| size_of::<LoginAttempt>() + login.heap_bytes())
     }
 }
 
-impl Login {
+impl LoginAttempt {
     pub(super) fn heap_bytes(&self) -> usize {
         self.address.len() + self.user.as_deref().map_or(0, str::len)
     }

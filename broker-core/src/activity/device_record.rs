@@ -1,7 +1,7 @@
 //! The record of one client identifier. It is a state-based CRDT: [`DeviceRecord::merge`] is commutative,
 //! associative and idempotent, so the members converge in any order of exchange.
 
-use super::device_history::{DeviceHistory, Login, keep_greater};
+use super::device_history::{DeviceHistory, LoginAttempt, keep_greater};
 use crate::base::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
@@ -13,7 +13,7 @@ const TEXT_BYTES_MAX: usize = 512;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceRecord {
     /// The last accepted login or, if there is none, the last refused one.
-    pub login: Login,
+    pub login: LoginAttempt,
     /// When the device last sent anything.
     pub last_seen_ms: u64,
     /// The last accepted PUBLISH, other than the deletion of a retained message.
@@ -29,7 +29,7 @@ pub struct DeviceRecord {
     /// The times of the last session takeovers, newest first; 0 if there were fewer.
     pub takeovers_ms: [u64; 3],
     /// Ordered by node.
-    pub(super) nodes: Vec<NodePart>,
+    pub(super) nodes: Vec<PerNodeRecord>,
     /// A page has the histories after all records, where earlier releases ignore them.
     #[serde(skip)]
     pub(super) history: Option<Box<DeviceHistory>>,
@@ -63,17 +63,17 @@ pub struct Incident {
 
 /// The part of a record that only one node writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct NodePart {
+pub(super) struct PerNodeRecord {
     pub(super) node: NodeId,
     /// Counts connects and disconnects, so it is odd while the device is connected to the node. This needs no
     /// synchronised clocks.
     transitions: u64,
-    pub(super) counts: Counts,
+    pub(super) counts: DeviceCounters,
 }
 
 /// Grow-only counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Counts {
+pub struct DeviceCounters {
     /// Accepted logins.
     pub connects: u64,
     /// Accepted publishes.
@@ -86,8 +86,10 @@ pub struct Counts {
 
 impl DeviceRecord {
     /// The counts of all members.
-    pub fn counts(&self) -> Counts {
-        self.nodes.iter().fold(Counts::default(), |sum, part| sum.combine(part.counts, u64::saturating_add))
+    pub fn counts(&self) -> DeviceCounters {
+        self.nodes
+            .iter()
+            .fold(DeviceCounters::default(), |sum, part| sum.combine(part.counts, u64::saturating_add))
     }
 
     /// The member among `reachable` to which the device is connected.
@@ -182,7 +184,7 @@ impl DeviceRecord {
     }
 
     #[inline]
-    pub(super) fn part(&mut self, node: NodeId) -> &mut NodePart {
+    pub(super) fn part(&mut self, node: NodeId) -> &mut PerNodeRecord {
         let index =
             self.nodes.iter().position(|part| part.node == node).unwrap_or_else(|| self.add_part(node));
         &mut self.nodes[index]
@@ -192,7 +194,7 @@ impl DeviceRecord {
     fn add_part(&mut self, node: NodeId) -> usize {
         let index = self.nodes.partition_point(|part| part.node < node);
         self.nodes.reserve_exact(1);
-        self.nodes.insert(index, NodePart { node, transitions: 0, counts: Counts::default() });
+        self.nodes.insert(index, PerNodeRecord { node, transitions: 0, counts: DeviceCounters::default() });
         index
     }
 
@@ -231,7 +233,7 @@ impl LastPublish {
     }
 }
 
-impl NodePart {
+impl PerNodeRecord {
     pub(super) fn is_connected(&self) -> bool {
         self.transitions % 2 == 1
     }
@@ -241,9 +243,9 @@ impl NodePart {
     }
 }
 
-impl Counts {
-    fn combine(self, other: Counts, combine: fn(u64, u64) -> u64) -> Counts {
-        Counts {
+impl DeviceCounters {
+    fn combine(self, other: DeviceCounters, combine: fn(u64, u64) -> u64) -> DeviceCounters {
+        DeviceCounters {
             connects: combine(self.connects, other.connects),
             published: combine(self.published, other.published),
             denied: combine(self.denied, other.denied),

@@ -3,8 +3,8 @@
 //! Logins and incidents are replicated at once. Ordinary traffic is replicated when the device pauses
 //! for longer than usual, so that the last message of a failed sensor survives the loss of its node.
 
-use super::bounded_table::{BoundedTable, Record};
-use super::device_history::{ClosedConnection, Login, Usage, keep_greater};
+use super::bounded_table::{BoundedTable, TableValue};
+use super::device_history::{ClosedConnection, ConnectionTraffic, LoginAttempt, keep_greater};
 use super::device_record::{DeviceRecord, Incident, LastPublish, host_of, truncated};
 use crate::base::ids::{ConnId, NodeId};
 use crate::codec::ReasonCode;
@@ -20,9 +20,9 @@ pub const HANDSHAKE_RECORD_PREFIX: &str = "(handshake from ";
 
 /// The records of the devices of all members.
 #[derive(Debug)]
-pub struct Devices {
+pub struct DeviceTable {
     own: NodeId,
-    pub(super) table: BoundedTable<Device>,
+    pub(super) table: BoundedTable<DeviceEntry>,
     /// The number of the last local change.
     pub(super) changes: u64,
     /// The number of merged records.
@@ -33,7 +33,7 @@ pub struct Devices {
 
 /// A record, and the node's local state for it.
 #[derive(Debug, Default)]
-pub(super) struct Device {
+pub(super) struct DeviceEntry {
     pub(super) record: DeviceRecord,
     /// The number of the last local change; 0 if there was none.
     pub(super) change: u64,
@@ -44,7 +44,7 @@ pub(super) struct Device {
 
 /// The end of a connection, as the gateway reports it.
 #[derive(Clone, Copy, Debug)]
-pub struct Close<'a> {
+pub struct ConnectionClose<'a> {
     /// The client's address.
     pub address: &'a str,
     /// The reason code.
@@ -52,12 +52,12 @@ pub struct Close<'a> {
     /// The cause.
     pub why: &'a str,
     /// The connection's traffic.
-    pub usage: Usage,
+    pub usage: ConnectionTraffic,
 }
 
-impl Devices {
+impl DeviceTable {
     pub(super) fn new(own: NodeId, bytes_max: usize) -> Self {
-        Devices { own, table: BoundedTable::new(bytes_max), changes: 0, merges: 0, last_slot: 0 }
+        DeviceTable { own, table: BoundedTable::new(bytes_max), changes: 0, merges: 0, last_slot: 0 }
     }
 
     /// The record of `client_id`.
@@ -114,8 +114,8 @@ impl Devices {
     }
 
     /// Records the end of an established connection.
-    pub fn on_closed(&mut self, conn: ConnId, client_id: &str, close: Close<'_>, now_ms: u64) {
-        let (own, Close { address, reason, why, usage }) = (self.own, close);
+    pub fn on_closed(&mut self, conn: ConnId, client_id: &str, close: ConnectionClose<'_>, now_ms: u64) {
+        let (own, ConnectionClose { address, reason, why, usage }) = (self.own, close);
         let host_hash = crc32c::crc32c(host_of(address).as_bytes());
         self.update(client_id, |device| {
             if device.conn.take_if(|current| *current == conn).is_some() {
@@ -142,7 +142,7 @@ impl Devices {
 
     /// Checks that no record shows a connection that has ended.
     pub(crate) fn check_closed(&self, conn: ConnId) -> Result<(), String> {
-        let is_stale = |device: &Device| {
+        let is_stale = |device: &DeviceEntry| {
             device.conn == Some(conn) || device.conn.is_some() != device.record.is_connected_to(self.own)
         };
         match self.table.entries_from(0).find(|(_, entry)| is_stale(&entry.record)) {
@@ -197,12 +197,12 @@ impl Devices {
     /// Records an event that reports a refusal or a dropped message.
     pub fn on_event(&mut self, event: &Event, now_ms: u64) {
         match event {
-            Event::ClientTrouble { who: identity, trouble: IncidentKind::Refused, code, why, .. } => {
+            Event::ClientIncident { who: identity, incident: IncidentKind::Refused, code, why, .. } => {
                 record_name(identity)
                     .iter()
                     .for_each(|name| self.on_refused(name, identity, *code, why, now_ms));
             }
-            Event::ClientTrouble { who: identity, trouble: IncidentKind::Denied, code, why, .. } => {
+            Event::ClientIncident { who: identity, incident: IncidentKind::Denied, code, why, .. } => {
                 identity.client_id.iter().for_each(|client_id| self.on_denied(client_id, *code, why, now_ms));
             }
             Event::Dropped { client_id: Some(client_id), reason, .. } => {
@@ -218,7 +218,7 @@ impl Devices {
     /// Records a refused login in the record `name`.
     pub fn on_refused(&mut self, name: &str, identity: &ClientIdentity, code: u8, why: &str, now_ms: u64) {
         let login = self.login(identity, false, now_ms);
-        self.update(name, |Device { record, .. }| {
+        self.update(name, |DeviceEntry { record, .. }| {
             let history = record.history_mut();
             history.errors.advance(now_ms);
             keep_greater(&mut history.refused, Some(Box::new(login.clone())));
@@ -231,7 +231,7 @@ impl Devices {
     /// Records in the record `name` that a client has closed its connection before the login.
     pub fn on_aborted(&mut self, name: &str, identity: &ClientIdentity, why: &str, now_ms: u64) {
         let login = self.login(identity, false, now_ms);
-        self.update(name, |Device { record, .. }| {
+        self.update(name, |DeviceEntry { record, .. }| {
             keep_greater(&mut record.login, login);
             keep_greater(&mut record.last_seen_ms, now_ms);
             Incident::record(&mut record.last_disconnect, now_ms, ReasonCode::UnspecifiedError.code(), why);
@@ -241,7 +241,7 @@ impl Devices {
     /// Records a denied publish or subscription.
     pub fn on_denied(&mut self, client_id: &str, code: u8, why: &str, now_ms: u64) {
         let own = self.own;
-        self.update(client_id, |Device { record, .. }| {
+        self.update(client_id, |DeviceEntry { record, .. }| {
             record.part(own).counts.denied += 1;
             record.history_mut().errors.advance(now_ms);
             Incident::record(&mut record.last_denial, now_ms, code, why);
@@ -251,7 +251,7 @@ impl Devices {
     /// Replaces the text `why` of a refusal with `explained`, which adds a cause that only the driver knows.
     pub(crate) fn explain(&mut self, identity: &ClientIdentity, why: &str, explained: &str) {
         let Some(name) = record_name(identity) else { return };
-        self.update(&name, |Device { record, .. }| {
+        self.update(&name, |DeviceEntry { record, .. }| {
             let refusals = [&mut record.last_refused_login, &mut record.last_denial].into_iter().flatten();
             refusals.filter(|one| *one.why == *why).for_each(|one| one.why = truncated(explained));
         });
@@ -267,7 +267,7 @@ impl Devices {
         if device.record.is_connected_to(own) == device.conn.is_some() {
             return self.table.charge(slot);
         }
-        self.update(client_id, |Device { record, conn, .. }| {
+        self.update(client_id, |DeviceEntry { record, conn, .. }| {
             record.part(own).set_connected(conn.is_some());
             if conn.is_none() && record.login.node == own.0 {
                 let (code, why) = (ReasonCode::ServerShuttingDown.code(), format!("node {own} has crashed"));
@@ -291,11 +291,11 @@ impl Devices {
             DropReason::QueueFull => Some("its queue was full"),
             DropReason::SlowConsumer => Some("it reads too slowly"),
             DropReason::PacketTooLarge => Some("a message exceeded its Maximum Packet Size"),
-            DropReason::RetainedFull | DropReason::NoRoom => Some("the broker had no space"),
-            DropReason::Apart | DropReason::InTransit => Some("the cluster was partitioned"),
+            DropReason::RetainedFull | DropReason::DiskFull => Some("the broker had no space"),
+            DropReason::Partition | DropReason::InTransit => Some("the cluster was partitioned"),
         };
         let own = self.own;
-        self.update(client_id, |Device { record, .. }| {
+        self.update(client_id, |DeviceEntry { record, .. }| {
             record.part(own).counts.dropped += count;
             if let Some(why) =
                 why.filter(|_| record.last_drop.as_ref().is_none_or(|last| last.time_ms < now_ms))
@@ -307,7 +307,7 @@ impl Devices {
 
     /// The device of an open connection.
     #[inline]
-    fn connected(&mut self, conn: ConnId, client_id: &str) -> &mut Device {
+    fn connected(&mut self, conn: ConnId, client_id: &str) -> &mut DeviceEntry {
         if self.table.at(self.last_slot).is_none_or(|entry| entry.record.conn != Some(conn)) {
             self.select(conn, client_id);
         }
@@ -327,7 +327,7 @@ impl Devices {
     }
 
     /// Applies a change that the other members need at once.
-    fn update(&mut self, client_id: &str, change: impl FnOnce(&mut Device)) {
+    fn update(&mut self, client_id: &str, change: impl FnOnce(&mut DeviceEntry)) {
         // The sessions of federated peers, the archive and bridges are not devices.
         if crate::message::is_internal(client_id) || client_id.starts_with(crate::message::BRIDGE_ID_PREFIX) {
             return;
@@ -340,9 +340,9 @@ impl Devices {
         self.table.charge(slot);
     }
 
-    fn login(&self, identity: &ClientIdentity, is_accepted: bool, time_ms: u64) -> Login {
+    fn login(&self, identity: &ClientIdentity, is_accepted: bool, time_ms: u64) -> LoginAttempt {
         let user = identity.user.as_deref().filter(|user| !user.is_empty()).map(truncated);
-        Login { is_accepted, time_ms, node: self.own.0, address: truncated(&identity.peer), user }
+        LoginAttempt { is_accepted, time_ms, node: self.own.0, address: truncated(&identity.peer), user }
     }
 }
 
@@ -376,7 +376,7 @@ fn record_name(identity: &ClientIdentity) -> Option<String> {
     Some(if client_id.is_empty() { format!("(no identifier at {host})") } else { client_id.to_owned() })
 }
 
-impl Record for Device {
+impl TableValue for DeviceEntry {
     fn heap_bytes(&self) -> usize {
         let topic = self.record.last_publish.as_ref().map_or(0, |last| last.topic.len());
         self.record.heap_bytes() + topic.max(TOPIC_BYTES_MIN)

@@ -16,13 +16,17 @@ mod topics;
 #[cfg(test)]
 mod tests;
 
-pub use anti_entropy::{Cursor, InvalidPage};
+pub use anti_entropy::{InvalidPage, SyncCursor};
 pub use cluster_clock::{ClockSample, ClusterClock};
-pub use device_history::{CONNECTIONS_MAX, ClosedConnection, DeviceHistory, ErrorStreak, Login, Usage};
-pub use device_record::{Counts, DeviceRecord, Incident, LastPublish, host_of};
-pub use devices::{Close, Devices, HANDSHAKE_RECORD_PREFIX, handshake_record_name, is_client_error};
-pub use silence::{RULES_MAX, SILENCE_ALERTS_MAX, Silence, SilenceChanges, SilenceRule, SilentTopic};
-pub use topics::{Subtree, TopicRecord, Topics, VALUE_BYTES_MAX};
+pub use device_history::{
+    CONNECTIONS_MAX, ClosedConnection, ConnectionTraffic, DeviceHistory, ErrorStreak, LoginAttempt,
+};
+pub use device_record::{DeviceCounters, DeviceRecord, Incident, LastPublish, host_of};
+pub use devices::{
+    ConnectionClose, DeviceTable, HANDSHAKE_RECORD_PREFIX, handshake_record_name, is_client_error,
+};
+pub use silence::{RULES_MAX, SILENCE_ALERTS_MAX, SilenceChanges, SilenceDetector, SilenceRule, SilentTopic};
+pub use topics::{SubtreeActivity, TopicActivity, TopicRecord, VALUE_BYTES_MAX};
 
 use crate::base::ids::{ConnId, NodeId};
 use crate::base::time::Instant;
@@ -32,26 +36,26 @@ pub const TABLE_BYTES_MAX: usize = 64 << 20;
 
 /// All activity records of a node.
 #[derive(Debug)]
-pub struct Activity {
+pub struct ActivityTracker {
     /// The devices of all members.
-    pub devices: Devices,
+    pub devices: DeviceTable,
     /// The topics to which this node's clients have published.
-    pub topics: Topics,
+    pub topics: TopicActivity,
     /// The topics of all members that match a silence rule.
-    pub silence: Silence,
+    pub silence: SilenceDetector,
     /// The clock of all records.
     pub clock: ClusterClock,
     /// Distinguishes the runs of this node, whose change numbers are unrelated.
     boot_id: u64,
 }
 
-impl Activity {
+impl ActivityTracker {
     /// Creates empty tables of about `table_bytes_max` each. `boot_id` must differ at every start.
     pub fn new(own: NodeId, boot_id: u64, table_bytes_max: usize) -> Self {
-        Activity {
-            devices: Devices::new(own, table_bytes_max),
-            topics: Topics::new(table_bytes_max),
-            silence: Silence::new(table_bytes_max / 2),
+        ActivityTracker {
+            devices: DeviceTable::new(own, table_bytes_max),
+            topics: TopicActivity::new(table_bytes_max),
+            silence: SilenceDetector::new(table_bytes_max / 2),
             clock: ClusterClock::new(own, Instant::ZERO, 0),
             boot_id,
         }

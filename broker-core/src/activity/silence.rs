@@ -3,7 +3,7 @@
 //! The state of each alert is replicated with the time of the topic's last message. So any member can resolve
 //! an alert that another has fired, and a restarted member does not fire it again.
 
-use super::bounded_table::{BoundedTable, Entry, Record};
+use super::bounded_table::{BoundedTable, TableEntry, TableValue};
 use crate::auth::covers;
 use crate::topic::TopicFilter;
 use serde::{Deserialize, Serialize};
@@ -63,7 +63,7 @@ pub struct SilenceChanges {
 
 /// The rules, and the topics that match them.
 #[derive(Debug)]
-pub struct Silence {
+pub struct SilenceDetector {
     rules: Vec<SilenceRule>,
     /// The creation time of each rule, moved by the steps of cluster time since this node learned the rule.
     pub(super) rule_starts_ms: Vec<u64>,
@@ -117,9 +117,9 @@ impl SilenceRule {
     }
 }
 
-impl Silence {
+impl SilenceDetector {
     pub(super) fn new(bytes_max: usize) -> Self {
-        Silence {
+        SilenceDetector {
             rules: Vec::new(),
             rule_starts_ms: Vec::new(),
             table: BoundedTable::new(bytes_max),
@@ -167,7 +167,7 @@ impl Silence {
     /// Ignores the topics that match `filter` until their next message, and returns their number.
     pub fn forget(&mut self, filter: &TopicFilter) -> usize {
         let mut count = 0;
-        for Entry { name, record, .. } in self.table.entries_mut() {
+        for TableEntry { name, record, .. } in self.table.entries_mut() {
             if record.rules != 0 && record.state.is_expected() && filter.matches_text(name) {
                 self.changes += 1;
                 (record.state.forgotten_ms, record.change) = (record.state.last_ms, self.changes);
@@ -316,7 +316,7 @@ impl Silence {
         }
     }
 
-    fn entries(&self) -> impl Iterator<Item = &Entry<WatchedTopic>> {
+    fn entries(&self) -> impl Iterator<Item = &TableEntry<WatchedTopic>> {
         self.table.entries_from(0).map(|(_, entry)| entry)
     }
 }
@@ -334,7 +334,7 @@ fn matching(rules: &[SilenceRule], topic: &str) -> u64 {
     rules.iter().rev().fold(0, |mask, rule| mask << 1 | u64::from(rule.matches(topic)))
 }
 
-fn subject(entry: &Entry<WatchedTopic>) -> SilentTopic {
+fn subject(entry: &TableEntry<WatchedTopic>) -> SilentTopic {
     let AlertState { fired_ms, after_ms, last_ms, .. } = entry.record.state.alert;
     SilentTopic { topic: entry.name.clone(), last_ms, fired_ms, after_ms }
 }
@@ -349,7 +349,7 @@ impl WatchState {
     }
 }
 
-impl Record for WatchedTopic {
+impl TableValue for WatchedTopic {
     fn heap_bytes(&self) -> usize {
         0
     }

@@ -1,7 +1,8 @@
 //! Tests of the tables and their replication.
 
 use super::{
-    Activity, Close, Cursor, DeviceRecord, InvalidPage, SilenceChanges, SilenceRule, TABLE_BYTES_MAX, Usage,
+    ActivityTracker, ConnectionClose, ConnectionTraffic, DeviceRecord, InvalidPage, SilenceChanges,
+    SilenceRule, SyncCursor, TABLE_BYTES_MAX,
 };
 use crate::base::ids::{ConnId, NodeId};
 use crate::base::rng::Rng;
@@ -12,8 +13,8 @@ use crate::topic::TopicFilter;
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const CONN: ConnId = ConnId(1);
 
-fn member(node: u32) -> Activity {
-    Activity::new(NodeId(node), 1, TABLE_BYTES_MAX)
+fn member(node: u32) -> ActivityTracker {
+    ActivityTracker::new(NodeId(node), 1, TABLE_BYTES_MAX)
 }
 
 fn identity(client: &str, user: &str) -> ClientIdentity {
@@ -26,15 +27,15 @@ fn identity(client: &str, user: &str) -> ClientIdentity {
 
 fn refusal(client: &str) -> Event {
     let (who, why) = (Box::new(identity(client, "intruder")), "wrong password".to_owned());
-    Event::ClientTrouble { conn: ConnId(0), who, trouble: IncidentKind::Refused, code: 0x86, why }
+    Event::ClientIncident { conn: ConnId(0), who, incident: IncidentKind::Refused, code: 0x86, why }
 }
 
-fn close(reason: ReasonCode, why: &str) -> Close<'_> {
-    Close {
+fn close(reason: ReasonCode, why: &str) -> ConnectionClose<'_> {
+    ConnectionClose {
         address: "192.0.2.7:4000",
         reason,
         why,
-        usage: Usage { publishes: 1, active_ms: 2, idle_ms: 3, may_receive: false },
+        usage: ConnectionTraffic { publishes: 1, active_ms: 2, idle_ms: 3, may_receive: false },
     }
 }
 
@@ -53,17 +54,17 @@ fn rule(text: &str) -> SilenceRule {
     SilenceRule { filter: filter(text), except: Vec::new(), after_ms: 1_000, since_ms: 0 }
 }
 
-fn watching(mut activity: Activity, text: &str) -> Activity {
+fn watching(mut activity: ActivityTracker, text: &str) -> ActivityTracker {
     activity.set_silence_rules(vec![rule(text)]);
     activity
 }
 
-fn record<'a>(activity: &'a Activity, client: &str) -> &'a DeviceRecord {
+fn record<'a>(activity: &'a ActivityTracker, client: &str) -> &'a DeviceRecord {
     activity.devices.get(client).expect(client)
 }
 
 /// The pages of one scan.
-fn scan(from: &Activity, cursor: &mut Cursor) -> Vec<Vec<u8>> {
+fn scan(from: &ActivityTracker, cursor: &mut SyncCursor) -> Vec<Vec<u8>> {
     let mut pages = vec![from.export(cursor)];
     while cursor.has_more() {
         pages.push(from.export(cursor));
@@ -71,16 +72,16 @@ fn scan(from: &Activity, cursor: &mut Cursor) -> Vec<Vec<u8>> {
     pages
 }
 
-fn import(to: &mut Activity, pages: &[Vec<u8>]) {
+fn import(to: &mut ActivityTracker, pages: &[Vec<u8>]) {
     pages.iter().for_each(|page| to.import(page).expect("intact"));
 }
 
-fn copy(from: &Activity, to: &mut Activity) {
-    import(to, &scan(from, &mut Cursor::default()));
+fn copy(from: &ActivityTracker, to: &mut ActivityTracker) {
+    import(to, &scan(from, &mut SyncCursor::default()));
 }
 
 /// The topics of the fired and the resolved alerts.
-fn evaluate(activity: &mut Activity, now_ms: u64) -> [String; 2] {
+fn evaluate(activity: &mut ActivityTracker, now_ms: u64) -> [String; 2] {
     let SilenceChanges { fired, resolved, .. } = activity.silence.evaluate(now_ms, u64::MAX);
     [fired, resolved].map(|alerts| Vec::from_iter(alerts.iter().map(|alert| &*alert.topic)).join(" "))
 }
@@ -89,7 +90,7 @@ fn evaluate(activity: &mut Activity, now_ms: u64) -> [String; 2] {
 fn members_converge_despite_skewed_clocks_and_delayed_or_repeated_pages() {
     for seed in 0..100 {
         let (mut rng, mut members) = (Rng::from_seed(seed), [1, 2, 3].map(member));
-        let (mut cursors, mut delayed) = ([[Cursor::default(); 3]; 3], Vec::new());
+        let (mut cursors, mut delayed) = ([[SyncCursor::default(); 3]; 3], Vec::new());
         let (mut open, mut published, mut connects) = (None::<(usize, ConnId)>, 0, 0);
         members[0].devices.on_event(&refusal("a"), 1);
         for step in 1..100 {
@@ -135,7 +136,7 @@ fn members_converge_despite_skewed_clocks_and_delayed_or_repeated_pages() {
 
 #[test]
 fn a_change_behind_a_running_scan_is_in_the_next_scan() {
-    let (mut from, mut to, mut cursor) = (member(1), member(2), Cursor::default());
+    let (mut from, mut to, mut cursor) = (member(1), member(2), SyncCursor::default());
     (0..2_500).for_each(|number| from.devices.on_event(&refusal(&number.to_string()), 1));
     import(&mut to, &[from.export(&mut cursor)]);
     from.devices.on_connected(CONN, &identity("0", "alice"), 2);
@@ -148,9 +149,9 @@ fn a_change_behind_a_running_scan_is_in_the_next_scan() {
 
 #[test]
 fn traffic_is_replicated_when_it_pauses_and_survives_the_crash_of_its_node() {
-    let (mut first, mut second, mut cursor) = (member(1), member(2), Cursor::default());
+    let (mut first, mut second, mut cursor) = (member(1), member(2), SyncCursor::default());
     first.devices.on_connected(CONN, &identity("a", "alice"), 1);
-    let mut replicated_at = |first: &mut Activity, now_ms| {
+    let mut replicated_at = |first: &mut ActivityTracker, now_ms| {
         first.devices.flush(now_ms, false);
         import(&mut second, &scan(first, &mut cursor));
         record(&second, "a").counts().published
@@ -162,7 +163,7 @@ fn traffic_is_replicated_when_it_pauses_and_survives_the_crash_of_its_node() {
     assert_eq!(replicated_at(&mut first, 221_000), 20);
     assert_eq!(record(&second, "a").connected_to(&ALL), Some(NodeId(1)));
 
-    let mut restarted = Activity::new(NodeId(1), 2, TABLE_BYTES_MAX);
+    let mut restarted = ActivityTracker::new(NodeId(1), 2, TABLE_BYTES_MAX);
     copy(&second, &mut restarted);
     import(&mut second, &scan(&restarted, &mut cursor));
     let device = record(&second, "a");
@@ -203,7 +204,7 @@ fn an_old_copy_does_not_restore_forgotten_incidents() {
 #[test]
 fn a_flood_of_new_names_is_bounded_and_spares_established_records() {
     const BUDGET: usize = 100_000;
-    let mut node = watching(Activity::new(NodeId(1), 1, BUDGET), "#");
+    let mut node = watching(ActivityTracker::new(NodeId(1), 1, BUDGET), "#");
     node.devices.on_connected(CONN, &identity("sensor", "alice"), 1);
     (2..4).for_each(|now_ms| node.on_publish(Some((CONN, "sensor")), "freezer", b"-80", now_ms));
     node.devices.on_closed(CONN, "sensor", close(ReasonCode::UnspecifiedError, "lost"), 4);
@@ -341,7 +342,7 @@ fn a_page_keeps_its_encoding_and_any_damage_is_detected() {
     node.on_publish(Some((CONN, "a")), "t", b"", 3);
     node.devices.on_closed(CONN, "a", close(ReasonCode::SessionTakenOver, "taken"), 4);
     evaluate(&mut node, 2_000);
-    let page = node.export(&mut Cursor::default());
+    let page = node.export(&mut SyncCursor::default());
     let history =
         b"\x01\x01\x04\x8e\xad\xbe\x96\xfb\x06\x01\x02\x03\x00\x01\x02\x03\x00\x01\x04\x0e192.0.2.7:4000\
         \x01\x00\x01\x01\x0e192.0.2.7:4000\x01\x08intruder\x01\x01\x00\x00";

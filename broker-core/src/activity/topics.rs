@@ -1,7 +1,7 @@
 //! The last value and the message rate of each topic.
 
-use super::bounded_table::{BoundedTable, Entry, Record};
-use super::silence::Silence;
+use super::bounded_table::{BoundedTable, TableEntry, TableValue};
+use super::silence::SilenceDetector;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -12,7 +12,7 @@ const RATE_WINDOW_MS: u64 = 10_000;
 
 /// The topics to which a node's clients have published since it started.
 #[derive(Debug)]
-pub struct Topics(BoundedTable<TopicRecord>);
+pub struct TopicActivity(BoundedTable<TopicRecord>);
 
 /// The activity on one topic.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ pub struct TopicRecord {
 
 /// The activity on a topic and on all topics below it.
 #[derive(Debug, Default)]
-pub struct Subtree<'t> {
+pub struct SubtreeActivity<'t> {
     /// The record of the topic itself.
     pub record: Option<&'t TopicRecord>,
     /// Whether a topic has further levels.
@@ -46,9 +46,9 @@ pub struct Subtree<'t> {
     pub last_ms: u64,
 }
 
-impl Topics {
+impl TopicActivity {
     pub(super) fn new(bytes_max: usize) -> Self {
-        Topics(BoundedTable::new(bytes_max))
+        TopicActivity(BoundedTable::new(bytes_max))
     }
 
     /// Records a message, and returns the stored name of its topic.
@@ -58,7 +58,7 @@ impl Topics {
         topic: &str,
         payload: &[u8],
         now_ms: u64,
-        silence: &mut Silence,
+        silence: &mut SilenceDetector,
     ) -> &Rc<str> {
         let entry = self.set_value(topic, payload);
         let record = &mut entry.record;
@@ -76,7 +76,13 @@ impl Topics {
     }
 
     /// Records the value of an old message. Its time counts only if the topic was unknown.
-    pub(super) fn on_copy(&mut self, topic: &str, payload: &[u8], now_ms: u64, silence: &mut Silence) {
+    pub(super) fn on_copy(
+        &mut self,
+        topic: &str,
+        payload: &[u8],
+        now_ms: u64,
+        silence: &mut SilenceDetector,
+    ) {
         let record = &mut self.set_value(topic, payload).record;
         if record.messages == 0 {
             (record.messages, record.last_ms, record.is_copy) = (1, now_ms, true);
@@ -88,7 +94,7 @@ impl Topics {
     }
 
     #[inline(always)]
-    fn set_value(&mut self, topic: &str, payload: &[u8]) -> &mut Entry<TopicRecord> {
+    fn set_value(&mut self, topic: &str, payload: &[u8]) -> &mut TableEntry<TopicRecord> {
         let slot = self.0.slot_of(topic);
         let value = &payload[..payload.len().min(VALUE_BYTES_MAX)];
         if self.0.entry(slot).record.value.capacity() < value.len() {
@@ -103,7 +109,7 @@ impl Topics {
     }
 
     /// Applies changed silence rules to the known topics.
-    pub(super) fn rematch(&mut self, silence: &mut Silence) {
+    pub(super) fn rematch(&mut self, silence: &mut SilenceDetector) {
         for entry in self.0.entries_mut() {
             entry.record.is_watched = silence.matches(&entry.name);
             match (entry.record.is_watched, entry.record.is_copy) {
@@ -115,7 +121,7 @@ impl Topics {
     }
 
     pub(super) fn for_each_time(&mut self, visit: &mut dyn FnMut(&mut u64)) {
-        for Entry { record, .. } in self.0.entries_mut() {
+        for TableEntry { record, .. } in self.0.entries_mut() {
             visit(&mut record.last_ms);
             record.windows.iter_mut().for_each(|(start_ms, _)| visit(start_ms));
         }
@@ -123,7 +129,7 @@ impl Topics {
 
     /// Empties each last value that `is_deleted`, given its topic and its time.
     pub fn clear_values(&mut self, is_deleted: &dyn Fn(&str, u64) -> bool) {
-        for Entry { name, record, .. } in self.0.entries_mut() {
+        for TableEntry { name, record, .. } in self.0.entries_mut() {
             if is_deleted(name, record.last_ms) {
                 record.value.clear();
                 record.bytes = 0;
@@ -144,8 +150,8 @@ impl Topics {
         group: &dyn Fn(&'t str) -> Option<&'t str>,
         limit: usize,
         now_ms: u64,
-    ) -> BTreeMap<&'t str, Subtree<'t>> {
-        let mut groups = BTreeMap::<&str, Subtree<'_>>::new();
+    ) -> BTreeMap<&'t str, SubtreeActivity<'t>> {
+        let mut groups = BTreeMap::<&str, SubtreeActivity<'_>>::new();
         // A group's topics need not be adjacent: `a-b` sorts between `a` and `a/b`.
         for (topic, record) in self.0.with_prefix(prefix) {
             let Some(name) = group(topic) else { continue };
@@ -182,7 +188,7 @@ impl TopicRecord {
     }
 }
 
-impl Record for TopicRecord {
+impl TableValue for TopicRecord {
     fn heap_bytes(&self) -> usize {
         self.value.capacity()
     }

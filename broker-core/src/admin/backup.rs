@@ -2,7 +2,7 @@
 
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::WallTime;
-use crate::shard::admin::Barrier;
+use crate::shard::admin::BarrierId;
 use crate::shard::admin::record::Record;
 use crate::shard::admin::restore::{RestoreOp, RestoreStatus};
 use crate::shard::state::export::ExportPart;
@@ -26,18 +26,18 @@ pub enum BackupRequest {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum BackupResponse {
     /// The shard count, shard key and architecture of the node's cluster.
-    Topology(Topology),
+    Topology(BackupTopology),
     /// The barrier entry that the shard has committed.
-    Barrier(Barrier),
+    Barrier(BarrierId),
     /// The next records of an export.
-    Chunk(Chunk),
+    Chunk(ExportChunk),
     /// The shard's status after the operation.
     Restore(RestoreStatus),
 }
 
 /// The properties of a cluster that a backup or a restore depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Topology {
+pub struct BackupTopology {
     /// The number of shards.
     pub shards: u16,
     /// The number of topic levels in the shard key, or 0 for the whole topic.
@@ -52,14 +52,14 @@ pub struct Topology {
 pub enum ExportRequest {
     /// Starts an export: captures `part` of the state of `shard`, once the entry `barrier` is applied, and
     /// reads chunk 0. `wall` is the current Unix time.
-    Open { id: u64, shard: ShardId, part: ExportPart, barrier: Barrier, wall: WallTime },
+    Open { id: u64, shard: ShardId, part: ExportPart, barrier: BarrierId, wall: WallTime },
     /// Reads chunk number `chunk` from the node `holder`, which has captured the state.
     Next { id: u64, holder: NodeId, chunk: u64 },
 }
 
 /// Consecutive records of an export.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Chunk {
+pub struct ExportChunk {
     /// The node that has captured the state.
     pub holder: NodeId,
     /// The records; possibly none.

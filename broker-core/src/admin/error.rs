@@ -4,7 +4,7 @@ use crate::membership::settings::{SETTINGS_BYTES_MAX, SETTINGS_TOTAL_BYTES_MAX, 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Why a [`Command`](super::Command) failed. Only after [`AdminError::Undecided`] may the command
+/// Why a [`Command`](super::AdminCommand) failed. Only after [`AdminError::Undecided`] may the command
 /// have taken effect. The variant order is part of the peer protocol.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AdminError {

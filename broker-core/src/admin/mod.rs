@@ -1,6 +1,6 @@
 //! The administrative interface of a node: commands, their outcomes and their errors.
 //!
-//! A driver submits a [`Command`] at any member, and collects the outcome at the end of a later
+//! A driver submits a [`AdminCommand`] at any member, and collects the outcome at the end of a later
 //! event-loop turn. Without a quorum there may be no outcome, so the driver applies a timeout.
 
 pub mod backup;
@@ -10,60 +10,60 @@ pub use crate::membership::settings::{
     SETTINGS_BYTES_MAX, SETTINGS_TOTAL_BYTES_MAX, Settings, SettingsChange,
 };
 pub use crate::message::Message;
-pub use crate::shard::state::locks::PermissionsOf;
+pub use crate::shard::state::locks::PermissionLookup;
 pub use error::AdminError;
 
-use crate::base::ids::{ConnId, Incarnation, Index, NodeId, ShardId};
+use crate::base::ids::{ConnId, LogIndex, NodeId, SessionId, ShardId};
 use crate::base::time::Instant;
 use crate::message::dead_letters::DeadLetter;
-use crate::shard::stuck::QueuedId;
+use crate::shard::stuck_messages::QueuedMessageId;
 use bytestring::ByteString;
 
-/// Correlates a [`Command`] with its outcome. Unique since the process started.
+/// Correlates a [`AdminCommand`] with its outcome. Unique since the process started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId(pub(crate) u64);
 
 /// The log entries that a node must apply before a read of the shards that it leads.
 #[derive(Debug, Default)]
-pub struct ReadBarrier(pub(crate) Vec<(ShardId, Index)>);
+pub struct ReadBarrier(pub(crate) Vec<(ShardId, LogIndex)>);
 
 /// An administrator's request.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Command {
-    /// Changes the replicated settings. Results in [`Outcome::Settings`].
+pub enum AdminCommand {
+    /// Changes the replicated settings. Results in [`AdminOutcome::Settings`].
     ChangeSettings(SettingsChange),
     /// Publishes a message without a session and without expiry. A retained message with an empty
-    /// payload deletes the topic's retained message. Results in [`Outcome::Published`].
+    /// payload deletes the topic's retained message. Results in [`AdminOutcome::Published`].
     Publish(Message),
     /// Ends a session, closes its connection and drops its queue. Its will is published. Results in
-    /// [`Outcome::Deleted`].
+    /// [`AdminOutcome::Deleted`].
     DeleteSession {
         /// The client identifier.
         client_id: ByteString,
     },
-    /// Like [`Command::DeleteSession`], for all sessions that a user owns.
+    /// Like [`AdminCommand::DeleteSession`], for all sessions that a user owns.
     DeleteSessionsOf {
         /// The user name.
         user: ByteString,
     },
-    /// Like [`Command::DeleteSession`], but only if the session belongs to `user`.
+    /// Like [`AdminCommand::DeleteSession`], but only if the session belongs to `user`.
     DeleteOwnedSession {
         /// The client identifier.
         client_id: ByteString,
         /// The user name.
         user: ByteString,
     },
-    /// A step of a backup or a restore. Results in [`Outcome::Backup`].
+    /// A step of a backup or a restore. Results in [`AdminOutcome::Backup`].
     Backup(backup::BackupRequest),
     /// Appends a dead letter to the queue of a bridge, and keeps the stored copy. Results in
-    /// [`Outcome::Published`], which is not `matched` if the bridge's queue is missing or full.
+    /// [`AdminOutcome::Published`], which is not `matched` if the bridge's queue is missing or full.
     ResendDeadLetter {
         /// The name of the bridge.
         bridge: String,
         /// The message.
         message: Box<DeadLetter>,
     },
-    /// Deletes a dead letter. Results in [`Outcome::Published`].
+    /// Deletes a dead letter. Results in [`AdminOutcome::Published`].
     DiscardDeadLetter {
         /// The name of the bridge.
         bridge: String,
@@ -71,7 +71,7 @@ pub enum Command {
         id: u64,
     },
     /// Stores a copy of a queued message as a dead letter of its session, without expiry. Results in
-    /// [`Outcome::Published`].
+    /// [`AdminOutcome::Published`].
     StoreDeadLetter {
         /// The client identifier.
         client_id: ByteString,
@@ -79,22 +79,22 @@ pub enum Command {
         message: Box<DeadLetter>,
     },
     /// Removes a message from a session's queue, as soon as the client is disconnected. Results in
-    /// [`Outcome::Skipped`].
-    SkipMessage(QueuedId),
-    /// Appends a barrier's marker to one queue of an archive's session. Results in [`Outcome::Marked`].
+    /// [`AdminOutcome::Skipped`].
+    SkipMessage(QueuedMessageId),
+    /// Appends a barrier's marker to one queue of an archive's session. Results in [`AdminOutcome::Marked`].
     MarkArchive {
         /// The shard of the queue.
         shard: ShardId,
         /// The session.
-        session: Incarnation,
+        session: SessionId,
         /// The marker's payload.
         token: u64,
     },
 }
 
-/// The result of a [`Command`] that took effect.
+/// The result of a [`AdminCommand`] that took effect.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Outcome {
+pub enum AdminOutcome {
     /// The change is committed. This node's copy of the settings may still be older.
     Settings {
         /// A revision that includes the change.
@@ -123,13 +123,13 @@ pub enum Outcome {
 }
 
 /// Administration of a node and of its cluster.
-pub trait Admin {
+pub trait AdminApi {
     /// This node's copy of the replicated settings.
     fn settings(&self) -> &Settings;
     /// Whether this node is linked with all members, and they all support a higher feature level
     /// than the cluster uses. The cluster is then about to raise its level.
     fn is_level_raise_pending(&self) -> bool;
-    /// The nodes whose introduction this node has stored. Its state depends on the messages of no other node.
+    /// The nodes whose hello this node has stored. Its state depends on the messages of no other node.
     fn introduced_members(&self) -> Vec<NodeId>;
     /// Ends the deferral of the entries that this node has proposed as a leader, so that a read can include
     /// their effects. Returns `None` if no entry is deferred. Otherwise the driver must run an event-loop turn.
@@ -137,9 +137,9 @@ pub trait Admin {
     /// Whether this node has applied the entries of `barrier`, in the shards that it still leads.
     fn has_reached(&self, barrier: &ReadBarrier) -> bool;
     /// Starts a command. The driver must run an event-loop turn afterwards.
-    fn submit(&mut self, now: Instant, command: Command) -> RequestId;
+    fn submit(&mut self, now: Instant, command: AdminCommand) -> RequestId;
     /// Takes the outcomes of the commands that have finished since the last call.
-    fn take_outcomes(&mut self) -> Vec<(RequestId, Result<Outcome, AdminError>)>;
+    fn take_outcomes(&mut self) -> Vec<(RequestId, Result<AdminOutcome, AdminError>)>;
     /// Closes a client's connection with 0x98 (administrative action). Its session remains.
     fn disconnect(&mut self, now: Instant, conn: ConnId);
     /// Closes a client's connection with 0x9C (use another server), once its packets are answered.
@@ -159,5 +159,5 @@ pub trait Admin {
     /// Updates the stored read rules of a limited number of disconnected sessions, and continues with the next ones
     /// in the next call. Call it periodically, and after a change of the access rules or the users. If it returns
     /// true, the driver must run an event-loop turn.
-    fn review_absent_sessions(&mut self, now: Instant, current: PermissionsOf<'_>) -> bool;
+    fn review_absent_sessions(&mut self, now: Instant, current: PermissionLookup<'_>) -> bool;
 }

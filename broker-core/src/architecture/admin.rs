@@ -1,17 +1,17 @@
 //! The primitives from which a node builds its administrative commands.
 
 use super::segment_files::SegmentStore;
-use crate::admin::backup::{Chunk, ExportRequest};
+use crate::admin::backup::{ExportChunk, ExportRequest};
 use crate::admin::{AdminError, ReadBarrier, Settings, SettingsChange};
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::WallTime;
 use crate::gateway::Gateway;
-use crate::membership::Placement;
-use crate::shard::{Op, Verdict};
+use crate::membership::ShardMap;
+use crate::shard::{ApplyResult, Op};
 
 /// One step of an administrative command.
 #[derive(Debug)]
-pub enum Request {
+pub enum AdminStep {
     /// Changes the replicated settings.
     Settings(SettingsChange),
     /// Appends an operation to a shard's log.
@@ -20,26 +20,26 @@ pub enum Request {
     Export(ExportRequest),
 }
 
-/// The result of a [`Request`].
+/// The result of a [`AdminStep`].
 #[derive(Debug)]
-pub enum Response {
+pub enum AdminStepResult {
     /// The revision of the settings that includes the change.
     Settings(u64),
     /// The verdict of the committed operation.
-    Shard(Verdict),
+    Shard(ApplyResult),
     /// The requested chunk.
-    Chunk(Chunk),
+    Chunk(ExportChunk),
 }
 
 /// Responses to administrative requests, each with the number of its request.
-pub type Responses = Vec<(u64, Result<Response, AdminError>)>;
+pub type AdminStepResults = Vec<(u64, Result<AdminStepResult, AdminError>)>;
 
 /// The administrative operations that each architecture implements in its own way.
 pub trait AdminBackend: SegmentStore {
     /// This node's copy of the replicated settings.
     fn settings(&self) -> &Settings;
     /// The mapping of topics and sessions to shards.
-    fn placement(&self) -> Placement;
+    fn placement(&self) -> ShardMap;
     /// The identity of the node's cluster, once it is known.
     fn cluster_number(&self) -> Option<u64> {
         None
@@ -49,19 +49,19 @@ pub trait AdminBackend: SegmentStore {
     fn is_federated(&self) -> bool {
         false
     }
-    /// See [`Admin::introduced_members`](crate::admin::Admin::introduced_members).
+    /// See [`AdminApi::introduced_members`](crate::admin::AdminApi::introduced_members).
     fn introduced_members(&self) -> Vec<NodeId> {
         Vec::new()
     }
-    /// See [`Admin::is_level_raise_pending`](crate::admin::Admin::is_level_raise_pending).
+    /// See [`AdminApi::is_level_raise_pending`](crate::admin::AdminApi::is_level_raise_pending).
     fn is_level_raise_pending(&self) -> bool {
         false
     }
-    /// See [`Admin::start_read_barrier`](crate::admin::Admin::start_read_barrier).
+    /// See [`AdminApi::start_read_barrier`](crate::admin::AdminApi::start_read_barrier).
     fn start_read_barrier(&mut self) -> ReadBarrier {
         ReadBarrier::default()
     }
-    /// See [`Admin::has_reached`](crate::admin::Admin::has_reached).
+    /// See [`AdminApi::has_reached`](crate::admin::AdminApi::has_reached).
     fn has_reached(&self, _barrier: &ReadBarrier) -> bool {
         true
     }
@@ -73,7 +73,7 @@ pub trait AdminBackend: SegmentStore {
     ///
     /// # Errors
     /// If the request is refused immediately.
-    fn submit(&mut self, number: u64, request: Request, gateway: &mut Gateway) -> Result<(), AdminError>;
+    fn submit(&mut self, number: u64, request: AdminStep, gateway: &mut Gateway) -> Result<(), AdminError>;
     /// Takes the responses that have arrived since the last call.
-    fn take_responses(&mut self) -> Responses;
+    fn take_responses(&mut self) -> AdminStepResults;
 }

@@ -4,11 +4,11 @@
 //! shard logs the sessions whose queues count as full.
 
 use crate::admin::Settings;
-use crate::base::backlog_policy::{BacklogOptions, Headroom};
-use crate::base::ids::{Incarnation, is_archive};
+use crate::base::backlog_policy::{BacklogHeadroom, BacklogOptions};
+use crate::base::ids::{SessionId, is_archive};
 use crate::base::time::{Duration, Instant};
 use crate::shard::backlog::{BacklogOp, weight};
-use crate::shard::{Attachment, QueueLimits, ShardState, is_subqueue};
+use crate::shard::{FencingToken, QueueLimits, ShardState, is_subqueue};
 use crate::view::health::{BacklogUsage, QueueSize};
 use bytestring::ByteString;
 use std::cell::OnceCell;
@@ -25,7 +25,7 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// The queues of one session or shared subscription in all replicas.
 struct QueueTotal<'a> {
     /// `None` for a shared subscription, whose filter is in `client`.
-    session: Option<Attachment>,
+    session: Option<FencingToken>,
     client: &'a ByteString,
     is_connected: bool,
     messages: u64,
@@ -72,7 +72,7 @@ impl<'a> NodeBacklog<'a> {
     pub(super) fn update(
         &self,
         state: &ShardState,
-        headroom: Headroom,
+        headroom: BacklogHeadroom,
         settings: &Settings,
     ) -> Option<BacklogOp> {
         let budgets = self.budgets.filter(|_| is_limited(state));
@@ -89,9 +89,9 @@ impl<'a> NodeBacklog<'a> {
     fn full_sessions(
         &self,
         state: &ShardState,
-        headroom: Headroom,
+        headroom: BacklogHeadroom,
         budgets: BacklogOptions,
-    ) -> Vec<Incarnation> {
+    ) -> Vec<SessionId> {
         let (messages_max, bytes_max) =
             (u64::from(self.limits.queue_messages_max), self.limits.queue_bytes_max);
         // A node's only shard sees whole queues, so it enforces the queue limits itself, without delay.
@@ -121,12 +121,12 @@ impl<'a> NodeBacklog<'a> {
         for total in full {
             match total.session {
                 // A lagging replica may still hold a queue that a later connection has drained.
-                Some(Attachment { incarnation, epoch }) => {
+                Some(FencingToken { session_id, epoch }) => {
                     sessions.extend(
                         state
-                            .participant(incarnation)
+                            .session_state(session_id)
                             .filter(|local| local.epoch <= epoch)
-                            .map(|_| incarnation),
+                            .map(|_| session_id),
                     );
                 }
                 None => drop(groups.insert(total.client)),
@@ -135,7 +135,7 @@ impl<'a> NodeBacklog<'a> {
         sessions.dedup();
         // The queues of shared subscriptions have higher IDs than all sessions, so the list stays sorted.
         let subqueues = state
-            .participants()
+            .session_states()
             .filter(|(id, subqueue)| is_subqueue(*id) && groups.contains(&subqueue.client_id));
         sessions.extend(subqueues.map(|(id, _)| id));
         sessions
@@ -196,13 +196,13 @@ impl<'a> NodeBacklog<'a> {
     /// The shared subscriptions with queued messages, and then such sessions in ascending order.
     fn totals(&self) -> &[QueueTotal<'a>] {
         self.totals.get_or_init(|| {
-            let parts = self.states.iter().copied().flat_map(ShardState::participants);
-            let parts = parts.filter_map(|(incarnation, participant)| {
-                let (messages, bytes) = participant.queue.backlog();
-                let session = (!is_subqueue(incarnation))
-                    .then_some(Attachment { incarnation, epoch: participant.epoch });
-                let client = &participant.client_id;
-                let is_connected = participant.bound.is_some();
+            let parts = self.states.iter().copied().flat_map(ShardState::session_states);
+            let parts = parts.filter_map(|(session_id, session_state)| {
+                let (messages, bytes) = session_state.queue.backlog();
+                let session = (!is_subqueue(session_id))
+                    .then_some(FencingToken { session_id, epoch: session_state.epoch });
+                let client = &session_state.client_id;
+                let is_connected = session_state.bound.is_some();
                 (messages > 0).then_some(QueueTotal {
                     session,
                     client,
@@ -248,15 +248,15 @@ impl BacklogGauge {
     }
 
     /// The headroom of a shard whose replicas have `disk_bytes` for new messages.
-    pub(super) fn headroom(&self, disk_bytes: u64) -> Headroom {
-        Headroom { disk_bytes, memory_bytes: self.free_memory_bytes.unwrap_or(u64::MAX) }
+    pub(super) fn headroom(&self, disk_bytes: u64) -> BacklogHeadroom {
+        BacklogHeadroom { disk_bytes, memory_bytes: self.free_memory_bytes.unwrap_or(u64::MAX) }
     }
 }
 
 /// The memory of all queues, and of the indexes of their segments.
 pub(super) fn queue_memory_bytes(states: &[&ShardState]) -> u64 {
-    let participants = states.iter().copied().flat_map(ShardState::participants);
-    let slots = participants.map(|(_, participant)| participant.queue.memory_bytes());
+    let session_states = states.iter().copied().flat_map(ShardState::session_states);
+    let slots = session_states.map(|(_, session_state)| session_state.queue.memory_bytes());
     states.iter().map(|state| state.segments().index_bytes()).chain(slots).sum()
 }
 

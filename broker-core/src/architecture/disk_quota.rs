@@ -56,7 +56,7 @@ impl DiskQuota {
         if self.is_short && space.has_margin() {
             self.is_short = false;
             marker!(DiskFreed);
-            return Some(Event::RoomAgain);
+            return Some(Event::DiskSpaceRecovered);
         }
         if space.bytes < space.reserve { self.start_refusing() } else { None }
     }
@@ -132,7 +132,7 @@ impl DiskQuota {
 
     fn start_refusing(&mut self) -> Option<Event> {
         marker!(DiskFilled, if !self.is_short);
-        (!std::mem::replace(&mut self.is_short, true)).then_some(Event::NoRoom)
+        (!std::mem::replace(&mut self.is_short, true)).then_some(Event::DiskFull)
     }
 }
 
@@ -161,12 +161,15 @@ mod tests {
         let mut disk_quota = DiskQuota::default();
         assert_eq!(disk_quota.set(space(150)), None);
         assert_eq!(disk_quota.admit(50, 0), Ok(()));
-        assert_eq!(disk_quota.admit(50, 50), Err(Some(Event::NoRoom)), "pending bytes count as used");
+        assert_eq!(disk_quota.admit(50, 50), Err(Some(Event::DiskFull)), "pending bytes count as used");
         assert_eq!(disk_quota.admit(0, 0), Err(None), "now everything is refused");
         assert_eq!((disk_quota.set(space(399)), disk_quota.is_short()), (None, true));
-        assert_eq!((disk_quota.set(space(400)), disk_quota.is_short()), (Some(Event::RoomAgain), false));
-        assert_eq!(disk_quota.set(space(99)), Some(Event::NoRoom));
-        assert_eq!(disk_quota.set(DiskSpace::AMPLE), Some(Event::RoomAgain));
+        assert_eq!(
+            (disk_quota.set(space(400)), disk_quota.is_short()),
+            (Some(Event::DiskSpaceRecovered), false)
+        );
+        assert_eq!(disk_quota.set(space(99)), Some(Event::DiskFull));
+        assert_eq!(disk_quota.set(DiskSpace::AMPLE), Some(Event::DiskSpaceRecovered));
     }
 
     #[test]
@@ -185,10 +188,10 @@ mod tests {
         assert_eq!(disk_quota.admit(501, 0), Err(None));
         assert_eq!(disk_quota.admit(400, 0), Ok(()));
         assert_eq!(disk_quota.admit(200, 400), Ok(()));
-        assert_eq!(disk_quota.admit(1, 600), Err(Some(Event::NoRoom)));
+        assert_eq!(disk_quota.admit(1, 600), Err(Some(Event::DiskFull)));
         assert!(disk_quota.admits_forwarded(400, 600) && !disk_quota.admits_forwarded(401, 600));
         assert_eq!(disk_quota.set(space(799)), None);
-        assert_eq!(disk_quota.set(space(800)), Some(Event::RoomAgain));
+        assert_eq!(disk_quota.set(space(800)), Some(Event::DiskSpaceRecovered));
     }
 
     #[test]

@@ -1,50 +1,52 @@
-//! Turns the results of a committed entry into responses, deliveries and events. A [`Ticket`] records the
+//! Turns the results of a committed entry into responses, deliveries and events. A [`OnCommit`] records the
 //! action to perform when a proposed entry commits.
 
 use super::SHARD;
-use super::local_retained::LocalRetained;
-use crate::base::ids::{ConnId, Incarnation, PacketId};
+use super::local_retained::LocalRetainedCursors;
+use crate::base::ids::{ConnId, PacketId, SessionId};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::event::Event;
 use crate::gateway::Gateway;
-use crate::gateway::inbound::Answer;
+use crate::gateway::inbound::ResponseCodes;
 use crate::gateway::outbound::deliver::{drop_event, limit_for_drop};
 use crate::message::Message;
-use crate::replication::{Committed, Receipt};
+use crate::replication::{CommitProof, Receipt};
 use crate::shard::session::Subscription;
-use crate::shard::{Effect, ShardState, Verdict};
+use crate::shard::{ApplyResult, ShardState, SideEffect};
 use crate::topic::TopicFilter;
 use std::rc::Rc;
 
 /// Delivers the effects of an entry to connected clients. Returns true if a message matched a
 /// connected clean session.
-pub(super) fn dispatch_effects(effects: &mut Vec<Effect>, gateway: &mut Gateway) -> bool {
+pub(super) fn dispatch_effects(effects: &mut Vec<SideEffect>, gateway: &mut Gateway) -> bool {
     let mut matched = false;
     for effect in effects.drain(..) {
         match effect {
-            Effect::Live { message, .. } => matched |= gateway.deliver_live(&message, true),
-            Effect::Ready(session) => gateway.set_ready(session, SHARD),
-            Effect::Volatile { session, message, retain, subscription_ids } => {
-                gateway.deliver_volatile(session, &message, retain, &subscription_ids);
+            SideEffect::Live { message, .. } => matched |= gateway.deliver_live(&message, true),
+            SideEffect::Ready(session) => gateway.set_ready(session, SHARD),
+            SideEffect::Qos0Publish { session, message, retain, subscription_ids } => {
+                gateway.deliver_qos0(session, &message, retain, &subscription_ids);
             }
-            Effect::Bound(session) => gateway.set_ready(session.incarnation, SHARD),
-            Effect::RetainedPending { session, end, .. } => gateway.on_retained_pending(session, SHARD, end),
-            // Connections that were taken over are already closed, and `LocalRetained` has seen the removed
-            // messages. The other effects apply only to a cluster with several shards.
-            Effect::Evicted { .. }
-            | Effect::Unbound { .. }
-            | Effect::HubReady(_)
-            | Effect::RetainedRemoved { .. }
-            | Effect::WillSuperseded(_)
-            | Effect::Forward { .. } => {}
-            Effect::Ended { client_id, why, .. } => gateway.event(Event::SessionEnded { client_id, why }),
-            Effect::WillSent { client_id } => gateway.event(Event::WillSent { client_id }),
-            Effect::Refused { queue } => gateway.event(Event::PublishRefused { queue }),
-            Effect::BacklogDropped { client_id, count, reason } => {
+            SideEffect::Bound(session) => gateway.set_ready(session.session_id, SHARD),
+            SideEffect::RetainedPending { session, end, .. } => {
+                gateway.on_retained_pending(session, SHARD, end);
+            }
+            // Connections that were taken over are already closed, and `LocalRetainedCursors` has seen the
+            // removed messages. The other effects apply only to a cluster with several shards.
+            SideEffect::Evicted { .. }
+            | SideEffect::Unbound { .. }
+            | SideEffect::CleanReady(_)
+            | SideEffect::RetainedRemoved { .. }
+            | SideEffect::WillSuperseded(_)
+            | SideEffect::Forward { .. } => {}
+            SideEffect::Ended { client_id, why, .. } => gateway.event(Event::SessionEnded { client_id, why }),
+            SideEffect::WillSent { client_id } => gateway.event(Event::WillSent { client_id }),
+            SideEffect::Refused { queue } => gateway.event(Event::PublishRefused { queue }),
+            SideEffect::BacklogDropped { client_id, count, reason } => {
                 gateway.event(Event::BacklogDropped { client_id, count, reason });
             }
-            Effect::Dropped { client_id, message, reason } => {
+            SideEffect::Dropped { client_id, message, reason } => {
                 if let Some(limit) = limit_for_drop(reason) {
                     let client_id = client_id.clone().or(Some(message.publisher.clone()));
                     gateway.event(Event::LimitReached { limit, client_id });
@@ -60,25 +62,27 @@ pub(super) fn dispatch_effects(effects: &mut Vec<Effect>, gateway: &mut Gateway)
 /// QoS 0 has no acknowledgement; its refusal is reported only as an event.
 pub(super) fn confirm_publish(
     receipt: Option<Receipt>,
-    committed: Committed,
-    verdict: &Verdict,
+    committed: CommitProof,
+    verdict: &ApplyResult,
     live: bool,
     gateway: &mut Gateway,
 ) {
     let reason = match verdict {
-        Verdict::Accepted { matched } => accepted(*matched || live),
-        Verdict::Duplicate => ReasonCode::Success,
-        Verdict::RetainedFull | Verdict::QueueFull | Verdict::BehindRefusal => ReasonCode::QuotaExceeded,
+        ApplyResult::Accepted { matched } => accepted(*matched || live),
+        ApplyResult::Duplicate => ReasonCode::Success,
+        ApplyResult::RetainedFull | ApplyResult::QueueFull | ApplyResult::BehindRefusal => {
+            ReasonCode::QuotaExceeded
+        }
         // The client's session has ended or been taken over, and its connection is already closed.
         _ => return,
     };
     if let Some(receipt) = receipt {
         match verdict {
-            Verdict::QueueFull => gateway.on_queue_full(receipt.conn()),
-            Verdict::BehindRefusal => gateway.on_behind_refusal(receipt.conn()),
+            ApplyResult::QueueFull => gateway.on_queue_full(receipt.conn()),
+            ApplyResult::BehindRefusal => gateway.on_behind_refusal(receipt.conn()),
             _ => {}
         }
-        gateway.confirm(receipt, committed, Answer::Reason(reason));
+        gateway.confirm(receipt, committed, ResponseCodes::Reason(reason));
     }
 }
 
@@ -92,9 +96,9 @@ pub(super) struct SubscribeRequest {
 /// (the non-shared subscriptions of a clean session).
 pub(super) fn confirm_subscribe(
     state: &ShardState,
-    local_retained: &mut LocalRetained,
+    local_retained: &mut LocalRetainedCursors,
     receipt: Receipt,
-    committed: Committed,
+    committed: CommitProof,
     request: SubscribeRequest,
     answers: Vec<Result<QoS, ReasonCode>>,
     gateway: &mut Gateway,
@@ -109,8 +113,8 @@ pub(super) fn confirm_subscribe(
         let answer = match filter {
             SubscribeTarget::Refused(reason) => Err(reason),
             SubscribeTarget::Shard => answers.next().expect("the shard returns a result for every filter"),
-            SubscribeTarget::Hub(filter, options) => {
-                gateway.hub_subscribe(conn, &filter, options, request.subscription_id).map(|(qos, new)| {
+            SubscribeTarget::CleanQueue(filter, options) => {
+                gateway.subscribe_clean(conn, &filter, options, request.subscription_id).map(|(qos, new)| {
                     if options.retain_handling.sends_retained(new) {
                         retained.push((filter, Subscription { options, id: request.subscription_id }));
                     }
@@ -121,7 +125,7 @@ pub(super) fn confirm_subscribe(
         answer.map_or_else(|reason| reason, granted)
     });
     let reasons = reasons.collect();
-    gateway.confirm(receipt, committed, Answer::Reasons(reasons));
+    gateway.confirm(receipt, committed, ResponseCodes::Reasons(reasons));
     for (filter, subscription) in retained {
         local_retained.subscribe(conn, filter, subscription, state, gateway);
     }
@@ -130,7 +134,7 @@ pub(super) fn confirm_subscribe(
 /// Sends UNSUBACK.
 pub(super) fn confirm_unsubscribe(
     receipt: Receipt,
-    committed: Committed,
+    committed: CommitProof,
     filters: Vec<UnsubscribeTarget>,
     existed: Vec<bool>,
     gateway: &mut Gateway,
@@ -141,12 +145,12 @@ pub(super) fn confirm_unsubscribe(
         let existed = match filter {
             UnsubscribeTarget::Refused(reason) => return reason,
             UnsubscribeTarget::Shard => existed.next().expect("the shard returns a result for every filter"),
-            UnsubscribeTarget::Hub(filter) => gateway.hub_unsubscribe(conn, &filter),
+            UnsubscribeTarget::CleanQueue(filter) => gateway.unsubscribe_clean(conn, &filter),
         };
         unsubscribed(existed)
     });
     let reasons = reasons.collect();
-    gateway.confirm(receipt, committed, Answer::Reasons(reasons));
+    gateway.confirm(receipt, committed, ResponseCodes::Reasons(reasons));
 }
 
 /// Returns the UNSUBACK reason code for one filter.
@@ -175,7 +179,7 @@ pub(super) enum SubscribeTarget {
     /// A durable session's subscription or a shared subscription, added through the shard's log.
     Shard,
     /// A clean session's subscription, handled by the gateway.
-    Hub(TopicFilter, SubscriptionOptions),
+    CleanQueue(TopicFilter, SubscriptionOptions),
 }
 
 /// One filter of an UNSUBSCRIBE, classified by the component that handles it.
@@ -186,12 +190,12 @@ pub(super) enum UnsubscribeTarget {
     /// A durable session's subscription or a shared subscription, removed through the shard's log.
     Shard,
     /// A clean session's subscription, handled by the gateway.
-    Hub(TopicFilter),
+    CleanQueue(TopicFilter),
 }
 
 /// The action to perform when a proposed entry commits.
 #[derive(Debug)]
-pub(super) enum Ticket {
+pub(super) enum OnCommit {
     /// No action.
     Silent,
     /// Allow the next `Op::Tick`, the entry that advances the shard's clock, to be proposed.
@@ -203,13 +207,13 @@ pub(super) enum Ticket {
     /// Close the connection, if the client is waiting for that after DISCONNECT.
     Close { receipt: Option<Receipt> },
     /// Send PUBREL if `receipt` is set, and resume delivering the session's queued messages.
-    Progress { session: Incarnation, receipt: Option<Receipt> },
+    Progress { session: SessionId, receipt: Option<Receipt> },
     /// Deliver and acknowledge a logged publish.
     Publish { conn: ConnId, receipt: Option<Receipt> },
     /// Deliver and acknowledge an unlogged publish, in order with the connection's other packets.
-    Volatile { conn: ConnId, receipt: Option<Receipt>, message: Rc<Message> },
+    Qos0Publish { conn: ConnId, receipt: Option<Receipt>, message: Rc<Message> },
     /// Send a response that has no log entry, in order with the connection's other responses.
-    Answer { receipt: Receipt, reason: ReasonCode, unless_taken: Option<(Incarnation, PacketId)> },
+    Answer { receipt: Receipt, reason: ReasonCode, unless_taken: Option<(SessionId, PacketId)> },
     /// Tell the connection that a batch of retained messages is in its session's queue.
     Retained { conn: ConnId },
     /// Send CONNACK.
@@ -222,20 +226,20 @@ pub(super) enum Ticket {
     Unsubscribe { receipt: Receipt, filters: Vec<UnsubscribeTarget> },
 }
 
-impl Ticket {
+impl OnCommit {
     /// Returns the connection whose later packets must wait for this entry to commit, if any.
     pub(super) fn ordered_connection(&self) -> Option<ConnId> {
         match self {
-            Ticket::Publish { conn, .. } | Ticket::Volatile { conn, .. } => Some(*conn),
-            Ticket::Answer { receipt, .. }
-            | Ticket::Release { receipt }
-            | Ticket::Subscribe { receipt, .. }
-            | Ticket::Unsubscribe { receipt, .. } => Some(receipt.conn()),
-            Ticket::Silent | Ticket::Tick | Ticket::Report | Ticket::Close { .. } => None,
-            Ticket::Progress { .. }
-            | Ticket::Attach { .. }
-            | Ticket::Admin { .. }
-            | Ticket::Retained { .. } => None,
+            OnCommit::Publish { conn, .. } | OnCommit::Qos0Publish { conn, .. } => Some(*conn),
+            OnCommit::Answer { receipt, .. }
+            | OnCommit::Release { receipt }
+            | OnCommit::Subscribe { receipt, .. }
+            | OnCommit::Unsubscribe { receipt, .. } => Some(receipt.conn()),
+            OnCommit::Silent | OnCommit::Tick | OnCommit::Report | OnCommit::Close { .. } => None,
+            OnCommit::Progress { .. }
+            | OnCommit::Attach { .. }
+            | OnCommit::Admin { .. }
+            | OnCommit::Retained { .. } => None,
         }
     }
 }

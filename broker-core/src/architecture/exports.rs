@@ -1,12 +1,12 @@
 //! The exports that a node holds for backups in progress.
 
 use crate::admin::AdminError;
-use crate::admin::backup::{Chunk, ExportRequest};
+use crate::admin::backup::{ExportChunk, ExportRequest};
 use crate::base::ids::{NodeId, Offset, ShardId};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::shard::ShardState;
-use crate::shard::backlog::Lookup;
-use crate::shard::state::export::Exporter;
+use crate::shard::backlog::MessageLookup;
+use crate::shard::state::export::ShardExporter;
 use std::collections::BTreeMap;
 
 /// The maximum number of open exports. Each retains the messages that its shard has since deleted.
@@ -17,10 +17,10 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The open exports, by ID.
 #[derive(Default)]
-pub(super) struct Exports(BTreeMap<u64, Export>);
+pub(super) struct OpenExports(BTreeMap<u64, OpenExport>);
 
-struct Export {
-    exporter: Exporter,
+struct OpenExport {
+    exporter: ShardExporter,
     shard: ShardId,
     /// The shard's next message offset when the export began. A replica with a lower offset was recreated and
     /// has not caught up, so it cannot serve the export.
@@ -31,7 +31,7 @@ struct Export {
     used_at: Instant,
 }
 
-impl Exports {
+impl OpenExports {
     /// Serves a request on the node `holder`. `replica` returns the local state of a shard with the
     /// current shard time.
     ///
@@ -44,7 +44,7 @@ impl Exports {
         holder: NodeId,
         replica: impl Fn(ShardId) -> Option<(&'s ShardState, WallTime)>,
         now: Instant,
-    ) -> Result<Chunk, AdminError> {
+    ) -> Result<ExportChunk, AdminError> {
         let (id, mut export) = match request {
             ExportRequest::Open { id, shard, part, barrier, wall } => {
                 let current = replica(shard).filter(|(state, _)| state.has_applied(barrier));
@@ -57,7 +57,7 @@ impl Exports {
                 }
                 (
                     id,
-                    Export {
+                    OpenExport {
                         exporter: state.export(part, time, wall),
                         shard,
                         next_offset: state.next_offset(),
@@ -79,7 +79,7 @@ impl Exports {
         let mut loading = None;
         let (records, is_last) = export.exporter.next_chunk(|offset| {
             let lookup = state.segments().lookup(offset);
-            if matches!(lookup, Lookup::Loading) {
+            if matches!(lookup, MessageLookup::Loading) {
                 loading = state.segments().page_of(offset);
             }
             lookup
@@ -102,7 +102,7 @@ impl Exports {
             }
             self.0.insert(id, export);
         }
-        Ok(Chunk { holder, records, is_last })
+        Ok(ExportChunk { holder, records, is_last })
     }
 
     /// Drops the exports that their clients have abandoned.
@@ -113,8 +113,8 @@ impl Exports {
 
 #[cfg(test)]
 mod tests {
-    use super::{AdminError, ExportRequest, Exports, Instant, NodeId, ShardId, ShardState, WallTime};
-    use crate::shard::admin::Barrier;
+    use super::{AdminError, ExportRequest, Instant, NodeId, OpenExports, ShardId, ShardState, WallTime};
+    use crate::shard::admin::BarrierId;
     use crate::shard::admin::tests::BARRIER;
     use crate::shard::state::export::ExportPart;
 
@@ -124,9 +124,9 @@ mod tests {
         let open = |barrier| {
             let request =
                 ExportRequest::Open { id: 1, shard: ShardId(0), part: ExportPart::Messages, barrier, wall };
-            Exports::default().read(request, NodeId(1), |_| Some((&state, wall)), Instant::ZERO).map(drop)
+            OpenExports::default().read(request, NodeId(1), |_| Some((&state, wall)), Instant::ZERO).map(drop)
         };
-        assert_eq!(open(Barrier::default()), Ok(()));
+        assert_eq!(open(BarrierId::default()), Ok(()));
         assert_eq!(open(BARRIER), Err(AdminError::Unavailable));
     }
 }

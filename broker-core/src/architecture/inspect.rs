@@ -1,16 +1,16 @@
 //! The read-only view of an architecture's internals, for the simulator's state monitor.
 
-use crate::base::ids::{Incarnation, Index, NodeId, Position, ShardId, Term};
+use crate::base::ids::{LogIndex, NodeId, QueuePos, SessionId, ShardId, Term};
 use crate::base::time::WallTime;
 use crate::gateway::Gateway;
 use crate::gateway::inspect::QueueView;
-use crate::membership::Directory;
+use crate::membership::ClusterMetadata;
 use crate::raft::RaftView;
-use crate::shard::{Attachment, GatewayId, ShardState};
+use crate::shard::{FencingToken, GatewayId, ShardState};
 use crate::topic::TopicFilter;
 
 /// The internals of a node. No method changes the node, and a production driver calls none.
-pub trait Inspect {
+pub trait NodeInspector {
     /// Visits each replica of the node. A standalone node has one.
     fn visit_replicas<'a>(&'a self, visit: &mut dyn FnMut(ReplicaView<'a>));
 
@@ -37,7 +37,7 @@ pub trait Inspect {
 
     /// The connections of the node's gateway whose session records are in `shard`. Empty for a standalone
     /// node.
-    fn attachments_at(&self, _shard: ShardId) -> Vec<Attachment> {
+    fn fencing_tokens_at(&self, _shard: ShardId) -> Vec<FencingToken> {
         Vec::new()
     }
 
@@ -73,7 +73,7 @@ pub struct LeaderView<'a> {
     /// The leader's term.
     pub term: Term,
     /// The last applied entry.
-    pub applied: Index,
+    pub applied: LogIndex,
     /// The applied state.
     pub state: &'a ShardState,
     /// Whether the leader has applied all its proposals, has sent all its frames, and has asked for the
@@ -81,13 +81,13 @@ pub struct LeaderView<'a> {
     pub is_idle: bool,
     /// The session queues that the leader pushes to the gateway. A push that has started also has its next
     /// queue position and the end of its send window.
-    pub feeds: Vec<(Attachment, Option<(Position, Position)>)>,
+    pub feeds: Vec<(FencingToken, Option<(QueuePos, QueuePos)>)>,
     /// The queues for the gateway's clean sessions that the leader pushes, each with its next position.
-    pub hub_feeds: Vec<(GatewayId, Position)>,
+    pub clean_cursors: Vec<(GatewayId, QueuePos)>,
     /// The requests whose answers wait for other shards.
     pub held_answers: Vec<(GatewayId, u64)>,
     /// The connections whose close a takeover waits for.
-    pub awaited_closes: Vec<Attachment>,
+    pub awaited_closes: Vec<FencingToken>,
 }
 
 /// The volatile state that a gateway keeps for one shard.
@@ -105,13 +105,13 @@ pub struct StreamView {
     pub is_answered: bool,
     /// The next position in the shard's queue for the gateway's clean sessions. `None` while the gateway does
     /// not read that queue.
-    pub hub_next: Option<Position>,
+    pub clean_next: Option<QueuePos>,
     /// The gateway's connections whose session records are in the shard.
-    pub attachments: Vec<Attachment>,
+    pub fencing_tokens: Vec<FencingToken>,
     /// The session queues that the gateway's connections read from the shard.
     pub queues: Vec<QueueView>,
     /// The connections that are being taken over, and whose close the gateway will confirm to `leader`.
-    pub yielding: Vec<Attachment>,
+    pub yielding: Vec<FencingToken>,
 }
 
 /// One replica of a state machine.
@@ -120,7 +120,7 @@ pub struct ReplicaView<'a> {
     /// The shard, or the meta group.
     pub group: ShardId,
     /// The last applied Raft entry, or the last applied WAL record of a standalone node.
-    pub applied: Index,
+    pub applied: LogIndex,
     /// The applied state.
     pub state: StateView<'a>,
     /// The Raft state. `None` for a standalone node.
@@ -133,7 +133,7 @@ pub enum StateView<'a> {
     /// The state of a shard.
     Shard(&'a ShardState),
     /// The state of the meta group.
-    Meta(&'a Directory),
+    Meta(&'a ClusterMetadata),
 }
 
 /// Describes the earliest deadline of `state`, if it has passed at the shard time `now`.
@@ -146,9 +146,9 @@ pub(super) fn overdue_deadline(state: &ShardState, now: WallTime) -> Option<Stri
 /// empty in all `replicas` of the node. A message that has passed through a queue counts as progress, because
 /// it may have renewed the cause.
 pub(super) fn full_without_messages(state: &ShardState, replicas: &[&ShardState]) -> Vec<String> {
-    let describe = |session: &Incarnation| {
-        let name = state.participant(*session).map(|participant| &participant.client_id);
-        let parts = replicas.iter().copied().flat_map(ShardState::participants);
+    let describe = |session: &SessionId| {
+        let name = state.session_state(*session).map(|session_state| &session_state.client_id);
+        let parts = replicas.iter().copied().flat_map(ShardState::session_states);
         let mut passed = 0;
         for (_, part) in parts.filter(|(_, part)| Some(&part.client_id) == name) {
             if part.queue.backlog().0 > 0 {

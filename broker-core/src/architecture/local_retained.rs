@@ -2,34 +2,34 @@
 //! the log, so their [cursors](crate::shard::retained_cursors) are kept here and not in the shard's state.
 
 use super::SHARD;
-use crate::base::ids::{ConnId, Offset, Position};
+use crate::base::ids::{ConnId, Offset, QueuePos};
 use crate::event::DropReason;
 use crate::gateway::Gateway;
 use crate::gateway::outbound::deliver::drop_event;
-use crate::gateway::outbound::retained_barrier::CleanCursor;
+use crate::gateway::outbound::retained_barrier::CleanSessionCursor;
 use crate::message::Message;
-use crate::shard::retained_cursors::{Reader, RetainedCursors};
+use crate::shard::retained_cursors::{CursorTarget, RetainedCursors};
 use crate::shard::session::Subscription;
-use crate::shard::{Effect, GatewayId, ShardState};
+use crate::shard::{GatewayId, ShardState, SideEffect};
 use crate::topic::{TopicFilter, TopicName};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// The retained cursors of the connected clean sessions.
 #[derive(Debug, Default)]
-pub(super) struct LocalRetained {
+pub(super) struct LocalRetainedCursors {
     cursors: RetainedCursors,
-    subscribers: BTreeMap<Reader, Subscriber>,
+    subscribers: BTreeMap<CursorTarget, RetainedSubscriber>,
     last_tag: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Subscriber {
+struct RetainedSubscriber {
     conn: ConnId,
     subscription: Subscription,
 }
 
-impl LocalRetained {
+impl LocalRetainedCursors {
     /// Delivers the first batch of a new subscription, and opens a cursor if more follow.
     pub(super) fn subscribe(
         &mut self,
@@ -39,7 +39,7 @@ impl LocalRetained {
         state: &ShardState,
         gateway: &mut Gateway,
     ) {
-        let (subscriber, now) = (Subscriber { conn, subscription }, gateway.wall());
+        let (subscriber, now) = (RetainedSubscriber { conn, subscription }, gateway.wall());
         // Federated peers and bridges get all messages at once, as their durable sessions do.
         if !gateway.conns.is_client(conn) {
             return state.retained(&filter, now, |message| subscriber.deliver(message, gateway));
@@ -52,7 +52,7 @@ impl LocalRetained {
         let (tag, options) = (self.last_tag, (subscription.options.qos, subscription.options.no_local));
         self.cursors.open(reader(tag), &filter, None, state.retained_source());
         self.subscribers.insert(reader(tag), subscriber);
-        gateway.open_clean_cursor(conn, SHARD, CleanCursor { tag, filter, options });
+        gateway.open_clean_cursor(conn, SHARD, CleanSessionCursor { tag, filter, options });
         self.fetch(tag, state, gateway);
     }
 
@@ -63,7 +63,7 @@ impl LocalRetained {
             subscriber.deliver(state.message(offset), gateway);
         }
         if self.cursors.has_cursor(reader(tag)) {
-            gateway.on_retained_batch(subscriber.conn, SHARD, Some(tag), Position(0), false);
+            gateway.on_retained_batch(subscriber.conn, SHARD, Some(tag), QueuePos(0), false);
         } else {
             self.close(tag, gateway);
         }
@@ -72,23 +72,23 @@ impl LocalRetained {
     pub(super) fn close(&mut self, tag: u64, gateway: &mut Gateway) {
         self.cursors.remove(reader(tag));
         if let Some(subscriber) = self.subscribers.remove(&reader(tag)) {
-            gateway.on_retained_batch(subscriber.conn, SHARD, Some(tag), Position(0), true);
+            gateway.on_retained_batch(subscriber.conn, SHARD, Some(tag), QueuePos(0), true);
         }
     }
 
     /// Delivers the pending retained messages that an entry has removed, or that its messages would overtake.
     /// Call this before the entry's `effects` are dispatched.
-    pub(super) fn on_applied(&mut self, effects: &[Effect], state: &ShardState, gateway: &mut Gateway) {
+    pub(super) fn on_applied(&mut self, effects: &[SideEffect], state: &ShardState, gateway: &mut Gateway) {
         if self.cursors.is_empty() {
             return;
         }
         for effect in effects {
             match effect {
-                Effect::RetainedRemoved { offset, message } => {
+                SideEffect::RetainedRemoved { offset, message } => {
                     self.deliver_early(*offset, message, state, gateway);
                     self.cursors.forget(*offset);
                 }
-                Effect::Live { message, .. } => self.before_publish(&message.topic, state, gateway),
+                SideEffect::Live { message, .. } => self.before_publish(&message.topic, state, gateway),
                 _ => {}
             }
         }
@@ -120,7 +120,7 @@ impl LocalRetained {
     }
 }
 
-impl Subscriber {
+impl RetainedSubscriber {
     fn deliver(&self, message: &Rc<Message>, gateway: &mut Gateway) {
         let Subscription { options, id } = self.subscription;
         // [MQTT-3.8.3-3]
@@ -130,6 +130,6 @@ impl Subscriber {
     }
 }
 
-fn reader(tag: u64) -> Reader {
-    Reader::Clean(GatewayId::default(), tag)
+fn reader(tag: u64) -> CursorTarget {
+    CursorTarget::Clean(GatewayId::default(), tag)
 }

@@ -26,13 +26,13 @@ use crate::api::{DiskSpace, Output};
 use crate::base::ids::{NodeId, ShardId, WriteId};
 use crate::base::time::{Instant, WallTime};
 use crate::extension::RoutingOptions;
-use crate::gateway::{Gateway, Intent, LeaderTotals};
-use crate::membership::{Change, Directory};
+use crate::gateway::{ClientIntent, Gateway, LeaderTotals};
+use crate::membership::{ClusterMetadata, MemberChange};
 use crate::message::Message;
 use crate::shard::ShardState;
 use crate::view::health::Health;
 use crate::view::{ShardStats, ShardView};
-use crate::wal::message_files::SegmentPort;
+use crate::wal::message_files::SegmentIoQueues;
 use bytes::Bytes;
 
 /// The only shard of a standalone node.
@@ -46,7 +46,7 @@ pub trait Architecture {
 
     /// Returns the node's boot epoch, which increases at each start on the same data. Always 0 for
     /// a standalone node.
-    fn life(&self) -> u64 {
+    fn boot_epoch(&self) -> u64 {
         0
     }
 
@@ -54,14 +54,14 @@ pub trait Architecture {
     #[doc(hidden)]
     fn configure_routing(&mut self, _options: RoutingOptions, _gateway: &Gateway) {}
 
-    /// The cluster's directory, if there is one.
-    fn directory(&self) -> Option<&Directory> {
+    /// The cluster metadata, if there is one.
+    fn metadata(&self) -> Option<&ClusterMetadata> {
         None
     }
 
     /// Returns the internals that the simulator checks.
     #[doc(hidden)]
-    fn inspect(&self) -> Option<&dyn inspect::Inspect> {
+    fn inspect(&self) -> Option<&dyn inspect::NodeInspector> {
         None
     }
 
@@ -79,7 +79,7 @@ pub trait Architecture {
 
     /// The queues for the I/O of message segments.
     #[doc(hidden)]
-    fn segment_port(&mut self) -> Option<&mut SegmentPort> {
+    fn segment_port(&mut self) -> Option<&mut SegmentIoQueues> {
         None
     }
 
@@ -96,7 +96,7 @@ pub trait Architecture {
     }
 
     /// Handles a client's request.
-    fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway);
+    fn on_intent(&mut self, intent: ClientIntent, gateway: &mut Gateway);
 
     /// Handles the completion of a WAL write, which makes it and all earlier writes durable.
     fn on_persisted(&mut self, write: WriteId, gateway: &mut Gateway);
@@ -121,7 +121,7 @@ pub trait Architecture {
     fn on_peer_down(&mut self, _peer: NodeId, _gateway: &mut Gateway) {}
 
     /// Handles an operator's request for a membership change.
-    fn on_change(&mut self, _request: u64, _change: Change, _gateway: &mut Gateway) {}
+    fn on_change(&mut self, _request: u64, _change: MemberChange, _gateway: &mut Gateway) {}
 
     /// Reports the wall-clock time at `now`.
     fn set_wall(&mut self, now: Instant, wall: WallTime, gateway: &Gateway);
@@ -146,7 +146,7 @@ pub trait Architecture {
     fn led(&self) -> LeaderTotals;
 
     /// Returns the state machines of the shards that this node leads.
-    fn led_machines(&self) -> Vec<&ShardState> {
+    fn led_states(&self) -> Vec<&ShardState> {
         self.machines()
     }
 
@@ -159,7 +159,7 @@ pub trait Architecture {
             term: 0,
             held: Some(ShardStats { behind: [(own, Some(0))].into(), ..summarize(state) }),
         };
-        self.led_machines().into_iter().map(view).collect()
+        self.led_states().into_iter().map(view).collect()
     }
 
     /// Returns the health of the members and Raft groups as observed by this node, `own`.
@@ -196,7 +196,7 @@ pub(crate) fn settle(routing: &mut dyn Architecture, gateway: &mut Gateway) {
 }
 
 /// Calls `count` with the purpose and the length of each part of an encoded frame of any architecture.
-pub fn split_by_purpose(frame: &[u8], count: &mut dyn FnMut(traffic::Purpose, usize)) {
+pub fn split_by_purpose(frame: &[u8], count: &mut dyn FnMut(traffic::TrafficClass, usize)) {
     match federated::purpose(frame) {
         Some(purpose) => count(purpose, frame.len()),
         None => ownership::split_by_purpose(frame, count),

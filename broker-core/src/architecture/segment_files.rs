@@ -6,18 +6,20 @@ mod check;
 pub use check::SegmentFile;
 pub(crate) use check::SegmentStore;
 
-use crate::base::backlog_policy::{BacklogPolicy, Headroom};
+use crate::base::backlog_policy::{BacklogHeadroom, BacklogPolicy};
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Incarnation, Lsn, Offset, ShardId, Term};
+use crate::base::ids::{Lsn, Offset, SessionId, ShardId, Term};
 use crate::base::time::{Duration, Instant};
 use crate::event::Event;
-use crate::gateway::Turn;
+use crate::gateway::LoopTurn;
 use crate::shard::backlog::BacklogOp;
-use crate::shard::backlog::segment::Segment;
-use crate::shard::backlog::segments::Segments;
-use crate::wal::message_files::{Extent, SegmentCompletion, SegmentId, SegmentPort, SegmentRequest};
+use crate::shard::backlog::segment::BacklogSegment;
+use crate::shard::backlog::segments::BacklogSegments;
+use crate::wal::message_files::{
+    SegmentCompletion, SegmentExtent, SegmentId, SegmentIoQueues, SegmentRequest,
+};
 use bytes::Bytes;
-use check::Check;
+use check::SegmentCheck;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
@@ -45,16 +47,16 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const COMPACTION_DELAY_MS: u64 = 2_000;
 
 /// How a segment file is used, as determined by the periodic sweep.
-pub(super) enum Usage<'a> {
+pub(super) enum SegmentUsage<'a> {
     /// A shard's state refers to the file. The flag tells whether this node may propose a compaction.
-    Live(&'a Segment, bool),
+    Live(&'a BacklogSegment, bool),
     /// A snapshot that is about to be installed refers to the file.
     Incoming,
     Garbage,
 }
 
 #[derive(Clone, Copy, Default)]
-struct FileState {
+struct SegmentFileState {
     /// The size of the segment's still-referenced messages, and when a sweep first saw that value.
     unchanged: Option<(u64, Instant)>,
     /// The WAL record that must be durable before the file is deleted.
@@ -64,24 +66,24 @@ struct FileState {
 /// The files of queued messages of all shards on a node.
 #[derive(Default)]
 pub struct SegmentFiles {
-    pub(super) port: SegmentPort,
+    pub(super) port: SegmentIoQueues,
     /// The files that are on disk, or should be.
-    files: BTreeMap<SegmentId, FileState>,
+    files: BTreeMap<SegmentId, SegmentFileState>,
     /// The files that are missing or unreadable, each with whether that has been reported.
     damaged: BTreeMap<SegmentId, bool>,
     writing: BTreeSet<SegmentId>,
-    reading: BTreeSet<Extent>,
+    reading: BTreeSet<SegmentExtent>,
     /// The pages that have been read, until their shards are served.
-    pages: Vec<(Extent, Bytes)>,
+    pages: Vec<(SegmentExtent, Bytes)>,
     /// The file ranges that could not be read since the last retry.
-    unreadable: BTreeSet<Extent>,
+    unreadable: BTreeSet<SegmentExtent>,
     is_write_refused: bool,
     compactions: BTreeSet<SegmentId>,
     /// The backlog policy that this node has last proposed for each shard, and in which term.
     proposed: BTreeMap<ShardId, (Term, BacklogPolicy)>,
     /// For each shard, the assignment epoch of its last verification, and the files that are still unread.
     verifications: BTreeMap<ShardId, (u64, Vec<SegmentId>)>,
-    check: Check,
+    check: SegmentCheck,
     sweep_cursor: Option<SegmentId>,
     scrub_cursor: Option<SegmentId>,
     damaged_cursor: Option<SegmentId>,
@@ -130,14 +132,14 @@ impl SegmentFiles {
     }
 
     /// Handles the driver's completions, and continues a check. Returns the outcomes of reading whole files.
-    pub(super) fn complete(&mut self, turn: &mut Turn) -> Vec<(SegmentId, Option<Bytes>)> {
+    pub(super) fn complete(&mut self, turn: &mut LoopTurn) -> Vec<(SegmentId, Option<Bytes>)> {
         self.pages.clear();
         let mut whole_files = Vec::new();
         for completion in std::mem::take(&mut self.port.completions) {
             match completion {
                 SegmentCompletion::Written(id) => {
                     self.writing.remove(&id);
-                    self.files.insert(id, FileState::default());
+                    self.files.insert(id, SegmentFileState::default());
                     self.on_intact(id, turn);
                 }
                 SegmentCompletion::Refused(id) => {
@@ -168,10 +170,10 @@ impl SegmentFiles {
     pub(super) fn serve(
         &mut self,
         shard: ShardId,
-        segments: &mut Segments,
+        segments: &mut BacklogSegments,
         free_bytes: u64,
-        turn: &mut Turn,
-    ) -> Option<Vec<Incarnation>> {
+        turn: &mut LoopTurn,
+    ) -> Option<Vec<SessionId>> {
         self.store(segments, free_bytes);
         segments.trim_cache();
         let (mut woken, mut has_progress) = (Vec::new(), false);
@@ -213,7 +215,7 @@ impl SegmentFiles {
         }
     }
 
-    pub(super) fn read(&mut self, extent: Extent) {
+    pub(super) fn read(&mut self, extent: SegmentExtent) {
         if self.reading.insert(extent) {
             self.port.requests.push(SegmentRequest::Read(extent));
         }
@@ -223,7 +225,7 @@ impl SegmentFiles {
     /// true. `usage` reflects the WAL up to `last`, so a file is deleted only once that record is durable.
     pub(super) fn sweep<'a>(
         &mut self,
-        usage: impl Fn(SegmentId) -> Usage<'a>,
+        usage: impl Fn(SegmentId) -> SegmentUsage<'a>,
         last: Lsn,
         durable: Lsn,
         is_disk_full: bool,
@@ -238,7 +240,7 @@ impl SegmentFiles {
             self.unreadable.clear();
         }
         self.compactions
-            .retain(|id| matches!(usage(*id), Usage::Live(_, true)) && !self.damaged.contains_key(id));
+            .retain(|id| matches!(usage(*id), SegmentUsage::Live(_, true)) && !self.damaged.contains_key(id));
         // A compaction uses the disk's reserve until the old file is deleted.
         let compactions_max = if is_disk_full { 1 } else { COMPACTIONS_MAX };
         let mut garbage = Vec::new();
@@ -250,11 +252,13 @@ impl SegmentFiles {
             self.sweep_cursor = (nth + 1 == files_max).then_some(*id);
             let before = std::mem::take(file);
             match usage(*id) {
-                Usage::Garbage => {
+                SegmentUsage::Garbage => {
                     let at = *file.garbage_at.insert(before.garbage_at.unwrap_or(last));
                     garbage.extend((at <= durable && !self.writing.contains(id)).then_some(*id));
                 }
-                Usage::Live(segment, true) if segment.is_sparse() && !self.damaged.contains_key(id) => {
+                SegmentUsage::Live(segment, true)
+                    if segment.is_sparse() && !self.damaged.contains_key(id) =>
+                {
                     let unchanged = before.unchanged.filter(|(weight, _)| *weight == segment.live_weight);
                     let since = unchanged.map_or(now, |(_, since)| since);
                     if now >= since + delay && self.compactions.len() < compactions_max {
@@ -263,7 +267,7 @@ impl SegmentFiles {
                         file.unchanged = Some((segment.live_weight, since));
                     }
                 }
-                Usage::Live(..) | Usage::Incoming => {}
+                SegmentUsage::Live(..) | SegmentUsage::Incoming => {}
             }
         }
         self.remove(garbage);
@@ -274,7 +278,7 @@ impl SegmentFiles {
 
     /// The next compaction for a shard that this node leads, once its messages are loaded, and an upper
     /// bound on its size.
-    pub(super) fn next_compaction(&mut self, segments: &Segments) -> Option<(BacklogOp, u64)> {
+    pub(super) fn next_compaction(&mut self, segments: &BacklogSegments) -> Option<(BacklogOp, u64)> {
         let segment = self.compactions.iter().find_map(|id| segments.get(*id))?;
         // Skip the compaction if the segment's messages may not all fit into the cache at once.
         if segment.live_weight > segments.cache_bytes_max() / 2 {
@@ -292,8 +296,8 @@ impl SegmentFiles {
         &self,
         shard: ShardId,
         term: Term,
-        segments: &Segments,
-        headroom: Headroom,
+        segments: &BacklogSegments,
+        headroom: BacklogHeadroom,
         level: FeatureLevel,
     ) -> Option<BacklogPolicy> {
         let proposed = self.proposed.get(&shard).filter(|(proposed_in, _)| *proposed_in == term);
@@ -308,7 +312,7 @@ impl SegmentFiles {
 
     /// Reads each file of `shard` once for the assignment `epoch`, a few in each call. Returns true when all
     /// have been read, so that [`SegmentFiles::damaged`] lists every bad one.
-    pub(super) fn verify(&mut self, shard: ShardId, epoch: u64, segments: &Segments) -> bool {
+    pub(super) fn verify(&mut self, shard: ShardId, epoch: u64, segments: &BacklogSegments) -> bool {
         let files = || (epoch, self.files.keys().copied().filter(|id| id.shard == shard).collect());
         let verification = self.verifications.entry(shard).or_insert_with(files);
         if verification.0 != epoch {
@@ -345,12 +349,12 @@ impl SegmentFiles {
 
     /// Frees the memory of the segments that are on disk, and writes others as far as they fit into
     /// `free_bytes`.
-    pub(super) fn store(&mut self, segments: &mut Segments, free_bytes: u64) {
+    pub(super) fn store(&mut self, segments: &mut BacklogSegments, free_bytes: u64) {
         if segments.take_unchecked() {
             for id in segments.ids().filter(|id| segments.read_unwritten(id.whole()).is_none()) {
                 self.files.entry(id).or_insert_with(|| {
                     self.damaged.insert(id, false);
-                    FileState::default()
+                    SegmentFileState::default()
                 });
             }
         }
@@ -367,11 +371,11 @@ impl SegmentFiles {
 
     fn load(
         &mut self,
-        segments: &mut Segments,
-        extent: Extent,
+        segments: &mut BacklogSegments,
+        extent: SegmentExtent,
         bytes: &[u8],
-        woken: &mut Vec<Incarnation>,
-        turn: &mut Turn,
+        woken: &mut Vec<SessionId>,
+        turn: &mut LoopTurn,
     ) -> bool {
         marker!(MessagePageLoaded);
         let is_valid = segments.load(extent, bytes, woken);
@@ -410,7 +414,7 @@ impl SegmentFiles {
         }
     }
 
-    fn on_damage(&mut self, extent: Extent, reason: String, turn: &mut Turn) {
+    fn on_damage(&mut self, extent: SegmentExtent, reason: String, turn: &mut LoopTurn) {
         let id = extent.segment;
         self.unreadable.insert(extent);
         if self.files.contains_key(&id) && self.damaged.insert(id, true) != Some(true) {
@@ -419,7 +423,7 @@ impl SegmentFiles {
         }
     }
 
-    fn on_intact(&mut self, id: SegmentId, turn: &mut Turn) {
+    fn on_intact(&mut self, id: SegmentId, turn: &mut LoopTurn) {
         if let Some(is_reported) = self.damaged.remove(&id) {
             self.unreadable.retain(|extent| extent.segment != id);
             marker!(MessageSegmentRepaired, if is_reported);

@@ -2,7 +2,7 @@
 
 /// The reason for which bytes cross a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Purpose {
+pub enum TrafficClass {
     /// Messages, with their acknowledgements and their replication.
     Data,
     /// Sessions and their subscriptions.
@@ -11,15 +11,15 @@ pub enum Purpose {
     Upkeep,
 }
 
-impl Purpose {
+impl TrafficClass {
     /// The purpose of the MQTT packet that begins with this byte.
     pub fn of_packet(first_byte: u8) -> Self {
         match first_byte >> 4 {
             // PUBLISH to PUBCOMP.
-            3..=7 => Purpose::Data,
+            3..=7 => TrafficClass::Data,
             // PINGREQ and PINGRESP.
-            12 | 13 => Purpose::Upkeep,
-            _ => Purpose::Subscriptions,
+            12 | 13 => TrafficClass::Upkeep,
+            _ => TrafficClass::Subscriptions,
         }
     }
 }

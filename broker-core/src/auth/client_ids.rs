@@ -10,7 +10,7 @@ const ESCAPED_CHARS_MAX: usize = 64;
 /// Restricts the client identifiers that a user may use. Effective only if user names are
 /// authenticated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum ClientIds {
+pub enum ClientIdPolicy {
     /// Any identifier is allowed.
     #[default]
     Any,
@@ -24,14 +24,14 @@ pub enum ClientIds {
 
 /// The effective identifier of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum ResolvedId {
+pub(crate) enum ResolvedClientId {
     /// Use this identifier.
     Given(ByteString),
     /// The broker generates an identifier with this prefix.
     Assigned(String),
 }
 
-impl ClientIds {
+impl ClientIdPolicy {
     /// Applies the policy to a client that sent `client_id`. An empty `client_id` asks the broker
     /// to assign one.
     ///
@@ -41,17 +41,19 @@ impl ClientIds {
         &self,
         client_id: &ByteString,
         user: Option<&ByteString>,
-    ) -> Result<ResolvedId, String> {
+    ) -> Result<ResolvedClientId, String> {
         let prefixes = match self {
-            ClientIds::Any if client_id.is_empty() => return Ok(ResolvedId::Assigned(String::new())),
-            ClientIds::Any => return Ok(ResolvedId::Given(client_id.clone())),
-            ClientIds::UserName => {
-                let given = user.filter(|user| !user.is_empty()).cloned().map(ResolvedId::Given);
+            ClientIdPolicy::Any if client_id.is_empty() => {
+                return Ok(ResolvedClientId::Assigned(String::new()));
+            }
+            ClientIdPolicy::Any => return Ok(ResolvedClientId::Given(client_id.clone())),
+            ClientIdPolicy::UserName => {
+                let given = user.filter(|user| !user.is_empty()).cloned().map(ResolvedClientId::Given);
                 return given.ok_or_else(|| {
                     "a user name is required, because the broker uses it as the client identifier".to_owned()
                 });
             }
-            ClientIds::Prefixed(prefixes) => prefixes,
+            ClientIdPolicy::Prefixed(prefixes) => prefixes,
         };
         // A certificate's name can contain a colon. With the prefix `%u:`, the identifiers of the user
         // `a:b` would be among those of the user `a`.
@@ -63,11 +65,11 @@ impl ClientIds {
             None => Some(prefix.clone()).filter(|prefix| !prefix.contains(USER)),
         });
         let name = if client_id.is_empty() {
-            expanded.next().map(ResolvedId::Assigned)
+            expanded.next().map(ResolvedClientId::Assigned)
         } else {
             expanded
                 .any(|prefix| client_id.starts_with(&prefix))
-                .then(|| ResolvedId::Given(client_id.clone()))
+                .then(|| ResolvedClientId::Given(client_id.clone()))
         };
         name.ok_or_else(|| {
             let whose = user.map_or_else(
@@ -97,19 +99,19 @@ pub(crate) fn escaped(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{ByteString, ClientIds, ResolvedId};
+    use super::{ByteString, ClientIdPolicy, ResolvedClientId};
 
-    fn name(ids: &ClientIds, client_id: &str, user: Option<&str>) -> Result<ResolvedId, String> {
+    fn name(ids: &ClientIdPolicy, client_id: &str, user: Option<&str>) -> Result<ResolvedClientId, String> {
         ids.resolve(&client_id.into(), user.map(ByteString::from).as_ref())
     }
 
-    fn given(client_id: &str) -> Result<ResolvedId, String> {
-        Ok(ResolvedId::Given(client_id.into()))
+    fn given(client_id: &str) -> Result<ResolvedClientId, String> {
+        Ok(ResolvedClientId::Given(client_id.into()))
     }
 
     #[test]
     fn user_name_replaces_client_identifier() {
-        let ids = ClientIds::UserName;
+        let ids = ClientIdPolicy::UserName;
         assert_eq!(name(&ids, "bob", Some("alice")), given("alice"));
         assert_eq!(name(&ids, "", Some("alice")), given("alice"));
         for user in [None, Some("")] {
@@ -119,23 +121,23 @@ mod tests {
 
     #[test]
     fn an_identifier_begins_with_one_of_the_prefixes() {
-        let ids = ClientIds::Prefixed(vec!["%u:".to_owned(), "guest-".to_owned()]);
+        let ids = ClientIdPolicy::Prefixed(vec!["%u:".to_owned(), "guest-".to_owned()]);
         assert_eq!(name(&ids, "alice:1", Some("alice")), given("alice:1"));
         assert_eq!(name(&ids, "guest-1", Some("alice")), given("guest-1"));
         assert_eq!(name(&ids, "guest-1", None), given("guest-1"));
-        assert_eq!(name(&ids, "", Some("alice")), Ok(ResolvedId::Assigned("alice:".to_owned())));
-        assert_eq!(name(&ids, "", None), Ok(ResolvedId::Assigned("guest-".to_owned())));
+        assert_eq!(name(&ids, "", Some("alice")), Ok(ResolvedClientId::Assigned("alice:".to_owned())));
+        assert_eq!(name(&ids, "", None), Ok(ResolvedClientId::Assigned("guest-".to_owned())));
         let refused =
             [("bob:1", Some("alice")), ("alice", Some("alice")), ("%u:1", None), ("%u:1", Some("u"))];
         for (client_id, user) in refused {
             assert!(name(&ids, client_id, user).is_err(), "{client_id} of {user:?}");
         }
-        assert!(name(&ClientIds::Prefixed(vec!["%u:".to_owned()]), "", None).is_err());
+        assert!(name(&ClientIdPolicy::Prefixed(vec!["%u:".to_owned()]), "", None).is_err());
     }
 
     #[test]
     fn client_input_is_escaped_and_truncated_in_errors() {
-        let ids = ClientIds::Prefixed(vec!["%u:".to_owned()]);
+        let ids = ClientIdPolicy::Prefixed(vec!["%u:".to_owned()]);
         let why = name(&ids, "x\nok", Some(&"a".repeat(1_000))).expect_err("the identifier lacks the prefix");
         assert!(why.contains("`x\\nok`") && why.contains("aaa...`") && why.len() < 200, "{why}");
     }

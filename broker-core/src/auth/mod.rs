@@ -8,8 +8,8 @@
 mod client_ids;
 
 pub use crate::base::password::Password;
-pub use client_ids::ClientIds;
-pub(crate) use client_ids::{ResolvedId, escaped};
+pub use client_ids::ClientIdPolicy;
+pub(crate) use client_ids::{ResolvedClientId, escaped};
 
 use crate::base::ids::ConnId;
 use crate::topic::{TopicFilter, TopicName};
@@ -64,7 +64,7 @@ pub struct AuthRequest {
 
 /// The result of an [`AuthRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AuthAnswer {
+pub enum AuthResponse {
     /// Send this challenge to the client and continue the exchange.
     Continue(Bytes),
     /// The client is authenticated.
@@ -90,7 +90,7 @@ pub enum Action {
 /// One rule of an access control list. The driver expands `%c` and `%u` before passing it to the
 /// core.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rule {
+pub struct AclEntry {
     /// Allow or deny.
     pub allow: bool,
     /// The operation that the rule applies to.
@@ -103,7 +103,7 @@ pub struct Rule {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Permissions {
     /// The rules, first match wins.
-    pub rules: Vec<Rule>,
+    pub rules: Vec<AclEntry>,
     /// Whether to allow an operation that no rule matches.
     pub otherwise: bool,
 }

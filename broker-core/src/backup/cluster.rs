@@ -2,13 +2,13 @@
 
 use super::summary::SettingsEntries;
 use crate::admin::AdminError;
-use crate::admin::backup::{BackupRequest, BackupResponse, Topology};
+use crate::admin::backup::{BackupRequest, BackupResponse, BackupTopology};
 use crate::base::time::WallTime;
 use std::fmt;
 
 /// A running node or cluster, and the caller's clock and progress display.
 #[expect(async_fn_in_trait, reason = "the futures stay on the caller's thread")]
-pub trait Cluster {
+pub trait BackupCluster {
     /// Submits `request` at any member, and returns its outcome.
     async fn call(&mut self, request: BackupRequest) -> Result<BackupResponse, CallError>;
     /// Returns the users, access rules and other settings that belong in a backup.
@@ -21,14 +21,14 @@ pub trait Cluster {
     /// The current Unix time.
     fn wall(&self) -> WallTime;
     /// Reports progress.
-    fn on_progress(&mut self, progress: Progress) {
+    fn on_progress(&mut self, progress: BackupProgress) {
         let _ = progress;
     }
 }
 
 /// How far a backup or a restore has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Progress {
+pub struct BackupProgress {
     /// The current step, such as "loading".
     pub step: &'static str,
     /// The bytes of the file that the step has written or read.
@@ -37,7 +37,7 @@ pub struct Progress {
     pub percent: u8,
 }
 
-/// Why a request to a [`Cluster`] failed.
+/// Why a request to a [`BackupCluster`] failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CallError {
     /// The node refused the request or could not complete it.
@@ -77,9 +77,9 @@ impl fmt::Display for CallError {
 
 /// Counts the consecutive failures of one step.
 #[derive(Default)]
-pub(super) struct Retries(u32);
+pub(super) struct RetryCounter(u32);
 
-impl Retries {
+impl RetryCounter {
     /// Waits before the next attempt.
     ///
     /// # Errors
@@ -87,7 +87,7 @@ impl Retries {
     pub(super) async fn after(
         &mut self,
         error: CallError,
-        cluster: &mut impl Cluster,
+        cluster: &mut impl BackupCluster,
     ) -> Result<(), CallError> {
         self.0 += 1;
         if error.is_transient() && cluster.back_off(&error, self.0).await { Ok(()) } else { Err(error) }
@@ -95,11 +95,11 @@ impl Retries {
 }
 
 /// Runs an idempotent step until it succeeds.
-pub(super) async fn retry<C: Cluster, T>(
+pub(super) async fn retry<C: BackupCluster, T>(
     cluster: &mut C,
     mut step: impl AsyncFnMut(&mut C) -> Result<T, CallError>,
 ) -> Result<T, CallError> {
-    let mut retries = Retries::default();
+    let mut retries = RetryCounter::default();
     loop {
         match step(cluster).await {
             Ok(value) => return Ok(value),
@@ -108,7 +108,7 @@ pub(super) async fn retry<C: Cluster, T>(
     }
 }
 
-pub(super) async fn describe(cluster: &mut impl Cluster) -> Result<Topology, CallError> {
+pub(super) async fn describe(cluster: &mut impl BackupCluster) -> Result<BackupTopology, CallError> {
     match retry(cluster, async |cluster| cluster.call(BackupRequest::Describe).await).await? {
         BackupResponse::Topology(topology) if (1..=crate::api::SHARDS_MAX).contains(&topology.shards) => {
             Ok(topology)

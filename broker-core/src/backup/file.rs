@@ -9,7 +9,7 @@
 //! reordered block is detected too.
 
 use super::error::BackupError;
-use super::summary::{Counts, Header, SettingsEntries, Summary};
+use super::summary::{BackupCounts, BackupHeader, SettingsEntries, Summary};
 use crate::api::SHARDS_MAX;
 use crate::base::format;
 use crate::base::time::WallTime;
@@ -30,9 +30,9 @@ const BLOCK_TOO_LARGE: &str = "a block exceeds the limit of 1 GiB";
 
 /// A block of the file. Except for the shard key, the blocks appear in the order of these variants.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Block {
+pub enum BackupBlock {
     /// The first block.
-    Header(Header),
+    Header(BackupHeader),
     /// Users, access rules and other settings.
     Settings(SettingsEntries),
     /// Any number of blocks of records. All sessions and wills precede the other records.
@@ -40,7 +40,7 @@ pub enum Block {
     /// The last block.
     End {
         /// The totals of the records.
-        counts: Counts,
+        counts: BackupCounts,
         /// Human-readable warnings about data that is missing or may be stale.
         warnings: Vec<String>,
     },
@@ -51,50 +51,50 @@ pub enum Block {
 
 /// A position in a file being written, to which the writer can return.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Checkpoint {
+pub(super) struct WriterCheckpoint {
     offset: u64,
     crc: u32,
-    counts: Counts,
+    counts: BackupCounts,
 }
 
 /// Writes a backup.
-pub(super) struct Writer<W> {
+pub(super) struct BackupWriter<W> {
     out: W,
-    header: Header,
+    header: BackupHeader,
     settings: SettingsEntries,
-    at: Checkpoint,
+    at: WriterCheckpoint,
 }
 
-impl<W: Write + Seek> Writer<W> {
+impl<W: Write + Seek> BackupWriter<W> {
     /// Starts a backup at the beginning of `out`.
-    pub(super) fn new(mut out: W, header: Header, settings: SettingsEntries) -> io::Result<Self> {
+    pub(super) fn new(mut out: W, header: BackupHeader, settings: SettingsEntries) -> io::Result<Self> {
         let mut preamble = [&MAGIC[..], &VERSION.to_le_bytes()].concat();
         preamble.extend(crc32c::crc32c(&preamble).to_le_bytes());
         out.write_all(&preamble)?;
-        let at = Checkpoint { offset: PREAMBLE_BYTES as u64, ..Checkpoint::default() };
-        let mut writer = Writer { out, header: header.clone(), settings: settings.clone(), at };
-        let shard_key = Block::ShardKey(header.key_levels);
-        writer.write(&Block::Header(header))?;
+        let at = WriterCheckpoint { offset: PREAMBLE_BYTES as u64, ..WriterCheckpoint::default() };
+        let mut writer = BackupWriter { out, header: header.clone(), settings: settings.clone(), at };
+        let shard_key = BackupBlock::ShardKey(header.key_levels);
+        writer.write(&BackupBlock::Header(header))?;
         writer.write(&shard_key)?;
-        writer.write(&Block::Settings(settings))?;
+        writer.write(&BackupBlock::Settings(settings))?;
         Ok(writer)
     }
 
     pub(super) fn write_records(&mut self, records: Vec<Record>) -> io::Result<()> {
         records.iter().for_each(|record| self.at.counts.add(record));
-        if records.is_empty() { Ok(()) } else { self.write(&Block::Records(records)) }
+        if records.is_empty() { Ok(()) } else { self.write(&BackupBlock::Records(records)) }
     }
 
     pub(super) fn bytes(&self) -> u64 {
         self.at.offset
     }
 
-    pub(super) fn checkpoint(&self) -> Checkpoint {
+    pub(super) fn checkpoint(&self) -> WriterCheckpoint {
         self.at
     }
 
     /// Discards the records written since `checkpoint`.
-    pub(super) fn rewind(&mut self, checkpoint: Checkpoint) -> io::Result<()> {
+    pub(super) fn rewind(&mut self, checkpoint: WriterCheckpoint) -> io::Result<()> {
         self.out.seek(SeekFrom::Start(checkpoint.offset))?;
         self.at = checkpoint;
         Ok(())
@@ -103,12 +103,12 @@ impl<W: Write + Seek> Writer<W> {
     /// Ends the backup. The caller must truncate the file to [`Summary::bytes`].
     pub(super) fn finish(mut self, warnings: Vec<String>) -> io::Result<Summary> {
         let counts = self.at.counts;
-        self.write(&Block::End { counts, warnings: warnings.clone() })?;
+        self.write(&BackupBlock::End { counts, warnings: warnings.clone() })?;
         self.out.flush()?;
         Ok(Summary { header: self.header, settings: self.settings, counts, warnings, bytes: self.at.offset })
     }
 
-    fn write(&mut self, block: &Block) -> io::Result<()> {
+    fn write(&mut self, block: &BackupBlock) -> io::Result<()> {
         let mut bytes = vec![0; BLOCK_HEADER_BYTES];
         format::append(block, &mut bytes);
         let (header, body) = bytes.split_at_mut(BLOCK_HEADER_BYTES);
@@ -124,11 +124,11 @@ impl<W: Write + Seek> Writer<W> {
 }
 
 /// Reads a backup block by block, and checks its checksums, order and totals.
-pub struct Reader<R> {
+pub struct BackupReader<R> {
     input: R,
-    header: Header,
+    header: BackupHeader,
     settings: SettingsEntries,
-    at: Checkpoint,
+    at: WriterCheckpoint,
     /// The offset of the block that was read last.
     block_offset: u64,
     is_past_sessions: bool,
@@ -136,7 +136,7 @@ pub struct Reader<R> {
     warnings: Option<Vec<String>>,
 }
 
-impl<R: Read> Reader<R> {
+impl<R: Read> BackupReader<R> {
     /// Reads the beginning of a backup.
     ///
     /// # Errors
@@ -159,9 +159,9 @@ impl<R: Read> Reader<R> {
         if version > VERSION {
             return Err(BackupError::NewerFormat(version));
         }
-        let mut reader = Reader {
+        let mut reader = BackupReader {
             input,
-            header: Header {
+            header: BackupHeader {
                 id: 0,
                 created_at: WallTime::default(),
                 shards: 0,
@@ -169,25 +169,27 @@ impl<R: Read> Reader<R> {
                 source: String::new(),
             },
             settings: Vec::new(),
-            at: Checkpoint { offset: PREAMBLE_BYTES as u64, ..Checkpoint::default() },
+            at: WriterCheckpoint { offset: PREAMBLE_BYTES as u64, ..WriterCheckpoint::default() },
             block_offset: 0,
             is_past_sessions: false,
             warnings: None,
         };
         let header = reader.read_block()?;
-        let shard_key = if version == 1 { Block::ShardKey(0) } else { reader.read_block()? };
+        let shard_key = if version == 1 { BackupBlock::ShardKey(0) } else { reader.read_block()? };
         match (header, shard_key, reader.read_block()?) {
-            (Block::Header(header), Block::ShardKey(key_levels), Block::Settings(settings))
-                if (1..=SHARDS_MAX).contains(&header.shards) =>
-            {
-                Ok(Reader { header: Header { key_levels, ..header }, settings, ..reader })
+            (
+                BackupBlock::Header(header),
+                BackupBlock::ShardKey(key_levels),
+                BackupBlock::Settings(settings),
+            ) if (1..=SHARDS_MAX).contains(&header.shards) => {
+                Ok(BackupReader { header: BackupHeader { key_levels, ..header }, settings, ..reader })
             }
             _ => Err(reader.damaged("the header is invalid")),
         }
     }
 
     /// The identity and origin of the backup.
-    pub(crate) fn header(&self) -> &Header {
+    pub(crate) fn header(&self) -> &BackupHeader {
         &self.header
     }
 
@@ -210,7 +212,7 @@ impl<R: Read> Reader<R> {
             return Ok(None);
         }
         match self.read_block()? {
-            Block::Records(records) => {
+            BackupBlock::Records(records) => {
                 for record in &records {
                     if record.is_of_sessions() && self.is_past_sessions {
                         return Err(self.damaged("a session follows the messages"));
@@ -220,23 +222,23 @@ impl<R: Read> Reader<R> {
                 }
                 Ok(Some(records))
             }
-            Block::End { counts, .. } if counts != self.at.counts => {
+            BackupBlock::End { counts, .. } if counts != self.at.counts => {
                 Err(self.damaged("the totals do not match"))
             }
-            Block::End { .. } if !read_up_to(&mut self.input, 1)?.is_empty() => {
+            BackupBlock::End { .. } if !read_up_to(&mut self.input, 1)?.is_empty() => {
                 Err(BackupError::Damaged { offset: self.at.offset, why: "data follows the last block" })
             }
-            Block::End { warnings, .. } => {
+            BackupBlock::End { warnings, .. } => {
                 self.warnings = Some(warnings);
                 Ok(None)
             }
-            Block::Header(_) | Block::ShardKey(_) | Block::Settings(_) => {
+            BackupBlock::Header(_) | BackupBlock::ShardKey(_) | BackupBlock::Settings(_) => {
                 Err(self.damaged("a block is out of order"))
             }
         }
     }
 
-    /// Summarizes the backup, after [`Reader::next_records`] has returned `None`.
+    /// Summarizes the backup, after [`BackupReader::next_records`] has returned `None`.
     pub(super) fn into_summary(self) -> Summary {
         let warnings = self.warnings.expect("the backup was read to its end");
         Summary {
@@ -253,7 +255,7 @@ impl<R: Read> Reader<R> {
         BackupError::Damaged { offset: self.block_offset, why }
     }
 
-    fn read_block(&mut self) -> Result<Block, BackupError> {
+    fn read_block(&mut self) -> Result<BackupBlock, BackupError> {
         self.block_offset = self.at.offset;
         let header = read_up_to(&mut self.input, BLOCK_HEADER_BYTES as u64)?;
         let ([length, length_crc, body_crc], []) = header.as_chunks::<4>() else {

@@ -1,7 +1,7 @@
 //! Sends the items of a restore to the shards in batches, and skips those that a shard has applied
 //! in an earlier attempt.
 
-use super::cluster::{CallError, Cluster, retry};
+use super::cluster::{BackupCluster, CallError, retry};
 use super::error::BackupError;
 use crate::admin::backup::{BackupRequest, BackupResponse};
 use crate::base::ids::ShardId;
@@ -11,7 +11,7 @@ use crate::shard::admin::restore::{RestoreItem, RestoreOp, RestoreProgress, Rest
 const BATCH_BYTES: u64 = 256 << 10;
 
 /// The items that wait to be sent to each shard.
-pub(super) struct Loader {
+pub(super) struct RestoreLoader {
     backup: u64,
     shards: Vec<ShardBatch>,
 }
@@ -25,7 +25,7 @@ struct ShardBatch {
     bytes: u64,
 }
 
-impl Loader {
+impl RestoreLoader {
     /// Continues from the `progress` of each shard.
     pub(super) fn new(backup: u64, progress: &[RestoreProgress]) -> Self {
         let batch = |shard: &RestoreProgress| ShardBatch {
@@ -34,13 +34,13 @@ impl Loader {
             items: Vec::new(),
             bytes: 0,
         };
-        Loader { backup, shards: progress.iter().map(batch).collect() }
+        RestoreLoader { backup, shards: progress.iter().map(batch).collect() }
     }
 
     /// Adds the next item for `shard`, and sends its batch if that is full.
     pub(super) async fn push(
         &mut self,
-        cluster: &mut impl Cluster,
+        cluster: &mut impl BackupCluster,
         shard: ShardId,
         item: RestoreItem,
     ) -> Result<(), BackupError> {
@@ -59,14 +59,14 @@ impl Loader {
     }
 
     /// Sends all remaining items, and returns once the shards have committed them.
-    pub(super) async fn flush(&mut self, cluster: &mut impl Cluster) -> Result<(), BackupError> {
+    pub(super) async fn flush(&mut self, cluster: &mut impl BackupCluster) -> Result<(), BackupError> {
         for shard in (0..).map(ShardId).take(self.shards.len()) {
             self.send(cluster, shard).await?;
         }
         Ok(())
     }
 
-    async fn send(&mut self, cluster: &mut impl Cluster, shard: ShardId) -> Result<(), BackupError> {
+    async fn send(&mut self, cluster: &mut impl BackupCluster, shard: ShardId) -> Result<(), BackupError> {
         let (backup, batch) = (self.backup, &mut self.shards[usize::from(shard.0)]);
         if batch.items.is_empty() {
             return Ok(());
@@ -82,7 +82,7 @@ impl Loader {
 
 /// Commits `op` in `shard`, with retries.
 pub(super) async fn submit(
-    cluster: &mut impl Cluster,
+    cluster: &mut impl BackupCluster,
     shard: ShardId,
     op: RestoreOp,
 ) -> Result<RestoreStatus, CallError> {

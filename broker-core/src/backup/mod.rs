@@ -2,10 +2,11 @@
 //! and restoring it into a cluster of any shape. `docs/reference/backup-format.md` explains the design.
 //!
 //! [`take`] and [`restore`] are clients of a cluster. They are `async` only so that they can wait
-//! for a [`Cluster`], and need no runtime: the `quorate` command blocks in each call, and the
+//! for a [`BackupCluster`], and need no runtime: the `quorate` command blocks in each call, and the
 //! simulator polls them.
 
 mod cluster;
+mod create;
 mod error;
 mod file;
 mod load;
@@ -14,15 +15,14 @@ mod plan;
 mod restore;
 mod salvage;
 mod summary;
-mod take;
 
-pub use crate::admin::backup::{BackupRequest, BackupResponse, Topology};
-pub use crate::shard::admin::record::{Delivery, Record, SessionBackup, WillBackup};
-pub use cluster::{CallError, Cluster, Progress};
+pub use crate::admin::backup::{BackupRequest, BackupResponse, BackupTopology};
+pub use crate::shard::admin::record::{DeliveryBackup, Record, SessionBackup, WillBackup};
+pub use cluster::{BackupCluster, BackupProgress, CallError};
+pub use create::take;
 pub use error::BackupError;
-pub use file::{Block, Reader, VERSION};
+pub use file::{BackupBlock, BackupReader, VERSION};
 pub use plan::verify;
-pub use restore::{Restored, restore};
-pub use salvage::Salvage;
-pub use summary::{Counts, Header, SettingsEntries, Summary};
-pub use take::take;
+pub use restore::{RestoreResult, restore};
+pub use salvage::SalvagedData;
+pub use summary::{BackupCounts, BackupHeader, SettingsEntries, Summary};

@@ -5,16 +5,16 @@
 //! with the number of sessions, and not with the number of messages.
 
 use super::error::BackupError;
-use super::file::Reader;
+use super::file::BackupReader;
 use super::summary::Summary;
-use crate::base::ids::{Incarnation, Position, ShardId};
+use crate::base::ids::{QueuePos, SessionId, ShardId};
 use crate::base::time::WallTime;
 use crate::codec::packet::QoS;
 use crate::gateway::PacketIdRanges;
-use crate::membership::Placement;
+use crate::membership::ShardMap;
 use crate::message::{Message, is_node};
 use crate::shard::ShardSet;
-use crate::shard::admin::record::{Delivery, Exchanges, Record, SessionBackup};
+use crate::shard::admin::record::{DeliveryBackup, Qos2Exchanges, Record, SessionBackup};
 use crate::shard::admin::restore::RestoreItem;
 use crate::shard::session::NEVER_S;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,21 +22,21 @@ use std::io::Read;
 use std::rc::Rc;
 
 /// Items, each with the shard that must apply it.
-pub(super) type Items = Vec<(ShardId, RestoreItem)>;
+pub(super) type RestoreItems = Vec<(ShardId, RestoreItem)>;
 
 /// The assignment of a backup's contents to the target cluster's shards, from a first pass over the file.
-pub(super) struct Plan {
+pub(super) struct RestorePlan {
     pub(super) summary: Summary,
-    layout: Layout,
+    layout: RestoreLayout,
     /// The ID of the first restored session of each shard.
-    pub(super) first_sessions: Vec<Incarnation>,
+    pub(super) first_sessions: Vec<SessionId>,
 }
 
-struct Layout {
-    placement: Placement,
-    source: Placement,
+struct RestoreLayout {
+    placement: ShardMap,
+    source: ShardMap,
     /// The sessions, by their keys in the backup.
-    sessions: BTreeMap<Incarnation, PlannedSession>,
+    sessions: BTreeMap<SessionId, PlannedSession>,
     /// The number of sessions of each shard.
     homes: Vec<u64>,
     /// Whether a shared subscription's message was queued for a session that is not in the backup.
@@ -48,7 +48,7 @@ struct PlannedSession {
     /// The number of restored sessions that precede this one in its home shard.
     index: u64,
     consuming: ShardSet,
-    exchanges: Exchanges,
+    exchanges: Qos2Exchanges,
 }
 
 /// Checks a backup as a restore would. `on_progress` receives the number of bytes read.
@@ -56,19 +56,20 @@ struct PlannedSession {
 /// # Errors
 /// If the input is not a complete, intact backup that this build can read.
 pub fn verify(input: impl Read, on_progress: impl FnMut(u64)) -> Result<Summary, BackupError> {
-    Plan::new(Reader::new(input)?, Placement::new(1), on_progress).map(|plan| plan.summary)
+    RestorePlan::new(BackupReader::new(input)?, ShardMap::new(1), on_progress).map(|plan| plan.summary)
 }
 
-impl Plan {
+impl RestorePlan {
     /// Reads and checks the whole backup. `on_progress` receives the number of bytes read.
     pub(super) fn new(
-        mut reader: Reader<impl Read>,
-        placement: Placement,
+        mut reader: BackupReader<impl Read>,
+        placement: ShardMap,
         mut on_progress: impl FnMut(u64),
-    ) -> Result<Plan, BackupError> {
-        let source = Placement::new(reader.header().shards).with_key_levels(reader.header().key_levels);
+    ) -> Result<RestorePlan, BackupError> {
+        let source = ShardMap::new(reader.header().shards).with_key_levels(reader.header().key_levels);
         let homes = vec![0; placement.shards().into()];
-        let mut layout = Layout { placement, source, sessions: BTreeMap::new(), homes, has_orphans: false };
+        let mut layout =
+            RestoreLayout { placement, source, sessions: BTreeMap::new(), homes, has_orphans: false };
         let mut client_ids = BTreeSet::new();
         while let Some(records) = reader.next_records()? {
             for record in &records {
@@ -80,7 +81,7 @@ impl Plan {
             }
             on_progress(reader.bytes());
         }
-        Ok(Plan { summary: reader.into_summary(), layout, first_sessions: Vec::new() })
+        Ok(RestorePlan { summary: reader.into_summary(), layout, first_sessions: Vec::new() })
     }
 
     /// Whether queue positions, and the packet identifiers derived from them, are preserved. That requires
@@ -90,13 +91,13 @@ impl Plan {
     }
 
     /// Whether the backup has shared-subscription messages queued for a session that it does not contain.
-    /// [`Plan::activate`] must then also see the queued messages, to reassign them.
+    /// [`RestorePlan::activate`] must then also see the queued messages, to reassign them.
     pub(super) fn has_orphans(&self) -> bool {
         self.layout.has_orphans
     }
 
     /// Adds the items that store `record`, at Unix time `wall`.
-    pub(super) fn store(&self, record: Record, wall: WallTime, items: &mut Items) {
+    pub(super) fn store(&self, record: Record, wall: WallTime, items: &mut RestoreItems) {
         let placement = self.layout.placement;
         match record {
             Record::Session(session) => self.store_session(*session, items),
@@ -106,10 +107,10 @@ impl Plan {
                 );
             }
             Record::Queued { message, deliveries } => {
-                let renamed = |delivery: Delivery| {
-                    Some(Delivery { session: self.new_id(delivery.session)?, ..delivery })
+                let renamed = |delivery: DeliveryBackup| {
+                    Some(DeliveryBackup { session: self.new_id(delivery.session)?, ..delivery })
                 };
-                let deliveries: Vec<Delivery> = deliveries.into_iter().filter_map(renamed).collect();
+                let deliveries: Vec<DeliveryBackup> = deliveries.into_iter().filter_map(renamed).collect();
                 if !deliveries.is_empty() {
                     let (shard, message) =
                         (placement.topic_shard(&message.topic), with_lifetime(message, wall));
@@ -131,7 +132,7 @@ impl Plan {
 
     /// Adds the restore items for `record` that can append to queues, at once or when a timer fires. Send
     /// them only after all shards have stored the backup, so that restored messages come first.
-    pub(super) fn activate(&self, record: Record, wall: WallTime, items: &mut Items) {
+    pub(super) fn activate(&self, record: Record, wall: WallTime, items: &mut RestoreItems) {
         let placement = self.layout.placement;
         match record {
             Record::Session(backup) => {
@@ -157,7 +158,7 @@ impl Plan {
         }
     }
 
-    fn store_session(&self, backup: SessionBackup, items: &mut Items) {
+    fn store_session(&self, backup: SessionBackup, items: &mut RestoreItems) {
         let (Some(planned), Some(session)) = (self.layout.sessions.get(&backup.key), self.new_id(backup.key))
         else {
             return;
@@ -169,7 +170,7 @@ impl Plan {
             let (client_id, read_rules) = (backup.client_id.clone(), backup.read_rules.clone());
             items.push((
                 shard,
-                RestoreItem::Participant {
+                RestoreItem::SessionState {
                     session,
                     client_id,
                     routes: routes.cloned().collect(),
@@ -188,20 +189,20 @@ impl Plan {
 
     /// The ID in the target of the session with `key`. `None` if it is not in the backup: it was
     /// clean, or it began after the backup.
-    fn new_id(&self, key: Incarnation) -> Option<Incarnation> {
+    fn new_id(&self, key: SessionId) -> Option<SessionId> {
         let planned = self.layout.sessions.get(&key)?;
-        Some(Incarnation(self.first_sessions[usize::from(planned.home.0)].0.saturating_add(planned.index)))
+        Some(SessionId(self.first_sessions[usize::from(planned.home.0)].0.saturating_add(planned.index)))
     }
 }
 
-impl Layout {
+impl RestoreLayout {
     fn keeps_positions(&self) -> bool {
         self.source == self.placement || (self.source.shards(), self.placement.shards()) == (1, 1)
     }
 
     /// Whether another member of a shared subscription must take over `delivery`. A QoS 0 or 2 message
     /// that may have been sent must not go to another member. \[MQTT-4.8.2-5\]
-    fn is_orphan(&self, delivery: &Delivery) -> bool {
+    fn is_orphan(&self, delivery: &DeliveryBackup) -> bool {
         delivery.group.is_some()
             && !self.sessions.contains_key(&delivery.session)
             && (!delivery.maybe_sent || delivery.qos == QoS::AtLeastOnce)
@@ -258,7 +259,7 @@ impl Layout {
     /// Records that the client may hold the packet identifier of a QoS 2 delivery from the source's
     /// `shard`. Unless a queue of the target has that identifier at the same position, the client
     /// must be sent PUBREL for it, or it would discard a later message as a duplicate.
-    fn add_release(&mut self, session: Incarnation, shard: ShardId, position: Position) {
+    fn add_release(&mut self, session: SessionId, shard: ShardId, position: QueuePos) {
         let keeps_positions = self.keeps_positions();
         let Some(planned) = self.sessions.get_mut(&session) else { return };
         if keeps_positions {

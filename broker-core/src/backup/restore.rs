@@ -6,19 +6,19 @@
 //! 4. Start the timers and publish the wills, whose messages must follow the restored ones.
 //! 5. Let the shards accept clients.
 
-use super::cluster::{Cluster, Progress, describe, percent, retry};
+use super::cluster::{BackupCluster, BackupProgress, describe, percent, retry};
 use super::error::BackupError;
-use super::file::Reader;
-use super::load::{Loader, submit};
-use super::plan::Plan;
+use super::file::BackupReader;
+use super::load::{RestoreLoader, submit};
+use super::plan::RestorePlan;
 use super::summary::Summary;
-use crate::membership::Placement;
+use crate::membership::ShardMap;
 use crate::shard::admin::restore::{RestoreOp, RestoreProgress, RestoreStatus};
 use std::io::{Read, Seek, SeekFrom};
 
 /// The result of a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Restored {
+pub struct RestoreResult {
     /// The contents of the backup.
     pub summary: Summary,
     /// The target's number of shards.
@@ -28,7 +28,7 @@ pub struct Restored {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Pass {
+enum RestorePass {
     Store,
     Activate,
 }
@@ -39,17 +39,18 @@ enum Pass {
 /// If the backup is unusable, or the cluster has data or refuses the settings, in which case nothing has
 /// changed. If the cluster stays unavailable, it refuses clients until the restore is repeated.
 pub async fn restore(
-    cluster: &mut impl Cluster,
+    cluster: &mut impl BackupCluster,
     mut input: impl Read + Seek,
-) -> Result<Restored, BackupError> {
+) -> Result<RestoreResult, BackupError> {
     let total = input.seek(SeekFrom::End(0))?;
     input.rewind()?;
-    let reader = Reader::new(&mut input)?;
+    let reader = BackupReader::new(&mut input)?;
     let topology = describe(cluster).await?;
-    let placement = Placement::new(topology.shards).with_key_levels(topology.key_levels);
-    let on_progress =
-        |bytes| cluster.on_progress(Progress { step: "verifying", bytes, percent: percent(bytes, total) });
-    let mut plan = Plan::new(reader, placement, on_progress)?;
+    let placement = ShardMap::new(topology.shards).with_key_levels(topology.key_levels);
+    let on_progress = |bytes| {
+        cluster.on_progress(BackupProgress { step: "verifying", bytes, percent: percent(bytes, total) });
+    };
+    let mut plan = RestorePlan::new(reader, placement, on_progress)?;
     let backup = plan.summary.header.id;
 
     let progress = begin(cluster, placement, backup).await?;
@@ -69,10 +70,10 @@ pub async fn restore(
             }
             return Err(error.into());
         }
-        let mut loader = Loader::new(backup, &progress);
-        for pass in [Pass::Store, Pass::Activate] {
+        let mut loader = RestoreLoader::new(backup, &progress);
+        for pass in [RestorePass::Store, RestorePass::Activate] {
             input.rewind()?;
-            load(cluster, Reader::new(&mut input)?, &plan, pass, &mut loader).await?;
+            load(cluster, BackupReader::new(&mut input)?, &plan, pass, &mut loader).await?;
             loader.flush(cluster).await?;
         }
     }
@@ -81,13 +82,13 @@ pub async fn restore(
         status.progress.filter(|progress| progress.backup == backup).ok_or(BackupError::Refused(shard))?;
     }
     let is_resumed = progress.iter().any(|shard| shard.items > 0 || shard.is_finished);
-    Ok(Restored { summary: plan.summary, shards: placement.shards(), is_resumed })
+    Ok(RestoreResult { summary: plan.summary, shards: placement.shards(), is_resumed })
 }
 
 /// Makes all shards load `backup`, or none, and returns the progress of each.
 async fn begin(
-    cluster: &mut impl Cluster,
-    placement: Placement,
+    cluster: &mut impl BackupCluster,
+    placement: ShardMap,
     backup: u64,
 ) -> Result<Vec<RestoreProgress>, BackupError> {
     let own = |status: &RestoreStatus| status.progress.filter(|progress| progress.backup == backup);
@@ -130,33 +131,33 @@ fn obstacle(statuses: &[RestoreStatus], backup: u64) -> Option<BackupError> {
 }
 
 async fn load(
-    cluster: &mut impl Cluster,
-    mut reader: Reader<impl Read>,
-    plan: &Plan,
-    pass: Pass,
-    loader: &mut Loader,
+    cluster: &mut impl BackupCluster,
+    mut reader: BackupReader<impl Read>,
+    plan: &RestorePlan,
+    pass: RestorePass,
+    loader: &mut RestoreLoader,
 ) -> Result<(), BackupError> {
     if *reader.header() != plan.summary.header {
         return Err(reader.damaged("the file has changed during the restore"));
     }
-    let step = if pass == Pass::Store { "loading" } else { "starting timers" };
+    let step = if pass == RestorePass::Store { "loading" } else { "starting timers" };
     let mut items = Vec::new();
     while let Some(records) = reader.next_records()? {
         let wall = cluster.wall();
         for record in records {
             match pass {
-                Pass::Store => plan.store(record, wall, &mut items),
-                Pass::Activate if record.is_of_sessions() || plan.has_orphans() => {
+                RestorePass::Store => plan.store(record, wall, &mut items),
+                RestorePass::Activate if record.is_of_sessions() || plan.has_orphans() => {
                     plan.activate(record, wall, &mut items);
                 }
-                Pass::Activate => return Ok(()),
+                RestorePass::Activate => return Ok(()),
             }
             for (shard, item) in items.drain(..) {
                 loader.push(cluster, shard, item).await?;
             }
         }
         let bytes = reader.bytes();
-        cluster.on_progress(Progress { step, bytes, percent: percent(bytes, plan.summary.bytes) });
+        cluster.on_progress(BackupProgress { step, bytes, percent: percent(bytes, plan.summary.bytes) });
     }
     Ok(())
 }

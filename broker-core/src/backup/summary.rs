@@ -10,7 +10,7 @@ pub type SettingsEntries = Vec<(String, Bytes)>;
 
 /// The identity and origin of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Header {
+pub struct BackupHeader {
     /// A random number, by which a target recognizes a repeated restore.
     pub id: u64,
     /// The Unix time at which the backup began.
@@ -27,7 +27,7 @@ pub struct Header {
 
 /// The totals of a backup's records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Counts {
+pub struct BackupCounts {
     /// Durable sessions.
     pub sessions: u64,
     /// Their subscriptions.
@@ -48,18 +48,18 @@ pub struct Counts {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
     /// Its identity and origin.
-    pub header: Header,
+    pub header: BackupHeader,
     /// Its users, access rules and other settings.
     pub settings: SettingsEntries,
     /// The totals of its records.
-    pub counts: Counts,
+    pub counts: BackupCounts,
     /// Human-readable warnings about data that is missing or may be stale.
     pub warnings: Vec<String>,
     /// The size of the file.
     pub bytes: u64,
 }
 
-impl Counts {
+impl BackupCounts {
     pub(super) fn add(&mut self, record: &Record) {
         match record {
             Record::Session(session) => {

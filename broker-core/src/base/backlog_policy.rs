@@ -96,7 +96,11 @@ impl BacklogOptions {
 
     /// The policy to use after `current`. Once enforced, the queue limits are lifted only at twice the margins
     /// (hysteresis).
-    pub(crate) fn policy_for(&self, headroom: Headroom, current: Option<BacklogPolicy>) -> BacklogPolicy {
+    pub(crate) fn policy_for(
+        &self,
+        headroom: BacklogHeadroom,
+        current: Option<BacklogPolicy>,
+    ) -> BacklogPolicy {
         let factor = if current.is_some_and(|current| !current.is_unlimited) { 2 } else { 1 };
         let is_ample = headroom.disk_bytes >= factor * self.margin_bytes
             && headroom.memory_bytes >= factor * self.memory_margin_bytes();
@@ -106,7 +110,7 @@ impl BacklogOptions {
 
 /// The resources that are left for queues to grow.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Headroom {
+pub(crate) struct BacklogHeadroom {
     /// The disk space for new messages.
     pub(crate) disk_bytes: u64,
     /// The unused part of the memory budget.

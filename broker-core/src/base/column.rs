@@ -58,7 +58,7 @@ impl PackedInts {
 
 /// Integers with a small range, or with few distinct values. The variant order is part of the on-disk format.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Column {
+pub(crate) enum PackedColumn {
     Constant(u64),
     /// The lowest value, and each value's distance from it.
     FrameOfReference(Rc<(u64, PackedInts)>),
@@ -66,11 +66,11 @@ pub(crate) enum Column {
     Dictionary(Rc<(PackedInts, PackedInts)>),
 }
 
-impl Column {
+impl PackedColumn {
     /// Chooses the smallest encoding.
     pub(crate) fn new(values: &[u64]) -> Self {
         if values.windows(2).all(|pair| pair[0] == pair[1]) {
-            return Column::Constant(values.first().copied().unwrap_or(0));
+            return PackedColumn::Constant(values.first().copied().unwrap_or(0));
         }
         let mut distinct = values.to_vec();
         distinct.sort_unstable();
@@ -80,26 +80,28 @@ impl Column {
         let saved_bits = usize::from(range_width - index_width) * values.len();
         if saved_bits <= usize::from(width_of(max)) * distinct.len() {
             let distances = PackedInts::new(range_width, values.iter().map(|value| value - min));
-            return Column::FrameOfReference(Rc::new((min, distances)));
+            return PackedColumn::FrameOfReference(Rc::new((min, distances)));
         }
         let indexes = values.iter().map(|value| distinct.partition_point(|other| other < value) as u64);
         let indexes = PackedInts::new(index_width, indexes);
-        Column::Dictionary(Rc::new((PackedInts::new(width_of(max), distinct.into_iter()), indexes)))
+        PackedColumn::Dictionary(Rc::new((PackedInts::new(width_of(max), distinct.into_iter()), indexes)))
     }
 
     pub(crate) fn get(&self, index: usize) -> u64 {
         match self {
-            Column::Constant(value) => *value,
-            Column::FrameOfReference(parts) => parts.0.wrapping_add(parts.1.get(index)),
-            Column::Dictionary(parts) => parts.0.get(parts.1.get(index) as u32 as usize),
+            PackedColumn::Constant(value) => *value,
+            PackedColumn::FrameOfReference(parts) => parts.0.wrapping_add(parts.1.get(index)),
+            PackedColumn::Dictionary(parts) => parts.0.get(parts.1.get(index) as u32 as usize),
         }
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
         match self {
-            Column::Constant(_) => 0,
-            Column::FrameOfReference(parts) => 2 * ALLOCATION_BYTES + parts.1.heap_bytes(),
-            Column::Dictionary(parts) => 2 * ALLOCATION_BYTES + parts.0.heap_bytes() + parts.1.heap_bytes(),
+            PackedColumn::Constant(_) => 0,
+            PackedColumn::FrameOfReference(parts) => 2 * ALLOCATION_BYTES + parts.1.heap_bytes(),
+            PackedColumn::Dictionary(parts) => {
+                2 * ALLOCATION_BYTES + parts.0.heap_bytes() + parts.1.heap_bytes()
+            }
         }
     }
 }
@@ -108,15 +110,15 @@ impl Column {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum DeltaColumn {
     Linear { first: u64, step: u64 },
-    Irregular(Rc<Deltas>),
+    Irregular(Rc<PackedDeltas>),
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Deltas {
+pub(crate) struct PackedDeltas {
     /// Every [`CHECKPOINT_INTERVAL`]th value.
     checkpoints: Box<[u64]>,
     /// The difference from each value to the next, plus `bias`, which makes the lowest difference 0.
-    steps: Column,
+    steps: PackedColumn,
     bias: i64,
 }
 
@@ -128,9 +130,9 @@ impl DeltaColumn {
             return DeltaColumn::Linear { first, step };
         }
         let bias = steps().map(u64::cast_signed).min().unwrap_or(0).wrapping_neg();
-        DeltaColumn::Irregular(Rc::new(Deltas {
+        DeltaColumn::Irregular(Rc::new(PackedDeltas {
             checkpoints: values.iter().copied().step_by(CHECKPOINT_INTERVAL).collect(),
-            steps: Column::new(&steps().map(|step| step.wrapping_add_signed(bias)).collect::<Vec<_>>()),
+            steps: PackedColumn::new(&steps().map(|step| step.wrapping_add_signed(bias)).collect::<Vec<_>>()),
             bias,
         }))
     }
@@ -197,7 +199,7 @@ fn width_of(value: u64) -> u8 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Column, DeltaColumn, PackedInts};
+    use super::{DeltaColumn, PackedColumn, PackedInts};
     use proptest::prelude::{Strategy, any, prop, prop_assert, prop_assert_eq, proptest};
 
     /// Lists with any width of values, and with few or many distinct values.
@@ -211,7 +213,7 @@ mod tests {
     proptest! {
         #[test]
         fn columns_return_their_values(values in lists(), from in 0..300_usize) {
-            let (column, deltas) = (Column::new(&values), DeltaColumn::new(&values));
+            let (column, deltas) = (PackedColumn::new(&values), DeltaColumn::new(&values));
             prop_assert!((0..values.len()).map(|index| column.get(index)).eq(values.iter().copied()));
             prop_assert!(deltas.range(from, values.len()).eq(values.iter().copied().enumerate().skip(from)));
         }
@@ -241,6 +243,6 @@ mod tests {
     fn one_outlier_does_not_widen_all_values() {
         let mut sizes = vec![20; 8_000];
         sizes[7] = 5_000_000;
-        assert!(Column::new(&sizes).heap_bytes() < 1_200);
+        assert!(PackedColumn::new(&sizes).heap_bytes() < 1_200);
     }
 }

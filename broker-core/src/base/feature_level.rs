@@ -63,8 +63,9 @@ impl FeatureLevel {
 
     /// Messages carry their arrival time, and can be queued with QoS 0.
     pub(crate) const ANNOTATIONS: FeatureLevel = FeatureLevel::FOURTH;
-    /// A shard's queue for a gateway's clean sessions (hub queue) applies backpressure instead of dropping.
-    pub(crate) const LOSSLESS_HUB_QUEUES: FeatureLevel = FeatureLevel::FOURTH;
+    /// A shard's queue for a gateway's clean sessions (clean-session queue) applies backpressure instead of
+    /// dropping.
+    pub(crate) const LOSSLESS_CLEAN_QUEUES: FeatureLevel = FeatureLevel::FOURTH;
     /// The long queue of an ended session is freed incrementally instead of all at once.
     pub(crate) const RETIRED_QUEUES: FeatureLevel = FeatureLevel::FOURTH;
     /// A retained will message that is published late does not replace a newer retained message.

@@ -86,14 +86,14 @@ impl std::error::Error for FormatError {}
 
 /// Serializes `value` and appends it to `out`.
 pub(crate) fn append<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
-    postcard::serialize_with_flavor(value, VecFlavor(out)).expect("encoding into memory does not fail");
+    postcard::serialize_with_flavor(value, PostcardBuffer(out)).expect("encoding into memory does not fail");
 }
 
 /// A postcard output buffer optimized for short writes. Postcard's own flavors call `memcpy` for
 /// every integer, although most are one byte long.
-struct VecFlavor<'a>(&'a mut Vec<u8>);
+struct PostcardBuffer<'a>(&'a mut Vec<u8>);
 
-impl Flavor for VecFlavor<'_> {
+impl Flavor for PostcardBuffer<'_> {
     type Output = ();
 
     #[inline]
@@ -163,9 +163,9 @@ thread_local! {
 /// Packs small encoded values into shared blocks, which saves their allocations. A value keeps its block
 /// alive, so the values of one arena should be dropped roughly in order.
 #[derive(Debug, Default)]
-pub(crate) struct Arena(BytesMut);
+pub(crate) struct ByteArena(BytesMut);
 
-impl Arena {
+impl ByteArena {
     const BLOCK_BYTES: usize = 4 << 10;
 
     /// Like [`encode`].
@@ -185,7 +185,7 @@ impl Arena {
     }
 }
 
-fn encode_with_prefix<T: Serialize>(prefix: &[u8], value: &T, arena: Option<&mut Arena>) -> Bytes {
+fn encode_with_prefix<T: Serialize>(prefix: &[u8], value: &T, arena: Option<&mut ByteArena>) -> Bytes {
     let mut written = SCRATCH.take();
     prefix.iter().for_each(|byte| written.push(*byte));
     append(value, &mut written);
@@ -216,9 +216,9 @@ pub(crate) fn sharing<T>(source: &Bytes, decode: impl FnOnce() -> T) -> T {
 
 /// Deserializes a bytes field, without copying where possible. See [`sharing`].
 pub(crate) fn shared<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
-    struct Read;
+    struct BytesVisitor;
 
-    impl<'de> Visitor<'de> for Read {
+    impl<'de> Visitor<'de> for BytesVisitor {
         type Value = Bytes;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -241,7 +241,7 @@ pub(crate) fn shared<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes
         }
     }
 
-    deserializer.deserialize_bytes(Read)
+    deserializer.deserialize_bytes(BytesVisitor)
 }
 
 #[cfg(test)]

@@ -57,7 +57,7 @@ number! {
 }
 number! {
     /// The position of an entry in a shard's log of entries. The first entry has index 1.
-    Index(u64)
+    LogIndex(u64)
 }
 number! {
     /// A Raft term of a shard's log. Each term has at most one leader. The first term is 1.
@@ -70,27 +70,27 @@ number! {
 number! {
     /// The sequence number of a message in one session's or gateway's queue. The first message of a
     /// queue has position 0.
-    Position(u64)
+    QueuePos(u64)
 }
 number! {
-    /// The unique ID of a session. A client identifier gets a new incarnation each time its session
-    /// is created anew, and an incarnation is never reused anywhere in the cluster.
-    Incarnation(u64)
+    /// The unique ID of a session. A client identifier gets a new session ID each time its session
+    /// is created anew, and a session ID is never reused anywhere in the cluster.
+    SessionId(u64)
 }
 number! {
     /// A fencing token, incremented each time a connection attaches to a session. Requests with a
     /// lower epoch are rejected.
-    Epoch(u64)
+    SessionEpoch(u64)
 }
 
-impl Incarnation {
+impl SessionId {
     /// The bit position of the shard ID. The lower bits count that shard's sessions.
     const SHARD_SHIFT: u32 = 48;
 
-    /// The first incarnation of `shard`. The shard ID is in the upper bits, so incarnations are
+    /// The first session ID of `shard`. The shard ID is in the upper bits, so session IDs are
     /// unique across shards and identify their shard.
     pub fn first_of(shard: ShardId) -> Self {
-        Incarnation(u64::from(shard.0) << Self::SHARD_SHIFT).next()
+        SessionId(u64::from(shard.0) << Self::SHARD_SHIFT).next()
     }
 
     /// The shard that holds the session.
@@ -138,13 +138,13 @@ pub const ARCHIVE_STOPPED_PREFIX: &str = "archive-stopped/";
 
 #[cfg(test)]
 mod tests {
-    use super::{Incarnation, ShardId};
+    use super::{SessionId, ShardId};
 
     #[test]
     fn incarnation_identifies_its_shard() {
-        assert_eq!(Incarnation::first_of(ShardId(0)), Incarnation(1));
+        assert_eq!(SessionId::first_of(ShardId(0)), SessionId(1));
         for shard in [0, 1, 63, u16::MAX] {
-            let first = Incarnation::first_of(ShardId(shard));
+            let first = SessionId::first_of(ShardId(shard));
             assert_eq!((first.shard(), first.next().shard()), (ShardId(shard), ShardId(shard)));
         }
     }

@@ -13,15 +13,15 @@ const SLOTS: usize = 2_048;
 /// Longer strings are not cached, which bounds the memory of the cache.
 const TEXT_BYTES_MAX: usize = 128;
 
-struct Slot {
+struct InternerSlot {
     /// The hash of the last string that missed this slot.
     candidate: u64,
     text: Option<ByteString>,
 }
 
 thread_local! {
-    static CACHE: RefCell<[Slot; SLOTS]> =
-        const { RefCell::new([const { Slot { candidate: 0, text: None } }; SLOTS]) };
+    static CACHE: RefCell<[InternerSlot; SLOTS]> =
+        const { RefCell::new([const { InternerSlot { candidate: 0, text: None } }; SLOTS]) };
 }
 
 /// Returns a string that is equal to `bytes` and does not share their buffer. `None` for invalid UTF-8.
@@ -56,9 +56,9 @@ fn hash(bytes: &[u8]) -> u64 {
 
 /// Deserializes a string field with [`intern`].
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ByteString, D::Error> {
-    struct Interned;
+    struct InternedVisitor;
 
-    impl Visitor<'_> for Interned {
+    impl Visitor<'_> for InternedVisitor {
         type Value = ByteString;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -76,9 +76,9 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
 
     // Postcard encodes strings and bytes alike.
     if deserializer.is_human_readable() {
-        deserializer.deserialize_str(Interned)
+        deserializer.deserialize_str(InternedVisitor)
     } else {
-        deserializer.deserialize_bytes(Interned)
+        deserializer.deserialize_bytes(InternedVisitor)
     }
 }
 

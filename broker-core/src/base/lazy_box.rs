@@ -6,7 +6,7 @@ use std::fmt;
 use std::ops::{Deref, DerefMut};
 
 /// A type with a static empty value, which all unallocated boxes can share.
-pub trait Empty: Default + 'static {
+pub trait StaticEmpty: Default + 'static {
     /// The shared empty value.
     const NOTHING: &'static Self;
 }
@@ -24,7 +24,7 @@ impl<T> LazyBox<T> {
     }
 }
 
-impl<T: Empty> LazyBox<T> {
+impl<T: StaticEmpty> LazyBox<T> {
     /// Boxes `value`, always allocating.
     pub(crate) fn new(value: T) -> Self {
         LazyBox(Some(Box::new(value)))
@@ -45,28 +45,28 @@ impl<T: Empty> LazyBox<T> {
 }
 
 /// Formats the inner value.
-impl<T: Empty + fmt::Debug> fmt::Debug for LazyBox<T> {
+impl<T: StaticEmpty + fmt::Debug> fmt::Debug for LazyBox<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         (**self).fmt(f)
     }
 }
 
-impl<T: Empty + PartialEq> PartialEq for LazyBox<T> {
+impl<T: StaticEmpty + PartialEq> PartialEq for LazyBox<T> {
     fn eq(&self, other: &Self) -> bool {
         **self == **other
     }
 }
 
-impl<T: Empty + Eq> Eq for LazyBox<T> {}
+impl<T: StaticEmpty + Eq> Eq for LazyBox<T> {}
 
 /// Serializes as the inner value.
-impl<T: Empty + Serialize> Serialize for LazyBox<T> {
+impl<T: StaticEmpty + Serialize> Serialize for LazyBox<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         (**self).serialize(serializer)
     }
 }
 
-impl<'de, T: Empty + PartialEq + Deserialize<'de>> Deserialize<'de> for LazyBox<T> {
+impl<'de, T: StaticEmpty + PartialEq + Deserialize<'de>> Deserialize<'de> for LazyBox<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         T::deserialize(deserializer).map(LazyBox::of)
     }
@@ -78,7 +78,7 @@ impl<T> Default for LazyBox<T> {
     }
 }
 
-impl<T: Empty> Deref for LazyBox<T> {
+impl<T: StaticEmpty> Deref for LazyBox<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -86,25 +86,25 @@ impl<T: Empty> Deref for LazyBox<T> {
     }
 }
 
-impl<T: Empty> DerefMut for LazyBox<T> {
+impl<T: StaticEmpty> DerefMut for LazyBox<T> {
     fn deref_mut(&mut self) -> &mut T {
         self.0.get_or_insert_default()
     }
 }
 
-impl<T: 'static> Empty for Vec<T> {
+impl<T: 'static> StaticEmpty for Vec<T> {
     const NOTHING: &'static Self = &Vec::new();
 }
 
-impl<T: 'static> Empty for VecDeque<T> {
+impl<T: 'static> StaticEmpty for VecDeque<T> {
     const NOTHING: &'static Self = &VecDeque::new();
 }
 
-impl<T: Ord + 'static> Empty for BTreeSet<T> {
+impl<T: Ord + 'static> StaticEmpty for BTreeSet<T> {
     const NOTHING: &'static Self = &BTreeSet::new();
 }
 
-impl<K: Ord + 'static, V: 'static> Empty for BTreeMap<K, V> {
+impl<K: Ord + 'static, V: 'static> StaticEmpty for BTreeMap<K, V> {
     const NOTHING: &'static Self = &BTreeMap::new();
 }
 

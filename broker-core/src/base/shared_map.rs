@@ -9,7 +9,7 @@
 
 mod pointer;
 
-pub use pointer::{Atomic, Local, Pointer};
+pub use pointer::{ArcPointer, PointerKind, RcPointer};
 
 use serde::de::{MapAccess, Visitor};
 use serde::ser::SerializeMap as _;
@@ -28,25 +28,25 @@ const WIDTH_MIN: usize = WIDTH_MAX / 4;
 
 /// A copy-on-write ordered map. Clones share all unmodified nodes.
 #[derive(Clone)]
-pub struct SharedMap<K, V, P: Pointer = Local> {
-    root: Link<K, V, P>,
+pub struct SharedMap<K, V, P: PointerKind = RcPointer> {
+    root: NodePointer<K, V, P>,
     len: usize,
 }
 
 /// A [`SharedMap`] that threads can share.
-pub type SyncMap<K, V> = SharedMap<K, V, Atomic>;
+pub type SyncMap<K, V> = SharedMap<K, V, ArcPointer>;
 
 /// A B-tree node. All leaves are at the same depth.
 #[derive(Clone)]
-enum MapNode<K, V, P: Pointer = Local> {
+enum MapNode<K, V, P: PointerKind = RcPointer> {
     Leaf(Vec<(K, V)>),
     /// Children, each with a separator key that is greater than all keys of the previous child and
     /// at most the child's own smallest key. The first child's separator is ignored.
-    Inner(Vec<Child<K, V, P>>),
+    Inner(Vec<ChildEntry<K, V, P>>),
 }
 
-type Link<K, V, P> = <P as Pointer>::To<MapNode<K, V, P>>;
-type Child<K, V, P> = (K, Link<K, V, P>);
+type NodePointer<K, V, P> = <P as PointerKind>::To<MapNode<K, V, P>>;
+type ChildEntry<K, V, P> = (K, NodePointer<K, V, P>);
 
 impl<K, V> SharedMap<K, V> {
     /// An empty map.
@@ -56,12 +56,12 @@ impl<K, V> SharedMap<K, V> {
 
     /// Returns a cursor over the current entries. It does not borrow the map and does not see later
     /// changes.
-    pub(crate) fn walk(&self) -> Walk<K, V> {
-        Walk { path: vec![(self.root.clone(), 0)] }
+    pub(crate) fn walk(&self) -> MapCursor<K, V> {
+        MapCursor { path: vec![(self.root.clone(), 0)] }
     }
 }
 
-impl<K, V, P: Pointer> SharedMap<K, V, P> {
+impl<K, V, P: PointerKind> SharedMap<K, V, P> {
     /// The number of entries.
     pub fn len(&self) -> usize {
         self.len
@@ -156,7 +156,7 @@ impl<K, V, P: Pointer> SharedMap<K, V, P> {
     }
 }
 
-impl<K: Ord, V, P: Pointer> SharedMap<K, V, P> {
+impl<K: Ord, V, P: PointerKind> SharedMap<K, V, P> {
     /// The value of a key.
     pub(crate) fn get(&self, key: &K) -> Option<&V> {
         self.find(|other| other.cmp(key))
@@ -168,7 +168,7 @@ impl<K: Ord, V, P: Pointer> SharedMap<K, V, P> {
     }
 }
 
-impl<K: Ord + Clone, V: Clone, P: Pointer> SharedMap<K, V, P> {
+impl<K: Ord + Clone, V: Clone, P: PointerKind> SharedMap<K, V, P> {
     /// A mutable reference to the value of `key`.
     pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let mut node = P::make_mut(&mut self.root);
@@ -277,11 +277,11 @@ fn child_index<K, T>(children: &[(K, T)], order: &impl Fn(&K) -> Ordering) -> us
 }
 
 /// Inserts into a subtree. Returns the previous value, and the new right sibling if the node split.
-fn insert<K: Ord + Clone, V: Clone, P: Pointer>(
-    node: &mut Link<K, V, P>,
+fn insert<K: Ord + Clone, V: Clone, P: PointerKind>(
+    node: &mut NodePointer<K, V, P>,
     key: K,
     value: V,
-) -> (Option<V>, Option<Child<K, V, P>>) {
+) -> (Option<V>, Option<ChildEntry<K, V, P>>) {
     match P::make_mut(node) {
         MapNode::Leaf(entries) => match entries.binary_search_by(|(other, _)| other.cmp(&key)) {
             Ok(index) => (Some(mem::replace(&mut entries[index].1, value)), None),
@@ -320,7 +320,7 @@ fn insert_at<T>(items: &mut Vec<T>, index: usize, item: T) -> Option<Vec<T>> {
 }
 
 /// Removes `key` from a subtree. This may leave the node empty.
-fn remove<K: Ord + Clone, V: Clone, P: Pointer>(node: &mut Link<K, V, P>, key: &K) -> Option<V> {
+fn remove<K: Ord + Clone, V: Clone, P: PointerKind>(node: &mut NodePointer<K, V, P>, key: &K) -> Option<V> {
     match P::make_mut(node) {
         MapNode::Leaf(entries) => {
             let index = entries.binary_search_by(|(other, _)| other.cmp(key)).ok()?;
@@ -341,7 +341,10 @@ fn remove<K: Ord + Clone, V: Clone, P: Pointer>(node: &mut Link<K, V, P>, key: &
 
 /// Merges the child at `index` with its right sibling, if there is one and the merged node would be
 /// at most three quarters full.
-fn merge_with_next<K: Clone, V: Clone, P: Pointer>(children: &mut Vec<Child<K, V, P>>, index: usize) {
+fn merge_with_next<K: Clone, V: Clone, P: PointerKind>(
+    children: &mut Vec<ChildEntry<K, V, P>>,
+    index: usize,
+) {
     let [(_, left), (_, right), ..] = &children[index..] else { return };
     if left.width() + right.width() > WIDTH_MAX * 3 / 4 {
         return;
@@ -359,7 +362,7 @@ fn merge_with_next<K: Clone, V: Clone, P: Pointer>(children: &mut Vec<Child<K, V
     }
 }
 
-impl<K, V, P: Pointer> MapNode<K, V, P> {
+impl<K, V, P: PointerKind> MapNode<K, V, P> {
     fn width(&self) -> usize {
         match self {
             MapNode::Leaf(entries) => entries.len(),
@@ -369,13 +372,13 @@ impl<K, V, P: Pointer> MapNode<K, V, P> {
 }
 
 /// An iterator over the entries in key order.
-pub struct Iter<'m, K, V, P: Pointer = Local> {
+pub struct Iter<'m, K, V, P: PointerKind = RcPointer> {
     /// For each ancestor of the current leaf, the children that are still to be visited.
-    ancestors: Vec<slice::Iter<'m, Child<K, V, P>>>,
+    ancestors: Vec<slice::Iter<'m, ChildEntry<K, V, P>>>,
     leaf: slice::Iter<'m, (K, V)>,
 }
 
-impl<'m, K, V, P: Pointer> Iter<'m, K, V, P> {
+impl<'m, K, V, P: PointerKind> Iter<'m, K, V, P> {
     /// Descends to the leftmost leaf of `node`.
     fn descend(&mut self, mut node: &'m MapNode<K, V, P>) {
         loop {
@@ -392,7 +395,7 @@ impl<'m, K, V, P: Pointer> Iter<'m, K, V, P> {
     }
 }
 
-impl<'m, K, V, P: Pointer> Iterator for Iter<'m, K, V, P> {
+impl<'m, K, V, P: PointerKind> Iterator for Iter<'m, K, V, P> {
     type Item = (&'m K, &'m V);
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -409,12 +412,12 @@ impl<'m, K, V, P: Pointer> Iterator for Iter<'m, K, V, P> {
 }
 
 /// A cursor over a point-in-time view of a map. See [`SharedMap::walk`].
-pub(crate) struct Walk<K, V> {
+pub(crate) struct MapCursor<K, V> {
     /// The path from the root: each node, with the index of its next entry or child.
     path: Vec<(Rc<MapNode<K, V>>, usize)>,
 }
 
-impl<K, V> Walk<K, V> {
+impl<K, V> MapCursor<K, V> {
     /// Calls `visit` with the next entry. Returns `None` at the end.
     pub(crate) fn next<T>(&mut self, visit: impl FnOnce(&K, &V) -> T) -> Option<T> {
         loop {
@@ -436,27 +439,27 @@ impl<K, V> Walk<K, V> {
     }
 }
 
-impl<K, V, P: Pointer> Default for SharedMap<K, V, P> {
+impl<K, V, P: PointerKind> Default for SharedMap<K, V, P> {
     fn default() -> Self {
         SharedMap { root: P::allocate(MapNode::Leaf(Vec::new())), len: 0 }
     }
 }
 
-impl<K: fmt::Debug, V: fmt::Debug, P: Pointer> fmt::Debug for SharedMap<K, V, P> {
+impl<K: fmt::Debug, V: fmt::Debug, P: PointerKind> fmt::Debug for SharedMap<K, V, P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.iter()).finish()
     }
 }
 
-impl<K: PartialEq, V: PartialEq, P: Pointer> PartialEq for SharedMap<K, V, P> {
+impl<K: PartialEq, V: PartialEq, P: PointerKind> PartialEq for SharedMap<K, V, P> {
     fn eq(&self, other: &Self) -> bool {
         self.len == other.len && self.iter().eq(other.iter())
     }
 }
 
-impl<K: Eq, V: Eq, P: Pointer> Eq for SharedMap<K, V, P> {}
+impl<K: Eq, V: Eq, P: PointerKind> Eq for SharedMap<K, V, P> {}
 
-impl<K: Ord + Clone, V: Clone, P: Pointer> FromIterator<(K, V)> for SharedMap<K, V, P> {
+impl<K: Ord + Clone, V: Clone, P: PointerKind> FromIterator<(K, V)> for SharedMap<K, V, P> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
         let mut map = SharedMap::default();
         entries.into_iter().for_each(|(key, value)| drop(map.insert(key, value)));
@@ -465,7 +468,7 @@ impl<K: Ord + Clone, V: Clone, P: Pointer> FromIterator<(K, V)> for SharedMap<K,
 }
 
 /// Serializes like a standard map.
-impl<K: Serialize, V: Serialize, P: Pointer> Serialize for SharedMap<K, V, P> {
+impl<K: Serialize, V: Serialize, P: PointerKind> Serialize for SharedMap<K, V, P> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(Some(self.len))?;
         self.iter().try_for_each(|(key, value)| map.serialize_entry(key, value))?;
@@ -473,14 +476,14 @@ impl<K: Serialize, V: Serialize, P: Pointer> Serialize for SharedMap<K, V, P> {
     }
 }
 
-impl<'de, K: Deserialize<'de> + Ord + Clone, V: Deserialize<'de> + Clone, P: Pointer> Deserialize<'de>
+impl<'de, K: Deserialize<'de> + Ord + Clone, V: Deserialize<'de> + Clone, P: PointerKind> Deserialize<'de>
     for SharedMap<K, V, P>
 {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Read<K, V, P>(PhantomData<(K, V, P)>);
+        struct MapVisitor<K, V, P>(PhantomData<(K, V, P)>);
 
-        impl<'de, K: Deserialize<'de> + Ord + Clone, V: Deserialize<'de> + Clone, P: Pointer> Visitor<'de>
-            for Read<K, V, P>
+        impl<'de, K: Deserialize<'de> + Ord + Clone, V: Deserialize<'de> + Clone, P: PointerKind> Visitor<'de>
+            for MapVisitor<K, V, P>
         {
             type Value = SharedMap<K, V, P>;
 
@@ -497,7 +500,7 @@ impl<'de, K: Deserialize<'de> + Ord + Clone, V: Deserialize<'de> + Clone, P: Poi
             }
         }
 
-        deserializer.deserialize_map(Read(PhantomData))
+        deserializer.deserialize_map(MapVisitor(PhantomData))
     }
 }
 

@@ -4,7 +4,7 @@
 //! Items are stored in reference-counted blocks. A clone shares the blocks, and a mutation first
 //! copies the affected block if it is shared.
 
-use super::shared_map::{Local, Pointer as _};
+use super::shared_map::{PointerKind as _, RcPointer};
 use serde::de::{SeqAccess, Visitor};
 use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -70,7 +70,7 @@ impl<T: Clone> SharedQueue<T> {
     /// Adds an item at the back.
     pub(crate) fn push_back(&mut self, item: T) {
         match self.blocks.back_mut().filter(|block| block.len() < BLOCK) {
-            Some(block) => Local::make_mut(block).push_back(item),
+            Some(block) => RcPointer::make_mut(block).push_back(item),
             None => self.blocks.push_back(Rc::new(VecDeque::from([item]))),
         }
         self.len += 1;
@@ -78,7 +78,7 @@ impl<T: Clone> SharedQueue<T> {
 
     /// Removes and returns the item at the front.
     pub(crate) fn pop_front(&mut self) -> Option<T> {
-        let block = Local::make_mut(self.blocks.front_mut()?);
+        let block = RcPointer::make_mut(self.blocks.front_mut()?);
         let item = block.pop_front();
         if block.is_empty() {
             self.blocks.pop_front();
@@ -95,7 +95,7 @@ impl<T: Clone> SharedQueue<T> {
     /// A mutable reference to the item at `index`.
     pub(crate) fn get_mut(&mut self, index: usize) -> Option<&mut T> {
         let (block, offset) = self.locate(index);
-        Local::make_mut(self.blocks.get_mut(block)?).get_mut(offset)
+        RcPointer::make_mut(self.blocks.get_mut(block)?).get_mut(offset)
     }
 }
 
@@ -128,9 +128,9 @@ impl<T: Serialize> Serialize for SharedQueue<T> {
 
 impl<'de, T: Deserialize<'de> + Clone> Deserialize<'de> for SharedQueue<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Read<T>(PhantomData<T>);
+        struct QueueVisitor<T>(PhantomData<T>);
 
-        impl<'de, T: Deserialize<'de> + Clone> Visitor<'de> for Read<T> {
+        impl<'de, T: Deserialize<'de> + Clone> Visitor<'de> for QueueVisitor<T> {
             type Value = SharedQueue<T>;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -146,7 +146,7 @@ impl<'de, T: Deserialize<'de> + Clone> Deserialize<'de> for SharedQueue<T> {
             }
         }
 
-        deserializer.deserialize_seq(Read(PhantomData))
+        deserializer.deserialize_seq(QueueVisitor(PhantomData))
     }
 }
 

@@ -1,25 +1,25 @@
-//! Reads the sections of a snapshot item by item, within a [`Budget`]. Each method reverses the encoder's
+//! Reads the sections of a snapshot item by item, within a [`StepBudget`]. Each method reverses the encoder's
 //! method for the same kind of section, and returns `None` if the bytes are malformed.
 
+use super::incremental::{ITEM_WORK, StepBudget};
 use super::shared_map::SharedMap;
 use super::shared_queue::SharedQueue;
-use super::stepwise::{Budget, ITEM_WORK};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
-/// The number of copied bytes that are charged as one unit of the step's [`Budget`].
+/// The number of copied bytes that are charged as one unit of the step's [`StepBudget`].
 const COPIED_BYTES_PER_WORK: usize = 16;
 
 /// A position in a snapshot.
 pub(crate) struct SnapshotReader {
     bytes: Vec<u8>,
     position: usize,
-    pub(crate) budget: Budget,
+    pub(crate) budget: StepBudget,
 }
 
 impl SnapshotReader {
     /// Joins the chunks, because an item can span several of them.
-    pub(crate) async fn new(chunks: Vec<Bytes>, budget: Budget) -> Self {
+    pub(crate) async fn new(chunks: Vec<Bytes>, budget: StepBudget) -> Self {
         let mut bytes = Vec::with_capacity(chunks.iter().map(Bytes::len).sum());
         for chunk in chunks {
             bytes.extend_from_slice(&chunk);

@@ -21,7 +21,7 @@ pub struct BridgeConfig {
     /// The addresses of the remote broker, in order of preference. At least one.
     pub addresses: Vec<String>,
     /// The protocol towards the remote broker.
-    pub protocol: Protocol,
+    pub protocol: BridgeProtocol,
     /// The client identifier at the remote broker. By default it is derived from the name and the site.
     pub client_id: Option<ByteString>,
     /// The user name at the remote broker.
@@ -58,7 +58,7 @@ impl BridgeConfig {
         BridgeConfig {
             name,
             addresses,
-            protocol: Protocol::V5,
+            protocol: BridgeProtocol::V5,
             client_id: None,
             user: None,
             outgoing: Vec::new(),
@@ -92,7 +92,7 @@ impl BridgeConfig {
 
 /// An MQTT version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Protocol {
+pub enum BridgeProtocol {
     /// MQTT 3.1.
     V31,
     /// MQTT 3.1.1.
@@ -101,19 +101,19 @@ pub enum Protocol {
     V5,
 }
 
-impl Protocol {
+impl BridgeProtocol {
     pub(super) fn version(self) -> Version {
         match self {
-            Protocol::V31 | Protocol::V311 => Version::V3,
-            Protocol::V5 => Version::V5,
+            BridgeProtocol::V31 | BridgeProtocol::V311 => Version::V3,
+            BridgeProtocol::V5 => Version::V5,
         }
     }
 
     /// The protocol level in CONNECT.
     pub(super) fn level(self) -> u8 {
         match self {
-            Protocol::V31 => 3,
-            Protocol::V311 | Protocol::V5 => self.version().level(),
+            BridgeProtocol::V31 => 3,
+            BridgeProtocol::V311 | BridgeProtocol::V5 => self.version().level(),
         }
     }
 }

@@ -4,17 +4,17 @@
 //! steps can store it twice, but cannot lose it. If the store is full, the message is
 //! [postponed](super::postponed).
 
-use super::context::Context;
+use super::context::BridgeContext;
 use super::local::LocalConnection;
 use crate::admin::AdminError;
-use crate::architecture::admin::{Request, Response};
+use crate::architecture::admin::{AdminStep, AdminStepResult};
 use crate::base::time::{Duration, Instant};
 use crate::codec::Packet;
 use crate::codec::packet::Publish;
 use crate::event::Event;
 use crate::ids::PacketId;
 use crate::message::dead_letters::{self, DeadLetter};
-use crate::shard::{Op, Verdict};
+use crate::shard::{ApplyResult, Op};
 use bytestring::ByteString;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -32,18 +32,18 @@ const COMMIT_DELAY: Duration = Duration::from_secs(5);
 
 /// The reason why a message is not forwarded.
 #[derive(Clone, Debug)]
-pub(super) struct Cause {
+pub(super) struct DeadLetterCause {
     pub(super) reason: String,
     /// The packet that removes the message from the local session.
     pub(super) acknowledgement: Packet,
 }
 
 #[derive(Debug)]
-struct Entry {
+struct PendingDeadLetter {
     id: u64,
     topic: ByteString,
     checksum: u32,
-    cause: Cause,
+    cause: DeadLetterCause,
     /// Whether the dead letter has been stored and counted.
     is_stored: bool,
     /// When the acknowledgement was sent on the current local connection.
@@ -54,7 +54,7 @@ struct Entry {
 pub(super) struct DeadLetterWriter {
     /// Recent dead letters by packet identifier. If an acknowledgement is lost, the local session retransmits
     /// the message, which is then stored under the same dead-letter ID instead of twice.
-    recent: BTreeMap<PacketId, Entry>,
+    recent: BTreeMap<PacketId, PendingDeadLetter>,
     /// The dead letters to store. The flag is false for a retransmission, which already has an ID.
     unsubmitted: Vec<(PacketId, Publish, bool)>,
     /// The dead letters that await their commit, by shard request number.
@@ -71,17 +71,18 @@ pub(super) struct DeadLetterWriter {
 }
 
 impl DeadLetterWriter {
-    pub(super) fn push(&mut self, packet: PacketId, publish: Publish, cause: Cause) {
+    pub(super) fn push(&mut self, packet: PacketId, publish: Publish, cause: DeadLetterCause) {
         // Copy the topic, because a slice would keep the whole packet buffer alive.
         let (topic, checksum) = (ByteString::from(&*publish.topic), crc32c::crc32c(&publish.payload));
-        let entry = Entry { id: 0, topic, checksum, cause, is_stored: false, acknowledged_at: None };
+        let entry =
+            PendingDeadLetter { id: 0, topic, checksum, cause, is_stored: false, acknowledged_at: None };
         self.recent.insert(packet, entry);
         self.unsubmitted.push((packet, publish, true));
     }
 
     /// Takes `publish` if it is the retransmission of a dead letter, and returns it otherwise.
     pub(super) fn take_retransmission(&mut self, packet: PacketId, publish: Publish) -> Option<Publish> {
-        let is_same = |entry: &Entry| {
+        let is_same = |entry: &PendingDeadLetter| {
             entry.topic == publish.topic && entry.checksum == crc32c::crc32c(&publish.payload)
         };
         if publish.dup && self.recent.get(&packet).is_some_and(is_same) {
@@ -93,7 +94,7 @@ impl DeadLetterWriter {
     }
 
     /// Submits the pushed messages to their shards.
-    pub(super) fn submit(&mut self, bridge: &str, local: &mut LocalConnection, cx: &mut Context<'_>) {
+    pub(super) fn submit(&mut self, bridge: &str, local: &mut LocalConnection, cx: &mut BridgeContext<'_>) {
         // Prune old entries, or a new message that reuses a packet identifier could pass for a
         // retransmission.
         if self.prune_at.take_if(|at| *at <= cx.now).is_some() {
@@ -119,7 +120,7 @@ impl DeadLetterWriter {
                     marker!(BridgeDeadLetterWriting);
                     let message = Rc::new(stored.to_stored(bridge));
                     let shard = backend.placement().topic_shard(&message.topic);
-                    backend.submit(request, Request::Shard(shard, Op::Report(message)), cx.gateway)
+                    backend.submit(request, AdminStep::Shard(shard, Op::Report(message)), cx.gateway)
                 }
                 None => Err(AdminError::Unavailable),
             };
@@ -134,16 +135,16 @@ impl DeadLetterWriter {
         &mut self,
         bridge: &str,
         request: u64,
-        response: &Result<Response, AdminError>,
+        response: &Result<AdminStepResult, AdminError>,
         local: &mut LocalConnection,
-        cx: &mut Context<'_>,
+        cx: &mut BridgeContext<'_>,
     ) {
         let Some((packet, publish)) = self.submitted.remove(&request) else { return };
         let Some(entry) = self.recent.get_mut(&packet) else { return };
-        let Cause { reason, acknowledgement } = &entry.cause;
+        let DeadLetterCause { reason, acknowledgement } = &entry.cause;
         match response {
-            Ok(Response::Shard(Verdict::Accepted { .. })) => {}
-            Ok(Response::Shard(Verdict::RetainedFull))
+            Ok(AdminStepResult::Shard(ApplyResult::Accepted { .. })) => {}
+            Ok(AdminStepResult::Shard(ApplyResult::RetainedFull))
             | Err(AdminError::RetainedFull | AdminError::DiskFull) => {
                 self.unstored.push((publish, reason.clone()));
                 // Forget the refusal, so that the next attempt goes to the remote broker.
@@ -179,7 +180,7 @@ impl DeadLetterWriter {
 
     /// Reserves space for one more dead letter; false if the store is full. Only the dead letters in this
     /// node's replicas are counted. The limits on retained messages bound the others.
-    fn reserve(&mut self, bridge: &str, bytes: u64, cx: &Context<'_>) -> bool {
+    fn reserve(&mut self, bridge: &str, bytes: u64, cx: &BridgeContext<'_>) -> bool {
         self.usage.take_if(|(_, _, at)| cx.now >= *at + RECOUNT_INTERVAL);
         let (messages, total, _) = self.usage.get_or_insert_with(|| {
             let (filter, states) = (dead_letters::filter(bridge), cx.routing.machines());

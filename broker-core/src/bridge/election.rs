@@ -4,8 +4,8 @@
 //! nodes, so a wrong decision here costs a reconnect and never a message.
 
 use super::config::Rule;
-use super::context::Context;
-use super::members::{Filters, SessionReport};
+use super::context::BridgeContext;
+use super::members::{OutgoingFilters, SessionReport};
 use crate::architecture::Architecture;
 use crate::base::time::{Duration, Instant};
 use crate::ids::NodeId;
@@ -23,13 +23,13 @@ const FOLLOWER_DELAY: Duration = Duration::from_secs(2);
 const VACANT_POLLS_MIN: u32 = 2;
 
 #[derive(Debug)]
-pub(super) struct Election {
+pub(super) struct BridgeElection {
     pub(super) poll_at: Instant,
     detached_since: Option<Instant>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Decision {
+pub(super) enum ElectionDecision {
     Wait,
     TakeOver,
     /// No node runs the bridge, but this node must not either: its rules would remove subscriptions.
@@ -37,20 +37,20 @@ pub(super) enum Decision {
     RunsElsewhere,
 }
 
-impl Election {
+impl BridgeElection {
     pub(super) fn starting_at(poll_at: Instant) -> Self {
-        Election { poll_at, detached_since: None }
+        BridgeElection { poll_at, detached_since: None }
     }
 
-    pub(super) fn poll(&mut self, session: &str, rules: &[Rule], cx: &Context<'_>) -> Decision {
+    pub(super) fn poll(&mut self, session: &str, rules: &[Rule], cx: &BridgeContext<'_>) -> ElectionDecision {
         if cx.now < self.poll_at {
-            return Decision::Wait;
+            return ElectionDecision::Wait;
         }
         self.poll_at = cx.now + POLL_INTERVAL;
         let detached_since = self.detached_since.take().unwrap_or(cx.now);
         let home = home_shard(cx.routing, session);
         if !cx.gateway.admission.accepts_bridges() || home.is_some_and(ShardState::is_restoring) {
-            return Decision::Wait;
+            return ElectionDecision::Wait;
         }
         let members = &cx.shared.members[session];
         let is_vacant = members.vacant_polls >= VACANT_POLLS_MIN;
@@ -58,26 +58,26 @@ impl Election {
             (Some(home), _) => {
                 let is_leader = leads(cx.routing, home);
                 match attached_node(home, session) {
-                    Some(node) if node == cx.node || cx.routing.directory().is_none() => {}
+                    Some(node) if node == cx.node || cx.routing.metadata().is_none() => {}
                     Some(node) if is_leader && !cx.routing.health(cx.node).reachable.contains(&node) => {}
                     Some(_) if is_vacant && !is_leader => {}
-                    Some(_) => return Decision::RunsElsewhere,
+                    Some(_) => return ElectionDecision::RunsElsewhere,
                     None if is_leader || cx.now >= detached_since + FOLLOWER_DELAY => {}
                     None => {
                         self.detached_since = Some(detached_since);
-                        return Decision::Wait;
+                        return ElectionDecision::Wait;
                     }
                 }
                 subscriptions(home, session)
             }
             (None, Some(report)) if is_vacant || report.runner == Some(cx.node) => report.filters.clone(),
-            (None, Some(SessionReport { runner: Some(_), .. })) => return Decision::RunsElsewhere,
-            (None, _) => return Decision::Wait,
+            (None, Some(SessionReport { runner: Some(_), .. })) => return ElectionDecision::RunsElsewhere,
+            (None, _) => return ElectionDecision::Wait,
         };
-        let directory = cx.routing.directory();
-        directory
-            .and_then(|directory| members.reason_to_stand_by(cx.node, rules, &subscribed, directory))
-            .map_or(Decision::TakeOver, Decision::StandBy)
+        let metadata = cx.routing.metadata();
+        metadata
+            .and_then(|metadata| members.reason_to_stand_by(cx.node, rules, &subscribed, metadata))
+            .map_or(ElectionDecision::TakeOver, ElectionDecision::StandBy)
     }
 }
 
@@ -94,14 +94,14 @@ pub(super) fn session_report(
 }
 
 fn leads(routing: &dyn Architecture, home: &ShardState) -> bool {
-    routing.led_machines().iter().any(|led| led.shard() == home.shard())
+    routing.led_states().iter().any(|led| led.shard() == home.shard())
 }
 
 fn attached_node(home: &ShardState, session: &str) -> Option<NodeId> {
     Some(home.session_of(session)?.gateway?.node)
 }
 
-fn subscriptions(home: &ShardState, session: &str) -> Filters {
+fn subscriptions(home: &ShardState, session: &str) -> OutgoingFilters {
     let stored = home.session_of(session).into_iter().flat_map(|record| record.subscriptions.iter());
     let configured = stored.filter(|(filter, _)| filter.levels().next() != Some(DEAD_LETTER_LEVEL));
     configured.map(|(filter, subscription)| (filter.clone(), subscription.options.qos)).collect()

@@ -7,8 +7,8 @@ use crate::ids::PacketId;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Default)]
-pub(super) struct InFlight {
-    exchanges: BTreeMap<PacketId, Exchange>,
+pub(super) struct InFlightPublishes {
+    exchanges: BTreeMap<PacketId, InFlightPublish>,
     /// The exchanges whose PUBREC the local session has yet to answer.
     awaiting_pubrel: BTreeSet<PacketId>,
     /// The total size of the unacknowledged payloads.
@@ -20,7 +20,7 @@ pub(super) struct InFlight {
 }
 
 #[derive(Debug)]
-struct Exchange {
+struct InFlightPublish {
     /// The message as the local session sent it. `None` once PUBREL is sent.
     publish: Option<Publish>,
     number: u64,
@@ -29,7 +29,7 @@ struct Exchange {
     pings_before: u64,
 }
 
-impl InFlight {
+impl InFlightPublishes {
     pub(super) fn len(&self) -> usize {
         self.exchanges.len() + self.awaiting_pubrel.len()
     }
@@ -49,7 +49,7 @@ impl InFlight {
         self.bytes += publish.as_ref().map_or(0, |publish| publish.payload.len());
         self.packets_sent += 1;
         self.exchanges
-            .insert(id, Exchange { publish, number: self.packets_sent, sent_at: now, pings_before });
+            .insert(id, InFlightPublish { publish, number: self.packets_sent, sent_at: now, pings_before });
     }
 
     /// Removes a message that awaits PUBACK or PUBREC.

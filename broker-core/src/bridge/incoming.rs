@@ -1,24 +1,24 @@
 //! The incoming direction of one connection: translates the remote broker's messages, and returns the local
 //! session's acknowledgements.
 
-use super::relay::{Endpoints, Sites, Skip, acknowledgement, map, success};
+use super::relay::{RelayEndpoints, SiteIdentities, SkipReason, acknowledgement, map, success};
 use super::remote::sets_bridge_flag;
-use super::subscriptions::Subscriptions;
+use super::subscriptions::PendingSubscriptions;
 use crate::auth::Permissions;
 use crate::codec::packet::Publish;
 use crate::codec::{Packet, PublishHead, ReasonCode, Version};
 use crate::gateway::inbound::publish::validate_message;
 use crate::ids::PacketId;
-use crate::message::copy_detector::Arrival;
-use crate::message::marks::Resent;
+use crate::message::copy_detector::CopyArrival;
+use crate::message::marks::ResendReason;
 use crate::message::{BRIDGE_ID_PREFIX, DisallowedCharacter};
 use bytes::Bytes;
 use bytestring::ByteString;
 use std::collections::BTreeSet;
 
 #[derive(Debug)]
-pub(super) struct Incoming {
-    sites: Sites,
+pub(super) struct IncomingRelay {
+    sites: SiteIdentities,
     /// Why this site has temporarily refused a message. Incoming messages then stop until the next
     /// connection.
     pub(super) refusal: Option<String>,
@@ -34,9 +34,9 @@ pub(super) struct Incoming {
     pub(super) echoes: Vec<(ByteString, Bytes)>,
 }
 
-impl Incoming {
-    pub(super) fn new(sites: Sites, unreleased: BTreeSet<PacketId>) -> Self {
-        Incoming {
+impl IncomingRelay {
+    pub(super) fn new(sites: SiteIdentities, unreleased: BTreeSet<PacketId>) -> Self {
+        IncomingRelay {
             sites,
             refusal: None,
             unreleased,
@@ -47,7 +47,7 @@ impl Incoming {
     }
 
     /// Handles the local session's PUBACK, PUBREC or PUBCOMP.
-    pub(super) fn on_acknowledgement(&mut self, packet: &Packet, ends: &mut Endpoints<'_>) {
+    pub(super) fn on_acknowledgement(&mut self, packet: &Packet, ends: &mut RelayEndpoints<'_>) {
         self.unacknowledged =
             self.unacknowledged.saturating_sub(usize::from(!matches!(packet, Packet::PubComp(_))));
         match packet {
@@ -63,7 +63,7 @@ impl Incoming {
         }
     }
 
-    pub(super) fn on_pubrel(&mut self, id: PacketId, ends: &mut Endpoints<'_>) {
+    pub(super) fn on_pubrel(&mut self, id: PacketId, ends: &mut RelayEndpoints<'_>) {
         self.unreleased.remove(&id);
         ends.local.send(&Packet::PubRel(success(id)));
     }
@@ -71,8 +71,8 @@ impl Incoming {
     pub(super) fn on_publish(
         &mut self,
         mut publish: Publish,
-        subscriptions: &mut Subscriptions,
-        ends: &mut Endpoints<'_>,
+        subscriptions: &mut PendingSubscriptions,
+        ends: &mut RelayEndpoints<'_>,
     ) {
         let is_pipelined = self.unacknowledged > 0 || subscriptions.awaits_suback();
         let copy = subscriptions.copies.on_publish(&publish.topic, &publish, is_pipelined, ends.now);
@@ -96,7 +96,7 @@ impl Incoming {
                 if let Some(arrival) = copy {
                     self.mark_copy(&mut publish, arrival, ends);
                 } else if may_be_deletion(&publish, ends) {
-                    Resent::Possibly.mark(&mut publish.properties);
+                    ResendReason::Possibly.mark(&mut publish.properties);
                 }
                 self.unacknowledged += usize::from(publish.id.is_some());
                 ends.local.send(&Packet::Publish(publish));
@@ -111,29 +111,29 @@ impl Incoming {
     }
 
     /// Marks a translated message that a subscription has fetched.
-    fn mark_copy(&mut self, publish: &mut Publish, arrival: Arrival, ends: &Endpoints<'_>) {
+    fn mark_copy(&mut self, publish: &mut Publish, arrival: CopyArrival, ends: &RelayEndpoints<'_>) {
         let resent = match arrival {
-            Arrival::Repeated(repetition) => return repetition.mark(&mut publish.properties),
-            Arrival::Late => Resent::Possibly,
-            Arrival::InBurst if ends.config.retain && map(&ends.config.outgoing, publish).is_some() => {
+            CopyArrival::Repeated(repetition) => return repetition.mark(&mut publish.properties),
+            CopyArrival::Late => ResendReason::Possibly,
+            CopyArrival::InBurst if ends.config.retain && map(&ends.config.outgoing, publish).is_some() => {
                 self.echoes.push((publish.topic.clone(), publish.payload.clone()));
-                Resent::echo(ends.confirmed_at, ends.now)
+                ResendReason::echo(ends.confirmed_at, ends.now)
             }
-            Arrival::InBurst => Resent::Copy,
+            CopyArrival::InBurst => ResendReason::Copy,
         };
         resent.mark(&mut publish.properties);
     }
 
-    fn translate(&self, publish: &mut Publish, ends: &Endpoints<'_>) -> Result<(), Skip> {
+    fn translate(&self, publish: &mut Publish, ends: &RelayEndpoints<'_>) -> Result<(), SkipReason> {
         let (config, limits) = (ends.config, ends.limits);
         self.sites.on_incoming(&mut publish.properties.user)?;
-        let (topic, _) = map(&config.incoming, publish).ok_or(Skip::Undeliverable(
+        let (topic, _) = map(&config.incoming, publish).ok_or(SkipReason::Undeliverable(
             "no `in` rule maps its topic; to remove an old subscription, connect once with `clean_start`",
         ))?;
         let format = publish.properties.payload_format;
         validate_message(limits, &Permissions::all(), BRIDGE_ID_PREFIX, &topic, format, &publish.payload)
             .map_err(|reason| {
-                Skip::Undeliverable(match reason {
+                SkipReason::Undeliverable(match reason {
                     ReasonCode::NotAuthorized => "its topic is reserved; map it with `local_prefix`",
                     ReasonCode::PayloadFormatInvalid => "its payload is declared as UTF-8, but is not",
                     _ => "its topic exceeds `limits.topic_bytes_max` or `limits.topic_levels_max`",
@@ -141,14 +141,14 @@ impl Incoming {
             })?;
         if ends.refuses_control_characters && DisallowedCharacter::find(&topic, &publish.properties).is_some()
         {
-            return Err(Skip::Undeliverable(
+            return Err(SkipReason::Undeliverable(
                 "`validation.refuse_control_characters` refuses one of its strings",
             ));
         }
         publish.topic = topic.into_text();
         publish.properties.subscription_ids.clear();
         if !PublishHead::of(publish).fits(Version::V5, limits.peer_packet_bytes_max()) {
-            return Err(Skip::Undeliverable("it exceeds `limits.packet_bytes_max`"));
+            return Err(SkipReason::Undeliverable("it exceeds `limits.packet_bytes_max`"));
         }
         Ok(())
     }
@@ -156,7 +156,7 @@ impl Incoming {
 
 /// Whether `publish` may have deleted a retained message at the remote broker, although it lacks the RETAIN
 /// flag. An MQTT 3 broker clears that flag, except for a client that it knows as a bridge. \[MQTT-3.3.1-9\]
-fn may_be_deletion(publish: &Publish, ends: &Endpoints<'_>) -> bool {
+fn may_be_deletion(publish: &Publish, ends: &RelayEndpoints<'_>) -> bool {
     let clears_retain = ends.config.protocol.version() == Version::V3 && !sets_bridge_flag(ends.config);
     clears_retain && !publish.retain && publish.payload.is_empty()
 }

@@ -1,12 +1,12 @@
 //! A bridge's internal MQTT connection to its own gateway.
 
 use super::config::{BridgeConfig, Rule};
-use super::context::Context;
+use super::context::BridgeContext;
 use super::election::home_shard;
 use crate::base::collect::CollectBTree as _;
 use crate::codec::packet::{Publish, RetainHandling, Subscribe, SubscribeProperties, Unsubscribe};
 use crate::codec::{self, Framer, PACKET_BYTES_MAX, Packet, QoS, ReasonCode, Version};
-use crate::ids::{ConnId, PacketId, Position, ShardId};
+use crate::ids::{ConnId, PacketId, QueuePos, ShardId};
 use crate::message::dead_letters::resend_topic;
 use crate::shard::{SessionRecord, ShardState};
 use crate::topic::TopicFilter;
@@ -44,7 +44,7 @@ pub(super) struct LocalConnection {
 
 impl LocalConnection {
     /// Attaches to `session`. The gateway delivers no queued message until the bridge opens the send window.
-    pub(super) fn open(session: &ByteString, config: &BridgeConfig, cx: &mut Context<'_>) -> Self {
+    pub(super) fn open(session: &ByteString, config: &BridgeConfig, cx: &mut BridgeContext<'_>) -> Self {
         let setup =
             setup_requests(home_shard(cx.routing, session).and_then(|home| home.session_of(session)), config);
         let conn = ConnId(cx.shared.next_id());
@@ -65,13 +65,19 @@ impl LocalConnection {
 
     /// Completes the setup once the session is attached. Until then, a request of the previous connection may
     /// still change the subscriptions.
-    pub(super) fn update_setup(&mut self, session: &ByteString, config: &BridgeConfig, cx: &Context<'_>) {
-        let Some(attached) = cx.gateway.conns.attachment(self.conn).filter(|_| !self.is_setup_current) else {
+    pub(super) fn update_setup(
+        &mut self,
+        session: &ByteString,
+        config: &BridgeConfig,
+        cx: &BridgeContext<'_>,
+    ) {
+        let Some(attached) = cx.gateway.conns.fencing_token(self.conn).filter(|_| !self.is_setup_current)
+        else {
             return;
         };
         self.is_setup_current = true;
         let record = home_shard(cx.routing, session).and_then(|home| home.session_of(session));
-        let record = record.filter(|it| (it.incarnation, it.epoch) == (attached.incarnation, attached.epoch));
+        let record = record.filter(|it| (it.session_id, it.epoch) == (attached.session_id, attached.epoch));
         // Without an up-to-date replica, this subscribes to every filter. A planned SUBSCRIBE stays even if
         // the session now has its filter, because only its SUBACK shows that all shards have the route.
         for request in setup_requests(record, config) {
@@ -147,10 +153,10 @@ impl LocalConnection {
 
     /// The range of queue positions of the session's unacknowledged messages, in each of this node's
     /// replicas.
-    pub(super) fn queued(&self, cx: &Context<'_>) -> BTreeMap<ShardId, Range<Position>> {
-        let session = cx.gateway.conns.attachment(self.conn);
+    pub(super) fn queued(&self, cx: &BridgeContext<'_>) -> BTreeMap<ShardId, Range<QueuePos>> {
+        let session = cx.gateway.conns.fencing_token(self.conn);
         let positions = |state: &ShardState| {
-            let queue = &state.participant(session?.incarnation)?.queue;
+            let queue = &state.session_state(session?.session_id)?.queue;
             Some((state.shard(), queue.base()..queue.tail()))
         };
         cx.routing.machines().into_iter().filter_map(positions).collect_btree()
@@ -173,7 +179,7 @@ impl LocalConnection {
     }
 
     /// Passes the buffered packets to the gateway. Unless `is_congested`, also frees its send buffer.
-    pub(super) fn flush(&mut self, is_congested: bool, cx: &mut Context<'_>) {
+    pub(super) fn flush(&mut self, is_congested: bool, cx: &mut BridgeContext<'_>) {
         if !self.outgoing.is_empty() {
             cx.dirty_gateway().on_bytes(self.conn, std::mem::take(&mut self.outgoing).freeze());
         }
@@ -182,7 +188,7 @@ impl LocalConnection {
         }
     }
 
-    pub(super) fn close(mut self, cx: &mut Context<'_>) {
+    pub(super) fn close(mut self, cx: &mut BridgeContext<'_>) {
         // Flush the pending acknowledgements, so that their messages are not retransmitted.
         self.flush(true, cx);
         cx.dirty_gateway().on_connection_lost(self.conn);

@@ -8,20 +8,20 @@ use super::config::Rule;
 use crate::auth::covers;
 use crate::codec::QoS;
 use crate::ids::NodeId;
-use crate::membership::{Directory, MemberState};
+use crate::membership::{ClusterMetadata, MemberState};
 use crate::topic::TopicFilter;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// Outgoing filters, each with its QoS.
-pub(super) type Filters = Vec<(TopicFilter, QoS)>;
+pub(super) type OutgoingFilters = Vec<(TopicFilter, QoS)>;
 
 /// One member's answer to a poll. The default is the answer of a member that does not know the bridge.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MemberReport {
     /// The filters in the member's configuration.
-    pub(super) filters: Filters,
+    pub(super) filters: OutgoingFilters,
     /// The state of the bridge's session. Only the leader of the session's shard reports it.
     pub(super) session: Option<SessionReport>,
 }
@@ -31,23 +31,23 @@ pub struct MemberReport {
 pub(super) struct SessionReport {
     /// The node that runs the bridge. `None` if there is none, or the shard's leader cannot reach it.
     pub(super) runner: Option<NodeId>,
-    pub(super) filters: Filters,
+    pub(super) filters: OutgoingFilters,
 }
 
 /// The results of the polls for one bridge.
 #[derive(Debug, Default)]
-pub(super) struct Members {
+pub(super) struct MemberPolls {
     /// Whether the other members may have other rules, because the bridge is defined in a file.
     pub(super) may_differ: bool,
     /// The last known filters of each member.
-    filters: BTreeMap<NodeId, Filters>,
+    filters: BTreeMap<NodeId, OutgoingFilters>,
     /// The state of the bridge's session, as its shard's leader reported it in the latest poll.
     pub(super) session: Option<SessionReport>,
     /// The number of consecutive polls that found no node running the bridge.
     pub(super) vacant_polls: u32,
 }
 
-impl Members {
+impl MemberPolls {
     pub(super) fn on_poll(&mut self, reports: Vec<(NodeId, MemberReport)>) {
         self.session = None;
         for (node, MemberReport { filters, session }) in reports {
@@ -76,8 +76,8 @@ impl Members {
         &self,
         own: NodeId,
         rules: &[Rule],
-        subscribed: &Filters,
-        directory: &Directory,
+        subscribed: &OutgoingFilters,
+        metadata: &ClusterMetadata,
     ) -> Option<String> {
         if !self.may_differ {
             return None;
@@ -86,7 +86,7 @@ impl Members {
             rules.iter().any(|rule| rule.qos >= *qos && covers(rule.filter(), filter))
         };
         subscribed.iter().filter(|subscription| !is_kept(subscription)).find_map(|subscription| {
-            let (node, _) = directory.members().iter().find(|(node, member)| {
+            let (node, _) = metadata.members().iter().find(|(node, member)| {
                 **node != own
                     && member.standing != MemberState::Leaving
                     && self.filters.get(node).is_none_or(|filters| filters.contains(subscription))

@@ -10,10 +10,10 @@ mod dead_letter_writer;
 mod election;
 mod in_flight;
 mod incoming;
-mod isolation;
 mod local;
 pub(crate) mod members;
 mod outgoing;
+mod poison_messages;
 pub(crate) mod port;
 mod postponed;
 mod relay;
@@ -29,33 +29,33 @@ mod warnings;
 use crate::admin::AdminError;
 use crate::api::{Output, TimerKind};
 use crate::architecture::Architecture;
-use crate::architecture::admin::{Response, Responses};
+use crate::architecture::admin::{AdminStepResult, AdminStepResults};
 use crate::base::collect::CollectBTree as _;
 use crate::base::rng::Rng;
 use crate::event::Event;
 use crate::gateway::Gateway;
 use crate::ids::{ConnId, NodeId};
 use crate::message::{BRIDGE_ID_PREFIX, dead_letters};
-use context::{Context, ID_RANGE, Shared};
+use context::{BridgeContext, ID_RANGE, SharedBridgeState};
 use members::MemberReport;
 use port::{BridgeEntry, SocketCommand, SocketEvent, SocketId};
-use runner::Runner;
+use runner::BridgeRunner;
 use status::{BridgeState, BridgeStatus};
 use std::collections::BTreeMap;
 
 /// All bridges of a node.
 #[derive(Debug, Default)]
 pub(crate) struct Bridges {
-    runners: Vec<Runner>,
+    runners: Vec<BridgeRunner>,
     /// The configuration that the next turn applies.
     pending: Option<Vec<BridgeEntry>>,
     /// Whether the node has ever had a bridge. Outputs and responses can still arrive for a removed bridge.
     is_used: bool,
     /// Seeds the jitter of the backoffs.
     seed: u64,
-    shared: Shared,
+    shared: SharedBridgeState,
     events: Vec<(SocketId, SocketEvent)>,
-    responses: Responses,
+    responses: AdminStepResults,
 }
 
 impl Bridges {
@@ -98,7 +98,7 @@ impl Bridges {
         ID_RANGE.contains(&number)
     }
 
-    pub(crate) fn push_response(&mut self, number: u64, response: Result<Response, AdminError>) {
+    pub(crate) fn push_response(&mut self, number: u64, response: Result<AdminStepResult, AdminError>) {
         self.responses.push((number, response));
     }
 
@@ -119,10 +119,10 @@ impl Bridges {
         routing: &mut dyn Architecture,
         outputs: &mut Vec<Output>,
     ) -> bool {
-        let cx = &mut Context { node, now: gateway.now(), gateway, routing, shared: &mut self.shared };
+        let cx = &mut BridgeContext { node, now: gateway.now(), gateway, routing, shared: &mut self.shared };
         for output in outputs.extract_if(.., |output| local_conn(output).is_some()) {
             let is_owner =
-                |runner: &&mut Runner| local_conn(&output).is_some_and(|conn| runner.has_conn(conn));
+                |runner: &&mut BridgeRunner| local_conn(&output).is_some_and(|conn| runner.has_conn(conn));
             if let Some(runner) = self.runners.iter_mut().find(is_owner) {
                 runner.on_output(output, cx);
             }
@@ -133,7 +133,8 @@ impl Bridges {
         if !self.runners.is_empty() && buggify!(ReconfigureBridge) {
             for runner in &mut self.runners {
                 let rng = Rng::from_seed(self.seed).fork(&runner.config.name);
-                let old = std::mem::replace(runner, Runner::new(runner.key, runner.config.clone(), rng));
+                let old =
+                    std::mem::replace(runner, BridgeRunner::new(runner.key, runner.config.clone(), rng));
                 runner.continue_from(old, cx);
             }
         }
@@ -146,7 +147,7 @@ impl Bridges {
             }
         }
         self.runners.iter_mut().for_each(|runner| runner.advance(cx));
-        match self.runners.iter().filter_map(Runner::deadline).min() {
+        match self.runners.iter().filter_map(BridgeRunner::deadline).min() {
             Some(at) => gateway.timers().set(TimerKind::Bridge, at),
             None => gateway.timers().clear(TimerKind::Bridge),
         }
@@ -169,7 +170,7 @@ impl Bridges {
         let mut all: BTreeMap<&str, BridgeStatus> =
             self.runners.iter().map(|runner| (runner.config.name.as_str(), runner.status())).collect_btree();
         let unconfigured = |name: &&str| BridgeStatus { name: (*name).to_owned(), ..BridgeStatus::default() };
-        for shard in routing.led_machines() {
+        for shard in routing.led_states() {
             let detached = shard.sessions().filter(|session| session.gateway.is_none());
             for name in detached.filter_map(|session| session.client_id.strip_prefix(BRIDGE_ID_PREFIX)) {
                 all.entry(name).or_insert_with_key(unconfigured).state = BridgeState::Stopped;
@@ -202,12 +203,12 @@ impl Bridges {
 }
 
 /// Restarts the bridges whose configuration has changed (a new key), and stops those not in `entries`.
-fn apply(runners: &mut Vec<Runner>, entries: Vec<BridgeEntry>, rng: &Rng, cx: &mut Context<'_>) {
+fn apply(runners: &mut Vec<BridgeRunner>, entries: Vec<BridgeEntry>, rng: &Rng, cx: &mut BridgeContext<'_>) {
     let mut former = std::mem::take(runners);
     for BridgeEntry { key, config, may_differ } in entries {
         let old = former.extract_if(.., |runner| runner.config.name == config.name).next();
         let rng = rng.fork(&config.name);
-        let mut runner = Runner::new(key, config, rng);
+        let mut runner = BridgeRunner::new(key, config, rng);
         cx.shared.members.entry(runner.session.clone()).or_default().may_differ = may_differ;
         match old {
             Some(old) if old.key == key => runner = old,
@@ -232,7 +233,7 @@ fn local_conn(output: &Output) -> Option<ConnId> {
             Event::Connected { conn, .. }
             | Event::Refused { conn, .. }
             | Event::Disconnected { conn, .. }
-            | Event::ClientTrouble { conn, .. },
+            | Event::ClientIncident { conn, .. },
         ) => ID_RANGE.contains(&conn.0).then_some(*conn),
         _ => None,
     }

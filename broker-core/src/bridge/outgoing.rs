@@ -2,11 +2,11 @@
 //! remote broker's window, and handles the acknowledgements.
 
 use super::config::BridgeConfig;
-use super::dead_letter_writer::Cause;
-use super::in_flight::InFlight;
-use super::isolation::Next;
-use super::postponed::Postponed;
-use super::relay::{Endpoints, Sites, Skip, acknowledgement, map, success};
+use super::dead_letter_writer::DeadLetterCause;
+use super::in_flight::InFlightPublishes;
+use super::poison_messages::IsolationStep;
+use super::postponed::PostponedMessages;
+use super::relay::{RelayEndpoints, SiteIdentities, SkipReason, acknowledgement, map, success};
 use super::remote::{describe, quote};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::codec::packet::{Ack, ConnAck, Publish};
@@ -23,8 +23,8 @@ const RECEIVE_MAX_V3: u16 = 20;
 const BYTES_MAX: usize = 64 << 20;
 
 #[derive(Debug)]
-pub(super) struct Outgoing {
-    pub(super) sites: Sites,
+pub(super) struct OutgoingRelay {
+    pub(super) sites: SiteIdentities,
     /// The number of messages that may be in flight.
     pub(super) window: u16,
     /// Whether retransmissions must precede the new messages of all shards.
@@ -33,12 +33,12 @@ pub(super) struct Outgoing {
     packet_bytes_max: u32,
     /// Whether messages keep their RETAIN flag.
     pub(super) retain: bool,
-    /// The QoS 1 and 2 messages that are not sent yet. They wait only while `Isolation` tests messages
-    /// singly.
+    /// The QoS 1 and 2 messages that are not sent yet. They wait only while `PoisonMessageTracker` tests
+    /// messages singly.
     waiting: VecDeque<Publish>,
     waiting_bytes: usize,
-    pub(super) in_flight: InFlight,
-    pub(super) postponed: Postponed,
+    pub(super) in_flight: InFlightPublishes,
+    pub(super) postponed: PostponedMessages,
     /// When the next waiting message is due.
     pub(super) resume_at: Option<Instant>,
     /// Why the remote broker has temporarily refused a message. Outgoing messages stop until the next
@@ -47,8 +47,8 @@ pub(super) struct Outgoing {
     pub(super) refusal: Option<String>,
 }
 
-impl Outgoing {
-    pub(super) fn new(config: &BridgeConfig, connack: &ConnAck, sites: Sites, shards: u16) -> Self {
+impl OutgoingRelay {
+    pub(super) fn new(config: &BridgeConfig, connack: &ConnAck, sites: SiteIdentities, shards: u16) -> Self {
         let offered = &connack.properties;
         let default_receive_max =
             if config.protocol.version() == Version::V3 { RECEIVE_MAX_V3 } else { u16::MAX };
@@ -59,7 +59,7 @@ impl Outgoing {
         // retransmissions can leave one more send window of them. So use a third of the limit as the window.
         let has_qos2 = config.outgoing.iter().any(|rule| rule.qos.min(qos_max) == QoS::ExactlyOnce);
         let retransmits_first = has_qos2 && shards > 1 && sites.remote.is_none();
-        Outgoing {
+        OutgoingRelay {
             sites,
             window: if retransmits_first { (receive_max / 3).max(1) } else { receive_max },
             retransmits_first,
@@ -71,8 +71,8 @@ impl Outgoing {
             retain: config.retain && offered.retain_available != Some(false),
             waiting: VecDeque::new(),
             waiting_bytes: 0,
-            in_flight: InFlight::default(),
-            postponed: Postponed::default(),
+            in_flight: InFlightPublishes::default(),
+            postponed: PostponedMessages::default(),
             resume_at: None,
             refusal: None,
         }
@@ -93,7 +93,7 @@ impl Outgoing {
     }
 
     /// Handles a message of the local session.
-    pub(super) fn on_publish(&mut self, publish: Publish, ends: &mut Endpoints<'_>) {
+    pub(super) fn on_publish(&mut self, publish: Publish, ends: &mut RelayEndpoints<'_>) {
         let Some(id) = publish.id else { return self.send(publish, ends) };
         let Some(publish) = ends.dead_letters.take_retransmission(id, publish) else { return };
         if self.refusal.is_some() {
@@ -116,7 +116,7 @@ impl Outgoing {
     }
 
     /// Postpones the messages that could not be dead-lettered, and retries those that are due.
-    pub(super) fn retry_postponed(&mut self, ends: &mut Endpoints<'_>) {
+    pub(super) fn retry_postponed(&mut self, ends: &mut RelayEndpoints<'_>) {
         for (publish, reason) in ends.dead_letters.unstored.drain(..) {
             self.postponed.push(publish, reason, ends.now);
         }
@@ -124,7 +124,7 @@ impl Outgoing {
     }
 
     /// Handles a PUBREL of the local session.
-    pub(super) fn on_pubrel(&mut self, id: PacketId, ends: &mut Endpoints<'_>) {
+    pub(super) fn on_pubrel(&mut self, id: PacketId, ends: &mut RelayEndpoints<'_>) {
         if self.qos_max < QoS::ExactlyOnce {
             // The remote broker supported QoS 2 when the exchange began, but no longer does. Complete it
             // here.
@@ -135,7 +135,7 @@ impl Outgoing {
     }
 
     /// Handles the remote broker's PUBACK or PUBREC.
-    pub(super) fn on_acknowledgement(&mut self, ack: Ack, is_pubrec: bool, ends: &mut Endpoints<'_>) {
+    pub(super) fn on_acknowledgement(&mut self, ack: Ack, is_pubrec: bool, ends: &mut RelayEndpoints<'_>) {
         // mosquitto repeats its PUBRECs after a reconnect. The gateway retransmits those exchanges anyway.
         let Some(publish) = self.in_flight.take_publish(ack.id) else { return };
         ends.isolation.on_answered(ack.id, &publish, ends.now);
@@ -157,14 +157,14 @@ impl Outgoing {
         });
     }
 
-    pub(super) fn on_pubcomp(&mut self, id: PacketId, ends: &mut Endpoints<'_>) {
+    pub(super) fn on_pubcomp(&mut self, id: PacketId, ends: &mut RelayEndpoints<'_>) {
         self.in_flight.complete(id);
         ends.stall.take_if(|(stalled, _)| *stalled == id);
         ends.local.send(&Packet::PubComp(success(id)));
     }
 
     /// Handles a PINGRESP. Returns the problem if the remote broker withholds an acknowledgement.
-    pub(super) fn on_pong(&mut self, timeout: Duration, ends: &mut Endpoints<'_>) -> Option<String> {
+    pub(super) fn on_pong(&mut self, timeout: Duration, ends: &mut RelayEndpoints<'_>) -> Option<String> {
         ends.isolation.retain_suspects(|id| self.contains(id));
         ends.stall.take_if(|(id, _)| !self.contains(*id));
         let stall = self.in_flight.find_stall(ends.remote.pongs_received, timeout, ends.now)?;
@@ -172,7 +172,7 @@ impl Outgoing {
     }
 
     /// Sends the waiting messages, as far as the send window and the testing of suspected messages allow.
-    pub(super) fn send_waiting(&mut self, ends: &mut Endpoints<'_>) {
+    pub(super) fn send_waiting(&mut self, ends: &mut RelayEndpoints<'_>) {
         self.resume_at = None;
         while self.refusal.is_none() && self.in_flight.len() < usize::from(self.window) {
             let index = match (ends.isolation.is_active(), self.waiting.is_empty()) {
@@ -182,8 +182,10 @@ impl Outgoing {
                 (true, true) => return ends.isolation.on_drained(),
                 (true, false) => {
                     match ends.isolation.next(&self.waiting, ends.config.backoff_max, ends.now) {
-                        Next::Send(index) => index,
-                        Next::IdleUntil(at) | Next::RetryAt(at) => return self.resume_at = Some(at),
+                        IsolationStep::Send(index) => index,
+                        IsolationStep::IdleUntil(at) | IsolationStep::RetryAt(at) => {
+                            return self.resume_at = Some(at);
+                        }
                     }
                 }
             };
@@ -194,7 +196,7 @@ impl Outgoing {
         }
     }
 
-    fn send(&mut self, publish: Publish, ends: &mut Endpoints<'_>) {
+    fn send(&mut self, publish: Publish, ends: &mut RelayEndpoints<'_>) {
         let mut translated = publish.clone();
         let result = self.translate(&mut translated, ends.config, ends.system_time);
         if result.is_ok() {
@@ -212,7 +214,7 @@ impl Outgoing {
         // The remote broker may hold the identifier, if the message was forwarded under earlier settings.
         let awaits_pubrel = result.is_err() && publish.dup && publish.qos == QoS::ExactlyOnce;
         match (result, publish.id) {
-            (Err(Skip::Undeliverable(reason)), Some(id)) => {
+            (Err(SkipReason::Undeliverable(reason)), Some(id)) => {
                 return dead_letter(id, publish, reason.to_owned(), awaits_pubrel, ends);
             }
             (Err(skip), _) => ends.record_skip(publish.topic, &skip),
@@ -223,14 +225,19 @@ impl Outgoing {
         }
     }
 
-    fn translate(&self, publish: &mut Publish, config: &BridgeConfig, now: WallTime) -> Result<(), Skip> {
+    fn translate(
+        &self,
+        publish: &mut Publish,
+        config: &BridgeConfig,
+        now: WallTime,
+    ) -> Result<(), SkipReason> {
         let arrived_at = self.sites.on_outgoing(&mut publish.properties.user)?;
-        let (topic, rule) =
-            map(&config.outgoing, publish).ok_or(Skip::Undeliverable("no `out` rule maps its topic"))?;
+        let (topic, rule) = map(&config.outgoing, publish)
+            .ok_or(SkipReason::Undeliverable("no `out` rule maps its topic"))?;
         publish.topic = topic.into_text();
         publish.properties.subscription_ids.clear();
         if self.sites.remote.is_none() && has_disallowed_characters(publish, config.protocol.version()) {
-            return Err(Skip::Undeliverable("its topic or properties contain control characters"));
+            return Err(SkipReason::Undeliverable("its topic or properties contain control characters"));
         }
         publish.retain &= self.retain;
         publish.qos = publish.qos.min(rule.qos).min(self.qos_max);
@@ -241,7 +248,7 @@ impl Outgoing {
             PublishHead::of(publish).fits(config.protocol.version(), self.packet_bytes_max)
         };
         if !fits(publish) {
-            return Err(Skip::Undeliverable("it exceeds the remote broker's maximum packet size"));
+            return Err(SkipReason::Undeliverable("it exceeds the remote broker's maximum packet size"));
         }
         if let Some(arrived_at) = arrived_at {
             publish.properties.user.push(origin_time::encode(arrived_at, now));
@@ -260,11 +267,11 @@ fn dead_letter(
     publish: Publish,
     reason: String,
     awaits_pubrel: bool,
-    ends: &mut Endpoints<'_>,
+    ends: &mut RelayEndpoints<'_>,
 ) {
     ends.stall.take_if(|(stalled, _)| *stalled == id);
     let acknowledgement = acknowledgement(id, publish.qos, awaits_pubrel);
-    ends.dead_letters.push(id, publish, Cause { reason, acknowledgement });
+    ends.dead_letters.push(id, publish, DeadLetterCause { reason, acknowledgement });
 }
 
 /// Whether a receiver may treat the packet as malformed, as mosquitto does. \[MQTT-1.5.4\]

@@ -11,7 +11,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The postponed messages of one connection.
 #[derive(Debug, Default)]
-pub(super) struct Postponed {
+pub(super) struct PostponedMessages {
     /// The messages that were refused, followed by those that wait behind them.
     messages: Vec<Publish>,
     refused: usize,
@@ -20,7 +20,7 @@ pub(super) struct Postponed {
     retry: Option<(Instant, String)>,
 }
 
-impl Postponed {
+impl PostponedMessages {
     pub(super) fn push(&mut self, publish: Publish, reason: String, now: Instant) {
         self.messages.insert(self.refused, publish);
         self.refused += 1;

@@ -5,11 +5,11 @@
 
 use super::config::{BridgeConfig, Rule};
 use super::dead_letter_writer::DeadLetterWriter;
-use super::isolation::Isolation;
 use super::local::LocalConnection;
+use super::poison_messages::PoisonMessageTracker;
 use super::remote::RemoteConnection;
 use super::status::BridgeCounters;
-use super::warnings::Warnings;
+use super::warnings::BridgeWarnings;
 use crate::base::time::{Instant, WallTime};
 use crate::codec::packet::{Ack, Publish, UserProperties};
 use crate::codec::{Packet, QoS, ReasonCode, USER_PROPERTIES_MAX};
@@ -20,7 +20,7 @@ use crate::topic::TopicName;
 use bytestring::ByteString;
 
 /// The connections and the state that both directions work on.
-pub(super) struct Endpoints<'a> {
+pub(super) struct RelayEndpoints<'a> {
     pub(super) now: Instant,
     pub(super) system_time: WallTime,
     /// The time up to which the remote broker has, or will get, all messages of this site.
@@ -31,8 +31,8 @@ pub(super) struct Endpoints<'a> {
     pub(super) local: &'a mut LocalConnection,
     pub(super) remote: &'a mut RemoteConnection,
     pub(super) counters: &'a mut BridgeCounters,
-    pub(super) warnings: &'a mut Warnings,
-    pub(super) isolation: &'a mut Isolation,
+    pub(super) warnings: &'a mut BridgeWarnings,
+    pub(super) isolation: &'a mut PoisonMessageTracker,
     pub(super) dead_letters: &'a mut DeadLetterWriter,
     /// The exchange whose acknowledgement the remote broker has withheld, and its description.
     pub(super) stall: &'a mut Option<(PacketId, String)>,
@@ -42,7 +42,7 @@ pub(super) struct Endpoints<'a> {
 
 /// The identities of the two ends, for loop detection, and their support for [origin times](origin_time).
 #[derive(Clone, Debug)]
-pub(super) struct Sites {
+pub(super) struct SiteIdentities {
     pub(super) local: ByteString,
     /// Set if the remote broker is Quorate.
     pub(super) remote: Option<ByteString>,
@@ -52,25 +52,25 @@ pub(super) struct Sites {
 
 /// The reason why a message is not forwarded.
 #[derive(Clone, Copy)]
-pub(super) enum Skip {
+pub(super) enum SkipReason {
     /// The message has already visited the target site, so forwarding it would create a loop.
     Loop,
     Undeliverable(&'static str),
 }
 
-impl Sites {
+impl SiteIdentities {
     pub(super) fn has_visited_remote(&self, user: &UserProperties) -> bool {
         self.remote.as_ref().is_some_and(|remote| sites(user).any(|site| site == remote))
     }
 
     /// Returns the message's arrival time, if the remote site can use it.
-    pub(super) fn on_outgoing(&self, user: &mut UserProperties) -> Result<Option<WallTime>, Skip> {
+    pub(super) fn on_outgoing(&self, user: &mut UserProperties) -> Result<Option<WallTime>, SkipReason> {
         self.remove_unusable_time(user);
         let arrived_at = if self.has_remote_times { origin_time::take_local(user) } else { None };
         self.record_hop(user, |remote| (&self.local, remote)).map(|()| arrived_at)
     }
 
-    pub(super) fn on_incoming(&self, user: &mut UserProperties) -> Result<(), Skip> {
+    pub(super) fn on_incoming(&self, user: &mut UserProperties) -> Result<(), SkipReason> {
         self.remove_unusable_time(user);
         self.record_hop(user, |remote| (remote, &self.local))
     }
@@ -87,7 +87,7 @@ impl Sites {
         &'s self,
         user: &mut UserProperties,
         source_and_target: impl Fn(&'s ByteString) -> (&'s ByteString, &'s ByteString),
-    ) -> Result<(), Skip> {
+    ) -> Result<(), SkipReason> {
         // Only Quorate exchanges the visited-sites property. Strip it for other brokers: theirs would be
         // forged.
         let Some((source, target)) = self.remote.as_ref().map(source_and_target) else {
@@ -96,27 +96,27 @@ impl Sites {
         };
         if sites(user).any(|site| site == target) {
             marker!(BridgeLoopDetected);
-            return Err(Skip::Loop);
+            return Err(SkipReason::Loop);
         }
         if user.len() >= USER_PROPERTIES_MAX {
-            return Err(Skip::Undeliverable("it has too many user properties"));
+            return Err(SkipReason::Undeliverable("it has too many user properties"));
         }
         user.push((ByteString::from_static(SITE_PROPERTY), source.clone()));
         Ok(())
     }
 }
 
-impl Endpoints<'_> {
+impl RelayEndpoints<'_> {
     /// Acknowledges and drops a message that would otherwise be retransmitted forever.
     pub(super) fn drop_malformed(&mut self, publish: Publish) {
         publish.id.into_iter().for_each(|id| self.remote.send(&acknowledgement(id, publish.qos, true)));
         self.record_drop(publish.topic, "its properties are invalid".to_owned());
     }
 
-    pub(super) fn record_skip(&mut self, topic: ByteString, skip: &Skip) {
+    pub(super) fn record_skip(&mut self, topic: ByteString, skip: &SkipReason) {
         match skip {
-            Skip::Loop => self.counters.looped += 1,
-            Skip::Undeliverable(reason) => self.record_drop(topic, (*reason).to_owned()),
+            SkipReason::Loop => self.counters.looped += 1,
+            SkipReason::Undeliverable(reason) => self.record_drop(topic, (*reason).to_owned()),
         }
     }
 

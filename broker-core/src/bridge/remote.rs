@@ -1,7 +1,7 @@
 //! A bridge's MQTT connection to the remote broker: framing, CONNECT and keep alive.
 
 use super::config::BridgeConfig;
-use super::context::Context;
+use super::context::BridgeContext;
 use super::port::{SocketCommand, SocketId};
 use crate::base::password::Password;
 use crate::base::time::{Duration, Instant};
@@ -21,7 +21,7 @@ const CONGESTION_BYTES: usize = 256 << 10;
 const QUOTED_CHARACTERS_MAX: usize = 200;
 
 /// A packet from the remote broker.
-pub(super) enum Received {
+pub(super) enum ReceivedPacket {
     Packet(Packet),
     /// A PUBLISH with invalid properties. Only its topic, QoS and identifier are meaningful.
     MalformedPublish(Publish),
@@ -49,7 +49,12 @@ pub(super) struct RemoteConnection {
 }
 
 impl RemoteConnection {
-    pub(super) fn dial(config: &BridgeConfig, bridge: usize, address: usize, cx: &mut Context<'_>) -> Self {
+    pub(super) fn dial(
+        config: &BridgeConfig,
+        bridge: usize,
+        address: usize,
+        cx: &mut BridgeContext<'_>,
+    ) -> Self {
         let socket = SocketId(cx.shared.next_id());
         cx.shared.commands.push((socket, SocketCommand::Dial { bridge, address }));
         let mut framer = Framer::new(cx.gateway.limits().packet_bytes_max);
@@ -74,7 +79,7 @@ impl RemoteConnection {
         &mut self,
         config: &BridgeConfig,
         password: Option<Password>,
-        cx: &Context<'_>,
+        cx: &BridgeContext<'_>,
     ) {
         let (site, limits) = (cx.gateway.admission.site(), cx.gateway.limits());
         let client_id = config.client_id.clone().unwrap_or_else(|| format!("{}-{site}", config.name).into());
@@ -119,7 +124,7 @@ impl RemoteConnection {
         }
     }
 
-    pub(super) fn next_packet(&mut self) -> Result<Option<Received>, String> {
+    pub(super) fn next_packet(&mut self) -> Result<Option<ReceivedPacket>, String> {
         let Some(frame) = self.framer.next_frame().map_err(|error| describe_invalid(&error))? else {
             return Ok(None);
         };
@@ -131,14 +136,14 @@ impl RemoteConnection {
             Err(error) => return salvage(frame).map(Some).ok_or_else(|| describe_invalid(&error)),
         };
         match packet {
-            Packet::Disconnect(end) => Ok(Some(Received::Disconnect {
+            Packet::Disconnect(end) => Ok(Some(ReceivedPacket::Disconnect {
                 may_blame_message: may_blame_message(end.reason),
                 reason: format!(
                     "the remote broker closed the connection: {}",
                     describe(end.reason, end.properties.reason_string)
                 ),
             })),
-            packet => Ok(Some(Received::Packet(packet))),
+            packet => Ok(Some(ReceivedPacket::Packet(packet))),
         }
     }
 
@@ -151,7 +156,7 @@ impl RemoteConnection {
     }
 
     /// Sends PINGREQ if it is due, and fails if the remote broker has stopped responding or reading.
-    pub(super) fn check_liveness(&mut self, cx: &Context<'_>) -> Result<(), String> {
+    pub(super) fn check_liveness(&mut self, cx: &BridgeContext<'_>) -> Result<(), String> {
         if !self.is_reading {
             self.received_at = cx.now;
         }
@@ -183,7 +188,7 @@ impl RemoteConnection {
     }
 
     /// Passes the buffered packets to the driver, and pauses or resumes reading.
-    pub(super) fn flush(&mut self, is_reading: bool, cx: &mut Context<'_>) {
+    pub(super) fn flush(&mut self, is_reading: bool, cx: &mut BridgeContext<'_>) {
         if !self.outgoing.is_empty() {
             self.unwritten_bytes += self.outgoing.len();
             cx.shared
@@ -202,18 +207,18 @@ impl RemoteConnection {
 
 /// Reads the invalid packets that mosquitto sends: it forwards some properties unchecked, and refuses a
 /// message above its `message_size_limit` with a code that acknowledgements may not carry.
-fn salvage(frame: Frame) -> Option<Received> {
+fn salvage(frame: Frame) -> Option<ReceivedPacket> {
     let kind = match frame.packet_type() {
         PacketType::PubAck => Packet::PubAck,
         PacketType::PubRec => Packet::PubRec,
         _ => {
             let Ok(Packet::Publish(publish)) = codec::decode(Version::V3, frame) else { return None };
-            return Some(Received::MalformedPublish(publish));
+            return Some(ReceivedPacket::MalformedPublish(publish));
         }
     };
     let [high, low, code, ..] = *frame.body() else { return None };
     let reason = ReasonCode::new(code).filter(|reason| reason.is_error())?;
-    Some(Received::Packet(kind(Ack::new(PacketId::new(u16::from_be_bytes([high, low]))?, reason))))
+    Some(ReceivedPacket::Packet(kind(Ack::new(PacketId::new(u16::from_be_bytes([high, low]))?, reason))))
 }
 
 /// Whether a DISCONNECT with `reason` can be the answer to one particular message.

@@ -5,7 +5,7 @@ use crate::base::time::WallTime;
 use crate::codec::QoS;
 use crate::codec::packet::Publish;
 use crate::message::{Message, bridged_expiry, expires_at};
-use crate::shard::Attachment;
+use crate::shard::FencingToken;
 use crate::topic::TopicName;
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -20,16 +20,16 @@ pub(super) struct RetainedBuffer {
     messages: BTreeMap<ByteString, Message>,
     bytes: u64,
     /// The local connection on which the latest messages have arrived.
-    attachment: Option<Attachment>,
+    fencing_token: Option<FencingToken>,
 }
 
 impl RetainedBuffer {
     /// Records the bridge's local connection. If another node may have run the bridge since the previous one,
     /// discards the messages, which could replace newer ones, and returns true.
-    pub(super) fn on_attached(&mut self, attachment: Attachment) -> bool {
-        let previous = self.attachment.replace(attachment).unwrap_or(attachment);
+    pub(super) fn on_attached(&mut self, fencing_token: FencingToken) -> bool {
+        let previous = self.fencing_token.replace(fencing_token).unwrap_or(fencing_token);
         let is_stale =
-            previous.incarnation != attachment.incarnation || previous.epoch.next() < attachment.epoch;
+            previous.session_id != fencing_token.session_id || previous.epoch.next() < fencing_token.epoch;
         if is_stale {
             (self.messages, self.bytes) = Default::default();
         }

@@ -4,11 +4,11 @@
 //! QoS 0 messages bypass the queue, so an older retained message with QoS 1 or 2 can arrive after them. A
 //! typical pair is a device's will "offline" with QoS 1, followed by "online" with QoS 0.
 
-use super::context::Context;
+use super::context::BridgeContext;
 use crate::base::time::{Duration, Instant};
 use crate::codec::QoS;
 use crate::codec::packet::{Publish, PublishProperties};
-use crate::ids::{ConnId, Position, ShardId};
+use crate::ids::{ConnId, QueuePos, ShardId};
 use crate::message::Message;
 use crate::message::annotation::ARRIVAL_PROPERTY;
 use crate::shard::ShardState;
@@ -34,13 +34,13 @@ pub(super) struct RetainedRepair {
     /// The keys of `topics` whose latest retained QoS 0 message was a deletion.
     deleted: BTreeSet<ByteString>,
     /// The pending checks by due time and topic.
-    checks: BTreeMap<(Instant, ByteString), Check>,
+    checks: BTreeMap<(Instant, ByteString), RetainedCheck>,
     bytes: usize,
 }
 
 /// The reason to suspect that the remote broker retains an outdated message.
 #[derive(Clone, Copy, Debug)]
-enum Suspicion {
+enum StaleReason {
     /// A forwarded message may have replaced a newer one.
     Overtaken {
         /// From this time on, the forwarded message itself explains an empty topic: it is a deletion, or it
@@ -52,16 +52,16 @@ enum Suspicion {
 }
 
 #[derive(Debug)]
-struct Check {
-    suspicion: Suspicion,
+struct RetainedCheck {
+    suspicion: StaleReason,
     shard: ShardId,
     /// A replica has applied the message once the bridge's queue in `shard` has reached this position.
-    queued_upto: Position,
+    queued_upto: QueuePos,
 }
 
 impl RetainedRepair {
     /// Records a retained message from the local connection `conn`.
-    pub(super) fn record(&mut self, publish: &Publish, conn: ConnId, cx: &Context<'_>) {
+    pub(super) fn record(&mut self, publish: &Publish, conn: ConnId, cx: &BridgeContext<'_>) {
         // Copy the topic, because a slice would keep the whole packet buffer alive.
         let topic = || ByteString::from(&*publish.topic);
         let is_queued = publish.qos != QoS::AtMostOnce;
@@ -78,8 +78,8 @@ impl RetainedRepair {
                     }
                     _ => None,
                 };
-                let suspicion = Suspicion::Overtaken { empty_from };
-                let check = Check { suspicion, shard, queued_upto };
+                let suspicion = StaleReason::Overtaken { empty_from };
+                let check = RetainedCheck { suspicion, shard, queued_upto };
                 self.checks.insert((*check_at.insert(cx.now + CHECK_DELAY), topic()), check);
             }
         } else if !is_queued && self.bytes < BYTES_MAX {
@@ -96,7 +96,7 @@ impl RetainedRepair {
     }
 
     /// Records the remote broker's retained `payload` on a local topic that is bridged both ways.
-    pub(super) fn on_echo(&mut self, topic: &ByteString, payload: &[u8], cx: &Context<'_>) {
+    pub(super) fn on_echo(&mut self, topic: &ByteString, payload: &[u8], cx: &BridgeContext<'_>) {
         let (Some(backend), known) = (cx.routing.admin(), self.topics.get(topic).copied()) else { return };
         match known {
             Some(Some(_)) => return,
@@ -106,9 +106,9 @@ impl RetainedRepair {
         }
         let (topic, at) = (ByteString::from(&**topic), cx.now + CHECK_DELAY);
         let shard = backend.placement().topic_shard(&TopicName::of_parsed(topic.clone()));
-        let suspicion = Suspicion::Echo(crc32c::crc32c(payload));
+        let suspicion = StaleReason::Echo(crc32c::crc32c(payload));
         self.topics.insert(topic.clone(), Some(at));
-        self.checks.insert((at, topic), Check { suspicion, shard, queued_upto: Position::default() });
+        self.checks.insert((at, topic), RetainedCheck { suspicion, shard, queued_upto: QueuePos::default() });
     }
 
     /// Cancels the pending check of `topic`, because a newer message has replaced the forwarded one.
@@ -129,22 +129,22 @@ impl RetainedRepair {
     }
 
     /// Runs the due checks, until one yields a message to send again.
-    pub(super) fn next_correction(&mut self, conn: ConnId, cx: &Context<'_>) -> Option<Publish> {
+    pub(super) fn next_correction(&mut self, conn: ConnId, cx: &BridgeContext<'_>) -> Option<Publish> {
         while self.deadline().is_some_and(|at| at <= cx.now) {
             let ((_, topic), check) = self.checks.pop_first()?;
             let Some(state) = cx.routing.machines().into_iter().find(|state| state.shard() == check.shard)
             else {
                 continue;
             };
-            let session = cx.gateway.conns.attachment(conn);
-            let participant = session.and_then(|session| state.participant(session.incarnation));
-            let Some(participant) = participant.filter(|it| it.queue.tail() >= check.queued_upto) else {
+            let session = cx.gateway.conns.fencing_token(conn);
+            let session_state = session.and_then(|session| state.session_state(session.session_id));
+            let Some(session_state) = session_state.filter(|it| it.queue.tail() >= check.queued_upto) else {
                 // A lagging replica would yield an older message, or a deletion.
                 self.topics.insert(topic.clone(), Some(cx.now + CHECK_DELAY));
                 self.checks.insert((cx.now + CHECK_DELAY, topic), check);
                 continue;
             };
-            if let Some(publish) = correction(topic, check.suspicion, state, &participant.client_id, cx) {
+            if let Some(publish) = correction(topic, check.suspicion, state, &session_state.client_id, cx) {
                 marker!(BridgeRetainedCorrected);
                 return Some(publish);
             }
@@ -154,7 +154,7 @@ impl RetainedRepair {
 }
 
 /// Whether this site no longer retains the payload of `publish` on its topic. False without a replica.
-pub(super) fn is_replaced(publish: &Publish, cx: &Context<'_>) -> bool {
+pub(super) fn is_replaced(publish: &Publish, cx: &BridgeContext<'_>) -> bool {
     let topic = TopicName::of_parsed(publish.topic.clone());
     let shard = cx.routing.admin().map(|backend| backend.placement().topic_shard(&topic));
     let state = cx.routing.machines().into_iter().find(|state| Some(state.shard()) == shard);
@@ -162,7 +162,7 @@ pub(super) fn is_replaced(publish: &Publish, cx: &Context<'_>) -> bool {
 }
 
 /// The topic's retained message, or an empty one. `None` if the topic looks like a shared subscription.
-fn current(topic: &ByteString, state: &ShardState, cx: &Context<'_>) -> Option<Message> {
+fn current(topic: &ByteString, state: &ShardState, cx: &BridgeContext<'_>) -> Option<Message> {
     let filter = TopicFilter::parse(topic).ok().filter(|filter| filter.share().is_none())?;
     let mut found = Message::new(TopicName::of_parsed(topic.clone()), Bytes::new(), QoS::AtMostOnce);
     state.retained(&filter, cx.gateway.wall(), |message| found = Message::clone(message));
@@ -172,19 +172,19 @@ fn current(topic: &ByteString, state: &ShardState, cx: &Context<'_>) -> Option<M
 /// The PUBLISH that sets or deletes the topic's retained message at the remote broker, if it needs one.
 fn correction(
     topic: ByteString,
-    suspicion: Suspicion,
+    suspicion: StaleReason,
     state: &ShardState,
     bridge_session: &ByteString,
-    cx: &Context<'_>,
+    cx: &BridgeContext<'_>,
 ) -> Option<Publish> {
     let message = current(&topic, state, cx)?;
     let is_needed = match suspicion {
-        Suspicion::Overtaken { empty_from } => {
+        StaleReason::Overtaken { empty_from } => {
             let is_queued = message.qos > QoS::AtMostOnce || message.queues_qos0();
             !(is_queued || (message.payload.is_empty() && empty_from.is_some_and(|at| at <= cx.now)))
         }
         // Without a message, this replica may just not have applied the echo yet. QoS 2 must not be repeated.
-        Suspicion::Echo(checksum) => {
+        StaleReason::Echo(checksum) => {
             !message.payload.is_empty()
                 && message.qos < QoS::ExactlyOnce
                 && crc32c::crc32c(&message.payload) != checksum

@@ -11,29 +11,29 @@
 //! Otherwise a suspended runner could take the remote session back, and repeat a completed QoS 2 message.
 
 use super::backoff::Backoff;
-use super::config::{BridgeConfig, Protocol};
-use super::context::Context;
+use super::config::{BridgeConfig, BridgeProtocol};
+use super::context::BridgeContext;
 use super::dead_letter_writer::DeadLetterWriter;
-use super::election::{Decision, Election, home_shard};
-use super::isolation::Isolation;
+use super::election::{BridgeElection, ElectionDecision, home_shard};
 use super::local::LocalConnection;
+use super::poison_messages::PoisonMessageTracker;
 use super::port::{SocketCommand, SocketEvent, SocketId};
-use super::relay::Endpoints;
-use super::remote::{Received, RemoteConnection, describe, quote, sets_bridge_flag};
+use super::relay::RelayEndpoints;
+use super::remote::{ReceivedPacket, RemoteConnection, describe, quote, sets_bridge_flag};
 use super::retained_buffer::RetainedBuffer;
 use super::retained_repair::RetainedRepair;
-use super::stage::{Failure, Relaying, Stage, Verification};
+use super::stage::{BridgeStage, Failure, OwnershipVerification, RelayState};
 use super::status::{BridgeCounters, BridgeState, BridgeStatus, connection_event};
-use super::warnings::Warnings;
+use super::warnings::BridgeWarnings;
 use crate::admin::AdminError;
 use crate::api::Output;
-use crate::architecture::admin::Response;
+use crate::architecture::admin::AdminStepResult;
 use crate::base::rng::Rng;
 use crate::base::time::{Duration, Instant};
 use crate::codec::packet::Publish;
 use crate::codec::{Packet, ReasonCode};
 use crate::event::{DropReason, Event};
-use crate::gateway::Client;
+use crate::gateway::ClientHandle;
 use crate::ids::{ConnId, PacketId};
 use crate::message::BRIDGE_ID_PREFIX;
 use crate::topic::TopicFilter;
@@ -53,17 +53,17 @@ const STABLE_AFTER: Duration = Duration::from_secs(10);
 const REFUSAL_DELAY_MIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-pub(super) struct Runner {
+pub(super) struct BridgeRunner {
     /// Identifies the version of the bridge's configuration. A new key restarts the bridge.
     pub(super) key: usize,
     pub(super) config: BridgeConfig,
     /// The client identifier of the local session.
     pub(super) session: ByteString,
-    election: Election,
+    election: BridgeElection,
     backoff: Backoff,
     local: Option<LocalConnection>,
     /// Exists only while `local` is ready.
-    remote: Option<(RemoteConnection, Stage)>,
+    remote: Option<(RemoteConnection, BridgeStage)>,
     retained: RetainedBuffer,
     repair: RetainedRepair,
     /// The index of the remote address at which the bridge's session is known to have all its subscriptions.
@@ -76,24 +76,24 @@ pub(super) struct Runner {
     /// When the last stable connection was last known to work. Earlier messages have reached the remote
     /// broker or are queued. `None` if another node may have run the bridge since.
     confirmed_at: Option<Instant>,
-    isolation: Isolation,
+    isolation: PoisonMessageTracker,
     dead_letters: DeadLetterWriter,
     /// The exchange whose acknowledgement the remote broker has withheld, and a description. Kept on
     /// reconnect.
     stall: Option<(PacketId, String)>,
-    warnings: Warnings,
+    warnings: BridgeWarnings,
     counters: BridgeCounters,
     error: Option<String>,
 }
 
-impl Runner {
+impl BridgeRunner {
     pub(super) fn new(key: usize, config: BridgeConfig, rng: Rng) -> Self {
         assert!(!config.addresses.is_empty(), "a bridge needs an address");
-        Runner {
+        BridgeRunner {
             key,
             session: format!("{BRIDGE_ID_PREFIX}{}", config.name).into(),
             config,
-            election: Election::starting_at(Instant::ZERO),
+            election: BridgeElection::starting_at(Instant::ZERO),
             backoff: Backoff::new(rng),
             local: None,
             remote: None,
@@ -103,17 +103,17 @@ impl Runner {
             has_sent_retained: false,
             connected_to: None,
             confirmed_at: None,
-            isolation: Isolation::default(),
+            isolation: PoisonMessageTracker::default(),
             dead_letters: DeadLetterWriter::default(),
             stall: None,
-            warnings: Warnings::default(),
+            warnings: BridgeWarnings::default(),
             counters: BridgeCounters::default(),
             error: None,
         }
     }
 
     /// Closes both connections. Returns true if this node was running the bridge.
-    pub(super) fn stop(&mut self, cx: &mut Context<'_>) -> bool {
+    pub(super) fn stop(&mut self, cx: &mut BridgeContext<'_>) -> bool {
         cx.shared
             .commands
             .extend(self.remote.take().map(|(remote, _)| (remote.socket, SocketCommand::Close)));
@@ -121,7 +121,7 @@ impl Runner {
     }
 
     /// Returns false if there is no local connection.
-    fn close_local(&mut self, cx: &mut Context<'_>) -> bool {
+    fn close_local(&mut self, cx: &mut BridgeContext<'_>) -> bool {
         let Some(mut local) = self.local.take() else { return false };
         self.dead_letters.on_local_closed();
         local.publish_status(self.config.local_status_topic.as_ref(), false);
@@ -130,7 +130,7 @@ impl Runner {
     }
 
     /// Continues the work of `old`, which has the same name and an earlier configuration.
-    pub(super) fn continue_from(&mut self, mut old: Runner, cx: &mut Context<'_>) {
+    pub(super) fn continue_from(&mut self, mut old: BridgeRunner, cx: &mut BridgeContext<'_>) {
         if old.stop(cx) {
             self.take_over(old.config.outgoing.iter().map(|rule| rule.filter().clone()).collect(), cx);
         }
@@ -147,7 +147,7 @@ impl Runner {
     }
 
     /// Handles an output of the gateway for the local connection.
-    pub(super) fn on_output(&mut self, output: Output, cx: &mut Context<'_>) {
+    pub(super) fn on_output(&mut self, output: Output, cx: &mut BridgeContext<'_>) {
         let Some(local) = &mut self.local else { return };
         let result = match output {
             Output::SendClient { bytes, .. } => {
@@ -162,30 +162,30 @@ impl Runner {
         result.unwrap_or_else(|failure| self.fail(failure, cx));
     }
 
-    pub(super) fn on_socket_event(&mut self, event: SocketEvent, cx: &mut Context<'_>) {
+    pub(super) fn on_socket_event(&mut self, event: SocketEvent, cx: &mut BridgeContext<'_>) {
         let Some((remote, stage)) = &mut self.remote else { return };
         let result = match event {
             SocketEvent::Connected(password) => {
-                if let Stage::Dialling { until } = *stage {
-                    *stage = Stage::AwaitingConnAck { until };
+                if let BridgeStage::Dialling { until } = *stage {
+                    *stage = BridgeStage::AwaitingConnAck { until };
                 }
                 return remote.send_connect(&self.config, password, cx);
             }
             SocketEvent::Sent(bytes) => return remote.on_written(bytes, cx.now),
             SocketEvent::Received(bytes) => {
                 remote.on_bytes(bytes, cx.now);
-                if matches!(stage, Stage::AwaitingConnAck { .. }) {
+                if matches!(stage, BridgeStage::AwaitingConnAck { .. }) {
                     self.read_connack(cx)
                 } else {
                     self.forward(cx)
                 }
             }
-            SocketEvent::Closed(reason) if matches!(stage, Stage::AwaitingConnAck { .. }) => {
+            SocketEvent::Closed(reason) if matches!(stage, BridgeStage::AwaitingConnAck { .. }) => {
                 let remedy = "it may need other settings for `tls`, `protocol` or `try_private`";
                 Err(Failure::Remote(format!("no CONNACK: {reason}; {remedy}")))
             }
             SocketEvent::Closed(reason) => Err(Failure::Closed(match stage {
-                Stage::Relaying(relaying) => relaying.explain_close(reason, remote.version),
+                BridgeStage::Relaying(relaying) => relaying.explain_close(reason, remote.version),
                 _ => reason,
             })),
         };
@@ -196,19 +196,19 @@ impl Runner {
     pub(super) fn on_response(
         &mut self,
         number: u64,
-        response: &Result<Response, AdminError>,
-        cx: &mut Context<'_>,
+        response: &Result<AdminStepResult, AdminError>,
+        cx: &mut BridgeContext<'_>,
     ) {
         if let Some(local) = &mut self.local {
             self.dead_letters.on_response(&self.config.name, number, response, local, cx);
         }
-        if let Some((_, Stage::Verifying { verification, .. })) = &mut self.remote {
+        if let Some((_, BridgeStage::Verifying { verification, .. })) = &mut self.remote {
             verification.on_response(number, response).unwrap_or_else(|failure| self.fail(failure, cx));
         }
     }
 
     /// Handles due timers, and flushes both connections.
-    pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn advance(&mut self, cx: &mut BridgeContext<'_>) {
         self.poll_remote(cx).unwrap_or_else(|failure| self.fail(failure, cx));
         self.warnings.expire(cx.now);
         self.counters.dropped += std::mem::take(&mut self.dead_letters.uncounted);
@@ -220,34 +220,37 @@ impl Runner {
             let remote =
                 RemoteConnection::dial(&self.config, self.key, self.backoff.address(&self.config), cx);
             let until = cx.now + remote.timeout().min(HANDSHAKE_TIMEOUT);
-            self.remote = Some((remote, Stage::Dialling { until }));
+            self.remote = Some((remote, BridgeStage::Dialling { until }));
         }
         let mut is_congested = false;
         if let Some((remote, stage)) = &mut self.remote {
-            remote.flush(local.is_writable && !matches!(stage, Stage::Verifying { .. }), cx);
+            remote.flush(local.is_writable && !matches!(stage, BridgeStage::Verifying { .. }), cx);
             is_congested = remote.is_congested();
-            if let Stage::Relaying(relaying) = stage {
+            if let BridgeStage::Relaying(relaying) = stage {
                 is_congested |= relaying.outgoing.is_congested();
                 marker!(BridgeCongested, if is_congested);
                 if !relaying.is_window_widened
                     && self.isolation.needs_more_messages(relaying.outgoing.waiting(), cx.now)
                 {
                     relaying.is_window_widened = true;
-                    cx.dirty_gateway().client(local.conn).iter_mut().for_each(Client::widen_bridge_window);
+                    cx.dirty_gateway()
+                        .client(local.conn)
+                        .iter_mut()
+                        .for_each(ClientHandle::widen_bridge_window);
                 }
             }
         }
         local.flush(is_congested, cx);
     }
 
-    /// The time of the next [`Runner::advance`], unless an event comes first.
+    /// The time of the next [`BridgeRunner::advance`], unless an event comes first.
     pub(super) fn deadline(&self) -> Option<Instant> {
         match (&self.local, &self.remote) {
             (None, _) => Some(self.election.poll_at),
             (Some(local), None) => local.is_ready.then_some(self.backoff.retry_at),
-            (_, Some((_, Stage::Dialling { until } | Stage::AwaitingConnAck { until })))
-            | (_, Some((_, Stage::Verifying { until, .. }))) => Some(*until),
-            (_, Some((remote, Stage::Relaying(relaying)))) => [
+            (_, Some((_, BridgeStage::Dialling { until } | BridgeStage::AwaitingConnAck { until })))
+            | (_, Some((_, BridgeStage::Verifying { until, .. }))) => Some(*until),
+            (_, Some((remote, BridgeStage::Relaying(relaying)))) => [
                 Some(remote.deadline()),
                 relaying.restart_at,
                 relaying.outgoing.resume_at,
@@ -263,7 +266,7 @@ impl Runner {
 
     /// The bridge's status, without the counts of queued messages and dead letters.
     pub(super) fn status(&self) -> BridgeStatus {
-        let is_relaying = matches!(self.remote, Some((_, Stage::Relaying(_))));
+        let is_relaying = matches!(self.remote, Some((_, BridgeStage::Relaying(_))));
         BridgeStatus {
             name: self.config.name.clone(),
             state: self.state(),
@@ -277,7 +280,7 @@ impl Runner {
 
     fn state(&self) -> BridgeState {
         match &self.remote {
-            Some((_, Stage::Relaying(relaying)))
+            Some((_, BridgeStage::Relaying(relaying)))
                 if relaying.restart_at.is_some()
                     || relaying.subscriptions.refusal().is_some()
                     || relaying.outgoing.postponed.reason().is_some()
@@ -286,7 +289,7 @@ impl Runner {
             {
                 BridgeState::Degraded
             }
-            Some((_, Stage::Relaying(relaying))) if relaying.is_established => BridgeState::Connected,
+            Some((_, BridgeStage::Relaying(relaying))) if relaying.is_established => BridgeState::Connected,
             _ if self.local.as_ref().is_some_and(|local| local.is_ready) => BridgeState::Connecting,
             _ => BridgeState::Standby,
         }
@@ -294,7 +297,7 @@ impl Runner {
 
     /// Describes the outgoing message that blocks the queue, because the remote broker does not accept it.
     fn blockage(&self) -> Option<String> {
-        if let Some((_, Stage::Relaying(relaying))) = &self.remote
+        if let Some((_, BridgeStage::Relaying(relaying))) = &self.remote
             && let Some(reason) = relaying.outgoing.postponed.reason()
         {
             return Some(format!(
@@ -316,12 +319,12 @@ impl Runner {
         self.config.addresses[self.backoff.address(&self.config)].clone()
     }
 
-    fn poll_election(&mut self, cx: &mut Context<'_>) {
+    fn poll_election(&mut self, cx: &mut BridgeContext<'_>) {
         match self.election.poll(&self.session, &self.config.outgoing, cx) {
-            Decision::Wait => {}
-            Decision::TakeOver => self.take_over(Vec::new(), cx),
-            Decision::StandBy(reason) => self.error = Some(reason),
-            Decision::RunsElsewhere => {
+            ElectionDecision::Wait => {}
+            ElectionDecision::TakeOver => self.take_over(Vec::new(), cx),
+            ElectionDecision::StandBy(reason) => self.error = Some(reason),
+            ElectionDecision::RunsElsewhere => {
                 (self.error, self.retained, self.repair, self.subscribed_at) = Default::default();
                 (self.isolation, self.stall, self.dead_letters, self.warnings) = Default::default();
                 self.confirmed_at = None;
@@ -331,7 +334,7 @@ impl Runner {
 
     /// Starts running the bridge by attaching to its session. Without a replica of the session's shard, this
     /// node knows the session's filters only from `former` and from polling the other members.
-    fn take_over(&mut self, mut former: Vec<TopicFilter>, cx: &mut Context<'_>) {
+    fn take_over(&mut self, mut former: Vec<TopicFilter>, cx: &mut BridgeContext<'_>) {
         marker!(BridgeTakingOver);
         let members = cx.shared.members.get_mut(&self.session).expect("the bridge is configured");
         former.extend(members.on_takeover());
@@ -342,14 +345,14 @@ impl Runner {
         self.local = Some(local);
     }
 
-    fn poll_remote(&mut self, cx: &mut Context<'_>) -> Result<(), Failure> {
+    fn poll_remote(&mut self, cx: &mut BridgeContext<'_>) -> Result<(), Failure> {
         let (Some(local), Some((remote, stage))) = (&self.local, &mut self.remote) else { return Ok(()) };
         match stage {
-            Stage::Dialling { until } | Stage::AwaitingConnAck { until } if cx.now >= *until => {
+            BridgeStage::Dialling { until } | BridgeStage::AwaitingConnAck { until } if cx.now >= *until => {
                 return Err(Failure::Remote("timed out while connecting".to_owned()));
             }
-            Stage::Verifying { verification, .. } if verification.is_complete() => {
-                *stage = Stage::Relaying(Box::new(Relaying::start(
+            BridgeStage::Verifying { verification, .. } if verification.is_complete() => {
+                *stage = BridgeStage::Relaying(Box::new(RelayState::start(
                     &self.config,
                     verification,
                     self.subscribed_at.is_some(),
@@ -359,11 +362,13 @@ impl Runner {
                 )?));
                 self.isolation.on_connected();
             }
-            Stage::Verifying { until, .. } if cx.now >= *until => {
+            BridgeStage::Verifying { until, .. } if cx.now >= *until => {
                 return Err(Failure::from(&AdminError::Undecided));
             }
-            Stage::Dialling { .. } | Stage::AwaitingConnAck { .. } | Stage::Verifying { .. } => return Ok(()),
-            Stage::Relaying(relaying) => {
+            BridgeStage::Dialling { .. }
+            | BridgeStage::AwaitingConnAck { .. }
+            | BridgeStage::Verifying { .. } => return Ok(()),
+            BridgeStage::Relaying(relaying) => {
                 remote.check_liveness(cx).map_err(Failure::Remote)?;
                 relaying.subscriptions.retry(&self.config.incoming, remote, cx.now);
             }
@@ -372,12 +377,12 @@ impl Runner {
         self.check_refusals(cx)
     }
 
-    fn read_connack(&mut self, cx: &mut Context<'_>) -> Result<(), Failure> {
+    fn read_connack(&mut self, cx: &mut BridgeContext<'_>) -> Result<(), Failure> {
         let (Some(local), Some((remote, stage))) = (&mut self.local, &mut self.remote) else { return Ok(()) };
         let connack = match remote.next_packet().map_err(Failure::Remote)? {
             None => return Ok(()),
-            Some(Received::Packet(Packet::ConnAck(connack))) => connack,
-            Some(Received::Disconnect { reason, .. }) => return Err(Failure::Remote(reason)),
+            Some(ReceivedPacket::Packet(Packet::ConnAck(connack))) => connack,
+            Some(ReceivedPacket::Disconnect { reason, .. }) => return Err(Failure::Remote(reason)),
             Some(_) => {
                 return Err(Failure::Remote("the remote broker did not begin with CONNACK".to_owned()));
             }
@@ -397,7 +402,7 @@ impl Runner {
         }
         // A broker that has lost the session has probably lost its retained messages too. MQTT 3.1 has no
         // Session Present.
-        let expects_session = !self.config.clean_start && self.config.protocol != Protocol::V31;
+        let expects_session = !self.config.clean_start && self.config.protocol != BridgeProtocol::V31;
         if expects_session
             && !connack.session_present
             && self.config.retain
@@ -410,20 +415,20 @@ impl Runner {
         let had_session = expects_session && self.connected_to.replace(address) == Some(address);
         self.warnings.on_connack(&self.config, &connack, had_session, cx.now);
         self.subscribed_at.take_if(|subscribed| !connack.session_present || *subscribed != address);
-        let verification =
-            Verification::start(&self.config, connack, local, cx).map_err(|error| Failure::from(&error))?;
-        *stage = Stage::Verifying { until: cx.now + HANDSHAKE_TIMEOUT, verification };
+        let verification = OwnershipVerification::start(&self.config, connack, local, cx)
+            .map_err(|error| Failure::from(&error))?;
+        *stage = BridgeStage::Verifying { until: cx.now + HANDSHAKE_TIMEOUT, verification };
         Ok(())
     }
 
     /// Handles the packets that have arrived on both connections.
-    fn forward(&mut self, cx: &mut Context<'_>) -> Result<(), Failure> {
+    fn forward(&mut self, cx: &mut BridgeContext<'_>) -> Result<(), Failure> {
         let Some(local) = &mut self.local else { return Ok(()) };
         local.update_setup(&self.session, &self.config, cx);
-        if cx.gateway.conns.attachment(local.conn).is_some_and(|it| self.retained.on_attached(it)) {
+        if cx.gateway.conns.fencing_token(local.conn).is_some_and(|it| self.retained.on_attached(it)) {
             (self.repair, self.confirmed_at) = (RetainedRepair::default(), None);
         }
-        let Some((remote, Stage::Relaying(relaying))) = &mut self.remote else {
+        let Some((remote, BridgeStage::Relaying(relaying))) = &mut self.remote else {
             // The gateway's send window stays closed until the relay starts, so only QoS 0 messages arrive.
             while let Some(packet) = local.next_packet().map_err(Failure::Local)? {
                 if let Packet::Publish(publish @ Publish { retain: true, .. }) = packet {
@@ -434,7 +439,7 @@ impl Runner {
             return Ok(());
         };
         let mut last_drop = None;
-        let mut ends = Endpoints {
+        let mut ends = RelayEndpoints {
             now: cx.now,
             system_time: cx.gateway.system_time(),
             confirmed_at: self.confirmed_at,
@@ -472,8 +477,8 @@ impl Runner {
     }
 
     /// Reports a new refusal or an established connection, and restarts the relay if a refusal requires it.
-    fn check_refusals(&mut self, cx: &mut Context<'_>) -> Result<(), Failure> {
-        let Some((_, Stage::Relaying(relaying))) = &mut self.remote else { return Ok(()) };
+    fn check_refusals(&mut self, cx: &mut BridgeContext<'_>) -> Result<(), Failure> {
+        let Some((_, BridgeStage::Relaying(relaying))) = &mut self.remote else { return Ok(()) };
         let local_refusal = self.local.as_ref().and_then(|local| local.refusal.as_ref());
         let needs_restart = relaying.refusal().or(local_refusal).cloned();
         if let Some(refusal) = &needs_restart {
@@ -500,11 +505,11 @@ impl Runner {
         Ok(())
     }
 
-    fn fail(&mut self, failure: Failure, cx: &mut Context<'_>) {
+    fn fail(&mut self, failure: Failure, cx: &mut BridgeContext<'_>) {
         let is_local = matches!(failure, Failure::Local(_))
             || self.local.as_ref().is_some_and(|local| local.refusal.is_some());
         let mut reelection_at = is_local.then_some(cx.now + REELECTION_DELAY);
-        if let Some((_, Stage::Relaying(relaying))) = &self.remote {
+        if let Some((_, BridgeStage::Relaying(relaying))) = &self.remote {
             let sent: Vec<_> = relaying.outgoing.in_flight.publishes().collect();
             match failure {
                 Failure::Closed(_) => self.isolation.on_closed(&sent, false, cx.now),
@@ -525,9 +530,9 @@ impl Runner {
             // `status_topic`.
             cx.shared.commands.push((remote.socket, SocketCommand::Close));
             // An unanswered CONNECT may have created a new remote session, which has no subscriptions.
-            self.subscribed_at.take_if(|_| is_local || matches!(stage, Stage::AwaitingConnAck { .. }));
+            self.subscribed_at.take_if(|_| is_local || matches!(stage, BridgeStage::AwaitingConnAck { .. }));
             let mut was_stable = false;
-            if let Stage::Relaying(relaying) = &stage {
+            if let BridgeStage::Relaying(relaying) = &stage {
                 let healthy_until = relaying.restart_at.map_or(cx.now, |_| relaying.since);
                 was_stable = healthy_until >= relaying.since + STABLE_AFTER;
                 if was_stable && relaying.is_established {
@@ -536,19 +541,19 @@ impl Runner {
                 // Reopen the local connection too, because only then does the gateway retransmit messages.
                 reelection_at.get_or_insert(cx.now);
             }
-            if matches!(stage, Stage::Relaying(_)) && self.isolation.is_collecting_strikes() {
+            if matches!(stage, BridgeStage::Relaying(_)) && self.isolation.is_collecting_strikes() {
                 self.backoff.retry_soon(&self.config, cx.now);
             } else {
                 self.backoff.on_failure(&self.config, was_stable, cx.now);
             }
         }
         if let Some(at) = reelection_at {
-            self.election = Election::starting_at(at);
+            self.election = BridgeElection::starting_at(at);
             self.close_local(cx);
         }
     }
 
-    fn report(&mut self, reason: String, cx: &mut Context<'_>) {
+    fn report(&mut self, reason: String, cx: &mut BridgeContext<'_>) {
         self.error = Some(reason.clone());
         cx.dirty_gateway().record(connection_event(self.config.name.clone(), self.address(), Some(reason)));
     }

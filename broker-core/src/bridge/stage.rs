@@ -1,25 +1,25 @@
 //! The stages of one connection to the remote broker.
 
-use super::config::{BridgeConfig, Protocol};
-use super::context::Context;
-use super::incoming::Incoming;
+use super::config::{BridgeConfig, BridgeProtocol};
+use super::context::BridgeContext;
+use super::incoming::IncomingRelay;
 use super::local::LocalConnection;
-use super::outgoing::Outgoing;
-use super::relay::{Endpoints, Sites, acknowledgement};
-use super::remote::{Received, RemoteConnection, quote};
+use super::outgoing::OutgoingRelay;
+use super::relay::{RelayEndpoints, SiteIdentities, acknowledgement};
+use super::remote::{ReceivedPacket, RemoteConnection, quote};
 use super::retained_buffer::RetainedBuffer;
 use super::retained_repair::{RetainedRepair, is_replaced};
-use super::subscriptions::{RemoteSession, Subscriptions};
+use super::subscriptions::{PendingSubscriptions, RemoteSession};
 use crate::admin::AdminError;
-use crate::architecture::admin::{Request, Response};
+use crate::architecture::admin::{AdminStep, AdminStepResult};
 use crate::base::time::{Duration, Instant};
 use crate::codec::packet::{ConnAck, Publish};
 use crate::codec::{Packet, QoS, Version};
-use crate::ids::{PacketId, Position, ShardId};
+use crate::ids::{PacketId, QueuePos, ShardId};
 use crate::message::dead_letters::unwrap_resent;
 use crate::message::{bridged_expiry, origin_time, sites};
-use crate::shard::admin::{AdminOp, AdminVerdict};
-use crate::shard::{Op, Verdict};
+use crate::shard::admin::{AdminOp, AdminOpResult};
+use crate::shard::{ApplyResult, Op};
 use bytes::Bytes;
 use bytestring::ByteString;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +29,7 @@ use std::ops::Range;
 const ANSWER_TIMEOUT_MIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-pub(super) enum Stage {
+pub(super) enum BridgeStage {
     Dialling {
         until: Instant,
     },
@@ -39,9 +39,9 @@ pub(super) enum Stage {
     /// The bridge checks that no other node has taken it over. Packets after CONNACK stay buffered meanwhile.
     Verifying {
         until: Instant,
-        verification: Verification,
+        verification: OwnershipVerification,
     },
-    Relaying(Box<Relaying>),
+    Relaying(Box<RelayState>),
 }
 
 /// A failure of the bridge's local or remote connection, with the reason.
@@ -62,7 +62,7 @@ impl From<&AdminError> for Failure {
 
 /// The check, by the session's epoch, that no other node has taken over the bridge.
 #[derive(Debug)]
-pub(super) struct Verification {
+pub(super) struct OwnershipVerification {
     connack: ConnAck,
     request: u64,
     unanswered: usize,
@@ -70,43 +70,44 @@ pub(super) struct Verification {
     unreleased: BTreeSet<PacketId>,
 }
 
-impl Verification {
+impl OwnershipVerification {
     /// Sends the epoch check to the session's home shard and, if an incoming rule has QoS 2, to all shards.
     pub(super) fn start(
         config: &BridgeConfig,
         connack: ConnAck,
         local: &LocalConnection,
-        cx: &mut Context<'_>,
+        cx: &mut BridgeContext<'_>,
     ) -> Result<Self, AdminError> {
         // A new remote session sends no PUBREL for the old one's QoS 2 identifiers, so release them now.
         // MQTT 3.1 has no Session Present flag to detect that.
         let release_inbound =
-            config.clean_start || (!connack.session_present && config.protocol != Protocol::V31);
+            config.clean_start || (!connack.session_present && config.protocol != BridgeProtocol::V31);
         let asks_all = config.incoming.iter().any(|rule| rule.qos == QoS::ExactlyOnce);
         let (request, mut unanswered) = (cx.shared.next_id(), 0);
-        let session = cx.dirty_gateway().conns.attachment(local.conn).ok_or(AdminError::Unavailable)?;
+        let session = cx.dirty_gateway().conns.fencing_token(local.conn).ok_or(AdminError::Unavailable)?;
         let backend = cx.routing.admin_mut().ok_or(AdminError::Unavailable)?;
         for shard in
-            backend.placement().all().filter(|shard| asks_all || *shard == session.incarnation.shard())
+            backend.placement().all().filter(|shard| asks_all || *shard == session.session_id.shard())
         {
             let op = Op::Admin(Box::new(AdminOp::VerifyEpoch { session, release_inbound }));
-            backend.submit(request, Request::Shard(shard, op), cx.gateway)?;
+            backend.submit(request, AdminStep::Shard(shard, op), cx.gateway)?;
             unanswered += 1;
         }
         marker!(BridgeVerifying);
-        Ok(Verification { connack, request, unanswered, unreleased: BTreeSet::new() })
+        Ok(OwnershipVerification { connack, request, unanswered, unreleased: BTreeSet::new() })
     }
 
     /// Handles a shard's response, unless it belongs to another request.
     pub(super) fn on_response(
         &mut self,
         request: u64,
-        response: &Result<Response, AdminError>,
+        response: &Result<AdminStepResult, AdminError>,
     ) -> Result<(), Failure> {
         if request != self.request {
             return Ok(());
         }
-        let Response::Shard(Verdict::Admin(AdminVerdict::Verified(held))) = response.as_ref()? else {
+        let AdminStepResult::Shard(ApplyResult::Admin(AdminOpResult::Verified(held))) = response.as_ref()?
+        else {
             return Err(Failure::Local("another node has taken over the bridge".to_owned()));
         };
         self.unreleased.extend(held);
@@ -120,16 +121,16 @@ impl Verification {
 }
 
 #[derive(Debug)]
-pub(super) struct Relaying {
-    pub(super) outgoing: Outgoing,
-    incoming: Incoming,
+pub(super) struct RelayState {
+    pub(super) outgoing: OutgoingRelay,
+    incoming: IncomingRelay,
     /// Whether the local session may send more messages than the remote broker's window holds.
     pub(super) is_window_widened: bool,
-    pub(super) subscriptions: Subscriptions,
+    pub(super) subscriptions: PendingSubscriptions,
     pub(super) since: Instant,
     /// For each shard, the queue positions that were waiting when the connection began, until they are
     /// drained.
-    pub(super) backlog: BTreeMap<ShardId, Range<Position>>,
+    pub(super) backlog: BTreeMap<ShardId, Range<QueuePos>>,
     /// The last time at which `backlog` was not empty.
     backlog_seen_at: Instant,
     /// Whether all subscriptions have been granted.
@@ -140,17 +141,17 @@ pub(super) struct Relaying {
     pub(super) expired: Vec<(ByteString, Bytes)>,
 }
 
-impl Relaying {
+impl RelayState {
     pub(super) fn start(
         config: &BridgeConfig,
-        verification: &Verification,
+        verification: &OwnershipVerification,
         is_subscribed: bool,
         local: &LocalConnection,
         remote: &mut RemoteConnection,
-        cx: &mut Context<'_>,
+        cx: &mut BridgeContext<'_>,
     ) -> Result<Self, Failure> {
         let remote_site = sites(&verification.connack.properties.user).next();
-        let sites = Sites {
+        let sites = SiteIdentities {
             local: cx.gateway.admission.site(),
             remote: remote_site.map(|site| ByteString::from(&**site)),
             has_local_times: cx.gateway.annotates_messages(),
@@ -165,17 +166,18 @@ impl Relaying {
             (true, false) => RemoteSession::Present,
             (true, true) => RemoteSession::Subscribed,
         };
-        let subscriptions = Subscriptions::start(config, session, sites.remote.is_some(), remote, cx.now);
+        let subscriptions =
+            PendingSubscriptions::start(config, session, sites.remote.is_some(), remote, cx.now);
         if let Some(topic) = &config.status_topic {
             remote
                 .send(&Packet::Publish(Publish { retain: true, ..Publish::new(topic.text().clone(), "1") }));
         }
         let shards = cx.routing.admin().map_or(1, |backend| backend.placement().shards());
-        let outgoing = Outgoing::new(config, &verification.connack, sites.clone(), shards);
+        let outgoing = OutgoingRelay::new(config, &verification.connack, sites.clone(), shards);
         cx.dirty_gateway().open_bridge_window(local.conn, outgoing.window, outgoing.retransmits_first);
-        Ok(Relaying {
+        Ok(RelayState {
             outgoing,
-            incoming: Incoming::new(sites, verification.unreleased.clone()),
+            incoming: IncomingRelay::new(sites, verification.unreleased.clone()),
             is_window_widened: false,
             subscriptions,
             since: cx.now,
@@ -211,10 +213,10 @@ impl Relaying {
 
     pub(super) fn forward(
         &mut self,
-        ends: &mut Endpoints<'_>,
+        ends: &mut RelayEndpoints<'_>,
         retained: &mut RetainedBuffer,
         repair: &mut RetainedRepair,
-        cx: &Context<'_>,
+        cx: &BridgeContext<'_>,
     ) -> Result<(), Failure> {
         self.outgoing.retry_postponed(ends);
         while let Some(publish) = repair.next_correction(ends.local.conn, cx) {
@@ -275,12 +277,12 @@ impl Relaying {
         }
         while let Some(packet) = ends.remote.next_packet().map_err(Failure::Remote)? {
             match packet {
-                Received::Packet(packet) => self.on_remote_packet(packet, ends)?,
-                Received::MalformedPublish(publish) => ends.drop_malformed(publish),
-                Received::Disconnect { reason, may_blame_message: true } => {
+                ReceivedPacket::Packet(packet) => self.on_remote_packet(packet, ends)?,
+                ReceivedPacket::MalformedPublish(publish) => ends.drop_malformed(publish),
+                ReceivedPacket::Disconnect { reason, may_blame_message: true } => {
                     return Err(Failure::Closed(reason));
                 }
-                Received::Disconnect { reason, .. } => return Err(Failure::Remote(reason)),
+                ReceivedPacket::Disconnect { reason, .. } => return Err(Failure::Remote(reason)),
             }
         }
         for (topic, payload) in self.incoming.echoes.drain(..) {
@@ -305,7 +307,7 @@ impl Relaying {
         Ok(())
     }
 
-    fn on_remote_packet(&mut self, packet: Packet, ends: &mut Endpoints<'_>) -> Result<(), Failure> {
+    fn on_remote_packet(&mut self, packet: Packet, ends: &mut RelayEndpoints<'_>) -> Result<(), Failure> {
         match packet {
             Packet::Publish(publish) if publish.properties.topic_alias.is_some() => {
                 let reason = "the remote broker used a topic alias, although the bridge allows none";

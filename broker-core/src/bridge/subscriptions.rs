@@ -1,13 +1,13 @@
 //! The subscriptions of a bridge at the remote broker.
 
-use super::config::{BridgeConfig, Protocol, Rule};
-use super::relay::Endpoints;
+use super::config::{BridgeConfig, BridgeProtocol, Rule};
+use super::relay::RelayEndpoints;
 use super::remote::{RemoteConnection, describe};
 use crate::base::time::{Duration, Instant};
 use crate::codec::packet::{RetainHandling, SubAck, Subscribe, SubscribeProperties};
 use crate::codec::{Packet, QoS, Version};
 use crate::ids::PacketId;
-use crate::message::copy_detector::CopyDetector;
+use crate::message::copy_detector::RetainedCopyDetector;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The bridge's knowledge of its session at the remote broker.
@@ -23,7 +23,7 @@ pub(super) enum RemoteSession {
 
 /// The subscriptions of one connection that are not granted yet, by the numbers of their rules.
 #[derive(Debug, Default)]
-pub(super) struct Subscriptions {
+pub(super) struct PendingSubscriptions {
     /// The rules for topics that are bridged both ways. They subscribe after the outgoing queue has drained,
     /// or they would fetch stale retained messages that queued ones are about to replace.
     after_backlog: BTreeSet<u16>,
@@ -32,7 +32,7 @@ pub(super) struct Subscriptions {
     /// Whether each SUBSCRIBE fetches the retained messages.
     always_fetches: bool,
     /// Recognizes the fetched messages.
-    pub(super) copies: CopyDetector,
+    pub(super) copies: RetainedCopyDetector,
     unanswered: BTreeSet<u16>,
     refused: BTreeMap<u16, String>,
     pub(super) retry_at: Option<Instant>,
@@ -40,7 +40,7 @@ pub(super) struct Subscriptions {
     unanswered_since: Option<Instant>,
 }
 
-impl Subscriptions {
+impl PendingSubscriptions {
     /// Sends the subscriptions that need not wait until the outgoing queue has drained.
     pub(super) fn start(
         config: &BridgeConfig,
@@ -51,7 +51,7 @@ impl Subscriptions {
     ) -> Self {
         let is_v3 = config.protocol.version() == Version::V3;
         let always_fetches = is_v3 || session == RemoteSession::New;
-        let mut subscriptions = Subscriptions { always_fetches, ..Subscriptions::default() };
+        let mut subscriptions = PendingSubscriptions { always_fetches, ..PendingSubscriptions::default() };
         for (number, rule) in (1..).zip(&config.incoming) {
             let is_two_way = rule.is_two_way(&config.outgoing);
             // The remote broker queues no retained QoS 0 messages, so they must be fetched again. That also
@@ -71,7 +71,7 @@ impl Subscriptions {
             // A new session subscribes before the outgoing queue is sent. Subscribing afterwards would fetch
             // the retained messages that the bridge has just forwarded.
             let is_repeated =
-                session != RemoteSession::New || config.clean_start || config.protocol == Protocol::V31;
+                session != RemoteSession::New || config.clean_start || config.protocol == BridgeProtocol::V31;
             if is_two_way && is_repeated && (refetches || is_v3 || config.clean_start) {
                 marker!(BridgeSubscriptionDeferred);
                 subscriptions.after_backlog.insert(number);
@@ -101,7 +101,7 @@ impl Subscriptions {
         }
     }
 
-    pub(super) fn on_suback(&mut self, ack: SubAck, ends: &mut Endpoints<'_>) {
+    pub(super) fn on_suback(&mut self, ack: SubAck, ends: &mut RelayEndpoints<'_>) {
         let (rules, now, retry_delay) = (&ends.config.incoming, ends.now, ends.config.backoff_max);
         let Some(number) = self.unanswered.take(&ack.id.get()) else { return };
         self.unanswered_since = None;

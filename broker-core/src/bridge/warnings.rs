@@ -12,7 +12,7 @@ const SESSION_LOSS_PERIOD: Duration = Duration::from_secs(300);
 
 /// The warnings about the remote broker. They never contain text that it sent.
 #[derive(Debug, Default)]
-pub(super) struct Warnings {
+pub(super) struct BridgeWarnings {
     /// The warnings that last as long as the connection.
     lasting: Vec<String>,
     /// The lower QoS granted to each filter. A later connection may not repeat the subscription.
@@ -20,7 +20,7 @@ pub(super) struct Warnings {
     session_lost_until: Option<Instant>,
 }
 
-impl Warnings {
+impl BridgeWarnings {
     /// `had_session` tells whether the remote broker should have had the bridge's session.
     pub(super) fn on_connack(
         &mut self,

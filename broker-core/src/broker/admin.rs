@@ -1,23 +1,24 @@
-//! Implements [`Admin`] for a node: splits each command into requests to the architecture, and
+//! Implements [`AdminApi`] for a node: splits each command into requests to the architecture, and
 //! combines their responses.
 
 use super::Node;
-use crate::admin::backup::{BackupRequest, BackupResponse, Topology};
+use crate::admin::backup::{BackupRequest, BackupResponse, BackupTopology};
 use crate::admin::{
-    Admin, AdminError, Command, Outcome, PermissionsOf, ReadBarrier, RequestId, SETTINGS_BYTES_MAX, Settings,
+    AdminApi, AdminCommand, AdminError, AdminOutcome, PermissionLookup, ReadBarrier, RequestId,
+    SETTINGS_BYTES_MAX, Settings,
 };
 use crate::api::Broker;
-use crate::architecture::admin::{AdminBackend, Request, Response};
+use crate::architecture::admin::{AdminBackend, AdminStep, AdminStepResult};
 use crate::base::ids::{ConnId, NodeId};
 use crate::base::limits::Limits;
 use crate::base::time::Instant;
 use crate::bridge::Bridges;
 use crate::codec::{QoS, ReasonCode};
 use crate::message::{DisallowedCharacter, Message, dead_letters, is_node};
-use crate::shard::admin::{AdminOp, AdminVerdict};
+use crate::shard::admin::{AdminOp, AdminOpResult};
 use crate::shard::connection_op::ConnectionOp;
-use crate::shard::stuck::QueuedId;
-use crate::shard::{Op, Verdict};
+use crate::shard::stuck_messages::QueuedMessageId;
+use crate::shard::{ApplyResult, Op};
 use bytestring::ByteString;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -28,31 +29,31 @@ const HAS_BACKEND: &str = "every architecture that a node opens supports adminis
 const NO_COMMAND: u64 = 0;
 
 /// The administrative interface of `broker`, if it is a [`Node`].
-pub fn of(broker: &dyn Broker) -> Option<&dyn Admin> {
+pub fn of(broker: &dyn Broker) -> Option<&dyn AdminApi> {
     Some(broker.inspect()?.downcast_ref::<Node>()?)
 }
 
 /// Like [`of`], for submitting commands.
-pub fn of_mut(broker: &mut dyn Broker) -> Option<&mut dyn Admin> {
+pub fn of_mut(broker: &mut dyn Broker) -> Option<&mut dyn AdminApi> {
     Some(broker.inspect_mut()?.downcast_mut::<Node>()?)
 }
 
 /// The commands in progress.
 #[derive(Default)]
-pub(super) struct Commands {
+pub(super) struct PendingCommands {
     last: u64,
-    pending: BTreeMap<u64, Pending>,
-    outcomes: Vec<(RequestId, Result<Outcome, AdminError>)>,
+    pending: BTreeMap<u64, PendingCommand>,
+    outcomes: Vec<(RequestId, Result<AdminOutcome, AdminError>)>,
 }
 
-struct Pending {
+struct PendingCommand {
     /// The number of requests without a response.
     remaining: usize,
     /// The number of sessions that the shards have deleted so far.
     deleted: u64,
 }
 
-impl Admin for Node {
+impl AdminApi for Node {
     fn settings(&self) -> &Settings {
         self.routing.admin().expect(HAS_BACKEND).settings()
     }
@@ -73,21 +74,23 @@ impl Admin for Node {
         self.routing.admin().expect(HAS_BACKEND).has_reached(barrier)
     }
 
-    fn submit(&mut self, now: Instant, command: Command) -> RequestId {
+    fn submit(&mut self, now: Instant, command: AdminCommand) -> RequestId {
         self.advance_to(now);
         count_variant!(&command);
         self.commands.last += 1;
         let number = self.commands.last;
         match self.start(number, command) {
             Ok(0) => {}
-            Ok(remaining) => drop(self.commands.pending.insert(number, Pending { remaining, deleted: 0 })),
+            Ok(remaining) => {
+                self.commands.pending.insert(number, PendingCommand { remaining, deleted: 0 });
+            }
             Err(error) => self.commands.outcomes.push((RequestId(number), Err(error))),
         }
         self.settle();
         RequestId(number)
     }
 
-    fn take_outcomes(&mut self) -> Vec<(RequestId, Result<Outcome, AdminError>)> {
+    fn take_outcomes(&mut self) -> Vec<(RequestId, Result<AdminOutcome, AdminError>)> {
         self.dispatch_responses();
         std::mem::take(&mut self.commands.outcomes)
     }
@@ -126,8 +129,8 @@ impl Admin for Node {
         self.gateway.admission.take_blocking_sessions()
     }
 
-    fn review_absent_sessions(&mut self, now: Instant, current: PermissionsOf<'_>) -> bool {
-        let updates = self.read_rules.step(self.routing.led_machines(), current);
+    fn review_absent_sessions(&mut self, now: Instant, current: PermissionLookup<'_>) -> bool {
+        let updates = self.read_rules.step(self.routing.led_states(), current);
         if updates.is_empty() {
             return false;
         }
@@ -163,33 +166,33 @@ impl Node {
     }
 
     /// Submits the requests of a command, and returns their number.
-    fn start(&mut self, number: u64, command: Command) -> Result<usize, AdminError> {
-        // A joining node learns the shard key with its first directory.
-        let is_joining = self.routing.directory().is_some_and(|directory| directory.version() == 0);
+    fn start(&mut self, number: u64, command: AdminCommand) -> Result<usize, AdminError> {
+        // A joining node learns the shard key with its first metadata.
+        let is_joining = self.routing.metadata().is_some_and(|metadata| metadata.version() == 0);
         if is_joining
             && matches!(
                 command,
-                Command::Publish(_)
-                    | Command::Backup(_)
-                    | Command::ResendDeadLetter { .. }
-                    | Command::DiscardDeadLetter { .. }
-                    | Command::StoreDeadLetter { .. }
+                AdminCommand::Publish(_)
+                    | AdminCommand::Backup(_)
+                    | AdminCommand::ResendDeadLetter { .. }
+                    | AdminCommand::DiscardDeadLetter { .. }
+                    | AdminCommand::StoreDeadLetter { .. }
             )
         {
             return Err(AdminError::Unavailable);
         }
         let backend: &mut dyn AdminBackend = self.routing.admin_mut().expect(HAS_BACKEND);
         let placement = backend.placement();
-        let to_shard = |shard, op| Request::Shard(shard, Op::Admin(Box::new(op)));
+        let to_shard = |shard, op| AdminStep::Shard(shard, Op::Admin(Box::new(op)));
         let publish = |message: Message| {
-            vec![Request::Shard(placement.topic_shard(&message.topic), Op::Report(Rc::new(message)))]
+            vec![AdminStep::Shard(placement.topic_shard(&message.topic), Op::Report(Rc::new(message)))]
         };
         let requests = match command {
-            Command::ChangeSettings(change) if change.bytes() > SETTINGS_BYTES_MAX => {
+            AdminCommand::ChangeSettings(change) if change.bytes() > SETTINGS_BYTES_MAX => {
                 return Err(AdminError::SettingsFull);
             }
-            Command::ChangeSettings(change) => vec![Request::Settings(change)],
-            Command::Publish(mut message) => {
+            AdminCommand::ChangeSettings(change) => vec![AdminStep::Settings(change)],
+            AdminCommand::Publish(mut message) => {
                 check_admin_publish(&message, self.gateway.limits()).map_err(AdminError::Invalid)?;
                 let turn = self.gateway.turn();
                 match DisallowedCharacter::find(&message.topic, &message.properties) {
@@ -200,68 +203,69 @@ impl Node {
                 }
                 publish(Message { expires_at: None, ..message })
             }
-            Command::ResendDeadLetter { bridge, .. } | Command::DiscardDeadLetter { bridge, .. }
+            AdminCommand::ResendDeadLetter { bridge, .. }
+            | AdminCommand::DiscardDeadLetter { bridge, .. }
                 if bridge.contains(['/', '+', '#', '\0']) || bridge.len() > 1_000 =>
             {
                 return Err(AdminError::Invalid("the name of the bridge is invalid".to_owned()));
             }
-            Command::ResendDeadLetter { bridge, message } => publish(message.to_resent(&bridge)),
-            Command::DiscardDeadLetter { bridge, id } => publish(dead_letters::deletion(&bridge, id)),
-            Command::StoreDeadLetter { client_id, message } => {
+            AdminCommand::ResendDeadLetter { bridge, message } => publish(message.to_resent(&bridge)),
+            AdminCommand::DiscardDeadLetter { bridge, id } => publish(dead_letters::deletion(&bridge, id)),
+            AdminCommand::StoreDeadLetter { client_id, message } => {
                 let stored = message.to_stored(&dead_letters::store_of_session(&client_id));
                 publish(Message { expires_at: None, ..stored })
             }
-            Command::SkipMessage(QueuedId { shard, session, position }) => {
-                vec![Request::Shard(
+            AdminCommand::SkipMessage(QueuedMessageId { shard, session, position }) => {
+                vec![AdminStep::Shard(
                     shard,
                     Op::Connection(Box::new(ConnectionOp::Skip { session, position })),
                 )]
             }
-            Command::MarkArchive { shard, session, token } => {
+            AdminCommand::MarkArchive { shard, session, token } => {
                 vec![to_shard(shard, AdminOp::MarkArchive { session, token })]
             }
-            Command::DeleteSession { client_id } if is_node(&client_id) => {
+            AdminCommand::DeleteSession { client_id } if is_node(&client_id) => {
                 return Err(AdminError::Invalid("a client identifier cannot contain U+0000".to_owned()));
             }
-            Command::DeleteSession { client_id } => {
+            AdminCommand::DeleteSession { client_id } => {
                 vec![to_shard(placement.session_shard(&client_id), AdminOp::DeleteSession(client_id))]
             }
-            Command::DeleteOwnedSession { client_id, user } => {
+            AdminCommand::DeleteOwnedSession { client_id, user } => {
                 vec![to_shard(
                     placement.session_shard(&client_id),
                     AdminOp::DeleteOwnedSession { client_id, user },
                 )]
             }
-            Command::Backup(BackupRequest::Describe) => {
-                let topology = Topology {
+            AdminCommand::Backup(BackupRequest::Describe) => {
+                let topology = BackupTopology {
                     shards: placement.shards(),
                     key_levels: placement.key_levels(),
                     is_federated: backend.is_federated(),
                 };
-                let outcome = Outcome::Backup(BackupResponse::Topology(topology));
+                let outcome = AdminOutcome::Backup(BackupResponse::Topology(topology));
                 self.commands.outcomes.push((RequestId(number), Ok(outcome)));
                 Vec::new()
             }
-            Command::Backup(BackupRequest::Barrier(shard) | BackupRequest::Restore(shard, _))
+            AdminCommand::Backup(BackupRequest::Barrier(shard) | BackupRequest::Restore(shard, _))
                 if shard.0 >= placement.shards() =>
             {
                 return Err(AdminError::Invalid(format!("the cluster has no shard {shard}")));
             }
-            Command::Backup(BackupRequest::Barrier(shard)) => vec![to_shard(shard, AdminOp::Barrier)],
-            Command::Backup(BackupRequest::Export(request)) => vec![Request::Export(request)],
-            Command::Backup(BackupRequest::Restore(..)) if backend.is_federated() => {
+            AdminCommand::Backup(BackupRequest::Barrier(shard)) => vec![to_shard(shard, AdminOp::Barrier)],
+            AdminCommand::Backup(BackupRequest::Export(request)) => vec![AdminStep::Export(request)],
+            AdminCommand::Backup(BackupRequest::Restore(..)) if backend.is_federated() => {
                 let why = "a backup cannot be restored into a federated node; restore it into a single node \
                            or a cluster of the default architecture";
                 return Err(AdminError::Unsupported(why.to_owned()));
             }
-            Command::Backup(BackupRequest::Restore(shard, op)) => {
+            AdminCommand::Backup(BackupRequest::Restore(shard, op)) => {
                 let op = AdminOp::Restore(op);
                 if op.loads_data() && self.gateway.is_memory_exhausted() {
                     return Err(AdminError::OutOfMemory);
                 }
                 vec![to_shard(shard, op)]
             }
-            Command::DeleteSessionsOf { user } => placement
+            AdminCommand::DeleteSessionsOf { user } => placement
                 .all()
                 .map(|shard| to_shard(shard, AdminOp::DeleteSessionsOf(user.clone())))
                 .collect(),
@@ -274,32 +278,34 @@ impl Node {
     }
 }
 
-impl Commands {
+impl PendingCommands {
     /// Records a response. A command ends with its last response or its first error.
-    fn on_response(&mut self, number: u64, response: Result<Response, AdminError>) {
+    fn on_response(&mut self, number: u64, response: Result<AdminStepResult, AdminError>) {
         let Some(pending) = self.pending.get_mut(&number) else { return };
         pending.remaining -= 1;
         let outcome = response.and_then(|response| match response {
-            Response::Settings(revision) => Ok(Outcome::Settings { revision }),
-            Response::Shard(Verdict::Accepted { matched }) => Ok(Outcome::Published { matched }),
-            Response::Shard(Verdict::Applied) => Ok(Outcome::Skipped),
-            Response::Shard(Verdict::RetainedFull) => Err(AdminError::RetainedFull),
-            Response::Shard(Verdict::QueueFull) => Err(AdminError::QueueFull),
-            Response::Shard(Verdict::Admin(AdminVerdict::Deleted(sessions))) => {
+            AdminStepResult::Settings(revision) => Ok(AdminOutcome::Settings { revision }),
+            AdminStepResult::Shard(ApplyResult::Accepted { matched }) => {
+                Ok(AdminOutcome::Published { matched })
+            }
+            AdminStepResult::Shard(ApplyResult::Applied) => Ok(AdminOutcome::Skipped),
+            AdminStepResult::Shard(ApplyResult::RetainedFull) => Err(AdminError::RetainedFull),
+            AdminStepResult::Shard(ApplyResult::QueueFull) => Err(AdminError::QueueFull),
+            AdminStepResult::Shard(ApplyResult::Admin(AdminOpResult::Deleted(sessions))) => {
                 pending.deleted = pending.deleted.saturating_add(sessions);
-                Ok(Outcome::Deleted { sessions: pending.deleted })
+                Ok(AdminOutcome::Deleted { sessions: pending.deleted })
             }
-            Response::Shard(Verdict::Admin(AdminVerdict::Barrier(barrier))) => {
-                Ok(Outcome::Backup(BackupResponse::Barrier(barrier)))
+            AdminStepResult::Shard(ApplyResult::Admin(AdminOpResult::Barrier(barrier))) => {
+                Ok(AdminOutcome::Backup(BackupResponse::Barrier(barrier)))
             }
-            Response::Shard(Verdict::Admin(AdminVerdict::Restore(status))) => {
-                Ok(Outcome::Backup(BackupResponse::Restore(status)))
+            AdminStepResult::Shard(ApplyResult::Admin(AdminOpResult::Restore(status))) => {
+                Ok(AdminOutcome::Backup(BackupResponse::Restore(status)))
             }
-            Response::Shard(Verdict::Admin(verdict @ (AdminVerdict::Applied | AdminVerdict::Fenced))) => {
-                Ok(Outcome::Marked { has_queue: verdict == AdminVerdict::Applied })
-            }
-            Response::Chunk(chunk) => Ok(Outcome::Backup(BackupResponse::Chunk(chunk))),
-            Response::Shard(_) => Err(AdminError::Undecided),
+            AdminStepResult::Shard(ApplyResult::Admin(
+                verdict @ (AdminOpResult::Applied | AdminOpResult::Fenced),
+            )) => Ok(AdminOutcome::Marked { has_queue: verdict == AdminOpResult::Applied }),
+            AdminStepResult::Chunk(chunk) => Ok(AdminOutcome::Backup(BackupResponse::Chunk(chunk))),
+            AdminStepResult::Shard(_) => Err(AdminError::Undecided),
         });
         if pending.remaining == 0 || outcome.is_err() {
             self.pending.remove(&number);

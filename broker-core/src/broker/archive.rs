@@ -2,7 +2,7 @@
 
 use super::Node;
 use crate::api::Broker;
-use crate::base::ids::{ARCHIVE_ID_PREFIX, ConnId, Incarnation, NodeId, ShardId};
+use crate::base::ids::{ARCHIVE_ID_PREFIX, ConnId, NodeId, SessionId, ShardId};
 use crate::base::time::Instant;
 use crate::gateway::archive::ArchiveDelivery;
 use crate::topic::TopicFilter;
@@ -14,12 +14,12 @@ pub fn session_name(node: NodeId) -> String {
 }
 
 /// The driver's access to the archive's internal connection, which it otherwise treats like a client's.
-pub struct ArchivePort<'n>(&'n mut Node);
+pub struct ArchiveHandle<'n>(&'n mut Node);
 
-impl<'n> ArchivePort<'n> {
+impl<'n> ArchiveHandle<'n> {
     /// The port of `broker`, if it is a [`Node`].
     pub fn of(broker: &'n mut dyn Broker) -> Option<Self> {
-        broker.inspect_mut()?.downcast_mut().map(ArchivePort)
+        broker.inspect_mut()?.downcast_mut().map(ArchiveHandle)
     }
 
     /// Opens `conn` as if it had sent a CONNECT for this node's session. Returns false if the node is stopping.
@@ -31,8 +31,8 @@ impl<'n> ArchivePort<'n> {
     }
 
     /// The session of `conn`, from its CONNACK on.
-    pub fn session(self, conn: ConnId) -> Option<Incarnation> {
-        self.0.gateway.conns.attachment(conn).map(|attachment| attachment.incarnation)
+    pub fn session(self, conn: ConnId) -> Option<SessionId> {
+        self.0.gateway.conns.fencing_token(conn).map(|fencing_token| fencing_token.session_id)
     }
 
     /// The shards in which any of `filters` can match.

@@ -9,25 +9,25 @@ use crate::bridge::members::MemberReport;
 use crate::bridge::port::{BridgeEntry, SocketCommand, SocketEvent, SocketId};
 use crate::bridge::status::BridgeStatus;
 use crate::ids::{ConnId, NodeId};
-use crate::wal::DataId;
+use crate::wal::DataDirId;
 
 /// The driver's access to the bridges of a node.
-pub struct BridgePort<'n>(&'n mut Node);
+pub struct BridgeHandle<'n>(&'n mut Node);
 
-impl<'n> BridgePort<'n> {
+impl<'n> BridgeHandle<'n> {
     /// The port of `broker`, if it is a [`Node`].
     pub fn of(broker: &'n mut dyn Broker) -> Option<Self> {
-        broker.inspect_mut()?.downcast_mut().map(BridgePort)
+        broker.inspect_mut()?.downcast_mut().map(BridgeHandle)
     }
 
     /// Sets the bridges, before the first event-loop turn. Each bridge's key is its index in `bridges`. Call
     /// this even without bridges, because other sites identify a standalone node by its data directory ID,
     /// `data`.
-    pub fn configure(self, bridges: Vec<BridgeConfig>, data: DataId) {
+    pub fn configure(self, bridges: Vec<BridgeConfig>, data: DataDirId) {
         self.0.bridges = Bridges::new(data.0);
         let entry = |(key, config)| BridgeEntry { key, config, may_differ: false };
         self.0.bridges.reconfigure(bridges.into_iter().enumerate().map(entry).collect());
-        if self.0.routing.directory().is_none() {
+        if self.0.routing.metadata().is_none() {
             self.0.gateway.admission.set_site(data.0);
         }
     }
@@ -86,7 +86,7 @@ impl Node {
     /// not known yet.
     pub(super) fn check_remote_bridge(&mut self, conn: ConnId) {
         self.update_site();
-        if !self.bridges.is_empty() || self.routing.directory().is_some() {
+        if !self.bridges.is_empty() || self.routing.metadata().is_some() {
             self.gateway.refuse_bridge_without_site(conn);
         }
     }

@@ -12,7 +12,7 @@ use crate::gateway::Gateway;
 use crate::message::Message;
 use crate::message::dead_letters::{self, DeadLetter};
 use crate::shard::ShardState;
-pub use crate::shard::stuck::{QueuedId, StuckMessage};
+pub use crate::shard::stuck_messages::{QueuedMessageId, StuckMessage};
 use crate::topic::TopicFilter;
 pub use crate::view::entries::{
     ClientEntry, GroupEntry, QueueEntry, RECONNECT_TIME_S, ReconnectRisk, RedirectEntry, SessionEntry,
@@ -20,22 +20,22 @@ pub use crate::view::entries::{
 use crate::view::{ClientView, NodeView};
 
 /// A read-only view of a node. Unless noted, the cost of a method grows with the node's state.
-pub struct Browser<'n> {
+pub struct NodeBrowser<'n> {
     gateway: &'n Gateway,
     /// The shards that the node leads, each with the current time on its clock.
     shards: Vec<(&'n ShardState, WallTime)>,
 }
 
-impl<'n> Browser<'n> {
+impl<'n> NodeBrowser<'n> {
     /// The view of `broker` at `now`, if it is a [`Node`].
     pub fn of(broker: &'n dyn Broker, now: Instant) -> Option<Self> {
         let node = broker.inspect()?.downcast_ref::<Node>()?;
         let backend = node.routing.admin()?;
         // The node's clocks advance only on inputs, so add the time since the last one.
         let idle = now.saturating_since(node.now);
-        let led = node.routing.led_machines().into_iter();
+        let led = node.routing.led_states().into_iter();
         let shards = led.map(|state| (state, backend.shard_time(state.shard(), &node.gateway) + idle));
-        Some(Browser { gateway: &node.gateway, shards: shards.collect() })
+        Some(NodeBrowser { gateway: &node.gateway, shards: shards.collect() })
     }
 
     /// The node's counters and latencies, without per-shard statistics, which makes this call cheap.

@@ -2,7 +2,7 @@
 //! segment files.
 
 use super::Node;
-use crate::activity::{Activity, ClusterClock};
+use crate::activity::{ActivityTracker, ClusterClock};
 use crate::api::Broker;
 use crate::architecture::segment_files::SegmentFiles;
 use crate::base::ids::ConnId;
@@ -17,17 +17,17 @@ impl<'n> Diagnostics<'n> {
         broker.inspect_mut()?.downcast_mut().map(Diagnostics)
     }
 
-    /// Starts to record activity. Call this before the first client connects. See [`Activity::new`].
+    /// Starts to record activity. Call this before the first client connects. See [`ActivityTracker::new`].
     pub fn record_activity(self, boot_id: u64, table_bytes_max: usize) {
         let (turn, mut activity) =
-            (self.0.gateway.turn(), Activity::new(self.0.id, boot_id, table_bytes_max));
+            (self.0.gateway.turn(), ActivityTracker::new(self.0.id, boot_id, table_bytes_max));
         activity.clock =
             ClusterClock::new(self.0.id, turn.now(), turn.annotator.system_time(turn.wall()).as_millis());
         turn.activity = Some(Box::new(activity));
     }
 
     /// The records, if the node keeps them.
-    pub fn activity(self) -> Option<&'n mut Activity> {
+    pub fn activity(self) -> Option<&'n mut ActivityTracker> {
         self.0.gateway.turn().activity.as_deref_mut()
     }
 

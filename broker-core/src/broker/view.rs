@@ -1,19 +1,19 @@
 //! Read-only views of a node: for monitoring, and for the simulator's state monitor.
 
 use super::Node;
-use crate::architecture::inspect::{Inspect, StreamView};
+use crate::architecture::inspect::{NodeInspector, StreamView};
 use crate::base::ids::{NodeId, ShardId};
 use crate::shard::ShardState;
 use crate::topic::TopicFilter;
 use crate::view::health::Health;
 use crate::view::{
-    ClientOrder, ClientView, ListPage, ListQuery, NodeView, SessionView, ShardStats, ShardView,
-    SubscriptionView, TopicsView, View,
+    ClientOrder, ClientView, ListPage, ListQuery, MonitoringView, NodeView, SessionView, ShardStats,
+    ShardView, SubscriptionView, TopicsView,
 };
 use bytestring::ByteString;
 use std::collections::BTreeMap;
 
-impl View for Node {
+impl MonitoringView for Node {
     fn node(&self) -> NodeView {
         NodeView { shards: self.routing.shards(self.id, ShardState::view), ..self.gateway.view() }
     }
@@ -33,11 +33,11 @@ impl View for Node {
     }
 
     fn sessions(&self, query: &ListQuery) -> ListPage<SessionView> {
-        sessions(&self.routing.led_machines(), query)
+        sessions(&self.routing.led_states(), query)
     }
 
     fn topics(&self, query: &ListQuery) -> TopicsView {
-        topics(&self.routing.led_machines(), self.gateway.clean_filters(), query)
+        topics(&self.routing.led_states(), self.gateway.clean_filters(), query)
     }
 
     fn health(&self) -> Option<Health> {
@@ -49,7 +49,7 @@ impl View for Node {
     }
 
     fn session_user(&self, shard: ShardId, client: &str) -> Option<ByteString> {
-        self.routing.led_machines().into_iter().find(|state| state.shard() == shard)?.user_of(client)
+        self.routing.led_states().into_iter().find(|state| state.shard() == shard)?.user_of(client)
     }
 }
 
@@ -102,7 +102,7 @@ fn topics<'f>(
 impl Node {
     /// The internals of the node's architecture.
     #[doc(hidden)]
-    pub fn internals(&self) -> Option<&dyn Inspect> {
+    pub fn internals(&self) -> Option<&dyn NodeInspector> {
         self.routing.inspect()
     }
 
@@ -113,25 +113,25 @@ impl Node {
         clients.chain(self.gateway.conns.bridge_sessions().cloned()).collect()
     }
 
-    /// See [`Inspect::outstanding_work`].
+    /// See [`NodeInspector::outstanding_work`].
     #[doc(hidden)]
     pub fn outstanding_work(&self) -> Vec<String> {
         self.internals().map(|internals| internals.outstanding_work(&self.gateway)).unwrap_or_default()
     }
 
-    /// See [`Inspect::is_drained_towards`].
+    /// See [`NodeInspector::is_drained_towards`].
     #[doc(hidden)]
     pub fn is_drained_towards(&self, node: NodeId) -> bool {
         self.internals().is_some_and(|internals| internals.is_drained_towards(node, &self.gateway))
     }
 
-    /// See [`Inspect::audit`].
+    /// See [`NodeInspector::audit`].
     #[doc(hidden)]
     pub fn audit(&self) -> Result<(), String> {
         self.internals().map_or(Ok(()), |internals| internals.audit(&self.gateway))
     }
 
-    /// See [`Inspect::stream_view`].
+    /// See [`NodeInspector::stream_view`].
     #[doc(hidden)]
     pub fn stream_view(&self, shard: ShardId) -> Option<StreamView> {
         self.internals()?.stream_view(shard, &self.gateway)

@@ -22,8 +22,8 @@ mod write;
 
 pub(crate) use decode::decode_publish_properties;
 pub use decode::{
-    Dialect, FILTERS_MAX, USER_PROPERTIES_MAX, answer_version, check_from_client, decode, decode_connect,
-    dialect,
+    FILTERS_MAX, ProtocolDialect, USER_PROPERTIES_MAX, answer_version, check_from_client, decode,
+    decode_connect, dialect,
 };
 pub(crate) use encode::encode_connect;
 pub use encode::{PublishHead, encode, encoded_len, fit};

@@ -85,21 +85,21 @@ impl PropertyId {
     }
 }
 
-/// A reader for a property list. Call [`Properties::next_id`], then the method for the value's
+/// A reader for a property list. Call [`PropertyReader::next_id`], then the method for the value's
 /// type.
-pub(super) struct Properties {
+pub(super) struct PropertyReader {
     reader: PacketReader,
     current: PropertyId,
     seen: u64,
     repeatable: u64,
 }
 
-impl Properties {
+impl PropertyReader {
     /// Splits the property list off `packet`. Only the user property may occur more than once.
     pub(super) fn read(packet: &mut PacketReader) -> Result<Self, DecodeError> {
         let what = "property length";
         let len = packet.varint(what)?;
-        Ok(Properties {
+        Ok(PropertyReader {
             reader: PacketReader::new(packet.split(len as usize, what)?),
             current: PropertyId::UserProperty,
             seen: 0,

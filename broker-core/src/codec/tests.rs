@@ -6,8 +6,9 @@ use super::packet::{
     PublishProperties, SubAck, Subscribe, SubscribeFilter, SubscribeProperties, SubscriptionOptions,
 };
 use super::{
-    DecodeError, Dialect, Frame, Framer, PACKET_BYTES_MAX, Packet, PacketType, PublishHead, QoS, ReasonCode,
-    Version, answer_version, check_from_client, decode, decode_connect, dialect, encode, encoded_len, fit,
+    DecodeError, Frame, Framer, PACKET_BYTES_MAX, Packet, PacketType, ProtocolDialect, PublishHead, QoS,
+    ReasonCode, Version, answer_version, check_from_client, decode, decode_connect, dialect, encode,
+    encoded_len, fit,
 };
 use crate::base::ids::PacketId;
 use crate::base::password::Password;
@@ -117,7 +118,7 @@ fn dialect_detects_bridges_and_mqtt_3_1() {
     ];
     for (bytes, version, (level, is_bridge)) in cases {
         let frame = Frame::whole(&Bytes::from_static(bytes)).expect("a frame");
-        assert_eq!(dialect(&frame), Dialect { level, is_bridge }, "{bytes:02x?}");
+        assert_eq!(dialect(&frame), ProtocolDialect { level, is_bridge }, "{bytes:02x?}");
         assert_eq!(decode_connect(frame).map(|connect| connect.version), Ok(version), "{bytes:02x?}");
     }
 }

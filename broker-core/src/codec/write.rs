@@ -7,7 +7,7 @@ use super::read::VARINT_MAX;
 use bytes::BytesMut;
 
 /// A destination for encoded bytes.
-pub(super) trait Sink: Sized {
+pub(super) trait ByteSink: Sized {
     fn slice(&mut self, bytes: &[u8]);
 
     fn u8(&mut self, value: u8) {
@@ -47,7 +47,7 @@ pub(super) trait Sink: Sized {
 
     /// Writes a length-prefixed property list.
     fn properties(&mut self, list: &impl PropertyList) {
-        let mut count = Count(0);
+        let mut count = CountingSink(0);
         list.write(&mut count);
         self.varint(count.0);
         list.write(self);
@@ -95,16 +95,16 @@ pub(super) trait Sink: Sized {
     }
 }
 
-impl Sink for BytesMut {
+impl ByteSink for BytesMut {
     fn slice(&mut self, bytes: &[u8]) {
         self.extend_from_slice(bytes);
     }
 }
 
 /// A sink that only counts bytes.
-pub(super) struct Count(pub(super) usize);
+pub(super) struct CountingSink(pub(super) usize);
 
-impl Sink for Count {
+impl ByteSink for CountingSink {
     fn slice(&mut self, bytes: &[u8]) {
         self.0 += bytes.len();
     }
@@ -112,10 +112,10 @@ impl Sink for Count {
 
 /// The properties of one packet.
 pub(super) trait PropertyList {
-    fn write<S: Sink>(&self, sink: &mut S);
+    fn write<S: ByteSink>(&self, sink: &mut S);
 
     fn is_empty(&self) -> bool {
-        let mut count = Count(0);
+        let mut count = CountingSink(0);
         self.write(&mut count);
         count.0 == 0
     }

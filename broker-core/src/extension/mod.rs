@@ -14,8 +14,8 @@
 //!
 //! impl RoutingStrategy for Star {
 //!     fn forwards(&self, hop: &Hop<'_>) -> bool {
-//!         let hub = hop.members().next();
-//!         (hub == Some(hop.node()) || hub == Some(hop.to())) && hop.from() != Some(hop.to())
+//!         let clean_queue = hop.members().next();
+//!         (clean_queue == Some(hop.node()) || clean_queue == Some(hop.to())) && hop.from() != Some(hop.to())
 //!     }
 //! }
 //!
@@ -62,11 +62,11 @@ static REGISTERED: OnceLock<Vec<Extension>> = OnceLock::new();
 #[derive(Clone, Copy)]
 pub struct Extension {
     name: &'static str,
-    kind: Kind,
+    kind: ExtensionKind,
 }
 
 #[derive(Clone, Copy)]
-enum Kind {
+enum ExtensionKind {
     Routing(&'static dyn RoutingStrategy),
     Router(&'static [(&'static str, i64)], RouterFactory),
     Placement(&'static dyn PlacementPolicy),
@@ -75,7 +75,7 @@ enum Kind {
 impl Extension {
     /// A federation of unreplicated brokers, which forward messages as `strategy` decides.
     pub const fn routing(name: &'static str, strategy: &'static dyn RoutingStrategy) -> Self {
-        Extension { name, kind: Kind::Routing(strategy) }
+        Extension { name, kind: ExtensionKind::Routing(strategy) }
     }
 
     /// A federation of unreplicated brokers, each of which runs a [`Router`]. `parameters` has the name and
@@ -85,12 +85,12 @@ impl Extension {
         parameters: &'static [(&'static str, i64)],
         factory: RouterFactory,
     ) -> Self {
-        Extension { name, kind: Kind::Router(parameters, factory) }
+        Extension { name, kind: ExtensionKind::Router(parameters, factory) }
     }
 
     /// The architecture `ownership`, with replicas and leaders placed by `policy`.
     pub const fn placement(name: &'static str, policy: &'static dyn PlacementPolicy) -> Self {
-        Extension { name, kind: Kind::Placement(policy) }
+        Extension { name, kind: ExtensionKind::Placement(policy) }
     }
 
     /// The name on command lines and in files.
@@ -102,27 +102,27 @@ impl Extension {
     /// the router does not see, such as wills.
     pub fn routing_strategy(self) -> Option<&'static dyn RoutingStrategy> {
         match self.kind {
-            Kind::Routing(strategy) => Some(strategy),
-            Kind::Router(..) => Some(&routing::FLOODING),
-            Kind::Placement(_) => None,
+            ExtensionKind::Routing(strategy) => Some(strategy),
+            ExtensionKind::Router(..) => Some(&routing::FLOODING),
+            ExtensionKind::Placement(_) => None,
         }
     }
 
     /// The function that creates a node's router, if the architecture has routers.
     pub fn router_factory(self) -> Option<RouterFactory> {
-        if let Kind::Router(_, factory) = self.kind { Some(factory) } else { None }
+        if let ExtensionKind::Router(_, factory) = self.kind { Some(factory) } else { None }
     }
 
     /// The name and the default of each parameter of the router.
     pub fn parameters(self) -> &'static [(&'static str, i64)] {
-        if let Kind::Router(parameters, _) = self.kind { parameters } else { &[] }
+        if let ExtensionKind::Router(parameters, _) = self.kind { parameters } else { &[] }
     }
 
     /// The placement policy, if the architecture is replicated.
     pub fn placement_policy(self) -> Option<&'static dyn PlacementPolicy> {
         match self.kind {
-            Kind::Routing(_) | Kind::Router(..) => None,
-            Kind::Placement(policy) => Some(policy),
+            ExtensionKind::Routing(_) | ExtensionKind::Router(..) => None,
+            ExtensionKind::Placement(policy) => Some(policy),
         }
     }
 }

@@ -7,7 +7,7 @@
 //! | after [`NODE_ID_PREFIX`] | strategy |
 //! |---|---|
 //! | `node PEER` | [`Direct`] |
-//! | `edge PEER` | [`Relay`] |
+//! | `edge PEER` | [`RelayRouting`] |
 //! | `:NAME:NODE:MEMBER,MEMBER,... PEER` | a registered extension |
 
 use crate::base::ids::NodeId;
@@ -122,12 +122,12 @@ impl Hop<'_> {
 pub(crate) struct Direct(Overlay);
 
 /// Each node passes a message on to its neighbours, except the one from which it came.
-pub(crate) struct Relay(Overlay);
+pub(crate) struct RelayRouting(Overlay);
 
 pub(crate) const FLOODING: Direct = Direct(Overlay::Mesh);
 pub(crate) const ROUTES: Direct = Direct(Overlay::MeshWithSubscriptions);
-pub(crate) const TREE: Relay = Relay(Overlay::SpanningTree);
-pub(crate) const BRIDGES: Relay = Relay(Overlay::Mesh);
+pub(crate) const TREE: RelayRouting = RelayRouting(Overlay::SpanningTree);
+pub(crate) const BRIDGES: RelayRouting = RelayRouting(Overlay::Mesh);
 
 impl RoutingStrategy for Direct {
     fn forwards(&self, hop: &Hop<'_>) -> bool {
@@ -139,7 +139,7 @@ impl RoutingStrategy for Direct {
     }
 }
 
-impl RoutingStrategy for Relay {
+impl RoutingStrategy for RelayRouting {
     fn forwards(&self, hop: &Hop<'_>) -> bool {
         hop.from().is_none_or(|from| from != hop.to())
     }

@@ -8,7 +8,7 @@ use crate::base::time::{ClockOffset, Duration, WallTime};
 use crate::codec::USER_PROPERTIES_MAX;
 use crate::codec::packet::{ConnAck, Connect, PublishProperties, QoS, Version};
 use crate::message::annotation::{ARRIVAL_PROPERTY, Annotation};
-use crate::message::marks::Resent;
+use crate::message::marks::ResendReason;
 use crate::message::{Message, origin_time};
 use crate::topic::TopicFilter;
 
@@ -33,7 +33,7 @@ pub struct MessageOptions {
 
 /// The options and the system clock. Each `wall` argument is the gateway's clock for expiry.
 #[derive(Debug, Default)]
-pub(crate) struct Annotator {
+pub(crate) struct ArrivalTimeAnnotator {
     /// `None` unless the driver has enabled annotations.
     pub(crate) options: Option<MessageOptions>,
     /// Extends [`MessageOptions::upgrade_qos0`].
@@ -55,7 +55,7 @@ impl Gateway {
     }
 }
 
-impl Annotator {
+impl ArrivalTimeAnnotator {
     /// Whether times are recorded.
     pub(crate) fn is_enabled(&self) -> bool {
         self.options.is_some()
@@ -102,7 +102,8 @@ impl Annotator {
         !(from.bridge.is_some() && from.supports_annotations) || self.on_bridged(message, from, wall)
     }
 
-    /// Gives a bridged message its [original arrival time](origin_time). Returns like [`Annotator::on_publish`].
+    /// Gives a bridged message its [original arrival time](origin_time). Returns like
+    /// [`ArrivalTimeAnnotator::on_publish`].
     fn on_bridged(&self, message: &mut Message, from: &Conn, wall: WallTime) -> bool {
         let now = self.system_time(wall);
         let Some(arrived_at) = origin_time::take(&mut message.properties.user, now) else { return true };
@@ -111,7 +112,7 @@ impl Annotator {
             return now.saturating_since(arrived_at) <= origin_time::TRANSIT_MAX;
         }
         // A shard compares the time at which an echo has arrived here with the time of this site's last write.
-        let is_echo = matches!(Resent::of(&message.properties), Some(Resent::Echo { .. }));
+        let is_echo = matches!(ResendReason::of(&message.properties), Some(ResendReason::Echo { .. }));
         if !is_echo {
             message.annotate(Annotation { arrived_at: Some(arrived_at), queues_qos0: message.queues_qos0() });
             if message.retain {

@@ -4,7 +4,7 @@
 //! because a PUBLISH has no place for their offsets.
 
 use super::Gateway;
-use crate::base::ids::{ConnId, Offset, PacketId, Position, ShardId};
+use crate::base::ids::{ConnId, Offset, PacketId, QueuePos, ShardId};
 use crate::message::Message;
 
 /// No further message is delivered while this many bytes are unacknowledged.
@@ -18,7 +18,7 @@ pub struct ArchiveDelivery {
     /// The shard of the queue.
     pub shard: ShardId,
     /// The position in the queue.
-    pub position: Position,
+    pub position: QueuePos,
     /// The message's number in its shard, which is the same in all queues.
     pub offset: Offset,
     /// A reading, the notice of a gap, or the marker of a barrier.

@@ -5,7 +5,7 @@ use super::archive::ArchiveOutbox;
 use super::connect::refusal::ConnRefusal;
 use super::connected_client::ConnectedClient;
 use super::connection::{Conn, ConnState};
-use super::flow_control::backpressure::Pause;
+use super::flow_control::backpressure::PauseReason;
 use super::flow_control::memory_pressure::LoadShedder;
 use super::inbound::order::{CloseCause, HELD_MAX};
 use super::intent::IntentQueue;
@@ -13,11 +13,11 @@ use super::outbound::delivery_cursor::PacketIdRanges;
 use super::outbound::progress_schedule::ProgressSchedule;
 use super::stats::counters::TrafficCounters;
 use super::stats::packet_trace::PacketTracer;
-use super::stats::presence::Presence;
-use super::turn::Turn;
+use super::stats::presence::PresenceTracker;
+use super::turn::LoopTurn;
 use crate::api::{Output, RateLimits, TimerKind};
 use crate::auth::AuthRequest;
-use crate::base::ids::{ConnId, Incarnation};
+use crate::base::ids::{ConnId, SessionId};
 use crate::base::limits::Limits;
 use crate::base::time::Instant;
 use crate::codec::ReasonCode;
@@ -30,14 +30,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
 /// One connection, borrowed together with the gateway's limits and shared state.
-pub(crate) struct Client<'g> {
+pub(crate) struct ClientHandle<'g> {
     pub(super) id: ConnId,
     pub(super) conn: &'g mut Conn,
     pub(super) limits: &'g Limits,
-    pub(super) shared: &'g mut Shared,
+    pub(super) shared: &'g mut SharedState,
 }
 
-impl Client<'_> {
+impl ClientHandle<'_> {
     /// Returns the state of the connected client.
     ///
     /// # Panics
@@ -132,7 +132,7 @@ impl Client<'_> {
 
     /// Passes the buffered bytes to the driver.
     pub(super) fn flush(&mut self) {
-        let Client { id, conn, shared: Shared { turn, .. }, .. } = self;
+        let ClientHandle { id, conn, shared: SharedState { turn, .. }, .. } = self;
         turn.stats.traffic(conn.is_peer).packets_sent += conn.send_buffer.take_packets();
         for bytes in conn.send_buffer.take() {
             conn.counters.bytes_sent += bytes.len() as u64;
@@ -151,7 +151,7 @@ impl Client<'_> {
         }
         let held = connected.order.take_held();
         if held.len() >= threshold!(HeldPackets, HELD_MAX) {
-            self.pause(Pause::Order, false);
+            self.pause(PauseReason::Order, false);
         }
         self.shared.intents.requeue(held);
     }
@@ -189,7 +189,7 @@ impl Client<'_> {
 
 /// The options and work queues that all connections share, which stay accessible while one is borrowed.
 #[derive(Debug)]
-pub(super) struct Shared {
+pub(super) struct SharedState {
     pub(super) id_ranges: PacketIdRanges,
     /// Whether clients may subscribe to filters that are wider than their read permissions.
     pub(super) wide_subscriptions: bool,
@@ -198,7 +198,7 @@ pub(super) struct Shared {
     /// The per-client rate limits.
     pub(super) rates: RateLimits,
     pub(super) load_shedder: LoadShedder,
-    pub(super) turn: Turn,
+    pub(super) turn: LoopTurn,
     pub(super) intents: IntentQueue,
     pub(super) archive: ArchiveOutbox,
     /// Connections with bytes to send.
@@ -216,22 +216,22 @@ pub(super) struct Shared {
     /// Enhanced authentication steps for the driver to verify.
     pub(super) auth_requests: Vec<AuthRequest>,
     pub(super) tracer: PacketTracer,
-    pub(super) presence: Presence,
+    pub(super) presence: PresenceTracker,
     /// When other brokers' bridges were last known to work, by the hashes of their client identifiers.
     pub(super) bridges_active_at: BTreeMap<u64, Instant>,
     /// The sessions whose next connection starts with one message at a time.
-    pub(super) suspects: BTreeSet<Incarnation>,
+    pub(super) suspects: BTreeSet<SessionId>,
 }
 
-impl Shared {
+impl SharedState {
     pub(super) fn new(id_ranges: PacketIdRanges) -> Self {
-        Shared {
+        SharedState {
             id_ranges,
             wide_subscriptions: false,
             refuses_control_characters: false,
             rates: RateLimits::default(),
             load_shedder: LoadShedder::default(),
-            turn: Turn::new(),
+            turn: LoopTurn::new(),
             archive: ArchiveOutbox::default(),
             intents: IntentQueue::default(),
             dirty: Vec::new(),
@@ -243,7 +243,7 @@ impl Shared {
             suback_barrier_bytes: Rc::default(),
             auth_requests: Vec::new(),
             tracer: PacketTracer::default(),
-            presence: Presence::default(),
+            presence: PresenceTracker::default(),
             suspects: BTreeSet::new(),
         }
     }

@@ -1,27 +1,27 @@
 //! The state of one connected client.
 
+use super::clean_subscriptions::CleanSubscription;
 use super::flow_control::rate_limiter::RateLimiter;
-use super::hub::HubSubscription;
 use super::inbound::order::InboundOrder;
 use super::inbound::refusal_order::UnconfirmedRefusals;
-use super::intent::Intent;
+use super::intent::ClientIntent;
 use super::keep_alive::KeepAlive;
 use super::outbound::barrier_state::{ResponseBarrier, SubackBarrier};
 use super::outbound::delivery_cursor::{DeliveryCursors, PacketIdRanges};
 pub use super::outbound::delivery_queues::Delivery;
 use super::outbound::qos0_backlog::Qos0Backlog;
 use super::outbound::retained_barrier::RetainedBarrier;
-use super::outbound::window::Window;
+use super::outbound::window::InFlightWindow;
 use super::topic_alias;
 use crate::auth::Permissions;
-use crate::base::ids::{PacketId, Position, ShardId};
-use crate::base::lazy_box::{Empty, LazyBox};
+use crate::base::ids::{PacketId, QueuePos, ShardId};
+use crate::base::lazy_box::{LazyBox, StaticEmpty};
 use crate::base::limits::Limits;
 use crate::codec::packet::Version;
 use crate::gateway::inbound::bridge_state::BridgeCopies;
 use crate::message::Message;
-use crate::shard::admin::record::Exchanges;
-use crate::shard::{Attachment, Owner, SentUpto};
+use crate::shard::admin::record::Qos2Exchanges;
+use crate::shard::{FencingToken, Owner, SendPositions};
 use crate::topic::{TopicFilter, TopicName};
 use bytestring::ByteString;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -52,7 +52,7 @@ pub(crate) struct ConnectedClient {
     /// The user that the client has authenticated as.
     pub(crate) user: LazyBox<Owner>,
     /// Its session.
-    pub session: Attachment,
+    pub session: FencingToken,
     /// Whether its session outlives the connection.
     pub durable: bool,
     /// Whether the session existed before this connection.
@@ -77,22 +77,23 @@ pub(crate) struct ConnectedClient {
     pub(crate) uncommitted: u32,
     pub(crate) order: InboundOrder,
     /// Subscriptions of a clean session, except shared ones.
-    pub(crate) subscriptions: LazyBox<BTreeMap<TopicFilter, HubSubscription>>,
+    pub(crate) subscriptions: LazyBox<BTreeMap<TopicFilter, CleanSubscription>>,
     /// The in-flight window of a clean session's local queue, allocated on first use.
-    pub(crate) local: Option<Box<Window>>,
+    pub(crate) local: Option<Box<InFlightWindow>>,
     /// A clean session's QoS 1 and 2 messages that are not sent yet.
     pub(crate) local_queue: LazyBox<VecDeque<Delivery>>,
     /// The total size of the messages queued at this connection, including buffered QoS 0 messages.
     pub(crate) local_queue_bytes: u64,
-    pub(crate) cold: LazyBox<ColdState>,
+    pub(crate) cold: LazyBox<ColdClientState>,
     /// Delivery cursors into shard queues. A clean session has them only for shared subscriptions.
     pub(crate) cursors: DeliveryCursors,
 }
 
 impl ConnectedClient {
     /// Returns the in-flight window of a clean session's local queue.
-    pub(crate) fn local(&mut self, id_ranges: PacketIdRanges) -> &mut Window {
-        self.local.get_or_insert_with(|| Box::new(Window::new(id_ranges.local(), Position(0), Position(0))))
+    pub(crate) fn local(&mut self, id_ranges: PacketIdRanges) -> &mut InFlightWindow {
+        self.local
+            .get_or_insert_with(|| Box::new(InFlightWindow::new(id_ranges.local(), QueuePos(0), QueuePos(0))))
     }
 
     /// Whether the client has a will that it is no longer authorized to publish.
@@ -155,7 +156,8 @@ impl ConnectedClient {
     /// How many more QoS 1 and 2 messages may be sent now.
     pub(crate) fn quota(&self) -> u16 {
         let local = self.local.as_deref();
-        let in_flight_qos2 = || local.map_or(0, Window::in_flight_qos2) + self.cursors.in_flight_qos2();
+        let in_flight_qos2 =
+            || local.map_or(0, InFlightWindow::in_flight_qos2) + self.cursors.in_flight_qos2();
         if self.version == Version::V3 && in_flight_qos2() >= INFLIGHT_QOS2_MAX_V3 {
             return 0;
         }
@@ -164,7 +166,7 @@ impl ConnectedClient {
 
     /// The number of QoS 1 and 2 messages that the client has not acknowledged.
     pub(crate) fn in_flight(&self) -> u16 {
-        self.local.as_deref().map_or(0, Window::in_flight) + self.cursors.in_flight()
+        self.local.as_deref().map_or(0, InFlightWindow::in_flight) + self.cursors.in_flight()
     }
 
     /// Whether the queue in `shard` must wait for the retransmissions of another shard.
@@ -174,27 +176,27 @@ impl ConnectedClient {
 
     /// Whether flow control allows sending the next message of a clean session's local queue.
     pub(crate) fn can_send_local(&self) -> bool {
-        self.quota() > 0 && self.local.as_deref().is_none_or(Window::has_capacity)
+        self.quota() > 0 && self.local.as_deref().is_none_or(InFlightWindow::has_capacity)
     }
 
     /// Takes the accumulated delivery progress, as one intent for each shard.
-    pub(crate) fn take_progress(&mut self) -> impl Iterator<Item = Intent> {
+    pub(crate) fn take_progress(&mut self) -> impl Iterator<Item = ClientIntent> {
         let session = self.session;
         let cursors = self.cursors.iter_mut().filter(|cursor| !cursor.progress.is_empty());
         cursors.map(move |cursor| {
             let (shard, steps) = (cursor.shard, std::mem::take(&mut cursor.progress));
-            Intent::Progress { session, shard, receipt: None, steps }
+            ClientIntent::Progress { session, shard, receipt: None, steps }
         })
     }
 
     /// Returns the first unsent position of the session's queue in each shard, for `Detach`.
-    pub(crate) fn sent(&self) -> SentUpto {
+    pub(crate) fn sent(&self) -> SendPositions {
         self.cursors.iter().map(|cursor| (cursor.shard, cursor.window.next())).collect()
     }
 
     /// The first retransmitted message that the client has not acknowledged. A client handles packets in
     /// order, so if a retransmission has made it close the connection, it is this one.
-    pub(crate) fn first_unacknowledged_resend(&self) -> Option<(ShardId, Position)> {
+    pub(crate) fn first_unacknowledged_resend(&self) -> Option<(ShardId, QueuePos)> {
         self.cold.resent.iter().copied().find(|(shard, position)| {
             self.cursors
                 .iter()
@@ -217,9 +219,9 @@ impl ConnectedClient {
 /// The rarely used fields of a [`ConnectedClient`]. They are allocated on first use, so they take
 /// only one pointer for most clients.
 #[derive(Debug, Default)]
-pub(crate) struct ColdState {
-    pub(crate) aliases_in: LazyBox<topic_alias::Incoming>,
-    pub(crate) aliases_out: LazyBox<topic_alias::Outgoing>,
+pub(crate) struct ColdClientState {
+    pub(crate) aliases_in: LazyBox<topic_alias::IncomingAliases>,
+    pub(crate) aliases_out: LazyBox<topic_alias::OutgoingAliases>,
     /// The client's subscriptions to `$SYS/broker/` statistics.
     pub(crate) sys_filters: LazyBox<Vec<TopicFilter>>,
     /// The filters in `sys_filters` that have not received their initial values yet.
@@ -247,17 +249,17 @@ pub(crate) struct ColdState {
     /// Whether the retransmissions of all shards must precede any new message.
     pub(crate) retransmits_first: bool,
     /// The open QoS 2 exchanges of a session that was restored from a backup.
-    pub(crate) restored: Option<Box<Exchanges>>,
+    pub(crate) restored: Option<Box<Qos2Exchanges>>,
     /// Set if the client is another broker's bridge, which sends its retained messages again.
     pub(crate) bridge_copies: Option<Box<BridgeCopies>>,
     /// The queue positions of the retransmitted messages, in the order in which they were sent.
-    pub(crate) resent: LazyBox<Vec<(ShardId, Position)>>,
+    pub(crate) resent: LazyBox<Vec<(ShardId, QueuePos)>>,
     /// The negotiated `receive_max`, while the client is sent one message at a time.
     pub(crate) full_window: Option<u16>,
 }
 
-impl Empty for ColdState {
-    const NOTHING: &'static Self = &ColdState {
+impl StaticEmpty for ColdClientState {
+    const NOTHING: &'static Self = &ColdClientState {
         aliases_in: LazyBox::empty(),
         aliases_out: LazyBox::empty(),
         sys_filters: LazyBox::empty(),

@@ -3,7 +3,7 @@
 use super::connect::enhanced_auth::AuthState;
 use super::connect::refusal::ClientName;
 use super::connected_client::ConnectedClient;
-use super::flow_control::backpressure::Pauses;
+use super::flow_control::backpressure::PauseReasons;
 use super::outbound::send_buffer::SendBuffer;
 use super::stats::counters::ConnCounters;
 use crate::auth::Permissions;
@@ -13,7 +13,7 @@ use crate::base::limits::Limits;
 use crate::base::time::Instant;
 use crate::codec;
 use crate::codec::packet::{ConnAck, Connect, Disconnect, Packet, QoS, Version};
-use crate::codec::{Dialect, Framer, ReasonCode};
+use crate::codec::{Framer, ProtocolDialect, ReasonCode};
 use crate::event::{ClientIdentity, Event, IncidentKind};
 use crate::message::audience;
 use crate::topic::TopicName;
@@ -30,7 +30,7 @@ pub(crate) enum ConnState {
     Authenticating(Box<Connect>),
     /// The log entry that binds the connection to its session was proposed and is not committed
     /// yet.
-    Attaching(Box<Attaching>),
+    Attaching(Box<PendingConnAck>),
     /// CONNACK was sent.
     Open(Box<ConnectedClient>),
     /// A new connection is taking the session over. Input is ignored until that takeover is
@@ -42,7 +42,7 @@ pub(crate) enum ConnState {
 
 /// The data needed to send CONNACK and open the connection once the attach commits.
 #[derive(Debug)]
-pub(crate) struct Attaching {
+pub(crate) struct PendingConnAck {
     pub(crate) connect: Box<Connect>,
     pub(crate) will_topic: Option<TopicName>,
     /// Whether a log entry that stores this connection's will was proposed, and it is unknown
@@ -89,12 +89,12 @@ pub(crate) struct Conn {
     pub(crate) send_buffer: SendBuffer,
     /// The protocol version, once it is known.
     pub(crate) version: Option<Version>,
-    pub(crate) dialect: Dialect,
+    pub(crate) dialect: ProtocolDialect,
     /// The client hung up while packets were still buffered, before CONNACK or during rate
     /// limiting. Those packets are still processed.
     pub(crate) has_hung_up: bool,
     pub(crate) state: ConnState,
-    pub(crate) pauses: Pauses,
+    pub(crate) pauses: PauseReasons,
     /// The client's Maximum Packet Size. \[MQTT-3.1.2-24\]
     pub(crate) packet_bytes_max: u32,
     /// Whether the connection is in the gateway's `ready` list, scheduled for delivery.
@@ -123,10 +123,10 @@ impl Conn {
             }),
             send_buffer: SendBuffer::default(),
             version: None,
-            dialect: Dialect::default(),
+            dialect: ProtocolDialect::default(),
             has_hung_up: false,
             state: ConnState::AwaitingConnect,
-            pauses: Pauses::default(),
+            pauses: PauseReasons::default(),
             packet_bytes_max: u32::MAX,
             ready: false,
             reconnect_risk: None,
@@ -253,7 +253,7 @@ impl Conn {
     /// Builds the event for an incident of this connection.
     pub(crate) fn incident(&self, id: ConnId, kind: IncidentKind, reason: ReasonCode, why: &str) -> Event {
         let who = Box::new(self.identity());
-        Event::ClientTrouble { conn: id, who, trouble: kind, code: reason.code(), why: why.to_owned() }
+        Event::ClientIncident { conn: id, who, incident: kind, code: reason.code(), why: why.to_owned() }
     }
 
     pub(crate) fn identity(&self) -> ClientIdentity {

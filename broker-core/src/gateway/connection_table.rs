@@ -3,19 +3,19 @@
 
 use super::connected_client::ConnectedClient;
 use super::connection::{Conn, ConnState};
-use super::inbound::refusal_order::Blocks;
-use super::intent::Intent;
+use super::inbound::refusal_order::BlockedTopics;
+use super::intent::ClientIntent;
 use super::outbound::queue_cache::PushRequest;
 use crate::base::boxed_map::BoxedMap;
-use crate::base::ids::{ConnId, Incarnation, PacketId, Position, ShardId};
+use crate::base::ids::{ConnId, PacketId, QueuePos, SessionId, ShardId};
 use crate::base::name_index::NameIndex;
 use crate::base::shared_map::SharedMap;
 use crate::codec::packet::{Connect, QoS};
 use crate::codec::{ReasonCode, Version};
 use crate::message::{Message, is_internal};
-use crate::probe::Probe;
+use crate::probe::ProbeEvent;
 use crate::replication::Receipt;
-use crate::shard::{Attachment, Owner};
+use crate::shard::{FencingToken, Owner};
 use crate::topic::TopicName;
 use bytestring::ByteString;
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ use std::rc::Rc;
 pub(crate) struct ConnectionTable {
     conns: BoxedMap<ConnId, Conn>,
     /// Open connections by session.
-    by_session: SharedMap<Incarnation, ConnId>,
+    by_session: SharedMap<SessionId, ConnId>,
     /// Open connections by client identifier.
     by_client_id: NameIndex,
     /// The number of entries in `by_client_id` that are peer nodes.
@@ -111,14 +111,14 @@ impl ConnectionTable {
     }
 
     /// Returns the connection that is attached to a session.
-    pub(super) fn of_session(&self, session: Incarnation) -> Option<ConnId> {
+    pub(super) fn of_session(&self, session: SessionId) -> Option<ConnId> {
         self.by_session.get(&session).copied()
     }
 
     /// Returns the client that is attached to `session`, unless the epoch differs, which means that
     /// `session` refers to another connection of the same session.
-    pub(super) fn connected_of_mut(&mut self, session: Attachment) -> Option<&mut ConnectedClient> {
-        let id = self.of_session(session.incarnation)?;
+    pub(super) fn connected_of_mut(&mut self, session: FencingToken) -> Option<&mut ConnectedClient> {
+        let id = self.of_session(session.session_id)?;
         self.connected_mut(id).filter(|connected| connected.session == session)
     }
 
@@ -133,7 +133,7 @@ impl ConnectionTable {
     /// Indexes a connection that is being opened, replacing any earlier connection of its client.
     pub(super) fn index(&mut self, id: ConnId, connected: &ConnectedClient) {
         let client_id = &connected.client_id;
-        self.by_session.insert(connected.session.incarnation, id);
+        self.by_session.insert(connected.session.session_id, id);
         if let Some(earlier) = self.of_client_id(client_id) {
             self.unindex_client_id(earlier, client_id);
         }
@@ -144,8 +144,8 @@ impl ConnectionTable {
 
     /// Removes the index entries that still refer to a connection that has ended.
     pub(super) fn unindex(&mut self, id: ConnId, connected: &ConnectedClient) {
-        if self.of_session(connected.session.incarnation) == Some(id) {
-            self.by_session.remove(&connected.session.incarnation);
+        if self.of_session(connected.session.session_id) == Some(id) {
+            self.by_session.remove(&connected.session.session_id);
         }
         self.unindex_client_id(id, &connected.client_id);
     }
@@ -214,12 +214,12 @@ impl ConnectionTable {
     }
 
     /// The session and epoch of an open connection.
-    pub(crate) fn attachment(&self, id: ConnId) -> Option<Attachment> {
+    pub(crate) fn fencing_token(&self, id: ConnId) -> Option<FencingToken> {
         self.connected(id).map(|connected| connected.session)
     }
 
     /// The position after the last item that an open connection has been sent from its queue in `shard`.
-    pub(crate) fn sent_upto(&self, id: ConnId, shard: ShardId) -> Option<Position> {
+    pub(crate) fn sent_upto(&self, id: ConnId, shard: ShardId) -> Option<QueuePos> {
         let cursor = self.connected(id)?.cursors.iter().find(|cursor| cursor.shard == shard)?;
         Some(cursor.window.next())
     }
@@ -248,7 +248,7 @@ impl ConnectionTable {
 
     /// Records that a shard has, or will have, a queue for this session. Returns false if that was
     /// already known or the session is not connected to this node.
-    pub(crate) fn expect_shard_queue(&mut self, session: Attachment, shard: ShardId) -> bool {
+    pub(crate) fn expect_shard_queue(&mut self, session: FencingToken, shard: ShardId) -> bool {
         let Some(connected) = self.connected_of_mut(session) else { return false };
         connected.cursors.get_mut(shard).is_none() && connected.cursors.expect_cursor(shard)
     }
@@ -278,7 +278,7 @@ impl ConnectionTable {
     }
 
     /// Whether the open connection `id` has acknowledged all messages below position `upto`.
-    pub(crate) fn has_acknowledged(&self, id: ConnId, upto: Position) -> bool {
+    pub(crate) fn has_acknowledged(&self, id: ConnId, upto: QueuePos) -> bool {
         let connected = self.connected(id);
         connected.is_some_and(|connected| connected.cursors.iter().all(|cursor| cursor.window.base() >= upto))
     }
@@ -316,7 +316,7 @@ impl ConnectionTable {
     /// known to have received the refusal, `Gateway::keeps_order` rejects later messages on
     /// `topic`, which would otherwise overtake a resend of the refused one.
     pub(crate) fn note_refusal(&mut self, receipt: &Receipt, topic: &TopicName) {
-        self.block_after(receipt, Blocks::Topic(topic.owned()));
+        self.block_after(receipt, BlockedTopics::Topic(topic.owned()));
     }
 
     /// Whether `message` must wait because an earlier QoS 2 publish was refused, but may yet prove to be an
@@ -334,7 +334,7 @@ impl ConnectionTable {
     pub(crate) fn hold_publish(
         &mut self,
         conn: ConnId,
-        session: Attachment,
+        session: FencingToken,
         receipt: Option<Receipt>,
         inbound: Option<PacketId>,
         message: Rc<Message>,
@@ -343,12 +343,12 @@ impl ConnectionTable {
         if let Some(id) = receipt.as_ref().and_then(Receipt::publish_id) {
             connected.cold.refusals.retract(id);
         }
-        probe!(Probe::stopped(
+        probe!(ProbeEvent::stopped(
             &message.payload,
             "deferred",
             "the refusal of an earlier publish was undecided"
         ));
-        connected.order.hold_again(Intent::Publish {
+        connected.order.hold_again(ClientIntent::Publish {
             conn,
             session,
             durable: true,
@@ -358,7 +358,7 @@ impl ConnectionTable {
         });
     }
 
-    fn block_after(&mut self, receipt: &Receipt, blocks: Blocks) {
+    fn block_after(&mut self, receipt: &Receipt, blocks: BlockedTopics) {
         // Track refusals only for durable sessions: a client with a clean session resends nothing
         // after it reconnects.
         let connected = self.connected_mut(receipt.conn()).filter(|connected| connected.durable);
@@ -374,15 +374,15 @@ impl ConnectionTable {
     /// refusal if `intent` proves that it was received, and records a new one if `intent` is a
     /// Quota Exceeded response. Returns false if the intent must be dropped because the connection
     /// is closing.
-    pub(super) fn track_refusals(&mut self, conn: ConnId, intent: &Intent, receive_max: u16) -> bool {
+    pub(super) fn track_refusals(&mut self, conn: ConnId, intent: &ClientIntent, receive_max: u16) -> bool {
         // Check `is_active` through a shared borrow first: a mutable borrow would allocate the
         // lazily boxed `refusals` for every connection.
         let connected = self.connected_mut(conn).filter(|connected| connected.cold.refusals.is_active());
         if connected.is_some_and(|connected| !connected.cold.refusals.on_intent(intent, receive_max)) {
             return false;
         }
-        if let Intent::Answer { receipt, reason: ReasonCode::QuotaExceeded, .. } = intent {
-            self.block_after(receipt, Blocks::AllTopics);
+        if let ClientIntent::Answer { receipt, reason: ReasonCode::QuotaExceeded, .. } = intent {
+            self.block_after(receipt, BlockedTopics::AllTopics);
         }
         true
     }

@@ -4,9 +4,9 @@ use super::Gateway;
 use super::connection::ConnState;
 use super::stats::client_list::list_clients;
 use super::stats::counters::LeaderTotals;
-use super::turn::Turn;
+use super::turn::LoopTurn;
 use crate::api::{Output, TimerKind};
-use crate::auth::{AuthRequest, ClientIds};
+use crate::auth::{AuthRequest, ClientIdPolicy};
 use crate::base::ids::{ConnId, NodeId};
 use crate::base::limits::Limits;
 use crate::base::time::{Duration, Instant, WallTime};
@@ -14,7 +14,7 @@ use crate::base::timers::Timers;
 use crate::event::Event;
 use crate::message::Message;
 use crate::topic::TopicFilter;
-use crate::view::{ClientOrder, ClientView, Counters, ListPage, ListQuery, TraceBatch, TraceFilter};
+use crate::view::{ClientOrder, ClientView, ListPage, ListQuery, NodeCounters, TraceBatch, TraceFilter};
 use bytestring::ByteString;
 
 impl Gateway {
@@ -25,7 +25,7 @@ impl Gateway {
     }
 
     /// The part of the gateway that code without access to clients needs.
-    pub(crate) fn turn(&mut self) -> &mut Turn {
+    pub(crate) fn turn(&mut self) -> &mut LoopTurn {
         &mut self.shared.turn
     }
 
@@ -106,7 +106,7 @@ impl Gateway {
     }
 
     /// Sets the policy that restricts which client identifiers each user may connect with.
-    pub(crate) fn bind_client_ids(&mut self, client_ids: ClientIds) {
+    pub(crate) fn bind_client_ids(&mut self, client_ids: ClientIdPolicy) {
         self.admission.set_client_ids(client_ids);
     }
 
@@ -150,7 +150,7 @@ impl Gateway {
     }
 
     /// Returns the counters since the process started.
-    pub(crate) fn counters(&self) -> Counters {
+    pub(crate) fn counters(&self) -> NodeCounters {
         self.shared.turn.stats.counters()
     }
 

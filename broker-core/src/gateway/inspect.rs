@@ -5,24 +5,24 @@ use super::Gateway;
 use super::connected_client::ConnectedClient;
 use super::connection::{Conn, ConnState};
 use super::connection_table::ConnectionTable;
-use super::flow_control::backpressure::Pause;
+use super::flow_control::backpressure::PauseReason;
 use super::outbound::delivery_cursor::DeliveryCursor;
 use super::outbound::queue_cache::QueueCache;
 use crate::api::TimerKind;
-use crate::base::ids::{ConnId, Position, ShardId};
-use crate::shard::Attachment;
+use crate::base::ids::{ConnId, QueuePos, ShardId};
+use crate::shard::FencingToken;
 
 /// A session queue that an open connection reads from a shard's leader.
 #[derive(Clone, Copy, Debug)]
 pub struct QueueView {
     /// The connection.
-    pub session: Attachment,
+    pub session: FencingToken,
     /// The first position that has not arrived, and the end of the send window. `None` until the leader
     /// has reported the start of the queue.
-    pub received: Option<(Position, Position)>,
+    pub received: Option<(QueuePos, QueuePos)>,
     /// The position below which the gateway has proposed all deliveries as complete. `None` while it
     /// collects acknowledgements for a later proposal.
-    pub reported: Option<Position>,
+    pub reported: Option<QueuePos>,
 }
 
 impl Gateway {
@@ -93,7 +93,7 @@ impl Gateway {
             Some("progress")
         } else if has_keep_alive && !is_armed(TimerKind::KeepAlive(id)) {
             Some("keep-alive")
-        } else if conn.pauses.has(Pause::Rate) && !is_armed(TimerKind::Rate(id)) {
+        } else if conn.pauses.has(PauseReason::Rate) && !is_armed(TimerKind::Rate(id)) {
             Some("rate limit")
         } else {
             None
@@ -101,11 +101,11 @@ impl Gateway {
     }
 
     /// A reason for pausing reads that is set, although its cause is gone.
-    fn needless_pause(&self, conn: &Conn, connected: &ConnectedClient) -> Option<Pause> {
+    fn needless_pause(&self, conn: &Conn, connected: &ConnectedClient) -> Option<PauseReason> {
         let causes = [
-            (Pause::Log, connected.uncommitted > 0),
-            (Pause::SendBuffer, conn.send_buffer.bytes() > self.limits.outbox_bytes_max as usize),
-            (Pause::Handshake, false),
+            (PauseReason::Log, connected.uncommitted > 0),
+            (PauseReason::SendBuffer, conn.send_buffer.bytes() > self.limits.outbox_bytes_max as usize),
+            (PauseReason::Handshake, false),
         ];
         let mut ended = causes.into_iter().filter(|(_, lasts)| !lasts).map(|(pause, _)| pause);
         ended.find(|pause| conn.pauses.has(*pause))

@@ -1,14 +1,14 @@
 //! Intents: validated client requests that the gateway passes to the routing layer.
 
 use crate::auth::Permissions;
-use crate::base::ids::{ConnId, Incarnation, PacketId, Position, ShardId};
+use crate::base::ids::{ConnId, PacketId, QueuePos, SessionId, ShardId};
 use crate::codec::ReasonCode;
 use crate::codec::packet::SubscriptionOptions;
 use crate::message::Message;
 use crate::replication::Receipt;
 use crate::shard::connection_op::ConnectionOp;
 use crate::shard::retained_op::RetainedOp;
-use crate::shard::{Attach, Attachment, Claim, DeliveryStep, Detach};
+use crate::shard::{AttachOp, DeliveryStep, DetachOp, FencingToken, OwnerClaim};
 use crate::topic::TopicFilter;
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -16,22 +16,22 @@ use std::sync::Arc;
 
 /// A client request for the routing layer. A connection's intents are in the order of its packets.
 #[derive(Debug)]
-pub enum Intent {
+pub enum ClientIntent {
     /// A valid CONNECT: attach the connection to its session.
     Attach {
         /// The pending CONNACK.
         receipt: Receipt,
         /// The user who requests the session, which is checked against the session's owner.
-        claim: Claim,
+        claim: OwnerClaim,
         /// The parameters of the log entry that binds the connection to its session.
-        attach: Box<Attach>,
+        attach: Box<AttachOp>,
     },
     /// PUBLISH.
     Publish {
         /// The connection.
         conn: ConnId,
         /// The publisher's session.
-        session: Attachment,
+        session: FencingToken,
         /// Whether the publisher's session outlives its connection.
         durable: bool,
         /// The pending PUBACK or PUBREC; `None` for QoS 0.
@@ -53,12 +53,12 @@ pub enum Intent {
         /// accepted before the client lost a permission, and it is acknowledged as a duplicate
         /// instead. Refusing it would let the client reuse the identifier, and its next message
         /// would then be mistaken for a duplicate.
-        unless_taken: Option<(Incarnation, PacketId)>,
+        unless_taken: Option<(SessionId, PacketId)>,
     },
     /// PUBREL of a durable session.
     Release {
         /// The session.
-        session: Attachment,
+        session: FencingToken,
         /// The pending PUBCOMP.
         receipt: Receipt,
         /// The packet identifier.
@@ -67,7 +67,7 @@ pub enum Intent {
     /// SUBSCRIBE.
     Subscribe {
         /// The session.
-        session: Attachment,
+        session: FencingToken,
         /// Whether the session outlives its connection.
         durable: bool,
         /// The pending SUBACK.
@@ -80,7 +80,7 @@ pub enum Intent {
     /// UNSUBSCRIBE.
     Unsubscribe {
         /// The session.
-        session: Attachment,
+        session: FencingToken,
         /// Whether the session outlives its connection.
         durable: bool,
         /// The pending UNSUBACK.
@@ -91,14 +91,14 @@ pub enum Intent {
     /// Progress of delivery from a shard's queue.
     Progress {
         /// The session.
-        session: Attachment,
+        session: FencingToken,
         /// The shard.
         shard: ShardId,
         /// The action that waits for this entry to commit, if any: sending PUBREL, or resuming
         /// delivery.
         receipt: Option<Receipt>,
         /// The delivery step that each queue position has reached.
-        steps: Vec<(Position, DeliveryStep)>,
+        steps: Vec<(QueuePos, DeliveryStep)>,
     },
     /// The end of a connection.
     Detach {
@@ -106,7 +106,7 @@ pub enum Intent {
         /// `Some` only if the client sent DISCONNECT.
         receipt: Option<Receipt>,
         /// The parameters of the log entry that marks the session as disconnected.
-        detach: Detach,
+        detach: DetachOp,
     },
     /// Reports the read permissions of a session that may belong to shared subscriptions.
     #[non_exhaustive]
@@ -114,7 +114,7 @@ pub enum Intent {
         /// The connection.
         conn: ConnId,
         /// The session.
-        session: Attachment,
+        session: FencingToken,
         /// The client's permissions.
         permissions: Arc<Permissions>,
         /// Whether this connection has asked for a shared subscription.
@@ -124,7 +124,7 @@ pub enum Intent {
     #[non_exhaustive]
     ForgetExchanges {
         /// The session.
-        session: Attachment,
+        session: FencingToken,
         /// Whether to remove the outbound exchanges as well as the inbound ones, because the client has
         /// answered all PUBRELs.
         releases_too: bool,
@@ -152,24 +152,24 @@ pub enum Intent {
 /// The intents that wait for the routing layer, and the connections that close once theirs are applied.
 #[derive(Debug, Default)]
 pub(super) struct IntentQueue {
-    new: VecDeque<Intent>,
+    new: VecDeque<ClientIntent>,
     /// Batches of intents that a connection had held back. They precede `new`, the last batch first.
-    requeued: Vec<VecDeque<Intent>>,
+    requeued: Vec<VecDeque<ClientIntent>>,
     /// Connections that are scheduled to close, and may have no pending packets left.
     closing: VecDeque<ConnId>,
 }
 
 impl IntentQueue {
-    pub(super) fn push(&mut self, intent: Intent) {
+    pub(super) fn push(&mut self, intent: ClientIntent) {
         self.new.push_back(intent);
     }
 
-    pub(super) fn extend(&mut self, intents: impl Iterator<Item = Intent>) {
+    pub(super) fn extend(&mut self, intents: impl Iterator<Item = ClientIntent>) {
         self.new.extend(intents);
     }
 
     /// Puts held intents at the front, because they are older than their connection's queued ones.
-    pub(super) fn requeue(&mut self, held: VecDeque<Intent>) {
+    pub(super) fn requeue(&mut self, held: VecDeque<ClientIntent>) {
         if !held.is_empty() {
             self.requeued.push(held);
         }
@@ -178,18 +178,18 @@ impl IntentQueue {
     /// Takes the oldest intent. An emptied batch stays in `requeued` until the next call, for
     /// `pop_rest_of_batch`.
     #[inline]
-    pub(super) fn pop(&mut self) -> Option<Intent> {
+    pub(super) fn pop(&mut self) -> Option<ClientIntent> {
         while self.requeued.pop_if(|batch| batch.is_empty()).is_some() {}
         self.requeued.last_mut().unwrap_or(&mut self.new).pop_front()
     }
 
     /// Takes the remaining intents of the requeued batch that `pop` last took from, if there is one.
-    pub(super) fn pop_rest_of_batch(&mut self) -> Option<VecDeque<Intent>> {
+    pub(super) fn pop_rest_of_batch(&mut self) -> Option<VecDeque<ClientIntent>> {
         self.requeued.pop()
     }
 
     /// Drops the intents that `keeps` does not select. Those that a connection had held back stay.
-    pub(super) fn retain_new(&mut self, keeps: impl FnMut(&Intent) -> bool) {
+    pub(super) fn retain_new(&mut self, keeps: impl FnMut(&ClientIntent) -> bool) {
         self.new.retain(keeps);
     }
 

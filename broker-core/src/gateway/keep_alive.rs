@@ -18,7 +18,7 @@ pub(crate) struct KeepAlive {
 
 /// The result of a keep-alive check.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Liveness {
+pub(crate) enum KeepAliveStatus {
     /// The connection has no keep alive.
     Disabled,
     /// The connection must be checked again at this time.
@@ -58,24 +58,24 @@ impl KeepAlive {
     }
 
     /// Checks the timeout. A client does not count as idle while reading from it is paused.
-    pub(crate) fn check(self, now: Instant, is_paused: bool) -> Liveness {
-        let Some(timeout) = self.timeout() else { return Liveness::Disabled };
+    pub(crate) fn check(self, now: Instant, is_paused: bool) -> KeepAliveStatus {
+        let Some(timeout) = self.timeout() else { return KeepAliveStatus::Disabled };
         let last_activity = if is_paused { now } else { self.last_activity };
         let deadline = last_activity + timeout;
-        if deadline > now { Liveness::AliveUntil(deadline) } else { Liveness::TimedOut }
+        if deadline > now { KeepAliveStatus::AliveUntil(deadline) } else { KeepAliveStatus::TimedOut }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Instant, KeepAlive, Liveness};
+    use super::{Instant, KeepAlive, KeepAliveStatus};
 
     #[test]
     fn times_out_after_one_and_a_half_intervals_unless_paused_or_disabled() {
         let (keep_alive, at) = (KeepAlive::new(10, Instant::ZERO), Instant::from_millis);
-        assert_eq!(keep_alive.check(at(14_999), false), Liveness::AliveUntil(at(15_000)));
-        assert_eq!(keep_alive.check(at(15_000), false), Liveness::TimedOut);
-        assert_eq!(keep_alive.check(at(15_000), true), Liveness::AliveUntil(at(30_000)));
-        assert_eq!(KeepAlive::new(0, Instant::ZERO).check(at(15_000), false), Liveness::Disabled);
+        assert_eq!(keep_alive.check(at(14_999), false), KeepAliveStatus::AliveUntil(at(15_000)));
+        assert_eq!(keep_alive.check(at(15_000), false), KeepAliveStatus::TimedOut);
+        assert_eq!(keep_alive.check(at(15_000), true), KeepAliveStatus::AliveUntil(at(30_000)));
+        assert_eq!(KeepAlive::new(0, Instant::ZERO).check(at(15_000), false), KeepAliveStatus::Disabled);
     }
 }

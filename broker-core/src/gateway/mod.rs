@@ -2,25 +2,26 @@
 //! quotas, topic aliases, keep alive, outgoing in-flight windows, and clean sessions.
 //!
 //! The gateway makes no durable decisions and acknowledges nothing on its own. It turns packets
-//! into [`Intent`]s and sends the responses that the *routing layer*, the node's architecture,
+//! into [`ClientIntent`]s and sends the responses that the *routing layer*, the node's architecture,
 //! confirms.
 //!
 //! [`Gateway`] composes one component for each concern, and each component owns its state. An operation on
-//! one connection is a method of `ConnectionTable`, or of `Client` if it also needs the `Turn` or the work
-//! queues. The gateway's own methods coordinate the components; its plain delegates are in `facade`.
+//! one connection is a method of `ConnectionTable`, or of `ClientHandle` if it also needs the `LoopTurn` or
+//! the work queues. The gateway's own methods coordinate the components; its plain delegates are in `facade`.
 //!
 //! | Concern | For the node | For one connection |
 //! |---|---|---|
-//! | clock, timers, outputs | `Turn`, `Annotator` | |
+//! | clock, timers, outputs | `LoopTurn`, `ArrivalTimeAnnotator` | |
 //! | connections | `ConnectionTable` | `Conn`, `ConnectedClient`, `KeepAlive` |
-//! | `connect/` | `Admission`, `Successors` | `AuthState` |
+//! | `connect/` | `ConnectAdmission`, `QueuedReconnects` | `AuthState` |
 //! | `inbound/` | `IntentQueue` | `InboundOrder`, `UnconfirmedRefusals` |
 //! | `outbound/` | `FanOut` | `DeliveryCursors`, `Qos0Backlog`, the three barriers, `SendBuffer` |
-//! | `flow_control/` | `LoadShedder` | `Pauses`, `RateLimiter` |
+//! | `flow_control/` | `LoadShedder` | `PauseReasons`, `RateLimiter` |
 //! | `stats/` | `Stats`, `SysPublisher`, `PacketTracer`, `Presence` | `ConnCounters` |
 
 pub(crate) mod annotator;
 pub(crate) mod archive;
+pub mod clean_subscriptions;
 mod client;
 pub mod connect;
 pub mod connected_client;
@@ -28,7 +29,6 @@ mod connection;
 mod connection_table;
 mod facade;
 mod flow_control;
-pub mod hub;
 pub mod inbound;
 pub mod inspect;
 pub mod intent;
@@ -39,16 +39,16 @@ mod stats;
 pub mod topic_alias;
 mod turn;
 
-pub(crate) use client::Client;
-pub use intent::Intent;
+pub(crate) use client::ClientHandle;
+pub use intent::ClientIntent;
 pub use outbound::delivery_cursor::PacketIdRanges;
 pub use stats::counters::LeaderTotals;
-pub(crate) use turn::Turn;
+pub(crate) use turn::LoopTurn;
 
-use self::client::Shared;
+use self::client::SharedState;
 use self::connection::{Conn, ConnState};
 use self::connection_table::ConnectionTable;
-use self::keep_alive::Liveness;
+use self::keep_alive::KeepAliveStatus;
 use crate::api::{Output, TimerKind};
 use crate::base::ids::ConnId;
 use crate::base::limits::Limits;
@@ -56,26 +56,26 @@ use crate::base::rng::Rng;
 use crate::base::time::Duration;
 use crate::codec::ReasonCode;
 use crate::event::Event;
-use crate::gateway::connect::admission::Admission;
-use crate::gateway::connect::successors::Successors;
+use crate::gateway::connect::admission::ConnectAdmission;
+use crate::gateway::connect::queued_reconnects::QueuedReconnects;
 use crate::gateway::outbound::fan_out::FanOut;
 use crate::gateway::stats::sys_topics::SysPublisher;
-use crate::shard::Attachment;
-use crate::shard::admin::record::Exchanges;
+use crate::shard::FencingToken;
+use crate::shard::admin::record::Qos2Exchanges;
 
 /// All client connections of a node and their shared state.
 #[derive(Debug)]
 pub struct Gateway {
     limits: Limits,
-    shared: Shared,
+    shared: SharedState,
     pub(crate) conns: ConnectionTable,
-    pub(crate) admission: Admission,
-    successors: Successors,
+    pub(crate) admission: ConnectAdmission,
+    successors: QueuedReconnects,
     fan_out: FanOut,
     sys: SysPublisher,
 
     /// The open QoS 2 exchanges of the restored session whose attach is confirmed next.
-    restored: Option<Box<(Attachment, Exchanges)>>,
+    restored: Option<Box<(FencingToken, Qos2Exchanges)>>,
 }
 
 impl Gateway {
@@ -84,10 +84,10 @@ impl Gateway {
     pub(crate) fn new(limits: Limits, id_ranges: PacketIdRanges, rng: Rng) -> Self {
         Gateway {
             limits,
-            shared: Shared::new(id_ranges),
+            shared: SharedState::new(id_ranges),
             conns: ConnectionTable::default(),
-            admission: Admission::new(rng),
-            successors: Successors::default(),
+            admission: ConnectAdmission::new(rng),
+            successors: QueuedReconnects::default(),
             fan_out: FanOut::default(),
             sys: SysPublisher::default(),
 
@@ -103,7 +103,7 @@ impl Gateway {
                 TimerKind::ConnectTimeout(id) => self.on_connect_timeout(id),
                 TimerKind::KeepAlive(id) => self.check_keep_alive(id),
                 TimerKind::Rate(id) => self.resume_reading(id),
-                TimerKind::Isolation(id) => self.client(id).iter_mut().for_each(Client::end_isolation),
+                TimerKind::Isolation(id) => self.client(id).iter_mut().for_each(ClientHandle::end_isolation),
                 TimerKind::Linger(id) => self.close_for_full_queue(id),
                 TimerKind::Progress => self.on_progress_timer(),
                 TimerKind::Expiry => expiry = true,
@@ -148,7 +148,7 @@ impl Gateway {
     pub(crate) fn drain(&mut self, out: &mut Vec<Output>) {
         let mut dirty = std::mem::take(&mut self.shared.dirty);
         for id in dirty.drain(..) {
-            self.client(id).iter_mut().for_each(Client::flush);
+            self.client(id).iter_mut().for_each(ClientHandle::flush);
         }
         self.shared.dirty = dirty;
         // Swapping saves a copy, if the caller reuses its buffer.
@@ -160,9 +160,9 @@ impl Gateway {
     }
 
     /// Borrows the connection with this identifier, if it still exists.
-    pub(crate) fn client(&mut self, id: ConnId) -> Option<Client<'_>> {
+    pub(crate) fn client(&mut self, id: ConnId) -> Option<ClientHandle<'_>> {
         let conn = self.conns.get_mut(id)?;
-        Some(Client { id, conn, limits: &self.limits, shared: &mut self.shared })
+        Some(ClientHandle { id, conn, limits: &self.limits, shared: &mut self.shared })
     }
 
     /// Closes a connection whose keep-alive timeout has passed; otherwise re-arms the timer.
@@ -172,9 +172,11 @@ impl Gateway {
         // would discard them and publish its will. [MQTT-3.14.4-3]
         let is_suspended = pauses.suspend_keep_alive() || connected.order.has_disconnect();
         match connected.keep_alive.check(self.shared.turn.now, is_suspended) {
-            Liveness::Disabled => {}
-            Liveness::AliveUntil(deadline) => self.shared.turn.timers.set(TimerKind::KeepAlive(id), deadline),
-            Liveness::TimedOut => {
+            KeepAliveStatus::Disabled => {}
+            KeepAliveStatus::AliveUntil(deadline) => {
+                self.shared.turn.timers.set(TimerKind::KeepAlive(id), deadline);
+            }
+            KeepAliveStatus::TimedOut => {
                 let why = "no packet arrived within 1.5 times the keep alive";
                 self.close(id, ReasonCode::KeepAliveTimeout, why);
             }
@@ -182,8 +184,8 @@ impl Gateway {
     }
 
     /// Borrows the open connection that has exactly this attachment.
-    pub(crate) fn client_of(&mut self, session: Attachment) -> Option<Client<'_>> {
-        let client = self.client(self.conns.of_session(session.incarnation)?)?;
+    pub(crate) fn client_of(&mut self, session: FencingToken) -> Option<ClientHandle<'_>> {
+        let client = self.client(self.conns.of_session(session.session_id)?)?;
         client.conn.connected().is_some_and(|connected| connected.session == session).then_some(client)
     }
 }

@@ -2,11 +2,11 @@
 //! choose a member of a shared subscription and to lock a backlog.
 
 use super::Gateway;
-use super::client::Client;
+use super::client::ClientHandle;
 use super::connection::ConnState;
-use super::intent::Intent;
+use super::intent::ClientIntent;
 use super::outbound::delivery_cursor::DeliveryCursor;
-use crate::api::Connected;
+use crate::api::ClientPrincipal;
 use crate::auth::{Decision, Permissions, login_name};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::ConnId;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 impl Gateway {
     /// Lists the authenticated clients, excluding peer nodes and bridges, which have no permissions to update.
-    pub(crate) fn connected(&self) -> Vec<Connected> {
+    pub(crate) fn connected(&self) -> Vec<ClientPrincipal> {
         let clients = self.conns.iter().filter(|(_, conn)| conn.is_client()).filter_map(|(id, conn)| {
             let user = match &conn.state {
                 ConnState::Open(connected) | ConnState::Frozen(connected) => connected.user_name().cloned(),
@@ -29,7 +29,7 @@ impl Gateway {
                     return None;
                 }
             };
-            Some(Connected {
+            Some(ClientPrincipal {
                 conn: id,
                 client_id: self.admission.session_client_id(conn, &self.limits)?,
                 user: login_name(user.as_ref()).cloned(),
@@ -76,7 +76,7 @@ impl Gateway {
     }
 }
 
-impl Client<'_> {
+impl ClientHandle<'_> {
     /// Whether the cluster locks a backlog whose read permission is withdrawn.
     pub(super) fn locks_backlogs(&self) -> bool {
         self.shared.turn.annotator.level >= FeatureLevel::LOCKED_QUEUES
@@ -120,7 +120,7 @@ impl Client<'_> {
         let is_joining = connected.cold.shares_read_rules;
         if is_joining || connected.is_resumed {
             let (conn, session, permissions) = (self.id, connected.session, connected.permissions.clone());
-            self.shared.intents.push(Intent::ReadRules { conn, session, permissions, is_joining });
+            self.shared.intents.push(ClientIntent::ReadRules { conn, session, permissions, is_joining });
         }
     }
 

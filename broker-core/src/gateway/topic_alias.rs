@@ -1,6 +1,6 @@
 //! Inbound and outbound topic aliases. They are valid for one connection only. \[MQTT-3.3.2-7\]
 
-use crate::base::lazy_box::Empty;
+use crate::base::lazy_box::StaticEmpty;
 use crate::codec::PublishHead;
 use crate::topic::TopicName;
 use std::collections::BTreeMap;
@@ -8,11 +8,11 @@ use std::num::NonZeroU16;
 
 /// Aliases that the client has set.
 #[derive(Debug, Default)]
-pub struct Incoming {
+pub struct IncomingAliases {
     topics: Vec<Option<TopicName>>,
 }
 
-impl Incoming {
+impl IncomingAliases {
     /// Maps `alias` to `topic`, or removes the mapping if `topic` is `None`. Fails if `alias` is
     /// above `max`. \[MQTT-3.3.2-9\]
     pub(crate) fn set(
@@ -44,20 +44,20 @@ fn slot(alias: NonZeroU16, max: u16) -> Result<usize, OutOfRange> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OutOfRange;
 
-impl Empty for Incoming {
-    const NOTHING: &'static Self = &Incoming { topics: Vec::new() };
+impl StaticEmpty for IncomingAliases {
+    const NOTHING: &'static Self = &IncomingAliases { topics: Vec::new() };
 }
 
 /// The topic aliases that the broker has assigned for one client. The first topics sent to the
 /// client get the aliases, which are never reassigned.
 #[derive(Debug, Default)]
-pub struct Outgoing {
+pub struct OutgoingAliases {
     max: u16,
     topics: BTreeMap<TopicName, NonZeroU16>,
 }
 
-impl Empty for Outgoing {
-    const NOTHING: &'static Self = &Outgoing { max: 0, topics: BTreeMap::new() };
+impl StaticEmpty for OutgoingAliases {
+    const NOTHING: &'static Self = &OutgoingAliases { max: 0, topics: BTreeMap::new() };
 }
 
 /// How to encode the topic of an outgoing PUBLISH.
@@ -71,13 +71,13 @@ pub(crate) enum TopicEncoding {
     Alias(NonZeroU16),
 }
 
-impl Outgoing {
+impl OutgoingAliases {
     /// Creates an empty table for at most `max` aliases.
     pub(crate) fn new(max: u16) -> Self {
-        Outgoing { max, topics: BTreeMap::new() }
+        OutgoingAliases { max, topics: BTreeMap::new() }
     }
 
-    /// Chooses how to encode `topic`. A new alias is recorded only by [`Outgoing::introduce`].
+    /// Chooses how to encode `topic`. A new alias is recorded only by [`OutgoingAliases::introduce`].
     pub(crate) fn name(&self, topic: &TopicName) -> TopicEncoding {
         if self.max == 0 {
             return TopicEncoding::Plain;
@@ -89,7 +89,7 @@ impl Outgoing {
         next.and_then(NonZeroU16::new).map_or(TopicEncoding::Plain, TopicEncoding::Introduce)
     }
 
-    /// Records the alias that [`Outgoing::name`] proposed, once the PUBLISH that establishes it is
+    /// Records the alias that [`OutgoingAliases::name`] proposed, once the PUBLISH that establishes it is
     /// being sent.
     pub(crate) fn introduce(&mut self, topic: &TopicName, alias: NonZeroU16) {
         self.topics.insert(topic.owned(), alias);
@@ -113,7 +113,7 @@ impl WithTopicEncoding for PublishHead<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Incoming, NonZeroU16, OutOfRange, Outgoing, TopicEncoding, TopicName};
+    use super::{IncomingAliases, NonZeroU16, OutOfRange, OutgoingAliases, TopicEncoding, TopicName};
 
     fn topic(text: &'static str) -> TopicName {
         TopicName::parse(text.into()).expect("valid")
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn an_alias_is_introduced_once_and_topics_beyond_the_maximum_go_by_name() {
-        let mut aliases = Outgoing::new(1);
+        let mut aliases = OutgoingAliases::new(1);
         assert_eq!(aliases.name(&topic("a")), TopicEncoding::Introduce(alias(1)));
         assert_eq!(aliases.name(&topic("b")), TopicEncoding::Introduce(alias(1)), "the first was not sent");
         aliases.introduce(&topic("a"), alias(1));
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn unset_alias_has_no_topic_and_alias_above_the_maximum_is_refused() {
-        let mut aliases = Incoming::default();
+        let mut aliases = IncomingAliases::default();
         assert_eq!(aliases.set(alias(3), Some(topic("a")), 2), Err(OutOfRange));
         assert_eq!(aliases.set(alias(2), Some(topic("a")), 2), Ok(()));
         assert_eq!(aliases.get(alias(1), 2), Ok(None));

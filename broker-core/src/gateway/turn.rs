@@ -1,8 +1,8 @@
 //! The context of an event-loop turn.
 
-use super::annotator::Annotator;
-use super::stats::counters::Stats;
-use crate::activity::Activity;
+use super::annotator::ArrivalTimeAnnotator;
+use super::stats::counters::GatewayStats;
+use crate::activity::ActivityTracker;
 use crate::api::{Output, TimerKind};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::base::timers::Timers;
@@ -18,16 +18,16 @@ const UNDETECTED_PAUSE_MAX: Duration = Duration::from_millis(1_500);
 /// The clock, timers, counters and output queue of a node. Replicas, leaders, links and the WAL code get this
 /// instead of the [`Gateway`](super::Gateway), so they cannot access client connections.
 #[derive(Debug)]
-pub(crate) struct Turn {
+pub(crate) struct LoopTurn {
     pub(super) now: Instant,
     pub(super) wall: WallTime,
     /// When the process last resumed from a suspension.
     resumed_at: Option<Instant>,
     pub(super) timers: Timers<TimerKind>,
     pub(super) out: Vec<Output>,
-    pub(super) stats: Stats,
-    pub(crate) activity: Option<Box<Activity>>,
-    pub(crate) annotator: Annotator,
+    pub(super) stats: GatewayStats,
+    pub(crate) activity: Option<Box<ActivityTracker>>,
+    pub(crate) annotator: ArrivalTimeAnnotator,
     /// Set by a step of work whose next step needs another turn, such as the delivery of a part of a long
     /// queue. Only the pacing of the event loop reads and clears it.
     pub(crate) has_backlog: bool,
@@ -38,10 +38,10 @@ pub(crate) struct Turn {
     pub(crate) sync_delay: Duration,
 }
 
-impl Turn {
+impl LoopTurn {
     pub(crate) fn new() -> Self {
-        let (timers, stats) = (Timers::new(), Stats::default());
-        Turn {
+        let (timers, stats) = (Timers::new(), GatewayStats::default());
+        LoopTurn {
             now: Instant::ZERO,
             wall: WallTime::default(),
             resumed_at: None,
@@ -49,7 +49,7 @@ impl Turn {
             out: Vec::new(),
             stats,
             activity: None,
-            annotator: Annotator::default(),
+            annotator: ArrivalTimeAnnotator::default(),
             has_backlog: false,
             has_new_waiter: false,
             sync_delay: Duration::ZERO,
@@ -85,7 +85,7 @@ impl Turn {
 
     /// The activity records, if the node keeps them, and the cluster time in milliseconds.
     #[inline]
-    pub(super) fn recorder(&mut self) -> Option<(&mut Activity, u64)> {
+    pub(super) fn recorder(&mut self) -> Option<(&mut ActivityTracker, u64)> {
         let activity = self.activity.as_deref_mut()?;
         let now_ms = activity.clock.now_ms(self.now);
         Some((activity, now_ms))

@@ -9,15 +9,15 @@ thread_local! {
 /// Calls `run` with a minimum election timeout of `ticks` for all cores on this thread. It must exceed the
 /// heartbeat interval. `None` selects the production value.
 pub fn with_election_ticks<R>(ticks: Option<usize>, run: impl FnOnce() -> R) -> R {
-    struct Restore(Option<usize>);
+    struct RestoreGuard(Option<usize>);
 
-    impl Drop for Restore {
+    impl Drop for RestoreGuard {
         fn drop(&mut self) {
             TICKS.set(self.0);
         }
     }
 
-    let _restore = Restore(TICKS.replace(ticks));
+    let _restore = RestoreGuard(TICKS.replace(ticks));
     run()
 }
 

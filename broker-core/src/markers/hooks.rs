@@ -6,11 +6,11 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 /// The simulator's side of markers and buggify points. The methods must not change the core.
-pub trait Hooks {
+pub trait SimulationHooks {
     /// The core has reached `marker`.
     fn reach(&self, marker: Marker);
 
-    /// The core handles a value of the variant with this index in `Variant::ALL`.
+    /// The core handles a value of the variant with this index in `CoveredVariant::ALL`.
     fn reach_variant(&self, index: usize) {
         let _ = index;
     }
@@ -24,7 +24,7 @@ pub trait Hooks {
         drop(problem);
     }
 
-    /// Whether the core should report its probes (diagnostic trace events) to [`Hooks::record`].
+    /// Whether the core should report its probes (diagnostic trace events) to [`SimulationHooks::record`].
     fn is_recording(&self) -> bool {
         false
     }
@@ -42,19 +42,19 @@ pub trait Hooks {
 }
 
 thread_local! {
-    static HOOKS: RefCell<Option<Rc<dyn Hooks>>> = const { RefCell::new(None) };
+    static HOOKS: RefCell<Option<Rc<dyn SimulationHooks>>> = const { RefCell::new(None) };
 }
 
 /// Restores the thread's previous hooks when it is dropped.
 #[must_use = "the hooks are removed when this is dropped"]
-pub struct Installed(Option<Rc<dyn Hooks>>);
+pub struct HooksGuard(Option<Rc<dyn SimulationHooks>>);
 
 /// Installs `hooks` for all cores on this thread.
-pub fn install(hooks: Rc<dyn Hooks>) -> Installed {
-    Installed(HOOKS.replace(Some(hooks)))
+pub fn install(hooks: Rc<dyn SimulationHooks>) -> HooksGuard {
+    HooksGuard(HOOKS.replace(Some(hooks)))
 }
 
-impl Drop for Installed {
+impl Drop for HooksGuard {
     fn drop(&mut self) {
         HOOKS.set(self.0.take());
     }
@@ -65,7 +65,7 @@ pub(crate) fn reach(marker: Marker) {
 }
 
 /// An enum whose variants the campaigns must reach. The module `variants` has all implementations.
-pub(crate) trait Counted {
+pub(crate) trait CoveredEnum {
     /// Reports the variant of `self` to the hooks.
     fn count(&self);
 }
@@ -104,12 +104,12 @@ pub(crate) fn audit(check: impl FnOnce() -> Result<(), String>) {
 
 #[cfg(test)]
 mod tests {
-    use super::{BuggifyPoint, Hooks, Marker, Rc, RefCell, install};
+    use super::{BuggifyPoint, Marker, Rc, RefCell, SimulationHooks, install};
 
     #[derive(Default)]
-    struct Recorder(RefCell<Vec<Marker>>, RefCell<Vec<String>>);
+    struct MarkerRecorder(RefCell<Vec<Marker>>, RefCell<Vec<String>>);
 
-    impl Hooks for Recorder {
+    impl SimulationHooks for MarkerRecorder {
         fn reach(&self, marker: Marker) {
             self.0.borrow_mut().push(marker);
         }
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn audits_report_their_errors_only_while_hooks_are_installed() {
-        let recorder = Rc::new(Recorder::default());
+        let recorder = Rc::new(MarkerRecorder::default());
         let installed = install(recorder.clone());
         audit!(Ok(()));
         audit!(Err("first".to_owned()));
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn hooks_apply_only_while_installed() {
-        let recorder = Rc::new(Recorder::default());
+        let recorder = Rc::new(MarkerRecorder::default());
         let installed = install(recorder.clone());
         marker!(WillSent);
         marker!(SessionEnded, if buggify!(EarlyCompaction));

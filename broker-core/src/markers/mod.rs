@@ -38,7 +38,7 @@ macro_rules! marker {
 #[cfg(feature = "simulation")]
 macro_rules! count_variant {
     ($value:expr) => {
-        $crate::markers::Counted::count($value)
+        $crate::markers::CoveredEnum::count($value)
     };
 }
 
@@ -108,12 +108,12 @@ pub(crate) use election_timeout::election_ticks;
 #[cfg(feature = "simulation")]
 pub use election_timeout::with_election_ticks;
 #[cfg(feature = "simulation")]
-pub(crate) use hooks::{Counted, audit, is_buggified, probe, probe_state, reach, reach_variant};
+pub(crate) use hooks::{CoveredEnum, audit, is_buggified, probe, probe_state, reach, reach_variant};
 #[cfg(feature = "simulation")]
-pub use hooks::{Hooks, Installed, install};
+pub use hooks::{HooksGuard, SimulationHooks, install};
 #[cfg(feature = "simulation")]
 pub use names::{BuggifyPoint, Marker};
 #[cfg(feature = "simulation")]
 pub(crate) use thresholds::threshold;
 #[cfg(feature = "simulation")]
-pub use thresholds::{Lowered, Threshold, lower_thresholds};
+pub use thresholds::{Threshold, ThresholdGuard, lower_thresholds};

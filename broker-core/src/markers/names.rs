@@ -90,8 +90,8 @@ named_enum! {
         ConfigurationApplied = "configuration-applied",
         /// A replica enters a joint configuration.
         JointConsensusEntered = "joint-consensus-entered",
-        /// A node adopts a newer cluster directory, and has not synced it.
-        DirectoryAdopted = "directory-adopted",
+        /// A node adopts a newer cluster metadata, and has not synced it.
+        MetadataAdopted = "directory-adopted",
         /// A node has created an empty replica of an existing group.
         ReplicaJoined = "replica-joined",
         /// A node has deleted a replica.
@@ -241,9 +241,10 @@ named_enum! {
         DiskBudgetProposed = "disk-budget-proposed",
         /// A shard packs a block of queue slots.
         QueueBlockPacked = "queue-block-packed",
-        /// A shard defers a subscription, because its retained messages do not fit into the hub queue.
+        /// A shard defers a subscription, because its retained messages do not fit into the clean-session
+        /// queue.
         SubscriptionDeferred = "subscription-deferred",
-        /// A leader answers a publish that it has delayed for a congested hub queue.
+        /// A leader answers a publish that it has delayed for a congested clean-session queue.
         ThrottledAnswerReleased = "throttled-answer-released",
         /// A link between nodes sends several delayed frames as one batch.
         FramesBatched = "frames-batched",
@@ -294,7 +295,7 @@ named_enum! {
         /// A gateway proposes delivery progress almost at once.
         EarlyProgress = "early-progress",
         /// A gateway reports the progress of its clean sessions at once.
-        EarlyHubProgress = "early-hub-progress",
+        EarlyCleanProgress = "early-hub-progress",
         /// A chunk of a migrating session ends early.
         SmallMigrationChunks = "small-migration-chunks",
         /// A leader refuses a proposal of its own, such as an expiry or a configuration change.

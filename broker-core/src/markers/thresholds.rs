@@ -74,10 +74,10 @@ named_enum! {
         UnrequestedSettingsBytes = "unrequested-settings-bytes",
         /// The size of the journal of changed settings.
         SettingsJournalBytes = "settings-journal-bytes",
-        /// The send window of a hub queue, and the length at which the queue throttles publishers.
-        HubQueueMessages = "hub-queue-messages",
-        /// The retained messages in a hub queue from which further subscriptions wait.
-        HubRetainedMessages = "hub-retained-messages",
+        /// The send window of a clean-session queue, and the length at which the queue throttles publishers.
+        CleanQueueMessages = "hub-queue-messages",
+        /// The retained messages in a clean-session queue from which further subscriptions wait.
+        CleanRetainedMessages = "hub-retained-messages",
         /// The uncommitted packets at which reading from a client pauses.
         UncommittedPackets = "uncommitted-packets",
         /// The packets behind an unapplied request at which reading from a client pauses.
@@ -98,7 +98,7 @@ impl Threshold {
     pub const fn minimum(self) -> u32 {
         match self {
             // Gateways report their progress after a quarter of the window.
-            Threshold::HubQueueMessages => 4,
+            Threshold::CleanQueueMessages => 4,
             // With a factor of 1, every segment would be sparse.
             Threshold::SparseFactor => 2,
             _ => 1,
@@ -111,8 +111,8 @@ impl Threshold {
             self,
             Threshold::SnapshotWindow
                 | Threshold::AppendsInFlight
-                | Threshold::HubQueueMessages
-                | Threshold::HubRetainedMessages
+                | Threshold::CleanQueueMessages
+                | Threshold::CleanRetainedMessages
                 | Threshold::RetainedBatchMessages
                 | Threshold::UncommittedPackets
                 | Threshold::HeldPackets
@@ -129,18 +129,18 @@ thread_local! {
 
 /// Restores the thread's previous thresholds when it is dropped.
 #[must_use = "the thresholds are restored when this is dropped"]
-pub struct Lowered([Option<u32>; COUNT]);
+pub struct ThresholdGuard([Option<u32>; COUNT]);
 
 /// Lowers the thresholds for which `value_of` returns a value, for all cores on this thread.
-pub fn lower_thresholds(value_of: impl Fn(Threshold) -> Option<u32>) -> Lowered {
+pub fn lower_thresholds(value_of: impl Fn(Threshold) -> Option<u32>) -> ThresholdGuard {
     VALUES.with(|values| {
-        Lowered(std::array::from_fn(|index| {
+        ThresholdGuard(std::array::from_fn(|index| {
             values[index].replace(value_of(Threshold::ALL[index]).or(values[index].get()))
         }))
     })
 }
 
-impl Drop for Lowered {
+impl Drop for ThresholdGuard {
     fn drop(&mut self) {
         VALUES.with(|values| values.iter().zip(self.0).for_each(|(value, previous)| value.set(previous)));
     }

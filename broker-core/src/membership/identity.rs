@@ -8,7 +8,7 @@
 //! member to be connected. So the identity is replicated and stored in fields that all feature
 //! levels have, under a reserved node ID that older binaries ignore and preserve.
 
-use super::Introduction;
+use super::PeerHello;
 use crate::base::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -44,7 +44,7 @@ impl ClusterId {
 
 /// The cluster that a data directory belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Affiliation {
+pub(crate) enum ClusterAffiliation {
     /// The data directory belongs to this cluster.
     Member(ClusterId),
     /// This node started with an empty data directory, but member `by` reported that the node once
@@ -52,24 +52,24 @@ pub(crate) enum Affiliation {
     Fenced { by: NodeId },
 }
 
-impl Affiliation {
-    /// The stored form: an [`Introduction`] for the node ID [`IDENTITY_SLOT`]. Its `life` field
+impl ClusterAffiliation {
+    /// The stored form: an [`PeerHello`] for the node ID [`IDENTITY_SLOT`]. Its `boot_epoch` field
     /// encodes the variant, and its `folder` field the value.
-    pub(crate) fn to_stored(self) -> Introduction {
+    pub(crate) fn to_stored(self) -> PeerHello {
         let (variant, value) = match self {
-            Affiliation::Member(ClusterId::Founded(number)) => (1, number),
-            Affiliation::Member(ClusterId::Upgraded(number)) => (2, number),
-            Affiliation::Fenced { by } => (3, u64::from(by.0)),
+            ClusterAffiliation::Member(ClusterId::Founded(number)) => (1, number),
+            ClusterAffiliation::Member(ClusterId::Upgraded(number)) => (2, number),
+            ClusterAffiliation::Fenced { by } => (3, u64::from(by.0)),
         };
-        Introduction { folder: value, life: variant, start: 0 }
+        PeerHello { folder: value, boot_epoch: variant, start: 0 }
     }
 
-    /// The inverse of [`Affiliation::to_stored`].
-    pub(crate) fn from_stored(stored: Introduction) -> Option<Self> {
-        match stored.life {
-            1 => Some(Affiliation::Member(ClusterId::Founded(stored.folder))),
-            2 => Some(Affiliation::Member(ClusterId::Upgraded(stored.folder))),
-            3 => u32::try_from(stored.folder).ok().map(|by| Affiliation::Fenced { by: NodeId(by) }),
+    /// The inverse of [`ClusterAffiliation::to_stored`].
+    pub(crate) fn from_stored(stored: PeerHello) -> Option<Self> {
+        match stored.boot_epoch {
+            1 => Some(ClusterAffiliation::Member(ClusterId::Founded(stored.folder))),
+            2 => Some(ClusterAffiliation::Member(ClusterId::Upgraded(stored.folder))),
+            3 => u32::try_from(stored.folder).ok().map(|by| ClusterAffiliation::Fenced { by: NodeId(by) }),
             _ => None,
         }
     }
@@ -77,19 +77,19 @@ impl Affiliation {
 
 #[cfg(test)]
 mod tests {
-    use super::{Affiliation, ClusterId, Introduction, NodeId};
+    use super::{ClusterAffiliation, ClusterId, NodeId, PeerHello};
 
     #[test]
     fn the_stored_form_is_stable() {
         let all = [
-            (Affiliation::Member(ClusterId::Founded(7)), 1),
-            (Affiliation::Member(ClusterId::Upgraded(7)), 2),
-            (Affiliation::Fenced { by: NodeId(7) }, 3),
+            (ClusterAffiliation::Member(ClusterId::Founded(7)), 1),
+            (ClusterAffiliation::Member(ClusterId::Upgraded(7)), 2),
+            (ClusterAffiliation::Fenced { by: NodeId(7) }, 3),
         ];
-        for (affiliation, life) in all {
-            let stored = Introduction { folder: 7, life, start: 0 };
+        for (affiliation, boot_epoch) in all {
+            let stored = PeerHello { folder: 7, boot_epoch, start: 0 };
             assert_eq!(affiliation.to_stored(), stored);
-            assert_eq!(Affiliation::from_stored(stored), Some(affiliation));
+            assert_eq!(ClusterAffiliation::from_stored(stored), Some(affiliation));
         }
     }
 

@@ -1,13 +1,13 @@
 //! Cluster membership and data placement: a consistent-hash ring of nodes, the Raft groups placed
-//! on it, and the directory that records both.
+//! on it, and the metadata that records both.
 //!
 //! The mapping of topics and sessions to shards depends only on the number of shards and the shard key. It
 //! must be the same on every platform and in every version, because stored data was placed by it.
 
-pub(crate) mod directory;
 pub(crate) mod identity;
-mod introduction;
 pub(crate) mod layout;
+pub(crate) mod metadata;
+mod peer_hello;
 mod plan;
 pub(crate) mod ring;
 pub(crate) mod rollback;
@@ -15,7 +15,9 @@ pub(crate) mod settings;
 pub(crate) mod topic_sharding;
 mod xxh64;
 
-pub use directory::{Assignment, Change, Directory, META, Member, MemberState, Refusal, ReplicaCountError};
-pub use introduction::{FeatureLevels, IdentityMismatch, Introduction};
-pub use ring::{Ring, RingParams, Weight};
-pub use topic_sharding::{FilterShards, Placement};
+pub use metadata::{
+    ClusterMetadata, META, Member, MemberChange, MemberState, Refusal, ReplicaAssignment, ReplicaCountError,
+};
+pub use peer_hello::{FeatureLevels, IdentityMismatch, PeerHello};
+pub use ring::{NodeWeight, Ring, RingParams};
+pub use topic_sharding::{FilterShards, ShardMap};

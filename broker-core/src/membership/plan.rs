@@ -5,20 +5,20 @@
 //! the unsettled group itself: a replica moves off a node that must now be drained, and an
 //! unreachable surplus replica is removed.
 
-use super::directory::{Directory, MemberState, MetaOp};
 use super::layout::{self, ConsistentHashing, PlacementPolicy};
+use super::metadata::{ClusterMetadata, MemberState, MetaOp};
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{NodeId, ShardId};
 use std::collections::BTreeMap;
 
-impl Directory {
+impl ClusterMetadata {
     /// The next operation towards the target placement, assuming that every member is reachable
     /// and has disk space. The placement policy affects which operation is next, but not whether one exists.
     pub(crate) fn next_op(&self) -> Option<MetaOp> {
         self.next_op_with(&ConsistentHashing, &|_| true, &[])
     }
 
-    /// Like [`Directory::next_op`], but adds replicas to reachable members first, and removes those
+    /// Like [`ClusterMetadata::next_op`], but adds replicas to reachable members first, and removes those
     /// of unreachable members first. Among reachable members, those with a `full` disk are the last
     /// to gain a missing replica and the first to lose a surplus one.
     pub(crate) fn next_op_with(
@@ -33,18 +33,18 @@ impl Directory {
 
 /// The planner's next operation, or `None` if it has to wait or is done.
 fn next_op(
-    directory: &Directory,
+    metadata: &ClusterMetadata,
     policy: &dyn PlacementPolicy,
     is_reachable: &dyn Fn(NodeId) -> bool,
     full: &[NodeId],
 ) -> Option<MetaOp> {
-    let plan = Plan::new(directory, policy);
+    let plan = ReplicaDistribution::new(metadata, policy);
     let unsettled =
-        directory.assignments().iter().find(|(_, assignment)| !assignment.settled).map(|(group, _)| *group);
+        metadata.assignments().iter().find(|(_, assignment)| !assignment.settled).map(|(group, _)| *group);
     if let Some(group) = unsettled {
         return plan.evacuate(group).or_else(|| plan.trim(group, |node| !is_reachable(node)));
     }
-    let groups = || directory.assignments().keys().copied();
+    let groups = || metadata.assignments().keys().copied();
     // The removal comes first: a lost member blocks a rise of the feature level, and the other steps can take
     // hours.
     plan.remove_drained_member()
@@ -61,8 +61,8 @@ fn next_op(
 }
 
 /// The current distribution of replicas.
-struct Plan<'a> {
-    directory: &'a Directory,
+struct ReplicaDistribution<'a> {
+    metadata: &'a ClusterMetadata,
     /// The preferred nodes of each group, best first.
     preference: BTreeMap<ShardId, Vec<NodeId>>,
     /// The number of replicas assigned to each node.
@@ -73,30 +73,29 @@ struct Plan<'a> {
     weight: usize,
 }
 
-impl<'a> Plan<'a> {
-    fn new(directory: &'a Directory, policy: &dyn PlacementPolicy) -> Self {
-        let ring = directory.ring();
-        let groups = directory.assignments();
-        let mut load: BTreeMap<NodeId, usize> =
-            directory.serving().map(|(node, _)| (node, 0)).collect_btree();
+impl<'a> ReplicaDistribution<'a> {
+    fn new(metadata: &'a ClusterMetadata, policy: &dyn PlacementPolicy) -> Self {
+        let ring = metadata.ring();
+        let groups = metadata.assignments();
+        let mut load: BTreeMap<NodeId, usize> = metadata.serving().map(|(node, _)| (node, 0)).collect_btree();
         for node in groups.values().flat_map(|assignment| &assignment.replicas) {
             *load.entry(*node).or_default() += 1;
         }
-        Plan {
-            directory,
+        ReplicaDistribution {
+            metadata,
             preference: groups
                 .keys()
                 .map(|group| (*group, layout::preference(policy, &ring, *group)))
                 .collect_btree(),
             replicas: load.values().sum(),
-            weight: directory.serving().map(|(_, member)| usize::from(member.weight.0)).sum(),
+            weight: metadata.serving().map(|(_, member)| usize::from(member.weight.0)).sum(),
             load,
         }
     }
 
     /// Moves a replica off a draining or leaving node.
     fn evacuate(&self, group: ShardId) -> Option<MetaOp> {
-        let assignment = &self.directory.assignments()[&group];
+        let assignment = &self.metadata.assignments()[&group];
         let from = assignment.replicas.iter().copied().find(|node| !self.is_serving(*node))?;
         let has_surplus = assignment.replicas.len() > self.wanted();
         let to = if has_surplus { None } else { Some(self.best(group, Some(from), |_| true)?) };
@@ -105,7 +104,7 @@ impl<'a> Plan<'a> {
 
     /// Gives a group one more replica, on an eligible node, if it has too few.
     fn fill(&self, group: ShardId, is_eligible: impl Fn(NodeId) -> bool) -> Option<MetaOp> {
-        let assignment = &self.directory.assignments()[&group];
+        let assignment = &self.metadata.assignments()[&group];
         if assignment.replicas.len() >= self.wanted() {
             return None;
         }
@@ -116,7 +115,7 @@ impl<'a> Plan<'a> {
     /// Removes one replica from an eligible node, if the group has too many. Prefers a node that
     /// shares its failure domain with another replica, then the most loaded node.
     fn trim(&self, group: ShardId, is_eligible: impl Fn(NodeId) -> bool) -> Option<MetaOp> {
-        let assignment = &self.directory.assignments()[&group];
+        let assignment = &self.metadata.assignments()[&group];
         if assignment.replicas.len() <= self.wanted() {
             return None;
         }
@@ -131,9 +130,9 @@ impl<'a> Plan<'a> {
 
     /// Removes a leaving member that holds no replicas.
     fn remove_drained_member(&self) -> Option<MetaOp> {
-        let leaving = |node: &NodeId| self.directory.members()[node].standing == MemberState::Leaving;
+        let leaving = |node: &NodeId| self.metadata.members()[node].standing == MemberState::Leaving;
         let empty = |node: &NodeId| self.load.get(node).is_none_or(|load| *load == 0);
-        let mut nodes = self.directory.members().keys().copied();
+        let mut nodes = self.metadata.members().keys().copied();
         nodes.find(|node| leaving(node) && empty(node)).map(MetaOp::Gone)
     }
 
@@ -143,7 +142,7 @@ impl<'a> Plan<'a> {
     /// move makes the distribution more even, so balancing terminates, and no node is filled beyond
     /// its share.
     fn balance(&self) -> Option<MetaOp> {
-        let mut by_load: Vec<NodeId> = self.directory.serving().map(|(node, _)| node).collect();
+        let mut by_load: Vec<NodeId> = self.metadata.serving().map(|(node, _)| node).collect();
         by_load.sort_by_key(|node| self.relative_load(*node));
         let underloaded = || by_load.iter().copied().filter(|node| self.load[node] < self.share(*node));
         let preferred = underloaded().find_map(|to| self.moves_to(to, true).next());
@@ -155,7 +154,7 @@ impl<'a> Plan<'a> {
     fn moves_to(&self, to: NodeId, preferred: bool) -> impl Iterator<Item = MetaOp> {
         let wanted = self.wanted();
         self.preference.iter().filter_map(move |(group, preference)| {
-            let assignment = &self.directory.assignments()[group];
+            let assignment = &self.metadata.assignments()[group];
             let top = &preference[..preference.len().min(wanted)];
             if assignment.replicas.contains(&to) || (preferred && !top.contains(&to)) {
                 return None;
@@ -180,7 +179,7 @@ impl<'a> Plan<'a> {
         from: Option<NodeId>,
         is_eligible: impl Fn(NodeId) -> bool,
     ) -> Option<NodeId> {
-        let holders = &self.directory.assignments()[&group].replicas;
+        let holders = &self.metadata.assignments()[&group].replicas;
         let free = self.preference[&group].iter().copied().filter(|node| !holders.contains(node));
         free.min_by_key(|node| {
             (self.shares_domain(*node, holders, from), !is_eligible(*node), !self.is_below_share(*node))
@@ -190,14 +189,14 @@ impl<'a> Plan<'a> {
 
     /// Whether `to` shares its failure domain with a node in `holders` other than `from`.
     fn shares_domain(&self, to: NodeId, holders: &[NodeId], from: Option<NodeId>) -> bool {
-        let domain = |node: &NodeId| self.directory.members().get(node).map_or("", |member| &member.domain);
+        let domain = |node: &NodeId| self.metadata.members().get(node).map_or("", |member| &member.domain);
         let mut stay = holders.iter().filter(|node| Some(**node) != from);
         !domain(&to).is_empty() && stay.any(|other| domain(other) == domain(&to))
     }
 
     /// The target number of replicas per group.
     fn wanted(&self) -> usize {
-        usize::from(self.directory.shape().1)
+        usize::from(self.metadata.shape().1)
     }
 
     /// A node's replica count divided by its weight, scaled to keep integer precision.
@@ -206,11 +205,11 @@ impl<'a> Plan<'a> {
     }
 
     fn is_serving(&self, node: NodeId) -> bool {
-        self.directory.members().get(&node).is_some_and(|member| member.standing == MemberState::Serving)
+        self.metadata.members().get(&node).is_some_and(|member| member.standing == MemberState::Serving)
     }
 
     fn weight_of(&self, node: NodeId) -> usize {
-        self.directory.members().get(&node).map_or(0, |member| usize::from(member.weight.0))
+        self.metadata.members().get(&node).map_or(0, |member| usize::from(member.weight.0))
     }
 
     /// Whether `node` holds fewer replicas than its fair share, rounded up.

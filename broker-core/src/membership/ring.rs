@@ -15,11 +15,11 @@ const POINTS_PER_WEIGHT: u32 = 128;
 
 /// A node's relative share of the replicas. A member of weight 0 holds none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Weight(pub u8);
+pub struct NodeWeight(pub u8);
 
-impl Default for Weight {
+impl Default for NodeWeight {
     fn default() -> Self {
-        Weight(1)
+        NodeWeight(1)
     }
 }
 
@@ -30,7 +30,7 @@ pub struct RingParams {
     /// the node that it replaced.
     pub seat: NodeId,
     /// The node's weight, which determines its number of virtual nodes.
-    pub weight: Weight,
+    pub weight: NodeWeight,
     /// The node's failure domain, such as a rack or a power supply. Empty if it shares none.
     pub domain: String,
 }
@@ -87,8 +87,8 @@ impl Ring {
     }
 
     /// The weight of `node`, or 0 if it is not on the ring.
-    pub(super) fn weight(&self, node: NodeId) -> Weight {
-        self.params.get(&node).map_or(Weight(0), |node_params| node_params.weight)
+    pub(super) fn weight(&self, node: NodeId) -> NodeWeight {
+        self.params.get(&node).map_or(NodeWeight(0), |node_params| node_params.weight)
     }
 }
 
@@ -104,16 +104,16 @@ fn points_of(node: NodeId, node_params: &RingParams) -> impl Iterator<Item = (u6
 
 #[cfg(test)]
 mod tests {
-    use super::{NodeId, Ring, RingParams, Weight};
+    use super::{NodeId, NodeWeight, Ring, RingParams};
 
     fn node_params(node: u32, weight: u8, domain: &str) -> (NodeId, RingParams) {
         let node = NodeId(node);
-        (node, RingParams { seat: node, weight: Weight(weight), domain: domain.to_owned() })
+        (node, RingParams { seat: node, weight: NodeWeight(weight), domain: domain.to_owned() })
     }
 
     #[test]
     fn walk_visits_every_node_once() {
-        let params = |seat| RingParams { seat, weight: Weight::default(), domain: String::new() };
+        let params = |seat| RingParams { seat, weight: NodeWeight::default(), domain: String::new() };
         let ring = Ring::new([3, 1, 2].map(|node| (NodeId(node), params(NodeId(node)))));
         for position in [0, 1, u64::MAX / 2, u64::MAX] {
             let mut visited: Vec<NodeId> = ring.walk(position);

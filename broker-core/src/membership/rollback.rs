@@ -6,16 +6,16 @@
 //! and its own starts draw other ones.
 //!
 //! Like the [cluster identity](super::identity), these records are needed before the feature level can
-//! rise. So they are stored as introductions of reserved node IDs, which older binaries ignore and preserve.
+//! rise. So they are stored as hellos of reserved node IDs, which older binaries ignore and preserve.
 
-use super::Introduction;
+use super::PeerHello;
 use crate::base::ids::{NodeId, ShardId};
 
 /// The number of starts that a data directory remembers.
 const STARTS_MAX: u64 = 1 << 16;
 /// The first of the [`STARTS_MAX`] reserved node IDs that hold the starts, as a ring buffer.
 const FIRST_START_SLOT: u32 = 0xFFFE_0000;
-/// The reserved node ID that holds the [`Fence`].
+/// The reserved node ID that holds the [`FenceReason`].
 pub(crate) const FENCE_SLOT: NodeId = NodeId(FIRST_START_SLOT - 1);
 
 /// The upper half of each process ID that is in its directory's history. Older binaries keep no history,
@@ -34,8 +34,8 @@ pub(crate) fn start_slot(boot_epoch: u64) -> NodeId {
 
 /// Whether a data directory has had the start `known`, which a peer remembers. `stored` is the content of
 /// the slot for that boot epoch.
-pub(crate) fn is_in_history(known: Introduction, stored: Option<Introduction>) -> bool {
-    match stored.filter(|stored| stored.life == known.life) {
+pub(crate) fn is_in_history(known: PeerHello, stored: Option<PeerHello>) -> bool {
+    match stored.filter(|stored| stored.boot_epoch == known.boot_epoch) {
         Some(stored) => stored == known,
         // A marked start was synced before any peer learned of it, so the original directory has it. One
         // that has left the ring buffer counts as missing too: otherwise enough restarts would admit a copy.
@@ -45,37 +45,38 @@ pub(crate) fn is_in_history(known: Introduction, stored: Option<Introduction>) -
 
 /// Why a data directory with replicated data must never take part in its cluster again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fence {
+pub(crate) enum FenceReason {
     /// Member `by` has seen a start that the directory lacks.
     Outdated { by: NodeId },
     /// The replica of `shard` has committed entries up to `index` that `leader` lacks.
     Diverged { shard: ShardId, leader: NodeId, index: u64 },
 }
 
-impl Fence {
+impl FenceReason {
     /// The member that has caused the fence.
     pub(crate) fn peer(self) -> NodeId {
-        let (Fence::Outdated { by: peer } | Fence::Diverged { leader: peer, .. }) = self;
+        let (FenceReason::Outdated { by: peer } | FenceReason::Diverged { leader: peer, .. }) = self;
         peer
     }
 
-    /// The stored form. `life` encodes the variant, and `folder` the peer, with the shard in its upper half.
-    pub(crate) fn to_stored(self) -> Introduction {
+    /// The stored form. `boot_epoch` encodes the variant, and `folder` the peer, with the shard in its upper
+    /// half.
+    pub(crate) fn to_stored(self) -> PeerHello {
         let peer = u64::from(self.peer().0);
         match self {
-            Fence::Outdated { .. } => Introduction { folder: peer, life: 1, start: 0 },
-            Fence::Diverged { shard, index, .. } => {
-                Introduction { folder: (u64::from(shard.0) << 32) | peer, life: 2, start: index }
+            FenceReason::Outdated { .. } => PeerHello { folder: peer, boot_epoch: 1, start: 0 },
+            FenceReason::Diverged { shard, index, .. } => {
+                PeerHello { folder: (u64::from(shard.0) << 32) | peer, boot_epoch: 2, start: index }
             }
         }
     }
 
-    /// The inverse of [`Fence::to_stored`].
-    pub(crate) fn from_stored(stored: Introduction) -> Option<Self> {
+    /// The inverse of [`FenceReason::to_stored`].
+    pub(crate) fn from_stored(stored: PeerHello) -> Option<Self> {
         let (peer, shard) = (NodeId(stored.folder as u32), ShardId((stored.folder >> 32) as u16));
-        match stored.life {
-            1 => Some(Fence::Outdated { by: peer }),
-            2 => Some(Fence::Diverged { shard, leader: peer, index: stored.start }),
+        match stored.boot_epoch {
+            1 => Some(FenceReason::Outdated { by: peer }),
+            2 => Some(FenceReason::Diverged { shard, leader: peer, index: stored.start }),
             _ => None,
         }
     }
@@ -84,17 +85,17 @@ impl Fence {
 #[cfg(test)]
 mod tests {
     use super::{
-        Fence, Introduction, NodeId, STARTS_MAX, ShardId, is_in_history, recorded_process_id, start_slot,
+        FenceReason, NodeId, PeerHello, STARTS_MAX, ShardId, is_in_history, recorded_process_id, start_slot,
     };
 
     #[test]
     fn the_stored_form_is_stable() {
-        let diverged = Fence::Diverged { shard: ShardId(3), leader: NodeId(7), index: 9 };
+        let diverged = FenceReason::Diverged { shard: ShardId(3), leader: NodeId(7), index: 9 };
         for (fence, stored) in [
-            (Fence::Outdated { by: NodeId(7) }, Introduction { folder: 7, life: 1, start: 0 }),
-            (diverged, Introduction { folder: 0x3_0000_0007, life: 2, start: 9 }),
+            (FenceReason::Outdated { by: NodeId(7) }, PeerHello { folder: 7, boot_epoch: 1, start: 0 }),
+            (diverged, PeerHello { folder: 0x3_0000_0007, boot_epoch: 2, start: 9 }),
         ] {
-            assert_eq!((fence.to_stored(), Fence::from_stored(stored)), (stored, Some(fence)));
+            assert_eq!((fence.to_stored(), FenceReason::from_stored(stored)), (stored, Some(fence)));
         }
         assert_eq!([5, 5 + STARTS_MAX].map(start_slot), [NodeId(0xFFFE_0005); 2]);
         assert_eq!(recorded_process_id(5 << 32), 0x9E37_79B9_0000_0005);
@@ -102,7 +103,7 @@ mod tests {
 
     #[test]
     fn only_a_start_of_an_older_binary_may_be_missing() {
-        let start = |life, start| Introduction { folder: 7, life, start };
+        let start = |boot_epoch, start| PeerHello { folder: 7, boot_epoch, start };
         let (recorded, older) = (start(5, recorded_process_id(1 << 32)), start(5, 1));
         let (of_copy, overwritten) = (start(5, recorded_process_id(2 << 32)), start(5 + STARTS_MAX, 1));
         let slots = [Some(recorded), Some(of_copy), Some(overwritten), None];

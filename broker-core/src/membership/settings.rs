@@ -1,8 +1,8 @@
 //! Replicated settings: a key-value map that the driver interprets, for example as users and
 //! access rules.
 //!
-//! A cluster keeps the map in its [`Directory`](super::Directory), so that every member has a copy.
-//! A standalone node keeps it in its shard state.
+//! A cluster keeps the map in its [`ClusterMetadata`](super::ClusterMetadata), so that every member has a
+//! copy. A standalone node keeps it in its shard state.
 
 mod delta;
 mod journal;
@@ -13,7 +13,7 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
 use crate::base::shared_map::SyncMap;
 use bytes::Bytes;
-use journal::Journal;
+use journal::SettingsJournal;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
@@ -34,20 +34,20 @@ const RECENT_CHANGES_MAX: usize = 64;
 #[serde(from = "StoredSettings")]
 pub struct Settings {
     revision: u64,
-    entries: SyncMap<Key, Bytes>,
+    entries: SyncMap<SettingKey, Bytes>,
     /// The latest applied changes, oldest first. A change that is resent to a new leader must not
     /// apply twice.
     recent: Vec<ChangeId>,
     #[serde(skip)]
     bytes: usize,
     #[serde(skip)]
-    journal: Journal,
+    journal: SettingsJournal,
 }
 
-type Key = Arc<str>;
+type SettingKey = Arc<str>;
 
 /// The encoded fields of [`Settings`].
-type StoredSettings = (u64, SyncMap<Key, Bytes>, Vec<ChangeId>);
+type StoredSettings = (u64, SyncMap<SettingKey, Bytes>, Vec<ChangeId>);
 
 /// An atomic update of the [`Settings`].
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,7 +124,7 @@ impl Settings {
         }
         let (mut next, mut changed) = (self.clone(), Vec::new());
         for (key, value) in &change.entries {
-            let key = Key::from(key.as_str());
+            let key = SettingKey::from(key.as_str());
             if next.set(&key, value.as_ref()) {
                 changed.push(key);
             }
@@ -161,7 +161,7 @@ impl Settings {
     }
 
     /// Stores or removes a value, and returns whether that has changed the map.
-    fn set(&mut self, key: &Key, value: Option<&Bytes>) -> bool {
+    fn set(&mut self, key: &SettingKey, value: Option<&Bytes>) -> bool {
         if self.get(key) == value {
             return false;
         }
@@ -178,7 +178,7 @@ impl Settings {
 impl From<StoredSettings> for Settings {
     fn from((revision, entries, recent): StoredSettings) -> Self {
         let bytes = entries.iter().map(|(key, value)| key.len() + value.len()).sum();
-        Settings { revision, entries, recent, bytes, journal: Journal::starting_at(revision) }
+        Settings { revision, entries, recent, bytes, journal: SettingsJournal::starting_at(revision) }
     }
 }
 

@@ -7,7 +7,7 @@ use crate::topic::{TopicFilter, TopicName};
 
 /// The mapping of topics and sessions to shards. It is the same on every node and in every version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Placement {
+pub struct ShardMap {
     shards: u16,
     key_levels: u8,
 }
@@ -31,14 +31,14 @@ impl FilterShards {
     }
 }
 
-impl Placement {
+impl ShardMap {
     /// Creates the mapping for a cluster with `shards` shards, whose shard key is the whole topic.
     ///
     /// # Panics
     /// If `shards` is 0.
     pub fn new(shards: u16) -> Self {
         assert!(shards > 0, "a cluster needs at least one shard");
-        Placement { shards, key_levels: 0 }
+        ShardMap { shards, key_levels: 0 }
     }
 
     /// The number of shards.
@@ -84,7 +84,7 @@ impl Placement {
     #[doc(hidden)]
     #[must_use]
     pub fn with_key_levels(self, levels: u8) -> Self {
-        Placement { key_levels: levels, ..self }
+        ShardMap { key_levels: levels, ..self }
     }
 
     /// The number of levels in the shard key, or 0 for the whole topic.

@@ -25,32 +25,32 @@ pub(crate) const HOPS_MAX: usize = 128;
 
 /// The subscriptions that a message is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Audience {
+pub(crate) enum MessageAudience {
     All,
     NonShared,
-    /// One shared subscription, which [`GroupCopy::of`] returns.
+    /// One shared subscription, which [`SharedGroupRoute::of`] returns.
     Group,
 }
 
-impl Audience {
+impl MessageAudience {
     pub(crate) fn of(message: &Message) -> Self {
         match message.properties.subscription_ids.first() {
-            Some(&NON_SHARED) if is_node(&message.publisher) => Audience::NonShared,
-            Some(&GROUP) if is_node(&message.publisher) => Audience::Group,
-            _ => Audience::All,
+            Some(&NON_SHARED) if is_node(&message.publisher) => MessageAudience::NonShared,
+            Some(&GROUP) if is_node(&message.publisher) => MessageAudience::Group,
+            _ => MessageAudience::All,
         }
     }
 }
 
 /// The destination and route of a message that was forwarded for one shared subscription.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct GroupCopy {
+pub(crate) struct SharedGroupRoute {
     pub(crate) group: TopicFilter,
     /// The nodes that have sent the copy, in order.
     pub(crate) path: Vec<NodeId>,
 }
 
-impl GroupCopy {
+impl SharedGroupRoute {
     /// Returns `None` if the message has another audience, or a malformed one.
     pub(crate) fn of(message: &Message) -> Option<Self> {
         let code_points = message.properties.subscription_ids.strip_prefix(&[GROUP])?;
@@ -58,7 +58,7 @@ impl GroupCopy {
         let (earlier, group) = text.split_once(' ')?;
         let earlier = earlier.split_terminator(',').map(|node| node.parse().ok().map(NodeId));
         let path = earlier.chain([node_of(&message.publisher)]).collect::<Option<_>>()?;
-        Some(GroupCopy { group: TopicFilter::parse(&group.into()).ok()?, path })
+        Some(SharedGroupRoute { group: TopicFilter::parse(&group.into()).ok()?, path })
     }
 
     /// Encodes `group` and the `path` so far as Subscription Identifiers, one per character. None is 0, which

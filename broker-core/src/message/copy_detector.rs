@@ -9,12 +9,12 @@
 //! repetitions of that first message count as copies too.
 //!
 //! If the other broker has a backlog, the real copy follows that backlog, and repeats its last payload. Such a
-//! [`Repetition`] is kept out of recordings: once for each topic of a fetch, and any number of times for a
-//! connecting mosquitto.
+//! [`RepeatedRetained`] is kept out of recordings: once for each topic of a fetch, and any number of times
+//! for a connecting mosquitto.
 
 use crate::base::time::{Duration, Instant};
 use crate::codec::packet::Publish;
-use crate::message::marks::Repetition;
+use crate::message::marks::RepeatedRetained;
 use crate::topic::TopicFilter;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -33,17 +33,17 @@ const TOPICS_MAX: usize = 1 << 20;
 
 /// When a presumed copy has arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Arrival {
+pub(crate) enum CopyArrival {
     InBurst,
     Late,
     /// In the burst, after an equal message.
-    Repeated(Repetition),
+    Repeated(RepeatedRetained),
 }
 
 /// The fetches of one connection whose copies may still arrive.
 #[derive(Debug, Default)]
-pub(crate) struct CopyDetector {
-    fetches: Vec<Fetch>,
+pub(crate) struct RetainedCopyDetector {
+    fetches: Vec<RetainedFetch>,
     /// The last time at which the other broker was certainly still sending.
     active_at: Instant,
     /// Whether the other broker's next message may be waiting for an acknowledgement.
@@ -52,38 +52,38 @@ pub(crate) struct CopyDetector {
 }
 
 #[derive(Debug)]
-struct Fetch {
+struct RetainedFetch {
     filter: TopicFilter,
     since: Instant,
-    arrival: Arrival,
+    arrival: CopyArrival,
     /// The topics that have had a retained message, by their hashes.
-    seen: BTreeMap<u64, Payloads>,
+    seen: BTreeMap<u64, PayloadHashes>,
 }
 
 /// The hashes of a topic's retained payloads during one fetch.
 #[derive(Debug)]
-struct Payloads {
+struct PayloadHashes {
     first: u64,
     latest: u64,
     /// How a repetition of `latest` is marked. `None` if no further copy is expected.
-    repetition: Option<Repetition>,
+    repetition: Option<RepeatedRetained>,
 }
 
-impl Payloads {
+impl PayloadHashes {
     /// Records the next payload, and returns its mark if it repeats the previous one.
-    fn advance(&mut self, payload: u64, expects_repetitions: bool) -> Option<Repetition> {
+    fn advance(&mut self, payload: u64, expects_repetitions: bool) -> Option<RepeatedRetained> {
         if std::mem::replace(&mut self.latest, payload) != payload {
-            self.repetition = self.repetition.and(Some(Repetition::OfLater));
+            self.repetition = self.repetition.and(Some(RepeatedRetained::OfLater));
             return None;
         }
         if expects_repetitions { self.repetition } else { self.repetition.take() }
     }
 }
 
-impl CopyDetector {
+impl RetainedCopyDetector {
     /// A detector for a broker that may send each copy several times.
     pub(crate) fn with_repetitions() -> Self {
-        CopyDetector { expects_repetitions: true, ..CopyDetector::default() }
+        RetainedCopyDetector { expects_repetitions: true, ..RetainedCopyDetector::default() }
     }
 
     /// Records that the other broker is about to send its retained messages for `filter`.
@@ -91,7 +91,7 @@ impl CopyDetector {
         self.expire(now);
         self.fetches.retain(|fetch| fetch.filter != *filter);
         let (filter, seen) = (filter.clone(), BTreeMap::new());
-        self.fetches.push(Fetch { filter, since: now, arrival: Arrival::InBurst, seen });
+        self.fetches.push(RetainedFetch { filter, since: now, arrival: CopyArrival::InBurst, seen });
         (self.active_at, self.is_flow_controlled) = (now, true);
     }
 
@@ -109,7 +109,7 @@ impl CopyDetector {
         publish: &Publish,
         is_pipelined: bool,
         now: Instant,
-    ) -> Option<Arrival> {
+    ) -> Option<CopyArrival> {
         if is_pipelined {
             self.active_at = now;
         }
@@ -119,19 +119,19 @@ impl CopyDetector {
             let payload = xxh64(&publish.payload, 0);
             match fetch.seen.entry(xxh64(topic.as_bytes(), 0)) {
                 Entry::Vacant(entry) => {
-                    entry.insert(Payloads {
+                    entry.insert(PayloadHashes {
                         first: payload,
                         latest: payload,
-                        repetition: Some(Repetition::OfFirst),
+                        repetition: Some(RepeatedRetained::OfFirst),
                     });
                     (arrival, is_first) = (Some(fetch.arrival), true);
                     break;
                 }
-                Entry::Occupied(mut seen) if fetch.arrival == Arrival::InBurst => {
+                Entry::Occupied(mut seen) if fetch.arrival == CopyArrival::InBurst => {
                     let repetition = seen.get_mut().advance(payload, self.expects_repetitions);
                     arrival = match self.expects_repetitions && seen.get().first == payload {
-                        true => Some(Arrival::InBurst),
-                        false => repetition.map(Arrival::Repeated).or(arrival),
+                        true => Some(CopyArrival::InBurst),
+                        false => repetition.map(CopyArrival::Repeated).or(arrival),
                     };
                 }
                 Entry::Occupied(_) => {}
@@ -149,7 +149,7 @@ impl CopyDetector {
         self.fetches.retain_mut(|fetch| {
             let age = now.saturating_since(fetch.since);
             if pause >= BURST_PAUSE || age >= BURST_MAX {
-                fetch.arrival = Arrival::Late;
+                fetch.arrival = CopyArrival::Late;
             }
             pause < FETCH_PAUSE && age < FETCH_MAX && fetch.seen.len() < TOPICS_MAX
         });

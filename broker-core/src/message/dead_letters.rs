@@ -30,7 +30,7 @@ const SESSION_NAME_BYTES_MAX: usize = 900;
 /// The payload of the retained message that wraps a dead letter. The original QoS, properties and expiry are
 /// those of the wrapping message.
 #[derive(Debug, Serialize, Deserialize)]
-struct Contents {
+struct DeadLetterPayload {
     topic: ByteString,
     retain: bool,
     reason: String,
@@ -52,7 +52,8 @@ impl DeadLetter {
     /// Unwraps a retained message that matches [`filter`].
     pub(crate) fn of(wrapper: &Message) -> Option<Self> {
         let id = wrapper.topic.levels().nth(2)?.parse().ok()?;
-        let Contents { topic, retain, reason, payload } = Contents::decode(&wrapper.payload)?;
+        let DeadLetterPayload { topic, retain, reason, payload } =
+            DeadLetterPayload::decode(&wrapper.payload)?;
         let topic = TopicName::parse(topic).ok()?;
         Some(DeadLetter { id, reason, message: Message { topic, retain, payload, ..wrapper.clone() } })
     }
@@ -81,7 +82,7 @@ impl DeadLetter {
     }
 
     fn wrap(&self, topic: TopicName, retain: bool) -> Message {
-        let contents = Contents {
+        let contents = DeadLetterPayload {
             topic: self.message.topic.text().clone(),
             retain: self.message.retain,
             reason: self.reason.clone(),
@@ -91,7 +92,7 @@ impl DeadLetter {
     }
 }
 
-impl Contents {
+impl DeadLetterPayload {
     fn encode(&self) -> Bytes {
         format::encode_marked(VERSION, self)
     }
@@ -115,7 +116,7 @@ pub fn store_of_session(client_id: &str) -> String {
 /// If `publish` wraps a resent dead letter, replaces it by the original message. Otherwise returns false.
 pub(crate) fn unwrap_resent(publish: &mut Publish) -> bool {
     if publish.topic.strip_prefix(DEAD_LETTER_LEVEL).is_some_and(|rest| rest.starts_with('/'))
-        && let Some(contents) = Contents::decode(&publish.payload)
+        && let Some(contents) = DeadLetterPayload::decode(&publish.payload)
     {
         (publish.topic, publish.retain, publish.payload) =
             (contents.topic, contents.retain, contents.payload);
@@ -144,13 +145,14 @@ fn stored_topic(bridge: &str, id: u64) -> TopicName {
 
 #[cfg(test)]
 mod tests {
-    use super::Contents;
+    use super::DeadLetterPayload;
 
     #[test]
     fn encoding_is_stable() {
-        let contents = Contents { topic: "a".into(), retain: true, reason: "r".into(), payload: "p".into() };
+        let contents =
+            DeadLetterPayload { topic: "a".into(), retain: true, reason: "r".into(), payload: "p".into() };
         let bytes = contents.encode();
         assert!(bytes.ends_with(b"\x01\x01a\x01\x01r\x01p"), "{bytes:?}");
-        assert_eq!(Contents::decode(&bytes).map(|decoded| decoded.encode()), Some(bytes));
+        assert_eq!(DeadLetterPayload::decode(&bytes).map(|decoded| decoded.encode()), Some(bytes));
     }
 }

@@ -6,7 +6,7 @@
 //! | identifier | content |
 //! |---|---|
 //! | first | the flags below |
-//! | second, if any | [`Resent::Echo`]'s `unconfirmed_s` |
+//! | second, if any | [`ResendReason::Echo`]'s `unconfirmed_s` |
 
 use super::{Message, is_node};
 use crate::base::time::Instant;
@@ -30,7 +30,7 @@ const IDENTIFIER_MAX: u32 = (1 << 28) - 1;
 
 /// Why a retained message from a bridge [counts as old](super::copy_detector).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Resent {
+pub(crate) enum ResendReason {
     /// It may be a copy that was delayed or, if it is empty, a deletion that has lost its RETAIN flag. Only
     /// the activity records treat it as one.
     Possibly,
@@ -43,30 +43,32 @@ pub(crate) enum Resent {
     },
 }
 
-impl Resent {
+impl ResendReason {
     /// An echo from a broker that had this site's messages up to `confirmed_at`.
     pub(crate) fn echo(confirmed_at: Option<Instant>, now: Instant) -> Self {
         // Round up, so that a write just after that time counts as unconfirmed.
         let seconds = confirmed_at.map(|at| now.saturating_since(at).as_secs() + 1);
-        Resent::Echo { unconfirmed_s: seconds.and_then(|seconds| seconds.try_into().ok()) }
+        ResendReason::Echo { unconfirmed_s: seconds.and_then(|seconds| seconds.try_into().ok()) }
     }
 
     pub(crate) fn of(properties: &PublishProperties) -> Option<Self> {
         let (flags, rest) = properties.subscription_ids.split_first()?;
         match () {
-            () if flags & ECHO != 0 => Some(Resent::Echo { unconfirmed_s: rest.first().copied() }),
-            () if flags & COPY != 0 => Some(Resent::Copy),
-            () => (flags & POSSIBLE_COPY != 0).then_some(Resent::Possibly),
+            () if flags & ECHO != 0 => Some(ResendReason::Echo { unconfirmed_s: rest.first().copied() }),
+            () if flags & COPY != 0 => Some(ResendReason::Copy),
+            () => (flags & POSSIBLE_COPY != 0).then_some(ResendReason::Possibly),
         }
     }
 
     /// Marks a message that has no marks yet.
     pub(crate) fn mark(self, properties: &mut PublishProperties) {
         properties.subscription_ids = match self {
-            Resent::Possibly => vec![POSSIBLE_COPY],
-            Resent::Copy => vec![COPY],
-            Resent::Echo { unconfirmed_s: None } => vec![ECHO],
-            Resent::Echo { unconfirmed_s: Some(seconds) } => vec![ECHO, seconds.clamp(1, IDENTIFIER_MAX)],
+            ResendReason::Possibly => vec![POSSIBLE_COPY],
+            ResendReason::Copy => vec![COPY],
+            ResendReason::Echo { unconfirmed_s: None } => vec![ECHO],
+            ResendReason::Echo { unconfirmed_s: Some(seconds) } => {
+                vec![ECHO, seconds.clamp(1, IDENTIFIER_MAX)]
+            }
         };
     }
 }
@@ -74,24 +76,24 @@ impl Resent {
 /// A retained message that has the payload of its predecessor, during a bridge's burst of copies. It is probably
 /// the copy that follows the topic's backlog. Only recording subscriptions treat it as one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Repetition {
-    /// It repeats the first message of its topic, which is itself marked as [`Resent`].
+pub(crate) enum RepeatedRetained {
+    /// It repeats the first message of its topic, which is itself marked as [`ResendReason`].
     OfFirst,
     OfLater,
 }
 
-impl Repetition {
+impl RepeatedRetained {
     /// Marks a message that has no marks yet.
     pub(crate) fn mark(self, properties: &mut PublishProperties) {
         properties.subscription_ids = vec![match self {
-            Repetition::OfFirst => REPEATS_FIRST,
-            Repetition::OfLater => REPEATS_LATER,
+            RepeatedRetained::OfFirst => REPEATS_FIRST,
+            RepeatedRetained::OfLater => REPEATS_LATER,
         }];
     }
 }
 
 impl Message {
-    /// Whether this message is marked as a [`Repetition`].
+    /// Whether this message is marked as a [`RepeatedRetained`].
     pub(crate) fn is_repetition(&self) -> bool {
         self.has_flag(REPEATS_FIRST | REPEATS_LATER)
     }

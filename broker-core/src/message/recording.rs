@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 /// The Subscription Identifier of a recording subscription. Sessions store it, so it must not change.
 pub const RECORDING_ID: u32 = 262_144_001;
 
-/// The topic on which a recording session is told of a [`Gap`]. No other session gets such a message.
+/// The topic on which a recording session is told of a [`RecordingGap`]. No other session gets such a
+/// message.
 pub const GAP_TOPIC: &str = "$SYS/recording/gap";
 
 /// The topic of the marker that a barrier appends to the queue of an archive's session.
@@ -26,21 +27,21 @@ pub(crate) fn barrier_marker(token: u64) -> Message {
 
 /// The messages that a full queue has dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Gap {
+pub(crate) struct RecordingGap {
     pub(crate) dropped: u64,
     /// The earliest and the latest arrival time, if the times of all messages are known.
     pub(crate) arrivals: Option<(WallTime, WallTime)>,
 }
 
-impl Gap {
+impl RecordingGap {
     /// The gap of one message. A message on disk has no known `arrived_at`.
     pub(crate) fn of(arrived_at: Option<WallTime>) -> Self {
-        Gap { dropped: 1, arrivals: arrived_at.map(|at| (at, at)) }
+        RecordingGap { dropped: 1, arrivals: arrived_at.map(|at| (at, at)) }
     }
 
-    pub(crate) fn merge(self, other: Gap) -> Gap {
+    pub(crate) fn merge(self, other: RecordingGap) -> RecordingGap {
         let arrivals = self.arrivals.zip(other.arrivals).map(|(a, b)| (a.0.min(b.0), a.1.max(b.1)));
-        Gap { dropped: self.dropped + other.dropped, arrivals }
+        RecordingGap { dropped: self.dropped + other.dropped, arrivals }
     }
 
     /// The message on [`GAP_TOPIC`], whose payload is a JSON object.

@@ -1,7 +1,7 @@
 //! Conversions between our types and those of raft-rs.
 
-use crate::base::ids::{Index, NodeId, Term};
-use crate::replication::configuration::{Configuration, MemberStep, Reconfigure};
+use crate::base::ids::{LogIndex, NodeId, Term};
+use crate::replication::configuration::{ConfigChange, RaftConfig, RoleChange};
 use crate::replication::replica::{HardState, SnapshotMeta};
 use raft::eraftpb::{self, ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2};
 
@@ -28,10 +28,10 @@ pub(super) fn hard_state_to_raft(hard: &HardState) -> eraftpb::HardState {
 }
 
 pub(super) fn hard_state_of(hard: &eraftpb::HardState) -> HardState {
-    HardState { term: Term(hard.term), vote: node_of(hard.vote), commit: Index(hard.commit) }
+    HardState { term: Term(hard.term), vote: node_of(hard.vote), commit: LogIndex(hard.commit) }
 }
 
-pub(super) fn members_to_raft(members: &Configuration) -> eraftpb::ConfState {
+pub(super) fn members_to_raft(members: &RaftConfig) -> eraftpb::ConfState {
     let ids = |nodes: &[NodeId]| -> Vec<u64> { nodes.iter().map(|node| raft_id(*node)).collect() };
     eraftpb::ConfState {
         voters: ids(&members.voters),
@@ -43,23 +43,23 @@ pub(super) fn members_to_raft(members: &Configuration) -> eraftpb::ConfState {
 
 /// Converts a raft-rs configuration for the shard assignment `epoch`. Sorts the nodes, which
 /// raft-rs returns in hash order.
-pub(super) fn members_of(state: &eraftpb::ConfState, epoch: u64) -> Configuration {
+pub(super) fn members_of(state: &eraftpb::ConfState, epoch: u64) -> RaftConfig {
     let nodes = |ids: &[u64]| -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> = ids.iter().filter_map(|id| node_of(*id)).collect();
         nodes.sort_unstable();
         nodes
     };
     let (voters, learners) = (nodes(&state.voters), nodes(&state.learners));
-    Configuration { voters, outgoing: nodes(&state.voters_outgoing), learners, epoch }
+    RaftConfig { voters, outgoing: nodes(&state.voters_outgoing), learners, epoch }
 }
 
-pub(super) fn change_to_raft(change: &Reconfigure) -> ConfChangeV2 {
+pub(super) fn change_to_raft(change: &ConfigChange) -> ConfChangeV2 {
     let mut raft = ConfChangeV2::default();
     for step in &change.steps {
         let (kind, node) = match step {
-            MemberStep::Learner(node) => (ConfChangeType::AddLearnerNode, node),
-            MemberStep::Voter(node) => (ConfChangeType::AddNode, node),
-            MemberStep::Remove(node) => (ConfChangeType::RemoveNode, node),
+            RoleChange::Learner(node) => (ConfChangeType::AddLearnerNode, node),
+            RoleChange::Voter(node) => (ConfChangeType::AddNode, node),
+            RoleChange::Remove(node) => (ConfChangeType::RemoveNode, node),
         };
         let mut single = ConfChangeSingle { node_id: raft_id(*node), ..Default::default() };
         single.set_change_type(kind);

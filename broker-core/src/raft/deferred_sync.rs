@@ -13,10 +13,10 @@
 use super::convert::raft_id;
 use super::group::RaftGroup;
 use super::members::CAUGHT_UP_ENTRIES;
-use super::setup::Role;
+use super::message::is_append;
+use super::setup::RaftRole;
 use super::sync_state::LeaderSyncs;
-use super::wire::is_append;
-use crate::base::ids::{Index, NodeId};
+use crate::base::ids::{LogIndex, NodeId};
 use crate::base::time::{Duration, Instant};
 use crate::replication::node_log::NodeLog;
 use raft::eraftpb::{Message, MessageType};
@@ -55,8 +55,8 @@ impl RaftGroup {
     }
 
     /// The last entry whose sync this leader has deferred, unless that entry is applied.
-    pub(crate) fn last_deferred(&self) -> Option<Index> {
-        Some(Index(self.syncs.leader.unawaited.1)).filter(|index| *index > self.applied())
+    pub(crate) fn last_deferred(&self) -> Option<LogIndex> {
+        Some(LogIndex(self.syncs.leader.unawaited.1)).filter(|index| *index > self.applied())
     }
 
     /// Whether the last applied entry may have waited for a later sync at this leader.
@@ -143,12 +143,12 @@ impl RaftGroup {
 
     fn may_defer_own_sync(&self, log: &NodeLog) -> bool {
         let is_unawaited = match self.role() {
-            Role::Leader { .. } => {
+            RaftRole::Leader { .. } => {
                 self.last_awaited() <= self.raw.raft.raft_log.persisted && self.is_steady()
             }
             // The votes of an election would wait behind the deferred records.
-            Role::Follower { leader, .. } => leader.is_some() && !self.has_lost_leader,
-            Role::Candidate { .. } => false,
+            RaftRole::Follower { leader, .. } => leader.is_some() && !self.has_lost_leader,
+            RaftRole::Candidate { .. } => false,
         };
         is_unawaited
             && !self.declines_leadership

@@ -10,16 +10,16 @@
 
 use super::convert::raft_id;
 use super::group::RaftGroup;
+use super::message::{LogPosition, RaftMessage};
 use super::validate::term_of;
-use super::wire::{LogPosition, Wire};
-use crate::base::ids::{Index, NodeId};
+use crate::base::ids::{LogIndex, NodeId};
 use raft::{INVALID_ID, ProgressState, StateRole};
 
 /// A leader's entry that contradicts the committed log of this replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Conflict {
+pub(super) struct LogConflict {
     /// The two logs differ at or before this index.
-    pub(super) index: Index,
+    pub(super) index: LogIndex,
     /// Whether the sender has committed its conflicting entry. If not, the sender may just be a
     /// deposed leader whose uncommitted entries will be overwritten.
     pub(super) is_committed: bool,
@@ -43,10 +43,10 @@ impl RaftGroup {
 
     /// Resets the match index of `peer` if it rejects an append because its log is empty. The match index may
     /// come from a delayed acknowledgement of a replica that the peer has since deleted.
-    pub(super) fn reset_progress_if_empty(&mut self, peer: NodeId, wire: &Wire) {
-        if let Wire::Appended { term, refused: Some(hint), .. } = wire
+    pub(super) fn reset_progress_if_empty(&mut self, peer: NodeId, wire: &RaftMessage) {
+        if let RaftMessage::Appended { term, refused: Some(hint), .. } = wire
             && *term == self.term()
-            && hint.index == Index(0)
+            && hint.index == LogIndex(0)
         {
             self.reset_progress(peer);
         }
@@ -63,7 +63,7 @@ impl RaftGroup {
     /// Ends this replica's election campaign if `committed`, a voter's commit index, is beyond the
     /// end of this replica's log. Such a campaign could only win with the votes of replicas that
     /// have lost data, for example by being restored from a backup.
-    pub(super) fn abandon_campaign_if_behind(&mut self, committed: Index) {
+    pub(super) fn abandon_campaign_if_behind(&mut self, committed: LogIndex) {
         let is_candidate = matches!(self.raw.raft.state, StateRole::PreCandidate | StateRole::Candidate);
         if is_candidate && committed > self.last() {
             let term = self.raw.raft.term;
@@ -72,19 +72,21 @@ impl RaftGroup {
     }
 
     /// Compares the entries or the snapshot in a leader's message with the committed log.
-    pub(super) fn find_conflict(&self, wire: &Wire) -> Option<Conflict> {
+    pub(super) fn find_conflict(&self, wire: &RaftMessage) -> Option<LogConflict> {
         if term_of(wire) < self.term() {
             return None;
         }
-        let committed = Index(self.raw.raft.raft_log.committed);
+        let committed = LogIndex(self.raw.raft.raft_log.committed);
         let (index, leader_commit) = match wire {
             // Fast path: no conflict is possible if the entry before the appended ones is from the
             // leader's own term and above our commit index.
-            Wire::Append { term, previous, .. } if previous.term == *term && previous.index > committed => {
+            RaftMessage::Append { term, previous, .. }
+                if previous.term == *term && previous.index > committed =>
+            {
                 return None;
             }
-            Wire::Append { previous, commit, entries, .. } => {
-                let indices = (previous.index.0 + 1..).map(Index);
+            RaftMessage::Append { previous, commit, entries, .. } => {
+                let indices = (previous.index.0 + 1..).map(LogIndex);
                 let positions =
                     indices.zip(entries).map(|(index, entry)| LogPosition { index, term: entry.term });
                 // Check only the entries up to our commit index. Terms never decrease along a log,
@@ -93,7 +95,7 @@ impl RaftGroup {
                 let mut all = std::iter::once(*previous).chain(overlap);
                 (all.find(|position| self.contradicts(*position))?.index, *commit)
             }
-            Wire::Piece { base, .. }
+            RaftMessage::Piece { base, .. }
                 if self.contradicts(LogPosition { index: base.index, term: base.term }) =>
             {
                 (base.index, base.index)
@@ -101,7 +103,7 @@ impl RaftGroup {
             _ => return None,
         };
         let index = index.min(committed);
-        Some(Conflict { index, is_committed: leader_commit >= index })
+        Some(LogConflict { index, is_committed: leader_commit >= index })
     }
 
     /// Whether a log with an entry of this index and term is certain to conflict with this

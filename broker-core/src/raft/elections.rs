@@ -2,8 +2,8 @@
 
 use super::convert::{hard_state_of, node_of, raft_id};
 use super::group::RaftGroup;
-use super::setup::{GroupSetup, HEARTBEAT_TICKS, Role, election_ticks, election_ticks_end};
-use super::wire::Wire;
+use super::message::RaftMessage;
+use super::setup::{GroupSetup, HEARTBEAT_TICKS, RaftRole, election_ticks, election_ticks_end};
 use crate::base::ids::{NodeId, Term};
 use crate::base::rng::mix;
 use raft::{SnapshotStatus, StateRole};
@@ -93,7 +93,7 @@ impl RaftGroup {
     /// current leader.
     pub(crate) fn on_coalesced_heartbeat(&mut self, leader: NodeId) {
         // The frame has no term, so only the leader that raft-rs has accepted may postpone an election.
-        if matches!(self.role(), Role::Follower { leader: Some(known), .. } if known == leader) {
+        if matches!(self.role(), RaftRole::Follower { leader: Some(known), .. } if known == leader) {
             self.raw.raft.election_elapsed = 0;
         }
     }
@@ -116,12 +116,12 @@ impl RaftGroup {
     /// leadership transfer in progress, or a follower with a live leader.
     pub fn is_idle(&self) -> bool {
         match self.role() {
-            Role::Leader { .. } => self.sending.is_empty() && self.transfer_target().is_none(),
-            Role::Follower { leader: Some(_), .. } => {
+            RaftRole::Leader { .. } => self.sending.is_empty() && self.transfer_target().is_none(),
+            RaftRole::Follower { leader: Some(_), .. } => {
                 let has_recent_heartbeat = self.raw.raft.election_elapsed <= 2 * HEARTBEAT_TICKS;
                 has_recent_heartbeat && !self.has_lost_leader && !self.is_installing()
             }
-            Role::Follower { leader: None, .. } | Role::Candidate { .. } => false,
+            RaftRole::Follower { leader: None, .. } | RaftRole::Candidate { .. } => false,
         }
     }
 
@@ -158,7 +158,7 @@ impl RaftGroup {
     /// alive, the other replicas reject the pre-vote. The same applies if a configuration change has
     /// removed `peer`.
     pub(super) fn note_lost_leader(&mut self, peer: NodeId) {
-        if self.role() != (Role::Follower { leader: Some(peer), term: Term(self.raw.raft.term) }) {
+        if self.role() != (RaftRole::Follower { leader: Some(peer), term: Term(self.raw.raft.term) }) {
             return;
         }
         let others = self.members().voters.iter().filter(|voter| **voter != peer);
@@ -180,15 +180,16 @@ impl RaftGroup {
         // A joining or installing replica must not campaign: its log is empty or being replaced.
         if !self.declines_leadership && !self.avoids_leadership && !self.is_joining() && !self.is_installing()
         {
-            let message =
-                Wire::TakeOver { term }.into_raft(from, self.node()).expect("TakeOver is a raft-rs message");
+            let message = RaftMessage::TakeOver { term }
+                .into_raft(from, self.node())
+                .expect("TakeOver is a raft-rs message");
             self.raw.step(message).expect("raft-rs accepts MsgTimeoutNow");
         }
         // raft-rs does not report whether it campaigned. A campaign raises the term, so an
         // unchanged term means that it did not.
         if term.0 >= self.raw.raft.term {
             marker!(LeadershipDeclined);
-            self.outbox.push((from, Wire::Declined { term }.encode()));
+            self.outbox.push((from, RaftMessage::Declined { term }.encode()));
         }
     }
 

@@ -11,30 +11,30 @@
 
 use super::convert::{hard_state_of, node_of, raft_id};
 use super::log_storage::{GroupLog, PreparedSnapshot};
+use super::message::{RaftMessage, commits_configuration, entry_of_raft};
 use super::proposal_batch::ProposalBatch;
-use super::setup::{Commit, GroupSetup, ProposeError, Reader, Role, config};
+use super::setup::{CommittedItem, FormatValidator, GroupSetup, ProposeError, RaftRole, config};
 use super::snapshot_transfer::{IncomingSnapshot, SnapshotSender, TransferProgress};
 use super::sync_state::DeferredSyncs;
-use super::unsynced::Unsynced;
+use super::unsynced::UnsyncedReady;
 use super::validate::{self, StepError};
-use super::wire::{Wire, commits_configuration, entry_of_raft};
-use crate::base::format::{Arena, FormatError};
-use crate::base::ids::{Index, Lsn, NodeId, Term};
+use crate::base::format::{ByteArena, FormatError};
+use crate::base::ids::{LogIndex, Lsn, NodeId, Term};
 use crate::replication::node_log::NodeLog;
-use crate::replication::replica::{EntryKind, HardState, LogEntry, Replica, SnapshotMeta};
+use crate::replication::replica::{EntryKind, HardState, LogEntry, PersistentReplica, SnapshotMeta};
 use bytes::Bytes;
 use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{RawNode, Ready, SnapshotStatus, StateRole};
 use std::collections::VecDeque;
 
 /// Validates a received entry, which would get the given index.
-type EntryCheck<'a> = dyn FnMut(Reader, Index, &LogEntry) -> Result<(), FormatError> + 'a;
+type EntryCheck<'a> = dyn FnMut(FormatValidator, LogIndex, &LogEntry) -> Result<(), FormatError> + 'a;
 
 /// A committed entry or a snapshot that is waiting to be applied.
 #[derive(Debug)]
 pub(super) enum PendingCommit {
     Entry(Entry),
-    Snapshot { index: Index, chunks: Vec<Bytes> },
+    Snapshot { index: LogIndex, chunks: Vec<Bytes> },
 }
 
 /// One replica of a shard's Raft group.
@@ -47,14 +47,14 @@ pub struct RaftGroup {
     /// The WAL record that last changed the term or the vote.
     pub(super) vote_record: Lsn,
     pub(super) syncs: DeferredSyncs,
-    pub(super) unsynced: VecDeque<Unsynced>,
+    pub(super) unsynced: VecDeque<UnsyncedReady>,
     pub(super) commits: VecDeque<PendingCommit>,
     /// The first and last index of each append since `take_appended`; appends may overwrite
     /// entries.
-    appended: Vec<(Index, Index)>,
-    applied: Index,
+    appended: Vec<(LogIndex, LogIndex)>,
+    applied: LogIndex,
     /// The index of the last configuration change applied since this replica was opened, or 0.
-    pub(super) reconfigured_at: Index,
+    pub(super) reconfigured_at: LogIndex,
     /// The term and target of the last leadership transfer that this replica started in order to leave.
     pub(super) last_successor: Option<(Term, NodeId)>,
     /// Whether a leadership transfer waits for [`RaftGroup::start_pending_transfer`].
@@ -62,7 +62,7 @@ pub struct RaftGroup {
     /// The term and target of the leadership transfer that waits.
     pub(super) pending_transfer: Option<(Term, NodeId)>,
     /// The highest commit index that a leader has sent since this replica was opened, or 0.
-    leader_commit: Index,
+    leader_commit: LogIndex,
     /// For how many more heartbeats or snapshot pieces [`RaftGroup::awaits_append`] holds.
     pub(super) append_wait: u8,
     pub(super) sending: SnapshotSender,
@@ -83,19 +83,19 @@ pub struct RaftGroup {
     /// The proposals of the current event-loop turn.
     pub(super) proposals: ProposalBatch,
     /// Memory for the payloads of proposals.
-    pub(crate) arena: Arena,
+    pub(crate) arena: ByteArena,
     /// Whether this node has too little disk space to accept new requests.
     is_full: bool,
     /// The term and last index at this leader's last uncoalesced heartbeat, if all followers were
     /// connected and up to date then.
-    pub(super) idle_at: Option<(Term, Index)>,
+    pub(super) idle_at: Option<(Term, LogIndex)>,
     /// Whether the link to the leader is down, so that this replica campaigns after a fixed,
     /// staggered delay instead of a random timeout.
     pub(super) has_lost_leader: bool,
     /// Whether this replica declines leadership transfers.
     pub(super) declines_leadership: bool,
     /// Checks that received entries and snapshots can be applied. If `None`, all are accepted.
-    pub(super) reader: Option<Reader>,
+    pub(super) reader: Option<FormatValidator>,
     /// Whether the caller checks that a received snapshot can be restored, after the check by `reader`.
     pub(super) validates_snapshots: bool,
     /// Whether this replica has diverged and was stopped by [`RaftGroup::quarantine`].
@@ -105,7 +105,7 @@ pub struct RaftGroup {
 impl RaftGroup {
     /// Opens a replica recovered from the WAL. [`RaftGroup::next_committed`] returns its snapshot
     /// first, if it has one.
-    pub fn open(setup: GroupSetup, replica: Replica, log: &NodeLog) -> Self {
+    pub fn open(setup: GroupSetup, replica: PersistentReplica, log: &NodeLog) -> Self {
         let recorded = log.durable();
         RaftGroup::new(setup, replica, recorded)
     }
@@ -126,7 +126,7 @@ impl RaftGroup {
     fn begin(setup: GroupSetup, base: SnapshotMeta, snapshot: Vec<Bytes>, log: &mut NodeLog) -> Self {
         let voted = log.voted(setup.group);
         let recorded = log.append_snapshot(setup.group, &base, &snapshot);
-        let mut replica = Replica::at(base, snapshot);
+        let mut replica = PersistentReplica::at(base, snapshot);
         // Keep the vote of a removed replica, or this node could vote twice in that term.
         if voted.term >= replica.hard.term {
             (replica.hard.term, replica.hard.vote) = (voted.term, voted.vote);
@@ -134,11 +134,11 @@ impl RaftGroup {
         RaftGroup::new(setup, replica, recorded)
     }
 
-    fn new(setup: GroupSetup, replica: Replica, recorded: Lsn) -> Self {
+    fn new(setup: GroupSetup, replica: PersistentReplica, recorded: Lsn) -> Self {
         let (hard, applied) = (replica.hard, replica.base.index);
         let mut commits = VecDeque::new();
-        if !replica.machine.is_empty() {
-            commits.push_back(PendingCommit::Snapshot { index: applied, chunks: replica.machine.clone() });
+        if !replica.state.is_empty() {
+            commits.push_back(PendingCommit::Snapshot { index: applied, chunks: replica.state.clone() });
         }
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let config = config(&setup, applied);
@@ -154,11 +154,11 @@ impl RaftGroup {
             commits,
             appended: Vec::new(),
             applied,
-            reconfigured_at: Index(0),
+            reconfigured_at: LogIndex(0),
             last_successor: None,
             delays_transfers: false,
             pending_transfer: None,
-            leader_commit: Index(0),
+            leader_commit: LogIndex(0),
             append_wait: 0,
             sending: SnapshotSender::default(),
             receiving: IncomingSnapshot::default(),
@@ -173,7 +173,7 @@ impl RaftGroup {
             avoids_leadership: false,
             delayed_ticks: 0,
             proposals: ProposalBatch::default(),
-            arena: Arena::default(),
+            arena: ByteArena::default(),
             is_full: false,
             idle_at: None,
             has_lost_leader: false,
@@ -182,7 +182,7 @@ impl RaftGroup {
 
     /// From now on, accepts only entries and snapshots that `reader` can apply. The replica's
     /// existing state must already pass that check.
-    pub(crate) fn set_reader(&mut self, reader: Reader) {
+    pub(crate) fn set_reader(&mut self, reader: FormatValidator) {
         self.reader = Some(reader);
     }
 
@@ -203,31 +203,31 @@ impl RaftGroup {
     }
 
     /// The current Raft role of this replica.
-    pub fn role(&self) -> Role {
+    pub fn role(&self) -> RaftRole {
         let term = self.term();
         match self.raw.raft.state {
-            StateRole::Leader => Role::Leader { term },
-            StateRole::Follower => Role::Follower { leader: node_of(self.raw.raft.leader_id), term },
-            StateRole::Candidate | StateRole::PreCandidate => Role::Candidate { term },
+            StateRole::Leader => RaftRole::Leader { term },
+            StateRole::Follower => RaftRole::Follower { leader: node_of(self.raw.raft.leader_id), term },
+            StateRole::Candidate | StateRole::PreCandidate => RaftRole::Candidate { term },
         }
     }
 
     /// The applied index: the last entry or snapshot consumed through `next_committed`, or
     /// initially the snapshot index.
-    pub fn applied(&self) -> Index {
+    pub fn applied(&self) -> LogIndex {
         self.applied
     }
 
     /// The leader's commit index, as far as this replica knows it. `None` until a leader has sent one.
-    pub(crate) fn leader_commit(&self) -> Option<Index> {
+    pub(crate) fn leader_commit(&self) -> Option<LogIndex> {
         let commit =
-            if self.is_leader() { Index(self.raw.raft.raft_log.committed) } else { self.leader_commit };
-        (commit > Index(0)).then_some(commit)
+            if self.is_leader() { LogIndex(self.raw.raft.raft_log.committed) } else { self.leader_commit };
+        (commit > LogIndex(0)).then_some(commit)
     }
 
     /// The last index in this replica's log.
-    pub(crate) fn last(&self) -> Index {
-        Index(self.raw.raft.raft_log.last_index())
+    pub(crate) fn last(&self) -> LogIndex {
+        LogIndex(self.raw.raft.raft_log.last_index())
     }
 
     /// The state machine's entries after the applied index, committed or not. No received snapshot may be
@@ -235,7 +235,7 @@ impl RaftGroup {
     pub(crate) fn unapplied_entries(&self) -> impl Iterator<Item = Bytes> {
         let entries = self.raw.store().after(self.applied).into_iter();
         entries
-            .filter(|entry| entry.kind == EntryKind::Machine && !entry.data.is_empty())
+            .filter(|entry| entry.kind == EntryKind::State && !entry.data.is_empty())
             .map(|entry| entry.data)
     }
 
@@ -272,15 +272,15 @@ impl RaftGroup {
         if self.is_quarantined {
             return Ok(());
         }
-        let mut wire = Wire::decode(message)
+        let mut wire = RaftMessage::decode(message)
             .map_err(|version| version.map_or(StepError::Malformed, StepError::Version))?;
         self.syncs.on_message(&wire);
         // A heartbeat's commit index may refer to a removed replica. Its empty successor still responds, so
         // that the leader probes its log.
-        if let Wire::Heartbeat { commit, .. } = &mut wire
-            && self.last() == Index(0)
+        if let RaftMessage::Heartbeat { commit, .. } = &mut wire
+            && self.last() == LogIndex(0)
         {
-            *commit = Index(0);
+            *commit = LogIndex(0);
         }
         validate::check(&wire, &self.raw)?;
         self.reset_progress_if_empty(from, &wire);
@@ -292,33 +292,33 @@ impl RaftGroup {
                 Ok(())
             };
         }
-        if let Wire::Vote { granted: false, committed, .. } = &wire {
+        if let RaftMessage::Vote { granted: false, committed, .. } = &wire {
             self.abandon_campaign_if_behind(committed.index);
         }
         // Never store an entry that this binary cannot apply: the node would then be unable to
         // start.
-        if let (Some(reader), Wire::Append { previous, entries, .. }) = (self.reader, &wire) {
+        if let (Some(reader), RaftMessage::Append { previous, entries, .. }) = (self.reader, &wire) {
             for (entry, index) in entries.iter().zip(previous.index.0 + 1..) {
-                check(reader, Index(index), entry)?;
+                check(reader, LogIndex(index), entry)?;
             }
         }
         // A heartbeat's commit index is capped at the match index, which a leader resets to 0 when this node
         // restarts. So the first value comes from an append or a snapshot.
-        if let Wire::Append { commit, .. }
-        | Wire::Heartbeat { commit, .. }
-        | Wire::Piece { base: SnapshotMeta { index: commit, .. }, .. } = &wire
+        if let RaftMessage::Append { commit, .. }
+        | RaftMessage::Heartbeat { commit, .. }
+        | RaftMessage::Piece { base: SnapshotMeta { index: commit, .. }, .. } = &wire
         {
             self.leader_commit = self.leader_commit.max(*commit);
             match &wire {
-                Wire::Append { .. } => self.append_wait = 0,
+                RaftMessage::Append { .. } => self.append_wait = 0,
                 _ => self.append_wait = self.append_wait.saturating_sub(1),
             }
         }
         match wire {
-            Wire::Piece { term, base, number, count, piece } => {
+            RaftMessage::Piece { term, base, number, count, piece } => {
                 return self.on_piece(from, term, base, number, count, piece);
             }
-            Wire::PieceAck { term, index, taken } => {
+            RaftMessage::PieceAck { term, index, taken } => {
                 if self.sending.on_piece_ack(from, term, index, taken, &mut self.outbox)
                     == Some(TransferProgress::Complete)
                 {
@@ -326,14 +326,14 @@ impl RaftGroup {
                 }
             }
             // Our vote request is still waiting for fsync, so no genuine response can exist yet.
-            Wire::Vote { pre: false, term, .. } if self.cannot_have_campaigned(term) => {
+            RaftMessage::Vote { pre: false, term, .. } if self.cannot_have_campaigned(term) => {
                 return Err(StepError::Impossible("received a vote before the vote request was sent"));
             }
             // A joining replica does not vote. It may have acknowledged entries before it was
             // removed and recreated, and its vote could elect a candidate that lacks them.
-            Wire::Campaign { .. } if self.is_joining() => {}
-            Wire::TakeOver { term } => self.on_timeout_now(from, term),
-            Wire::Declined { term } => self.on_declined(from, term),
+            RaftMessage::Campaign { .. } if self.is_joining() => {}
+            RaftMessage::TakeOver { term } => self.on_timeout_now(from, term),
+            RaftMessage::Declined { term } => self.on_declined(from, term),
             wire => {
                 let message = wire
                     .into_raft(from, self.setup.node)
@@ -416,21 +416,21 @@ impl RaftGroup {
 
     /// Takes the first and last index of each batch of entries appended since the last call. A
     /// batch overwrites any existing entries from its first index on.
-    pub(crate) fn take_appended(&mut self) -> Vec<(Index, Index)> {
+    pub(crate) fn take_appended(&mut self) -> Vec<(LogIndex, LogIndex)> {
         std::mem::take(&mut self.appended)
     }
 
     /// Takes the next committed entry or snapshot. The caller must apply it before using the group
     /// again.
-    pub fn next_committed(&mut self) -> Option<Commit> {
+    pub fn next_committed(&mut self) -> Option<CommittedItem> {
         loop {
             match self.commits.pop_front()? {
                 PendingCommit::Snapshot { index, chunks } => {
                     self.applied = index;
-                    return Some(Commit::Machine { index, chunks });
+                    return Some(CommittedItem::State { index, chunks });
                 }
                 PendingCommit::Entry(entry) => {
-                    let index = Index(entry.index);
+                    let index = LogIndex(entry.index);
                     let entry = entry_of_raft(&entry);
                     if entry.kind == EntryKind::Members {
                         self.apply_members(&entry.data);
@@ -441,8 +441,8 @@ impl RaftGroup {
                     if !matches!(self.commits.front(), Some(PendingCommit::Entry(_))) {
                         self.raw.mut_store().trim(index);
                     }
-                    if entry.kind == EntryKind::Machine && !entry.data.is_empty() {
-                        return Some(Commit::Entry { index, term: entry.term, data: entry.data });
+                    if entry.kind == EntryKind::State && !entry.data.is_empty() {
+                        return Some(CommittedItem::Entry { index, term: entry.term, data: entry.data });
                     }
                 }
             }
@@ -484,7 +484,7 @@ impl RaftGroup {
     /// The persistent state of this replica, for the node's snapshot. `snapshot` must encode the
     /// state at the applied index. Call this at the end of an event-loop turn, after advancing the
     /// group and taking the WAL write.
-    pub fn replica(&self, snapshot: impl FnOnce() -> Vec<Bytes>) -> Replica {
+    pub fn replica(&self, snapshot: impl FnOnce() -> Vec<Bytes>) -> PersistentReplica {
         let hard = hard_state_of(&self.raw.raft.hard_state());
         let installing = self.unsynced.iter().rev().find_map(|step| step.snapshot.as_ref());
         let queued = self.commits.iter().rev().find_map(|commit| match commit {
@@ -497,7 +497,7 @@ impl RaftGroup {
             None => (self.applied, snapshot()),
         };
         let log = self.raw.store();
-        Replica { hard, base: log.base_at(index), machine: snapshot, entries: log.after(index) }
+        PersistentReplica { hard, base: log.base_at(index), state: snapshot, entries: log.after(index) }
     }
 
     pub(crate) fn is_leader(&self) -> bool {
@@ -528,7 +528,8 @@ impl RaftGroup {
         }
         self.commits.extend(ready.take_committed_entries().into_iter().map(PendingCommit::Entry));
         // A `Ready` that writes nothing waits for the previous one's fsync: its messages may depend on that.
-        let step = Unsynced { ready: ready.number(), needs: self.recorded, messages, snapshot, reconfigures };
+        let step =
+            UnsyncedReady { ready: ready.number(), needs: self.recorded, messages, snapshot, reconfigures };
         step.append_to(&mut self.unsynced);
         self.raw.advance_append_async(ready);
     }
@@ -546,9 +547,9 @@ impl RaftGroup {
             self.hard = hard;
             hard
         });
-        let first = Index(entries.first().map_or(0, |entry| entry.index));
+        let first = LogIndex(entries.first().map_or(0, |entry| entry.index));
         if let Some(last) = entries.last() {
-            self.appended.push((first, Index(last.index)));
+            self.appended.push((first, LogIndex(last.index)));
         }
         let recorded: Vec<LogEntry> = entries.iter().map(entry_of_raft).collect();
         self.recorded = log.append_update(self.setup.group, hard, first, recorded);
@@ -603,9 +604,9 @@ impl RaftGroup {
     }
 
     /// The latest buffered proposal, with the index that it is expected to get.
-    pub(crate) fn last_proposal(&self) -> Option<(Index, &Bytes)> {
+    pub(crate) fn last_proposal(&self) -> Option<(LogIndex, &Bytes)> {
         let entries = self.proposals.entries();
-        Some((Index(self.last().0 + entries.len() as u64), &entries.last()?.data))
+        Some((LogIndex(self.last().0 + entries.len() as u64), &entries.last()?.data))
     }
 
     /// Whether an fsync alone would change nothing, because this leader also waits for a follower to confirm
@@ -664,7 +665,7 @@ impl RaftGroup {
     /// false for any other message, which the caller must then pass to [`RaftGroup::step`].
     pub(crate) fn note_responsive(&mut self, from: NodeId, message: &[u8]) -> bool {
         let is_current = self.is_leader()
-            && matches!(Wire::decode(message), Ok(Wire::HeartbeatResponse { term, .. }) if term == self.term());
+            && matches!(RaftMessage::decode(message), Ok(RaftMessage::HeartbeatResponse { term, .. }) if term == self.term());
         let Some(progress) = self.raw.raft.mut_prs().get_mut(raft_id(from)).filter(|_| is_current) else {
             return false;
         };
@@ -691,7 +692,7 @@ impl RaftGroup {
                 (message.term, message.log_term, message.index, message.entries.len(), message.commit);
             let bytes = match last.take() {
                 Some((same, bytes)) if same == content => bytes,
-                _ => Wire::of_raft(message).encode(),
+                _ => RaftMessage::of_raft(message).encode(),
             };
             out.push((to, Bytes::clone(&bytes)));
             last = Some((content, bytes));
@@ -704,7 +705,7 @@ impl RaftGroup {
         marker!(VoteGranted, if message.get_msg_type() == MessageType::MsgRequestVoteResponse && !message.reject);
         marker!(AppendRejected, if message.get_msg_type() == MessageType::MsgAppendResponse && message.reject);
         if message.get_msg_type() != MessageType::MsgSnapshot {
-            return out.push((to, Wire::of_raft(message).encode()));
+            return out.push((to, RaftMessage::of_raft(message).encode()));
         }
         match self.raw.store().prepared().cloned().filter(|_| self.is_leader()) {
             Some(prepared) => self.sending.begin(to, Term(message.term), prepared, out),

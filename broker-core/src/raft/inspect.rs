@@ -2,18 +2,18 @@
 
 use super::convert::{members_of, node_of, raft_id};
 use super::group::RaftGroup;
+use super::message::RaftMessage;
 use super::setup::election_ticks;
 use super::snapshot_transfer::SnapshotReceiver;
-use super::wire::Wire;
-use crate::base::ids::{Index, Lsn, NodeId, Term};
-use crate::replication::configuration::Configuration;
+use crate::base::ids::{LogIndex, Lsn, NodeId, Term};
+use crate::replication::configuration::RaftConfig;
 use raft::eraftpb::MessageType;
 use raft::{INVALID_ID, ProgressState};
 use std::fmt;
 
-/// The variant index of [`Wire::Append`], which postcard writes first.
+/// The variant index of [`RaftMessage::Append`], which postcard writes first.
 const APPEND: u8 = 0;
-/// The variant index of [`Wire::Campaign`].
+/// The variant index of [`RaftMessage::Campaign`].
 const CAMPAIGN: u8 = 4;
 
 /// The Raft state of one replica.
@@ -34,17 +34,17 @@ impl<'a> RaftView<'a> {
 
     /// The commit index.
     #[inline]
-    pub fn commit(self) -> Index {
-        Index(self.0.raw.raft.raft_log.committed)
+    pub fn commit(self) -> LogIndex {
+        LogIndex(self.0.raw.raft.raft_log.committed)
     }
 
     /// The last index of the log.
-    pub fn last(self) -> Index {
+    pub fn last(self) -> LogIndex {
         self.0.last()
     }
 
     /// The term of the entry at `index`. `None` if the entry is compacted or beyond the log.
-    pub fn term_at(self, index: Index) -> Option<Term> {
+    pub fn term_at(self, index: LogIndex) -> Option<Term> {
         self.0.raw.raft.raft_log.term(index.0).ok().filter(|term| *term != 0).map(Term)
     }
 
@@ -60,12 +60,12 @@ impl<'a> RaftView<'a> {
     }
 
     /// The membership that the replica writes into snapshots.
-    pub fn members(self) -> &'a Configuration {
+    pub fn members(self) -> &'a RaftConfig {
         self.0.members()
     }
 
     /// The membership with which raft-rs counts quorums.
-    pub fn quorum_members(self) -> Configuration {
+    pub fn quorum_members(self) -> RaftConfig {
         members_of(&self.0.raw.raft.prs().conf().to_conf_state(), self.0.members().epoch)
     }
 
@@ -155,7 +155,7 @@ impl RaftGroup {
     /// configuration, whose quorum needs this vote.
     pub(crate) fn audit_vote(&self, from: NodeId, message: &[u8]) -> Result<(), String> {
         let [_version, CAMPAIGN, ..] = message else { return Ok(()) };
-        let Ok(Wire::Campaign { term, .. }) = Wire::decode(message) else { return Ok(()) };
+        let Ok(RaftMessage::Campaign { term, .. }) = RaftMessage::decode(message) else { return Ok(()) };
         let raft = &self.raw.raft;
         let has_leader = raft.leader_id != INVALID_ID && raft.election_elapsed < election_ticks();
         let is_answered = raft.msgs.iter().any(|response| {
@@ -196,7 +196,7 @@ pub enum RaftClaim {
     /// The sender has voted for the receiver.
     Vote,
     /// The sender has stored the leader's log up to this index.
-    Stored(Index),
+    Stored(LogIndex),
 }
 
 /// The term and the claim of an encoded message. `None` if the message claims nothing that must be
@@ -206,35 +206,39 @@ pub(crate) fn claim_of(message: &[u8]) -> Option<(Term, RaftClaim)> {
     if let [_version, APPEND, fields @ ..] = message {
         return postcard::from_bytes(fields).ok().map(|term| (term, RaftClaim::Term));
     }
-    match Wire::decode(message).ok()? {
-        Wire::Campaign { pre: false, term, .. } => Some((term, RaftClaim::VoteRequest)),
-        Wire::Vote { pre: false, granted: true, term, .. } => Some((term, RaftClaim::Vote)),
-        Wire::Appended { term, index, refused: None, .. } => Some((term, RaftClaim::Stored(index))),
-        Wire::Append { term, .. }
-        | Wire::Appended { term, .. }
-        | Wire::Heartbeat { term, .. }
-        | Wire::HeartbeatResponse { term, .. }
-        | Wire::TakeOver { term }
-        | Wire::Piece { term, .. } => Some((term, RaftClaim::Term)),
-        Wire::Campaign { .. } | Wire::Vote { .. } | Wire::PieceAck { .. } | Wire::Declined { .. } => None,
+    match RaftMessage::decode(message).ok()? {
+        RaftMessage::Campaign { pre: false, term, .. } => Some((term, RaftClaim::VoteRequest)),
+        RaftMessage::Vote { pre: false, granted: true, term, .. } => Some((term, RaftClaim::Vote)),
+        RaftMessage::Appended { term, index, refused: None, .. } => Some((term, RaftClaim::Stored(index))),
+        RaftMessage::Append { term, .. }
+        | RaftMessage::Appended { term, .. }
+        | RaftMessage::Heartbeat { term, .. }
+        | RaftMessage::HeartbeatResponse { term, .. }
+        | RaftMessage::TakeOver { term }
+        | RaftMessage::Piece { term, .. } => Some((term, RaftClaim::Term)),
+        RaftMessage::Campaign { .. }
+        | RaftMessage::Vote { .. }
+        | RaftMessage::PieceAck { .. }
+        | RaftMessage::Declined { .. } => None,
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{CAMPAIGN, Index, RaftClaim, Term, Wire, claim_of};
-    use crate::raft::wire::LogPosition;
+    use super::{CAMPAIGN, LogIndex, RaftClaim, RaftMessage, Term, claim_of};
+    use crate::raft::message::LogPosition;
 
     #[test]
     fn claims_are_read_from_encoded_messages() {
         let (term, position) = (Term(300), LogPosition::default());
-        let append = Wire::Append { term, previous: position, commit: Index(1), entries: Vec::new() };
+        let append =
+            RaftMessage::Append { term, previous: position, commit: LogIndex(1), entries: Vec::new() };
         assert_eq!(claim_of(&append.encode()), Some((term, RaftClaim::Term)));
-        let vote = |pre| Wire::Vote { pre, term, granted: true, committed: position }.encode();
+        let vote = |pre| RaftMessage::Vote { pre, term, granted: true, committed: position }.encode();
         assert_eq!(claim_of(&vote(false)), Some((term, RaftClaim::Vote)));
         assert_eq!(claim_of(&vote(true)), None);
         let campaign =
-            Wire::Campaign { pre: true, term, last: position, committed: position, transfer: false };
+            RaftMessage::Campaign { pre: true, term, last: position, committed: position, transfer: false };
         assert_eq!(campaign.encode()[1], CAMPAIGN);
     }
 }

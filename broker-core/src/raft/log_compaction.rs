@@ -11,7 +11,7 @@
 
 use super::convert::raft_id;
 use super::group::RaftGroup;
-use crate::base::ids::{Index, NodeId};
+use crate::base::ids::{LogIndex, NodeId};
 use raft::ProgressState;
 
 /// raft-rs's buffer of entries that are not yet persisted is never shrunk below this capacity.
@@ -59,8 +59,8 @@ impl RaftGroup {
         let needed = self.raw.raft.prs().iter().filter(|(id, progress)| {
             progress.state != ProgressState::Probe || (progress.recent_active && !ids.contains(id))
         });
-        let positions = needed.map(|(_, progress)| Index(progress.matched.max(progress.pending_snapshot)));
-        let upto = positions.fold(self.applied(), Index::min);
+        let positions = needed.map(|(_, progress)| LogIndex(progress.matched.max(progress.pending_snapshot)));
+        let upto = positions.fold(self.applied(), LogIndex::min);
         self.raw.mut_store().compact(upto);
     }
 
@@ -79,7 +79,7 @@ impl RaftGroup {
     /// The lowest index that a responsive follower still needs; `None` if there is no such follower
     /// or this replica is not the leader. Unresponsive followers are ignored, since they may be
     /// down for a long time. A follower that is receiving a snapshot needs the entries after it.
-    fn oldest_needed(&self) -> Option<Index> {
+    fn oldest_needed(&self) -> Option<LogIndex> {
         let own = raft_id(self.node());
         let followers = self.raw.raft.prs().iter().filter(|(id, _)| self.is_leader() && **id != own);
         let responsive = followers.map(|(_, progress)| progress).filter(|progress| {
@@ -87,7 +87,7 @@ impl RaftGroup {
             // `Replicate` state.
             progress.recent_active || progress.state == ProgressState::Replicate
         });
-        responsive.map(|progress| Index(progress.matched.max(progress.pending_snapshot) + 1)).min()
+        responsive.map(|progress| LogIndex(progress.matched.max(progress.pending_snapshot) + 1)).min()
     }
 
     /// From the start of a snapshot transfer that includes message segments until the follower has caught up,
@@ -107,7 +107,7 @@ impl RaftGroup {
             from = needs
                 .filter(|next| *next >= first && (*next < near || !self.sending.is_empty()))
                 .min()
-                .map(Index);
+                .map(LogIndex);
         }
         self.raw.mut_store().catch_up_from = from;
     }

@@ -2,11 +2,11 @@
 //! followers that lag slightly.
 
 use super::convert::{base_to_raft, hard_state_to_raft, members_to_raft, node_of};
-use super::wire::{entry_of_raft, entry_to_raft};
-use crate::base::ids::{Index, Term};
+use super::message::{entry_of_raft, entry_to_raft};
+use crate::base::ids::{LogIndex, Term};
 use crate::base::limits::GroupLimits;
-use crate::replication::configuration::Configuration;
-use crate::replication::replica::{HardState, LogEntry, Replica, SnapshotMeta};
+use crate::replication::configuration::RaftConfig;
+use crate::replication::replica::{HardState, LogEntry, PersistentReplica, SnapshotMeta};
 use bytes::Bytes;
 use raft::eraftpb::{Entry, Snapshot};
 use raft::{Error, GetEntriesContext, RaftState, Storage, StorageError};
@@ -66,23 +66,23 @@ pub(super) struct GroupLog {
     /// follower needs them.
     budget_bytes: usize,
     /// On the leader, the lowest index that a responsive follower still needs.
-    oldest_needed: Option<Index>,
+    oldest_needed: Option<LogIndex>,
     prepared: Option<PreparedSnapshot>,
     /// The index of the snapshot being prepared. Later entries are kept, because its receiver will
     /// need them.
-    pinned_after: Option<Index>,
+    pinned_after: Option<LogIndex>,
     /// Ticks since a transfer last used `prepared`.
     idle_ticks: u32,
     /// The first entry needed by a follower that is catching up after a snapshot with message segments.
-    pub(super) catch_up_from: Option<Index>,
+    pub(super) catch_up_from: Option<LogIndex>,
     /// Whether a follower needs a snapshot and no suitable one is cached.
     wanted: Cell<bool>,
 }
 
 impl GroupLog {
     /// Creates the log from a replica's persistent state.
-    pub(super) fn new(replica: Replica, limits: GroupLimits) -> Self {
-        let Replica { hard, base, entries, .. } = replica;
+    pub(super) fn new(replica: PersistentReplica, limits: GroupLimits) -> Self {
+        let PersistentReplica { hard, base, entries, .. } = replica;
         let mut log = GroupLog {
             limits,
             hard,
@@ -98,7 +98,7 @@ impl GroupLog {
             wanted: Cell::new(false),
         };
         let first = log.base.index.0 + 1;
-        log.append((first..).zip(entries).map(|(index, entry)| entry_to_raft(Index(index), entry)));
+        log.append((first..).zip(entries).map(|(index, entry)| entry_to_raft(LogIndex(index), entry)));
         log
     }
 
@@ -135,7 +135,7 @@ impl GroupLog {
     }
 
     /// Discards the oldest applied entries while the in-memory log exceeds its size limits.
-    pub(super) fn trim(&mut self, applied: Index) {
+    pub(super) fn trim(&mut self, applied: LogIndex) {
         let limits = self.limits;
         while let Some(first) = self.entries.front() {
             let applied_entries = (applied.0 + 1).saturating_sub(first.index);
@@ -152,7 +152,7 @@ impl GroupLog {
                 return;
             }
             self.bytes -= first.data.len();
-            (self.base.index, self.base.term) = (Index(first.index), Term(first.term));
+            (self.base.index, self.base.term) = (LogIndex(first.index), Term(first.term));
             self.entries.pop_front();
         }
     }
@@ -161,7 +161,12 @@ impl GroupLog {
     /// because the snapshot is then cheaper to send. Entries from index `oldest_needed` on are
     /// exempt from this rule, because a follower that still needs them would otherwise never catch
     /// up.
-    pub(super) fn compact_log(&mut self, applied: Index, snapshot_bytes: u64, oldest_needed: Option<Index>) {
+    pub(super) fn compact_log(
+        &mut self,
+        applied: LogIndex,
+        snapshot_bytes: u64,
+        oldest_needed: Option<LogIndex>,
+    ) {
         self.budget_bytes = usize::try_from(snapshot_bytes).unwrap_or(usize::MAX).max(KEPT_BYTES_MIN);
         self.oldest_needed = oldest_needed;
         self.trim(applied);
@@ -172,11 +177,11 @@ impl GroupLog {
 
     /// Compacts the entries up to `upto`, which must be applied. Keeps those that follow a snapshot
     /// being prepared.
-    pub(super) fn compact(&mut self, upto: Index) {
+    pub(super) fn compact(&mut self, upto: LogIndex) {
         let upto = self.pinned_after.map_or(upto, |base| base.min(upto));
         while let Some(first) = self.entries.pop_front_if(|first| first.index <= upto.0) {
             self.bytes -= first.data.len();
-            (self.base.index, self.base.term) = (Index(first.index), Term(first.term));
+            (self.base.index, self.base.term) = (LogIndex(first.index), Term(first.term));
         }
     }
 
@@ -189,23 +194,23 @@ impl GroupLog {
     ///
     /// # Panics
     /// If the term of `index` is no longer available.
-    pub(super) fn base_at(&self, index: Index) -> SnapshotMeta {
+    pub(super) fn base_at(&self, index: LogIndex) -> SnapshotMeta {
         let term = self.term(index.0).expect("the term of the applied index is never compacted");
         // Include the outgoing voters, or a restored replica would need only one of the two majorities.
         SnapshotMeta { index, term: Term(term), members: self.base.members.clone() }
     }
 
     /// The membership as of the applied index.
-    pub(super) fn members(&self) -> &Configuration {
+    pub(super) fn members(&self) -> &RaftConfig {
         &self.base.members
     }
 
-    pub(super) fn set_members(&mut self, members: Configuration) {
+    pub(super) fn set_members(&mut self, members: RaftConfig) {
         self.base.members = members;
     }
 
     /// The entries after `index`.
-    pub(super) fn after(&self, index: Index) -> Vec<LogEntry> {
+    pub(super) fn after(&self, index: LogIndex) -> Vec<LogEntry> {
         self.entries.range(self.position(index.0 + 1)..).map(entry_of_raft).collect()
     }
 
@@ -216,7 +221,7 @@ impl GroupLog {
 
     /// Prevents compaction of the entries after index `base` while a snapshot at that index is
     /// being prepared for a follower.
-    pub(super) fn retain_entries_after(&mut self, base: Index) {
+    pub(super) fn retain_entries_after(&mut self, base: LogIndex) {
         marker!(FollowerSnapshotStarted);
         self.pinned_after = Some(base);
     }
@@ -249,7 +254,7 @@ impl GroupLog {
     }
 
     /// The index after which compaction is suspended, while a snapshot is being prepared.
-    pub(super) fn pinned_after(&self) -> Option<Index> {
+    pub(super) fn pinned_after(&self) -> Option<LogIndex> {
         self.pinned_after
     }
 
@@ -341,8 +346,8 @@ impl Storage for GroupLog {
 #[cfg(test)]
 mod tests {
     use super::{
-        Bytes, ENTRY_BYTES, Entry, GetEntriesContext, GroupLimits, GroupLog, Index, KEPT_BYTES_MIN, LogEntry,
-        PreparedSnapshot, Replica, SNAPSHOT_CACHE_TICKS, SnapshotMeta, Storage, Term,
+        Bytes, ENTRY_BYTES, Entry, GetEntriesContext, GroupLimits, GroupLog, KEPT_BYTES_MIN, LogEntry,
+        LogIndex, PersistentReplica, PreparedSnapshot, SNAPSHOT_CACHE_TICKS, SnapshotMeta, Storage, Term,
     };
     use crate::base::ids::NodeId;
     use crate::replication::replica::EntryKind;
@@ -352,7 +357,7 @@ mod tests {
     }
 
     fn new_log(kept_entries_max: usize, kept_bytes_max: usize) -> GroupLog {
-        let replica = Replica::at(SnapshotMeta::of_new_group(&[NodeId(1)]), vec![]);
+        let replica = PersistentReplica::at(SnapshotMeta::of_new_group(&[NodeId(1)]), vec![]);
         GroupLog::new(replica, GroupLimits { kept_entries_max, kept_bytes_max, ..GroupLimits::default() })
     }
 
@@ -367,15 +372,15 @@ mod tests {
         let mut log = new_log(100_000, 1 << 30);
         let (few, many) = (KEPT_BYTES_MIN / (10 + ENTRY_BYTES), 50_000);
         log.append((2..many + 2).map(|index| entry(index, 2)));
-        let applied = Index(many + 1);
+        let applied = LogIndex(many + 1);
         let kept = |log: &GroupLog| log.entries.len();
         log.trim(applied);
         assert_eq!(kept(&log), 50_000, "the snapshot size is not known yet");
         log.compact_log(applied, 1 << 30, None);
         assert_eq!(kept(&log), 50_000, "the snapshot is larger than the entries");
-        log.compact_log(applied, 0, Some(Index(10_002)));
+        log.compact_log(applied, 0, Some(LogIndex(10_002)));
         assert_eq!(kept(&log), 40_000, "a follower still needs these entries");
-        log.compact_log(Index(20_001), 0, None);
+        log.compact_log(LogIndex(20_001), 0, None);
         assert_eq!(kept(&log), 30_000, "unapplied entries are kept");
         log.compact_log(applied, 0, None);
         assert_eq!(kept(&log), few);
@@ -391,8 +396,8 @@ mod tests {
         assert_eq!((log.term(1), log.term(3), log.term(4)), (Ok(1), Ok(2), Ok(3)));
         assert!(log.term(5).is_err() && log.term(0).is_err());
         assert_eq!(
-            log.after(Index(3)),
-            [LogEntry { term: Term(3), kind: EntryKind::Machine, data: entry(4, 3).data }]
+            log.after(LogIndex(3)),
+            [LogEntry { term: Term(3), kind: EntryKind::State, data: entry(4, 3).data }]
         );
     }
 
@@ -410,15 +415,15 @@ mod tests {
     fn only_applied_entries_beyond_limits_are_compacted() {
         let mut few = new_log(2, 1000);
         few.append((2..=9).map(|index| entry(index, 2)));
-        few.trim(Index(6));
+        few.trim(LogIndex(6));
         assert_eq!((few.first_index(), few.term(4)), (Ok(5), Ok(2)), "2 applied entries are kept");
         let mut small = new_log(100, 20);
         small.append((2..=9).map(|index| entry(index, 2)));
-        small.trim(Index(4));
+        small.trim(LogIndex(4));
         assert_eq!(small.first_index(), Ok(5), "unapplied entries are kept");
-        small.trim(Index(9));
+        small.trim(LogIndex(9));
         assert_eq!(small.first_index(), Ok(8));
-        assert_eq!(small.base_at(Index(9)).term, Term(2));
+        assert_eq!(small.base_at(LogIndex(9)).term, Term(2));
     }
 
     #[test]
@@ -426,13 +431,14 @@ mod tests {
         let mut log = new_log(2, 1000);
         log.append((2..=9).map(|index| entry(index, 2)));
         assert!(log.snapshot(0, 2).is_err() && log.needs_snapshot());
-        let prepared = |log: &GroupLog| PreparedSnapshot { base: log.base_at(Index(5)), pieces: [].into() };
+        let prepared =
+            |log: &GroupLog| PreparedSnapshot { base: log.base_at(LogIndex(5)), pieces: [].into() };
         log.set_prepared_snapshot(Some(prepared(&log)));
         assert!(log.snapshot(0, 2).is_ok_and(|snapshot| snapshot.get_metadata().index == 5));
         assert!(log.snapshot(6, 2).is_err(), "a later snapshot is requested");
         assert!(log.snapshot(0, 3).is_err(), "the snapshot's configuration lacks the follower");
         log.set_prepared_snapshot(Some(prepared(&log)));
-        log.trim(Index(9));
+        log.trim(LogIndex(9));
         assert!(log.snapshot(0, 2).is_err() && log.needs_snapshot(), "entries from 8 on are left");
         (0..SNAPSHOT_CACHE_TICKS).for_each(|_| log.age_prepared_snapshot(false));
         log.age_prepared_snapshot(true);
@@ -447,7 +453,7 @@ mod tests {
         let mut log = new_log(100, 25);
         log.append((2..=5).map(|index| entry(index, 2)));
         log.append([entry(3, 3)]);
-        log.trim(Index(3));
+        log.trim(LogIndex(3));
         assert_eq!(log.first_index(), Ok(2));
     }
 

@@ -4,7 +4,7 @@ use super::convert::{change_to_raft, members_of, node_of, raft_id};
 use super::group::RaftGroup;
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{NodeId, Term};
-use crate::replication::configuration::{Configuration, MemberStep, Reconfigure};
+use crate::replication::configuration::{ConfigChange, RaftConfig, RoleChange};
 use raft::INVALID_ID;
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ pub(super) const CAUGHT_UP_ENTRIES: u64 = 64;
 
 impl RaftGroup {
     /// The membership as of the applied index.
-    pub(crate) fn members(&self) -> &Configuration {
+    pub(crate) fn members(&self) -> &RaftConfig {
         self.raw.store().members()
     }
 
@@ -29,7 +29,7 @@ impl RaftGroup {
 
     /// Proposes a configuration change. The proposal is silently dropped if this replica is not the
     /// leader, is transferring leadership, or has not applied the previous change yet.
-    pub(super) fn reconfigure(&mut self, change: &Reconfigure) {
+    pub(super) fn reconfigure(&mut self, change: &ConfigChange) {
         let steady =
             self.is_leader() && !self.raw.raft.has_pending_conf() && self.pending_transfer().is_none();
         if steady && !buggify!(RefuseInternalProposal) {
@@ -172,7 +172,7 @@ impl RaftGroup {
         if members.epoch > epoch || !self.is_leader() {
             return false;
         }
-        let change = |steps: Vec<MemberStep>| Reconfigure { epoch, steps };
+        let change = |steps: Vec<RoleChange>| ConfigChange { epoch, steps };
         if members.is_joint() {
             self.reconfigure(&change(Vec::new()));
             return false;
@@ -183,7 +183,7 @@ impl RaftGroup {
             unwanted.min_by_key(|member| self.is_responsive(*member, stalled))
         };
         if let Some(stray) = next_to_remove(&members.learners) {
-            self.reconfigure(&change(vec![MemberStep::Remove(stray)]));
+            self.reconfigure(&change(vec![RoleChange::Remove(stray)]));
             return false;
         }
         let leaving = next_to_remove(&members.voters);
@@ -191,24 +191,24 @@ impl RaftGroup {
         match (joining, leaving) {
             // Commit the epoch with a change that keeps the members. A deposed leader cannot do that.
             (None, None) if members.epoch < epoch => {
-                self.reconfigure(&change(vec![MemberStep::Voter(self.node())]));
+                self.reconfigure(&change(vec![RoleChange::Voter(self.node())]));
             }
             // The members already match `wanted`; wait until the last change is synced to disk.
             (None, None) => {}
             (Some(joining), _) if !members.learners.contains(&joining) => {
-                self.reconfigure(&change(vec![MemberStep::Learner(joining)]));
+                self.reconfigure(&change(vec![RoleChange::Learner(joining)]));
             }
             // A learner gets its vote only once it has caught up, or commits would wait for it.
             (Some(joining), _) if !self.is_responsive(joining, stalled) => {}
             (Some(joining), Some(_)) if !members.voters.iter().any(|member| wanted.contains(member)) => {
-                self.reconfigure(&change(vec![MemberStep::Voter(joining)]));
+                self.reconfigure(&change(vec![RoleChange::Voter(joining)]));
             }
             (_, Some(leaving)) if leaving == self.node() => {
                 self.transfer_to_remaining_voter(&members.voters, wanted, stalled);
             }
             (None, Some(leaving)) if !self.has_quorum_without(leaving, stalled) => {}
             (joining, leaving) => {
-                let steps = joining.map(MemberStep::Voter).into_iter().chain(leaving.map(MemberStep::Remove));
+                let steps = joining.map(RoleChange::Voter).into_iter().chain(leaving.map(RoleChange::Remove));
                 self.reconfigure(&change(steps.collect()));
             }
         }
@@ -223,7 +223,7 @@ impl RaftGroup {
     /// Whether a majority of the voters other than `removed` is responsive.
     fn has_quorum_without(&self, removed: NodeId, stalled: &[NodeId]) -> bool {
         let remaining: Vec<NodeId> = self.members().voting().filter(|voter| *voter != removed).collect();
-        Configuration::of(&remaining).is_majority(|voter| self.is_responsive(voter, stalled))
+        RaftConfig::of(&remaining).is_majority(|voter| self.is_responsive(voter, stalled))
     }
 
     /// Transfers leadership to a caught-up voter that stays in the group. The voters are tried in turn,
@@ -242,7 +242,7 @@ impl RaftGroup {
     /// Applies a committed configuration change.
     pub(super) fn apply_members(&mut self, data: &[u8]) {
         let change =
-            Reconfigure::decode(data).expect("configuration changes are validated before they are stored");
+            ConfigChange::decode(data).expect("configuration changes are validated before they are stored");
         // A change that is invalid for the current configuration is ignored, on every replica
         // alike.
         let Ok(state) = self.raw.apply_conf_change(&change_to_raft(&change)) else { return };
@@ -251,7 +251,7 @@ impl RaftGroup {
         marker!(ConfigurationApplied, if !members.is_joint());
         marker!(JointConsensusEntered, if members.is_joint());
         let removed_leader = node_of(self.raw.raft.leader_id).filter(|leader| {
-            let votes_in = |members: &Configuration| members.voting().any(|voter| voter == *leader);
+            let votes_in = |members: &RaftConfig| members.voting().any(|voter| voter == *leader);
             votes_in(self.members()) && !votes_in(&members)
         });
         self.raw.mut_store().set_members(members);

@@ -4,11 +4,11 @@
 use super::convert::raft_id;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format::FormatError;
-use crate::base::ids::{Index, NodeId, ShardId, Term};
+use crate::base::ids::{LogIndex, NodeId, ShardId, Term};
 use crate::base::limits::GroupLimits;
 use crate::base::time::Duration;
-use crate::replication::configuration::Reconfigure;
-use crate::replication::replica::{EntryKind, LogEntry, Replica};
+use crate::replication::configuration::ConfigChange;
+use crate::replication::replica::{EntryKind, LogEntry, PersistentReplica};
 use bytes::Bytes;
 use raft::{Config, ReadOnlyOption};
 
@@ -51,28 +51,28 @@ pub struct GroupSetup {
 }
 
 /// Compatibility checks, supplied by the state machine, for the entries and snapshots that this
-/// binary can apply. A replica with a `Reader` rejects all others.
+/// binary can apply. A replica with a `FormatValidator` rejects all others.
 #[derive(Clone, Copy, Debug)]
-pub struct Reader {
+pub struct FormatValidator {
     /// The highest feature level that this binary supports.
     pub program: FeatureLevel,
     /// Checks that a binary of the given feature level can apply an entry's payload.
     pub entry: fn(FeatureLevel, &[u8]) -> Result<(), FormatError>,
     /// Checks that a binary of the given feature level can restore a snapshot.
-    pub machine: fn(FeatureLevel, &[Bytes]) -> Result<(), FormatError>,
+    pub state: fn(FeatureLevel, &[Bytes]) -> Result<(), FormatError>,
 }
 
-impl Reader {
+impl FormatValidator {
     /// Checks that an entry can be applied.
     ///
     /// # Errors
     /// If the entry is malformed, or its version or feature level is unsupported.
     pub(crate) fn check_entry(&self, entry: &LogEntry) -> Result<(), FormatError> {
         match entry.kind {
-            EntryKind::Members => Reconfigure::decode(&entry.data).map(drop),
+            EntryKind::Members => ConfigChange::decode(&entry.data).map(drop),
             // The no-op entry of a new leader.
-            EntryKind::Machine if entry.data.is_empty() => Ok(()),
-            EntryKind::Machine => (self.entry)(self.program, &entry.data),
+            EntryKind::State if entry.data.is_empty() => Ok(()),
+            EntryKind::State => (self.entry)(self.program, &entry.data),
         }
     }
 
@@ -80,9 +80,9 @@ impl Reader {
     ///
     /// # Errors
     /// If any of them is malformed, or has an unsupported version or feature level.
-    pub(crate) fn check(&self, replica: &Replica) -> Result<(), FormatError> {
-        if !replica.machine.is_empty() {
-            (self.machine)(self.program, &replica.machine)?;
+    pub(crate) fn check(&self, replica: &PersistentReplica) -> Result<(), FormatError> {
+        if !replica.state.is_empty() {
+            (self.state)(self.program, &replica.state)?;
         }
         replica.entries.iter().try_for_each(|entry| self.check_entry(entry))
     }
@@ -102,7 +102,7 @@ pub enum ProposeError {
 
 /// The Raft role of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
+pub enum RaftRole {
     /// The leader. It may serve requests only after applying an entry of its own term, because
     /// until then its commit index may be stale.
     Leader {
@@ -126,11 +126,11 @@ pub enum Role {
 /// A committed entry or a snapshot. The caller must apply these to the state machine immediately
 /// and in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Commit {
+pub enum CommittedItem {
     /// An entry that is committed and synced to the local disk.
     Entry {
         /// The entry's log index.
-        index: Index,
+        index: LogIndex,
         /// The term of the leader that appended the entry.
         term: Term,
         /// The proposed payload.
@@ -138,16 +138,16 @@ pub enum Commit {
     },
     /// A snapshot that replaces the state, either loaded from disk or sent by the leader. No chunks
     /// means the initial state.
-    Machine {
+    State {
         /// The index of the last entry included in the snapshot.
-        index: Index,
+        index: LogIndex,
         /// The encoded snapshot.
         chunks: Vec<Bytes>,
     },
 }
 
 /// The raft-rs configuration for a replica whose applied index is `applied`.
-pub(super) fn config(setup: &GroupSetup, applied: Index) -> Config {
+pub(super) fn config(setup: &GroupSetup, applied: LogIndex) -> Config {
     Config {
         id: raft_id(setup.node),
         election_tick: election_ticks(),

@@ -1,10 +1,10 @@
 //! Receives a snapshot from the leader in pieces, and installs it once it is complete.
 
 use super::group::{PendingCommit, RaftGroup};
-use super::snapshot_transfer::{DeferredSnapshot, SnapshotReceiver, Validation};
+use super::message::{RaftMessage, snapshot_to_raft};
+use super::snapshot_transfer::{DeferredSnapshot, SnapshotReceiver, SnapshotValidation};
 use super::validate::StepError;
-use super::wire::{Wire, snapshot_to_raft};
-use crate::base::ids::{Index, NodeId, Term};
+use crate::base::ids::{LogIndex, NodeId, Term};
 use crate::replication::node_log::NodeLog;
 use crate::replication::replica::SnapshotMeta;
 use crate::wal::message_files::SegmentId;
@@ -54,16 +54,22 @@ impl RaftGroup {
         match receiving.into_complete() {
             Err(partly) => {
                 marker!(SnapshotPartlyReceived);
-                self.outbox.push((from, Wire::PieceAck { term, index, taken }.encode()));
+                self.outbox.push((from, RaftMessage::PieceAck { term, index, taken }.encode()));
                 self.receiving.partial = Some(*partly);
             }
             Ok((base, chunks)) => {
                 if let Some(reader) = self.reader.filter(|_| !chunks.is_empty()) {
-                    (reader.machine)(reader.program, &chunks)?;
+                    (reader.state)(reader.program, &chunks)?;
                 }
                 let is_trusted = !self.validates_snapshots || chunks.is_empty();
-                self.receiving.deferred =
-                    Some(DeferredSnapshot { from, term, base, count, chunks, validation: Validation::Due });
+                self.receiving.deferred = Some(DeferredSnapshot {
+                    from,
+                    term,
+                    base,
+                    count,
+                    chunks,
+                    validation: SnapshotValidation::Due,
+                });
                 if is_trusted {
                     self.accept_deferred_snapshot(Vec::new());
                     self.install_deferred_snapshot();
@@ -75,32 +81,32 @@ impl RaftGroup {
 
     /// Returns the index and the chunks of a fully received snapshot that needs validation, only once. The
     /// caller must then accept or discard the snapshot.
-    pub(crate) fn start_snapshot_validation(&mut self) -> Option<(Index, Vec<Bytes>)> {
+    pub(crate) fn start_snapshot_validation(&mut self) -> Option<(LogIndex, Vec<Bytes>)> {
         let deferred =
-            self.receiving.deferred.as_mut().filter(|known| known.validation == Validation::Due)?;
-        deferred.validation = Validation::Running;
+            self.receiving.deferred.as_mut().filter(|known| known.validation == SnapshotValidation::Due)?;
+        deferred.validation = SnapshotValidation::Running;
         Some((deferred.base.index, deferred.chunks.clone()))
     }
 
     /// The sender of the snapshot that is being validated. `None` if that snapshot has been discarded.
     pub(crate) fn sender_of_unvalidated_snapshot(&self) -> Option<NodeId> {
         let deferred = self.receiving.deferred.as_ref()?;
-        (deferred.validation == Validation::Running).then_some(deferred.from)
+        (deferred.validation == SnapshotValidation::Running).then_some(deferred.from)
     }
 
     /// Records that the received snapshot is valid. `segments` are its message segments, in ascending order.
     pub(crate) fn accept_deferred_snapshot(&mut self, segments: Vec<SegmentId>) {
         if let Some(deferred) = &mut self.receiving.deferred {
-            deferred.validation = Validation::Passed;
+            deferred.validation = SnapshotValidation::Passed;
             self.receiving.segments = (deferred.base.index, segments);
         }
     }
 
     /// The index and message segments of the validated snapshot, which waits until they are on this node's
     /// disk.
-    pub(crate) fn deferred_snapshot(&self) -> Option<(Index, &[SegmentId])> {
+    pub(crate) fn deferred_snapshot(&self) -> Option<(LogIndex, &[SegmentId])> {
         let deferred = self.receiving.deferred.as_ref()?;
-        (deferred.validation == Validation::Passed)
+        (deferred.validation == SnapshotValidation::Passed)
             .then_some((deferred.base.index, &self.receiving.segments.1[..]))
     }
 
@@ -123,7 +129,7 @@ impl RaftGroup {
     }
 
     /// Whether [`RaftGroup::next_committed`] may still return the snapshot at `index`.
-    pub(crate) fn holds_snapshot(&self, index: Index) -> bool {
+    pub(crate) fn holds_snapshot(&self, index: LogIndex) -> bool {
         let deferred = self.receiving.deferred.iter().map(|deferred| deferred.base.index);
         let received = self.received.iter().map(|(base, _)| base.index);
         let unsynced = self.unsynced.iter().filter_map(|step| Some(step.snapshot.as_ref()?.0));
@@ -151,7 +157,7 @@ impl RaftGroup {
     }
 
     /// Whether this replica has applied the group's history up to `index`.
-    pub(crate) fn has_reached(&self, index: Index) -> bool {
+    pub(crate) fn has_reached(&self, index: LogIndex) -> bool {
         !self.is_quarantined && self.applied() >= index
     }
 
@@ -159,18 +165,21 @@ impl RaftGroup {
     pub(crate) fn extend_snapshot_transfer(&mut self) {
         self.discard_stale_snapshot();
         if let Some(DeferredSnapshot { from, term, base, count, .. }) = &self.receiving.deferred {
-            self.outbox
-                .push((*from, Wire::PieceAck { term: *term, index: base.index, taken: count - 1 }.encode()));
+            self.outbox.push((
+                *from,
+                RaftMessage::PieceAck { term: *term, index: base.index, taken: count - 1 }.encode(),
+            ));
         }
     }
 
     /// Passes the validated snapshot to raft-rs. The download of its message segments must have ended.
     pub(crate) fn install_deferred_snapshot(&mut self) {
         self.discard_stale_snapshot();
-        let valid = self.receiving.deferred.take_if(|deferred| deferred.validation == Validation::Passed);
+        let valid =
+            self.receiving.deferred.take_if(|deferred| deferred.validation == SnapshotValidation::Passed);
         let Some(DeferredSnapshot { from, term, base, count, chunks, .. }) = valid else { return };
         let index = base.index;
-        self.outbox.push((from, Wire::PieceAck { term, index, taken: count }.encode()));
+        self.outbox.push((from, RaftMessage::PieceAck { term, index, taken: count }.encode()));
         let message = snapshot_to_raft(&base, term, from, self.setup.node);
         self.raw.step(message).expect("raft-rs accepts a validated snapshot");
         let accepted = self.raw.snap().is_some_and(|snapshot| snapshot.get_metadata().index == index.0);
@@ -187,7 +196,7 @@ impl RaftGroup {
 
     /// Discards a snapshot if the log has caught up through entries instead, or its leader was deposed.
     pub(super) fn discard_stale_snapshot(&mut self) {
-        let (committed, term) = (Index(self.raw.raft.raft_log.committed), self.term());
+        let (committed, term) = (LogIndex(self.raw.raft.raft_log.committed), self.term());
         self.receiving.partial.take_if(|partial| partial.index() <= committed);
         self.receiving.deferred.take_if(|deferred| {
             deferred.base.index <= committed || deferred.term < term || self.is_quarantined
@@ -195,7 +204,7 @@ impl RaftGroup {
     }
 
     /// Starts installing the received snapshot: appends it to the WAL and resets the in-memory log.
-    pub(super) fn install(&mut self, log: &mut NodeLog) -> Option<(Index, Vec<Bytes>)> {
+    pub(super) fn install(&mut self, log: &mut NodeLog) -> Option<(LogIndex, Vec<Bytes>)> {
         let (base, chunks) =
             self.received.take().expect("raft-rs only installs a snapshot that was received");
         self.recorded = log.append_snapshot(self.setup.group, &base, &chunks);

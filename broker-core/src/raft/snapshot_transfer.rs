@@ -6,8 +6,8 @@
 //! so the transfer resumes from there.
 
 use super::log_storage::PreparedSnapshot;
-use super::wire::Wire;
-use crate::base::ids::{Index, NodeId, Term};
+use super::message::RaftMessage;
+use crate::base::ids::{LogIndex, NodeId, Term};
 use crate::replication::replica::SnapshotMeta;
 use crate::wal::message_files::SegmentId;
 use bytes::Bytes;
@@ -22,11 +22,11 @@ const TRANSFER_TIMEOUT_TICKS: u32 = 20;
 /// A leader's snapshot transfers in progress.
 #[derive(Debug, Default)]
 pub(super) struct SnapshotSender {
-    to: BTreeMap<NodeId, Transfer>,
+    to: BTreeMap<NodeId, SnapshotTransfer>,
 }
 
 #[derive(Debug)]
-struct Transfer {
+struct SnapshotTransfer {
     term: Term,
     prepared: PreparedSnapshot,
     /// The number of pieces acknowledged; `sent` is the number sent.
@@ -53,7 +53,7 @@ impl SnapshotSender {
         prepared: PreparedSnapshot,
         out: &mut Vec<(NodeId, Bytes)>,
     ) {
-        let mut transfer = Transfer { term, prepared, taken: 0, sent: 0, silent_ticks: 0 };
+        let mut transfer = SnapshotTransfer { term, prepared, taken: 0, sent: 0, silent_ticks: 0 };
         transfer.send(to, out);
         marker!(SnapshotSent);
         self.to.insert(to, transfer);
@@ -65,7 +65,7 @@ impl SnapshotSender {
         &mut self,
         from: NodeId,
         term: Term,
-        index: Index,
+        index: LogIndex,
         taken: u32,
         out: &mut Vec<(NodeId, Bytes)>,
     ) -> Option<TransferProgress> {
@@ -114,7 +114,7 @@ impl SnapshotSender {
     }
 
     /// Whether the snapshot at `index` is being sent to `to`.
-    pub(super) fn is_sending(&self, to: NodeId, index: Index) -> bool {
+    pub(super) fn is_sending(&self, to: NodeId, index: LogIndex) -> bool {
         self.to.get(&to).is_some_and(|transfer| transfer.prepared.base.index == index)
     }
 
@@ -134,11 +134,11 @@ impl SnapshotSender {
     }
 }
 
-impl Transfer {
+impl SnapshotTransfer {
     fn send(&mut self, to: NodeId, out: &mut Vec<(NodeId, Bytes)>) {
         let end = self.prepared.count().min(self.taken + threshold!(SnapshotWindow, WINDOW));
         for number in self.sent..end {
-            let wire = Wire::Piece {
+            let wire = RaftMessage::Piece {
                 term: self.term,
                 base: self.prepared.base.clone(),
                 number: u32_of(number),
@@ -180,7 +180,7 @@ impl SnapshotReceiver {
     }
 
     /// The log index of the snapshot.
-    pub(super) fn index(&self) -> Index {
+    pub(super) fn index(&self) -> LogIndex {
         self.base.index
     }
 
@@ -220,7 +220,7 @@ pub(super) struct IncomingSnapshot {
     pub(super) partial: Option<SnapshotReceiver>,
     pub(super) deferred: Option<DeferredSnapshot>,
     /// The log index and the message segments of the last fully received snapshot.
-    pub(super) segments: (Index, Vec<SegmentId>),
+    pub(super) segments: (LogIndex, Vec<SegmentId>),
 }
 
 /// A complete snapshot that is not validated yet, or whose message segments may not be on this node's disk.
@@ -233,12 +233,12 @@ pub(super) struct DeferredSnapshot {
     pub(super) base: SnapshotMeta,
     pub(super) count: u32,
     pub(super) chunks: Vec<Bytes>,
-    pub(super) validation: Validation,
+    pub(super) validation: SnapshotValidation,
 }
 
 /// The progress of the caller's check of a [`DeferredSnapshot`].
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Validation {
+pub(super) enum SnapshotValidation {
     Due,
     Running,
     Passed,
@@ -251,15 +251,15 @@ fn u32_of(number: usize) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::{
-        Bytes, Index, NodeId, PreparedSnapshot, SnapshotMeta, SnapshotReceiver, SnapshotSender,
-        TRANSFER_TIMEOUT_TICKS, Term, TransferProgress, WINDOW, Wire,
+        Bytes, LogIndex, NodeId, PreparedSnapshot, RaftMessage, SnapshotMeta, SnapshotReceiver,
+        SnapshotSender, TRANSFER_TIMEOUT_TICKS, Term, TransferProgress, WINDOW,
     };
-    use crate::replication::configuration::Configuration;
+    use crate::replication::configuration::RaftConfig;
 
     const TO: NodeId = NodeId(2);
 
     fn base() -> SnapshotMeta {
-        SnapshotMeta { index: Index(9), term: Term(2), members: Configuration::of(&[NodeId(1), TO]) }
+        SnapshotMeta { index: LogIndex(9), term: Term(2), members: RaftConfig::of(&[NodeId(1), TO]) }
     }
 
     fn prepared(pieces: u8) -> PreparedSnapshot {
@@ -267,8 +267,8 @@ mod tests {
     }
 
     fn numbers(out: &mut Vec<(NodeId, Bytes)>) -> Vec<u32> {
-        let number = |(to, bytes): (NodeId, Bytes)| match Wire::decode(&bytes) {
-            Ok(Wire::Piece { number, .. }) if to == TO => number,
+        let number = |(to, bytes): (NodeId, Bytes)| match RaftMessage::decode(&bytes) {
+            Ok(RaftMessage::Piece { number, .. }) if to == TO => number,
             other => panic!("expected a piece for node 2, got {other:?} for node {to}"),
         };
         out.drain(..).map(number).collect()
@@ -279,17 +279,23 @@ mod tests {
         let (mut sending, mut out) = (SnapshotSender::default(), Vec::new());
         sending.begin(TO, Term(3), prepared(6), &mut out);
         assert_eq!(numbers(&mut out), [0, 1, 2, 3], "a window of {WINDOW}");
-        assert_eq!(sending.on_piece_ack(TO, Term(3), Index(9), 2, &mut out), Some(TransferProgress::Partial));
+        assert_eq!(
+            sending.on_piece_ack(TO, Term(3), LogIndex(9), 2, &mut out),
+            Some(TransferProgress::Partial)
+        );
         assert_eq!(numbers(&mut out), [4, 5]);
-        assert_eq!(sending.on_piece_ack(TO, Term(3), Index(9), 1, &mut out), Some(TransferProgress::Partial));
+        assert_eq!(
+            sending.on_piece_ack(TO, Term(3), LogIndex(9), 1, &mut out),
+            Some(TransferProgress::Partial)
+        );
         assert!(out.is_empty(), "a stale acknowledgement resends nothing");
         assert_eq!(
-            sending.on_piece_ack(TO, Term(3), Index(8), 6, &mut out),
+            sending.on_piece_ack(TO, Term(3), LogIndex(8), 6, &mut out),
             None,
             "the acknowledgement is for another snapshot"
         );
         assert_eq!(
-            sending.on_piece_ack(TO, Term(3), Index(9), 6, &mut out),
+            sending.on_piece_ack(TO, Term(3), LogIndex(9), 6, &mut out),
             Some(TransferProgress::Complete)
         );
         assert!(sending.is_empty());
@@ -306,7 +312,10 @@ mod tests {
         assert!(sending.is_empty());
         sending.begin(TO, Term(3), prepared(9), &mut out);
         numbers(&mut out);
-        assert_eq!(sending.on_piece_ack(TO, Term(3), Index(9), 7, &mut out), Some(TransferProgress::Partial));
+        assert_eq!(
+            sending.on_piece_ack(TO, Term(3), LogIndex(9), 7, &mut out),
+            Some(TransferProgress::Partial)
+        );
         assert_eq!(numbers(&mut out), [7, 8], "acknowledged pieces are not resent");
     }
 

@@ -1,6 +1,6 @@
 //! A replica's state for deferring syncs. `deferred_sync` has the decisions.
 
-use super::wire::Wire;
+use super::message::RaftMessage;
 use crate::base::ids::NodeId;
 use crate::base::time::Instant;
 
@@ -30,9 +30,13 @@ pub(super) struct LeaderSyncs {
 }
 
 impl DeferredSyncs {
-    pub(super) fn on_message(&mut self, wire: &Wire) {
-        let is_routine =
-            matches!(wire, Wire::Heartbeat { .. } | Wire::HeartbeatResponse { .. } | Wire::Appended { .. });
+    pub(super) fn on_message(&mut self, wire: &RaftMessage) {
+        let is_routine = matches!(
+            wire,
+            RaftMessage::Heartbeat { .. }
+                | RaftMessage::HeartbeatResponse { .. }
+                | RaftMessage::Appended { .. }
+        );
         self.is_requested |= !is_routine && !self.is_message_deferrable;
     }
 }

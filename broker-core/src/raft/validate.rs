@@ -6,10 +6,10 @@
 
 use super::convert::node_of;
 use super::log_storage::GroupLog;
-use super::wire::Wire;
+use super::message::RaftMessage;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format::FormatError;
-use crate::base::ids::{COUNTER_MAX, Index, Term};
+use crate::base::ids::{COUNTER_MAX, LogIndex, Term};
 use raft::{RawNode, StateRole};
 use std::fmt;
 
@@ -30,15 +30,15 @@ pub enum StepError {
     /// disk. The node must be replaced by a new cluster member.
     LostEntries {
         /// The last index in this replica's log.
-        last: Index,
+        last: LogIndex,
         /// The index that this replica had acknowledged to the leader. It is above `last`.
-        had: Index,
+        had: LogIndex,
     },
     /// The committed logs of the leader and this replica diverge. This means that data directories
     /// were rolled back, for example by restoring a backup.
     Diverged {
         /// The logs differ at or before this entry.
-        index: Index,
+        index: LogIndex,
     },
 }
 
@@ -80,12 +80,12 @@ impl From<FormatError> for StepError {
 }
 
 /// Validates the message `wire` against the state of the replica `raw`.
-pub(super) fn check(wire: &Wire, raw: &RawNode<GroupLog>) -> Result<(), StepError> {
+pub(super) fn check(wire: &RaftMessage, raw: &RawNode<GroupLog>) -> Result<(), StepError> {
     let term = term_of(wire);
     require((1..=COUNTER_MAX).contains(&term.0), "the message's term is out of range")?;
     let last = raw.raft.raft_log.last_index();
     match wire {
-        Wire::Append { previous, commit, entries, .. } => {
+        RaftMessage::Append { previous, commit, entries, .. } => {
             require(
                 previous.index.0 >= 1 && previous.term.0 >= 1,
                 "the append's previous index or term is 0",
@@ -102,7 +102,7 @@ pub(super) fn check(wire: &Wire, raw: &RawNode<GroupLog>) -> Result<(), StepErro
             }
             require(before <= term, "the append's previous entry has a term above the leader's term")
         }
-        Wire::Appended { index, refused, .. } => {
+        RaftMessage::Appended { index, refused, .. } => {
             // Only a response to this leader in its current term can be checked against its log.
             let is_for_this_leader = raw.raft.state == StateRole::Leader && term.0 == raw.raft.term;
             let hint = refused.map_or(0, |position| position.index.0);
@@ -111,13 +111,13 @@ pub(super) fn check(wire: &Wire, raw: &RawNode<GroupLog>) -> Result<(), StepErro
                 "the follower acknowledges entries beyond the end of the leader's log",
             )
         }
-        Wire::Heartbeat { commit, .. } => {
+        RaftMessage::Heartbeat { commit, .. } => {
             if term.0 >= raw.raft.term && commit.0 > last {
-                return Err(StepError::LostEntries { last: Index(last), had: *commit });
+                return Err(StepError::LostEntries { last: LogIndex(last), had: *commit });
             }
             Ok(())
         }
-        Wire::Piece { base, number, count, .. } => {
+        RaftMessage::Piece { base, number, count, .. } => {
             require((1..=COUNTER_MAX).contains(&base.index.0), "the snapshot's index is out of range")?;
             require(
                 base.term.0 >= 1 && base.term <= term,
@@ -130,28 +130,28 @@ pub(super) fn check(wire: &Wire, raw: &RawNode<GroupLog>) -> Result<(), StepErro
                 "the snapshot's configuration does not include this node",
             )
         }
-        Wire::Campaign { .. }
-        | Wire::Vote { .. }
-        | Wire::HeartbeatResponse { .. }
-        | Wire::TakeOver { .. }
-        | Wire::PieceAck { .. }
-        | Wire::Declined { .. } => Ok(()),
+        RaftMessage::Campaign { .. }
+        | RaftMessage::Vote { .. }
+        | RaftMessage::HeartbeatResponse { .. }
+        | RaftMessage::TakeOver { .. }
+        | RaftMessage::PieceAck { .. }
+        | RaftMessage::Declined { .. } => Ok(()),
     }
 }
 
 /// The term of a message: the sender's term, or for a pre-vote the proposed term.
-pub(super) fn term_of(wire: &Wire) -> Term {
+pub(super) fn term_of(wire: &RaftMessage) -> Term {
     match wire {
-        Wire::Append { term, .. }
-        | Wire::Appended { term, .. }
-        | Wire::Heartbeat { term, .. }
-        | Wire::HeartbeatResponse { term, .. }
-        | Wire::Campaign { term, .. }
-        | Wire::Vote { term, .. }
-        | Wire::TakeOver { term }
-        | Wire::Declined { term }
-        | Wire::Piece { term, .. }
-        | Wire::PieceAck { term, .. } => *term,
+        RaftMessage::Append { term, .. }
+        | RaftMessage::Appended { term, .. }
+        | RaftMessage::Heartbeat { term, .. }
+        | RaftMessage::HeartbeatResponse { term, .. }
+        | RaftMessage::Campaign { term, .. }
+        | RaftMessage::Vote { term, .. }
+        | RaftMessage::TakeOver { term }
+        | RaftMessage::Declined { term }
+        | RaftMessage::Piece { term, .. }
+        | RaftMessage::PieceAck { term, .. } => *term,
     }
 }
 

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 /// The membership of a Raft group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Configuration {
+pub struct RaftConfig {
     /// The voters, in ascending order.
     pub voters: Vec<NodeId>,
     /// During joint consensus, the voters of the old configuration, whose majority is also
@@ -19,18 +19,18 @@ pub struct Configuration {
     pub outgoing: Vec<NodeId>,
     /// Members that replicate the log but do not vote.
     pub learners: Vec<NodeId>,
-    /// The epoch of the shard [`Assignment`](crate::membership::Assignment) that this configuration
+    /// The epoch of the shard [`Assignment`](crate::membership::ReplicaAssignment) that this configuration
     /// implements.
     pub epoch: u64,
 }
 
-impl Configuration {
+impl RaftConfig {
     /// Creates a configuration with only these voters, sorted and deduplicated.
     pub fn of(voters: &[NodeId]) -> Self {
         let mut voters = voters.to_vec();
         voters.sort_unstable();
         voters.dedup();
-        Configuration { voters, ..Configuration::default() }
+        RaftConfig { voters, ..RaftConfig::default() }
     }
 
     /// Whether the configuration is valid: no node is listed twice in a role, no learner is also a
@@ -77,17 +77,17 @@ impl Configuration {
 
 /// A configuration change, stored as one entry of the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reconfigure {
+pub struct ConfigChange {
     /// The epoch of the shard assignment that this change implements.
     pub epoch: u64,
     /// The membership changes. A single step is a simple change, several steps enter joint
     /// consensus, and an empty list leaves joint consensus.
-    pub steps: Vec<MemberStep>,
+    pub steps: Vec<RoleChange>,
 }
 
 /// A change to one member's role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum MemberStep {
+pub enum RoleChange {
     /// Adds the node as a learner, which replicates the log but does not vote.
     Learner(NodeId),
     /// Makes the node a voter.
@@ -96,10 +96,10 @@ pub enum MemberStep {
     Remove(NodeId),
 }
 
-/// The format versions of an encoded [`Reconfigure`].
+/// The format versions of an encoded [`ConfigChange`].
 const VERSIONS: Versions = Versions(&[(UNMARKED, FeatureLevel::FIRST)]);
 
-impl Reconfigure {
+impl ConfigChange {
     pub(crate) fn encode(&self) -> Bytes {
         format::encode_marked(VERSIONS.of(FeatureLevel::FIRST), self)
     }
@@ -120,22 +120,27 @@ impl Reconfigure {
 
 #[cfg(test)]
 mod tests {
-    use super::{Configuration, NodeId, Reconfigure};
+    use super::{ConfigChange, NodeId, RaftConfig};
     use crate::base::format::tests::check_golden_bytes;
 
     #[test]
     fn reconfigure_encoding_is_stable() {
-        check_golden_bytes("Reconfigure", |bytes| Reconfigure::decode(bytes).ok(), Reconfigure::encode, &[]);
+        check_golden_bytes(
+            "Reconfigure",
+            |bytes| ConfigChange::decode(bytes).ok(),
+            ConfigChange::encode,
+            &[],
+        );
     }
 
     #[test]
     fn configuration_is_joint_while_it_has_outgoing_voters() {
-        let mut members = Configuration::of(&[3, 1, 3].map(NodeId));
+        let mut members = RaftConfig::of(&[3, 1, 3].map(NodeId));
         assert_eq!((&members.voters[..], members.is_joint()), (&[NodeId(1), NodeId(3)][..], false));
         members.outgoing.push(NodeId(2));
         assert!(members.is_joint() && members.contains(NodeId(2)) && !members.contains(NodeId(4)));
         let voters = [3, 1].map(NodeId);
-        assert!(Configuration::of(&voters).is_exactly(&voters));
-        assert!(!members.is_exactly(&voters) && !Configuration::of(&voters).is_exactly(&[1, 2].map(NodeId)));
+        assert!(RaftConfig::of(&voters).is_exactly(&voters));
+        assert!(!members.is_exactly(&voters) && !RaftConfig::of(&voters).is_exactly(&[1, 2].map(NodeId)));
     }
 }

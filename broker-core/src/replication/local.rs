@@ -1,19 +1,19 @@
 //! The entry log of a standalone node. An entry is committed once it is synced to the local disk,
 //! or as soon as it is proposed with `durability = "async"`.
 
-use super::receipt::Committed;
-use crate::api::{Durability, Record};
+use super::receipt::CommitProof;
+use crate::api::{Durability, WalRecord};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
 use crate::base::format::{FormatError, Versions};
 use crate::base::ids::{Lsn, WriteId};
 use crate::base::time::Instant;
-use crate::shard::{Entry, Op};
+use crate::shard::{Op, ShardEntry};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::fmt;
 
-/// The format versions of an [`Entry`]. They differ from all record versions that cluster members
+/// The format versions of an [`ShardEntry`]. They differ from all record versions that cluster members
 /// write, so that the WAL of a standalone node can be told from the WAL of a cluster member.
 pub(super) const VERSIONS: Versions = Versions(&[
     (5, FeatureLevel::FIRST),
@@ -52,7 +52,7 @@ impl std::error::Error for RecordError {}
 ///
 /// # Errors
 /// If the record has an unsupported version or is malformed.
-pub fn decode(record: &Record) -> Result<Entry, RecordError> {
+pub fn decode(record: &WalRecord) -> Result<ShardEntry, RecordError> {
     decode_as(FeatureLevel::NEWEST, record)
 }
 
@@ -60,7 +60,7 @@ pub fn decode(record: &Record) -> Result<Entry, RecordError> {
 ///
 /// # Errors
 /// If the record has an unsupported version or is malformed.
-pub(crate) fn decode_as(max_level: FeatureLevel, record: &Record) -> Result<Entry, RecordError> {
+pub(crate) fn decode_as(max_level: FeatureLevel, record: &WalRecord) -> Result<ShardEntry, RecordError> {
     let entry = match record.body.first() {
         Some(&version) if !VERSIONS.is_readable_by(max_level, version) => Err(Some(version)),
         _ => decode_entry(&record.body),
@@ -75,7 +75,7 @@ pub(crate) fn decode_as(max_level: FeatureLevel, record: &Record) -> Result<Entr
 ///
 /// # Errors
 /// `Some(version)` if the format version is unsupported, or `None` if the bytes are malformed.
-pub fn decode_entry(bytes: &[u8]) -> Result<Entry, Option<u8>> {
+pub fn decode_entry(bytes: &[u8]) -> Result<ShardEntry, Option<u8>> {
     match bytes.split_first() {
         Some((&version, body)) if VERSIONS.is_readable_by(FeatureLevel::NEWEST, version) => {
             format::exactly(body).ok_or(None)
@@ -96,7 +96,7 @@ pub fn check_entry(max_level: FeatureLevel, bytes: &[u8]) -> Result<(), FormatEr
 
 /// Like [`check_entry`], and returns the entry.
 #[inline(always)]
-pub(crate) fn decode_checked(max_level: FeatureLevel, bytes: &[u8]) -> Result<Entry, FormatError> {
+pub(crate) fn decode_checked(max_level: FeatureLevel, bytes: &[u8]) -> Result<ShardEntry, FormatError> {
     match bytes.first() {
         Some(&version) if !VERSIONS.is_readable_by(max_level, version) => Err(FormatError::Version(version)),
         _ => match decode_entry(bytes) {
@@ -107,12 +107,12 @@ pub(crate) fn decode_checked(max_level: FeatureLevel, bytes: &[u8]) -> Result<En
 }
 
 /// Encodes an entry for storage and replication.
-pub(crate) fn encode_entry(entry: &Entry) -> Bytes {
+pub(crate) fn encode_entry(entry: &ShardEntry) -> Bytes {
     format::encode(VERSIONS.of(entry.op.level()), entry)
 }
 
 /// Like [`encode_entry`], in `arena`.
-pub(crate) fn encode_entry_in(arena: &mut format::Arena, entry: &Entry) -> Bytes {
+pub(crate) fn encode_entry_in(arena: &mut format::ByteArena, entry: &ShardEntry) -> Bytes {
     arena.encode(VERSIONS.of(entry.op.level()), entry)
 }
 
@@ -122,28 +122,28 @@ struct Proposal<T> {
     needs: Lsn,
     /// Whether the proposal commits without waiting for the record to be synced.
     at_once: bool,
-    entry: Option<Entry>,
-    ticket: T,
+    entry: Option<ShardEntry>,
+    on_commit: T,
 }
 
 /// A committed proposal, ready to be applied and acknowledged.
 #[derive(Debug)]
 pub(crate) struct LocalCommit<T> {
     /// The entry to apply; `None` for a proposal that only waited for earlier entries.
-    pub entry: Option<Entry>,
+    pub entry: Option<ShardEntry>,
     /// The context that the proposer attached to the proposal.
-    pub ticket: T,
+    pub on_commit: T,
     /// The token that permits acknowledging the client's packet, because its effect is committed.
-    pub committed: Committed,
+    pub committed: CommitProof,
 }
 
 /// A batch of records to append to the WAL at the end of an event-loop turn.
 #[derive(Debug)]
-pub struct Write {
+pub struct WalWrite {
     /// The identifier with which the driver reports the write as synced.
     pub id: WriteId,
     /// The records, in log order.
-    pub records: Vec<Record>,
+    pub records: Vec<WalRecord>,
     /// Whether a proposal is waiting for this write, so that the fsync must not be deferred.
     pub urgent: bool,
 }
@@ -157,7 +157,7 @@ pub struct LocalGroup<T> {
     /// The last record whose entry was returned to the caller to be applied.
     applied: Lsn,
     queue: VecDeque<Proposal<T>>,
-    unwritten: Vec<Record>,
+    unwritten: Vec<WalRecord>,
     /// The highest record whose fsync a proposal is waiting for.
     waited_for: Lsn,
     /// The last record of the most recent write that requested an immediate fsync.
@@ -193,16 +193,16 @@ impl<T> LocalGroup<T> {
 
     /// Appends an entry to the log. Set `urgent` if a reply depends on the entry, so that its fsync
     /// is not deferred.
-    pub fn propose(&mut self, entry: Entry, ticket: T, urgent: bool) {
+    pub fn propose(&mut self, entry: ShardEntry, on_commit: T, urgent: bool) {
         self.last = self.last.next();
         let body = encode_entry(&entry);
         self.log_bytes += body.len() as u64;
         self.unwritten_bytes += body.len() as u64;
-        self.unwritten.push(Record { lsn: self.last, body });
+        self.unwritten.push(WalRecord { lsn: self.last, body });
         if urgent {
             self.waited_for = self.last;
         }
-        self.queue.push_back(Proposal { needs: self.last, at_once: false, entry: Some(entry), ticket });
+        self.queue.push_back(Proposal { needs: self.last, at_once: false, entry: Some(entry), on_commit });
     }
 
     /// Whether all proposals have been applied.
@@ -216,19 +216,19 @@ impl<T> LocalGroup<T> {
     ///
     /// # Panics
     /// If an earlier proposal has not been applied yet: see [`LocalGroup::is_settled`].
-    pub(crate) fn propose_lazy(&mut self, entry: Entry, ticket: T) {
+    pub(crate) fn propose_lazy(&mut self, entry: ShardEntry, on_commit: T) {
         assert!(self.is_settled(), "a lazy commit must not overtake an unapplied proposal");
-        self.propose(entry, ticket, false);
+        self.propose(entry, on_commit, false);
         self.queue.back_mut().expect("the proposal was just queued").at_once = true;
     }
 
     /// Queues a barrier: a proposal without an entry that commits once all earlier proposals have
     /// committed. With sync durability, their fsync may then no longer be deferred.
-    pub(crate) fn propose_barrier(&mut self, ticket: T) {
+    pub(crate) fn propose_barrier(&mut self, on_commit: T) {
         if self.durability == Durability::Sync {
             self.waited_for = self.last;
         }
-        self.queue.push_back(Proposal { needs: self.last, at_once: false, entry: None, ticket });
+        self.queue.push_back(Proposal { needs: self.last, at_once: false, entry: None, on_commit });
     }
 
     /// Whether a proposal is waiting for a record that was already submitted with a deferred fsync.
@@ -262,12 +262,14 @@ impl<T> LocalGroup<T> {
 
     /// The operations and tickets of the unapplied proposals, oldest first.
     pub(crate) fn pending(&self) -> impl DoubleEndedIterator<Item = (Option<&Op>, &T)> + ExactSizeIterator {
-        self.queue.iter().map(|proposal| (proposal.entry.as_ref().map(|entry| &entry.op), &proposal.ticket))
+        self.queue
+            .iter()
+            .map(|proposal| (proposal.entry.as_ref().map(|entry| &entry.op), &proposal.on_commit))
     }
 
     /// Replaces the ticket of the proposal at `place` in [`LocalGroup::pending`].
-    pub(crate) fn replace_ticket(&mut self, place: usize, ticket: T) {
-        self.queue[place].ticket = ticket;
+    pub(crate) fn replace_on_commit(&mut self, place: usize, on_commit: T) {
+        self.queue[place].on_commit = on_commit;
     }
 
     /// The LSN of the last synced record.
@@ -280,10 +282,10 @@ impl<T> LocalGroup<T> {
         self.last
     }
 
-    /// Returns the `Committed` token that permits sending a reply, without waiting. Use it only for
+    /// Returns the `CommitProof` token that permits sending a reply, without waiting. Use it only for
     /// a reply that needs no log entry and need not follow any pending entry.
-    pub(crate) fn at_once(&self) -> Committed {
-        Committed(())
+    pub(crate) fn at_once(&self) -> CommitProof {
+        CommitProof(())
     }
 
     /// Takes the next committed proposal. The caller must apply its entry.
@@ -295,12 +297,12 @@ impl<T> LocalGroup<T> {
         // Only the oldest proposal can commit, so entries are applied and acknowledged in log order.
         let proposal = self.queue.pop_front_if(|proposal| proposal.at_once || proposal.needs <= committed)?;
         self.applied = proposal.needs;
-        Some(LocalCommit { entry: proposal.entry, ticket: proposal.ticket, committed: Committed(()) })
+        Some(LocalCommit { entry: proposal.entry, on_commit: proposal.on_commit, committed: CommitProof(()) })
     }
 
     /// Takes the records proposed since the last call as one write. `now` is the time of the
     /// current event-loop turn.
-    pub fn take_write(&mut self, now: Instant) -> Option<Write> {
+    pub fn take_write(&mut self, now: Instant) -> Option<WalWrite> {
         if self.unwritten.is_empty() {
             return None;
         }
@@ -312,7 +314,7 @@ impl<T> LocalGroup<T> {
         if urgent {
             self.last_urgent = self.last;
         }
-        Some(Write { id, records: std::mem::take(&mut self.unwritten), urgent })
+        Some(WalWrite { id, records: std::mem::take(&mut self.unwritten), urgent })
     }
 
     /// Notes that `write` and all earlier writes are synced.
@@ -357,23 +359,23 @@ impl<T> LocalGroup<T> {
 #[cfg(test)]
 mod tests {
     use super::{
-        Durability, Entry, FeatureLevel, Instant, LocalGroup, Lsn, Record, decode, decode_as, decode_entry,
-        encode_entry,
+        Durability, FeatureLevel, Instant, LocalGroup, Lsn, ShardEntry, WalRecord, decode, decode_as,
+        decode_entry, encode_entry,
     };
     use crate::base::format::tests::check_golden_bytes;
     use crate::base::time::WallTime;
     use crate::shard::Op;
     use crate::shard::tests::attach_as;
 
-    fn tick(ms: u64) -> Entry {
-        Entry { at: WallTime::from_millis(ms), stamp: None, op: Op::Tick }
+    fn tick(ms: u64) -> ShardEntry {
+        ShardEntry { at: WallTime::from_millis(ms), stamp: None, op: Op::Tick }
     }
 
     #[test]
     fn unsupported_version_is_distinguished_from_corruption() {
         let known = encode_entry(&tick(1));
         let error_text = |body: Vec<u8>| {
-            let record = Record { lsn: Lsn(7), body: body.into() };
+            let record = WalRecord { lsn: Lsn(7), body: body.into() };
             decode(&record).expect_err("the record is rejected").to_string()
         };
         let newer = error_text([&[u8::MAX], &known[1..]].concat());
@@ -384,7 +386,7 @@ mod tests {
 
     #[test]
     fn entries_keep_their_form() {
-        let entry = |op| Entry { op, ..tick(1) };
+        let entry = |op| ShardEntry { op, ..tick(1) };
         let new = [
             ("Level", entry(Op::Level(FeatureLevel::OWNED_SESSIONS))),
             ("AttachAs", entry(attach_as("alice"))),
@@ -394,9 +396,9 @@ mod tests {
 
     #[test]
     fn older_binary_rejects_entries_of_higher_feature_level() {
-        let level = Entry { op: Op::Level(FeatureLevel::OWNED_SESSIONS), ..tick(1) };
+        let level = ShardEntry { op: Op::Level(FeatureLevel::OWNED_SESSIONS), ..tick(1) };
         for (entry, readable) in [(tick(1), true), (level, false)] {
-            let record = Record { lsn: Lsn(7), body: encode_entry(&entry) };
+            let record = WalRecord { lsn: Lsn(7), body: encode_entry(&entry) };
             assert_eq!(decode(&record), Ok(entry));
             assert_eq!(decode_as(FeatureLevel::FIRST, &record).is_ok(), readable);
         }
@@ -407,7 +409,7 @@ mod tests {
         let mut group = LocalGroup::new(Durability::Sync, Lsn(4), 0, Instant::ZERO);
         group.propose_lazy(tick(1), "a");
         assert!(!group.is_settled());
-        assert_eq!(group.next_commit().map(|commit| commit.ticket), Some("a"));
+        assert_eq!(group.next_commit().map(|commit| commit.on_commit), Some("a"));
         assert_eq!((group.is_settled(), group.applied()), (true, Lsn(5)));
         assert!(!group.take_write(Instant::ZERO).expect("a lazy entry is still written").urgent);
         group.propose(tick(2), "b", true);
@@ -415,7 +417,7 @@ mod tests {
         let write = group.take_write(Instant::ZERO).expect("a record to write");
         assert!(write.urgent);
         group.persisted(write.id);
-        assert_eq!(group.next_commit().map(|commit| commit.ticket), Some("b"));
+        assert_eq!(group.next_commit().map(|commit| commit.on_commit), Some("b"));
     }
 
     #[test]
@@ -430,8 +432,8 @@ mod tests {
         assert_eq!(group.stalled_since(), Some(Instant::ZERO));
         group.persisted(write.id);
         assert_eq!(group.stalled_since(), None);
-        assert_eq!(group.next_commit().map(|commit| commit.ticket), Some("a"));
-        assert_eq!(group.next_commit().map(|commit| commit.ticket), Some("b"));
+        assert_eq!(group.next_commit().map(|commit| commit.on_commit), Some("a"));
+        assert_eq!(group.next_commit().map(|commit| commit.on_commit), Some("b"));
         assert!(group.next_commit().is_none(), "c has not been submitted for writing");
         assert_eq!(group.applied(), Lsn(5));
     }

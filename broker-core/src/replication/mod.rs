@@ -7,10 +7,10 @@ pub mod local;
 pub mod node_log;
 pub mod receipt;
 pub mod replica;
-pub mod upstream;
+pub mod request_window;
 
 pub use local::LocalGroup;
 pub use node_log::{NodeLog, NodeLogError};
-pub use receipt::{Committed, Receipt, ResponseKind};
-pub use replica::{HardState, LogEntry, Replica, SnapshotMeta};
-pub use upstream::Upstream;
+pub use receipt::{CommitProof, Receipt, ResponseKind};
+pub use replica::{HardState, LogEntry, PersistentReplica, SnapshotMeta};
+pub use request_window::RequestWindow;

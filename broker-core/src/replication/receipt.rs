@@ -1,10 +1,10 @@
 //! Types that prevent acknowledging a packet before its effect is committed.
 //!
 //! The gateway creates a [`Receipt`] for each packet that needs a response, and passes it to the
-//! architecture with the intent. Sending the response requires a [`Committed`] token, which only
+//! architecture with the intent. Sending the response requires a [`CommitProof`] token, which only
 //! the `replication` module can create.
 
-use crate::base::ids::{ConnId, PacketId, Position, ShardId};
+use crate::base::ids::{ConnId, PacketId, QueuePos, ShardId};
 use crate::base::time::Instant;
 
 /// A response that the broker owes to a client, to be sent once the request's effect is committed.
@@ -34,7 +34,7 @@ pub enum ResponseKind {
     /// UNSUBACK.
     UnsubAck(PacketId),
     /// PUBREL for the message at this position of a shard's queue.
-    PubRel(ShardId, Position),
+    PubRel(ShardId, QueuePos),
     /// No packet is sent: delivery from this shard's queue resumes. It was paused until the removal
     /// of messages that could not be sent to this client was committed.
     Next(ShardId),
@@ -81,11 +81,11 @@ impl Receipt {
 
     /// Consumes the receipt and returns the response to send. `_proof` shows that the effect of the
     /// client's request is committed.
-    pub(crate) fn spend(self, _proof: Committed) -> ResponseKind {
+    pub(crate) fn spend(self, _proof: CommitProof) -> ResponseKind {
         self.kind
     }
 }
 
 /// Proof that an entry and all earlier entries are committed.
 #[derive(Debug)]
-pub struct Committed(pub(super) ());
+pub struct CommitProof(pub(super) ());

@@ -1,9 +1,9 @@
 //! The persistent state of a shard replica: its Raft hard state, a snapshot, and the log entries
 //! after the snapshot.
 
-use super::configuration::Configuration;
+use super::configuration::RaftConfig;
 use crate::base::format;
-use crate::base::ids::{Index, NodeId, Term};
+use crate::base::ids::{LogIndex, NodeId, Term};
 use bytes::Bytes;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -20,7 +20,7 @@ pub struct HardState {
     /// The candidate that the replica voted for in `term`.
     pub vote: Option<NodeId>,
     /// The commit index. It may be persisted lazily, because the leader sends it again.
-    pub commit: Index,
+    pub commit: LogIndex,
 }
 
 /// Snapshot metadata: the log position and membership at which a replica's snapshot was taken.
@@ -28,16 +28,16 @@ pub struct HardState {
 pub struct SnapshotMeta {
     /// The index of the last entry included in the snapshot.
     #[serde(deserialize_with = "bounded_index")]
-    pub index: Index,
+    pub index: LogIndex,
     /// The term of the last entry included in the snapshot.
     pub term: Term,
     /// The group's membership as of `index`.
-    pub members: Configuration,
+    pub members: RaftConfig,
 }
 
 /// Deserializes an index, rejecting values so large that appending entries could overflow.
-fn bounded_index<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Index, D::Error> {
-    let index = Index::deserialize(deserializer)?;
+fn bounded_index<'de, D: Deserializer<'de>>(deserializer: D) -> Result<LogIndex, D::Error> {
+    let index = LogIndex::deserialize(deserializer)?;
     if index.0 > u64::MAX / 2 {
         return Err(D::Error::custom("the log index is out of range"));
     }
@@ -48,13 +48,13 @@ impl SnapshotMeta {
     /// The initial snapshot metadata of a new group. Its index is above 0, so that a replica that
     /// joins later always receives a snapshot, and with it the membership.
     pub fn of_new_group(voters: &[NodeId]) -> Self {
-        SnapshotMeta { index: Index(1), term: Term(1), members: Configuration::of(voters) }
+        SnapshotMeta { index: LogIndex(1), term: Term(1), members: RaftConfig::of(voters) }
     }
 
     /// The initial snapshot metadata of a replica that joins an existing group: no state and no
     /// known members.
     pub fn of_joining() -> Self {
-        SnapshotMeta { index: Index(0), term: Term(0), members: Configuration::default() }
+        SnapshotMeta { index: LogIndex(0), term: Term(0), members: RaftConfig::default() }
     }
 }
 
@@ -74,42 +74,42 @@ pub struct LogEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EntryKind {
     /// A command for the state machine.
-    Machine,
+    State,
     /// A configuration change of the Raft group.
     Members,
 }
 
 /// The complete persistent state of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Replica {
+pub struct PersistentReplica {
     /// The term, vote and commit index.
     pub hard: HardState,
-    /// The log position of the snapshot in `machine`, after which `entries` begin.
+    /// The log position of the snapshot in `state`, after which `entries` begin.
     pub base: SnapshotMeta,
     /// The snapshot at `base`, in the state machine's own format. No chunks means the initial
     /// state.
-    pub machine: Vec<Bytes>,
+    pub state: Vec<Bytes>,
     /// The entries after `base`.
     pub entries: Vec<LogEntry>,
 }
 
-impl Replica {
+impl PersistentReplica {
     /// Creates a replica from a snapshot, with no entries after it.
-    pub(crate) fn at(base: SnapshotMeta, machine: Vec<Bytes>) -> Self {
+    pub(crate) fn at(base: SnapshotMeta, state: Vec<Bytes>) -> Self {
         let hard = HardState { term: base.term, vote: None, commit: base.index };
-        Replica { hard, base, machine, entries: Vec::new() }
+        PersistentReplica { hard, base, state, entries: Vec::new() }
     }
 
     /// The index of the last entry, or of the snapshot if there are no entries.
-    pub fn last(&self) -> Index {
-        Index(self.base.index.0 + self.entries.len() as u64)
+    pub fn last(&self) -> LogIndex {
+        LogIndex(self.base.index.0 + self.entries.len() as u64)
     }
 
     /// Truncates the log from `first` on and appends `entries`.
     ///
     /// # Errors
     /// If `first` would leave a gap in the log, or is covered by the snapshot.
-    pub(super) fn replace_from(&mut self, first: Index, entries: Vec<LogEntry>) -> Result<(), LogGap> {
+    pub(super) fn replace_from(&mut self, first: LogIndex, entries: Vec<LogEntry>) -> Result<(), LogGap> {
         if first <= self.base.index || first > self.last().next() {
             return Err(LogGap { expected: self.last().next(), found: first });
         }
@@ -124,8 +124,8 @@ impl Replica {
 /// The error for entries that are not contiguous with the existing log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LogGap {
-    pub(super) expected: Index,
-    pub(super) found: Index,
+    pub(super) expected: LogIndex,
+    pub(super) found: LogIndex,
 }
 
 /// Splits `entries` into batches of at most `PIECE_BYTES` of data. A larger entry forms its own

@@ -1,8 +1,8 @@
 //! The log operations for presence events and stuck sessions.
 
 use super::presence::ConnectionInfo;
-use super::request_id::Attachment;
-use crate::base::ids::{Incarnation, Position};
+use super::request_id::FencingToken;
+use crate::base::ids::{QueuePos, SessionId};
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +13,7 @@ pub enum ConnectionOp {
     /// Publishes the presence event `connected`. Goes to the session's home shard.
     Connected {
         /// The connection.
-        session: Attachment,
+        session: FencingToken,
         /// The topic and the fields of both events.
         info: ConnectionInfo,
         /// The JSON members that only this event has.
@@ -24,7 +24,7 @@ pub enum ConnectionOp {
     /// Publishes the presence event `disconnected` with the gateway's reason. Precedes the `Detach`.
     Closed {
         /// The connection.
-        session: Attachment,
+        session: FencingToken,
         /// The value of the field `reason`.
         reason: ByteString,
     },
@@ -32,16 +32,16 @@ pub enum ConnectionOp {
     /// Goes to the shard of the queue.
     Stuck {
         /// The session.
-        session: Incarnation,
+        session: SessionId,
         /// The message's position in the session's queue.
-        position: Position,
+        position: QueuePos,
     },
     /// An administrator removes the message on which a session is stuck.
     Skip {
         /// The session.
-        session: Incarnation,
+        session: SessionId,
         /// The message's position in the session's queue.
-        position: Position,
+        position: QueuePos,
     },
 }
 

@@ -1,7 +1,7 @@
 //! Deadlines in shard time: delayed wills, and the expiry of sessions, retained messages and
 //! tombstones.
 
-use crate::base::ids::{Incarnation, Offset};
+use crate::base::ids::{Offset, SessionId};
 use crate::base::time::{Duration, WallTime};
 use crate::topic::TopicName;
 use std::collections::BTreeSet;
@@ -18,31 +18,31 @@ pub(crate) const TOMBSTONE_TTL: Duration = Duration::from_secs(60);
 
 /// An action scheduled for a deadline. Actions with equal deadlines run in variant order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Timeout {
+pub(super) enum TimeoutAction {
     /// Publish a will. Precedes the expiry of its session.
-    Will(Incarnation),
+    Will(SessionId),
     /// Expire a session.
-    Session(Incarnation),
+    Session(SessionId),
     /// Expire a retained message.
     Retained(TopicName, Offset),
     /// Remove the tombstone of an ended session whose home is another shard.
-    Tombstone(Incarnation),
+    Tombstone(SessionId),
 }
 
 /// The pending timeouts of a shard, ordered by deadline. Rebuilt when a snapshot is restored.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Deadlines(BTreeSet<(WallTime, Timeout)>);
+pub(super) struct Deadlines(BTreeSet<(WallTime, TimeoutAction)>);
 
 impl Deadlines {
     /// Schedules `timeout` if it has a deadline.
-    pub(super) fn schedule(&mut self, deadline: Option<WallTime>, timeout: impl FnOnce() -> Timeout) {
+    pub(super) fn schedule(&mut self, deadline: Option<WallTime>, timeout: impl FnOnce() -> TimeoutAction) {
         if let Some(at) = deadline {
             self.0.insert((at, timeout()));
         }
     }
 
     /// Reverses [`Deadlines::schedule`].
-    pub(super) fn cancel(&mut self, deadline: Option<WallTime>, timeout: impl FnOnce() -> Timeout) {
+    pub(super) fn cancel(&mut self, deadline: Option<WallTime>, timeout: impl FnOnce() -> TimeoutAction) {
         if let Some(at) = deadline {
             self.0.remove(&(at, timeout()));
         }
@@ -54,7 +54,7 @@ impl Deadlines {
     }
 
     /// Removes the earliest timeout if its deadline is not after `now`.
-    pub(super) fn pop_expired(&mut self, now: WallTime) -> Option<Timeout> {
+    pub(super) fn pop_expired(&mut self, now: WallTime) -> Option<TimeoutAction> {
         if self.earliest()? > now {
             return None;
         }
@@ -62,7 +62,7 @@ impl Deadlines {
     }
 
     /// All timeouts, earliest first.
-    pub(super) fn iter(&self) -> impl Iterator<Item = &(WallTime, Timeout)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &(WallTime, TimeoutAction)> {
         self.0.iter()
     }
 }

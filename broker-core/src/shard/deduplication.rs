@@ -4,16 +4,16 @@
 //! A *producer* is a gateway or another shard. It numbers its requests to this shard consecutively,
 //! and these requests form its *stream*.
 
-use super::request_id::{GatewayId, Producer, Stamp};
-use super::verdict::{CachedResponse, Verdict};
+use super::apply_result::{ApplyResult, CachedResponse};
+use super::request_id::{GatewayId, Producer, SequenceStamp};
 use crate::base::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The request streams of all producers of a shard.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Streams {
-    streams: BTreeMap<Producer, Stream>,
+pub(super) struct DedupTable {
+    streams: BTreeMap<Producer, DedupState>,
     /// For each node, the newest gateway ID that has sent a request or was dropped. A node takes a
     /// higher ID after a restart or lost lease. Only a higher ID may start a new request stream, so
     /// a dropped gateway stays fenced.
@@ -21,7 +21,7 @@ pub(super) struct Streams {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-struct Stream {
+struct DedupState {
     /// The sequence number of the last applied request.
     last: u64,
     /// Cached responses to the latest requests, including responses that cannot be sent yet.
@@ -37,43 +37,43 @@ pub(super) enum SequenceCheck {
     /// Drop the state of the node's earlier IDs, then apply the request.
     First(GatewayId),
     /// Do not apply the request, and respond with this verdict.
-    Skip(Verdict),
+    Skip(ApplyResult),
 }
 
-impl Streams {
+impl DedupTable {
     /// Checks a request's sequence number and decides how to handle it.
-    pub(super) fn check_sequence(&self, stamp: Stamp) -> SequenceCheck {
+    pub(super) fn check_sequence(&self, stamp: SequenceStamp) -> SequenceCheck {
         let Some(stream) = self.streams.get(&stamp.producer) else {
             return match stamp.producer {
                 // Unlike a gateway, a shard is never replaced or dropped, so its first request
                 // always starts a stream.
                 Producer::Shard(_) if stamp.sequence == 1 => SequenceCheck::Next,
-                Producer::Shard(_) => SequenceCheck::Skip(Verdict::OutOfTurn { expected: 1 }),
+                Producer::Shard(_) => SequenceCheck::Skip(ApplyResult::OutOfTurn { expected: 1 }),
                 Producer::Gateway(gateway) if stamp.sequence == 1 && self.is_newer(gateway) => {
                     SequenceCheck::First(gateway)
                 }
                 // The first request was lost, for example because it arrived between two terms of
                 // this leader. The gateway still has that request, and no lease has expired.
                 Producer::Gateway(gateway) if stamp.answered <= 1 && self.is_newer(gateway) => {
-                    SequenceCheck::Skip(Verdict::OutOfTurn { expected: 1 })
+                    SequenceCheck::Skip(ApplyResult::OutOfTurn { expected: 1 })
                 }
-                Producer::Gateway(_) => SequenceCheck::Skip(Verdict::UnknownProducer),
+                Producer::Gateway(_) => SequenceCheck::Skip(ApplyResult::UnknownProducer),
             };
         };
         let next = stream.last + 1;
         if stamp.sequence > next {
-            SequenceCheck::Skip(Verdict::OutOfTurn { expected: next })
+            SequenceCheck::Skip(ApplyResult::OutOfTurn { expected: next })
         } else if stamp.sequence == next {
             SequenceCheck::Next
         } else {
             let response = stream.response(stamp.sequence);
-            SequenceCheck::Skip(response.map_or(Verdict::AnsweredBefore, |cached| cached.verdict.clone()))
+            SequenceCheck::Skip(response.map_or(ApplyResult::AnsweredBefore, |cached| cached.verdict.clone()))
         }
     }
 
     /// Records an applied request and caches its response. Evicts responses that the producer has
     /// received.
-    pub(super) fn applied(&mut self, stamp: Stamp, cached: CachedResponse) {
+    pub(super) fn applied(&mut self, stamp: SequenceStamp, cached: CachedResponse) {
         // A stream starts at sequence number 1.
         if let (Producer::Gateway(gateway), 1) = (stamp.producer, stamp.sequence) {
             let newest = self.newest.entry(gateway.node).or_insert(gateway);
@@ -123,7 +123,7 @@ impl Streams {
     }
 }
 
-impl Stream {
+impl DedupState {
     /// The sequence number of the oldest cached response.
     fn first_cached(&self) -> u64 {
         self.last + 1 - self.answers.len() as u64
@@ -137,50 +137,55 @@ impl Stream {
 
 #[cfg(test)]
 mod tests {
-    use super::{CachedResponse, GatewayId, NodeId, Producer, SequenceCheck, Stamp, Streams, Verdict};
+    use super::{
+        ApplyResult, CachedResponse, DedupTable, GatewayId, NodeId, Producer, SequenceCheck, SequenceStamp,
+    };
 
-    fn gateway(life: u64, generation: u32) -> GatewayId {
-        GatewayId { node: NodeId(7), life, generation }
+    fn gateway(boot_epoch: u64, generation: u32) -> GatewayId {
+        GatewayId { node: NodeId(7), boot_epoch, generation }
     }
 
-    fn stamp(gateway: GatewayId, sequence: u64, answered: u64) -> Stamp {
-        Stamp { producer: Producer::Gateway(gateway), sequence, answered }
+    fn stamp(gateway: GatewayId, sequence: u64, answered: u64) -> SequenceStamp {
+        SequenceStamp { producer: Producer::Gateway(gateway), sequence, answered }
     }
 
     fn response(expected: u64) -> CachedResponse {
         // The verdict is arbitrary. The tests only need a distinct response for each request.
-        CachedResponse { verdict: Verdict::OutOfTurn { expected }, awaits: Vec::new() }
+        CachedResponse { verdict: ApplyResult::OutOfTurn { expected }, awaits: Vec::new() }
     }
 
     #[test]
     fn request_is_applied_once_and_in_order() {
-        let (mut streams, first) = (Streams::default(), gateway(1, 0));
+        let (mut streams, first) = (DedupTable::default(), gateway(1, 0));
         assert_eq!(streams.check_sequence(stamp(first, 1, 0)), SequenceCheck::First(first));
         streams.applied(stamp(first, 1, 0), response(101));
         assert_eq!(
             streams.check_sequence(stamp(first, 3, 0)),
-            SequenceCheck::Skip(Verdict::OutOfTurn { expected: 2 })
+            SequenceCheck::Skip(ApplyResult::OutOfTurn { expected: 2 })
         );
         assert_eq!(streams.check_sequence(stamp(first, 1, 0)), SequenceCheck::Skip(response(101).verdict));
         assert_eq!(streams.check_sequence(stamp(first, 2, 0)), SequenceCheck::Next);
         streams.applied(stamp(first, 2, 0), response(102));
         streams.applied(stamp(first, 3, 2), response(103));
-        assert_eq!(streams.check_sequence(stamp(first, 1, 0)), SequenceCheck::Skip(Verdict::AnsweredBefore));
+        assert_eq!(
+            streams.check_sequence(stamp(first, 1, 0)),
+            SequenceCheck::Skip(ApplyResult::AnsweredBefore)
+        );
         assert_eq!(streams.check_sequence(stamp(first, 2, 0)), SequenceCheck::Skip(response(102).verdict));
         assert_eq!(streams.last_sequence(Producer::Gateway(first)), 3);
     }
 
     #[test]
     fn lost_first_request_is_requested_again() {
-        let mut streams = Streams::default();
+        let mut streams = DedupTable::default();
         for new in [gateway(1, 0), gateway(1, 1), gateway(2, 0)] {
             assert_eq!(
                 streams.check_sequence(stamp(new, 2, 1)),
-                SequenceCheck::Skip(Verdict::OutOfTurn { expected: 1 })
+                SequenceCheck::Skip(ApplyResult::OutOfTurn { expected: 1 })
             );
             assert_eq!(
                 streams.check_sequence(stamp(new, 3, 2)),
-                SequenceCheck::Skip(Verdict::UnknownProducer),
+                SequenceCheck::Skip(ApplyResult::UnknownProducer),
                 "a gateway cannot resend an answered request"
             );
             assert_eq!(streams.check_sequence(stamp(new, 1, 1)), SequenceCheck::First(new));
@@ -190,7 +195,7 @@ mod tests {
 
     #[test]
     fn confirmation_beyond_current_request_is_clamped() {
-        let (mut streams, first) = (Streams::default(), gateway(1, 0));
+        let (mut streams, first) = (DedupTable::default(), gateway(1, 0));
         streams.applied(stamp(first, 1, u64::MAX), response(101));
         assert!(
             streams.response(Producer::Gateway(first), 1).is_some(),
@@ -200,11 +205,11 @@ mod tests {
 
     #[test]
     fn dropped_or_superseded_gateway_stays_fenced() {
-        let mut streams = Streams::default();
+        let mut streams = DedupTable::default();
         streams.applied(stamp(gateway(2, 0), 1, 0), response(1));
         assert_eq!(
             streams.check_sequence(stamp(gateway(1, 9), 1, 0)),
-            SequenceCheck::Skip(Verdict::UnknownProducer)
+            SequenceCheck::Skip(ApplyResult::UnknownProducer)
         );
         assert_eq!(streams.check_sequence(stamp(gateway(2, 1), 1, 0)), SequenceCheck::First(gateway(2, 1)));
         streams.drop_gateway(gateway(2, 1));
@@ -212,11 +217,11 @@ mod tests {
         for fenced in [gateway(2, 0), gateway(2, 1)] {
             assert_eq!(
                 streams.check_sequence(stamp(fenced, 1, 0)),
-                SequenceCheck::Skip(Verdict::UnknownProducer)
+                SequenceCheck::Skip(ApplyResult::UnknownProducer)
             );
             assert_eq!(
                 streams.check_sequence(stamp(fenced, 2, 0)),
-                SequenceCheck::Skip(Verdict::UnknownProducer)
+                SequenceCheck::Skip(ApplyResult::UnknownProducer)
             );
         }
         assert_eq!(streams.check_sequence(stamp(gateway(3, 0), 1, 0)), SequenceCheck::First(gateway(3, 0)));

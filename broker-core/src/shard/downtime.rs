@@ -37,27 +37,28 @@ impl DowntimeOp {
 
 /// The last outage of a shard, and the corrections of it and of earlier ones.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Downtimes {
-    last: Option<Outage>,
+pub(super) struct DowntimeLog {
+    last: Option<ShardOutage>,
     /// The messages before each offset are older, by that duration, than their expiry times assume.
     corrections: Vec<(Offset, Duration)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-struct Outage {
+struct ShardOutage {
     resumed_at: WallTime,
     /// The offset of the first message after the outage.
     next_offset: Offset,
     corrected_by: Duration,
 }
 
-impl Downtimes {
+impl DowntimeLog {
     pub(super) fn resume(&mut self, now: WallTime, next_offset: Offset) {
-        self.last = Some(Outage { resumed_at: now, next_offset, corrected_by: Duration::ZERO });
+        self.last = Some(ShardOutage { resumed_at: now, next_offset, corrected_by: Duration::ZERO });
     }
 
-    /// Like [`Downtimes::resume`], but continues an outage that may still be corrected. The wall clocks will
-    /// not tell which of the two outages was long, so the messages from between them keep their lifetime.
+    /// Like [`DowntimeLog::resume`], but continues an outage that may still be corrected. The wall clocks
+    /// will not tell which of the two outages was long, so the messages from between them keep their
+    /// lifetime.
     pub(super) fn resume_or_extend(&mut self, now: WallTime, next_offset: Offset) {
         let uncorrected = self.last.filter(|_| self.corrected_by(now) == Some(Duration::ZERO));
         self.resume(now, uncorrected.map_or(next_offset, |outage| outage.next_offset));

@@ -3,19 +3,19 @@
 use super::admin::AdminOp;
 use super::backlog::BacklogOp;
 use super::connection_op::ConnectionOp;
+use super::cross_shard::CrossShardOp;
 use super::downtime::DowntimeOp;
 use super::late_wills::WillOp;
-use super::peer::PeerOp;
-use super::queue::Queued;
-pub use super::request_id::Attachment;
-use super::request_id::{GatewayId, Stamp, UnloggedPublishId};
+use super::queue::QueuedMessage;
+pub use super::request_id::FencingToken;
+use super::request_id::{GatewayId, SequenceStamp, UnloggedPublishId};
 use super::retained_op::RetainedOp;
 use super::session::migration::MigrationChunk;
-use super::session::owner::{Claim, Owner};
+use super::session::owner::{Owner, OwnerClaim};
 use super::session::read_rules::ReadRules;
 use super::suspension_op::SuspensionOp;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{PacketId, Position, ShardId};
+use crate::base::ids::{PacketId, QueuePos, ShardId};
 use crate::base::limits::Limits;
 use crate::base::time::{ClockOffset, WallTime};
 use crate::codec::packet::{QoS, SubscriptionOptions};
@@ -28,14 +28,14 @@ use std::rc::Rc;
 
 /// One entry of a shard's log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Entry {
+pub struct ShardEntry {
     /// The shard time, the clock for expiry, at which the entry was proposed. Shard time never goes
     /// backwards: a value earlier than that of the previous entry is treated as equal to it.
     pub at: WallTime,
     /// The sender and sequence number of the request, used for deduplication. `None` for an entry
     /// that the shard's leader or a standalone node creates itself: such an entry is either
     /// idempotent or never proposed twice.
-    pub stamp: Option<Stamp>,
+    pub stamp: Option<SequenceStamp>,
     /// The operation to apply.
     pub op: Op,
 }
@@ -43,7 +43,7 @@ pub struct Entry {
 /// An operation on the shard state. The variant order is part of the on-disk format: add new
 /// variants at the end, and assign them a feature level ([`Op::level`]).
 ///
-/// [`Op::Publish`], [`Op::Release`], [`Op::Progress`] and the operations on hub queues go to the
+/// [`Op::Publish`], [`Op::Release`], [`Op::Progress`] and the operations on clean-session queues go to the
 /// topic's shard. Other gateway requests go to the session's shard.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Op {
@@ -54,22 +54,22 @@ pub enum Op {
     /// Advances shard time and processes expired deadlines.
     Tick,
     /// Attaches a connecting client to its session.
-    Attach(Box<Attach>),
+    Attach(Box<AttachOp>),
     /// Detaches a closed connection from its session.
-    Detach(Detach),
+    Detach(DetachOp),
     /// Publishes a message.
-    Publish(Publish),
+    Publish(PublishOp),
     /// PUBREL: releases the packet identifier of a QoS 2 publish.
     Release {
         /// The publisher's session.
-        session: Attachment,
+        session: FencingToken,
         /// The packet identifier.
         id: PacketId,
     },
     /// SUBSCRIBE. A shard other than the session's accepts only subscriptions that it already has.
     Subscribe {
         /// The subscriber's session and connection.
-        session: Attachment,
+        session: FencingToken,
         /// The subscription identifier, which applies to all the filters.
         subscription_id: Option<u32>,
         /// The topic filters with their options.
@@ -78,16 +78,16 @@ pub enum Op {
     /// UNSUBSCRIBE.
     Unsubscribe {
         /// The subscriber's session and connection.
-        session: Attachment,
+        session: FencingToken,
         /// The topic filters to remove.
         filters: Vec<TopicFilter>,
     },
     /// Records the progress of delivery to a session.
     Progress {
         /// The subscriber's session and connection.
-        session: Attachment,
+        session: FencingToken,
         /// The queue positions, each with its delivery outcome.
-        steps: Vec<(Position, DeliveryStep)>,
+        steps: Vec<(QueuePos, DeliveryStep)>,
     },
     /// The first entry of a new leader. Sets the limits for subsequent entries, so that a replay
     /// has the same outcome. Unlike [`Op::Boot`], it closes no connections.
@@ -100,13 +100,13 @@ pub enum Op {
     /// reconnects or ends.
     Touch {
         /// The publisher's session and connection.
-        session: Attachment,
+        session: FencingToken,
         /// The shard that the session is about to publish to.
         shard: ShardId,
     },
     /// Subscribes the gateway to a filter on behalf of one clean session. These subscriptions are
-    /// reference-counted, and each is undone by one [`Op::Unhear`].
-    Hear {
+    /// reference-counted, and each is undone by one [`Op::UnsubscribeClean`].
+    SubscribeClean {
         /// The filter, without a share name.
         filter: TopicFilter,
         /// Whether to queue the matching retained messages.
@@ -116,15 +116,15 @@ pub enum Op {
         tag: u64,
     },
     /// Unsubscribes the gateway from a filter on behalf of one clean session.
-    Unhear {
+    UnsubscribeClean {
         /// The topic filter.
         filter: TopicFilter,
     },
-    /// Acknowledges that the gateway has received a prefix of its hub queue (the messages for its
+    /// Acknowledges that the gateway has received a prefix of its clean-session queue (the messages for its
     /// clean sessions), so that the shard can discard that prefix.
-    Heard {
+    CleanProgress {
         /// The first position that the gateway still needs.
-        upto: Position,
+        upto: QueuePos,
     },
     /// Another shard has applied this shard's outbox operations up to a sequence number, so they
     /// can be discarded. Proposed by this shard's own leader.
@@ -135,24 +135,24 @@ pub enum Op {
         upto: u64,
     },
     /// An operation from the outbox of another shard.
-    Peer(PeerOp),
+    Peer(CrossShardOp),
     /// A `$SYS` message that a node publishes about itself.
     Report(Rc<Message>),
     /// Raises the feature level of the state machine. Proposed only once every node that will apply
     /// this log supports that level.
     Level(FeatureLevel),
-    /// Like `Attach`, but fails with `Verdict::NotOwner` if the session belongs to another user.
+    /// Like `AttachOp`, but fails with `ApplyResult::NotOwner` if the session belongs to another user.
     AttachAs {
         /// The connecting user.
-        claim: Claim,
+        claim: OwnerClaim,
         /// The connection parameters.
-        attach: Box<Attach>,
+        attach: Box<AttachOp>,
     },
     /// Makes the connected user the owner of a session that has none, because it was created before
     /// the cluster enabled session ownership.
     Own {
         /// The session and its current connection.
-        session: Attachment,
+        session: FencingToken,
         /// The connected user.
         user: Owner,
     },
@@ -174,17 +174,17 @@ pub enum Op {
     },
     /// Logs a publish that was first tried as an unlogged publish (delivered without a log entry),
     /// so that some subscribers may already have received it.
-    PublishAgain {
+    RetryUnlogged {
         /// The message.
-        publish: Publish,
+        publish: PublishOp,
         /// The ID of the earlier attempt to deliver this message without a log entry. Gateways use
         /// the ID to avoid delivering the message twice.
-        passage: UnloggedPublishId,
+        unlogged_id: UnloggedPublishId,
     },
     /// Queries whether the shard holds an unreleased QoS 2 publish with this packet identifier.
     AskTaken {
         /// The publisher's session.
-        session: Attachment,
+        session: FencingToken,
         /// The packet identifier.
         id: PacketId,
     },
@@ -192,7 +192,7 @@ pub enum Op {
     /// subscription or a durable one, or is about to get one.
     SetReadRules {
         /// The session and its current connection.
-        session: Attachment,
+        session: FencingToken,
         /// The rules. `None` allows every topic.
         rules: Option<Rc<ReadRules>>,
         /// Whether the connection has requested such a subscription. If so, the rules are stored
@@ -204,7 +204,7 @@ pub enum Op {
     /// Maintains the message segments.
     Backlog(Box<BacklogOp>),
     /// [`Op::Progress`] for several sessions of one gateway.
-    ProgressBatch(Vec<(Attachment, Vec<(Position, DeliveryStep)>)>),
+    ProgressBatch(Vec<(FencingToken, Vec<(QueuePos, DeliveryStep)>)>),
     /// Records when connections with a retained will message ended, to detect late will messages.
     Will(WillOp),
     /// Publishes a presence event, or records or skips the message on which a session is stuck.
@@ -219,16 +219,16 @@ pub enum Op {
 
 impl Op {
     /// The client's publish, if this operation is one.
-    pub fn publish(&self) -> Option<&Publish> {
+    pub fn publish(&self) -> Option<&PublishOp> {
         match self {
-            Op::Publish(publish) | Op::PublishAgain { publish, .. } => Some(publish),
+            Op::Publish(publish) | Op::RetryUnlogged { publish, .. } => Some(publish),
             _ => None,
         }
     }
 
     /// The delivery progress that this operation reports, by session.
     #[doc(hidden)]
-    pub fn progress(&self) -> impl Iterator<Item = (Attachment, &[(Position, DeliveryStep)])> {
+    pub fn progress(&self) -> impl Iterator<Item = (FencingToken, &[(QueuePos, DeliveryStep)])> {
         let (one, batch) = match self {
             Op::Progress { session, steps } => (Some((*session, &steps[..])), &[][..]),
             Op::ProgressBatch(batch) => (None, &batch[..]),
@@ -265,7 +265,7 @@ impl Op {
             Op::AttachAs { .. } | Op::Own { .. } | Op::Adopt { .. } => FeatureLevel::OWNED_SESSIONS,
             Op::Downtime(_) => FeatureLevel::CLOCK_AGREEMENT,
             Op::Clock(_) => FeatureLevel::CLOCK_OFFSETS,
-            Op::PublishAgain { .. } => FeatureLevel::UNLOGGED_PUBLISHES,
+            Op::RetryUnlogged { .. } => FeatureLevel::UNLOGGED_PUBLISHES,
             Op::AskTaken { .. } => FeatureLevel::PACKET_ID_QUERIES,
             Op::Boot(_)
             | Op::Tick
@@ -279,9 +279,9 @@ impl Op {
             | Op::Lead(_)
             | Op::GatewayLost(_)
             | Op::Touch { .. }
-            | Op::Hear { .. }
-            | Op::Unhear { .. }
-            | Op::Heard { .. }
+            | Op::SubscribeClean { .. }
+            | Op::UnsubscribeClean { .. }
+            | Op::CleanProgress { .. }
             | Op::StreamConfirmed { .. }
             | Op::Report(_) => FeatureLevel::FIRST,
         }
@@ -316,7 +316,7 @@ impl From<&Limits> for QueueLimits {
 /// A request to connect a client to its session (MQTT CONNECT). The client's gateway is the sender
 /// recorded in the log entry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Attach {
+pub struct AttachOp {
     /// The client identifier.
     pub client_id: ByteString,
     /// Whether an existing session is discarded. \[MQTT-3.1.2-4\]
@@ -326,25 +326,25 @@ pub struct Attach {
     /// The maximum number of unacknowledged messages in flight to the client.
     pub window: u16,
     /// The will message, if any.
-    pub will: Option<Will>,
+    pub will: Option<StoredWill>,
     /// The delivery state of the connection being taken over, as far as the proposer knows it.
     pub old: OldConnection,
     /// The condition on the session's latest connection that must hold for this connection to be
     /// accepted.
-    pub expected: Expected,
+    pub expected: AttachPrecondition,
 }
 
 /// The compare-and-set precondition for connecting a client to its session. It fails if another
 /// connection has been accepted in the meantime, possibly because this client gave up and connected
 /// elsewhere.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Expected {
+pub enum AttachPrecondition {
     /// No precondition. Used where attaches are always applied in the order in which the clients
     /// connected, as on a standalone node.
     Anything,
     /// The session's latest connection must have this session ID and epoch. `None` requires that no
     /// session exists.
-    Last(Option<Attachment>),
+    Last(Option<FencingToken>),
 }
 
 /// The delivery state of a connection that is being taken over.
@@ -357,16 +357,16 @@ pub enum OldConnection {
     Silent,
     /// Messages may have been sent. Holds the old connection's session and epoch, and the first
     /// unsent position of each shard's queue.
-    Sent(Attachment, SentUpto),
+    Sent(FencingToken, SendPositions),
 }
 
 /// The first unsent position of each shard's queue on a connection. Nothing was sent from shards
 /// that are not listed.
-pub type SentUpto = Vec<(ShardId, Position)>;
+pub type SendPositions = Vec<(ShardId, QueuePos)>;
 
 /// A will message with its delay and expiry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Will {
+pub struct StoredWill {
     /// The will delay interval, in seconds.
     pub delay_s: u32,
     /// The message expiry interval in seconds, counted from when the will is published.
@@ -377,16 +377,16 @@ pub struct Will {
 
 /// The end of a connection.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Detach {
+pub struct DetachOp {
     /// The session and the connection that ended.
-    pub session: Attachment,
+    pub session: FencingToken,
     /// A new session expiry, from DISCONNECT.
     pub expiry_s: Option<u32>,
     /// Whether the will is deleted without being sent: DISCONNECT with 0x00. \[MQTT-3.14.4-3\]
     pub discard_will: bool,
     /// For each shard's queue of the session, the first position that was not sent on this
     /// connection.
-    pub sent: SentUpto,
+    pub sent: SendPositions,
     /// The delay before the session expiry and the will delay start, in milliseconds. Nonzero only
     /// if the client may already be reconnecting, in which case it is the maximum time that the new
     /// connection may take to resume the session.
@@ -395,9 +395,9 @@ pub struct Detach {
 
 /// A published message, with its packet identifier if it is QoS 2 from a durable session.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Publish {
+pub struct PublishOp {
     /// The publisher's session and epoch.
-    pub session: Attachment,
+    pub session: FencingToken,
     /// The QoS 2 packet identifier to keep until PUBREL. If the session's home is another shard,
     /// the gateway has first sent [`Op::Touch`] there to record that this shard holds such
     /// identifiers.
@@ -443,7 +443,7 @@ impl DeliveryStep {
 
     /// The step for a message that cannot be sent to its client. A QoS 0 or 2 message that may have been
     /// sent must not go to another member of a shared subscription. \[MQTT-4.8.2-4\]
-    pub(crate) fn of_unsendable(queued: &Queued, reason: DropReason, maybe_sent: bool) -> Self {
+    pub(crate) fn of_unsendable(queued: &QueuedMessage, reason: DropReason, maybe_sent: bool) -> Self {
         match DeliveryStep::of_drop(queued.qos, maybe_sent) {
             DeliveryStep::Done if maybe_sent && queued.qos == QoS::AtMostOnce => DeliveryStep::Done,
             DeliveryStep::Done if reason == DropReason::NotAuthorized && queued.group.is_some() => {

@@ -1,12 +1,12 @@
 //! The shard's message store. Messages are reference-counted, and shared by all queues.
 //!
 //! A message is in one of three places:
-//! - *pinned* in memory, if a later entry may need its content: retained messages, those for hub queues,
-//!   and those for shared subscriptions without group queues;
+//! - *pinned* in memory, if a later entry may need its content: retained messages, those for clean-session
+//!   queues, and those for shared subscriptions without group queues;
 //! - *unsealed*, in memory, if it is among the newest for other subscriptions;
 //! - *sealed* in a [segment](super::backlog).
 
-use super::backlog::segments::Segments;
+use super::backlog::segments::BacklogSegments;
 use super::backlog::{StoredMessage, weight};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Offset, ShardId};
@@ -41,7 +41,7 @@ pub(super) struct MessageStore {
     #[serde(skip)]
     expiring: BTreeSet<(WallTime, Offset)>,
     #[serde(skip)]
-    pub(super) segments: Segments,
+    pub(super) segments: BacklogSegments,
 }
 
 impl MessageStore {
@@ -249,7 +249,7 @@ impl MessageStore {
     ) -> Option<()> {
         let policy = reader.value().await?;
         reader.each(|(offset, stored)| self.insert(offset, stored, false)).await?;
-        self.segments = Segments::read(shard, policy, level, reader).await?;
+        self.segments = BacklogSegments::read(shard, policy, level, reader).await?;
         let sealed = self.segments.by_last.iter().map(|(last, _)| last);
         let offsets = sealed.chain(self.unsealed.iter().map(|(offset, _)| offset));
         offsets.chain([&self.next]).is_sorted_by(|one, next| one < next).then_some(())

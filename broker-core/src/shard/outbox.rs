@@ -1,7 +1,7 @@
 //! Operations for other shards, with sequence numbers from 1, kept until the receiver confirms
 //! them.
 
-use super::peer::PeerOp;
+use super::cross_shard::CrossShardOp;
 use crate::base::ids::ShardId;
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// One outbox per receiving shard.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Outboxes {
+pub(super) struct ShardOutboxes {
     outboxes: BTreeMap<ShardId, ShardOutbox>,
     /// The sequence number of the last unconfirmed will, by client identifier and receiver. Derived
     /// from `outboxes`.
@@ -21,11 +21,11 @@ pub(super) struct Outboxes {
 struct ShardOutbox {
     /// The last confirmed sequence number.
     confirmed: u64,
-    ops: VecDeque<PeerOp>,
+    ops: VecDeque<CrossShardOp>,
 }
 
-impl Outboxes {
-    pub(super) fn push(&mut self, to: ShardId, op: PeerOp) {
+impl ShardOutboxes {
+    pub(super) fn push(&mut self, to: ShardId, op: CrossShardOp) {
         let outbox = self.outboxes.entry(to).or_default();
         if let Some(key) = will_key(to, &op) {
             self.wills.insert(key, outbox.confirmed + outbox.ops.len() as u64 + 1);
@@ -61,7 +61,7 @@ impl Outboxes {
     }
 
     /// The unconfirmed operations for shard `to`, starting at `sequence`.
-    pub(super) fn from(&self, to: ShardId, sequence: u64) -> impl Iterator<Item = (u64, &PeerOp)> {
+    pub(super) fn from(&self, to: ShardId, sequence: u64) -> impl Iterator<Item = (u64, &CrossShardOp)> {
         self.outboxes.get(&to).into_iter().flat_map(move |outbox| {
             let first = outbox.confirmed + 1;
             let skipped = usize::try_from(sequence.saturating_sub(first)).unwrap_or(usize::MAX);
@@ -97,15 +97,15 @@ impl Outboxes {
 
 /// The key (publisher's client identifier, destination shard) under which `op` is indexed, if it
 /// publishes a will.
-fn will_key(to: ShardId, op: &PeerOp) -> Option<(ByteString, ShardId)> {
+fn will_key(to: ShardId, op: &CrossShardOp) -> Option<(ByteString, ShardId)> {
     op.will().map(|(message, _)| (message.publisher.clone(), to))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Outboxes, PeerOp, ShardId};
+    use super::{CrossShardOp, ShardId, ShardOutboxes};
     use crate::base::format;
-    use crate::base::ids::Incarnation;
+    use crate::base::ids::SessionId;
     use crate::message::Message;
     use crate::shard::tests::message;
 
@@ -113,29 +113,30 @@ mod tests {
     fn the_last_will_of_a_client_is_indexed_until_it_is_confirmed() {
         let will = |publisher: &'static str| {
             let message = Message { publisher: publisher.into(), ..message() };
-            PeerOp::Publish { message: message.into(), expiry_s: None }
+            CrossShardOp::Publish { message: message.into(), expiry_s: None }
         };
-        let (mut outboxes, one, other) = (Outboxes::default(), ShardId(1), ShardId(2));
+        let (mut outboxes, one, other) = (ShardOutboxes::default(), ShardId(1), ShardId(2));
         for op in [will("a"), retire(7), will("a"), will("ab")] {
             outboxes.push(one, op);
         }
         outboxes.push(other, will("a"));
         outboxes.confirm(one, 2);
         assert_eq!(outboxes.wills_of(&"a".into()), [(one, 3), (other, 1)]);
-        let decoded: Outboxes = format::exactly(&format::encode(0, &outboxes)[1..]).expect("just encoded");
+        let decoded: ShardOutboxes =
+            format::exactly(&format::encode(0, &outboxes)[1..]).expect("just encoded");
         assert_eq!(decoded.indexed(), outboxes);
         outboxes.confirm(one, 3);
         assert_eq!(outboxes.wills_of(&"a".into()), [(other, 1)]);
         assert_eq!(outboxes.wills_of(&"ab".into()), [(one, 4)]);
     }
 
-    fn retire(session: u64) -> PeerOp {
-        PeerOp::Retire { incarnation: Incarnation(session) }
+    fn retire(session: u64) -> CrossShardOp {
+        CrossShardOp::Retire { session_id: SessionId(session) }
     }
 
     #[test]
     fn sequence_numbers_are_stable_across_confirmation() {
-        let (mut outboxes, to) = (Outboxes::default(), ShardId(3));
+        let (mut outboxes, to) = (ShardOutboxes::default(), ShardId(3));
         for session in 11..14 {
             outboxes.push(to, retire(session));
         }

@@ -4,7 +4,7 @@
 //! connections. So each `connected` is followed by one `disconnected` with the same `connected_at`, and a
 //! later connection of the client has a greater `connected_at`.
 
-use crate::base::ids::Incarnation;
+use crate::base::ids::SessionId;
 use crate::base::shared_map::SharedMap;
 use crate::codec::packet::QoS;
 use crate::message::Message;
@@ -51,19 +51,19 @@ impl ConnectionInfo {
 
 /// The connections whose `disconnected` event is still to be published.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Announcements {
+pub(super) struct PendingPresenceEvents {
     /// Each connection with its `connected_at`.
-    pub(super) open: SharedMap<Incarnation, (ConnectionInfo, u64)>,
+    pub(super) open: SharedMap<SessionId, (ConnectionInfo, u64)>,
     /// Exceeds the `connected_at` of every connection that has ended. It orders a client's connections within
     /// one millisecond and across a step of the clock, without any state for clients that have left.
     pub(super) connected_at_min: u64,
 }
 
-impl Announcements {
+impl PendingPresenceEvents {
     /// Records the connection of `session`, and returns its event.
     pub(super) fn on_connected(
         &mut self,
-        session: Incarnation,
+        session: SessionId,
         info: &ConnectionInfo,
         details: &str,
         now_ms: u64,
@@ -74,7 +74,7 @@ impl Announcements {
     }
 
     /// Returns the event for the end of the connection of `session`, if its start was announced.
-    pub(super) fn on_closed(&mut self, session: Incarnation, reason: &str, now_ms: u64) -> Option<Message> {
+    pub(super) fn on_closed(&mut self, session: SessionId, reason: &str, now_ms: u64) -> Option<Message> {
         let (info, connected_at) = self.open.remove(&session)?;
         self.connected_at_min = self.connected_at_min.max(connected_at.saturating_add(1));
         info.disconnected(reason, connected_at, now_ms)

@@ -1,7 +1,7 @@
 //! Publisher fencing: prevents messages from a client's earlier connection from being applied after
 //! those from its current one.
 
-use super::entry::Attachment;
+use super::entry::FencingToken;
 use crate::base::shared_map::SharedMap;
 use crate::base::shared_queue::SharedQueue;
 use crate::base::time::{Duration, WallTime};
@@ -24,7 +24,7 @@ pub(crate) struct PublisherFencing {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct LatestPublish {
-    session: Attachment,
+    session: FencingToken,
     at: WallTime,
 }
 
@@ -34,7 +34,7 @@ impl PublisherFencing {
     pub(crate) fn admit(
         &mut self,
         client_id: &ByteString,
-        session: Attachment,
+        session: FencingToken,
         now: WallTime,
         ttl: Duration,
     ) -> bool {
@@ -56,7 +56,7 @@ impl PublisherFencing {
     }
 
     /// The latest connection that was recorded for `client_id`.
-    pub(crate) fn latest(&self, client_id: &ByteString) -> Option<Attachment> {
+    pub(crate) fn latest(&self, client_id: &ByteString) -> Option<FencingToken> {
         self.last.get(client_id).map(|latest| latest.session)
     }
 
@@ -97,24 +97,26 @@ impl PublisherFencing {
 
 #[cfg(test)]
 mod tests {
-    use super::{Attachment, Duration, PublisherFencing, WallTime};
-    use crate::base::ids::{Epoch, Incarnation};
+    use super::{Duration, FencingToken, PublisherFencing, WallTime};
+    use crate::base::ids::{SessionEpoch, SessionId};
 
     #[test]
     fn older_connection_is_fenced_after_newer_one_publishes() {
-        let attachment =
-            |incarnation, epoch| Attachment { incarnation: Incarnation(incarnation), epoch: Epoch(epoch) };
+        let fencing_token = |session_id, epoch| FencingToken {
+            session_id: SessionId(session_id),
+            epoch: SessionEpoch(epoch),
+        };
         let (mut fencing, ttl) = (PublisherFencing::default(), Duration::from_secs(60));
         let at = |seconds| WallTime::default() + Duration::from_secs(seconds);
         let mut admit = |session, seconds| fencing.admit(&"a".into(), session, at(seconds), ttl);
-        assert!(admit(attachment(7, 1), 0));
-        assert!(admit(attachment(7, 3), 1));
-        assert!(!admit(attachment(7, 2), 2), "an older connection");
-        assert!(admit(attachment(8, 1), 50), "a later session");
-        assert!(!admit(attachment(7, 4), 105), "an older session");
-        assert!(admit(attachment(7, 4), 110), "the record of the newer session has expired");
+        assert!(admit(fencing_token(7, 1), 0));
+        assert!(admit(fencing_token(7, 3), 1));
+        assert!(!admit(fencing_token(7, 2), 2), "an older connection");
+        assert!(admit(fencing_token(8, 1), 50), "a later session");
+        assert!(!admit(fencing_token(7, 4), 105), "an older session");
+        assert!(admit(fencing_token(7, 4), 110), "the record of the newer session has expired");
         assert_eq!(fencing.last.len(), 1);
-        assert!(fencing.admit(&"b".into(), attachment(9, 1), at(300), ttl));
+        assert!(fencing.admit(&"b".into(), fencing_token(9, 1), at(300), ttl));
         assert_eq!((fencing.last.len(), fencing.expiry_queue.len()), (1, 1), "an idle publisher is evicted");
     }
 }

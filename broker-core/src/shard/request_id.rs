@@ -1,6 +1,6 @@
 //! Request identifiers: the sender of a request, its connection and its sequence number.
 
-use crate::base::ids::{Epoch, Incarnation, NodeId, ShardId};
+use crate::base::ids::{NodeId, SessionEpoch, SessionId, ShardId};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -13,7 +13,7 @@ pub struct GatewayId {
     /// The node.
     pub node: NodeId,
     /// The boot epoch, which increases with every process start.
-    pub life: u64,
+    pub boot_epoch: u64,
     /// A counter that the gateway increments whenever it must assume that the shard has discarded
     /// its state, for example after its lease expired.
     pub generation: u32,
@@ -29,7 +29,7 @@ impl GatewayId {
 
 impl fmt::Display for GatewayId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}.{}", self.node, self.life, self.generation)
+        write!(f, "{}.{}.{}", self.node, self.boot_epoch, self.generation)
     }
 }
 
@@ -73,7 +73,7 @@ impl fmt::Display for Producer {
 
 /// The position of a request in its producer's stream, used for ordering and deduplication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stamp {
+pub struct SequenceStamp {
     /// The sender.
     pub producer: Producer,
     /// The sequence number, starting at 1 and without gaps.
@@ -86,9 +86,9 @@ pub struct Stamp {
 /// Identifies one connection to a session, and acts as a fencing token: requests with a lower epoch
 /// than the session's are rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Attachment {
+pub struct FencingToken {
     /// The unique ID of the session.
-    pub incarnation: Incarnation,
+    pub session_id: SessionId,
     /// The connection's epoch, which increases each time a client connects to the session.
-    pub epoch: Epoch,
+    pub epoch: SessionEpoch,
 }

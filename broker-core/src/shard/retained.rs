@@ -5,21 +5,21 @@
 //! receives the messages in a snapshot. Federated nodes share no log, and use
 //! `architecture/federated/routes.rs` instead.
 
-use super::deadlines::{Deadlines, Timeout};
+use super::deadlines::{Deadlines, TimeoutAction};
 use super::entry::QueueLimits;
 use super::late_wills::RetainedWrites;
 use super::message_store::MessageStore;
-use super::queue::{Queue, Queued, Slot};
+use super::queue::{Queue, QueueSlot, QueuedMessage};
 use super::retained_cursors::RetainedSource;
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::Offset;
+use crate::base::incremental::{ITEM_WORK, StepBudget};
 use crate::base::shared_map::SharedMap;
-use crate::base::stepwise::{Budget, ITEM_WORK};
 use crate::base::time::{Duration, WallTime};
 use crate::codec::packet::QoS;
-use crate::membership::Placement;
+use crate::membership::ShardMap;
 use crate::message::Message;
-use crate::message::marks::Resent;
+use crate::message::marks::ResendReason;
 use crate::topic::{RetainedTopics, TopicFilter, TopicName};
 use crc32c::crc32c;
 use std::collections::BTreeSet;
@@ -49,7 +49,7 @@ impl RetainedMessages {
         writes: RetainedWrites,
         messages: &MessageStore,
         deadlines: &mut Deadlines,
-        budget: &Budget,
+        budget: &StepBudget,
     ) -> Option<Self> {
         let mut restored = RetainedMessages { writes, ..RetainedMessages::new() };
         for (topic, offset) in retained {
@@ -69,7 +69,7 @@ impl RetainedMessages {
     pub(super) fn source<'a>(
         &'a self,
         messages: &'a MessageStore,
-        placement: Placement,
+        placement: ShardMap,
     ) -> RetainedSource<'a> {
         RetainedSource { topics: &self.by_topic, messages, placement }
     }
@@ -113,7 +113,9 @@ impl RetainedMessages {
     ///
     /// MQTT does not mark copies, so `copy` may be a new message. Any other payload is therefore accepted.
     pub(super) fn is_outdated_echo(&self, copy: &Message, now: WallTime, messages: &MessageStore) -> bool {
-        let Some(Resent::Echo { unconfirmed_s }) = Resent::of(&copy.properties) else { return false };
+        let Some(ResendReason::Echo { unconfirmed_s }) = ResendReason::of(&copy.properties) else {
+            return false;
+        };
         let is_unconfirmed =
             |age: Duration| unconfirmed_s.is_none_or(|seconds| age <= Duration::from_secs(seconds.into()));
         let checksum = crc32c(&copy.payload);
@@ -204,7 +206,7 @@ impl RetainedMessages {
     pub(super) fn exclude_queued(offsets: &mut Vec<Offset>, queue: &Queue, messages: &MessageStore) {
         let mut missing: BTreeSet<Offset> = offsets.iter().copied().collect_btree();
         for (_, slot) in queue.scan(queue.base()) {
-            let Slot::Waiting(Queued { offset, retain: true, .. }) = slot else { continue };
+            let QueueSlot::Waiting(QueuedMessage { offset, retain: true, .. }) = slot else { continue };
             let previous = Offset(offset.0.saturating_sub(1));
             if !missing.remove(&offset)
                 && missing.contains(&previous)
@@ -280,7 +282,7 @@ impl RetainedMessages {
         deadlines: &mut Deadlines,
     ) {
         if self.by_topic.get(&message.topic) == Some(&offset) {
-            let timeout = || Timeout::Retained(message.topic.clone(), offset);
+            let timeout = || TimeoutAction::Retained(message.topic.clone(), offset);
             deadlines.cancel(message.expires_at, timeout);
             deadlines.schedule(expires_at, timeout);
         }
@@ -310,7 +312,7 @@ impl RetainedMessages {
     ) {
         let message = messages.get(offset);
         self.bytes += message.size();
-        deadlines.schedule(message.expires_at, || Timeout::Retained(topic.clone(), offset));
+        deadlines.schedule(message.expires_at, || TimeoutAction::Retained(topic.clone(), offset));
         self.by_topic.set(topic, offset);
     }
 
@@ -318,7 +320,7 @@ impl RetainedMessages {
         let Some(offset) = self.by_topic.remove(topic) else { return };
         let message = messages.get(offset);
         self.bytes -= message.size();
-        deadlines.cancel(message.expires_at, || Timeout::Retained(topic.clone(), offset));
+        deadlines.cancel(message.expires_at, || TimeoutAction::Retained(topic.clone(), offset));
         self.writes.stored_at.remove(&offset);
         self.replaced.remove(&offset);
         messages.release(offset);

@@ -13,9 +13,9 @@
 use super::message_store::MessageStore;
 use super::request_id::GatewayId;
 use super::session::Subscription;
-use crate::base::ids::{Incarnation, Offset, Position};
+use crate::base::ids::{Offset, QueuePos, SessionId};
 use crate::base::shared_map::SharedMap;
-use crate::membership::{FilterShards, Placement};
+use crate::membership::{FilterShards, ShardMap};
 use crate::topic::retained_topics::by_levels;
 use crate::topic::trie::SubscriptionTrie;
 use crate::topic::{RetainedTopics, TopicFilter, TopicName};
@@ -32,15 +32,15 @@ const BATCH_TOPICS: usize = 8 * BATCH_MESSAGES;
 
 /// The queue into which a cursor's messages go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Reader {
-    Session(Incarnation),
+pub(crate) enum CursorTarget {
+    Session(SessionId),
     /// One subscription of a clean session, by its gateway and tag.
     Clean(GatewayId, u64),
 }
 
 /// The remaining retained messages of one subscription.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct Cursor {
+struct RetainedCursor {
     /// Cursors are numbered from 1, in the order in which they were opened.
     number: u64,
     filter: TopicFilter,
@@ -52,7 +52,7 @@ struct Cursor {
     live_from: Offset,
 }
 
-impl Cursor {
+impl RetainedCursor {
     /// Whether the message at `offset` predates the subscription, and was not taken early.
     fn includes(&self, offset: Offset, taken_early: &SharedMap<Offset, u64>) -> bool {
         offset < self.live_from && taken_early.get(&offset).is_none_or(|last| *last < self.number)
@@ -65,11 +65,11 @@ impl Cursor {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct ReaderState {
+pub(super) struct TargetCursors {
     /// The open cursors, oldest first.
-    cursors: Vec<Cursor>,
+    cursors: Vec<RetainedCursor>,
     /// The position after the last retained message in a session's queue.
-    end: Position,
+    end: QueuePos,
 }
 
 /// A view of a shard's retained messages, from which batches are read.
@@ -77,7 +77,7 @@ pub(super) struct ReaderState {
 pub(crate) struct RetainedSource<'a> {
     pub(super) topics: &'a RetainedTopics<Offset>,
     pub(super) messages: &'a MessageStore,
-    pub(super) placement: Placement,
+    pub(super) placement: ShardMap,
 }
 
 impl RetainedSource<'_> {
@@ -122,19 +122,19 @@ impl RetainedSource<'_> {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct RetainedCursors {
     /// A session stays here after its last batch, until its gateway has sent that batch.
-    readers: SharedMap<Reader, ReaderState>,
+    readers: SharedMap<CursorTarget, TargetCursors>,
     /// For each message that was taken early, the newest cursor at that time. All cursors up to that one skip
     /// the message, so that one entry serves any number of subscribers.
     taken_early: SharedMap<Offset, u64>,
     /// The number of the newest cursor.
     opened: u64,
     /// An index of the cursors' filters.
-    routes: SubscriptionTrie<Reader, ()>,
+    routes: SubscriptionTrie<CursorTarget, ()>,
 }
 
 impl RetainedCursors {
     pub(super) fn from_parts(
-        readers: SharedMap<Reader, ReaderState>,
+        readers: SharedMap<CursorTarget, TargetCursors>,
         taken_early: SharedMap<Offset, u64>,
         opened: u64,
     ) -> Self {
@@ -148,7 +148,7 @@ impl RetainedCursors {
     }
 
     /// The fields, in snapshot order.
-    pub(super) fn parts(&self) -> (&SharedMap<Reader, ReaderState>, &SharedMap<Offset, u64>, u64) {
+    pub(super) fn parts(&self) -> (&SharedMap<CursorTarget, TargetCursors>, &SharedMap<Offset, u64>, u64) {
         (&self.readers, &self.taken_early, self.opened)
     }
 
@@ -157,21 +157,21 @@ impl RetainedCursors {
         self.routes.is_empty()
     }
 
-    pub(crate) fn has_cursor(&self, reader: Reader) -> bool {
+    pub(crate) fn has_cursor(&self, reader: CursorTarget) -> bool {
         self.readers.get(&reader).is_some_and(|state| !state.cursors.is_empty())
     }
 
-    pub(super) fn readers(&self) -> impl Iterator<Item = Reader> {
+    pub(super) fn readers(&self) -> impl Iterator<Item = CursorTarget> {
         self.readers.iter().map(|(reader, _)| *reader)
     }
 
     /// The position after the last retained message in the session's queue. `None` once all are sent.
-    pub(super) fn end(&self, session: Incarnation) -> Option<Position> {
-        self.readers.get(&Reader::Session(session)).map(|state| state.end)
+    pub(super) fn end(&self, session: SessionId) -> Option<QueuePos> {
+        self.readers.get(&CursorTarget::Session(session)).map(|state| state.end)
     }
 
-    pub(super) fn set_end(&mut self, session: Incarnation, end: Position) {
-        self.readers.get_or_insert_with(&Reader::Session(session), ReaderState::default).end = end;
+    pub(super) fn set_end(&mut self, session: SessionId, end: QueuePos) {
+        self.readers.get_or_insert_with(&CursorTarget::Session(session), TargetCursors::default).end = end;
     }
 
     /// Opens a cursor through the messages that `source` holds now.
@@ -180,7 +180,7 @@ impl RetainedCursors {
     /// topics are reached, and the newest, which covers those in between.
     pub(crate) fn open(
         &mut self,
-        reader: Reader,
+        reader: CursorTarget,
         filter: &TopicFilter,
         subscription: Option<Subscription>,
         source: RetainedSource<'_>,
@@ -188,22 +188,22 @@ impl RetainedCursors {
         marker!(RetainedCursorOpened);
         self.opened += 1;
         self.routes.insert(filter, reader, ());
-        let cursors = &mut self.readers.get_or_insert_with(&reader, ReaderState::default).cursors;
+        let cursors = &mut self.readers.get_or_insert_with(&reader, TargetCursors::default).cursors;
         let options = subscription.map(|it| it.options);
         let is_repeated =
-            |it: &Cursor| it.filter == *filter && it.subscription.map(|it| it.options) == options;
+            |it: &RetainedCursor| it.filter == *filter && it.subscription.map(|it| it.options) == options;
         if let Some(second) = (0..cursors.len()).filter(|index| is_repeated(&cursors[*index])).nth(1) {
             cursors.remove(second);
         }
         let (filter, live_from) = (filter.clone(), source.messages.parts().0);
-        cursors.push(Cursor { number: self.opened, filter, subscription, next: None, live_from });
+        cursors.push(RetainedCursor { number: self.opened, filter, subscription, next: None, live_from });
     }
 
     /// Takes a batch of at most `messages_max` messages from the reader's oldest cursor, and returns it with
     /// that cursor's subscription. The batch may be empty although more follow.
     pub(crate) fn next_batch(
         &mut self,
-        reader: Reader,
+        reader: CursorTarget,
         messages_max: usize,
         source: RetainedSource<'_>,
     ) -> (Vec<Offset>, Option<Subscription>) {
@@ -221,7 +221,11 @@ impl RetainedCursors {
     }
 
     /// The cursors for which the retained message of `topic`, stored at `offset`, is pending.
-    pub(crate) fn pending(&self, topic: &TopicName, offset: Offset) -> Vec<(Reader, Option<Subscription>)> {
+    pub(crate) fn pending(
+        &self,
+        topic: &TopicName,
+        offset: Offset,
+    ) -> Vec<(CursorTarget, Option<Subscription>)> {
         let (mut readers, mut pending) = (Vec::new(), Vec::new());
         self.routes.for_each_match(topic, |reader, ()| readers.push(*reader));
         readers.sort_unstable();
@@ -241,7 +245,7 @@ impl RetainedCursors {
         &mut self,
         topic: &TopicName,
         offset: Offset,
-    ) -> Vec<(Reader, Option<Subscription>)> {
+    ) -> Vec<(CursorTarget, Option<Subscription>)> {
         let pending = self.pending(topic, offset);
         if !pending.is_empty() {
             self.taken_early.insert(offset, self.opened);
@@ -255,25 +259,26 @@ impl RetainedCursors {
     }
 
     /// Closes the cursors of a subscription that has ended. \[MQTT-3.10.4-2\]
-    pub(super) fn unsubscribe(&mut self, session: Incarnation, filter: &TopicFilter) {
-        self.close(Reader::Session(session), &|cursor| cursor.filter == *filter);
+    pub(super) fn unsubscribe(&mut self, session: SessionId, filter: &TopicFilter) {
+        self.close(CursorTarget::Session(session), &|cursor| cursor.filter == *filter);
     }
 
-    pub(crate) fn remove(&mut self, reader: Reader) {
+    pub(crate) fn remove(&mut self, reader: CursorTarget) {
         self.close(reader, &|_| true);
         self.readers.remove(&reader);
     }
 
     /// Removes the readers of the gateway ID `lost` and of the earlier IDs of its node.
     pub(super) fn remove_gateway(&mut self, lost: GatewayId) {
-        let is_lost = |it: &Reader| matches!(it, Reader::Clean(gateway, _) if gateway.is_covered_by(lost));
+        let is_lost =
+            |it: &CursorTarget| matches!(it, CursorTarget::Clean(gateway, _) if gateway.is_covered_by(lost));
         for reader in self.readers().filter(is_lost).collect::<Vec<_>>() {
             self.remove(reader);
         }
     }
 
-    fn close(&mut self, reader: Reader, selects: &dyn Fn(&Cursor) -> bool) {
-        let Some(ReaderState { cursors, .. }) = self.readers.get_mut(&reader) else { return };
+    fn close(&mut self, reader: CursorTarget, selects: &dyn Fn(&RetainedCursor) -> bool) {
+        let Some(TargetCursors { cursors, .. }) = self.readers.get_mut(&reader) else { return };
         for closed in cursors.extract_if(.., |cursor| selects(cursor)).collect::<Vec<_>>() {
             if cursors.iter().all(|cursor| cursor.filter != closed.filter) {
                 self.routes.remove(&closed.filter, &reader);
@@ -288,8 +293,8 @@ impl RetainedCursors {
 #[cfg(test)]
 mod tests {
     use super::{
-        Cursor, GatewayId, Incarnation, Offset, Position, Reader, ReaderState, RetainedTopics, TopicFilter,
-        TopicName,
+        CursorTarget, GatewayId, Offset, QueuePos, RetainedCursor, RetainedTopics, SessionId, TargetCursors,
+        TopicFilter, TopicName,
     };
     use crate::base::format::tests::check_golden_nested;
 
@@ -303,15 +308,15 @@ mod tests {
 
     #[test]
     fn encoding_is_stable() {
-        let cursor = Cursor {
+        let cursor = RetainedCursor {
             number: 2,
             filter: filter("#"),
             subscription: None,
             next: Some(topic("a")),
             live_from: Offset(9),
         };
-        let readers = (Reader::Session(Incarnation(1)), Reader::Clean(GatewayId::default(), 7));
-        let state = ReaderState { cursors: vec![cursor], end: Position(3) };
+        let readers = (CursorTarget::Session(SessionId(1)), CursorTarget::Clean(GatewayId::default(), 7));
+        let state = TargetCursors { cursors: vec![cursor], end: QueuePos(3) };
         check_golden_nested("RetainedCursors", &[("state", (readers, state))]);
     }
 

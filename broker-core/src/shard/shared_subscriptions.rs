@@ -6,14 +6,14 @@ pub(super) mod peers;
 pub(super) mod queues;
 pub(super) mod window;
 
-use super::participant::{Participants, Recipient};
 use super::session::Subscription;
 use super::session::read_rules::ReadRules;
+use super::session_state::{Recipient, SessionShardStates};
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::Incarnation;
+use crate::base::ids::SessionId;
 use crate::base::shared_map::SharedMap;
 use crate::codec::packet::QoS;
-use crate::membership::Placement;
+use crate::membership::ShardMap;
 use crate::message::{Message, is_node};
 use crate::topic::trie::SubscriptionTrie;
 use crate::topic::{TopicFilter, TopicName};
@@ -25,7 +25,7 @@ use std::rc::Rc;
 /// A member of a shared subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct GroupMember {
-    pub(super) session: Incarnation,
+    pub(super) session: SessionId,
     pub(super) subscription: Subscription,
 }
 
@@ -37,7 +37,7 @@ pub(super) fn may_reassign(qos: QoS, maybe_sent: bool) -> bool {
 
 /// The members with the same share name and filter, and their round-robin cursor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Group {
+pub(super) struct SharedGroup {
     /// The sessions of peer nodes, followed by those of clients.
     members: Vec<GroupMember>,
     /// The number of peers in `members`.
@@ -51,8 +51,8 @@ const NODE_TURN: u64 = 1 << 32;
 
 /// All shared subscription groups of a shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Groups {
-    groups: SharedMap<TopicFilter, Group>,
+pub(super) struct SharedGroups {
+    groups: SharedMap<TopicFilter, SharedGroup>,
 }
 
 /// The shared subscriptions of a shard, and the read rules that restrict the choice of a member.
@@ -62,11 +62,11 @@ pub(super) struct Groups {
 /// and the message goes to another member.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct SharedSubscriptions {
-    groups: Groups,
+    groups: SharedGroups,
     /// The rules of the members and of the durable subscribers that may not read every topic.
-    read_rules: SharedMap<Incarnation, Rc<ReadRules>>,
+    read_rules: SharedMap<SessionId, Rc<ReadRules>>,
     /// The members whose sessions end with their connections, from feature level 7 on.
-    pub(super) clean_members: SharedMap<Incarnation, ()>,
+    pub(super) clean_members: SharedMap<SessionId, ()>,
     pub(super) queues: GroupQueues,
     /// Whether the shard has reached [`FeatureLevel::QOS0_FOR_ALL_QUEUES`].
     pub(super) queues_for_qos0_groups: bool,
@@ -75,11 +75,11 @@ pub(super) struct SharedSubscriptions {
     /// An index of the groups' filters.
     routes: SubscriptionTrie<TopicFilter, ()>,
     /// The shards that divide a member's [`window`]. `None` below feature level 5.
-    placement: Option<Placement>,
+    placement: Option<ShardMap>,
 }
 
 impl SharedSubscriptions {
-    pub(super) fn new(groups: Groups, read_rules: SharedMap<Incarnation, Rc<ReadRules>>) -> Self {
+    pub(super) fn new(groups: SharedGroups, read_rules: SharedMap<SessionId, Rc<ReadRules>>) -> Self {
         let mut routes = SubscriptionTrie::new();
         for filter in groups.filters() {
             routes.insert(filter, filter.clone(), ());
@@ -106,8 +106,8 @@ impl SharedSubscriptions {
     }
 
     /// Restores the number of peers in each group, which a snapshot omits.
-    pub(super) fn with_peers(mut self, participants: &Participants) -> Self {
-        let peers = participants.by_session().values().filter(|session| is_node(&session.client_id));
+    pub(super) fn with_peers(mut self, session_states: &SessionShardStates) -> Self {
+        let peers = session_states.by_session().values().filter(|session| is_node(&session.client_id));
         for filter in peers.flat_map(|peer| peer.routes.keys()) {
             if let Some(group) = self.groups.groups.get_mut(filter) {
                 group.peers = group.members.len().min(group.peers + 1);
@@ -116,11 +116,11 @@ impl SharedSubscriptions {
         self
     }
 
-    pub(super) fn groups(&self) -> &SharedMap<TopicFilter, Group> {
+    pub(super) fn groups(&self) -> &SharedMap<TopicFilter, SharedGroup> {
         &self.groups.groups
     }
 
-    pub(super) fn read_rules(&self) -> &SharedMap<Incarnation, Rc<ReadRules>> {
+    pub(super) fn read_rules(&self) -> &SharedMap<SessionId, Rc<ReadRules>> {
         &self.read_rules
     }
 
@@ -133,7 +133,7 @@ impl SharedSubscriptions {
         self.queues.is_enabled
     }
 
-    /// Whether the [`Dispatcher`](dispatch::Dispatcher) chooses the members for `message`.
+    /// Whether the [`GroupDispatcher`](dispatch::GroupDispatcher) chooses the members for `message`.
     pub(super) fn queues_for(&self, message: &Message) -> bool {
         self.has_queues() && message.is_queueable() && !self.is_empty()
     }
@@ -141,7 +141,7 @@ impl SharedSubscriptions {
     /// Whether the queue of `group` serves members with QoS 0, because it has no others. Beside a member that
     /// acknowledges its messages, they get only new ones, so that they cannot lose its backlog.
     pub(super) fn is_qos0_group(&self, group: &TopicFilter) -> bool {
-        let has_only_qos0 = |group: &Group| !group.clients().iter().any(GroupMember::queues);
+        let has_only_qos0 = |group: &SharedGroup| !group.clients().iter().any(GroupMember::queues);
         self.queues_for_qos0_groups && self.groups.groups.get(group).is_some_and(has_only_qos0)
     }
 
@@ -185,21 +185,21 @@ impl SharedSubscriptions {
         }
     }
 
-    pub(super) fn unsubscribe(&mut self, filter: &TopicFilter, session: Incarnation) {
+    pub(super) fn unsubscribe(&mut self, filter: &TopicFilter, session: SessionId) {
         if self.groups.leave(filter, session) {
             self.routes.remove(filter, filter);
         }
     }
 
     /// Replaces or removes this shard's copy of a session's rules.
-    pub(super) fn set_read_rules(&mut self, session: Incarnation, rules: Option<&Rc<ReadRules>>) {
+    pub(super) fn set_read_rules(&mut self, session: SessionId, rules: Option<&Rc<ReadRules>>) {
         match rules {
             Some(rules) => drop(self.read_rules.insert(session, rules.clone())),
             None => drop(self.read_rules.remove(&session)),
         }
     }
 
-    pub(super) fn may_read(&self, session: Incarnation, topic: &TopicName) -> bool {
+    pub(super) fn may_read(&self, session: SessionId, topic: &TopicName) -> bool {
         self.read_rules.get(&session).is_none_or(|rules| rules.allow(topic))
     }
 
@@ -210,10 +210,10 @@ impl SharedSubscriptions {
         &mut self,
         group: &TopicFilter,
         topic: &TopicName,
-        participants: &Participants,
+        session_states: &SessionShardStates,
     ) -> Option<GroupMember> {
-        self.pick_reader(group, topic, None, participants)
-            .or_else(|| self.groups.pick(group, |_| true, |session| participants.is_connected(session)))
+        self.pick_reader(group, topic, None, session_states)
+            .or_else(|| self.groups.pick(group, |_| true, |session| session_states.is_connected(session)))
     }
 
     /// Chooses a member of the shared subscription `group` that is authorized to read `topic`.
@@ -222,35 +222,35 @@ impl SharedSubscriptions {
         &mut self,
         group: &TopicFilter,
         topic: &TopicName,
-        except: Option<Incarnation>,
-        participants: &Participants,
+        except: Option<SessionId>,
+        session_states: &SessionShardStates,
     ) -> Option<GroupMember> {
         let rules = &self.read_rules;
         let eligible =
             |session| Some(session) != except && rules.get(&session).is_none_or(|rules| rules.allow(topic));
-        self.groups.pick(group, eligible, |session| participants.is_connected(session))
+        self.groups.pick(group, eligible, |session| session_states.is_connected(session))
     }
 
     /// Like [`SharedSubscriptions::pick_member`], for a message that is not logged.
-    fn pick_volatile(
+    fn pick_qos0(
         &self,
         group: &TopicFilter,
         topic: &TopicName,
         rotation: u64,
-        participants: &Participants,
+        session_states: &SessionShardStates,
     ) -> Option<GroupMember> {
         let may_read = |session| self.may_read(session, topic);
-        let connected = |session| participants.is_connected(session);
+        let connected = |session| session_states.is_connected(session);
         let reader =
-            self.groups.pick_volatile(group, rotation, |session| connected(session) && may_read(session));
-        reader.or_else(|| self.groups.pick_volatile(group, rotation, connected))
+            self.groups.pick_qos0(group, rotation, |session| connected(session) && may_read(session));
+        reader.or_else(|| self.groups.pick_qos0(group, rotation, connected))
     }
 
-    /// Asserts that the groups and their routes agree with the participants' subscriptions.
-    pub(super) fn check(&self, participants: &Participants) {
+    /// Asserts that the groups and their routes agree with the session states' subscriptions.
+    pub(super) fn check(&self, session_states: &SessionShardStates) {
         let mut members = BTreeSet::new();
-        for (session, participant) in participants.by_session() {
-            for filter in participant.routes.keys().filter(|filter| filter.share().is_some()) {
+        for (session, session_state) in session_states.by_session() {
+            for filter in session_state.routes.keys().filter(|filter| filter.share().is_some()) {
                 members.insert((filter.clone(), *session));
                 assert!(self.routes.get(filter, filter).is_some(), "{filter} has no route");
             }
@@ -258,7 +258,7 @@ impl SharedSubscriptions {
         assert_eq!(self.groups.members(), members, "members of shared subscriptions");
         assert_eq!(self.routes.len(), self.groups.filters().count(), "routes of shared subscriptions");
         let has_sessions =
-            self.clean_members.iter().all(|(session, ())| participants.get(*session).is_some());
+            self.clean_members.iter().all(|(session, ())| session_states.get(*session).is_some());
         assert!(has_sessions, "the mark of a clean member outlived its session");
     }
 }
@@ -276,9 +276,9 @@ impl GroupMember {
     }
 }
 
-impl Group {
+impl SharedGroup {
     /// The sessions of the members that are clients.
-    pub(super) fn sessions(&self) -> impl Iterator<Item = Incarnation> {
+    pub(super) fn sessions(&self) -> impl Iterator<Item = SessionId> {
         self.clients().iter().map(|member| member.session)
     }
 
@@ -286,11 +286,11 @@ impl Group {
         &self.members[self.peers..]
     }
 
-    /// The index of the client that [`Groups::pick`] would choose.
+    /// The index of the client that [`SharedGroups::pick`] would choose.
     fn next_client(
         &self,
-        eligible: impl Fn(Incarnation) -> bool,
-        connected: impl Fn(Incarnation) -> bool,
+        eligible: impl Fn(SessionId) -> bool,
+        connected: impl Fn(SessionId) -> bool,
     ) -> Option<usize> {
         let clients = self.clients();
         let in_rotation = || self.rotation().filter(|&index| eligible(clients[index].session));
@@ -321,14 +321,14 @@ impl Group {
     }
 }
 
-impl Groups {
+impl SharedGroups {
     /// The filters of all groups.
     fn filters(&self) -> impl Iterator<Item = &TopicFilter> {
         self.groups.iter().map(|(filter, _)| filter)
     }
 
     /// The members of all groups.
-    fn members(&self) -> BTreeSet<(TopicFilter, Incarnation)> {
+    fn members(&self) -> BTreeSet<(TopicFilter, SessionId)> {
         let groups = self.groups.iter();
         groups
             .flat_map(|(filter, group)| group.members.iter().map(|member| (filter.clone(), member.session)))
@@ -338,7 +338,7 @@ impl Groups {
     /// Adds a session that is not a member yet. True if the group is new.
     fn join(&mut self, filter: &TopicFilter, member: GroupMember) -> bool {
         let new = !self.groups.contains_key(filter);
-        self.groups.get_or_insert_with(filter, Group::default).members.push(member);
+        self.groups.get_or_insert_with(filter, SharedGroup::default).members.push(member);
         new
     }
 
@@ -351,7 +351,7 @@ impl Groups {
     }
 
     /// Removes a member. True if the group became empty and was removed.
-    fn leave(&mut self, filter: &TopicFilter, session: Incarnation) -> bool {
+    fn leave(&mut self, filter: &TopicFilter, session: SessionId) -> bool {
         let Some(group) = self.groups.get_mut(filter) else { return false };
         group.peers -= usize::from(group.members[..group.peers].iter().any(|peer| peer.session == session));
         group.members.retain(|member| member.session != session);
@@ -368,8 +368,8 @@ impl Groups {
     fn pick(
         &mut self,
         filter: &TopicFilter,
-        eligible: impl Fn(Incarnation) -> bool,
-        connected: impl Fn(Incarnation) -> bool,
+        eligible: impl Fn(SessionId) -> bool,
+        connected: impl Fn(SessionId) -> bool,
     ) -> Option<GroupMember> {
         let group = self.groups.get_mut(filter)?;
         let chosen = group.next_client(eligible, connected)?;
@@ -379,11 +379,11 @@ impl Groups {
     /// Chooses the shared subscription member for a message that bypasses the log: the member at index
     /// `rotation`, wrapping around. If that member is disconnected, scans the group and picks among the
     /// connected members in rotation. Does not advance the replicated round-robin cursor.
-    fn pick_volatile(
+    fn pick_qos0(
         &self,
         filter: &TopicFilter,
         rotation: u64,
-        connected: impl Fn(Incarnation) -> bool,
+        connected: impl Fn(SessionId) -> bool,
     ) -> Option<GroupMember> {
         let members = self.groups.get(filter)?.clients();
         let (round, index) = (rotation.checked_div(members.len() as u64)?, rotation % members.len() as u64);
@@ -403,7 +403,7 @@ impl Groups {
 
 #[cfg(test)]
 mod tests {
-    use super::{GroupMember, Groups, Incarnation, Subscription, TopicFilter};
+    use super::{GroupMember, SessionId, SharedGroups, Subscription, TopicFilter};
     use crate::codec::packet::{QoS, SubscriptionOptions};
     use bytestring::ByteString;
 
@@ -412,31 +412,31 @@ mod tests {
         let qos = if session == 3 { QoS::AtMostOnce } else { QoS::AtLeastOnce };
         let subscription =
             Subscription { options: SubscriptionOptions { qos, ..SubscriptionOptions::default() }, id: None };
-        GroupMember { session: Incarnation(session), subscription }
+        GroupMember { session: SessionId(session), subscription }
     }
 
     #[test]
     fn unlogged_messages_are_spread_evenly_and_scan_only_for_a_disconnected_member() {
         let filter = TopicFilter::parse(&ByteString::from("$share/g/a")).expect("valid");
-        let mut groups = Groups::default();
+        let mut groups = SharedGroups::default();
         (0..5).for_each(|session| assert_eq!(groups.join(&filter, member(session)), session == 0));
         let mut shares = [0; 5];
         for rotation in 0..30 {
-            let picked = groups.pick_volatile(&filter, rotation, |session| session.0 >= 2);
+            let picked = groups.pick_qos0(&filter, rotation, |session| session.0 >= 2);
             shares[picked.expect("three are connected").session.0 as usize] += 1;
         }
         assert_eq!(shares, [0, 0, 10, 10, 10]);
         let lookups = std::cell::Cell::new(0);
         let connected = |_| lookups.replace(lookups.get() + 1) < 100;
-        assert_eq!(groups.pick_volatile(&filter, 8, connected), Some(member(3)));
+        assert_eq!(groups.pick_qos0(&filter, 8, connected), Some(member(3)));
         assert_eq!(lookups.get(), 1);
-        assert_eq!(groups.pick_volatile(&filter, 8, |_| false), None);
+        assert_eq!(groups.pick_qos0(&filter, 8, |_| false), None);
     }
 
     #[test]
     fn round_robin_skips_disconnected_members() {
         let filter = TopicFilter::parse(&ByteString::from("$share/g/a")).expect("valid");
-        let mut groups = Groups::default();
+        let mut groups = SharedGroups::default();
         assert!(groups.join(&filter, member(1)));
         assert!(!groups.join(&filter, member(2)));
         groups.join(&filter, member(3));
@@ -448,8 +448,8 @@ mod tests {
         assert_eq!(picks(2), [1, 3, 1]);
         let mut waits = || groups.pick(&filter, |_| true, |_| false).map(|m| m.session.0);
         assert_eq!([waits(), waits(), waits()], [Some(2), Some(1), Some(2)]);
-        assert!(!groups.leave(&filter, Incarnation(1)));
-        assert!(!groups.leave(&filter, Incarnation(2)));
-        assert!(groups.leave(&filter, Incarnation(3)));
+        assert!(!groups.leave(&filter, SessionId(1)));
+        assert!(!groups.leave(&filter, SessionId(2)));
+        assert!(groups.leave(&filter, SessionId(3)));
     }
 }

@@ -1,6 +1,6 @@
-//! The log operation that [suspends](super::participant::suspension) and resumes deliveries.
+//! The log operation that [suspends](super::session_state::suspension) and resumes deliveries.
 
-use super::request_id::Attachment;
+use super::request_id::FencingToken;
 use crate::base::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -13,5 +13,5 @@ pub struct SuspensionOp {
     /// Nodes, each with the lowest boot epoch whose gateways are not suspected from now on.
     pub(crate) alive_from: Vec<(NodeId, u64)>,
     /// The suspended connections whose gateway still reads their queue.
-    pub(crate) resumed: Vec<Attachment>,
+    pub(crate) resumed: Vec<FencingToken>,
 }

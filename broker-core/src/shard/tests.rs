@@ -1,57 +1,58 @@
 use super::admin::AdminOp;
 use super::admin::tests::settings_change;
 use super::connection_op::ConnectionOp;
+use super::cross_shard::CrossShardOp;
 use super::downtime::DowntimeOp;
 use super::late_wills::{RetainedWrites, WillOp, WillTimes};
-use super::participant::locks::Lock;
-use super::participant::recordings::UnreportedGap;
-use super::participant::suspension::Suspensions;
-use super::peer::PeerOp;
 use super::presence::ConnectionInfo;
-use super::queue::{Queued, Slot};
+use super::queue::{QueueSlot, QueuedMessage};
 use super::retained_op::RetainedOp;
 use super::session::Subscription;
 use super::session::migration::MigrationChunk;
+use super::session_state::locks::BacklogLock;
+use super::session_state::recordings::UnreportedGap;
+use super::session_state::suspension::DeliverySuspensions;
 use super::snapshot::{
     self, BaseSnapshot, SnapshotExtension, WITH_ADMIN, WITH_READ_RULES, WITH_UNLOGGED_IDS,
 };
-use super::stuck::StuckRecord;
+use super::stuck_messages::StuckMessageRecord;
 use super::suspension_op::{SuspensionOp, UNREACHABLE};
 use super::{
-    Attach, Attachment, CachedResponse, Claim, DeliveryStep, Entry, Expected, GatewayId, OldConnection, Op,
-    Owner, Producer, Publish, QueueLimits, ReadRules, ShardState, Stamp, UnloggedPublishId, Verdict,
+    ApplyResult, AttachOp, AttachPrecondition, CachedResponse, DeliveryStep, FencingToken, GatewayId,
+    OldConnection, Op, Owner, OwnerClaim, Producer, PublishOp, QueueLimits, ReadRules, SequenceStamp,
+    ShardEntry, ShardState, UnloggedPublishId,
 };
-use crate::auth::{Action, Permissions, Rule};
+use crate::auth::{AclEntry, Action, Permissions};
 use crate::base::backlog_policy::Overflow;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format::{
     self,
     tests::{check_golden_nested, hold},
 };
-use crate::base::ids::{Epoch, Incarnation, NodeId, Offset, PacketId, Position};
-use crate::base::stepwise::Stepwise;
+use crate::base::ids::{NodeId, Offset, PacketId, QueuePos, SessionEpoch, SessionId};
+use crate::base::incremental::IncrementalTask;
 use crate::base::time::{ClockOffset, Duration, WallTime};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{PayloadFormat, PublishProperties, QoS, RetainHandling, SubscriptionOptions};
-use crate::membership::Placement;
+use crate::membership::ShardMap;
 use crate::message::Message;
-use crate::message::recording::Gap;
+use crate::message::recording::RecordingGap;
 use crate::topic::{TopicFilter, TopicName};
 use std::fmt;
 use std::rc::Rc;
 
 /// An `AttachAs` operation, which requires feature level [`FeatureLevel::OWNED_SESSIONS`].
 pub(crate) fn attach_as(user: &'static str) -> Op {
-    let attach = Attach {
+    let attach = AttachOp {
         client_id: "sensor 1".into(),
         clean_start: false,
         expiry_s: 300,
         window: 16,
         will: None,
         old: OldConnection::Unknown,
-        expected: Expected::Anything,
+        expected: AttachPrecondition::Anything,
     };
-    let claim = Claim { user: Owner::User(user.into()), takes_anonymous: true };
+    let claim = OwnerClaim { user: Owner::User(user.into()), takes_anonymous: true };
     Op::AttachAs { claim, attach: Box::new(attach) }
 }
 
@@ -69,7 +70,7 @@ pub(super) fn message() -> Message {
 
 /// A migrating session with two queue slots: a sent message and a pending PUBREL.
 fn migration_chunk() -> MigrationChunk {
-    let queued = Queued {
+    let queued = QueuedMessage {
         offset: Offset(0),
         qos: QoS::ExactlyOnce,
         retain: false,
@@ -78,9 +79,9 @@ fn migration_chunk() -> MigrationChunk {
     };
     let subscription = Subscription { options: SubscriptionOptions::default(), id: Some(3) };
     MigrationChunk {
-        base: Position(300),
-        sent: Position(302),
-        slots: vec![Slot::Waiting(queued), Slot::Received],
+        base: QueuePos(300),
+        sent: QueuePos(302),
+        slots: vec![QueueSlot::Waiting(queued), QueueSlot::Received],
         messages: vec![message().into()],
         inbound: PacketId::new(7).into_iter().collect(),
         subscriptions: vec![(TopicFilter::parse(&"t".into()).expect("valid"), subscription)],
@@ -88,16 +89,16 @@ fn migration_chunk() -> MigrationChunk {
 }
 
 /// A publish that may already have been delivered once without a log entry.
-fn publish_again(session: Attachment) -> Op {
-    let gateway = GatewayId { node: NodeId(2), life: 300, generation: 2 };
-    let publish = Publish { session, inbound: None, message: message().into() };
-    Op::PublishAgain { publish, passage: UnloggedPublishId { gateway, number: 300 } }
+fn publish_again(session: FencingToken) -> Op {
+    let gateway = GatewayId { node: NodeId(2), boot_epoch: 300, generation: 2 };
+    let publish = PublishOp { session, inbound: None, message: message().into() };
+    Op::RetryUnlogged { publish, unlogged_id: UnloggedPublishId { gateway, number: 300 } }
 }
 
 /// Rules that deny one topic.
 pub(super) fn read_rules() -> Option<Rc<ReadRules>> {
     let filter = TopicFilter::parse(&"t".into()).expect("valid");
-    let rules = vec![Rule { allow: false, action: Action::Subscribe, filter }];
+    let rules = vec![AclEntry { allow: false, action: Action::Subscribe, filter }];
     ReadRules::of(&Permissions { rules, otherwise: true })
 }
 
@@ -112,7 +113,10 @@ fn a_migration_extends_the_expiry_of_a_leftover_session() {
     for (seconds, op) in
         [(0, Op::Level(FeatureLevel::THIRD)), (0, adopt(migration_chunk())), (200, adopt(migration_chunk()))]
     {
-        state.apply(&Entry { at: WallTime::from_millis(seconds * 1_000), stamp: None, op }, &mut Vec::new());
+        state.apply(
+            &ShardEntry { at: WallTime::from_millis(seconds * 1_000), stamp: None, op },
+            &mut Vec::new(),
+        );
     }
     state.check();
     let session = state.session_of("sensor 1").expect("the import creates the session");
@@ -122,27 +126,28 @@ fn a_migration_extends_the_expiry_of_a_leftover_session() {
 #[test]
 fn migrated_queue_keeps_its_positions() {
     let mut state = ShardState::standalone();
-    let mut apply = |op| state.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
+    let mut apply =
+        |op| state.apply(&ShardEntry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
     let next = |base: u64, sent: u64| MigrationChunk {
-        base: Position(base),
-        sent: Position(sent),
+        base: QueuePos(base),
+        sent: QueuePos(sent),
         ..migration_chunk()
     };
-    assert_eq!(apply(adopt(next(300, 302))), Verdict::Applied);
-    assert_eq!(apply(adopt(next(302, 303))), Verdict::Applied);
+    assert_eq!(apply(adopt(next(300, 302))), ApplyResult::Applied);
+    assert_eq!(apply(adopt(next(302, 303))), ApplyResult::Applied);
     let elsewhere = next(900, 901);
-    assert_eq!(apply(adopt(elsewhere)), Verdict::Applied, "from a third node");
+    assert_eq!(apply(adopt(elsewhere)), ApplyResult::Applied, "from a third node");
     state.check();
     let session = state.session_of("sensor 1").expect("the import creates the session");
     assert_eq!((session.expiry_s, session.gateway), (300, None));
-    assert_eq!(state.owner(session.incarnation), Some(&Owner::User("alice".into())));
-    let participant = state.participant(session.incarnation).expect("the session is a participant");
+    assert_eq!(state.owner(session.session_id), Some(&Owner::User("alice".into())));
+    let session_state = state.session_state(session.session_id).expect("the session is a participant");
     assert_eq!(
-        (participant.queue.base(), participant.queue.sent(), participant.queue.tail()),
-        (Position(300), Position(303), Position(305))
+        (session_state.queue.base(), session_state.queue.sent(), session_state.queue.tail()),
+        (QueuePos(300), QueuePos(303), QueuePos(305))
     );
     assert_eq!(
-        (participant.queue.backlog(), participant.inbound.len(), participant.routes.len()),
+        (session_state.queue.backlog(), session_state.inbound.len(), session_state.routes.len()),
         ((3, 9), 1, 1)
     );
 }
@@ -157,7 +162,7 @@ fn migrated_session_keeps_its_subscriptions_beyond_the_limit_from_level_3() {
         chunk.subscriptions.extend(filters.map(|filter| (filter, subscription)));
         let limits = crate::base::limits::Limits { subscriptions_max: 1, ..Default::default() };
         for op in [Op::Boot(QueueLimits::from(&limits)), Op::Level(level), adopt(chunk)] {
-            state.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
+            state.apply(&ShardEntry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
         }
         state.check();
         let session = state.session_of("sensor 1").expect("the import creates the session");
@@ -172,7 +177,7 @@ fn op_and_verdict_encodings_are_stable() {
     check_golden_nested::<RetainHandling>("RetainHandling", &[]);
     check_golden_nested::<PayloadFormat>("PayloadFormat", &[]);
     check_golden_nested::<Message>("Message", &[]);
-    let session = Attachment { incarnation: Incarnation(300), epoch: Epoch(2) };
+    let session = FencingToken { session_id: SessionId(300), epoch: SessionEpoch(2) };
     let clock = ClockOffset::between(WallTime::from_millis(100), WallTime::from_millis(1_000));
     let new = [
         ("Level", Op::Level(FeatureLevel::OWNED_SESSIONS)),
@@ -183,16 +188,16 @@ fn op_and_verdict_encodings_are_stable() {
         ("PublishAgain", publish_again(session)),
         ("AskTaken", Op::AskTaken { session, id: PacketId::new(7).expect("not zero") }),
         ("SetReadRules", Op::SetReadRules { session, rules: read_rules(), is_joining: true }),
-        ("Declined", Op::Progress { session, steps: vec![(Position(7), DeliveryStep::Declined)] }),
-        ("Locked", Op::Progress { session, steps: vec![(Position(7), DeliveryStep::Locked)] }),
+        ("Declined", Op::Progress { session, steps: vec![(QueuePos(7), DeliveryStep::Declined)] }),
+        ("Locked", Op::Progress { session, steps: vec![(QueuePos(7), DeliveryStep::Locked)] }),
         (
             "Unlock",
             Op::Progress {
                 session,
-                steps: vec![(Position(7), DeliveryStep::Requeue), (Position(300), DeliveryStep::Unlock)],
+                steps: vec![(QueuePos(7), DeliveryStep::Requeue), (QueuePos(300), DeliveryStep::Unlock)],
             },
         ),
-        ("ProgressBatch", Op::ProgressBatch(vec![(session, vec![(Position(7), DeliveryStep::Done)])])),
+        ("ProgressBatch", Op::ProgressBatch(vec![(session, vec![(QueuePos(7), DeliveryStep::Done)])])),
     ];
     check_golden_nested("Op", &new);
     let at = WallTime::from_millis(300);
@@ -205,43 +210,46 @@ fn op_and_verdict_encodings_are_stable() {
     check_golden_nested("DowntimeOp", &[("Resume", resume), ("Correct", correct)]);
     check_golden_nested("Op", &[("Downtime", Op::Downtime(correct))]);
     let retained = [
-        ("FetchRetained", RetainedOp::Fetch { session, sent: Position(7) }),
+        ("FetchRetained", RetainedOp::Fetch { session, sent: QueuePos(7) }),
         ("FetchCleanRetained", RetainedOp::FetchClean { tag: 7 }),
         ("CloseCleanRetained", RetainedOp::CloseClean { tag: 7 }),
     ];
     check_golden_nested("Op", &retained.map(|(name, op)| (name, Op::Retained(op))));
-    let mut suspensions = Suspensions::default();
+    let mut suspensions = DeliverySuspensions::default();
     suspensions.alive_from.insert(NodeId(2), 3);
-    suspensions.pushed_end.insert(session.incarnation, Position(7));
+    suspensions.pushed_end.insert(session.session_id, QueuePos(7));
     check_golden_nested("Suspensions", &[("state", suspensions)]);
-    check_golden_nested("Lock", &[("state", Lock { earlier: read_rules(), until: Position(300) })]);
+    check_golden_nested("Lock", &[("state", BacklogLock { earlier: read_rules(), until: QueuePos(300) })]);
     let mut times = WillTimes::default();
-    times.on_closed(session.incarnation, at, true);
+    times.on_closed(session.session_id, at, true);
     times.on_alive(GatewayId::default(), at);
     let mut writes = RetainedWrites::default();
     writes.on_deleted(&message(), at);
     writes.stored_at.insert(Offset(7), at);
     check_golden_nested("LateWills", &[("state", (times.clone(), writes))]);
-    let due = times.take_due(session.incarnation, Duration::ZERO, at + Duration::from_secs(1));
-    let will =
-        PeerOp::PublishDue { message: message().into(), expiry_s: None, due: due.expect("closed above") };
+    let due = times.take_due(session.session_id, Duration::ZERO, at + Duration::from_secs(1));
+    let will = CrossShardOp::PublishDue {
+        message: message().into(),
+        expiry_s: None,
+        due: due.expect("closed above"),
+    };
     check_golden_nested("PeerOp", &[("PublishDue", will)]);
     check_golden_nested(
         "PeerOp",
-        &[("ReadRules", PeerOp::ReadRules { incarnation: session.incarnation, rules: read_rules() })],
+        &[("ReadRules", CrossShardOp::ReadRules { session_id: session.session_id, rules: read_rules() })],
     );
-    check_golden_nested("Verdict", &[("NotOwner", Verdict::NotOwner { owner: Owner::Anonymous })]);
+    check_golden_nested("Verdict", &[("NotOwner", ApplyResult::NotOwner { owner: Owner::Anonymous })]);
     check_golden_nested(
         "Verdict",
-        &[("QueueFull", Verdict::QueueFull), ("PartlyFenced", Verdict::PartlyFenced(vec![session]))],
+        &[("QueueFull", ApplyResult::QueueFull), ("PartlyFenced", ApplyResult::PartlyFenced(vec![session]))],
     );
-    check_golden_nested("Verdict", &[("BehindRefusal", Verdict::BehindRefusal)]);
+    check_golden_nested("Verdict", &[("BehindRefusal", ApplyResult::BehindRefusal)]);
     check_golden_nested(
         "PeerOp",
-        &[("CleanMember", PeerOp::CleanMember { incarnation: session.incarnation })],
+        &[("CleanMember", CrossShardOp::CleanMember { session_id: session.session_id })],
     );
     check_golden_nested("Overflow", &[("RefuseIfAllFull", Overflow::RefuseIfAllFull)]);
-    check_golden_nested::<Slot>("Slot", &[]);
+    check_golden_nested::<QueueSlot>("Slot", &[]);
     check_golden_nested::<CachedResponse>("Answered", &[]);
 }
 
@@ -258,8 +266,8 @@ impl fmt::Debug for SnapshotState {
 fn snapshot_round_trips_at_every_feature_level() {
     let read = |chunks: &[bytes::Bytes]| {
         let (base, extension) =
-            Stepwise::new(|budget| snapshot::decode(chunks.to_vec(), budget)).finish().ok()?;
-        let state = ShardState::restore(chunks, Placement::new(base.shards)).ok()?;
+            IncrementalTask::new(|budget| snapshot::decode(chunks.to_vec(), budget)).finish().ok()?;
+        let state = ShardState::restore(chunks, ShardMap::new(base.shards)).ok()?;
         state.check();
         let written = match (chunks[0][0], extension.level) {
             (version, FeatureLevel::FIRST) => format::encode(version, &base),
@@ -281,23 +289,30 @@ fn snapshot_round_trips_at_every_feature_level() {
     };
     let at = WallTime::from_millis(1_797_000_000_000);
     let mut state = ShardState::standalone();
-    let gateway = GatewayId { node: NodeId(1), life: 1, generation: 0 };
+    let gateway = GatewayId { node: NodeId(1), boot_epoch: 1, generation: 0 };
     let mut sequence = 0;
     let mut apply = |op| {
         sequence += 1;
-        let stamp = Stamp { producer: Producer::Gateway(gateway), sequence, answered: 1 };
-        state.apply(&Entry { at, stamp: Some(stamp), op }, &mut Vec::new())
+        let stamp = SequenceStamp { producer: Producer::Gateway(gateway), sequence, answered: 1 };
+        state.apply(&ShardEntry { at, stamp: Some(stamp), op }, &mut Vec::new())
     };
-    let Verdict::Attached { session, .. } = apply(attach_as("alice")) else {
+    let ApplyResult::Attached { session, .. } = apply(attach_as("alice")) else {
         panic!("the first attach must succeed")
     };
-    apply(Op::Hear { filter: TopicFilter::parse(&"t".into()).expect("valid"), retained: false, tag: 1 });
-    assert_eq!(apply(publish_again(session)), Verdict::Accepted { matched: true });
-    assert_eq!(apply(Op::SetReadRules { session, rules: read_rules(), is_joining: true }), Verdict::Applied);
+    apply(Op::SubscribeClean {
+        filter: TopicFilter::parse(&"t".into()).expect("valid"),
+        retained: false,
+        tag: 1,
+    });
+    assert_eq!(apply(publish_again(session)), ApplyResult::Accepted { matched: true });
+    assert_eq!(
+        apply(Op::SetReadRules { session, rules: read_rules(), is_joining: true }),
+        ApplyResult::Applied
+    );
     let decode = |state: &ShardState| read(&state.snapshot()).expect("a fresh snapshot decodes");
     let with_rules = decode(&state);
     let op = Op::Admin(Box::new(AdminOp::ChangeSettings(settings_change(0))));
-    state.apply(&Entry { at, stamp: None, op }, &mut Vec::new());
+    state.apply(&ShardEntry { at, stamp: None, op }, &mut Vec::new());
     let new = [("read_rules", with_rules), ("admin", decode(&state))];
     hold("ShardState", read, |SnapshotState(state, ..)| state.snapshot(), &new);
 }
@@ -306,89 +321,96 @@ fn snapshot_round_trips_at_every_feature_level() {
 fn connection_reports_keep_their_encoding_and_survive_a_snapshot() {
     let mut state = ShardState::standalone();
     let at = WallTime::from_millis(300);
-    let mut apply = |op| state.apply(&Entry { at, stamp: None, op }, &mut Vec::new());
+    let mut apply = |op| state.apply(&ShardEntry { at, stamp: None, op }, &mut Vec::new());
     apply(adopt(migration_chunk()));
-    let Verdict::Attached { session, .. } = apply(attach_as("alice")) else {
+    let ApplyResult::Attached { session, .. } = apply(attach_as("alice")) else {
         panic!("alice owns the session")
     };
     let info = ConnectionInfo { topic: "$SYS/a".into(), fields: r#""b":1"#.into() };
-    let position = Position(300);
+    let position = QueuePos(300);
     let ops = [
         (
             "Connected",
             ConnectionOp::Connected { session, info, details: r#""c":2"#.into(), announced_at: None },
         ),
-        ("Stuck", ConnectionOp::Stuck { session: session.incarnation, position }),
+        ("Stuck", ConnectionOp::Stuck { session: session.session_id, position }),
         ("Closed", ConnectionOp::Closed { session, reason: "normal".into() }),
-        ("Skip", ConnectionOp::Skip { session: session.incarnation, position }),
+        ("Skip", ConnectionOp::Skip { session: session.session_id, position }),
     ];
     for (_, op) in &ops {
-        state.apply(&Entry { at, stamp: None, op: Op::Connection(Box::new(op.clone())) }, &mut Vec::new());
+        state.apply(
+            &ShardEntry { at, stamp: None, op: Op::Connection(Box::new(op.clone())) },
+            &mut Vec::new(),
+        );
         let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
         assert_eq!(restored.first_difference(&state).map(|(part, ..)| part), None);
     }
     check_golden_nested("ConnectionOp", &ops);
     let info = ConnectionInfo { topic: "a".into(), fields: "b".into() };
-    let record = StuckRecord { position, closes: 2, is_skipped: true };
+    let record = StuckMessageRecord { position, closes: 2, is_skipped: true };
     check_golden_nested("ConnectionReports", &[("state", ((info, 300_u64), record))]);
 }
 
 #[test]
 fn unreported_gap_keeps_its_encoding() {
-    let gap = Gap::of(Some(WallTime::from_millis(300))).merge(Gap::of(Some(WallTime::from_millis(2))));
-    check_golden_nested("UnreportedGap", &[("state", UnreportedGap { gap, position: Position(7) })]);
+    let gap = RecordingGap::of(Some(WallTime::from_millis(300)))
+        .merge(RecordingGap::of(Some(WallTime::from_millis(2))));
+    check_golden_nested("UnreportedGap", &[("state", UnreportedGap { gap, position: QueuePos(7) })]);
 }
 
 #[test]
 fn session_rejects_other_users() {
     let mut state = ShardState::standalone();
-    let mut apply = |op| state.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
-    let Verdict::Attached { session, present: false, .. } = apply(attach_as("alice")) else {
+    let mut apply =
+        |op| state.apply(&ShardEntry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
+    let ApplyResult::Attached { session, present: false, .. } = apply(attach_as("alice")) else {
         panic!("the first attach must succeed")
     };
-    assert_eq!(apply(attach_as("bob")), Verdict::NotOwner { owner: Owner::User("alice".into()) });
+    assert_eq!(apply(attach_as("bob")), ApplyResult::NotOwner { owner: Owner::User("alice".into()) });
     // A connect request without a user, from a gateway that has not yet enabled session ownership,
     // must be retried.
     let Op::AttachAs { attach, .. } = attach_as("bob") else {
         unreachable!("`attach_as` returns `Op::AttachAs`")
     };
-    assert_eq!(apply(Op::Attach(attach)), Verdict::AttachedSince { last: Some(session) });
+    assert_eq!(apply(Op::Attach(attach)), ApplyResult::AttachedSince { last: Some(session) });
     let again = apply(attach_as("alice"));
-    assert!(matches!(again, Verdict::Attached { present: true, .. }), "nothing has changed: {again:?}");
-    assert_eq!(state.owner(session.incarnation), Some(&Owner::User("alice".into())));
+    assert!(matches!(again, ApplyResult::Attached { present: true, .. }), "nothing has changed: {again:?}");
+    assert_eq!(state.owner(session.session_id), Some(&Owner::User("alice".into())));
     state.check();
 }
 
 #[test]
 fn unowned_session_goes_to_first_user_to_resume_it() {
     let mut state = ShardState::standalone();
-    let mut apply = |op| state.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
+    let mut apply =
+        |op| state.apply(&ShardEntry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
     let Op::AttachAs { attach, .. } = attach_as("alice") else {
         unreachable!("`attach_as` returns `Op::AttachAs`")
     };
     apply(Op::Attach(attach));
-    assert!(matches!(apply(attach_as("bob")), Verdict::Attached { present: true, .. }));
-    assert_eq!(apply(attach_as("alice")), Verdict::NotOwner { owner: Owner::User("bob".into()) });
+    assert!(matches!(apply(attach_as("bob")), ApplyResult::Attached { present: true, .. }));
+    assert_eq!(apply(attach_as("alice")), ApplyResult::NotOwner { owner: Owner::User("bob".into()) });
 }
 
 #[test]
 fn connected_user_keeps_session_when_ownership_is_introduced() {
     let mut state = ShardState::standalone();
-    let mut apply = |op| state.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
+    let mut apply =
+        |op| state.apply(&ShardEntry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
     let Op::AttachAs { attach, .. } = attach_as("alice") else {
         unreachable!("`attach_as` returns `Op::AttachAs`")
     };
-    let Verdict::Attached { session, .. } = apply(Op::Attach(attach)) else {
+    let ApplyResult::Attached { session, .. } = apply(Op::Attach(attach)) else {
         panic!("the first attach must succeed")
     };
-    for (user, before) in [("alice", Verdict::Applied), ("bob", Verdict::Applied)] {
+    for (user, before) in [("alice", ApplyResult::Applied), ("bob", ApplyResult::Applied)] {
         assert_eq!(apply(Op::Own { session, user: Owner::User(user.into()) }), before);
     }
-    assert_eq!(apply(attach_as("bob")), Verdict::NotOwner { owner: Owner::User("alice".into()) });
-    assert!(matches!(apply(attach_as("alice")), Verdict::Attached { present: true, .. }));
+    assert_eq!(apply(attach_as("bob")), ApplyResult::NotOwner { owner: Owner::User("alice".into()) });
+    assert!(matches!(apply(attach_as("alice")), ApplyResult::Attached { present: true, .. }));
     assert_eq!(
         apply(Op::Own { session, user: Owner::Anonymous }),
-        Verdict::Fenced,
+        ApplyResult::Fenced,
         "the earlier connection is fenced"
     );
 }

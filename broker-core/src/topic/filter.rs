@@ -9,13 +9,13 @@ use std::sync::Arc;
 /// A valid topic filter, with its share name if it is a shared subscription. \[MQTT-4.7, 4.8.2\]
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct TopicFilter(Arc<Parts>);
+pub struct TopicFilter(Arc<FilterParts>);
 
 /// The texts of a filter. They are behind one pointer because filters are the keys of many small
 /// `BTreeMap`s, each of which allocates space for eleven keys.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename = "TopicFilter")]
-struct Parts {
+struct FilterParts {
     share: Option<Box<str>>,
     filter: Box<str>,
 }
@@ -45,7 +45,7 @@ impl TopicFilter {
     }
 
     fn new(share: Option<&str>, filter: &str) -> Self {
-        TopicFilter(Arc::new(Parts { share: share.map(Box::from), filter: filter.into() }))
+        TopicFilter(Arc::new(FilterParts { share: share.map(Box::from), filter: filter.into() }))
     }
 
     /// The same as `clone`: a filter never keeps its packet's buffer alive.

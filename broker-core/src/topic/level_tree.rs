@@ -27,16 +27,16 @@ pub(crate) struct TreeNode<T> {
 
 /// A trie that maps paths of topic levels to values.
 #[derive(Clone, Debug)]
-pub(crate) struct LevelTree<T> {
+pub(crate) struct TopicLevelTree<T> {
     nodes: Vec<TreeNode<T>>,
     free: Vec<NodeIndex>,
 }
 
-impl<T: Default> LevelTree<T> {
+impl<T: Default> TopicLevelTree<T> {
     /// A tree with only an empty root.
     pub(crate) fn new() -> Self {
         let root = TreeNode { children: BTreeMap::new(), parent: ROOT, content: T::default() };
-        LevelTree { nodes: vec![root], free: Vec::new() }
+        TopicLevelTree { nodes: vec![root], free: Vec::new() }
     }
 
     /// The node at index `id`.
@@ -120,7 +120,7 @@ impl<T: Default> LevelTree<T> {
 }
 
 /// Trees are equal if they have the same paths and values, whatever the indices of their nodes.
-impl<T: PartialEq> PartialEq for LevelTree<T> {
+impl<T: PartialEq> PartialEq for TopicLevelTree<T> {
     fn eq(&self, other: &Self) -> bool {
         let (mut next, mut pending) = (Some((ROOT, ROOT)), Vec::new());
         while let Some((left, right)) = next {
@@ -137,12 +137,12 @@ impl<T: PartialEq> PartialEq for LevelTree<T> {
 
 #[cfg(test)]
 mod tests {
-    use super::LevelTree;
+    use super::TopicLevelTree;
 
     #[test]
     fn equality_ignores_the_order_of_insertion() {
         let tree = |paths: [(&str, u8); 2]| {
-            let mut tree = LevelTree::<u8>::new();
+            let mut tree = TopicLevelTree::<u8>::new();
             for (path, value) in paths {
                 let node = tree.make(path.split('/'));
                 *tree.content_mut(node) = value;
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn prune_removes_only_unused_nodes() {
-        let mut tree = LevelTree::<u8>::new();
+        let mut tree = TopicLevelTree::<u8>::new();
         let short = tree.make(["a", "b"].into_iter());
         *tree.content_mut(short) = 1;
         let long = tree.make(["a", "b", "c", "d"].into_iter());
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn an_empty_tree_keeps_no_nodes() {
-        let mut tree = LevelTree::<u8>::new();
+        let mut tree = TopicLevelTree::<u8>::new();
         let node = tree.make(["a", "", "b"].into_iter());
         tree.prune(node, ["b", "", "a"].into_iter(), |_| true);
         assert_eq!((tree.nodes.len(), tree.free.len()), (1, 0));

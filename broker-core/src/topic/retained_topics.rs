@@ -1,7 +1,7 @@
 //! The index of retained messages: a map from topic to value, searched by filter on each subscribe.
 
 use super::{TopicFilter, TopicName};
-use crate::base::shared_map::{SharedMap, Walk};
+use crate::base::shared_map::{MapCursor, SharedMap};
 use serde::Serialize;
 use std::cmp::Ordering;
 
@@ -11,12 +11,12 @@ use std::cmp::Ordering;
 /// per match, plus one seek for each run of non-matching topics, however long the run is.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RetainedTopics<V> {
-    topics: SharedMap<ByLevels, V>,
+    topics: SharedMap<LevelOrderedTopic, V>,
 }
 
 /// A topic name that sorts level by level: each topic is directly followed by its descendants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct ByLevels(TopicName);
+pub(crate) struct LevelOrderedTopic(TopicName);
 
 impl<V> RetainedTopics<V> {
     /// An empty map.
@@ -50,11 +50,11 @@ impl<V> RetainedTopics<V> {
     ) -> Option<&TopicName> {
         let mut levels: Vec<&str> = filter.levels().collect();
         let below = levels.pop_if(|last| *last == "#").is_some();
-        let search = Search { levels, below };
+        let search = FilterSearch { levels, below };
         let mut from = start.map_or_else(|| search.lower_bound(), |topic| topic.as_str().to_owned());
         let mut topics = self.topics.iter_from(|topic| by_levels(topic.0.as_str(), &from));
         for _ in 0..steps_max {
-            let (ByLevels(topic), value) = topics.next()?;
+            let (LevelOrderedTopic(topic), value) = topics.next()?;
             match search.step(topic.as_str()) {
                 SearchStep::Match if visit(topic, value) => {}
                 SearchStep::Match => return Some(topic),
@@ -85,7 +85,7 @@ impl<V> RetainedTopics<V> {
     }
 
     /// A cursor over a point-in-time view of all topics.
-    pub(crate) fn walk(&self) -> Walk<ByLevels, V> {
+    pub(crate) fn walk(&self) -> MapCursor<LevelOrderedTopic, V> {
         self.topics.walk()
     }
 }
@@ -93,12 +93,12 @@ impl<V> RetainedTopics<V> {
 impl<V: Clone> RetainedTopics<V> {
     /// Sets the value of `topic`, and returns the previous value.
     pub fn set(&mut self, topic: TopicName, value: V) -> Option<V> {
-        self.topics.insert(ByLevels(topic), value)
+        self.topics.insert(LevelOrderedTopic(topic), value)
     }
 
     /// Removes `topic` and returns its value.
     pub fn remove(&mut self, topic: &TopicName) -> Option<V> {
-        self.topics.remove(&ByLevels(topic.clone()))
+        self.topics.remove(&LevelOrderedTopic(topic.clone()))
     }
 }
 
@@ -108,13 +108,13 @@ impl<V> Default for RetainedTopics<V> {
     }
 }
 
-impl Ord for ByLevels {
+impl Ord for LevelOrderedTopic {
     fn cmp(&self, other: &Self) -> Ordering {
         by_levels(self.0.as_str(), other.0.as_str())
     }
 }
 
-impl PartialOrd for ByLevels {
+impl PartialOrd for LevelOrderedTopic {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
@@ -135,7 +135,7 @@ pub(crate) fn by_levels(left: &str, right: &str) -> Ordering {
 }
 
 /// The filter that a search matches against.
-struct Search<'f> {
+struct FilterSearch<'f> {
     /// The levels of the filter, without a trailing `#`.
     levels: Vec<&'f str>,
     /// Whether the filter ends in `#`, so that all descendant topics match too.
@@ -157,7 +157,7 @@ enum SearchStep<'s> {
 /// topics cannot contain U+0000.
 const AFTER_DESCENDANTS: &str = "\u{1}";
 
-impl Search<'_> {
+impl FilterSearch<'_> {
     /// A lower bound on the matching topics: the filter's levels before the first wildcard.
     fn lower_bound(&self) -> String {
         self.levels.iter().take_while(|level| **level != "+").copied().collect::<Vec<_>>().join("/")

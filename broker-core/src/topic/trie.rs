@@ -6,7 +6,7 @@
 //! colliding filters, and a keyed hash needs a seed. The gain would be negligible next to the
 //! system calls that deliver the message. Matching does not allocate.
 
-use super::level_tree::{LevelTree, NodeIndex, ROOT};
+use super::level_tree::{NodeIndex, ROOT, TopicLevelTree};
 use super::{TopicFilter, TopicName};
 use std::collections::BTreeMap;
 use std::mem;
@@ -18,7 +18,7 @@ use std::mem;
 #[derive(Clone, Debug, PartialEq)]
 pub struct SubscriptionTrie<K, V> {
     exact: BTreeMap<Box<str>, Subscribers<K, V>>,
-    wildcard: LevelTree<NodeSubscribers<K, V>>,
+    wildcard: TopicLevelTree<NodeSubscribers<K, V>>,
     len: usize,
 }
 
@@ -36,13 +36,13 @@ struct NodeSubscribers<K, V> {
 impl<K: Ord, V> SubscriptionTrie<K, V> {
     /// An empty index.
     pub fn new() -> Self {
-        SubscriptionTrie { exact: BTreeMap::new(), wildcard: LevelTree::new(), len: 0 }
+        SubscriptionTrie { exact: BTreeMap::new(), wildcard: TopicLevelTree::new(), len: 0 }
     }
 
     /// Subscribes `subscriber` to `filter`. Returns the previous options if the subscription
     /// already existed.
     pub fn insert(&mut self, filter: &TopicFilter, subscriber: K, options: V) -> Option<V> {
-        let path = Path::of(filter);
+        let path = TriePath::of(filter);
         let subscribers = if path.is_exact() {
             self.exact_or_new(filter.as_str())
         } else {
@@ -56,7 +56,7 @@ impl<K: Ord, V> SubscriptionTrie<K, V> {
 
     /// Removes the subscription of `subscriber` to `filter`, and returns its options.
     pub fn remove(&mut self, filter: &TopicFilter, subscriber: &K) -> Option<V> {
-        let path = Path::of(filter);
+        let path = TriePath::of(filter);
         let old = if path.is_exact() {
             let subscribers = self.exact.get_mut(filter.as_str())?;
             let old = subscribers.remove(subscriber)?;
@@ -76,7 +76,7 @@ impl<K: Ord, V> SubscriptionTrie<K, V> {
 
     /// The options of the subscription of `subscriber` to `filter`.
     pub fn get(&self, filter: &TopicFilter, subscriber: &K) -> Option<&V> {
-        let path = Path::of(filter);
+        let path = TriePath::of(filter);
         if path.is_exact() {
             return self.exact.get(filter.as_str())?.get(subscriber);
         }
@@ -95,7 +95,7 @@ impl<K: Ord, V> SubscriptionTrie<K, V> {
         if root.children.is_empty() && root.content.is_empty() {
             return;
         }
-        let mut walk = Walk { tree: &self.wildcard, topic, at: ROOT, next: 0 };
+        let mut walk = TrieWalk { tree: &self.wildcard, topic, at: ROOT, next: 0 };
         loop {
             walk.visit_node(&mut visit);
             if walk.down_literal() || walk.down_plus() {
@@ -105,8 +105,8 @@ impl<K: Ord, V> SubscriptionTrie<K, V> {
             loop {
                 match walk.up() {
                     None => return,
-                    Some(Branch::Literal) if walk.down_plus() => break,
-                    Some(Branch::Literal | Branch::Plus) => {}
+                    Some(TrieEdge::Literal) if walk.down_plus() => break,
+                    Some(TrieEdge::Literal | TrieEdge::Plus) => {}
                 }
             }
         }
@@ -142,19 +142,19 @@ impl<K: Ord, V> Default for SubscriptionTrie<K, V> {
 
 /// A topic filter as a path through the trie.
 #[derive(Clone, Copy)]
-struct Path<'f> {
+struct TriePath<'f> {
     /// The filter without a trailing `/#`; `None` for the filter `#`.
     text: Option<&'f str>,
     /// Whether the filter ends in `#`.
     hash: bool,
 }
 
-impl<'f> Path<'f> {
+impl<'f> TriePath<'f> {
     fn of(filter: &'f TopicFilter) -> Self {
         let text = filter.as_str();
         match text.strip_suffix('#') {
-            None => Path { text: Some(text), hash: false },
-            Some(parent) => Path { text: parent.strip_suffix('/'), hash: true },
+            None => TriePath { text: Some(text), hash: false },
+            Some(parent) => TriePath { text: parent.strip_suffix('/'), hash: true },
         }
     }
 
@@ -173,7 +173,7 @@ impl<'f> Path<'f> {
 }
 
 impl<K: Ord, V> NodeSubscribers<K, V> {
-    fn at(&mut self, path: Path<'_>) -> &mut Subscribers<K, V> {
+    fn at(&mut self, path: TriePath<'_>) -> &mut Subscribers<K, V> {
         if path.hash { &mut self.below } else { &mut self.here }
     }
 
@@ -204,8 +204,8 @@ impl<K, V> Default for NodeSubscribers<K, V> {
 
 /// A depth-first traversal of the nodes that match a topic. Tries the literal child first, then
 /// `+`.
-struct Walk<'t, K, V> {
-    tree: &'t LevelTree<NodeSubscribers<K, V>>,
+struct TrieWalk<'t, K, V> {
+    tree: &'t TopicLevelTree<NodeSubscribers<K, V>>,
     topic: &'t TopicName,
     at: NodeIndex,
     /// The offset of the next level in the topic; one past the topic's length if there is none.
@@ -214,12 +214,12 @@ struct Walk<'t, K, V> {
 }
 
 /// The kind of edge by which the traversal reached a node.
-enum Branch {
+enum TrieEdge {
     Literal,
     Plus,
 }
 
-impl<'t, K: Ord, V> Walk<'t, K, V> {
+impl<'t, K: Ord, V> TrieWalk<'t, K, V> {
     fn visit_node(&self, visit: &mut impl FnMut(&K, &V)) {
         let subscribers = &self.tree.node(self.at).content;
         if self.wildcard_may_follow() {
@@ -246,7 +246,7 @@ impl<'t, K: Ord, V> Walk<'t, K, V> {
     }
 
     /// Moves to the parent, and returns the kind of edge that it ascended; `None` at the root.
-    fn up(&mut self) -> Option<Branch> {
+    fn up(&mut self) -> Option<TrieEdge> {
         if self.at == ROOT {
             return None;
         }
@@ -256,7 +256,7 @@ impl<'t, K: Ord, V> Walk<'t, K, V> {
         self.next = before.rfind('/').map_or(0, |slash| slash + 1);
         self.at = parent;
         let plus = self.tree.node(parent).children.get("+") == Some(&child);
-        Some(if plus { Branch::Plus } else { Branch::Literal })
+        Some(if plus { TrieEdge::Plus } else { TrieEdge::Literal })
     }
 
     fn level(&self) -> Option<&'t str> {

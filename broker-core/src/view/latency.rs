@@ -11,14 +11,14 @@ pub const LATENCY_BOUNDS_US: [u64; 16] = [
 
 /// A latency histogram. Its counts are never reset.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Latency {
+pub struct LatencyHistogram {
     /// The number of samples in each bucket. The last bucket has no upper bound.
     pub counts: [u64; LATENCY_BOUNDS_US.len() + 1],
     /// The sum of all samples, in microseconds.
     pub sum_us: u64,
 }
 
-impl Latency {
+impl LatencyHistogram {
     /// Records one sample.
     pub fn add(&mut self, latency: Duration) {
         let us = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
@@ -29,11 +29,11 @@ impl Latency {
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, LATENCY_BOUNDS_US, Latency};
+    use super::{Duration, LATENCY_BOUNDS_US, LatencyHistogram};
 
     #[test]
     fn bucket_bounds_are_inclusive() {
-        let mut latency = Latency::default();
+        let mut latency = LatencyHistogram::default();
         for us in [0, 100, 101, 10_000_000, 10_000_001] {
             latency.add(Duration::from_micros(us));
         }

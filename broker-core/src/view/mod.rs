@@ -13,14 +13,14 @@ use crate::base::ids::{NodeId, ShardId};
 use crate::event::DropReason;
 use bytestring::ByteString;
 use health::Health;
-pub use latency::{LATENCY_BOUNDS_US, Latency};
+pub use latency::{LATENCY_BOUNDS_US, LatencyHistogram};
 pub use list_query::{ClientOrder, ListPage, ListQuery};
 use serde::Serialize;
 use std::collections::BTreeMap;
 pub use trace::{Direction, TraceBatch, TraceFilter, TracedMessage, TracedPacket};
 
 /// Read-only queries of a node's state, for monitoring and administration.
-pub trait View {
+pub trait MonitoringView {
     /// Node-wide statistics, and all shards as this node knows them.
     fn node(&self) -> NodeView;
     /// All shards, without content statistics. The cost does not depend on the number of sessions.
@@ -48,7 +48,7 @@ pub trait View {
 
 /// A node's counters since its process started. Traffic received from other nodes is excluded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Counters {
+pub struct NodeCounters {
     /// PUBLISH packets from clients.
     pub messages_received: u64,
     /// PUBLISH packets to clients.
@@ -71,14 +71,14 @@ pub struct Counters {
 
 /// A node's latency histograms.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Latencies {
+pub struct NodeLatencies {
     /// From the arrival of a PUBLISH to its PUBACK or PUBREC.
-    pub acknowledged: Latency,
+    pub acknowledged: LatencyHistogram,
     /// From the arrival of a PUBLISH until it is sent to a subscriber. This is sampled: one message
     /// at a time is tracked, and only to subscribers connected to the same node.
-    pub delivered: Latency,
+    pub delivered: LatencyHistogram,
     /// The time from a proposal at a shard's leader until the entry is committed.
-    pub replicated: Latency,
+    pub replicated: LatencyHistogram,
 }
 
 /// Node-wide statistics.
@@ -91,9 +91,9 @@ pub struct NodeView {
     /// Subscriptions of this node's clean sessions, which are not stored in any shard.
     pub clean_subscriptions: u64,
     /// Traffic and connection counters.
-    pub counters: Counters,
+    pub counters: NodeCounters,
     /// Latency histograms.
-    pub latency: Latencies,
+    pub latency: NodeLatencies,
     /// All shards of the cluster, as far as this node knows them.
     pub shards: Vec<ShardView>,
 }
@@ -159,7 +159,7 @@ pub struct ClientView {
     /// Whether the session ends with the connection.
     pub clean: bool,
     /// The number of subscriptions of a clean session. Those of a durable session are reported in
-    /// `SessionHome`.
+    /// `HomeSessionView`.
     pub subscriptions: u64,
     /// PUBLISH packets received from the client.
     pub messages_received: u64,
@@ -179,7 +179,7 @@ pub struct SessionView {
     /// The client identifier.
     pub client: ByteString,
     /// The session's state in its home shard; `None` if another node leads that shard.
-    pub home: Option<SessionHome>,
+    pub home: Option<HomeSessionView>,
     /// Messages queued for the session.
     pub messages: u64,
     /// The total size of the queued messages, in bytes.
@@ -188,7 +188,7 @@ pub struct SessionView {
 
 /// The state of a session in its home shard, which owns the session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct SessionHome {
+pub struct HomeSessionView {
     /// The home shard.
     pub shard: ShardId,
     /// The node that the client is connected to, if any.

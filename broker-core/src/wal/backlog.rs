@@ -1,7 +1,7 @@
 //! A FIFO queue of writes that the driver has accepted but not yet appended to the WAL, because the
 //! WAL is busy or the disk is full.
 
-use super::data::Record;
+use super::data::WalRecord;
 use super::disk::Disk;
 use super::engine::Wal;
 use super::error::WalError;
@@ -13,23 +13,23 @@ const RECORD_OVERHEAD_BYTES: u64 = 64;
 
 /// Writes that have not been appended to the WAL yet.
 #[derive(Debug, Default)]
-pub struct Backlog {
-    records: Vec<Record>,
+pub struct PendingWrites {
+    records: Vec<WalRecord>,
     /// The ID of each queued write and the LSN of its last record.
     writes: VecDeque<(WriteId, Lsn)>,
     bytes: u64,
 }
 
-impl Backlog {
+impl PendingWrites {
     /// Queues a write.
-    pub fn push(&mut self, write: WriteId, records: Vec<Record>) {
+    pub fn push(&mut self, write: WriteId, records: Vec<WalRecord>) {
         let last = records.last().map_or(Lsn(0), |record| record.lsn);
         let (bytes, writes) = (bytes_of(&records), VecDeque::from([(write, last)]));
-        self.extend(Backlog { records, writes, bytes });
+        self.extend(PendingWrites { records, writes, bytes });
     }
 
     /// Moves all writes of `later` to the end of this queue.
-    pub fn extend(&mut self, mut later: Backlog) {
+    pub fn extend(&mut self, mut later: PendingWrites) {
         if self.writes.is_empty() {
             *self = later;
             return;
@@ -66,6 +66,6 @@ impl Backlog {
     }
 }
 
-fn bytes_of(records: &[Record]) -> u64 {
+fn bytes_of(records: &[WalRecord]) -> u64 {
     records.iter().map(|record| record.body.len() as u64 + RECORD_OVERHEAD_BYTES).sum()
 }

@@ -6,7 +6,7 @@ use std::fmt;
 
 /// One record of the write-ahead log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Record {
+pub struct WalRecord {
     /// The log sequence number. Records are numbered consecutively.
     pub lsn: Lsn,
     /// The payload, encoded by the core and opaque to the WAL.
@@ -28,15 +28,15 @@ pub struct Recovered {
     /// The newest readable snapshot.
     pub snapshot: Option<Snapshot>,
     /// The records after the snapshot, in order and without gaps.
-    pub records: Vec<Record>,
+    pub records: Vec<WalRecord>,
 }
 
 /// Identifies the data directory that a file belongs to. Generated when the directory is first
 /// used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct DataId(pub u64);
+pub struct DataDirId(pub u64);
 
-impl fmt::Display for DataId {
+impl fmt::Display for DataDirId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:016x}", self.0)
     }

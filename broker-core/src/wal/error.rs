@@ -1,6 +1,6 @@
 //! WAL errors. Their messages name the affected file and tell the operator what to do.
 
-use super::data::DataId;
+use super::data::DataDirId;
 use super::disk::DiskError;
 use crate::base::ids::{Lsn, NodeId};
 use std::fmt;
@@ -58,9 +58,9 @@ pub enum WalError {
         /// The file whose header has a different data directory ID than the other files.
         file: String,
         /// The data directory ID in the header of `file`.
-        found: DataId,
+        found: DataDirId,
         /// The data directory ID in the headers of the other files.
-        expected: DataId,
+        expected: DataDirId,
     },
     /// A segment that holds required records is missing.
     Missing {

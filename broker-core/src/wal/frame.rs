@@ -12,7 +12,7 @@
 //! up to its LSN are durable. The header has its own checksum, so a frame with a torn body still
 //! yields its length and the LSN that was durable when it was written.
 
-use super::data::Record;
+use super::data::WalRecord;
 use super::header::{u32_at, u64_at};
 use super::repair::repair;
 use crate::base::ids::Lsn;
@@ -51,9 +51,9 @@ pub(super) fn put_attest(out: &mut Vec<u8>, salt: u32, durable: Lsn) {
 
 /// The records of a segment up to the first invalid frame.
 #[derive(Debug)]
-pub(super) struct Scan {
+pub(super) struct SegmentScan {
     /// Each record with its byte offset.
-    pub(super) records: Vec<(usize, Record)>,
+    pub(super) records: Vec<(usize, WalRecord)>,
     /// The offset at which the scan stopped: the end of the last valid frame.
     pub(super) end: usize,
     /// The LSN after the last valid record, which a frame at offset `end` would have had.
@@ -64,8 +64,8 @@ pub(super) struct Scan {
 
 /// Scans the segment `bytes` from offset `start`, where record `first` is expected. Stops before
 /// record `stop` or at the first invalid frame.
-pub(super) fn scan(bytes: &Bytes, start: usize, salt: u32, first: Lsn, stop: Option<Lsn>) -> Scan {
-    let mut scan = Scan { records: Vec::new(), end: start, next: first, durable: Lsn(0) };
+pub(super) fn scan(bytes: &Bytes, start: usize, salt: u32, first: Lsn, stop: Option<Lsn>) -> SegmentScan {
+    let mut scan = SegmentScan { records: Vec::new(), end: start, next: first, durable: Lsn(0) };
     while stop != Some(scan.next) {
         let Some(header) = FrameHeader::read(bytes, scan.end, salt) else { break };
         if header.distance == 0 {
@@ -76,7 +76,7 @@ pub(super) fn scan(bytes: &Bytes, start: usize, salt: u32, first: Lsn, stop: Opt
             if header.lsn != scan.next || !header.body_is_intact(bytes, salt) {
                 break;
             }
-            scan.records.push((scan.end, Record { lsn: header.lsn, body: bytes.slice(header.body()) }));
+            scan.records.push((scan.end, WalRecord { lsn: header.lsn, body: bytes.slice(header.body()) }));
             scan.next = scan.next.next();
         }
         scan.durable = scan.durable.max(header.durable());
@@ -126,9 +126,9 @@ pub(super) fn beyond(bytes: &[u8], from: usize, salt: u32, next: Lsn) -> TailSca
 
 /// The records of a segment that may be damaged.
 #[derive(Debug, Default)]
-pub(super) struct Salvaged {
+pub(super) struct SalvagedRecords {
     /// The intact and the corrected records, in the order of their offsets.
-    pub(super) records: Vec<Record>,
+    pub(super) records: Vec<WalRecord>,
     /// The records in which a damaged byte was corrected.
     pub(super) corrected: Vec<Lsn>,
     /// The highest LSN that any frame reports as already synced.
@@ -137,8 +137,8 @@ pub(super) struct Salvaged {
 
 /// Scans the whole segment `bytes` from offset `start`, where record `first` is expected. Corrects
 /// single damaged bytes, and skips frames with wider damage.
-pub(super) fn salvage(mut bytes: Vec<u8>, start: usize, salt: u32, first: Lsn) -> Salvaged {
-    let (mut found, mut bodies) = (Salvaged::default(), Vec::new());
+pub(super) fn salvage(mut bytes: Vec<u8>, start: usize, salt: u32, first: Lsn) -> SalvagedRecords {
+    let (mut found, mut bodies) = (SalvagedRecords::default(), Vec::new());
     let numbers =
         first.0.saturating_sub(1).max(1)..=first.0.saturating_add((bytes.len() / HEADER_BYTES) as u64);
     let (mut at, mut is_frame_expected) = (start, true);
@@ -169,7 +169,8 @@ pub(super) fn salvage(mut bytes: Vec<u8>, start: usize, salt: u32, first: Lsn) -
         at = header.end();
     }
     let bytes = Bytes::from(bytes);
-    found.records = bodies.into_iter().map(|(lsn, body)| Record { lsn, body: bytes.slice(body) }).collect();
+    found.records =
+        bodies.into_iter().map(|(lsn, body)| WalRecord { lsn, body: bytes.slice(body) }).collect();
     found
 }
 
@@ -244,7 +245,7 @@ mod tests {
         bytes
     }
 
-    fn read(bytes: &[u8]) -> Scan {
+    fn read(bytes: &[u8]) -> SegmentScan {
         scan(&Bytes::copy_from_slice(bytes), 0, SALT, Lsn(1), None)
     }
 

@@ -14,7 +14,7 @@
 //! 56  reserved         8 bytes, zero
 //! ```
 
-use super::data::DataId;
+use super::data::DataDirId;
 use super::error::WalError;
 use crate::base::ids::NodeId;
 
@@ -26,7 +26,7 @@ pub(super) const VERSION: u32 = 1;
 /// The file type, which determines the meaning of the three `u64` fields at offset 32 of the
 /// header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum FileKind {
     /// A segment file. The header's three numbers are the segment's sequence number, its first LSN
     /// and the seed of its frame checksums.
     Segment,
@@ -37,20 +37,20 @@ pub(super) enum Kind {
 
 /// The data directory and node that a file belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Identity {
-    pub(super) data: DataId,
+pub(super) struct FileIdentity {
+    pub(super) data: DataDirId,
     pub(super) node: NodeId,
 }
 
 /// A decoded file header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Header {
-    pub(super) kind: Kind,
-    pub(super) identity: Identity,
+pub(super) struct FileHeader {
+    pub(super) kind: FileKind,
+    pub(super) identity: FileIdentity,
     pub(super) numbers: [u64; 3],
 }
 
-impl Header {
+impl FileHeader {
     pub(super) fn encode(&self) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
         bytes[0..8].copy_from_slice(magic(self.kind));
@@ -66,7 +66,12 @@ impl Header {
     }
 
     /// Decodes the header of `file`, and checks that it has type `kind` and belongs to `node`.
-    pub(super) fn decode(kind: Kind, node: NodeId, file: &str, bytes: &[u8]) -> Result<Header, WalError> {
+    pub(super) fn decode(
+        kind: FileKind,
+        node: NodeId,
+        file: &str,
+        bytes: &[u8],
+    ) -> Result<FileHeader, WalError> {
         let Some(bytes) = bytes.first_chunk::<HEADER_BYTES>() else {
             return Err(WalError::Unreadable {
                 file: file.into(),
@@ -96,8 +101,8 @@ impl Header {
         if found != node {
             return Err(WalError::OtherNode { file: file.into(), found, expected: node });
         }
-        let identity = Identity { data: DataId(u64_at(bytes, 16)), node };
-        Ok(Header { kind, identity, numbers: [32, 40, 48].map(|at| u64_at(bytes, at)) })
+        let identity = FileIdentity { data: DataDirId(u64_at(bytes, 16)), node };
+        Ok(FileHeader { kind, identity, numbers: [32, 40, 48].map(|at| u64_at(bytes, at)) })
     }
 }
 
@@ -117,10 +122,10 @@ pub(super) fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
 }
 
-fn magic(kind: Kind) -> &'static [u8; 8] {
+fn magic(kind: FileKind) -> &'static [u8; 8] {
     match kind {
-        Kind::Segment => b"QUORAWAL",
-        Kind::Snapshot => b"QUORASNP",
+        FileKind::Segment => b"QUORAWAL",
+        FileKind::Snapshot => b"QUORASNP",
     }
 }
 
@@ -130,14 +135,14 @@ mod tests {
 
     const NODE: NodeId = NodeId(3);
 
-    fn header() -> Header {
-        let identity = Identity { data: DataId(0xfeed), node: NODE };
-        Header { kind: Kind::Segment, identity, numbers: [1, 2, 3] }
+    fn header() -> FileHeader {
+        let identity = FileIdentity { data: DataDirId(0xfeed), node: NODE };
+        FileHeader { kind: FileKind::Segment, identity, numbers: [1, 2, 3] }
     }
 
     #[test]
     fn header_round_trips() {
-        assert_eq!(Header::decode(Kind::Segment, NODE, "f", &header().encode()), Ok(header()));
+        assert_eq!(FileHeader::decode(FileKind::Segment, NODE, "f", &header().encode()), Ok(header()));
     }
 
     #[test]
@@ -155,7 +160,7 @@ mod tests {
         for bit in 0..HEADER_BYTES * 8 {
             let mut bytes = header().encode();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            let found = Header::decode(Kind::Segment, NODE, "f", &bytes);
+            let found = FileHeader::decode(FileKind::Segment, NODE, "f", &bytes);
             let expected = if bit < 64 {
                 matches!(found, Err(WalError::NotOurs { .. }))
             } else {
@@ -172,9 +177,9 @@ mod tests {
         bytes[12..16].fill(0);
         let crc = crc32c::crc32c(&bytes);
         bytes[12..16].copy_from_slice(&crc.to_le_bytes());
-        let newer = Header::decode(Kind::Segment, NODE, "f", &bytes).unwrap_err();
+        let newer = FileHeader::decode(FileKind::Segment, NODE, "f", &bytes).unwrap_err();
         assert_eq!(newer, WalError::NewerFormat { file: "f".into(), found: 2, known: 1 });
-        let other = Header::decode(Kind::Segment, NodeId(4), "f", &header().encode()).unwrap_err();
+        let other = FileHeader::decode(FileKind::Segment, NodeId(4), "f", &header().encode()).unwrap_err();
         assert_eq!(other, WalError::OtherNode { file: "f".into(), found: NODE, expected: NodeId(4) });
     }
 }

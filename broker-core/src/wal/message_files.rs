@@ -47,21 +47,21 @@ impl SegmentId {
     }
 
     /// The extent of the whole file.
-    pub(crate) fn whole(self) -> Extent {
-        Extent { segment: self, start: 0, len: self.len, checksum: self.checksum }
+    pub(crate) fn whole(self) -> SegmentExtent {
+        SegmentExtent { segment: self, start: 0, len: self.len, checksum: self.checksum }
     }
 }
 
 /// A byte range of a segment, with its expected CRC32C.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Extent {
+pub struct SegmentExtent {
     pub(crate) segment: SegmentId,
     pub(crate) start: u32,
     pub(crate) len: u32,
     pub(crate) checksum: u32,
 }
 
-impl Extent {
+impl SegmentExtent {
     pub(crate) fn matches(self, bytes: &[u8]) -> bool {
         bytes.len() == self.len as usize && crc32c::crc32c(bytes) == self.checksum
     }
@@ -87,7 +87,7 @@ pub enum SegmentRequest {
     /// Creates or replaces a file, atomically and durably.
     Write(SegmentId, Bytes),
     /// Reads and verifies a part of a file.
-    Read(Extent),
+    Read(SegmentExtent),
     /// Deletes files. There is no completion.
     Remove(Vec<SegmentId>),
 }
@@ -100,13 +100,13 @@ pub enum SegmentCompletion {
     /// The disk has no space for the file.
     Refused(SegmentId),
     /// The verified bytes, or the reason why they cannot be read.
-    Read(Extent, Result<Bytes, String>),
+    Read(SegmentExtent, Result<Bytes, String>),
 }
 
 /// The queues between the core and its driver. After each `drain`, the driver executes `requests`
 /// with `Wal::execute`. It appends the outcomes to `completions`, and runs another turn.
 #[derive(Debug, Default)]
-pub struct SegmentPort {
+pub struct SegmentIoQueues {
     pub(crate) options: Option<BacklogOptions>,
     /// The requests that the driver has not taken yet.
     pub requests: Vec<SegmentRequest>,
@@ -116,7 +116,7 @@ pub struct SegmentPort {
     pub damaged_files: usize,
 }
 
-impl SegmentPort {
+impl SegmentIoQueues {
     /// Enables message segments, before the first turn. `stored` is the result of
     /// `Wal::recover_message_segments`. Without this call, all queued messages stay in memory.
     pub fn connect(&mut self, options: BacklogOptions, stored: Vec<SegmentId>) {
@@ -195,7 +195,7 @@ impl SegmentQueue {
     fn read_part(
         &mut self,
         disk: &mut impl Disk,
-        extent: Extent,
+        extent: SegmentExtent,
         part: Range<usize>,
     ) -> Result<Option<SegmentCompletion>, DiskError> {
         let offset = u64::from(extent.start) + part.start as u64;

@@ -29,11 +29,11 @@ mod segment;
 mod snapshot;
 mod space;
 
-pub use backlog::Backlog;
+pub use backlog::PendingWrites;
 pub use capacity::DiskSpace;
-pub use data::{DataId, Record, Recovered, RecoveryReport, Snapshot, TornTail, UnreadableSnapshot};
+pub use data::{DataDirId, Recovered, RecoveryReport, Snapshot, TornTail, UnreadableSnapshot, WalRecord};
 #[doc(hidden)]
-pub use engine::Scrub;
+pub use engine::ScrubState;
 pub use engine::{ScannedWal, Wal, WalOptions};
 pub use error::WalError;
 #[doc(hidden)]

@@ -13,12 +13,12 @@
 //! last synced batch looks like a torn tail if nothing was written after it. `Wal::attest` closes
 //! that gap when the log is idle.
 
-use super::data::{DataId, Record, Recovered, RecoveryReport, Snapshot, TornTail, UnreadableSnapshot};
+use super::data::{DataDirId, Recovered, RecoveryReport, Snapshot, TornTail, UnreadableSnapshot, WalRecord};
 use super::disk::Disk;
 use super::error::WalError;
-use super::frame::{self, Scan};
-use super::header::Identity;
-use super::segment::{self, DATA_START, Segment};
+use super::frame::{self, SegmentScan};
+use super::header::FileIdentity;
+use super::segment::{self, DATA_START, WalSegment};
 use super::{snapshot, space};
 use crate::base::ids::{Lsn, NodeId};
 use bytes::Bytes;
@@ -27,13 +27,13 @@ use bytes::Bytes;
 #[derive(Debug)]
 pub(super) struct RecoveryScan {
     /// The ID of the data directory, which is the same in the headers of all its files.
-    pub(super) data: DataId,
+    pub(super) data: DataDirId,
     /// All segments, in order; at least one.
-    pub(super) segments: Vec<Segment>,
+    pub(super) segments: Vec<WalSegment>,
     /// The snapshots to keep: the one that was loaded, and its predecessor if there is one.
     pub(super) kept: Vec<Lsn>,
     /// The directory listing, used to find spares and an unfinished snapshot.
-    pub(super) files: Files,
+    pub(super) files: WalFiles,
     /// The snapshot and records to pass to the core.
     pub(super) recovered: Recovered,
     /// The on-disk size of the records in `recovered`.
@@ -43,14 +43,14 @@ pub(super) struct RecoveryScan {
     /// The highest LSN that is proven to be durable.
     pub(super) proven: Lsn,
     /// The frames at the end of the log that may be unsynced.
-    pub(super) tail: Tail,
+    pub(super) tail: UnsyncedTail,
     /// A summary for the node's diagnostic log.
     pub(super) report: RecoveryReport,
 }
 
 /// The valid frames at the end of the last segment that are not proven to be durable.
 #[derive(Debug)]
-pub(super) struct Tail {
+pub(super) struct UnsyncedTail {
     /// The offset in the segment of the first frame that is not proven to have been synced.
     pub(super) unproven_at: usize,
     /// The bytes of the frames that are valid but not proven to have been synced.
@@ -59,7 +59,7 @@ pub(super) struct Tail {
 
 /// The file names in the data directory, grouped by file type.
 #[derive(Debug, Default)]
-pub(super) struct Files {
+pub(super) struct WalFiles {
     /// Segment files, oldest first.
     pub(super) segments: Vec<String>,
     /// Snapshot files, oldest first.
@@ -72,9 +72,9 @@ pub(super) struct Files {
     pub(super) unfinished_spare: bool,
 }
 
-impl Files {
-    pub(super) fn list<D: Disk>(disk: &mut D) -> Result<Files, WalError> {
-        let mut files = Files::default();
+impl WalFiles {
+    pub(super) fn list<D: Disk>(disk: &mut D) -> Result<WalFiles, WalError> {
+        let mut files = WalFiles::default();
         for name in disk.list()? {
             if segment::number(&name).is_some() {
                 files.segments.push(name);
@@ -102,9 +102,9 @@ impl Files {
 pub(super) fn scan_directory<D: Disk>(
     disk: &mut D,
     node: NodeId,
-    files: Files,
+    files: WalFiles,
 ) -> Result<RecoveryScan, WalError> {
-    let mut owner = DataOwner { node, data: None };
+    let mut owner = FileIdentityCheck { node, data: None };
     let segments = read_headers(disk, &mut owner, &files.segments)?;
     let (base, unreadable) = read_snapshot(disk, &mut owner, &files.snapshots)?;
     let base_upto = base.as_ref().map_or(Lsn(0), |snapshot| snapshot.upto);
@@ -131,7 +131,7 @@ pub(super) fn scan_directory<D: Disk>(
         bytes: (beyond.end - scan.end) as u64,
         lsn: scan.next,
     });
-    let (last, tail) = (Lsn(scan.next.0 - 1), Tail::of(&bytes, &scan, proven));
+    let (last, tail) = (Lsn(scan.next.0 - 1), UnsyncedTail::of(&bytes, &scan, proven));
     records.extend(scan.records.into_iter().map(|(_, record)| record));
     records.retain(|record| record.lsn > base_upto);
 
@@ -144,22 +144,22 @@ pub(super) fn scan_directory<D: Disk>(
     Ok(RecoveryScan { data, segments, kept, files, recovered, log_bytes, last, proven, tail, report })
 }
 
-impl Tail {
-    fn of(bytes: &Bytes, scan: &Scan, proven: Lsn) -> Tail {
+impl UnsyncedTail {
+    fn of(bytes: &Bytes, scan: &SegmentScan, proven: Lsn) -> UnsyncedTail {
         let first_unproven = scan.records.iter().find(|(_, record)| record.lsn > proven);
         let unproven_at = first_unproven.map_or(scan.end, |(at, _)| *at);
-        Tail { unproven_at, unproven: bytes.slice(unproven_at..scan.end) }
+        UnsyncedTail { unproven_at, unproven: bytes.slice(unproven_at..scan.end) }
     }
 }
 
 /// Checks that the headers of all files have the same data directory ID.
-struct DataOwner {
+struct FileIdentityCheck {
     node: NodeId,
-    data: Option<DataId>,
+    data: Option<DataDirId>,
 }
 
-impl DataOwner {
-    fn agree(&mut self, file: &str, identity: Identity) -> Result<(), WalError> {
+impl FileIdentityCheck {
+    fn agree(&mut self, file: &str, identity: FileIdentity) -> Result<(), WalError> {
         let expected = *self.data.get_or_insert(identity.data);
         if expected == identity.data {
             Ok(())
@@ -171,13 +171,13 @@ impl DataOwner {
 
 fn read_headers<D: Disk>(
     disk: &mut D,
-    owner: &mut DataOwner,
+    owner: &mut FileIdentityCheck,
     names: &[String],
-) -> Result<Vec<Segment>, WalError> {
+) -> Result<Vec<WalSegment>, WalError> {
     let mut segments = Vec::with_capacity(names.len());
     for name in names {
         let first_sector = disk.read_at(name, 0, DATA_START)?;
-        let (segment, identity) = Segment::decode(owner.node, name, &first_sector, disk.len(name)?)?;
+        let (segment, identity) = WalSegment::decode(owner.node, name, &first_sector, disk.len(name)?)?;
         owner.agree(name, identity)?;
         segments.push(segment);
     }
@@ -189,7 +189,7 @@ type UnreadableSnapshots = Vec<UnreadableSnapshot>;
 /// Returns the newest readable snapshot, and any newer snapshots that are unreadable.
 fn read_snapshot<D: Disk>(
     disk: &mut D,
-    owner: &mut DataOwner,
+    owner: &mut FileIdentityCheck,
     names: &[String],
 ) -> Result<(Option<Snapshot>, UnreadableSnapshots), WalError> {
     let mut unreadable = Vec::new();
@@ -220,7 +220,7 @@ fn read_snapshot<D: Disk>(
 /// later segment is missing. Earlier gaps are harmless: a power loss during recycling can leave
 /// them.
 fn first_needed(
-    segments: &[Segment],
+    segments: &[WalSegment],
     base: Lsn,
     named: &[Lsn],
     unreadable: Option<&UnreadableSnapshot>,
@@ -248,7 +248,11 @@ fn first_needed(
 
 /// Reads the segment `one`, which is followed by the segment `next`. All records of `one` were
 /// synced before `next` was created, so any invalid frame is corruption.
-fn read_sealed<D: Disk>(disk: &mut D, one: &Segment, next: &Segment) -> Result<Vec<Record>, WalError> {
+fn read_sealed<D: Disk>(
+    disk: &mut D,
+    one: &WalSegment,
+    next: &WalSegment,
+) -> Result<Vec<WalRecord>, WalError> {
     let bytes = Bytes::from(disk.read_at(&one.name, 0, to_usize(one.bytes))?);
     let scan = frame::scan(&bytes, DATA_START, one.salt, one.first, Some(next.first));
     if scan.next != next.first {

@@ -3,27 +3,27 @@
 //! A damaged byte in a header, a record or a snapshot chunk is corrected by its checksum. Wider
 //! damage is skipped, which leaves gaps between the records.
 
-use super::data::{Record, Snapshot};
+use super::data::{Snapshot, WalRecord};
 use super::disk::Disk;
 use super::error::WalError;
-use super::frame::{self, Salvaged as SalvagedFrames};
+use super::frame::{self, SalvagedRecords as SalvagedFrames};
 use super::header::{HEADER_BYTES, u32_at};
-use super::recovery::Files;
+use super::recovery::WalFiles;
 use super::repair::repair;
-use super::segment::{DATA_START, Segment};
+use super::segment::{DATA_START, WalSegment};
 use super::snapshot;
 use crate::base::ids::{Lsn, NodeId};
 use bytes::Bytes;
 
 /// The readable contents of a data directory.
 #[derive(Debug, Default)]
-pub(crate) struct Salvaged {
+pub(crate) struct SalvagedWal {
     /// The node that the directory belongs to. `None` if no file is readable.
     pub(crate) node: Option<NodeId>,
     /// The snapshot from which the records continue.
     pub(crate) snapshot: Option<Snapshot>,
     /// The readable records after the snapshot, in order.
-    pub(crate) records: Vec<Record>,
+    pub(crate) records: Vec<WalRecord>,
     /// The last record that is known to have been durable. It may be lost.
     pub(crate) last: Lsn,
     /// Whether the newest WAL file is unreadable, so that records after `last` may be lost too.
@@ -36,14 +36,14 @@ pub(crate) struct Salvaged {
 ///
 /// # Errors
 /// If the directory cannot be listed, or a file has a newer format.
-pub(crate) fn salvage(disk: &mut impl Disk) -> Result<Salvaged, WalError> {
-    let files = Files::list(disk)?;
-    let mut found = Salvaged::default();
+pub(crate) fn salvage(disk: &mut impl Disk) -> Result<SalvagedWal, WalError> {
+    let files = WalFiles::list(disk)?;
+    let mut found = SalvagedWal::default();
     let mut segments = Vec::new();
     for name in &files.segments {
         let decoded = found
             .read_file(disk, name, DATA_START)
-            .and_then(|(node, sector)| Ok((Segment::decode(node, name, &sector, disk.len(name)?)?, node)));
+            .and_then(|(node, sector)| Ok((WalSegment::decode(node, name, &sector, disk.len(name)?)?, node)));
         if let Some(((segment, _), node)) = found.tolerate(name, decoded)? {
             found.node = Some(node);
             segments.push(segment);
@@ -73,7 +73,7 @@ pub(crate) fn salvage(disk: &mut impl Disk) -> Result<Salvaged, WalError> {
     Ok(found)
 }
 
-impl Salvaged {
+impl SalvagedWal {
     /// Records the error of an unreadable file, unless the file is merely too new.
     fn tolerate<T>(&mut self, file: &str, result: Result<T, WalError>) -> Result<Option<T>, WalError> {
         let why = match result {
@@ -138,7 +138,12 @@ impl Salvaged {
     }
 
     /// Adds the records of `segment` after `base`. Returns false if the file cannot be read.
-    fn read_segment(&mut self, disk: &mut impl Disk, segment: &Segment, base: Lsn) -> Result<bool, WalError> {
+    fn read_segment(
+        &mut self,
+        disk: &mut impl Disk,
+        segment: &WalSegment,
+        base: Lsn,
+    ) -> Result<bool, WalError> {
         let length = usize::try_from(segment.bytes).unwrap_or(usize::MAX);
         let bytes = disk.read_at(&segment.name, 0, length).map_err(WalError::from);
         let Some(bytes) = self.tolerate(&segment.name, bytes)? else { return Ok(false) };

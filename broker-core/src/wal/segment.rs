@@ -1,8 +1,8 @@
 //! WAL segment files: naming and header.
 
-use super::data::DataId;
+use super::data::DataDirId;
 use super::error::WalError;
-use super::header::{Header, Identity, Kind};
+use super::header::{FileHeader, FileIdentity, FileKind};
 use crate::base::ids::{Lsn, NodeId};
 use crate::base::rng::mix;
 
@@ -13,7 +13,7 @@ pub(super) const SECTOR: u64 = 512;
 
 /// The metadata of a segment file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Segment {
+pub(super) struct WalSegment {
     /// The file name.
     pub(super) name: String,
     /// The sequence number. Segments are numbered consecutively from 1, and numbers are never
@@ -27,16 +27,20 @@ pub(super) struct Segment {
     pub(super) bytes: u64,
 }
 
-impl Segment {
+impl WalSegment {
     /// Creates the metadata of segment number `seq` in the data directory with ID `data`. The
     /// segment starts at record `first`, and its file is `bytes` long.
-    pub(super) fn new(data: DataId, seq: u64, first: Lsn, bytes: u64) -> Segment {
+    pub(super) fn new(data: DataDirId, seq: u64, first: Lsn, bytes: u64) -> WalSegment {
         let salt = u32::try_from(mix(data.0 ^ mix(seq)) >> 32).expect("the upper half of a u64 fits u32");
-        Segment { name: name(seq), seq, first, salt, bytes }
+        WalSegment { name: name(seq), seq, first, salt, bytes }
     }
 
-    pub(super) fn header(&self, identity: Identity) -> Header {
-        Header { kind: Kind::Segment, identity, numbers: [self.seq, self.first.0, u64::from(self.salt)] }
+    pub(super) fn header(&self, identity: FileIdentity) -> FileHeader {
+        FileHeader {
+            kind: FileKind::Segment,
+            identity,
+            numbers: [self.seq, self.first.0, u64::from(self.salt)],
+        }
     }
 
     /// Decodes the metadata of the segment `file`, of length `bytes`, from its first sector.
@@ -45,9 +49,9 @@ impl Segment {
         file: &str,
         first_sector: &[u8],
         bytes: u64,
-    ) -> Result<(Segment, Identity), WalError> {
+    ) -> Result<(WalSegment, FileIdentity), WalError> {
         let damaged = |reason| WalError::Unreadable { file: file.into(), reason };
-        let header = Header::decode(Kind::Segment, node, file, first_sector)?;
+        let header = FileHeader::decode(FileKind::Segment, node, file, first_sector)?;
         let [seq, first, salt] = header.numbers;
         if Some(seq) != number(file) {
             return Err(damaged("the file name does not match the segment number in the header"));
@@ -59,7 +63,7 @@ impl Segment {
         if bytes < DATA_START as u64 {
             return Err(damaged("the file is shorter than one sector"));
         }
-        Ok((Segment { name: file.into(), seq, first: Lsn(first), salt, bytes }, header.identity))
+        Ok((WalSegment { name: file.into(), seq, first: Lsn(first), salt, bytes }, header.identity))
     }
 }
 

@@ -6,7 +6,7 @@
 use super::data::Snapshot;
 use super::disk::{Disk, DiskError, remove_durably};
 use super::error::WalError;
-use super::header::{HEADER_BYTES, Header, Identity, Kind, u32_at};
+use super::header::{FileHeader, FileIdentity, FileKind, HEADER_BYTES, u32_at};
 use super::repair::repair;
 use super::segment::parse_hex;
 use crate::base::ids::{Lsn, NodeId};
@@ -36,14 +36,14 @@ impl SnapshotJob {
     /// Creates the temporary file, which must not exist.
     pub(super) fn begin<D: Disk>(
         disk: &mut D,
-        identity: Identity,
+        identity: FileIdentity,
         snapshot: Snapshot,
         number: u64,
     ) -> Result<SnapshotJob, DiskError> {
         disk.create(TEMPORARY, 0)?;
         let bytes = snapshot.chunks.iter().map(|chunk| chunk.len() as u64).sum();
         let numbers = [snapshot.upto.0, snapshot.chunks.len() as u64, bytes];
-        let header = Header { kind: Kind::Snapshot, identity, numbers }.encode();
+        let header = FileHeader { kind: FileKind::Snapshot, identity, numbers }.encode();
         disk.write_at(TEMPORARY, 0, &header)?;
         Ok(SnapshotJob { snapshot, number, chunk: 0, unwritten: Bytes::new(), offset: HEADER_BYTES as u64 })
     }
@@ -124,8 +124,8 @@ pub(super) fn upto(name: &str) -> Option<Lsn> {
 }
 
 /// Decodes and validates the snapshot `file`.
-pub(super) fn decode(node: NodeId, file: &str, bytes: &Bytes) -> Result<(Snapshot, Identity), WalError> {
-    let header = Header::decode(Kind::Snapshot, node, file, bytes)?;
+pub(super) fn decode(node: NodeId, file: &str, bytes: &Bytes) -> Result<(Snapshot, FileIdentity), WalError> {
+    let header = FileHeader::decode(FileKind::Snapshot, node, file, bytes)?;
     let [upto, count, total] = header.numbers;
     let damaged = |reason| Err(WalError::Unreadable { file: file.into(), reason });
     if Some(Lsn(upto)) != self::upto(file) {
@@ -156,8 +156,8 @@ pub(super) fn decode(node: NodeId, file: &str, bytes: &Bytes) -> Result<(Snapsho
 }
 
 /// Whether `stored` is the header of the snapshot up to `upto`, in a file of length `file_bytes`.
-pub(super) fn has_header(stored: &[u8], identity: Identity, upto: Lsn, file_bytes: u64) -> bool {
-    Header::decode(Kind::Snapshot, identity.node, &name(upto), stored).is_ok_and(|header| {
+pub(super) fn has_header(stored: &[u8], identity: FileIdentity, upto: Lsn, file_bytes: u64) -> bool {
+    FileHeader::decode(FileKind::Snapshot, identity.node, &name(upto), stored).is_ok_and(|header| {
         let [stored_upto, count, total] = header.numbers;
         let expected_bytes = (HEADER_BYTES as u64) + count * CHUNK_HEADER_BYTES as u64 + total;
         (header.identity, stored_upto, expected_bytes) == (identity, upto.0, file_bytes)

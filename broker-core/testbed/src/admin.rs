@@ -2,11 +2,12 @@
 
 use super::{TICK, Testbed};
 use broker_core::ids::NodeId;
-use broker_core::internal::admin::{Admin, AdminError, Command, Outcome, SettingsChange};
+use broker_core::internal::admin::{AdminApi, AdminCommand, AdminError, AdminOutcome, SettingsChange};
 use broker_core::internal::backup::{
-    self, BackupError, BackupRequest, BackupResponse, CallError, Cluster, Restored, SettingsEntries,
+    self, BackupCluster, BackupError, BackupRequest, BackupResponse, CallError, RestoreResult,
+    SettingsEntries,
 };
-use broker_core::membership::{Change, Directory, Member};
+use broker_core::membership::{ClusterMetadata, Member, MemberChange};
 use broker_core::time::{Duration, WallTime};
 use broker_core::view::health::Health;
 use broker_core::{Broker, Input};
@@ -16,7 +17,7 @@ use std::task::{Context, Poll, Waker};
 
 /// The faults of the connection that a backup or a restore uses.
 #[derive(Default)]
-pub struct BackupCalls {
+pub struct BackupCallFaults {
     /// The number of calls after which the connection fails for good.
     pub left: Option<usize>,
     /// Every nth call takes effect, but its response is lost. With 0, no response is lost.
@@ -36,35 +37,38 @@ impl Testbed {
     }
 
     /// The members and the placement of shards, as `node` knows them.
-    pub fn directory(&self, node: u32) -> &Directory {
-        self.node(node).directory().expect("the node is a cluster member")
+    pub fn metadata(&self, node: u32) -> &ClusterMetadata {
+        self.node(node).metadata().expect("the node is a cluster member")
     }
 
     /// Requests a membership change at node 1.
-    pub fn request_change(&mut self, change: Change) {
+    pub fn request_change(&mut self, change: MemberChange) {
         self.input(1, Input::ChangeMembers { request: self.now.as_millis(), change });
         self.settle();
     }
 
     /// Requests a membership change, and waits until every group has reached its assignment.
-    pub fn change_members(&mut self, change: Change) {
+    pub fn change_members(&mut self, change: MemberChange) {
         self.request_change(change);
         self.advance(Duration::from_secs(30));
-        let directory = self.directory(1);
-        assert!(directory.assignments().values().all(|assignment| assignment.settled), "{directory:?}");
+        let metadata = self.metadata(1);
+        assert!(metadata.assignments().values().all(|assignment| assignment.settled), "{metadata:?}");
     }
 
     /// Starts a new node, and adds it to the cluster.
     pub fn add_member(&mut self, node: u32) {
         self.start(node);
-        self.change_members(Change::Join { node: NodeId(node), member: Member::plain(NodeId(node), "") });
+        self.change_members(MemberChange::Join {
+            node: NodeId(node),
+            member: Member::plain(NodeId(node), ""),
+        });
     }
 
     /// Runs a command at the first running node.
     ///
     /// # Errors
     /// If the command fails, or has no outcome within 10 s.
-    pub fn execute(&mut self, command: Command) -> Result<Outcome, AdminError> {
+    pub fn execute(&mut self, command: AdminCommand) -> Result<AdminOutcome, AdminError> {
         let (node, now) = (self.running()[0], self.now);
         let request = self.node_mut(node).submit(now, command);
         self.wake(node);
@@ -90,14 +94,14 @@ impl Testbed {
     ///
     /// # Errors
     /// If the file or the nodes' state is unsuitable, or if [`Testbed::backup_calls`] interrupts the restore.
-    pub fn restore(&mut self, file: &[u8]) -> Result<Restored, BackupError> {
+    pub fn restore(&mut self, file: &[u8]) -> Result<RestoreResult, BackupError> {
         let result = complete(backup::restore(self, Cursor::new(file)));
         self.check();
         result
     }
 }
 
-impl Cluster for Testbed {
+impl BackupCluster for Testbed {
     async fn call(&mut self, request: BackupRequest) -> Result<BackupResponse, CallError> {
         let calls = &mut self.backup_calls;
         if let Some(left) = &mut calls.left {
@@ -105,9 +109,9 @@ impl Cluster for Testbed {
         }
         calls.count += 1;
         let is_lost = calls.count.is_multiple_of(calls.lose_every);
-        match self.execute(Command::Backup(request)).map_err(CallError::Node)? {
+        match self.execute(AdminCommand::Backup(request)).map_err(CallError::Node)? {
             _ if is_lost => Err(CallError::Connection("lost".to_owned())),
-            Outcome::Backup(response) => Ok(response),
+            AdminOutcome::Backup(response) => Ok(response),
             other => panic!("unexpected {other:?}"),
         }
     }
@@ -120,7 +124,7 @@ impl Cluster for Testbed {
     async fn import_settings(&mut self, entries: SettingsEntries) -> Result<(), CallError> {
         let entries = entries.into_iter().map(|(key, value)| (key, Some(value))).collect();
         let change = SettingsChange { expected_revision: None, entries };
-        self.execute(Command::ChangeSettings(change)).map(drop).map_err(CallError::Node)
+        self.execute(AdminCommand::ChangeSettings(change)).map(drop).map_err(CallError::Node)
     }
 
     async fn back_off(&mut self, _: &CallError, failures: u32) -> bool {

@@ -14,25 +14,25 @@ use std::ops::RangeInclusive;
 /// The default of [`Config::wall_at_zero`].
 pub const START: WallTime = WallTime::from_millis(1_800_000_000_000);
 /// A standalone node.
-pub const SINGLE: Shape = Shape::cluster(0, 1, 1);
+pub const SINGLE: ClusterSize = ClusterSize::cluster(0, 1, 1);
 /// A cluster in which every member has a replica of every shard.
-pub const THREE: Shape = Shape::cluster(3, 4, 3);
+pub const THREE: ClusterSize = ClusterSize::cluster(3, 4, 3);
 /// A cluster with more members than replicas.
-pub const FIVE: Shape = Shape::cluster(5, 7, 3);
+pub const FIVE: ClusterSize = ClusterSize::cluster(5, 7, 3);
 
 /// The size of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shape {
+pub struct ClusterSize {
     founders: u32,
     /// The number of shards.
     pub shards: u16,
     replicas: u8,
 }
 
-impl Shape {
+impl ClusterSize {
     /// A cluster with this many founding members, shards, and replicas of each shard.
     pub const fn cluster(founders: u32, shards: u16, replicas: u8) -> Self {
-        Shape { founders, shards, replicas }
+        ClusterSize { founders, shards, replicas }
     }
 
     /// The founding members, or the standalone node.
@@ -43,7 +43,7 @@ impl Shape {
 
 /// The order in which nodes run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Schedule {
+pub enum NodeOrder {
     /// A node handles each input at once, in a turn of its own. Frames arrive in the order in which they
     /// were sent, and all nodes wake on each [`TICK`](super::TICK).
     Stepwise,
@@ -56,7 +56,7 @@ pub enum Schedule {
 
 /// The contents of a node's disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Storage {
+pub enum DiskContents {
     /// The files of the WAL, snapshots and message segments, in [`Testbed::files`](super::Testbed::files).
     Files,
     /// Only records and a snapshot, in [`Testbed::log`](super::Testbed::log). Queues stay in memory, and
@@ -68,13 +68,13 @@ pub enum Storage {
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The size of the cluster.
-    pub shape: Shape,
+    pub shape: ClusterSize,
     /// The order in which nodes run.
-    pub schedule: Schedule,
-    /// Whether a due timer waits for the next `advance`. Otherwise `Schedule::Batched` fires it in `settle`.
+    pub schedule: NodeOrder,
+    /// Whether a due timer waits for the next `advance`. Otherwise `NodeOrder::Batched` fires it in `settle`.
     pub defers_timers: bool,
     /// The contents of the disks.
-    pub storage: Storage,
+    pub storage: DiskContents,
     /// The seed of the schedule, and the basis of the nodes' seeds.
     pub seed: u64,
     /// The wall-clock time at `Instant::ZERO`. A change steps the clock of the running nodes too.
@@ -105,13 +105,13 @@ pub struct Config {
 
 impl Config {
     /// The default configuration: a stepwise schedule, and files.
-    pub fn new(shape: Shape) -> Self {
+    pub fn new(shape: ClusterSize) -> Self {
         let overflow = Overflow::DropNewest;
         Config {
             shape,
-            schedule: Schedule::Stepwise,
+            schedule: NodeOrder::Stepwise,
             defers_timers: false,
-            storage: Storage::Files,
+            storage: DiskContents::Files,
             seed: 0,
             wall_at_zero: START,
             limits: Limits::default(),
@@ -129,12 +129,12 @@ impl Config {
     }
 
     /// The configuration that matches `broker::open` without further calls: no files, and no shard key.
-    pub fn minimal(shape: Shape) -> Self {
-        Config { storage: Storage::Records, key: FoundingKey::WHOLE_TOPIC, ..Config::new(shape) }
+    pub fn minimal(shape: ClusterSize) -> Self {
+        Config { storage: DiskContents::Records, key: FoundingKey::WHOLE_TOPIC, ..Config::new(shape) }
     }
 
     pub(super) fn setup(&self, node: u32, seed: u64, wall: WallTime) -> Setup {
-        let Shape { founders: count, shards, replicas } = self.shape;
+        let ClusterSize { founders: count, shards, replicas } = self.shape;
         // A node that joins later knows no founders.
         let founders = (1..=count).filter(|_| node <= count).map(NodeId);
         let founders = founders.map(|founder| (founder, Member::plain(founder, ""))).collect();

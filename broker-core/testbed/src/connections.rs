@@ -1,6 +1,6 @@
 //! The sockets of clients. These methods do not call `settle`, so a test can cause simultaneous events.
 
-use super::{Observed, Testbed};
+use super::{Testbed, TestbedEvent};
 use broker_core::Input;
 use broker_core::codec::{Framer, PACKET_BYTES_MAX, Packet, Version, decode, encode};
 use broker_core::ids::ConnId;
@@ -8,14 +8,14 @@ use bytes::{Bytes, BytesMut};
 use std::collections::VecDeque;
 
 #[derive(Default)]
-pub(super) struct Connections {
+pub(super) struct TestConnections {
     /// Every connection that was ever opened, in the order of the identifiers.
-    pub(super) all: Vec<Connection>,
+    pub(super) all: Vec<TestConnection>,
     /// While the sockets are stalled, the sizes of the writes that they have not accepted.
     unaccepted: Option<Vec<(ConnId, usize)>>,
 }
 
-pub(super) struct Connection {
+pub(super) struct TestConnection {
     node: u32,
     version: Version,
     framer: Framer,
@@ -25,8 +25,8 @@ pub(super) struct Connection {
     pub(super) is_read_paused: bool,
 }
 
-impl Connections {
-    pub(super) fn get(&mut self, conn: ConnId) -> &mut Connection {
+impl TestConnections {
+    pub(super) fn get(&mut self, conn: ConnId) -> &mut TestConnection {
         &mut self.all[conn.0 as usize - 1]
     }
 
@@ -40,7 +40,7 @@ impl Testbed {
     pub fn open(&mut self, node: u32, version: Version) -> ConnId {
         let (all, framer) = (&mut self.connections.all, Framer::new(PACKET_BYTES_MAX));
         let inbox = VecDeque::new();
-        all.push(Connection { node, version, framer, inbox, is_open: true, is_read_paused: false });
+        all.push(TestConnection { node, version, framer, inbox, is_open: true, is_read_paused: false });
         let conn = ConnId(all.len() as u64);
         self.input(node, Input::ClientOpened { conn, peer: String::new() });
         conn
@@ -104,7 +104,7 @@ impl Testbed {
         while let Some(frame) = self.connections.get(conn).framer.next_frame().expect("a valid header") {
             let size = frame.packet_bytes();
             let packet = decode(self.connection(conn).version, frame).expect("a valid packet");
-            self.observe(node, Observed::Packet(conn, packet, size));
+            self.observe(node, TestbedEvent::Packet(conn, packet, size));
         }
     }
 
@@ -114,7 +114,7 @@ impl Testbed {
         }
     }
 
-    fn connection(&self, conn: ConnId) -> &Connection {
+    fn connection(&self, conn: ConnId) -> &TestConnection {
         &self.connections.all[conn.0 as usize - 1]
     }
 }

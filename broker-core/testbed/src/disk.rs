@@ -1,36 +1,36 @@
 //! The disks of the nodes: their contents, free space and pending writes.
 
-use super::{MemoryDisk, Schedule, Storage, Testbed};
+use super::{DiskContents, MemoryDisk, NodeOrder, Testbed};
 use broker_core::ids::{Lsn, NodeId, WriteId};
 use broker_core::time::{Duration, Instant};
-use broker_core::wal::{DataId, DiskSpace, Record, Recovered, Snapshot, Wal, WalOptions};
+use broker_core::wal::{DataDirId, DiskSpace, Recovered, Snapshot, Wal, WalOptions, WalRecord};
 use broker_core::{Broker, Input};
 use std::collections::VecDeque;
 
 #[derive(Default)]
-pub(super) struct Disk {
-    /// The contents under [`Storage::Records`].
+pub(super) struct TestDisk {
+    /// The contents under [`DiskContents::Records`].
     log: Recovered,
-    /// The contents under [`Storage::Files`]. While the node runs, `wal` owns them.
+    /// The contents under [`DiskContents::Files`]. While the node runs, `wal` owns them.
     files: MemoryDisk,
     pub(super) wal: Option<Wal<MemoryDisk>>,
     /// The writes that are already in `log` or `files`, but not yet reported to the node as durable.
-    pending: VecDeque<Write>,
+    pending: VecDeque<PendingWrite>,
 }
 
-struct Write {
+struct PendingWrite {
     id: WriteId,
     first: Option<Lsn>,
     is_urgent: bool,
     started: Instant,
 }
 
-impl Disk {
-    pub(super) fn open(&mut self, node: NodeId, storage: Storage) -> Recovered {
-        if storage == Storage::Records {
+impl TestDisk {
+    pub(super) fn open(&mut self, node: NodeId, storage: DiskContents) -> Recovered {
+        if storage == DiskContents::Records {
             return self.log.clone();
         }
-        let options = WalOptions { node, data_id: DataId(node.0.into()), segment_bytes: 64 << 10 };
+        let options = WalOptions { node, data_id: DataDirId(node.0.into()), segment_bytes: 64 << 10 };
         let (wal, recovered) = Wal::open(std::mem::take(&mut self.files), options).expect("the WAL opens");
         self.wal = Some(wal);
         recovered
@@ -44,14 +44,14 @@ impl Disk {
     }
 
     /// Removes the pending writes up to the last matching one, and returns the identifier of that write.
-    fn take_writes_through(&mut self, matches: impl Fn(&Write) -> bool) -> Option<WriteId> {
+    fn take_writes_through(&mut self, matches: impl Fn(&PendingWrite) -> bool) -> Option<WriteId> {
         let last = self.pending.iter().rposition(matches)?;
         self.pending.drain(..=last).next_back().map(|write| write.id)
     }
 }
 
 impl Testbed {
-    /// The disk of a node under [`Storage::Files`].
+    /// The disk of a node under [`DiskContents::Files`].
     pub fn files(&mut self, node: u32) -> &mut MemoryDisk {
         let disk = &mut self.host(node).disk;
         disk.wal.as_mut().map_or(&mut disk.files, Wal::disk_mut)
@@ -63,14 +63,14 @@ impl Testbed {
         std::mem::take(self.files(node))
     }
 
-    /// The disk of a node under [`Storage::Records`].
+    /// The disk of a node under [`DiskContents::Records`].
     pub fn log(&mut self, node: u32) -> &mut Recovered {
         &mut self.host(node).disk.log
     }
 
-    /// Kills a node, and discards its pending writes. Needs [`Storage::Records`].
+    /// Kills a node, and discards its pending writes. Needs [`DiskContents::Records`].
     pub fn power_off(&mut self, node: u32) {
-        assert_eq!(self.config.storage, Storage::Records, "every write to a file is durable at once");
+        assert_eq!(self.config.storage, DiskContents::Records, "every write to a file is durable at once");
         let disk = &mut self.host(node).disk;
         if let Some(first_lost) = disk.pending.iter().find_map(|write| write.first) {
             disk.log.records.retain(|record| record.lsn < first_lost);
@@ -105,7 +105,7 @@ impl Testbed {
         self.sync_through(node, |write| write.is_urgent)
     }
 
-    fn sync_through(&mut self, node: u32, matches: fn(&Write) -> bool) -> bool {
+    fn sync_through(&mut self, node: u32, matches: fn(&PendingWrite) -> bool) -> bool {
         let Some(write) = self.host(node).disk.take_writes_through(matches) else { return false };
         self.input(node, Input::Persisted { write });
         self.settle();
@@ -116,7 +116,7 @@ impl Testbed {
         let host = &mut self.hosts[node as usize - 1];
         let Some(oldest) = host.disk.pending.front() else { return };
         let latency = self.write_latency.get(&node).copied().unwrap_or_default();
-        let is_due = |write: &Write| self.now.saturating_since(write.started) >= latency;
+        let is_due = |write: &PendingWrite| self.now.saturating_since(write.started) >= latency;
         // Checking the oldest write first avoids a scan of a stalled disk's writes in every turn.
         if is_due(oldest)
             && (self.now >= oldest.started + self.sync_delay
@@ -127,17 +127,17 @@ impl Testbed {
         }
     }
 
-    pub(super) fn persist(&mut self, node: u32, id: WriteId, records: Vec<Record>, is_urgent: bool) {
+    pub(super) fn persist(&mut self, node: u32, id: WriteId, records: Vec<WalRecord>, is_urgent: bool) {
         self.work.records += records.len() as u64;
         self.work.record_bytes += records.iter().map(|record| record.body.len() as u64).sum::<u64>();
         let (first, started) = (records.first().map(|record| record.lsn), self.now);
         let disk = &mut self.host(node).disk;
-        disk.pending.push_back(Write { id, first, is_urgent, started });
+        disk.pending.push_back(PendingWrite { id, first, is_urgent, started });
         match &mut disk.wal {
             Some(wal) => wal.append(&records).and_then(|()| wal.sync()).expect("the disk works"),
             None => disk.log.records.extend(records),
         }
-        if is_urgent || self.config.schedule == Schedule::Stepwise {
+        if is_urgent || self.config.schedule == NodeOrder::Stepwise {
             self.complete_due_writes(node);
         }
     }

@@ -30,7 +30,7 @@ pub mod prelude;
 mod schedule;
 mod slow_links;
 
-pub use config::{Config, FIVE, SINGLE, START, Schedule, Shape, Storage, THREE};
+pub use config::{ClusterSize, Config, DiskContents, FIVE, NodeOrder, SINGLE, START, THREE};
 pub use memory_disk::MemoryDisk;
 pub use schedule::TICK;
 
@@ -51,7 +51,7 @@ pub struct Testbed {
     /// The permissions of the clients that connect from now on.
     pub permissions: Permissions,
     /// The frames in flight, and the faults of links.
-    pub network: network::Network,
+    pub network: network::TestNetwork,
     /// The write latency of each node with a slow disk. A write completes at the next tick or timer after it.
     pub write_latency: BTreeMap<u32, Duration>,
     /// How long the writes that are not urgent wait for an urgent one.
@@ -61,18 +61,18 @@ pub struct Testbed {
     /// The seconds by which the wall clock of a node is ahead of [`Testbed::wall`].
     pub clock_errors_s: BTreeMap<u32, i64>,
     /// The faults of the connection that a backup or a restore uses.
-    pub backup_calls: admin::BackupCalls,
-    /// The source of the choices of [`Schedule::Shuffled`].
+    pub backup_calls: admin::BackupCallFaults,
+    /// The source of the choices of [`NodeOrder::Shuffled`].
     pub rng: Rng,
     /// The events of all nodes.
     pub events: Vec<NodeEvent>,
     /// If set, all packets and events are appended here, in place of the clients' inboxes and `events`.
-    pub transcript: Option<Vec<(Instant, Observed)>>,
+    pub transcript: Option<Vec<(Instant, TestbedEvent)>>,
     /// The counters of event-loop turns and I/O, summed over all nodes.
-    pub work: Work,
-    hosts: Vec<nodes::Host>,
-    connections: connections::Connections,
-    bridge_sockets: Vec<bridge::Socket>,
+    pub work: WorkCounters,
+    hosts: Vec<nodes::TestHost>,
+    connections: connections::TestConnections,
+    bridge_sockets: Vec<bridge::BridgeSocket>,
 }
 
 /// An event that a node has reported.
@@ -88,7 +88,7 @@ pub struct NodeEvent {
 
 /// An entry of [`Testbed::transcript`].
 #[derive(Debug)]
-pub enum Observed {
+pub enum TestbedEvent {
     /// A client received a packet with this size on the wire.
     Packet(ConnId, Packet, usize),
     /// The broker closed a connection.
@@ -103,7 +103,7 @@ pub enum Observed {
 
 /// Counters of turns and I/O.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Work {
+pub struct WorkCounters {
     /// Event-loop turns.
     pub turns: u64,
     /// WAL records.
@@ -120,12 +120,12 @@ pub struct Work {
 
 impl Testbed {
     /// Starts all nodes with the default configuration, and waits for their elections.
-    pub fn new(shape: Shape) -> Self {
+    pub fn new(shape: ClusterSize) -> Self {
         Testbed::with(shape, |_| {})
     }
 
     /// Like [`Testbed::new`], after `configure` has changed the configuration.
-    pub fn with(shape: Shape, configure: impl FnOnce(&mut Config)) -> Self {
+    pub fn with(shape: ClusterSize, configure: impl FnOnce(&mut Config)) -> Self {
         let mut bed = Testbed::stopped(Config::new(shape));
         configure(&mut bed.config);
         bed.restart();
@@ -146,7 +146,7 @@ impl Testbed {
             rng: Rng::from_seed(config.seed),
             events: Vec::new(),
             transcript: None,
-            work: Work::default(),
+            work: WorkCounters::default(),
             hosts: Vec::new(),
             connections: Default::default(),
             bridge_sockets: Vec::new(),
@@ -174,13 +174,15 @@ impl Testbed {
         WallTime::from_millis(self.wall().as_millis().saturating_add_signed(error_ms))
     }
 
-    fn observe(&mut self, node: u32, observed: Observed) {
+    fn observe(&mut self, node: u32, observed: TestbedEvent) {
         match (&mut self.transcript, observed) {
             (Some(transcript), observed) => transcript.push((self.now, observed)),
-            (None, Observed::Packet(conn, packet, _)) => self.connections.get(conn).inbox.push_back(packet),
-            (None, Observed::Reading(conn, on)) => self.connections.get(conn).is_read_paused = !on,
-            (None, Observed::Event(event)) => self.events.push(NodeEvent { at: self.now, node, event }),
-            (None, Observed::Closed(_) | Observed::Authenticate(_)) => {}
+            (None, TestbedEvent::Packet(conn, packet, _)) => {
+                self.connections.get(conn).inbox.push_back(packet);
+            }
+            (None, TestbedEvent::Reading(conn, on)) => self.connections.get(conn).is_read_paused = !on,
+            (None, TestbedEvent::Event(event)) => self.events.push(NodeEvent { at: self.now, node, event }),
+            (None, TestbedEvent::Closed(_) | TestbedEvent::Authenticate(_)) => {}
         }
     }
 }

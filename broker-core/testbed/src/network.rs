@@ -9,9 +9,9 @@ use std::collections::{BTreeSet, VecDeque};
 
 /// The frames in flight, and the faults of links. A link is a pair of sender and receiver.
 #[derive(Default)]
-pub struct Network {
+pub struct TestNetwork {
     /// The frames that have been sent and have not arrived, oldest first.
-    pub in_flight: VecDeque<Frame>,
+    pub in_flight: VecDeque<InFlightFrame>,
     /// The links that silently drop all frames.
     pub blocked: BTreeSet<(u32, u32)>,
     /// The link whose frames stay in flight.
@@ -22,23 +22,23 @@ pub struct Network {
     pub slow_links: SlowLinks,
     /// Changes each frame on arrival.
     pub rewrite: Option<fn(Bytes) -> Bytes>,
-    captured: Option<Vec<Frame>>,
+    captured: Option<Vec<InFlightFrame>>,
 }
 
 /// A frame between two nodes.
 #[derive(Clone, Debug)]
-pub struct Frame {
+pub struct InFlightFrame {
     /// The sender.
     pub from: u32,
     /// The receiver.
     pub to: u32,
     /// The encoded frame.
     pub bytes: Bytes,
-    /// Whether this frame was sent in reaction to another frame. Only `Schedule::Stepwise` sets this.
+    /// Whether this frame was sent in reaction to another frame. Only `NodeOrder::Stepwise` sets this.
     pub is_reply: bool,
 }
 
-impl Frame {
+impl InFlightFrame {
     /// The type of the frame, which follows its version byte.
     pub fn kind(&self) -> u8 {
         self.bytes[1]
@@ -92,7 +92,7 @@ impl Testbed {
     }
 
     /// Returns the frames that arrive while `action` runs.
-    pub fn capture(&mut self, action: impl FnOnce(&mut Self)) -> Vec<Frame> {
+    pub fn capture(&mut self, action: impl FnOnce(&mut Self)) -> Vec<InFlightFrame> {
         self.network.captured = Some(Vec::new());
         action(self);
         self.network.captured.take().expect("captures do not nest")
@@ -102,7 +102,7 @@ impl Testbed {
         self.work.frames += 1;
         self.work.frame_bytes += bytes.len() as u64;
         if self.host(from).peers.contains(&to) {
-            self.network.in_flight.push_back(Frame { from, to, bytes, is_reply: false });
+            self.network.in_flight.push_back(InFlightFrame { from, to, bytes, is_reply: false });
         }
     }
 
@@ -122,7 +122,7 @@ impl Testbed {
         self.network.in_flight.extend(held);
     }
 
-    fn deliver(&mut self, frame: Frame) {
+    fn deliver(&mut self, frame: InFlightFrame) {
         if let Some(captured) = &mut self.network.captured {
             captured.push(frame.clone());
         }

@@ -1,25 +1,25 @@
 //! Starts and kills nodes, and runs their event-loop turns.
 
-use super::disk::Disk;
-use super::{Observed, Schedule, Storage, Testbed};
+use super::disk::TestDisk;
+use super::{DiskContents, NodeOrder, Testbed, TestbedEvent};
 use broker_core::auth::Decision;
 use broker_core::broker::{self, Node, OpenError, OpenOptions};
 use broker_core::ids::NodeId;
 use broker_core::internal::backlog::BacklogOptions;
-use broker_core::internal::bridge::BridgePort;
+use broker_core::internal::bridge::BridgeHandle;
 use broker_core::time::Duration;
 use broker_core::{Broker, Input, Output};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 #[derive(Default)]
-pub(super) struct Host {
+pub(super) struct TestHost {
     /// The running process.
     pub(super) node: Option<Node>,
     pub(super) inputs: VecDeque<Input>,
     /// The nodes to which a link is up.
     pub(super) peers: Vec<u32>,
-    pub(super) disk: Disk,
+    pub(super) disk: TestDisk,
 }
 
 impl Testbed {
@@ -52,12 +52,12 @@ impl Testbed {
             };
             let segments = wal.recover_message_segments().expect("the disk works");
             opened.segment_port().expect("a node has a port").connect(options, segments);
-            let bridges = BridgePort::of(&mut opened).expect("a node has a port");
+            let bridges = BridgeHandle::of(&mut opened).expect("a node has a port");
             bridges.configure(config.bridges.clone(), wal.data_id());
         }
         let others = self.running();
         self.host(node).node = Some(opened);
-        if self.config.schedule != Schedule::Stepwise {
+        if self.config.schedule != NodeOrder::Stepwise {
             self.input(node, Input::Wake);
         }
         others.into_iter().for_each(|other| self.link(node, other));
@@ -122,9 +122,9 @@ impl Testbed {
         self.nodes().flat_map(|(_, node)| node.shard_states()).for_each(|state| state.check());
     }
 
-    pub(super) fn host(&mut self, node: u32) -> &mut Host {
+    pub(super) fn host(&mut self, node: u32) -> &mut TestHost {
         if self.hosts.len() < node as usize {
-            self.hosts.resize_with(node as usize, Host::default);
+            self.hosts.resize_with(node as usize, TestHost::default);
         }
         &mut self.hosts[node as usize - 1]
     }
@@ -139,7 +139,7 @@ impl Testbed {
         }
         node.set_wall(now, wall);
         node.drain(&mut outputs);
-        if self.config.storage == Storage::Files {
+        if self.config.storage == DiskContents::Files {
             self.execute_bridge_commands(number);
             self.execute_segment_requests(number);
         }
@@ -154,21 +154,21 @@ impl Testbed {
             Output::SendClient { conn, bytes } => self.on_client_bytes(node, conn, bytes),
             Output::CloseClient { conn } => {
                 if std::mem::take(&mut self.connections.get(conn).is_open) {
-                    self.observe(node, Observed::Closed(conn));
+                    self.observe(node, TestbedEvent::Closed(conn));
                 }
             }
             // A read pause is only recorded: test clients keep writing, as if their bytes had been read
             // before the pause.
-            Output::ReadClient { conn, on } => self.observe(node, Observed::Reading(conn, on)),
+            Output::ReadClient { conn, on } => self.observe(node, TestbedEvent::Reading(conn, on)),
             Output::Authenticate { conn, credentials } => {
-                self.observe(node, Observed::Authenticate(credentials));
+                self.observe(node, TestbedEvent::Authenticate(credentials));
                 let decision = Decision::Allowed(Arc::new(self.permissions.clone()));
                 self.host(node).inputs.push_back(Input::Authenticated { conn, decision });
             }
             Output::Persist { write, records, urgent } => self.persist(node, write, records, urgent),
             Output::Snapshot(snapshot) => self.store_snapshot(node, snapshot),
             Output::SendPeer { peer, frame } => self.send_frame(node, peer.0, frame),
-            Output::Event(event) => self.observe(node, Observed::Event(event)),
+            Output::Event(event) => self.observe(node, TestbedEvent::Event(event)),
             Output::Members { .. } | Output::MembersChanged { .. } => {}
         }
     }

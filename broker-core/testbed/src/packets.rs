@@ -1,6 +1,6 @@
 //! Builders of MQTT 5.0 packets and their parts.
 
-use broker_core::auth::{Action, Permissions, Rule};
+use broker_core::auth::{AclEntry, Action, Permissions};
 use broker_core::codec::packet::{
     Ack, Connect, Disconnect, Publish, QoS, Subscribe, SubscribeFilter, SubscriptionOptions, Unsubscribe,
     Will,
@@ -155,6 +155,6 @@ pub fn payloads(messages: &[Publish]) -> Vec<String> {
 
 /// Permissions that allow everything except `action` on `filters`.
 pub fn denying(action: Action, filters: &[&str]) -> Permissions {
-    let rules = filters.iter().map(|filter| Rule { allow: false, action, filter: topic_filter(filter) });
+    let rules = filters.iter().map(|filter| AclEntry { allow: false, action, filter: topic_filter(filter) });
     Permissions { rules: rules.collect(), otherwise: true }
 }

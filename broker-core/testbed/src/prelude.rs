@@ -1,7 +1,7 @@
 //! The names that most tests need.
 
 pub use super::packets::*;
-pub use super::{Config, FIVE, SINGLE, Shape, THREE, TICK, Testbed};
+pub use super::{ClusterSize, Config, FIVE, SINGLE, THREE, TICK, Testbed};
 pub use broker_core::codec::packet::{Connect, Publish, QoS, SubscriptionOptions, Will};
 pub use broker_core::codec::{Packet, ReasonCode, Version};
 pub use broker_core::event::Event;

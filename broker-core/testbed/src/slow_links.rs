@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 /// The limited links, by sender and receiver.
 #[derive(Default)]
-pub struct SlowLinks(BTreeMap<(u32, u32), Link>);
+pub struct SlowLinks(BTreeMap<(u32, u32), SlowLink>);
 
 #[derive(Default)]
-struct Link {
+struct SlowLink {
     bytes_per_tick: usize,
     /// The bytes that may still arrive in this tick.
     credit: usize,
@@ -22,7 +22,7 @@ impl SlowLinks {
     pub fn limit(&mut self, node: u32, others: impl IntoIterator<Item = u32>, mbit_per_s: usize) {
         let bytes_per_tick = mbit_per_s * 125 * TICK.as_millis() as usize;
         for ends in others.into_iter().flat_map(|other| [(node, other), (other, node)]) {
-            self.0.insert(ends, Link { bytes_per_tick, ..Link::default() });
+            self.0.insert(ends, SlowLink { bytes_per_tick, ..SlowLink::default() });
         }
     }
 

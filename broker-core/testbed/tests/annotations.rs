@@ -2,17 +2,17 @@
 
 use crate::backlog::{files, readings};
 use broker_core::codec::packet::PublishProperties;
-use broker_core::internal::admin::browse::Browser;
-use broker_core::internal::admin::{Command, Message};
+use broker_core::internal::admin::browse::NodeBrowser;
+use broker_core::internal::admin::{AdminCommand, Message};
 use broker_core::internal::annotation::{ARRIVAL_PROPERTY, MessageOptions};
 use broker_core::internal::backlog::Overflow;
-use broker_core::{Federation, Forward, RoutingPolicy};
+use broker_core::{Federation, ForwardPolicy, RoutingPolicy};
 use quorate_testbed::prelude::*;
 use std::ops::Range;
 
 const WAIT: Duration = Duration::from_secs(5);
 
-fn recording(shape: Shape, configure: impl FnOnce(&mut Config)) -> Testbed {
+fn recording(shape: ClusterSize, configure: impl FnOnce(&mut Config)) -> Testbed {
     let mut options = MessageOptions::default();
     (options.queue_qos0, options.arrival_property) = (vec![topic_filter("lab/#")], true);
     Testbed::with(shape, |config| {
@@ -24,7 +24,7 @@ fn recording(shape: Shape, configure: impl FnOnce(&mut Config)) -> Testbed {
 fn routes(config: &mut Config) {
     config.federation = Some(Federation {
         policy: RoutingPolicy::Routes,
-        forward: Forward::Durable,
+        forward: ForwardPolicy::Durable,
         ..Federation::default()
     });
 }
@@ -62,7 +62,7 @@ fn assert_readings(delivered: &[Publish], numbers: Range<usize>, time: u64) {
 }
 
 fn retained_time(bed: &Testbed, node: u32) -> Option<u64> {
-    let browser = Browser::of(bed.node(node), bed.now).expect("a node");
+    let browser = NodeBrowser::of(bed.node(node), bed.now).expect("a node");
     let message = browser.retained(Some(&topic_filter("lab/#"))).next().expect("a retained message");
     message.arrived_at().map(|time| time.as_millis())
 }
@@ -175,7 +175,7 @@ fn times_follow_a_clock_step_and_cannot_be_forged() {
             publisher,
             expires_at: None,
         };
-        bed.execute(Command::Publish(forged)).expect("published");
+        bed.execute(AdminCommand::Publish(forged)).expect("published");
         bed.drop_connection(sensor);
         let possible: Vec<_> = (from..=bed.wall().as_millis()).map(timestamped).collect();
         bed.advance(WAIT);

@@ -9,9 +9,9 @@ mod refusals;
 use crate::backup::salvage::rescue;
 use broker_core::Broker as _;
 use broker_core::FeatureLevel;
-use broker_core::internal::admin::Command;
+use broker_core::internal::admin::AdminCommand;
 use broker_core::internal::backlog::Overflow;
-use broker_core::membership::Change;
+use broker_core::membership::MemberChange;
 use broker_core::wal::DiskSpace;
 use quorate_testbed::prelude::*;
 use std::collections::BTreeMap;
@@ -22,12 +22,12 @@ const WAIT: Duration = Duration::from_secs(5);
 
 /// Starts nodes with an offline durable subscriber, "logger". Also returns the connection of a publisher,
 /// which is not on node 1.
-fn with_logger(shape: Shape, overflow: Overflow) -> (Testbed, ConnId) {
+fn with_logger(shape: ClusterSize, overflow: Overflow) -> (Testbed, ConnId) {
     with_logger_at(FeatureLevel::NEWEST, shape, overflow)
 }
 
 /// Like [`with_logger`], with binaries whose highest feature level is `max_level`.
-fn with_logger_at(max_level: FeatureLevel, shape: Shape, overflow: Overflow) -> (Testbed, ConnId) {
+fn with_logger_at(max_level: FeatureLevel, shape: ClusterSize, overflow: Overflow) -> (Testbed, ConnId) {
     let mut bed = Testbed::with(shape, |config| {
         config.max_level = max_level;
         (config.limits.queue_messages_max, config.backlog.overflow) = (LIMIT as u32, overflow);
@@ -117,7 +117,7 @@ fn policy_decides_about_a_full_queue_while_disk_space_is_low() {
 
 #[test]
 fn few_messages_of_another_session_do_not_keep_whole_segments() {
-    for shape in [SINGLE, Shape::cluster(3, 1, 3)] {
+    for shape in [SINGLE, ClusterSize::cluster(3, 1, 3)] {
         let (mut bed, sensor) = with_logger(shape, Overflow::DropNewest);
         bed.add_absent_subscriber("guard", "lab/door");
         for (round, reading) in readings(0..20).iter().enumerate() {
@@ -138,7 +138,7 @@ fn few_messages_of_another_session_do_not_keep_whole_segments() {
 fn deleting_a_session_counts_its_sealed_messages_and_deletes_their_files() {
     let (mut bed, sensor) = with_logger(SINGLE, Overflow::DropNewest);
     publish_readings(&mut bed, sensor, 0..100);
-    bed.execute(Command::DeleteSession { client_id: "logger".into() }).expect("committed");
+    bed.execute(AdminCommand::DeleteSession { client_id: "logger".into() }).expect("committed");
     bed.advance(WAIT);
     let drops = bed.events.iter().map(|reported| match &reported.event {
         Event::BacklogDropped { count, .. } => *count,
@@ -163,7 +163,7 @@ fn lagging_replica_fetches_the_segments_of_its_snapshot() {
 #[test]
 fn snapshot_that_takes_many_turns_to_decode_is_installed_once() {
     for count in [0, 50] {
-        let (mut bed, sensor) = with_logger(Shape::cluster(3, 1, 3), Overflow::DropNewest);
+        let (mut bed, sensor) = with_logger(ClusterSize::cluster(3, 1, 3), Overflow::DropNewest);
         bed.kill(1);
         bed.advance(WAIT);
         // These retained messages are stored in the snapshot, and decoding each takes one event-loop turn.
@@ -270,20 +270,20 @@ fn one_member_with_little_space_causes_no_drop() {
 
 #[test]
 fn full_voter_supports_a_new_leader_during_a_replica_move() {
-    let (mut bed, sensor) = with_logger(Shape::cluster(3, 1, 3), Overflow::DropNewest);
+    let (mut bed, sensor) = with_logger(ClusterSize::cluster(3, 1, 3), Overflow::DropNewest);
     let leader = bed.leaders(1)[0];
     let (full, lost) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     bed.start(4);
     bed.set_disk_space(&[full], DiskSpace { bytes: 1 << 20, reserve: 3 << 19 });
     publish_readings(&mut bed, sensor, 0..3);
     // The leader and node 4 are a majority of the assignment, but node 4 has no vote yet.
-    bed.request_change(Change::Replace { old: NodeId(lost), new: NodeId(4), address: String::new() });
-    assert!(!bed.directory(full).assignments()[&ShardId(0)].settled);
+    bed.request_change(MemberChange::Replace { old: NodeId(lost), new: NodeId(4), address: String::new() });
+    assert!(!bed.metadata(full).assignments()[&ShardId(0)].settled);
     bed.kill(leader);
     bed.kill(lost);
     bed.start(leader);
     bed.advance(4 * WAIT);
-    assert!(bed.directory(full).assignments()[&ShardId(0)].settled, "{:?}", bed.health(full));
+    assert!(bed.metadata(full).assignments()[&ShardId(0)].settled, "{:?}", bed.health(full));
     assert_eq!(logged(&mut bed), readings(0..3));
 }
 
@@ -308,7 +308,7 @@ fn absent_session_is_full_across_shards_until_it_returns() {
 fn remaining_replica_is_repaired_before_the_others_are_given_up() {
     // A segment file that is lost on all replicas must not block the reduction to one replica.
     for is_one_lost in [false, true] {
-        let (mut bed, sensor) = with_logger(Shape::cluster(3, 1, 3), Overflow::DropNewest);
+        let (mut bed, sensor) = with_logger(ClusterSize::cluster(3, 1, 3), Overflow::DropNewest);
         publish_readings(&mut bed, sensor, 0..200);
         let mut intact = files(&mut bed, 1);
         for (node, name) in (1..=3).cycle().zip(intact.keys()) {
@@ -318,7 +318,7 @@ fn remaining_replica_is_repaired_before_the_others_are_given_up() {
             let (name, _) = intact.pop_first().expect("a file");
             (1..=3).for_each(|node| drop(bed.files(node).0.remove(&name)));
         }
-        bed.change_members(Change::Replicas(1));
+        bed.change_members(MemberChange::Replicas(1));
         let left: Vec<String> = (1..=3).flat_map(|node| files(&mut bed, node).into_keys()).collect();
         assert_eq!(left, Vec::from_iter(intact.into_keys()));
     }

@@ -11,11 +11,11 @@ mod state;
 use broker_core::auth::Action;
 use broker_core::codec::dialect;
 use broker_core::codec::packet::{Ack, ConnAck, SubAck, WillProperties};
-use broker_core::internal::bridge::{BridgeConfig, BridgeState, Protocol, Rule, SocketEvent};
+use broker_core::internal::bridge::{BridgeConfig, BridgeProtocol, BridgeState, Rule, SocketEvent};
 use bytestring::ByteString;
 use proptest::collection::vec;
 use proptest::prelude::{any, proptest};
-use quorate_testbed::bridge::Remote;
+use quorate_testbed::bridge::RemoteBrokerEnd;
 use quorate_testbed::prelude::*;
 
 fn rule(filter: &str, source: &str, target: &str) -> Rule {
@@ -31,7 +31,7 @@ fn config() -> BridgeConfig {
 }
 
 /// Starts the nodes, and connects a client.
-fn start(shape: Shape, bridge: BridgeConfig) -> (Testbed, ConnId) {
+fn start(shape: ClusterSize, bridge: BridgeConfig) -> (Testbed, ConnId) {
     let mut bed = Testbed::with(shape, |config| config.bridges.push(bridge));
     let client = bed.connect("client", false);
     (bed, client)
@@ -45,14 +45,14 @@ fn suback(number: u16, reason: ReasonCode) -> Packet {
     Packet::SubAck(SubAck { id: id(number), properties: Default::default(), reasons: vec![reason] })
 }
 
-fn publishes(bed: &mut Testbed, remote: Remote) -> Vec<Publish> {
+fn publishes(bed: &mut Testbed, remote: RemoteBrokerEnd) -> Vec<Publish> {
     let packets = bed.remote_receive(remote).into_iter();
     packets
         .filter_map(|packet| if let Packet::Publish(publish) = packet { Some(publish) } else { None })
         .collect()
 }
 
-fn remote_payloads(bed: &mut Testbed, remote: Remote) -> Vec<String> {
+fn remote_payloads(bed: &mut Testbed, remote: RemoteBrokerEnd) -> Vec<String> {
     payloads(&publishes(bed, remote))
 }
 
@@ -176,7 +176,7 @@ fn the_limits_in_connack_are_respected() {
 
 #[test]
 fn reconnects_do_not_accumulate_open_exchanges_at_the_remote_broker() {
-    let (mut bed, client) = start(THREE, BridgeConfig { protocol: Protocol::V311, ..config() });
+    let (mut bed, client) = start(THREE, BridgeConfig { protocol: BridgeProtocol::V311, ..config() });
     let mut open = std::collections::BTreeSet::new();
     for topic in 0..8 {
         (0..6).for_each(|_| bed.publish_qos2(client, message(&format!("out/{topic}"), "unanswered")));
@@ -203,7 +203,7 @@ fn addresses_are_tried_in_turn_and_a_silent_connection_is_replaced() {
 
 #[test]
 fn a_refused_bridge_flag_is_omitted() {
-    let (mut bed, _) = start(SINGLE, BridgeConfig { protocol: Protocol::V31, ..config() });
+    let (mut bed, _) = start(SINGLE, BridgeConfig { protocol: BridgeProtocol::V31, ..config() });
     for is_bridge in [true, false] {
         let (remote, connect) = bed.await_dial();
         assert_eq!((dialect(&connect).level, dialect(&connect).is_bridge), (3, is_bridge));
@@ -342,7 +342,7 @@ fn a_slow_upload_is_no_timeout() {
 fn mqtt_3_repeats_only_subscriptions_that_may_be_missing() {
     let (mut bed, _) = start(
         SINGLE,
-        BridgeConfig { protocol: Protocol::V311, addresses: vec!["only".to_owned()], ..config() },
+        BridgeConfig { protocol: BridgeProtocol::V311, addresses: vec!["only".to_owned()], ..config() },
     );
     for (loses_connack, is_present, expected) in
         [(false, true, 1), (false, true, 0), (false, false, 1), (true, true, 1)]

@@ -1,7 +1,7 @@
 //! Silence alerts on members whose wall clocks are wrong or stepped.
 
 use broker_core::ids::NodeId;
-use broker_core::internal::activity::{Activity, Cursor, SilenceRule, TABLE_BYTES_MAX};
+use broker_core::internal::activity::{ActivityTracker, SilenceRule, SyncCursor, TABLE_BYTES_MAX};
 use broker_core::time::Instant;
 use quorate_testbed::prelude::*;
 
@@ -17,8 +17,8 @@ fn wall_ms(second: u64, error_ms: i64) -> u64 {
 }
 
 /// A member that boots at `second`, with a rule for pauses of 25 s.
-fn member(node: u32, second: u64, error_ms: i64) -> Activity {
-    let mut activity = Activity::new(NodeId(node), second, TABLE_BYTES_MAX);
+fn member(node: u32, second: u64, error_ms: i64) -> ActivityTracker {
+    let mut activity = ActivityTracker::new(NodeId(node), second, TABLE_BYTES_MAX);
     activity.synchronize(at(second), wall_ms(second, error_ms), 1);
     activity.set_silence_rules(vec![SilenceRule {
         filter: topic_filter("lab/+"),
@@ -29,11 +29,11 @@ fn member(node: u32, second: u64, error_ms: i64) -> Activity {
     activity
 }
 
-fn first_message(member: &mut Activity, topic: &str, second: u64) {
+fn first_message(member: &mut ActivityTracker, topic: &str, second: u64) {
     member.silence.on_copy(topic, member.clock.now_ms(at(second)));
 }
 
-fn fired(member: &mut Activity, second: u64) -> Vec<String> {
+fn fired(member: &mut ActivityTracker, second: u64) -> Vec<String> {
     let changes = member.silence.evaluate(member.clock.now_ms(at(second)), u64::MAX);
     changes.fired.iter().map(|silent| silent.topic.to_string()).collect()
 }
@@ -59,7 +59,7 @@ fn a_wrong_member_follows_the_majority_despite_a_broken_link() {
         relay.clock.merge(&reporter.clock.samples(now, wall_ms(2, 0)), now, now);
         wrong.clock.merge(&relay.clock.samples(now, wall_ms(2, 0)), now, now);
         assert_eq!(wrong.synchronize(now, wall_ms(2, error_ms), 3), Some(-error_ms));
-        reporter.import(&wrong.export(&mut Cursor::default())).expect("intact");
+        reporter.import(&wrong.export(&mut SyncCursor::default())).expect("intact");
         assert!(fired(&mut reporter, 25).is_empty());
         assert_eq!(fired(&mut reporter, 26), ["lab/3"]);
     }
@@ -70,7 +70,7 @@ fn the_correction_of_a_boot_clock_leaves_the_loaded_records_in_place() {
     for error_ms in [HOUR_MS, -HOUR_MS, -8_000, -EPOCH_MS.cast_signed()] {
         let (mut before, mut node) = (member(1, 0, 0), member(1, 10, error_ms));
         first_message(&mut before, "lab/old", 1);
-        node.import(&before.export(&mut Cursor::default())).expect("intact");
+        node.import(&before.export(&mut SyncCursor::default())).expect("intact");
         node.on_loaded(at(10));
         node.synchronize(at(10), wall_ms(10, error_ms), 1);
         first_message(&mut node, "lab/new", 11);

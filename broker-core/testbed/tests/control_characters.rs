@@ -1,6 +1,6 @@
 //! The option that refuses the strings on which libmosquitto closes its connection.
 
-use broker_core::internal::admin::{AdminError, Command, Message};
+use broker_core::internal::admin::{AdminCommand, AdminError, Message};
 use quorate_testbed::prelude::*;
 
 fn strict() -> Testbed {
@@ -56,7 +56,7 @@ fn an_administrator_cannot_publish_to_such_a_topic_but_can_delete_its_retained_m
     let command = |payload: &'static str| {
         let (properties, publisher) = Default::default();
         let (topic, payload) = (topic_name("lab/pump\n"), payload.into());
-        Command::Publish(Message {
+        AdminCommand::Publish(Message {
             topic,
             payload,
             qos: QOS1,

@@ -1,14 +1,14 @@
 //! Members whose disks hang or are slow.
 
 use crate::support::is_leadership_change;
-use broker_core::membership::Change;
+use broker_core::membership::MemberChange;
 use quorate_testbed::prelude::*;
 
 const HUNG: Duration = Duration::from_secs(3_600);
 const SLOW: Duration = Duration::from_millis(1_200);
 
 /// A cluster with its preferred leaders, and the connection of a sensor. A viewer waits for the readings.
-fn with_sensor(shape: Shape) -> (Testbed, ConnId) {
+fn with_sensor(shape: ClusterSize) -> (Testbed, ConnId) {
     let mut bed = Testbed::new(shape);
     bed.advance(Duration::from_secs(20));
     let viewer = bed.connect_with(Connect { keep_alive_s: 0, ..clean("viewer") });
@@ -126,10 +126,10 @@ fn majority_of_hung_disks_is_reported() {
 
 #[test]
 fn leader_that_hangs_during_a_reconfiguration_steps_down() {
-    let (mut bed, sensor) = with_sensor(Shape::cluster(5, 1, 3));
+    let (mut bed, sensor) = with_sensor(ClusterSize::cluster(5, 1, 3));
     let stalled = bed.leaders(1)[0];
     bed.write_latency.insert(stalled, HUNG);
-    bed.request_change(Change::Replicas(5));
+    bed.request_change(MemberChange::Replicas(5));
     write_for(&mut bed, sensor, 8);
     let is_transfer = |event: &Event| matches!(event, Event::HandingOver { shard: ShardId(0), .. });
     assert!(!bed.has_event(is_transfer), "the pending change must prevent a transfer");

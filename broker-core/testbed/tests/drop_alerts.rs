@@ -1,6 +1,6 @@
 //! Which dropped messages a node counts for the alert `messages_dropped`.
 
-use broker_core::internal::admin::Command;
+use broker_core::internal::admin::AdminCommand;
 use broker_core::view::health::DropCause;
 use quorate_testbed::prelude::*;
 use std::collections::BTreeMap;
@@ -30,7 +30,7 @@ fn the_queue_of_a_session_or_a_group_counts_however_it_ends() {
     let endings: [fn(&mut Testbed); 3] = [
         |bed| bed.advance(Duration::from_secs(70)),
         |bed| _ = bed.connect_at(1, clean("logger")),
-        |bed| _ = bed.execute(Command::DeleteSession { client_id: "logger".into() }).expect("it exists"),
+        |bed| _ = bed.execute(AdminCommand::DeleteSession { client_id: "logger".into() }).expect("it exists"),
     ];
     let queues = [("lab/#", DropCause::SessionEnded, "logger"), (GROUP, DropCause::GroupEnded, GROUP)];
     for shape in [SINGLE, THREE] {

@@ -1,7 +1,7 @@
 //! Shared subscriptions across the nodes of the `routes` architecture.
 
 use broker_core::auth::{Action, Permissions};
-use broker_core::{Federation, Forward, RoutingPolicy};
+use broker_core::{Federation, ForwardPolicy, RoutingPolicy};
 use bytes::Bytes;
 use quorate_testbed::prelude::*;
 
@@ -9,7 +9,7 @@ const GROUP: &str = "$share/g/jobs/+";
 const TOPIC: &str = "jobs/a";
 const ALL_QOS: [QoS; 3] = [QOS0, QOS1, QOS2];
 
-fn federated(policy: RoutingPolicy, forward: Forward) -> Testbed {
+fn federated(policy: RoutingPolicy, forward: ForwardPolicy) -> Testbed {
     let federation = Some(Federation { policy, forward, ..Federation::default() });
     Testbed::with(THREE, |config| config.federation = federation)
 }
@@ -21,7 +21,7 @@ fn stopped() -> Testbed {
 }
 
 fn routes() -> Testbed {
-    federated(RoutingPolicy::Routes, Forward::Durable)
+    federated(RoutingPolicy::Routes, ForwardPolicy::Durable)
 }
 
 fn connect(bed: &mut Testbed, node: u32, client_id: &str) -> ConnId {
@@ -66,7 +66,7 @@ fn shares<const N: usize>(bed: &mut Testbed, conns: [ConnId; N]) -> [usize; N] {
 
 #[test]
 fn overlapping_groups_and_subscribers_each_get_a_message_once() {
-    for forward in [Forward::Durable, Forward::Memory] {
+    for forward in [ForwardPolicy::Durable, ForwardPolicy::Memory] {
         let bed = &mut federated(RoutingPolicy::Routes, forward);
         let first = [member(bed, 1), subscriber(bed, 1, "n1", GROUP), member(bed, 2), member(bed, 3)];
         let second = [2, 3].map(|node| subscriber(bed, node, &format!("o{node}"), "$share/ä, 1/#"));
@@ -88,7 +88,7 @@ fn overlapping_groups_and_subscribers_each_get_a_message_once() {
 #[test]
 fn flooding_and_tree_deliver_once_per_node() {
     for policy in [RoutingPolicy::Flooding, RoutingPolicy::Tree] {
-        let bed = &mut federated(policy, Forward::Durable);
+        let bed = &mut federated(policy, ForwardPolicy::Durable);
         let (members, publisher) = ([1, 2, 3].map(|node| member(bed, node)), connect(bed, 1, "p"));
         publish(bed, publisher, 3, QOS1, false);
         assert_eq!(members.map(|conn| shares(bed, [conn])), [[3]; 3]);

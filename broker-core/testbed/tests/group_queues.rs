@@ -21,7 +21,7 @@ fn start(config: Config) -> (Testbed, ConnId) {
     (bed, sensor)
 }
 
-fn limited(shape: Shape, overflow: Overflow) -> (Testbed, ConnId) {
+fn limited(shape: ClusterSize, overflow: Overflow) -> (Testbed, ConnId) {
     let mut config = Config::new(shape);
     (config.limits.queue_messages_max, config.backlog.overflow) = (LIMIT as u32, overflow);
     start(config)
@@ -82,7 +82,7 @@ fn returning_member_gets_the_backlog_after_a_failover() {
 
 #[test]
 fn stalled_member_holds_only_its_share_and_returns_what_it_was_not_sent() {
-    for shape in [SINGLE, Shape::cluster(3, 1, 3)] {
+    for shape in [SINGLE, ClusterSize::cluster(3, 1, 3)] {
         let (mut bed, sensor) = start(Config::new(shape));
         let stalled = join_with(&mut bed, "stalled", 3, QOS1);
         for reading in readings(0..60) {
@@ -156,7 +156,7 @@ fn returned_messages_precede_newer_ones() {
 #[test]
 fn ended_session_returns_all_but_its_qos_2_in_flight() {
     for (qos, lost) in [(QOS1, 0), (QOS2, 2)] {
-        let (mut bed, sensor) = start(Config::new(Shape::cluster(3, 2, 3)));
+        let (mut bed, sensor) = start(Config::new(ClusterSize::cluster(3, 2, 3)));
         let member = join_with(&mut bed, "member", 2, qos);
         for reading in readings(0..60) {
             bed.publish_qos2(sensor, message("lab/heat", &reading));

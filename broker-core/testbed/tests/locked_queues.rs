@@ -1,8 +1,8 @@
 //! Withdrawing a read permission locks a backlog, and undoing the change delivers it.
 
 use broker_core::auth::{Action, Permissions};
-use broker_core::internal::admin::browse::Browser;
-use broker_core::internal::admin::{Admin as _, Command, Outcome};
+use broker_core::internal::admin::browse::NodeBrowser;
+use broker_core::internal::admin::{AdminApi as _, AdminCommand, AdminOutcome};
 use broker_core::internal::backlog::Overflow;
 use broker_core::{Broker as _, FeatureLevel};
 use quorate_testbed::prelude::*;
@@ -53,13 +53,13 @@ fn resume(bed: &mut Testbed) -> ConnId {
 fn locked(bed: &mut Testbed) -> Vec<String> {
     bed.advance(WAIT);
     bed.check();
-    let browsers = bed.nodes().map(|(_, node)| Browser::of(node, bed.now).expect("a node"));
+    let browsers = bed.nodes().map(|(_, node)| NodeBrowser::of(node, bed.now).expect("a node"));
     let names: BTreeSet<String> = browsers.flat_map(|it| Vec::from_iter(it.locked_queues())).collect();
     names.into_iter().collect()
 }
 
 /// An absent logger with 60 readings of the freezer, some of them on disk, to which it has then lost access.
-fn locked_backlog(shape: Shape, filter: &str) -> Testbed {
+fn locked_backlog(shape: ClusterSize, filter: &str) -> Testbed {
     let mut bed = Testbed::new(shape);
     bed.add_absent_subscriber("logger", filter);
     publish_readings(&mut bed, "freezer", 0..60);
@@ -153,7 +153,7 @@ fn a_standing_denial_locks_nothing() {
 fn a_clean_start_or_a_deletion_ends_a_lock() {
     let endings: [fn(&mut Testbed); 2] = [
         |bed| _ = bed.connect_at(1, clean("logger")),
-        |bed| _ = bed.execute(Command::DeleteSession { client_id: "logger".into() }).expect("it exists"),
+        |bed| _ = bed.execute(AdminCommand::DeleteSession { client_id: "logger".into() }).expect("it exists"),
     ];
     for (shape, end) in [SINGLE, THREE].into_iter().flat_map(|shape| endings.map(|end| (shape, end))) {
         let mut bed = locked_backlog(shape, "lab/#");
@@ -208,8 +208,8 @@ fn only_a_session_of_the_named_owner_is_deleted() {
     let mut bed = Testbed::new(THREE);
     bed.connect_at(1, Connect { user_name: Some("alice".into()), ..durable("logger") });
     for (user, sessions) in [("bob", 0), ("alice", 1)] {
-        let command = Command::DeleteOwnedSession { client_id: "logger".into(), user: user.into() };
-        assert_eq!(bed.execute(command), Ok(Outcome::Deleted { sessions }));
+        let command = AdminCommand::DeleteOwnedSession { client_id: "logger".into(), user: user.into() };
+        assert_eq!(bed.execute(command), Ok(AdminOutcome::Deleted { sessions }));
     }
 }
 

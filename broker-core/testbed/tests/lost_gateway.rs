@@ -8,7 +8,7 @@ const COUNT: usize = 40;
 const LEASE_OVER: Duration = Duration::from_secs(15);
 
 /// A cluster that queues QoS 0, and whose shards have their preferred leaders.
-fn cluster(shape: Shape) -> Testbed {
+fn cluster(shape: ClusterSize) -> Testbed {
     let mut bed = Testbed::with(shape, |config| {
         config.messages.get_or_insert_default().queue_qos0.push(topic_filter("lab/#"));
     });

@@ -1,12 +1,12 @@
 //! A healthy cluster orders messages and responses like a single node, and a failed shard delays them only
 //! briefly.
 
-use broker_core::membership::Placement;
+use broker_core::membership::ShardMap;
 use quorate_testbed::prelude::*;
 
 /// A gateway, and a topic below `far/` whose leader is another node. That node leads neither the session of
 /// `client_id` nor its topic below `near/`.
-struct Layout {
+struct RemoteLeaderSetup {
     gateway: u32,
     remote: u32,
     client_id: String,
@@ -14,14 +14,14 @@ struct Layout {
     far: String,
 }
 
-impl Layout {
-    fn of(bed: &Testbed, shape: Shape, gateway: u32) -> Self {
+impl RemoteLeaderSetup {
+    fn of(bed: &Testbed, shape: ClusterSize, gateway: u32) -> Self {
         if shape == SINGLE {
             let [client_id, near, far] = ["device", "near/0", "far/0"].map(str::to_owned);
-            return Layout { gateway: 1, remote: 2, client_id, near, far };
+            return RemoteLeaderSetup { gateway: 1, remote: 2, client_id, near, far };
         }
         let placement =
-            Placement::new(shape.shards).with_key_levels(bed.directory(gateway).placement().key_levels());
+            ShardMap::new(shape.shards).with_key_levels(bed.metadata(gateway).placement().key_levels());
         let leaders = bed.leaders(gateway);
         let remote = *leaders.iter().find(|leader| **leader != gateway).expect("another node leads");
         let topic = |prefix: &str, is_remote: bool| {
@@ -33,7 +33,7 @@ impl Layout {
         };
         let is_near = |name: &String| leaders[usize::from(placement.session_shard(name).0)] != remote;
         let client_id = (0..100).map(|number| format!("device{number}")).find(is_near).expect("such a name");
-        Layout { gateway, remote, client_id, near: topic("near", false), far: topic("far", true) }
+        RemoteLeaderSetup { gateway, remote, client_id, near: topic("near", false), far: topic("far", true) }
     }
 
     fn connect(&self, bed: &mut Testbed, is_durable: bool) -> ConnId {
@@ -58,10 +58,10 @@ impl Layout {
     }
 }
 
-fn settled(shape: Shape) -> (Testbed, Layout) {
+fn settled(shape: ClusterSize) -> (Testbed, RemoteLeaderSetup) {
     let mut bed = Testbed::new(shape);
     bed.advance(Duration::from_secs(15));
-    let layout = Layout::of(&bed, shape, 1);
+    let layout = RemoteLeaderSetup::of(&bed, shape, 1);
     (bed, layout)
 }
 
@@ -78,7 +78,7 @@ fn packets(bed: &mut Testbed, conn: ConnId, count: usize) -> Vec<String> {
     (0..count).map_while(|_| bed.next(conn)).map(describe).collect()
 }
 
-fn assert_queue_precedes_responses(bed: &mut Testbed, layout: &Layout) {
+fn assert_queue_precedes_responses(bed: &mut Testbed, layout: &RemoteLeaderSetup) {
     let device = layout.wake_with_commands(bed, 2);
     let requests = [Packet::PingReq, reading(&layout.near), subscribe(&layout.far, QOS2)];
     bed.send_together(requests.map(|packet| (device, packet)));
@@ -102,7 +102,7 @@ fn queued_messages_precede_responses_after_a_failover_and_at_a_new_member() {
     bed.advance(Duration::from_secs(3));
     bed.start(2);
     bed.advance(Duration::from_secs(15));
-    let layout = Layout::of(&bed, THREE, 4);
+    let layout = RemoteLeaderSetup::of(&bed, THREE, 4);
     assert_queue_precedes_responses(&mut bed, &layout);
 }
 

@@ -1,7 +1,7 @@
 //! The presence pattern: a device has the retained will message "offline", and publishes a retained "online"
 //! after each connect.
 
-use broker_core::internal::admin::Command;
+use broker_core::internal::admin::AdminCommand;
 use quorate_testbed::prelude::*;
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ fn connect(bed: &mut Testbed, node: u32, client_id: &str, topic: &str, delay_s: 
 }
 
 /// A cluster with a durable listener, and all devices online at node 1.
-fn with_devices(shape: Shape) -> Testbed {
+fn with_devices(shape: ClusterSize) -> Testbed {
     let mut bed = Testbed::new(shape);
     bed.advance(Duration::from_secs(20));
     bed.add_absent_subscriber("listener", "state/#");
@@ -122,7 +122,7 @@ fn devices_stay_online_if_their_old_sessions_end_before_the_lease() {
             if is_takeover {
                 bed.connect_at(2, clean(&client_id));
             } else {
-                let command = Command::DeleteSession { client_id: client_id.as_str().into() };
+                let command = AdminCommand::DeleteSession { client_id: client_id.as_str().into() };
                 bed.execute(command).expect("the session exists");
             }
         }

@@ -1,7 +1,7 @@
 //! The presence events below `$SYS`, read by the rule in `docs/guide/devices.md`.
 
 use broker_core::internal::activity::Diagnostics;
-use broker_core::internal::admin::Command;
+use broker_core::internal::admin::AdminCommand;
 use broker_core::time::WallTime;
 use quorate_testbed::START;
 use quorate_testbed::prelude::*;
@@ -16,7 +16,7 @@ fn enable(bed: &mut Testbed, is_enabled: bool) {
 }
 
 /// Starts the nodes, with an absent watcher of the events.
-fn watched(shape: Shape, configure: impl FnOnce(&mut Config)) -> Testbed {
+fn watched(shape: ClusterSize, configure: impl FnOnce(&mut Config)) -> Testbed {
     let mut bed = Testbed::with(shape, configure);
     bed.add_absent_subscriber("watcher", "$SYS/brokers/+/clients/+/+");
     enable(&mut bed, true);
@@ -121,7 +121,8 @@ fn each_announced_connection_is_closed_with_its_reason() {
         let mut bed = watched(shape, |_| {});
         let devices = connect(&mut bed, 1, 0..4);
         bed.send(devices[0], disconnect());
-        bed.execute(Command::DeleteSession { client_id: "device-1".into() }).expect("the session exists");
+        bed.execute(AdminCommand::DeleteSession { client_id: "device-1".into() })
+            .expect("the session exists");
         enable(&mut bed, false);
         bed.drop_connection(devices[2]);
         connect(&mut bed, 1, 3..5);

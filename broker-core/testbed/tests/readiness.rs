@@ -1,7 +1,7 @@
 //! A member is ready only once it has caught up after its start.
 
 use broker_core::ids::NodeId;
-use broker_core::membership::Change;
+use broker_core::membership::MemberChange;
 use quorate_testbed::prelude::*;
 
 const STEP: Duration = Duration::from_millis(200);
@@ -30,7 +30,7 @@ fn await_ready(bed: &mut Testbed, node: u32, meanwhile: impl Fn(&mut Testbed)) {
 fn commits_do_not_wait_for_a_restarted_member_that_is_ready() {
     // The member catches up from the log, from a snapshot, and from message segments.
     for (kept_entries_max, segment_bytes) in [(1_000, 64 << 20), (2, 64 << 20), (2, 1 << 20)] {
-        let mut bed = Testbed::with(Shape::cluster(3, 1, 3), |config| {
+        let mut bed = Testbed::with(ClusterSize::cluster(3, 1, 3), |config| {
             (config.groups.kept_entries_max, config.snapshot_log_bytes) = (kept_entries_max, 1 << 30);
             (config.backlog.segment_bytes, config.backlog.memory_bytes) = (segment_bytes, 2 * segment_bytes);
         });
@@ -60,7 +60,7 @@ fn commits_do_not_wait_for_a_restarted_member_that_is_ready() {
 
 #[test]
 fn later_lag_does_not_end_readiness() {
-    let mut bed = Testbed::new(Shape::cluster(3, 1, 3));
+    let mut bed = Testbed::new(ClusterSize::cluster(3, 1, 3));
     bed.advance(Duration::from_secs(20));
     let leader = bed.leaders(1)[0];
     let follower = leader % 3 + 1;
@@ -91,7 +91,7 @@ fn successor_of_a_lost_member_is_ready_once_the_cluster_tolerates_a_failure_agai
     bed.kill(3);
     bed.advance(Duration::from_secs(5));
     bed.start(4);
-    bed.request_change(Change::Replace { old: NodeId(3), new: NodeId(4), address: String::new() });
+    bed.request_change(MemberChange::Replace { old: NodeId(3), new: NodeId(4), address: String::new() });
     await_ready(&mut bed, 4, |_| {});
     assert_eq!(bed.health(1).tolerance().map(|tolerance| tolerance.now), Some(1));
 }

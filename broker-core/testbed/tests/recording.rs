@@ -2,8 +2,8 @@
 
 use crate::backlog::readings;
 use broker_core::Broker as _;
-use broker_core::auth::{Action, Permissions, Rule};
-use broker_core::internal::admin::browse::Browser;
+use broker_core::auth::{AclEntry, Action, Permissions};
+use broker_core::internal::admin::browse::NodeBrowser;
 use broker_core::internal::annotation::{GAP_TOPIC, MessageOptions, RECORDING_ID};
 use broker_core::internal::backlog::Overflow;
 use quorate_testbed::prelude::*;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 const WAIT: Duration = Duration::from_secs(5);
 
 /// Starts the nodes, with an absent session "recorder" that records `lab/#`.
-fn start(shape: Shape, configure: impl FnOnce(&mut Config)) -> Testbed {
+fn start(shape: ClusterSize, configure: impl FnOnce(&mut Config)) -> Testbed {
     let mut bed = Testbed::with(shape, |config| {
         (config.messages, config.snapshot_log_bytes) = (Some(MessageOptions::default()), 2_000);
         configure(config);
@@ -137,7 +137,7 @@ fn a_full_queue_is_reported_once_behind_the_backlog() {
         let (from_ms, to_ms) = (measure(&mut bed, 1, 8..10), measure(&mut bed, 1, 10..111));
         bed.restart();
         // The notice needs no permission.
-        let rule = Rule { allow: true, action: Action::Subscribe, filter: topic_filter("lab/#") };
+        let rule = AclEntry { allow: true, action: Action::Subscribe, filter: topic_filter("lab/#") };
         bed.permissions = Permissions { rules: vec![rule], otherwise: false };
         let recorded = resume(&mut bed, "recorder");
         assert_eq!(payloads(&recorded), [readings(0..8), vec![notice(103, from_ms, to_ms)]].concat());
@@ -180,7 +180,7 @@ fn one_node_lists_an_absent_recorder() {
         bed.add_absent_subscriber("pump", "lab/#");
         let absent = |bed: &mut Testbed| {
             bed.advance(WAIT);
-            let browsers = bed.nodes().map(|(_, node)| Browser::of(node, bed.now).expect("a node"));
+            let browsers = bed.nodes().map(|(_, node)| NodeBrowser::of(node, bed.now).expect("a node"));
             browsers
                 .flat_map(|it| Vec::from_iter(it.absent_recorders().map(str::to_owned)))
                 .collect::<Vec<_>>()
@@ -194,7 +194,7 @@ fn one_node_lists_an_absent_recorder() {
 #[test]
 fn a_recorder_is_disconnected_if_it_loses_the_right_to_its_filter() {
     let only = |filter| {
-        let rule = Rule { allow: true, action: Action::Subscribe, filter: topic_filter(filter) };
+        let rule = AclEntry { allow: true, action: Action::Subscribe, filter: topic_filter(filter) };
         Some(Arc::new(Permissions { rules: vec![rule], otherwise: false }))
     };
     let mut bed = start(SINGLE, |_| {});

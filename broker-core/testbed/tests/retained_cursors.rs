@@ -1,21 +1,21 @@
 //! Subscriptions that match more retained messages than one batch.
 
 use broker_core::event::DropReason;
-use broker_core::internal::markers::{Lowered, Threshold, lower_thresholds};
+use broker_core::internal::markers::{Threshold, ThresholdGuard, lower_thresholds};
 use broker_core::internal::shard::ShardState;
 use broker_core::{Federation, RoutingPolicy};
 use quorate_testbed::prelude::*;
 use std::collections::BTreeMap;
 
-const ONE_SHARD: Shape = Shape::cluster(3, 1, 3);
+const ONE_SHARD: ClusterSize = ClusterSize::cluster(3, 1, 3);
 const BATCH: usize = 4;
 const TOPICS: usize = 40;
 const SESSIONS: [fn(&str) -> Connect; 2] = [clean, durable];
 
 /// The payloads of each topic, in the order of their arrival.
-type Histories = BTreeMap<String, Vec<String>>;
+type PayloadsByTopic = BTreeMap<String, Vec<String>>;
 
-fn small_batches() -> Lowered {
+fn small_batches() -> ThresholdGuard {
     lower_thresholds(|threshold| (threshold == Threshold::RetainedBatchMessages).then_some(BATCH as u32))
 }
 
@@ -37,8 +37,8 @@ fn slow_subscriber(bed: &mut Testbed, node: u32, connect: Connect) -> ConnId {
     conn
 }
 
-fn histories(bed: &mut Testbed, conn: ConnId) -> Histories {
-    let mut histories = Histories::new();
+fn histories(bed: &mut Testbed, conn: ConnId) -> PayloadsByTopic {
+    let mut histories = PayloadsByTopic::new();
     for publish in bed.drain(conn) {
         assert_eq!(publish.retain, payload(&publish).starts_with("old"));
         histories.entry(publish.topic.to_string()).or_default().push(payload(&publish));
@@ -47,8 +47,8 @@ fn histories(bed: &mut Testbed, conn: ConnId) -> Histories {
 }
 
 /// Each topic's retained message, followed by the `later` messages.
-fn old_then(later: &[Publish]) -> Histories {
-    let mut histories: Histories =
+fn old_then(later: &[Publish]) -> PayloadsByTopic {
+    let mut histories: PayloadsByTopic =
         (0..TOPICS).map(|number| (topic(number), vec!["old".to_owned()])).collect();
     for publish in later {
         histories.entry(publish.topic.to_string()).or_default().push(payload(publish));

@@ -3,7 +3,7 @@
 
 use broker_core::FeatureLevel;
 use broker_core::internal::admin::{
-    Admin as _, AdminError, Command, Outcome, SETTINGS_BYTES_MAX, SettingsChange,
+    AdminApi as _, AdminCommand, AdminError, AdminOutcome, SETTINGS_BYTES_MAX, SettingsChange,
 };
 use broker_core::membership::META;
 use broker_core::wal::DiskSpace;
@@ -17,8 +17,9 @@ const USERS: usize = 3_000;
 /// A tenth of the total size of all users' password hashes.
 const FEW_BYTES: usize = USERS * HASH_BYTES / 10;
 
-fn store(bed: &mut Testbed, entries: Vec<(String, Option<Bytes>)>) -> Result<Outcome, AdminError> {
-    let outcome = bed.execute(Command::ChangeSettings(SettingsChange { expected_revision: None, entries }));
+fn store(bed: &mut Testbed, entries: Vec<(String, Option<Bytes>)>) -> Result<AdminOutcome, AdminError> {
+    let outcome =
+        bed.execute(AdminCommand::ChangeSettings(SettingsChange { expected_revision: None, entries }));
     bed.advance(Duration::from_millis(200));
     outcome
 }
@@ -30,7 +31,7 @@ fn add_users(bed: &mut Testbed, numbers: Range<usize>) {
 }
 
 /// Stores a setting that takes 3/4 of the size limit for all settings at feature level 3.
-fn add_large(bed: &mut Testbed, key: &str) -> Result<Outcome, AdminError> {
+fn add_large(bed: &mut Testbed, key: &str) -> Result<AdminOutcome, AdminError> {
     store(bed, vec![(key.to_owned(), Some(vec![b'v'; SETTINGS_BYTES_MAX / 4 * 3].into()))])
 }
 
@@ -50,12 +51,12 @@ fn assert_all_have(bed: &Testbed, nodes: impl IntoIterator<Item = u32>, keys: us
 
 /// The members inside or outside the meta group.
 fn members(bed: &Testbed, in_meta: bool) -> Vec<u32> {
-    let directory = bed.directory(1);
-    let holds = |node: &&NodeId| directory.assignments()[&META].replicas.contains(node) == in_meta;
-    directory.members().keys().filter(holds).map(|node| node.0).collect()
+    let metadata = bed.metadata(1);
+    let holds = |node: &&NodeId| metadata.assignments()[&META].replicas.contains(node) == in_meta;
+    metadata.members().keys().filter(holds).map(|node| node.0).collect()
 }
 
-fn with_users(shape: Shape) -> Testbed {
+fn with_users(shape: ClusterSize) -> Testbed {
     let mut bed = Testbed::with(shape, |config| config.snapshot_log_bytes = u64::MAX);
     add_users(&mut bed, 0..USERS);
     bed
@@ -165,7 +166,7 @@ fn a_change_that_an_older_level_has_refused_stays_refused_in_a_replay() {
 
 #[test]
 fn large_transfer_waits_for_disk_space() {
-    let mut bed = Testbed::new(Shape::cluster(1, 1, 1));
+    let mut bed = Testbed::new(ClusterSize::cluster(1, 1, 1));
     ["a", "b"].into_iter().for_each(|key| drop(add_large(&mut bed, key).expect("the value fits")));
     bed.start(2);
     let space = |bytes| DiskSpace { bytes, reserve: 64 << 10 };

@@ -7,7 +7,7 @@ use quorate_testbed::prelude::*;
 const WAIT: Duration = Duration::from_secs(5);
 
 fn founded(key: FoundingKey) -> Testbed {
-    Testbed::with(Shape::cluster(3, 16, 3), |config| config.key = key)
+    Testbed::with(ClusterSize::cluster(3, 16, 3), |config| config.key = key)
 }
 
 #[test]
@@ -38,7 +38,7 @@ fn existing_cluster_keeps_its_key_and_a_restore_changes_it() {
     old.add_absent_subscriber("logger", "lab/1/#");
     old.config.key = FoundingKey { levels: 2, is_explicit: true, extension: None };
     old.restart();
-    assert_eq!(old.directory(1).placement().key_levels(), 0);
+    assert_eq!(old.metadata(1).placement().key_levels(), 0);
     publish(&mut old, "before");
 
     let mut new = founded(FoundingKey::DEFAULT);
@@ -62,6 +62,6 @@ fn founder_with_another_key_is_refused_until_its_configuration_is_corrected() {
     assert!(bed.health(1).why_unready().is_some());
     for _ in 0..2 {
         bed.restart();
-        assert_eq!((bed.directory(1).placement().key_levels(), bed.health(1).why_unready()), (2, None));
+        assert_eq!((bed.metadata(1).placement().key_levels(), bed.health(1).why_unready()), (2, None));
     }
 }

@@ -6,7 +6,7 @@ use quorate_testbed::prelude::*;
 const MIB: usize = 1 << 20;
 
 /// A cluster that accepts large messages, and keeps them in memory.
-fn cluster(shape: Shape) -> Testbed {
+fn cluster(shape: ClusterSize) -> Testbed {
     settled(shape, |config| {
         (config.limits.packet_bytes_max, config.snapshot_log_bytes) = (16 << 20, 1 << 30);
         (config.backlog.segment_bytes, config.backlog.memory_bytes) = (64 << 20, 128 << 20);
@@ -14,7 +14,7 @@ fn cluster(shape: Shape) -> Testbed {
 }
 
 /// A cluster with its preferred leaders.
-fn settled(shape: Shape, configure: impl FnOnce(&mut Config)) -> Testbed {
+fn settled(shape: ClusterSize, configure: impl FnOnce(&mut Config)) -> Testbed {
     let mut bed = Testbed::with(shape, configure);
     bed.advance(Duration::from_secs(20));
     bed
@@ -28,7 +28,7 @@ fn limit_all_links(bed: &mut Testbed, mbit_per_s: usize) {
 
 /// A topic in each shard of `THREE`.
 fn topics() -> Vec<String> {
-    let placement = Testbed::new(THREE).directory(1).placement();
+    let placement = Testbed::new(THREE).metadata(1).placement();
     let shard = |topic: &str| placement.topic_shard(&topic_name(topic));
     let topic = |wanted| (0..).map(|number| format!("{number}/data")).find(|topic| shard(topic).0 == wanted);
     (0..THREE.shards).filter_map(topic).collect()
@@ -100,7 +100,7 @@ fn first_request_to_a_shard_may_take_longer_than_a_lease() {
 
 #[test]
 fn large_messages_for_a_clean_session_do_not_time_out() {
-    let mut bed = cluster(Shape::cluster(3, 1, 3));
+    let mut bed = cluster(ClusterSize::cluster(3, 1, 3));
     let gateway = bed.leaders(1)[0] % 3 + 1;
     let [camera, screen] = ["camera", "screen"].map(|name| bed.connect_at(gateway, clean(name)));
     bed.subscribe(screen, "picture");
@@ -115,7 +115,7 @@ fn large_messages_for_a_clean_session_do_not_time_out() {
 
 #[test]
 fn takeover_closes_the_old_connection_ahead_of_a_large_push() {
-    let mut bed = cluster(Shape::cluster(3, 1, 3));
+    let mut bed = cluster(ClusterSize::cluster(3, 1, 3));
     let leader = bed.leaders(1)[0];
     let gateway = leader % 3 + 1;
     let old = bed.connect_at(gateway, durable("archive"));
@@ -131,7 +131,7 @@ fn takeover_closes_the_old_connection_ahead_of_a_large_push() {
 #[test]
 fn restarted_member_gets_entries_snapshots_and_segments_once() {
     for (kept_entries_max, segment_bytes, mib) in [(1_000, 64 << 20, 4), (2, 64 << 20, 5), (2, 1 << 20, 5)] {
-        let mut bed = settled(Shape::cluster(3, 1, 3), |config| {
+        let mut bed = settled(ClusterSize::cluster(3, 1, 3), |config| {
             (config.groups.kept_entries_max, config.snapshot_log_bytes) = (kept_entries_max, 1 << 30);
             (config.backlog.segment_bytes, config.backlog.memory_bytes) = (segment_bytes, 2 * segment_bytes);
         });

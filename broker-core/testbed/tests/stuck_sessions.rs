@@ -1,7 +1,7 @@
 //! A subscriber that closes its connection on one message: the report, and skipping that message.
 
-use broker_core::internal::admin::browse::{Browser, QueuedId};
-use broker_core::internal::admin::{Command, Outcome};
+use broker_core::internal::admin::browse::{NodeBrowser, QueuedMessageId};
+use broker_core::internal::admin::{AdminCommand, AdminOutcome};
 use quorate_testbed::prelude::*;
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ const POISON: &str = "poison";
 const READINGS: usize = 24;
 
 /// Queues readings in all shards for the absent logger, and the poison message among them.
-fn with_backlog(shape: Shape, filter: &str, qos: QoS) -> Testbed {
+fn with_backlog(shape: ClusterSize, filter: &str, qos: QoS) -> Testbed {
     let mut bed = Testbed::new(shape);
     bed.add_absent_subscriber("logger", filter);
     let sensor = bed.connect_at(1, clean("sensor"));
@@ -44,10 +44,10 @@ fn run_logger(bed: &mut Testbed, resubscribes: bool) -> Vec<String> {
 }
 
 /// The messages at which connections have ended, with the number of those connections.
-fn stuck(bed: &Testbed) -> Vec<(QueuedId, u32, Option<bytes::Bytes>)> {
+fn stuck(bed: &Testbed) -> Vec<(QueuedMessageId, u32, Option<bytes::Bytes>)> {
     let mut all = Vec::new();
     for (_, node) in bed.nodes() {
-        let browser = Browser::of(node, bed.now).expect("a node can be browsed");
+        let browser = NodeBrowser::of(node, bed.now).expect("a node can be browsed");
         all.extend(
             browser.stuck_messages().map(|it| (it.id, it.closes, it.message.map(|it| it.payload.clone()))),
         );
@@ -68,7 +68,7 @@ fn the_message_is_found_at_any_node_and_skipped_without_losing_the_others() {
             bed.advance(Duration::from_secs(1));
             let [(id, 2, Some(payload))] = &stuck(&bed)[..] else { panic!("{:?}", stuck(&bed)) };
             assert_eq!(payload, POISON);
-            assert_eq!(bed.execute(Command::SkipMessage(*id)), Ok(Outcome::Skipped));
+            assert_eq!(bed.execute(AdminCommand::SkipMessage(*id)), Ok(AdminOutcome::Skipped));
             stored.extend(run_logger(&mut bed, false));
             assert_eq!((stored.len(), stuck(&bed)), (READINGS, Vec::new()), "{shape:?} {filter} {qos:?}");
             bed.check();
@@ -82,7 +82,7 @@ fn a_message_that_is_skipped_during_a_connection_leaves_when_that_ends() {
         let mut bed = with_backlog(shape, "#", QOS1);
         let mut stored = BTreeSet::from_iter((0..2).flat_map(|_| run_logger(&mut bed, false)));
         let (hung, (id, ..)) = (bed.connect("logger", true), stuck(&bed).remove(0));
-        bed.execute(Command::SkipMessage(id)).expect("the shard is available");
+        bed.execute(AdminCommand::SkipMessage(id)).expect("the shard is available");
         assert!(bed.is_open(hung) && stuck(&bed).len() == 1);
         stored.extend(run_logger(&mut bed, false));
         assert_eq!((stored.len(), stuck(&bed)), (READINGS, Vec::new()));
@@ -130,7 +130,7 @@ fn all_queued_copies_of_a_retained_message_are_skipped_together() {
     (0..3).for_each(|_| assert_eq!(run_logger(&mut bed, true), [""; 0]));
     bed.publish(sensor, message("heat", "21"));
     let (id, ..) = stuck(&bed).remove(0);
-    bed.execute(Command::SkipMessage(id)).expect("the shard is available");
+    bed.execute(AdminCommand::SkipMessage(id)).expect("the shard is available");
     assert_eq!(run_logger(&mut bed, false), ["21"]);
 }
 

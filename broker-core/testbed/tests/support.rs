@@ -1,6 +1,6 @@
 //! Helpers for tests of elections and recovery: a cluster without files, and queries of its events.
 
-use broker_core::membership::Placement;
+use broker_core::membership::ShardMap;
 use broker_core::time::WallTime;
 use quorate_testbed::NodeEvent;
 use quorate_testbed::prelude::*;
@@ -12,7 +12,7 @@ pub(crate) const RAFT: u8 = 0;
 
 /// A cluster in which no founder is running yet.
 pub(crate) fn stopped(founders: u32, seed: u64) -> Testbed {
-    let config = Config::minimal(Shape::cluster(founders, SHARDS, 3));
+    let config = Config::minimal(ClusterSize::cluster(founders, SHARDS, 3));
     Testbed::stopped(Config { seed, wall_at_zero: WallTime::default(), ..config })
 }
 
@@ -31,7 +31,7 @@ pub(crate) fn connect(bed: &mut Testbed, node: u32) -> ConnId {
 
 /// A QoS 1 PUBLISH to a topic of `shard`. With `retain`, it needs a Raft log entry.
 pub(crate) fn publish_to(shard: ShardId, retain: bool) -> Packet {
-    let placement = Placement::new(SHARDS);
+    let placement = ShardMap::new(SHARDS);
     let mut topics = ('a'..='z').flat_map(|one| ('a'..='z').map(move |other| format!("{one}{other}")));
     let topic = topics.find(|topic| placement.topic_shard(&topic_name(topic)) == shard);
     with_qos(Publish { retain, ..message(&topic.expect("each shard has a topic"), "x") }, QOS1, 1)

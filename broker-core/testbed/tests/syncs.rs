@@ -1,18 +1,18 @@
 //! The syncs of nodes with sparse traffic. No client may wait for a deferred one.
 
 use broker_core::Durability;
-use broker_core::internal::admin::Admin as _;
-use broker_core::view::{ListQuery, View};
+use broker_core::internal::admin::AdminApi as _;
+use broker_core::view::{ListQuery, MonitoringView};
 use quorate_testbed::prelude::*;
-use quorate_testbed::{Schedule, Storage};
+use quorate_testbed::{DiskContents, NodeOrder};
 
 const HUNG: Duration = Duration::from_secs(3_600);
 
 /// Three members with their preferred leaders, whose disks defer syncs as real ones do.
 fn cluster(shards: u16) -> Testbed {
-    let mut bed = Testbed::with(Shape::cluster(3, shards, 3), |config| {
-        config.schedule = Schedule::Batched;
-        config.storage = Storage::Records;
+    let mut bed = Testbed::with(ClusterSize::cluster(3, shards, 3), |config| {
+        config.schedule = NodeOrder::Batched;
+        config.storage = DiskContents::Records;
     });
     bed.advance(Duration::from_secs(30));
     bed.sync_delay = Duration::from_millis(500);
@@ -171,7 +171,7 @@ fn a_backlog_and_a_takeover_do_not_wait_for_deferred_progress() {
 fn a_read_barrier_applies_deferred_progress_and_disconnects() {
     let listed = |bed: &Testbed| {
         let all = ListQuery { search: String::new(), limit: 10 };
-        let sessions = bed.nodes().flat_map(|(_, node)| View::sessions(node, &all).first);
+        let sessions = bed.nodes().flat_map(|(_, node)| MonitoringView::sessions(node, &all).first);
         sessions.filter(|session| session.client == "sensor" || session.messages > 0).count()
     };
     let (mut bed, logger) = with_logger(100);
@@ -237,8 +237,8 @@ fn a_slow_sync_after_a_deferral_costs_no_leader() {
 /// A single node that lets deferred writes wait for 10 s, and a sensor.
 fn single_node(durability: Durability) -> (Testbed, ConnId) {
     let mut bed = Testbed::with(SINGLE, |config| {
-        config.schedule = Schedule::Batched;
-        config.storage = Storage::Records;
+        config.schedule = NodeOrder::Batched;
+        config.storage = DiskContents::Records;
         config.durability = durability;
     });
     bed.sync_delay = Duration::from_secs(10);

@@ -12,7 +12,7 @@ fn valve(number: usize) -> Connect {
 }
 
 /// Offline sessions in all shards, each with a message. Both last an hour.
-fn with_valves(shape: Shape) -> Testbed {
+fn with_valves(shape: ClusterSize) -> Testbed {
     let mut bed = Testbed::new(shape);
     let control = bed.connect_with(clean("control"));
     for number in 0..VALVES {
@@ -46,7 +46,7 @@ fn set_clocks(bed: &mut Testbed, errors_s: &[(u32, i64)]) {
     bed.advance(SETTLING);
 }
 
-fn all(shape: Shape, error_s: i64) -> Vec<(u32, i64)> {
+fn all(shape: ClusterSize, error_s: i64) -> Vec<(u32, i64)> {
     shape.nodes().map(|node| (node, error_s)).collect()
 }
 

@@ -7,11 +7,11 @@
 //! Each checker must also have judged enough cases of each kind.
 
 use chaos_scenarios::check::architectures;
-use chaos_scenarios::check::trial::{Ending, Trial};
-use chaos_scenarios::check::{cases, pairs, situations};
-use chaos_scenarios::explain::account;
+use chaos_scenarios::check::trial::{TrialOutcome, TrialResult};
+use chaos_scenarios::check::{cases, coverage_points, pairs};
+use chaos_scenarios::explain::violation_trace;
 use chaos_scenarios::generate::families;
-use chaos_scenarios::run::campaign::{self, Summary, Task};
+use chaos_scenarios::run::campaign::{self, PlannedRun, Summary};
 use chaos_scenarios::run::mutation;
 use quorate_testbed::length::{is_full, short_or_full};
 use sim::scenario::FaultKind;
@@ -37,16 +37,16 @@ fn cluster() {
     // seeds with a swarm family too, so that its coverage is not reduced.
     let taken = tasks.iter().filter(|task| {
         ["backup-and-restore", "bridged-sites", "recorded-readings", "lost-gateway", "latency-budget"]
-            .contains(&task.story.name)
+            .contains(&task.family.name)
             && !task.regression
     });
-    let swarms: Vec<Task> =
-        taken.map(|task| Task { story: families::cluster::turn(task.seed), ..*task }).collect();
+    let swarms: Vec<PlannedRun> =
+        taken.map(|task| PlannedRun { family: families::cluster::turn(task.seed), ..*task }).collect();
     tasks.extend(swarms);
     // The first 1,500 seeds suffice for the pairs. The rare coverage points need the other families.
     for task in tasks.iter_mut().filter(|task| task.seed >= 1_500 && !task.regression) {
-        if task.story.name.starts_with("dense-") {
-            task.story = families::cluster::turn(task.seed);
+        if task.family.name.starts_with("dense-") {
+            task.family = families::cluster::turn(task.seed);
         }
     }
     let summary = run("cluster", &tasks);
@@ -58,8 +58,8 @@ fn cluster() {
         assert!(never.is_empty(), "no seed had {never:?}");
         let vacuous = cases::below_minimum(&summary.coverage);
         assert!(vacuous.is_empty(), "too few judged cases:\n{}", vacuous.join("\n"));
-        let mixed = summary.situations[situations::MIXED];
-        assert!(mixed >= 2_000, "only {mixed} seeds had {}", situations::MIXED);
+        let mixed = summary.coverage_points[coverage_points::MIXED];
+        assert!(mixed >= 2_000, "only {mixed} seeds had {}", coverage_points::MIXED);
     }
 }
 
@@ -101,7 +101,11 @@ fn other_architectures() {
             for shortcoming in
                 architectures::find(architecture).expect("the architecture exists").shortcomings
             {
-                assert!(summary.situations[shortcoming.what] > 0, "{architecture}: {}", shortcoming.what);
+                assert!(
+                    summary.coverage_points[shortcoming.what] > 0,
+                    "{architecture}: {}",
+                    shortcoming.what
+                );
             }
         }
     }
@@ -125,7 +129,7 @@ fn jobs() -> usize {
 fn assert_reach(summary: &Summary, applies: impl Fn(&str) -> bool) {
     let rare = summary.below_minimum().into_iter().filter(|(name, _)| applies(name));
     let rare: Vec<String> = rare
-        .map(|(name, minimum)| format!("{name}: {} runs, expected {minimum}", summary.situations[name]))
+        .map(|(name, minimum)| format!("{name}: {} runs, expected {minimum}", summary.coverage_points[name]))
         .collect();
     assert!(rare.is_empty(), "too few of {} runs reached:\n{}", summary.seeds, rare.join("\n"));
 }
@@ -137,12 +141,12 @@ fn assert_pairs(summary: &Summary) {
 }
 
 /// Runs `tasks` on all cores, reports progress, and asserts that every invariant holds.
-fn run(name: &str, tasks: &[Task]) -> Summary {
+fn run(name: &str, tasks: &[PlannedRun]) -> Summary {
     let mut done = 0;
-    let perform = |task: &Task| account::run(task.story, task.seed, None);
+    let perform = |task: &PlannedRun| violation_trace::run(task.family, task.seed, None);
     let summary = campaign::run_by(tasks, jobs(), perform, |trial| {
         done += 1;
-        if trial.ending() != Ending::Holds {
+        if trial.ending() != TrialOutcome::Holds {
             writeln!(io::stderr(), "failed: {}", replay_command(trial)).expect("stderr is open");
         }
         if done % 100 == 0 || done == tasks.len() {
@@ -152,7 +156,7 @@ fn run(name: &str, tasks: &[Task]) -> Summary {
         }
     });
     record(name, &summary).expect("the target directory is writable");
-    assert_eq!(summary.ending(), Ending::Holds, "{}", failures(&summary));
+    assert_eq!(summary.ending(), TrialOutcome::Holds, "{}", failures(&summary));
     summary
 }
 
@@ -175,7 +179,7 @@ fn record(name: &str, summary: &Summary) -> io::Result<()> {
 fn failures(summary: &Summary) -> String {
     let lines = summary.failures.iter().map(|trial| {
         let crash = trial.crash.clone().map(|words| format!("the broker crashed: {words}"));
-        let broken = trial.broken.first().map(|broken| format!("{}: {}", broken.name, broken.because));
+        let broken = trial.broken.first().map(|broken| format!("{}: {}", broken.name, broken.violation));
         let what = crash.or(broken).unwrap_or_default();
         format!("{}\n    {what}", replay_command(trial))
     });
@@ -183,6 +187,6 @@ fn failures(summary: &Summary) -> String {
 }
 
 /// `cargo test` has built this program already, and the command rebuilds it after a fix.
-fn replay_command(trial: &Trial) -> String {
-    format!("cargo run --bin chaos -- replay {} {}", trial.story, trial.seed)
+fn replay_command(trial: &TrialResult) -> String {
+    format!("cargo run --bin chaos -- replay {} {}", trial.family, trial.seed)
 }

@@ -6,8 +6,8 @@ use crate::checkers::Violation;
 use crate::model::Model;
 use broker_core::extension::{self, Extension, Overlay};
 use broker_core::time::{Duration, Instant};
-use broker_core::{Availability, Federation, Forward, PartitionPolicy, RoutingPolicy};
-use sim::history::{Packet, What};
+use broker_core::{Availability, Federation, ForwardPolicy, PartitionPolicy, RoutingPolicy};
+use sim::history::{EventKind, Packet};
 use sim::scenario::{Architecture as Kind, BrokerOption, FaultKind, Scenario};
 use std::sync::OnceLock;
 
@@ -30,13 +30,15 @@ impl Architecture {
         let (kind, inherited): (Kind, &[Shortcoming]) = match overlay {
             None => (OWNERSHIP, &[]),
             Some(_) if extension.router_factory().is_some() => {
-                (custom(Forward::Durable), &[SHARED, RETAINED, TWICE, LATE])
+                (custom(ForwardPolicy::Durable), &[SHARED, RETAINED, TWICE, LATE])
             }
-            Some(Overlay::SpanningTree) => (custom(Forward::Memory), &[SHARED, RETAINED, LOST, REROUTED]),
+            Some(Overlay::SpanningTree) => {
+                (custom(ForwardPolicy::Memory), &[SHARED, RETAINED, LOST, REROUTED])
+            }
             Some(Overlay::MeshWithSubscriptions) => {
-                (custom(Forward::Durable), &[SHARED, RETAINED, TWICE, LATE])
+                (custom(ForwardPolicy::Durable), &[SHARED, RETAINED, TWICE, LATE])
             }
-            Some(_) => (custom(Forward::Durable), &[SHARED, RETAINED, TWICE]),
+            Some(_) => (custom(ForwardPolicy::Durable), &[SHARED, RETAINED, TWICE]),
         };
         Architecture { name: extension.name(), kind, shortcomings: [inherited, own].concat().leak() }
     }
@@ -71,7 +73,7 @@ pub enum Occasion {
     Unrest,
     /// A violation is excused at any time after a disruption between nodes, because it may appear only when a
     /// client moves to another node.
-    Apart,
+    Partition,
     /// A violation is excused if its message was published before the subscription could propagate to the
     /// other nodes.
     Untold,
@@ -103,26 +105,26 @@ fn may_have_aged_in_transit(model: &Model<'_>, violation: &Violation) -> bool {
         || copies.all(|copy| copy.publish.expiry_s.is_some() && copy.publish.expiry_s <= message.expiry_s);
     has_valid_interval
         && message.sent.iter().any(|sending| model.conns[&sending.conn].node != conn.node)
-        && model.ground.disturbed(model.at(message.first().place), violation.at)
+        && model.faults.disturbed(model.at(message.first().index), violation.at)
 }
 
 impl Occasion {
     fn is_met(self, model: &Model<'_>, violation: &Violation) -> bool {
-        if self == Occasion::Apart {
-            return model.ground.disturbed(Instant::ZERO, violation.at);
+        if self == Occasion::Partition {
+            return model.faults.disturbed(Instant::ZERO, violation.at);
         }
         let records = || violation.causes.iter().map(|index| model.record(*index));
-        let sent =
-            records().filter(|record| matches!(record.what, What::Sent { packet: Packet::Publish(_), .. }));
+        let sent = records()
+            .filter(|record| matches!(record.kind, EventKind::Sent { packet: Packet::Publish(_), .. }));
         let granted = records()
-            .filter(|record| matches!(record.what, What::Received { packet: Packet::SubAck(_), .. }));
+            .filter(|record| matches!(record.kind, EventKind::Received { packet: Packet::SubAck(_), .. }));
         let Some(sent_at) = sent.map(|record| record.at).min() else { return true };
         match self {
-            Occasion::Always | Occasion::Apart => true,
-            Occasion::Unrest => model.ground.disturbed(sent_at, sent_at + IN_FLIGHT_MAX),
+            Occasion::Always | Occasion::Partition => true,
+            Occasion::Unrest => model.faults.disturbed(sent_at, sent_at + IN_FLIGHT_MAX),
             Occasion::Untold => {
                 let propagated_at =
-                    granted.map(|record| record.at).max().map(|at| model.ground.caught_up_at(at));
+                    granted.map(|record| record.at).max().map(|at| model.faults.caught_up_at(at));
                 propagated_at.flatten().is_none_or(|propagated_at| sent_at < propagated_at)
             }
         }
@@ -182,21 +184,21 @@ const STRANDED: Shortcoming = Shortcoming {
 const TWO_SESSIONS: Shortcoming = Shortcoming {
     what: "a client that cannot reach its session gets a second one, and is served at two nodes at once",
     breaks: &[12, 16, 19, 20, 23],
-    when: Occasion::Apart,
+    when: Occasion::Partition,
 };
 
 const HALVES: Shortcoming = Shortcoming {
     what: "a session stays at both nodes if a link breaks during its migration, and its client receives both \
            queues",
     breaks: &[3, 6, 7, 8, 13, 15, 18, 26, 32, 35, 38],
-    when: Occasion::Apart,
+    when: Occasion::Partition,
 };
 
 /// A node cannot tell a resent message from a new one, so it picks a shared subscription's member again.
 const SHARED_REPEATED: Shortcoming = Shortcoming {
     what: "a message that is repeated after a node or link failure can reach two members of a group",
     breaks: &[34],
-    when: Occasion::Apart,
+    when: Occasion::Partition,
 };
 
 /// The built-in architectures. [`all`] also has the registered ones.
@@ -204,25 +206,25 @@ pub const ALL: [Architecture; 8] = [
     Architecture { name: "centralized", kind: Kind::Centralized, shortcomings: &[] },
     Architecture {
         name: "flooding",
-        kind: federated(RoutingPolicy::Flooding, Forward::Durable),
+        kind: federated(RoutingPolicy::Flooding, ForwardPolicy::Durable),
         shortcomings: &[SHARED, RETAINED, TWICE],
     },
     Architecture {
         name: "flooding-memory",
-        kind: federated(RoutingPolicy::Flooding, Forward::Memory),
+        kind: federated(RoutingPolicy::Flooding, ForwardPolicy::Memory),
         shortcomings: &[SHARED, RETAINED, LOST],
     },
     Architecture {
         name: "routes",
-        kind: federated(RoutingPolicy::Routes, Forward::Durable),
+        kind: federated(RoutingPolicy::Routes, ForwardPolicy::Durable),
         shortcomings: &[RETAINED, TWICE, LATE, STRANDED, HALVES, SHARED_REPEATED, TWO_SESSIONS],
     },
     Architecture {
         name: "routes-refusing",
         kind: Kind::Federated(Federation {
             policy: RoutingPolicy::Routes,
-            forward: Forward::Durable,
-            apart: PartitionPolicy::all(Availability::Refuse),
+            forward: ForwardPolicy::Durable,
+            partition_policy: PartitionPolicy::all(Availability::Refuse),
         }),
         shortcomings: &[RETAINED, TWICE, LATE, STRANDED, HALVES, SHARED_REPEATED],
     },
@@ -230,15 +232,19 @@ pub const ALL: [Architecture; 8] = [
     Architecture { name: "single-log", kind: Kind::Ownership { shards: 1, replicas: 3 }, shortcomings: &[] },
     Architecture {
         name: "tree",
-        kind: federated(RoutingPolicy::Tree, Forward::Memory),
+        kind: federated(RoutingPolicy::Tree, ForwardPolicy::Memory),
         shortcomings: &[SHARED, RETAINED, LOST, REROUTED],
     },
 ];
 
 const OWNERSHIP: Kind = Kind::Ownership { shards: 16, replicas: 3 };
 
-const fn federated(policy: RoutingPolicy, forward: Forward) -> Kind {
-    Kind::Federated(Federation { policy, forward, apart: PartitionPolicy::all(Availability::Serve) })
+const fn federated(policy: RoutingPolicy, forward: ForwardPolicy) -> Kind {
+    Kind::Federated(Federation {
+        policy,
+        forward,
+        partition_policy: PartitionPolicy::all(Availability::Serve),
+    })
 }
 
 pub(crate) static REGISTERED: OnceLock<Vec<Architecture>> = OnceLock::new();

@@ -1,5 +1,5 @@
-//! Counts the cases that the running checker judges or exempts. [`Cases`](crate::checkers::cases::Cases) reads
-//! the counts.
+//! Counts the cases that the running checker judges or exempts.
+//! [`CaseCounts`](crate::checkers::cases::CaseCounts) reads the counts.
 
 use crate::coverage::Coverage;
 use std::cell::RefCell;

@@ -5,7 +5,7 @@ use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
-use sim::history::{ClientNo, History, Packet, Qos, What};
+use sim::history::{ClientIndex, EventKind, History, Packet, QoS};
 use sim::scenario::Scenario;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -87,14 +87,15 @@ pub struct Coverage {
 impl Coverage {
     /// The coverage of the run with this history.
     pub fn of(scenario: &Scenario, history: &History) -> Self {
-        let mut watch = UnderWay::default();
+        let mut watch = PendingOperations::default();
         let mut packets: BTreeMap<(&'static str, u8), u64> = BTreeMap::new();
         let mut coverage = Coverage::default();
         for record in &history.records {
-            if let What::Sent { packet, .. } | What::Received { packet, .. } = &record.what {
-                *packets.entry(named(packet, matches!(record.what, What::Sent { .. }))).or_default() += 1;
+            if let EventKind::Sent { packet, .. } | EventKind::Received { packet, .. } = &record.kind {
+                *packets.entry(named(packet, matches!(record.kind, EventKind::Sent { .. }))).or_default() +=
+                    1;
             }
-            if let What::FaultStarted { fault } = &record.what {
+            if let EventKind::FaultStarted { fault } = &record.kind {
                 let kind =
                     scenario.faults.iter().find(|known| known.id == *fault).map(|known| known.kind.name());
                 let phases = coverage.faults.entry(kind.unwrap_or_default().to_owned()).or_default();
@@ -102,7 +103,7 @@ impl Coverage {
                     *phases.entry(phase.to_owned()).or_default() += 1;
                 }
             }
-            watch.see(record.at, &record.what);
+            watch.see(record.at, &record.kind);
         }
         let packets = packets.into_iter().map(|((name, reason), count)| match reason {
             0 => (name.to_owned(), count),
@@ -166,9 +167,9 @@ fn named(packet: &Packet, sent: bool) -> (&'static str, u8) {
         Packet::ConnAck(connack) => ("received CONNACK", connack.reason),
         Packet::Publish(publish) => {
             let names = match publish.qos {
-                Qos::AtMostOnce => name("sent PUBLISH QoS 0", "received PUBLISH QoS 0"),
-                Qos::AtLeastOnce => name("sent PUBLISH QoS 1", "received PUBLISH QoS 1"),
-                Qos::ExactlyOnce => name("sent PUBLISH QoS 2", "received PUBLISH QoS 2"),
+                QoS::AtMostOnce => name("sent PUBLISH QoS 0", "received PUBLISH QoS 0"),
+                QoS::AtLeastOnce => name("sent PUBLISH QoS 1", "received PUBLISH QoS 1"),
+                QoS::ExactlyOnce => name("sent PUBLISH QoS 2", "received PUBLISH QoS 2"),
             };
             (names, 0)
         }
@@ -190,26 +191,26 @@ fn named(packet: &Packet, sent: bool) -> (&'static str, u8) {
 
 /// The client operations in progress, which determine the protocol phase in which a fault starts.
 #[derive(Default)]
-struct UnderWay {
+struct PendingOperations {
     connecting: BTreeSet<ConnId>,
     subscribing: BTreeSet<(ConnId, u16)>,
-    published: BTreeMap<(ConnId, u16), Qos>,
+    published: BTreeMap<(ConnId, u16), QoS>,
     delivered: BTreeSet<(ConnId, u16)>,
     /// The number of open connections of each client that ever had one.
-    connections: BTreeMap<ClientNo, u32>,
+    connections: BTreeMap<ClientIndex, u32>,
     down: BTreeSet<NodeId>,
     up_at: Option<Instant>,
     led_at: Option<Instant>,
 }
 
-impl UnderWay {
+impl PendingOperations {
     fn phases(&self, now: Instant) -> Vec<&'static str> {
         let recent = |at: Option<Instant>| at.is_some_and(|at| now.saturating_since(at) < RECENT);
         let under_way = [
             !self.connecting.is_empty(),
             !self.subscribing.is_empty(),
-            self.published.values().any(|qos| *qos == Qos::AtLeastOnce),
-            self.published.values().any(|qos| *qos == Qos::ExactlyOnce),
+            self.published.values().any(|qos| *qos == QoS::AtLeastOnce),
+            self.published.values().any(|qos| *qos == QoS::ExactlyOnce),
             !self.delivered.is_empty(),
             self.connections.values().any(|open| *open == 0),
             !self.down.is_empty(),
@@ -224,45 +225,45 @@ impl UnderWay {
         phases
     }
 
-    fn see(&mut self, at: Instant, what: &What) {
-        match what {
-            What::Opened { client, conn, .. } => {
+    fn see(&mut self, at: Instant, kind: &EventKind) {
+        match kind {
+            EventKind::Opened { client, conn, .. } => {
                 self.connecting.insert(*conn);
                 *self.connections.entry(*client).or_default() += 1;
             }
-            What::Closed { client, conn, .. } => {
+            EventKind::Closed { client, conn, .. } => {
                 self.connecting.remove(conn);
                 self.subscribing.retain(|(other, _)| other != conn);
                 self.published.retain(|(other, _), _| other != conn);
                 self.delivered.retain(|(other, _)| other != conn);
                 self.connections.entry(*client).and_modify(|open| *open = open.saturating_sub(1));
             }
-            What::Sent { conn, packet, .. } => match packet {
-                Packet::Publish(publish) if publish.qos != Qos::AtMostOnce => {
+            EventKind::Sent { conn, packet, .. } => match packet {
+                Packet::Publish(publish) if publish.qos != QoS::AtMostOnce => {
                     self.published.insert((*conn, publish.id), publish.qos);
                 }
                 Packet::Subscribe(subscribe) => drop(self.subscribing.insert((*conn, subscribe.id))),
                 Packet::PubComp(ack) => drop(self.delivered.remove(&(*conn, ack.id))),
                 _ => {}
             },
-            What::Received { conn, packet, .. } => match packet {
+            EventKind::Received { conn, packet, .. } => match packet {
                 Packet::ConnAck(_) => drop(self.connecting.remove(conn)),
                 Packet::SubAck(granted) => drop(self.subscribing.remove(&(*conn, granted.id))),
                 Packet::PubRec(ack) if ack.reason < 0x80 => {}
                 Packet::PubAck(ack) | Packet::PubRec(ack) | Packet::PubComp(ack) => {
                     self.published.remove(&(*conn, ack.id));
                 }
-                Packet::Publish(publish) if publish.qos == Qos::ExactlyOnce => {
+                Packet::Publish(publish) if publish.qos == QoS::ExactlyOnce => {
                     self.delivered.insert((*conn, publish.id));
                 }
                 _ => {}
             },
-            What::NodeDown { node, .. } => drop(self.down.insert(*node)),
-            What::NodeUp { node } => {
+            EventKind::NodeDown { node, .. } => drop(self.down.insert(*node)),
+            EventKind::NodeUp { node } => {
                 self.down.remove(node);
                 self.up_at = Some(at);
             }
-            What::Broker { event: Event::Leading { .. }, .. } => self.led_at = Some(at),
+            EventKind::Broker { event: Event::Leading { .. }, .. } => self.led_at = Some(at),
             _ => {}
         }
     }

@@ -4,7 +4,9 @@
 //! runs are tighter, so they reveal a slowdown that never misses that deadline.
 
 use crate::coverage::Coverage;
-use crate::model::availability::{Availability, Effect, Leadership, Scope, Target, Term, before};
+use crate::model::availability::{
+    Availability, ImpairmentKind, ImpairmentTarget, LeaderTerm, LeadershipHistory, RequiredShards, before,
+};
 use crate::model::requests::{self, RequestKind};
 use crate::model::{Conn, Model};
 use broker_core::time::{Duration, Instant};
@@ -57,13 +59,13 @@ impl Metric {
 /// A failover lasts from the leader's failure until its successor serves, in milliseconds. The other
 /// latencies are percentages of the run's slowest single commit, including the client's round trip.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Distribution {
+pub struct LatencyDistribution {
     metric: Metric,
     samples: u64,
     percentiles: [u64; 2],
 }
 
-impl Distribution {
+impl LatencyDistribution {
     /// The distributions that have samples.
     pub fn all(coverage: &Coverage) -> Vec<Self> {
         METRICS.into_iter().filter_map(|metric| Self::of(metric, coverage)).collect()
@@ -83,7 +85,7 @@ impl Distribution {
             });
             reached.map_or(0, |(value, _)| *value)
         });
-        Some(Distribution { metric, samples, percentiles })
+        Some(LatencyDistribution { metric, samples, percentiles })
     }
 
     /// Describes the first percentile that has enough samples and exceeds its bound.
@@ -100,7 +102,7 @@ impl Distribution {
     }
 }
 
-impl fmt::Display for Distribution {
+impl fmt::Display for LatencyDistribution {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Metric { name, unit, bounds } = self.metric;
         write!(f, "{name:<34}{:>8}", self.samples)?;
@@ -126,7 +128,7 @@ pub fn sample(model: &Model<'_>, coverage: &mut Coverage) {
     for conn in model.conns.values() {
         let mut busy_until = Instant::ZERO;
         for request in requests::of(model, conn) {
-            let Some(answered_at) = request.answered.map(|place| model.at(place)) else { break };
+            let Some(answered_at) = request.answered.map(|index| model.at(index)) else { break };
             let wait = (conn, model.at(request.sent), answered_at);
             match request.kind {
                 RequestKind::Connect => connacks.push(wait),
@@ -167,7 +169,7 @@ pub fn sample_times(model: &Model<'_>, coverage: &mut Coverage) {
 #[doc(hidden)]
 pub fn times(coverage: &Coverage) -> Vec<String> {
     let line = |(metric, units_per_ms): (Metric, f64)| {
-        let Distribution { samples, percentiles, .. } = Distribution::of(metric, coverage)?;
+        let LatencyDistribution { samples, percentiles, .. } = LatencyDistribution::of(metric, coverage)?;
         let [p50, p99] = percentiles.map(|value| value as f64 / units_per_ms);
         Some(format!("{}: p50 {p50} ms, p99 {p99} ms (n = {samples})", metric.name))
     };
@@ -189,8 +191,8 @@ fn is_healthy(
 ) -> bool {
     let from = before(from, QUIET);
     let mut windows =
-        model.ground.windows.iter().filter(|window| window.from <= until && from <= window.until);
-    let outages = availability.outages(conn.node, Scope::All, from);
+        model.faults.windows.iter().filter(|window| window.from <= until && from <= window.until);
+    let outages = availability.outages(conn.node, RequiredShards::All, from);
     model.payload_bytes_max < 16 << 10
         && availability.queueing(until).is_zero()
         && windows.all(|window| window.kind.client().is_some_and(|client| client != conn.client))
@@ -202,20 +204,22 @@ fn is_healthy(
 fn leader_change(
     model: &Model<'_>,
     availability: &Availability,
-    leadership: &Leadership,
-    old: &Term,
-    new: &Term,
+    leadership: &LeadershipHistory,
+    old: &LeaderTerm,
+    new: &LeaderTerm,
 ) -> Option<(Metric, u128)> {
     let commit = availability.budget.commit;
-    if let Some(began_at) = old.transfers.last().map(|place| model.at(*place)) {
+    if let Some(began_at) = old.transfers.last().map(|index| model.at(*index)) {
         let mut impairments = availability.impaired(before(began_at, QUIET), new.from);
         // A graceful shutdown of the old leader causes the transfer, and does not count as interference.
         let is_stopping = |target, effect| {
-            target == Target::Node(old.leader) && effect == Effect::Slow && old.exited_at.is_some()
+            target == ImpairmentTarget::Node(old.leader)
+                && effect == ImpairmentKind::Slow
+                && old.exited_at.is_some()
         };
         let is_alone = impairments.all(|one| one.from > began_at || is_stopping(one.target, one.effect));
         let windows =
-            model.ground.windows.iter().filter(|window| window.from <= new.from && began_at <= window.until);
+            model.faults.windows.iter().filter(|window| window.from <= new.from && began_at <= window.until);
         let mut of_nodes = windows.filter(|window| window.kind.client().is_none());
         let is_orderly = of_nodes.all(|window| {
             window.from <= began_at
@@ -227,11 +231,12 @@ fn leader_change(
     let vacancy = leadership.vacancies.iter().find(|vacancy| (old.from..new.from).contains(&vacancy.from))?;
     let mut new_faults = availability.impaired(vacancy.from, new.from).filter(|one| one.from > vacancy.from);
     let is_alone = new_faults.all(|one| match one.target {
-        Target::Node(_) => false,
-        Target::Link(a, b) => a == old.leader || b == old.leader,
+        ImpairmentTarget::Node(_) => false,
+        ImpairmentTarget::Link(a, b) => a == old.leader || b == old.leader,
     });
     let mut causes = availability.impaired(vacancy.from, vacancy.from);
-    let has_exited = causes.any(|one| (one.target, one.effect) == (Target::Node(old.leader), Effect::Down));
+    let has_exited = causes
+        .any(|one| (one.target, one.effect) == (ImpairmentTarget::Node(old.leader), ImpairmentKind::Down));
     // A leader that was only unreachable may continue its term when it returns. A restarted one must be
     // reelected.
     let needs_election = vacancy.until == new.from || old.exited_at == Some(vacancy.from);
@@ -242,7 +247,7 @@ fn leader_change(
 
 #[cfg(test)]
 mod tests {
-    use super::{AFTER_EXIT, Coverage, Distribution};
+    use super::{AFTER_EXIT, Coverage, LatencyDistribution};
 
     fn failovers(samples: &[(u128, u64)]) -> Coverage {
         let mut coverage = Coverage::default();
@@ -253,12 +258,12 @@ mod tests {
     }
 
     fn violation(coverage: &Coverage) -> Option<String> {
-        Distribution::all(coverage).iter().find_map(Distribution::violation)
+        LatencyDistribution::all(coverage).iter().find_map(LatencyDistribution::violation)
     }
 
     #[test]
     fn percentiles_are_rounded_up_to_two_digits() {
-        let all = Distribution::all(&failovers(&[(7, 49), (231, 1), (1_001, 49), (9_999, 1)]));
+        let all = LatencyDistribution::all(&failovers(&[(7, 49), (231, 1), (1_001, 49), (9_999, 1)]));
         assert_eq!((all.len(), all[0].samples, all[0].percentiles), (1, 100, [240, 1_100]));
     }
 

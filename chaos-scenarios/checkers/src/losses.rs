@@ -2,13 +2,13 @@
 //! verdict does not hide them.
 
 use crate::coverage::Coverage;
-use crate::model::{Expectation, Missing, Model, RecordIndex, SessionLifetime};
+use crate::model::{DeliveryStatus, ExpectedSessionPresent, Model, RecordIndex, SessionLifetime};
 use broker_core::event::{DropReason, Event};
-use sim::history::{Qos, Tag, What};
+use sim::history::{EventKind, MessageId, QoS};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The exemption of each lost message, by message and by client identifier or group.
-type Losses<'m> = BTreeMap<(Tag, &'m str), String>;
+type LossExemptions<'m> = BTreeMap<(MessageId, &'m str), String>;
 
 /// Stores the number of missing deliveries in `coverage`, by their exemption. `limitations` has the known
 /// limitations of the architecture that have excused a violation, by the name of the invariant.
@@ -17,24 +17,28 @@ pub fn count(model: &Model<'_>, limitations: &BTreeMap<&str, &str>, coverage: &m
         let limitation = limitations.get(invariant);
         let limitation =
             limitation.map(|it| format!("a known limitation, which --strict reports; for example, {it}"));
-        model.ground.forgetful().map(str::to_owned).or(limitation)
+        model.faults.forgetful().map(str::to_owned).or(limitation)
     };
-    let mut losses = Losses::new();
-    if let Some(excuse) = excuse("Resume") {
+    let mut losses = LossExemptions::new();
+    if let Some(excuse) = excuse("SessionResumed") {
         let lost = of_lost_sessions(model).into_iter();
         losses.extend(lost.map(|(tag, next)| ((tag, next.client_id), excuse.clone())));
     }
     add_reported_drops(model, &mut losses);
     add_counted_drops(model, &mut losses);
-    for owed in model.owed.iter().filter(|owed| owed.missing != Missing::No) {
-        let exemption = match (owed.missing, excuse("AckOwned")) {
-            (Missing::Excused(_, reason), _) => reported(reason),
+    for expected in model.expected.iter().filter(|expected| expected.missing != DeliveryStatus::No) {
+        let exemption = match (expected.missing, excuse("NoAcknowledgedLoss")) {
+            (DeliveryStatus::Excused(_, reason), _) => reported(reason),
             (_, Some(excuse)) => excuse,
-            _ if owed.excusable => "the message may have expired, or be forbidden or too large".to_owned(),
+            _ if expected.excusable => {
+                "the message may have expired, or be forbidden or too large".to_owned()
+            }
             _ => continue,
         };
-        losses
-            .insert((owed.tag, owed.group.as_deref().unwrap_or(model.life(owed.life).client_id)), exemption);
+        losses.insert(
+            (expected.tag, expected.group.as_deref().unwrap_or(model.lifetime(expected.lifetime).client_id)),
+            exemption,
+        );
     }
     for exemption in losses.into_values() {
         *coverage.losses.entry(exemption).or_default() += 1;
@@ -53,30 +57,31 @@ pub fn describe(coverage: &Coverage) -> String {
 
 /// The messages in the queues of the sessions that their clients could not resume, each with the session that
 /// replaced the lost one.
-pub(crate) fn of_lost_sessions<'m, 'a>(model: &'m Model<'a>) -> Vec<(Tag, &'m SessionLifetime<'a>)> {
+pub(crate) fn of_lost_sessions<'m, 'a>(model: &'m Model<'a>) -> Vec<(MessageId, &'m SessionLifetime<'a>)> {
     let mut losses = Vec::new();
-    for next in &model.lives {
+    for next in &model.lifetimes {
         let (conn, Some(lost)) = (&model.conns[&next.conns[0]], next.previous) else { continue };
-        if !conn.resumed() && matches!(model.expectation(conn), Expectation::Held { .. }) {
-            losses.extend(undelivered(model, model.life(lost), conn.opened).map(|tag| (tag, next)));
+        if !conn.resumed() && matches!(model.expectation(conn), ExpectedSessionPresent::Held { .. }) {
+            losses.extend(undelivered(model, model.lifetime(lost), conn.opened).map(|tag| (tag, next)));
         }
     }
     losses
 }
 
 /// Adds the messages that were dropped while they were on disk. The broker reports only their number.
-fn add_counted_drops<'m>(model: &'m Model<'_>, losses: &mut Losses<'m>) {
+fn add_counted_drops<'m>(model: &'m Model<'_>, losses: &mut LossExemptions<'m>) {
     let mut reports = BTreeSet::new();
     for (index, record) in model.history.records.iter().enumerate() {
-        let What::Broker { event: Event::BacklogDropped { client_id, count, reason }, .. } = &record.what
+        let EventKind::Broker { event: Event::BacklogDropped { client_id, count, reason }, .. } =
+            &record.kind
         else {
             continue;
         };
         let session = model
-            .lives
+            .lifetimes
             .iter()
             .rfind(|it| client_id == it.client_id && model.conn_before(it, index).is_some());
-        // Every replica makes the same report. `Model::owed` covers the sessions that last to the end.
+        // Every replica makes the same report. `Model::expected` covers the sessions that last to the end.
         if let Some(session) = session.filter(|it| !it.at_rest && reports.insert((it.no, count, reason))) {
             let keys = undelivered(model, session, index).map(|tag| (tag, session.client_id));
             let keys: Vec<_> = keys.filter(|key| !losses.contains_key(key)).take(*count as usize).collect();
@@ -90,7 +95,7 @@ fn undelivered<'m>(
     model: &'m Model<'_>,
     session: &'m SessionLifetime<'_>,
     until: RecordIndex,
-) -> impl Iterator<Item = Tag> {
+) -> impl Iterator<Item = MessageId> {
     let received = received_by(model, session.client_id);
     model.published.values().filter(move |it| !received.contains(&it.tag)).filter_map(move |message| {
         let acknowledged = message.acknowledged.filter(|index| *index < until)?;
@@ -98,19 +103,20 @@ fn undelivered<'m>(
             let is_own = sub.options.no_local && message.client_id == Some(session.client_id);
             !(is_own || sub.is_shared())
                 && sub.matches(&message.topic)
-                && model.surely(session.no, sub, message.first().place, acknowledged) > Some(Qos::AtMostOnce)
+                && model.surely(session.no, sub, message.first().index, acknowledged) > Some(QoS::AtMostOnce)
         });
         was_queued.then_some(message.tag)
     })
 }
 
 /// Adds the drops that the broker has reported for clients, whether or not their sessions last to the end.
-fn add_reported_drops<'m>(model: &'m Model<'_>, losses: &mut Losses<'m>) {
+fn add_reported_drops<'m>(model: &'m Model<'_>, losses: &mut LossExemptions<'m>) {
     // A member's drop is already counted for its group.
-    let of_groups = model.owed.iter().filter(|it| it.group.is_some()).filter_map(|owed| match owed.missing {
-        Missing::Excused(index, _) => Some(index),
-        Missing::No | Missing::Silently => None,
-    });
+    let of_groups =
+        model.expected.iter().filter(|it| it.group.is_some()).filter_map(|expected| match expected.missing {
+            DeliveryStatus::Excused(index, _) => Some(index),
+            DeliveryStatus::No | DeliveryStatus::Silently => None,
+        });
     let (of_groups, mut received) = (BTreeSet::from_iter(of_groups), BTreeMap::new());
     for (&(client_id, tag), drops) in &model.drops {
         let Some(client_id) = client_id.filter(|it| model.by_client_id.contains_key(it)) else { continue };
@@ -123,7 +129,7 @@ fn add_reported_drops<'m>(model: &'m Model<'_>, losses: &mut Losses<'m>) {
     }
 }
 
-fn received_by(model: &Model<'_>, client_id: &str) -> BTreeSet<Tag> {
+fn received_by(model: &Model<'_>, client_id: &str) -> BTreeSet<MessageId> {
     let sessions = model.sessions().filter(|(session, ..)| session.client_id == client_id);
     sessions.flat_map(|(.., deliveries)| deliveries).filter_map(|delivery| delivery.tag).collect()
 }

@@ -74,7 +74,7 @@ mod tests {
         let checker = |number, name| Checker { number, name, ..checkers::ALL[0] };
         let add = |other| Registry::default().invariant(checker(200, "A")).invariant(other).all_invariants();
         assert_eq!(add(checker(201, "B")).map(|all| all.len()), Ok(checkers::ALL.len() + 2));
-        for (number, name) in [(199, "B"), (200, "B"), (201, "A"), (201, "AckOwned")] {
+        for (number, name) in [(199, "B"), (200, "B"), (201, "A"), (201, "NoAcknowledgedLoss")] {
             assert!(add(checker(number, name)).is_err(), "{number} {name}");
         }
     }

@@ -1,11 +1,11 @@
 //! Finds behaviour that the standard allows, but that loses messages or burdens the broker.
 
 use crate::checks::{Check, Results};
-use crate::history::{self, Conn, Event, Record, Timing};
+use crate::history::{self, Conn, Event, Record, Timeouts};
 use crate::outcomes::remedies;
-use crate::schedule::{Kind, Side};
+use crate::schedule::{FaultKind, Side};
 use broker_core::codec::{Packet, QoS};
-use sim::history::Closer;
+use sim::history::ClosedBy;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ const DELAY_MIN: Duration = Duration::from_millis(50);
 const DELAY_LONG: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub(crate) struct Advice {
-    connections: HashMap<Conn, Connection>,
+pub(crate) struct AdviceCollector {
+    connections: HashMap<Conn, ObservedConnection>,
     /// The topic filters of each session in which the client has sent more than CONNECT.
     filters: HashMap<String, HashSet<String>>,
     /// The indexes of the connection losses that no new connection has followed.
@@ -35,12 +35,12 @@ pub(crate) struct Advice {
     redirect: Option<usize>,
     /// The listener of the last connection.
     listener: usize,
-    messages: Exposure,
-    subscriptions: Exposure,
+    messages: LossExposure,
+    subscriptions: LossExposure,
 }
 
 #[derive(Default)]
-struct Connection {
+struct ObservedConnection {
     session: String,
     level: u8,
     /// Whether the session lasts until the next connection.
@@ -60,14 +60,14 @@ struct Connection {
 
 /// Counts the messages or subscriptions that a broken connection can affect.
 #[derive(Default)]
-struct Exposure {
+struct LossExposure {
     all: u64,
     with_qos_0: u64,
     without_session: u64,
     first_at_risk: Option<usize>,
 }
 
-impl Exposure {
+impl LossExposure {
     fn count(&mut self, index: usize, qos: QoS, is_resumable: bool) {
         self.all += 1;
         match qos {
@@ -79,7 +79,7 @@ impl Exposure {
     }
 
     fn describe(&self, noun: &str) -> Option<String> {
-        let Exposure { all, with_qos_0, without_session, first_at_risk } = self;
+        let LossExposure { all, with_qos_0, without_session, first_at_risk } = self;
         let reasons = [(with_qos_0, "with QoS 0"), (without_session, "without a persistent session")];
         let reasons =
             reasons.iter().filter(|(count, _)| **count > 0).map(|(count, why)| format!("{count} {why}"));
@@ -89,15 +89,15 @@ impl Exposure {
     }
 }
 
-impl Advice {
+impl AdviceCollector {
     /// Whether a longer run could decide a case.
-    pub(crate) fn is_undecided(&self, history: &[Record], now: Duration, timing: Timing) -> bool {
+    pub(crate) fn is_undecided(&self, history: &[Record], now: Duration, timing: Timeouts) -> bool {
         let mut lost_sessions = self.connections.values().filter_map(|it| it.lost_session);
         !self.losses.is_empty() || lost_sessions.any(|connack| now < history[connack].at + timing.timeout)
     }
 
     /// Judges the last record of `history`. Call it once for each record, in order.
-    pub(crate) fn observe(&mut self, history: &[Record], timing: Timing, results: &mut Results) {
+    pub(crate) fn observe(&mut self, history: &[Record], timing: Timeouts, results: &mut Results) {
         let index = history.len() - 1;
         let record = &history[index];
         self.check_subscriptions(history, record.at, timing, results);
@@ -107,11 +107,11 @@ impl Advice {
                 self.on_sent(record.conn, index, packet, *level, results);
             }
             Event::Forwarded { .. } => self.on_forwarded(history),
-            Event::Fault(fault) if fault.kind == Kind::Redirect => self.redirect = Some(index),
-            Event::Fault(fault) if matches!(fault.kind, Kind::HalfOpen | Kind::Ignore) => {
+            Event::Fault(fault) if fault.kind == FaultKind::Redirect => self.redirect = Some(index),
+            Event::Fault(fault) if matches!(fault.kind, FaultKind::HalfOpen | FaultKind::Ignore) => {
                 self.connections.entry(record.conn).or_default().silenced = Some(index);
             }
-            Event::Fault(fault) if fault.kind == Kind::DownAtStart => self.losses.push_back(index),
+            Event::Fault(fault) if fault.kind == FaultKind::DownAtStart => self.losses.push_back(index),
             Event::Closed(by) => self.on_close(history, *by, timing, results),
             Event::Exited { is_success, status } => {
                 // A successful program may just have finished its work.
@@ -137,7 +137,7 @@ impl Advice {
         &mut self,
         history: &[Record],
         now: Duration,
-        timing: Timing,
+        timing: Timeouts,
         results: &mut Results,
     ) {
         for connection in self.connections.values_mut() {
@@ -201,8 +201,10 @@ impl Advice {
             // An MQTT 5 client may begin with a clean start, and resume its session afterwards.
             let is_resumable = is_resumable && !(connect.clean_start && self.filters.contains_key(&session));
             let keep_alive = Duration::from_secs(connect.keep_alive_s.into());
-            self.connections
-                .insert(conn, Connection { session, level, is_resumable, keep_alive, ..Default::default() });
+            self.connections.insert(
+                conn,
+                ObservedConnection { session, level, is_resumable, keep_alive, ..Default::default() },
+            );
             return;
         }
         let Some(connection) = self.connections.get_mut(&conn) else { return };
@@ -257,7 +259,7 @@ impl Advice {
         }
     }
 
-    fn on_close(&mut self, history: &[Record], by: Closer, timing: Timing, results: &mut Results) {
+    fn on_close(&mut self, history: &[Record], by: ClosedBy, timing: Timeouts, results: &mut Results) {
         let index = history.len() - 1;
         let Some(connection) = self.connections.remove(&history[index].conn) else { return };
         if connection.is_accepted {
@@ -266,9 +268,9 @@ impl Advice {
         if let Some(fault) = connection.silenced.filter(|_| connection.is_accepted) {
             let seconds = connection.keep_alive.as_secs();
             let detection_time = timing.detection_time(connection.keep_alive);
-            if by == Closer::Client || connection.is_abandoned {
+            if by == ClosedBy::Client || connection.is_abandoned {
                 results.pass(Check::NoticeDeadConnection);
-            } else if by == Closer::Network && (detection_time.is_some() || seconds == 0) {
+            } else if by == ClosedBy::Network && (detection_time.is_some() || seconds == 0) {
                 let waited = (history[index].at - history[fault].at).as_secs();
                 let message = format!(
                     "a dead connection was still open after {waited} s, with a keep-alive of {seconds} s"
@@ -276,13 +278,13 @@ impl Advice {
                 results.fail(Check::NoticeDeadConnection, &[fault, index], message);
             }
         }
-        if !connection.is_abandoned && (by != Closer::Client || connection.silenced.is_some()) {
+        if !connection.is_abandoned && (by != ClosedBy::Client || connection.silenced.is_some()) {
             self.losses.push_back(index);
             self.failed_attempt = (!connection.is_accepted).then_some(index);
         }
     }
 
-    fn on_end(&mut self, history: &[Record], timing: Timing, results: &mut Results) {
+    fn on_end(&mut self, history: &[Record], timing: Timeouts, results: &mut Results) {
         let index = history.len() - 1;
         if let Some(loss) =
             self.losses.front().filter(|it| history[index].at >= history[**it].at + timing.timeout)

@@ -3,7 +3,7 @@
 
 use crate::connection::encode;
 use crate::payload::Payload;
-use crate::sockets::{self, Sockets};
+use crate::sockets::{self, SocketSet};
 use crate::transport::Transport;
 use broker_core::auth::{Decision, Permissions};
 use broker_core::codec::packet::{Ack, Connect, Publish};
@@ -69,9 +69,9 @@ impl BuiltInBroker {
     }
 }
 
-struct Driver {
+struct BrokerDriver {
     node: Box<dyn Broker>,
-    sockets: Sockets,
+    sockets: SocketSet,
     now: Instant,
 }
 
@@ -93,7 +93,7 @@ fn serve(
     };
     let node =
         broker_core::broker::open(setup, Recovered::default(), Instant::ZERO).map_err(io::Error::other)?;
-    let mut driver = Driver { node: Box::new(node), sockets: Sockets::default(), now: Instant::ZERO };
+    let mut driver = BrokerDriver { node: Box::new(node), sockets: SocketSet::default(), now: Instant::ZERO };
     driver.input(Input::ClientOpened { conn: PUBLISHER, peer: String::new() });
     driver.send(&Packet::Connect(Box::new(Connect::new(Version::V3, "chaos-client-publisher"))));
     let mut last_conn = PUBLISHER.0;
@@ -136,7 +136,7 @@ fn serve(
     }
 }
 
-impl Driver {
+impl BrokerDriver {
     /// Publishes one message with QoS 1, and one with QoS 2.
     fn publish(&mut self, topic: &str, payload: &Payload, number: &mut u64) {
         let id = PacketId::new(1).expect("1 is not 0");

@@ -1,24 +1,24 @@
 //! Runs many schedules, confirms the findings that rest on time, and shrinks the violations.
 
 use crate::checks::Check;
-use crate::history::{Event, Record, Timing};
-use crate::observer::Observer;
+use crate::history::{Event, Record, Timeouts};
+use crate::observer::TestObserver;
 use crate::outcomes::Baseline;
-use crate::plan::{OBSERVATION, Plan};
+use crate::plan::{OBSERVATION, RunPlan};
 use crate::program;
-use crate::progress::Progress;
-use crate::run::{Endpoint, Run, Setup};
-use crate::schedule::{Fault, Kind};
-use crate::summary::{Example, Summary};
+use crate::progress::TestProgress;
+use crate::run::{FinishedRun, ProxyEndpoint, TestSetup};
+use crate::schedule::{Fault, FaultKind};
+use crate::summary::{FindingExample, TestSummary};
 use broker_core::codec::Packet;
 use quorate_common::duration;
-use sans_io_sim::search::{Budget, Reducer, Tried, in_order};
+use sans_io_sim::search::{CaseReducer, ShrinkAttempt, ShrinkBudget, in_order};
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// The budget for shrinking one violation, in runs.
-const SHRINK_BUDGET: Budget = Budget { events: 40, in_vain: 20 };
+const SHRINK_BUDGET: ShrinkBudget = ShrinkBudget { events: 40, in_vain: 20 };
 /// Shrinking starts no run after this time, or after half the time of the search if that is longer.
 const SHRINK_TIME: Duration = Duration::from_secs(30);
 /// The time for somebody to switch on a device, or for a busy host to start several copies of a program.
@@ -28,30 +28,30 @@ const START_TIME_SHORT: Duration = Duration::from_secs(35);
 
 /// The longest observation without faults, and the checks whose findings have been confirmed.
 #[derive(Default)]
-struct Reference {
+struct FaultFreeReference {
     baseline: Baseline,
     confirmed: HashSet<Check>,
 }
 
-pub(crate) struct Campaign<'a> {
-    observer: &'a dyn Observer,
-    pub(crate) setup: Setup,
+pub(crate) struct ClientTestCampaign<'a> {
+    observer: &'a dyn TestObserver,
+    pub(crate) setup: TestSetup,
     pub(crate) jobs: usize,
     started: Instant,
     /// The endpoint that all runs of a device share.
-    device: Option<Mutex<Endpoint>>,
-    summary: Mutex<Summary>,
-    reference: Mutex<Reference>,
-    progress: Mutex<Progress>,
+    device: Option<Mutex<ProxyEndpoint>>,
+    summary: Mutex<TestSummary>,
+    reference: Mutex<FaultFreeReference>,
+    progress: Mutex<TestProgress>,
 }
 
-impl<'a> Campaign<'a> {
-    pub(crate) fn new(setup: Setup, jobs: usize, observer: &'a dyn Observer) -> Result<Self, String> {
-        let device = setup.command.is_empty().then(|| Endpoint::open(&setup)).transpose()?;
+impl<'a> ClientTestCampaign<'a> {
+    pub(crate) fn new(setup: TestSetup, jobs: usize, observer: &'a dyn TestObserver) -> Result<Self, String> {
+        let device = setup.command.is_empty().then(|| ProxyEndpoint::open(&setup)).transpose()?;
         if let Some(endpoint) = &device {
             observer.note(&format!("waiting for a client on port {}", endpoint.address().port()));
         }
-        Ok(Campaign {
+        Ok(ClientTestCampaign {
             observer,
             setup,
             jobs,
@@ -63,15 +63,15 @@ impl<'a> Campaign<'a> {
         })
     }
 
-    pub(crate) fn summary(&self) -> MutexGuard<'_, Summary> {
+    pub(crate) fn summary(&self) -> MutexGuard<'_, TestSummary> {
         self.summary.lock().expect("no thread panicked")
     }
 
-    fn reference(&self) -> MutexGuard<'_, Reference> {
+    fn reference(&self) -> MutexGuard<'_, FaultFreeReference> {
         self.reference.lock().expect("no thread panicked")
     }
 
-    fn progress(&self) -> MutexGuard<'_, Progress> {
+    fn progress(&self) -> MutexGuard<'_, TestProgress> {
         self.progress.lock().expect("no thread panicked")
     }
 
@@ -80,20 +80,20 @@ impl<'a> Campaign<'a> {
     }
 
     /// The user's timeouts, or else those that suit the client's period.
-    pub(crate) fn timing(&self) -> Timing {
+    pub(crate) fn timing(&self) -> Timeouts {
         let timing = self.setup.timing;
         if timing.long_timeout == timing.timeout {
             return timing;
         }
         let timeout = self.reference().baseline.timeout(timing.timeout);
-        Timing { timeout, long_timeout: timing.long_timeout.max(timeout), ..timing }
+        Timeouts { timeout, long_timeout: timing.long_timeout.max(timeout), ..timing }
     }
 
     /// Learns the baseline from a run without faults, in which the client must get a connection. The run's
     /// findings count only with `is_judged`, or if the client does not work at all.
-    pub(crate) fn observe(&self, is_judged: bool) -> Result<Arc<Run>, String> {
-        *self.progress() = Progress::phase("observing the client's period and keep-alive without faults");
-        let plan = Plan::new(Vec::new(), self.setup.timing);
+    pub(crate) fn observe(&self, is_judged: bool) -> Result<Arc<FinishedRun>, String> {
+        *self.progress() = TestProgress::phase("observing the client's period and keep-alive without faults");
+        let plan = RunPlan::new(Vec::new(), self.setup.timing);
         let run = Arc::new(self.confirmed_run(&plan)?);
         if self.observer.goes_on() {
             self.check_setup(&run)?;
@@ -111,7 +111,7 @@ impl<'a> Campaign<'a> {
     }
 
     /// Fails if the first run shows that the test would judge nothing.
-    fn check_setup(&self, run: &Run) -> Result<(), String> {
+    fn check_setup(&self, run: &FinishedRun) -> Result<(), String> {
         let history = &run.history;
         let is_refusal =
             |it: &Record| matches!(it.packet(), Some(Packet::ConnAck(it)) if it.reason.is_error());
@@ -141,8 +141,8 @@ impl<'a> Campaign<'a> {
     }
 
     pub(crate) fn replay(&self, schedule: &[Fault]) {
-        *self.progress() = Progress::phase("replaying the schedule");
-        let Some(run) = self.later_run(&Plan::new(schedule.to_vec(), self.timing())) else { return };
+        *self.progress() = TestProgress::phase("replaying the schedule");
+        let Some(run) = self.later_run(&RunPlan::new(schedule.to_vec(), self.timing())) else { return };
         let mut summary = self.summary();
         summary.add(schedule, &run);
         if let Some(fault) = schedule.get(run.faults_before(run.history.len()).len()) {
@@ -154,15 +154,15 @@ impl<'a> Campaign<'a> {
     }
 
     /// Runs `plans`. With `until_failure`, starts no further run after a violation.
-    pub(crate) fn search(&self, plans: &[Plan], keep_alive: Duration, until_failure: bool) {
-        let progress = Progress::search(plans, self.jobs, self.reference().baseline.period(), keep_alive);
+    pub(crate) fn search(&self, plans: &[RunPlan], keep_alive: Duration, until_failure: bool) {
+        let progress = TestProgress::search(plans, self.jobs, self.reference().baseline.period(), keep_alive);
         let (count, jobs, time) = (plans.len(), self.jobs, progress.remaining(self.started.elapsed()));
         self.observer.note(&format!("running {count} schedules, {jobs} at a time, in about {time}"));
         *self.progress() = progress;
         let goes_on = || self.goes_on() && (!until_failure || self.summary().violations().is_empty());
-        let perform = |&(index, plan): &(usize, &Plan)| {
+        let perform = |&(index, plan): &(usize, &RunPlan)| {
             self.progress().on_start(index, self.started.elapsed());
-            let Some(run) = self.later_run(&Plan { until_failure, ..plan.clone() }) else { return };
+            let Some(run) = self.later_run(&RunPlan { until_failure, ..plan.clone() }) else { return };
             let lines = self.summary().add(&plan.schedule, &run);
             lines.iter().for_each(|line| self.observer.note(line));
             self.progress().on_end(index, self.started.elapsed());
@@ -177,15 +177,21 @@ impl<'a> Campaign<'a> {
         let time = SHRINK_TIME.max(self.started.elapsed() / 2);
         let (deadline, end) =
             (Instant::now() + time, duration::format((self.started.elapsed() + time).as_secs()));
-        *self.progress() = Progress::phase(&format!("shrinking; its last run starts by {end}"));
-        let shrink = |(check, example): &(Check, Example)| {
+        *self.progress() = TestProgress::phase(&format!("shrinking; its last run starts by {end}"));
+        let shrink = |(check, example): &(Check, FindingExample)| {
             let example = self.shrink_one(*check, example.clone(), jobs, deadline);
             self.summary().checks.entry(*check).or_default().example = Some(example);
         };
         in_order(&violations, self.jobs, shrink, || self.goes_on(), |()| false, |()| {});
     }
 
-    fn shrink_one(&self, check: Check, example: Example, jobs: usize, deadline: Instant) -> Example {
+    fn shrink_one(
+        &self,
+        check: Check,
+        example: FindingExample,
+        jobs: usize,
+        deadline: Instant,
+    ) -> FindingExample {
         // A run with a failed outcome lasts a whole timeout, and a single fault is simple enough.
         if example.schedule.len() <= usize::from(check.is_outcome()) {
             return example;
@@ -193,20 +199,21 @@ impl<'a> Campaign<'a> {
         self.observer.note(&format!("shrinking the schedule for {check:?}"));
         let timing = self.timing().without_long_waits();
         let attempt = |schedule: &Vec<Fault>| {
-            let plan = Plan { target: Some(check), ..Plan::new(schedule.clone(), timing) };
+            let plan = RunPlan { target: Some(check), ..RunPlan::new(schedule.clone(), timing) };
             // The first run has tried the empty schedule.
             let run = if schedule.is_empty() { None } else { self.later_run(&plan) };
-            Tried { events: 1, fails: run.and_then(|run| Example::of(&run, check)) }
+            ShrinkAttempt { events: 1, fails: run.and_then(|run| FindingExample::of(&run, check)) }
         };
         let goes_on = || self.goes_on() && Instant::now() < deadline;
         let first_break = example.schedule.iter().find(|it| it.kind.breaks_connection()).map(|it| vec![*it]);
         let guess = if check.is_outcome() { first_break } else { example.aimed_schedule() };
         let (schedule, mut candidates) = (example.schedule.clone(), Vec::from_iter(guess));
-        let mut reducer = Reducer::new(schedule, example, 1, SHRINK_BUDGET, jobs, |case, _| case, &attempt);
+        let mut reducer =
+            CaseReducer::new(schedule, example, 1, SHRINK_BUDGET, jobs, |case, _| case, &attempt);
         reducer.goes_on = &goes_on;
         candidates.extend_from_slice(&self.summary().checks[&check].candidates);
         if reducer.first(&candidates, |_, candidate| Some(candidate.clone())).is_none() {
-            return Example { is_rare: goes_on(), ..reducer.size };
+            return FindingExample { is_rare: goes_on(), ..reducer.size };
         }
         reducer.case.clone_from(&reducer.size.schedule);
         reducer.thin(Vec::len, |schedule, range| [&schedule[..range.start], &schedule[range.end..]].concat());
@@ -223,12 +230,12 @@ impl<'a> Campaign<'a> {
     }
 
     /// Runs a schedule. An error stops the campaign, but keeps its results.
-    fn later_run(&self, plan: &Plan) -> Option<Arc<Run>> {
+    fn later_run(&self, plan: &RunPlan) -> Option<Arc<FinishedRun>> {
         let baseline = plan.target.is_none_or(Check::is_outcome).then(|| self.reference().baseline.clone());
-        let run = self.confirmed_run(&Plan { baseline, ..plan.clone() }).and_then(|run| {
+        let run = self.confirmed_run(&RunPlan { baseline, ..plan.clone() }).and_then(|run| {
             // A run in which every TLS handshake fails must not pass.
             let has_connected = run.results.cases.contains_key(&Check::WellFormed);
-            let may_give_up = plan.schedule.iter().any(|fault| fault.kind == Kind::DownAtStart);
+            let may_give_up = plan.schedule.iter().any(|fault| fault.kind == FaultKind::DownAtStart);
             match has_connected || may_give_up || !self.observer.goes_on() {
                 true => Ok(Arc::new(run)),
                 false => Err(self.explain_missing_connection(&run)),
@@ -238,7 +245,7 @@ impl<'a> Campaign<'a> {
     }
 
     /// Runs `plan`, and keeps only the findings that neither the host nor a short baseline explains.
-    fn confirmed_run(&self, plan: &Plan) -> Result<Run, String> {
+    fn confirmed_run(&self, plan: &RunPlan) -> Result<FinishedRun, String> {
         let (mut run, mut plan) = (self.run(plan)?, plan.clone());
         if let Some(baseline) = self.corrected_baseline(&plan, &run)? {
             plan.baseline = Some(baseline);
@@ -253,7 +260,7 @@ impl<'a> Campaign<'a> {
             }
             let baseline = check.is_outcome().then(|| self.reference().baseline.clone());
             if self
-                .run(&Plan { target: Some(check), baseline, ..plan.clone() })?
+                .run(&RunPlan { target: Some(check), baseline, ..plan.clone() })?
                 .results
                 .findings
                 .contains_key(&check)
@@ -273,7 +280,7 @@ impl<'a> Campaign<'a> {
 
     /// After a failed recovery, observes the program for as long without faults. Returns the new baseline if
     /// some of its work ends by itself. A device cannot be observed again, because it keeps its failure.
-    fn corrected_baseline(&self, plan: &Plan, run: &Run) -> Result<Option<Baseline>, String> {
+    fn corrected_baseline(&self, plan: &RunPlan, run: &FinishedRun) -> Result<Option<Baseline>, String> {
         let failed = [Check::KeepWorking, Check::KeepRate]
             .into_iter()
             .find(|it| run.results.findings.contains_key(it));
@@ -287,8 +294,10 @@ impl<'a> Campaign<'a> {
         let observation = assumed + OBSERVATION + used.period() * 5;
         let is_known = reference.baseline.is_finite || reference.baseline.duration >= observation;
         if !is_known && !reference.confirmed.contains(&check) {
-            let control =
-                self.run(&Plan { observation, ..Plan::new(Vec::new(), plan.timing.without_long_waits()) })?;
+            let control = self.run(&RunPlan {
+                observation,
+                ..RunPlan::new(Vec::new(), plan.timing.without_long_waits())
+            })?;
             // A violation or an interruption ends a run early.
             if self.observer.goes_on() && !control.results.has_violation() {
                 reference.baseline = control.work;
@@ -309,18 +318,18 @@ impl<'a> Campaign<'a> {
         Ok(None)
     }
 
-    fn run(&self, plan: &Plan) -> Result<Run, String> {
+    fn run(&self, plan: &RunPlan) -> Result<FinishedRun, String> {
         // A program that has never connected probably has a wrong address, and a known device is running.
         let is_first = self.summary().work.is_none();
         let start_time = if is_first == self.device.is_some() { START_TIME } else { START_TIME_SHORT };
-        let run = |endpoint: &mut Endpoint| endpoint.run(&self.setup, plan, start_time, self.observer);
+        let run = |endpoint: &mut ProxyEndpoint| endpoint.run(&self.setup, plan, start_time, self.observer);
         match &self.device {
             Some(endpoint) => run(&mut endpoint.lock().expect("no thread panicked")),
-            None => run(&mut Endpoint::open(&self.setup)?),
+            None => run(&mut ProxyEndpoint::open(&self.setup)?),
         }
     }
 
-    fn explain_missing_connection(&self, run: &Run) -> String {
+    fn explain_missing_connection(&self, run: &FinishedRun) -> String {
         let refusal = run.history.iter().find_map(|record| match &record.event {
             Event::Unsupported(why) => Some(why.clone()),
             Event::Sent { packet: Packet::ConnAck(it), .. } => {

@@ -34,7 +34,7 @@ pub(crate) enum Check {
     AwaitAcknowledgement,
 }
 
-pub(crate) struct Entry {
+pub(crate) struct CheckDescription {
     pub(crate) check: Check,
     /// The clauses in MQTT 3.1.1 and 5.0. Outcomes and advice have none. Some exist only in 5.0.
     pub(crate) clauses: [&'static str; 2],
@@ -46,158 +46,158 @@ pub(crate) struct Entry {
 
 const RESUMED: &str = "QoS 1 or 2 and a persistent session";
 
-pub(crate) const CATALOGUE: [Entry; 26] = [
-    Entry {
+pub(crate) const CATALOGUE: [CheckDescription; 26] = [
+    CheckDescription {
         check: Check::KeepWorking,
         clauses: ["", ""],
         needs: "a fault, and work that recurs",
         change: "catch network errors, retry for ever, and subscribe and publish after each reconnect",
     },
-    Entry {
+    CheckDescription {
         check: Check::KeepRate,
         clauses: ["", ""],
         needs: "periodic messages, and a recovery",
         change: "create clients, timers and threads once, and not for each connection",
     },
-    Entry {
+    CheckDescription {
         check: Check::RestoreStatus,
         clauses: ["", ""],
         needs: "a retained will on a topic that the client also publishes",
         change: "publish the retained status after every CONNACK",
     },
-    Entry {
+    CheckDescription {
         check: Check::UniqueClientId,
         clauses: ["", ""],
         needs: "an accepted connection",
         change: "give each connection its own identifier, and stop a client before replacing it",
     },
-    Entry {
+    CheckDescription {
         check: Check::PublishEveryReading,
         clauses: ["", ""],
         needs: "--sequence, and two readings; for a one-shot program, --restart",
         change: "use one counter and QoS 1, and keep each reading until it is acknowledged",
     },
-    Entry {
+    CheckDescription {
         check: Check::StoreEveryMessage,
         clauses: ["", ""],
         needs: "--stored",
         change: "use a fixed identifier, a persistent session and QoS 1; commit before acknowledging",
     },
-    Entry {
+    CheckDescription {
         check: Check::StoreOnce,
         clauses: ["", ""],
         needs: "--stored",
         change: "register the message handler once, and not after each connection; write each buffered row once",
     },
-    Entry {
+    CheckDescription {
         check: Check::WellFormed,
         clauses: ["sections 2 and 3", "sections 2 and 3"],
         needs: "a packet",
         change: "send CONNECT first, check each field and length, and write from one thread at a time",
     },
-    Entry {
+    CheckDescription {
         check: Check::ResendUnacknowledged,
         clauses: ["MQTT-4.4.0-1", "MQTT-4.4.0-1"],
         needs: RESUMED,
         change: "keep each message until PUBACK or PUBCOMP; resend it with its original identifier",
     },
-    Entry {
+    CheckDescription {
         check: Check::ResendInOrder,
         clauses: ["MQTT-4.6.0-1", "MQTT-4.6.0-1"],
         needs: "two resent messages on one connection",
         change: "keep unacknowledged messages in the order in which they were first sent",
     },
-    Entry {
+    CheckDescription {
         check: Check::DupOnResend,
         clauses: ["MQTT-3.3.1-1", "MQTT-3.3.1-1"],
         needs: RESUMED,
         change: "set DUP in every PUBLISH that was sent before",
     },
-    Entry {
+    CheckDescription {
         check: Check::NoPublishAfterRelease,
         clauses: ["MQTT-4.3.3-1", "MQTT-4.3.3-6"],
         needs: "QoS 2 and a persistent session",
         change: "after PUBREC, resend only PUBREL, however many connection attempts fail",
     },
-    Entry {
+    CheckDescription {
         check: Check::UnusedIdentifier,
         clauses: ["MQTT-2.3.1-2", "MQTT-2.2.1-3"],
         needs: "two messages in flight",
         change: "skip the identifiers of unacknowledged messages, also after a reconnect",
     },
-    Entry {
+    CheckDescription {
         check: Check::AnswerEveryPacket,
         clauses: ["MQTT-4.5.0-2, MQTT-4.3.3-1, -2", "MQTT-4.5.0-2, MQTT-4.3.3-4, -11"],
         needs: "QoS 2, or a subscription with QoS 1 and --deliver",
         change: "answer each PUBLISH, PUBREC and PUBREL, even a repeated one or one that shares a read",
     },
-    Entry {
+    CheckDescription {
         check: Check::AnswerInOrder,
         clauses: ["MQTT-4.6.0-2, -3", "MQTT-4.6.0-2, -3"],
         needs: "a subscription with QoS 1 or 2, and --deliver",
         change: "acknowledge all deliveries, in the order of their arrival",
     },
-    Entry {
+    CheckDescription {
         check: Check::KeepAlive,
         clauses: ["MQTT-3.1.2-23", "MQTT-3.1.2-20, -21"],
         needs: "a shorter keep-alive, or a longer --timeout",
         change: "send PINGREQ when idle, also during long work, and use the Server Keep Alive of CONNACK",
     },
-    Entry {
+    CheckDescription {
         check: Check::ReceiveMaximum,
         clauses: ["", "MQTT-3.3.4-7"],
         needs: "MQTT 5, and frequent messages with QoS 1 or 2",
         change: "limit the messages in flight to the Receive Maximum of each CONNACK",
     },
-    Entry {
+    CheckDescription {
         check: Check::TopicAlias,
         clauses: ["", "MQTT-3.3.2-9, section 3.3.4"],
         needs: "MQTT 5 and a topic alias",
         change: "forget all aliases at each reconnect, and obey the Topic Alias Maximum of each CONNACK",
     },
-    Entry {
+    CheckDescription {
         check: Check::BrokerLimits,
         clauses: ["", "MQTT-3.2.2-11, -14, -15"],
         needs: "MQTT 5, and frequent messages while a limit is announced",
         change: "obey Maximum QoS, Retain Available and Maximum Packet Size of each CONNACK",
     },
-    Entry {
+    CheckDescription {
         check: Check::Reconnect,
         clauses: ["", ""],
         needs: "a broken connection",
         change: "reconnect after every lost, refused or unanswered connection",
     },
-    Entry {
+    CheckDescription {
         check: Check::BackOff,
         clauses: ["", ""],
         needs: "three failed attempts in a row",
         change: "double the delay after each failed attempt, up to a limit, and add random jitter",
     },
-    Entry {
+    CheckDescription {
         check: Check::NoticeDeadConnection,
         clauses: ["", ""],
         needs: "a shorter keep-alive, or a longer --timeout",
         change: "set a keep-alive, send PINGREQ when nothing arrives, and reconnect without PINGRESP",
     },
-    Entry {
+    CheckDescription {
         check: Check::Resubscribe,
         clauses: ["", ""],
         needs: "a subscription and a lost session",
         change: "subscribe after every CONNACK, unless the session is present and has had its SUBACK",
     },
-    Entry {
+    CheckDescription {
         check: Check::FollowRedirect,
         clauses: ["", ""],
         needs: "MQTT 5 and a redirect",
         change: "connect to the Server Reference of CONNACK, or try the other nodes in turn",
     },
-    Entry {
+    CheckDescription {
         check: Check::ProtectMessages,
         clauses: ["", ""],
         needs: "a message or a subscription",
         change: "use QoS 1 or 2, a fixed client identifier, no clean start, and (5.0) a session expiry",
     },
-    Entry {
+    CheckDescription {
         check: Check::AwaitAcknowledgement,
         clauses: ["", ""],
         needs: "QoS 1 or 2, and a program that disconnects or exits",
@@ -206,7 +206,7 @@ pub(crate) const CATALOGUE: [Entry; 26] = [
 ];
 
 impl Check {
-    pub(crate) fn entry(self) -> &'static Entry {
+    pub(crate) fn entry(self) -> &'static CheckDescription {
         &CATALOGUE[self as usize]
     }
 

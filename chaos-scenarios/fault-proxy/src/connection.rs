@@ -11,7 +11,7 @@ use std::time::Duration;
 const PACKET_BYTES_MAX: u32 = 16 << 20;
 
 #[derive(Default)]
-pub(crate) struct Connection {
+pub(crate) struct ProxiedConnection {
     /// The bytes that each side sends, indexed by [`Side`].
     pub(crate) streams: [Stream; 2],
     /// The protocol level, or 0 before CONNECT.
@@ -31,7 +31,7 @@ pub(crate) struct Connection {
     pub(crate) merging: Option<Side>,
 }
 
-impl Connection {
+impl ProxiedConnection {
     pub(crate) fn stream(&mut self, from: Side) -> &mut Stream {
         &mut self.streams[from as usize]
     }
@@ -72,10 +72,10 @@ pub(crate) struct Stream {
     framer: Framer,
     /// The bytes in `framer`. Packets are forwarded as they arrived, and not encoded again.
     unparsed: BytesMut,
-    queue: VecDeque<Chunk>,
+    queue: VecDeque<DelayedChunk>,
 }
 
-struct Chunk {
+struct DelayedChunk {
     due: Duration,
     bytes: Bytes,
     /// The history index of the packet that this chunk completes.
@@ -119,7 +119,7 @@ impl Stream {
 
     /// Queues `bytes`. They leave at `due`, but never before the bytes that are already queued.
     pub(crate) fn hold(&mut self, due: Duration, bytes: Bytes, completes: Option<usize>) {
-        self.queue.push_back(Chunk { due, bytes, completes });
+        self.queue.push_back(DelayedChunk { due, bytes, completes });
     }
 
     /// Makes all queued bytes due.

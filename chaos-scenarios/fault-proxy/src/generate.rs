@@ -1,41 +1,42 @@
 //! Generates schedules that aim at the packets which the client used in a run without faults.
 
-use crate::history::{Event, Record, Timing};
-use crate::schedule::{Fault, Kind, Side, Step};
+use crate::history::{Event, Record, Timeouts};
+use crate::schedule::{Fault, FaultKind, Side, Step};
 use broker_core::codec::{Packet, PacketType, QoS};
 use sans_io_sim::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The ways to break a connection, repeated by their weight.
-const BREAKS: [Kind; 8] = [
-    Kind::CutBefore,
-    Kind::CutBefore,
-    Kind::CutBefore,
-    Kind::CutAfter,
-    Kind::CutAfter,
-    Kind::CutAfter,
-    Kind::CutWithin,
-    Kind::HalfOpen,
+const BREAKS: [FaultKind; 8] = [
+    FaultKind::CutBefore,
+    FaultKind::CutBefore,
+    FaultKind::CutBefore,
+    FaultKind::CutAfter,
+    FaultKind::CutAfter,
+    FaultKind::CutAfter,
+    FaultKind::CutWithin,
+    FaultKind::HalfOpen,
 ];
 
 /// The ways in which a connection attempt can fail.
 const FAILED_ATTEMPTS: [Fault; 7] = [
-    Fault::new(Kind::Refuse, Step::CONNECT),
-    Fault::new(Kind::Ignore, Step::CONNECT),
-    Fault::new(Kind::Redirect, Step::CONNECT),
-    Fault::new(Kind::CutBefore, Step::CONNECT),
-    Fault::new(Kind::CutAfter, Step::CONNECT),
-    Fault::new(Kind::CutBefore, Step::CONNACK),
-    Fault::new(Kind::CutAfter, Step::CONNACK),
+    Fault::new(FaultKind::Refuse, Step::CONNECT),
+    Fault::new(FaultKind::Ignore, Step::CONNECT),
+    Fault::new(FaultKind::Redirect, Step::CONNECT),
+    Fault::new(FaultKind::CutBefore, Step::CONNECT),
+    Fault::new(FaultKind::CutAfter, Step::CONNECT),
+    Fault::new(FaultKind::CutBefore, Step::CONNACK),
+    Fault::new(FaultKind::CutAfter, Step::CONNACK),
 ];
 
 /// The faults that need an unbroken connection to show their effect. They end a schedule.
-const FINAL_KINDS: [Kind; 5] = [Kind::Split, Kind::ReceiveMaximum, Kind::Merge, Kind::KeepAlive, Kind::Delay];
+const FINAL_KINDS: [FaultKind; 5] =
+    [FaultKind::Split, FaultKind::ReceiveMaximum, FaultKind::Merge, FaultKind::KeepAlive, FaultKind::Delay];
 
 /// The traffic of a client without faults.
 #[derive(Debug, Default)]
-pub(crate) struct Profile {
+pub(crate) struct TrafficProfile {
     /// The number of packets of each step.
     counts: BTreeMap<Step, u64>,
     /// The highest protocol level.
@@ -43,25 +44,25 @@ pub(crate) struct Profile {
     /// The longest keep-alive.
     pub(crate) keep_alive: Duration,
     /// The limits that a message would have exceeded.
-    message_limits: BTreeSet<Kind>,
+    message_limits: BTreeSet<FaultKind>,
     /// The limits that a will would have exceeded. A broker with such a limit refuses the CONNECT.
-    will_limits: BTreeSet<Kind>,
+    will_limits: BTreeSet<FaultKind>,
 }
 
-impl Profile {
+impl TrafficProfile {
     pub(crate) fn of(history: &[Record]) -> Self {
-        let mut profile = Profile::default();
+        let mut profile = TrafficProfile::default();
         for record in history {
             if let Event::Sent { by, packet, level, .. } = &record.event {
                 *profile.counts.entry(Step(*by, packet.packet_type())).or_default() += 1;
                 profile.level = profile.level.max(*level);
                 match packet {
                     Packet::Publish(publish) if *by == Side::Client => {
-                        let alias = publish.properties.topic_alias.map(|_| Kind::TopicAliasMaximum);
+                        let alias = publish.properties.topic_alias.map(|_| FaultKind::TopicAliasMaximum);
                         profile
                             .message_limits
                             .extend(exceeded_limits(publish.qos, publish.retain).chain(alias));
-                        profile.message_limits.insert(Kind::MaximumPacketSize);
+                        profile.message_limits.insert(FaultKind::MaximumPacketSize);
                     }
                     Packet::Connect(connect) => {
                         profile.keep_alive =
@@ -90,14 +91,14 @@ impl Profile {
     }
 
     /// Aims no fault at pings for which a run would not wait.
-    pub(crate) fn omit_late_pings(&mut self, timing: Timing) {
+    pub(crate) fn omit_late_pings(&mut self, timing: Timeouts) {
         if self.keep_alive >= timing.timeout + timing.patience {
             self.counts.retain(|step, _| !matches!(step.1, PacketType::PingReq | PacketType::PingResp));
         }
     }
 
     /// A schedule with one fault of `kind`, which begins once the client is at work.
-    pub(crate) fn single_fault(&self, kind: Kind) -> Vec<Fault> {
+    pub(crate) fn single_fault(&self, kind: FaultKind) -> Vec<Fault> {
         let suback = Step(Side::Broker, PacketType::SubAck);
         vec![match self.steps(3).into_iter().find(|step| step.1 == PacketType::Publish) {
             Some(at) => Fault { kind, at, nth: 3 },
@@ -110,7 +111,7 @@ impl Profile {
     /// of the earlier ones, when a logger has the most unstored messages.
     pub(crate) fn kill_schedules(&self) -> Vec<Vec<Fault>> {
         let steps = [Step(Side::Client, PacketType::PubAck), Step(Side::Broker, PacketType::Publish)];
-        let kills = |at| [5, 3, 1, 7].map(|nth| Fault { kind: Kind::Kill, at, nth }).to_vec();
+        let kills = |at| [5, 3, 1, 7].map(|nth| Fault { kind: FaultKind::Kill, at, nth }).to_vec();
         steps.into_iter().filter(|step| self.counts.contains_key(step)).map(kills).collect()
     }
 
@@ -130,7 +131,7 @@ impl Profile {
     pub(crate) fn schedule(&self, seed: u64, may_lose_session: bool) -> Vec<Fault> {
         let mut rng = Rng::from_seed(seed).fork("client schedule");
         let rotate = |len: usize| (seed % len as u64) as usize;
-        let is_possible = |kind: Kind| self.level == 5 || !kind.needs_version_5();
+        let is_possible = |kind: FaultKind| self.level == 5 || !kind.needs_version_5();
         let (all, recurring) = (self.steps(1), self.steps(2));
         let from_broker: Vec<Step> =
             recurring.iter().copied().filter(|step| step.0 == Side::Broker).collect();
@@ -147,7 +148,7 @@ impl Profile {
                 fault.nth = rng.between(1, 4) as u16;
                 // While the broker's packets are delayed, several messages get in flight.
                 if !from_broker.is_empty() && rng.chance(1, 2) {
-                    schedule.push(Fault::new(Kind::Delay, *rng.pick(&from_broker)));
+                    schedule.push(Fault::new(FaultKind::Delay, *rng.pick(&from_broker)));
                 }
             }
             schedule.push(fault);
@@ -157,10 +158,10 @@ impl Profile {
             // Only a connection that stays up shows whether the client subscribes again.
             let is_due = index + 1 == targets.len() && seed % 7 == 1;
             if (rng.chance(1, 8) || is_due) && may_lose_session {
-                schedule.push(Fault::new(Kind::LoseSession, Step::CONNECT));
+                schedule.push(Fault::new(FaultKind::LoseSession, Step::CONNECT));
             }
         }
-        let kinds: Vec<Kind> = FINAL_KINDS.into_iter().filter(|kind| is_possible(*kind)).collect();
+        let kinds: Vec<FaultKind> = FINAL_KINDS.into_iter().filter(|kind| is_possible(*kind)).collect();
         let kind = kinds[rotate(kinds.len())];
         let steps = [&from_broker[..], &[Step::CONNACK]].concat();
         schedule.push(Fault::new(kind, kind.fixed_step().unwrap_or(*rng.pick(&steps))));
@@ -169,9 +170,9 @@ impl Profile {
 }
 
 /// The faults whose limits forbid a message with `qos` and `retain`.
-fn exceeded_limits(qos: QoS, retain: bool) -> impl Iterator<Item = Kind> {
+fn exceeded_limits(qos: QoS, retain: bool) -> impl Iterator<Item = FaultKind> {
     (qos > QoS::AtMostOnce)
-        .then_some(Kind::MaximumQos)
+        .then_some(FaultKind::MaximumQos)
         .into_iter()
-        .chain(retain.then_some(Kind::RetainUnavailable))
+        .chain(retain.then_some(FaultKind::RetainUnavailable))
 }

@@ -8,7 +8,7 @@ use crate::schedule::{Fault, Side};
 use broker_core::codec::Packet;
 use broker_core::codec::packet::{ConnAck, Connect};
 use quorate_common::escape;
-use sim::history::Closer;
+use sim::history::ClosedBy;
 use std::time::Duration;
 
 /// The number of a connection, from 1.
@@ -51,7 +51,7 @@ pub(crate) enum Event {
     /// The proxy cannot follow the connection, although the client may be correct.
     Unsupported(String),
     Fault(Fault),
-    Closed(Closer),
+    Closed(ClosedBy),
     /// The program ended by itself.
     Exited {
         is_success: bool,
@@ -94,9 +94,9 @@ impl Record {
             Event::Forwarded { .. } => "the packet is forwarded".to_owned(),
             Event::Malformed(why) | Event::Unsupported(why) => why.clone(),
             Event::Fault(fault) => format!("{} {}", fault.kind, fault.at),
-            Event::Closed(Closer::Client) => format!("the client closes connection {}", self.conn),
-            Event::Closed(Closer::Broker) => format!("the broker closes connection {}", self.conn),
-            Event::Closed(Closer::Network) => format!("connection {} is cut", self.conn),
+            Event::Closed(ClosedBy::Client) => format!("the client closes connection {}", self.conn),
+            Event::Closed(ClosedBy::Broker) => format!("the broker closes connection {}", self.conn),
+            Event::Closed(ClosedBy::Network) => format!("connection {} is cut", self.conn),
             Event::Exited { status, .. } => format!("the program ends with {status}"),
             Event::Restarted => "the program starts again".to_owned(),
             Event::End => "the run ends".to_owned(),
@@ -156,7 +156,7 @@ pub(crate) fn keep_alive(requested: Duration, connack: &ConnAck) -> Duration {
 
 /// The waiting times that the proxy and the checks share.
 #[derive(Clone, Copy, Debug)]
-pub struct Timing {
+pub struct Timeouts {
     /// How long a client may postpone a packet for which the standard sets no deadline.
     pub(crate) patience: Duration,
     /// The longest wait for a connection or for the packet that a fault aims at.
@@ -165,18 +165,18 @@ pub struct Timing {
     pub(crate) long_timeout: Duration,
 }
 
-impl Timing {
+impl Timeouts {
     /// Without a `timeout`, the waits follow from the client's keep-alive and period.
     pub const fn new(patience: Duration, timeout: Option<Duration>) -> Self {
         match timeout {
-            Some(timeout) => Timing { patience, timeout, long_timeout: timeout },
-            None => Timing { patience, timeout: TIMEOUT, long_timeout: LONG_TIMEOUT },
+            Some(timeout) => Timeouts { patience, timeout, long_timeout: timeout },
+            None => Timeouts { patience, timeout: TIMEOUT, long_timeout: LONG_TIMEOUT },
         }
     }
 
     /// The timing of most runs, which leave a long keep-alive to the others.
     pub(crate) fn without_long_waits(self) -> Self {
-        Timing { long_timeout: self.timeout, ..self }
+        Timeouts { long_timeout: self.timeout, ..self }
     }
 
     /// The silence that violates the keep-alive interval.

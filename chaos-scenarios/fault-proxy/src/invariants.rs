@@ -11,10 +11,10 @@
 //! Only `KeepAlive` rests on silence. The campaign confirms it with a second run.
 
 use crate::checks::{Check, Results};
-use crate::history::{self, Conn, Event, Record, Timing};
-use crate::limits::Limits;
+use crate::history::{self, Conn, Event, Record, Timeouts};
+use crate::limits::AnnouncedLimits;
 use crate::outcomes::remedies;
-use crate::schedule::{Kind, Side};
+use crate::schedule::{FaultKind, Side};
 use broker_core::codec::packet::{ConnAck, Publish};
 use broker_core::codec::{Packet, PacketType, QoS};
 use broker_core::ids::PacketId;
@@ -31,28 +31,28 @@ const CONNACK_GRACE: Duration = Duration::from_millis(1500);
 /// A run waits for an answer that is older than this.
 const ANSWER_AGE: Duration = Duration::from_millis(300);
 
-pub(crate) struct Invariants {
-    timing: Timing,
-    sessions: HashMap<String, Session>,
-    connections: HashMap<Conn, Connection>,
+pub(crate) struct InvariantChecker {
+    timing: Timeouts,
+    sessions: HashMap<String, SessionState>,
+    connections: HashMap<Conn, ConnectionState>,
 }
 
 #[derive(Default)]
-struct Session {
+struct SessionState {
     is_persistent: bool,
     /// The client's messages whose final acknowledgement was never forwarded.
-    in_flight: HashMap<PacketId, Message>,
+    in_flight: HashMap<PacketId, MessageIndexes>,
 }
 
 /// The history indexes of a message's first PUBLISH and first PUBREL.
 #[derive(Clone, Copy)]
-struct Message {
+struct MessageIndexes {
     published: usize,
     released: Option<usize>,
 }
 
 #[derive(Default)]
-struct Connection {
+struct ConnectionState {
     session: String,
     level: u8,
     is_clean: bool,
@@ -62,7 +62,7 @@ struct Connection {
     early: Vec<usize>,
     /// The index of the forwarded CONNACK that accepted the connection.
     connack: Option<usize>,
-    limits: Limits,
+    limits: AnnouncedLimits,
     activity: Duration,
     /// The time and the index of the client's last packet, or of CONNACK.
     last: (Duration, usize),
@@ -72,7 +72,7 @@ struct Connection {
     first_interval_end: Option<Duration>,
     /// Whether the client has sent a ping or an acknowledgement, which only a network loop does.
     has_responded: bool,
-    unanswered: VecDeque<Request>,
+    unanswered: VecDeque<PendingRequest>,
     to_resend: HashSet<PacketId>,
     /// The activity since the last resent packet, without the time in which the client awaited the broker.
     resend_delay: Duration,
@@ -86,16 +86,16 @@ struct Connection {
 }
 
 /// A forwarded packet that the client must answer.
-struct Request {
+struct PendingRequest {
     sent: usize,
     answer: (PacketType, PacketId),
     at: Duration,
     activity: Duration,
 }
 
-impl Invariants {
-    pub(crate) fn new(timing: Timing) -> Self {
-        Invariants { timing, sessions: HashMap::new(), connections: HashMap::new() }
+impl InvariantChecker {
+    pub(crate) fn new(timing: Timeouts) -> Self {
+        InvariantChecker { timing, sessions: HashMap::new(), connections: HashMap::new() }
     }
 
     /// Whether a longer run could decide a case. The client's own keep-alive counts only with `is_thorough`.
@@ -143,7 +143,7 @@ impl Invariants {
                     let keep_alive = Duration::from_secs(connect.keep_alive_s.into());
                     let (session, level, is_clean) = (key, *level, connect.clean_start);
                     let connection =
-                        Connection { session, level, is_clean, keep_alive, ..Default::default() };
+                        ConnectionState { session, level, is_clean, keep_alive, ..Default::default() };
                     self.connections.insert(record.conn, connection);
                     return;
                 }
@@ -152,11 +152,11 @@ impl Invariants {
         }
         let Some(connection) = self.connections.get_mut(&record.conn) else { return };
         let session = self.sessions.get_mut(&connection.session).expect("CONNECT creates the session");
-        let mut judge = Judge { history, results, timing: self.timing, session, connection };
+        let mut judge = ConnectionChecker { history, results, timing: self.timing, session, connection };
         match &record.event {
             Event::Sent { by: Side::Client, .. } => judge.on_sent(index),
             Event::Forwarded { .. } => judge.on_forwarded(record),
-            Event::Fault(fault) if fault.kind == Kind::HalfOpen => {
+            Event::Fault(fault) if fault.kind == FaultKind::HalfOpen => {
                 (judge.connection.keep_alive, judge.connection.first_interval_end) = (Duration::ZERO, None);
                 judge.connection.to_resend.clear();
             }
@@ -170,15 +170,15 @@ impl Invariants {
 }
 
 /// Judges the records of one connection.
-struct Judge<'a> {
+struct ConnectionChecker<'a> {
     history: &'a [Record],
     results: &'a mut Results,
-    timing: Timing,
-    session: &'a mut Session,
-    connection: &'a mut Connection,
+    timing: Timeouts,
+    session: &'a mut SessionState,
+    connection: &'a mut ConnectionState,
 }
 
-impl<'a> Judge<'a> {
+impl<'a> ConnectionChecker<'a> {
     fn publish(&self, index: usize) -> Option<&'a Publish> {
         if let Some(Packet::Publish(publish)) = self.history[index].packet() { Some(publish) } else { None }
     }
@@ -210,7 +210,7 @@ impl<'a> Judge<'a> {
             _ => return,
         };
         let activity = self.connection.activity;
-        self.connection.unanswered.push_back(Request { sent, answer, at: record.at, activity });
+        self.connection.unanswered.push_back(PendingRequest { sent, answer, at: record.at, activity });
     }
 
     fn on_connack(&mut self, now: Duration, sent: usize, connack: &ConnAck) {
@@ -219,7 +219,7 @@ impl<'a> Judge<'a> {
             return;
         }
         (connection.connack, connection.last) = (Some(sent), (now, sent));
-        connection.limits = Limits::new(sent, (*connack.properties).clone());
+        connection.limits = AnnouncedLimits::new(sent, (*connack.properties).clone());
         connection.keep_alive = history::keep_alive(connection.keep_alive, connack);
         connection.first_interval_end =
             (!connection.keep_alive.is_zero()).then(|| now + connection.keep_alive);
@@ -268,7 +268,8 @@ impl<'a> Judge<'a> {
     }
 
     fn check_silence(&mut self, index: usize) {
-        let Connection { keep_alive, last: (since, last), connack, is_superseded, .. } = *self.connection;
+        let ConnectionState { keep_alive, last: (since, last), connack, is_superseded, .. } =
+            *self.connection;
         let silence = self.history[index].at - since;
         let applies = connack.is_some() && !is_superseded && !keep_alive.is_zero();
         if applies && silence >= self.timing.silence_max(keep_alive) {
@@ -300,7 +301,8 @@ impl<'a> Judge<'a> {
             return;
         }
         let overdue = connection.to_resend.drain().filter_map(|id| self.session.in_flight.remove(&id));
-        if let Some(Message { published, released }) = overdue.min_by_key(|message| message.published) {
+        if let Some(MessageIndexes { published, released }) = overdue.min_by_key(|message| message.published)
+        {
             let missing = released.unwrap_or(published);
             let message = format!("{} was not resent {waited}", self.history[missing].describe());
             let evidence = [missing, connection.connack.unwrap_or(missing), index];
@@ -347,7 +349,7 @@ impl<'a> Judge<'a> {
             let mut earlier = unanswered.iter().take(position);
             let skipped = earlier.find(|it| it.answer.0 == answer.0 && is_first_delivery(it.sent));
             let evidence = [skipped.map_or(sent, |it| it.sent), sent, index];
-            let violation = skipped.map(|Request { answer: (_, id), .. }| {
+            let violation = skipped.map(|PendingRequest { answer: (_, id), .. }| {
                 format!(
                     "{} {} was sent before the answer to the earlier PUBLISH {id}",
                     answer.0.name(),
@@ -404,7 +406,7 @@ impl<'a> Judge<'a> {
         }
         // Only QoS 2 forbids a sender to expire a message that it has sent. [MQTT-4.3.3-7]
         if publish.qos == QoS::ExactlyOnce || publish.properties.message_expiry_s.is_none() {
-            self.session.in_flight.insert(id, Message { published: index, released: None });
+            self.session.in_flight.insert(id, MessageIndexes { published: index, released: None });
         }
     }
 
@@ -413,7 +415,7 @@ impl<'a> Judge<'a> {
         index: usize,
         id: PacketId,
         publish: &Publish,
-        message: Message,
+        message: MessageIndexes,
         first: &Publish,
     ) {
         let is_awaited = self.on_resend(id);

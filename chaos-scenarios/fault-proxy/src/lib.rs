@@ -40,9 +40,9 @@ mod tests;
 mod timeline;
 mod transport;
 
-pub use client_test::{ClientTest, Options, Report, Verdict};
-pub use history::Timing;
-pub use observer::Observer;
+pub use client_test::{ClientTest, ClientTestOptions, ClientTestReport, ClientTestVerdict};
+pub use history::Timeouts;
+pub use observer::TestObserver;
 pub use payload::Payload;
-pub use run::Setup;
+pub use run::TestSetup;
 pub use transport::tls::{BrokerTls, ProxyTls};

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use std::num::NonZeroU16;
 
 #[derive(Default)]
-pub(crate) struct Limits {
+pub(crate) struct AnnouncedLimits {
     /// The history index of the CONNACK.
     connack: usize,
     pub(crate) announced: ConnAckProperties,
@@ -18,9 +18,9 @@ pub(crate) struct Limits {
     aliases: HashSet<NonZeroU16>,
 }
 
-impl Limits {
+impl AnnouncedLimits {
     pub(crate) fn new(connack: usize, announced: ConnAckProperties) -> Self {
-        Limits { connack, announced, ..Limits::default() }
+        AnnouncedLimits { connack, announced, ..AnnouncedLimits::default() }
     }
 
     /// Charges the PUBLISH with history index `index` to the send quota.

@@ -7,7 +7,7 @@ use std::net::{SocketAddr, TcpListener};
 
 const BACKLOG: i32 = 128;
 
-pub(crate) struct Listener {
+pub(crate) struct ProxyListener {
     pub(crate) address: SocketAddr,
     /// `None` while connections are refused.
     pub(crate) socket: Option<TcpListener>,
@@ -15,10 +15,10 @@ pub(crate) struct Listener {
     reservation: Option<Socket>,
 }
 
-impl Listener {
+impl ProxyListener {
     pub(crate) fn open(address: SocketAddr) -> Result<Self, String> {
         let (socket, address) = sockets::listen(address)?;
-        Ok(Listener { address, socket: Some(socket), reservation: None })
+        Ok(ProxyListener { address, socket: Some(socket), reservation: None })
     }
 
     /// Call this in every turn.

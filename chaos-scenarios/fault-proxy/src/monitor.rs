@@ -1,15 +1,15 @@
 //! Feeds a growing history to the checks, and decides when a run is complete.
 
-use crate::advice::Advice;
+use crate::advice::AdviceCollector;
 use crate::checks::Results;
-use crate::history::{Conn, Event, Record, Timing};
-use crate::invariants::Invariants;
-use crate::outcomes::Outcomes;
-use crate::plan::Plan;
+use crate::history::{Conn, Event, Record, Timeouts};
+use crate::invariants::InvariantChecker;
+use crate::outcomes::OutcomeChecker;
+use crate::plan::RunPlan;
 use crate::proxy::Proxy;
-use crate::schedule::Kind;
+use crate::schedule::FaultKind;
 use broker_core::codec::Packet;
-use sim::history::Closer;
+use sim::history::ClosedBy;
 use std::time::Duration;
 
 /// How long a run continues after its last fault and reconnect.
@@ -19,14 +19,14 @@ const CONNECT_WAIT: Duration = Duration::from_secs(2);
 /// A run without faults waits for this many messages, so that it shows which packets recur.
 const MESSAGES_MIN: u64 = 3;
 
-pub(crate) struct Monitor {
+pub(crate) struct RunMonitor {
     pub(crate) results: Results,
-    timing: Timing,
+    timing: Timeouts,
     observation: Duration,
     until_failure: bool,
-    pub(crate) outcomes: Outcomes,
-    invariants: Invariants,
-    advice: Advice,
+    pub(crate) outcomes: OutcomeChecker,
+    invariants: InvariantChecker,
+    advice: AdviceCollector,
     /// The number of records that the checks have seen.
     observed: usize,
     has_faults: bool,
@@ -40,18 +40,18 @@ pub(crate) struct Monitor {
     connected_at: Option<Duration>,
 }
 
-impl Monitor {
+impl RunMonitor {
     /// `sequence` names the field with the sequence number in the client's payloads.
-    pub(crate) fn new(plan: &Plan, sequence: Option<String>) -> Self {
-        let Plan { timing, observation, until_failure, .. } = *plan;
-        Monitor {
+    pub(crate) fn new(plan: &RunPlan, sequence: Option<String>) -> Self {
+        let RunPlan { timing, observation, until_failure, .. } = *plan;
+        RunMonitor {
             results: Results::default(),
             timing,
             observation,
             until_failure,
-            outcomes: Outcomes::new(plan.baseline.clone(), sequence, timing),
-            invariants: Invariants::new(timing),
-            advice: Advice::default(),
+            outcomes: OutcomeChecker::new(plan.baseline.clone(), sequence, timing),
+            invariants: InvariantChecker::new(timing),
+            advice: AdviceCollector::default(),
             observed: 0,
             has_faults: false,
             has_exited: false,
@@ -76,9 +76,10 @@ impl Monitor {
                     if fault.kind.restricts_messages() {
                         self.limit_watched_until = record.at + self.timing.patience;
                     }
-                    self.half_open = (fault.kind == Kind::HalfOpen).then_some(record.conn).or(self.half_open);
+                    self.half_open =
+                        (fault.kind == FaultKind::HalfOpen).then_some(record.conn).or(self.half_open);
                 }
-                Event::Closed(by) if *by == Closer::Network || self.half_open == Some(record.conn) => {
+                Event::Closed(by) if *by == ClosedBy::Network || self.half_open == Some(record.conn) => {
                     self.connected_at = None;
                 }
                 Event::Exited { .. } => self.has_exited = true,

@@ -1,7 +1,7 @@
 //! How a running test reports its progress, and learns that it should stop.
 
 /// Follows a test. Several threads call it.
-pub trait Observer: Sync {
+pub trait TestObserver: Sync {
     /// Whether the test may continue. If not, it ends its runs and reports the results so far.
     fn goes_on(&self) -> bool;
 

@@ -1,7 +1,7 @@
 //! The parameters of one run.
 
 use crate::checks::Check;
-use crate::history::Timing;
+use crate::history::Timeouts;
 use crate::outcomes::Baseline;
 use crate::schedule::Fault;
 use std::time::Duration;
@@ -10,9 +10,9 @@ use std::time::Duration;
 pub(crate) const OBSERVATION: Duration = Duration::from_secs(6);
 
 #[derive(Clone)]
-pub(crate) struct Plan {
+pub(crate) struct RunPlan {
     pub(crate) schedule: Vec<Fault>,
-    pub(crate) timing: Timing,
+    pub(crate) timing: Timeouts,
     /// The work that must resume after the faults.
     pub(crate) baseline: Option<Baseline>,
     /// The least duration, if the schedule is empty.
@@ -23,9 +23,9 @@ pub(crate) struct Plan {
     pub(crate) until_failure: bool,
 }
 
-impl Plan {
-    pub(crate) fn new(schedule: Vec<Fault>, timing: Timing) -> Self {
-        Plan {
+impl RunPlan {
+    pub(crate) fn new(schedule: Vec<Fault>, timing: Timeouts) -> Self {
+        RunPlan {
             schedule,
             timing,
             baseline: None,

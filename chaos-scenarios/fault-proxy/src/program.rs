@@ -23,13 +23,13 @@ const OUTPUT_LINES: usize = 10;
 const OUTPUT_COLUMNS: usize = 200;
 
 /// The values that the commands of one run are given.
-pub(crate) struct Environment {
+pub(crate) struct CommandEnvironment {
     /// Each value follows its placeholder and its variable.
     values: Vec<(&'static str, &'static str, String)>,
     _directory: TempDir,
 }
 
-impl Environment {
+impl CommandEnvironment {
     pub(crate) fn new(address: SocketAddr, tls: Option<&ProxyTls>) -> io::Result<Self> {
         let directory = tempfile::Builder::new().prefix("chaos-client-").tempdir()?;
         let scheme = if tls.is_some() { "mqtts" } else { "mqtt" };
@@ -41,11 +41,11 @@ impl Environment {
         ];
         let ca_file = tls.and_then(|tls| tls.ca_file.as_ref());
         values.extend(ca_file.map(|path| ("{ca}", "MQTT_CA_FILE", path.display().to_string())));
-        Ok(Environment { values, _directory: directory })
+        Ok(CommandEnvironment { values, _directory: directory })
     }
 }
 
-pub(crate) struct Program {
+pub(crate) struct ClientProgram {
     child: Child,
     watchdog: Child,
     /// Standard output and standard error, until they are closed.
@@ -53,11 +53,11 @@ pub(crate) struct Program {
     pub(crate) output: Vec<u8>,
 }
 
-impl Program {
+impl ClientProgram {
     /// Starts `command`, which is not empty. Its standard output goes to `stdout`, if there is one.
     pub(crate) fn start(
         command: &[OsString],
-        environment: &Environment,
+        environment: &CommandEnvironment,
         stdout: Option<File>,
     ) -> io::Result<Self> {
         let values = &environment.values;
@@ -77,7 +77,7 @@ impl Program {
         watchdog.args(["-c", WATCHDOG]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         let mut watchdog = watchdog.process_group(0).spawn()?;
         match program.process_group(Pid::from_child(&watchdog).as_raw_nonzero().get()).spawn() {
-            Ok(child) => Ok(Program { child, watchdog, pipe: Some(pipe), output: Vec::new() }),
+            Ok(child) => Ok(ClientProgram { child, watchdog, pipe: Some(pipe), output: Vec::new() }),
             // `wait` closes the watchdog's input.
             Err(error) => watchdog.wait().and(Err(error)),
         }
@@ -105,7 +105,7 @@ impl Program {
     }
 }
 
-impl Drop for Program {
+impl Drop for ClientProgram {
     fn drop(&mut self) {
         // The watchdog is not reaped yet, so its number still names this group. These calls fail only for
         // processes that have already ended.

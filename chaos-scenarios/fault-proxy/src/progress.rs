@@ -1,7 +1,7 @@
 //! Describes the progress of a test, and estimates the remaining time of its search.
 
-use crate::plan::Plan;
-use crate::schedule::{Fault, Kind, OUTAGE};
+use crate::plan::RunPlan;
+use crate::schedule::{Fault, FaultKind, OUTAGE};
 use quorate_common::duration;
 use std::time::Duration;
 
@@ -10,37 +10,37 @@ const STEP: Duration = Duration::from_millis(1500);
 
 /// All times count from the start of the test.
 #[derive(Default)]
-pub(crate) struct Progress {
+pub(crate) struct TestProgress {
     /// The current work, outside the search.
     phase: String,
-    runs: Vec<Estimate>,
+    runs: Vec<DurationEstimate>,
     jobs: usize,
 }
 
-struct Estimate {
+struct DurationEstimate {
     expected: Duration,
     started_at: Option<Duration>,
     actual: Option<Duration>,
 }
 
-impl Progress {
+impl TestProgress {
     pub(crate) fn phase(phase: &str) -> Self {
-        Progress { phase: phase.to_owned(), ..Progress::default() }
+        TestProgress { phase: phase.to_owned(), ..TestProgress::default() }
     }
 
     /// A search through `plans`, for a client with this publishing `period` and `keep_alive`.
-    pub(crate) fn search(plans: &[Plan], jobs: usize, period: Duration, keep_alive: Duration) -> Self {
-        let estimate = |plan: &Plan| {
+    pub(crate) fn search(plans: &[RunPlan], jobs: usize, period: Duration, keep_alive: Duration) -> Self {
+        let estimate = |plan: &RunPlan| {
             let time = |fault: &Fault| match fault.kind {
-                Kind::HalfOpen => STEP + plan.timing.detection_time(keep_alive).unwrap_or(STEP),
-                Kind::Outage | Kind::DownAtStart => STEP + OUTAGE,
+                FaultKind::HalfOpen => STEP + plan.timing.detection_time(keep_alive).unwrap_or(STEP),
+                FaultKind::Outage | FaultKind::DownAtStart => STEP + OUTAGE,
                 _ if fault.at.is_handshake() => STEP,
                 _ => STEP + period * fault.nth.into(),
             };
             let expected = STEP + period * 3 + plan.schedule.iter().map(time).sum::<Duration>();
-            Estimate { expected, started_at: None, actual: None }
+            DurationEstimate { expected, started_at: None, actual: None }
         };
-        Progress { phase: String::new(), runs: plans.iter().map(estimate).collect(), jobs }
+        TestProgress { phase: String::new(), runs: plans.iter().map(estimate).collect(), jobs }
     }
 
     pub(crate) fn on_start(&mut self, run: usize, now: Duration) {
@@ -53,8 +53,8 @@ impl Progress {
 
     /// The remaining time of the search, corrected by the mean error for the runs so far.
     pub(crate) fn remaining(&self, now: Duration) -> String {
-        let elapsed = |run: &Estimate| now.saturating_sub(run.started_at.unwrap_or(now));
-        let error = |run: &Estimate| {
+        let elapsed = |run: &DurationEstimate| now.saturating_sub(run.started_at.unwrap_or(now));
+        let error = |run: &DurationEstimate| {
             let actual = run.actual.or(Some(elapsed(run)).filter(|it| *it > run.expected))?;
             Some(actual.as_secs_f64() - run.expected.as_secs_f64())
         };

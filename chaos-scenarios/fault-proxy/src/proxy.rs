@@ -4,14 +4,14 @@
 //! Every fault but `kill` is something that a network or a conforming broker can do. The proxy records a
 //! packet as forwarded before the driver writes it, so a client's reaction always follows that record.
 
-use crate::connection::{Connection, Stream, encode};
-use crate::history::{self, Conn, Event, Record, Timing};
+use crate::connection::{ProxiedConnection, Stream, encode};
+use crate::history::{self, Conn, Event, Record, Timeouts};
 use crate::payload::UNEXPECTED;
-use crate::schedule::{Fault, Kind, OUTAGE, Side, Step};
+use crate::schedule::{Fault, FaultKind, OUTAGE, Side, Step};
 use broker_core::codec::packet::{ConnAck, Connect, Disconnect};
 use broker_core::codec::{DecodeError, Frame, Packet, QoS, ReasonCode};
 use bytes::Bytes;
-use sim::history::Closer;
+use sim::history::ClosedBy;
 use std::collections::BTreeMap;
 use std::num::{NonZeroU16, NonZeroU32};
 use std::time::Duration;
@@ -46,21 +46,21 @@ pub(crate) struct Proxy {
     pub(crate) commands: Vec<Command>,
     /// The current time. The driver sets it with [`Proxy::advance`].
     now: Duration,
-    timing: Timing,
+    timing: Timeouts,
     /// The faults that have not begun, the next one last.
     pending: Vec<Fault>,
     /// The packets of the next fault's step since the previous fault.
     matches: u16,
     /// The last time at which the schedule advanced, or one of its faults ended.
     pub(crate) progress_at: Duration,
-    connections: BTreeMap<Conn, Connection>,
+    connections: BTreeMap<Conn, ProxiedConnection>,
     opened: Conn,
     /// The end of the last `outage`.
     down_until: Duration,
 }
 
 impl Proxy {
-    pub(crate) fn new(schedule: &[Fault], timing: Timing) -> Self {
+    pub(crate) fn new(schedule: &[Fault], timing: Timeouts) -> Self {
         let mut proxy = Proxy {
             history: Vec::new(),
             commands: Vec::new(),
@@ -73,7 +73,7 @@ impl Proxy {
             opened: 0,
             down_until: Duration::ZERO,
         };
-        if let Some(fault) = proxy.pending.pop_if(|fault| fault.kind == Kind::DownAtStart) {
+        if let Some(fault) = proxy.pending.pop_if(|fault| fault.kind == FaultKind::DownAtStart) {
             proxy.down_until = OUTAGE;
             proxy.record(0, Event::Fault(fault));
         }
@@ -112,7 +112,8 @@ impl Proxy {
     /// Registers a client's connection. A redirect would send this client to `redirect_address`.
     pub(crate) fn on_open(&mut self, listener: usize, redirect_address: String) -> Conn {
         self.opened += 1;
-        self.connections.insert(self.opened, Connection { redirect_address, ..Connection::default() });
+        self.connections
+            .insert(self.opened, ProxiedConnection { redirect_address, ..ProxiedConnection::default() });
         self.record(self.opened, Event::Opened { listener });
         self.opened
     }
@@ -134,7 +135,7 @@ impl Proxy {
                 Err(_) if level == 0 => {
                     let why = "a connection does not begin with MQTT, TLS or WebSocket";
                     self.record(conn, Event::Unsupported(why.to_owned()));
-                    return self.close(conn, Closer::Broker);
+                    return self.close(conn, ClosedBy::Broker);
                 }
                 Err(error) => Err(error),
             };
@@ -152,7 +153,7 @@ impl Proxy {
         } else if side == Side::Client || connection.silent_until.is_none() {
             connection.stream(side).release();
             self.flush(conn);
-            self.close(conn, if side == Side::Client { Closer::Client } else { Closer::Broker });
+            self.close(conn, if side == Side::Client { ClosedBy::Client } else { ClosedBy::Broker });
         }
     }
 
@@ -171,12 +172,12 @@ impl Proxy {
             let connection = self.connection(conn);
             let keep_alive = connection.keep_alive;
             match (connection.silent_until, connection.last_packet_at) {
-                (Some(end), _) if now >= end => self.close(conn, Closer::Network),
+                (Some(end), _) if now >= end => self.close(conn, ClosedBy::Network),
                 (None, Some(last_packet_at)) if !keep_alive.is_zero() => {
                     // The proxy enforces the keep-alive in place of the broker, which would close the
                     // connection before a paused client can be told from a faulty one.
                     if now >= last_packet_at + timing.silence_max(keep_alive) {
-                        self.close(conn, Closer::Broker);
+                        self.close(conn, ClosedBy::Broker);
                     } else if now >= connection.relayed_at + keep_alive
                         && !connection.stream(Side::Client).is_holding()
                     {
@@ -189,7 +190,7 @@ impl Proxy {
         }
     }
 
-    fn connection(&mut self, conn: Conn) -> &mut Connection {
+    fn connection(&mut self, conn: Conn) -> &mut ProxiedConnection {
         self.connections.get_mut(&conn).expect("the connection is open")
     }
 
@@ -212,15 +213,18 @@ impl Proxy {
         {
             bytes = encode(level, &packet);
         }
-        if let (Packet::Publish(publish), Some(Kind::UnexpectedPayload)) = (&mut packet, kind) {
+        if let (Packet::Publish(publish), Some(FaultKind::UnexpectedPayload)) = (&mut packet, kind) {
             publish.payload = [UNEXPECTED, &publish.payload].concat().into();
             bytes = encode(level, &packet);
         }
         if let Packet::Connect(connect) = &packet {
-            if kind == Some(Kind::LoseSession) {
+            if kind == Some(FaultKind::LoseSession) {
                 self.discard_session(conn, connect, level);
             }
-            if !matches!(kind, Some(Kind::Refuse | Kind::Redirect | Kind::Ignore | Kind::CutBefore)) {
+            if !matches!(
+                kind,
+                Some(FaultKind::Refuse | FaultKind::Redirect | FaultKind::Ignore | FaultKind::CutBefore)
+            ) {
                 self.commands.push(Command::ConnectToBroker(conn));
             }
         }
@@ -253,7 +257,7 @@ impl Proxy {
     }
 
     /// Queues or drops the packet in record `sent`, as the fault `kind` demands.
-    fn relay(&mut self, by: Side, conn: Conn, kind: Option<Kind>, mut bytes: Bytes, sent: usize) {
+    fn relay(&mut self, by: Side, conn: Conn, kind: Option<FaultKind>, mut bytes: Bytes, sent: usize) {
         let (now, timing) = (self.now, self.timing);
         let connection = self.connection(conn);
         let mut due =
@@ -262,57 +266,59 @@ impl Proxy {
             connection.stream(by).release();
         }
         match kind {
-            None | Some(Kind::KeepAlive | Kind::MaximumQos | Kind::MaximumPacketSize) => {}
-            Some(Kind::RetainUnavailable | Kind::TopicAliasMaximum | Kind::UnexpectedPayload) => {}
-            Some(Kind::DownAtStart) => unreachable!("only the first fault can have this kind"),
-            Some(Kind::ReceiveMaximum) => connection.slow_until = now + STALL,
-            Some(Kind::LoseSession) => due = now + STALL,
-            Some(Kind::Delay) => due = now + DELAY,
-            Some(Kind::Merge) => (due, connection.merging) = (now + DELAY, Some(by)),
-            Some(Kind::Split) => {
+            None | Some(FaultKind::KeepAlive | FaultKind::MaximumQos | FaultKind::MaximumPacketSize) => {}
+            Some(
+                FaultKind::RetainUnavailable | FaultKind::TopicAliasMaximum | FaultKind::UnexpectedPayload,
+            ) => {}
+            Some(FaultKind::DownAtStart) => unreachable!("only the first fault can have this kind"),
+            Some(FaultKind::ReceiveMaximum) => connection.slow_until = now + STALL,
+            Some(FaultKind::LoseSession) => due = now + STALL,
+            Some(FaultKind::Delay) => due = now + DELAY,
+            Some(FaultKind::Merge) => (due, connection.merging) = (now + DELAY, Some(by)),
+            Some(FaultKind::Split) => {
                 for _ in 0..SPLIT_BYTES.min(bytes.len() - 1) {
                     connection.stream(by).hold(due, bytes.split_to(1), None);
                     due += SPLIT_INTERVAL;
                 }
             }
-            Some(Kind::CutBefore) => {
+            Some(FaultKind::CutBefore) => {
                 self.flush(conn);
-                return self.close(conn, Closer::Network);
+                return self.close(conn, ClosedBy::Network);
             }
-            Some(Kind::CutWithin) => {
-                return self.finish(by, conn, bytes.slice(..bytes.len() / 2), None, Closer::Network);
+            Some(FaultKind::CutWithin) => {
+                return self.finish(by, conn, bytes.slice(..bytes.len() / 2), None, ClosedBy::Network);
             }
-            Some(Kind::CutAfter) => return self.finish(by, conn, bytes, Some(sent), Closer::Network),
-            Some(kind @ (Kind::Outage | Kind::Kill)) => {
-                if kind == Kind::Kill {
+            Some(FaultKind::CutAfter) => return self.finish(by, conn, bytes, Some(sent), ClosedBy::Network),
+            Some(kind @ (FaultKind::Outage | FaultKind::Kill)) => {
+                if kind == FaultKind::Kill {
                     // Every write before the kill would give the program time to store its message.
                     self.commands.insert(0, Command::Kill);
                 } else {
                     self.down_until = now + OUTAGE;
                 }
-                self.finish(by, conn, bytes, Some(sent), Closer::Network);
+                self.finish(by, conn, bytes, Some(sent), ClosedBy::Network);
                 while let Some(other) = self.connections.keys().next().copied() {
-                    self.close(other, Closer::Network);
+                    self.close(other, ClosedBy::Network);
                 }
                 return;
             }
-            Some(kind @ (Kind::HalfOpen | Kind::Ignore)) => {
+            Some(kind @ (FaultKind::HalfOpen | FaultKind::Ignore)) => {
                 let detection =
-                    timing.detection_time(connection.keep_alive).filter(|_| kind == Kind::HalfOpen);
+                    timing.detection_time(connection.keep_alive).filter(|_| kind == FaultKind::HalfOpen);
                 connection.silent_until = Some(now + detection.unwrap_or(STALL));
                 self.flush(conn);
                 return self.connection(conn).streams.iter_mut().for_each(Stream::discard);
             }
-            Some(kind @ (Kind::Refuse | Kind::Redirect)) => {
+            Some(kind @ (FaultKind::Refuse | FaultKind::Redirect)) => {
                 let mut connack = ConnAck::new(false, ReasonCode::ServerUnavailable);
-                if kind == Kind::Redirect {
+                if kind == FaultKind::Redirect {
                     connack.reason = ReasonCode::UseAnotherServer;
                     connack.properties.server_reference = Some(connection.redirect_address.as_str().into());
                 }
                 let (by, level, packet) = (Side::Broker, connection.level, Packet::ConnAck(connack));
                 let bytes = encode(level, &packet);
                 let sent = self.record(conn, Event::Sent { by, packet, bytes: bytes.len(), level });
-                return self.finish(by, conn, bytes, Some(sent), Closer::Broker);
+                return self.finish(by, conn, bytes, Some(sent), ClosedBy::Broker);
             }
         }
         connection.stream(by).hold(due, bytes, Some(sent));
@@ -351,7 +357,7 @@ impl Proxy {
     }
 
     /// Forwards everything that `from` has sent, ending with `bytes`, and closes the connection.
-    fn finish(&mut self, from: Side, conn: Conn, bytes: Bytes, completes: Option<usize>, by: Closer) {
+    fn finish(&mut self, from: Side, conn: Conn, bytes: Bytes, completes: Option<usize>, by: ClosedBy) {
         let stream = self.connection(conn).stream(from);
         stream.hold(Duration::ZERO, bytes, completes);
         stream.release();
@@ -371,10 +377,10 @@ impl Proxy {
             _ => Event::Unsupported(format!("cannot relay a packet of the {}: {why}", from.name())),
         };
         self.record(conn, event);
-        self.close(conn, Closer::Broker);
+        self.close(conn, ClosedBy::Broker);
     }
 
-    fn close(&mut self, conn: Conn, by: Closer) {
+    fn close(&mut self, conn: Conn, by: ClosedBy) {
         self.connections.remove(&conn);
         self.record(conn, Event::Closed(by));
         let sockets = [(Side::Client, conn), (Side::Broker, conn), (Side::Broker, conn | DISCARDING)];
@@ -383,15 +389,15 @@ impl Proxy {
 }
 
 /// Writes the limit of fault `kind` into `connack`. Returns whether the fault has a limit.
-fn announce_limit(kind: Kind, connack: &mut ConnAck) -> bool {
+fn announce_limit(kind: FaultKind, connack: &mut ConnAck) -> bool {
     let properties = &mut connack.properties;
     match kind {
-        Kind::ReceiveMaximum => properties.receive_max = Some(NonZeroU16::MIN),
-        Kind::KeepAlive => properties.server_keep_alive_s = Some(1),
-        Kind::MaximumQos => properties.qos_max = Some(QoS::AtMostOnce),
-        Kind::MaximumPacketSize => properties.packet_bytes_max = NonZeroU32::new(PACKET_BYTES_SMALL),
-        Kind::RetainUnavailable => properties.retain_available = Some(false),
-        Kind::TopicAliasMaximum => properties.topic_alias_max = None,
+        FaultKind::ReceiveMaximum => properties.receive_max = Some(NonZeroU16::MIN),
+        FaultKind::KeepAlive => properties.server_keep_alive_s = Some(1),
+        FaultKind::MaximumQos => properties.qos_max = Some(QoS::AtMostOnce),
+        FaultKind::MaximumPacketSize => properties.packet_bytes_max = NonZeroU32::new(PACKET_BYTES_SMALL),
+        FaultKind::RetainUnavailable => properties.retain_available = Some(false),
+        FaultKind::TopicAliasMaximum => properties.topic_alias_max = None,
         _ => return false,
     }
     true

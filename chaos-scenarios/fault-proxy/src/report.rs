@@ -1,7 +1,7 @@
 //! Stores the findings of a campaign, and reports it as JSON or text. The text is formatted from the JSON.
 
-use crate::checks::{CATALOGUE, Check, Entry};
-use crate::summary::{Example, Summary, Tally};
+use crate::checks::{CATALOGUE, Check, CheckDescription};
+use crate::summary::{CheckTally, FindingExample, TestSummary};
 use crate::{program, schedule, timeline};
 use console::{measure_text_width, style};
 use quorate_common::escape::shell_argument;
@@ -16,7 +16,7 @@ const OUTCOME: &str = "outcome";
 
 /// The amount of detail in the text. Each level omits more than the previous one.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
-enum Detail {
+enum Verbosity {
     Full,
     /// No blank lines, and no path for each finding.
     Compact,
@@ -29,10 +29,10 @@ enum Detail {
 }
 
 /// Writes the schedule, the timeline and the program's output of each finding to `folder`.
-pub(crate) fn store(summary: &Summary, folder: &Path) -> Result<Value, String> {
+pub(crate) fn store(summary: &TestSummary, folder: &Path) -> Result<Value, String> {
     let (mut invariants, mut advice) = (Vec::new(), Vec::new());
-    for Entry { check, clauses, needs, .. } in &CATALOGUE {
-        let Tally { cases, failed_runs, example, .. } =
+    for CheckDescription { check, clauses, needs, .. } in &CATALOGUE {
+        let CheckTally { cases, failed_runs, example, .. } =
             summary.checks.get(check).cloned().unwrap_or_default();
         let unmet = unmet_precondition(summary, *check).filter(|_| cases > 0 && example.is_none());
         let result = match (&example, check.is_invariant()) {
@@ -81,7 +81,7 @@ pub(crate) fn store(summary: &Summary, folder: &Path) -> Result<Value, String> {
 }
 
 /// The precondition of `check` that another finding disproves, so that its passed cases show nothing.
-fn unmet_precondition(summary: &Summary, check: Check) -> Option<&'static str> {
+fn unmet_precondition(summary: &TestSummary, check: Check) -> Option<&'static str> {
     let (other, runs_min, needs) = match check {
         // The client recovered only because the proxy closed the connection. A paused host may explain one run.
         Check::KeepWorking => (Check::NoticeDeadConnection, 2, "a client that notices a dead connection"),
@@ -92,7 +92,7 @@ fn unmet_precondition(summary: &Summary, check: Check) -> Option<&'static str> {
     (summary.checks.get(&other)?.failed_runs >= runs_min).then_some(needs)
 }
 
-fn store_example(check: Check, example: &Example, folder: &Path) -> std::io::Result<Value> {
+fn store_example(check: Check, example: &FindingExample, folder: &Path) -> std::io::Result<Value> {
     let [schedule, timeline, output] =
         ["toml", "html", "log"].map(|it| folder.join(format!("{check:?}.{it}")));
     // The user's command line may contain a password, so no file repeats it.
@@ -114,15 +114,15 @@ fn store_example(check: Check, example: &Example, folder: &Path) -> std::io::Res
 
 /// The most detailed text that fits a screen. `folder` holds the files of the findings.
 pub(crate) fn text(report: &Value, folder: &Path) -> String {
-    let mut texts = [Detail::Full, Detail::Compact, Detail::Brief, Detail::Minimal]
+    let mut texts = [Verbosity::Full, Verbosity::Compact, Verbosity::Brief, Verbosity::Minimal]
         .into_iter()
         .map(|it| render(report, folder, it));
     texts
         .find(|text| text.lines().count() <= LINES_MAX)
-        .unwrap_or_else(|| render(report, folder, Detail::Names))
+        .unwrap_or_else(|| render(report, folder, Verbosity::Names))
 }
 
-fn render(report: &Value, folder: &Path, detail: Detail) -> String {
+fn render(report: &Value, folder: &Path, detail: Verbosity) -> String {
     let counts = report["faults_injected"].as_object().into_iter().flat_map(|it| it.values());
     let mut text = format!(
         "MQTT {}; runs: {}, connections: {}, faults injected: {} of {}\n",
@@ -135,7 +135,7 @@ fn render(report: &Value, folder: &Path, detail: Detail) -> String {
     let entries = || array(&report["invariants"]).chain(array(&report["advice"]));
     let with_result = |result: &'static str| entries().filter(move |entry| entry["result"] == result);
     let names = |result| with_result(result).map(|it| string(&it["name"])).collect::<Vec<_>>().join(", ");
-    let separator = if detail == Detail::Full { "\n" } else { "" };
+    let separator = if detail == Verbosity::Full { "\n" } else { "" };
     let findings: Vec<&Value> = entries().filter(|entry| entry.get("finding").is_some()).collect();
     text += &wrap("without faults ", string(&report["baseline"]));
     // A client that keeps a dead connection stops working too, until something else closes that connection.
@@ -158,7 +158,7 @@ fn render(report: &Value, folder: &Path, detail: Detail) -> String {
         text += &format!("duplicate rows {rows} in total{remedy}\n");
     }
     text += &wrap(&style("passed         ").green().to_string(), &names("passed"));
-    if detail >= Detail::Brief || with_result("violated").next().is_some() {
+    if detail >= Verbosity::Brief || with_result("violated").next().is_some() {
         text += &wrap("not exercised  ", &names("not exercised"));
     } else {
         for entry in with_result("not exercised") {
@@ -175,12 +175,12 @@ fn render(report: &Value, folder: &Path, detail: Detail) -> String {
     if !findings.is_empty() {
         let file = |name| shell_argument(&folder.join(name));
         text += separator;
-        if detail < Detail::Names
+        if detail < Verbosity::Names
             && others.iter().any(|it| it["result"] == "violated" && it["name"] != "KeepAlive")
         {
             text += "A protocol violation can be a defect of the MQTT library; see docs/reference/client-checks.md\n";
         }
-        if detail > Detail::Full {
+        if detail > Verbosity::Full {
             text += &format!("Timelines: {}\n", file("NAME.html"));
         }
         text += &format!("To rerun a finding, add --replay {}\n", file("NAME.toml"));
@@ -191,7 +191,7 @@ fn render(report: &Value, folder: &Path, detail: Detail) -> String {
     text
 }
 
-fn finding(entry: &Value, runs: &Value, detail: Detail) -> String {
+fn finding(entry: &Value, runs: &Value, detail: Verbosity) -> String {
     let finding = &entry["finding"];
     let name = style(string(&entry["name"])).bold();
     let title = match entry["clause"].as_str() {
@@ -201,27 +201,27 @@ fn finding(entry: &Value, runs: &Value, detail: Detail) -> String {
     let timing = if finding["depends_on_timing"] == true { ", depending on timing" } else { "" };
     let mut text = format!("{title} in {} of {runs} runs{timing}\n", entry["failed_runs"]);
     let is_outcome = entry["clause"] == OUTCOME;
-    if detail < Detail::Minimal || is_outcome && detail < Detail::Names {
+    if detail < Verbosity::Minimal || is_outcome && detail < Verbosity::Names {
         text += &wrap("  ", string(&finding["message"]));
     }
-    if detail < Detail::Minimal && entry["clause"].is_string() {
+    if detail < Verbosity::Minimal && entry["clause"].is_string() {
         let faults: Vec<&str> = array(&finding["faults"]).map(string).collect();
         text += &wrap(
             "  faults    ",
             &if faults.is_empty() { "none".to_owned() } else { faults.join(", then ") },
         );
     }
-    if detail < Detail::Names {
+    if detail < Verbosity::Names {
         text += &wrap("  change    ", string(&finding["change"]));
     }
     if let Some(line) = finding["last_output"].as_str()
         && entry["name"] == "KeepWorking"
-        && detail < Detail::Minimal
+        && detail < Verbosity::Minimal
     {
         text += &wrap("  last line ", line);
         text += &format!("  output    {}\n", string(&finding["output"]));
     }
-    if detail == Detail::Full {
+    if detail == Verbosity::Full {
         text += &format!("  timeline  {}\n", string(&finding["timeline"]));
     }
     text

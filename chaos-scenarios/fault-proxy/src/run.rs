@@ -2,18 +2,18 @@
 
 use crate::broker::BuiltInBroker;
 use crate::checks::Results;
-use crate::history::{Conn, Event, Record, Timing};
-use crate::listener::Listener;
-use crate::monitor::Monitor;
-use crate::observer::Observer;
+use crate::history::{Conn, Event, Record, Timeouts};
+use crate::listener::ProxyListener;
+use crate::monitor::RunMonitor;
+use crate::observer::TestObserver;
 use crate::outcomes::{Baseline, storage};
 use crate::payload::Payload;
-use crate::plan::Plan;
-use crate::program::Environment;
+use crate::plan::RunPlan;
+use crate::program::CommandEnvironment;
 use crate::proxy::{Command, Proxy};
 use crate::schedule::{Fault, Side};
-use crate::sockets::Sockets;
-use crate::supervisor::Supervisor;
+use crate::sockets::SocketSet;
+use crate::supervisor::ClientSupervisor;
 use crate::transport::Transport;
 use crate::transport::tls::{BrokerTls, ProxyTls};
 use broker_core::codec::Packet;
@@ -33,7 +33,7 @@ const RECORDS_MAX: usize = 200_000;
 const BYTES_MAX: usize = 64 << 20;
 
 /// The client under test, the broker and the timeouts.
-pub struct Setup {
+pub struct TestSetup {
     /// The program and its arguments. Empty for a device.
     pub command: Vec<OsString>,
     /// A fixed address for the proxy. The default is a free port on loopback.
@@ -53,11 +53,11 @@ pub struct Setup {
     /// TLS towards the user's broker.
     pub broker_tls: Option<BrokerTls>,
     /// The timeouts.
-    pub timing: Timing,
+    pub timing: Timeouts,
 }
 
 /// A finished run.
-pub(crate) struct Run {
+pub(crate) struct FinishedRun {
     pub(crate) history: Vec<Record>,
     pub(crate) results: Results,
     /// The client's work in this run.
@@ -70,7 +70,7 @@ pub(crate) struct Run {
     pub(crate) is_truncated: bool,
 }
 
-impl Run {
+impl FinishedRun {
     /// The faults that began before the record with index `end`.
     pub(crate) fn faults_before(&self, end: usize) -> Vec<Fault> {
         let fault = |record: &Record| if let Event::Fault(fault) = record.event { Some(fault) } else { None };
@@ -80,23 +80,23 @@ impl Run {
 
 /// The listeners and the built-in broker. A device keeps them for all schedules, because its session
 /// continues. Each run of a program has its own.
-pub(crate) struct Endpoint {
+pub(crate) struct ProxyEndpoint {
     /// The client's listener, and the target of redirects.
-    listeners: [Listener; 2],
+    listeners: [ProxyListener; 2],
     broker: Option<BuiltInBroker>,
 }
 
-impl Endpoint {
-    pub(crate) fn open(setup: &Setup) -> Result<Self, String> {
+impl ProxyEndpoint {
+    pub(crate) fn open(setup: &TestSetup) -> Result<Self, String> {
         let address = setup.listen.unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
         let hint = if setup.listen.is_some() { "; choose another address for --listen" } else { "" };
         let listeners = [
-            Listener::open(address).map_err(|error| error + hint)?,
-            Listener::open((address.ip(), 0).into())?,
+            ProxyListener::open(address).map_err(|error| error + hint)?,
+            ProxyListener::open((address.ip(), 0).into())?,
         ];
         let broker =
             setup.broker.is_empty().then(|| BuiltInBroker::start(setup.payload.clone())).transpose()?;
-        Ok(Endpoint { listeners, broker })
+        Ok(ProxyEndpoint { listeners, broker })
     }
 
     /// The address at which a client on this host reaches the proxy.
@@ -111,23 +111,23 @@ impl Endpoint {
     /// Runs `plan`. The timeout of the first connection begins after `start_time`.
     pub(crate) fn run(
         &mut self,
-        setup: &Setup,
-        plan: &Plan,
+        setup: &TestSetup,
+        plan: &RunPlan,
         start_time: Duration,
-        observer: &dyn Observer,
-    ) -> Result<Run, String> {
-        let environment = Environment::new(self.address(), setup.tls.as_ref())
+        observer: &dyn TestObserver,
+    ) -> Result<FinishedRun, String> {
+        let environment = CommandEnvironment::new(self.address(), setup.tls.as_ref())
             .map_err(|error| format!("cannot create a temporary folder: {error}"))?;
-        let mut driver = Driver {
+        let mut driver = ProxyDriver {
             setup,
             endpoint: self,
             proxy: Proxy::new(&plan.schedule, plan.timing),
-            supervisor: Supervisor::new(&setup.command, environment),
-            sockets: Sockets::default(),
+            supervisor: ClientSupervisor::new(&setup.command, environment),
+            sockets: SocketSet::default(),
             bytes: 0,
         };
         driver.update_listeners()?;
-        let mut monitor = Monitor::new(plan, setup.sequence.clone());
+        let mut monitor = RunMonitor::new(plan, setup.sequence.clone());
         let (mut now, mut last_turn) = (Duration::ZERO, Instant::now());
         while observer.goes_on() && !driver.is_full() {
             // Sample the exit first, so that this turn still reads the program's last packets and output.
@@ -178,16 +178,16 @@ impl Endpoint {
             }
         }
         let (work, has_numbers) = (monitor.outcomes.baseline(now), monitor.outcomes.has_numbers());
-        Ok(Run { history, results: monitor.results, work, has_numbers, output, is_truncated })
+        Ok(FinishedRun { history, results: monitor.results, work, has_numbers, output, is_truncated })
     }
 }
 
-struct Driver<'a> {
-    setup: &'a Setup,
-    endpoint: &'a mut Endpoint,
-    supervisor: Supervisor<'a>,
+struct ProxyDriver<'a> {
+    setup: &'a TestSetup,
+    endpoint: &'a mut ProxyEndpoint,
+    supervisor: ClientSupervisor<'a>,
     proxy: Proxy,
-    sockets: Sockets,
+    sockets: SocketSet,
     /// The bytes read so far.
     bytes: usize,
 }
@@ -197,7 +197,7 @@ fn key(side: Side, conn: Conn) -> u64 {
     conn * 2 + side as u64
 }
 
-impl Driver<'_> {
+impl ProxyDriver<'_> {
     fn is_full(&self) -> bool {
         self.proxy.history.len() >= RECORDS_MAX || self.bytes >= BYTES_MAX
     }

@@ -68,7 +68,7 @@ impl TryFrom<String> for Step {
 /// The effect of a fault. docs/guide/clients.md describes each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Kind {
+pub(crate) enum FaultKind {
     CutBefore,
     CutWithin,
     CutAfter,
@@ -92,47 +92,60 @@ pub(crate) enum Kind {
     DownAtStart,
 }
 
-impl Kind {
+impl FaultKind {
     /// The step of a kind that applies to only one step.
     pub(crate) fn fixed_step(self) -> Option<Step> {
         match self {
-            Kind::Refuse | Kind::Ignore | Kind::Redirect | Kind::LoseSession => Some(Step::CONNECT),
-            Kind::ReceiveMaximum | Kind::KeepAlive => Some(Step::CONNACK),
-            Kind::MaximumQos | Kind::MaximumPacketSize => Some(Step::CONNACK),
-            Kind::RetainUnavailable | Kind::TopicAliasMaximum => Some(Step::CONNACK),
-            Kind::CutBefore | Kind::CutWithin | Kind::CutAfter | Kind::HalfOpen => None,
-            Kind::Delay | Kind::Split | Kind::Merge | Kind::Outage | Kind::Kill => None,
-            Kind::UnexpectedPayload => Some(Step::DELIVERY),
-            Kind::DownAtStart => Some(Step::CONNECT),
+            FaultKind::Refuse | FaultKind::Ignore | FaultKind::Redirect | FaultKind::LoseSession => {
+                Some(Step::CONNECT)
+            }
+            FaultKind::ReceiveMaximum | FaultKind::KeepAlive => Some(Step::CONNACK),
+            FaultKind::MaximumQos | FaultKind::MaximumPacketSize => Some(Step::CONNACK),
+            FaultKind::RetainUnavailable | FaultKind::TopicAliasMaximum => Some(Step::CONNACK),
+            FaultKind::CutBefore | FaultKind::CutWithin | FaultKind::CutAfter | FaultKind::HalfOpen => None,
+            FaultKind::Delay | FaultKind::Split | FaultKind::Merge | FaultKind::Outage | FaultKind::Kill => {
+                None
+            }
+            FaultKind::UnexpectedPayload => Some(Step::DELIVERY),
+            FaultKind::DownAtStart => Some(Step::CONNECT),
         }
     }
 
     pub(crate) fn breaks_connection(self) -> bool {
         matches!(
             self,
-            Kind::CutBefore | Kind::CutWithin | Kind::CutAfter | Kind::HalfOpen | Kind::Outage | Kind::Kill
+            FaultKind::CutBefore
+                | FaultKind::CutWithin
+                | FaultKind::CutAfter
+                | FaultKind::HalfOpen
+                | FaultKind::Outage
+                | FaultKind::Kill
         )
     }
 
     /// Whether TCP connections are refused for the time of an [`OUTAGE`].
     pub(crate) fn stops_listening(self) -> bool {
-        matches!(self, Kind::Outage | Kind::DownAtStart)
+        matches!(self, FaultKind::Outage | FaultKind::DownAtStart)
     }
 
     pub(crate) fn needs_version_5(self) -> bool {
-        self.restricts_messages() || matches!(self, Kind::Redirect | Kind::ReceiveMaximum | Kind::KeepAlive)
+        self.restricts_messages()
+            || matches!(self, FaultKind::Redirect | FaultKind::ReceiveMaximum | FaultKind::KeepAlive)
     }
 
     /// Whether the fault announces a limit on the form of a PUBLISH.
     pub(crate) fn restricts_messages(self) -> bool {
         matches!(
             self,
-            Kind::MaximumQos | Kind::MaximumPacketSize | Kind::RetainUnavailable | Kind::TopicAliasMaximum
+            FaultKind::MaximumQos
+                | FaultKind::MaximumPacketSize
+                | FaultKind::RetainUnavailable
+                | FaultKind::TopicAliasMaximum
         )
     }
 }
 
-impl fmt::Display for Kind {
+impl fmt::Display for FaultKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.serialize(f)
     }
@@ -142,21 +155,21 @@ impl fmt::Display for Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "FaultTable")]
 pub(crate) struct Fault {
-    pub(crate) kind: Kind,
+    pub(crate) kind: FaultKind,
     pub(crate) at: Step,
     pub(crate) nth: u16,
 }
 
 impl Fault {
     /// A fault at the next packet of step `at`.
-    pub(crate) const fn new(kind: Kind, at: Step) -> Self {
+    pub(crate) const fn new(kind: FaultKind, at: Step) -> Self {
         Fault { kind, at, nth: 1 }
     }
 }
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.kind == Kind::DownAtStart {
+        if self.kind == FaultKind::DownAtStart {
             return fmt::Display::fmt(&self.kind, f);
         }
         write!(f, "{} {}", self.kind, self.at)?;
@@ -167,7 +180,7 @@ impl fmt::Display for Fault {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct FaultTable {
-    kind: Kind,
+    kind: FaultKind,
     at: Option<Step>,
     nth: Option<std::num::NonZeroU16>,
 }

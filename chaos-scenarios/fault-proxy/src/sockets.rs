@@ -24,7 +24,7 @@ pub(crate) fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), S
 
 /// A set of connections. The caller chooses their keys.
 #[derive(Default)]
-pub(crate) struct Sockets {
+pub(crate) struct SocketSet {
     open: BTreeMap<u64, Socket>,
     buffer: Vec<u8>,
     /// The errors of TLS and WebSocket, each with the key of its connection.
@@ -36,8 +36,8 @@ struct Socket {
     transport: Transport,
 }
 
-/// The result of [`Sockets::wait`].
-pub(crate) struct Ready {
+/// The result of [`SocketSet::wait`].
+pub(crate) struct ReadySockets {
     /// Whether each of the other descriptors is readable.
     pub(crate) others: Vec<bool>,
     /// The bytes read from each readable connection, in the order of the keys. No bytes mean that the
@@ -45,7 +45,7 @@ pub(crate) struct Ready {
     pub(crate) input: Vec<(u64, Vec<u8>)>,
 }
 
-impl Sockets {
+impl SocketSet {
     pub(crate) fn insert(&mut self, key: u64, stream: TcpStream, transport: Transport) -> io::Result<()> {
         stream.set_nonblocking(true)?;
         stream.set_nodelay(true)?;
@@ -66,7 +66,7 @@ impl Sockets {
     }
 
     /// Waits for at most one tick until a connection or one of `others` is ready.
-    pub(crate) fn wait(&mut self, others: &[BorrowedFd<'_>]) -> io::Result<Ready> {
+    pub(crate) fn wait(&mut self, others: &[BorrowedFd<'_>]) -> io::Result<ReadySockets> {
         let mut fds: Vec<PollFd<'_>> = others.iter().map(|fd| PollFd::new(fd, PollFlags::IN)).collect();
         fds.extend(self.open.values().map(|socket| {
             let write = if socket.transport.unsent.is_empty() { PollFlags::empty() } else { PollFlags::OUT };
@@ -101,7 +101,7 @@ impl Sockets {
             input.extend((!is_open).then_some((*key, Vec::new())));
             is_open
         });
-        Ok(Ready { others: is_ready, input })
+        Ok(ReadySockets { others: is_ready, input })
     }
 }
 

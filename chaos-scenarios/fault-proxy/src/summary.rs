@@ -3,8 +3,8 @@
 use crate::checks::{Check, Finding};
 use crate::history::Event;
 use crate::outcomes::remedies;
-use crate::run::Run;
-use crate::schedule::{Fault, Kind, Side, Step};
+use crate::run::FinishedRun;
+use crate::schedule::{Fault, FaultKind, Side, Step};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +15,8 @@ const CANDIDATES_MAX: usize = 4;
 
 /// A finding with the run that shows it.
 #[derive(Clone)]
-pub(crate) struct Example {
-    pub(crate) run: Arc<Run>,
+pub(crate) struct FindingExample {
+    pub(crate) run: Arc<FinishedRun>,
     pub(crate) finding: Finding,
     /// The faults that began before the finding.
     pub(crate) schedule: Vec<Fault>,
@@ -24,15 +24,16 @@ pub(crate) struct Example {
     pub(crate) is_rare: bool,
 }
 
-impl Example {
-    pub(crate) fn of(run: &Arc<Run>, check: Check) -> Option<Self> {
+impl FindingExample {
+    pub(crate) fn of(run: &Arc<FinishedRun>, check: Check) -> Option<Self> {
         let mut finding = run.results.findings.get(&check)?.clone();
         let schedule = run.faults_before(*finding.evidence.last()?);
         // The run without faults has passed, so the payload is the cause.
-        if check.is_invariant() && matches!(schedule[..], [Fault { kind: Kind::UnexpectedPayload, .. }]) {
+        if check.is_invariant() && matches!(schedule[..], [Fault { kind: FaultKind::UnexpectedPayload, .. }])
+        {
             remedies::UNEXPECTED_PAYLOAD.clone_into(&mut finding.change);
         }
-        Some(Example { run: run.clone(), finding, schedule, is_rare: false })
+        Some(FindingExample { run: run.clone(), finding, schedule, is_rare: false })
     }
 
     fn describe_faults(&self) -> String {
@@ -47,24 +48,24 @@ impl Example {
         let mut records = self.finding.evidence.iter().rev().map(|index| &self.run.history[*index]);
         let last = records.next()?;
         let packet = records.find(|record| record.conn != last.conn)?.packet()?;
-        let aimed = Fault::new(Kind::CutAfter, Step(Side::Client, packet.packet_type()));
+        let aimed = Fault::new(FaultKind::CutAfter, Step(Side::Client, packet.packet_type()));
         Some([&[aimed], &self.schedule[cut + 1..]].concat())
     }
 }
 
 /// The results of one check in all runs.
 #[derive(Clone, Default)]
-pub(crate) struct Tally {
+pub(crate) struct CheckTally {
     pub(crate) cases: u64,
     pub(crate) failed_runs: u64,
     /// The finding with the fewest faults.
-    pub(crate) example: Option<Example>,
+    pub(crate) example: Option<FindingExample>,
     /// The shortest schedules with a finding.
     pub(crate) candidates: Vec<Vec<Fault>>,
 }
 
 #[derive(Default)]
-pub(crate) struct Summary {
+pub(crate) struct TestSummary {
     /// Describes the client's work without faults.
     pub(crate) work: Option<String>,
     /// The longest outage from which the client recovered.
@@ -78,21 +79,21 @@ pub(crate) struct Summary {
     pub(crate) faults: HashMap<String, u64>,
     /// The client's highest protocol level.
     pub(crate) level: u8,
-    pub(crate) checks: HashMap<Check, Tally>,
+    pub(crate) checks: HashMap<Check, CheckTally>,
     /// The first warning about a run that was not fully judged.
     pub(crate) warning: Option<String>,
     /// The reason why the campaign stopped early.
     pub(crate) error: Option<String>,
 }
 
-impl Summary {
-    pub(crate) fn violations(&self) -> Vec<(Check, Example)> {
+impl TestSummary {
+    pub(crate) fn violations(&self) -> Vec<(Check, FindingExample)> {
         let invariants = self.checks.iter().filter(|(check, _)| check.is_invariant());
         invariants.filter_map(|(check, tally)| Some((*check, tally.example.clone()?))).collect()
     }
 
     /// Adds a run, and returns the lines about each invariant that it is the first to violate.
-    pub(crate) fn add(&mut self, schedule: &[Fault], run: &Arc<Run>) -> Vec<String> {
+    pub(crate) fn add(&mut self, schedule: &[Fault], run: &Arc<FinishedRun>) -> Vec<String> {
         self.runs += 1;
         self.duplicate_rows += run.results.duplicate_rows;
         self.outage_max = self.outage_max.max(run.results.outage_max);
@@ -113,7 +114,7 @@ impl Summary {
         for (check, cases) in &run.results.cases {
             let tally = self.checks.entry(*check).or_default();
             tally.cases += cases;
-            let Some(example) = Example::of(run, *check) else { continue };
+            let Some(example) = FindingExample::of(run, *check) else { continue };
             tally.failed_runs += 1;
             if tally.failed_runs == 1 && check.is_invariant() {
                 lines.push(format!("found {check:?}: {}", example.finding.message));
@@ -124,7 +125,7 @@ impl Summary {
             // A half-open connection takes long to run.
             tally
                 .candidates
-                .sort_by_key(|it| (it.len(), it.iter().any(|fault| fault.kind == Kind::HalfOpen)));
+                .sort_by_key(|it| (it.len(), it.iter().any(|fault| fault.kind == FaultKind::HalfOpen)));
             tally.candidates.truncate(CANDIDATES_MAX);
             if tally.example.as_ref().is_none_or(|known| example.schedule.len() < known.schedule.len()) {
                 tally.example = Some(example);

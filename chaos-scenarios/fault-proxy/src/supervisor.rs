@@ -1,9 +1,9 @@
 //! Runs the user's commands for one schedule: the program, its restarts, and the listing of stored messages.
 
 use crate::history::Event;
-use crate::observer::Observer;
-use crate::program::{self, Environment, Program};
-use crate::sockets::Sockets;
+use crate::observer::TestObserver;
+use crate::program::{self, ClientProgram, CommandEnvironment};
+use crate::sockets::SocketSet;
 use quorate_common::text_file;
 use std::ffi::OsString;
 use std::io::{self, Seek as _};
@@ -16,19 +16,19 @@ const RESTART_DELAY: Duration = Duration::from_secs(1);
 const LISTING_TIMEOUT: Duration = Duration::from_secs(120);
 const LISTING_BYTES_MAX: u64 = 256 << 20;
 
-pub(crate) struct Supervisor<'a> {
+pub(crate) struct ClientSupervisor<'a> {
     /// Empty for a device.
     command: &'a [OsString],
-    pub(crate) program: Option<Program>,
-    environment: Environment,
+    pub(crate) program: Option<ClientProgram>,
+    environment: CommandEnvironment,
     has_ended: bool,
     start_at: Option<Duration>,
 }
 
-impl<'a> Supervisor<'a> {
-    pub(crate) fn new(command: &'a [OsString], environment: Environment) -> Self {
+impl<'a> ClientSupervisor<'a> {
+    pub(crate) fn new(command: &'a [OsString], environment: CommandEnvironment) -> Self {
         let start_at = (!command.is_empty()).then_some(Duration::ZERO);
-        Supervisor { command, program: None, environment, has_ended: false, start_at }
+        ClientSupervisor { command, program: None, environment, has_ended: false, start_at }
     }
 
     /// Starts the program if that is due. Returns the event of a restart.
@@ -37,7 +37,7 @@ impl<'a> Supervisor<'a> {
             return Ok(None);
         }
         let output = self.stop();
-        let mut program = Program::start(self.command, &self.environment, None)
+        let mut program = ClientProgram::start(self.command, &self.environment, None)
             .map_err(|error| format!("cannot start {}: {error}", self.command[0].display()))?;
         program.output = output.into_bytes();
         self.program = Some(program);
@@ -69,11 +69,11 @@ impl<'a> Supervisor<'a> {
     }
 
     /// The standard output of the shell command `script`. `None` if the observer has ended the test.
-    pub(crate) fn list(&self, script: &str, observer: &dyn Observer) -> io::Result<Option<Vec<u8>>> {
+    pub(crate) fn list(&self, script: &str, observer: &dyn TestObserver) -> io::Result<Option<Vec<u8>>> {
         let mut file = tempfile::tempfile()?;
         let command = ["/bin/sh", "-c", script].map(OsString::from);
-        let mut shell = Program::start(&command, &self.environment, Some(file.try_clone()?))?;
-        let (started, mut poller) = (Instant::now(), Sockets::default());
+        let mut shell = ClientProgram::start(&command, &self.environment, Some(file.try_clone()?))?;
+        let (started, mut poller) = (Instant::now(), SocketSet::default());
         while observer.goes_on() {
             if started.elapsed() > LISTING_TIMEOUT || file.metadata()?.len() > LISTING_BYTES_MAX {
                 let mebibytes = LISTING_BYTES_MAX >> 20;

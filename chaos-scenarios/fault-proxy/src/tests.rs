@@ -2,15 +2,15 @@
 
 use crate::checks::{CATALOGUE, Check};
 use crate::connection::encode;
-use crate::generate::Profile;
-use crate::history::{Conn, Event, Timing};
-use crate::monitor::Monitor;
-use crate::plan::Plan;
-use crate::progress::Progress;
+use crate::generate::TrafficProfile;
+use crate::history::{Conn, Event, Timeouts};
+use crate::monitor::RunMonitor;
+use crate::plan::RunPlan;
+use crate::progress::TestProgress;
 use crate::proxy::{Command, Proxy};
 use crate::report;
 use crate::schedule::Side::{Broker, Client};
-use crate::schedule::{self, Fault, Kind, Side, Step};
+use crate::schedule::{self, Fault, FaultKind, Side, Step};
 use broker_core::codec::packet::{Ack, ConnAck, Connect, Publish};
 use broker_core::codec::{Packet, QoS, ReasonCode, Version};
 use broker_core::ids::PacketId;
@@ -18,7 +18,7 @@ use serde_json::json;
 use std::num::{NonZeroU16, NonZeroU32};
 use std::time::Duration;
 
-const TIMING: Timing = Timing::new(Duration::from_secs(5), Some(Duration::from_secs(20)));
+const TIMING: Timeouts = Timeouts::new(Duration::from_secs(5), Some(Duration::from_secs(20)));
 
 /// Plays both ends of an MQTT 5 connection with a persistent session.
 struct Script {
@@ -28,7 +28,7 @@ struct Script {
     keep_alive_s: u16,
 }
 
-fn fault(kind: Kind, at: &str) -> Fault {
+fn fault(kind: FaultKind, at: &str) -> Fault {
     Fault::new(kind, Step::try_from(at.to_owned()).unwrap())
 }
 
@@ -95,7 +95,7 @@ impl Script {
     }
 
     fn findings(&mut self) -> Vec<Check> {
-        let mut monitor = Monitor::new(&Plan::new(Vec::new(), TIMING), None);
+        let mut monitor = RunMonitor::new(&RunPlan::new(Vec::new(), TIMING), None);
         self.proxy.record(0, Event::End);
         monitor.update(&self.proxy.history);
         CATALOGUE.iter().map(|it| it.check).filter(|it| monitor.results.findings.contains_key(it)).collect()
@@ -119,7 +119,7 @@ fn the_catalogue_is_in_the_order_of_the_checks() {
 #[test]
 fn a_forwarded_acknowledgement_may_or_may_not_have_been_read() {
     for resends in [false, true] {
-        let mut script = Script::connected(&[fault(Kind::CutAfter, "broker PUBACK")]);
+        let mut script = Script::connected(&[fault(FaultKind::CutAfter, "broker PUBACK")]);
         script.publish(1, 1).send(Broker, &Packet::PubAck(ack(1))).connect(true);
         if resends {
             script.resend(1, 1);
@@ -130,7 +130,7 @@ fn a_forwarded_acknowledgement_may_or_may_not_have_been_read() {
 
 #[test]
 fn a_missing_resend_needs_the_evidence_of_later_packets() {
-    for kind in [Kind::CutBefore, Kind::CutWithin] {
+    for kind in [FaultKind::CutBefore, FaultKind::CutWithin] {
         let mut script = Script::connected(&[fault(kind, "broker PUBACK")]);
         script.publish(1, 1).send(Broker, &Packet::PubAck(ack(1))).connect(true);
         assert_eq!(script.wait_ms(60_000).stay_active(1).findings(), [], "a pause proves nothing");
@@ -163,9 +163,11 @@ fn a_retransmission_may_cross_its_acknowledgement() {
 
 #[test]
 fn a_released_message_must_not_be_published_again_unless_pubcomp_was_forwarded() {
-    for (kind, expected) in [(Kind::CutBefore, &[Check::NoPublishAfterRelease][..]), (Kind::CutAfter, &[])] {
+    for (kind, expected) in
+        [(FaultKind::CutBefore, &[Check::NoPublishAfterRelease][..]), (FaultKind::CutAfter, &[])]
+    {
         let mut script =
-            Script::connected(&[fault(kind, "broker PUBCOMP"), Fault::new(Kind::Refuse, Step::CONNECT)]);
+            Script::connected(&[fault(kind, "broker PUBCOMP"), Fault::new(FaultKind::Refuse, Step::CONNECT)]);
         script.release(1).send(Broker, &Packet::PubComp(ack(1))).attempt().connect(true).publish(1, 2);
         assert_eq!(script.findings(), expected);
     }
@@ -215,7 +217,7 @@ fn a_backlog_may_take_longer_than_the_patience() {
 
 #[test]
 fn limits_apply_once_the_client_has_had_time_to_read_connack() {
-    let mut script = Script::connected(&[Fault::new(Kind::ReceiveMaximum, Step::CONNACK)]);
+    let mut script = Script::connected(&[Fault::new(FaultKind::ReceiveMaximum, Step::CONNACK)]);
     assert_eq!(script.publish(1, 1).publish(2, 1).findings(), []);
     assert_eq!(script.stay_active(2).publish(3, 1).findings(), [Check::ReceiveMaximum]);
 
@@ -244,19 +246,19 @@ fn each_limit_that_affects_the_messages_is_injected_and_judged() {
     publish.properties.topic_alias = Some(NonZeroU16::MIN);
     let aliased = Packet::Publish(publish);
     let schedules =
-        Profile::of(&Script::connected(&[]).send(Client, &aliased).proxy.history).limit_schedules();
+        TrafficProfile::of(&Script::connected(&[]).send(Client, &aliased).proxy.history).limit_schedules();
     assert_eq!(schedules.len(), 4);
     for faults in schedules {
         assert_eq!(schedule::parse(&schedule::to_toml(&faults)).as_ref(), Ok(&faults));
         let (packet, expected) = match faults[0].kind {
-            Kind::TopicAliasMaximum => (&aliased, Check::TopicAlias),
+            FaultKind::TopicAliasMaximum => (&aliased, Check::TopicAlias),
             _ => (&plain, Check::BrokerLimits),
         };
         let mut connack = ConnAck::new(false, ReasonCode::Success);
         connack.properties.topic_alias_max = Some(9);
         let mut script = Script::new(&faults);
         script.attempt().send(Broker, &Packet::ConnAck(connack)).stay_active(2);
-        let mut monitor = Monitor::new(&Plan::new(Vec::new(), TIMING), None);
+        let mut monitor = RunMonitor::new(&RunPlan::new(Vec::new(), TIMING), None);
         monitor.update(&script.proxy.history);
         assert!(!monitor.is_over(&script.proxy, script.now));
         assert_eq!(script.send(Client, packet).findings(), [expected]);
@@ -267,7 +269,7 @@ fn each_limit_that_affects_the_messages_is_injected_and_judged() {
 fn a_message_that_exceeds_a_new_limit_may_be_resent_or_discarded() {
     for resends in [false, true] {
         let mut script =
-            Script::connected(&[Fault { nth: 2, ..Fault::new(Kind::MaximumQos, Step::CONNACK) }]);
+            Script::connected(&[Fault { nth: 2, ..Fault::new(FaultKind::MaximumQos, Step::CONNACK) }]);
         script.publish(1, 1).connect(true).stay_active(2);
         if resends {
             script.resend(1, 1);
@@ -280,7 +282,7 @@ fn a_message_that_exceeds_a_new_limit_may_be_resent_or_discarded() {
 fn a_client_that_obeys_maximum_qos_gets_no_advice() {
     let publish = Packet::Publish(Publish::new("a", "1"));
     assert_eq!(Script::connected(&[]).send(Client, &publish).findings(), [Check::ProtectMessages]);
-    let mut script = Script::connected(&[Fault::new(Kind::MaximumQos, Step::CONNACK)]);
+    let mut script = Script::connected(&[Fault::new(FaultKind::MaximumQos, Step::CONNACK)]);
     assert_eq!(script.stay_active(2).send(Client, &publish).findings(), []);
 }
 
@@ -299,7 +301,8 @@ fn a_padded_length_is_legal_before_mqtt_5_and_hides_no_invalid_packet() {
 
 #[test]
 fn an_invalid_packet_on_a_half_open_connection_provokes_no_advice() {
-    let mut script = Script { keep_alive_s: 2, ..Script::new(&[fault(Kind::HalfOpen, "client PINGREQ")]) };
+    let mut script =
+        Script { keep_alive_s: 2, ..Script::new(&[fault(FaultKind::HalfOpen, "client PINGREQ")]) };
     script.connect(false).stay_active(1).proxy.on_bytes(Client, 1, b"\0\0");
     assert_eq!(script.findings(), [Check::WellFormed]);
 }
@@ -329,7 +332,7 @@ fn the_report_fits_a_screen_with_any_number_of_findings() {
 
 #[test]
 fn the_proxy_pings_for_a_silent_client_until_the_silence_is_a_violation() {
-    let mut script = Script::connected(&[Fault::new(Kind::KeepAlive, Step::CONNACK)]);
+    let mut script = Script::connected(&[Fault::new(FaultKind::KeepAlive, Step::CONNACK)]);
     script.proxy.commands.clear();
     assert_eq!(script.wait_ms(6_400).writes(Broker), [[0xC0, 0]]);
     assert!(script.send(Broker, &Packet::PingResp).writes(Client).is_empty());
@@ -339,8 +342,10 @@ fn the_proxy_pings_for_a_silent_client_until_the_silence_is_a_violation() {
 
 #[test]
 fn split_and_merge_keep_the_bytes() {
-    let mut script =
-        Script::connected(&[fault(Kind::Split, "broker PUBACK"), fault(Kind::Merge, "broker PUBACK")]);
+    let mut script = Script::connected(&[
+        fault(FaultKind::Split, "broker PUBACK"),
+        fault(FaultKind::Merge, "broker PUBACK"),
+    ]);
     script.proxy.commands.clear();
     let bytes = |id| encode(5, &Packet::PubAck(ack(id))).to_vec();
     script.send(Broker, &Packet::PubAck(ack(1)));
@@ -364,7 +369,7 @@ fn invalid_mqtt_is_a_violation_but_another_protocol_is_not() {
 
 #[test]
 fn advice_on_reconnecting() {
-    let refusals = [Fault::new(Kind::Refuse, Step::CONNECT); 3];
+    let refusals = [Fault::new(FaultKind::Refuse, Step::CONNECT); 3];
     for (delays_ms, expected) in
         [([0, 0, 0], &[Check::BackOff][..]), ([900; 3], &[Check::BackOff]), ([100, 200, 400], &[])]
     {
@@ -374,23 +379,24 @@ fn advice_on_reconnecting() {
     }
     assert_eq!(Script::new(&refusals).attempt().wait_ms(19_000).findings(), []);
     assert_eq!(Script::new(&refusals).attempt().wait_ms(20_000).findings(), [Check::Reconnect]);
-    let mut script = Script::new(&[Fault::new(Kind::Redirect, Step::CONNECT)]);
+    let mut script = Script::new(&[Fault::new(FaultKind::Redirect, Step::CONNECT)]);
     assert_eq!(script.attempt().connect(false).findings(), [Check::FollowRedirect]);
 }
 
 #[test]
 fn a_dead_connection_is_judged_only_if_the_wait_was_long_enough() {
     for (keep_alive_s, expected) in [(2, &[Check::NoticeDeadConnection][..]), (60, &[])] {
-        let mut script = Script { keep_alive_s, ..Script::new(&[fault(Kind::HalfOpen, "client PINGREQ")]) };
+        let mut script =
+            Script { keep_alive_s, ..Script::new(&[fault(FaultKind::HalfOpen, "client PINGREQ")]) };
         assert_eq!(script.connect(false).stay_active(12).findings(), expected);
     }
 }
 
 #[test]
 fn a_run_lasts_until_the_client_has_resumed_its_session() {
-    for kind in [Kind::CutBefore, Kind::HalfOpen] {
+    for kind in [FaultKind::CutBefore, FaultKind::HalfOpen] {
         let mut script = Script::connected(&[fault(kind, "client PUBLISH")]);
-        let mut monitor = Monitor::new(&Plan::new(Vec::new(), TIMING), None);
+        let mut monitor = RunMonitor::new(&RunPlan::new(Vec::new(), TIMING), None);
         let mut is_over = |script: &mut Script| {
             monitor.update(&script.proxy.history);
             monitor.is_over(&script.proxy, script.now)
@@ -405,15 +411,15 @@ fn a_run_lasts_until_the_client_has_resumed_its_session() {
 #[test]
 fn schedules_cover_every_kind_and_survive_their_file() {
     let mut script = Script::connected(&[]);
-    let profile = Profile::of(&script.release(1).release(2).proxy.history);
+    let profile = TrafficProfile::of(&script.release(1).release(2).proxy.history);
     let mut kinds = std::collections::BTreeSet::new();
     for seed in 0..100 {
         let faults = profile.schedule(seed, true);
         assert_eq!(schedule::parse(&schedule::to_toml(&faults)).as_ref(), Ok(&faults));
-        assert!(profile.schedule(seed, false).iter().all(|fault| fault.kind != Kind::LoseSession));
+        assert!(profile.schedule(seed, false).iter().all(|fault| fault.kind != FaultKind::LoseSession));
         kinds.extend(faults.iter().map(|fault| fault.kind as u8));
     }
-    assert_eq!(kinds.len(), Kind::KeepAlive as usize + 1);
+    assert_eq!(kinds.len(), FaultKind::KeepAlive as usize + 1);
 }
 
 #[test]
@@ -432,8 +438,8 @@ fn an_invalid_schedule_file_is_explained() {
 
 #[test]
 fn the_estimate_learns_from_finished_runs() {
-    let plans = vec![Plan::new(vec![fault(Kind::CutAfter, "broker CONNACK")], TIMING); 5];
-    let mut progress = Progress::search(&plans, 1, Duration::ZERO, Duration::ZERO);
+    let plans = vec![RunPlan::new(vec![fault(FaultKind::CutAfter, "broker CONNACK")], TIMING); 5];
+    let mut progress = TestProgress::search(&plans, 1, Duration::ZERO, Duration::ZERO);
     assert_eq!(progress.remaining(Duration::ZERO), "15 s");
     progress.on_start(0, Duration::ZERO);
     progress.on_end(0, Duration::from_secs(10));
@@ -442,10 +448,10 @@ fn the_estimate_learns_from_finished_runs() {
 
 #[test]
 fn a_delay_that_has_grown_to_its_limit_is_a_backoff() {
-    let refusal = Fault::new(Kind::Refuse, Step::CONNECT);
+    let refusal = Fault::new(FaultKind::Refuse, Step::CONNECT);
     for (first_ms, expected) in [(1_000, &[][..]), (2_000, &[Check::BackOff]), (0, &[Check::BackOff])] {
         let mut script =
-            Script::connected(&[fault(Kind::CutBefore, "client PINGREQ"), refusal, refusal, refusal]);
+            Script::connected(&[fault(FaultKind::CutBefore, "client PINGREQ"), refusal, refusal, refusal]);
         script.send(Client, &Packet::PingReq).wait_ms(first_ms);
         (0..3).for_each(|_| _ = script.attempt().wait_ms(2_000));
         assert_eq!(script.connect(true).findings(), expected);

@@ -3,9 +3,9 @@
 use crate::checks::Check;
 use crate::history::{Conn, Event, Record, quote};
 use crate::schedule::Side;
-use crate::summary::Example;
+use crate::summary::FindingExample;
 use broker_core::codec::Packet;
-use sans_io_sim::timeline::{Arrow, Cause, Lane, Mark, Timeline};
+use sans_io_sim::timeline::{CausalEvent, MessageArrow, Timeline, TimelineLane, TimelineMark};
 use std::collections::HashMap;
 
 /// Further client identifiers share the last lane.
@@ -13,8 +13,8 @@ const CLIENTS_MAX: usize = 6;
 /// The page shows the evidence, and this many records on either side of the finding.
 const CONTEXT_RECORDS: usize = 4_000;
 
-pub(crate) fn page(check: Check, example: &Example, replay: String) -> String {
-    let Example { run, finding, .. } = example;
+pub(crate) fn page(check: Check, example: &FindingExample, replay: String) -> String {
+    let FindingExample { run, finding, .. } = example;
     let history = &run.history;
     let last = finding.evidence.last().copied().unwrap_or_default();
     let (names, lanes) = client_lanes(history);
@@ -30,13 +30,13 @@ pub(crate) fn page(check: Check, example: &Example, replay: String) -> String {
     let mut timeline = Timeline {
         title: "chaos client".to_owned(),
         verdict: format!("{check:?} {}", if check.is_invariant() { "is violated" } else { "is advised" }),
-        because: finding.message.clone(),
+        reason: finding.message.clone(),
         replay,
         until_us: micros(history.len() - 1),
-        lanes: names.into_iter().map(|name| Lane { name, kind: "client" }).collect(),
+        lanes: names.into_iter().map(|name| TimelineLane { name, kind: "client" }).collect(),
         ..Timeline::default()
     };
-    timeline.lanes.push(Lane { name: "broker".to_owned(), kind: "node" });
+    timeline.lanes.push(TimelineLane { name: "broker".to_owned(), kind: "node" });
     timeline.annotations.explanation.push(format!("Change: {}.", example.finding.change));
     let note = "Times are taken at the proxy. The receiver may not have read a packet that arrived just \
                 before a cut.";
@@ -57,7 +57,7 @@ pub(crate) fn page(check: Check, example: &Example, replay: String) -> String {
         let (at_us, label, lane) =
             (micros(index), record.describe(), lanes.get(&record.conn).copied().unwrap_or(0));
         let cause = is_step.then_some(timeline.causes.len());
-        timeline.causes.extend(cause.map(|_| Cause { at_us, text: label.clone() }));
+        timeline.causes.extend(cause.map(|_| CausalEvent { at_us, text: label.clone() }));
         if let Event::Sent { by, bytes, .. } = record.event {
             let (from, to) = if by == Side::Client { (lane, broker) } else { (broker, lane) };
             let detail = format!("{label}; {bytes} bytes on connection {}", record.conn);
@@ -66,14 +66,14 @@ pub(crate) fn page(check: Check, example: &Example, replay: String) -> String {
                 .guilty_arrows
                 .extend(finding.evidence.contains(&index).then_some(timeline.arrows.len()));
             let arrived_us = arrivals.get(&index).copied();
-            timeline.arrows.push(Arrow { from, to, sent_us: at_us, arrived_us, label, detail, cause });
+            timeline.arrows.push(MessageArrow { from, to, sent_us: at_us, arrived_us, label, detail, cause });
         } else {
             let kind = if matches!(record.event, Event::Fault(_)) { "fault" } else { "event" };
-            timeline.marks.push(Mark { lane, at_us, kind, label, detail: String::new(), cause });
+            timeline.marks.push(TimelineMark { lane, at_us, kind, label, detail: String::new(), cause });
         }
         if index == last {
             let (label, detail) = (format!("{check:?}"), finding.message.clone());
-            timeline.marks.push(Mark { lane, at_us, kind: "violation", label, detail, cause });
+            timeline.marks.push(TimelineMark { lane, at_us, kind: "violation", label, detail, cause });
         }
     }
     timeline.page()

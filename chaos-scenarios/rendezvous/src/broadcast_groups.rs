@@ -33,11 +33,11 @@ struct BroadcastGroups {
     relay: NodeId,
     threshold: Duration,
     leader: NodeId,
-    peers: BTreeMap<NodeId, Peer>,
+    peers: BTreeMap<NodeId, PeerState>,
 }
 
 #[derive(Default)]
-struct Peer {
+struct PeerState {
     /// The leader that the peer has last announced. It outlasts the link, so that the peer's messages are queued.
     leader: Option<NodeId>,
     /// The lowest latency since the link came up. Queueing only ever adds to a measurement.
@@ -53,7 +53,7 @@ impl BroadcastGroups {
             relay: cx.members()[0],
             threshold: Duration::from_millis(cx.parameter("threshold_ms").max(0).unsigned_abs()),
             leader: cx.node(),
-            peers: cx.peers().map(|peer| (peer, Peer::default())).collect(),
+            peers: cx.peers().map(|peer| (peer, PeerState::default())).collect(),
         }
     }
 
@@ -103,7 +103,7 @@ impl BroadcastGroups {
 
     /// The leaders, as far as this node knows. A node leads until it has announced another leader.
     fn leaders(&self) -> impl Iterator<Item = NodeId> {
-        let leads = |(node, peer): &(&NodeId, &Peer)| peer.leader.is_none_or(|leader| leader == **node);
+        let leads = |(node, peer): &(&NodeId, &PeerState)| peer.leader.is_none_or(|leader| leader == **node);
         self.peers.iter().filter(leads).map(|(node, _)| *node)
     }
 }

@@ -11,7 +11,8 @@ use chaos_scenarios::check::Registry;
 use chaos_scenarios::check::architectures::{Occasion, Shortcoming};
 use std::process::ExitCode;
 
-const ECHO_BUG: Extension = Extension::routing("rendezvous-echo", &routing::Rendezvous { echoes: true });
+const ECHO_BUG: Extension =
+    Extension::routing("rendezvous-echo", &routing::RendezvousRouting { echoes: true });
 
 /// The design has no acknowledgements between groups, and no way to recognize a second copy.
 const REGROUPED: Shortcoming = Shortcoming {

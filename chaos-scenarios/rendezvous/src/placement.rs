@@ -4,11 +4,11 @@ use broker_core::extension::{ConsistentHashing, Extension, PlacementPolicy};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::membership::Ring;
 
-pub(crate) const LOWEST_LEADS: Extension = Extension::placement("lowest-leads", &LowestLeads);
+pub(crate) const LOWEST_LEADS: Extension = Extension::placement("lowest-leads", &LowestIdPlacement);
 
-struct LowestLeads;
+struct LowestIdPlacement;
 
-impl PlacementPolicy for LowestLeads {
+impl PlacementPolicy for LowestIdPlacement {
     fn rank(&self, group: ShardId, ring: &Ring) -> Vec<NodeId> {
         ConsistentHashing.rank(group, ring)
     }

@@ -7,14 +7,15 @@
 use broker_core::extension::{Extension, Hop, Overlay, RoutingStrategy};
 use broker_core::ids::NodeId;
 
-pub(crate) const RENDEZVOUS: Extension = Extension::routing("rendezvous", &Rendezvous { echoes: false });
+pub(crate) const RENDEZVOUS: Extension =
+    Extension::routing("rendezvous", &RendezvousRouting { echoes: false });
 
-pub(crate) struct Rendezvous {
+pub(crate) struct RendezvousRouting {
     /// A seeded bug: the rendezvous node also sends a message back to the publisher's node.
     pub(crate) echoes: bool,
 }
 
-impl RoutingStrategy for Rendezvous {
+impl RoutingStrategy for RendezvousRouting {
     fn forwards(&self, hop: &Hop<'_>) -> bool {
         let rendezvous = hop.members().max_by_key(|node| score(hop.topic(), *node));
         if rendezvous != Some(hop.node()) {

@@ -3,14 +3,14 @@
 //! `run.json` stores the complete scenario, so the run stays reproducible when its family or a default
 //! changes. [`crate::generate::scenario_file`] is the short format for people.
 
-use crate::check::trial::{self, Trial};
+use crate::check::trial::{self, TrialResult};
 use crate::generate::families::{self, ScenarioFamily};
 use crate::generate::scenario_file::ScenarioFile;
 use crate::generate::seeded_bugs::SeededBug;
 use crate::input_file;
 use serde::{Deserialize, Serialize};
 use sim::scenario::Scenario;
-use sim::{Outcome, RunOptions};
+use sim::{RunOptions, RunOutcome};
 use std::path::Path;
 use std::process::Command;
 
@@ -20,29 +20,31 @@ const FAMILY_FROM_FILE: &str = "scenario-file";
 
 /// A run of the simulator.
 #[derive(Clone, Debug)]
-pub struct Case {
+pub struct SimCase {
     /// The scenario family whose rules judge the run.
-    pub story: &'static ScenarioFamily,
+    pub family: &'static ScenarioFamily,
     /// The nodes, clients, faults and seed.
     pub scenario: Scenario,
     /// The seeded bug that is enabled in every node, if any.
-    pub mistake: SeededBug,
+    pub seeded_bug: SeededBug,
 }
 
 /// The contents of `run.json`.
 #[derive(Serialize, Deserialize)]
 struct RunJson<T> {
-    story: String,
+    #[serde(rename = "story")]
+    family: String,
     /// The git commit of the build on which the run failed.
     commit: Option<String>,
-    mistake: SeededBug,
+    #[serde(rename = "mistake")]
+    seeded_bug: SeededBug,
     scenario: T,
 }
 
-impl Case {
-    /// The run of `story` with `seed`.
-    pub fn of(story: &'static ScenarioFamily, seed: u64, mistake: SeededBug) -> Self {
-        Case { story, scenario: story.scenario_with(seed, mistake), mistake }
+impl SimCase {
+    /// The run of `family` with `seed`.
+    pub fn of(family: &'static ScenarioFamily, seed: u64, seeded_bug: SeededBug) -> Self {
+        SimCase { family, scenario: family.scenario_with(seed, seeded_bug), seeded_bug }
     }
 
     /// Reads a case from a `run.json`.
@@ -55,18 +57,19 @@ impl Case {
         let written: RunJson<Scenario> =
             serde_json::from_str(&text).map_err(|error| failed(error.to_string()))?;
         written.scenario.check().map_err(failed)?;
-        let story = match written.story.as_str() {
+        let family = match written.family.as_str() {
             FAMILY_FROM_FILE => {
-                ScenarioFile::from_scenario(path, written.scenario.clone(), written.mistake).into_story()
+                ScenarioFile::from_scenario(path, written.scenario.clone(), written.seeded_bug).into_family()
             }
-            name => families::find(name).ok_or_else(|| failed(format!("unknown scenario '{name}'")))?,
+            name => families::find(&families::former_names::current(name))
+                .ok_or_else(|| failed(format!("unknown scenario '{name}'")))?,
         };
-        Ok(Case { story, scenario: written.scenario, mistake: written.mistake })
+        Ok(SimCase { family, scenario: written.scenario, seeded_bug: written.seeded_bug })
     }
 
     /// Converts the case that was loaded from `path` into a scenario file, which runs with any seed.
     pub(crate) fn into_scenario_file(self, path: &Path) -> ScenarioFile {
-        ScenarioFile::from_scenario(path, self.scenario, self.mistake)
+        ScenarioFile::from_scenario(path, self.scenario, self.seeded_bug)
     }
 
     /// Writes the case in the format of `run.json`.
@@ -74,23 +77,24 @@ impl Case {
     /// # Errors
     /// If the file cannot be written.
     pub(crate) fn store(&self, path: &Path) -> Result<(), String> {
-        let Case { story, scenario, mistake } = self;
-        let story = if story.is_from_file() { FAMILY_FROM_FILE } else { story.name };
-        let written = RunJson { story: story.to_owned(), commit: commit(), mistake: *mistake, scenario };
+        let SimCase { family, scenario, seeded_bug } = self;
+        let family = if family.is_from_file() { FAMILY_FROM_FILE } else { family.name };
+        let written =
+            RunJson { family: family.to_owned(), commit: commit(), seeded_bug: *seeded_bug, scenario };
         let text = serde_json::to_string_pretty(&written).map_err(|error| error.to_string());
         text.and_then(|text| std::fs::write(path, text + "\n").map_err(|error| error.to_string()))
             .map_err(|error| format!("cannot write {}: {error}", path.display()))
     }
 
     /// Runs the case.
-    pub fn perform(&self, options: RunOptions) -> Outcome {
-        sim::run(&self.scenario, &self.mistake, options)
+    pub fn perform(&self, options: RunOptions) -> RunOutcome {
+        sim::run(&self.scenario, &self.seeded_bug, options)
     }
 
     /// Runs the case and judges the run.
-    pub fn trial(&self) -> Trial {
-        let run = sim::run_observed(self.scenario.clone(), &self.mistake, RunOptions::default());
-        trial::judge_observed(self.story, &run)
+    pub fn trial(&self) -> TrialResult {
+        let run = sim::run_observed(self.scenario.clone(), &self.seeded_bug, RunOptions::default());
+        trial::judge_observed(self.family, &run)
     }
 }
 

@@ -6,7 +6,7 @@
 use broker_core::ids::{ConnId, NodeId};
 use chaos_checkers::checkers::{self, Checker, Verdict};
 use chaos_checkers::model::Model;
-use sim::history::{BackupEvent, ClientNo, History, Packet, Tag, What};
+use sim::history::{BackupEvent, ClientIndex, EventKind, History, MessageId, Packet};
 use sim::scenario::{FaultKind, Scenario};
 use std::collections::BTreeSet;
 
@@ -29,21 +29,20 @@ pub(super) fn incoming_roots(scenario: &Scenario) -> Option<Vec<&str>> {
 
 /// Adds the verdicts of the checkers that `verdicts` lacks.
 pub(super) fn judge(model: &Model<'_>, verdicts: &mut Vec<(&'static Checker, Verdict)>) {
-    let Some((scenario, history, places)) = project(model) else { return };
+    let Some((scenario, history, indexes)) = project(model) else { return };
     let site = Model::new(&scenario, &history);
     for checker in checkers::all() {
         let found = verdicts.binary_search_by_key(&checker.number, |(it, _)| it.number);
-        if found.is_ok_and(|index| !STRICTER.contains(&checker.number) || verdicts[index].1 != Verdict::Holds)
-        {
+        if found.is_ok_and(|nth| !STRICTER.contains(&checker.number) || verdicts[nth].1 != Verdict::Holds) {
             continue;
         }
         let mut verdict = (checker.check)(&site);
         if let Verdict::Violated(violation) = &mut verdict {
-            violation.causes.iter_mut().for_each(|place| *place = places[*place]);
+            violation.causes.iter_mut().for_each(|index| *index = indexes[*index]);
         }
         match found {
-            Ok(index) => verdicts[index].1 = verdict,
-            Err(index) => verdicts.insert(index, (checker, verdict)),
+            Ok(nth) => verdicts[nth].1 = verdict,
+            Err(nth) => verdicts.insert(nth, (checker, verdict)),
         }
     }
 }
@@ -65,10 +64,10 @@ pub(crate) fn violates_any(model: &Model<'_>, numbers: &[u8]) -> bool {
 fn project(model: &Model<'_>) -> Option<(Scenario, History, Vec<usize>)> {
     let roots = incoming_roots(model.scenario)?;
     let scenario = without_other_sites(model.scenario);
-    let places = local_records(model, &scenario, &roots);
-    let mut history = History { records: places.iter().map(|place| model.record(*place).clone()).collect() };
+    let indexes = local_records(model, &scenario, &roots);
+    let mut history = History { records: indexes.iter().map(|index| model.record(*index).clone()).collect() };
     hide_restored_incoming_messages(model.scenario, &mut history);
-    Some((scenario, history, places))
+    Some((scenario, history, indexes))
 }
 
 fn without_other_sites(whole: &Scenario) -> Scenario {
@@ -91,45 +90,50 @@ fn local_records(model: &Model<'_>, site: &Scenario, roots: &[&str]) -> Vec<usiz
     let is_local = |node: &NodeId| site.topology.nodes.iter().any(|spec| spec.node == *node);
     let is_incoming = |filter: &str| roots.iter().any(|root| filter.contains(root));
     let records = &model.history.records;
-    let receivers = records.iter().filter_map(|record| match &record.what {
-        What::Sent { client, packet: Packet::Subscribe(request), .. } => {
+    let receivers = records.iter().filter_map(|record| match &record.kind {
+        EventKind::Sent { client, packet: Packet::Subscribe(request), .. } => {
             request.filters.iter().any(|it| is_incoming(&it.filter)).then_some(*client)
         }
         _ => None,
     });
-    let receivers: BTreeSet<ClientNo> = receivers.collect();
+    let receivers: BTreeSet<ClientIndex> = receivers.collect();
     let is_local_conn = |conn: ConnId| model.conns.get(&conn).is_none_or(|conn| is_local(&conn.node));
-    let is_kept = |place: &usize| match &records[*place].what {
-        What::LogRead { node, .. }
-        | What::NodeUp { node }
-        | What::NodeDown { node, .. }
-        | What::NodeRefused { node, .. }
-        | What::Broker { node, .. }
-        | What::DiskSpace { node, .. }
-        | What::Cluster { node, .. } => is_local(node),
-        What::PeerUp { node, peer } | What::PeerDown { node, peer } => is_local(node) && is_local(peer),
-        What::Health(health) => is_local(&health.node),
-        What::FaultStarted { fault } | What::FaultEnded { fault } => {
+    let is_kept = |index: &usize| match &records[*index].kind {
+        EventKind::LogRead { node, .. }
+        | EventKind::NodeUp { node }
+        | EventKind::NodeDown { node, .. }
+        | EventKind::NodeRefused { node, .. }
+        | EventKind::Broker { node, .. }
+        | EventKind::DiskSpace { node, .. }
+        | EventKind::Cluster { node, .. } => is_local(node),
+        EventKind::PeerUp { node, peer } | EventKind::PeerDown { node, peer } => {
+            is_local(node) && is_local(peer)
+        }
+        EventKind::Health(health) => is_local(&health.node),
+        EventKind::FaultStarted { fault } | EventKind::FaultEnded { fault } => {
             site.faults.iter().any(|it| it.id == *fault)
         }
-        What::Sent { client, packet, .. } | What::Received { client, packet, .. }
+        EventKind::Sent { client, packet, .. } | EventKind::Received { client, packet, .. }
             if receivers.contains(client) && is_of_a_message(packet) =>
         {
             false
         }
-        what => what.conn().is_none_or(is_local_conn),
+        kind => kind.conn().is_none_or(is_local_conn),
     };
     (0..records.len()).filter(is_kept).collect()
 }
 
 /// Removes the deliveries of other sites' messages from the run of a restored backup.
 fn hide_restored_incoming_messages(whole: &Scenario, history: &mut History) {
-    let is_remote =
-        |tag: Tag| whole.clients.get(tag.publisher.index()).is_some_and(|it| whole.site_of(it.nodes[0]) > 0);
+    let is_remote = |tag: MessageId| {
+        whole.clients.get(tag.publisher.index()).is_some_and(|it| whole.site_of(it.nodes[0]) > 0)
+    };
     for record in &mut history.records {
-        let What::Backup(BackupEvent::Restored(run)) = &mut record.what else { continue };
-        run.history.records.retain(|record| match &record.what {
-            What::Received { packet: Packet::Publish(publish), .. } => !publish.tag().is_some_and(is_remote),
+        let EventKind::Backup(BackupEvent::Restored(run)) = &mut record.kind else { continue };
+        run.history.records.retain(|record| match &record.kind {
+            EventKind::Received { packet: Packet::Publish(publish), .. } => {
+                !publish.tag().is_some_and(is_remote)
+            }
             _ => true,
         });
     }

@@ -1,5 +1,5 @@
 //! Checks one run. The [`model`] reads its history, the [`checkers`] verify the invariants, and
-//! [`situations`] counts the coverage points that it reached. A [`trial`] combines these results.
+//! [`coverage_points`] counts the coverage points that it reached. A [`trial`] combines these results.
 
 pub mod case;
 #[doc(hidden)]
@@ -11,6 +11,6 @@ pub mod pairs;
 pub mod trial;
 
 #[doc(inline)]
-pub use chaos_checkers::{architectures, checkers, coverage, model, registry::Registry, situations};
+pub use chaos_checkers::{architectures, checkers, coverage, coverage_points, model, registry::Registry};
 #[doc(hidden)]
 pub use chaos_checkers::{checkers::cases, latency};

@@ -1,6 +1,6 @@
 //! Names the operations of a shard's log in reports.
 
-use broker_core::internal::shard::{Op, PeerOp};
+use broker_core::internal::shard::{CrossShardOp, Op};
 use std::fmt::Debug;
 
 /// The name of an enum variant, without its fields.
@@ -15,14 +15,20 @@ pub(crate) fn describe_operation(op: &Op) -> String {
             let start = if attach.clean_start { "with Clean Start" } else { "without Clean Start" };
             format!("Attach of '{}' {start}", attach.client_id)
         }
-        Op::PublishAgain { .. } => "PublishAgain, the logged retry of an unlogged publish".to_owned(),
+        Op::RetryUnlogged { .. } => "RetryUnlogged, the logged retry of an unlogged publish".to_owned(),
         Op::Release { id, .. } => format!("Release, the PUBREL of packet identifier {id}"),
         Op::GatewayLost(gateway) => format!("GatewayLost, the restart or lease expiry of gateway {gateway}"),
-        Op::Hear { filter, .. } => format!("Hear, a hub subscription to '{}'", filter.as_str()),
-        Op::Unhear { filter } => format!("Unhear, the end of a hub subscription to '{}'", filter.as_str()),
-        Op::Heard { upto } => format!("Heard, an acknowledgement of the hub queue below position {upto}"),
+        Op::SubscribeClean { filter, .. } => {
+            format!("SubscribeClean, a clean-session subscription to '{}'", filter.as_str())
+        }
+        Op::UnsubscribeClean { filter } => {
+            format!("UnsubscribeClean, the end of a clean-session subscription to '{}'", filter.as_str())
+        }
+        Op::CleanProgress { upto } => {
+            format!("CleanProgress, an acknowledgement of the clean-session queue below position {upto}")
+        }
         Op::Lead(_) => "Lead, the first entry of a new leader".to_owned(),
-        Op::Peer(PeerOp::Retire { .. }) => "Retire, the end of a session".to_owned(),
+        Op::Peer(CrossShardOp::Retire { .. }) => "Retire, the end of a session".to_owned(),
         Op::Peer(op) => format!("{} from a session's home shard", variant(op)),
         op => variant(op),
     }

@@ -6,18 +6,19 @@ use broker_core::time::Instant;
 use chaos_checkers::checkers::{self, CONVERGES, Verdict, Violation, state};
 use chaos_checkers::coverage::Coverage;
 use chaos_checkers::model::Model;
-use chaos_checkers::{losses, situations};
+use chaos_checkers::{coverage_points, losses};
 use serde::{Deserialize, Serialize};
-use sim::history::What;
+use sim::history::EventKind;
 use sim::scenario::Scenario;
-use sim::{ObservedRun, Outcome, Production, RunOptions, TraceHash};
+use sim::{CoreFactory, ObservedRun, RunOptions, RunOutcome, TraceHash};
 use std::collections::BTreeMap;
 
 /// The result of a run. Two runs of the same family and seed have the same result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Trial {
+pub struct TrialResult {
     /// The name of the scenario family.
-    pub story: &'static str,
+    #[serde(rename = "story")]
+    pub family: &'static str,
     /// The seed.
     pub seed: u64,
     /// A hash of the whole run.
@@ -37,7 +38,8 @@ pub struct Trial {
     /// The panic message of the broker, or the report of a livelock.
     pub crash: Option<String>,
     /// The coverage points that were reached, and how often.
-    pub situations: BTreeMap<&'static str, u32>,
+    #[serde(rename = "situations")]
+    pub coverage_points: BTreeMap<&'static str, u32>,
     /// The packets and fault phases that the run covered.
     pub coverage: Coverage,
 }
@@ -50,21 +52,23 @@ pub struct ViolatedInvariant {
     /// The invariant's name.
     pub name: &'static str,
     /// The details of the violation.
-    pub because: Violation,
+    #[serde(rename = "because")]
+    pub violation: Violation,
 }
 
 /// A cause of a failed run. Two runs with the same cause may differ in everything else.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Cause {
+pub struct FailureCause {
     /// The number of the violated invariant; `None` if the program under test panicked.
-    pub promise: Option<u8>,
+    #[serde(rename = "promise")]
+    pub invariant: Option<u8>,
     /// The reason, without the names and numbers of that run.
     pub reason: String,
 }
 
 /// The outcome of a run, the most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Ending {
+pub enum TrialOutcome {
     /// The program under test panicked.
     Crash,
     /// An invariant was violated.
@@ -75,11 +79,11 @@ pub enum Ending {
     Holds,
 }
 
-impl Trial {
+impl TrialResult {
     /// The result of a run that left no history, with the reason.
-    pub(crate) fn broken_off(story: &ScenarioFamily, seed: u64, words: String) -> Self {
-        Trial {
-            story: story.name,
+    pub(crate) fn broken_off(family: &ScenarioFamily, seed: u64, words: String) -> Self {
+        TrialResult {
+            family: family.name,
             seed,
             trace: TraceHash::default(),
             simulated_ms: 0,
@@ -89,7 +93,7 @@ impl Trial {
             faults: BTreeMap::new(),
             broken: Vec::new(),
             crash: Some(words),
-            situations: BTreeMap::new(),
+            coverage_points: BTreeMap::new(),
             coverage: Coverage::default(),
         }
     }
@@ -101,26 +105,26 @@ impl Trial {
     /// 3. other violations, in the order in which the history proves them;
     /// 4. missing or duplicated messages, which many faults cause, by the invariant's number;
     /// 5. a run that did not converge.
-    pub(crate) fn causes(&self) -> Vec<Cause> {
+    pub(crate) fn causes(&self) -> Vec<FailureCause> {
         let cause = |violated: Option<&ViolatedInvariant>| match violated {
-            Some(ViolatedInvariant { number, because, .. }) => {
+            Some(ViolatedInvariant { number, violation, .. }) => {
                 // Violations of internal state end with run-specific values after a semicolon. Drop those.
                 let is_internal = state::is_safety(*number) || state::is_liveness(*number);
-                let statement = because.statement();
+                let statement = violation.statement();
                 let summary = statement.split_once("; ").filter(|_| is_internal).map(|(summary, _)| summary);
-                Cause { promise: Some(*number), reason: general(summary.unwrap_or(statement)) }
+                FailureCause { invariant: Some(*number), reason: general(summary.unwrap_or(statement)) }
             }
             None => {
                 // Two panics are the same if they come from the same source location.
                 let message = self.crash.as_deref().unwrap_or_default();
                 let location = message.rsplit_once(", at ").map(|(_, location)| location.to_owned());
-                Cause { promise: None, reason: location.unwrap_or_else(|| general(message)) }
+                FailureCause { invariant: None, reason: location.unwrap_or_else(|| general(message)) }
             }
         };
         self.ranked().into_iter().map(cause).collect()
     }
 
-    /// The violated invariants in the order of [`Trial::causes`]. `None` stands for the crash.
+    /// The violated invariants in the order of [`TrialResult::causes`]. `None` stands for the crash.
     pub(crate) fn ranked(&self) -> Vec<Option<&ViolatedInvariant>> {
         let crash = self.crash.iter().map(|_| None);
         let mut ranked: Vec<_> = self.broken.iter().map(Some).chain(crash).collect();
@@ -128,22 +132,22 @@ impl Trial {
             Some(violated) if state::is_safety(violated.number) => (1, 0),
             None => (2, 0),
             Some(violated) if violated.number == CONVERGES => (5, 0),
-            // `Converges` describes a client without a connection in more detail than `Outcomes` does.
+            // `Converges` describes a client without a connection in more detail than `RunOutcomes` does.
             Some(violated)
                 if checkers::SYMPTOMS.contains(&violated.number)
-                    && checkers::is_liveness_failure(violated.number, &violated.because) =>
+                    && checkers::is_liveness_failure(violated.number, &violated.violation) =>
             {
                 (5, 1)
             }
             Some(violated) if checkers::SYMPTOMS.contains(&violated.number) => (4, 0),
             // An invariant that the history could not decide cites no record.
-            Some(violated) => violated.because.causes.last().map_or((4, 1), |proof| (3, *proof)),
+            Some(violated) => violated.violation.causes.last().map_or((4, 1), |proof| (3, *proof)),
         });
         ranked
     }
 
     /// The most likely root cause.
-    pub fn cause(&self) -> Option<Cause> {
+    pub fn cause(&self) -> Option<FailureCause> {
         self.causes().into_iter().next()
     }
 
@@ -156,53 +160,53 @@ impl Trial {
     /// the acknowledgement of a lost message. For a crash, that is the end of the run.
     pub(crate) fn seen_at(&self) -> Instant {
         let end = Instant::from_millis(self.simulated_ms);
-        self.finding().map_or(end, |broken| broken.because.at)
+        self.finding().map_or(end, |broken| broken.violation.at)
     }
 
     /// How the run ended.
-    pub fn ending(&self) -> Ending {
+    pub fn ending(&self) -> TrialOutcome {
         if self.crash.is_some() {
-            Ending::Crash
-        } else if self.broken.iter().any(|it| !checkers::is_liveness_failure(it.number, &it.because)) {
-            Ending::Violation
+            TrialOutcome::Crash
+        } else if self.broken.iter().any(|it| !checkers::is_liveness_failure(it.number, &it.violation)) {
+            TrialOutcome::Violation
         } else if !self.broken.is_empty() {
-            Ending::Liveness
+            TrialOutcome::Liveness
         } else {
-            Ending::Holds
+            TrialOutcome::Holds
         }
     }
 }
 
-/// Runs `story` with `seed` and judges the run.
-pub fn run(story: &ScenarioFamily, seed: u64) -> Trial {
-    judge_observed(story, &story.run(seed, story.mistake))
+/// Runs `family` with `seed` and judges the run.
+pub fn run(family: &ScenarioFamily, seed: u64) -> TrialResult {
+    judge_observed(family, &family.run(seed, family.seeded_bug))
 }
 
 /// Like [`judge`], and also counts the markers, buggify points and features that the run reached as coverage.
-pub(crate) fn judge_observed(family: &ScenarioFamily, run: &ObservedRun) -> Trial {
+pub(crate) fn judge_observed(family: &ScenarioFamily, run: &ObservedRun) -> TrialResult {
     let model = Model::new(&run.scenario, &run.outcome.history);
     let mut trial = judge_model(family, &model, &run.outcome);
-    trial.situations.extend(situations::markers::reached(run));
-    pairs::record(&model, &trial.situations, &mut trial.coverage);
+    trial.coverage_points.extend(coverage_points::markers::reached(run));
+    pairs::record(&model, &trial.coverage_points, &mut trial.coverage);
     trial
 }
 
 /// Runs a scenario on the production core.
-pub fn perform(scenario: &Scenario) -> Outcome {
-    sim::run(scenario, &Production, RunOptions::default())
+pub fn perform(scenario: &Scenario) -> RunOutcome {
+    sim::run(scenario, &CoreFactory, RunOptions::default())
 }
 
-/// Judges a run of `scenario`, which is one of `story`.
-pub fn judge(story: &ScenarioFamily, scenario: &Scenario, outcome: &Outcome) -> Trial {
-    judge_model(story, &Model::new(scenario, &outcome.history), outcome)
+/// Judges a run of `scenario`, which is one of `family`.
+pub fn judge(family: &ScenarioFamily, scenario: &Scenario, outcome: &RunOutcome) -> TrialResult {
+    judge_model(family, &Model::new(scenario, &outcome.history), outcome)
 }
 
 /// The violations of a run that only the known limitations of its architecture keep out of `trial`.
 pub(crate) fn exempt_violations(
     family: &ScenarioFamily,
     scenario: &Scenario,
-    outcome: &Outcome,
-    trial: &Trial,
+    outcome: &RunOutcome,
+    trial: &TrialResult,
 ) -> Vec<ViolatedInvariant> {
     if family.shortcomings().is_empty() {
         return Vec::new();
@@ -212,44 +216,46 @@ pub(crate) fn exempt_violations(
     violations
 }
 
-fn judge_model(story: &ScenarioFamily, model: &Model<'_>, outcome: &Outcome) -> Trial {
+fn judge_model(family: &ScenarioFamily, model: &Model<'_>, outcome: &RunOutcome) -> TrialResult {
     let scenario = model.scenario;
     let mut coverage = Coverage::of(scenario, &outcome.history);
     let mut verdicts = checkers::judge(model, &mut coverage);
     first_site::judge(model, &mut verdicts);
     let broken = verdicts.into_iter().filter_map(|(checker, verdict)| {
-        let because = match verdict {
+        let violation = match verdict {
             Verdict::Holds => return None,
             // A crash aborts the run, so a missing message or unfinished work proves nothing.
             Verdict::Violated(_) if outcome.crash.is_some() && needs_complete_run(checker.number) => {
                 return None;
             }
-            Verdict::Violated(because) => because,
-            Verdict::Unknown(_) if outcome.crash.is_some() || story.leaves_open(checker.number) => {
+            Verdict::Violated(violation) => violation,
+            Verdict::Unknown(_) if outcome.crash.is_some() || family.leaves_open(checker.number) => {
                 return None;
             }
             Verdict::Unknown(why) => unjudged(model, &why),
         };
-        Some(ViolatedInvariant { number: checker.number, name: checker.name, because })
+        Some(ViolatedInvariant { number: checker.number, name: checker.name, violation })
     });
-    let mut situations = situations::reached(model);
+    let mut coverage_points = coverage_points::reached(model);
     let mut limitations = BTreeMap::new();
     let broken = broken.filter(|broken| {
-        let known =
-            story.shortcomings().iter().filter(|known| known.excuses(model, broken.number, &broken.because));
+        let known = family
+            .shortcomings()
+            .iter()
+            .filter(|known| known.excuses(model, broken.number, &broken.violation));
         let known: Vec<&'static str> = known.map(|known| known.what).collect();
-        known.iter().for_each(|what| *situations.entry(*what).or_default() += 1);
-        limitations.extend(known.first().map(|what| (broken.name, *what)));
+        known.iter().for_each(|kind| *coverage_points.entry(*kind).or_default() += 1);
+        limitations.extend(known.first().map(|kind| (broken.name, *kind)));
         known.is_empty()
     });
     let mut broken: Vec<ViolatedInvariant> = broken.collect();
     losses::count(model, &limitations, &mut coverage);
     for violated in &mut broken {
-        checkers::add_context(model, &mut violated.because);
+        checkers::add_context(model, &mut violated.violation);
     }
     let mut faults = BTreeMap::new();
     for record in &outcome.history.records {
-        if let What::FaultStarted { fault } = record.what
+        if let EventKind::FaultStarted { fault } = record.kind
             && let Some(fault) = scenario.faults.iter().find(|known| known.id == fault)
         {
             *faults.entry(fault.kind.name()).or_default() += 1;
@@ -259,11 +265,11 @@ fn judge_model(story: &ScenarioFamily, model: &Model<'_>, outcome: &Outcome) -> 
         chaos_checkers::latency::sample(model, &mut coverage);
     }
     // Sample absolute latencies only for scenario files: built-in seeds vary them by orders of magnitude.
-    if story.is_from_file() {
+    if family.is_from_file() {
         chaos_checkers::latency::sample_times(model, &mut coverage);
     }
-    Trial {
-        story: story.name,
+    TrialResult {
+        family: family.name,
         seed: scenario.seed,
         trace: outcome.trace,
         simulated_ms: outcome.stats.simulated_ms,
@@ -272,8 +278,8 @@ fn judge_model(story: &ScenarioFamily, model: &Model<'_>, outcome: &Outcome) -> 
         connections: outcome.stats.connections,
         faults,
         broken,
-        crash: crash(story, outcome),
-        situations,
+        crash: crash(family, outcome),
+        coverage_points,
         coverage,
     }
 }
@@ -284,9 +290,9 @@ fn needs_complete_run(number: u8) -> bool {
 }
 
 /// The crash of a run. In a scenario file, the event limit may also mean that the scenario is too large.
-fn crash(story: &ScenarioFamily, outcome: &Outcome) -> Option<String> {
+fn crash(family: &ScenarioFamily, outcome: &RunOutcome) -> Option<String> {
     let (crash, events_max) = (outcome.crash.clone()?, RunOptions::default().events_max);
-    if story.is_from_file() && outcome.stats.events > events_max {
+    if family.is_from_file() && outcome.stats.events > events_max {
         return Some(format!(
             "{crash}, or the scenario needs more than {events_max} events; try a smaller one"
         ));
@@ -309,7 +315,7 @@ fn unjudged(model: &Model<'_>, why: &str) -> Violation {
         what: format!("the scenario family requires a verdict, but the history is inconclusive: {why}"),
         client: None,
         conn: None,
-        at: model.ground.last_at,
+        at: model.faults.last_at,
         message: None,
         causes: Vec::new(),
     }

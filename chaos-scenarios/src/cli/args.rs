@@ -2,16 +2,16 @@
 
 use super::file;
 use super::parsers::{self, one_of};
-use crate::check::case::Case;
+use crate::check::case::SimCase;
 use crate::generate::families::{self, ScenarioFamily};
 use crate::generate::seeded_bugs::SeededBug;
 use crate::run::engines::Engine;
 use crate::run::engines::conformance::SCRIPTS;
 use crate::run::engines::operations;
 #[cfg(not(madsim))]
-use crate::run::engines::process::{self, AbortOn, ProcessOptions};
+use crate::run::engines::process::{self, AbortConditions, ProcessOptions};
 use clap::Args;
-use sim::Outcome;
+use sim::RunOutcome;
 use sim::scenario::Scenario;
 use std::path::PathBuf;
 
@@ -26,15 +26,15 @@ pub(crate) struct CaseArgs {
 
 impl CaseArgs {
     /// The run that the arguments name: a seed of a scenario, or a file. `bug` overrides a file's seeded bug.
-    pub(crate) fn load(&self, bug: Option<SeededBug>) -> Result<Case, String> {
+    pub(crate) fn load(&self, bug: Option<SeededBug>) -> Result<SimCase, String> {
         operations::check_engine(&self.scenario, Engine::Des)?;
         let mut case = match (self.seed, self.file()) {
             (seed, Some(path)) => file::case(path, seed)?,
             (None, None) => return Err(format!("a seed is required after {}", self.scenario)),
-            (Some(seed), None) => Case::of(family(&self.scenario)?, seed, bug.unwrap_or(SeededBug::None)),
+            (Some(seed), None) => SimCase::of(family(&self.scenario)?, seed, bug.unwrap_or(SeededBug::None)),
         };
         if let Some(bug) = bug {
-            case.mistake = bug;
+            case.seeded_bug = bug;
         }
         Ok(case)
     }
@@ -74,7 +74,7 @@ impl EngineArgs {
 
     /// The options of the `process` engine.
     #[cfg(not(madsim))]
-    pub(crate) fn process_options(&self, abort_on: AbortOn) -> Result<ProcessOptions, String> {
+    pub(crate) fn process_options(&self, abort_on: AbortConditions) -> Result<ProcessOptions, String> {
         ProcessOptions::find(self.quorate.as_deref(), abort_on)
     }
 
@@ -85,10 +85,11 @@ impl EngineArgs {
         scenario: &Scenario,
         events: bool,
         by_parent: bool,
-    ) -> Result<Outcome, String> {
+    ) -> Result<RunOutcome, String> {
         #[cfg(not(madsim))]
         if self.engine == Engine::Process {
-            let abort_on = if by_parent { AbortOn::SignalsAndInput } else { AbortOn::Signals };
+            let abort_on =
+                if by_parent { AbortConditions::SignalsAndInput } else { AbortConditions::Signals };
             return Ok(process::perform(scenario, events, &self.process_options(abort_on)?));
         }
         Ok(self.engine.perform(scenario, events))
@@ -140,9 +141,9 @@ pub(crate) struct StrictArg {
 
 impl StrictArg {
     /// Removes the exemptions of the case's architecture, if the flag is set.
-    pub(crate) fn apply(&self, case: Case) -> Case {
+    pub(crate) fn apply(&self, case: SimCase) -> SimCase {
         match self.strict {
-            true => Case { story: Box::leak(Box::new(case.story.without_excuses())), ..case },
+            true => SimCase { family: Box::leak(Box::new(case.family.without_excuses())), ..case },
             false => case,
         }
     }

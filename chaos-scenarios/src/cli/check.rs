@@ -3,8 +3,8 @@
 use super::args::CaseArgs;
 use super::print::print;
 use crate::check::architectures::Architecture;
-use crate::check::fault_free::{Check, Report};
-use crate::check::trial::{Ending, Trial};
+use crate::check::fault_free::{CheckReport, FaultFreeCheck};
+use crate::check::trial::{TrialOutcome, TrialResult};
 use clap::Args;
 use std::process::Command;
 
@@ -12,7 +12,7 @@ use std::process::Command;
 pub(crate) struct CheckArgs {
     /// KIND is reference, differential, twins, cost or instructions, as in reference/ownership
     #[arg(value_name = "KIND/ARCHITECTURE", value_parser = parse_check)]
-    check: Check,
+    check: FaultFreeCheck,
     /// The number of seeds
     #[arg(long, value_name = "N", default_value_t = 1)]
     seeds: u64,
@@ -24,8 +24,8 @@ pub(crate) struct CheckArgs {
     workload: Option<usize>,
 }
 
-fn parse_check(name: &str) -> Result<Check, &'static str> {
-    Check::find(name).ok_or(
+fn parse_check(name: &str) -> Result<FaultFreeCheck, &'static str> {
+    FaultFreeCheck::find(name).ok_or(
         "expected reference/, differential/, twins/, cost/ or instructions/ and the name of an architecture",
     )
 }
@@ -49,10 +49,10 @@ pub(crate) fn check(args: &CheckArgs) -> Result<u8, String> {
 /// Replays the check that the arguments of `chaos replay` or `chaos shrink` name. Returns `None` if they
 /// name a scenario.
 pub(crate) fn replay(args: &CaseArgs) -> Option<Result<u8, String>> {
-    let check = Check::find(&args.scenario)?;
+    let check = FaultFreeCheck::find(&args.scenario)?;
     let seed = args.seed.ok_or_else(|| format!("a seed is required after {check}"));
     Some(seed.and_then(|seed| {
-        let Report { lines, violation } = run(check, seed, true)?;
+        let CheckReport { lines, violation } = run(check, seed, true)?;
         let verdict = violation.as_ref().map_or_else(|| "holds".to_owned(), |it| format!("violated: {it}"));
         print(&format!("{}\n\n{check} {seed} {verdict}\n", lines.join("\n")))?;
         Ok(if violation.is_none() { 0 } else { super::VIOLATED })
@@ -61,8 +61,9 @@ pub(crate) fn replay(args: &CaseArgs) -> Option<Result<u8, String>> {
 
 /// Runs the fault-free check that is scheduled for the seed of a passing `trial`. Returns the check's failure,
 /// or else `trial`.
-pub(crate) fn after(trial: Trial, architecture: &'static Architecture) -> Trial {
-    let scheduled = Check::scheduled(architecture, trial.seed).filter(|_| trial.ending() == Ending::Holds);
+pub(crate) fn after(trial: TrialResult, architecture: &'static Architecture) -> TrialResult {
+    let scheduled =
+        FaultFreeCheck::scheduled(architecture, trial.seed).filter(|_| trial.ending() == TrialOutcome::Holds);
     let Some((check, seed)) = scheduled else { return trial };
     match run(check, seed, false).expect("a scheduled check needs no other program").violation {
         Some(violation) => check.failure(seed, violation, trial),
@@ -70,7 +71,7 @@ pub(crate) fn after(trial: Trial, architecture: &'static Architecture) -> Trial 
     }
 }
 
-fn run(check: Check, seed: u64, verbose: bool) -> Result<Report, String> {
+fn run(check: FaultFreeCheck, seed: u64, verbose: bool) -> Result<CheckReport, String> {
     check.run(seed, verbose, |size| {
         let mut command = Command::new(super::program()?);
         command.args(["check", &check.to_string(), "--workload", &size.to_string()]);

@@ -5,7 +5,8 @@ use crate::cli::{INTERRUPTED, USAGE_ERROR, VIOLATED, interrupt, progress};
 use clap::{ArgGroup, Args, value_parser};
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate_fault_proxy::{
-    BrokerTls, ClientTest, Observer, Options, Payload, ProxyTls, Setup, Timing, Verdict,
+    BrokerTls, ClientTest, ClientTestOptions, ClientTestVerdict, Payload, ProxyTls, TestObserver, TestSetup,
+    Timeouts,
 };
 use quorate_node::certs::{self, CertsArgs};
 use std::ffi::OsString;
@@ -117,7 +118,7 @@ fn parse_listen(text: &str) -> Result<SocketAddr, &'static str> {
 }
 
 pub(crate) fn client(args: &ClientArgs) -> Result<u8, String> {
-    let options = Options {
+    let options = ClientTestOptions {
         from: args.from,
         seeds: args.seeds,
         replay: args.replay.clone(),
@@ -136,13 +137,13 @@ pub(crate) fn client(args: &ClientArgs) -> Result<u8, String> {
     };
     let test = ClientTest::new(setup(args, tls)?, options)?;
     interrupt::install_handlers()?;
-    let report = test.run(&Terminal::new())?;
+    let report = test.run(&TerminalProgress::new())?;
     print(if args.json { &report.json } else { &report.text })?;
     Ok(match report.verdict {
-        Verdict::Passed => 0,
-        Verdict::Violated => VIOLATED,
-        Verdict::Incomplete => USAGE_ERROR,
-        Verdict::Interrupted => INTERRUPTED,
+        ClientTestVerdict::Passed => 0,
+        ClientTestVerdict::Violated => VIOLATED,
+        ClientTestVerdict::Incomplete => USAGE_ERROR,
+        ClientTestVerdict::Interrupted => INTERRUPTED,
     })
 }
 
@@ -155,7 +156,7 @@ fn issue_certificate(folder: &Path, listen: Option<SocketAddr>) -> Result<ProxyT
     ProxyTls::load(&folder.join("localhost.crt"), &folder.join("localhost.key"), Some(folder.join("ca.crt")))
 }
 
-fn setup(args: &ClientArgs, tls: Option<ProxyTls>) -> Result<Setup, String> {
+fn setup(args: &ClientArgs, tls: Option<ProxyTls>) -> Result<TestSetup, String> {
     let listen = args.listen;
     let broker: Vec<SocketAddr> = match &args.broker {
         // The value is not quoted, because a URL may contain a password.
@@ -175,7 +176,7 @@ fn setup(args: &ClientArgs, tls: Option<ProxyTls>) -> Result<Setup, String> {
     let host =
         args.broker.as_ref().and_then(|it| it.rsplit_once(':')).map(|it| it.0.trim_matches(['[', ']']));
     let broker_tls = args.broker_ca.as_ref().zip(host).map(|(ca_file, host)| BrokerTls::load(ca_file, host));
-    Ok(Setup {
+    Ok(TestSetup {
         command: args.program.clone(),
         listen,
         broker,
@@ -185,25 +186,25 @@ fn setup(args: &ClientArgs, tls: Option<ProxyTls>) -> Result<Setup, String> {
         restart: args.restart,
         tls,
         broker_tls: broker_tls.transpose()?,
-        timing: Timing::new(Duration::from_secs(args.patience), args.timeout.map(Duration::from_secs)),
+        timing: Timeouts::new(Duration::from_secs(args.patience), args.timeout.map(Duration::from_secs)),
     })
 }
 
 /// Shows the progress on standard error, and stops the test at a signal.
-struct Terminal {
+struct TerminalProgress {
     /// One line, which is cleared when it is dropped. It is hidden in a log.
     status: ProgressBar,
     updates: AtomicU64,
 }
 
-impl Terminal {
+impl TerminalProgress {
     fn new() -> Self {
         let style = ProgressStyle::with_template("{wide_msg}").expect("the template is well formed");
-        Terminal { status: progress::bar(0).with_style(style), updates: AtomicU64::new(1) }
+        TerminalProgress { status: progress::bar(0).with_style(style), updates: AtomicU64::new(1) }
     }
 }
 
-impl Observer for Terminal {
+impl TestObserver for TerminalProgress {
     fn goes_on(&self) -> bool {
         interrupt::goes_on()
     }

@@ -33,7 +33,7 @@ faults have healed, 4 the broker panicked, 5 a run was not deterministic.";
 #[derive(Parser)]
 #[command(name = "chaos", version)]
 #[command(max_term_width = help::WIDTH, after_help = AFTER_HELP)]
-pub(crate) enum Command {
+pub(crate) enum ChaosCommand {
     /// Runs many seeds and checks the invariants of each run
     Run(run::RunArgs),
     /// Replays one run, verifies that it is deterministic, and reports the verdict
@@ -80,10 +80,10 @@ pub(crate) enum Command {
     },
 }
 
-impl Command {
+impl ChaosCommand {
     /// Defines the whole command line. The help lists the subcommands in the order of their variants.
     pub(crate) fn definition() -> clap::Command {
-        let root = Command::command();
+        let root = ChaosCommand::command();
         let commands: Vec<(&str, String)> = (root.get_subcommands().filter(|it| !it.is_hide_set()))
             .map(|it| (it.get_name(), it.get_about().map(ToString::to_string).unwrap_or_default()))
             .collect();
@@ -94,30 +94,30 @@ impl Command {
     /// Runs the subcommand, and returns its exit status.
     pub(crate) fn run(&self) -> Result<u8, String> {
         match self {
-            Command::List(args) => list::list(args),
-            Command::Run(args) => run::run(args),
-            Command::Merge(args) => merge::merge(args),
-            Command::Replay(args) => check::replay(&args.case).unwrap_or_else(|| replay::replay(args)),
-            Command::Shrink(args) => check::replay(&args.case).unwrap_or_else(|| shrink::shrink(args)),
-            Command::Why(args) => why::why(args),
-            Command::Check(args) => check::check(args),
-            Command::Mutate(args) => mutate::mutate(args),
-            Command::Compare(args) => compare::run(args),
+            ChaosCommand::List(args) => list::list(args),
+            ChaosCommand::Run(args) => run::run(args),
+            ChaosCommand::Merge(args) => merge::merge(args),
+            ChaosCommand::Replay(args) => check::replay(&args.case).unwrap_or_else(|| replay::replay(args)),
+            ChaosCommand::Shrink(args) => check::replay(&args.case).unwrap_or_else(|| shrink::shrink(args)),
+            ChaosCommand::Why(args) => why::why(args),
+            ChaosCommand::Check(args) => check::check(args),
+            ChaosCommand::Mutate(args) => mutate::mutate(args),
+            ChaosCommand::Compare(args) => compare::run(args),
             #[cfg(not(madsim))]
-            Command::Record(args) => record::record(args),
+            ChaosCommand::Record(args) => record::record(args),
             #[cfg(not(madsim))]
-            Command::Client(args) => client::client(args),
-            Command::Fit(args) => fit::fit(args),
-            Command::Study(args) => compare::study(args),
-            Command::Failover(args) => failover::failover(args),
+            ChaosCommand::Client(args) => client::client(args),
+            ChaosCommand::Fit(args) => fit::fit(args),
+            ChaosCommand::Study(args) => compare::study(args),
+            ChaosCommand::Failover(args) => failover::failover(args),
             #[cfg(not(madsim))]
-            Command::Demo(args) => demo::demo(args),
+            ChaosCommand::Demo(args) => demo::demo(args),
             #[cfg(not(madsim))]
-            Command::Torture(args) => torture::torture(args),
-            Command::Worker(args) => worker::run(args),
-            Command::Completions { shell } => {
+            ChaosCommand::Torture(args) => torture::torture(args),
+            ChaosCommand::Worker(args) => worker::run(args),
+            ChaosCommand::Completions { shell } => {
                 let mut script = Vec::new();
-                clap_complete::generate(*shell, &mut Command::command(), "chaos", &mut script);
+                clap_complete::generate(*shell, &mut ChaosCommand::command(), "chaos", &mut script);
                 print(&String::from_utf8_lossy(&script)).map(|()| 0)
             }
         }
@@ -126,9 +126,9 @@ impl Command {
     /// The value of `--engine`, if the subcommand has that option.
     pub(crate) fn engine(&self) -> Option<Engine> {
         match self {
-            Command::Run(args) => Some(args.runner.engine),
-            Command::Replay(args) => Some(args.runner.engine),
-            Command::Worker(args) => Some(args.runner.engine),
+            ChaosCommand::Run(args) => Some(args.runner.engine),
+            ChaosCommand::Replay(args) => Some(args.runner.engine),
+            ChaosCommand::Worker(args) => Some(args.runner.engine),
             _ => None,
         }
     }

@@ -5,16 +5,16 @@ mod output;
 mod real;
 mod sweep;
 
-pub(crate) use output::{Output, SweepOutputArgs};
+pub(crate) use output::{OutputOptions, SweepOutputArgs};
 
 use super::args::JobsArg;
-use super::parsers::{Defaulted, DefaultedParser, one_of, parse_shard};
+use super::parsers::{MaybeDefault, MaybeDefaultParser, one_of, parse_shard};
 use super::print::{print, store};
-use crate::study::compare::{self, Estimated, Extent, Row, Table, Variant};
-use crate::study::deployment::{self, Comparison, Deployment, Request};
-use crate::study::docs_report::{self, Part};
-use crate::study::experiment::{Costs, calibrated_costs, read_costs};
-use crate::study::sweep::Results;
+use crate::study::compare::{self, ComparisonRow, ComparisonScope, EstimatedRow, Table, Variant};
+use crate::study::deployment::{self, ComparisonOptions, ComparisonResults, Deployment};
+use crate::study::docs_report::{self, StudyStep};
+use crate::study::experiment::{CpuCosts, calibrated_costs, read_costs};
+use crate::study::sweep::SweepResults;
 use clap::{ArgGroup, Args, value_parser};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use quorate_common::text_file;
@@ -82,8 +82,8 @@ pub(crate) struct CompareArgs {
     quick: bool,
     /// Runs of each combination; a file defaults to 5, and a large deployment to 1
     #[arg(long, value_name = "N", default_value = "8", help_heading = "Size")]
-    #[arg(value_parser = DefaultedParser(value_parser!(u64)))]
-    seeds: Defaulted<u64>,
+    #[arg(value_parser = MaybeDefaultParser(value_parser!(u64)))]
+    seeds: MaybeDefault<u64>,
     #[command(flatten, next_help_heading = "Size")]
     jobs: JobsArg,
 
@@ -104,7 +104,7 @@ pub(crate) struct CompareArgs {
 }
 
 impl CompareArgs {
-    fn read_costs(&self) -> Result<Costs, String> {
+    fn read_costs(&self) -> Result<CpuCosts, String> {
         self.costs.as_deref().map_or_else(|| Ok(calibrated_costs()), read_costs)
     }
 }
@@ -112,7 +112,7 @@ impl CompareArgs {
 #[derive(Args)]
 pub(crate) struct StudyArgs {
     /// Only these parts; accepts a comma-separated list
-    #[arg(long, value_name = "PART", value_delimiter = ',', value_parser = Part::ALL.map(|part| part.name))]
+    #[arg(long, value_name = "PART", value_delimiter = ',', value_parser = StudyStep::ALL.map(|part| part.name))]
     only: Vec<String>,
     #[command(flatten)]
     jobs: JobsArg,
@@ -121,9 +121,9 @@ pub(crate) struct StudyArgs {
 /// The results, in the format of `--json`.
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Figures {
-    Settings(Vec<Estimated<Row>>),
-    Deployments(Comparison),
+enum ComparisonJson {
+    Settings(Vec<EstimatedRow<ComparisonRow>>),
+    Deployments(ComparisonResults),
 }
 
 pub(crate) fn run(args: &CompareArgs) -> Result<u8, String> {
@@ -136,11 +136,12 @@ pub(crate) fn run(args: &CompareArgs) -> Result<u8, String> {
     if !args.vary.is_empty() || args.on.is_some() || args.shard.is_some() || args.batch {
         return Err("--vary, --on, --shard and --batch need an experiment: `chaos compare FILE`".to_owned());
     }
-    if args.data.as_deref().is_some_and(Results::is_stored_in) {
+    if args.data.as_deref().is_some_and(SweepResults::is_stored_in) {
         if args.html.is_some() {
             return Err("an experiment has no HTML page; use --plot or --markdown".to_owned());
         }
-        return Output::new(&args.output, None, args.markdown.as_deref())?.merge(args.data.as_slice(), true);
+        return OutputOptions::new(&args.output, None, args.markdown.as_deref())?
+            .merge(args.data.as_slice(), true);
     }
     if args.output.needs_sweep(1) {
         return Err(
@@ -155,18 +156,18 @@ pub(crate) fn run(args: &CompareArgs) -> Result<u8, String> {
     files.into_iter().flatten().try_for_each(output::check_writable)?;
     let figures = match &args.data {
         Some(file) => read(file)?,
-        None if !args.deployment.is_empty() => Figures::Deployments(simulate(args)?),
-        None => Figures::Settings(measure(args)?),
+        None if !args.deployment.is_empty() => ComparisonJson::Deployments(simulate(args)?),
+        None => ComparisonJson::Settings(measure(args)?),
     };
     let command = command_line(args);
     let (text, markdown, html) = match &figures {
-        Figures::Settings(rows) => {
+        ComparisonJson::Settings(rows) => {
             let tables = compare::tables(rows);
             let legend =
                 "A figure with ± or a range is a mean over seeds, with its 95 % confidence interval.\n\n";
             (Table::text(&tables) + legend, Table::markdown(&tables), Table::html(&tables, "", &command))
         }
-        Figures::Deployments(comparison) => {
+        ComparisonJson::Deployments(comparison) => {
             (comparison.text(), comparison.markdown(), comparison.html(&command))
         }
     };
@@ -179,8 +180,9 @@ pub(crate) fn run(args: &CompareArgs) -> Result<u8, String> {
 }
 
 pub(crate) fn study(args: &StudyArgs) -> Result<u8, String> {
-    let is_wanted = |part: &&Part| args.only.is_empty() || args.only.iter().any(|name| name == part.name);
-    for part in Part::ALL.iter().filter(is_wanted) {
+    let is_wanted =
+        |part: &&StudyStep| args.only.is_empty() || args.only.iter().any(|name| name == part.name);
+    for part in StudyStep::ALL.iter().filter(is_wanted) {
         let (bar, started) = (progress(0), std::time::Instant::now());
         bar.set_style(
             ProgressStyle::with_template("{spinner} {msg}: {pos} runs").expect("the template is well formed"),
@@ -195,24 +197,24 @@ pub(crate) fn study(args: &StudyArgs) -> Result<u8, String> {
     Ok(0)
 }
 
-impl Figures {
+impl ComparisonJson {
     fn plot(&self) -> Result<String, String> {
         match self {
-            Figures::Settings(_) => Err("--plot needs figures of a --deployment".to_owned()),
-            Figures::Deployments(comparison) => comparison.plot(),
+            ComparisonJson::Settings(_) => Err("--plot needs figures of a --deployment".to_owned()),
+            ComparisonJson::Deployments(comparison) => comparison.plot(),
         }
     }
 
     fn to_lines(&self) -> Result<String, String> {
         match self {
-            Figures::Settings(rows) => compare::json_lines(rows),
-            Figures::Deployments(comparison) => comparison.to_json(),
+            ComparisonJson::Settings(rows) => compare::json_lines(rows),
+            ComparisonJson::Deployments(comparison) => comparison.to_json(),
         }
     }
 }
 
-fn measure(args: &CompareArgs) -> Result<Vec<Estimated<Row>>, String> {
-    let extent = if args.quick { Extent::Quick } else { Extent::Full };
+fn measure(args: &CompareArgs) -> Result<Vec<EstimatedRow<ComparisonRow>>, String> {
+    let extent = if args.quick { ComparisonScope::Quick } else { ComparisonScope::Full };
     let settings = compare::settings(extent);
     let seeds = args.seeds.value;
     let bar = progress(settings.len() as u64 * seeds);
@@ -222,7 +224,7 @@ fn measure(args: &CompareArgs) -> Result<Vec<Estimated<Row>>, String> {
 }
 
 /// Simulates the deployments that files describe.
-fn simulate(args: &CompareArgs) -> Result<Comparison, String> {
+fn simulate(args: &CompareArgs) -> Result<ComparisonResults, String> {
     let files = args.deployment.iter();
     let described: Vec<Deployment> = files.map(|file| Deployment::read(file)).collect::<Result<_, _>>()?;
     let sizes = &args.clients;
@@ -237,7 +239,7 @@ fn simulate(args: &CompareArgs) -> Result<Comparison, String> {
     if !args.output.plot.is_empty() {
         deployment::plotted_sizes(deployments.iter().map(|it| (&*it.name, it.size())))?;
     }
-    let request = Request {
+    let request = ComparisonOptions {
         deployments,
         variants: args.architecture.clone(),
         first_seed: args.seed.unwrap_or(0),
@@ -279,7 +281,7 @@ fn command_line(args: &CompareArgs) -> String {
     format!("{command}{quick} --seeds {}", args.seeds.value)
 }
 
-fn read(file: &str) -> Result<Figures, String> {
+fn read(file: &str) -> Result<ComparisonJson, String> {
     let text = text_file::read(Path::new(file), FILE_BYTES_MAX)
         .map_err(|error| format!("cannot read {file}: {error}"))?;
     serde_json::from_str(&text)

@@ -2,8 +2,8 @@
 
 use super::parsers::one_of;
 use super::print::{note, print};
-use crate::run::demo::{self, Progress};
-use crate::run::engines::process::{AbortOn, ProcessOptions};
+use crate::run::demo::{self, StartupProgress};
+use crate::run::engines::process::{AbortConditions, ProcessOptions};
 use clap::Args;
 use clap::builder::TypedValueParser;
 use quorate_common::config::ArchitectureOption;
@@ -27,14 +27,16 @@ pub(crate) struct DemoArgs {
 
 pub(crate) fn demo(args: &DemoArgs) -> Result<u8, String> {
     let architectures = [args.left, args.right];
-    let quorate = ProcessOptions::find(args.quorate.as_deref(), AbortOn::Signals)?.quorate;
+    let quorate = ProcessOptions::find(args.quorate.as_deref(), AbortConditions::Signals)?.quorate;
     let [left, right] = architectures.map(ArchitectureOption::name);
     demo::run(&quorate, architectures, args.port, &|progress| match progress {
-        Progress::Listening(address) => {
+        StartupProgress::Listening(address) => {
             note(&format!("chaos: starting three nodes of {left} and three of {right}"));
             print(&format!("open http://{address}/\n"))
         }
-        Progress::Ready => print("both clusters are ready; Ctrl-C stops them and deletes their data\n"),
+        StartupProgress::Ready => {
+            print("both clusters are ready; Ctrl-C stops them and deletes their data\n")
+        }
     })?;
     Ok(0)
 }

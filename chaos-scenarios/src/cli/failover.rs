@@ -4,10 +4,10 @@ use super::print::print;
 use crate::check::model::Model;
 use crate::check::trial;
 use crate::generate::families;
-use crate::study::failover::{Failover, failovers, percentile};
+use crate::study::failover::{FailoverDowntime, failovers, percentile};
 use broker_core::time::Duration;
 use clap::Args;
-use sim::history::NodeDown;
+use sim::history::DownReason;
 use std::fmt::Write as _;
 
 #[derive(Args)]
@@ -29,7 +29,7 @@ struct FailoverTimes {
 
 impl FailoverTimes {
     /// Adds the failovers and returns their number.
-    fn add(&mut self, found: &[Failover]) -> usize {
+    fn add(&mut self, found: &[FailoverDowntime]) -> usize {
         self.acknowledged.extend(found.iter().filter_map(|one| one.acknowledged));
         self.delivered.extend(found.iter().filter_map(|one| one.delivered));
         found.len()
@@ -60,8 +60,8 @@ pub(crate) fn failover(args: &FailoverArgs) -> Result<u8, String> {
         let outcome = trial::perform(&scenario);
         simulated_ms += outcome.stats.simulated_ms;
         let model = Model::new(&scenario, &outcome.history);
-        crashes += killed.add(&failovers(&model, |why| matches!(why, NodeDown::Killed)));
-        crashes += without_power.add(&failovers(&model, |why| matches!(why, NodeDown::PowerLost)));
+        crashes += killed.add(&failovers(&model, |why| matches!(why, DownReason::Killed)));
+        crashes += without_power.add(&failovers(&model, |why| matches!(why, DownReason::PowerLost)));
     }
     let mut text = String::new();
     // Writing to a string cannot fail.

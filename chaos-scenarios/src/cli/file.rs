@@ -1,7 +1,7 @@
 //! Arguments that name a scenario file or a `run.json`.
 
 use super::print::note;
-use crate::check::case::Case;
+use crate::check::case::SimCase;
 use crate::generate::families::{self, ScenarioFamily};
 use crate::generate::scenario_file::ScenarioFile;
 use crate::run::engines::Engine;
@@ -19,7 +19,7 @@ pub(crate) fn family(name: &str, engine: Engine) -> Result<&'static ScenarioFami
     if families::find(name).is_some() {
         return Err(format!("{name} is a built-in scenario; use `chaos run --scenario {name}`"));
     }
-    let family = load(name)?.into_story();
+    let family = load(name)?.into_family();
     check_engine(family, engine).map(|()| family)
 }
 
@@ -35,13 +35,13 @@ fn check_engine(family: &ScenarioFamily, engine: Engine) -> Result<(), String> {
 }
 
 /// Loads one run of a file. Without `seed`, the file's own seed applies.
-pub(crate) fn case(name: &str, seed: Option<u64>) -> Result<Case, String> {
+pub(crate) fn case(name: &str, seed: Option<u64>) -> Result<SimCase, String> {
     if seed.is_none() && has_extension(name, "json") {
         return load_run(name.as_ref());
     }
     let file = load(name)?;
-    let (seed, bug) = (seed.unwrap_or(file.seed()), file.mistake());
-    Ok(Case::of(file.into_story(), seed, bug))
+    let (seed, bug) = (seed.unwrap_or(file.seed()), file.seeded_bug());
+    Ok(SimCase::of(file.into_family(), seed, bug))
 }
 
 fn load(name: &str) -> Result<ScenarioFile, String> {
@@ -56,8 +56,8 @@ fn load(name: &str) -> Result<ScenarioFile, String> {
     Ok(file)
 }
 
-fn load_run(path: &Path) -> Result<Case, String> {
-    let case = Case::load(path)?;
+fn load_run(path: &Path) -> Result<SimCase, String> {
+    let case = SimCase::load(path)?;
     for warning in case.scenario.faults.iter().filter_map(|fault| fault.kind.level_warning()) {
         note(&format!("chaos: warning: {}: {warning}", path.display()));
     }

@@ -1,14 +1,14 @@
 //! `chaos replay --until`, `--dump` and `--step`: inspect a run at any time.
 
 use super::print::{ignore_broken_pipe, print};
-use crate::check::case::Case;
+use crate::check::case::SimCase;
 use crate::explain::labels::label;
 use crate::explain::outline::{one_line, outline};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use clap::Args;
-use sim::history::{Record, What};
-use sim::{Outcome, RunOptions};
+use sim::history::{EventKind, Record};
+use sim::{RunOptions, RunOutcome};
 use std::io::{BufRead as _, Read as _, Write};
 
 /// The number of records that are shown before the time at which the run stops.
@@ -43,7 +43,7 @@ impl InspectArgs {
     }
 }
 
-pub(crate) fn inspect(args: &InspectArgs, case: &Case) -> Result<u8, String> {
+pub(crate) fn inspect(args: &InspectArgs, case: &SimCase) -> Result<u8, String> {
     let until = args.until.map(instant).transpose()?;
     if args.step {
         let outcome = case.perform(RunOptions { until, ..RunOptions::default() });
@@ -67,14 +67,14 @@ fn instant(seconds: f64) -> Result<Instant, String> {
 }
 
 /// A record on one line, with prose in place of `Debug` text.
-fn line(case: &Case, record: &Record) -> String {
-    let (text, event) = (record.to_string(), record.what.to_string());
-    let readable = match &record.what {
-        What::Broker { node, .. } => {
+fn line(case: &SimCase, record: &Record) -> String {
+    let (text, event) = (record.to_string(), record.kind.to_string());
+    let readable = match &record.kind {
+        EventKind::Broker { node, .. } => {
             let debug = event.split_once(" reports ").map_or(&event[..], |(_, debug)| debug);
             format!("node {node} reports {}", one_line(debug))
         }
-        What::FaultStarted { fault } | What::FaultEnded { fault } => {
+        EventKind::FaultStarted { fault } | EventKind::FaultEnded { fault } => {
             let Some(fault) = case.scenario.faults.iter().find(|planned| planned.id == *fault) else {
                 return text;
             };
@@ -86,7 +86,7 @@ fn line(case: &Case, record: &Record) -> String {
 }
 
 /// The state of a node at the end of `outcome`. `target` is `NODE` or `NODE.SHARD`.
-fn node_state(outcome: &Outcome, target: &str) -> Result<String, String> {
+fn node_state(outcome: &RunOutcome, target: &str) -> Result<String, String> {
     let wrong = || format!("'{target}' is not a node; write 2 for node 2, or 2.0 for its shard 0");
     let (node, shard) = target.split_once('.').map_or((target, None), |(node, shard)| (node, Some(shard)));
     let node = NodeId(node.parse().map_err(|_| wrong())?);
@@ -113,7 +113,7 @@ fn read_command() -> Option<std::io::Result<String>> {
 }
 
 /// Steps through the records, with commands from standard input.
-fn step(case: &Case, outcome: &Outcome, out: &mut impl Write) -> std::io::Result<()> {
+fn step(case: &SimCase, outcome: &RunOutcome, out: &mut impl Write) -> std::io::Result<()> {
     let records = &outcome.history.records;
     let mut next = 0_usize;
     out.write_all(HELP.as_bytes())?;

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use sim::scenario::FaultKind;
 
 const EXEMPTIONS: &str = include_str!("../../exemptions.json");
-const SEEDED_BUGS: &str = include_str!("../../mistakes/results.jsonl");
+const SEEDED_BUGS: &str = include_str!("../../seeded-bugs/results.jsonl");
 
 /// Text is wrapped at this column.
 const WIDTH: usize = 100;
@@ -23,7 +23,7 @@ const WIDTH: usize = 100;
 #[derive(Args)]
 pub(crate) struct ListArgs {
     #[arg(help = "[default: scenarios]")]
-    topic: Option<Topic>,
+    topic: Option<ListTopic>,
     /// A part of a name, or the number of an invariant
     name: Option<String>,
     /// Print a JSON array
@@ -32,7 +32,7 @@ pub(crate) struct ListArgs {
 }
 
 #[derive(Clone, Copy, ValueEnum)]
-enum Topic {
+enum ListTopic {
     Scenarios,
     Invariants,
     Exemptions,
@@ -42,7 +42,7 @@ enum Topic {
 }
 
 pub(crate) fn list(args: &ListArgs) -> Result<u8, String> {
-    let topic = args.topic.unwrap_or(Topic::Scenarios);
+    let topic = args.topic.unwrap_or(ListTopic::Scenarios);
     let mut entries = entries(topic).map_err(|error| format!("invalid embedded catalogue: {error}"))?;
     if let Some(name) = &args.name {
         entries.retain(|entry| match (entry["number"].as_u64(), name.parse::<u64>()) {
@@ -66,15 +66,15 @@ pub(crate) fn list(args: &ListArgs) -> Result<u8, String> {
     print(&text).map(|()| 0)
 }
 
-fn entries(topic: Topic) -> serde_json::Result<Vec<Value>> {
+fn entries(topic: ListTopic) -> serde_json::Result<Vec<Value>> {
     Ok(match topic {
-        Topic::Invariants => (checkers::all().iter())
+        ListTopic::Invariants => (checkers::all().iter())
             .map(|&Checker { number, name, statement, clause, .. }| {
                 json!({ "number": number, "name": name, "statement": statement, "clause": clause })
             })
             .collect(),
-        Topic::Exemptions => serde_json::from_str(EXEMPTIONS)?,
-        Topic::Faults => {
+        ListTopic::Exemptions => serde_json::from_str(EXEMPTIONS)?,
+        ListTopic::Faults => {
             // List `replace` a second time, because reports name it differently if the old node is lost.
             let lost = ("replace", FaultKind::Replace { old: NodeId(1), new: NodeId(2), lost: true });
             let entry = |(kind, fault): (&str, FaultKind)| {
@@ -88,18 +88,18 @@ effect += &format!("; `option` is one of {}", scenario_file::broker_options().jo
             kinds.sort_by_key(|(kind, _)| *kind);
             kinds.into_iter().map(entry).collect()
         }
-        Topic::Markers => {
+        ListTopic::Markers => {
             let markers = Marker::ALL.iter().map(|marker| ("marker", marker.name()));
             let points = BuggifyPoint::ALL.iter().map(|point| ("buggify", point.name()));
             let thresholds = Threshold::ALL.iter().map(|threshold| ("threshold", threshold.name()));
             let all = markers.chain(points).chain(thresholds);
             all.map(|(kind, name)| json!({ "kind": kind, "name": name })).collect()
         }
-        Topic::SeededBugs => {
+        ListTopic::SeededBugs => {
             let built_in = SeededBug::ALL.into_iter().filter_map(built_in_bug).map(Ok);
             built_in.chain(SEEDED_BUGS.lines().map(serde_json::from_str)).collect::<Result<_, _>>()?
         }
-        Topic::Scenarios => (families::ALL.iter().chain(families::cluster::all()))
+        ListTopic::Scenarios => (families::ALL.iter().chain(families::cluster::all()))
             .map(|family| json!({ "name": family.name, "failure": family.about, "origin": family.source }))
             .collect(),
     })
@@ -124,23 +124,23 @@ fn built_in_bug(bug: SeededBug) -> Option<Value> {
     }))
 }
 
-fn describe(topic: Option<Topic>, entry: &Value) -> String {
+fn describe(topic: Option<ListTopic>, entry: &Value) -> String {
     let field = |key: &str| plain(&entry[key]);
     let (number, name, kind) = (field("number"), field("name"), field("kind"));
     let (heading, items) = match topic {
         // Without a topic, each scenario takes one line.
         None => (format!("{name:24} {} ({})", field("failure"), field("origin")), vec![]),
-        Some(Topic::Scenarios) => (format!("{name} ({})", field("origin")), vec![field("failure")]),
-        Some(Topic::Invariants) => {
+        Some(ListTopic::Scenarios) => (format!("{name} ({})", field("origin")), vec![field("failure")]),
+        Some(ListTopic::Invariants) => {
             (format!("{number} {name} ({})", field("clause")), vec![field("statement")])
         }
-        Some(Topic::Exemptions) => {
+        Some(ListTopic::Exemptions) => {
             let items = array(&entry["exemptions"]).map(|item| format!("- {}", plain(item)));
             (format!("{number} {name}"), items.collect())
         }
-        Some(Topic::Faults) => (format!("{kind} (in reports: {name})"), vec![field("effect")]),
-        Some(Topic::Markers) => (format!("{kind:8} {name}"), vec![]),
-        Some(Topic::SeededBugs) => (field("bug"), evidence(entry)),
+        Some(ListTopic::Faults) => (format!("{kind} (in reports: {name})"), vec![field("effect")]),
+        Some(ListTopic::Markers) => (format!("{kind:8} {name}"), vec![]),
+        Some(ListTopic::SeededBugs) => (field("bug"), evidence(entry)),
     };
     format!("{heading}\n{}", items.iter().map(|item| wrap(item)).collect::<String>())
 }
@@ -166,10 +166,12 @@ fn evidence(bug: &Value) -> Vec<String> {
     lines
 }
 
-fn footer(topic: Topic) -> &'static str {
+fn footer(topic: ListTopic) -> &'static str {
     match topic {
-        Topic::Exemptions => "\nSee docs/reference/invariants.md for the terms and the common exemptions.\n",
-        Topic::SeededBugs => "\nA bug that is not built in is a patch for `ci/mistakes NAME`.\n",
+        ListTopic::Exemptions => {
+            "\nSee docs/reference/invariants.md for the terms and the common exemptions.\n"
+        }
+        ListTopic::SeededBugs => "\nA bug that is not built in is a patch for `ci/seeded-bugs NAME`.\n",
         _ => "",
     }
 }

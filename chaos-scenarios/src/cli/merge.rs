@@ -1,9 +1,9 @@
 //! `chaos merge`.
 
-use super::compare::{Output, SweepOutputArgs};
+use super::compare::{OutputOptions, SweepOutputArgs};
 use super::output::OutputArgs;
 use crate::run::merge;
-use crate::study::sweep::Results;
+use crate::study::sweep::SweepResults;
 use clap::Args;
 
 #[derive(Args)]
@@ -21,11 +21,12 @@ pub(crate) struct MergeArgs {
 }
 
 pub(crate) fn merge(args: &MergeArgs) -> Result<u8, String> {
-    if args.sweep.needs_sweep(0) || args.files.iter().any(|file| Results::is_stored_in(file)) {
+    if args.sweep.needs_sweep(0) || args.files.iter().any(|file| SweepResults::is_stored_in(file)) {
         if args.output.needs_campaign() {
             return Err("--junit, --verbose, --coverage and --pairs need a campaign".to_owned());
         }
-        let output = Output::new(&args.sweep, args.output.json.as_deref(), args.output.markdown.as_deref())?;
+        let output =
+            OutputOptions::new(&args.sweep, args.output.json.as_deref(), args.output.markdown.as_deref())?;
         return output.merge(&args.files, args.partial);
     }
     let (origin, total) = merge::merge(&args.files, args.partial)?;

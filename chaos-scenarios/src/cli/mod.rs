@@ -32,10 +32,10 @@ mod torture;
 mod why;
 mod worker;
 
-use crate::check::trial::Ending;
+use crate::check::trial::TrialOutcome;
 use crate::run::engines::Engine;
 use clap::FromArgMatches as _;
-use command::Command;
+use command::ChaosCommand;
 use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -74,8 +74,8 @@ pub fn main() -> ExitCode {
 /// not recompile this library.
 pub fn main_with_version(version: &'static str) -> ExitCode {
     sim::panics::listen();
-    let matches = Command::definition().version(*VERSION.get_or_init(|| version)).try_get_matches();
-    let command = match matches.and_then(|mut matches| Command::from_arg_matches_mut(&mut matches)) {
+    let matches = ChaosCommand::definition().version(*VERSION.get_or_init(|| version)).try_get_matches();
+    let command = match matches.and_then(|mut matches| ChaosCommand::from_arg_matches_mut(&mut matches)) {
         Ok(command) => command,
         Err(error) => {
             let wrong = error.use_stderr();
@@ -95,7 +95,7 @@ pub fn main_with_version(version: &'static str) -> ExitCode {
 
 /// Runs the same command in the madsim build if it asks for the engine madsim, which needs a build
 /// of its own. Cargo makes that build if necessary. Returns `None` for all other commands.
-fn delegate_to_madsim_build(command: &Command) -> Option<Result<u8, String>> {
+fn delegate_to_madsim_build(command: &ChaosCommand) -> Option<Result<u8, String>> {
     if command.engine() != Some(Engine::Madsim) || Engine::Madsim.is_here() {
         return None;
     }
@@ -125,12 +125,12 @@ fn program() -> Result<PathBuf, String> {
     std::env::current_exe().map_err(|error| format!("cannot determine the path of this executable: {error}"))
 }
 
-fn status(ending: Ending) -> u8 {
+fn status(ending: TrialOutcome) -> u8 {
     match ending {
-        Ending::Holds => 0,
-        Ending::Violation => VIOLATED,
-        Ending::Liveness => LIVENESS,
-        Ending::Crash => CRASHED,
+        TrialOutcome::Holds => 0,
+        TrialOutcome::Violation => VIOLATED,
+        TrialOutcome::Liveness => LIVENESS,
+        TrialOutcome::Crash => CRASHED,
     }
 }
 

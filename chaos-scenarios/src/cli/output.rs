@@ -4,7 +4,7 @@ use super::print::{print, store};
 use crate::check::pairs;
 use crate::run::campaign::Summary;
 use crate::run::campaign::result_file::ResultFile;
-use crate::run::report::{self, Origin};
+use crate::run::report::{self, RunOrigin};
 use clap::Args;
 
 #[derive(Args)]
@@ -36,7 +36,7 @@ impl OutputArgs {
     }
 
     /// Writes the requested report files and prints the summary. Returns the exit status.
-    pub(crate) fn report(&self, origin: &Origin, summary: &Summary, last: &str) -> Result<u8, String> {
+    pub(crate) fn report(&self, origin: &RunOrigin, summary: &Summary, last: &str) -> Result<u8, String> {
         let engine = origin.engine;
         let notes: String = origin.notes.iter().map(|note| format!("{note}\n")).collect();
         store(self.markdown.as_deref(), || Ok(report::markdown(engine, summary, &notes)))?;
@@ -50,7 +50,7 @@ impl OutputArgs {
         let covered = if self.coverage { report::coverage(&summary.coverage) } else { String::new() };
         let pairs = if self.pairs { pairs::matrix(&summary.coverage) } else { String::new() };
         // A single scenario reaches few of the coverage points, so their table would be mostly zeros.
-        let is_brief = summary.stories.len() == 1 && !self.verbose && !self.coverage;
+        let is_brief = summary.families.len() == 1 && !self.verbose && !self.coverage;
         let tables = if is_brief {
             report::brief
         } else if self.pairs {

@@ -31,24 +31,24 @@ pub(crate) fn parse_shard(text: &str) -> Result<(usize, usize), String> {
 
 /// The value of an option whose default applies only in some cases.
 #[derive(Clone, Copy)]
-pub(crate) struct Defaulted<T> {
+pub(crate) struct MaybeDefault<T> {
     pub(crate) value: T,
     pub(crate) is_explicit: bool,
 }
 
-impl<T> Defaulted<T> {
+impl<T> MaybeDefault<T> {
     /// The value, if the command line has it.
     pub(crate) fn explicit(self) -> Option<T> {
         self.is_explicit.then_some(self.value)
     }
 }
 
-/// Wraps the values of another parser in [`Defaulted`].
+/// Wraps the values of another parser in [`MaybeDefault`].
 #[derive(Clone)]
-pub(crate) struct DefaultedParser<P>(pub(crate) P);
+pub(crate) struct MaybeDefaultParser<P>(pub(crate) P);
 
-impl<P: TypedValueParser> TypedValueParser for DefaultedParser<P> {
-    type Value = Defaulted<P::Value>;
+impl<P: TypedValueParser> TypedValueParser for MaybeDefaultParser<P> {
+    type Value = MaybeDefault<P::Value>;
 
     fn parse_ref(&self, command: &Command, arg: Option<&Arg>, text: &OsStr) -> Result<Self::Value, Error> {
         self.parse_ref_(command, arg, text, ValueSource::CommandLine)
@@ -62,7 +62,7 @@ impl<P: TypedValueParser> TypedValueParser for DefaultedParser<P> {
         source: ValueSource,
     ) -> Result<Self::Value, Error> {
         let value = self.0.parse_ref(command, arg, text)?;
-        Ok(Defaulted { value, is_explicit: source == ValueSource::CommandLine })
+        Ok(MaybeDefault { value, is_explicit: source == ValueSource::CommandLine })
     }
 
     fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {

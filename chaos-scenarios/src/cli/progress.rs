@@ -5,7 +5,7 @@ use super::UNBOUNDED_SEEDS;
 use super::interrupt;
 use super::print::note;
 use crate::check::coverage::Coverage;
-use crate::check::trial::{Ending, Trial};
+use crate::check::trial::{TrialOutcome, TrialResult};
 use crate::explain::labels::label;
 use crate::run::engines::Engine;
 use crate::run::report::{FAILURES_SHOWN_MAX, failure};
@@ -30,7 +30,7 @@ pub(crate) struct Progress {
     failed: usize,
     /// The number of runs since the coverage last grew.
     runs_without_new_coverage: u64,
-    situations: BTreeSet<&'static str>,
+    coverage_points: BTreeSet<&'static str>,
     coverage: Coverage,
     faults: BTreeMap<&'static str, u64>,
 }
@@ -47,21 +47,21 @@ impl Progress {
             interval: INTERVAL_FIRST,
             failed: 0,
             runs_without_new_coverage: 0,
-            situations: BTreeSet::new(),
+            coverage_points: BTreeSet::new(),
             coverage: Coverage::default(),
             faults: BTreeMap::new(),
         }
     }
 
     /// Counts a run that has ended.
-    pub(crate) fn done(&mut self, trial: &Trial) {
-        if trial.ending() != Ending::Holds {
+    pub(crate) fn done(&mut self, trial: &TrialResult) {
+        if trial.ending() != TrialOutcome::Holds {
             self.failed += 1;
             self.print_failure(trial);
         }
-        let before = self.situations.len();
-        self.situations.extend(trial.situations.keys());
-        let is_new = self.coverage.join(&trial.coverage) | (self.situations.len() > before);
+        let before = self.coverage_points.len();
+        self.coverage_points.extend(trial.coverage_points.keys());
+        let is_new = self.coverage.join(&trial.coverage) | (self.coverage_points.len() > before);
         self.runs_without_new_coverage = if is_new { 0 } else { self.runs_without_new_coverage + 1 };
         for (name, times) in &trial.faults {
             *self.faults.entry(name).or_default() += times;
@@ -79,7 +79,7 @@ impl Progress {
     }
 
     /// Prints a failed run, unless the limit is reached.
-    fn print_failure(&self, trial: &Trial) {
+    fn print_failure(&self, trial: &TrialResult) {
         if !self.names_failures || self.failed > FAILURES_SHOWN_MAX {
             return;
         }
@@ -100,7 +100,7 @@ impl Progress {
         format!(
             "{} failed; {} coverage points; no new coverage in the last {} runs",
             self.failed,
-            self.situations.len(),
+            self.coverage_points.len(),
             self.runs_without_new_coverage
         )
     }

@@ -4,15 +4,15 @@ use super::args::{CaseArgs, EngineArgs, SeededBugArg, StrictArg};
 use super::file;
 use super::inspect::{InspectArgs, inspect};
 use super::print::{print, store};
-use crate::check::case::{Case, commit};
+use crate::check::case::{SimCase, commit};
 use crate::check::trial;
-use crate::explain::account::Account;
-use crate::explain::report::{self, Report};
+use crate::explain::report::{self, FailureReport};
+use crate::explain::violation_trace::ViolationTrace;
 use crate::generate::scenario_file::shell_argument;
 use crate::run::engines::operations;
 use crate::run::engines::{Engine, subprocess};
 use clap::Args;
-use sim::{Outcome, RunOptions, TraceEvent, TraceHash};
+use sim::{RunOptions, RunOutcome, TraceEvent, TraceHash};
 
 #[derive(Args)]
 pub(crate) struct ReplayArgs {
@@ -53,13 +53,13 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<u8, String> {
         return Err("--timeline works only with the simulator; remove --engine or --timeline".to_owned());
     }
     let (case, first, again) = run_twice(args, engine, case)?;
-    let mut judged = trial::judge(case.story, &case.scenario, &first);
-    let exempt = trial::exempt_violations(case.story, &case.scenario, &first, &judged);
+    let mut judged = trial::judge(case.family, &case.scenario, &first);
+    let exempt = trial::exempt_violations(case.family, &case.scenario, &first, &judged);
     let account = (engine == Engine::Des)
-        .then(|| Account::attach(&mut judged, &case.scenario, &first, &case.mistake))
+        .then(|| ViolationTrace::attach(&mut judged, &case.scenario, &first, &case.seeded_bug))
         .flatten();
     let (replay, commit) = (command(args, engine, &case), commit());
-    let report = Report {
+    let report = FailureReport {
         scenario: &case.scenario,
         outcome: &first,
         trial: &judged,
@@ -102,13 +102,13 @@ fn replay_operations(args: &ReplayArgs, seed: u64) -> Result<u8, String> {
     }
     let verdict = match (&trial.crash, trial.finding()) {
         (Some(panic), _) => format!("a task panicked\n{panic}"),
-        (None, Some(trial::ViolatedInvariant { number, name, because })) => {
-            format!("{number} {name} is broken\nat {} ms, {}", trial.simulated_ms, because.what)
+        (None, Some(trial::ViolatedInvariant { number, name, violation })) => {
+            format!("{number} {name} is broken\nat {} ms, {}", trial.simulated_ms, violation.what)
         }
         (None, None) => "all promises hold".to_owned(),
     };
     print(&format!("story {name}, seed {seed}: {verdict}\njudged cases:\n"))?;
-    trial.situations.iter().try_for_each(|(case, count)| print(&format!("{count:7}  {case}\n")))?;
+    trial.coverage_points.iter().try_for_each(|(case, count)| print(&format!("{count:7}  {case}\n")))?;
     let difference = subprocess::first_difference(&lines, &again.lines.unwrap_or_default());
     difference.iter().try_for_each(|difference| print(&format!("{difference}\n")))?;
     print(&format!("trace {}\n", trial.trace))?;
@@ -116,20 +116,20 @@ fn replay_operations(args: &ReplayArgs, seed: u64) -> Result<u8, String> {
 }
 
 /// The trace hash and trace lines of the second run; `None` if the engine is not deterministic.
-type SecondTrace = Option<(TraceHash, Vec<String>)>;
+type RerunTrace = Option<(TraceHash, Vec<String>)>;
 
 /// Runs the case, and repeats it if the engine is deterministic.
 fn run_twice(
     args: &ReplayArgs,
     engine: Engine,
-    mut case: Case,
-) -> Result<(Case, Outcome, SecondTrace), String> {
+    mut case: SimCase,
+) -> Result<(SimCase, RunOutcome, RerunTrace), String> {
     if engine == Engine::Des {
         let run = || case.perform(RunOptions { events: true, ..RunOptions::default() });
         let (first, again) = (run(), run());
         return Ok((case, first, Some((again.trace, lines_of(again.events.as_deref())))));
     }
-    let (family, seed) = (case.story, case.scenario.seed);
+    let (family, seed) = (case.family, case.scenario.seed);
     if args.seeded.bug.is_some() {
         return Err("--seeded-bug works only with the simulator; remove --engine".to_owned());
     }
@@ -153,7 +153,7 @@ fn lines_of(events: Option<&[TraceEvent]>) -> Vec<String> {
 }
 
 /// The command line that repeats this replay.
-fn command(args: &ReplayArgs, engine: Engine, case: &Case) -> String {
+fn command(args: &ReplayArgs, engine: Engine, case: &SimCase) -> String {
     let mut command = format!("{} replay", crate::program::name());
     if engine != Engine::Des {
         command.push_str(&format!(" --engine {}", engine.name()));
@@ -161,7 +161,7 @@ fn command(args: &ReplayArgs, engine: Engine, case: &Case) -> String {
     command.push_str(args.strict.option());
     command.push_str(&args.seeded.option());
     let name =
-        args.case.file().map_or_else(|| case.story.name.to_owned(), |path| shell_argument(path.as_ref()));
+        args.case.file().map_or_else(|| case.family.name.to_owned(), |path| shell_argument(path.as_ref()));
     match args.case.seed {
         Some(seed) => format!("{command} {name} {seed}"),
         None => format!("{command} {name}"),

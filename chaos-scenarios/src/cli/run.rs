@@ -9,16 +9,16 @@ use super::args::family;
 use super::progress::{Progress, bar, timed_bar};
 use super::{UNBOUNDED_SEEDS, file, interrupt};
 use crate::check::architectures::{self, Architecture};
-use crate::check::trial::{Ending, Trial};
-use crate::explain::account;
-use crate::run::campaign::{self, Summary, Task};
+use crate::check::trial::{TrialOutcome, TrialResult};
+use crate::explain::violation_trace;
+use crate::run::campaign::{self, PlannedRun, Summary};
 use crate::run::engines::operations;
 #[cfg(not(madsim))]
-use crate::run::engines::process::{self, AbortOn};
+use crate::run::engines::process::{self, AbortConditions};
 use crate::run::engines::{Engine, subprocess};
-use crate::run::report::Origin;
+use crate::run::report::RunOrigin;
 use indicatif::ProgressBar;
-use part::Recorder;
+use part::ProvenanceRecorder;
 use std::ffi::OsStr;
 use std::time::{Duration, Instant};
 
@@ -40,7 +40,7 @@ pub(crate) fn run(args: &RunArgs) -> Result<u8, String> {
     let planned_runs = tasks.len() as u64;
     let uses_seeds =
         args.seeds.is_explicit || (minutes(args, engine).is_none() && args.until_plateau.is_none());
-    let recorder = Recorder::new(args, uses_seeds)?;
+    let recorder = ProvenanceRecorder::new(args, uses_seeds)?;
     interrupt::install_handlers()?;
     let summary = match engine {
         Engine::Des => run_in_simulator(args, &tasks, jobs, &recorder)?,
@@ -53,7 +53,8 @@ pub(crate) fn run(args: &RunArgs) -> Result<u8, String> {
     let early = if interrupt::goes_on() { "" } else { "stopped early: these are the results so far\n" };
     let interrupted = !interrupt::goes_on() && summary.seeds + summary.regressions < planned_runs;
     let bug_option = args.seeded.option();
-    let origin = Origin { engine, bug_option, notes: Vec::new(), provenance: recorder.finish(interrupted) };
+    let origin =
+        RunOrigin { engine, bug_option, notes: Vec::new(), provenance: recorder.finish(interrupted) };
     let status = args.output.report(&origin, &summary, &format!("{early}{last}"))?;
     Ok(match (args.batch, interrupted) {
         (false, _) => status,
@@ -63,7 +64,7 @@ pub(crate) fn run(args: &RunArgs) -> Result<u8, String> {
 }
 
 /// The runs of the campaign.
-fn tasks(args: &RunArgs, engine: Engine, jobs: usize) -> Result<Vec<Task>, String> {
+fn tasks(args: &RunArgs, engine: Engine, jobs: usize) -> Result<Vec<PlannedRun>, String> {
     let family = match &args.file {
         Some(path) => Some(file::family(path, engine)?),
         None => args.scenario.as_deref().map(family).transpose()?,
@@ -90,7 +91,7 @@ fn tasks(args: &RunArgs, engine: Engine, jobs: usize) -> Result<Vec<Task>, Strin
         None => campaign::tasks(from, seeds, family),
     };
     if engine != Engine::Des && family.is_none() {
-        tasks.iter_mut().for_each(|task| task.story = task.story.for_other_engines());
+        tasks.iter_mut().for_each(|task| task.family = task.family.for_other_engines());
     }
     if engine == Engine::Process {
         // Regression seeds reproduce failures only in the simulator.
@@ -108,19 +109,19 @@ fn tasks(args: &RunArgs, engine: Engine, jobs: usize) -> Result<Vec<Task>, Strin
 /// Executes the runs in the simulator.
 fn run_in_simulator(
     args: &RunArgs,
-    tasks: &[Task],
+    tasks: &[PlannedRun],
     jobs: usize,
-    recorder: &Recorder,
+    recorder: &ProvenanceRecorder,
 ) -> Result<Summary, String> {
     let bar = bar(tasks.len() as u64);
-    let perform = |task: &Task| account::run(task.story, task.seed, args.seeded.bug);
+    let perform = |task: &PlannedRun| violation_trace::run(task.family, task.seed, args.seeded.bug);
     let checked = checked_architecture(args);
-    let perform = |task: &Task| match checked.filter(|_| !task.regression) {
+    let perform = |task: &PlannedRun| match checked.filter(|_| !task.regression) {
         Some(architecture) => super::check::after(perform(task), architecture),
         None => perform(task),
     };
     let mut progress = progress(args, Engine::Des, &bar);
-    let mut done = |trial: &Trial| progress.done(trial);
+    let mut done = |trial: &TrialResult| progress.done(trial);
     let summary = match &args.pieces {
         None => {
             let until_failure = args.until_failure;
@@ -154,7 +155,7 @@ fn progress(args: &RunArgs, engine: Engine, bar: &ProgressBar) -> Progress {
 fn run_in_subprocesses(
     args: &RunArgs,
     engine: Engine,
-    tasks: Vec<Task>,
+    tasks: Vec<PlannedRun>,
     jobs: usize,
 ) -> Result<Summary, String> {
     let program = super::program()?;
@@ -163,22 +164,23 @@ fn run_in_subprocesses(
     let mut extra_args: Vec<&OsStr> =
         quorate.iter().flat_map(|path| ["--quorate".as_ref(), path.as_os_str()]).collect();
     extra_args.extend(file.iter().map(OsStr::new));
-    let perform = |task: &Task| subprocess::trial(&program, engine, task, &extra_args);
+    let perform = |task: &PlannedRun| subprocess::trial(&program, engine, task, &extra_args);
     if args.pieces.is_some() || args.seeded.bug.is_some() {
         return Err("--pieces and --seeded-bug work only with the simulator".to_owned());
     }
     #[cfg(not(madsim))]
     if engine == Engine::Process {
-        args.runner.process_options(AbortOn::Nothing)?;
+        args.runner.process_options(AbortConditions::Nothing)?;
         process::left_out().iter().for_each(|message| eprintln!("{message}"));
     }
     let minutes = minutes(args, engine);
-    let tasks: Vec<Task> = tasks.into_iter().filter(|task| engine.plays(task.story, task.seed)).collect();
+    let tasks: Vec<PlannedRun> =
+        tasks.into_iter().filter(|task| engine.plays(task.family, task.seed)).collect();
     let bar = minutes.map_or_else(|| bar(tasks.len() as u64), timed_bar);
     let end = minutes.map(|minutes| Instant::now() + Duration::from_secs(60 * minutes));
     let goes_on = || interrupt::goes_on() && end.is_none_or(|end| Instant::now() < end);
     let mut progress = progress(args, engine, &bar);
-    let mut done = |trial: &Trial| progress.done(trial);
+    let mut done = |trial: &TrialResult| progress.done(trial);
     let until_failure = args.until_failure;
     let summary = in_rounds(args, &tasks, |tasks| {
         campaign::run_while(tasks, jobs, perform, until_failure, goes_on, &mut done)
@@ -195,7 +197,7 @@ fn minutes(args: &RunArgs, engine: Engine) -> Option<u64> {
 
 /// Executes all runs. With `--until-plateau N`, executes rounds of N runs until one adds no coverage.
 /// With `--until-failure`, checks the latency distributions after each round.
-fn in_rounds(args: &RunArgs, tasks: &[Task], mut run: impl FnMut(&[Task]) -> Summary) -> Summary {
+fn in_rounds(args: &RunArgs, tasks: &[PlannedRun], mut run: impl FnMut(&[PlannedRun]) -> Summary) -> Summary {
     let plateau = args.until_plateau;
     let has_samples = args.until_failure && args.runner.engine == Engine::Des;
     let Some(runs) = plateau.or(has_samples.then_some(LATENCY_CHECK_RUNS)).filter(|_| !tasks.is_empty())
@@ -207,7 +209,7 @@ fn in_rounds(args: &RunArgs, tasks: &[Task], mut run: impl FnMut(&[Task]) -> Sum
         let is_new = total.join(run(tasks));
         if (plateau.is_some() && !is_new)
             || !interrupt::goes_on()
-            || (args.until_failure && total.ending() != Ending::Holds)
+            || (args.until_failure && total.ending() != TrialOutcome::Holds)
         {
             break;
         }

@@ -3,11 +3,11 @@
 use super::args::{CaseArgs, JobsArg, SeededBugArg, StrictArg};
 use super::interrupt;
 use super::print::{note, print};
-use crate::check::case::{Case, commit};
-use crate::check::trial::{self, Ending};
-use crate::explain::account::Account;
-use crate::explain::report::Report;
-use crate::explain::shrink::{Shrunk, Size, shrink_while};
+use crate::check::case::{SimCase, commit};
+use crate::check::trial::{self, TrialOutcome};
+use crate::explain::report::FailureReport;
+use crate::explain::shrink::{RunSize, ShrinkResult, shrink_while};
+use crate::explain::violation_trace::ViolationTrace;
 use crate::generate::scenario_file::{shell_argument, to_toml};
 use clap::Args;
 use indicatif::ProgressBar;
@@ -43,8 +43,8 @@ pub(crate) fn shrink(args: &ShrinkArgs) -> Result<u8, String> {
     interrupt::install_handlers()?;
     let bar = ProgressBar::new_spinner();
     bar.enable_steady_tick(Duration::from_millis(200));
-    let show_progress = |size: Size, runs: usize| {
-        let Size { faults, clients, published, .. } = size;
+    let show_progress = |size: RunSize, runs: usize| {
+        let RunSize { faults, clients, published, .. } = size;
         bar.set_message(format!(
             "{faults} faults, {clients} clients, {published} messages after {runs} runs"
         ));
@@ -52,7 +52,7 @@ pub(crate) fn shrink(args: &ShrinkArgs) -> Result<u8, String> {
     let shrunk = shrink_while(&case, args.jobs.count()?, &show_progress, &interrupt::goes_on);
     let is_stopped = !interrupt::goes_on();
     bar.finish_and_clear();
-    let shrunk = shrunk.ok_or(match case.story.shortcomings() {
+    let shrunk = shrunk.ok_or(match case.family.shortcomings() {
         [] => "this run passes, so there is nothing to shrink",
         _ => "this run passes, so there is nothing to shrink; add --strict to shrink an exempt violation",
     })?;
@@ -81,29 +81,29 @@ pub(crate) fn shrink(args: &ShrinkArgs) -> Result<u8, String> {
 /// Writes the reduced run and its explanation to `folder`. Returns the explanation as text, and how
 /// the run ended.
 fn write(
-    shrunk: &Shrunk,
+    shrunk: &ShrinkResult,
     reduced: &str,
     folder: &Path,
     strict: &StrictArg,
-) -> Result<(String, Ending), String> {
-    let Shrunk { case, .. } = shrunk;
+) -> Result<(String, TrialOutcome), String> {
+    let ShrinkResult { case, .. } = shrunk;
     let file = store(case, folder)?;
     let perform = |events_max| {
         let outcome = case.perform(RunOptions { events: true, events_max, ..RunOptions::default() });
-        let trial = trial::judge(case.story, &case.scenario, &outcome);
+        let trial = trial::judge(case.family, &case.scenario, &outcome);
         (outcome, trial)
     };
     // Reaching the event limit counts as a livelock, so lower the limit only for a run that crashes anyway.
     let events_max =
-        if shrunk.cause.promise.is_none() { EVENTS_DRAWN } else { RunOptions::default().events_max };
+        if shrunk.cause.invariant.is_none() { EVENTS_DRAWN } else { RunOptions::default().events_max };
     let (mut outcome, mut trial) = perform(events_max);
     if trial.cause().as_ref() != Some(&shrunk.cause) {
         (outcome, trial) = perform(RunOptions::default().events_max);
     }
-    let account = Account::attach(&mut trial, &case.scenario, &outcome, &case.mistake);
+    let account = ViolationTrace::attach(&mut trial, &case.scenario, &outcome, &case.seeded_bug);
     let replay = format!("{} replay{} {}", crate::program::name(), strict.option(), shell_argument(&file));
     let commit = commit();
-    let report = Report {
+    let report = FailureReport {
         scenario: &case.scenario,
         outcome: &outcome,
         trial: &trial,
@@ -118,10 +118,10 @@ fn write(
 }
 
 /// Writes the case as `run.json` and `run.toml`, and returns the file that the report refers to.
-fn store(case: &Case, folder: &Path) -> Result<PathBuf, String> {
+fn store(case: &SimCase, folder: &Path) -> Result<PathBuf, String> {
     let (json, toml) = (folder.join("run.json"), folder.join("run.toml"));
     case.store(&json)?;
-    match to_toml(&case.scenario, case.mistake) {
+    match to_toml(&case.scenario, case.seeded_bug) {
         Ok(text) => write_file(&toml, &text).map(|()| toml),
         Err(cause) => {
             note(&format!("chaos: writing only run.json, because run.toml would be invalid: {cause}"));

@@ -5,11 +5,11 @@ mod attach;
 use super::args::family;
 use super::file;
 use super::print::{print, store};
-use crate::check::trial::Ending;
+use crate::check::trial::TrialOutcome;
 use crate::generate::families::ScenarioFamily;
 use crate::run::engines::Engine;
 use crate::run::engines::torture::attach::Cluster;
-use crate::run::engines::torture::report::{self, Run, Subject, plain_lines};
+use crate::run::engines::torture::report::{self, BrokerUnderTest, ReportedRun, plain_lines};
 use crate::run::engines::torture::{Recipe, torture as attempt, turn};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -96,11 +96,11 @@ pub(crate) fn torture(args: &TortureArgs) -> Result<u8, String> {
     let mut trials = trials.into_inner().expect("no thread panicked");
     trials.sort_by_key(|(seed, faults, _)| (*seed, !*faults));
     let (name, about, version) = (&recipe.name, &recipe.about, recipe.version());
-    finish(args, &Subject { file, name, about, version, has_all_baselines: true }, &trials)
+    finish(args, &BrokerUnderTest { file, name, about, version, has_all_baselines: true }, &trials)
 }
 
 /// Writes the histories and the report, and returns the exit status.
-fn finish(args: &TortureArgs, subject: &Subject<'_>, trials: &[Run]) -> Result<u8, String> {
+fn finish(args: &TortureArgs, subject: &BrokerUnderTest<'_>, trials: &[ReportedRun]) -> Result<u8, String> {
     // One output that fails must not cost the others, because the runs cannot be repeated exactly.
     let stored = args.histories.as_ref().map_or(Ok(()), |folder| {
         report::store_histories(Path::new(folder), trials)
@@ -110,5 +110,5 @@ fn finish(args: &TortureArgs, subject: &Subject<'_>, trials: &[Run]) -> Result<u
     let written = store(args.markdown.as_deref(), || Ok(text.clone()));
     stored.and(written).and(print(&text))?;
     let worst = trials.iter().filter(|(_, faults, _)| *faults).filter_map(|(.., trial)| trial.as_ref().ok());
-    Ok(super::status(worst.map(|attempt| attempt.trial.ending()).min().unwrap_or(Ending::Holds)))
+    Ok(super::status(worst.map(|attempt| attempt.trial.ending()).min().unwrap_or(TrialOutcome::Holds)))
 }

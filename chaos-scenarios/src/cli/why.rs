@@ -2,14 +2,14 @@
 
 use super::args::{CaseArgs, JobsArg, SeededBugArg, StrictArg};
 use super::print::print;
-use crate::check::case::Case;
-use crate::explain::why::{Chance, Why, why as measure};
+use crate::check::case::SimCase;
+use crate::explain::why::{CausalityReport, FailureRate, why as measure};
 use broker_core::time::Instant;
 use clap::Args;
 use indicatif::ProgressBar;
-use sans_io_sim::search::Sampling;
+use sans_io_sim::search::SamplingPlan;
 use sim::RunOptions;
-use sim::history::What;
+use sim::history::EventKind;
 use std::fmt::Write as _;
 use std::ops::Range;
 
@@ -40,16 +40,16 @@ pub(crate) fn why(args: &WhyArgs) -> Result<u8, String> {
     let case = args.strict.apply(args.case.load(args.seeded.bug)?);
     let points = args.points.max(1);
     let runs = usize::try_from(args.runs.max(1)).map_err(|error| error.to_string())?;
-    let bar = ProgressBar::new(Sampling::new(points, runs).expected_runs());
+    let bar = ProgressBar::new(SamplingPlan::new(points, runs).expected_runs());
     let found = measure(&case, points, runs, args.jobs.count()?, &|| bar.inc(1));
     bar.finish_and_clear();
     let found = found
         .ok_or("this run passes, so there is no failure to analyze; add --strict for an exempt violation")?;
-    let Why { because, seen_at, chances } = &found;
-    let mut text = format!("the run fails because {because}\n");
+    let CausalityReport { reason, seen_at, chances } = &found;
+    let mut text = format!("the run fails because {reason}\n");
     // Writing to a string cannot fail.
     let _ = writeln!(text, "         reseeded at   fails in the same way");
-    for Chance { from, failed, runs } in chances {
+    for FailureRate { from, failed, runs } in chances {
         let bar = "█".repeat(failed * BAR / runs);
         let _ = writeln!(text, "{:>20}   {:>3} % {bar}", seconds(*from), failed * 100 / runs);
     }
@@ -68,10 +68,10 @@ pub(crate) fn why(args: &WhyArgs) -> Result<u8, String> {
 
 /// The history records in `window`, one per line. The start is included, because reseeding the RNG at a time
 /// already affects the events of that time.
-fn records(case: &Case, window: Range<Instant>) -> String {
+fn records(case: &SimCase, window: Range<Instant>) -> String {
     let history = case.perform(RunOptions::default()).history;
     let records = history.records.iter().filter(|record| window.contains(&record.at));
-    let records = records.filter(|record| !matches!(record.what, What::PeerUp { .. }));
+    let records = records.filter(|record| !matches!(record.kind, EventKind::PeerUp { .. }));
     let mut lines: Vec<String> = records.map(|record| format!("  {record}\n")).collect();
     if lines.len() > RECORDS_MAX {
         let omitted = RECORDS_MAX / 2..lines.len() - RECORDS_MAX / 2;

@@ -1,15 +1,17 @@
 //! Draws a sequence diagram of the messages between clients and nodes, as observed at each core's interface.
 
-use crate::explain::wire::Framing;
+use crate::explain::wire::PacketSplitter;
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::internal::architecture::ownership::describe_frame;
 use broker_core::time::Instant;
 use broker_core::wal::Recovered;
 use broker_core::{Broker, Input, Output, Setup};
-use sim::history::{Qos, Version};
-use sim::scenario::{Action, ClientSpec, LinkConfig, Phases, PublishSpec, Scenario, Span, When};
-use sim::{Opener, Production, RunOptions};
+use sim::history::{QoS, Version};
+use sim::scenario::{
+    Action, ClientSpec, LinkConfig, PhaseDurations, PublishSpec, RandomRange, Scenario, Trigger,
+};
+use sim::{BrokerFactory, CoreFactory, RunOptions};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -51,7 +53,7 @@ pub fn exchange(from: u64) -> String {
         let shared = seen.clone();
         let open = move |options, setup: Setup, recovered: Recovered, now: Instant| {
             let node = setup.node;
-            let core = Production.open(options, setup, recovered, now)?;
+            let core = CoreFactory.open(options, setup, recovered, now)?;
             Ok(Box::new(ObservedBroker { node, core, seen: shared.clone() }) as Box<dyn Broker>)
         };
         sim::run(&scenario(seed), &open, RunOptions::default());
@@ -63,10 +65,11 @@ pub fn exchange(from: u64) -> String {
 
 fn scenario(seed: u64) -> Scenario {
     let mut scenario = Scenario::cluster("diagram", seed, 3, 1, 3);
-    scenario.topology.latency_us = Span { min: 200, max: 300 };
-    scenario.topology.peers = LinkConfig { latency_us: Span { min: 200, max: 300 }, ..LinkConfig::default() };
+    scenario.topology.latency_us = RandomRange { min: 200, max: 300 };
+    scenario.topology.peers =
+        LinkConfig { latency_us: RandomRange { min: 200, max: 300 }, ..LinkConfig::default() };
     for node in &mut scenario.topology.nodes {
-        node.sync_us = Span { min: 900, max: 1_100 };
+        node.sync_us = RandomRange { min: 900, max: 1_100 };
     }
     let client = |name: &str, node| ClientSpec {
         nodes: vec![NodeId(node)],
@@ -75,12 +78,12 @@ fn scenario(seed: u64) -> Scenario {
     };
     let publisher = scenario.client(client("publisher", 1));
     let subscriber = scenario.client(client("subscriber", 3));
-    let filters = vec![sim::history::Subscription::plain("t", Qos::ExactlyOnce)];
+    let filters = vec![sim::history::Subscription::plain("t", QoS::ExactlyOnce)];
     let subscribe = Action::Subscribe { filters, subscription_id: None };
-    scenario.step(When::At(Instant::from_millis(5_000)), subscriber, subscribe);
-    let publish = Action::Publish(PublishSpec::new("t", Qos::ExactlyOnce));
-    scenario.step(When::At(Instant::from_millis(PUBLISHED_MS)), publisher, publish);
-    scenario.phases = Phases { safety_ms: PUBLISHED_MS + 500, liveness_ms: 1_000, ..scenario.phases };
+    scenario.step(Trigger::At(Instant::from_millis(5_000)), subscriber, subscribe);
+    let publish = Action::Publish(PublishSpec::new("t", QoS::ExactlyOnce));
+    scenario.step(Trigger::At(Instant::from_millis(PUBLISHED_MS)), publisher, publish);
+    scenario.phases = PhaseDurations { safety_ms: PUBLISHED_MS + 500, liveness_ms: 1_000, ..scenario.phases };
     scenario
 }
 
@@ -148,7 +151,7 @@ fn name(node: NodeId) -> String {
 
 /// The names of the packets in `bytes`, which holds only whole packets.
 fn packets(bytes: &[u8]) -> Vec<&'static str> {
-    Framing::default().push(bytes)
+    PacketSplitter::default().push(bytes)
 }
 
 /// Draws the rows from the PUBLISH of the publisher to the last PUBCOMP.

@@ -4,16 +4,16 @@
 //! lost message is reported at its acknowledgement, but only the end of the run proves that it is never
 //! delivered.
 
-use crate::check::trial::Trial;
+use crate::check::trial::TrialResult;
 use broker_core::time::Instant;
 use chaos_checkers::checkers;
 use chaos_checkers::model::Model;
-use sim::history::{ClientNo, History, Record, What};
+use sim::history::{ClientIndex, EventKind, History, Record};
 use sim::scenario::Scenario;
 
 /// The earliest time at which `history` proves the run's violation: the deadline, if one was missed, or else
 /// the end of the shortest prefix in which the checker finds the violation. For a crash, the end of the run.
-pub(super) fn established_at(scenario: &Scenario, history: &History, trial: &Trial) -> Instant {
+pub(super) fn established_at(scenario: &Scenario, history: &History, trial: &TrialResult) -> Instant {
     let records = &history.records;
     let end = records.last().map_or(Instant::ZERO, |record| record.at);
     let Some(finding) = trial.finding() else { return end };
@@ -21,7 +21,7 @@ pub(super) fn established_at(scenario: &Scenario, history: &History, trial: &Tri
     if finding.number == checkers::CONVERGES {
         return end;
     }
-    let violation = &finding.because;
+    let violation = &finding.violation;
     let cited = violation.causes.iter().map(|index| records[*index].at);
     let checker = checkers::all().iter().find(|checker| checker.number == finding.number);
     // If none of the history records that the violation cites is at `violation.at`, then that time is a
@@ -49,13 +49,13 @@ pub(super) fn established_at(scenario: &Scenario, history: &History, trial: &Tri
 /// Truncates `history` at the time `at`. Omits the heal and marks all clients as still busy, so that checkers
 /// expect no completion.
 fn cut(scenario: &Scenario, history: &History, at: Instant) -> History {
-    let records = history
-        .records
-        .iter()
-        .filter(|record| record.at <= at || matches!(record.what, What::ExactTiming | What::Sockets(_)));
-    let records = records.filter(|record| !matches!(record.what, What::Healed));
-    let records = records.map(|record| Record { at: record.at.min(at), what: record.what.clone() });
+    let records = history.records.iter().filter(|record| {
+        record.at <= at || matches!(record.kind, EventKind::ExactTiming | EventKind::Sockets(_))
+    });
+    let records = records.filter(|record| !matches!(record.kind, EventKind::Healed));
+    let records = records.map(|record| Record { at: record.at.min(at), kind: record.kind.clone() });
     let mut prefix = History { records: records.collect() };
-    prefix.push(at, What::End { restless: (0..).map(ClientNo).take(scenario.clients.len()).collect() });
+    prefix
+        .push(at, EventKind::End { restless: (0..).map(ClientIndex).take(scenario.clients.len()).collect() });
     prefix
 }

@@ -46,14 +46,14 @@ pub fn label(name: &str) -> &str {
 mod tests {
     use super::LABELS;
     use chaos_checkers::coverage::PHASES;
-    use chaos_checkers::situations;
+    use chaos_checkers::coverage_points;
     use sim::scenario::FaultKind;
 
     #[test]
     fn every_label_belongs_to_an_existing_name() {
         let mut names = [FaultKind::NAMES, &PHASES].concat();
-        names.extend(situations::names());
-        names.extend(situations::names_of_cluster());
+        names.extend(coverage_points::names());
+        names.extend(coverage_points::names_of_cluster());
         for (name, _) in LABELS {
             assert!(names.contains(&name), "no fault, phase or coverage point is named {name:?}");
         }

@@ -2,8 +2,6 @@
 //! `account` traces the affected message or session through the nodes, and [`report`] renders text or a
 //! timeline.
 
-#[doc(hidden)]
-pub mod account;
 pub mod diagram;
 mod established;
 #[doc(hidden)]
@@ -12,5 +10,7 @@ pub mod labels;
 pub mod outline;
 pub mod report;
 pub mod shrink;
+#[doc(hidden)]
+pub mod violation_trace;
 pub mod why;
 mod wire;

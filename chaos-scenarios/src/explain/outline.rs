@@ -11,12 +11,12 @@ const LINE_MAX: usize = 100;
 const DEPTH_MAX: usize = 64;
 
 /// A parsed value: a name or a literal, and the items in the brackets that follow it.
-struct Value<'a> {
+struct DebugValue<'a> {
     name: &'a str,
     /// The opening bracket, if there is one.
     bracket: Option<char>,
     /// Each item has a key if it is a field or an entry of a map.
-    items: Vec<(Option<Value<'a>>, Value<'a>)>,
+    items: Vec<(Option<DebugValue<'a>>, DebugValue<'a>)>,
 }
 
 /// The fields of a value on indented lines. Text that is no `Debug` text is returned as it is.
@@ -39,13 +39,13 @@ pub(crate) fn one_line(debug: &str) -> String {
     }
 }
 
-fn parse(mut text: &str) -> Option<Value<'_>> {
+fn parse(mut text: &str) -> Option<DebugValue<'_>> {
     parse_value(&mut text, 0).filter(|_| text.trim().is_empty())
 }
 
-fn parse_value<'a>(rest: &mut &'a str, depth: usize) -> Option<Value<'a>> {
+fn parse_value<'a>(rest: &mut &'a str, depth: usize) -> Option<DebugValue<'a>> {
     let (name, after) = rest.split_at(name_len(rest));
-    let mut value = Value { name: name.trim(), bracket: None, items: Vec::new() };
+    let mut value = DebugValue { name: name.trim(), bracket: None, items: Vec::new() };
     *rest = after;
     let close = match rest.chars().next() {
         Some('(') => ')',
@@ -84,7 +84,7 @@ fn take(rest: &mut &str, c: char) -> bool {
     rest.trim_start().strip_prefix(c).map(|after| *rest = after).is_some()
 }
 
-impl Value<'_> {
+impl DebugValue<'_> {
     /// The value inside `Some`.
     fn unwrapped(&self) -> &Self {
         match (self.name, &self.items[..]) {
@@ -101,8 +101,8 @@ impl Value<'_> {
             (None, _) => value.name.to_owned(),
             (Some(_), []) if value.name.is_empty() => "empty".to_owned(),
             (Some('('), [(None, inner)]) if !value.name.is_empty() => {
-                // Omit a wrapper that repeats its field's name, as in `epoch: Epoch(1)`. Keep others: they
-                // may be enum variants.
+                // Omit a wrapper that repeats its field's name, as in `epoch: SessionEpoch(1)`. Keep others:
+                // they may be enum variants.
                 let is_redundant = value.name.ends_with("Id") || field.ends_with(&value.name.to_lowercase());
                 let inner = inner.inline(field);
                 if is_redundant { inner } else { format!("{} {inner}", value.name) }

@@ -1,18 +1,18 @@
 //! Finds the time in a failing run at which the failure became almost inevitable.
 //!
-//! [`Sampling`] repeats the run with other random numbers from various times on.
+//! [`SamplingPlan`] repeats the run with other random numbers from various times on.
 
 use super::established::established_at;
-use crate::check::case::Case;
+use crate::check::case::SimCase;
 use crate::check::trial;
 use broker_core::time::Instant;
-use sans_io_sim::search::{self, Conclusion, Sampling};
+use sans_io_sim::search::{self, CausalityConclusion, SamplingPlan};
 use sim::RunOptions;
 
 /// A measured failure rate: how often a failing run still fails for the same cause if it is repeated with
 /// other random numbers from a given time on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Chance {
+pub struct FailureRate {
     /// The simulated time from which the repetitions of the run use other random numbers.
     pub from: Instant,
     /// The number of reseeded repetitions of the run that still fail.
@@ -23,13 +23,13 @@ pub struct Chance {
 
 /// The result of [`why`].
 #[derive(Clone, Debug)]
-pub struct Why {
+pub struct CausalityReport {
     /// The message of the violation.
-    pub because: String,
+    pub reason: String,
     /// The earliest time at which the run's history proves the violation.
     pub seen_at: Instant,
     /// The failure rate for each time at which the run was reseeded, in chronological order.
-    pub chances: Vec<Chance>,
+    pub chances: Vec<FailureRate>,
 }
 
 /// Measures when the failure of a run became almost inevitable, by repeating the run with other random
@@ -37,42 +37,52 @@ pub struct Why {
 /// The second pass subdivides the interval in which the failure becomes inevitable. Each sampled time gets
 /// `runs` repetitions, and the ends of the final interval get more. Calls `on_run` after each repetition.
 /// Returns `None` if the run does not fail.
-pub fn why(case: &Case, points: u64, runs: usize, jobs: usize, on_run: &dyn Fn()) -> Option<Why> {
+pub fn why(
+    case: &SimCase,
+    points: u64,
+    runs: usize,
+    jobs: usize,
+    on_run: &dyn Fn(),
+) -> Option<CausalityReport> {
     let outcome = case.perform(RunOptions::default());
-    let judged = trial::judge(case.story, &case.scenario, &outcome);
+    let judged = trial::judge(case.family, &case.scenario, &outcome);
     let cause = judged.cause()?;
     let seen_at = established_at(&case.scenario, &outcome.history, &judged);
     let fails = |at: sans_io_sim::Instant, seed| {
         let reseed = Some((Instant::from_nanos(at.as_nanos()), seed));
         let outcome = case.perform(RunOptions { reseed, ..RunOptions::default() });
-        trial::judge(case.story, &case.scenario, &outcome).causes().contains(&cause)
+        trial::judge(case.family, &case.scenario, &outcome).causes().contains(&cause)
     };
     // Sample densely only up to the last history record that the violation cites: most failures are
     // inevitable by then.
-    let cited = judged.finding().and_then(|finding| finding.because.causes.last());
+    let cited = judged.finding().and_then(|finding| finding.violation.causes.last());
     let cited_at = cited.map_or(seen_at, |index| outcome.history.records[*index].at.min(seen_at));
     let chances =
-        Sampling::new(points, runs).measure(to_engine(cited_at), to_engine(seen_at), jobs, fails, on_run);
+        SamplingPlan::new(points, runs).measure(to_engine(cited_at), to_engine(seen_at), jobs, fails, on_run);
     let chances = chances.into_iter().map(from_engine).collect();
-    let because = judged.finding().map(|finding| finding.because.statement().to_owned());
-    Some(Why { because: because.or(judged.crash).unwrap_or_default(), seen_at, chances })
+    let reason = judged.finding().map(|finding| finding.violation.statement().to_owned());
+    Some(CausalityReport { reason: reason.or(judged.crash).unwrap_or_default(), seen_at, chances })
 }
 
-impl Why {
+impl CausalityReport {
     /// The conclusion that the measured failure rates support.
-    pub(crate) fn conclusion(&self) -> Conclusion {
-        Conclusion::of(&engine_chances(&self.chances))
+    pub(crate) fn conclusion(&self) -> CausalityConclusion {
+        CausalityConclusion::of(&engine_chances(&self.chances))
     }
 }
 
-fn engine_chances(chances: &[Chance]) -> Vec<search::Chance> {
-    chances.iter().map(|it| search::Chance::new(to_engine(it.from), it.failed, it.runs)).collect()
+fn engine_chances(chances: &[FailureRate]) -> Vec<search::FailureRate> {
+    chances.iter().map(|it| search::FailureRate::new(to_engine(it.from), it.failed, it.runs)).collect()
 }
 
 fn to_engine(at: Instant) -> sans_io_sim::Instant {
     sans_io_sim::Instant::from_nanos(at.as_nanos())
 }
 
-fn from_engine(chance: search::Chance) -> Chance {
-    Chance { from: Instant::from_nanos(chance.from.as_nanos()), failed: chance.failed, runs: chance.runs }
+fn from_engine(chance: search::FailureRate) -> FailureRate {
+    FailureRate {
+        from: Instant::from_nanos(chance.from.as_nanos()),
+        failed: chance.failed,
+        runs: chance.runs,
+    }
 }

@@ -22,11 +22,11 @@ const NAMES: [&str; 16] = [
 
 /// Splits the bytes of one direction of a connection into MQTT packets.
 #[derive(Debug, Default)]
-pub(crate) struct Framing {
+pub(crate) struct PacketSplitter {
     unfinished: Vec<u8>,
 }
 
-impl Framing {
+impl PacketSplitter {
     /// Appends `bytes`, and returns the names of the packets that are now complete.
     pub(crate) fn push(&mut self, bytes: &[u8]) -> Vec<&'static str> {
         self.unfinished.extend_from_slice(bytes);
@@ -51,13 +51,13 @@ fn length(bytes: &[u8]) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use super::Framing;
+    use super::PacketSplitter;
 
     #[test]
     fn packets_are_reported_once_complete() {
         let long: Vec<u8> = [0x30, 0x80, 0x01].into_iter().chain([7; 128]).chain([0xc0, 0]).collect();
-        assert_eq!(Framing::default().push(&long), ["PUBLISH", "PINGREQ"]);
-        let mut framing = Framing::default();
+        assert_eq!(PacketSplitter::default().push(&long), ["PUBLISH", "PINGREQ"]);
+        let mut framing = PacketSplitter::default();
         assert!(framing.push(&[0x40, 2, 0]).is_empty());
         assert_eq!(framing.push(&[1, 0x62, 2, 0, 1, 0xe0, 0]), ["PUBACK", "PUBREL", "DISCONNECT"]);
     }

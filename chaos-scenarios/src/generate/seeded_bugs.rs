@@ -1,12 +1,12 @@
 //! Seeded bugs that wrap the core and can be enabled at run time, to demonstrate how a bug is found and
-//! explained. Seeded bugs inside the core are the patches in `chaos-scenarios/mistakes`.
+//! explained. Seeded bugs inside the core are the patches in `chaos-scenarios/seeded-bugs`.
 
 use broker_core::broker::OpenOptions;
 use broker_core::time::Instant;
 use broker_core::wal::Recovered;
 use broker_core::{Broker, Input, Output, RoutingPolicy, Setup};
 use serde::{Deserialize, Serialize};
-use sim::{Opener, Production};
+use sim::{BrokerFactory, CoreFactory};
 
 /// The seeded bug that is enabled in every node of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ impl SeededBug {
     }
 }
 
-impl Opener for SeededBug {
+impl BrokerFactory for SeededBug {
     fn open(
         &self,
         mut options: OpenOptions,
@@ -49,7 +49,7 @@ impl Opener for SeededBug {
         {
             federation.policy = RoutingPolicy::Bridges;
         }
-        Ok(self.wrap(Production.open(options, setup, recovered, now)?, now))
+        Ok(self.wrap(CoreFactory.open(options, setup, recovered, now)?, now))
     }
 }
 
@@ -91,7 +91,7 @@ impl Broker for EarlyAckBroker {
     }
 
     sim::forward_broker!(
-        core: set_wall, deadline, set_room, snapshot_given_up, may_stop, states, directory, prove_user,
+        core: set_wall, deadline, set_room, snapshot_given_up, may_stop, states, metadata, prove_user,
         proven_user, take_auth_requests, answer_auth, connected, set_permissions, set_rate_limits,
         set_auth_methods, set_memory, segment_port
     );

@@ -1,10 +1,10 @@
 //! Verifies that result files are the parts of one campaign, and combines them.
 
 use crate::run::campaign::Summary;
-use crate::run::campaign::manifest::{Manifest, Part, SEEDED_BUG_KEY};
+use crate::run::campaign::manifest::{CampaignManifest, CampaignPart, SEEDED_BUG_KEY};
 use crate::run::campaign::result_file::{Provenance, ResultFile};
 use crate::run::engines::Engine;
-use crate::run::report::Origin;
+use crate::run::report::RunOrigin;
 use quorate_common::escape::shell_word;
 use std::path::Path;
 
@@ -14,15 +14,15 @@ const PARTS_MAX: usize = 1_000_000;
 const LINES_MAX: usize = 100;
 
 /// The name of a file, and some of its content.
-type Named<'a, T> = (&'a str, &'a T);
+type NamedFile<'a, T> = (&'a str, &'a T);
 
 /// Combines the result files with these names. With `partial`, parts may be missing or interrupted.
 ///
 /// # Errors
 /// If a file is unusable, or the files are not the parts of one campaign.
-pub fn merge(names: &[String], partial: bool) -> Result<(Origin, Summary), String> {
+pub fn merge(names: &[String], partial: bool) -> Result<(RunOrigin, Summary), String> {
     let files = load(names)?;
-    let recorded: Vec<Named<Provenance>> =
+    let recorded: Vec<NamedFile<Provenance>> =
         files.iter().map(|(name, file)| (*name, &file.provenance)).collect();
     let failures = files.iter().map(|(_, file)| file.summary.failures.len()).sum();
     let origin = verify(partial, &recorded, failures)?;
@@ -47,9 +47,13 @@ fn load(names: &[String]) -> Result<Vec<(&str, ResultFile)>, String> {
 }
 
 /// Verifies the build, the parameters and the part numbers. `failures` counts the failed runs.
-pub(crate) fn verify(partial: bool, files: &[Named<Provenance>], failures: usize) -> Result<Origin, String> {
+pub(crate) fn verify(
+    partial: bool,
+    files: &[NamedFile<Provenance>],
+    failures: usize,
+) -> Result<RunOrigin, String> {
     let manifest = common_manifest(files)?;
-    let parts: Vec<Named<Part>> =
+    let parts: Vec<NamedFile<CampaignPart>> =
         files.iter().flat_map(|(name, file)| file.parts.iter().map(|part| (*name, part))).collect();
     let unfinished = unfinished_parts(manifest, &parts)?;
     let campaign = format!("`{}`, build {}", manifest.command(&[]), manifest.build);
@@ -68,7 +72,7 @@ pub(crate) fn verify(partial: bool, files: &[Named<Provenance>], failures: usize
     let bug_option =
         manifest.option(SEEDED_BUG_KEY).map(|name| format!(" --seeded-bug {}", shell_word(name)));
     let parts = parts.into_iter().map(|(_, part)| part.clone()).collect();
-    Ok(Origin {
+    Ok(RunOrigin {
         engine: engine(manifest)?,
         bug_option: bug_option.unwrap_or_default(),
         provenance: Some(Provenance { manifest: manifest.clone(), parts }),
@@ -77,7 +81,7 @@ pub(crate) fn verify(partial: bool, files: &[Named<Provenance>], failures: usize
 }
 
 /// The manifest that all files share.
-fn common_manifest<'a>(files: &[Named<'a, Provenance>]) -> Result<&'a Manifest, String> {
+fn common_manifest<'a>(files: &[NamedFile<'a, Provenance>]) -> Result<&'a CampaignManifest, String> {
     let (first, Provenance { manifest, .. }) = files[0];
     let (mut builds, mut parameters) = (Vec::new(), Vec::new());
     for (name, file) in &files[1..] {
@@ -96,7 +100,7 @@ fn common_manifest<'a>(files: &[Named<'a, Provenance>]) -> Result<&'a Manifest, 
 }
 
 /// The engine of the parts.
-fn engine(manifest: &Manifest) -> Result<Engine, String> {
+fn engine(manifest: &CampaignManifest) -> Result<Engine, String> {
     let name = manifest.option("engine").unwrap_or(Engine::Des.name());
     let engine = Engine::ALL.into_iter().find(|engine| engine.name() == name);
     engine.ok_or_else(|| {
@@ -108,7 +112,10 @@ fn engine(manifest: &Manifest) -> Result<Engine, String> {
 ///
 /// # Errors
 /// If two parts overlap.
-fn unfinished_parts(manifest: &Manifest, parts: &[Named<Part>]) -> Result<Vec<String>, String> {
+fn unfinished_parts(
+    manifest: &CampaignManifest,
+    parts: &[NamedFile<CampaignPart>],
+) -> Result<Vec<String>, String> {
     // Parts may come from different splits: 2/4 and 4/4 together are 2/2. Compare them in a split by the
     // least common multiple of their counts, in which each given part is a set of whole parts.
     let count = parts.iter().try_fold(1, |count: usize, (_, part)| {
@@ -119,7 +126,7 @@ fn unfinished_parts(manifest: &Manifest, parts: &[Named<Part>]) -> Result<Vec<St
             "the files split the campaign into more than {PARTS_MAX} parts; use one smaller N in --shard I/N"
         )
     })?;
-    let mut owners: Vec<Option<Named<Part>>> = vec![None; count];
+    let mut owners: Vec<Option<NamedFile<CampaignPart>>> = vec![None; count];
     let mut overlaps = Vec::new();
     for &(name, part) in parts {
         let slots = (part.index - 1..count).step_by(part.count);
@@ -158,7 +165,7 @@ fn unfinished_parts(manifest: &Manifest, parts: &[Named<Part>]) -> Result<Vec<St
 
 /// A file name for part `index` of `count`, modelled on the name of another part. It is not the
 /// name of an existing file.
-fn file_name((name, part): Named<Part>, index: usize, count: usize) -> String {
+fn file_name((name, part): NamedFile<CampaignPart>, index: usize, count: usize) -> String {
     let similar = name
         .strip_suffix(&format!("{}.json", part.index))
         .filter(|prefix| !prefix.ends_with(|c: char| c.is_ascii_digit()))

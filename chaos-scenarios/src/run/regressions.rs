@@ -8,9 +8,9 @@ use serde::Deserialize;
 /// A seed that found a defect.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Regression {
+pub struct RegressionSeed {
     /// The name of the scenario family.
-    pub story: String,
+    pub family: String,
     /// The seed.
     pub seed: u64,
     /// The defect.
@@ -19,17 +19,17 @@ pub struct Regression {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct File {
+struct RegressionFile {
     #[serde(default)]
-    regression: Vec<Regression>,
+    regression: Vec<RegressionSeed>,
 }
 
 /// The seeds in `regressions.toml`.
 ///
 /// # Panics
 /// If the file, which is compiled into the program, is invalid.
-pub fn all() -> Vec<Regression> {
-    let file: File =
+pub fn all() -> Vec<RegressionSeed> {
+    let file: RegressionFile =
         toml::from_str(include_str!("../../regressions.toml")).expect("regressions.toml is well formed");
     file.regression
 }
@@ -39,7 +39,7 @@ mod tests {
     #[test]
     fn every_regression_names_a_known_family() {
         for regression in super::all() {
-            assert!(crate::generate::families::find(&regression.story).is_some(), "{}", regression.story);
+            assert!(crate::generate::families::find(&regression.family).is_some(), "{}", regression.family);
             assert!(!regression.why.is_empty());
         }
     }

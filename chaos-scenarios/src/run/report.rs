@@ -1,10 +1,10 @@
 //! Formats the results of a campaign as text, Markdown and JUnit XML.
 
-use crate::check::cases::Cases;
+use crate::check::cases::CaseCounts;
 use crate::check::coverage::{Coverage, PHASES};
-use crate::check::latency::{self, Distribution};
+use crate::check::latency::{self, LatencyDistribution};
 use crate::check::pairs;
-use crate::check::trial::Trial;
+use crate::check::trial::TrialResult;
 use crate::explain::labels::label;
 use crate::run::campaign::Summary;
 use crate::run::campaign::result_file::Provenance;
@@ -19,7 +19,7 @@ use std::fmt::Write as _;
 use std::io;
 
 /// How the runs of a summary were made.
-pub struct Origin {
+pub struct RunOrigin {
     /// The engine of the runs.
     pub engine: Engine,
     /// The `--seeded-bug` option for replay commands, with a leading space. Empty without a seeded bug.
@@ -37,14 +37,14 @@ pub(crate) fn junit(engine: Engine, summary: &Summary, notes: &str) -> io::Resul
     let failed = (summary.failures.len() + usize::from(too_slow.is_some())).to_string();
     let suite = writer.create_element("testsuite").with_attributes([
         ("name", "chaos"),
-        ("tests", &*(summary.stories.len() + usize::from(too_slow.is_some())).to_string()),
+        ("tests", &*(summary.families.len() + usize::from(too_slow.is_some())).to_string()),
         ("failures", &*failed),
     ]);
     suite.write_inner_content(|writer| {
-        for (family, (seeds, _)) in &summary.stories {
+        for (family, (seeds, _)) in &summary.families {
             let name = format!("{family}, {seeds} seeds");
             let case = [("classname", engine.name()), ("name", &*name)];
-            let failures: Vec<_> = summary.failures.iter().filter(|trial| trial.story == *family).collect();
+            let failures: Vec<_> = summary.failures.iter().filter(|trial| trial.family == *family).collect();
             let element = writer.create_element("testcase").with_attributes(case);
             if failures.is_empty() {
                 element.write_empty()?;
@@ -53,7 +53,7 @@ pub(crate) fn junit(engine: Engine, summary: &Summary, notes: &str) -> io::Resul
             element.write_inner_content(|writer| {
                 for trial in failures {
                     let violated =
-                        trial.finding().map(|violated| format!("{}: {}", violated.name, violated.because));
+                        trial.finding().map(|violated| format!("{}: {}", violated.name, violated.violation));
                     let message = violated.or_else(|| trial.crash.clone()).unwrap_or_default();
                     let failure = writer.create_element("failure").with_attribute(("message", &*message));
                     failure.write_text_content(BytesText::new(&engine.replay(trial)))?;
@@ -115,7 +115,7 @@ fn cases(coverage: &Coverage, indent: &str) -> String {
         format!("{indent}{:<26}{:>12}{:>12}  cases, and their exemptions\n", "invariant", "judged", "exempt");
     // Writing to a string cannot fail.
     let (skipped, all): (Vec<_>, Vec<_>) =
-        Cases::all(coverage).into_iter().partition(Cases::are_skipped_runs);
+        CaseCounts::all(coverage).into_iter().partition(CaseCounts::are_skipped_runs);
     for cases in all {
         let name = format!("{} {}", cases.checker.number, cases.checker.name);
         let _ =
@@ -159,11 +159,11 @@ pub(crate) fn markdown(engine: Engine, summary: &Summary, notes: &str) -> String
         let _ = writeln!(text, "{}", notes.lines().map(|line| format!("    {line}\n")).collect::<String>());
     }
     let _ = writeln!(text, "| scenario | runs | failed |\n|---|---:|---:|");
-    for (name, (runs, failed)) in &summary.stories {
+    for (name, (runs, failed)) in &summary.families {
         let _ = writeln!(text, "| `{name}` | {runs} | {failed} |");
     }
     let _ = writeln!(text, "\n| coverage point | runs that reached it |\n|---|---:|");
-    for (name, runs) in &summary.situations {
+    for (name, runs) in &summary.coverage_points {
         let _ = writeln!(text, "| {} | {runs} |", label(name));
     }
     let _ =
@@ -187,15 +187,17 @@ pub(crate) fn markdown(engine: Engine, summary: &Summary, notes: &str) -> String
 
 /// The table of latency distributions and the violated bounds, with each line indented.
 fn latencies(summary: &Summary, indent: &str) -> String {
-    let distributions = Distribution::all(&summary.coverage);
+    let distributions = LatencyDistribution::all(&summary.coverage);
     if distributions.is_empty() {
         return String::new();
     }
     let rows = distributions.iter().map(ToString::to_string);
-    let violations =
-        distributions.iter().filter_map(Distribution::violation).map(|text| format!("too slow: {text}"));
+    let violations = distributions
+        .iter()
+        .filter_map(LatencyDistribution::violation)
+        .map(|text| format!("too slow: {text}"));
     let unit = "% is relative to the run's slowest single commit".to_owned();
-    let lines = [Distribution::heading()].into_iter().chain(rows).chain([unit]).chain(violations);
+    let lines = [LatencyDistribution::heading()].into_iter().chain(rows).chain([unit]).chain(violations);
     lines.fold("\n".to_owned(), |text, line| text + indent + &line + "\n")
 }
 
@@ -203,19 +205,19 @@ fn latencies(summary: &Summary, indent: &str) -> String {
 pub(crate) const FAILURES_SHOWN_MAX: usize = 20;
 
 /// Formats a failed run as its replay command and the cause of the failure.
-pub fn failure(engine: Engine, trial: &Trial, bug_option: &str) -> String {
+pub fn failure(engine: Engine, trial: &TrialResult, bug_option: &str) -> String {
     let crash = trial.crash.as_ref().map(|message| format!("the broker crashed: {message}"));
-    let first = trial.finding().map(|violated| format!("{}: {}", violated.name, violated.because));
+    let first = trial.finding().map(|violated| format!("{}: {}", violated.name, violated.violation));
     let why = first.or(crash).unwrap_or_default();
     format!("{}{bug_option}: {why}", engine.replay(trial))
 }
 
 /// The summary of a single scenario, without the last line.
 pub(crate) fn brief(engine: Engine, summary: &Summary, bug_option: &str) -> String {
-    let names: Vec<&str> = summary.stories.keys().copied().collect();
+    let names: Vec<&str> = summary.families.keys().copied().collect();
     let faults: Vec<String> =
         summary.faults.iter().map(|(name, times)| format!("{times} {}", label(name))).collect();
-    let reached = summary.situations.values().filter(|runs| **runs > 0).count();
+    let reached = summary.coverage_points.values().filter(|runs| **runs > 0).count();
     let mut text = format!(
         "scenario: {}\nfaults: {}\n{}\nsimulated: {} ms\ncoverage points reached: {reached}; \
          --verbose lists them\n",
@@ -248,13 +250,13 @@ fn all_tables(engine: Engine, summary: &Summary, bug_option: &str, lists_all_pai
     let mut text = String::new();
     // Writing to a string cannot fail.
     let _ = writeln!(text, "{:<26}{:>8}{:>8}", "scenario", "seeds", "failed");
-    for (name, (seeds, failed)) in &summary.stories {
+    for (name, (seeds, failed)) in &summary.families {
         let _ = writeln!(text, "{name:<26}{seeds:>8}{failed:>8}");
     }
     let _ = writeln!(text, "\n{:<60}{:>8}", "coverage point", "seeds");
-    let has_minimums = engine == Engine::Des && summary.stories.len() > 1 && summary.seeds >= 1_000;
+    let has_minimums = engine == Engine::Des && summary.families.len() > 1 && summary.seeds >= 1_000;
     let rare = if has_minimums { summary.below_minimum() } else { Default::default() };
-    for (name, count) in &summary.situations {
+    for (name, count) in &summary.coverage_points {
         let note = match rare.get(name) {
             _ if *count == 0 => "  never reached".to_owned(),
             Some(minimum) => format!("  below the minimum of {minimum}"),
@@ -278,16 +280,16 @@ fn all_tables(engine: Engine, summary: &Summary, bug_option: &str, lists_all_pai
     text
 }
 
-/// The violated invariants and the failed runs. `bug_option` is [`Origin::bug_option`].
+/// The violated invariants and the failed runs. `bug_option` is [`RunOrigin::bug_option`].
 fn failures(engine: Engine, summary: &Summary, bug_option: &str) -> String {
     let mut text = String::new();
     // Writing to a string cannot fail.
     if !summary.failures.is_empty() {
         let _ = writeln!(text, "\n{:<26}{:>8}  smallest failing run", "violated invariant", "seeds");
-        let mut row = |name: &str, count: u64, fails: &dyn Fn(&Trial) -> bool| {
+        let mut row = |name: &str, count: u64, fails: &dyn Fn(&TrialResult) -> bool| {
             let failures = summary.failures.iter().filter(|trial| fails(trial));
             if let Some(trial) = failures.min_by_key(|trial| trial.published) {
-                let Trial { story: family, seed, published, .. } = trial;
+                let TrialResult { family, seed, published, .. } = trial;
                 let _ = writeln!(text, "{name:<26}{count:>8}  {family} {seed}, with {published} messages");
             }
         };
@@ -310,7 +312,7 @@ fn failures(engine: Engine, summary: &Summary, bug_option: &str) -> String {
             text,
             "to minimize and explain the simplest failure: {} shrink {} {}{bug_option}",
             crate::program::name(),
-            trial.story,
+            trial.family,
             trial.seed
         );
     }

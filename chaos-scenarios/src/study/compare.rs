@@ -8,12 +8,12 @@ pub(crate) mod restore;
 mod scenario;
 
 #[doc(hidden)]
-pub use crate::study::experiment::{Costs, Estimated, Table, Variant, json_lines};
+pub use crate::study::experiment::{CpuCosts, EstimatedRow, Table, Variant, json_lines};
 pub use crate::study::experiment::{FaultClass, Percentiles};
 #[doc(hidden)]
 pub use charts::tables;
 pub(crate) use charts::tabulated_settings;
-pub use measure::{Figures, Measured};
+pub use measure::{CellMetrics, RunCounts};
 
 use crate::study::experiment::{calibrated_costs, run_seeds};
 use chaos_checkers::architectures;
@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 
 /// One cell of the comparison: an architecture with one topology, workload and fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Setting {
+pub struct ComparisonCell {
     /// The architecture, as its index in [`architectures::ALL`]. It is serialized by name.
     #[serde(with = "by_name")]
     pub architecture: usize,
@@ -35,16 +35,16 @@ pub struct Setting {
     /// The quality of service of all publishes and subscriptions.
     pub qos: u8,
     /// Which node a client connects to.
-    pub choice: Choice,
+    pub choice: NodeSelection,
     /// The fault that is injected in the middle of the run.
     #[serde(rename = "fault", alias = "trouble")]
-    pub trouble: FaultClass,
+    pub fault: FaultClass,
 }
 
 /// Which node a client connects to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Choice {
+pub enum NodeSelection {
     /// The node of the client's own site.
     Nearest,
     /// Round robin, like a load balancer that is unaware of sites.
@@ -53,34 +53,35 @@ pub enum Choice {
     First,
 }
 
-impl Choice {
+impl NodeSelection {
     /// All choices.
-    pub(crate) const ALL: [Choice; 3] = [Choice::Nearest, Choice::InTurn, Choice::First];
+    pub(crate) const ALL: [NodeSelection; 3] =
+        [NodeSelection::Nearest, NodeSelection::InTurn, NodeSelection::First];
 
     /// A short description.
     pub(crate) fn words(self) -> &'static str {
         match self {
-            Choice::Nearest => "the nearest node",
-            Choice::InTurn => "each node in turn",
-            Choice::First => "all the same node",
+            NodeSelection::Nearest => "the nearest node",
+            NodeSelection::InTurn => "each node in turn",
+            NodeSelection::First => "all the same node",
         }
     }
 }
 
 /// The default setting. Every other setting changes some of its fields.
-const BASELINE: Setting = Setting {
+const BASELINE: ComparisonCell = ComparisonCell {
     architecture: 0,
     nodes: 3,
     near_percent: 0,
     delay_ms: 0,
     qos: 1,
-    choice: Choice::Nearest,
-    trouble: FaultClass::None,
+    choice: NodeSelection::Nearest,
+    fault: FaultClass::None,
 };
 
 /// The extent of a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Extent {
+pub enum ComparisonScope {
     /// Only the settings that answer the main questions. This takes minutes.
     Quick,
     /// Every combination of node count, locality, delay and QoS.
@@ -89,26 +90,27 @@ pub enum Extent {
 
 /// A setting and its results.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Row {
+pub struct ComparisonRow {
     /// The setting.
-    pub setting: Setting,
+    pub setting: ComparisonCell,
     /// The figures of all seeds together.
-    pub figures: Figures,
+    pub figures: CellMetrics,
 }
 
 /// The settings to be compared. The index of the variant `bridged` follows those of [`architectures::ALL`].
-pub(crate) fn settings(extent: Extent) -> Vec<Setting> {
+pub(crate) fn settings(extent: ComparisonScope) -> Vec<ComparisonCell> {
     let mut settings = BTreeSet::from_iter(tabulated_settings());
     match extent {
-        Extent::Quick => settings.retain(|setting| (3..=9).contains(&setting.nodes)),
-        Extent::Full => {
+        ComparisonScope::Quick => settings.retain(|setting| (3..=9).contains(&setting.nodes)),
+        ComparisonScope::Full => {
             for architecture in 0..architectures::ALL.len() {
                 for nodes in [1, 3, 5, 9, 27] {
                     for (near_percent, delay_ms) in
                         [0, 50, 100].into_iter().flat_map(|near| [0, 25, 50].map(|delay| (near, delay)))
                     {
-                        let setting = Setting { architecture, nodes, near_percent, delay_ms, ..BASELINE };
-                        settings.extend([0, 1, 2].map(|qos| Setting { qos, ..setting }));
+                        let setting =
+                            ComparisonCell { architecture, nodes, near_percent, delay_ms, ..BASELINE };
+                        settings.extend([0, 1, 2].map(|qos| ComparisonCell { qos, ..setting }));
                     }
                 }
             }
@@ -123,19 +125,19 @@ pub(crate) fn settings(extent: Extent) -> Vec<Setting> {
 /// # Errors
 /// If a simulated node panics.
 pub fn estimate(
-    settings: &[Setting],
-    costs_us: Option<Costs>,
+    settings: &[ComparisonCell],
+    costs_us: Option<CpuCosts>,
     seeds: u64,
     jobs: usize,
     done: &mut dyn FnMut(),
-) -> Result<Vec<Estimated<Row>>, String> {
+) -> Result<Vec<EstimatedRow<ComparisonRow>>, String> {
     let costs_us = costs_us.unwrap_or_else(calibrated_costs);
     let settings = Vec::from_iter(BTreeSet::from_iter(settings.iter().copied().filter(|_| seeds > 0)));
     let runs =
-        run_seeds(&settings, 0..seeds, jobs, |setting, seed| Measured::run(*setting, costs_us, seed), done)?;
-    let row = |(setting, runs): (Setting, Vec<Measured>)| {
-        let samples: Vec<_> = runs.iter().map(Measured::sample).collect();
-        Estimated::new(Row { setting, figures: Figures::of(&runs) }, &samples)
+        run_seeds(&settings, 0..seeds, jobs, |setting, seed| RunCounts::run(*setting, costs_us, seed), done)?;
+    let row = |(setting, runs): (ComparisonCell, Vec<RunCounts>)| {
+        let samples: Vec<_> = runs.iter().map(RunCounts::sample).collect();
+        EstimatedRow::new(ComparisonRow { setting, figures: CellMetrics::of(&runs) }, &samples)
     };
     Ok(settings.into_iter().zip(runs).map(row).collect())
 }
@@ -160,10 +162,10 @@ mod by_name {
 mod tests {
     use super::*;
 
-    fn figures(name: &str, trouble: FaultClass) -> Figures {
+    fn figures(name: &str, fault: FaultClass) -> CellMetrics {
         let architecture =
             architectures::ALL.iter().position(|one| one.name == name).expect("the architecture exists");
-        let setting = Setting { architecture, trouble, ..BASELINE };
+        let setting = ComparisonCell { architecture, fault, ..BASELINE };
         estimate(&[setting], None, 2, 2, &mut || {}).expect("the runs end").remove(0).row.figures
     }
 
@@ -188,7 +190,7 @@ mod tests {
         let missed_ms = |name: &str| {
             let architecture =
                 architectures::ALL.iter().position(|one| one.name == name).expect("the architecture exists");
-            estimate(&[Setting { architecture, delay_ms: 25, ..BASELINE }], None, 1, 1, &mut || {})
+            estimate(&[ComparisonCell { architecture, delay_ms: 25, ..BASELINE }], None, 1, 1, &mut || {})
                 .expect("the runs end")
                 .remove(0)
                 .row
@@ -201,13 +203,13 @@ mod tests {
 
     #[test]
     fn architectures_are_serialized_by_name() {
-        let text =
-            serde_json::to_string(&Setting { architecture: 1, ..BASELINE }).expect("the file is writable");
+        let text = serde_json::to_string(&ComparisonCell { architecture: 1, ..BASELINE })
+            .expect("the file is writable");
         assert!(text.contains(architectures::ALL[1].name), "{text}");
-        let read: Setting = serde_json::from_str(&text).expect("the architecture exists");
+        let read: ComparisonCell = serde_json::from_str(&text).expect("the architecture exists");
         assert_eq!(read.architecture, 1);
         let unknown = text.replace(architectures::ALL[1].name, "star");
-        let error = serde_json::from_str::<Setting>(&unknown).expect_err("there is none").to_string();
+        let error = serde_json::from_str::<ComparisonCell>(&unknown).expect_err("there is none").to_string();
         assert!(error.contains("there is no architecture 'star'"), "{error}");
     }
 

@@ -13,24 +13,24 @@ mod topics;
 mod verdict;
 
 #[doc(hidden)]
-pub use comparison::{Comparison, Request};
+pub use comparison::{ComparisonOptions, ComparisonResults};
 pub(crate) use file::NODES_MAX;
-pub use file::{Clients, Deployment, Session};
+pub use file::{ClientGroup, Deployment, SessionKind};
 pub(crate) use plot::plotted_sizes;
 pub(crate) use scenario::ARRIVAL_MS;
-pub(crate) use topics::Topic;
+pub(crate) use topics::TopicTemplate;
 
 use crate::study::experiment::{
-    Costs, Estimated, Experiment, Layout, Metric, Observation, Percentiles, Sample, Tally, Traffic, Variant,
-    percent, round, run_seeds,
+    CpuCosts, EstimatedRow, Experiment, IndexedHistory, Metric, NodeLayout, Percentiles, RunSample, RunTally,
+    SiteTraffic, Variant, percent, round, run_seeds,
 };
-use geography::Geography;
+use geography::SiteTopology;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
 /// The results of a deployment on one architecture.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Row {
+pub struct ResultRow {
     /// The name of the deployment.
     pub deployment: String,
     /// How many clients it has.
@@ -40,12 +40,12 @@ pub struct Row {
     /// The seed that reproduces this row.
     pub seed: u64,
     /// The figures.
-    pub figures: Figures,
+    pub figures: RunMetrics,
 }
 
 /// The figures of a run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Figures {
+pub struct RunMetrics {
     /// Messages that were acknowledged. With QoS 0, messages that were sent.
     pub published: u64,
     /// Deliveries to subscribers, without duplicates.
@@ -70,12 +70,12 @@ pub struct Figures {
 
 /// Simulates each deployment once on each of the named architectures.
 #[cfg(test)]
-pub(crate) fn simulate_once(deployments: &[Deployment], architectures: &[&str]) -> Vec<Row> {
+pub(crate) fn simulate_once(deployments: &[Deployment], architectures: &[&str]) -> Vec<ResultRow> {
     let mut cases = Vec::new();
     for deployment in deployments {
         for name in architectures {
             let variant = Variant::named(name).expect("the name is known");
-            cases.push(Case::new(deployment, variant, super::experiment::calibrated_costs()));
+            cases.push(DeploymentCase::new(deployment, variant, super::experiment::calibrated_costs()));
         }
     }
     let rows = simulate(&cases, 0, 1, 2, &mut || {}).expect("the runs end");
@@ -83,29 +83,29 @@ pub(crate) fn simulate_once(deployments: &[Deployment], architectures: &[&str]) 
 }
 
 /// One deployment, combined with one architecture variant.
-pub(crate) struct Case<'a> {
+pub(crate) struct DeploymentCase<'a> {
     deployment: &'a Deployment,
     name: &'static str,
-    pub(crate) layout: Layout,
-    geography: Cow<'a, Geography>,
+    pub(crate) layout: NodeLayout,
+    geography: Cow<'a, SiteTopology>,
 }
 
-impl<'a> Case<'a> {
-    pub(crate) fn new(deployment: &'a Deployment, variant: Variant, costs_us: Costs) -> Self {
-        Case {
+impl<'a> DeploymentCase<'a> {
+    pub(crate) fn new(deployment: &'a Deployment, variant: Variant, costs_us: CpuCosts) -> Self {
+        DeploymentCase {
             deployment,
             name: variant.name(),
-            layout: Layout::new(variant, deployment.nodes, deployment.apart_ms, costs_us),
-            geography: Cow::Owned(Geography::uniform(deployment)),
+            layout: NodeLayout::new(variant, deployment.nodes, deployment.site_latency_ms, costs_us),
+            geography: Cow::Owned(SiteTopology::uniform(deployment)),
         }
     }
 
     /// Replaces the sites, which are all alike by default.
-    pub(crate) fn with_geography(mut self, geography: &'a Geography) -> Self {
+    pub(crate) fn with_geography(mut self, geography: &'a SiteTopology) -> Self {
         if !self.layout.is_bridged {
             self.layout.cluster_nodes = geography.nodes();
         }
-        Case { geography: Cow::Borrowed(geography), ..self }
+        DeploymentCase { geography: Cow::Borrowed(geography), ..self }
     }
 
     pub(crate) fn experiment(&self, seed: u64) -> Experiment {
@@ -122,7 +122,7 @@ impl<'a> Case<'a> {
 }
 
 /// Limits `jobs` to the number of runs that fit in memory together.
-pub(crate) fn jobs_that_fit(cases: &[Case<'_>], mut jobs: usize) -> Result<usize, String> {
+pub(crate) fn jobs_that_fit(cases: &[DeploymentCase<'_>], mut jobs: usize) -> Result<usize, String> {
     let limit = memory::limit_bytes();
     for case in cases {
         jobs = jobs.min((limit / case.run_bytes(limit)?) as usize);
@@ -132,41 +132,41 @@ pub(crate) fn jobs_that_fit(cases: &[Case<'_>], mut jobs: usize) -> Result<usize
 
 /// Runs each case with `seeds` seeds, on as many of `jobs` threads as fit in memory.
 pub(crate) fn simulate(
-    cases: &[Case<'_>],
+    cases: &[DeploymentCase<'_>],
     first_seed: u64,
     seeds: u64,
     jobs: usize,
     done: &mut dyn FnMut(),
-) -> Result<Vec<Estimated<Row>>, String> {
+) -> Result<Vec<EstimatedRow<ResultRow>>, String> {
     let jobs = jobs_that_fit(cases, jobs)?;
-    let run = |case: &Case<'_>, offset| {
+    let run = |case: &DeploymentCase<'_>, offset| {
         let experiment = case.experiment(first_seed.wrapping_add(offset));
         measure(&experiment).map_err(|error| format!("{} on {error}", case.deployment.name))
     };
-    let row = |(case, runs): (&Case<'_>, Vec<(Figures, Sample)>)| {
+    let row = |(case, runs): (&DeploymentCase<'_>, Vec<(RunMetrics, RunSample)>)| {
         let (mut figures, samples): (Vec<_>, Vec<_>) = runs.into_iter().unzip();
         let (deployment, architecture) = (case.deployment.name.clone(), case.name.to_owned());
-        let row = Row {
+        let row = ResultRow {
             deployment,
             clients: case.deployment.size(),
             architecture,
             seed: first_seed,
             figures: figures.swap_remove(0),
         };
-        Estimated::new(row, &samples)
+        EstimatedRow::new(row, &samples)
     };
     Ok(cases.iter().zip(run_seeds(cases, 0..seeds.max(1), jobs, run, done)?).map(row).collect())
 }
 
-fn measure(experiment: &Experiment) -> Result<(Figures, Sample), String> {
+fn measure(experiment: &Experiment) -> Result<(RunMetrics, RunSample), String> {
     let observation = experiment.run()?;
-    Ok(evaluate(experiment, &observation, &Tally::of(experiment, &observation)))
+    Ok(evaluate(experiment, &observation, &RunTally::of(experiment, &observation)))
 }
 
 /// The metrics of a simulated or real run of a sweep, and the load of its links.
-pub(crate) fn sample(experiment: &Experiment, observation: &Observation) -> (Sample, Traffic) {
+pub(crate) fn sample(experiment: &Experiment, observation: &IndexedHistory) -> (RunSample, SiteTraffic) {
     let (tally, (mut sample, traffic)) =
-        (Tally::of(experiment, observation), observation.traffic(experiment));
+        (RunTally::of(experiment, observation), observation.traffic(experiment));
     sample.extend(evaluate(experiment, observation, &tally).1);
     let seconds = (experiment.end_ms - experiment.start_ms).max(1) as f64 / 1_000.0;
     sample.insert(Metric::DeliveredPerS, tally.arrived_in_time as f64 / seconds);
@@ -188,8 +188,12 @@ pub(crate) fn sample(experiment: &Experiment, observation: &Observation) -> (Sam
     (sample, traffic)
 }
 
-fn evaluate(experiment: &Experiment, observation: &Observation, tally: &Tally) -> (Figures, Sample) {
-    let figures = Figures {
+fn evaluate(
+    experiment: &Experiment,
+    observation: &IndexedHistory,
+    tally: &RunTally,
+) -> (RunMetrics, RunSample) {
+    let figures = RunMetrics {
         published: tally.accepted,
         delivered: tally.delivered,
         lost: tally.lost(),
@@ -212,16 +216,16 @@ fn evaluate(experiment: &Experiment, observation: &Observation, tally: &Tally) -
     (figures, sample)
 }
 
-impl Row {
+impl ResultRow {
     /// The heading of the row's column.
     fn case(&self) -> String {
         format!("{}, {} clients", self.deployment, self.clients)
     }
 }
 
-impl Figures {
+impl RunMetrics {
     /// The metrics that can be derived from these totals, for result rows that have no per-seed estimates.
-    fn sample(&self) -> Sample {
+    fn sample(&self) -> RunSample {
         let share = |part, whole| round(percent(part, whole).unwrap_or(0.0));
         let values = [
             (Metric::LostPercent, share(self.lost, self.delivered + self.lost)),

@@ -4,14 +4,14 @@ use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::time::{Duration, Instant};
-use chaos_checkers::model::{Model, Published};
-use sim::history::{NodeDown, Qos, What};
+use chaos_checkers::model::{Model, Publication};
+use sim::history::{DownReason, EventKind, QoS};
 use sim::scenario::Architecture;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The unavailability that clients saw after the loss of a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Failover {
+pub struct FailoverDowntime {
     /// The time until a publish to one of its shards was acknowledged. Only publishes count that
     /// were sent after the crash, or after the leader was told to stop.
     pub acknowledged: Option<Duration>,
@@ -22,9 +22,9 @@ pub struct Failover {
 /// The failover after each crash of a node that led shards, for the causes that `is_counted` accepts. Peers
 /// detect a killed process at once, because its connections close; they detect a power loss only by a
 /// timeout.
-pub fn failovers(model: &Model<'_>, is_counted: impl Fn(&NodeDown) -> bool) -> Vec<Failover> {
-    let ends = leader_losses(model, |what| match what {
-        What::NodeDown { node, why } if is_counted(why) => Some(*node),
+pub fn failovers(model: &Model<'_>, is_counted: impl Fn(&DownReason) -> bool) -> Vec<FailoverDowntime> {
+    let ends = leader_losses(model, |kind| match kind {
+        EventKind::NodeDown { node, why } if is_counted(why) => Some(*node),
         _ => None,
     });
     ends.into_iter().map(|(at, led)| failover(model, at, &led)).collect()
@@ -34,18 +34,18 @@ pub fn failovers(model: &Model<'_>, is_counted: impl Fn(&NodeDown) -> bool) -> V
 /// record stops, if any.
 fn leader_losses(
     model: &Model<'_>,
-    ends: impl Fn(&What) -> Option<NodeId>,
+    ends: impl Fn(&EventKind) -> Option<NodeId>,
 ) -> Vec<(Instant, BTreeSet<ShardId>)> {
     let Architecture::Ownership { shards, .. } = model.scenario.architecture else { return Vec::new() };
     let mut leaders: BTreeMap<ShardId, NodeId> = BTreeMap::new();
     let mut found = Vec::new();
     for record in &model.history.records {
-        if let What::Broker { node, event: Event::Leading { shard, .. } } = &record.what
+        if let EventKind::Broker { node, event: Event::Leading { shard, .. } } = &record.kind
             && shard.0 < shards
         {
             leaders.insert(*shard, *node);
         }
-        let Some(node) = ends(&record.what) else { continue };
+        let Some(node) = ends(&record.kind) else { continue };
         let led: BTreeSet<ShardId> =
             leaders.iter().filter(|(_, leader)| **leader == node).map(|(shard, _)| *shard).collect_btree();
         if !led.is_empty() {
@@ -55,23 +55,23 @@ fn leader_losses(
     found
 }
 
-fn failover(model: &Model<'_>, down: Instant, led: &BTreeSet<ShardId>) -> Failover {
+fn failover(model: &Model<'_>, down: Instant, led: &BTreeSet<ShardId>) -> FailoverDowntime {
     let placement = model.scenario.placement();
-    let after = |message: &&Published<'_>| {
-        message.qos != Qos::AtMostOnce
+    let after = |message: &&Publication<'_>| {
+        message.qos != QoS::AtMostOnce
             && message.will_of.is_none()
-            && model.at(message.first().place) > down
+            && model.at(message.first().index) > down
             && led.contains(&placement.topic_shard(&message.topic))
     };
     let since = |at: Instant| at.saturating_since(down);
-    let messages: Vec<&Published<'_>> = model.published.values().filter(after).collect();
+    let messages: Vec<&Publication<'_>> = model.published.values().filter(after).collect();
     let acknowledged = messages.iter().filter_map(|message| message.acknowledged).min();
     let tags: BTreeSet<_> = messages.iter().map(|message| message.tag).collect_btree();
     let deliveries = model.deliveries.iter().flatten();
     let delivered = deliveries.filter(|delivery| delivery.tag.is_some_and(|tag| tags.contains(&tag)));
-    Failover {
+    FailoverDowntime {
         acknowledged: acknowledged.map(|index| since(model.at(index))),
-        delivered: delivered.map(|delivery| delivery.place).min().map(|index| since(model.at(index))),
+        delivered: delivered.map(|delivery| delivery.index).min().map(|index| since(model.at(index))),
     }
 }
 
@@ -95,14 +95,14 @@ mod tests {
     use sim::scenario::FaultKind;
 
     /// The failover after each graceful shutdown of a leader, one for each shard that it led.
-    fn planned_stops(model: &Model<'_>) -> Vec<Failover> {
+    fn planned_stops(model: &Model<'_>) -> Vec<FailoverDowntime> {
         let stops = model.scenario.faults.iter().filter_map(|fault| match fault.kind {
             FaultKind::Stop { node } => Some((fault.id, node)),
             _ => None,
         });
         let stops: BTreeMap<FaultId, NodeId> = stops.collect_btree();
-        let ends = leader_losses(model, |what| match what {
-            What::FaultStarted { fault } => stops.get(fault).copied(),
+        let ends = leader_losses(model, |kind| match kind {
+            EventKind::FaultStarted { fault } => stops.get(fault).copied(),
             _ => None,
         });
         let one_by_one = |(at, led): (Instant, BTreeSet<ShardId>)| {
@@ -131,11 +131,11 @@ mod tests {
             let scenario = family.scenario(seed);
             let outcome = trial::perform(&scenario);
             let model = Model::new(&scenario, &outcome.history);
-            let waited = |is_counted: fn(&NodeDown) -> bool| {
+            let waited = |is_counted: fn(&DownReason) -> bool| {
                 failovers(&model, is_counted).into_iter().filter_map(|found| found.acknowledged)
             };
-            killed.extend(waited(|why| matches!(why, NodeDown::Killed)));
-            without_power.extend(waited(|why| matches!(why, NodeDown::PowerLost)));
+            killed.extend(waited(|why| matches!(why, DownReason::Killed)));
+            without_power.extend(waited(|why| matches!(why, DownReason::PowerLost)));
         }
         killed.sort_unstable();
         without_power.sort_unstable();
@@ -152,7 +152,7 @@ mod tests {
             let outcome = trial::perform(&scenario);
             planned_stops(&Model::new(&scenario, &outcome.history))
         });
-        let stops: Vec<Failover> = stops.collect();
+        let stops: Vec<FailoverDowntime> = stops.collect();
         let waited: Vec<Duration> = stops.iter().filter_map(|stop| stop.acknowledged).collect();
         let longest = waited.iter().max().expect("publishes were acknowledged");
         assert!(waited.len() >= 10, "{} stops of leaders under traffic", waited.len());

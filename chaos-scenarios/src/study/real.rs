@@ -2,9 +2,9 @@
 //! simulation, so any difference in a metric comes from the nodes, their disks or their network.
 
 use super::deployment;
-use super::experiment::{Experiment, Metric, Observation, READY_MS, Sample, Traffic};
-use crate::run::engines::measurement::Measurement;
-use crate::run::engines::process::{self, AbortOn, ProcessOptions};
+use super::experiment::{Experiment, IndexedHistory, Metric, READY_MS, RunSample, SiteTraffic};
+use crate::run::engines::measurement::MeasurementSetup;
+use crate::run::engines::process::{self, AbortConditions, ProcessOptions};
 use crate::run::engines::torture::Recipe;
 use crate::run::engines::torture::attach::{Cluster, MeasuredCluster};
 use broker_core::time::Instant;
@@ -31,7 +31,7 @@ const LINK_METRICS: [Metric; 6] = [
 ];
 
 /// The real nodes that `--on` names.
-pub(crate) enum Testbed {
+pub(crate) enum RealTestbed {
     /// Processes of `quorate serve` on this machine, configured as each experiment says.
     Processes(ProcessOptions),
     /// A broker that its recipe starts for each run.
@@ -40,18 +40,18 @@ pub(crate) enum Testbed {
     Running(Box<MeasuredCluster>),
 }
 
-impl Testbed {
+impl RealTestbed {
     /// `on` is "process" or a recipe. Starts and contacts nothing.
     pub(crate) fn open(on: &str, quorate: Option<&Path>) -> Result<Self, String> {
         if on == "process" {
-            return ProcessOptions::find(quorate, AbortOn::Signals).map(Testbed::Processes);
+            return ProcessOptions::find(quorate, AbortConditions::Signals).map(RealTestbed::Processes);
         }
         if quorate.is_some() {
             return Err("a recipe names its own broker; remove --quorate".to_owned());
         }
         Ok(match Cluster::load(Path::new(on))? {
-            Some(cluster) => Testbed::Running(Box::new(MeasuredCluster::new(cluster)?)),
-            None => Testbed::Started(Box::new(Recipe::load(Path::new(on))?)),
+            Some(cluster) => RealTestbed::Running(Box::new(MeasuredCluster::new(cluster)?)),
+            None => RealTestbed::Started(Box::new(Recipe::load(Path::new(on))?)),
         })
     }
 
@@ -74,20 +74,24 @@ impl Testbed {
             ));
         }
         match self {
-            Testbed::Processes(_) => process::measure::check(scenario, measurement),
-            Testbed::Started(recipe) => recipe.adapt(scenario, measurement).map(drop),
-            Testbed::Running(cluster) => cluster.plan(scenario, measurement),
+            RealTestbed::Processes(_) => process::measure::check(scenario, measurement),
+            RealTestbed::Started(recipe) => recipe.adapt(scenario, measurement).map(drop),
+            RealTestbed::Running(cluster) => cluster.plan(scenario, measurement),
         }
     }
 
     /// Runs a planned experiment in real time, like [`Experiment::run`]. `stop` is set by a signal.
-    pub(crate) fn run(&mut self, experiment: &Experiment, stop: &AtomicBool) -> Result<Observation, String> {
+    pub(crate) fn run(
+        &mut self,
+        experiment: &Experiment,
+        stop: &AtomicBool,
+    ) -> Result<IndexedHistory, String> {
         let (scenario, measurement) = (&experiment.scenario, measurement(experiment));
         let (mut outcome, measurements) = match self {
             _ if stop.load(Ordering::SeqCst) => return Err("interrupted".to_owned()),
-            Testbed::Processes(options) => process::measure::run(scenario, measurement, options),
-            Testbed::Started(recipe) => recipe.measure(scenario, measurement)?,
-            Testbed::Running(cluster) => cluster.measure(scenario, measurement, stop)?,
+            RealTestbed::Processes(options) => process::measure::run(scenario, measurement, options),
+            RealTestbed::Started(recipe) => recipe.measure(scenario, measurement)?,
+            RealTestbed::Running(cluster) => cluster.measure(scenario, measurement, stop)?,
         };
         match outcome.crash.take() {
             Some(message) => Err(message),
@@ -100,7 +104,7 @@ impl Testbed {
         &mut self,
         experiment: &Experiment,
         stop: &AtomicBool,
-    ) -> Result<(Sample, Traffic), String> {
+    ) -> Result<(RunSample, SiteTraffic), String> {
         let observation = self.run(experiment, stop)?;
         if observation.clients.iter().all(|client| client.connections.is_empty()) {
             return Err(
@@ -109,17 +113,17 @@ impl Testbed {
             );
         }
         let (mut sample, traffic) = deployment::sample(experiment, &observation);
-        let has_relays = matches!(self, Testbed::Processes(_))
+        let has_relays = matches!(self, RealTestbed::Processes(_))
             && process::measure::uses_relays(&experiment.scenario, measurement(experiment));
         sample.retain(|metric, _| {
             !SIMULATED_ONLY.contains(metric) && (has_relays || !LINK_METRICS.contains(metric))
         });
-        Ok((sample, if has_relays { traffic } else { Traffic::default() }))
+        Ok((sample, if has_relays { traffic } else { SiteTraffic::default() }))
     }
 }
 
-fn measurement(experiment: &Experiment) -> Measurement<'_> {
-    Measurement {
+fn measurement(experiment: &Experiment) -> MeasurementSetup<'_> {
+    MeasurementSetup {
         environment: &experiment.environment,
         starts_at: Instant::from_millis(READY_MS - LEAD_IN_MS),
     }

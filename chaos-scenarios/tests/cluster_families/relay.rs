@@ -4,16 +4,16 @@
 //! The stand-in keeps every invariant, but does not survive the loss of its first node. That is enough to
 //! test the network and the families, and to test that the checkers report no false violations.
 
-use broker_core::auth::{AuthAnswer, AuthRequest, Permissions};
+use broker_core::auth::{AuthRequest, AuthResponse, Permissions};
 use broker_core::broker::OpenOptions;
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, Lsn, NodeId, ShardId};
 use broker_core::time::{Instant, WallTime};
 use broker_core::wal::{DiskSpace, Recovered};
-use broker_core::{Broker, Connected, Input, MemoryPressure, Output, RateLimits, Setup, TimerKind};
+use broker_core::{Broker, ClientPrincipal, Input, MemoryPressure, Output, RateLimits, Setup, TimerKind};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use sim::Opener;
+use sim::BrokerFactory;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -25,13 +25,13 @@ const LEVEL_AT: [usize; 2] = [8, 9];
 
 /// Opens the broker on the first node, and relays on the others.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Relayed {
+pub(super) struct RelayFactory {
     /// Plants a seeded bug that the checkers must find: a relay that has lost its link acknowledges
     /// QoS 1 by itself until the link is back.
     pub(super) acknowledges: bool,
 }
 
-impl Opener for Relayed {
+impl BrokerFactory for RelayFactory {
     fn open(
         &self,
         options: OpenOptions,
@@ -43,7 +43,7 @@ impl Opener for Relayed {
         // A joining node has no list of founding members. The first node is a founder in every scenario.
         let first = cluster.founders.keys().next().copied().unwrap_or(NodeId(1));
         if setup.node != first {
-            return Ok(Box::new(Relay {
+            return Ok(Box::new(RelayNode {
                 first,
                 acknowledges: self.acknowledges,
                 up: false,
@@ -56,13 +56,13 @@ impl Opener for Relayed {
         let broker = broker.map_err(|error| error.to_string())?;
         let leading = (0..cluster.shards).map(|shard| Event::Leading { shard: ShardId(shard), term: 1 });
         let out = leading.map(Output::Event).collect();
-        Ok(Box::new(Hub { broker: Box::new(broker), relayed: BTreeMap::new(), out }))
+        Ok(Box::new(CentralNode { broker: Box::new(broker), relayed: BTreeMap::new(), out }))
     }
 }
 
 /// The frames between the relays and the first node.
 #[derive(Debug, Serialize, Deserialize)]
-enum Frame {
+enum RelayFrame {
     Opened { conn: ConnId, peer: String },
     Bytes { conn: ConnId, bytes: Vec<u8> },
     Taken { conn: ConnId, bytes: u64 },
@@ -70,46 +70,46 @@ enum Frame {
     Read { conn: ConnId, on: bool },
 }
 
-impl Frame {
+impl RelayFrame {
     fn to(&self, peer: NodeId) -> Output {
         let frame = serde_json::to_vec(self).expect("a frame can be written");
         Output::SendPeer { peer, frame: frame.into() }
     }
 
-    fn read(frame: &[u8]) -> Frame {
+    fn read(frame: &[u8]) -> RelayFrame {
         serde_json::from_slice(frame).expect("peers write frames")
     }
 }
 
 /// The first node, which runs the broker.
-struct Hub {
+struct CentralNode {
     broker: Box<dyn Broker>,
     /// Connections that other nodes relay.
     relayed: BTreeMap<ConnId, NodeId>,
     out: Vec<Output>,
 }
 
-impl Broker for Hub {
+impl Broker for CentralNode {
     fn handle(&mut self, now: Instant, input: Input) {
         match input {
             Input::PeerUp { .. } => {}
-            Input::PeerFrame { peer, frame } => match Frame::read(&frame) {
-                Frame::Opened { conn, peer: address } => {
+            Input::PeerFrame { peer, frame } => match RelayFrame::read(&frame) {
+                RelayFrame::Opened { conn, peer: address } => {
                     self.relayed.insert(conn, peer);
                     self.broker.handle(now, Input::ClientOpened { conn, peer: address });
                 }
-                Frame::Bytes { conn, bytes } => {
+                RelayFrame::Bytes { conn, bytes } => {
                     self.broker.handle(now, Input::ClientBytes { conn, bytes: bytes.into() });
                 }
-                Frame::Taken { conn, bytes } => {
+                RelayFrame::Taken { conn, bytes } => {
                     let bytes = usize::try_from(bytes).expect("a length fits in the type");
                     self.broker.handle(now, Input::ClientSent { conn, bytes });
                 }
-                Frame::Closed { conn } => {
+                RelayFrame::Closed { conn } => {
                     self.relayed.remove(&conn);
                     self.broker.handle(now, Input::ClientClosed { conn });
                 }
-                Frame::Read { .. } => unreachable!("a relay has no read flow control"),
+                RelayFrame::Read { .. } => unreachable!("a relay has no read flow control"),
             },
             Input::PeerDown { peer } => {
                 let lost: Vec<ConnId> =
@@ -138,11 +138,13 @@ impl Broker for Hub {
                 continue;
             };
             out.push(match output {
-                Output::SendClient { conn, bytes } => Frame::Bytes { conn, bytes: bytes.to_vec() }.to(node),
-                Output::ReadClient { conn, on } => Frame::Read { conn, on }.to(node),
+                Output::SendClient { conn, bytes } => {
+                    RelayFrame::Bytes { conn, bytes: bytes.to_vec() }.to(node)
+                }
+                Output::ReadClient { conn, on } => RelayFrame::Read { conn, on }.to(node),
                 Output::CloseClient { conn } => {
                     self.relayed.remove(&conn);
-                    Frame::Closed { conn }.to(node)
+                    RelayFrame::Closed { conn }.to(node)
                 }
                 other => other,
             });
@@ -176,11 +178,11 @@ impl Broker for Hub {
         self.broker.take_auth_requests()
     }
 
-    fn answer_auth(&mut self, now: Instant, conn: ConnId, answer: AuthAnswer) {
+    fn answer_auth(&mut self, now: Instant, conn: ConnId, answer: AuthResponse) {
         self.broker.answer_auth(now, conn, answer);
     }
 
-    fn connected(&self) -> Vec<Connected> {
+    fn connected(&self) -> Vec<ClientPrincipal> {
         self.broker.connected()
     }
 
@@ -202,7 +204,7 @@ impl Broker for Hub {
 }
 
 /// Any other node, which relays its clients to the first one.
-struct Relay {
+struct RelayNode {
     first: NodeId,
     acknowledges: bool,
     /// Whether there is a link to the first node.
@@ -213,8 +215,8 @@ struct Relay {
     out: Vec<Output>,
 }
 
-impl Relay {
-    fn pass(&mut self, frame: &Frame) {
+impl RelayNode {
+    fn pass(&mut self, frame: &RelayFrame) {
         self.out.push(frame.to(self.first));
     }
 
@@ -233,7 +235,7 @@ impl Relay {
     }
 }
 
-impl Broker for Relay {
+impl Broker for RelayNode {
     fn handle(&mut self, _: Instant, input: Input) {
         match input {
             Input::PeerUp { peer } if peer == self.first => {
@@ -251,7 +253,7 @@ impl Broker for Relay {
             Input::Shutdown => self.close_all(),
             Input::ClientOpened { conn, peer } => {
                 self.conns.insert(conn, Vec::new());
-                if self.up { self.pass(&Frame::Opened { conn, peer }) } else { self.close(conn) }
+                if self.up { self.pass(&RelayFrame::Opened { conn, peer }) } else { self.close(conn) }
             }
             Input::ClientBytes { conn, bytes } if self.acknowledges && !self.up => {
                 if let Some(id) = qos1_id(&bytes) {
@@ -262,23 +264,23 @@ impl Broker for Relay {
             Input::ClientBytes { conn, bytes } => {
                 if let Some(begin) = self.conns.get_mut(&conn) {
                     begin.extend(bytes.iter().take(16_usize.saturating_sub(begin.len())));
-                    self.pass(&Frame::Bytes { conn, bytes: bytes.to_vec() });
+                    self.pass(&RelayFrame::Bytes { conn, bytes: bytes.to_vec() });
                 }
             }
             Input::ClientSent { conn, bytes } if self.conns.contains_key(&conn) => {
-                self.pass(&Frame::Taken { conn, bytes: bytes as u64 });
+                self.pass(&RelayFrame::Taken { conn, bytes: bytes as u64 });
             }
             Input::ClientClosed { conn } if self.conns.remove(&conn).is_some() => {
-                self.pass(&Frame::Closed { conn });
+                self.pass(&RelayFrame::Closed { conn });
             }
-            Input::PeerFrame { frame, .. } => match Frame::read(&frame) {
-                Frame::Bytes { conn, bytes } if self.conns.contains_key(&conn) => {
+            Input::PeerFrame { frame, .. } => match RelayFrame::read(&frame) {
+                RelayFrame::Bytes { conn, bytes } if self.conns.contains_key(&conn) => {
                     self.out.push(Output::SendClient { conn, bytes: bytes.into() });
                 }
-                Frame::Read { conn, on } if self.conns.contains_key(&conn) => {
+                RelayFrame::Read { conn, on } if self.conns.contains_key(&conn) => {
                     self.out.push(Output::ReadClient { conn, on });
                 }
-                Frame::Closed { conn } if self.conns.remove(&conn).is_some() => {
+                RelayFrame::Closed { conn } if self.conns.remove(&conn).is_some() => {
                     self.out.push(Output::CloseClient { conn });
                 }
                 _ => {}

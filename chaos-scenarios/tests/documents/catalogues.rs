@@ -39,17 +39,17 @@ fn the_exemptions_are_those_in_the_doc_comment_of_each_checker() {
     hold_file(&root().join("chaos-scenarios/exemptions.json"), &format!("{entries:#}\n"));
 }
 
-/// Each row is generated from its patch, except for the measurement, which `ci/mistakes --table` writes.
+/// Each row is generated from its patch, except for the measurement, which `ci/seeded-bugs --table` writes.
 #[test]
 fn the_results_have_exactly_one_row_for_each_seeded_bug() {
     let package = root().join("chaos-scenarios");
-    let path = package.join("mistakes/results.jsonl");
+    let path = package.join("seeded-bugs/results.jsonl");
     let rows: Vec<Value> = read(&path).lines().map(|line| serde_json::from_str(line).expect(line)).collect();
-    let patches = files(&package.join("mistakes"));
+    let patches = files(&package.join("seeded-bugs"));
     let names: BTreeSet<&str> =
         patches.iter().filter_map(|path| path.file_name()?.to_str()?.strip_suffix(".patch")).collect();
     let row = |name: &str| {
-        let patch = read(package.join(format!("mistakes/{name}.patch")));
+        let patch = read(package.join(format!("seeded-bugs/{name}.patch")));
         let regression = format!("chaos-scenarios/regressions/{name}.toml");
         let stored = rows.iter().find(|row| row["bug"] == name);
         let row = json!({
@@ -78,8 +78,8 @@ fn every_fault_is_listed_and_occurs_in_a_scenario() {
 fn every_topic_fits_a_terminal_and_selects_by_name() {
     for (topic, name, start) in [
         ("scenarios", "torn", "torn-tail (ours)\n    a torn last write"),
-        ("invariants", "1", "1 AckOwned (MQTT-"),
-        ("exemptions", "ackowned", "1 AckOwned\n    - "),
+        ("invariants", "1", "1 NoAcknowledgedLoss (MQTT-"),
+        ("exemptions", "ackowned", "1 NoAcknowledgedLoss\n    - "),
         ("faults", "low bandwidth", "peer-bandwidth (in reports: low bandwidth between nodes)\n    the link"),
         ("markers", "early-snapshot", "buggify  early-snapshot\n"),
         ("seeded-bugs", "01-ack", "01-acknowledge-before-the-disk\n"),

@@ -7,7 +7,7 @@ fn runs_in_files_still_fail_and_hold() {
     let [alone, cluster] =
         ["alone", "cluster"].map(|name| format!("tests/fixtures/9b8caab/files/{name}.json"));
     for (arguments, status, says) in [
-        (&["replay", &alone][..], 1, "story qos2-replay, seed 23: 1 AckOwned is broken"),
+        (&["replay", &alone][..], 1, "story qos2-replay, seed 23: 1 NoAcknowledgedLoss is broken"),
         (&["replay", &alone, "--seeded-bug", "none"], 0, "story qos2-replay, seed 23: all promises hold"),
         (&["replay", &cluster], 0, "story qos2-replay, seed 23: all promises hold"),
     ] {

@@ -33,13 +33,13 @@ pub(super) fn is_installed() -> bool {
 
 /// Starts `sshd -i` for each connection, as inetd does. The test owns the port, and no daemon can
 /// outlive it.
-pub(super) struct Server {
+pub(super) struct SshServer {
     address: SocketAddr,
     is_stopped: Arc<AtomicBool>,
     acceptor: Option<JoinHandle<Vec<Child>>>,
 }
 
-impl Server {
+impl SshServer {
     /// Gives each of `hosts` a home directory of that name. The sandbox's `ssh` connects to this
     /// server for every host name, and the login fails for names outside `hosts`.
     pub(super) fn start(sandbox: &Sandbox, hosts: &[&str]) -> Self {
@@ -59,13 +59,13 @@ impl Server {
             };
             listener.incoming().take_while(|_| !stop.load(Ordering::SeqCst)).map(serve).collect()
         });
-        let server = Server { address, is_stopped, acceptor: Some(acceptor) };
+        let server = SshServer { address, is_stopped, acceptor: Some(acceptor) };
         sandbox.expect(&format!("ssh {} true || ! cat sshd.log", hosts[0]), 0, &[]);
         server
     }
 }
 
-impl Drop for Server {
+impl Drop for SshServer {
     fn drop(&mut self) {
         self.is_stopped.store(true, Ordering::SeqCst);
         // The connection wakes the acceptor. It fails only if the acceptor has panicked.

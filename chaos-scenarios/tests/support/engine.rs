@@ -1,7 +1,7 @@
 //! The tests for every engine except the simulator. Each run has a process of its own.
 
 use chaos_scenarios::generate::families::{ScenarioFamily, cluster};
-use chaos_scenarios::run::campaign::{self, Summary, Task};
+use chaos_scenarios::run::campaign::{self, PlannedRun, Summary};
 use chaos_scenarios::run::engines::conformance::{SCRIPTS, difference};
 use chaos_scenarios::run::engines::operations::{self, Case};
 use chaos_scenarios::run::engines::{Engine, subprocess};
@@ -18,23 +18,26 @@ fn cores() -> usize {
 }
 
 /// The first `count` cluster runs that `engine` supports.
-fn tasks(engine: Engine, count: usize) -> Vec<Task> {
-    let tasks =
-        (0..).map(|seed| Task { story: cluster::turn(seed).for_other_engines(), seed, regression: false });
-    tasks.filter(|task| engine.plays(task.story, task.seed)).take(count).collect()
+fn tasks(engine: Engine, count: usize) -> Vec<PlannedRun> {
+    let tasks = (0..).map(|seed| PlannedRun {
+        family: cluster::turn(seed).for_other_engines(),
+        seed,
+        regression: false,
+    });
+    tasks.filter(|task| engine.plays(task.family, task.seed)).take(count).collect()
 }
 
 /// Fails with the command that replays the first failed run.
 fn assert_no_failure(engine: Engine, summary: &Summary) {
     if let Some(first) = summary.failures.first() {
-        let run = format!("--engine {} {} {}", engine.name(), first.story, first.seed);
+        let run = format!("--engine {} {} {}", engine.name(), first.family, first.seed);
         panic!("{:#?}\ncargo run --bin chaos -- replay {run}", summary.failures);
     }
 }
 
 /// Checks that every invariant holds in `count` runs.
 pub(crate) fn seeds_hold(engine: Engine, count: usize) {
-    let perform = |task: &Task| subprocess::trial(program(), engine, task, &[]);
+    let perform = |task: &PlannedRun| subprocess::trial(program(), engine, task, &[]);
     let summary = campaign::run_by(&tasks(engine, count), cores(), perform, |_| {});
     println!("{}: {}", engine.name(), summary.line());
     assert_no_failure(engine, &summary);
@@ -49,16 +52,17 @@ pub(crate) fn seeds_hold(engine: Engine, count: usize) {
 /// Checks that `count` seeds of the scenario `operations` hold, that they judge each case often enough, and
 /// that the first seed gives the same run again.
 pub(crate) fn operations_hold(engine: Engine, count: u32) {
-    let tasks = Vec::from_iter((0..count.into()).map(|seed| Task {
-        story: &operations::FAMILY,
+    let tasks = Vec::from_iter((0..count.into()).map(|seed| PlannedRun {
+        family: &operations::FAMILY,
         seed,
         regression: false,
     }));
-    let (perform, mut trials) = (|task: &Task| subprocess::trial(program(), engine, task, &[]), Vec::new());
+    let (perform, mut trials) =
+        (|task: &PlannedRun| subprocess::trial(program(), engine, task, &[]), Vec::new());
     let summary = campaign::run_by(&tasks, cores(), perform, |trial| trials.push(trial.clone()));
     assert_no_failure(engine, &summary);
     let mut judged = BTreeMap::<_, u32>::new();
-    for (case, times) in trials.iter().flat_map(|trial| &trial.situations) {
+    for (case, times) in trials.iter().flat_map(|trial| &trial.coverage_points) {
         *judged.entry(*case).or_default() += times;
     }
     println!("{}: {}\n{judged:#?}", engine.name(), summary.line());
@@ -71,15 +75,16 @@ pub(crate) fn operations_hold(engine: Engine, count: u32) {
 
 /// Checks that a seed gives the same run, event by event, in another process.
 pub(crate) fn runs_repeat(engine: Engine, count: usize) {
-    for Task { story, seed, .. } in tasks(engine, count) {
-        let account =
-            || subprocess::run(program(), engine, story, seed, true).expect("the subprocess reports its run");
+    for PlannedRun { family, seed, .. } in tasks(engine, count) {
+        let account = || {
+            subprocess::run(program(), engine, family, seed, true).expect("the subprocess reports its run")
+        };
         let [one, other] = [account(), account()];
         let [first, second] =
             [&one, &other].map(|account| account.lines.as_deref().expect("the trace was requested"));
-        assert!(first.len() > 100, "{} {seed}: {} events", story.name, first.len());
+        assert!(first.len() > 100, "{} {seed}: {} events", family.name, first.len());
         if let Some(difference) = subprocess::first_difference(first, second) {
-            panic!("{} {seed}: {difference}", story.name);
+            panic!("{} {seed}: {difference}", family.name);
         }
         assert_eq!(one.trial, other.trial);
     }

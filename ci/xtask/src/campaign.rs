@@ -11,19 +11,19 @@ use std::process::Command;
 pub(crate) struct Summary {
     /// The number of seeds that ran.
     pub(crate) seeds: u64,
-    pub(crate) failure: Option<Failure>,
+    pub(crate) failure: Option<FailedSeed>,
 }
 
 /// The first seed that failed.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Failure {
+pub(crate) struct FailedSeed {
     pub(crate) scenario: String,
     pub(crate) seed: u64,
     /// The violated invariants, separated by commas.
     pub(crate) violated: String,
 }
 
-impl Failure {
+impl FailedSeed {
     /// The scenario and the seed, as `chaos replay` takes them.
     pub(crate) fn run(&self) -> String {
         format!("{} {}", self.scenario, self.seed)
@@ -44,7 +44,7 @@ impl Summary {
             Some((_, first)) => {
                 let (run, violated) = first.split_once(": ")?;
                 let (scenario, seed) = run.split_once(' ')?;
-                Some(Failure {
+                Some(FailedSeed {
                     scenario: scenario.to_owned(),
                     seed: seed.parse().ok()?,
                     violated: violated.to_owned(),
@@ -89,9 +89,12 @@ mod tests {
         let passed = "2 seeds, 0 violations, 0 liveness failures, 0 crashes";
         assert_eq!(Summary::parse(passed), Some(Summary { seeds: 2, failure: None }));
 
-        let failed =
-            "7 seeds, 1 violations, 0 liveness failures, 0 crashes; first: tree/swarm 6: AckOwned, Order";
-        let failure = Failure { scenario: "tree/swarm".into(), seed: 6, violated: "AckOwned, Order".into() };
+        let failed = "7 seeds, 1 violations, 0 liveness failures, 0 crashes; first: tree/swarm 6: NoAcknowledgedLoss, PublishOrder";
+        let failure = FailedSeed {
+            scenario: "tree/swarm".into(),
+            seed: 6,
+            violated: "NoAcknowledgedLoss, PublishOrder".into(),
+        };
         assert_eq!(Summary::parse(failed), Some(Summary { seeds: 7, failure: Some(failure) }));
     }
 

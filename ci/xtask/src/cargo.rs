@@ -10,14 +10,14 @@ use std::process::Command;
 const INTEGRATION: &str = "integration";
 
 /// A cargo command that builds a program.
-pub(crate) struct Build {
+pub(crate) struct CargoBuild {
     command: Command,
     /// The path of the built executable, relative to the target directory.
     program: &'static str,
     captures_errors: bool,
 }
 
-impl Build {
+impl CargoBuild {
     /// Builds the program from the repository, and returns its path.
     pub(crate) fn run(self) -> Result<PathBuf> {
         self.run_in(Path::new("."), &target_dir())
@@ -37,7 +37,7 @@ impl Build {
 
     /// Puts the compiler's messages into the error of a failed build, instead of printing them.
     pub(crate) fn capturing_errors(self) -> Self {
-        Build { captures_errors: true, ..self }
+        CargoBuild { captures_errors: true, ..self }
     }
 
     pub(crate) fn with_env<'a>(mut self, variables: impl IntoIterator<Item = (&'a str, &'a Path)>) -> Self {
@@ -71,36 +71,36 @@ fn cargo(args: &str) -> Command {
     command
 }
 
-fn build(args: &str, program: &'static str) -> Build {
-    Build { command: cargo(&format!("build --quiet --locked {args}")), program, captures_errors: false }
+fn build(args: &str, program: &'static str) -> CargoBuild {
+    CargoBuild { command: cargo(&format!("build --quiet --locked {args}")), program, captures_errors: false }
 }
 
 /// The everyday build of `chaos`, which `cargo test` shares.
-pub(crate) fn chaos() -> Build {
+pub(crate) fn chaos() -> CargoBuild {
     build("--bin chaos", "debug/chaos")
 }
 
 /// `chaos` as `cargo madsim` builds it: less optimised than [`chaos`], and with debug assertions in the core.
-pub(crate) fn madsim_chaos() -> Build {
+pub(crate) fn madsim_chaos() -> CargoBuild {
     build("--config ci/madsim.toml -p chaos-scenarios --bin chaos", "debug/chaos")
 }
 
 /// The release build of `quorate`. It avoids `-p`, which would give dependencies other features than in
 /// `cargo run --release`, and rebuild them.
-pub(crate) fn release_quorate() -> Build {
+pub(crate) fn release_quorate() -> CargoBuild {
     build("--release --bin quorate", "release/quorate")
 }
 
 /// Builds [`release_quorate`] for the target `triple`, and returns its path.
 pub(crate) fn cross_compile_quorate(triple: &str, linker: &str) -> Result<PathBuf> {
-    let Build { mut command, program, .. } = release_quorate();
+    let CargoBuild { mut command, program, .. } = release_quorate();
     command.args(["--target", triple, "--config", &format!("target.{triple}.linker='{linker}'")]);
     command.env("CARGO_TARGET_DIR", crate::files::absolute(target_dir())?).run()?;
     Ok(target_dir().join(triple).join(program))
 }
 
 /// Builds a released version of `quorate`, reusing the dependencies that `cargo test` compiled.
-pub(crate) fn released_quorate_on_test_dependencies() -> Build {
+pub(crate) fn released_quorate_on_test_dependencies() -> CargoBuild {
     let mut build = build("--bin quorate", "debug/quorate");
     // Do not optimise the Raft crates: they depend on the workspace member `protobuf-build`, so their
     // compiled form cannot be reused anyway.
@@ -111,22 +111,22 @@ pub(crate) fn released_quorate_on_test_dependencies() -> Build {
 }
 
 /// The release build of `chaos`, which also puts `quorate` and `bench` in the same directory.
-pub(crate) fn release_binaries() -> Build {
+pub(crate) fn release_binaries() -> CargoBuild {
     build("--release", "release/chaos")
 }
 
 /// The release build of `bench`, which also puts `quorate` in the same directory.
-pub(crate) fn release_bench() -> Build {
+pub(crate) fn release_bench() -> CargoBuild {
     build("--release -p real-runtime --bins", "release/bench")
 }
 
 /// The tokio server that `ci/measure connect` uses as a baseline.
-pub(crate) fn release_bare_example() -> Build {
+pub(crate) fn release_bare_example() -> CargoBuild {
     build("--release -p real-runtime --example bare", "release/examples/bare")
 }
 
 /// Builds the `load` example, a fixed workload whose instructions `ci/count` counts.
-pub(crate) fn load_example() -> Build {
+pub(crate) fn load_example() -> CargoBuild {
     build("--release -p broker-core --example load", "release/examples/load")
 }
 

@@ -2,7 +2,7 @@
 
 use crate::error::{Error, Result};
 use crate::files;
-use crate::process::{Captured, CommandExt};
+use crate::process::{CapturedOutput, CommandExt};
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -17,7 +17,11 @@ const TICK: Duration = Duration::from_millis(10);
 
 /// Runs `chaos`, logs to `LOG.out` and `LOG.err`, and also returns its CPU time (without `/proc`: the elapsed
 /// time). Sends SIGINT when `budget` is used up, so that the program can report its results so far.
-pub(crate) fn run(chaos: &mut Command, budget: Option<Duration>, log: &Path) -> Result<(Captured, Duration)> {
+pub(crate) fn run(
+    chaos: &mut Command,
+    budget: Option<Duration>,
+    log: &Path,
+) -> Result<(CapturedOutput, Duration)> {
     let [out, err] = ["out", "err"].map(|extension| log.with_added_extension(extension));
     let create = |path: &Path| File::create(path).map_err(Error::file(path));
     let program = chaos.get_program().to_string_lossy().into_owned();
@@ -45,7 +49,7 @@ pub(crate) fn run(chaos: &mut Command, budget: Option<Duration>, log: &Path) -> 
         thread::sleep(POLL_INTERVAL);
     };
     let status = child.wait().map_err(failed)?;
-    Ok((Captured { status, stdout: files::read(&out)?, stderr: String::new(), command: program }, cpu))
+    Ok((CapturedOutput { status, stdout: files::read(&out)?, stderr: String::new(), command: program }, cpu))
 }
 
 /// The CPU time of a process, and whether the process has ended. See proc_pid_stat(5).

@@ -9,14 +9,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{env, iter, panic, thread};
 
 /// The result of a program whose output was captured.
-pub(crate) struct Captured {
+pub(crate) struct CapturedOutput {
     pub(crate) status: ExitStatus,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
     pub(crate) command: String,
 }
 
-impl Captured {
+impl CapturedOutput {
     /// The last line of standard output, or an empty string.
     pub(crate) fn last_line(&self) -> &str {
         self.stdout.lines().next_back().unwrap_or_default()
@@ -42,7 +42,7 @@ pub(crate) trait CommandExt {
     fn read(&mut self) -> Result<String>;
 
     /// Captures the streams that were not redirected. Any exit status is accepted.
-    fn capture(&mut self) -> Result<Captured>;
+    fn capture(&mut self) -> Result<CapturedOutput>;
 }
 
 impl CommandExt for Command {
@@ -54,13 +54,13 @@ impl CommandExt for Command {
         Ok(self.stderr(Stdio::inherit()).capture()?.success()?.stdout)
     }
 
-    fn capture(&mut self) -> Result<Captured> {
+    fn capture(&mut self) -> Result<CapturedOutput> {
         let words: Vec<_> =
             iter::once(self.get_program()).chain(self.get_args()).map(OsStr::to_string_lossy).collect();
         let command = words.join(" ");
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
         match self.output() {
-            Ok(output) => Ok(Captured {
+            Ok(output) => Ok(CapturedOutput {
                 status: output.status,
                 stdout: text(&output.stdout),
                 stderr: text(&output.stderr),

@@ -2,7 +2,7 @@
 
 use crate::error::Result;
 use crate::files;
-use crate::search::Stage;
+use crate::search::SearchStage;
 use crate::seeded_bug::SeededBug;
 use std::path::{Path, PathBuf};
 
@@ -14,7 +14,7 @@ const BUG_PREFIX: &str = "# Seeded bug: ";
 pub(crate) const CHECK_SEEDS: u64 = 3_000;
 
 #[derive(Debug, PartialEq)]
-pub(crate) struct Regression {
+pub(crate) struct RegressionFile {
     pub(crate) path: PathBuf,
     pub(crate) bug: String,
     pub(crate) seed: u64,
@@ -22,15 +22,15 @@ pub(crate) struct Regression {
     pub(crate) family: Option<String>,
 }
 
-impl Regression {
+impl RegressionFile {
     pub(crate) fn path_of(bug: &str) -> PathBuf {
         Path::new(DIR).join(format!("{bug}.toml"))
     }
 
     /// The regression scenario of a seeded bug, if it has one.
     pub(crate) fn of(bug: &SeededBug) -> Result<Option<Self>> {
-        let path = Regression::path_of(&bug.name);
-        Ok(if path.exists() { Regression::parse(&path, &files::read(&path)?) } else { None })
+        let path = RegressionFile::path_of(&bug.name);
+        Ok(if path.exists() { RegressionFile::parse(&path, &files::read(&path)?) } else { None })
     }
 
     /// The comment at the top of a regression scenario file, which describes and names the seeded bug.
@@ -43,7 +43,7 @@ impl Regression {
         let top_level = |key: &str| {
             text.lines().take_while(|line| !line.starts_with('[')).find_map(|line| line.strip_prefix(key))
         };
-        Some(Regression {
+        Some(RegressionFile {
             path: path.to_owned(),
             bug: top_level(BUG_PREFIX)?.trim().to_owned(),
             seed: top_level("seed = ").and_then(|seed| seed.parse().ok()).unwrap_or(0),
@@ -56,8 +56,8 @@ impl Regression {
     }
 
     /// The seeds to run this scenario with. At least one of them must fail when the seeded bug is enabled.
-    pub(crate) fn stage(&self) -> Stage {
-        Stage::new(&[&self.path.to_string_lossy()], self.seed..self.seed + CHECK_SEEDS)
+    pub(crate) fn stage(&self) -> SearchStage {
+        SearchStage::new(&[&self.path.to_string_lossy()], self.seed..self.seed + CHECK_SEEDS)
     }
 }
 
@@ -70,12 +70,12 @@ mod tests {
         let text =
             "# Acks early.\n# Seeded bug: 01-a\nname = \"swarm\"\nseed = 7\n\n[[client]]\nname = \"b\"\n";
         let expected =
-            Regression { path: "a".into(), bug: "01-a".into(), seed: 7, family: Some("swarm".into()) };
-        assert_eq!(Regression::parse(Path::new("a"), text), Some(expected));
+            RegressionFile { path: "a".into(), bug: "01-a".into(), seed: 7, family: Some("swarm".into()) };
+        assert_eq!(RegressionFile::parse(Path::new("a"), text), Some(expected));
 
         let unnamed =
-            Regression::parse(Path::new("a"), "# Seeded bug: 01-a\n[[client]]\nname = \"b\"\n").unwrap();
+            RegressionFile::parse(Path::new("a"), "# Seeded bug: 01-a\n[[client]]\nname = \"b\"\n").unwrap();
         assert_eq!((unnamed.seed, unnamed.family), (0, None));
-        assert_eq!(Regression::parse(Path::new("a"), "seed = 7\n"), None);
+        assert_eq!(RegressionFile::parse(Path::new("a"), "seed = 7\n"), None);
     }
 }

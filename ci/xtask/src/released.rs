@@ -52,7 +52,7 @@ pub(crate) fn build_optimised(commit: &str) -> Result<PathBuf> {
 }
 
 /// A faster [`build_optimised`]: it does not optimise the release's own crates, and it reuses the
-/// dependencies that `cargo test` compiled, as a [`Sandbox`](crate::sandbox::Sandbox) does.
+/// dependencies that `cargo test` compiled, as a [`BuildSandbox`](crate::sandbox::BuildSandbox) does.
 pub(crate) fn build_unoptimised(commit: &str) -> Result<PathBuf> {
     let tree = tree_of(&format!("{commit}-unoptimised"))?;
     let dir = tree.join("target/debug");

@@ -2,7 +2,7 @@
 //! `docs/reference/seeded-bugs.md` describes the fields. The tasks write only the `measurement` field; a test
 //! in `chaos-scenarios` derives the other fields.
 
-use crate::campaign::Failure;
+use crate::campaign::FailedSeed;
 use crate::error::{Error, Result};
 use crate::process::CommandExt;
 use crate::{files, sample};
@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 
-pub(crate) const FILE: &str = "chaos-scenarios/mistakes/results.jsonl";
+pub(crate) const FILE: &str = "chaos-scenarios/seeded-bugs/results.jsonl";
 
 /// The JSON rows of the results file, keyed by the name of the seeded bug.
 #[derive(Default)]
-pub(crate) struct Results(BTreeMap<String, Value>);
+pub(crate) struct SeededBugResults(BTreeMap<String, Value>);
 
-impl Results {
+impl SeededBugResults {
     pub(crate) fn read(path: &Path) -> Result<Self> {
         let row = |(line, number): (&str, usize)| {
             let row: Option<Value> = serde_json::from_str(line).ok();
@@ -25,7 +25,7 @@ impl Results {
                 Error::Usage(format!("{}:{number}: expected a row of JSON, as in {FILE}", path.display()))
             })
         };
-        files::read(path)?.lines().zip(1..).map(row).collect::<Result<_>>().map(Results)
+        files::read(path)?.lines().zip(1..).map(row).collect::<Result<_>>().map(SeededBugResults)
     }
 
     pub(crate) fn write(&self, path: &Path) -> Result<()> {
@@ -46,7 +46,7 @@ impl Results {
 }
 
 /// The JSON record of a campaign that ran `seeds` seeds on the simulation engine `engine`.
-pub(crate) fn campaign(engine: &str, seeds: u64, failure: Option<&Failure>) -> Value {
+pub(crate) fn campaign(engine: &str, seeds: u64, failure: Option<&FailedSeed>) -> Value {
     let family = failure.map(|failure| &failure.scenario);
     let violated: Vec<&str> =
         failure.iter().flat_map(|failure| failure.violated.split_terminator(", ")).collect();
@@ -65,10 +65,10 @@ pub(crate) mod tests {
     use super::*;
 
     /// Results in which each bug was caught after the given number of seeds, by the given scenario family.
-    pub(crate) fn caught(bugs: &[(&str, u64, &str)]) -> Results {
-        let mut results = Results::default();
+    pub(crate) fn caught(bugs: &[(&str, u64, &str)]) -> SeededBugResults {
+        let mut results = SeededBugResults::default();
         for &(bug, seeds, family) in bugs {
-            let failure = Failure { scenario: family.into(), seed: 0, violated: "Order".into() };
+            let failure = FailedSeed { scenario: family.into(), seed: 0, violated: "PublishOrder".into() };
             results.record(bug, &[campaign("des", seeds, Some(&failure))], &["campaign"], "abc");
         }
         results
@@ -76,7 +76,7 @@ pub(crate) mod tests {
 
     #[test]
     fn a_file_of_another_format_is_a_usage_error() {
-        Results::read(&files::in_repository(FILE)).unwrap();
-        assert_eq!(Results::read(&files::in_repository("README.md")).err().unwrap().exit_code(), 2);
+        SeededBugResults::read(&files::in_repository(FILE)).unwrap();
+        assert_eq!(SeededBugResults::read(&files::in_repository("README.md")).err().unwrap().exit_code(), 2);
     }
 }

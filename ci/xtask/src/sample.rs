@@ -16,15 +16,15 @@ pub(crate) fn commit() -> Result<String> {
 
 /// The options `--sample` and `--sample-key`.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Sample {
+pub(crate) struct SampleOptions {
     pub(crate) size: usize,
     pub(crate) key: String,
 }
 
-impl Sample {
+impl SampleOptions {
     pub(crate) fn parse(args: &mut Args) -> Result<Option<Self>> {
         match (args.number("--sample")?.map(NonZeroUsize::get), args.value("--sample-key")?) {
-            (Some(size), key) => Ok(Some(Sample { size, key: key.map_or_else(commit, Ok)? })),
+            (Some(size), key) => Ok(Some(SampleOptions { size, key: key.map_or_else(commit, Ok)? })),
             (None, Some(_)) => Err(Error::Usage("--sample-key needs --sample".to_owned())),
             (None, None) => Ok(None),
         }
@@ -72,7 +72,7 @@ mod tests {
 
     fn sample(size: usize, key: &str) -> Vec<String> {
         let names = (10..60).map(|number| format!("bug-{number}")).collect();
-        Sample { size, key: key.into() }.choose(names, |name| name)
+        SampleOptions { size, key: key.into() }.choose(names, |name| name)
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! A scratch copy of the repository, to which tasks apply seeded bugs and mutants.
 
-use crate::cargo::{self, Build};
+use crate::cargo::{self, CargoBuild};
 use crate::error::{Error, Result};
 use crate::files;
 use crate::process::CommandExt;
@@ -21,7 +21,7 @@ pub(crate) const CHANGE_VARIABLE: &str = "QUORATE_CHANGE";
 /// Intermediate build files go to the repository's target directory, so that the dependencies are compiled
 /// only once. The workspace's own crates do not collide there: cargo keys their files by the path of the
 /// rustc wrapper, and each sandbox has its own wrapper.
-pub(crate) struct Sandbox {
+pub(crate) struct BuildSandbox {
     dir: PathBuf,
     tree: PathBuf,
     build_dir: PathBuf,
@@ -30,7 +30,7 @@ pub(crate) struct Sandbox {
 
 /// How a seeded bug or a mutant can be built.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Fate {
+pub(crate) enum BuildStrategy {
     /// The seeded bug or mutant shares one binary with the others. [`CHANGE_VARIABLE`] enables it at run
     /// time.
     Switched,
@@ -42,15 +42,15 @@ pub(crate) enum Fate {
 
 /// A seeded bug or mutant, as one line of the `switches` tool's output describes it.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Change {
+pub(crate) struct SourceChange {
     pub(crate) number: String,
-    pub(crate) fate: Fate,
+    pub(crate) fate: BuildStrategy,
     pub(crate) name: String,
 }
 
-impl Sandbox {
+impl BuildSandbox {
     pub(crate) fn open(name: &str) -> Result<Self> {
-        Sandbox::with_rustc_wrapper(name, "#!/bin/sh\nexec \"$@\"\n")
+        BuildSandbox::with_rustc_wrapper(name, "#!/bin/sh\nexec \"$@\"\n")
     }
 
     /// Opens a sandbox that compiles the workspace members through the shell script `script`.
@@ -63,7 +63,7 @@ impl Sandbox {
         if !rustc_wrapper.exists() {
             files::write_script(&rustc_wrapper, script)?;
         }
-        Ok(Sandbox { dir, tree, build_dir: files::absolute(cargo::target_dir())?, rustc_wrapper })
+        Ok(BuildSandbox { dir, tree, build_dir: files::absolute(cargo::target_dir())?, rustc_wrapper })
     }
 
     /// The path of a log or other working file in the sandbox directory, outside the copied sources.
@@ -103,7 +103,8 @@ impl Sandbox {
     }
 
     /// Applies each seeded bug's patch to separate copies of the files that it changes, as input for
-    /// [`Sandbox::plant_switched`]. Returns the error of each patch that does not apply, keyed by bug name.
+    /// [`BuildSandbox::plant_switched`]. Returns the error of each patch that does not apply, keyed by bug
+    /// name.
     pub(crate) fn prepare_patches(&self, bugs: &[SeededBug]) -> Result<BTreeMap<String, String>> {
         let (patched, mut rejected) = (self.file("changed"), BTreeMap::new());
         files::remove_dir(&patched)?;
@@ -122,21 +123,21 @@ impl Sandbox {
         Ok(rejected)
     }
 
-    /// Restores the sandbox's sources and adds the seeded bugs from [`Sandbox::prepare_patches`], each behind
-    /// a run-time switch if possible. `check` must compile the broker core and print JSON diagnostics.
-    /// Returns one line per bug, which [`Change::parse_all`] parses.
+    /// Restores the sandbox's sources and adds the seeded bugs from [`BuildSandbox::prepare_patches`], each
+    /// behind a run-time switch if possible. `check` must compile the broker core and print JSON diagnostics.
+    /// Returns one line per bug, which [`SourceChange::parse_all`] parses.
     pub(crate) fn plant_switched(&self, check: &Command) -> Result<String> {
         self.switches("seeded-bugs", &self.file("changed"), check)
     }
 
     /// Restores the sandbox's sources and adds the mutants in `list`, the JSON output of cargo-mutants, each
     /// behind a run-time switch if possible.
-    pub(crate) fn mutate_switched(&self, list: &Path) -> Result<Vec<Change>> {
-        Change::parse_all(&self.switches("mutants", list, &cargo::check_core_as_json())?)
+    pub(crate) fn mutate_switched(&self, list: &Path) -> Result<Vec<SourceChange>> {
+        SourceChange::parse_all(&self.switches("mutants", list, &cargo::check_core_as_json())?)
     }
 
     /// Restores the sandbox's sources, and applies one of the mutants in `list`.
-    pub(crate) fn mutate(&self, list: &Path, mutant: &Change) -> Result<()> {
+    pub(crate) fn mutate(&self, list: &Path, mutant: &SourceChange) -> Result<()> {
         self.reset()?;
         Command::new(cargo::switches()?).arg("mutant").args([&self.tree, list]).arg(&mutant.number).run()
     }
@@ -160,12 +161,13 @@ impl Sandbox {
     }
 
     /// Builds a program from the sandbox's sources, and returns its path.
-    pub(crate) fn build(&self, build: Build) -> Result<PathBuf> {
+    pub(crate) fn build(&self, build: CargoBuild) -> Result<PathBuf> {
         self.build_into(build.with_env(self.shared_dependencies()), "target")
     }
 
-    /// Like [`Sandbox::build`], but in a separate target directory, for builds with different compiler flags.
-    pub(crate) fn build_into(&self, build: Build, target_dir: &str) -> Result<PathBuf> {
+    /// Like [`BuildSandbox::build`], but in a separate target directory, for builds with different compiler
+    /// flags.
+    pub(crate) fn build_into(&self, build: CargoBuild, target_dir: &str) -> Result<PathBuf> {
         build.run_in(&self.tree, &self.file(target_dir))
     }
 
@@ -198,11 +200,12 @@ impl Sandbox {
     }
 }
 
-impl Change {
+impl SourceChange {
     /// Parses the output of the `switches` tool, which has one line per seeded bug or mutant.
     pub(crate) fn parse_all(output: &str) -> Result<Vec<Self>> {
         let parse = |line| {
-            Change::parse(line).ok_or_else(|| Error::format("switches", format!("unexpected line '{line}'")))
+            SourceChange::parse(line)
+                .ok_or_else(|| Error::format("switches", format!("unexpected line '{line}'")))
         };
         output.lines().map(parse).collect()
     }
@@ -210,9 +213,9 @@ impl Change {
     fn parse(line: &str) -> Option<Self> {
         let (number, rest) = line.split_once('\t')?;
         let (fate, name) = rest.split_once('\t')?;
-        let fates = [Fate::Switched, Fate::Alone, Fate::Refused];
+        let fates = [BuildStrategy::Switched, BuildStrategy::Alone, BuildStrategy::Refused];
         let fate = fates.into_iter().find(|known| format!("{known:?}") == fate)?;
-        Some(Change { number: number.to_owned(), fate, name: name.to_owned() })
+        Some(SourceChange { number: number.to_owned(), fate, name: name.to_owned() })
     }
 }
 
@@ -251,10 +254,13 @@ mod tests {
 
     #[test]
     fn changes_are_parsed() {
-        let change =
-            Change { number: "12".into(), fate: Fate::Alone, name: "a.rs:1:2: replace < with >".into() };
-        assert_eq!(Change::parse("12\tAlone\ta.rs:1:2: replace < with >"), Some(change));
-        assert_eq!(Change::parse("12\tlost\tname"), None);
+        let change = SourceChange {
+            number: "12".into(),
+            fate: BuildStrategy::Alone,
+            name: "a.rs:1:2: replace < with >".into(),
+        };
+        assert_eq!(SourceChange::parse("12\tAlone\ta.rs:1:2: replace < with >"), Some(change));
+        assert_eq!(SourceChange::parse("12\tlost\tname"), None);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Searches for the first seed that fails because of a seeded bug.
 
-use crate::campaign::{Failure, Summary};
+use crate::campaign::{FailedSeed, Summary};
 use crate::cpu_time;
 use crate::error::Result;
 use crate::process::CommandExt;
@@ -11,7 +11,7 @@ use std::process::Command;
 use std::time::Duration;
 
 /// A `chaos` program that contains a seeded bug.
-pub(crate) struct Subject {
+pub(crate) struct BuggyProgram {
     pub(crate) chaos: PathBuf,
     /// The number that enables the seeded bug at run time, in a binary that contains many bugs. `None` if the
     /// bug was built separately and is always enabled.
@@ -22,7 +22,7 @@ pub(crate) struct Subject {
 
 /// A range of seeds of one campaign, scenario family or scenario file.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Stage {
+pub(crate) struct SearchStage {
     /// The arguments of `chaos run` that select the scenarios.
     pub(crate) selection: Vec<String>,
     pub(crate) seeds: Range<u64>,
@@ -33,7 +33,7 @@ pub(crate) struct SearchResult {
     /// The number of seeds that ran, including the failing seed.
     pub(crate) seeds: u64,
     pub(crate) cpu: Duration,
-    pub(crate) failure: Option<Failure>,
+    pub(crate) failure: Option<FailedSeed>,
     /// The first line of the failure's report.
     pub(crate) report: String,
     /// Warnings about seeds that also fail without the seeded bug, and about campaigns that ended abnormally.
@@ -47,13 +47,13 @@ impl SearchResult {
     }
 }
 
-impl Stage {
+impl SearchStage {
     pub(crate) fn new(selection: &[&str], seeds: Range<u64>) -> Self {
-        Stage { selection: selection.iter().map(|&argument| argument.to_owned()).collect(), seeds }
+        SearchStage { selection: selection.iter().map(|&argument| argument.to_owned()).collect(), seeds }
     }
 
     pub(crate) fn of_family(family: &str, seeds: Range<u64>) -> Self {
-        Stage::new(&["--scenario", family], seeds)
+        SearchStage::new(&["--scenario", family], seeds)
     }
 
     /// The arguments that make `chaos` run this range of seeds on one thread.
@@ -64,7 +64,7 @@ impl Stage {
     }
 }
 
-impl Subject {
+impl BuggyProgram {
     /// `chaos` with the bug enabled.
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.chaos);
@@ -90,7 +90,7 @@ impl Subject {
     /// `LOG.out` and `LOG.err`.
     pub(crate) fn search(
         &self,
-        stages: Vec<Stage>,
+        stages: Vec<SearchStage>,
         budget: Option<Duration>,
         log: &Path,
     ) -> Result<SearchResult> {
@@ -134,7 +134,7 @@ impl Subject {
     /// Runs the first seed of a check of `chaos check`. A check that also fails without the bug is an error.
     pub(crate) fn check(&self, name: &str) -> Result<SearchResult> {
         let run = self.command().args(["check", name]).capture()?;
-        let failure = Failure { scenario: name.to_owned(), seed: 0, violated: String::new() };
+        let failure = FailedSeed { scenario: name.to_owned(), seed: 0, violated: String::new() };
         let report = report_line(&run.stdout, &failure).to_owned();
         if report.is_empty() {
             return run.success().map(|_| SearchResult { seeds: 1, ..SearchResult::default() });
@@ -143,12 +143,12 @@ impl Subject {
         Ok(SearchResult { seeds: 1, failure: Some(failure), report, ..SearchResult::default() })
     }
 
-    fn holds_without_bug(&self, stage: &Stage, failure: &Failure) -> Result<bool> {
+    fn holds_without_bug(&self, stage: &SearchStage, failure: &FailedSeed) -> Result<bool> {
         let mut command = self.baseline_command();
         if failure.is_campaign_wide() {
             let seeds = stage.seeds.start..stage.seeds.start + failure.seed;
             command
-                .args(Stage { selection: stage.selection.clone(), seeds }.arguments())
+                .args(SearchStage { selection: stage.selection.clone(), seeds }.arguments())
                 .arg("--until-failure");
         } else {
             command.args(["replay", &failure.scenario, &failure.seed.to_string()]);
@@ -158,7 +158,7 @@ impl Subject {
 }
 
 /// The description of `failure` in the output of `chaos run`.
-fn report_line<'a>(output: &'a str, failure: &Failure) -> &'a str {
+fn report_line<'a>(output: &'a str, failure: &FailedSeed) -> &'a str {
     let prefix = match failure.is_campaign_wide() {
         true => "too slow: ".to_owned(),
         false => format!("replay {}: ", failure.run()),
@@ -179,8 +179,8 @@ case "$QUORATE_CHANGE $*" in
 " replay swarm 3") exit 1 ;;
 " replay swarm 7" | " run --jobs=1 --from=0 --seeds=2 --until-failure") exit 0 ;;
 4*) echo "  too slow: p50 of failover"; echo "2 seeds, 0 violations; first: campaign 2: Latency"; exit 3 ;;
-*--from=0*) echo "4 seeds, 1 violations; first: swarm 3: Order"; exit 1 ;;
-1*--from=4*) echo "chaos replay swarm 7: AckOwned: lost"; echo "4 seeds, 1 violations; first: swarm 7: AckOwned"; exit 1 ;;
+*--from=0*) echo "4 seeds, 1 violations; first: swarm 3: PublishOrder"; exit 1 ;;
+1*--from=4*) echo "chaos replay swarm 7: NoAcknowledgedLoss: lost"; echo "4 seeds, 1 violations; first: swarm 7: NoAcknowledgedLoss"; exit 1 ;;
 2*) echo "6 seeds, 0 violations" ;;
 *) exit 134 ;;
 esac
@@ -196,13 +196,13 @@ esac
         fs::set_permissions(&chaos, Permissions::from_mode(0o755)).unwrap();
         let search = |switch: &str| {
             let subject =
-                Subject { chaos: chaos.clone(), switch: Some(switch.into()), baseline: chaos.clone() };
-            subject.search(vec![Stage::new(&[], 0..10)], None, &dir.path().join("log")).unwrap()
+                BuggyProgram { chaos: chaos.clone(), switch: Some(switch.into()), baseline: chaos.clone() };
+            subject.search(vec![SearchStage::new(&[], 0..10)], None, &dir.path().join("log")).unwrap()
         };
 
         let caught = search("1");
         assert_eq!((caught.seeds, caught.failure.map(|failure| failure.seed)), (8, Some(7)));
-        assert_eq!(caught.report, "AckOwned: lost");
+        assert_eq!(caught.report, "NoAcknowledgedLoss: lost");
         assert_eq!(caught.warnings, ["swarm 3 also fails without the bug"]);
 
         let missed = search("2");

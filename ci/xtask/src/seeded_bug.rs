@@ -4,17 +4,17 @@ use crate::args::{self, Args};
 use crate::error::{Error, Result};
 use crate::files;
 use crate::process::CommandExt;
-use crate::results::Results;
+use crate::results::SeededBugResults;
 use crate::sample;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-pub(crate) const DIR: &str = "chaos-scenarios/mistakes";
+pub(crate) const DIR: &str = "chaos-scenarios/seeded-bugs";
 
 /// The part of the broker that a bug is in, given by the prefix of its name.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Kind {
+pub(crate) enum BugArea {
     SingleNode,
     Cluster,
     /// A federated architecture, with its name.
@@ -22,29 +22,29 @@ pub(crate) enum Kind {
     Runtime,
 }
 
-impl Kind {
+impl BugArea {
     fn of(name: &str) -> Self {
         match name.split('-').next() {
-            Some("cluster") => Kind::Cluster,
-            Some("flooding") => Kind::Federated("flooding"),
-            Some("routes") => Kind::Federated("routes"),
-            Some("tree") => Kind::Federated("tree"),
-            Some("runtime") => Kind::Runtime,
-            _ => Kind::SingleNode,
+            Some("cluster") => BugArea::Cluster,
+            Some("flooding") => BugArea::Federated("flooding"),
+            Some("routes") => BugArea::Federated("routes"),
+            Some("tree") => BugArea::Federated("tree"),
+            Some("runtime") => BugArea::Runtime,
+            _ => BugArea::SingleNode,
         }
     }
 
     /// The default number of seeds to run against a seeded bug of this kind.
     pub(crate) fn campaign_seeds(self) -> u64 {
-        if self == Kind::Cluster { 5000 } else { 2000 }
+        if self == BugArea::Cluster { 5000 } else { 2000 }
     }
 
     /// The options of `chaos run` that select the scenarios that can expose a seeded bug of this kind.
     pub(crate) fn campaign_options(self) -> Vec<&'static str> {
         match self {
-            Kind::SingleNode => vec![],
-            Kind::Cluster | Kind::Runtime => vec!["--cluster"],
-            Kind::Federated(architecture) => vec!["--architecture", architecture],
+            BugArea::SingleNode => vec![],
+            BugArea::Cluster | BugArea::Runtime => vec!["--cluster"],
+            BugArea::Federated(architecture) => vec!["--architecture", architecture],
         }
     }
 }
@@ -56,7 +56,7 @@ pub(crate) struct SeededBug {
     pub(crate) hash: u64,
     /// The name of the patch file, without its extension.
     pub(crate) name: String,
-    pub(crate) kind: Kind,
+    pub(crate) kind: BugArea,
     /// The first line of the patch.
     pub(crate) description: String,
     /// The tests that must fail if no simulation campaign catches the bug, as arguments for `cargo test -p`.
@@ -90,7 +90,7 @@ impl SeededBug {
             path: path.to_owned(),
             hash: sample::hash(patch.as_bytes()),
             name: name.to_owned(),
-            kind: Kind::of(name),
+            kind: BugArea::of(name),
             description: patch.lines().next().unwrap_or_default().to_owned(),
             judge: header("Judge: "),
             check: header("Check: "),
@@ -118,9 +118,9 @@ impl SeededBug {
     }
 }
 
-/// The command line that `ci/mistakes` and `ci/mistakes-runtime` share.
+/// The command line that `ci/seeded-bugs` and `ci/seeded-bugs-runtime` share.
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct Options {
+pub(crate) struct SeededBugOptions {
     pub(crate) seeds: Option<u64>,
     pub(crate) table: Option<PathBuf>,
     /// The directory of the patches, if it is not [`DIR`].
@@ -128,17 +128,17 @@ pub(crate) struct Options {
     name_parts: Vec<String>,
 }
 
-impl Options {
+impl SeededBugOptions {
     /// Parses the options that the seeded-bug tasks share. It consumes all remaining arguments, so a task
     /// must extract its own options first.
     pub(crate) fn parse(mut args: Args) -> Result<Self> {
         let (seeds, table) = (args.number("--seeds")?, args.value("--table")?.map(PathBuf::from));
-        Ok(Options { seeds, table, patches: None, name_parts: args.rest()? })
+        Ok(SeededBugOptions { seeds, table, patches: None, name_parts: args.rest()? })
     }
 
     /// Loads the seeded bugs that the command line selects, sorted by name. Also validates the results file
     /// given with `--table` now, so that a long run does not fail at its end.
-    pub(crate) fn select(&self, has_kind: impl Fn(Kind) -> bool) -> Result<Vec<SeededBug>> {
+    pub(crate) fn select(&self, has_kind: impl Fn(BugArea) -> bool) -> Result<Vec<SeededBug>> {
         let dir = self.patches.as_deref().unwrap_or(Path::new(DIR));
         let mut bugs = SeededBug::load_all(dir)?;
         bugs.retain(|bug| has_kind(bug.kind) && args::selects(&self.name_parts, &bug.name));
@@ -147,16 +147,16 @@ impl Options {
             return Err(Error::Usage(format!("no seeded bug in {dir} matches '{name_parts}'")));
         }
         if let Some(path) = &self.table {
-            Results::read(path).map_err(|error| Error::Usage(error.to_string()))?;
+            SeededBugResults::read(path).map_err(|error| Error::Usage(error.to_string()))?;
         }
         Ok(bugs)
     }
 
     /// Records the outcomes, measured at `commit`, in the results file given with `--table`. Fails if a
     /// seeded bug that had to be caught was missed.
-    pub(crate) fn report(&self, outcomes: &[Outcome<'_>], commit: &str) -> Result<()> {
+    pub(crate) fn report(&self, outcomes: &[DetectionOutcome<'_>], commit: &str) -> Result<()> {
         if let Some(path) = &self.table {
-            let mut results = Results::read(path)?;
+            let mut results = SeededBugResults::read(path)?;
             for outcome in outcomes.iter().filter(|outcome| !outcome.campaigns.is_empty()) {
                 results.record(outcome.name, &outcome.campaigns, &outcome.detected_by, commit);
             }
@@ -170,7 +170,7 @@ impl Options {
         match (names(true).as_str(), names(false).as_str()) {
             ("", "") => println!("{} seeded bugs, all caught", outcomes.len()),
             ("", names) => {
-                println!("not caught by a short search; for a full search, run `ci/mistakes {names}`")
+                println!("not caught by a short search; for a full search, run `ci/seeded-bugs {names}`")
             }
             (names, _) => return Err(Error::Check(format!("not caught: {names}"))),
         }
@@ -179,7 +179,7 @@ impl Options {
 }
 
 /// The result of testing one seeded bug.
-pub(crate) struct Outcome<'a> {
+pub(crate) struct DetectionOutcome<'a> {
     pub(crate) name: &'a str,
     /// One campaign result per simulation engine. Empty if the bug could not be tested; the results file then
     /// keeps the bug's previous entry.
@@ -195,15 +195,15 @@ pub(crate) struct Outcome<'a> {
 mod tests {
     use super::*;
 
-    fn options(line: &str) -> Result<Options> {
-        Options::parse(Args(line.split_whitespace().map(str::to_owned).collect()))
+    fn options(line: &str) -> Result<SeededBugOptions> {
+        SeededBugOptions::parse(Args(line.split_whitespace().map(str::to_owned).collect()))
     }
 
     #[test]
     fn a_patch_is_parsed() {
         let patch = "Acks early.\nJudge: real-runtime --lib links\n\n--- a/x.rs\n+++ b/x.rs\n@@\n--- a/y.rs\n+++ b/y.rs\t2020\n";
         let bug = SeededBug::parse(Path::new("bugs/tree-01-acks.patch"), patch);
-        assert_eq!((bug.kind, bug.description.as_str()), (Kind::Federated("tree"), "Acks early."));
+        assert_eq!((bug.kind, bug.description.as_str()), (BugArea::Federated("tree"), "Acks early."));
         assert_eq!(bug.judge.as_deref(), Some("real-runtime --lib links"));
         assert_eq!(bug.files, ["x.rs", "y.rs"].map(PathBuf::from));
     }
@@ -228,9 +228,13 @@ mod tests {
         let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
         let kept = r#"{"bug":"b","measurement":"unmeasured"}"#;
         files::write(&path, format!("{kept}\n{}\n", r#"{"bug":"a","judge":"j","measurement":1}"#)).unwrap();
-        let options = Options { table: Some(path.to_path_buf()), ..Options::default() };
-        let outcome =
-            |name, campaigns, is_required| Outcome { name, campaigns, detected_by: vec![], is_required };
+        let options = SeededBugOptions { table: Some(path.to_path_buf()), ..SeededBugOptions::default() };
+        let outcome = |name, campaigns, is_required| DetectionOutcome {
+            name,
+            campaigns,
+            detected_by: vec![],
+            is_required,
+        };
 
         options.report(&[outcome("a", vec![9.into()], false)], "abc").unwrap();
         let error = options.report(&[outcome("b", vec![], true)], "def").unwrap_err();

@@ -6,9 +6,9 @@ use crate::error::{Error, Result};
 use crate::files;
 use crate::regression;
 use crate::sample::hash;
-use crate::sandbox::{Change, Fate, Sandbox, tracked_files};
-use crate::search::Subject;
-use crate::seeded_bug::{self, Kind, SeededBug};
+use crate::sandbox::{BuildSandbox, BuildStrategy, SourceChange, tracked_files};
+use crate::search::BuggyProgram;
+use crate::seeded_bug::{self, BugArea, SeededBug};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 const NOT_COMPILED: [&str; 4] = [seeded_bug::DIR, regression::DIR, "ci/xtask/src", "docs"];
 
 pub(crate) struct SharedBuild {
-    pub(crate) sandbox: Sandbox,
+    pub(crate) sandbox: BuildSandbox,
     /// The path of a copy of the `chaos` binary. Cargo's output file is overwritten whenever a seeded bug is
     /// built separately.
     pub(crate) chaos: PathBuf,
@@ -34,11 +34,11 @@ impl SharedBuild {
     /// `needs_sources` forces a rebuild, which also writes the bugs into the sandbox's sources. The tests
     /// that a patch names in its `Judge:` line are compiled from those sources.
     pub(crate) fn new(selected: &[SeededBug], needs_sources: bool) -> Result<Self> {
-        let sandbox = Sandbox::open("mistakes")?;
+        let sandbox = BuildSandbox::open("seeded-bugs")?;
         let mut bugs = selected.to_vec();
         let is_other = |bug: &SeededBug| selected.iter().all(|chosen| chosen.name != bug.name);
         let others = SeededBug::load_all(Path::new(seeded_bug::DIR))?.into_iter();
-        bugs.extend(others.filter(|bug| bug.kind != Kind::Runtime && is_other(bug)));
+        bugs.extend(others.filter(|bug| bug.kind != BugArea::Runtime && is_other(bug)));
         let rejected = sandbox.prepare_patches(&bugs)?;
 
         // `manifest` lists the hashes of the sources and patches of the last build. `changes` holds the
@@ -58,16 +58,16 @@ impl SharedBuild {
             files::copy(&sandbox.build(cargo::chaos())?, &chaos)?;
             files::write(&manifest, inputs(&bugs).into_iter().collect::<Vec<_>>().join("\n"))?;
         }
-        let switched = Change::parse_all(&files::read(&changes)?)?.into_iter();
-        let switched = switched.filter(|change| change.fate == Fate::Switched);
+        let switched = SourceChange::parse_all(&files::read(&changes)?)?.into_iter();
+        let switched = switched.filter(|change| change.fate == BuildStrategy::Switched);
         let switches = switched.map(|change| (change.name, change.number)).collect();
         Ok(SharedBuild { sandbox, chaos, switches, rejected })
     }
 
     /// The shared `chaos` binary with `bug` enabled. `None` if that binary does not contain the bug.
-    pub(crate) fn switched(&self, bug: &SeededBug) -> Option<Subject> {
+    pub(crate) fn switched(&self, bug: &SeededBug) -> Option<BuggyProgram> {
         let switch = Some(self.switches.get(&bug.name)?.clone());
-        Some(Subject { chaos: self.chaos.clone(), switch, baseline: self.chaos.clone() })
+        Some(BuggyProgram { chaos: self.chaos.clone(), switch, baseline: self.chaos.clone() })
     }
 
     /// Whether `bug` needs a separate build: its patch applies, but cannot be enabled at run time because it
@@ -78,7 +78,7 @@ impl SharedBuild {
 
     /// A `chaos` binary with `bug` enabled. Builds a separate binary if the shared one does not contain the
     /// bug. The inner error means that the patch does not apply or does not compile.
-    pub(crate) fn subject(&self, bug: &SeededBug) -> Result<std::result::Result<Subject, String>> {
+    pub(crate) fn subject(&self, bug: &SeededBug) -> Result<std::result::Result<BuggyProgram, String>> {
         if let Some(error) = self.rejected.get(&bug.name) {
             return Ok(Err(error.clone()));
         }
@@ -97,7 +97,7 @@ impl SharedBuild {
             }
             Err(error) => return Err(error),
         }
-        Ok(Ok(Subject { chaos, switch: None, baseline: self.chaos.clone() }))
+        Ok(Ok(BuggyProgram { chaos, switch: None, baseline: self.chaos.clone() }))
     }
 }
 

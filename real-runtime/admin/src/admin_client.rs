@@ -3,7 +3,7 @@
 use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
-use broker_core::membership::{Change, Directory, Refusal, ReplicaCountError};
+use broker_core::membership::{ClusterMetadata, MemberChange, Refusal, ReplicaCountError};
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use quorate_common::address::Address;
@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// The peers to which a member has no link, each with the seconds since the link was lost, or
 /// `None` if there never was one.
-pub type Lost = BTreeMap<NodeId, Option<u64>>;
+pub type LostPeers = BTreeMap<NodeId, Option<u64>>;
 
 /// Response timeout. It is longer than a member's own timeout for a membership change.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -48,7 +48,7 @@ const FEATURE_LEVEL_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A client for admin requests, connected to one member at a time.
 pub struct OperatorClient<N: Net> {
-    transport: Transport<N>,
+    transport: AdminTransport<N>,
     /// The cluster members to try in turn. Requests go to the member at index `current`.
     members: Vec<(NodeId, Address)>,
     current: usize,
@@ -61,14 +61,14 @@ pub struct OperatorClient<N: Net> {
 }
 
 #[derive(Clone)]
-enum Transport<N> {
+enum AdminTransport<N> {
     /// Dials the members' cluster ports, with the cluster secret.
     Direct(N, Identity),
-    Relayed(Rc<dyn Relay>),
+    Relayed(Rc<dyn AdminRelay>),
 }
 
 /// Forwards admin requests for a client that lacks the cluster secret.
-pub trait Relay {
+pub trait AdminRelay {
     /// Sends `request` to the member `node`, and returns the content of the response frame.
     fn request<'a>(
         &'a self,
@@ -113,24 +113,24 @@ impl<N: Net> OperatorClient<N> {
     /// Creates an unconnected client. It will contact the members listed in `cluster`, and the node
     /// that this configuration belongs to.
     pub fn new(net: N, cluster: &ClusterOptions, secret: Secret) -> Self {
-        let identity = Identity { cluster: cluster.handshake_name(), node: OPERATOR, life: 0, secret };
+        let identity = Identity { cluster: cluster.handshake_name(), node: OPERATOR, boot_epoch: 0, secret };
         let mut members = cluster.member_addresses();
         members.entry(NodeId(cluster.node)).or_insert_with(|| cluster.listen_address());
         Self::over(
-            Transport::Direct(net, identity),
+            AdminTransport::Direct(net, identity),
             members.into_iter().collect(),
             cluster.member_addresses(),
         )
     }
 
     /// Creates a client that reaches `members` through `relay`.
-    pub fn relayed(members: Vec<(NodeId, Address)>, relay: Rc<dyn Relay>) -> Self {
+    pub fn relayed(members: Vec<(NodeId, Address)>, relay: Rc<dyn AdminRelay>) -> Self {
         let configured = members.iter().cloned().collect_btree();
-        Self::over(Transport::Relayed(relay), members, configured)
+        Self::over(AdminTransport::Relayed(relay), members, configured)
     }
 
     fn over(
-        transport: Transport<N>,
+        transport: AdminTransport<N>,
         members: Vec<(NodeId, Address)>,
         configured: BTreeMap<NodeId, Address>,
     ) -> Self {
@@ -156,9 +156,9 @@ impl<N: Net> OperatorClient<N> {
     }
 
     /// The member addresses from the configuration file that override those in the replicated cluster
-    /// `directory`.
-    pub fn configured(&self, directory: &Directory) -> BTreeMap<NodeId, Address> {
-        address_overrides(&self.configured, directory)
+    /// `metadata`.
+    pub fn configured(&self, metadata: &ClusterMetadata) -> BTreeMap<NodeId, Address> {
+        address_overrides(&self.configured, metadata)
     }
 
     /// Stops sending requests to `node`, unless it is the only known member.
@@ -181,7 +181,7 @@ impl<N: Net> OperatorClient<N> {
     ///
     /// # Errors
     /// If the member does not respond.
-    pub async fn links(&mut self) -> Result<Lost, Failure> {
+    pub async fn links(&mut self) -> Result<LostPeers, Failure> {
         match self.request_from_current(&AdminRequest::Links).await? {
             (_, AdminResponse::Links(lost)) => Ok(lost),
             (node, _) => Err(unexpected_response(node)),
@@ -223,49 +223,49 @@ impl<N: Net> OperatorClient<N> {
         }
     }
 
-    /// Fetches the cluster directory from the first member that responds.
+    /// Fetches the cluster metadata from the first member that responds.
     ///
     /// # Errors
     /// If no member responds.
-    pub async fn directory(&mut self) -> Result<Directory, Failure> {
+    pub async fn metadata(&mut self) -> Result<ClusterMetadata, Failure> {
         match self.request_from_any_member(&AdminRequest::Members).await? {
-            (_, AdminResponse::Members(directory)) => Ok(self.with_former_addresses(*directory).await),
+            (_, AdminResponse::Members(metadata)) => Ok(self.with_former_addresses(*metadata).await),
             (node, _) => Err(unexpected_response(node)),
         }
     }
 
-    /// Completes the cluster `directory` with the members' former addresses, which the response to `Members`
+    /// Completes the cluster `metadata` with the members' former addresses, which the response to `Members`
     /// omits. That takes another request, so it is done only if the configured addresses differ from those in
-    /// `directory`.
-    async fn with_former_addresses(&mut self, directory: Directory) -> Directory {
+    /// `metadata`.
+    async fn with_former_addresses(&mut self, metadata: ClusterMetadata) -> ClusterMetadata {
         let differs = |(node, listed): (&NodeId, &Address)| {
-            directory
+            metadata
                 .members()
                 .get(node)
                 .is_some_and(|member| member.address.parse::<Address>().ok().as_ref() != Some(listed))
         };
         if !self.configured.iter().any(differs) {
-            return directory;
+            return metadata;
         }
-        self.whole_directory().await.ok().flatten().unwrap_or(directory)
+        self.whole_directory().await.ok().flatten().unwrap_or(metadata)
     }
 
-    /// The current member's directory, with its feature level and the former addresses. `None` if the
+    /// The current member's metadata, with its feature level and the former addresses. `None` if the
     /// member's release cannot send those.
-    async fn whole_directory(&mut self) -> Result<Option<Directory>, Failure> {
+    async fn whole_directory(&mut self) -> Result<Option<ClusterMetadata>, Failure> {
         let (node, address) = self.members[self.current].clone();
         match self.request_from(node, &address, &AdminRequest::Look(DIRECTORY_PATH.to_owned())).await {
             Ok(AdminResponse::Seen(Ok(json))) => {
                 let bytes = serde_json::from_str::<Vec<u8>>(&json).ok();
-                let directory = bytes.and_then(|bytes| Directory::decode(&bytes).ok());
-                directory.map(Some).ok_or_else(|| unexpected_response(node))
+                let metadata = bytes.and_then(|bytes| ClusterMetadata::decode(&bytes).ok());
+                metadata.map(Some).ok_or_else(|| unexpected_response(node))
             }
             Ok(_) | Err(AdminError::NotUnderstood) => Ok(None),
             Err(error) => Err(unreachable_failure(&[(node, address, error)])),
         }
     }
 
-    /// Checks that a node of this version could become a member. Call it after [`Self::directory`], which
+    /// Checks that a node of this version could become a member. Call it after [`Self::metadata`], which
     /// selects a member that responds.
     ///
     /// # Errors
@@ -273,7 +273,7 @@ impl<N: Net> OperatorClient<N> {
     pub async fn check_joinable(&mut self) -> Result<(), Failure> {
         for _ in 0..FEATURE_LEVEL_RETRIES {
             match self.whole_directory().await? {
-                Some(directory) if directory.level() >= FeatureLevel::OLDEST_SERVED => return Ok(()),
+                Some(metadata) if metadata.level() >= FeatureLevel::OLDEST_SERVED => return Ok(()),
                 Some(_) => sleep(FEATURE_LEVEL_RETRY_DELAY).await,
                 None => break,
             }
@@ -281,15 +281,15 @@ impl<N: Net> OperatorClient<N> {
         Err(Failure::run(OUTDATED_CLUSTER))
     }
 
-    /// Polls until a member returns a cluster directory of at least `version`.
+    /// Polls until a member returns a cluster metadata of at least `version`.
     ///
     /// # Errors
     /// If no member returns that version within a minute.
-    pub async fn directory_since(&mut self, version: u64) -> Result<Directory, Failure> {
+    pub async fn directory_since(&mut self, version: u64) -> Result<ClusterMetadata, Failure> {
         let end = Instant::now() + RETRY_TIMEOUT;
         loop {
-            let failure = match self.directory().await {
-                Ok(directory) if directory.version() >= version => return Ok(directory),
+            let failure = match self.metadata().await {
+                Ok(metadata) if metadata.version() >= version => return Ok(metadata),
                 Ok(_) => Failure::run(
                     "no reachable member has applied the change; make sure that a majority of the members is running",
                 ),
@@ -303,14 +303,14 @@ impl<N: Net> OperatorClient<N> {
     }
 
     /// Submits `change` and retries for up to a minute until it is decided. Returns the version of
-    /// the cluster directory that contains the change. Calls `report` with a message on each retry
+    /// the cluster metadata that contains the change. Calls `report` with a message on each retry
     /// of an undecided change.
     ///
     /// # Errors
     /// If the change is rejected or not decided in time, or if no member responds.
     pub async fn decide(
         &mut self,
-        change: &Change,
+        change: &MemberChange,
         mut report: impl FnMut(&str) -> Result<(), Failure>,
     ) -> Result<u64, Failure> {
         let end = Instant::now() + RETRY_TIMEOUT;
@@ -346,7 +346,7 @@ impl<N: Net> OperatorClient<N> {
                 AdminResponse::Members(_)
                 | AdminResponse::Links(_)
                 | AdminResponse::Seen(_)
-                | AdminResponse::Papers(_)
+                | AdminResponse::JoinBundle(_)
                 | AdminResponse::NotUnderstood => {
                     return Err(unexpected_response(node));
                 }
@@ -354,7 +354,7 @@ impl<N: Net> OperatorClient<N> {
         }
     }
 
-    /// Waits without a time limit until a cluster directory of at least `version` shows that
+    /// Waits without a time limit until a cluster metadata of at least `version` shows that
     /// rebalancing has finished. Calls `report` whenever the number of replicas left to move
     /// changes.
     ///
@@ -364,16 +364,16 @@ impl<N: Net> OperatorClient<N> {
         &mut self,
         version: u64,
         mut report: impl FnMut(&str) -> Result<(), Failure>,
-    ) -> Result<Directory, Failure> {
+    ) -> Result<ClusterMetadata, Failure> {
         let mut reported = None;
         loop {
-            let directory = self.directory_since(version).await?;
-            if directory.is_at_rest() {
-                return Ok(directory);
+            let metadata = self.directory_since(version).await?;
+            if metadata.is_at_rest() {
+                return Ok(metadata);
             }
-            let left = directory.to_move();
+            let left = metadata.to_move();
             if reported.replace(left) != Some(left) {
-                report(&progress(&directory))?;
+                report(&progress(&metadata))?;
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -425,8 +425,10 @@ impl<N: Net> OperatorClient<N> {
         request: &AdminRequest,
     ) -> Result<AdminResponse, AdminError> {
         let (net, identity) = match &self.transport {
-            Transport::Direct(net, identity) => (net, identity),
-            Transport::Relayed(relay) => return decode_response(&relay.request(node, request).await?, node),
+            AdminTransport::Direct(net, identity) => (net, identity),
+            AdminTransport::Relayed(relay) => {
+                return decode_response(&relay.request(node, request).await?, node);
+            }
         };
         let node = if self.accepts_successors { ANY_NODE } else { node };
         if let Some(mut stream) = self.connection.take()
@@ -491,10 +493,10 @@ where
 fn decode_response(frame: &[u8], node: NodeId) -> Result<AdminResponse, AdminError> {
     match decode(frame) {
         None | Some(AdminResponse::NotUnderstood) => Err(AdminError::NotUnderstood),
-        // Reject the cluster directory (members and replica placement) of a non-member: it is empty
+        // Reject the cluster metadata (members and replica placement) of a non-member: it is empty
         // if the node has not joined yet, and stale if the node has left.
-        Some(AdminResponse::Members(directory))
-            if directory.version() == 0 || (node != ANY_NODE && !directory.members().contains_key(&node)) =>
+        Some(AdminResponse::Members(metadata))
+            if metadata.version() == 0 || (node != ANY_NODE && !metadata.members().contains_key(&node)) =>
         {
             Err(AdminError::NotMember)
         }
@@ -520,9 +522,9 @@ fn unreachable_failure(errors: &[(NodeId, Address, AdminError)]) -> Failure {
 }
 
 /// Explains why the cluster has refused `change`.
-fn describe_refusal(change: &Change, refusal: &Refusal) -> String {
+fn describe_refusal(change: &MemberChange, refusal: &Refusal) -> String {
     match (change, refusal) {
-        (Change::Drain(node), Refusal::TooFew { replicas: 3.., .. }) => format!(
+        (MemberChange::Drain(node), Refusal::TooFew { replicas: 3.., .. }) => format!(
             "{refusal}. Maintenance needs no drain: stopping one node is safe only if `quorate members \
              safe-to-stop {node}` succeeds"
         ),
@@ -535,9 +537,9 @@ fn unexpected_response(node: NodeId) -> Failure {
 }
 
 /// Describes the progress of rebalancing.
-pub fn progress(directory: &Directory) -> String {
-    match directory.to_move() {
-        0 if directory.is_at_rest() => "everything is where it should be".to_owned(),
+pub fn progress(metadata: &ClusterMetadata) -> String {
+    match metadata.to_move() {
+        0 if metadata.is_at_rest() => "everything is where it should be".to_owned(),
         0 => "all replicas have moved; waiting for the departing member to be removed".to_owned(),
         1 => "1 replica is still to move".to_owned(),
         moves => format!("{moves} replicas are still to move"),

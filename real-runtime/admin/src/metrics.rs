@@ -3,7 +3,7 @@
 use broker_core::event::DropReason;
 use broker_core::internal::bridge::{BridgeState, BridgeStatus};
 use broker_core::view::health::Health;
-use broker_core::view::{LATENCY_BOUNDS_US, Latency, ShardStats};
+use broker_core::view::{LATENCY_BOUNDS_US, LatencyHistogram, ShardStats};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{
     DescriptorEncoder, EncodeCounterValue, MetricEncoder, NoLabelSet, prometheus_text,
@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 /// A label name and its value.
-type Label = (&'static str, String);
+type MetricLabel = (&'static str, String);
 
 /// Alert and certificate state to export as metrics.
 #[derive(Debug, Default)]
@@ -43,14 +43,20 @@ pub(crate) fn text(
     password_cache: PasswordCacheMetrics,
 ) -> String {
     let mut registry = Registry::default();
-    registry.register_collector(Box::new(Scrape { node, health, bridges, alert_metrics, password_cache }));
+    registry.register_collector(Box::new(MetricsScrape {
+        node,
+        health,
+        bridges,
+        alert_metrics,
+        password_cache,
+    }));
     let mut text = String::new();
     prometheus_text::encode(&mut text, &registry).expect("writing to a String cannot fail");
     text
 }
 
 #[derive(Debug)]
-struct Scrape {
+struct MetricsScrape {
     node: NodeMetrics,
     health: Health,
     bridges: Vec<BridgeStatus>,
@@ -58,7 +64,7 @@ struct Scrape {
     password_cache: PasswordCacheMetrics,
 }
 
-impl Collector for Scrape {
+impl Collector for MetricsScrape {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let mut out = MetricWriter(&mut encoder);
         let NodeMetrics { view, fsync_latency, host, uptime_s } = &self.node;
@@ -294,7 +300,7 @@ impl MetricWriter<'_, '_> {
         self.0.encode_descriptor(name, help, None, kind)
     }
 
-    fn info(&mut self, name: &str, help: &str, labels: &[Label]) -> fmt::Result {
+    fn info(&mut self, name: &str, help: &str, labels: &[MetricLabel]) -> fmt::Result {
         self.begin(name, help, MetricType::Info)?.encode_info(&labels)
     }
 
@@ -306,7 +312,7 @@ impl MetricWriter<'_, '_> {
         &mut self,
         name: &str,
         help: &str,
-        values: impl IntoIterator<Item = ([Label; N], u64)>,
+        values: impl IntoIterator<Item = ([MetricLabel; N], u64)>,
     ) -> fmt::Result {
         let mut metric = self.begin(name, help, MetricType::Gauge)?;
         values.into_iter().try_for_each(|(labels, value)| metric.encode_family(&labels)?.encode_gauge(&value))
@@ -320,7 +326,7 @@ impl MetricWriter<'_, '_> {
         &mut self,
         name: &str,
         help: &str,
-        values: impl IntoIterator<Item = ([Label; N], u64)>,
+        values: impl IntoIterator<Item = ([MetricLabel; N], u64)>,
     ) -> fmt::Result {
         let mut metric = self.begin(name, help, MetricType::Counter)?;
         values.into_iter().try_for_each(|(labels, value)| {
@@ -328,7 +334,7 @@ impl MetricWriter<'_, '_> {
         })
     }
 
-    fn histogram(&mut self, name: &str, help: &str, latency: &Latency) -> fmt::Result {
+    fn histogram(&mut self, name: &str, help: &str, latency: &LatencyHistogram) -> fmt::Result {
         let bounds = LATENCY_BOUNDS_US.iter().map(|us| *us as f64 / 1e6).chain([f64::INFINITY]);
         let buckets: Vec<(f64, u64)> = bounds.zip(latency.counts).collect();
         let (sum, count) = (latency.sum_us as f64 / 1e6, latency.counts.iter().sum());

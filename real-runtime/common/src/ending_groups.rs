@@ -7,19 +7,19 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const SEARCH: &str = "$share/";
 
 /// The shared subscriptions that have queued messages, and no known member outside a set of sessions.
-pub struct EndingGroups(BTreeMap<String, Candidate>);
+pub struct EndingSharedGroups(BTreeMap<String, CandidateGroup>);
 
 #[derive(Default)]
-struct Candidate {
+struct CandidateGroup {
     messages: u64,
     members: u64,
     known_members: BTreeSet<String>,
 }
 
-impl EndingGroups {
+impl EndingSharedGroups {
     /// Selects the groups in `list` that may end with the sessions of `clients`.
     pub fn new(list: &[SessionSummary], clients: &BTreeSet<&str>) -> Self {
-        let mut groups: BTreeMap<String, Candidate> = BTreeMap::new();
+        let mut groups: BTreeMap<String, CandidateGroup> = BTreeMap::new();
         for item in list.iter().filter(|item| item.messages > 0) {
             let Some(group) = &item.group else { continue };
             // Each federated node lists its own members, with the messages of all nodes.
@@ -32,7 +32,7 @@ impl EndingGroups {
             group.members <= clients.len() as u64
                 && group.known_members.iter().all(|it| clients.contains(&**it))
         });
-        EndingGroups(groups)
+        EndingSharedGroups(groups)
     }
 
     /// Whether a group has more members than the list names. The caller must then [`Self::add`] the sessions.
@@ -51,7 +51,7 @@ impl EndingGroups {
 
     /// The number of messages of the groups whose members are all among `deleted`, a subset of the sessions.
     pub fn messages(&self, deleted: &BTreeSet<&str>) -> u64 {
-        let ends = |group: &&Candidate| {
+        let ends = |group: &&CandidateGroup| {
             group.known_members.iter().filter(|it| deleted.contains(it.as_str())).count() as u64
                 >= group.members
         };

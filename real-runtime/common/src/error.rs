@@ -6,12 +6,12 @@ use std::fmt;
 /// A fatal error. Its message is one sentence that states the problem and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    kind: Kind,
+    kind: FailureKind,
     message: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum FailureKind {
     Usage,
     Run,
     Partial,
@@ -20,25 +20,25 @@ enum Kind {
 impl Failure {
     /// An invalid command line or configuration: exit status 2.
     pub fn usage(message: impl Into<String>) -> Self {
-        Failure { kind: Kind::Usage, message: message.into() }
+        Failure { kind: FailureKind::Usage, message: message.into() }
     }
 
     /// A failure caused by the host, the data or the network: exit status 1.
     pub fn run(message: impl Into<String>) -> Self {
-        Failure { kind: Kind::Run, message: message.into() }
+        Failure { kind: FailureKind::Run, message: message.into() }
     }
 
     /// A failure after which a part of the result is usable: exit status 3.
     pub fn partial(message: impl Into<String>) -> Self {
-        Failure { kind: Kind::Partial, message: message.into() }
+        Failure { kind: FailureKind::Partial, message: message.into() }
     }
 
     /// The exit status of the process.
     pub fn status(&self) -> u8 {
         match self.kind {
-            Kind::Usage => 2,
-            Kind::Run => 1,
-            Kind::Partial => 3,
+            FailureKind::Usage => 2,
+            FailureKind::Run => 1,
+            FailureKind::Partial => 3,
         }
     }
 

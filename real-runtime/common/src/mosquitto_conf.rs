@@ -7,7 +7,7 @@ pub const ADVICE: &str = "this is a mosquitto configuration; convert it with `qu
 
 /// The part of the configuration that an option belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub enum OptionScope {
     Global,
     /// Applies to the current listener if `per_listener_settings` is set, and otherwise globally.
     Security,
@@ -18,9 +18,9 @@ pub enum Scope {
 }
 
 /// The options of mosquitto 1.4 to 2.0, without their aliases.
-const OPTIONS: [(Scope, &str); 5] = [
+const OPTIONS: [(OptionScope, &str); 5] = [
     (
-        Scope::Global,
+        OptionScope::Global,
         "allow_duplicate_messages autosave_interval autosave_on_changes check_retain_source \
          clientid_prefixes connection_messages ffdc_output include_dir log_dest log_facility \
          log_timestamp log_timestamp_format log_type max_inflight_bytes max_inflight_messages \
@@ -31,19 +31,19 @@ const OPTIONS: [(Scope, &str); 5] = [
          trace_level trace_output upgrade_outgoing_qos user websockets_headers_size websockets_log_level",
     ),
     (
-        Scope::Security,
+        OptionScope::Security,
         "acl_file allow_anonymous allow_zero_length_clientid auth_plugin_deny_special_chars \
          auto_id_prefix password_file psk_file",
     ),
     (
-        Scope::Listener,
+        OptionScope::Listener,
         "bind_address bind_interface cafile capath certfile ciphers ciphers_tls1.3 crlfile dhparamfile \
          http_dir keyfile listener max_connections max_qos max_topic_alias mount_point port protocol \
          psk_hint require_certificate socket_domain tls_engine tls_engine_kpass_sha1 tls_keyform \
          tls_version use_identity_as_username use_subject_as_username use_username_as_clientid",
     ),
     (
-        Scope::Bridge,
+        OptionScope::Bridge,
         "address bridge_alpn bridge_attempt_unsubscribe bridge_bind_address bridge_cafile \
          bridge_capath bridge_certfile bridge_identity bridge_insecure bridge_keyfile \
          bridge_max_packet_size bridge_outgoing_retain bridge_protocol_version bridge_psk \
@@ -52,34 +52,34 @@ const OPTIONS: [(Scope, &str); 5] = [
          notifications notifications_local_only remote_clientid remote_password remote_username \
          restart_timeout round_robin start_type threshold topic try_private",
     ),
-    (Scope::Plugin, "plugin plugin_opt_"),
+    (OptionScope::Plugin, "plugin plugin_opt_"),
 ];
 
 /// The options that mosquitto 2.1 has added.
-const OPTIONS_OF_2_1: [(Scope, &str); 4] = [
+const OPTIONS_OF_2_1: [(OptionScope, &str); 4] = [
     (
-        Scope::Global,
+        OptionScope::Global,
         "enable_control_api global_max_clients global_max_connections packet_buffer_size \
          retain_expiry_interval",
     ),
     (
-        Scope::Listener,
+        OptionScope::Listener,
         "accept_protocol_versions disable_client_cert_date_checks enable_proxy_protocol \
          listener_allow_anonymous listener_auto_id_prefix max_topic_alias_broker \
          proxy_protocol_v2_require_tls websockets_origin",
     ),
     (
-        Scope::Bridge,
+        OptionScope::Bridge,
         "bridge_ciphers bridge_ciphers_tls1.3 bridge_max_topic_alias bridge_receive_maximum \
          bridge_reload_type bridge_session_expiry_interval bridge_tcp_keepalive bridge_tcp_user_timeout \
          bridge_tls_use_os_certs",
     ),
-    (Scope::Plugin, "global_plugin plugin_load plugin_use"),
+    (OptionScope::Plugin, "global_plugin plugin_load plugin_use"),
 ];
 
 /// The current name and the scope of the option `word`, if mosquitto has it. All options of plugins
 /// have the name `plugin_opt_`.
-pub fn option(word: &str) -> Option<(&'static str, Scope)> {
+pub fn option(word: &str) -> Option<(&'static str, OptionScope)> {
     let word = match word {
         "addresses" => "address",
         "auth_plugin" => "plugin",
@@ -99,7 +99,7 @@ pub fn needs_2_1(name: &str) -> bool {
     find(&OPTIONS_OF_2_1, name).is_some()
 }
 
-fn find(options: &[(Scope, &'static str)], word: &str) -> Option<(&'static str, Scope)> {
+fn find(options: &[(OptionScope, &'static str)], word: &str) -> Option<(&'static str, OptionScope)> {
     options.iter().find_map(|(scope, names)| Some((names.split(' ').find(|name| *name == word)?, *scope)))
 }
 

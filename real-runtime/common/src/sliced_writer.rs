@@ -9,20 +9,20 @@ const SLICE_BYTES: usize = 128 << 10;
 
 /// Calls `sync` after each slice that it has written to `out`. The caller syncs the last, partial slice.
 #[derive(Debug)]
-pub struct SlicedWriter<W, S> {
+pub struct PeriodicSyncWriter<W, S> {
     out: W,
     sync: S,
     unsynced_bytes: usize,
 }
 
-impl<W: Write, S: FnMut() -> io::Result<()>> SlicedWriter<W, S> {
+impl<W: Write, S: FnMut() -> io::Result<()>> PeriodicSyncWriter<W, S> {
     /// `out` must not buffer, or `sync` would miss its bytes.
     pub fn new(out: W, sync: S) -> Self {
-        SlicedWriter { out, sync, unsynced_bytes: 0 }
+        PeriodicSyncWriter { out, sync, unsynced_bytes: 0 }
     }
 }
 
-impl<W: Write, S: FnMut() -> io::Result<()>> Write for SlicedWriter<W, S> {
+impl<W: Write, S: FnMut() -> io::Result<()>> Write for PeriodicSyncWriter<W, S> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.unsynced_bytes == SLICE_BYTES {
             (self.sync)()?;
@@ -38,7 +38,7 @@ impl<W: Write, S: FnMut() -> io::Result<()>> Write for SlicedWriter<W, S> {
     }
 }
 
-impl<W: Seek, S> Seek for SlicedWriter<W, S> {
+impl<W: Seek, S> Seek for PeriodicSyncWriter<W, S> {
     fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
         self.out.seek(position)
     }
@@ -46,13 +46,13 @@ impl<W: Seek, S> Seek for SlicedWriter<W, S> {
 
 #[cfg(test)]
 mod tests {
-    use super::{SLICE_BYTES, SlicedWriter, Write as _, io};
+    use super::{PeriodicSyncWriter, SLICE_BYTES, Write as _, io};
 
     #[test]
     fn each_slice_is_synced_before_the_next_is_written() {
         let file = tempfile::tempfile().expect("a temporary file");
         let mut synced = Vec::new();
-        let mut out = SlicedWriter::new(&file, || file.metadata().map(|file| synced.push(file.len())));
+        let mut out = PeriodicSyncWriter::new(&file, || file.metadata().map(|file| synced.push(file.len())));
         for len in [100, 3 * SLICE_BYTES, 7] {
             out.write_all(&vec![1; len]).expect("the file is writable");
         }
@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn failed_sync_fails_the_write() {
-        let mut out = SlicedWriter::new(io::sink(), || Err(io::Error::other("injected fault")));
+        let mut out = PeriodicSyncWriter::new(io::sink(), || Err(io::Error::other("injected fault")));
         assert!(out.write_all(&vec![1; SLICE_BYTES + 1]).is_err());
     }
 }

@@ -4,7 +4,7 @@
 //! Every reader takes the path `/dev/env/NAME` as the value of the environment variable `NAME`, unless
 //! such a file exists. A secret from the environment therefore never becomes part of the configuration.
 
-use crate::sliced_writer::SlicedWriter;
+use crate::sliced_writer::PeriodicSyncWriter;
 use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
 use std::env;
 use std::ffi::OsStr;
@@ -160,7 +160,7 @@ fn fill(file: &File, text: &str, old: Option<&Metadata>) -> io::Result<()> {
         }
         file.set_permissions(Permissions::from_mode(old.mode() & 0o777))?;
     }
-    SlicedWriter::new(file, || file.sync_data()).write_all(text.as_bytes())?;
+    PeriodicSyncWriter::new(file, || file.sync_data()).write_all(text.as_bytes())?;
     file.sync_all()
 }
 

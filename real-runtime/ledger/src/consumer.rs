@@ -13,7 +13,7 @@ pub struct Consumer {
     /// Whether the session outlives its connections.
     pub is_durable: bool,
     /// The state of the session at the end of the run.
-    pub fate: Fate,
+    pub fate: FinalSessionState,
     /// Every subscription that the session has requested.
     pub subscriptions: Vec<Subscription>,
     /// The indexes of the readings that have arrived.
@@ -29,7 +29,7 @@ pub struct Consumer {
 
 /// The state of a session at the end of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Fate {
+pub enum FinalSessionState {
     /// The client is connected, and has had the time to receive its queue.
     #[default]
     Connected,

@@ -6,7 +6,7 @@ use std::fmt;
 /// The devices of a run, and the views of them. A view is a place where a user looks for a device's state,
 /// such as the retained messages of a site, or the last message that a listener has received.
 #[derive(Clone, Debug, Default)]
-pub struct Devices {
+pub struct DeviceLedger {
     states: BTreeMap<String, DeviceState>,
     /// Whether a device is online, by device and view. `None` if the view has no entry for the device.
     shown: BTreeMap<(String, String), Option<bool>>,
@@ -36,7 +36,7 @@ pub struct PresenceEvent {
 
 /// A device whose outcome is wrong.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Misreport {
+pub struct MisreportedDevice {
     /// The name of the device.
     pub device: String,
     /// Its true state.
@@ -46,7 +46,7 @@ pub struct Misreport {
     pub view: Option<(String, Option<bool>)>,
 }
 
-impl Devices {
+impl DeviceLedger {
     /// Records the true state of `device`. A device without a state is not judged.
     pub fn set_state(&mut self, device: &str, state: DeviceState) {
         self.states.insert(device.to_owned(), state);
@@ -65,19 +65,22 @@ impl Devices {
         self.show(device, view, Some(is_online));
     }
 
-    /// The number of entries in views that [`Devices::misreports`] compares with a true state.
+    /// The number of entries in views that [`DeviceLedger::misreports`] compares with a true state.
     pub fn judged_views(&self) -> usize {
         self.shown.keys().filter(|(device, _)| self.states.contains_key(device)).count()
     }
 
     /// The devices that cannot connect, and the views that differ from a device's true state.
-    pub fn misreports(&self) -> Vec<Misreport> {
+    pub fn misreports(&self) -> Vec<MisreportedDevice> {
         let trying = self.states.iter().filter(|(_, state)| **state == DeviceState::Trying);
-        let trying =
-            trying.map(|(device, state)| Misreport { device: device.clone(), state: *state, view: None });
+        let trying = trying.map(|(device, state)| MisreportedDevice {
+            device: device.clone(),
+            state: *state,
+            view: None,
+        });
         let wrong = self.shown.iter().filter_map(|((device, view), is_online)| {
             let state = *self.states.get(device).filter(|state| **state != DeviceState::Trying)?;
-            (*is_online != Some(state == DeviceState::Connected)).then(|| Misreport {
+            (*is_online != Some(state == DeviceState::Connected)).then(|| MisreportedDevice {
                 device: device.clone(),
                 state,
                 view: Some((view.clone(), *is_online)),
@@ -87,16 +90,16 @@ impl Devices {
     }
 }
 
-impl Misreport {
+impl MisreportedDevice {
     /// The end of the description of a device that cannot connect.
     pub const TRYING: &str = "keeps trying, but is not connected";
 }
 
-impl fmt::Display for Misreport {
+impl fmt::Display for MisreportedDevice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Misreport { device, state, view } = self;
+        let MisreportedDevice { device, state, view } = self;
         let Some((view, is_online)) = view else {
-            return write!(f, "device '{device}' {}", Misreport::TRYING);
+            return write!(f, "device '{device}' {}", MisreportedDevice::TRYING);
         };
         let state = if *state == DeviceState::Dead { "has died" } else { "is connected" };
         let shown = match is_online {

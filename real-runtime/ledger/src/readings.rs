@@ -1,12 +1,12 @@
 //! The account of readings: which consumer is owed which reading, and whether the reading has arrived.
 
-use crate::consumer::{Consumer, Fate, Subscription};
+use crate::consumer::{Consumer, FinalSessionState, Subscription};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// All published messages and all consumers of a run.
 #[derive(Clone, Debug, Default)]
-pub struct Readings {
+pub struct ReadingLedger {
     /// The messages, in any order. Consumers refer to them by index.
     pub published: Vec<Reading>,
     /// The sessions with subscriptions.
@@ -35,7 +35,7 @@ pub struct Reading {
     /// acknowledged once any consumer has received the reading.
     pub is_acknowledged: bool,
     /// An exception that follows from the configuration or the faults, and applies to all consumers.
-    pub exception: Option<Exception>,
+    pub exception: Option<LossExemption>,
 }
 
 /// The limits of one queue.
@@ -49,7 +49,7 @@ pub struct QueueLimits {
 
 /// The reasons for which an acknowledged reading need not arrive. The README lists each, or MQTT requires it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Exception {
+pub enum LossExemption {
     /// The session or group has ended, has unsubscribed, or may still hold the reading.
     NoReceiver,
     /// The delivery has QoS 0, and QoS 0 is not queued. \[MQTT-4.3.1\]
@@ -69,20 +69,20 @@ pub enum Exception {
     RetainedFull,
 }
 
-/// The result of [`Readings::balance`]. A reading counts once for each session or group that matches it.
+/// The result of [`ReadingLedger::balance`]. A reading counts once for each session or group that matches it.
 #[derive(Clone, Debug, Default)]
-pub struct Balance {
+pub struct DeliveryTotals {
     /// The deliveries that were owed, including the lost ones.
     pub owed: usize,
     /// The deliveries that were not owed, whether or not they happened.
-    pub excepted: BTreeMap<Exception, usize>,
+    pub excepted: BTreeMap<LossExemption, usize>,
     /// The owed deliveries that are missing.
-    pub losses: Vec<Loss>,
+    pub losses: Vec<MissingDelivery>,
 }
 
 /// An owed delivery that is missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Loss {
+pub struct MissingDelivery {
     /// The index of the reading.
     pub reading: usize,
     /// The index of the consumer. For a group, that is a connected member.
@@ -93,15 +93,15 @@ pub struct Loss {
 
 /// A session or a group, with its subscriptions that match one topic.
 #[derive(Default)]
-struct Account<'a> {
+struct Recipient<'a> {
     group: Option<&'a str>,
     subscriptions: Vec<(usize, &'a Consumer, &'a Subscription)>,
     may_be_full: bool,
 }
 
-impl Readings {
+impl ReadingLedger {
     /// Compares the owed deliveries with those that happened.
-    pub fn balance(&self) -> Balance {
+    pub fn balance(&self) -> DeliveryTotals {
         let delivered: BTreeSet<usize> = self.consumers.iter().flat_map(|it| &it.received).copied().collect();
         let mut by_topic: BTreeMap<(usize, &str), Vec<usize>> = BTreeMap::new();
         for (index, reading) in self.published.iter().enumerate() {
@@ -110,7 +110,7 @@ impl Readings {
             }
         }
         let full = self.consumers_with_full_queues(&by_topic);
-        let mut balance = Balance::default();
+        let mut balance = DeliveryTotals::default();
         for ((site, topic), indexes) in &by_topic {
             for account in self.accounts(*site, topic, &full) {
                 for &index in indexes {
@@ -126,7 +126,7 @@ impl Readings {
     }
 
     /// Describes `loss` in one sentence.
-    pub fn describe(&self, loss: &Loss) -> String {
+    pub fn describe(&self, loss: &MissingDelivery) -> String {
         let (reading, consumer) = (&self.published[loss.reading], &self.consumers[loss.consumer]);
         let receiver =
             loss.group.as_ref().map_or(format!("'{}'", consumer.name), |it| format!("group '{it}'"));
@@ -155,8 +155,8 @@ impl Readings {
         (0..self.consumers.len()).filter(|index| may_be_full(&self.consumers[*index])).collect()
     }
 
-    fn accounts(&self, site: usize, topic: &str, full: &BTreeSet<usize>) -> Vec<Account<'_>> {
-        let mut accounts: BTreeMap<(Option<&str>, usize), Account<'_>> = BTreeMap::new();
+    fn accounts(&self, site: usize, topic: &str, full: &BTreeSet<usize>) -> Vec<Recipient<'_>> {
+        let mut accounts: BTreeMap<(Option<&str>, usize), Recipient<'_>> = BTreeMap::new();
         for (index, consumer) in self.consumers.iter().enumerate().filter(|(_, it)| it.site == site) {
             for subscription in consumer.subscriptions.iter().filter(|it| it.matches(topic)) {
                 let group = subscription.is_shared().then_some(subscription.filter.as_str());
@@ -170,8 +170,8 @@ impl Readings {
     }
 }
 
-impl<'a> Account<'a> {
-    fn settle(&self, index: usize, reading: &Reading, topic: &str, balance: &mut Balance) {
+impl<'a> Recipient<'a> {
+    fn settle(&self, index: usize, reading: &Reading, topic: &str, balance: &mut DeliveryTotals) {
         let is_own = |(_, consumer, subscription): &(usize, &Consumer, &Subscription)| {
             subscription.no_local && consumer.name == reading.publisher
         };
@@ -184,7 +184,7 @@ impl<'a> Account<'a> {
                 balance.owed += 1;
                 if !self.subscriptions.iter().any(|(_, consumer, _)| consumer.received.contains(&index)) {
                     let group = self.group.map(str::to_owned);
-                    balance.losses.push(Loss { reading: index, consumer, group });
+                    balance.losses.push(MissingDelivery { reading: index, consumer, group });
                 }
             }
         }
@@ -199,17 +199,17 @@ impl<'a> Account<'a> {
     }
 
     /// The index of a consumer that is owed `reading`, for itself or for its group.
-    fn creditor(&self, reading: &Reading, topic: &str) -> Result<usize, Exception> {
+    fn creditor(&self, reading: &Reading, topic: &str) -> Result<usize, LossExemption> {
         let mut receivers = self.granted_before(reading).filter(|(_, consumer, subscription)| {
-            consumer.fate == Fate::Connected && !subscription.is_withdrawn
+            consumer.fate == FinalSessionState::Connected && !subscription.is_withdrawn
         });
-        receivers.clone().next().ok_or(Exception::NoReceiver)?;
+        receivers.clone().next().ok_or(LossExemption::NoReceiver)?;
         let (creditor, ..) =
-            receivers.find(|(_, it, _)| !it.forbidden.contains(topic)).ok_or(Exception::Forbidden)?;
+            receivers.find(|(_, it, _)| !it.forbidden.contains(topic)).ok_or(LossExemption::Forbidden)?;
         let mut exceptions = self.subscriptions.iter().filter_map(|(_, consumer, subscription)| {
             self.exception_of(consumer, reading.qos.min(subscription.qos), reading, topic)
         });
-        let full = self.may_be_full.then_some(Exception::QueueFull);
+        let full = self.may_be_full.then_some(LossExemption::QueueFull);
         reading.exception.or_else(|| exceptions.next()).or(full).map_or(Ok(*creditor), Err)
     }
 
@@ -220,37 +220,37 @@ impl<'a> Account<'a> {
         qos: u8,
         reading: &Reading,
         topic: &str,
-    ) -> Option<Exception> {
+    ) -> Option<LossExemption> {
         if qos == 0 && !(reading.queues_qos0 && consumer.is_durable) {
-            return Some(Exception::AtMostOnce);
+            return Some(LossExemption::AtMostOnce);
         }
         if consumer.packet_bytes_max.is_some_and(|max| reading.bytes > max) {
-            return Some(Exception::TooLarge);
+            return Some(LossExemption::TooLarge);
         }
         let is_repeated = match (qos, consumer.fate) {
             (0, _) => false,
             _ if self.group.is_none() => true,
-            (_, Fate::Pending) => false,
+            (_, FinalSessionState::Pending) => false,
             (1, _) => true,
-            (_, fate) => fate == Fate::Connected && !consumer.forbidden.contains(topic),
+            (_, fate) => fate == FinalSessionState::Connected && !consumer.forbidden.contains(topic),
         };
         let may_be_in_flight = consumer.last_break.is_some_and(|at| reading.sent_at <= at);
-        (may_be_in_flight && !is_repeated).then_some(Exception::InFlight)
+        (may_be_in_flight && !is_repeated).then_some(LossExemption::InFlight)
     }
 }
 
-impl Exception {
+impl LossExemption {
     /// The exception as a clause.
     pub const fn text(self) -> &'static str {
         match self {
-            Exception::NoReceiver => "no subscribed session is connected and idle at the end",
-            Exception::AtMostOnce => "the delivery has QoS 0, which is not queued",
-            Exception::InFlight => "the message may have been in flight on a connection that broke",
-            Exception::Expired => "the message may have expired",
-            Exception::Forbidden => "the access rules may deny the message",
-            Exception::TooLarge => "the message may exceed the Maximum Packet Size",
-            Exception::QueueFull => "the queue may have been full",
-            Exception::RetainedFull => "the message may exceed the retained limits",
+            LossExemption::NoReceiver => "no subscribed session is connected and idle at the end",
+            LossExemption::AtMostOnce => "the delivery has QoS 0, which is not queued",
+            LossExemption::InFlight => "the message may have been in flight on a connection that broke",
+            LossExemption::Expired => "the message may have expired",
+            LossExemption::Forbidden => "the access rules may deny the message",
+            LossExemption::TooLarge => "the message may exceed the Maximum Packet Size",
+            LossExemption::QueueFull => "the queue may have been full",
+            LossExemption::RetainedFull => "the message may exceed the retained limits",
         }
     }
 }

@@ -5,11 +5,11 @@ use std::ops::Range;
 /// The readings of one topic, numbered from 0, that one durable subscriber has received. Memory grows with
 /// the number of gaps, not with the number of readings.
 ///
-/// No [`Exception`](crate::Exception) applies here: the subscription must precede the readings, both must
-/// have QoS 1 or 2, and the queue must have room. [`Sequence::missing`] then yields the same losses as
-/// [`Readings::balance`](crate::Readings::balance).
+/// No [`LossExemption`](crate::LossExemption) applies here: the subscription must precede the readings, both
+/// must have QoS 1 or 2, and the queue must have room. [`SequenceTracker::missing`] then yields the same
+/// losses as [`ReadingLedger::balance`](crate::ReadingLedger::balance).
 #[derive(Clone, Debug, Default)]
-pub struct Sequence {
+pub struct SequenceTracker {
     /// One more than the highest number that has arrived.
     end: u64,
     /// The numbers below `end` that have not arrived, in ascending order.
@@ -18,7 +18,7 @@ pub struct Sequence {
 
 /// The relation of a received reading to those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Arrival {
+pub enum ArrivalOrder {
     /// Its number is the highest so far.
     Newest,
     /// It arrives for the first time, but after a later reading.
@@ -27,21 +27,21 @@ pub enum Arrival {
     Duplicate,
 }
 
-impl Sequence {
+impl SequenceTracker {
     /// Records the arrival of the reading with this `number`.
-    pub fn receive(&mut self, number: u64) -> Arrival {
+    pub fn receive(&mut self, number: u64) -> ArrivalOrder {
         if number >= self.end {
             self.gaps.extend((number > self.end).then_some(self.end..number));
             self.end = number.saturating_add(1);
-            return Arrival::Newest;
+            return ArrivalOrder::Newest;
         }
         let index = self.gaps.partition_point(|gap| gap.end <= number);
         let Some(gap) = self.gaps.get(index).filter(|gap| gap.contains(&number)) else {
-            return Arrival::Duplicate;
+            return ArrivalOrder::Duplicate;
         };
         let rest = [gap.start..number, number + 1..gap.end];
         self.gaps.splice(index..=index, rest.into_iter().filter(|gap| !gap.is_empty()));
-        Arrival::Late
+        ArrivalOrder::Late
     }
 
     /// One more than the highest number that has arrived.
@@ -58,7 +58,7 @@ impl Sequence {
         all.map(move |gap| gap.start.max(start)..gap.end.min(end)).filter(|gap| !gap.is_empty())
     }
 
-    /// The number of readings that [`Sequence::missing`] yields.
+    /// The number of readings that [`SequenceTracker::missing`] yields.
     pub fn missing_count(&self, acknowledged: Range<u64>) -> u64 {
         self.missing(acknowledged).map(|gap| gap.end - gap.start).sum()
     }
@@ -66,14 +66,14 @@ impl Sequence {
 
 #[cfg(test)]
 mod tests {
-    use super::{Arrival, Sequence};
-    use crate::{Consumer, Reading, Readings};
+    use super::{ArrivalOrder, SequenceTracker};
+    use crate::{Consumer, Reading, ReadingLedger};
 
     #[test]
     fn arrivals_are_classified_and_filled_gaps_take_no_memory() {
-        let mut sequence = Sequence::default();
+        let mut sequence = SequenceTracker::default();
         let arrivals = [3, 1, 1, 3, 0, 2].map(|number| sequence.receive(number));
-        let (newest, late, duplicate) = (Arrival::Newest, Arrival::Late, Arrival::Duplicate);
+        let (newest, late, duplicate) = (ArrivalOrder::Newest, ArrivalOrder::Late, ArrivalOrder::Duplicate);
         assert_eq!(arrivals, [newest, late, duplicate, duplicate, late, late]);
         assert_eq!((sequence.end(), sequence.gaps.len()), (4, 0));
     }
@@ -89,13 +89,15 @@ mod tests {
             ..Reading::default()
         };
         for subset in 0..1 << ORDER.len() {
-            let (mut sequence, mut logger) = (Sequence::default(), Consumer::durable("logger", "lab/#", 1));
+            let (mut sequence, mut logger) =
+                (SequenceTracker::default(), Consumer::durable("logger", "lab/#", 1));
             for number in ORDER.into_iter().filter(|number| subset >> number & 1 == 1) {
                 sequence.receive(number as u64);
                 logger.received.insert(number);
             }
             let published = (0..ORDER.len() as u64).map(reading).collect();
-            let balance = Readings { published, consumers: vec![logger], ..Readings::default() }.balance();
+            let balance =
+                ReadingLedger { published, consumers: vec![logger], ..ReadingLedger::default() }.balance();
             let lost: Vec<u64> = balance.losses.iter().map(|loss| loss.reading as u64).collect();
             assert_eq!(sequence.missing(acknowledged.clone()).flatten().collect::<Vec<_>>(), lost);
             assert_eq!(sequence.missing_count(acknowledged.clone()), lost.len() as u64);

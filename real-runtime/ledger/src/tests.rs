@@ -1,6 +1,6 @@
 use super::{
-    Consumer, DeviceState, Devices, Exception, Fate, PresenceEvent, QueueLimits, Reading, Readings,
-    Subscription,
+    Consumer, DeviceLedger, DeviceState, FinalSessionState, LossExemption, PresenceEvent, QueueLimits,
+    Reading, ReadingLedger, Subscription,
 };
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ fn seconds(seconds: u64) -> Duration {
 }
 
 /// An acknowledged reading, published at 10 s, which none of `consumers` has received.
-fn lost(qos: u8, consumers: Vec<Consumer>) -> Readings {
+fn lost(qos: u8, consumers: Vec<Consumer>) -> ReadingLedger {
     let reading = Reading {
         publisher: "sensor".into(),
         topics: vec![(0, "lab/1".into())],
@@ -21,11 +21,11 @@ fn lost(qos: u8, consumers: Vec<Consumer>) -> Readings {
         is_acknowledged: true,
         ..Reading::default()
     };
-    Readings { published: vec![reading], consumers, queue_limits: None }
+    ReadingLedger { published: vec![reading], consumers, queue_limits: None }
 }
 
 /// The number of losses, and the exception if there is one.
-fn verdict(readings: &Readings) -> (usize, Option<Exception>) {
+fn verdict(readings: &ReadingLedger) -> (usize, Option<LossExemption>) {
     let balance = readings.balance();
     (balance.losses.len(), balance.excepted.keys().next().copied())
 }
@@ -63,19 +63,19 @@ fn a_reading_is_owed_at_another_site_only_if_a_bridge_forwards_it() {
 
 #[test]
 fn each_exception_needs_its_cause() {
-    type Change = fn(&mut Readings);
+    type Change = fn(&mut ReadingLedger);
     let cases: [(Change, _); 11] = [
         (|it| it.published[0].is_acknowledged = false, (0, None)),
         (|it| it.consumers[0].subscriptions[0].granted_at = Some(seconds(11)), (0, None)),
-        (|it| it.consumers[0].fate = Fate::Ended, (0, Some(Exception::NoReceiver))),
-        (|it| it.consumers[0].subscriptions[0].qos = 0, (0, Some(Exception::AtMostOnce))),
-        (|it| _ = it.consumers[0].forbidden.insert("lab/1".into()), (0, Some(Exception::Forbidden))),
+        (|it| it.consumers[0].fate = FinalSessionState::Ended, (0, Some(LossExemption::NoReceiver))),
+        (|it| it.consumers[0].subscriptions[0].qos = 0, (0, Some(LossExemption::AtMostOnce))),
+        (|it| _ = it.consumers[0].forbidden.insert("lab/1".into()), (0, Some(LossExemption::Forbidden))),
         (|it| _ = it.consumers[0].forbidden.insert("lab/2".into()), (1, None)),
-        (|it| it.consumers[0].packet_bytes_max = Some(99), (0, Some(Exception::TooLarge))),
+        (|it| it.consumers[0].packet_bytes_max = Some(99), (0, Some(LossExemption::TooLarge))),
         (|it| it.consumers[0].packet_bytes_max = Some(100), (1, None)),
         (
             |it| it.queue_limits = Some(QueueLimits { messages: 1, bytes: 99 }),
-            (0, Some(Exception::QueueFull)),
+            (0, Some(LossExemption::QueueFull)),
         ),
         (|it| it.queue_limits = Some(QueueLimits { messages: 1, bytes: 100 }), (1, None)),
         (|it| it.consumers[0].last_break = Some(seconds(20)), (1, None)),
@@ -89,14 +89,14 @@ fn each_exception_needs_its_cause() {
 
 #[test]
 fn a_failed_member_excuses_only_readings_from_before_its_failure_could_be_detected() {
-    let in_flight = (0, Some(Exception::InFlight));
+    let in_flight = (0, Some(LossExemption::InFlight));
     let cases = [
-        (2, Fate::Ended, 10, in_flight),
-        (2, Fate::Ended, 9, (1, None)),
-        (2, Fate::Connected, 10, (1, None)),
-        (1, Fate::Ended, 10, (1, None)),
-        (1, Fate::Pending, 10, in_flight),
-        (1, Fate::Pending, 9, (1, None)),
+        (2, FinalSessionState::Ended, 10, in_flight),
+        (2, FinalSessionState::Ended, 9, (1, None)),
+        (2, FinalSessionState::Connected, 10, (1, None)),
+        (1, FinalSessionState::Ended, 10, (1, None)),
+        (1, FinalSessionState::Pending, 10, in_flight),
+        (1, FinalSessionState::Pending, 9, (1, None)),
     ];
     for (qos, fate, detected_s, expected) in cases {
         let last_break = Some(seconds(detected_s));
@@ -115,12 +115,12 @@ fn queued_qos0_is_owed_once_another_consumer_proves_its_arrival() {
     readings.consumers[1].received.insert(0);
     assert_eq!(verdict(&readings), (1, None));
     readings.consumers[0].last_break = Some(seconds(10));
-    assert_eq!(verdict(&readings), (0, Some(Exception::InFlight)));
+    assert_eq!(verdict(&readings), (0, Some(LossExemption::InFlight)));
 }
 
 #[test]
 fn every_view_must_show_the_true_state() {
-    let mut devices = Devices::default();
+    let mut devices = DeviceLedger::default();
     devices.set_state("freezer", DeviceState::Dead);
     devices.set_state("scale", DeviceState::Connected);
     devices.set_state("pump", DeviceState::Trying);
@@ -140,7 +140,7 @@ fn every_view_must_show_the_true_state() {
 
 #[test]
 fn the_end_of_an_earlier_connection_does_not_mark_a_device_as_offline() {
-    let mut devices = Devices::default();
+    let mut devices = DeviceLedger::default();
     devices.set_state("scale", DeviceState::Connected);
     for (connected_at, is_disconnected) in [(1, false), (2, false), (1, true)] {
         devices.on_event("scale", "$SYS", PresenceEvent { connected_at, is_disconnected });

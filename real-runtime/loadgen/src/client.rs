@@ -30,7 +30,7 @@ pub struct BenchClient {
 
 /// A request that the broker refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum BrokerRefusal {
     /// CONNECT was refused with this reason code.
     Connect(ReasonCode),
     /// SUBSCRIBE was refused.
@@ -65,7 +65,7 @@ impl BenchClient {
         client.send().await?;
         match client.next_packet().await? {
             Packet::ConnAck(reply) if reply.reason.is_error() => {
-                Err(io::Error::other(Refusal::Connect(reply.reason)))
+                Err(io::Error::other(BrokerRefusal::Connect(reply.reason)))
             }
             Packet::ConnAck(reply) => Ok(BenchClient { session_present: reply.session_present, ..client }),
             other => Err(unexpected("CONNACK", &other)),
@@ -89,8 +89,8 @@ impl BenchClient {
             other => return Err(unexpected("SUBACK", &other)),
         };
         match reply {
-            Some(reason) if reason.is_error() => Err(io::Error::other(Refusal::Subscribe)),
-            Some(granted) if (granted as u8) < qos as u8 => Err(io::Error::other(Refusal::Qos(qos))),
+            Some(reason) if reason.is_error() => Err(io::Error::other(BrokerRefusal::Subscribe)),
+            Some(granted) if (granted as u8) < qos as u8 => Err(io::Error::other(BrokerRefusal::Qos(qos))),
             Some(_) => Ok(()),
             None => Err(io::Error::other("the SUBACK has no return code")),
         }
@@ -247,14 +247,14 @@ fn unexpected(expected: &str, found: &Packet) -> io::Error {
     io::Error::other(format!("expected {expected}, but received {:?}", found.packet_type()))
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for BrokerRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Refusal::Connect(reason) => write!(f, "CONNECT was refused: {reason}"),
-            Refusal::Subscribe => f.write_str("SUBSCRIBE was refused"),
-            Refusal::Qos(qos) => write!(f, "the subscription was granted a QoS below {}", *qos as u8),
+            BrokerRefusal::Connect(reason) => write!(f, "CONNECT was refused: {reason}"),
+            BrokerRefusal::Subscribe => f.write_str("SUBSCRIBE was refused"),
+            BrokerRefusal::Qos(qos) => write!(f, "the subscription was granted a QoS below {}", *qos as u8),
         }
     }
 }
 
-impl std::error::Error for Refusal {}
+impl std::error::Error for BrokerRefusal {}

@@ -37,21 +37,21 @@ pub use endpoint::Endpoint;
 pub use proc_stats::{cpu, peak, resident};
 
 pub use endpoint::Login;
-pub use plan::{LoadOptions, Plan, PlanError, Speed, Workload};
-pub use preset::Preset;
+pub use plan::{LoadOptions, LoadPlan, PlanError, PublishRate, Workload};
+pub use preset::WorkloadPreset;
 pub use target::BrokerSpec;
 pub use workload_client::{ClientEvent, ClientTiming, ConnectionError, WorkloadClient};
 
-use meter::Meter;
-use progress::Progress;
+use meter::ResourceMeter;
+use progress::ProgressDisplay;
 use quorate_common::error::Failure;
 use quorate_node::os::limits::raise_open_files;
 use report::{html, json, table};
-use results::Comparison;
+use results::BrokerComparison;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use target::Target;
+use target::TargetBroker;
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 use tokio_rustls::TlsConnector;
 
@@ -61,7 +61,7 @@ pub const EXTRA_FILES: u64 = 32;
 /// The benchmark options from the command line.
 pub struct BenchRequest {
     pub brokers: Vec<BrokerSpec>,
-    pub plans: Vec<Plan>,
+    pub plans: Vec<LoadPlan>,
     pub rounds: u32,
     pub tls: Option<TlsConnector>,
     pub login: Login,
@@ -112,8 +112,8 @@ fn cannot_write(path: &Path, error: &io::Error) -> Failure {
     Failure::run(format!("cannot write {}: {error}; choose another file", path.display()))
 }
 
-fn check_files(plans: &[Plan], files: Option<u64>) -> Result<(), Failure> {
-    let clients = plans.iter().map(Plan::clients).max().unwrap_or(0);
+fn check_files(plans: &[LoadPlan], files: Option<u64>) -> Result<(), Failure> {
+    let clients = plans.iter().map(LoadPlan::clients).max().unwrap_or(0);
     let needed = u64::from(clients) + EXTRA_FILES;
     match files {
         Some(files) if files < needed => Err(Failure::usage(format!(
@@ -126,28 +126,33 @@ fn check_files(plans: &[Plan], files: Option<u64>) -> Result<(), Failure> {
 
 /// Runs each workload on all brokers. The brokers alternate within each round, so that background
 /// load on the host affects them equally.
-async fn measure(request: &BenchRequest) -> Result<Vec<Comparison>, Failure> {
-    let mut progress = Progress::new()
+async fn measure(request: &BenchRequest) -> Result<Vec<BrokerComparison>, Failure> {
+    let mut progress = ProgressDisplay::new()
         .map_err(|error| Failure::run(format!("cannot install the signal handlers: {error}")))?;
     let mut targets = Vec::with_capacity(request.brokers.len());
     for broker in &request.brokers {
-        Meter::start(&broker.processes)?;
-        let finding = Target::find(broker, request.tls.as_ref(), &request.login);
+        ResourceMeter::start(&broker.processes)?;
+        let finding = TargetBroker::find(broker, request.tls.as_ref(), &request.login);
         let found = progress.unless_stopped(finding).await;
         targets.push(found.ok_or_else(|| Failure::run("interrupted while connecting to the brokers"))??);
     }
-    let mut comparisons: Vec<Comparison> = Vec::new();
+    let mut comparisons: Vec<BrokerComparison> = Vec::new();
     'all: for plan in &request.plans {
         let brokers = targets.iter().map(|target| (target.name.clone(), Vec::new())).collect();
-        comparisons.push(Comparison { plan: plan.clone(), brokers });
+        comparisons.push(BrokerComparison { plan: plan.clone(), brokers });
         let comparison = comparisons.last_mut().expect("a comparison was just added");
         for round in 1..=request.rounds {
             for (target, (_, results)) in targets.iter().zip(&mut comparison.brokers) {
                 let name = plan.workload.name();
                 progress.begin(format!("{}: {name}, round {round} of {}", target.name, request.rounds));
-                let measured =
-                    round::measure(target, plan, &request.prefix, round::Sessions::Delete, &mut progress)
-                        .await;
+                let measured = round::measure(
+                    target,
+                    plan,
+                    &request.prefix,
+                    round::SessionCleanup::Delete,
+                    &mut progress,
+                )
+                .await;
                 progress.end();
                 results.extend(measured?);
                 if progress.has_stopped() {
@@ -167,21 +172,23 @@ async fn measure(request: &BenchRequest) -> Result<Vec<Comparison>, Failure> {
 #[cfg(test)]
 mod tests {
     use super::results::tests::sample_results;
-    use super::{Comparison, LoadOptions, Plan, Speed, Workload, check_files, html, json, table};
+    use super::{
+        BrokerComparison, LoadOptions, LoadPlan, PublishRate, Workload, check_files, html, json, table,
+    };
     use broker_core::codec::QoS;
     use std::time::Duration;
 
-    fn plan(publishers: u32) -> Plan {
+    fn plan(publishers: u32) -> LoadPlan {
         let options = LoadOptions {
             publishers: Some(publishers),
             subscribers: None,
             qos: QoS::AtMostOnce,
             size: 64,
-            speed: Speed::Rate(5),
+            speed: PublishRate::Rate(5),
             warm_up: Duration::ZERO,
             time: Duration::from_secs(2),
         };
-        Plan::new(Workload::Pairs, &options).expect("the options are valid")
+        LoadPlan::new(Workload::Pairs, &options).expect("the options are valid")
     }
 
     #[test]
@@ -200,7 +207,7 @@ mod tests {
         (slow.unsent, slow.lost, slow.own_cpu_percent) = (3, 2, 95.0);
         let rounds = vec![sample_results(&[100; 10]), sample_results(&[300; 10]), sample_results(&[200; 10])];
         let brokers = vec![("<ours>".to_owned(), rounds), ("other".to_owned(), vec![slow])];
-        let comparisons = [Comparison { plan: plan(1), brokers }];
+        let comparisons = [BrokerComparison { plan: plan(1), brokers }];
 
         let text = table::text(&comparisons);
         let line = |begin: &str| {

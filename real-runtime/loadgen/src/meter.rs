@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 /// Tracks the resource usage of a set of processes from `start` to `stop`.
 #[derive(Debug)]
-pub struct Meter<'a> {
+pub struct ResourceMeter<'a> {
     processes: &'a [u32],
     started: Instant,
     cpu: Duration,
@@ -18,7 +18,7 @@ pub struct Meter<'a> {
 
 /// The combined resource usage of a broker's processes.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub struct Usage {
+pub struct ResourceUsage {
     /// CPU usage, where 100 is one core.
     pub cpu_percent: f64,
     pub cpu_us_per_message: Option<f64>,
@@ -26,13 +26,13 @@ pub struct Usage {
     pub memory_bytes: u64,
 }
 
-impl<'a> Meter<'a> {
+impl<'a> ResourceMeter<'a> {
     /// Starts measuring.
     ///
     /// # Errors
     /// If one of the processes does not exist.
     pub fn start(processes: &'a [u32]) -> Result<Self, Failure> {
-        let mut meter = Meter {
+        let mut meter = ResourceMeter {
             processes,
             started: Instant::now(),
             cpu: total_cpu(processes)?,
@@ -66,12 +66,12 @@ impl<'a> Meter<'a> {
     ///
     /// # Errors
     /// If one of the processes has exited.
-    pub fn stop(mut self, messages: u64) -> Result<(Option<Usage>, f64), Failure> {
+    pub fn stop(mut self, messages: u64) -> Result<(Option<ResourceUsage>, f64), Failure> {
         self.sample_memory()?;
         let time = self.started.elapsed().as_secs_f64().max(f64::MIN_POSITIVE);
         let percent = |cpu: Duration| cpu.as_secs_f64() / time * 100.0;
         let cpu = total_cpu(self.processes)?.saturating_sub(self.cpu);
-        let usage = (!self.processes.is_empty()).then(|| Usage {
+        let usage = (!self.processes.is_empty()).then(|| ResourceUsage {
             cpu_percent: percent(cpu),
             cpu_us_per_message: (messages > 0).then(|| cpu.as_secs_f64() * 1e6 / messages as f64),
             memory_bytes: self.memory_bytes,
@@ -91,19 +91,21 @@ fn own_cpu() -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use super::Meter;
+    use super::ResourceMeter;
 
     #[test]
     #[cfg(target_os = "linux")]
     fn running_process_is_measured_and_missing_process_is_reported() {
         let own = [std::process::id()];
-        let meter = Meter::start(&own).expect("this process exists");
+        let meter = ResourceMeter::start(&own).expect("this process exists");
         let (usage, _) = meter.stop(10).expect("this process exists");
         let usage = usage.expect("a PID was given");
         assert!(usage.memory_bytes > 100_000 && usage.cpu_us_per_message.is_some());
-        assert!(Meter::start(&[]).expect("no PID to read").stop(0).expect("no PID to read").0.is_none());
+        assert!(
+            ResourceMeter::start(&[]).expect("no PID to read").stop(0).expect("no PID to read").0.is_none()
+        );
         // Linux never assigns a PID above 2^22.
-        let missing = Meter::start(&[1 << 30]).expect_err("the PID is unused").to_string();
+        let missing = ResourceMeter::start(&[1 << 30]).expect_err("the PID is unused").to_string();
         assert!(missing.contains("/proc/1073741824/") && missing.contains("give the PID"), "{missing}");
     }
 }

@@ -1,6 +1,6 @@
 //! The parameters of a run: workload, client counts, speed and duration.
 
-use super::schedule::Schedule;
+use super::schedule::PublishSchedule;
 use super::stamp::STAMP_BYTES;
 use broker_core::codec::QoS;
 use std::fmt;
@@ -105,7 +105,7 @@ impl Workload {
 
 /// How fast messages are published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Speed {
+pub enum PublishRate {
     /// Open loop: this many messages per second in total, regardless of the broker's speed.
     Rate(u32),
     /// Closed loop: as fast as the broker delivers, with this many messages in flight per
@@ -120,14 +120,14 @@ pub struct LoadOptions {
     pub subscribers: Option<u32>,
     pub qos: QoS,
     pub size: u32,
-    pub speed: Speed,
+    pub speed: PublishRate,
     pub warm_up: Duration,
     pub time: Duration,
 }
 
 /// The validated parameters of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Plan {
+pub struct LoadPlan {
     pub workload: Workload,
     pub publishers: u32,
     pub subscribers: u32,
@@ -136,7 +136,7 @@ pub struct Plan {
     pub qos: QoS,
     /// The payload size, in bytes.
     pub size: usize,
-    pub speed: Speed,
+    pub speed: PublishRate,
     /// The duration of the warm-up, which is not measured.
     pub warm_up: Duration,
     /// The duration of the measurement, after the warm-up.
@@ -181,7 +181,7 @@ impl fmt::Display for PlanError {
 
 impl std::error::Error for PlanError {}
 
-impl Plan {
+impl LoadPlan {
     /// Builds the plan for `workload` from the command-line options.
     ///
     /// # Errors
@@ -206,7 +206,7 @@ impl Plan {
         if workload == Workload::Persistent && options.qos == QoS::AtMostOnce {
             return Err(PlanError::PersistentWithQos0);
         }
-        let plan = Plan {
+        let plan = LoadPlan {
             workload,
             publishers,
             subscribers,
@@ -246,17 +246,17 @@ impl Plan {
     }
 
     /// The send schedule for a fixed rate. `None` in a closed loop, where the broker sets the pace.
-    pub(crate) fn schedule(&self) -> Option<Schedule> {
+    pub(crate) fn schedule(&self) -> Option<PublishSchedule> {
         match self.speed {
-            Speed::Rate(rate) => Some(Schedule { rate, publishers: self.publishers }),
-            Speed::Window(_) => None,
+            PublishRate::Rate(rate) => Some(PublishSchedule { rate, publishers: self.publishers }),
+            PublishRate::Window(_) => None,
         }
     }
 }
 
-impl fmt::Display for Plan {
+impl fmt::Display for LoadPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Plan { workload, publishers, subscribers, qos, size, speed, time, .. } = self;
+        let LoadPlan { workload, publishers, subscribers, qos, size, speed, time, .. } = self;
         if workload.only_connects() {
             write!(f, "{}: {publishers} concurrent clients", workload.name())?;
         } else {
@@ -268,9 +268,9 @@ impl fmt::Display for Plan {
             )?;
         }
         match speed {
-            Speed::Rate(rate) => write!(f, ", {rate} per second")?,
-            Speed::Window(_) if workload.only_connects() => f.write_str(", closed loop")?,
-            Speed::Window(window) => write!(f, ", {window} in flight per publisher")?,
+            PublishRate::Rate(rate) => write!(f, ", {rate} per second")?,
+            PublishRate::Window(_) if workload.only_connects() => f.write_str(", closed loop")?,
+            PublishRate::Window(window) => write!(f, ", {window} in flight per publisher")?,
         }
         write!(f, ", {} s", time.as_secs())
     }
@@ -278,7 +278,7 @@ impl fmt::Display for Plan {
 
 #[cfg(test)]
 mod tests {
-    use super::{LoadOptions, Plan, QoS, Speed, Workload};
+    use super::{LoadOptions, LoadPlan, PublishRate, QoS, Workload};
     use std::time::Duration;
 
     fn options(publishers: Option<u32>, subscribers: Option<u32>) -> LoadOptions {
@@ -287,14 +287,14 @@ mod tests {
             subscribers,
             qos: QoS::AtLeastOnce,
             size: 64,
-            speed: Speed::Window(16),
+            speed: PublishRate::Window(16),
             warm_up: Duration::ZERO,
             time: Duration::from_secs(1),
         }
     }
 
     fn counts(workload: Workload, publishers: Option<u32>, subscribers: Option<u32>) -> (u32, u32) {
-        let plan = Plan::new(workload, &options(publishers, subscribers)).expect("the options are valid");
+        let plan = LoadPlan::new(workload, &options(publishers, subscribers)).expect("the options are valid");
         (plan.publishers, plan.subscribers)
     }
 
@@ -310,7 +310,7 @@ mod tests {
     #[test]
     fn invalid_options_are_rejected_with_a_remedy() {
         let refused = |workload, publishers, subscribers| {
-            Plan::new(workload, &options(publishers, subscribers))
+            LoadPlan::new(workload, &options(publishers, subscribers))
                 .expect_err("the options are invalid")
                 .to_string()
         };
@@ -318,7 +318,7 @@ mod tests {
         assert!(refused(Workload::Connect, None, Some(2)).contains("omit --subscribers"));
         assert!(refused(Workload::FanIn, Some(10_000), Some(101)).contains("1000000 at most"));
         let volatile = LoadOptions { qos: QoS::AtMostOnce, ..options(None, None) };
-        let error = Plan::new(Workload::Persistent, &volatile).expect_err("QoS 0 is invalid");
+        let error = LoadPlan::new(Workload::Persistent, &volatile).expect_err("QoS 0 is invalid");
         assert!(error.to_string().contains("--qos 1 or 2"));
     }
 }

@@ -3,14 +3,14 @@
 //! Source: `README.md` of <https://github.com/emqx/mqttbs>, commit `9a946c8c`. `docs/guide/bench.md` lists
 //! the differences.
 
-use super::plan::{LoadOptions, Plan, PlanError, Speed, Workload};
+use super::plan::{LoadOptions, LoadPlan, PlanError, PublishRate, Workload};
 use super::stamp::STAMP_BYTES;
 use broker_core::codec::QoS;
 use std::time::Duration;
 
 /// One use case of the suite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Preset {
+pub struct WorkloadPreset {
     /// The suite's name for the use case, without `singlenode-`.
     pub name: &'static str,
     workload: Workload,
@@ -20,17 +20,17 @@ pub struct Preset {
     rate: u32,
 }
 
-impl Preset {
+impl WorkloadPreset {
     /// The suite's basic set, and then its enterprise set.
-    pub const ALL: [Preset; 8] = [
-        Preset::new("conn-tcp-10K-100", Workload::Idle, 10_000, 0, 100),
-        Preset::new("fanout-1-1K-1-1K", Workload::FanOut, 1, 1_000, 1),
-        Preset::new("p2p-1K-1K-1K-1K", Workload::Pairs, 1_000, 1_000, 1_000),
-        Preset::new("sharedsub-1K-5-1K-1K", Workload::Shared, 1_000, 5, 1_000),
-        Preset::new("conn-tcp-1M-5K", Workload::Idle, 1_000_000, 0, 5_000),
-        Preset::new("fanout-5-1000-5-250K", Workload::FanOut, 5, 1_000, 250),
-        Preset::new("p2p-50K-50K-50K-50K", Workload::Pairs, 50_000, 50_000, 50_000),
-        Preset::new("sharedsub-50K-500-50K-50K", Workload::Shared, 50_000, 500, 50_000),
+    pub const ALL: [WorkloadPreset; 8] = [
+        WorkloadPreset::new("conn-tcp-10K-100", Workload::Idle, 10_000, 0, 100),
+        WorkloadPreset::new("fanout-1-1K-1-1K", Workload::FanOut, 1, 1_000, 1),
+        WorkloadPreset::new("p2p-1K-1K-1K-1K", Workload::Pairs, 1_000, 1_000, 1_000),
+        WorkloadPreset::new("sharedsub-1K-5-1K-1K", Workload::Shared, 1_000, 5, 1_000),
+        WorkloadPreset::new("conn-tcp-1M-5K", Workload::Idle, 1_000_000, 0, 5_000),
+        WorkloadPreset::new("fanout-5-1000-5-250K", Workload::FanOut, 5, 1_000, 250),
+        WorkloadPreset::new("p2p-50K-50K-50K-50K", Workload::Pairs, 50_000, 50_000, 50_000),
+        WorkloadPreset::new("sharedsub-50K-500-50K-50K", Workload::Shared, 50_000, 500, 50_000),
     ];
 
     const fn new(
@@ -40,7 +40,7 @@ impl Preset {
         subscribers: u32,
         rate: u32,
     ) -> Self {
-        Preset { name, workload, publishers, subscribers, rate }
+        WorkloadPreset { name, workload, publishers, subscribers, rate }
     }
 
     /// The plan with `scale` times the deliveries or connects per second. A use case of connections runs
@@ -48,7 +48,7 @@ impl Preset {
     ///
     /// # Errors
     /// If the scaled use case has too many clients.
-    pub fn plan(self, scale: f64, warm_up: Duration, time: Duration) -> Result<Plan, PlanError> {
+    pub fn plan(self, scale: f64, warm_up: Duration, time: Duration) -> Result<LoadPlan, PlanError> {
         let scaled = |count: u32| ((f64::from(count) * scale).round() as u32).max(1);
         let (publishers, rate) = match self.workload {
             // Scaling both sides would multiply the deliveries by the square of the factor.
@@ -65,26 +65,27 @@ impl Preset {
             qos: QoS::AtLeastOnce,
             // The suite's 16 bytes cannot hold the stamp.
             size: STAMP_BYTES as u32,
-            speed: Speed::Rate(rate),
+            speed: PublishRate::Rate(rate),
             warm_up,
             time,
         };
-        Plan::new(self.workload, &options)
+        LoadPlan::new(self.workload, &options)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, Plan, Preset};
+    use super::{Duration, LoadPlan, WorkloadPreset};
 
-    fn plans(scale: f64) -> [Plan; 8] {
+    fn plans(scale: f64) -> [LoadPlan; 8] {
         let second = Duration::from_secs(1);
-        Preset::ALL.map(|preset| preset.plan(scale, second, second).expect("the preset is valid"))
+        WorkloadPreset::ALL.map(|preset| preset.plan(scale, second, second).expect("the preset is valid"))
     }
 
     #[test]
     fn the_scale_multiplies_the_rate_that_ends_each_name() {
-        let rate = |plan: Plan| u64::from(plan.schedule().expect("the rate is fixed").rate) * plan.copies();
+        let rate =
+            |plan: LoadPlan| u64::from(plan.schedule().expect("the rate is fixed").rate) * plan.copies();
         let full = [100, 1_000, 1_000, 1_000, 5_000, 250_000, 50_000, 50_000];
         assert_eq!(plans(1.0).map(rate), full);
         assert_eq!(plans(0.01).map(rate), full.map(|rate: u64| rate / 100));

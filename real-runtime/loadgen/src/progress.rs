@@ -1,6 +1,6 @@
 //! Interaction with the user during a benchmark: the progress line and Ctrl-C.
 
-use super::run::Run;
+use super::run::BenchRun;
 use futures_util::future::{Either, select};
 use quorate_node::os::shutdown::ShutdownSignal as _;
 use quorate_node::os::signals::StopSignals;
@@ -17,7 +17,7 @@ const CLEAR_LINE: &str = "\r\x1b[K";
 
 /// Draws the progress line on a terminal, and watches for stop signals.
 #[derive(Debug)]
-pub struct Progress {
+pub struct ProgressDisplay {
     signals: StopSignals,
     has_stopped: bool,
     is_terminal: bool,
@@ -26,7 +26,7 @@ pub struct Progress {
     last: Option<(Instant, u64)>,
 }
 
-impl Progress {
+impl ProgressDisplay {
     /// Installs the signal handlers.
     ///
     /// # Errors
@@ -34,7 +34,7 @@ impl Progress {
     pub fn new() -> io::Result<Self> {
         let is_terminal = io::stderr().is_terminal();
         let signals = StopSignals::install()?;
-        Ok(Progress { signals, has_stopped: false, is_terminal, title: String::new(), last: None })
+        Ok(ProgressDisplay { signals, has_stopped: false, is_terminal, title: String::new(), last: None })
     }
 
     /// Starts a new progress line with the label `title`.
@@ -69,7 +69,7 @@ impl Progress {
     }
 
     /// Updates the progress line for `run`.
-    pub(crate) fn show(&mut self, run: &Run) {
+    pub(crate) fn show(&mut self, run: &BenchRun) {
         let arrived = run.stats.borrow().arrived;
         let Some((at, before)) = self.last else {
             self.last = Some((Instant::now(), arrived));

@@ -1,9 +1,9 @@
 //! The results of one benchmark run.
 
-use super::meter::Usage;
-use super::plan::Plan;
-use super::run::Run;
-use super::run::stats::{Interval, histogram};
+use super::meter::ResourceUsage;
+use super::plan::LoadPlan;
+use super::run::BenchRun;
+use super::run::stats::{IntervalStats, histogram};
 use broker_core::codec::QoS;
 use hdrhistogram::Histogram;
 use serde::Serialize;
@@ -11,8 +11,8 @@ use std::time::Duration;
 
 /// The results of one workload, per broker and round.
 #[derive(Debug)]
-pub(crate) struct Comparison {
-    pub(crate) plan: Plan,
+pub(crate) struct BrokerComparison {
+    pub(crate) plan: LoadPlan,
     pub(crate) brokers: Vec<(String, Vec<RunResults>)>,
 }
 
@@ -42,12 +42,12 @@ pub struct RunResults {
     /// The number of failed connections. `failure` holds the first error.
     pub(crate) failed: u64,
     pub(crate) failure: Option<String>,
-    pub broker: Option<Usage>,
+    pub broker: Option<ResourceUsage>,
     /// The CPU usage of the benchmark itself. 100 is one core, which is its maximum.
     pub own_cpu_percent: f64,
     /// Throughput and latency over time.
     #[serde(rename = "slices")]
-    pub(crate) intervals: Vec<Interval>,
+    pub(crate) intervals: Vec<IntervalStats>,
     /// The histogram of delivery latencies, in microseconds.
     #[serde(skip)]
     pub(crate) latencies: Histogram<u64>,
@@ -87,8 +87,8 @@ impl Percentiles {
 
 impl RunResults {
     /// Collects the results of a finished run.
-    pub(crate) fn of(run: &Run, broker: Option<Usage>, own_cpu_percent: f64) -> Self {
-        let Plan { workload, qos, .. } = run.plan;
+    pub(crate) fn of(run: &BenchRun, broker: Option<ResourceUsage>, own_cpu_percent: f64) -> Self {
+        let LoadPlan { workload, qos, .. } = run.plan;
         let stats = run.stats.borrow();
         let seconds = (stats.window.end - stats.window.start) as f64 / 1e9;
         let connects = workload.only_connects();
@@ -116,7 +116,7 @@ impl RunResults {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::{Percentiles, RunResults};
-    use crate::run::stats::{Interval, histogram};
+    use crate::run::stats::{IntervalStats, histogram};
 
     /// The results of a round with the latencies `us`, in microseconds.
     pub(crate) fn sample_results(us: &[u64]) -> RunResults {
@@ -137,7 +137,7 @@ pub(crate) mod tests {
             failure: None,
             broker: None,
             own_cpu_percent: 10.0,
-            intervals: vec![Interval { at_s: 2.0, per_second: 5.0, p50_us: 1, p99_us: 2 }],
+            intervals: vec![IntervalStats { at_s: 2.0, per_second: 5.0, p50_us: 1, p99_us: 2 }],
             latencies,
         }
     }

@@ -1,14 +1,14 @@
 //! Drives one run against one broker, from connecting the clients to disconnecting them.
 
 use super::clients::{ClientTasks, delete_sessions};
-use super::meter::{Meter, Usage};
-use super::plan::{Plan, Speed};
-use super::progress::Progress;
+use super::meter::{ResourceMeter, ResourceUsage};
+use super::plan::{LoadPlan, PublishRate};
+use super::progress::ProgressDisplay;
 use super::results::RunResults;
 use super::run::send_credit::SendCredit;
-use super::run::{Run, Stage};
+use super::run::{BenchRun, RunPhase};
 use super::schedule_timer::{ScheduleTimer, nanos};
-use super::target::Target;
+use super::target::TargetBroker;
 use broker_core::codec::QoS;
 use quorate_common::error::Failure;
 use std::io;
@@ -40,7 +40,7 @@ const INTERVALS_MAX: u32 = 600;
 
 /// Whether the durable sessions of a run stay in the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sessions {
+pub enum SessionCleanup {
     Delete,
     Keep,
 }
@@ -51,26 +51,26 @@ pub enum Sessions {
 /// Returns a message with a remedy if the broker refuses, disconnects or does not serve the
 /// clients.
 pub async fn measure(
-    target: &Target,
-    plan: &Plan,
+    target: &TargetBroker,
+    plan: &LoadPlan,
     prefix: &str,
-    sessions: Sessions,
-    progress: &mut Progress,
+    sessions: SessionCleanup,
+    progress: &mut ProgressDisplay,
 ) -> Result<Option<RunResults>, Failure> {
-    let run = Run::new(plan, target.endpoints.clone(), prefix)
+    let run = BenchRun::new(plan, target.endpoints.clone(), prefix)
         .map_err(|error| Failure::run(format!("cannot generate a random run identifier: {error}")))?;
     let run = Rc::new(run);
     let measured = drive(&run, target, progress).await;
-    let deleted = if sessions == Sessions::Delete { delete_sessions(&run).await } else { Ok(()) };
+    let deleted = if sessions == SessionCleanup::Delete { delete_sessions(&run).await } else { Ok(()) };
     let results = measured?;
     deleted.map_err(|error| target.failure("cannot delete the sessions of this run", &error))?;
     Ok(results)
 }
 
 async fn drive(
-    run: &Rc<Run>,
-    target: &Target,
-    progress: &mut Progress,
+    run: &Rc<BenchRun>,
+    target: &TargetBroker,
+    progress: &mut ProgressDisplay,
 ) -> Result<Option<RunResults>, Failure> {
     let failed = |error| target.failure("a client failed", &error);
     let Some(clients) = progress.unless_stopped(ClientTasks::connect(run)).await else { return Ok(None) };
@@ -82,11 +82,11 @@ async fn drive(
     run.start_publishing();
     let mut timer_task = JoinSet::new();
     match run.plan.speed {
-        Speed::Window(_) if run.plan.workload.only_connects() => {
+        PublishRate::Window(_) if run.plan.workload.only_connects() => {
             run.credits.iter().for_each(|credit| credit.grant(u64::MAX));
         }
-        Speed::Window(window) => run.credits.iter().for_each(|credit| credit.grant(window.into())),
-        Speed::Rate(_) => {
+        PublishRate::Window(window) => run.credits.iter().for_each(|credit| credit.grant(window.into())),
+        PublishRate::Rate(_) => {
             timer_task.spawn_local(grant_scheduled_credit(run.clone()));
         }
     }
@@ -97,7 +97,7 @@ async fn drive(
     }
     drop(timer_task);
     drain(run, &mut clients, progress).await.map_err(failed)?;
-    run.enter(Stage::Finished);
+    run.enter(RunPhase::Finished);
     let deadline = Instant::now() + DISCONNECT_TIMEOUT;
     while !clients.subscribers.is_empty() && Instant::now() < deadline {
         clients.check().map_err(failed)?;
@@ -109,10 +109,10 @@ async fn drive(
 /// Sends probe messages until every subscriber has received one from each of its publishers.
 /// Returns false if interrupted.
 async fn probe_subscriptions(
-    run: &Run,
-    target: &Target,
+    run: &BenchRun,
+    target: &TargetBroker,
     clients: &mut ClientTasks,
-    progress: &mut Progress,
+    progress: &mut ProgressDisplay,
 ) -> Result<bool, Failure> {
     let started = Instant::now();
     // Many publishers probe less often, or queued probes would delay the first measured messages.
@@ -147,7 +147,7 @@ async fn probe_subscriptions(
 }
 
 /// Grants credit to the publishers as their scheduled messages become due.
-async fn grant_scheduled_credit(run: Rc<Run>) -> io::Result<()> {
+async fn grant_scheduled_credit(run: Rc<BenchRun>) -> io::Result<()> {
     let Some(schedule) = run.plan.schedule() else { return Ok(()) };
     let mut timer = ScheduleTimer::start(schedule, run.first_due())?;
     let end = nanos(run.plan.warm_up + run.plan.time) - 1;
@@ -171,11 +171,11 @@ async fn grant_scheduled_credit(run: Rc<Run>) -> io::Result<()> {
 /// Monitors the run until the measurement window ends. Returns the resource usage of the broker and
 /// of this process, or `None` if interrupted during the warm-up.
 async fn monitor(
-    run: &Run,
-    target: &Target,
+    run: &BenchRun,
+    target: &TargetBroker,
     clients: &mut ClientTasks,
-    progress: &mut Progress,
-) -> Result<Option<(Option<Usage>, f64)>, Failure> {
+    progress: &mut ProgressDisplay,
+) -> Result<Option<(Option<ResourceUsage>, f64)>, Failure> {
     let window = run.stats.borrow().window.clone();
     let interval = Duration::from_secs(1).max(run.plan.time / INTERVALS_MAX);
     let mut meter = None;
@@ -186,7 +186,7 @@ async fn monitor(
         let now = run.now();
         let is_stopped = progress.is_stopped().await;
         if now >= window.start && meter.is_none() {
-            meter = Some(Meter::start(&target.processes)?);
+            meter = Some(ResourceMeter::start(&target.processes)?);
         }
         if is_stopped {
             run.stats.borrow_mut().window.end = now.min(window.end);
@@ -206,7 +206,7 @@ async fn monitor(
             let delivered = run.stats.borrow().delivered;
             return meter.map(|meter| meter.stop(delivered)).transpose();
         }
-        if let Speed::Window(window) = run.plan.speed
+        if let PublishRate::Window(window) = run.plan.speed
             && last_stall_check.elapsed() >= STALL_CHECK_INTERVAL
         {
             run.credits.iter().for_each(|credit| credit.grant_if_stalled(window.into()));
@@ -218,9 +218,9 @@ async fn monitor(
 }
 
 /// Stops publishing and waits for in-flight messages. A stop signal ends the wait early.
-async fn drain(run: &Run, clients: &mut ClientTasks, progress: &mut Progress) -> io::Result<()> {
+async fn drain(run: &BenchRun, clients: &mut ClientTasks, progress: &mut ProgressDisplay) -> io::Result<()> {
     let started = Instant::now();
-    run.enter(Stage::CatchingUp);
+    run.enter(RunPhase::CatchingUp);
     run.grant_all_due_credit();
     if !run.plan.workload.only_connects() || run.plan.schedule().is_some() {
         while started.elapsed() < CATCH_UP_TIMEOUT && !run.credits.iter().all(SendCredit::is_exhausted) {
@@ -228,7 +228,7 @@ async fn drain(run: &Run, clients: &mut ClientTasks, progress: &mut Progress) ->
             sleep(POLL_INTERVAL).await;
         }
     }
-    run.enter(Stage::Draining);
+    run.enter(RunPhase::Draining);
     let idle_timeout =
         if run.plan.qos == QoS::AtMostOnce { DRAIN_IDLE_TIMEOUT.0 } else { DRAIN_IDLE_TIMEOUT.1 };
     let (mut before, mut last_arrival) = (0, Instant::now());

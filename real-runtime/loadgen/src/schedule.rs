@@ -9,13 +9,13 @@ const SECOND: u128 = 1_000_000_000;
 
 /// A fixed total rate, shared by all publishers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Schedule {
+pub(crate) struct PublishSchedule {
     /// Messages per second.
     pub(crate) rate: u32,
     pub(crate) publishers: u32,
 }
 
-impl Schedule {
+impl PublishSchedule {
     /// When message `sequence` of `publisher` is due, in nanoseconds since the first message.
     pub(crate) fn due(self, publisher: u32, sequence: u64) -> u64 {
         self.due_of(sequence * u64::from(self.publishers) + u64::from(publisher))
@@ -45,12 +45,12 @@ fn saturate(number: u128) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{GRID, Schedule};
+    use super::{GRID, PublishSchedule};
 
     #[test]
     fn each_second_schedules_exactly_the_rate() {
         for (rate, publishers) in [(1, 1), (3, 2), (1_000, 7), (4_000, 1), (99_999, 25), (1_000_000, 1_000)] {
-            let schedule = Schedule { rate, publishers };
+            let schedule = PublishSchedule { rate, publishers };
             for second in 1..4 {
                 let end = second * 1_000_000_000;
                 let total = schedule.total(end - 1);
@@ -64,7 +64,7 @@ mod tests {
     #[test]
     fn count_includes_a_message_from_its_due_time() {
         for (rate, publishers) in [(1, 1), (7, 3), (1_000, 4), (33_333, 25)] {
-            let schedule = Schedule { rate, publishers };
+            let schedule = PublishSchedule { rate, publishers };
             for publisher in 0..publishers {
                 for sequence in 0..50 {
                     let due = schedule.due(publisher, sequence);

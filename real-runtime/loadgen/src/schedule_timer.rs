@@ -1,7 +1,7 @@
 //! A timer that fires when scheduled messages are due. It uses a dedicated thread, because tokio's
 //! timer has a resolution of only one millisecond.
 
-use super::schedule::Schedule;
+use super::schedule::PublishSchedule;
 use std::io::{self, Write as _};
 use std::os::fd::OwnedFd;
 use std::thread;
@@ -20,7 +20,7 @@ impl ScheduleTimer {
     ///
     /// # Errors
     /// If the pipe or the thread cannot be created.
-    pub(crate) fn start(schedule: Schedule, begin: Instant) -> io::Result<Self> {
+    pub(crate) fn start(schedule: PublishSchedule, begin: Instant) -> io::Result<Self> {
         let (reader, mut writer) = io::pipe()?;
         thread::Builder::new().name("schedule-timer".to_owned()).spawn(move || {
             let mut total = 0;

@@ -12,17 +12,17 @@ const PROBE_SEQUENCE: u64 = u64::MAX;
 
 /// The header of a payload. Publisher indexes and sequence numbers start at 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stamp {
+pub struct PayloadHeader {
     pub publisher: u32,
     pub sequence: u64,
     /// The scheduled send time, in nanoseconds since the start of the run.
     pub due: u64,
 }
 
-impl Stamp {
+impl PayloadHeader {
     /// The header of a probe message, which is not counted in the results.
     pub(crate) fn probe(publisher: u32) -> Self {
-        Stamp { publisher, sequence: PROBE_SEQUENCE, due: 0 }
+        PayloadHeader { publisher, sequence: PROBE_SEQUENCE, due: 0 }
     }
 
     pub(crate) fn is_probe(self) -> bool {
@@ -44,7 +44,7 @@ impl Stamp {
         let (publisher, rest) = payload.split_first_chunk()?;
         let (sequence, rest) = rest.split_first_chunk()?;
         let (due, _) = rest.split_first_chunk()?;
-        Some(Stamp {
+        Some(PayloadHeader {
             publisher: u32::from_be_bytes(*publisher),
             sequence: u64::from_be_bytes(*sequence),
             due: u64::from_be_bytes(*due),
@@ -54,16 +54,16 @@ impl Stamp {
 
 #[cfg(test)]
 mod tests {
-    use super::{STAMP_BYTES, Stamp};
+    use super::{PayloadHeader, STAMP_BYTES};
 
     #[test]
     fn stamp_round_trips_at_any_payload_size() {
-        let stamp = Stamp { publisher: 7, sequence: 1 << 40, due: 123_456_789_012 };
+        let stamp = PayloadHeader { publisher: 7, sequence: 1 << 40, due: 123_456_789_012 };
         for size in [STAMP_BYTES, 64, 1_000_000] {
             let payload = stamp.payload(size);
-            assert_eq!((payload.len(), Stamp::of(&payload)), (size, Some(stamp)));
+            assert_eq!((payload.len(), PayloadHeader::of(&payload)), (size, Some(stamp)));
         }
-        assert_eq!(Stamp::of(&[0; STAMP_BYTES - 1]), None);
-        assert!(Stamp::probe(1).is_probe() && !stamp.is_probe());
+        assert_eq!(PayloadHeader::of(&[0; STAMP_BYTES - 1]), None);
+        assert!(PayloadHeader::probe(1).is_probe() && !stamp.is_probe());
     }
 }

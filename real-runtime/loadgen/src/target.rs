@@ -1,6 +1,6 @@
 //! The broker or cluster under test.
 
-use super::client::{BenchClient, Refusal};
+use super::client::{BenchClient, BrokerRefusal};
 use super::endpoint::{Endpoint, Login};
 use broker_core::codec::{DecodeError, ReasonCode};
 use quorate_common::address::Address;
@@ -19,13 +19,13 @@ pub struct BrokerSpec {
 
 /// A broker whose nodes have all accepted a test connection.
 #[derive(Debug)]
-pub struct Target {
+pub struct TargetBroker {
     pub name: String,
     pub endpoints: Vec<Endpoint>,
     pub processes: Vec<u32>,
 }
 
-impl Target {
+impl TargetBroker {
     /// Resolves each node's address and checks that the node accepts a client.
     ///
     /// # Errors
@@ -35,8 +35,11 @@ impl Target {
         tls: Option<&TlsConnector>,
         login: &Login,
     ) -> Result<Self, Failure> {
-        let mut target =
-            Target { name: spec.name.clone(), endpoints: Vec::new(), processes: spec.processes.clone() };
+        let mut target = TargetBroker {
+            name: spec.name.clone(),
+            endpoints: Vec::new(),
+            processes: spec.processes.clone(),
+        };
         for address in &spec.addresses {
             let context = format!("cannot connect to {address}");
             let endpoint = Endpoint::find(address, tls.cloned(), login.clone()).await.map_err(|error| {
@@ -71,16 +74,16 @@ impl Target {
 /// Formats an error together with a suggested remedy.
 fn with_remedy(error: &io::Error) -> String {
     let cause = error.get_ref();
-    let refusal = cause.and_then(|cause| cause.downcast_ref::<Refusal>());
+    let refusal = cause.and_then(|cause| cause.downcast_ref::<BrokerRefusal>());
     let remedy = match refusal {
-        Some(Refusal::Connect(ReasonCode::BadUserNameOrPassword | ReasonCode::NotAuthorized)) => {
+        Some(BrokerRefusal::Connect(ReasonCode::BadUserNameOrPassword | ReasonCode::NotAuthorized)) => {
             "give a valid user name with --user, and its password with --password-file or QUORATE_PASSWORD"
         }
-        Some(Refusal::Connect(_)) => "check the broker's log",
-        Some(Refusal::Subscribe) => {
+        Some(BrokerRefusal::Connect(_)) => "check the broker's log",
+        Some(BrokerRefusal::Subscribe) => {
             "give a --prefix that the user may subscribe to, or change the broker's access rules"
         }
-        Some(Refusal::Qos(_)) => "give a lower --qos",
+        Some(BrokerRefusal::Qos(_)) => "give a lower --qos",
         None if cause.is_some_and(|cause| cause.is::<rustls::Error>()) => {
             "check that this port uses TLS, and give the broker's CA certificate with --cafile"
         }
@@ -108,16 +111,16 @@ fn without_os_code(error: &io::Error) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{ReasonCode, Refusal, Target, io};
+    use super::{BrokerRefusal, ReasonCode, TargetBroker, io};
 
     #[test]
     fn failure_includes_a_remedy() {
-        let target = Target { name: "lab".to_owned(), endpoints: Vec::new(), processes: Vec::new() };
+        let target = TargetBroker { name: "lab".to_owned(), endpoints: Vec::new(), processes: Vec::new() };
         let message = |refusal| target.failure("cannot connect", &io::Error::other(refusal)).to_string();
-        let refused = message(Refusal::Connect(ReasonCode::NotAuthorized));
+        let refused = message(BrokerRefusal::Connect(ReasonCode::NotAuthorized));
         assert!(refused.starts_with("lab: cannot connect: CONNECT was refused"), "{refused}");
         assert!(refused.contains("--user"), "{refused}");
-        assert!(message(Refusal::Subscribe).contains("--prefix"));
+        assert!(message(BrokerRefusal::Subscribe).contains("--prefix"));
         let closed = target.failure("cannot connect", &io::ErrorKind::UnexpectedEof.into()).to_string();
         assert!(closed.contains("check its log"), "{closed}");
     }

@@ -9,7 +9,7 @@
 //! The client keeps the MQTT session: it resends, acknowledges, times out and fails over. Its user decides
 //! what to publish, and records the events for the outcome ledger.
 
-use crate::client::{Refusal, subscribe_packet};
+use crate::client::{BrokerRefusal, subscribe_packet};
 use crate::{BenchClient, Endpoint};
 use broker_core::codec::packet::{Connect, Publish};
 use broker_core::codec::{Packet, QoS, ReasonCode, Version};
@@ -348,7 +348,7 @@ impl WorkloadClient {
 impl From<io::Error> for ConnectionError {
     fn from(error: io::Error) -> Self {
         match error.get_ref().and_then(|cause| cause.downcast_ref()) {
-            Some(Refusal::Connect(reason)) => ConnectionError::Refused(*reason),
+            Some(BrokerRefusal::Connect(reason)) => ConnectionError::Refused(*reason),
             _ => ConnectionError::Io(error),
         }
     }

@@ -7,7 +7,7 @@ use crate::node::run::{NodeHandles, RunError, run_with_policies};
 use crate::os::shutdown::ShutdownSignal;
 use crate::simulation;
 use crate::storage::file_disk::FileDisk;
-use crate::storage::{DiskQueueLimits, DiskThread, Storage, TimedStorage};
+use crate::storage::{DiskQueueLimits, DiskThread, SimulatedLatencyStorage, Storage};
 use crate::transport::{Net, SecureNet, TokioNet};
 use broker_core::wal::{Recovered, ScannedWal, Wal, WalError, WalOptions};
 use futures_util::future::LocalBoxFuture;
@@ -32,7 +32,7 @@ pub fn start_storage(
     limits: DiskQueueLimits,
 ) -> io::Result<(Box<dyn Storage>, Option<DiskThread>)> {
     if let Some(host) = simulation::host() {
-        return Ok((Box::new(TimedStorage::new(wal, limits, move || host.sync_latency())), None));
+        return Ok((Box::new(SimulatedLatencyStorage::new(wal, limits, move || host.sync_latency())), None));
     }
     let inventory = wal.disk_mut().start_inventory()?;
     let (queue, thread) = DiskThread::start_in(wal, limits, Some(inventory))?;

@@ -1,8 +1,8 @@
 //! The interface through which a simulator replaces the host of `quorate serve`.
 //!
-//! A simulator provides tasks and timers through tokio's own interface. [`Host`] covers the other sources of
-//! nondeterminism that affect a node's behaviour. Files stay real, and keys, salts and nonces stay random.
-//! Without the feature `simulation`, no host can be installed.
+//! A simulator provides tasks and timers through tokio's own interface. [`VirtualHost`] covers the other
+//! sources of nondeterminism that affect a node's behaviour. Files stay real, and keys, salts and nonces stay
+//! random. Without the feature `simulation`, no host can be installed.
 
 use std::cell::RefCell;
 use std::fmt::Debug;
@@ -17,10 +17,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 pub const DISK_BYTES: u64 = 1 << 40;
 
 /// A network operation in progress.
-pub type Pending<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + 'a>>;
+pub type NetFuture<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + 'a>>;
 
 /// The simulated host on which the current task runs.
-pub trait Host {
+pub trait VirtualHost {
     /// The wall clock, as the time since the Unix epoch.
     fn wall(&self) -> Duration;
     /// A number from the run's seed.
@@ -31,49 +31,49 @@ pub trait Host {
     fn blocking_latency(&self) -> Duration;
     /// The free part of [`DISK_BYTES`].
     fn disk_free_bytes(&self) -> u64;
-    fn bind(&self, address: SocketAddr) -> Pending<'_, Box<dyn Acceptor>>;
-    fn connect(&self, address: SocketAddr) -> Pending<'_, Box<dyn Socket>>;
+    fn bind(&self, address: SocketAddr) -> NetFuture<'_, Box<dyn SimListener>>;
+    fn connect(&self, address: SocketAddr) -> NetFuture<'_, Box<dyn SimSocket>>;
     /// Posts to a webhook. Returns the status of the response, and its `Retry-After` in seconds.
     fn post(&self, url: &str, body: &str) -> (u16, u64);
 }
 
 /// A simulated TCP connection.
-pub trait Socket: AsyncRead + AsyncWrite + Unpin {}
+pub trait SimSocket: AsyncRead + AsyncWrite + Unpin {}
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Socket for S {}
+impl<S: AsyncRead + AsyncWrite + Unpin> SimSocket for S {}
 
 /// A simulated TCP listener.
-pub trait Acceptor {
+pub trait SimListener {
     fn address(&self) -> io::Result<SocketAddr>;
     /// The next connection and its peer's address. Cancel safe.
-    fn next(&mut self) -> Pending<'_, (Box<dyn Socket>, SocketAddr)>;
+    fn next(&mut self) -> NetFuture<'_, (Box<dyn SimSocket>, SocketAddr)>;
 }
 
-impl Debug for dyn Socket {
+impl Debug for dyn SimSocket {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Socket")
+        f.write_str("dyn")
     }
 }
 
-impl Debug for dyn Acceptor {
+impl Debug for dyn SimListener {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Acceptor")
+        f.write_str("dyn")
     }
 }
 
 thread_local! {
-    static HOST: RefCell<Option<Rc<dyn Host>>> = const { RefCell::new(None) };
+    static HOST: RefCell<Option<Rc<dyn VirtualHost>>> = const { RefCell::new(None) };
 }
 
 /// Sets or removes the host of all nodes on this thread.
 #[cfg(feature = "simulation")]
-pub fn install(host: Option<Rc<dyn Host>>) {
+pub fn install(host: Option<Rc<dyn VirtualHost>>) {
     HOST.set(host);
 }
 
 /// The simulated host. `None` on a real one.
 #[inline]
-pub fn host() -> Option<Rc<dyn Host>> {
+pub fn host() -> Option<Rc<dyn VirtualHost>> {
     if cfg!(feature = "simulation") { HOST.with_borrow(Clone::clone) } else { None }
 }
 

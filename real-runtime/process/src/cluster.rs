@@ -1,7 +1,7 @@
 //! Real nodes on this host.
 
 use crate::loopback::free_address;
-use crate::node::{LOG_FILE, Node, Stage};
+use crate::node::{LOG_FILE, Node, StartupStage};
 use crate::process::{failed, succeed};
 use crate::serve::{cluster_table, node_config, serve};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -70,7 +70,8 @@ impl Cluster {
     /// Adds a Quorate node with a [`node_config`].
     pub fn add_node(&mut self, listen: Option<SocketAddr>, options: &str) -> io::Result<()> {
         let node = self.add_prepared(&self.create_node_dir()?);
-        node.serving_stage = if options.contains("[cluster]") { Stage::Ready } else { Stage::Listening };
+        node.serving_stage =
+            if options.contains("[cluster]") { StartupStage::Ready } else { StartupStage::Listening };
         node.configure(&node_config(listen, DATA_DIR, options))
     }
 
@@ -105,7 +106,7 @@ impl Cluster {
         )?;
         for number in 1..=hosts.len() {
             let node = self.add_prepared(&self.path(&format!("{site}/node-{number}")));
-            node.serving_stage = if hosts.len() > 1 { Stage::Ready } else { Stage::Listening };
+            node.serving_stage = if hosts.len() > 1 { StartupStage::Ready } else { StartupStage::Listening };
         }
         Ok(())
     }
@@ -256,7 +257,7 @@ impl DerefMut for Cluster {
 #[cfg(test)]
 mod tests {
     use super::{Cluster, Duration, io};
-    use crate::Stage;
+    use crate::StartupStage;
 
     #[test]
     fn restarted_node_reports_only_its_new_output() {
@@ -264,7 +265,8 @@ mod tests {
         let mut command = cluster.subcommand("-c");
         command.arg("if [ -e ran ]; then echo broken; else touch ran; echo cluster ready; fi");
         cluster.add_program("script", |_| Ok(command)).unwrap();
-        for (output, stage) in [("): cluster ready", Stage::Ready), ("): broken", Stage::Down)] {
+        for (output, stage) in [("): cluster ready", StartupStage::Ready), ("): broken", StartupStage::Down)]
+        {
             cluster[0].start().unwrap();
             let exit = cluster.wait_until(Duration::from_millis(1), |_| Err(io::ErrorKind::Other.into()));
             assert!(exit.unwrap_err().to_string().ends_with(output));

@@ -6,9 +6,9 @@
 //!
 //! On a [modelled disk](Node::add_disk), a node can have slow storage and [lose its power](Cluster::cut_power).
 //!
-//! A [`Process`] owns a child process, and kills it on drop. Its output goes to a file ([`log_to`]), or is
-//! collected in memory ([`Output`]). [`StatusLine`] parses the lines by which a node reports that it is
-//! ready. For event loops, `quorate_node::os::child` adapts a [`Process`] to tokio.
+//! A [`ChildProcess`] owns a child process, and kills it on drop. Its output goes to a file ([`log_to`]), or
+//! is collected in memory ([`OutputLines`]). [`StatusLine`] parses the lines by which a node reports that it
+//! is ready. For event loops, `quorate_node::os::child` adapts a [`ChildProcess`] to tokio.
 //!
 //! **Internal to Quorate.** This crate is not covered by the compatibility promise.
 
@@ -26,9 +26,9 @@ mod wall_clock;
 pub use cluster::Cluster;
 pub use cpu_quota::CpuQuota;
 pub use disk::{DiskModel, DiskUsage};
-pub use node::{Node, Stage};
-pub use output::{Output, Stream, WaitError, log_to};
-pub use process::{Process, check_success, describe_exit, output_text, succeed};
+pub use node::{Node, StartupStage};
+pub use output::{OutputLines, Stream, WaitError, log_to};
+pub use process::{ChildProcess, check_success, describe_exit, output_text, succeed};
 pub use rustix::process::Signal;
 pub use serve::{cluster_table, node_config, serve};
 pub use status_line::StatusLine;

@@ -1,8 +1,8 @@
 //! One node of a [`Cluster`](crate::Cluster), across its restarts.
 
-use crate::disk::{Disk, DiskModel, DiskUsage};
+use crate::disk::{DiskModel, DiskUsage, MountedDisk};
 use crate::output::log_to;
-use crate::process::{Process, failed};
+use crate::process::{ChildProcess, failed};
 use crate::status_line::StatusLine;
 use crate::wall_clock::WallClock;
 use rustix::process::Signal;
@@ -26,18 +26,18 @@ pub struct Node {
     config: PathBuf,
     data_dir: PathBuf,
     /// The stage at which the node serves clients.
-    pub(crate) serving_stage: Stage,
+    pub(crate) serving_stage: StartupStage,
     clock: Option<WallClock>,
-    disk: Option<Disk>,
-    process: Option<Process>,
-    stage: Stage,
+    disk: Option<MountedDisk>,
+    process: Option<ChildProcess>,
+    stage: StartupStage,
     /// The offset in the log file at which the output of the latest process begins.
     log_offset: u64,
 }
 
 /// The progress that a Quorate node has reported since its start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Stage {
+pub enum StartupStage {
     /// The node was killed, or does not listen yet.
     Down,
     /// The node listens for clients.
@@ -54,11 +54,11 @@ impl Node {
             dir: config.parent().expect("a file has a directory").to_owned(),
             config,
             data_dir,
-            serving_stage: Stage::Ready,
+            serving_stage: StartupStage::Ready,
             clock: None,
             disk: None,
             process: None,
-            stage: Stage::Down,
+            stage: StartupStage::Down,
             log_offset: 0,
         }
     }
@@ -88,7 +88,7 @@ impl Node {
 
     /// Mounts an empty modelled disk on the data directory, which must not exist yet.
     pub fn add_disk(&mut self, model: DiskModel) -> io::Result<()> {
-        let disk = Disk::create(&self.dir, &self.data_dir(), model).map_err(|error| {
+        let disk = MountedDisk::create(&self.dir, &self.data_dir(), model).map_err(|error| {
             let advice = "run as root on Linux, with FUSE, loop devices and mkfs.ext4";
             failed(&format!("create the disk of {}", self.name), format!("{error}; {advice}"))
         })?;
@@ -98,7 +98,7 @@ impl Node {
 
     /// The requests to the modelled disk since the previous call or power cut.
     pub fn take_disk_usage(&self) -> DiskUsage {
-        self.disk.as_ref().map(Disk::take_usage).unwrap_or_default()
+        self.disk.as_ref().map(MountedDisk::take_usage).unwrap_or_default()
     }
 
     /// Ends the process and the disk's writes, without waiting.
@@ -134,20 +134,20 @@ impl Node {
 
     /// Like [`Node::start`], but the caller reads the output from the pipes of the process. The node then has
     /// no [log](Node::log) and no [stage](Node::stage).
-    pub fn start_piped(&mut self) -> io::Result<&mut Process> {
+    pub fn start_piped(&mut self) -> io::Result<&mut ChildProcess> {
         self.kill()?;
         self.command.stdout(Stdio::piped()).stderr(Stdio::piped());
         self.spawn()
     }
 
     /// The process, from a start until the next kill.
-    pub fn process(&mut self) -> Option<&mut Process> {
+    pub fn process(&mut self) -> Option<&mut ChildProcess> {
         self.process.as_mut()
     }
 
     /// Hands the process over to the caller. The node then counts as stopped.
-    pub fn take_process(&mut self) -> Option<Process> {
-        self.stage = Stage::Down;
+    pub fn take_process(&mut self) -> Option<ChildProcess> {
+        self.stage = StartupStage::Down;
         self.process.take()
     }
 
@@ -178,23 +178,23 @@ impl Node {
 
     /// The process ID, from a start until the next kill.
     pub fn pid(&self) -> Option<u32> {
-        self.process.as_ref().map(Process::pid)
+        self.process.as_ref().map(ChildProcess::pid)
     }
 
     /// The status of a process that has exited without [`Node::kill`].
     pub fn exit_status(&mut self) -> io::Result<Option<ExitStatus>> {
-        self.process.as_mut().map_or(Ok(None), Process::try_wait)
+        self.process.as_mut().map_or(Ok(None), ChildProcess::try_wait)
     }
 
     /// Reads the node's progress from its output.
-    pub fn stage(&mut self) -> io::Result<Stage> {
-        if self.process.is_some() && self.stage < Stage::Ready {
+    pub fn stage(&mut self) -> io::Result<StartupStage> {
+        if self.process.is_some() && self.stage < StartupStage::Ready {
             let stage_of = |line: &str| match StatusLine::parse(line) {
-                StatusLine::Listening { kind: "mqtt" | "mqtts", .. } => Stage::Listening,
-                StatusLine::ClusterReady => Stage::Ready,
-                StatusLine::Listening { .. } | StatusLine::Other => Stage::Down,
+                StatusLine::Listening { kind: "mqtt" | "mqtts", .. } => StartupStage::Listening,
+                StatusLine::ClusterReady => StartupStage::Ready,
+                StatusLine::Listening { .. } | StatusLine::Other => StartupStage::Down,
             };
-            self.stage = self.log()?.lines().map(stage_of).fold(Stage::Down, Stage::max);
+            self.stage = self.log()?.lines().map(stage_of).fold(StartupStage::Down, StartupStage::max);
         }
         Ok(self.stage)
     }
@@ -210,13 +210,13 @@ impl Node {
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    fn disk(&mut self) -> io::Result<&mut Disk> {
+    fn disk(&mut self) -> io::Result<&mut MountedDisk> {
         self.disk.as_mut().ok_or_else(|| io::Error::other(format!("{} has no modelled disk", self.name)))
     }
 
-    fn spawn(&mut self) -> io::Result<&mut Process> {
+    fn spawn(&mut self) -> io::Result<&mut ChildProcess> {
         let action = format!("run {}", self.command.get_program().display());
-        let process = Process::spawn(&mut self.command).map_err(|error| failed(&action, error))?;
+        let process = ChildProcess::spawn(&mut self.command).map_err(|error| failed(&action, error))?;
         Ok(self.process.insert(process))
     }
 

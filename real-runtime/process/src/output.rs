@@ -1,6 +1,6 @@
 //! The output of a process: written to a log file, or collected line by line.
 
-use crate::process::Process;
+use crate::process::ChildProcess;
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read};
 use std::process::Command;
@@ -33,25 +33,25 @@ pub enum WaitError {
 }
 
 /// Selects a line by its stream and its text.
-type Matcher<'a> = &'a dyn Fn(Stream, &str) -> bool;
+type LineMatcher<'a> = &'a dyn Fn(Stream, &str) -> bool;
 
 /// The lines of a process. Background threads read them, so the process never blocks on a full pipe. All
 /// lines stay in memory; for a long-running process, use [`log_to`].
 #[derive(Debug)]
-pub struct Output {
+pub struct OutputLines {
     incoming: Receiver<(Stream, String)>,
     lines: Vec<(Stream, String)>,
     /// For each stream, the index in `lines` after its previous match.
     cursors: [usize; 2],
 }
 
-impl Output {
+impl OutputLines {
     /// Starts to read the piped streams of `process`.
-    pub fn capture(process: &mut Process) -> Self {
+    pub fn capture(process: &mut ChildProcess) -> Self {
         let (sender, incoming) = mpsc::channel();
         forward(process.take_stdout(), Stream::Stdout, sender.clone());
         forward(process.take_stderr(), Stream::Stderr, sender);
-        Output { incoming, lines: Vec::new(), cursors: [0; 2] }
+        OutputLines { incoming, lines: Vec::new(), cursors: [0; 2] }
     }
 
     /// All lines so far, in the order of their arrival.
@@ -61,13 +61,13 @@ impl Output {
     }
 
     /// Waits for the first matching line since the start.
-    pub fn first_match(&mut self, timeout: Duration, matches: Matcher<'_>) -> Result<&str, WaitError> {
+    pub fn first_match(&mut self, timeout: Duration, matches: LineMatcher<'_>) -> Result<&str, WaitError> {
         let index = self.find([0; 2], timeout, matches)?;
         Ok(&self.lines[index].1)
     }
 
     /// Waits for a matching line that follows this method's previous result from the same stream.
-    pub fn next_match(&mut self, timeout: Duration, matches: Matcher<'_>) -> Result<&str, WaitError> {
+    pub fn next_match(&mut self, timeout: Duration, matches: LineMatcher<'_>) -> Result<&str, WaitError> {
         let index = self.find(self.cursors, timeout, matches)?;
         let (stream, line) = &self.lines[index];
         self.cursors[*stream as usize] = index + 1;
@@ -86,7 +86,7 @@ impl Output {
         &mut self,
         from: [usize; 2],
         timeout: Duration,
-        matches: Matcher<'_>,
+        matches: LineMatcher<'_>,
     ) -> Result<usize, WaitError> {
         let (started, mut index) = (Instant::now(), 0);
         loop {

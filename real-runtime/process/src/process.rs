@@ -11,7 +11,7 @@ use std::{fmt, io, thread};
 /// A piped standard input stays open while the process runs. The operating system closes it even if the
 /// parent is killed, which stops `quorate serve --until-stdin-ends`.
 #[derive(Debug)]
-pub struct Process {
+pub struct ChildProcess {
     child: Child,
     /// Whether signals go to the whole process group.
     owns_group: bool,
@@ -19,16 +19,16 @@ pub struct Process {
     is_reaped: bool,
 }
 
-impl Process {
+impl ChildProcess {
     /// Starts `command` with the redirections that it has.
     pub fn spawn(command: &mut Command) -> io::Result<Self> {
-        Ok(Process { child: command.spawn()?, owns_group: false, is_reaped: false })
+        Ok(ChildProcess { child: command.spawn()?, owns_group: false, is_reaped: false })
     }
 
     /// Starts `command` in a new process group. Signals then also reach its descendants, which are killed
     /// when its exit is noticed.
     pub fn spawn_group(command: &mut Command) -> io::Result<Self> {
-        let mut process = Process::spawn(command.process_group(0))?;
+        let mut process = ChildProcess::spawn(command.process_group(0))?;
         process.owns_group = true;
         Ok(process)
     }
@@ -82,7 +82,7 @@ impl Process {
     }
 
     /// Calls `notify` from another thread when the process exits. The caller then reads the status with
-    /// [`Process::try_wait`].
+    /// [`ChildProcess::try_wait`].
     pub fn notify_on_exit(&self, notify: impl FnOnce() + Send + 'static) -> io::Result<()> {
         let pid = Pid::from_child(&self.child);
         let wait = move || {
@@ -102,7 +102,7 @@ impl Process {
     }
 }
 
-impl Drop for Process {
+impl Drop for ChildProcess {
     fn drop(&mut self) {
         // A caller that can handle the error calls `kill` first.
         let _ = self.kill();
@@ -141,8 +141,8 @@ pub(crate) fn failed(action: &str, error: impl fmt::Display) -> io::Error {
 
 #[cfg(test)]
 mod tests {
-    use super::{Process, Signal};
-    use crate::Output;
+    use super::{ChildProcess, Signal};
+    use crate::OutputLines;
     use std::os::unix::process::ExitStatusExt as _;
     use std::process::{Command, Stdio};
     use std::sync::mpsc;
@@ -158,8 +158,8 @@ mod tests {
 
     #[test]
     fn dropping_a_group_kills_the_descendants() {
-        let mut process = Process::spawn_group(&mut shell("sleep 120 & echo started; wait")).unwrap();
-        let mut output = Output::capture(&mut process);
+        let mut process = ChildProcess::spawn_group(&mut shell("sleep 120 & echo started; wait")).unwrap();
+        let mut output = OutputLines::capture(&mut process);
         assert_eq!(output.first_match(TIMEOUT, &|_, _| true), Ok("started"));
         drop(process);
         // The pipe stays open as long as `sleep` runs.
@@ -168,14 +168,14 @@ mod tests {
 
     #[test]
     fn descendants_do_not_outlive_the_leader_of_a_group() {
-        let mut process = Process::spawn_group(&mut shell("sleep 120 & exit 3")).unwrap();
+        let mut process = ChildProcess::spawn_group(&mut shell("sleep 120 & exit 3")).unwrap();
         assert_eq!(process.wait().unwrap().code(), Some(3));
-        assert_eq!(Output::capture(&mut process).wait_until_closed(TIMEOUT), Ok(()));
+        assert_eq!(OutputLines::capture(&mut process).wait_until_closed(TIMEOUT), Ok(()));
     }
 
     #[test]
     fn exit_is_notified_and_later_signals_are_ignored() {
-        let mut process = Process::spawn(&mut shell("exec sleep 120")).unwrap();
+        let mut process = ChildProcess::spawn(&mut shell("exec sleep 120")).unwrap();
         let (sender, exited) = mpsc::channel();
         process.notify_on_exit(move || sender.send(()).unwrap()).unwrap();
         process.signal(Signal::TERM).unwrap();

@@ -22,16 +22,16 @@ const HEADER_BYTES_MAX: usize = 5;
 /// The CONNACK with which a broker of MQTT 3.1.1 refuses a newer version. \[MQTT-3.1.2-2\]
 const V3_REFUSAL: [u8; 4] = [0x20, 2, 0, 1];
 
-pub(crate) struct Connection {
+pub(crate) struct BrokerConnection {
     stream: Box<dyn Stream>,
     version: Version,
     input: BytesMut,
     output: BytesMut,
 }
 
-impl Connection {
+impl BrokerConnection {
     pub(crate) fn new(stream: Box<dyn Stream>, version: Version) -> Self {
-        Connection { stream, version, input: BytesMut::new(), output: BytesMut::new() }
+        BrokerConnection { stream, version, input: BytesMut::new(), output: BytesMut::new() }
     }
 
     pub(crate) fn version(&self) -> Version {

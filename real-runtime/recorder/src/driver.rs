@@ -1,13 +1,13 @@
 //! The recorder's event loop: connects the session to a socket, the writer, a timer and the signals.
 
-use crate::connection::Connection;
+use crate::connection::BrokerConnection;
 use crate::database::Database;
-use crate::failover::{Failover, Outcome};
+use crate::failover::{ConnectOutcome, FailoverState};
 use crate::login::{BrokerUrl, Login};
 use crate::record::wall_ms;
-use crate::session::{Close, Notice, RESPONSE_TIMEOUT, Session};
-use crate::status::{self, Warnings};
-use crate::writer::Writer;
+use crate::session::{CloseReason, RESPONSE_TIMEOUT, RecorderSession, UserNotice};
+use crate::status::{self, WarningLimiter};
+use crate::writer::WriterHandle;
 use broker_core::codec::{DecodeError, ReasonCode, Version};
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
@@ -61,19 +61,19 @@ pub async fn run_recorder(mut database: Database, options: &RecorderOptions<'_>)
         .map_err(|error| Failure::run(format!("cannot install signal handlers: {error}")))?;
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut driver = Driver {
+    let mut driver = RecorderDriver {
         options,
-        link: Link::dial(&login, &login.brokers[0], Duration::ZERO),
+        link: LinkState::dial(&login, &login.brokers[0], Duration::ZERO),
         login,
-        failover: Failover::new(stored.has_used_v5()),
-        session: Session::new(stored),
-        writer: Writer::start(database)?,
+        failover: FailoverState::new(stored.has_used_v5()),
+        session: RecorderSession::new(stored),
+        writer: WriterHandle::start(database)?,
         signals,
         ticks,
         started: Instant::now(),
         is_stopping: false,
         refused_at: None,
-        warnings: Warnings::default(),
+        warnings: WarningLimiter::default(),
         readings: 0,
         dropped: 0,
         reported: (Duration::ZERO, 0),
@@ -87,15 +87,15 @@ pub async fn run_recorder(mut database: Database, options: &RecorderOptions<'_>)
     Ok(())
 }
 
-enum Link {
+enum LinkState {
     Dialing(LocalBoxFuture<'static, io::Result<Box<dyn Stream>>>),
-    Open(Connection),
+    Open(BrokerConnection),
 }
 
-impl Link {
+impl LinkState {
     fn dial(login: &Login, url: &BrokerUrl, delay: Duration) -> Self {
         let (login, url) = (login.clone(), url.clone());
-        Link::Dialing(Box::pin(async move {
+        LinkState::Dialing(Box::pin(async move {
             sleep(delay).await;
             timeout(RESPONSE_TIMEOUT, login.dial(&url)).await?
         }))
@@ -111,7 +111,7 @@ enum LinkError {
     #[error("the broker sent invalid MQTT ({0}); check the port, and whether it needs mqtts://")]
     Malformed(#[from] DecodeError),
     #[error(transparent)]
-    Session(#[from] Close),
+    Session(#[from] CloseReason),
 }
 
 fn describe_loss(error: &io::Error) -> String {
@@ -122,20 +122,20 @@ fn describe_loss(error: &io::Error) -> String {
     }
 }
 
-struct Driver<'a> {
+struct RecorderDriver<'a> {
     options: &'a RecorderOptions<'a>,
     login: Login,
-    link: Link,
-    failover: Failover,
-    session: Session,
-    writer: Writer,
+    link: LinkState,
+    failover: FailoverState,
+    session: RecorderSession,
+    writer: WriterHandle,
     signals: StopSignals,
     ticks: Interval,
     started: Instant,
     is_stopping: bool,
     /// The time of the first refusal.
     refused_at: Option<Duration>,
-    warnings: Warnings,
+    warnings: WarningLimiter,
     readings: u64,
     /// The readings that the broker has reported as dropped.
     dropped: u64,
@@ -143,8 +143,8 @@ struct Driver<'a> {
     reported: (Duration, u64),
 }
 
-impl Driver<'_> {
-    /// Handles all pending events. If the writer has ended, [`Writer::finish`] has the cause.
+impl RecorderDriver<'_> {
+    /// Handles all pending events. If the writer has ended, [`WriterHandle::finish`] has the cause.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Failure>> {
         let now = self.started.elapsed();
         while self.signals.poll_next(context).is_ready() {
@@ -181,16 +181,16 @@ impl Driver<'_> {
     /// Connects, reads and writes until the socket would block.
     fn poll_link(&mut self, context: &mut Context<'_>, now: Duration) -> Result<(), LinkError> {
         // A full session could not read the CONNACK.
-        if let Link::Dialing(dialing) = &mut self.link
+        if let LinkState::Dialing(dialing) = &mut self.link
             && !self.session.is_full()
             && let Poll::Ready(stream) = dialing.poll_unpin(context)
         {
-            let mut client = Connection::new(stream.map_err(LinkError::Dial)?, self.failover.version());
+            let mut client = BrokerConnection::new(stream.map_err(LinkError::Dial)?, self.failover.version());
             let connect = self.session.on_connected(now, client.version());
             client.queue(&self.login.with_credentials(connect));
-            self.link = Link::Open(client);
+            self.link = LinkState::Open(client);
         }
-        let Link::Open(client) = &mut self.link else { return Ok(()) };
+        let LinkState::Open(client) = &mut self.link else { return Ok(()) };
         // Read all that has arrived, so that it shares one commit.
         while !self.session.is_full() && client.poll_read(context)?.is_ready() {
             self.session.on_bytes(now);
@@ -212,18 +212,18 @@ impl Driver<'_> {
             BadUserNameOrPassword, ClientIdentifierNotValid, NotAuthorized, UnsupportedProtocolVersion,
         };
         let outcome = match (self.session.accepted_at(), error) {
-            (Some(at), _) => Outcome::Lasted(now - at),
-            (None, LinkError::Session(Close::Refused(UnsupportedProtocolVersion))) => {
-                Outcome::UnsupportedVersion
+            (Some(at), _) => ConnectOutcome::Lasted(now - at),
+            (None, LinkError::Session(CloseReason::Refused(UnsupportedProtocolVersion))) => {
+                ConnectOutcome::UnsupportedVersion
             }
-            (None, LinkError::Lost(_) | LinkError::Malformed(_)) => Outcome::Unanswered,
-            (None, _) => Outcome::Failed,
+            (None, LinkError::Lost(_) | LinkError::Malformed(_)) => ConnectOutcome::Unanswered,
+            (None, _) => ConnectOutcome::Failed,
         };
-        if outcome == Outcome::UnsupportedVersion {
+        if outcome == ConnectOutcome::UnsupportedVersion {
             self.session.on_v5_refused();
         }
         let problem = format!("{}: {error}", self.url());
-        if let LinkError::Session(Close::Refused(
+        if let LinkError::Session(CloseReason::Refused(
             BadUserNameOrPassword | NotAuthorized | ClientIdentifierNotValid,
         )) = error
         {
@@ -231,7 +231,7 @@ impl Driver<'_> {
                 now,
                 format!("{problem}; check the user and password, or repeat the setup with --connection"),
             )?;
-        } else if outcome != Outcome::UnsupportedVersion || self.failover.version() == Version::V3 {
+        } else if outcome != ConnectOutcome::UnsupportedVersion || self.failover.version() == Version::V3 {
             self.warnings.warn(format!("{problem}; reconnecting"));
         }
         self.session.on_disconnected();
@@ -240,7 +240,7 @@ impl Driver<'_> {
             Err(failure) => self.warnings.warn(format!("{failure}; using the previous login")),
         }
         let delay = self.failover.advance(outcome, self.login.brokers.len());
-        self.link = Link::dial(&self.login, self.url(), delay);
+        self.link = LinkState::dial(&self.login, self.url(), delay);
         Ok(())
     }
 
@@ -254,9 +254,9 @@ impl Driver<'_> {
         Ok(())
     }
 
-    fn on_notice(&mut self, now: Duration, notice: Notice) -> Result<(), Failure> {
+    fn on_notice(&mut self, now: Duration, notice: UserNotice) -> Result<(), Failure> {
         let warning = match notice {
-            Notice::Recording => {
+            UserNotice::Recording => {
                 let verb = if self.options.setup_only { "subscribed to" } else { "recording" };
                 let filters = self.options.filters.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
                 status::print(&format!(
@@ -267,32 +267,32 @@ impl Driver<'_> {
                 self.is_stopping = self.options.setup_only;
                 return Ok(());
             }
-            Notice::Refused { filter, reason } => {
+            UserNotice::Refused { filter, reason } => {
                 let problem = format!(
                     "the broker refused the filter {filter:?} ({reason}); repeat the command with an \
                      explicit --connection FILE, which adds the rule, or allow this user to subscribe to it"
                 );
                 return self.on_refusal(now, problem);
             }
-            Notice::NoArrivalTimes(version) => format!(
+            UserNotice::NoArrivalTimes(version) => format!(
                 "this broker sends no arrival times{}, so readings get the time of their delivery, and \
                  can be stored twice after a reconnect; its own settings decide how many it queues, and \
                  whether they survive its crash",
                 if version == Version::V3 { " or properties (MQTT 3.1.1)" } else { "" }
             ),
-            Notice::ExpiryCapped { seconds } => format!(
+            UserNotice::ExpiryCapped { seconds } => format!(
                 "the broker keeps the session for only {}, so a longer stop loses readings; in Quorate, \
                  raise `limits.session_expiry_max_s`",
                 duration::format(seconds.into())
             ),
-            Notice::SessionLost { from_ms } => format!(
+            UserNotice::SessionLost { from_ms } => format!(
                 "the broker has lost the session, so readings of the last {} can be missing; see the \
                  table `gaps`",
                 duration::format(
                     u64::try_from(wall_ms().saturating_sub(from_ms)).unwrap_or(0).div_ceil(1_000)
                 )
             ),
-            Notice::QueueFull { dropped } => {
+            UserNotice::QueueFull { dropped } => {
                 // Each shard sends a notice, and a repeated warning would be suppressed.
                 self.dropped += dropped;
                 format!(
@@ -300,10 +300,10 @@ impl Driver<'_> {
                     counted(self.dropped, "reading")
                 )
             }
-            Notice::Downgraded { filter } => {
+            UserNotice::Downgraded { filter } => {
                 format!("the broker grants only QoS 0 for {filter:?}, so any interruption loses readings")
             }
-            Notice::Qos0 { topic } => format!(
+            UserNotice::Qos0 { topic } => format!(
                 "{topic:?} arrives with QoS 0, so any interruption loses its readings; publish with QoS 1. \
                  Quorate queues QoS 0 for a recorder if all members run this version and have disk space"
             ),
@@ -331,7 +331,7 @@ impl Driver<'_> {
 
     /// Sends the last acknowledgements. Closing with unread input would discard them in a TCP reset.
     async fn disconnect(&mut self) {
-        let (Link::Open(client), Some(_)) = (&mut self.link, self.session.accepted_at()) else { return };
+        let (LinkState::Open(client), Some(_)) = (&mut self.link, self.session.accepted_at()) else { return };
         self.session.outgoing.drain(..).for_each(|packet| client.queue(&packet));
         if !matches!(timeout(DISCONNECT_TIMEOUT, client.disconnect()).await, Ok(Ok(()))) {
             status::warn("the broker has not confirmed the disconnect, and may resend the last readings");

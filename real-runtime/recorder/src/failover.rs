@@ -12,7 +12,7 @@ const UNANSWERED_MAX: u32 = 3;
 
 /// How a connection attempt has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(crate) enum ConnectOutcome {
     /// The node was unreachable, timed out, or refused the login.
     Failed,
     /// The node closed the connection without CONNACK, or sent something else.
@@ -23,7 +23,7 @@ pub(crate) enum Outcome {
 }
 
 #[derive(Debug)]
-pub(crate) struct Failover {
+pub(crate) struct FailoverState {
     node: usize,
     version: Version,
     failures: usize,
@@ -31,10 +31,10 @@ pub(crate) struct Failover {
     supports_v5: bool,
 }
 
-impl Failover {
+impl FailoverState {
     /// `supports_v5` says that the broker has accepted MQTT 5.0 before.
     pub(crate) fn new(supports_v5: bool) -> Self {
-        Failover { node: 0, version: Version::V5, failures: 0, unanswered: 0, supports_v5 }
+        FailoverState { node: 0, version: Version::V5, failures: 0, unanswered: 0, supports_v5 }
     }
 
     /// The index of the node to try.
@@ -47,15 +47,15 @@ impl Failover {
     }
 
     /// Moves on to the next attempt, and returns the delay before it. The delay doubles with each round.
-    pub(crate) fn advance(&mut self, outcome: Outcome, nodes: usize) -> Duration {
-        self.unanswered = if outcome == Outcome::Unanswered { self.unanswered + 1 } else { 0 };
+    pub(crate) fn advance(&mut self, outcome: ConnectOutcome, nodes: usize) -> Duration {
+        self.unanswered = if outcome == ConnectOutcome::Unanswered { self.unanswered + 1 } else { 0 };
         // An overloaded node or a proxy also closes connections, and MQTT 3.1.1 has no arrival times.
         let may_lack_v5 = !self.supports_v5 && self.unanswered >= UNANSWERED_MAX;
-        if self.version == Version::V5 && (outcome == Outcome::UnsupportedVersion || may_lack_v5) {
+        if self.version == Version::V5 && (outcome == ConnectOutcome::UnsupportedVersion || may_lack_v5) {
             self.version = Version::V3;
             return Duration::ZERO;
         }
-        if let Outcome::Lasted(time) = outcome {
+        if let ConnectOutcome::Lasted(time) = outcome {
             self.supports_v5 = self.version == Version::V5;
             if time >= STABLE_AFTER {
                 self.failures = 0;
@@ -69,25 +69,25 @@ impl Failover {
 
 #[cfg(test)]
 mod tests {
-    use super::{DELAY_MAX, DELAY_MIN, Failover, Outcome, STABLE_AFTER, UNANSWERED_MAX, Version};
+    use super::{ConnectOutcome, DELAY_MAX, DELAY_MIN, FailoverState, STABLE_AFTER, UNANSWERED_MAX, Version};
 
     #[test]
     fn nodes_take_turns_and_only_a_stable_connection_resets_the_backoff() {
-        let mut failover = Failover::new(false);
+        let mut failover = FailoverState::new(false);
         for attempt in 0..30 {
             assert_eq!(failover.node(3), attempt % 3);
-            failover.advance(Outcome::Failed, 3);
+            failover.advance(ConnectOutcome::Failed, 3);
         }
-        assert_eq!(failover.advance(Outcome::Lasted(DELAY_MIN), 3), DELAY_MAX);
-        assert_eq!(failover.advance(Outcome::Lasted(STABLE_AFTER), 3), DELAY_MIN);
+        assert_eq!(failover.advance(ConnectOutcome::Lasted(DELAY_MIN), 3), DELAY_MAX);
+        assert_eq!(failover.advance(ConnectOutcome::Lasted(STABLE_AFTER), 3), DELAY_MIN);
     }
 
     #[test]
     fn closed_connections_downgrade_only_an_unknown_broker() {
         for (supports_v5, version) in [(false, Version::V3), (true, Version::V5)] {
-            let mut failover = Failover::new(supports_v5);
+            let mut failover = FailoverState::new(supports_v5);
             for _ in 0..UNANSWERED_MAX {
-                failover.advance(Outcome::Unanswered, 1);
+                failover.advance(ConnectOutcome::Unanswered, 1);
             }
             assert_eq!(failover.version(), version);
         }

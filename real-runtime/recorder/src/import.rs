@@ -1,6 +1,6 @@
 //! Reads a recorder's database or an archive's file, for an import.
 
-use crate::archive::{ArchiveError, Row, RowPage, View};
+use crate::archive::{ArchiveError, ArchiveReader, Row, RowPage};
 use crate::export::{describe_utc, is_archive, scan_file};
 use quorate_common::admin_types::archive::{ArchiveGap, LATEST_MS};
 use quorate_common::error::Failure;
@@ -14,7 +14,7 @@ const FIRST_FOREIGN_ID: i64 = i64::MIN / 2;
 pub struct ImportSource {
     path: PathBuf,
     /// `None` for a recorder's database.
-    archive: Option<View>,
+    archive: Option<ArchiveReader>,
 }
 
 /// The result of reading an [`ImportSource`].
@@ -29,7 +29,7 @@ impl ImportSource {
     /// # Errors
     /// If the file is neither a recorder's database nor an archive.
     pub fn open(path: &Path) -> Result<Self, Failure> {
-        let archive = is_archive(path)?.then(|| View::open(path)).transpose();
+        let archive = is_archive(path)?.then(|| ArchiveReader::open(path)).transpose();
         Ok(ImportSource { archive: archive.map_err(|error| failure(path, &error))?, path: path.to_owned() })
     }
 

@@ -30,4 +30,4 @@ mod writer;
 pub use database::{Database, DatabaseError, copy_database, give_to_owner, last_message_id, rotate_database};
 pub use driver::{RecorderOptions, run_recorder};
 pub use import::{ImportSource, ImportedFile};
-pub use login::{Access, BrokerUrl, Login};
+pub use login::{BrokerUrl, Login, LoginOutcome};

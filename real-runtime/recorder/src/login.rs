@@ -68,7 +68,7 @@ impl fmt::Display for BrokerUrl {
 
 /// What a login achieves at one listener, from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Access {
+pub enum LoginOutcome {
     /// There was no answer in MQTT, for example because the listener requires a certificate.
     Unreachable,
     /// The credentials were refused.
@@ -118,16 +118,16 @@ impl Login {
     }
 
     /// Tries to subscribe to `filters` at `url`.
-    pub async fn access(&self, url: &BrokerUrl, filters: &BTreeSet<String>) -> Access {
+    pub async fn access(&self, url: &BrokerUrl, filters: &BTreeSet<String>) -> LoginOutcome {
         // The recorder reports an unreachable node when it connects.
         match timeout(RESPONSE_TIMEOUT, self.probe(url, filters)).await {
             Ok(Ok(access)) => access,
-            Ok(Err(_)) | Err(_) => Access::Unreachable,
+            Ok(Err(_)) | Err(_) => LoginOutcome::Unreachable,
         }
     }
 
     /// Logs in without a client identifier, which leaves the recorder's session untouched.
-    async fn probe(&self, url: &BrokerUrl, filters: &BTreeSet<String>) -> io::Result<Access> {
+    async fn probe(&self, url: &BrokerUrl, filters: &BTreeSet<String>) -> io::Result<LoginOutcome> {
         let mut client = MqttClient::new(self.dial(url).await?, Version::V5);
         client.queue(&self.with_credentials(Connect::new(Version::V5, "")));
         let access = loop {
@@ -139,10 +139,10 @@ impl Login {
             match packet {
                 Packet::ConnAck(ack) => match ack.reason {
                     ReasonCode::BadUserNameOrPassword | ReasonCode::NotAuthorized => {
-                        return Ok(Access::Refused);
+                        return Ok(LoginOutcome::Refused);
                     }
-                    reason if reason.is_error() => return Ok(Access::Unknown),
-                    _ if filters.is_empty() => break Access::Full,
+                    reason if reason.is_error() => return Ok(LoginOutcome::Unknown),
+                    _ if filters.is_empty() => break LoginOutcome::Full,
                     _ => {
                         let options = SubscriptionOptions {
                             retain_handling: RetainHandling::Never,
@@ -151,8 +151,10 @@ impl Login {
                         client.queue(&subscribe_packet(filters.iter().map(String::as_str), options));
                     }
                 },
-                Packet::SubAck(ack) if ack.reasons.iter().any(|it| it.is_error()) => break Access::LoginOnly,
-                Packet::SubAck(_) => break Access::Full,
+                Packet::SubAck(ack) if ack.reasons.iter().any(|it| it.is_error()) => {
+                    break LoginOutcome::LoginOnly;
+                }
+                Packet::SubAck(_) => break LoginOutcome::Full,
                 _ => {}
             }
         };

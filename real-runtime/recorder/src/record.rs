@@ -1,6 +1,6 @@
 //! The records that the session passes to the database.
 
-use crate::redelivery::Delivery;
+use crate::redelivery::DeliveryKey;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_core::codec::packet::{Publish, PublishProperties};
@@ -13,9 +13,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// One change of the database.
 #[derive(Clone, Debug)]
-pub(crate) enum Record {
-    Reading(Reading),
-    Gap(Gap),
+pub(crate) enum DatabaseChange {
+    Reading(ReadingRow),
+    Gap(GapRow),
     /// The broker has accepted all filters at `at_ms`. The recording began no later than `since_ms`.
     Subscribed {
         since_ms: i64,
@@ -27,21 +27,21 @@ pub(crate) enum Record {
     SessionVersion(Version),
 }
 
-impl Record {
-    pub(crate) fn as_reading(&self) -> Option<&Reading> {
-        if let Record::Reading(reading) = self { Some(reading) } else { None }
+impl DatabaseChange {
+    pub(crate) fn as_reading(&self) -> Option<&ReadingRow> {
+        if let DatabaseChange::Reading(reading) = self { Some(reading) } else { None }
     }
 }
 
 /// A row of the table `gaps`: a period whose readings can be missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Gap {
+pub(crate) struct GapRow {
     pub(crate) from_ms: i64,
     pub(crate) to_ms: i64,
     pub(crate) reason: &'static str,
 }
 
-impl Gap {
+impl GapRow {
     /// The broker no longer had the session.
     pub(crate) const SESSION_LOST: &str = "session_lost";
     pub(crate) const FILTER_CHANGED: &str = "filter_changed";
@@ -53,16 +53,16 @@ impl Gap {
 
     /// Reads the broker's notice of dropped messages, and returns their number too. If the broker does not know
     /// their times, the gap is the period `unknown`.
-    pub(crate) fn of_notice(payload: &[u8], unknown: (i64, i64)) -> (Gap, u64) {
+    pub(crate) fn of_notice(payload: &[u8], unknown: (i64, i64)) -> (GapRow, u64) {
         let notice: Value = serde_json::from_slice(payload).unwrap_or_default();
         let (from_ms, to_ms) = notice["from_ms"].as_i64().zip(notice["to_ms"].as_i64()).unwrap_or(unknown);
-        (Gap { from_ms, to_ms, reason: Gap::QUEUE_FULL }, notice["dropped"].as_u64().unwrap_or(0))
+        (GapRow { from_ms, to_ms, reason: GapRow::QUEUE_FULL }, notice["dropped"].as_u64().unwrap_or(0))
     }
 }
 
 /// A row of the table `messages`.
 #[derive(Clone, Debug)]
-pub(crate) struct Reading {
+pub(crate) struct ReadingRow {
     pub(crate) topic: ByteString,
     pub(crate) arrived_ms: i64,
     pub(crate) payload: Bytes,
@@ -71,10 +71,10 @@ pub(crate) struct Reading {
     /// A JSON object.
     pub(crate) properties: Option<String>,
     /// `None` if a redelivery of this message cannot be recognized.
-    pub(crate) delivery: Option<Delivery>,
+    pub(crate) delivery: Option<DeliveryKey>,
 }
 
-impl Reading {
+impl ReadingRow {
     /// Unless the broker `has_arrival_times`, that property is the publisher's own, and `wall_ms` applies.
     pub(crate) fn new(publish: Publish, has_arrival_times: bool, wall_ms: i64) -> Self {
         let Publish { topic, payload, qos, retain, id, mut properties, dup: _ } = publish;
@@ -84,9 +84,9 @@ impl Reading {
         // The expiry interval counts down, so a redelivery has another one.
         let lasting = to_json(&properties, None);
         let content = [topic.as_ref(), &payload[..], lasting.as_deref().unwrap_or_default().as_bytes()];
-        let delivery = id.zip(arrived_ms).map(|(id, arrived_ms)| Delivery::new(id, arrived_ms, &content));
+        let delivery = id.zip(arrived_ms).map(|(id, arrived_ms)| DeliveryKey::new(id, arrived_ms, &content));
         let properties = properties.message_expiry_s.map_or(lasting, |left| to_json(&properties, Some(left)));
-        Reading {
+        ReadingRow {
             // A slice would keep its whole read buffer alive, which the memory limit does not count.
             topic: ByteString::from(&*topic),
             arrived_ms: arrived_ms.unwrap_or(wall_ms),
@@ -108,7 +108,7 @@ impl Reading {
     }
 }
 
-/// See [`Reading::is_text`].
+/// See [`ReadingRow::is_text`].
 pub(crate) fn is_text(payload: &[u8]) -> bool {
     !payload.contains(&0) && str::from_utf8(payload).is_ok()
 }
@@ -128,13 +128,13 @@ pub(crate) fn to_json(properties: &PublishProperties, expiry_s: Option<u32>) -> 
 
 /// A reading of the recorder's two clocks.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Now {
+pub(crate) struct ClockReading {
     /// The monotonic time since the start of the run.
     pub(crate) running: Duration,
     pub(crate) wall_ms: i64,
 }
 
-impl Now {
+impl ClockReading {
     pub(crate) fn running_ms(self) -> i64 {
         self.running.as_millis() as i64
     }

@@ -15,18 +15,18 @@ const WRAP_DELIVERIES: usize = 1_000;
 
 /// The identity of a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Delivery {
+pub(crate) struct DeliveryKey {
     id: u16,
     arrived_ms: i64,
     content_hash: u64,
 }
 
-impl Delivery {
+impl DeliveryKey {
     pub(crate) const ENCODED_BYTES: usize = 18;
 
     pub(crate) fn new(id: PacketId, arrived_ms: i64, content: &[&[u8]]) -> Self {
         let content_hash = content.iter().fold(0, |seed, part| xxh64(part, seed));
-        Delivery { id: id.get(), arrived_ms, content_hash }
+        DeliveryKey { id: id.get(), arrived_ms, content_hash }
     }
 
     pub(crate) fn encode(self, out: &mut Vec<u8>) {
@@ -38,7 +38,7 @@ impl Delivery {
     fn decode(bytes: &[u8]) -> Option<Self> {
         let (id, rest) = bytes.split_first_chunk()?;
         let (arrived_ms, rest) = rest.split_first_chunk()?;
-        Some(Delivery {
+        Some(DeliveryKey {
             id: u16::from_le_bytes(*id),
             arrived_ms: i64::from_le_bytes(*arrived_ms),
             content_hash: u64::from_le_bytes(*rest.first_chunk()?),
@@ -47,33 +47,33 @@ impl Delivery {
 }
 
 /// The last stored delivery with each packet identifier.
-pub(crate) struct Deliveries {
+pub(crate) struct RedeliveryFilter {
     /// Indexed by the identifier. The number gives the order of insertion.
-    last: Vec<Option<(u64, Delivery)>>,
+    last: Vec<Option<(u64, DeliveryKey)>>,
     inserted: u64,
 }
 
-impl Deliveries {
+impl RedeliveryFilter {
     pub(crate) fn new() -> Self {
-        Deliveries { last: vec![None; IDENTIFIERS], inserted: 0 }
+        RedeliveryFilter { last: vec![None; IDENTIFIERS], inserted: 0 }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.inserted == 0
     }
 
-    pub(crate) fn insert(&mut self, delivery: Delivery) {
+    pub(crate) fn insert(&mut self, delivery: DeliveryKey) {
         self.inserted += 1;
         self.last[usize::from(delivery.id)] = Some((self.inserted, delivery));
     }
 
     /// Whether `delivery`, which has the DUP flag, is stored already.
-    pub(crate) fn contains(&self, delivery: Delivery) -> bool {
+    pub(crate) fn contains(&self, delivery: DeliveryKey) -> bool {
         let index = usize::from(delivery.id);
         let Some((order, _)) = self.last[index].filter(|(_, last)| *last == delivery) else { return false };
         // A burst of equal messages can use an identifier twice within one millisecond. The rest of the range
         // was then stored in between, with that same time.
-        let if_later = |slot: &Option<(u64, Delivery)>| slot.filter(|(other, _)| *other > order);
+        let if_later = |slot: &Option<(u64, DeliveryKey)>| slot.filter(|(other, _)| *other > order);
         let below = self.last[..index].iter().rev().map_while(if_later);
         let above = self.last[index + 1..].iter().map_while(if_later);
         let mut burst = below.chain(above).filter(|(_, other)| other.arrived_ms == delivery.arrived_ms);
@@ -82,7 +82,7 @@ impl Deliveries {
 
     /// Inserts encoded deliveries.
     pub(crate) fn replay(&mut self, log: &[u8]) {
-        for delivery in log.chunks(Delivery::ENCODED_BYTES).filter_map(Delivery::decode) {
+        for delivery in log.chunks(DeliveryKey::ENCODED_BYTES).filter_map(DeliveryKey::decode) {
             self.insert(delivery);
         }
     }

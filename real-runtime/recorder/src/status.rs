@@ -26,9 +26,9 @@ pub(crate) fn warn(line: &str) {
 
 /// Prints each warning at most once in an [`INTERVAL`].
 #[derive(Default)]
-pub(crate) struct Warnings(BTreeMap<String, Instant>);
+pub(crate) struct WarningLimiter(BTreeMap<String, Instant>);
 
-impl Warnings {
+impl WarningLimiter {
     pub(crate) fn warn(&mut self, line: String) {
         self.0.retain(|_, printed| printed.elapsed() < INTERVAL);
         self.0.entry(line).or_insert_with_key(|line| {

@@ -1,8 +1,8 @@
 //! The thread that writes the database. It repeats a failed write until it succeeds, or the recorder stops.
 
 use crate::database::{Database, DatabaseError, RETRY_DELAY, STEP_ROWS};
-use crate::record::{Now, Record, wall_ms};
-use crate::status::{self, Warnings};
+use crate::record::{ClockReading, DatabaseChange, wall_ms};
+use crate::status::{self, WarningLimiter};
 use quorate_common::error::Failure;
 use quorate_common::noun::counted;
 use std::sync::Arc;
@@ -25,24 +25,24 @@ const BLOCKED_WARNING_DELAY: Duration = Duration::from_secs(5);
 const RETRY_RECORDS: usize = 128;
 
 /// The handle of the thread. The session has one batch in progress, which bounds both channels.
-pub(crate) struct Writer {
-    batches: Sender<Vec<Record>>,
+pub(crate) struct WriterHandle {
+    batches: Sender<Vec<DatabaseChange>>,
     commits: UnboundedReceiver<u64>,
     is_stopping: Arc<AtomicBool>,
     thread: JoinHandle<Result<(), Failure>>,
 }
 
-impl Writer {
+impl WriterHandle {
     pub(crate) fn start(database: Database) -> Result<Self, Failure> {
         let ((batches, input), (output, commits)) = (mpsc::channel(), unbounded_channel());
         let is_stopping = Arc::new(AtomicBool::new(false));
-        let mut worker = Worker {
+        let mut worker = WriterThread {
             database,
             started: Instant::now(),
             is_stopping: is_stopping.clone(),
             checkpoint_at: Instant::now() + CHECKPOINT_INTERVAL,
             blocked_since: None,
-            warnings: Warnings::default(),
+            warnings: WarningLimiter::default(),
         };
         let work = move || match worker.run(&input, &output) {
             Err(error) if error.is_transient() => {
@@ -56,11 +56,11 @@ impl Writer {
         let thread = thread::Builder::new().name("database".to_owned()).spawn(work).map_err(|error| {
             Failure::run(format!("cannot start a thread: {error}; check the resource limits (ulimit -a)"))
         })?;
-        Ok(Writer { batches, commits, is_stopping, thread })
+        Ok(WriterHandle { batches, commits, is_stopping, thread })
     }
 
     /// Starts a commit. Returns false if the thread has ended.
-    pub(crate) fn submit(&self, batch: Vec<Record>) -> bool {
+    pub(crate) fn submit(&self, batch: Vec<DatabaseChange>) -> bool {
         self.batches.send(batch).is_ok()
     }
 
@@ -82,7 +82,7 @@ impl Writer {
     }
 }
 
-struct Worker {
+struct WriterThread {
     database: Database,
     started: Instant,
     is_stopping: Arc<AtomicBool>,
@@ -90,13 +90,13 @@ struct Worker {
     checkpoint_at: Instant,
     /// Since when another program has prevented checkpoints.
     blocked_since: Option<Instant>,
-    warnings: Warnings,
+    warnings: WarningLimiter,
 }
 
-impl Worker {
+impl WriterThread {
     fn run(
         &mut self,
-        batches: &Receiver<Vec<Record>>,
+        batches: &Receiver<Vec<DatabaseChange>>,
         commits: &UnboundedSender<u64>,
     ) -> Result<(), DatabaseError> {
         let (mut maintained_at, mut has_expired) = (Instant::now(), true);
@@ -168,11 +168,11 @@ impl Worker {
         Ok(())
     }
 
-    fn now(&self) -> Now {
-        Now { running: self.started.elapsed(), wall_ms: wall_ms() }
+    fn now(&self) -> ClockReading {
+        ClockReading { running: self.started.elapsed(), wall_ms: wall_ms() }
     }
 
-    fn commit(&mut self, batch: &[Record]) -> Result<u64, DatabaseError> {
+    fn commit(&mut self, batch: &[DatabaseChange]) -> Result<u64, DatabaseError> {
         match self.database.commit(batch, self.now()) {
             // Acknowledgements wait even for an empty commit, which syncs the commits of earlier runs.
             Err(error) if error.is_transient() && batch.is_empty() => {
@@ -209,7 +209,7 @@ impl Worker {
         &mut self,
         write: impl Fn(&mut Self) -> Result<T, DatabaseError>,
     ) -> Result<T, DatabaseError> {
-        let (mut warnings, mut is_first) = (None::<Warnings>, true);
+        let (mut warnings, mut is_first) = (None::<WarningLimiter>, true);
         loop {
             let error = match write(self) {
                 Err(error) if error.is_transient() => error,

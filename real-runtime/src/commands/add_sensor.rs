@@ -3,11 +3,11 @@
 //! The folder precedes the user, so an interrupted command can be repeated with the same password.
 
 use super::admin::access::shared::{confirm_password_checks, notes};
-use super::admin::api::{Api, with_query};
-use super::admin::confirm::Confirmation;
+use super::admin::api::{ApiClient, with_query};
+use super::admin::confirm::ConfirmFlag;
 use super::node_selector::ConnectionOptions;
 use super::output::print_line;
-use super::recorder::setup::{Discovery, is_refused};
+use super::recorder::setup::{LoginSources, is_refused};
 use super::saved_connection;
 use broker_core::{TopicFilter, TopicName};
 use clap::Args;
@@ -39,7 +39,7 @@ const AFTER_HELP: &str = "\
 /// Create a sensor's user, and a folder with its password, the CA and a program
 #[derive(Args)]
 #[command(override_usage = "quorate add-sensor [OPTIONS] [DIR] <NAME>", after_help = AFTER_HELP)]
-pub(crate) struct Options {
+pub(crate) struct AddSensorOptions {
     /// The directory of `quorate deploy` or `quorate prepare` [default: that of the connection]
     #[arg(value_name = "DIR")]
     first: String,
@@ -50,13 +50,13 @@ pub(crate) struct Options {
     #[arg(long, value_name = "DIR")]
     folder: Option<PathBuf>,
     #[command(flatten)]
-    confirmation: Confirmation,
+    confirmation: ConfirmFlag,
     #[command(flatten)]
     connection: ConnectionOptions,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+pub(super) fn execute(options: &AddSensorOptions) -> Result<(), Failure> {
     let file = Path::new(&options.first).join(saved_connection::FILE_NAME);
     let (connection, name) = match &options.second {
         Some(name) => (options.connection.with_connection(file), name),
@@ -71,8 +71,8 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     check_name(name)?;
     let folder = options.folder.clone().unwrap_or_else(|| name.into());
     let mut settings = read_settings(&folder, name)?;
-    let (mut api, none) = (Api::connect(&connection)?, Login::default());
-    let mut login = Discovery::new(&mut api, &connection, &none, &none)?.login(|_| 0);
+    let (mut api, none) = (ApiClient::connect(&connection)?, Login::default());
+    let mut login = LoginSources::new(&mut api, &connection, &none, &none)?.login(|_| 0);
     let uses_tls = login.brokers.iter().any(|url| url.uses_tls);
     if login.brokers.is_empty() || uses_tls && login.ca.is_none() {
         return Err(Failure::run(
@@ -199,7 +199,7 @@ fn give_to_sudo_user<'a>(folder: &Path, names: impl Iterator<Item = &'a str>) ->
 }
 
 /// Whether the sensor may not publish yet. Fails if a rule for its own topics denies that.
-fn needs_rule(api: &mut Api, name: &str) -> Result<bool, Failure> {
+fn needs_rule(api: &mut ApiClient, name: &str) -> Result<bool, Failure> {
     let mut needs_rule = false;
     for topic in ["reading", "status"].map(|level| format!("lab/{name}/{level}")) {
         let query = AclTestQuery { user: Some(name.to_owned()), client: Some(name.to_owned()), topic };
@@ -216,7 +216,7 @@ fn needs_rule(api: &mut Api, name: &str) -> Result<bool, Failure> {
     Ok(needs_rule)
 }
 
-fn archive_warning(api: &mut Api, topic: &str) -> Option<String> {
+fn archive_warning(api: &mut ApiClient, topic: &str) -> Option<String> {
     // A federated cluster has no archive to point to.
     let filters = api.get::<ArchiveStatus>("/archive").ok()?.policy.unwrap_or_default().filters;
     let name = TopicName::parse(topic.into()).ok()?;

@@ -6,7 +6,7 @@ mod other_places;
 
 use super::admin::access::shared::notes;
 use super::admin::api::AdminOptions;
-use super::admin::confirm::Confirmation;
+use super::admin::confirm::ConfirmFlag;
 use super::admin::render::{print_result, table};
 use super::backup::archive_import;
 use clap::{Args, Subcommand};
@@ -35,15 +35,15 @@ const SHOWN_DELETIONS_MAX: usize = 20;
 /// Keep the readings of chosen topics in the cluster, and show the copies
 #[derive(Args)]
 #[command(after_help = EXAMPLES)]
-pub(crate) struct Options {
+pub(crate) struct ArchiveOptions {
     #[command(flatten)]
     admin: AdminOptions,
     #[command(subcommand)]
-    action: Option<Action>,
+    action: Option<ArchiveCommand>,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum ArchiveCommand {
     /// Show the filters, the copies and the gaps; this is the default
     Status,
     /// Archive the topics of a filter, or change how long their readings are kept
@@ -54,7 +54,7 @@ enum Action {
         #[arg(long, value_name = "TIME", value_parser = duration::parse_age)]
         keep: Option<u32>,
         #[command(flatten)]
-        confirmation: Confirmation,
+        confirmation: ConfirmFlag,
     },
     /// Stop archiving the topics of a filter; their readings keep their retention
     Remove {
@@ -62,7 +62,7 @@ enum Action {
         filter: String,
     },
     /// Delete readings from every copy
-    Delete(deletion::Options),
+    Delete(deletion::DeletionOptions),
     /// Withdraw one deletion, so that its readings can be imported from a backup
     Undelete {
         /// The exact filter of a deletion that `quorate archive` lists
@@ -79,18 +79,18 @@ enum Action {
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
-    match action.as_ref().unwrap_or(&Action::Status) {
-        Action::Status => print_result(admin.format, &admin.connect()?.get("/archive")?, describe),
-        Action::Add { filter, keep, confirmation } => {
+pub(super) fn execute(ArchiveOptions { admin, action }: &ArchiveOptions) -> Result<(), Failure> {
+    match action.as_ref().unwrap_or(&ArchiveCommand::Status) {
+        ArchiveCommand::Status => print_result(admin.format, &admin.connect()?.get("/archive")?, describe),
+        ArchiveCommand::Add { filter, keep, confirmation } => {
             filters::add(admin, &NewArchiveFilter { filter: filter.clone(), keep_s: *keep }, *confirmation)
         }
-        Action::Remove { filter } => filters::remove(admin, filter),
-        Action::Delete(options) => deletion::delete(admin, options),
-        Action::Undelete { filter, id } => {
+        ArchiveCommand::Remove { filter } => filters::remove(admin, filter),
+        ArchiveCommand::Delete(options) => deletion::delete(admin, options),
+        ArchiveCommand::Undelete { filter, id } => {
             deletion::undelete(admin, &DeletionName { filter: filter.clone(), id: *id })
         }
-        Action::Import { file } => {
+        ArchiveCommand::Import { file } => {
             let report = archive_import::run(admin.connect()?, file)?;
             print_result(admin.format, &report, |it| format!("{}\n{}", it.describe(), notes(&it.warnings)))
         }

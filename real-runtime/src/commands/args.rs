@@ -6,13 +6,13 @@ use quorate_common::config::ArchitectureOption;
 
 /// The `--architecture` option.
 #[derive(Args)]
-pub(super) struct Architecture {
+pub(super) struct ArchitectureArg {
     /// The cluster architecture; docs/report/architectures.md compares them [default: ownership]
     #[arg(long, value_name = "NAME", value_parser = one_of(ArchitectureOption::all()))]
     architecture: Option<ArchitectureOption>,
 }
 
-impl Architecture {
+impl ArchitectureArg {
     pub(super) fn or_default(&self) -> ArchitectureOption {
         self.architecture.unwrap_or_default()
     }
@@ -20,7 +20,7 @@ impl Architecture {
 
 /// The `--replicas` option.
 #[derive(Args)]
-pub(crate) struct Replicas {
+pub(crate) struct ReplicasArg {
     /// How many nodes hold each shard [default: 3, or 5 with five or more nodes]
     #[arg(
         long = "replicas",

@@ -10,7 +10,7 @@ use quorate_common::address::Address;
 use quorate_common::error::Failure;
 use quorate_common::text_file;
 use quorate_loadgen::{
-    BenchRequest, BrokerSpec, LoadOptions, Login, Plan, PlanError, Preset, Speed, Workload,
+    BenchRequest, BrokerSpec, LoadOptions, LoadPlan, Login, PlanError, PublishRate, Workload, WorkloadPreset,
 };
 use quorate_node::transport::tls::trust;
 use std::ffi::OsString;
@@ -42,7 +42,7 @@ const AFTER_HELP: &str = "Examples:\n  quorate bench localhost:1883\n  \
 /// Measure an MQTT broker's throughput, latency and message loss
 #[derive(Args)]
 #[command(after_help = AFTER_HELP)]
-pub(crate) struct Options {
+pub(crate) struct BenchOptions {
     /// The broker's address, HOST:PORT; several addresses are nodes of one cluster
     #[arg(value_name = "ADDRESS", required = true)]
     addresses: Vec<Address>,
@@ -63,9 +63,9 @@ pub(crate) struct Options {
         action = ArgAction::Set,
         value_delimiter = ',',
         conflicts_with_all = SET_BY_PRESET,
-        value_parser = one_of(Preset::ALL.map(|preset| (preset.name, preset)))
+        value_parser = one_of(WorkloadPreset::ALL.map(|preset| (preset.name, preset)))
     )]
-    preset: Vec<Preset>,
+    preset: Vec<WorkloadPreset>,
     /// Multiply the clients and the load of --preset by this factor, such as 0.1 [default: 1]
     #[arg(long, value_name = "FACTOR", value_parser = parse_scale)]
     #[arg(requires = "preset", conflicts_with_all = SET_BY_PRESET)]
@@ -140,7 +140,7 @@ fn number(range: RangeInclusive<u64>) -> impl Fn(&str) -> Result<u32, ValueError
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+pub(super) fn execute(options: &BenchOptions) -> Result<(), Failure> {
     let request = request(options, std::env::var_os(PASSWORD_VARIABLE))?;
     super::build_profile::note_unless_release();
     quorate_loadgen::run(&request)
@@ -148,18 +148,18 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
 
 /// Builds the benchmark request from the command line. `password` is the value from the
 /// environment.
-fn request(options: &Options, password: Option<OsString>) -> Result<BenchRequest, Failure> {
+fn request(options: &BenchOptions, password: Option<OsString>) -> Result<BenchRequest, Failure> {
     let load_options = LoadOptions {
         publishers: options.publishers,
         subscribers: options.subscribers,
         qos: options.qos,
         size: options.size,
-        speed: options.rate.map_or(Speed::Window(options.window), Speed::Rate),
+        speed: options.rate.map_or(PublishRate::Window(options.window), PublishRate::Rate),
         warm_up: Duration::from_secs(options.warm_up.into()),
         time: Duration::from_secs(options.seconds.into()),
     };
-    let plans: Result<Vec<Plan>, PlanError> = if options.preset.is_empty() {
-        options.workload.iter().map(|workload| Plan::new(*workload, &load_options)).collect()
+    let plans: Result<Vec<LoadPlan>, PlanError> = if options.preset.is_empty() {
+        options.workload.iter().map(|workload| LoadPlan::new(*workload, &load_options)).collect()
     } else {
         let (scale, warm_up, time) = (options.scale.unwrap_or(1.0), load_options.warm_up, load_options.time);
         options.preset.iter().map(|preset| preset.plan(scale, warm_up, time)).collect()
@@ -180,7 +180,7 @@ fn request(options: &Options, password: Option<OsString>) -> Result<BenchRequest
     })
 }
 
-fn login(options: &Options, password: Option<OsString>) -> Result<Login, Failure> {
+fn login(options: &BenchOptions, password: Option<OsString>) -> Result<Login, Failure> {
     let user = options.user.as_ref().map(|user| ByteString::from(user.as_str()));
     let password = match options.password_file.as_ref() {
         Some(path) => Some(Password::new(read_password(path)?)),
@@ -200,7 +200,7 @@ pub(super) fn read_password(path: &Path) -> Result<String, Failure> {
 }
 
 /// The brokers to measure, each with the PIDs given for it by `--process`.
-fn brokers(options: &Options) -> Result<Vec<BrokerSpec>, Failure> {
+fn brokers(options: &BenchOptions) -> Result<Vec<BrokerSpec>, Failure> {
     let addresses = options.addresses.clone();
     let name = match &addresses[..] {
         [one] => one.to_string(),
@@ -297,7 +297,7 @@ fn parse_prefix(text: &str) -> Result<String, ValueError> {
 
 #[cfg(test)]
 mod tests {
-    use super::{BenchRequest, OsString, Speed, Workload, request};
+    use super::{BenchRequest, OsString, PublishRate, Workload, request};
     use crate::commands::{Cli, Command};
     use clap::Parser as _;
     use quorate_common::error::Failure;
@@ -318,7 +318,7 @@ mod tests {
         let request = parse("quorate bench localhost:1883").expect("the defaults are valid");
         assert_eq!(request.brokers[0].name, "localhost:1883");
         assert_eq!((request.plans.len(), request.plans[0].workload), (1, Workload::Pairs));
-        assert_eq!((request.plans[0].speed, request.rounds), (Speed::Window(16), 1));
+        assert_eq!((request.plans[0].speed, request.rounds), (PublishRate::Window(16), 1));
         assert!(request.tls.is_none() && request.login.user.is_none() && request.login.password.is_none());
     }
 
@@ -331,7 +331,7 @@ mod tests {
             .iter()
             .map(|broker| (broker.name.as_str(), broker.addresses.len(), broker.processes.clone()));
         assert_eq!(brokers.collect::<Vec<_>>(), [("2 nodes", 2, vec![7, 9]), ("m", 2, vec![8])]);
-        assert_eq!(request.plans[0].speed, Speed::Rate(5));
+        assert_eq!(request.plans[0].speed, PublishRate::Rate(5));
         assert!(error_message("quorate bench a:1 --process m=8").contains("--beside m=ADDRESS"));
         assert!(error_message("quorate bench a:1 --beside m=b:1 --beside m=c:1").contains("a unique name"));
     }

@@ -5,7 +5,7 @@ mod node_copies;
 
 use crate::commands::output::print_line;
 use clap::{Args, value_parser};
-use node_copies::NodeCopies;
+use node_copies::NodeCertificateCopies;
 use quorate_common::error::Failure;
 use quorate_node::certs::{CertsArgs, DAYS, DAYS_MAX, KeyType, issue_all, replace_keys, revoke};
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ const AFTER_HELP: &str = "\
 /// Create a private CA and certificates for brokers and devices
 #[derive(Args)]
 #[command(after_help = AFTER_HELP)]
-pub(crate) struct Options {
+pub(crate) struct CertsOptions {
     /// The certificate directory; the CA is created on first use
     #[arg(value_name = "DIR")]
     folder: PathBuf,
@@ -44,14 +44,14 @@ pub(crate) struct Options {
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+pub(super) fn execute(options: &CertsOptions) -> Result<(), Failure> {
     let args = CertsArgs {
         folder: options.folder.clone(),
         names: options.names.clone(),
         days: options.days.unwrap_or(DAYS),
     };
     let key_type = options.rsa.then_some(KeyType::Rsa).or(options.ecdsa.then_some(KeyType::Ecdsa));
-    let copies = NodeCopies::find(&args);
+    let copies = NodeCertificateCopies::find(&args);
     let result = match (options.new_key, options.revoke) {
         (true, _) => replace_keys(&args, key_type, &print_line),
         (false, true) => revoke(&args, &print_line),

@@ -4,11 +4,12 @@
 //! and prints the result.
 
 use crate::commands::output::print;
-use broker_core::membership::Directory;
+use broker_core::membership::ClusterMetadata;
 use clap::Args;
 use quorate_common::config::replica_count;
 use quorate_common::config::{
-    Authentication, ClusterOptions, Config, ListenerConfig, ListenerSource, Listeners, Source, shadowed_rules,
+    AuthMethod, ClusterOptions, Config, ConfigSource, ListenerConfig, ListenerSource, Listeners,
+    shadowed_rules,
 };
 use quorate_common::error::Failure;
 use quorate_node::storage::data_dir_identity::adopt_rejoined_id;
@@ -18,7 +19,7 @@ use std::path::{Path, PathBuf};
 
 /// Check whether a node could start with a configuration, without starting it
 #[derive(Args)]
-pub(crate) struct Options {
+pub(crate) struct CheckOptions {
     /// The configuration file; referenced files are also checked
     #[arg(value_name = "FILE", required_unless_present = "config")]
     file: Option<PathBuf>,
@@ -28,7 +29,7 @@ pub(crate) struct Options {
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+pub(super) fn execute(options: &CheckOptions) -> Result<(), Failure> {
     run(options.file.as_ref().or(options.config.as_ref()).expect("one of the two is required"))
 }
 
@@ -39,7 +40,7 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
 /// With the same error that a real start would report. Also if the node would start with a
 /// certificate that its peers reject.
 pub fn run(path: &Path) -> Result<(), Failure> {
-    let mut config = Source::read(path)?.checked()?;
+    let mut config = ConfigSource::read(path)?.checked()?;
     adopt_rejoined_id(&mut config);
     let report = dry_run(&config)?;
     print(&summary(&config, &Listeners::new(&config), &report))
@@ -79,13 +80,13 @@ fn summary(config: &Config, listeners: &Listeners, report: &DryRunReport) -> Str
     }
     if let Some(cluster) = &config.cluster {
         let encrypted = if cluster.ca.is_some() { "encrypted" } else { "not encrypted" };
-        let directory = report.directory.as_ref();
-        let members = directory.map_or(cluster.members.len(), |directory| directory.members().len());
+        let metadata = report.metadata.as_ref();
+        let members = metadata.map_or(cluster.members.len(), |metadata| metadata.members().len());
         line(
             "cluster",
             format!("node {} of {:?}, {members} members, {encrypted}", cluster.node, cluster.name),
         );
-        line("failures", fault_tolerance(cluster, directory));
+        line("failures", fault_tolerance(cluster, metadata));
     }
     for warning in report.warnings.iter().cloned().chain(shadowed_rules(&config.acl)) {
         line("warning", warning);
@@ -101,13 +102,13 @@ fn describe(listener: &ListenerConfig) -> String {
     }
     let login = listener.login;
     let mut policy = String::from(match login.authentication {
-        Authentication::None => "anonymous",
-        Authentication::Password => "password",
-        Authentication::Certificate => "certificate",
-        Authentication::CertificateOrPassword => "certificate or password",
-        Authentication::CertificateAndPassword => "certificate and password",
+        AuthMethod::None => "anonymous",
+        AuthMethod::Password => "password",
+        AuthMethod::Certificate => "certificate",
+        AuthMethod::CertificateOrPassword => "certificate or password",
+        AuthMethod::CertificateAndPassword => "certificate and password",
     });
-    if login.allows_anonymous && login.authentication != Authentication::None {
+    if login.allows_anonymous && login.authentication != AuthMethod::None {
         policy += " or anonymous";
     }
     if login.requires_certificate && !login.authentication.uses_common_name() {
@@ -123,12 +124,12 @@ fn describe(listener: &ListenerConfig) -> String {
 }
 
 /// Describes how many nodes may fail while every shard keeps a quorum.
-fn fault_tolerance(cluster: &ClusterOptions, directory: Option<&Directory>) -> String {
+fn fault_tolerance(cluster: &ClusterOptions, metadata: Option<&ClusterMetadata>) -> String {
     if cluster.federation().is_some() {
         return replica_count::UNREPLICATED.to_owned();
     }
     let assigned =
-        directory.and_then(|known| known.assignments().values().map(|group| group.replicas.len()).min());
+        metadata.and_then(|known| known.assignments().values().map(|group| group.replicas.len()).min());
     let (replicas, source) = match assigned {
         Some(replicas) => (replicas, ""),
         // A joining node's configuration may list only some members, so the cluster size is
@@ -141,7 +142,9 @@ fn fault_tolerance(cluster: &ClusterOptions, directory: Option<&Directory>) -> S
 
 #[cfg(test)]
 mod tests {
-    use super::{ClusterOptions, Config, Directory, DryRunReport, Listeners, fault_tolerance, run, summary};
+    use super::{
+        ClusterMetadata, ClusterOptions, Config, DryRunReport, Listeners, fault_tolerance, run, summary,
+    };
     use broker_core::ids::NodeId;
     use broker_core::membership::Member;
     use std::fs;
@@ -181,8 +184,8 @@ mod tests {
             (1, 3, "the cluster tolerates 0 node failures (1 replica of each shard)"),
         ] {
             let members = (1..=members).map(NodeId).map(|node| (node, Member::plain(node, "a:1")));
-            let directory = Directory::bootstrap(4, replicas, members.collect());
-            assert_eq!(fault_tolerance(&cluster, Some(&directory)), expected);
+            let metadata = ClusterMetadata::bootstrap(4, replicas, members.collect());
+            assert_eq!(fault_tolerance(&cluster, Some(&metadata)), expected);
         }
     }
 }

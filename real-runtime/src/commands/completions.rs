@@ -6,12 +6,12 @@ use std::io;
 
 /// Print a shell completion script for commands and options
 #[derive(Args)]
-pub(crate) struct Options {
+pub(crate) struct CompletionsOptions {
     /// Your shell
     shell: Shell,
 }
 
 /// Prints the completion script for `root`, the definition of the whole command line.
-pub(super) fn execute(options: &Options, mut root: Command) {
+pub(super) fn execute(options: &CompletionsOptions, mut root: Command) {
     clap_complete::generate(options.shell, &mut root, "quorate", &mut io::stdout());
 }

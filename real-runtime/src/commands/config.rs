@@ -10,22 +10,22 @@ use std::path::Path;
 /// Print every option with its default; `config reload` applies edited files
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
-pub(crate) struct Options {
+pub(crate) struct ConfigOptions {
     /// Print a Markdown reference page instead
     #[arg(long)]
     pub(crate) markdown: bool,
     #[command(subcommand)]
-    action: Option<Action>,
+    action: Option<ConfigCommand>,
 }
 
 #[derive(Subcommand)]
-enum Action {
-    Reload(reload::Options),
+enum ConfigCommand {
+    Reload(reload::ReloadOptions),
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &Options) -> Result<(), Failure> {
-    if let Some(Action::Reload(options)) = &options.action {
+pub(super) fn execute(options: &ConfigOptions) -> Result<(), Failure> {
+    if let Some(ConfigCommand::Reload(options)) = &options.action {
         return reload::execute(options);
     }
     print(&if options.markdown { markdown() } else { template_in(Path::new(".")) })

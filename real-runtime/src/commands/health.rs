@@ -5,8 +5,8 @@ use crate::commands::admin::render::print_verdict;
 use crate::commands::node_selector;
 use clap::Args;
 use hyper::StatusCode;
-use quorate_admin::admin_api::client::{ClientError, Response};
-use quorate_admin::admin_api::failover::Nodes;
+use quorate_admin::admin_api::client::{ClientError, HttpResponse};
+use quorate_admin::admin_api::failover::FailoverClient;
 use quorate_common::admin_types::v1::Role;
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
@@ -26,13 +26,13 @@ const AFTER_HELP: &str = "\
 /// Check whether a node can serve clients: exit status 0 if it can, 1 if not
 #[derive(Args)]
 #[command(after_help = AFTER_HELP)]
-pub(crate) struct Options {
+pub(crate) struct HealthOptions {
     #[command(flatten)]
     admin: AdminOptions,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(Options { admin }: &Options) -> Result<(), Failure> {
+pub(super) fn execute(HealthOptions { admin }: &HealthOptions) -> Result<(), Failure> {
     // The probe needs no token, so any local listener will do.
     let is_selected = node_selector::has_options(&admin.connection)
         || node_selector::connection_file(&admin.connection).is_some();
@@ -47,7 +47,7 @@ pub(super) fn execute(Options { admin }: &Options) -> Result<(), Failure> {
 /// # Errors
 /// If the node is not ready or does not respond. The exit status is then 1, the only failure status
 /// that Docker defines for health checks.
-fn run(nodes: &Nodes) -> Result<(), Failure> {
+fn run(nodes: &FailoverClient) -> Result<(), Failure> {
     let runtime = Builder::new_current_thread().enable_all().build().map_err(|error| {
         Failure::run(format!(
             "cannot start the async runtime: {error}; check the resource limits of this process"
@@ -78,7 +78,7 @@ enum NotReady {
     UnexpectedStatus { address: String, status: u16 },
 }
 
-fn check_ready(address: String, response: &Response) -> Result<(), NotReady> {
+fn check_ready(address: String, response: &HttpResponse) -> Result<(), NotReady> {
     let text = String::from_utf8_lossy(&response.body);
     let reason = plain(text.lines().next().unwrap_or_default().trim());
     match response.status {

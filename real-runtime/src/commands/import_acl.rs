@@ -37,13 +37,13 @@ pub(super) const PARTIAL_PLACEHOLDER: &str =
 
 #[derive(Args)]
 #[command(about = "Convert a mosquitto `acl_file` and print it as [[acl]] rules")]
-pub(crate) struct Options {
+pub(crate) struct ImportAclOptions {
     /// The mosquitto ACL file
     file: PathBuf,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+pub(super) fn execute(options: &ImportAclOptions) -> Result<(), Failure> {
     run(&options.file)
 }
 

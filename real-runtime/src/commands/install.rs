@@ -6,7 +6,7 @@
 
 use crate::commands::output::print_line;
 use clap::Args;
-use quorate_common::config::{Config, Source};
+use quorate_common::config::{Config, ConfigSource};
 use quorate_common::error::Failure;
 use quorate_common::text_file;
 use rustls::pki_types::CertificateDer;
@@ -24,14 +24,14 @@ const STATE_DIR: &str = "/var/lib/quorate";
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// The names and contents of the files to install.
-type Files = Vec<(PathBuf, Vec<u8>)>;
+type InstalledFiles = Vec<(PathBuf, Vec<u8>)>;
 
 const AFTER_HELP: &str = "Example:\n  sudo quorate install node-1 && sudo systemctl restart quorate";
 
 /// Configure this host's systemd service from a node's directory
 #[derive(Args)]
 #[command(after_help = AFTER_HELP)]
-pub(crate) struct Options {
+pub(crate) struct InstallOptions {
     /// A directory from `quorate prepare` or `quorate join`
     #[arg(value_name = "DIR")]
     folder: PathBuf,
@@ -44,7 +44,7 @@ pub(crate) struct Options {
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+pub(super) fn execute(options: &InstallOptions) -> Result<(), Failure> {
     let (folder, target) = (options.folder.clone(), options.into.clone());
     let path = folder.join(CONFIG_FILE);
     let text = text_file::read(&path, FILE_BYTES_MAX).map_err(|error| {
@@ -61,7 +61,7 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
             target.display()
         ))
     })?;
-    let mut config = Source::read(&path)?.without_resolving_paths().checked()?;
+    let mut config = ConfigSource::read(&path)?.without_resolving_paths().checked()?;
     let mut files = input_files(&folder, &mut config)?;
     // The configuration comes last, so that it never names a missing file.
     files.push((CONFIG_FILE.into(), redirect_outputs(&folder, &text, &mut config)?.into_bytes()));
@@ -70,7 +70,7 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
         check_cluster(&folder, &target, &config)?;
     }
 
-    let (mut changed, mut conflicts) = (Files::new(), Vec::new());
+    let (mut changed, mut conflicts) = (InstalledFiles::new(), Vec::new());
     for (name, bytes) in files {
         let path = target.join(&name);
         match text_file::read_bytes(&path, FILE_BYTES_MAX) {
@@ -115,8 +115,8 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
 }
 
 /// Reads the files that the configuration names by relative paths, and their adjacent revocation lists.
-fn input_files(folder: &Path, config: &mut Config) -> Result<Files, Failure> {
-    let mut files = Files::new();
+fn input_files(folder: &Path, config: &mut Config) -> Result<InstalledFiles, Failure> {
+    let mut files = InstalledFiles::new();
     let inputs = config.input_files().into_iter();
     for (option, path) in inputs.filter(|(_, path)| path.is_relative()) {
         let name = file_name(option, path)?;
@@ -181,7 +181,7 @@ fn check_installed(path: &Path, new: &Config) -> Result<bool, Failure> {
     if is_package_default(&text) {
         return Ok(true);
     }
-    let old = Source::from_text(path, text).without_resolving_paths().for_admin_command().parse()?;
+    let old = ConfigSource::from_text(path, text).without_resolving_paths().for_admin_command().parse()?;
     if (node_id(&old), &old.data) == (node_id(new), &new.data) {
         return Ok(false);
     }

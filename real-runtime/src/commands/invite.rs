@@ -1,13 +1,13 @@
 //! `quorate invite`: prints a token with which a new host can join the cluster.
 
-use crate::commands::invitation::token::{Token, now_s};
+use crate::commands::invitation::token::{InvitationToken, now_s};
 use crate::commands::node_selector::{self, ConnectionOptions};
 use crate::commands::output::print_line;
 use crate::commands::prepare::{DEFAULT_PORTS, Ports};
 use crate::commands::{members, saved_connection};
 use clap::{Args, value_parser};
 use quorate_common::address::{Address, Host};
-use quorate_common::config::{Config, Source};
+use quorate_common::config::{Config, ConfigSource};
 use quorate_common::error::Failure;
 use quorate_common::secret::Secret;
 use quorate_common::text_file;
@@ -38,7 +38,7 @@ const AFTER_HELP: &str = "\
 /// Print a token for a new host to join a cluster created by `quorate prepare`
 #[derive(Args)]
 #[command(override_usage = "quorate invite [OPTIONS] [DIR] <ADDRESS>", after_help = AFTER_HELP)]
-pub(crate) struct Options {
+pub(crate) struct InviteOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
     /// The directory created by `quorate prepare`, with the CA key [default: that of the connection]
@@ -53,7 +53,7 @@ pub(crate) struct Options {
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+pub(super) fn execute(options: &InviteOptions) -> Result<(), Failure> {
     let connection = &options.connection;
     let hours = options.hours.unwrap_or(1);
     let first = options.folder.as_ref();
@@ -94,7 +94,7 @@ pub(super) fn token(args: &InviteArgs, connection: Option<&ConnectionOptions>) -
     check_ca_key(folder)?;
     let member_dir = first_member_dir(folder)?;
     let source =
-        Source::read(&member_dir.join("quorate.toml"))?.without_resolving_paths().for_admin_command();
+        ConfigSource::read(&member_dir.join("quorate.toml"))?.without_resolving_paths().for_admin_command();
     let config = source.checked()?;
     let Some(cluster) = &config.cluster else {
         return Err(Failure::usage(format!(
@@ -131,7 +131,7 @@ pub(super) fn token(args: &InviteArgs, connection: Option<&ConnectionOptions>) -
             .map_err(|error| Failure::run(format!("cannot read {}: {error}", path.display())))
     };
     let expires_at_s = now_s() + 3_600 * u64::from(args.hours);
-    let token = Token {
+    let token = InvitationToken {
         expires_at_s,
         key: secret.invitation(expires_at_s).bytes().to_vec(),
         cluster: cluster.name.clone(),

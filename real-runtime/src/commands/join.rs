@@ -4,8 +4,8 @@
 mod current_members;
 mod in_place;
 
-use crate::commands::invitation::token::{Token, now_s};
-use crate::commands::members::last_copy::LastCopy;
+use crate::commands::invitation::token::{InvitationToken, now_s};
+use crate::commands::members::last_copy::LoseArchiveFlag;
 use crate::commands::members::{client_from_config, members_at, rejoined, request_from_any_node};
 use crate::commands::output::print_line;
 use crate::commands::prepare::{
@@ -14,20 +14,20 @@ use crate::commands::prepare::{
 use crate::commands::runtime;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
-use broker_core::membership::{Change, Directory, Member};
+use broker_core::membership::{ClusterMetadata, Member, MemberChange};
 use clap::{Args, value_parser};
 use quorate_common::address::{Address, Host};
-use quorate_common::config::{Config, Source, configured_id};
+use quorate_common::config::{Config, ConfigSource, configured_id};
 use quorate_common::error::Failure;
 use quorate_common::secret::Secret;
 use quorate_common::text_file;
 use quorate_node::peer::admin_protocol::{AdminRequest, AdminResponse, JoinBundle};
 use quorate_node::peer::handshake::{INVITED, Identity};
 use quorate_node::transport::SecureNet;
-use quorate_node::transport::tls::Keys;
+use quorate_node::transport::tls::TlsKeys;
 use quorate_node::transport::{Net as _, TokioNet};
 use quorate_server::inheritance::error::BundleError;
-use quorate_server::inheritance::settings::Settings;
+use quorate_server::inheritance::settings::InheritedSettings;
 use quorate_server::serve;
 use quorate_server::serve::ServeArgs;
 use std::env;
@@ -49,7 +49,7 @@ const TOKEN_BYTES_MAX: u64 = 8 << 20;
 
 /// Join a cluster with a token from `quorate invite`, and serve MQTT
 #[derive(Args)]
-pub(crate) struct Options {
+pub(crate) struct JoinOptions {
     /// The token; `-` reads it from standard input, which hides it from other users
     #[arg(required_unless_present = "config")]
     token: Option<String>,
@@ -69,11 +69,11 @@ pub(crate) struct Options {
     #[arg(long)]
     no_serve: bool,
     #[command(flatten)]
-    last_copy: LastCopy,
+    last_copy: LoseArchiveFlag,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+pub(super) fn execute(options: &JoinOptions) -> Result<(), Failure> {
     if let Some(path) = options.config.as_ref() {
         in_place::replace(NodeId(options.replace.expect("--config requires --replace")), path)?;
         return match options.no_serve {
@@ -101,7 +101,7 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
 /// Creates and enters the node's directory, and adds the node to the cluster. The new member replaces the
 /// member `old`, and first contacts the host `via`, if given.
 fn redeem_token(
-    old: Option<(NodeId, LastCopy)>,
+    old: Option<(NodeId, LoseArchiveFlag)>,
     via: Option<&Host>,
     token: &str,
     folder: &Path,
@@ -112,7 +112,7 @@ fn redeem_token(
             .map_err(|error| Failure::run(format!("cannot read the token from standard input: {error}")))?,
         token => token.to_owned(),
     };
-    let decoded = Token::decode(&text).and_then(|token| Some((token.host()?, token)));
+    let decoded = InvitationToken::decode(&text).and_then(|token| Some((token.host()?, token)));
     let Some((host, token)) = decoded else {
         return Err(Failure::usage(
             "the token is incomplete or malformed; copy the whole line that `quorate invite` printed",
@@ -176,9 +176,9 @@ fn write(file: &str, text: &str) -> Result<(), Failure> {
 /// writes its configuration. Returns its node ID.
 fn join_cluster(
     runtime: &Runtime,
-    token: &Token,
+    token: &InvitationToken,
     host: &Host,
-    replaced: Option<(NodeId, LastCopy)>,
+    replaced: Option<(NodeId, LoseArchiveFlag)>,
     via: Option<&Host>,
 ) -> Result<NodeId, Failure> {
     let (old, last_copy) = replaced.unzip();
@@ -194,22 +194,22 @@ fn join_cluster(
     let config = checked(write_files(token, host, provisional, &bundle, &settings)?)?;
     let members = tasks.block_on(runtime, current_members::fetch(token, &contacts, &config))?;
     let provisional = members.iter().map(|(node, _)| node.saturating_add(1)).fold(provisional, u32::max);
-    let token = &Token { members, ..token.clone() };
+    let token = &InvitationToken { members, ..token.clone() };
     let configure = |node: u32| write_files(token, host, node, &bundle, &settings);
     let mut client = client_from_config(&checked(configure(provisional)?)?, Path::new(CONFIG_FILE))?;
-    let directory = tasks.block_on(runtime, client.directory())?;
+    let metadata = tasks.block_on(runtime, client.metadata())?;
     tasks.block_on(runtime, client.check_joinable())?;
     let address = host.at(token.ports.members);
     let node =
-        choose_node_id(&address.to_string(), pending_node_id(Path::new(PENDING_CONFIG_FILE)), &directory);
+        choose_node_id(&address.to_string(), pending_node_id(Path::new(PENDING_CONFIG_FILE)), &metadata);
     let change = match old {
-        Some(old) => Change::Replace { old, new: node, address: address.to_string() },
-        None => Change::Join { node, member: Member::plain(node, address.to_string()) },
+        Some(old) => MemberChange::Replace { old, new: node, address: address.to_string() },
+        None => MemberChange::Join { node, member: Member::plain(node, address.to_string()) },
     };
-    let change = rejoined::resolve(change, &directory)?;
+    let change = rejoined::resolve(change, &metadata)?;
     let listed = token.members.iter().map(|(node, address)| (NodeId(*node), address.clone())).collect_btree();
-    let listed = quorate_node::peer::address_overrides(&listed, &directory);
-    let mut others = members_at(&address, &directory, &listed).filter(|other| *other != node);
+    let listed = quorate_node::peer::address_overrides(&listed, &metadata);
+    let mut others = members_at(&address, &metadata, &listed).filter(|other| *other != node);
     if let Some(other) = others.find(|other| Some(*other) != old) {
         return Err(Failure::run(format!(
             "node {other} is already a member at {address}; start it in its directory with `quorate serve \
@@ -219,14 +219,14 @@ fn join_cluster(
     let text = configure(node.0)?;
     // Check that the node can start before adding it. A member that never starts would reduce the
     // fault tolerance of every shard assigned to it.
-    let config = Source::from_text(Path::new(CONFIG_FILE), text.clone()).checked()?;
+    let config = ConfigSource::from_text(Path::new(CONFIG_FILE), text.clone()).checked()?;
     if serve::dry_run(&config)?.lacks_address {
         return Err(Failure::run(format!(
             "the token is for {host}, which is not an address of this host; use the token on that host, \
              or create a new token with `quorate invite`"
         )));
     }
-    tasks.block_on(runtime, last_copy.unwrap_or_default().check(&client, &directory, &change))?;
+    tasks.block_on(runtime, last_copy.unwrap_or_default().check(&client, &metadata, &change))?;
     write(PENDING_CONFIG_FILE, &text)?;
     old.into_iter().for_each(|old| client.avoid(old));
     tasks.block_on(runtime, client.decide(&change, |_| Ok(())))?;
@@ -241,11 +241,11 @@ fn join_cluster(
 
 /// Writes the files that the configuration of `node` refers to, and returns the configuration text.
 fn write_files(
-    token: &Token,
+    token: &InvitationToken,
     host: &Host,
     node: u32,
     bundle: &JoinBundle,
-    settings: &Settings,
+    settings: &InheritedSettings,
 ) -> Result<String, Failure> {
     write("cluster-secret", &bundle.secret)?;
     let mut sections = String::new();
@@ -274,22 +274,22 @@ fn write_files(
 
 /// The node ID requested by an earlier attempt, which wrote the configuration `pending`.
 fn pending_node_id(pending: &Path) -> Option<NodeId> {
-    let config = Source::read(pending).and_then(|source| source.parse()).ok()?;
+    let config = ConfigSource::read(pending).and_then(|source| source.parse()).ok()?;
     config.cluster.map(|cluster| NodeId(cluster.node))
 }
 
 /// Reuses the node ID of an earlier attempt, unless another node has or had it. Otherwise picks the
 /// next unused ID.
-fn choose_node_id(address: &str, pending: Option<NodeId>, directory: &Directory) -> NodeId {
+fn choose_node_id(address: &str, pending: Option<NodeId>, metadata: &ClusterMetadata) -> NodeId {
     let is_reusable = |node: &NodeId| {
-        let member = directory.members().get(node);
-        !directory.is_former(*node) && member.is_none_or(|member| member.address == address)
+        let member = metadata.members().get(node);
+        !metadata.is_former(*node) && member.is_none_or(|member| member.address == address)
     };
-    pending.filter(is_reusable).unwrap_or_else(|| next_node_id(directory))
+    pending.filter(is_reusable).unwrap_or_else(|| next_node_id(metadata))
 }
 
 /// The configuration of a new member before inherited settings are applied.
-fn template(token: &Token, host: &Host, node: u32, sections: &str) -> String {
+fn template(token: &InvitationToken, host: &Host, node: u32, sections: &str) -> String {
     let mut text = node_config_text(host, token.ports, node, &token.cluster, sections);
     text += &format!("joins = true\nshards = {}\nreplicas = {}\nmembers = [\n", token.shards, token.replicas);
     // Omit this node's own address from the members to contact. The token lists that address if
@@ -302,20 +302,20 @@ fn template(token: &Token, host: &Host, node: u32, sections: &str) -> String {
 }
 
 fn checked(text: String) -> Result<Config, Failure> {
-    Source::from_text(Path::new(CONFIG_FILE), text).checked()
+    ConfigSource::from_text(Path::new(CONFIG_FILE), text).checked()
 }
 
 /// Fetches the cluster's secrets and settings from a member, authenticating with the token. During
 /// a rolling upgrade, prefers a member that sends its complete settings.
 async fn fetch_bundle(
-    token: &Token,
+    token: &InvitationToken,
     contacts: &[Address],
     config: &Config,
-) -> Result<(JoinBundle, Settings), Failure> {
-    let net = SecureNet::new(TokioNet, Keys::load(config)?);
+) -> Result<(JoinBundle, InheritedSettings), Failure> {
+    let net = SecureNet::new(TokioNet, TlsKeys::load(config)?);
     let secret = Secret::from_bytes(token.key.clone());
     let identity =
-        Identity { cluster: token.cluster.clone(), node: INVITED, life: token.expires_at_s, secret };
+        Identity { cluster: token.cluster.clone(), node: INVITED, boot_epoch: token.expires_at_s, secret };
     let mut errors = Vec::new();
     for address in contacts {
         let resolved = match net.look_up(address).await {
@@ -326,9 +326,10 @@ async fn fetch_bundle(
             }
         };
         for socket_address in resolved {
-            match request_from_any_node(&net, &identity, address, socket_address, &AdminRequest::Papers).await
+            match request_from_any_node(&net, &identity, address, socket_address, &AdminRequest::JoinBundle)
+                .await
             {
-                Ok(AdminResponse::Papers(bundle)) => match Settings::decode(&bundle.rules) {
+                Ok(AdminResponse::JoinBundle(bundle)) => match InheritedSettings::decode(&bundle.rules) {
                     Ok(settings) => return Ok((bundle, settings)),
                     Err(why @ BundleError::OutdatedMember) => return Err(Failure::run(why.to_string())),
                     Err(why) => errors.push(format!("{address}: {why}")),
@@ -347,30 +348,30 @@ async fn fetch_bundle(
 }
 
 /// A node ID that no current or former member has used.
-fn next_node_id(directory: &Directory) -> NodeId {
+fn next_node_id(metadata: &ClusterMetadata) -> NodeId {
     // The ID after that of a rejoined member is reserved for the next member's rejoin.
     let first_id = |(node, member): (&NodeId, &Member)| {
         let configured = configured_id(*node);
-        let has_rejoined = member.seat == configured || directory.is_former(configured);
+        let has_rejoined = member.seat == configured || metadata.is_former(configured);
         if has_rejoined { configured.0 } else { node.0 }
     };
-    let highest = directory.members().iter().map(first_id).max().unwrap_or(0);
-    let is_free = |node: &NodeId| !directory.is_former(*node) && !directory.members().contains_key(node);
+    let highest = metadata.members().iter().map(first_id).max().unwrap_or(0);
+    let is_free = |node: &NodeId| !metadata.is_former(*node) && !metadata.members().contains_key(node);
     let free = (highest.saturating_add(1)..).map(NodeId).find(is_free);
     free.expect("an unused node ID exists")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Directory, Member, NodeId, choose_node_id, members_at};
+    use super::{ClusterMetadata, Member, NodeId, choose_node_id, members_at};
     use broker_core::membership::MemberState;
 
     #[test]
     fn interrupted_join_resumes_with_the_same_node_id() {
         let member = |node: u32| (NodeId(node), Member::plain(NodeId(node), format!("192.0.2.{node}:7001")));
-        let directory = Directory::bootstrap(16, 3, (1..=4).map(member).collect());
+        let metadata = ClusterMetadata::bootstrap(16, 3, (1..=4).map(member).collect());
         let node_id =
-            |address: &str, pending: Option<u32>| choose_node_id(address, pending.map(NodeId), &directory).0;
+            |address: &str, pending: Option<u32>| choose_node_id(address, pending.map(NodeId), &metadata).0;
         assert_eq!(node_id("192.0.2.8:7001", None), 5);
         assert_eq!(node_id("192.0.2.4:7001", Some(4)), 4, "the earlier join was committed");
         assert_eq!(node_id("192.0.2.8:7001", Some(7)), 7, "the earlier join may still commit");
@@ -387,10 +388,10 @@ mod tests {
                 Member { standing, ..Member::plain(NodeId(node), format!("Node-{node}.lab:7001")) },
             )
         };
-        let directory = Directory::bootstrap(16, 3, (1..=4).map(member).collect());
+        let metadata = ClusterMetadata::bootstrap(16, 3, (1..=4).map(member).collect());
         let address = |node: u32| format!("node-{node}.lab:7001").parse().expect("an address");
         let moved = [(NodeId(1), address(9))].into();
-        let at = |node: u32| members_at(&address(node), &directory, &moved).map(|node| node.0).next();
+        let at = |node: u32| members_at(&address(node), &metadata, &moved).map(|node| node.0).next();
         assert_eq!([1, 2, 4, 5, 9].map(at), [None, Some(2), None, None, Some(1)]);
     }
 }

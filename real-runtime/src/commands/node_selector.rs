@@ -6,12 +6,12 @@ use crate::commands::runtime;
 use crate::commands::saved_connection::{self, SavedConnection};
 use clap::Args;
 use hyper::StatusCode;
-use quorate_admin::admin_api::client::{Client, ClientError};
-use quorate_admin::admin_api::failover::Nodes;
+use quorate_admin::admin_api::client::{ClientError, HttpClient};
+use quorate_admin::admin_api::failover::FailoverClient;
 use quorate_admin::admin_api::socket;
 use quorate_common::address::Address;
 use quorate_common::admin_types::v1::Role;
-use quorate_common::config::{Config, MONITORING_PORT, MonitoringOptions, Source};
+use quorate_common::config::{Config, ConfigSource, MONITORING_PORT, MonitoringOptions};
 use quorate_common::error::Failure;
 use std::env;
 use std::fs::File;
@@ -101,7 +101,7 @@ pub(super) fn connection_file(options: &ConnectionOptions) -> Option<PathBuf> {
 ///
 /// # Errors
 /// If an option is invalid, or a file or socket that it names cannot be used.
-pub(super) fn find(options: &ConnectionOptions, role: Role) -> Result<Nodes, Failure> {
+pub(super) fn find(options: &ConnectionOptions, role: Role) -> Result<FailoverClient, Failure> {
     let options = &with_default_file(options)?;
     if let Some(path) = options.config.as_ref() {
         check_is_no_connection_file(path)?;
@@ -158,7 +158,7 @@ pub(super) fn with_default_file(options: &ConnectionOptions) -> Result<Connectio
 }
 
 /// Whether a node answers without a token.
-fn is_open(nodes: &Nodes) -> bool {
+fn is_open(nodes: &FailoverClient) -> bool {
     // The caller may be inside a runtime already.
     let ask =
         || runtime::current_thread().ok()?.block_on(nodes.first().get("/api/cluster", OPEN_TIMEOUT)).ok();
@@ -177,15 +177,16 @@ pub(super) fn check_is_no_connection_file(path: &Path) -> Result<(), Failure> {
 }
 
 /// The admin socket of a node with the default configuration, or of a node of `quorate dev`.
-pub(super) fn local_socket() -> Option<Nodes> {
+pub(super) fn local_socket() -> Option<FailoverClient> {
     let mut dirs = [Config::default().data].into_iter().chain(dev::data_dirs(&DevArgs::default()));
-    dirs.find(|data| socket::probe(data).is_ok()).map(|data| Nodes::new(vec![Client::for_socket(&data)]))
+    dirs.find(|data| socket::probe(data).is_ok())
+        .map(|data| FailoverClient::new(vec![HttpClient::for_socket(&data)]))
 }
 
 /// The node at the default monitoring address, or a node of `quorate dev`.
-pub(super) fn local_listener() -> Option<Nodes> {
+pub(super) fn local_listener() -> Option<FailoverClient> {
     let address = first_listening([DEFAULT_ADDRESS].into_iter().chain(dev::dashboards(&DevArgs::default())))?;
-    Client::new(&address.to_string()).ok().map(|client| Nodes::new(vec![client]))
+    HttpClient::new(&address.to_string()).ok().map(|client| FailoverClient::new(vec![client]))
 }
 
 /// The first address that does not refuse a connection. An address that times out counts as
@@ -199,15 +200,15 @@ fn first_listening(addresses: impl IntoIterator<Item = SocketAddr>) -> Option<So
 }
 
 /// The node that the file at `path` configures.
-fn from_config(options: &ConnectionOptions, path: &Path, role: Role) -> Result<Nodes, Failure> {
-    let source = Source::read(path)?.for_admin_command();
+fn from_config(options: &ConnectionOptions, path: &Path, role: Role) -> Result<FailoverClient, Failure> {
+    let source = ConfigSource::read(path)?.for_admin_command();
     let config = match source.parse() {
         Ok(parsed) => parsed,
         // A timer or a shell often lacks the environment variables of the node's service.
         Err(error) => {
             let data = source.for_admin_socket().parse().ok().map(|config| config.data);
             let data = data.filter(|data| !has_http_options(options) && socket::probe(data).is_ok());
-            let nodes = data.map(|data| Nodes::new(vec![Client::for_socket(&data)]));
+            let nodes = data.map(|data| FailoverClient::new(vec![HttpClient::for_socket(&data)]));
             return nodes.ok_or_else(|| Failure::usage(error.to_string()));
         }
     };
@@ -217,7 +218,7 @@ fn from_config(options: &ConnectionOptions, path: &Path, role: Role) -> Result<N
     let is_remote = options.url.is_some() || options.token_file.is_some() && monitoring.is_some();
     if !is_remote && (role == Role::Admin || monitoring.is_none()) {
         match socket::probe(&config.data) {
-            Ok(()) => return Ok(Nodes::new(vec![Client::for_socket(&config.data)])),
+            Ok(()) => return Ok(FailoverClient::new(vec![HttpClient::for_socket(&config.data)])),
             Err(error) if monitoring.is_none() => return Err(socket_failure(&config.data, &error)),
             Err(_) => {}
         }
@@ -244,14 +245,17 @@ fn socket_failure(data: &Path, error: &io::Error) -> Failure {
 }
 
 /// The nodes of `connection`, whose values `--url`, `--token-file` and `--ca-file` override.
-fn with_overrides(options: &ConnectionOptions, connection: SavedConnection) -> Result<Nodes, Failure> {
+fn with_overrides(
+    options: &ConnectionOptions,
+    connection: SavedConnection,
+) -> Result<FailoverClient, Failure> {
     let SavedConnection { urls, token_file, ca_file } = connection;
     let token_file = token_file.filter(|_| !options.omits_token);
     let urls = options.url.as_ref().map_or(urls, |url| vec![url.clone()]);
-    let clients = || -> Result<Vec<Client>, ClientError> {
-        let mut clients: Vec<Client> = Vec::new();
+    let clients = || -> Result<Vec<HttpClient>, ClientError> {
+        let mut clients: Vec<HttpClient> = Vec::new();
         for url in &urls {
-            let mut client = Client::new(url)?;
+            let mut client = HttpClient::new(url)?;
             if let Some(path) = options.ca_file.as_ref().or(ca_file.as_ref()) {
                 client = client.with_ca_file(path);
             }
@@ -264,7 +268,7 @@ fn with_overrides(options: &ConnectionOptions, connection: SavedConnection) -> R
         }
         Ok(clients)
     };
-    clients().map(Nodes::new).map_err(|error| Failure::usage(error.to_string()))
+    clients().map(FailoverClient::new).map_err(|error| Failure::usage(error.to_string()))
 }
 
 /// The plain URL of a node, or its TLS URL if the plain address is closed or is the loopback of another host.
@@ -303,12 +307,12 @@ fn local_address(listen: &[Address]) -> Option<Address> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Client, ConnectionOptions, Failure, Ipv4Addr, Role, find, first_listening};
+    use super::{ConnectionOptions, Failure, HttpClient, Ipv4Addr, Role, find, first_listening};
     use clap::{Args as _, Command, FromArgMatches as _};
     use std::fs;
     use std::net::{TcpListener, TcpStream};
 
-    fn select(line: &str) -> Result<Client, Failure> {
+    fn select(line: &str) -> Result<HttpClient, Failure> {
         let matches = ConnectionOptions::augment_args(Command::new("quorate"))
             .try_get_matches_from(line.split(' '))
             .expect("a valid line");

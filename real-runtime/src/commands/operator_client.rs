@@ -1,9 +1,9 @@
 //! Creates the client of the cluster port from a member's configuration.
 
 use quorate_admin::admin_client::OperatorClient;
-use quorate_common::config::{Config, Source};
+use quorate_common::config::{Config, ConfigSource};
 use quorate_common::error::Failure;
-use quorate_node::transport::tls::Keys;
+use quorate_node::transport::tls::TlsKeys;
 use quorate_node::transport::{SecureNet, TokioNet};
 use std::path::Path;
 use std::time::SystemTime;
@@ -13,7 +13,7 @@ use std::time::SystemTime;
 /// # Errors
 /// If it is not a member's configuration, or its secret cannot be read.
 pub(crate) fn client_from_file(path: &Path) -> Result<OperatorClient<SecureNet<TokioNet>>, Failure> {
-    let config = Source::read(path)?.for_admin_command().checked()?;
+    let config = ConfigSource::read(path)?.for_admin_command().checked()?;
     let mut client = client_from_config(&config, path)?;
     if config.recovery.rejoin {
         client.accept_successors();
@@ -43,7 +43,7 @@ pub(crate) fn client_from_config(
             cluster.architecture.name()
         )));
     }
-    let keys = Keys::load(config)?;
+    let keys = TlsKeys::load(config)?;
     Ok(OperatorClient::new(SecureNet::new(TokioNet, keys), cluster, cluster.secret()?))
 }
 
@@ -51,8 +51,8 @@ pub(crate) fn client_from_config(
 /// expired.
 pub(crate) fn explain_expiry(path: &Path, failure: &Failure) -> Option<Failure> {
     // If a file is unusable, `failure` says so already.
-    let config = Source::read(path).ok()?.for_admin_command().checked().ok()?;
-    let expiries = Keys::load(&config).ok()?.expiries();
+    let config = ConfigSource::read(path).ok()?.for_admin_command().checked().ok()?;
+    let expiries = TlsKeys::load(&config).ok()?.expiries();
     Some(Failure::run(format!(
         "{} has expired, so the members accept no new connection; renew it with `quorate certs` \
          (docs/guide/security.md), or correct this host's clock ({failure})",

@@ -13,7 +13,7 @@ const CTRL_C: u8 = 3;
 
 /// Edit a password file; `users` changes a running cluster instead
 #[derive(Args)]
-pub(crate) struct Options {
+pub(crate) struct PasswdOptions {
     /// The password file; created if it does not exist
     pub(super) file: PathBuf,
     /// The user's name
@@ -30,7 +30,7 @@ pub(crate) struct Options {
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(args: &Options) -> Result<(), Failure> {
+pub(super) fn execute(args: &PasswdOptions) -> Result<(), Failure> {
     let names_a_file = args.user == "passwords" || args.user.ends_with("/passwords");
     if names_a_file && !args.file.exists() && args.file.components().count() == 1 {
         let (file, user) = (args.file.display(), &args.user);

@@ -9,14 +9,14 @@
 //! DIR/node-2/    ...
 //! ```
 
-use crate::commands::args::{Architecture, Replicas};
+use crate::commands::args::{ArchitectureArg, ReplicasArg};
 use crate::commands::output::print_line;
 use crate::commands::saved_connection;
 use broker_core::internal::base::collect::CollectBTree as _;
 use clap::Args;
 use quorate_common::address::Host;
 use quorate_common::config::replica_count;
-use quorate_common::config::{ArchitectureOption, ClusterOptions, MONITORING_PORT, Source};
+use quorate_common::config::{ArchitectureOption, ClusterOptions, ConfigSource, MONITORING_PORT};
 use quorate_common::error::Failure;
 use quorate_common::secret::new_secret;
 use quorate_common::text_file;
@@ -93,7 +93,7 @@ const AFTER_HELP: &str = "Example:\n  quorate prepare lab 192.168.1.5 192.168.1.
 /// Create a directory for each node of an encrypted cluster, to copy to its host
 #[derive(Args)]
 #[command(after_help = AFTER_HELP)]
-pub(crate) struct Options {
+pub(crate) struct PrepareOptions {
     /// The output directory for all nodes
     #[arg(value_name = "DIR")]
     folder: PathBuf,
@@ -111,13 +111,13 @@ pub(crate) struct Options {
     )]
     rules: Option<PathBuf>,
     #[command(flatten)]
-    architecture: Architecture,
+    architecture: ArchitectureArg,
     #[command(flatten)]
-    replicas: Replicas,
+    replicas: ReplicasArg,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+pub(super) fn execute(options: &PrepareOptions) -> Result<(), Failure> {
     check_directory(&options.folder)?;
     let args = PrepareArgs {
         folder: options.folder.clone(),
@@ -178,7 +178,7 @@ fn run(
     let passwords = if has_passwords { read_passwords(&args.passwords)? } else { String::new() };
     let rules = match &args.rules {
         Some(path) => {
-            let source = Source::read(path)?;
+            let source = ConfigSource::read(path)?;
             source.parse()?.check_acl().map_err(|error| source.failure(&error))?;
             read(path, "specify a file with [[acl]] rules")?
         }
@@ -189,7 +189,8 @@ fn run(
         .map(|number| configuration(&args.addresses, number, architecture, count, &rules))
         .collect();
     for (text, number) in configurations.iter().zip(1..) {
-        Source::from_text(&folder.join(format!("node-{number}/quorate.toml")), text.clone()).checked()?;
+        ConfigSource::from_text(&folder.join(format!("node-{number}/quorate.toml")), text.clone())
+            .checked()?;
     }
     write_nodes(folder, &args.addresses, configurations, &[("passwords".to_owned(), passwords)], print_line)?;
     print_line(
@@ -419,7 +420,7 @@ pub(super) fn configuration(
 mod tests {
     use super::{ArchitectureOption, PrepareArgs, configuration, run};
     use crate::commands::import_acl::convert;
-    use quorate_common::config::Source;
+    use quorate_common::config::ConfigSource;
     use std::fs;
     use std::path::Path;
 
@@ -430,7 +431,8 @@ mod tests {
         for number in 1..=3 {
             let text =
                 configuration(&addresses, number as usize, ArchitectureOption::Ownership, 3, super::RULES);
-            let config = Source::from_text(Path::new("q.toml"), text).checked().expect("a configuration");
+            let config =
+                ConfigSource::from_text(Path::new("q.toml"), text).checked().expect("a configuration");
             assert!(config.validation.refuse_control_characters);
             assert_eq!(config.cluster.expect("a cluster member").node, number);
             assert_eq!(config.acl.len(), 4);
@@ -453,7 +455,7 @@ mod tests {
             };
             run(&args, ArchitectureOption::Ownership, replicas, true).map_err(|_| args.folder.exists())?;
             let source =
-                Source::read(&args.folder.join("node-3/quorate.toml")).expect("the file was written");
+                ConfigSource::read(&args.folder.join("node-3/quorate.toml")).expect("the file was written");
             Ok(source.parse().expect("valid").cluster.expect("a cluster member").replicas)
         };
         assert_eq!([prepared(4, None), prepared(5, None), prepared(5, Some(3))], [Ok(3), Ok(5), Ok(3)]);

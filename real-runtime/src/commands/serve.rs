@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 /// Serve MQTT, standalone or as a cluster member
 #[derive(Args)]
-pub(crate) struct Options {
+pub(crate) struct ServeOptions {
     /// The configuration file
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -24,7 +24,7 @@ pub(crate) struct Options {
     until_stdin_ends: bool,
 }
 
-impl Options {
+impl ServeOptions {
     pub(crate) fn to_args(&self) -> ServeArgs {
         let listen = || self.listen.iter();
         ServeArgs {
@@ -38,7 +38,7 @@ impl Options {
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+pub(super) fn execute(options: &ServeOptions) -> Result<(), Failure> {
     if options.config.is_none() && Path::new("quorate.toml").is_file() {
         write_stderr(
             "warning: ./quorate.toml is ignored, and the defaults apply; to use it, add --config quorate.toml\n",

@@ -1,7 +1,7 @@
 use super::dev::DevArgs;
 use super::{Cli, Command, command, dispatch};
 use broker_core::ids::NodeId;
-use broker_core::membership::{Change, Member, Weight};
+use broker_core::membership::{Member, MemberChange, NodeWeight};
 use clap::Parser as _;
 use quorate_server::serve::ServeArgs;
 use std::fs;
@@ -23,7 +23,7 @@ fn serve(line: &str) -> ServeArgs {
 }
 
 /// The configuration file, the change and `--wait`.
-fn members(line: &str) -> (Option<PathBuf>, Option<Change>, bool) {
+fn members(line: &str) -> (Option<PathBuf>, Option<MemberChange>, bool) {
     let Command::Members(options) = parse(line) else { panic!("{line}") };
     (options.admin.connection.config.clone(), options.change(), options.wait)
 }
@@ -68,23 +68,29 @@ fn members_accepts_options_before_and_after_the_subcommand() {
     let args = |change| (Some(PathBuf::from("q")), change, false);
     assert_eq!(members("quorate members --config q"), args(None));
     for (line, change) in [
-        ("drain 2", Change::Drain(NodeId(2))),
-        ("serve 2", Change::Serve(NodeId(2))),
-        ("leave 2", Change::Leave(NodeId(2))),
-        ("join 4 [::1]:7", Change::Join { node: NodeId(4), member: Member::plain(NodeId(4), "[::1]:7") }),
-        ("join 4 b.lab:7", Change::Join { node: NodeId(4), member: Member::plain(NodeId(4), "b.lab:7") }),
+        ("drain 2", MemberChange::Drain(NodeId(2))),
+        ("serve 2", MemberChange::Serve(NodeId(2))),
+        ("leave 2", MemberChange::Leave(NodeId(2))),
+        (
+            "join 4 [::1]:7",
+            MemberChange::Join { node: NodeId(4), member: Member::plain(NodeId(4), "[::1]:7") },
+        ),
+        (
+            "join 4 b.lab:7",
+            MemberChange::Join { node: NodeId(4), member: Member::plain(NodeId(4), "b.lab:7") },
+        ),
     ] {
         assert_eq!(members(&format!("quorate members --config q {line}")), args(Some(change.clone())));
         assert_eq!(members(&format!("quorate members {line} --config q")), args(Some(change)));
     }
     let member =
-        Member { weight: Weight(2), domain: "d".to_owned(), ..Member::plain(NodeId(4), "1.2.3.4:5") };
-    let join = Change::Join { node: NodeId(4), member };
+        Member { weight: NodeWeight(2), domain: "d".to_owned(), ..Member::plain(NodeId(4), "1.2.3.4:5") };
+    let join = MemberChange::Join { node: NodeId(4), member };
     assert_eq!(
         members("quorate members join 4 1.2.3.4:5 --wait --weight 2 --domain d"),
         (None, Some(join), true)
     );
-    let replace = Change::Replace { old: NodeId(1), new: NodeId(9), address: "1.2.3.4:5".to_owned() };
+    let replace = MemberChange::Replace { old: NodeId(1), new: NodeId(9), address: "1.2.3.4:5".to_owned() };
     assert_eq!(members("quorate members replace 1 9 1.2.3.4:5 --config q"), args(Some(replace)));
     for wrong in ["drain 0", "drain", "join 4", "join 4 here", "join 4 1.2.3.4:5 --weight 0", "move 1"] {
         let line = format!("quorate members {wrong}");

@@ -9,7 +9,9 @@ use omnipaxos::storage::{Entry, NoSnapshot, StopSign, Storage, StorageOp, Storag
 use omnipaxos::util::LogEntry;
 use omnipaxos::{ClusterConfig, OmniPaxos, ServerConfig};
 use sans_io_sim::disk::Disk;
-use sans_io_sim::{Campaign, Duration, Halt, History, Input, Io, Machine, Node, RequestId, Violation};
+use sans_io_sim::{
+    Campaign, Duration, History, Input, Io, Machine, Node, ProcessError, RequestId, Violation,
+};
 use serde::{Deserialize, Serialize};
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -51,7 +53,7 @@ impl Machine for Replica {
     type Request = Request;
     type Answer = Answer;
 
-    fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt> {
+    fn open(io: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
         let failed = Rc::new(Cell::new(false));
         let storage = DiskStorage::open(io.disk().clone(), failed.clone())?;
         let nodes = [io.node()].into_iter().chain(io.peers()).map(pid).collect();
@@ -69,7 +71,7 @@ impl Machine for Replica {
         Ok(replica)
     }
 
-    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         match input {
             Input::Request(id, Request::Append(value)) => {
                 self.waiting.insert(value, id);
@@ -92,7 +94,7 @@ impl Machine for Replica {
 impl Replica {
     /// Sends the outgoing messages of OmniPaxos, and responds to the requests whose values are
     /// decided.
-    fn send(&mut self, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn send(&mut self, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         if self.failed.get() {
             Err("the disk has failed")?;
         }
@@ -144,7 +146,7 @@ struct DiskStorage {
 const FILES: [&str; 2] = ["even", "odd"];
 
 impl DiskStorage {
-    fn open(disk: Disk, failed: Rc<Cell<bool>>) -> Result<Self, Halt> {
+    fn open(disk: Disk, failed: Rc<Cell<bool>>) -> Result<Self, ProcessError> {
         let existing = disk.list()?;
         for file in FILES.into_iter().filter(|file| !existing.iter().any(|name| name == file)) {
             disk.create(file, 0)?;
@@ -165,7 +167,7 @@ impl DiskStorage {
     }
 
     /// Writes and syncs the state.
-    fn write(&mut self) -> Result<(), Halt> {
+    fn write(&mut self) -> Result<(), ProcessError> {
         self.version += 1;
         let text = serde_json::to_string(&(self.version, &self.state))?;
         let file = FILES[(self.version % 2) as usize];

@@ -4,7 +4,7 @@
 //! The log has a bug. `cargo run --example replicated_log` finds it.
 
 use sans_io_sim::{
-    Campaign, Duration, Halt, History, Input, Io, Machine, Node, Operation, RequestId, Violation,
+    Campaign, Duration, History, Input, Io, Machine, Node, Operation, ProcessError, RequestId, Violation,
 };
 use std::collections::{BTreeMap, VecDeque};
 
@@ -51,7 +51,7 @@ impl Machine for Log {
     type Request = Request;
     type Answer = Answer;
 
-    fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt> {
+    fn open(io: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
         let disk = io.disk();
         if !disk.list()?.iter().any(|name| name == FILE) {
             disk.create(FILE, 0)?;
@@ -66,7 +66,7 @@ impl Machine for Log {
         Ok(log)
     }
 
-    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         match input {
             Input::Request(id, Request::Read) => io.answer(id, Answer::Entries(self.entries.clone())),
             Input::Request(id, Request::Append(_)) if io.node() != LEADER => {
@@ -123,7 +123,7 @@ impl Log {
     }
 
     /// Writes the entries from index `from` on, and overwrites the rest of the file with zeros.
-    fn write_from(&mut self, from: usize, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn write_from(&mut self, from: usize, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         let mut bytes: Vec<u8> = self.entries[from..].iter().flat_map(|entry| encode(*entry)).collect();
         let old = usize::try_from(io.disk().len(FILE)?)?;
         bytes.resize(bytes.len().max(old.saturating_sub(from * ENTRY_BYTES)), 0);
@@ -131,7 +131,7 @@ impl Log {
         Ok(io.disk().write_at(FILE, (from * ENTRY_BYTES) as u64, &bytes)?)
     }
 
-    fn sync(&mut self, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn sync(&mut self, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         io.disk().sync(FILE)?;
         self.synced = self.entries.len();
         Ok(())

@@ -3,7 +3,9 @@
 //!
 //! `cargo run --release --example smoltcp`
 
-use sans_io_sim::{Campaign, Duration, FaultClass, Halt, History, Input, Io, Machine, Node, Violation};
+use sans_io_sim::{
+    Campaign, Duration, FaultClass, History, Input, Io, Machine, Node, ProcessError, Violation,
+};
 use smoltcp::iface::{Config, Interface, SocketHandle, SocketSet};
 use smoltcp::phy::{Device, DeviceCapabilities, Medium, RxToken, TxToken};
 use smoltcp::socket::tcp::{Socket, SocketBuffer};
@@ -45,7 +47,7 @@ impl Machine for Host {
     type Request = Request;
     type Answer = Answer;
 
-    fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt> {
+    fn open(io: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
         let address = |node: Node| IpAddress::v4(10, 0, 0, 1 + node.0 as u8);
         let mut device = QueueDevice::default();
         let mut config = Config::new(HardwareAddress::Ip);
@@ -67,7 +69,7 @@ impl Machine for Host {
         Ok(host)
     }
 
-    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         match input {
             Input::Request(id, request) => {
                 if let Request::Send(count) = request {
@@ -85,7 +87,7 @@ impl Machine for Host {
 
 impl Host {
     /// Polls smoltcp, and moves data between the socket, the application and the network.
-    fn poll(&mut self, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn poll(&mut self, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         let now = now(io);
         // Reading from or writing to the socket may allow it to send more.
         for _ in 0..3 {

@@ -16,13 +16,13 @@ pub struct EventQueue<E> {
     pub now: Instant,
     /// A short sorted list of the earliest events, with the next event last. It bypasses the heap `later`,
     /// where each imminent event would be sifted past all pending timers on both push and pop.
-    soon: Vec<Entry<E>>,
-    later: BinaryHeap<Reverse<Entry<E>>>,
+    soon: Vec<ScheduledEvent<E>>,
+    later: BinaryHeap<Reverse<ScheduledEvent<E>>>,
     scheduled: u64,
 }
 
 #[derive(Debug)]
-struct Entry<E> {
+struct ScheduledEvent<E> {
     at: Instant,
     number: u64,
     event: E,
@@ -39,7 +39,7 @@ impl<E> EventQueue<E> {
     pub fn schedule(&mut self, at: Instant, event: impl Into<E>) {
         self.scheduled += 1;
         let at = at.max(self.now);
-        let entry = Entry { at, number: self.scheduled, event: event.into() };
+        let entry = ScheduledEvent { at, number: self.scheduled, event: event.into() };
         if self.later.peek().is_some_and(|Reverse(first)| first.at <= at) {
             return self.later.push(Reverse(entry));
         }
@@ -60,7 +60,8 @@ impl<E> EventQueue<E> {
     /// Schedules `event` with the reserved sequence number `place`, which orders simultaneous events.
     pub(crate) fn schedule_in_place(&mut self, place: u64, at: Instant, event: E) {
         assert!(at > self.now, "an event with a reserved sequence number must be in the future");
-        self.later.extend(self.soon.drain(..).chain([Entry { at, number: place, event }]).map(Reverse));
+        self.later
+            .extend(self.soon.drain(..).chain([ScheduledEvent { at, number: place, event }]).map(Reverse));
     }
 
     /// Schedules `event` for `delay` from now.
@@ -86,26 +87,26 @@ impl<E> EventQueue<E> {
         self.pop().map(|entry| entry.event)
     }
 
-    fn pop(&mut self) -> Option<Entry<E>> {
+    fn pop(&mut self) -> Option<ScheduledEvent<E>> {
         self.soon.pop().or_else(|| Some(self.later.pop()?.0))
     }
 }
 
-impl<E> PartialEq for Entry<E> {
+impl<E> PartialEq for ScheduledEvent<E> {
     fn eq(&self, other: &Self) -> bool {
         self.number == other.number
     }
 }
 
-impl<E> Eq for Entry<E> {}
+impl<E> Eq for ScheduledEvent<E> {}
 
-impl<E> PartialOrd for Entry<E> {
+impl<E> PartialOrd for ScheduledEvent<E> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl<E> Ord for Entry<E> {
+impl<E> Ord for ScheduledEvent<E> {
     fn cmp(&self, other: &Self) -> Ordering {
         (self.at, self.number).cmp(&(other.at, other.number))
     }

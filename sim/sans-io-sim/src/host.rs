@@ -2,10 +2,10 @@
 
 mod clock;
 
-pub use clock::Clock;
+pub use clock::NodeClock;
 
 use crate::disk::Disk;
-use crate::rng::{RngStream, Span};
+use crate::rng::{RandomRange, RngStream};
 use crate::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -85,7 +85,7 @@ pub struct SimHost {
     /// The disk.
     pub disk: Disk,
     /// The monotonic clock and the wall clock.
-    pub clock: Clock,
+    pub clock: NodeClock,
     /// The random stream of the host and its processes.
     pub rng: RngStream,
     faults: NodeFaults,
@@ -99,7 +99,7 @@ impl SimHost {
     pub fn new(rng: RngStream, wall_ms: u64) -> Self {
         SimHost {
             disk: Disk::new(rng.fork("disk")),
-            clock: Clock::new(wall_ms),
+            clock: NodeClock::new(wall_ms),
             rng,
             faults: NodeFaults::default(),
             crash_point: None,
@@ -157,7 +157,7 @@ impl SimHost {
     }
 
     /// Draws the duration of a sync that starts now.
-    pub fn sync_time(&mut self, usual_us: Span) -> Duration {
+    pub fn sync_time(&mut self, usual_us: RandomRange) -> Duration {
         self.rng.micros(usual_us) + self.faults.slow_sync
     }
 

@@ -33,11 +33,12 @@ pub mod turmoil;
 pub mod world;
 
 pub use campaign::{
-    Campaign, ClusterState, Failure, FailureGroup, FaultClass, NodeState, Strategy, Summary, Transition, Why,
+    Campaign, CausalityReport, ClusterState, Failure, FailureGroup, FaultClass, NodeState, StateTransition,
+    Strategy, Summary,
 };
 pub use host::Node;
 pub use machine::{
-    Client, Cluster, Event, Halt, History, Input, Io, Machine, Operation, Record, RequestId, SyncId,
+    Client, Cluster, Event, History, Input, Io, Machine, Operation, ProcessError, Record, RequestId, SyncId,
     Violation,
 };
 pub use rng::Rng;

@@ -2,4 +2,4 @@
 //! crate, these items may change in any version.
 
 pub use crate::event_queue::EventQueue;
-pub use crate::net::{Pipe, Segment};
+pub use crate::net::{PipeSegment, SimPipe};

@@ -3,7 +3,7 @@
 
 mod stream;
 
-pub use stream::{RngStream, Span};
+pub use stream::{RandomRange, RngStream};
 
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng as _, SeedableRng};

@@ -43,16 +43,16 @@ impl fmt::Display for TraceEvent {
 
 /// Hashes events as they happen.
 #[derive(Debug)]
-pub(crate) struct Trace {
+pub(crate) struct TraceHasher {
     hash: u64,
     count: u64,
     events: Option<Vec<TraceEvent>>,
 }
 
-impl Trace {
+impl TraceHasher {
     /// An empty trace. With `keeps_events`, it keeps every event, and not only the hash.
     pub(crate) fn new(keeps_events: bool) -> Self {
-        Trace { hash: 0, count: 0, events: keeps_events.then(Vec::new) }
+        TraceHasher { hash: 0, count: 0, events: keeps_events.then(Vec::new) }
     }
 
     /// Hashes one event: its time, its kind, its `numbers` (identifiers and draw counts) and its
@@ -101,10 +101,10 @@ pub(crate) fn fold_bytes(hash: u64, bytes: &[u8]) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Instant, Trace};
+    use super::{Instant, TraceHasher};
 
     fn hash_of(events: &[(u64, &'static str, &[u64], &[u8])]) -> u64 {
-        let mut trace = Trace::new(false);
+        let mut trace = TraceHasher::new(false);
         for (at, kind, numbers, bytes) in events {
             trace.event(Instant::from_nanos(*at), kind, numbers, bytes);
         }

@@ -3,10 +3,10 @@
 use crate::history::BackupEvent;
 use broker_core::internal::admin::AdminError;
 use broker_core::internal::backup::{
-    self, BackupError, BackupRequest, BackupResponse, CallError, Cluster, SettingsEntries,
+    self, BackupCluster, BackupError, BackupRequest, BackupResponse, CallError, SettingsEntries,
 };
 use broker_core::time::{Duration, WallTime};
-use sans_io_sim::rng::{RngStream, Span};
+use sans_io_sim::rng::{RandomRange, RngStream};
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io::Cursor;
@@ -16,18 +16,18 @@ use std::task::{Context, Poll, Waker};
 
 /// The time after which the command gives up a request, which the node may still execute.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-const RETRY_DELAY_MS: Span = Span { min: 20, max: 500 };
+const RETRY_DELAY_MS: RandomRange = RandomRange { min: 20, max: 500 };
 /// The reason with which some targets refuse the settings once, so that the restore is aborted.
 const SETTINGS_REFUSED: &str = "the target refuses the settings";
 
 /// The result of a request.
-pub(crate) type Response = Result<BackupResponse, CallError>;
+pub(crate) type BackupReply = Result<BackupResponse, CallError>;
 
 /// The future that performs a backup or a restore. A backup returns the bytes of the backup file.
-type Task = Pin<Box<dyn Future<Output = Result<Vec<u8>, BackupError>>>>;
+type BackupFuture = Pin<Box<dyn Future<Output = Result<Vec<u8>, BackupError>>>>;
 
 /// The action that the simulator must take next for a running backup or restore command.
-pub(crate) enum Action {
+pub(crate) enum BackupAction {
     /// Submit `request` at the node with this index. Poll again after the response or the timeout.
     Call { node: usize, request: BackupRequest, timeout: Duration },
     /// Record the event in the history, and poll the command again after the delay.
@@ -38,12 +38,12 @@ pub(crate) enum Action {
 
 /// A running `quorate backup` or `quorate restore`.
 pub(crate) struct BackupCommand {
-    task: Task,
-    mailbox: Rc<RefCell<Mailbox>>,
+    task: BackupFuture,
+    mailbox: Rc<RefCell<BackupMailbox>>,
     /// The file to restore.
     input: Option<Rc<[u8]>>,
     rng: RngStream,
-    latency_us: Span,
+    latency_us: RandomRange,
     nodes: usize,
     /// The index of the node that gets the requests. Each failure moves on to the next node.
     node: usize,
@@ -56,10 +56,10 @@ pub(crate) struct BackupCommand {
 }
 
 /// The values that the backup or restore future exchanges with the [`BackupCommand`] that polls it.
-struct Mailbox {
+struct BackupMailbox {
     wall: WallTime,
     request: Option<Result<BackupRequest, CallError>>,
-    response: Option<Response>,
+    response: Option<BackupReply>,
     /// The settings to export, or those that were imported. The runtime, which is not simulated, transfers
     /// them from and to the nodes.
     settings: SettingsEntries,
@@ -72,14 +72,14 @@ impl BackupCommand {
     pub(crate) fn new(seed: u64, nodes: usize, input: Option<Vec<u8>>, settings: SettingsEntries) -> Self {
         let mut rng = RngStream::new(seed, if input.is_some() { "restore" } else { "backup" });
         let (wall, refuses_settings) = (WallTime::from_millis(0), rng.below(4) == 0);
-        let mailbox = Mailbox { wall, request: None, response: None, settings, refuses_settings };
+        let mailbox = BackupMailbox { wall, request: None, response: None, settings, refuses_settings };
         let (mailbox, input) = (Rc::new(RefCell::new(mailbox)), input.map(Rc::from));
         let interruptions = if input.is_some() { rng.below(4) } else { 0 };
         BackupCommand {
             task: task(&mailbox, input.clone(), rng.next_u64()),
             mailbox,
             input,
-            latency_us: Span { min: 100, max: [500, 10_000, 100_000][rng.index(3)] },
+            latency_us: RandomRange { min: 100, max: [500, 10_000, 100_000][rng.index(3)] },
             nodes,
             node: rng.index(nodes),
             step: 0,
@@ -101,7 +101,7 @@ impl BackupCommand {
     }
 
     /// Stores the response to the latest request, and returns the delay until the next poll.
-    pub(crate) fn on_response(&mut self, mut response: Response) -> Duration {
+    pub(crate) fn on_response(&mut self, mut response: BackupReply) -> Duration {
         if self.losses_left > 0 && self.rng.below(5) == 0 {
             self.losses_left -= 1;
             response = Err(CallError::Connection("the response was lost".to_owned()));
@@ -112,7 +112,7 @@ impl BackupCommand {
 
     /// Runs the command until it has to wait. If no response to its last request has been stored, that
     /// request fails with a timeout.
-    pub(crate) fn poll(&mut self, wall: WallTime) -> Action {
+    pub(crate) fn poll(&mut self, wall: WallTime) -> BackupAction {
         self.step += 1;
         self.mailbox.borrow_mut().wall = wall;
         if self.interruptions.contains(&self.step) {
@@ -120,24 +120,24 @@ impl BackupCommand {
             return self.wait(BackupEvent::Interrupted);
         }
         if let Poll::Ready(result) = self.task.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
-            return Action::Done(result);
+            return BackupAction::Done(result);
         }
         let request = self.mailbox.borrow_mut().request.take();
         match request.expect("a pending backup future has a request or an error") {
-            Ok(request) => Action::Call { node: self.node, request, timeout: REQUEST_TIMEOUT },
+            Ok(request) => BackupAction::Call { node: self.node, request, timeout: REQUEST_TIMEOUT },
             Err(error) => self.wait(BackupEvent::Retried(error.to_string())),
         }
     }
 
-    fn wait(&mut self, event: BackupEvent) -> Action {
+    fn wait(&mut self, event: BackupEvent) -> BackupAction {
         self.node = (self.node + 1) % self.nodes;
-        Action::Wait(event, self.rng.millis(RETRY_DELAY_MS))
+        BackupAction::Wait(event, self.rng.millis(RETRY_DELAY_MS))
     }
 }
 
 /// Creates the future that restores `input`, or takes a backup with this `id` if `input` is `None`.
-fn task(mailbox: &Rc<RefCell<Mailbox>>, input: Option<Rc<[u8]>>, id: u64) -> Task {
-    let mut cluster = Connection(mailbox.clone());
+fn task(mailbox: &Rc<RefCell<BackupMailbox>>, input: Option<Rc<[u8]>>, id: u64) -> BackupFuture {
+    let mut cluster = BackupConnection(mailbox.clone());
     Box::pin(async move {
         let mut was_aborted = false;
         loop {
@@ -163,7 +163,7 @@ fn task(mailbox: &Rc<RefCell<Mailbox>>, input: Option<Rc<[u8]>>, id: u64) -> Tas
     })
 }
 
-async fn take(cluster: &mut Connection, id: u64) -> Result<Vec<u8>, BackupError> {
+async fn take(cluster: &mut BackupConnection, id: u64) -> Result<Vec<u8>, BackupError> {
     let mut file = Cursor::new(Vec::new());
     let summary = backup::take(cluster, &mut file, id, "a simulation".to_owned()).await?;
     let mut file = file.into_inner();
@@ -171,13 +171,13 @@ async fn take(cluster: &mut Connection, id: u64) -> Result<Vec<u8>, BackupError>
     Ok(file)
 }
 
-/// The future's simulated connection to the cluster. Requests and responses pass through a [`Mailbox`].
-struct Connection(Rc<RefCell<Mailbox>>);
+/// The future's simulated connection to the cluster. Requests and responses pass through a [`BackupMailbox`].
+struct BackupConnection(Rc<RefCell<BackupMailbox>>);
 
-impl Connection {
+impl BackupConnection {
     /// Hands the simulator a request to send, or an error to record before a retry. Yields until the next
     /// poll.
-    async fn post(&self, request: Result<BackupRequest, CallError>) -> Option<Response> {
+    async fn post(&self, request: Result<BackupRequest, CallError>) -> Option<BackupReply> {
         let mut request = Some(request);
         poll_fn(|_| {
             let mailbox = &mut *self.0.borrow_mut();
@@ -189,8 +189,8 @@ impl Connection {
     }
 }
 
-impl Cluster for Connection {
-    async fn call(&mut self, request: BackupRequest) -> Response {
+impl BackupCluster for BackupConnection {
+    async fn call(&mut self, request: BackupRequest) -> BackupReply {
         let timed_out = || Err(CallError::Connection("the request has timed out".to_owned()));
         self.post(Ok(request)).await.unwrap_or_else(timed_out)
     }

@@ -7,17 +7,17 @@ mod command;
 mod salvage;
 mod target;
 
-pub(crate) use command::{Action, BackupCommand, Response};
+pub(crate) use command::{BackupAction, BackupCommand, BackupReply};
 pub(crate) use salvage::salvage;
 pub(crate) use target::target_scenario;
 
-use crate::client::Store;
+use crate::client::SessionStore;
 use crate::scenario::{Fault, FaultKind};
 use broker_core::time::Instant;
 
 /// The state of a run's backup or restore.
 #[derive(Default)]
-pub(crate) struct Backup {
+pub(crate) struct BackupState {
     /// The running command.
     pub(crate) command: Option<BackupCommand>,
     /// The fault that started the backup or the salvage, and the start time. A run has at most one backup.
@@ -27,7 +27,7 @@ pub(crate) struct Backup {
     /// The file of the completed backup.
     pub(crate) output: Option<Vec<u8>>,
     /// The clients' session stores at the end of the backup, if the clients were silent during it.
-    pub(crate) stores: Option<Vec<Store>>,
+    pub(crate) stores: Option<Vec<SessionStore>>,
     /// The faults that have started, including those of a nemesis, which the scenario does not list.
     pub(crate) faults: Vec<Fault>,
     /// Whether the backup has read a shard in several chunks.

@@ -1,14 +1,14 @@
 //! Runs the code of `quorate backup --data` on copies of the nodes' data directories.
 
 use crate::disk::SimDisk;
-use crate::history::{Damage, ReportedLosses, SalvageReport};
+use crate::history::{DamagedRange, ReportedLosses, SalvageReport};
 use crate::markers::CoreHooks;
 use crate::scenario::{FaultKind, Scenario};
 use broker_core::ids::{Lsn, NodeId, ShardId};
-use broker_core::internal::backup::{BackupError, Salvage};
+use broker_core::internal::backup::{BackupError, SalvagedData};
 use broker_core::internal::markers::install;
 use broker_core::time::WallTime;
-use broker_core::wal::{DataId, Wal, WalOptions};
+use broker_core::wal::{DataDirId, Wal, WalOptions};
 use sans_io_sim::Rng;
 use sans_io_sim::disk::Disk;
 use std::io::Cursor;
@@ -43,7 +43,8 @@ pub(crate) fn salvage(
     let victim = disks.iter_mut().max_by_key(|_| rng.next_u64()).filter(|_| damaged_bytes > 0);
     let damage = victim.and_then(|(node, disk)| damage(*node, disk, damaged_bytes, &mut rng));
 
-    let (mut salvage, mut usable) = (Salvage::new(|time| format!("{} ms", time.as_millis())), Vec::new());
+    let (mut salvage, mut usable) =
+        (SalvagedData::new(|time| format!("{} ms", time.as_millis())), Vec::new());
     let mut report = SalvageReport { damage, ..SalvageReport::default() };
     for (node, disk) in disks {
         let mut disk = SimDisk::from(disk);
@@ -66,7 +67,7 @@ pub(crate) fn salvage(
 
 /// Damages consecutive bytes of one file. Changes nothing and returns `None` if the disk has no file of the
 /// drawn kind, or if the damage would look like a torn last write, which no reader of the log can report.
-fn damage(node: NodeId, disk: &mut Disk, bytes: u16, rng: &mut Rng) -> Option<Damage> {
+fn damage(node: NodeId, disk: &mut Disk, bytes: u16, rng: &mut Rng) -> Option<DamagedRange> {
     let (damaged, prefix) = (disk.copy(), *rng.pick(&FILE_KINDS));
     let (file, offset) = damaged.rot_random(prefix, rng)?;
     for next in 1..u64::from(bytes) {
@@ -76,19 +77,19 @@ fn damage(node: NodeId, disk: &mut Disk, bytes: u16, rng: &mut Rng) -> Option<Da
         return None;
     }
     *disk = damaged;
-    Some(Damage { node, file, bytes })
+    Some(DamagedRange { node, file, bytes })
 }
 
 /// The last record that a starting node would recover. `None` if the node would refuse to start.
 fn last_record(node: NodeId, disk: &Disk) -> Option<Lsn> {
-    let options = WalOptions { node, data_id: DataId(0), segment_bytes: WalOptions::SEGMENT_BYTES };
+    let options = WalOptions { node, data_id: DataDirId(0), segment_bytes: WalOptions::SEGMENT_BYTES };
     let (_, recovered) = Wal::read(SimDisk::from(disk.copy()), options).ok()?;
     let covered = recovered.snapshot.map(|snapshot| snapshot.upto);
     Some(recovered.records.last().map(|record| record.lsn).or(covered).unwrap_or_default())
 }
 
 /// Reads the warnings as the operator would. A warning that is not recognized excuses no loss.
-fn read_losses(scenario: &Scenario, warnings: &[String], damage: Option<&Damage>) -> ReportedLosses {
+fn read_losses(scenario: &Scenario, warnings: &[String], damage: Option<&DamagedRange>) -> ReportedLosses {
     let all = || (0..).map(ShardId).take(scenario.shards());
     let mut losses = ReportedLosses::default();
     for warning in warnings {
@@ -100,7 +101,7 @@ fn read_losses(scenario: &Scenario, warnings: &[String], damage: Option<&Damage>
             None => all().collect(),
         };
         // The number of records in an unreadable log file is unknown.
-        let is_log_unreadable = damage.is_some_and(|Damage { file, .. }| {
+        let is_log_unreadable = damage.is_some_and(|DamagedRange { file, .. }| {
             file.starts_with("wal-") && warning.contains(&format!("{file} is unreadable"))
         });
         if warning.contains("have no usable replica") || is_log_unreadable {

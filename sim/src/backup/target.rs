@@ -4,10 +4,10 @@
 //! | founding | the source's faults, and the restore | recovery | a reader | the source's clients | probes |
 //! ```
 
-use crate::history::{ClientNo, Qos, Subscription, Version};
+use crate::history::{ClientIndex, QoS, Subscription, Version};
 use crate::scenario::{
-    Action, Architecture, CleanStart, ClientSpec, Conduct, Fault, FaultKind, NodeSpec, Phases, PublishSpec,
-    Scenario, Topology, When,
+    Action, Architecture, CleanStart, ClientBehaviour, ClientSpec, Fault, FaultKind, NodeSpec,
+    PhaseDurations, PublishSpec, Scenario, Topology, Trigger,
 };
 use broker_core::Durability;
 use broker_core::ids::NodeId;
@@ -53,13 +53,14 @@ pub(crate) fn target_scenario(
         |&node| NodeSpec { node, wall_ms, joins: false, durability, limits: limits.clone(), ..first.clone() };
     let reader_ms = FAULTS_END_MS + RECOVERY_MS + u64::from(shards) * RECOVERY_MS_PER_SHARD;
     let stage = |number| Instant::from_millis(reader_ms + number * STAGE_MS);
-    let is_other_user = |index: usize| source.is_stranger(ClientNo(index as u32));
+    let is_other_user = |index: usize| source.is_stranger(ClientIndex(index as u32));
     let client = |(index, spec): (usize, &ClientSpec)| {
         let mut nodes = ids.clone();
         nodes.rotate_left(index % ids.len());
         let twins = source.clients.iter().enumerate().filter(|(_, other)| other.client_id == spec.client_id);
         let is_unique = twins.map(|(twin, _)| twin).filter(|twin| !is_other_user(*twin)).eq([index]);
-        let conduct = Conduct { resubscribes: false, patience_ms: 5_000, ..Conduct::default() };
+        let conduct =
+            ClientBehaviour { resubscribes: false, patience_ms: 5_000, ..ClientBehaviour::default() };
         let connect_at = (is_unique && spec.keeps_session()).then(|| stage(1));
         let (clean_start, will, workload) = (CleanStart::Never, None, None);
         ClientSpec { nodes, connect_at, clean_start, will, workload, conduct, ..spec.clone() }
@@ -76,7 +77,7 @@ pub(crate) fn target_scenario(
         clients: source.clients.iter().enumerate().map(client).collect(),
         steps: Vec::new(),
         faults: Vec::new(),
-        phases: Phases { safety_ms: stage(3).as_millis(), until_led: false, ..source.phases },
+        phases: PhaseDurations { safety_ms: stage(3).as_millis(), until_led: false, ..source.phases },
     };
 
     let shifted_ms = |at: Instant| {
@@ -96,17 +97,17 @@ pub(crate) fn target_scenario(
 
     // Another user tries to discard a session before its owner returns.
     for client in source.other_user_clients() {
-        target.step(When::At(stage(0)), client, Action::Connect { clean_start: Some(true), node: None });
-        target.step(When::At(stage(0) + Duration::from_millis(STAGE_MS / 2)), client, Action::Drop);
+        target.step(Trigger::At(stage(0)), client, Action::Connect { clean_start: Some(true), node: None });
+        target.step(Trigger::At(stage(0) + Duration::from_millis(STAGE_MS / 2)), client, Action::Drop);
     }
     let reader = ClientSpec::clean("reader-of-the-restored-cluster", Version::V5);
     let reader = target.client(ClientSpec { connect_at: Some(stage(0)), ..reader });
-    let filters = vec![Subscription::plain("#", Qos::AtLeastOnce)];
-    target.step(When::At(stage(0)), reader, Action::Subscribe { filters, subscription_id: None });
+    let filters = vec![Subscription::plain("#", QoS::AtLeastOnce)];
+    target.step(Trigger::At(stage(0)), reader, Action::Subscribe { filters, subscription_id: None });
     // Retained QoS 2 messages show the granted QoS and the Retain As Published option of each subscription.
     for topic in topics(source).into_iter().take(PROBES_MAX) {
-        let probe = PublishSpec::new(topic, Qos::ExactlyOnce).retained();
-        target.step(When::At(stage(2)), reader, Action::Publish(probe));
+        let probe = PublishSpec::new(topic, QoS::ExactlyOnce).retained();
+        target.step(Trigger::At(stage(2)), reader, Action::Publish(probe));
     }
     target
 }

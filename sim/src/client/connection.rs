@@ -1,8 +1,8 @@
 //! The state that a client keeps for one connection.
 
-use super::wire::Reader;
+use super::wire::PacketReader;
 use crate::history::{ConnAck, Packet, Publish, Version};
-use crate::measure::Library;
+use crate::measure::ClientLibrary;
 use crate::scenario::StepId;
 use broker_core::ids::ConnId;
 use broker_core::time::{Duration, Instant};
@@ -22,7 +22,7 @@ pub(super) enum AuthState {
 #[derive(Debug)]
 pub(super) struct OpenConnection {
     pub(super) conn: ConnId,
-    pub(super) reader: Reader,
+    pub(super) reader: PacketReader,
     /// Whether the client may send packets: it has received CONNACK, or does not wait for it.
     pub(super) open: bool,
     /// Whether a successful CONNACK was received.
@@ -68,7 +68,7 @@ impl OpenConnection {
     ) -> Self {
         OpenConnection {
             conn,
-            reader: Reader::new(version),
+            reader: PacketReader::new(version),
             open: false,
             is_accepted: false,
             auth: None,
@@ -105,7 +105,7 @@ impl OpenConnection {
         connack: &ConnAck,
         keep_alive_s: u16,
         uses_aliases: bool,
-        library: Option<Library>,
+        library: Option<ClientLibrary>,
     ) {
         self.open = true;
         self.is_accepted = true;

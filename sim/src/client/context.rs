@@ -1,23 +1,23 @@
 //! The resources that a simulated client borrows, and the commands that it gives to the simulated network.
 
-use super::store::Store;
-use crate::context::{CoreTime, SimContext};
-use crate::history::What;
+use super::store::SessionStore;
+use crate::context::{CoreClock, SimContext};
+use crate::history::EventKind;
 use crate::measure::Reading;
-use crate::scenario::{FaultKind, Milestone, StepId};
+use crate::scenario::{FaultKind, StepId, StepProgress};
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
 
 /// A client's command to the network, or a progress report that may trigger scripted steps.
 #[derive(Debug)]
-pub(crate) enum Command {
+pub(crate) enum ClientCommand {
     Open(ConnId, NodeId),
     Write(ConnId, Bytes),
     /// Closes a connection: gracefully if the flag is true, otherwise with a reset.
     Close(ConnId, bool),
     /// A scripted operation has progressed: its packet was sent, or an acknowledgement arrived.
-    Reached(StepId, Milestone),
+    Reached(StepId, StepProgress),
     /// The client has received this many PUBLISH packets in total.
     Received(u32),
 }
@@ -53,7 +53,7 @@ impl ClientFaults {
 
 /// Counters over all clients.
 #[derive(Debug, Default)]
-pub(crate) struct Traffic {
+pub(crate) struct ClientTraffic {
     /// The number of connections that clients have opened.
     pub(crate) connections: u64,
     /// The time of the latest packet, other than pings and the nodes' `$SYS` reports.
@@ -65,9 +65,9 @@ pub(crate) struct Traffic {
 /// The resources that a client borrows while it handles an event.
 pub(crate) struct ClientContext<'a> {
     pub(crate) context: &'a mut SimContext,
-    pub(crate) traffic: &'a mut Traffic,
-    pub(crate) store: &'a mut Store,
-    pub(crate) commands: &'a mut Vec<Command>,
+    pub(crate) traffic: &'a mut ClientTraffic,
+    pub(crate) store: &'a mut SessionStore,
+    pub(crate) commands: &'a mut Vec<ClientCommand>,
 }
 
 impl ClientContext<'_> {
@@ -75,8 +75,8 @@ impl ClientContext<'_> {
         self.context.core_now()
     }
 
-    pub(super) fn record(&mut self, what: What) {
-        self.context.record(what);
+    pub(super) fn record(&mut self, kind: EventKind) {
+        self.context.record(kind);
     }
 
     /// Allocates the number of a new connection.

@@ -1,10 +1,10 @@
 //! How a client handles the packets that it receives.
 
 use super::connection::AuthState;
-use super::store::Resend;
-use super::{Client, ClientContext, Command};
-use crate::history::{Ack, Closer, ConnAck, Packet, Publish, Qos, Version, What};
-use crate::scenario::Milestone;
+use super::store::ResendPacket;
+use super::{ClientCommand, ClientContext, SimClient};
+use crate::history::{Ack, ClosedBy, ConnAck, EventKind, Packet, Publish, QoS, Version};
+use crate::scenario::StepProgress;
 use broker_core::ids::ConnId;
 use broker_core::time::Duration;
 
@@ -18,7 +18,7 @@ const UNKNOWN_ID: u8 = 0x92;
 /// The reason code of an AUTH with a challenge or a response.
 const CONTINUE_AUTHENTICATION: u8 = 0x18;
 
-impl Client {
+impl SimClient {
     /// Handles bytes that arrived on one of the client's connections.
     pub(crate) fn on_bytes(&mut self, cx: &mut ClientContext<'_>, conn: ConnId, bytes: &[u8]) {
         if let Some(old) = self.superseded.get_mut(&conn) {
@@ -35,8 +35,8 @@ impl Client {
                 Ok(Some(packet)) => self.on_packet(cx, conn, packet),
                 Ok(None) => return,
                 Err(why) => {
-                    cx.record(What::Undecodable { client: self.number, conn, why });
-                    return self.close(cx, false, Closer::Client);
+                    cx.record(EventKind::Undecodable { client: self.number, conn, why });
+                    return self.close(cx, false, ClosedBy::Client);
                 }
             }
         }
@@ -47,15 +47,15 @@ impl Client {
         while let Some(old) = self.superseded.get_mut(&conn) {
             match old.reader.next() {
                 Ok(Some(packet @ Packet::Disconnect(_))) => {
-                    cx.record(What::Received { client: self.number, conn, packet });
+                    cx.record(EventKind::Received { client: self.number, conn, packet });
                 }
-                Ok(Some(packet)) => cx.record(What::Ignored { client: self.number, conn, packet }),
+                Ok(Some(packet)) => cx.record(EventKind::Ignored { client: self.number, conn, packet }),
                 Ok(None) => return,
                 Err(why) => {
-                    cx.record(What::Undecodable { client: self.number, conn, why });
+                    cx.record(EventKind::Undecodable { client: self.number, conn, why });
                     self.superseded.remove(&conn);
-                    cx.commands.push(Command::Close(conn, false));
-                    cx.record(What::Closed { client: self.number, conn, by: Closer::Client });
+                    cx.commands.push(ClientCommand::Close(conn, false));
+                    cx.record(EventKind::Closed { client: self.number, conn, by: ClosedBy::Client });
                 }
             }
         }
@@ -64,7 +64,7 @@ impl Client {
     fn on_packet(&mut self, cx: &mut ClientContext<'_>, conn: ConnId, mut packet: Packet) {
         let owns = cx.store.owner == Some(conn);
         if !owns && !matches!(packet, Packet::Disconnect(_)) {
-            return cx.record(What::Ignored { client: self.number, conn, packet });
+            return cx.record(EventKind::Ignored { client: self.number, conn, packet });
         }
         if let (Packet::Publish(publish), Some(connection)) = (&mut packet, &mut self.connection) {
             connection.alias_in(publish);
@@ -76,7 +76,7 @@ impl Client {
         if packet != Packet::PingResp && !is_report {
             cx.traffic.last_packet_at = cx.now();
         }
-        cx.record(What::Received { client: self.number, conn, packet: packet.clone() });
+        cx.record(EventKind::Received { client: self.number, conn, packet: packet.clone() });
         match packet {
             Packet::ConnAck(connack) => self.on_connack(cx, &connack),
             Packet::Publish(publish) => self.on_publish(cx, &publish),
@@ -85,7 +85,7 @@ impl Client {
             Packet::PubRel(ack) => self.on_pubrel(cx, ack),
             Packet::PubComp(ack) => {
                 if let Some(done) = cx.store.completed(ack.id) {
-                    cx.reached(done.step, Milestone::Done);
+                    cx.reached(done.step, StepProgress::Done);
                 }
                 self.flush(cx);
             }
@@ -98,7 +98,7 @@ impl Client {
             }
             Packet::Disconnect(disconnect) => {
                 self.rejected |= REDIRECT_REASONS.contains(&disconnect.reason);
-                self.close(cx, true, Closer::Broker);
+                self.close(cx, true, ClosedBy::Broker);
             }
             Packet::Auth { reason: CONTINUE_AUTHENTICATION } => {
                 self.send(cx, Packet::Auth { reason: CONTINUE_AUTHENTICATION });
@@ -113,7 +113,7 @@ impl Client {
 
     fn on_connack(&mut self, cx: &mut ClientContext<'_>, connack: &ConnAck) {
         if connack.reason != 0 {
-            return self.close(cx, true, Closer::Broker);
+            return self.close(cx, true, ClosedBy::Broker);
         }
         let Some(connection) = &mut self.connection else {
             return;
@@ -122,18 +122,18 @@ impl Client {
         let step = connection.step;
         if connack.session_present && cx.store.has_ended() {
             cx.store.must_start_clean = true;
-            return self.close(cx, false, Closer::Client);
+            return self.close(cx, false, ClosedBy::Client);
         }
         self.attempts = 0;
         if self.pipelines_connect() {
-            return cx.reached(step, Milestone::Done);
+            return cx.reached(step, StepProgress::Done);
         }
         cx.store.connected();
         if connack.session_present {
             for resend in cx.store.resend() {
                 match resend {
-                    Resend::Publish(publish) => self.send_publish(cx, *publish),
-                    Resend::PubRel(id) => self.send(cx, Packet::PubRel(Ack::ok(id))),
+                    ResendPacket::Publish(publish) => self.send_publish(cx, *publish),
+                    ResendPacket::PubRel(id) => self.send(cx, Packet::PubRel(Ack::ok(id))),
                 }
             }
         } else {
@@ -143,21 +143,21 @@ impl Client {
             }
             self.resubscribe();
         }
-        cx.reached(step, Milestone::Done);
+        cx.reached(step, StepProgress::Done);
         self.flush(cx);
     }
 
     fn on_publish(&mut self, cx: &mut ClientContext<'_>, publish: &Publish) {
         self.received += 1;
-        cx.commands.push(Command::Received(self.received));
-        if publish.qos == Qos::AtMostOnce {
+        cx.commands.push(ClientCommand::Received(self.received));
+        if publish.qos == QoS::AtMostOnce {
             return;
         }
         let may_refuse = self.spec.version == Version::V5;
         let refuses = may_refuse && self.rng.percent(self.spec.conduct.refuse_percent);
         let reason = if refuses { REFUSED } else { 0 };
         let ack = Ack { id: publish.id, reason };
-        if publish.qos == Qos::AtLeastOnce {
+        if publish.qos == QoS::AtLeastOnce {
             return self.queue_ack(cx, Packet::PubAck(ack));
         }
         let new = cx.store.arrived(publish.id);
@@ -170,7 +170,7 @@ impl Client {
 
     fn on_end_of_publish(&mut self, cx: &mut ClientContext<'_>, ack: Ack) {
         if let Some(done) = cx.store.ended(ack.id) {
-            cx.reached(done.step, Milestone::Done);
+            cx.reached(done.step, StepProgress::Done);
         }
         self.flush(cx);
     }
@@ -182,7 +182,7 @@ impl Client {
         let v5 = self.spec.version == Version::V5;
         let step = cx.store.received(ack.id).map(|outgoing| outgoing.step);
         let reason = if step.is_none() && v5 { UNKNOWN_ID } else { 0 };
-        cx.reached(step.flatten(), Milestone::Received);
+        cx.reached(step.flatten(), StepProgress::Received);
         self.queue_ack(cx, Packet::PubRel(Ack { id: ack.id, reason }));
     }
 
@@ -195,7 +195,7 @@ impl Client {
     fn on_request_acked(&mut self, cx: &mut ClientContext<'_>, id: u16) {
         let request = self.connection.as_mut().and_then(|connection| connection.requests.remove(&id));
         cx.store.answered(id);
-        cx.reached(request.and_then(|request| request.step), Milestone::Done);
+        cx.reached(request.and_then(|request| request.step), StepProgress::Done);
         self.flush(cx);
     }
 

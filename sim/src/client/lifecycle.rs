@@ -1,16 +1,16 @@
 //! How a client connects, disconnects and reconnects.
 
 use super::connection::{AuthState, OpenConnection};
-use super::{Client, ClientContext, Command, Store};
-use crate::history::{Closer, Connect, Disconnect, Packet, Version, What, Will};
-use crate::scenario::{CleanStart, Milestone, Roams, StepId};
+use super::{ClientCommand, ClientContext, SessionStore, SimClient};
+use crate::history::{ClosedBy, Connect, Disconnect, EventKind, Packet, Version, Will};
+use crate::scenario::{CleanStart, FailoverPolicy, StepId, StepProgress};
 use broker_core::ids::NodeId;
 use broker_core::time::Duration;
 
 /// The CONNACK timeout, once all faults have ended, of a client that sends without waiting for CONNACK.
 const HEALED_PIPELINING_TIMEOUT: Duration = Duration::from_secs(30);
 
-impl Client {
+impl SimClient {
     /// Opens a connection, which supersedes the current connection if there is one.
     pub(super) fn connect(
         &mut self,
@@ -38,10 +38,10 @@ impl Client {
             self.faults.sends_auth && self.spec.version == Version::V5 && !self.pipelines_connect();
         connection.auth = sends_auth.then_some(AuthState::InProgress);
         self.connection = Some(connection);
-        cx.record(What::Opened { client: self.number, conn, node: self.node });
-        cx.commands.push(Command::Open(conn, self.node));
+        cx.record(EventKind::Opened { client: self.number, conn, node: self.node });
+        cx.commands.push(ClientCommand::Open(conn, self.node));
         self.send(cx, Packet::Connect(packet));
-        cx.reached(step, Milestone::Sent);
+        cx.reached(step, StepProgress::Sent);
         if self.pipelines_connect() {
             cx.store.connected();
             if let Some(connection) = &mut self.connection {
@@ -68,14 +68,14 @@ impl Client {
             return;
         }
         let next = nodes.iter().position(|node| *node == self.node).map_or(0, |index| index + 1);
-        self.node = match self.spec.roams {
-            Roams::Stay if !rejected => self.node,
-            Roams::Stay | Roams::Next => nodes[next % nodes.len()],
-            Roams::Random => nodes[self.rng.index(nodes.len())],
+        self.node = match self.spec.failover {
+            FailoverPolicy::Stay if !rejected => self.node,
+            FailoverPolicy::Stay | FailoverPolicy::Next => nodes[next % nodes.len()],
+            FailoverPolicy::Random => nodes[self.rng.index(nodes.len())],
         };
     }
 
-    fn decide_clean_start(&mut self, store: &Store, requested: Option<bool>) -> bool {
+    fn decide_clean_start(&mut self, store: &SessionStore, requested: Option<bool>) -> bool {
         if store.must_start_clean() || self.spec.client_id.is_empty() || self.pipelines_connect() {
             return true;
         }
@@ -128,17 +128,17 @@ impl Client {
             }
             self.send(cx, Packet::Disconnect(disconnect));
         }
-        self.close(cx, disconnect.is_some(), Closer::Client);
+        self.close(cx, disconnect.is_some(), ClosedBy::Client);
         self.rejected = false;
     }
 
     /// Closes the current connection, and schedules a reconnect if the client should be connected.
-    pub(super) fn close(&mut self, cx: &mut ClientContext<'_>, in_order: bool, by: Closer) {
+    pub(super) fn close(&mut self, cx: &mut ClientContext<'_>, in_order: bool, by: ClosedBy) {
         let Some(mut connection) = self.connection.take() else {
             return;
         };
-        cx.commands.push(Command::Close(connection.conn, in_order));
-        cx.record(What::Closed { client: self.number, conn: connection.conn, by });
+        cx.commands.push(ClientCommand::Close(connection.conn, in_order));
+        cx.record(EventKind::Closed { client: self.number, conn: connection.conn, by });
         // Fail over if no CONNACK arrived. A client that sends without waiting for CONNACK does so only once
         // all faults have ended, when its node may be gone for good. Until then it keeps its node, because
         // the order of its unanswered connections to different nodes would be undefined.

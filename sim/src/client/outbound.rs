@@ -1,12 +1,12 @@
 //! How a client sends packets.
 
 use super::connection::AuthState;
-use super::request::{Kind, Request};
+use super::request::{Request, RequestKind};
 use super::wire::Login;
-use super::{Client, ClientContext, Command, wire};
-use crate::history::{Ack, Closer, Connect, Packet, Publish, Qos, Version, What};
+use super::{ClientCommand, ClientContext, SimClient, wire};
+use crate::history::{Ack, ClosedBy, Connect, EventKind, Packet, Publish, QoS, Version};
 use crate::measure::Reading;
-use crate::scenario::{Milestone, Misdeed, PublishSpec, StepId};
+use crate::scenario::{ProtocolViolation, PublishSpec, StepId, StepProgress};
 use broker_core::time::Duration;
 use bytes::Bytes;
 
@@ -17,7 +17,7 @@ pub(super) const PENDING_MAX: usize = 64;
 /// The reason code of an AUTH that begins a re-authentication.
 const REAUTHENTICATE: u8 = 0x19;
 
-impl Client {
+impl SimClient {
     /// Queues a publish until a connection and send quota are available.
     pub(crate) fn publish(&mut self, cx: &mut ClientContext<'_>, spec: &PublishSpec, step: Option<StepId>) {
         let payload = match spec.payload_bytes {
@@ -48,7 +48,7 @@ impl Client {
         self.flush(cx);
     }
 
-    pub(super) fn record_reading(&self, cx: &mut ClientContext<'_>, number: Option<u32>, qos: Qos) {
+    pub(super) fn record_reading(&self, cx: &mut ClientContext<'_>, number: Option<u32>, qos: QoS) {
         let reading =
             Reading { client: self.number, number, at: cx.now(), qos, is_online: self.wants_connection };
         if let Some(readings) = &mut cx.traffic.readings {
@@ -59,14 +59,16 @@ impl Client {
     /// Queues a SUBSCRIBE or UNSUBSCRIBE until a connection is available.
     pub(super) fn request(&mut self, cx: &mut ClientContext<'_>, request: Request) {
         match &request.kind {
-            Kind::Subscribe { filters, subscription_id } => {
+            RequestKind::Subscribe { filters, subscription_id } => {
                 for filter in filters {
-                    let kind =
-                        Kind::Subscribe { filters: vec![filter.clone()], subscription_id: *subscription_id };
+                    let kind = RequestKind::Subscribe {
+                        filters: vec![filter.clone()],
+                        subscription_id: *subscription_id,
+                    };
                     self.subscriptions.insert(filter.filter.clone(), Request { kind, step: None });
                 }
             }
-            Kind::Unsubscribe { filters } => {
+            RequestKind::Unsubscribe { filters } => {
                 for filter in filters {
                     self.subscriptions.remove(filter);
                 }
@@ -101,7 +103,7 @@ impl Client {
                 connection.requests.insert(id, request);
             }
             self.send(cx, packet);
-            cx.reached(step, Milestone::Sent);
+            cx.reached(step, StepProgress::Sent);
         }
         while self.connection.as_ref().is_some_and(|connection| connection.conn == conn) && self.has_quota(cx)
         {
@@ -188,13 +190,13 @@ impl Client {
     }
 
     /// Commits a protocol violation.
-    pub(super) fn misbehave(&mut self, cx: &mut ClientContext<'_>, misdeed: &Misdeed) {
+    pub(super) fn misbehave(&mut self, cx: &mut ClientContext<'_>, violation: &ProtocolViolation) {
         if self.usable(cx).is_none() {
             return;
         }
-        match misdeed {
-            Misdeed::Bytes(bytes) => self.send_garbage(cx, Bytes::copy_from_slice(bytes)),
-            Misdeed::RandomBytes { count } => {
+        match violation {
+            ProtocolViolation::Bytes(bytes) => self.send_garbage(cx, Bytes::copy_from_slice(bytes)),
+            ProtocolViolation::RandomBytes { count } => {
                 let bytes = (0..*count).map(|_| self.rng.below(256) as u8).collect();
                 self.send_garbage(cx, bytes);
                 let until = cx.now() + Duration::from_millis(self.spec.conduct.patience_ms);
@@ -202,18 +204,18 @@ impl Client {
                     connection.garbage_deadline.get_or_insert(until);
                 }
             }
-            Misdeed::HalfPacket => {
+            ProtocolViolation::HalfPacket => {
                 let publish = Publish { topic: "half".into(), topic_on_wire: true, ..Publish::default() };
                 let bytes = wire::encode(self.spec.version, &Packet::Publish(publish), Login::default());
                 self.send_garbage(cx, bytes.slice(..bytes.len() / 2));
-                self.close(cx, true, Closer::Client);
+                self.close(cx, true, ClosedBy::Client);
             }
-            Misdeed::SecondConnect => {
+            ProtocolViolation::SecondConnect => {
                 let connect = Connect { will: None, ..self.connect_packet(false) };
                 self.send(cx, Packet::Connect(connect));
             }
-            Misdeed::TooManyInFlight => self.send_too_many(cx),
-            Misdeed::StrayAcks => {
+            ProtocolViolation::TooManyInFlight => self.send_too_many(cx),
+            ProtocolViolation::StrayAcks => {
                 let ack = Ack::ok(u16::MAX - self.rng.below(5_000) as u16);
                 for packet in
                     [Packet::PubAck(ack), Packet::PubRec(ack), Packet::PubRel(ack), Packet::PubComp(ack)]
@@ -221,7 +223,7 @@ impl Client {
                     self.send(cx, packet);
                 }
             }
-            Misdeed::WildcardTopic => {
+            ProtocolViolation::WildcardTopic => {
                 let head: &[u8] = match self.spec.version {
                     Version::V311 => &[0x30, 0x03, 0x00, 0x01, b'#'],
                     Version::V5 => &[0x30, 0x04, 0x00, 0x01, b'#', 0x00],
@@ -232,7 +234,7 @@ impl Client {
     }
 
     fn send_first(&mut self, cx: &mut ClientContext<'_>, mut publish: Publish, step: Option<StepId>) {
-        let in_exchange = publish.qos != Qos::AtMostOnce;
+        let in_exchange = publish.qos != QoS::AtMostOnce;
         if in_exchange {
             publish.id = cx.store.free_id(self.spec.conduct.rising_ids);
         }
@@ -247,9 +249,9 @@ impl Client {
             cx.store.published(publish.clone(), step);
         }
         self.send_publish(cx, publish);
-        cx.reached(step, Milestone::Sent);
+        cx.reached(step, StepProgress::Sent);
         if !in_exchange {
-            cx.reached(step, Milestone::Done);
+            cx.reached(step, StepProgress::Done);
         }
     }
 
@@ -259,7 +261,7 @@ impl Client {
         for index in 0..=max.min(2_000) {
             let payload = self.next_tag().payload(0);
             let publish = Publish {
-                qos: Qos::AtLeastOnce,
+                qos: QoS::AtLeastOnce,
                 topic: "too/many".into(),
                 id: 60_000 + index,
                 payload,
@@ -283,8 +285,8 @@ impl Client {
         if packet != Packet::PingReq {
             cx.traffic.last_packet_at = cx.now();
         }
-        cx.record(What::Sent { client: self.number, conn: connection.conn, packet });
-        cx.commands.push(Command::Write(connection.conn, bytes));
+        cx.record(EventKind::Sent { client: self.number, conn: connection.conn, packet });
+        cx.commands.push(ClientCommand::Write(connection.conn, bytes));
     }
 
     fn has_quota(&self, cx: &ClientContext<'_>) -> bool {
@@ -293,7 +295,7 @@ impl Client {
         };
         let receive_max = self.connection.as_ref().map_or(0, |connection| connection.receive_max);
         let quota = usize::from(self.spec.conduct.inflight_max.min(receive_max));
-        next.qos == Qos::AtMostOnce || cx.store.in_flight() < quota
+        next.qos == QoS::AtMostOnce || cx.store.in_flight() < quota
     }
 
     /// The current connection, if the client may send on it and no other client has taken the session over.

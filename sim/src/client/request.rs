@@ -7,20 +7,20 @@ use bytestring::ByteString;
 /// A SUBSCRIBE or UNSUBSCRIBE that the client retries until it is acknowledged.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
-    pub(super) kind: Kind,
+    pub(super) kind: RequestKind,
     pub(super) step: Option<StepId>,
 }
 
 /// The packet type and contents of a request.
 #[derive(Clone, Debug)]
-pub(super) enum Kind {
+pub(super) enum RequestKind {
     /// SUBSCRIBE.
     Subscribe { filters: Vec<Subscription>, subscription_id: Option<u32> },
     /// UNSUBSCRIBE.
     Unsubscribe { filters: Vec<ByteString> },
 }
 
-impl Kind {
+impl RequestKind {
     /// A SUBSCRIBE limited to the features of `version`: 3.1.1 has no subscription options and no
     /// subscription identifiers.
     pub(super) fn subscribe(
@@ -29,10 +29,10 @@ impl Kind {
         subscription_id: Option<u32>,
     ) -> Self {
         match version {
-            Version::V5 => Kind::Subscribe { filters: filters.to_vec(), subscription_id },
+            Version::V5 => RequestKind::Subscribe { filters: filters.to_vec(), subscription_id },
             Version::V311 => {
                 let plain = filters.iter().map(|one| Subscription::plain(one.filter.clone(), one.qos));
-                Kind::Subscribe { filters: plain.collect(), subscription_id: None }
+                RequestKind::Subscribe { filters: plain.collect(), subscription_id: None }
             }
         }
     }
@@ -42,12 +42,12 @@ impl Request {
     /// The packet for this request, with the identifier `id`.
     pub(super) fn packet(&self, id: u16) -> Packet {
         match &self.kind {
-            Kind::Subscribe { filters, subscription_id } => Packet::Subscribe(Subscribe {
+            RequestKind::Subscribe { filters, subscription_id } => Packet::Subscribe(Subscribe {
                 id,
                 filters: filters.clone(),
                 subscription_id: *subscription_id,
             }),
-            Kind::Unsubscribe { filters } => {
+            RequestKind::Unsubscribe { filters } => {
                 Packet::Unsubscribe(Unsubscribe { id, filters: filters.clone() })
             }
         }

@@ -8,7 +8,7 @@
 //! Clients with the same MQTT client identifier share one store, like two processes of one
 //! application. Only the client whose connection owns the store uses it.
 
-use crate::history::{Publish, Tag};
+use crate::history::{MessageId, Publish};
 use crate::scenario::StepId;
 use broker_core::ids::ConnId;
 use broker_core::time::{Duration, Instant};
@@ -16,19 +16,19 @@ use std::collections::{BTreeSet, VecDeque};
 
 /// A session store.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Store {
+pub(crate) struct SessionStore {
     /// The only connection that may use this session state: the one that sent the latest CONNECT.
     pub(crate) owner: Option<ConnId>,
     /// Whether the next CONNECT must ask for a clean start, because the client has discarded its session
     /// state and no CONNACK has confirmed that the broker did too.
     pub(crate) must_start_clean: bool,
     /// How long the session outlives its connection, as requested by the last CONNECT.
-    requested: Lifetime,
+    requested: SessionExpiry,
     /// The session lifetime of the last CONNECT that got a CONNACK.
-    agreed: Lifetime,
+    agreed: SessionExpiry,
     /// The shortest session expiry that the broker may be applying: the minimum over the last CONNECT that
     /// got a CONNACK and all unanswered CONNECTs since.
-    shortest: Lifetime,
+    shortest: SessionExpiry,
     /// Whether the last CONNECT got its CONNACK.
     confirmed: bool,
     /// When the client lost the last connection that had received a CONNACK.
@@ -38,9 +38,9 @@ pub(crate) struct Store {
     in_doubt: bool,
     /// Whether the client has discarded a session with expiry 0 because its connection ended.
     has_ended: bool,
-    outgoing: VecDeque<Outgoing>,
+    outgoing: VecDeque<OutgoingPublish>,
     /// The unacknowledged publishes of ended sessions, if the client sends them again.
-    pub(crate) abandoned: Option<Vec<Outgoing>>,
+    pub(crate) abandoned: Option<Vec<OutgoingPublish>>,
     incoming: BTreeSet<u16>,
     requests: BTreeSet<u16>,
     last_id: u16,
@@ -49,52 +49,52 @@ pub(crate) struct Store {
 
 /// How long a session outlives its connection. The maximum value means that the session never expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Lifetime(Duration);
+struct SessionExpiry(Duration);
 
-impl Lifetime {
-    const NONE: Lifetime = Lifetime(Duration::ZERO);
+impl SessionExpiry {
+    const NONE: SessionExpiry = SessionExpiry(Duration::ZERO);
 
     /// The lifetime for a Session Expiry Interval of MQTT 5.0.
     fn of(session_expiry_s: u32) -> Self {
         match session_expiry_s {
-            u32::MAX => Lifetime::default(),
-            seconds => Lifetime(Duration::from_secs(seconds.into())),
+            u32::MAX => SessionExpiry::default(),
+            seconds => SessionExpiry(Duration::from_secs(seconds.into())),
         }
     }
 }
 
-impl Default for Lifetime {
+impl Default for SessionExpiry {
     fn default() -> Self {
-        Lifetime(Duration::MAX)
+        SessionExpiry(Duration::MAX)
     }
 }
 
 /// A QoS 1 or 2 publish that is not yet acknowledged.
 #[derive(Clone, Debug)]
-pub(crate) struct Outgoing {
+pub(crate) struct OutgoingPublish {
     /// The publish as it was first sent.
     pub(crate) publish: Publish,
     /// The scripted step of the scenario that made this publish, if any.
     pub(crate) step: Option<StepId>,
-    progress: Progress,
+    progress: PublishProgress,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Progress {
+enum PublishProgress {
     Published,
     Released { order: u64 },
 }
 
 /// A packet to retransmit after the session is resumed.
 #[derive(Debug)]
-pub(crate) enum Resend {
+pub(crate) enum ResendPacket {
     /// A PUBLISH, with DUP set.
     Publish(Box<Publish>),
     /// A PUBREL.
     PubRel(u16),
 }
 
-impl Store {
+impl SessionStore {
     /// The lowest free packet identifier, or with `rising`, the next free one after the last identifier used.
     pub(crate) fn free_id(&mut self, rising: bool) -> u16 {
         let start = if rising { self.last_id } else { 0 };
@@ -125,30 +125,30 @@ impl Store {
 
     /// Records the first transmission of a publish.
     pub(crate) fn published(&mut self, publish: Publish, step: Option<StepId>) {
-        self.outgoing.push_back(Outgoing { publish, step, progress: Progress::Published });
+        self.outgoing.push_back(OutgoingPublish { publish, step, progress: PublishProgress::Published });
     }
 
     /// Removes an outgoing publish after its PUBACK, or after a PUBREC with an error reason.
-    pub(crate) fn ended(&mut self, id: u16) -> Option<Outgoing> {
-        let index = self.position(id, |progress| progress == Progress::Published)?;
+    pub(crate) fn ended(&mut self, id: u16) -> Option<OutgoingPublish> {
+        let index = self.position(id, |progress| progress == PublishProgress::Published)?;
         self.outgoing.remove(index)
     }
 
     /// Handles a PUBREC: the PUBLISH is no longer retransmitted. Returns `None` if the identifier
     /// is unknown.
-    pub(crate) fn received(&mut self, id: u16) -> Option<&Outgoing> {
+    pub(crate) fn received(&mut self, id: u16) -> Option<&OutgoingPublish> {
         let index = self.position(id, |_| true)?;
         let outgoing = &mut self.outgoing[index];
-        if outgoing.progress == Progress::Published {
+        if outgoing.progress == PublishProgress::Published {
             self.releases += 1;
-            outgoing.progress = Progress::Released { order: self.releases };
+            outgoing.progress = PublishProgress::Released { order: self.releases };
         }
         Some(outgoing)
     }
 
     /// Handles a PUBCOMP, which ends the exchange only if its PUBREC has arrived.
-    pub(crate) fn completed(&mut self, id: u16) -> Option<Outgoing> {
-        let index = self.position(id, |progress| progress != Progress::Published)?;
+    pub(crate) fn completed(&mut self, id: u16) -> Option<OutgoingPublish> {
+        let index = self.position(id, |progress| progress != PublishProgress::Published)?;
         self.outgoing.remove(index)
     }
 
@@ -166,32 +166,34 @@ impl Store {
     /// The packets to retransmit after a CONNACK with Session Present: first the PUBRELs in the
     /// order of their PUBRECs, then the PUBLISHes in their original order. \[MQTT-4.4.0-1, 4.6.0-1,
     /// 4.6.0-4\]
-    pub(crate) fn resend(&self) -> Vec<Resend> {
+    pub(crate) fn resend(&self) -> Vec<ResendPacket> {
         let mut releases: Vec<(u64, u16)> = Vec::new();
         let mut publishes = Vec::new();
         for out in &self.outgoing {
             match out.progress {
-                Progress::Released { order } => releases.push((order, out.publish.id)),
-                Progress::Published => publishes.push(Publish { dup: true, ..out.publish.clone() }),
+                PublishProgress::Released { order } => releases.push((order, out.publish.id)),
+                PublishProgress::Published => publishes.push(Publish { dup: true, ..out.publish.clone() }),
             }
         }
         releases.sort_unstable();
-        let releases = releases.into_iter().map(|(_, id)| Resend::PubRel(id));
-        releases.chain(publishes.into_iter().map(Box::new).map(Resend::Publish)).collect()
+        let releases = releases.into_iter().map(|(_, id)| ResendPacket::PubRel(id));
+        releases.chain(publishes.into_iter().map(Box::new).map(ResendPacket::Publish)).collect()
     }
 
     /// Abandons all in-flight exchanges, because the broker has no session or must discard it. Returns the
     /// identifiers (tags) of the unacknowledged outgoing messages, which may or may not be delivered.
-    pub(crate) fn discard(&mut self) -> Vec<Tag> {
+    pub(crate) fn discard(&mut self) -> Vec<MessageId> {
         self.incoming.clear();
         if let Some(abandoned) = &mut self.abandoned {
-            abandoned.extend(self.outgoing.iter().filter(|out| out.progress == Progress::Published).cloned());
+            abandoned.extend(
+                self.outgoing.iter().filter(|out| out.progress == PublishProgress::Published).cloned(),
+            );
         }
         std::mem::take(&mut self.outgoing).iter().filter_map(|out| out.publish.tag()).collect()
     }
 
     /// Takes the publishes to repeat in a new session, oldest first.
-    pub(crate) fn take_abandoned(&mut self) -> Vec<Outgoing> {
+    pub(crate) fn take_abandoned(&mut self) -> Vec<OutgoingPublish> {
         self.abandoned.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
@@ -204,7 +206,7 @@ impl Store {
             // The client therefore drops its state, and asks for a clean start until a CONNACK arrives.
             self.discard();
             self.must_start_clean = true;
-        } else if self.confirmed && self.agreed == Lifetime::NONE {
+        } else if self.confirmed && self.agreed == SessionExpiry::NONE {
             // The session has expiry 0, so it ends when the new connection replaces the previous one.
             self.discard();
             self.has_ended = true;
@@ -214,7 +216,7 @@ impl Store {
             self.in_doubt |= now >= lost_at + self.shortest.0 / 2;
         }
         self.confirmed = false;
-        self.requested = Lifetime::of(session_expiry_s);
+        self.requested = SessionExpiry::of(session_expiry_s);
         self.shortest = self.shortest.min(self.requested);
     }
 
@@ -231,7 +233,7 @@ impl Store {
 
     /// Applies the Session Expiry Interval of a DISCONNECT, in the MQTT 5.0 encoding.
     pub(crate) fn set_session_expiry(&mut self, session_expiry_s: u32) {
-        self.requested = Lifetime::of(session_expiry_s);
+        self.requested = SessionExpiry::of(session_expiry_s);
         self.agreed = self.requested;
         self.shortest = self.requested;
     }
@@ -246,7 +248,7 @@ impl Store {
     pub(crate) fn disconnected(&mut self, now: Instant) {
         self.requests.clear();
         self.lost_at.get_or_insert(now);
-        if self.confirmed && self.agreed == Lifetime::NONE {
+        if self.confirmed && self.agreed == SessionExpiry::NONE {
             self.discard();
             self.has_ended = true;
             self.lost_at = None;
@@ -264,14 +266,14 @@ impl Store {
         self.outgoing.is_empty() && self.incoming.is_empty() && self.requests.is_empty()
     }
 
-    fn position(&self, id: u16, wanted: impl Fn(Progress) -> bool) -> Option<usize> {
+    fn position(&self, id: u16, wanted: impl Fn(PublishProgress) -> bool) -> Option<usize> {
         self.outgoing.iter().position(|out| out.publish.id == id && wanted(out.progress))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Publish, Resend, Store};
+    use super::{Publish, ResendPacket, SessionStore};
 
     fn publish(id: u16) -> Publish {
         Publish { id, ..Publish::default() }
@@ -279,7 +281,7 @@ mod tests {
 
     #[test]
     fn resends_pubrels_then_publishes_in_order() {
-        let mut store = Store::default();
+        let mut store = SessionStore::default();
         for id in 1..=4 {
             store.published(publish(id), None);
         }
@@ -291,8 +293,8 @@ mod tests {
             .resend()
             .into_iter()
             .map(|one| match one {
-                Resend::PubRel(id) => (true, id),
-                Resend::Publish(publish) => (false, publish.id),
+                ResendPacket::PubRel(id) => (true, id),
+                ResendPacket::Publish(publish) => (false, publish.id),
             })
             .collect();
         assert_eq!(resent, [(true, 3), (true, 1), (false, 4)]);
@@ -300,7 +302,7 @@ mod tests {
 
     #[test]
     fn an_identifier_is_free_again_when_its_exchange_ended() {
-        let mut store = Store::default();
+        let mut store = SessionStore::default();
         store.published(publish(1), None);
         store.request(2);
         assert_eq!(store.free_id(false), 3);

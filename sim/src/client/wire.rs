@@ -59,14 +59,14 @@ pub(crate) fn to_mqtt31(packet: &Packet, frame: Bytes) -> Bytes {
 
 /// Decodes packets from a byte stream.
 #[derive(Debug)]
-pub(crate) struct Reader {
+pub(crate) struct PacketReader {
     version: Version,
     buffer: BytesMut,
 }
 
-impl Reader {
+impl PacketReader {
     pub(crate) fn new(version: Version) -> Self {
-        Reader { version, buffer: BytesMut::new() }
+        PacketReader { version, buffer: BytesMut::new() }
     }
 
     /// Appends received bytes to the buffer.
@@ -113,9 +113,9 @@ fn frame_len(bytes: &[u8]) -> Result<Option<usize>, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Login, Reader, encode};
+    use super::{Login, PacketReader, encode};
     use crate::history::{
-        Ack, Connect, Disconnect, Packet, Publish, Qos, Subscribe, Subscription, Unsubscribe, Version, Will,
+        Ack, Connect, Disconnect, Packet, Publish, QoS, Subscribe, Subscription, Unsubscribe, Version, Will,
     };
 
     fn samples(version: Version) -> Vec<Packet> {
@@ -123,7 +123,7 @@ mod tests {
         let will = Will {
             topic: "w".into(),
             payload: "gone".into(),
-            qos: Qos::AtLeastOnce,
+            qos: QoS::AtLeastOnce,
             retain: true,
             delay_s: if v5 { 3 } else { 0 },
             expiry_s: v5.then_some(9),
@@ -142,7 +142,7 @@ mod tests {
             }),
             Packet::Publish(Publish {
                 dup: true,
-                qos: Qos::ExactlyOnce,
+                qos: QoS::ExactlyOnce,
                 retain: true,
                 topic: "a/b".into(),
                 id: 9,
@@ -160,8 +160,8 @@ mod tests {
             Packet::Subscribe(Subscribe {
                 id: 5,
                 filters: vec![
-                    Subscription::plain("a/#", Qos::AtMostOnce),
-                    Subscription { no_local: v5, ..Subscription::plain("$share/g/+", Qos::ExactlyOnce) },
+                    Subscription::plain("a/#", QoS::AtMostOnce),
+                    Subscription { no_local: v5, ..Subscription::plain("$share/g/+", QoS::ExactlyOnce) },
                 ],
                 subscription_id: v5.then_some(300),
             }),
@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn packets_round_trip_when_read_byte_by_byte() {
         for version in [Version::V311, Version::V5] {
-            let mut reader = Reader::new(version);
+            let mut reader = PacketReader::new(version);
             for packet in samples(version) {
                 let bytes =
                     encode(version, &packet, Login { user: "me", password: "me", is_enhanced: false });
@@ -201,14 +201,14 @@ mod tests {
         let bytes = encode(Version::V5, &request, Login::default());
         let content_type = b"\x03\x00\x09text/p1.2";
         assert!(bytes.windows(content_type.len()).any(|window| window == content_type));
-        let mut reader = Reader::new(Version::V5);
+        let mut reader = PacketReader::new(Version::V5);
         reader.push(&bytes);
         assert_eq!(reader.next(), Ok(Some(request)));
     }
 
     #[test]
     fn several_subscription_identifiers_are_all_read() {
-        let mut reader = Reader::new(Version::V5);
+        let mut reader = PacketReader::new(Version::V5);
         reader.push(&[0x30, 0x0d, 0, 1, 0x61, 6, 0x0b, 1, 0x0b, 2, 0x0b, 3, 0x70, 0x61, 0x79]);
         let Ok(Some(Packet::Publish(publish))) = reader.next() else {
             panic!("a PUBLISH was sent");
@@ -219,7 +219,7 @@ mod tests {
 
     #[test]
     fn an_overlong_remaining_length_is_an_error() {
-        let mut reader = Reader::new(Version::V5);
+        let mut reader = PacketReader::new(Version::V5);
         reader.push(&[0x30, 0xff, 0xff, 0xff, 0xff, 1]);
         assert!(reader.next().is_err());
     }

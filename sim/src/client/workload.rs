@@ -1,23 +1,23 @@
 //! A client's random workload: operations drawn by weight, at random intervals.
 
 use super::outbound::PENDING_MAX;
-use super::request::{Kind, Request};
-use super::{Client, ClientContext};
-use crate::history::{Closer, Disconnect, Qos, Version};
-use crate::scenario::{Misdeed, PublishSpec, Weights, Workload};
+use super::request::{Request, RequestKind};
+use super::{ClientContext, SimClient};
+use crate::history::{ClosedBy, Disconnect, QoS, Version};
+use crate::scenario::{OpWeights, ProtocolViolation, PublishSpec, Workload};
 use broker_core::time::Instant;
 
 /// A client's random workload, and the client's progress through it.
 #[derive(Debug)]
-pub(super) struct Work {
+pub(super) struct WorkloadState {
     load: Workload,
     next: Option<Instant>,
     begun: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Operation {
-    Publish(Qos),
+enum WorkloadOperation {
+    Publish(QoS),
     Retain,
     Clear,
     Subscribe,
@@ -31,9 +31,9 @@ enum Operation {
     Misdeed,
 }
 
-impl Work {
+impl WorkloadState {
     pub(super) fn new(load: Workload) -> Self {
-        Work { next: Some(load.from), load, begun: false }
+        WorkloadState { next: Some(load.from), load, begun: false }
     }
 
     pub(super) fn next_at(&self) -> Option<Instant> {
@@ -41,7 +41,7 @@ impl Work {
     }
 }
 
-impl Client {
+impl SimClient {
     /// Performs the next operation if it is due.
     pub(super) fn work(&mut self, cx: &mut ClientContext<'_>) {
         let Some(mut work) = self.work.take() else {
@@ -66,83 +66,83 @@ impl Client {
         self.work = Some(work);
     }
 
-    fn draw(&mut self, weights: &Weights) -> Option<Operation> {
+    fn draw(&mut self, weights: &OpWeights) -> Option<WorkloadOperation> {
         let table = [
-            (weights.publish_qos0, Operation::Publish(Qos::AtMostOnce)),
-            (weights.publish_qos1, Operation::Publish(Qos::AtLeastOnce)),
-            (weights.publish_qos2, Operation::Publish(Qos::ExactlyOnce)),
-            (weights.retain, Operation::Retain),
-            (weights.clear, Operation::Clear),
-            (weights.subscribe, Operation::Subscribe),
-            (weights.unsubscribe, Operation::Unsubscribe),
-            (weights.disconnect, Operation::Disconnect),
-            (weights.disconnect_with_will, Operation::DisconnectWithWill),
-            (weights.drop, Operation::Drop),
-            (weights.takeover, Operation::Takeover),
-            (weights.forget, Operation::Forget),
-            (weights.ping, Operation::Ping),
-            (weights.misdeed, Operation::Misdeed),
+            (weights.publish_qos0, WorkloadOperation::Publish(QoS::AtMostOnce)),
+            (weights.publish_qos1, WorkloadOperation::Publish(QoS::AtLeastOnce)),
+            (weights.publish_qos2, WorkloadOperation::Publish(QoS::ExactlyOnce)),
+            (weights.retain, WorkloadOperation::Retain),
+            (weights.clear, WorkloadOperation::Clear),
+            (weights.subscribe, WorkloadOperation::Subscribe),
+            (weights.unsubscribe, WorkloadOperation::Unsubscribe),
+            (weights.disconnect, WorkloadOperation::Disconnect),
+            (weights.disconnect_with_will, WorkloadOperation::DisconnectWithWill),
+            (weights.drop, WorkloadOperation::Drop),
+            (weights.takeover, WorkloadOperation::Takeover),
+            (weights.forget, WorkloadOperation::Forget),
+            (weights.ping, WorkloadOperation::Ping),
+            (weights.violation, WorkloadOperation::Misdeed),
         ];
         let index = self.rng.weighted(&table.map(|(weight, _)| weight))?;
         Some(table[index].1)
     }
 
-    fn operate(&mut self, cx: &mut ClientContext<'_>, load: &Workload, operation: Operation) {
+    fn operate(&mut self, cx: &mut ClientContext<'_>, load: &Workload, operation: WorkloadOperation) {
         match operation {
-            Operation::Publish(qos) => self.publish_random(cx, load, qos, false),
-            Operation::Retain => {
-                let qos = [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce][self.rng.index(3)];
+            WorkloadOperation::Publish(qos) => self.publish_random(cx, load, qos, false),
+            WorkloadOperation::Retain => {
+                let qos = [QoS::AtMostOnce, QoS::AtLeastOnce, QoS::ExactlyOnce][self.rng.index(3)];
                 self.publish_random(cx, load, qos, true);
             }
-            Operation::Clear => {
+            WorkloadOperation::Clear => {
                 if let Some(topic) = self.pick_topic(load) {
-                    let spec = PublishSpec::new(&topic, Qos::AtLeastOnce).retained();
+                    let spec = PublishSpec::new(&topic, QoS::AtLeastOnce).retained();
                     self.publish(cx, &PublishSpec { payload_bytes: None, ..spec }, None);
                 }
             }
-            Operation::Subscribe => {
+            WorkloadOperation::Subscribe => {
                 if !load.subscriptions.is_empty() {
                     let index = self.rng.index(load.subscriptions.len());
                     self.subscribe_to(cx, load, index);
                 }
             }
-            Operation::Unsubscribe => {
+            WorkloadOperation::Unsubscribe => {
                 if !load.subscriptions.is_empty() {
                     let index = self.rng.index(load.subscriptions.len());
                     let filters = vec![load.subscriptions[index].filter.clone()];
-                    self.request(cx, Request { kind: Kind::Unsubscribe { filters }, step: None });
+                    self.request(cx, Request { kind: RequestKind::Unsubscribe { filters }, step: None });
                 }
             }
-            Operation::Disconnect => {
+            WorkloadOperation::Disconnect => {
                 let session_expiry_s = self.pick_expiry(cx);
                 self.disconnect_and_reconnect(cx, Some(Disconnect { reason: 0, session_expiry_s }));
             }
-            Operation::DisconnectWithWill => {
+            WorkloadOperation::DisconnectWithWill => {
                 let reason = if self.spec.version == Version::V5 { 0x04 } else { 0 };
                 self.disconnect_and_reconnect(cx, Some(Disconnect { reason, session_expiry_s: None }));
             }
-            Operation::Drop => self.disconnect_and_reconnect(cx, None),
-            Operation::Takeover => {
+            WorkloadOperation::Drop => self.disconnect_and_reconnect(cx, None),
+            WorkloadOperation::Takeover => {
                 self.wants_connection = true;
                 self.connect(cx, None, None, None);
             }
-            Operation::Forget => {
+            WorkloadOperation::Forget => {
                 if self.connection.is_some() {
-                    self.close(cx, false, Closer::Client);
+                    self.close(cx, false, ClosedBy::Client);
                 }
                 cx.store.must_start_clean = true;
                 self.wants_connection = true;
                 self.reconnect_at.get_or_insert(cx.now());
             }
-            Operation::Ping => self.ping(cx),
-            Operation::Misdeed => {
-                let misdeed = self.pick_violation();
-                self.misbehave(cx, &misdeed);
+            WorkloadOperation::Ping => self.ping(cx),
+            WorkloadOperation::Misdeed => {
+                let violation = self.pick_violation();
+                self.misbehave(cx, &violation);
             }
         }
     }
 
-    fn publish_random(&mut self, cx: &mut ClientContext<'_>, load: &Workload, qos: Qos, retain: bool) {
+    fn publish_random(&mut self, cx: &mut ClientContext<'_>, load: &Workload, qos: QoS, retain: bool) {
         let is_refused = match self.library {
             Some(library) => self.connection.is_none() && !library.buffers_qos[qos as usize],
             None => self.pending.len() >= PENDING_MAX,
@@ -163,7 +163,7 @@ impl Client {
 
     fn subscribe_to(&mut self, cx: &mut ClientContext<'_>, load: &Workload, index: usize) {
         let id = u32::try_from(index + 1).ok().filter(|_| load.subscription_ids);
-        let kind = Kind::subscribe(self.spec.version, &load.subscriptions[index..=index], id);
+        let kind = RequestKind::subscribe(self.spec.version, &load.subscriptions[index..=index], id);
         self.request(cx, Request { kind, step: None });
     }
 
@@ -193,14 +193,14 @@ impl Client {
         Some(load.topics[index].clone())
     }
 
-    fn pick_violation(&mut self) -> Misdeed {
+    fn pick_violation(&mut self) -> ProtocolViolation {
         match self.rng.below(6) {
-            0 => Misdeed::RandomBytes { count: 1 + self.rng.below(40) as u16 },
-            1 => Misdeed::HalfPacket,
-            2 => Misdeed::SecondConnect,
-            3 => Misdeed::StrayAcks,
-            4 => Misdeed::WildcardTopic,
-            _ => Misdeed::Bytes(vec![0x30, 0xff, 0xff, 0xff, 0xff, 0x01]),
+            0 => ProtocolViolation::RandomBytes { count: 1 + self.rng.below(40) as u16 },
+            1 => ProtocolViolation::HalfPacket,
+            2 => ProtocolViolation::SecondConnect,
+            3 => ProtocolViolation::StrayAcks,
+            4 => ProtocolViolation::WildcardTopic,
+            _ => ProtocolViolation::Bytes(vec![0x30, 0xff, 0xff, 0xff, 0xff, 0x01]),
         }
     }
 }

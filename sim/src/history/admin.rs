@@ -1,7 +1,7 @@
 //! The records of the operator's administrative commands.
 
-use super::{FaultId, Tag};
-use crate::scenario::AdminCommand;
+use super::{FaultId, MessageId};
+use crate::scenario::OperatorCommand;
 use broker_core::ids::{ConnId, NodeId, ShardId};
 use broker_core::internal::admin::AdminError;
 use bytestring::ByteString;
@@ -15,7 +15,7 @@ use std::fmt;
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum AdminEvent {
     /// `node` has received the command of `fault`, which needs a log entry.
-    Submitted { fault: FaultId, node: NodeId, command: AdminCommand },
+    Submitted { fault: FaultId, node: NodeId, command: OperatorCommand },
     /// The command of `fault` has ended. A success has the number of deleted sessions.
     Answered { fault: FaultId, result: Result<u64, AdminError> },
     /// A node has begun to close `conn` with the reason code `reason`.
@@ -27,16 +27,16 @@ pub enum AdminEvent {
         shards: Vec<ShardId>,
         conns: BTreeMap<ConnId, ByteString>,
         sessions: BTreeSet<String>,
-        retained: BTreeMap<String, Tag>,
+        retained: BTreeMap<String, MessageId>,
     },
     /// A node has listed `conn` as a candidate for balancing.
     Movable { conn: ConnId },
 }
 
-impl Tag {
+impl MessageId {
     /// The tag of the message that the operator publishes with the command of `fault`.
-    pub const fn of_operator(fault: FaultId) -> Tag {
-        Tag { publisher: super::ClientNo(u32::MAX), number: fault.0 }
+    pub const fn of_operator(fault: FaultId) -> MessageId {
+        MessageId { publisher: super::ClientIndex(u32::MAX), number: fault.0 }
     }
 }
 

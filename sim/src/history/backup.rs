@@ -39,7 +39,7 @@ pub struct SalvageReport {
     /// The nodes whose directories the operator had.
     pub directories: Vec<NodeId>,
     /// The damage that the simulator added.
-    pub damage: Option<Damage>,
+    pub damage: Option<DamagedRange>,
     /// The directories that the command refused, each with the error message.
     pub refused: Vec<(NodeId, String)>,
     /// The command's warnings.
@@ -51,7 +51,7 @@ pub struct SalvageReport {
 /// Consecutive damaged bytes in a data directory.
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
-pub struct Damage {
+pub struct DamagedRange {
     /// The owner of the directory.
     pub node: NodeId,
     /// The name of the file.
@@ -113,7 +113,7 @@ impl fmt::Display for BackupEvent {
             BackupEvent::Salvaged(report) => {
                 let nodes: Vec<String> = report.directories.iter().map(NodeId::to_string).collect();
                 write!(f, "the operator salvages the directories of nodes {}", nodes.join(", "))?;
-                if let Some(Damage { node, file, bytes }) = &report.damage {
+                if let Some(DamagedRange { node, file, bytes }) = &report.damage {
                     write!(f, ", with {bytes} damaged bytes in {file} of node {node}")?;
                 }
                 let mut messages = report.refused.iter().map(|(_, why)| why).chain(&report.warnings);

@@ -1,6 +1,6 @@
 //! The records of the operator of bridged sites, who reads the nodes as the admin API does.
 
-use super::Tag;
+use super::MessageId;
 use bytestring::ByteString;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -15,11 +15,11 @@ pub enum BridgeEvent {
         /// The message's topic at its own site.
         topic: ByteString,
         /// The message's tag. `None` for an empty payload.
-        tag: Option<Tag>,
+        tag: Option<MessageId>,
         /// The reason that the bridge has stored.
         reason: String,
         /// The operator's action.
-        fate: DeadLetterFate,
+        fate: DeadLetterAction,
     },
     /// The retained messages of a site, at the end of a run in which the bridges have settled.
     Retained {
@@ -33,7 +33,7 @@ pub enum BridgeEvent {
 /// The operator's action on a dead letter. A command is recorded when it is submitted, so it may fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
-pub enum DeadLetterFate {
+pub enum DeadLetterAction {
     /// The operator queues the message again, and deletes the dead letter if that succeeds.
     Resent,
     /// The operator deletes the dead letter.
@@ -47,9 +47,9 @@ impl fmt::Display for BridgeEvent {
         match self {
             BridgeEvent::DeadLetter { topic, tag, reason, fate } => {
                 let action = match fate {
-                    DeadLetterFate::Resent => "resends",
-                    DeadLetterFate::Discarded => "discards",
-                    DeadLetterFate::Kept => "lists",
+                    DeadLetterAction::Resent => "resends",
+                    DeadLetterAction::Discarded => "discards",
+                    DeadLetterAction::Kept => "lists",
                 };
                 write!(f, "the operator {action} the dead letter ")?;
                 tag.iter().try_for_each(|tag| write!(f, "{tag} "))?;

@@ -1,7 +1,7 @@
 //! Formats a record as one line for human readers. The alternate form, `{:#}`, does not truncate
 //! payloads.
 
-use super::{Ack, Closer, NodeDown, Packet, Publish, Record, Subscription, What};
+use super::{Ack, ClosedBy, DownReason, EventKind, Packet, Publish, Record, Subscription};
 use broker_core::codec::ReasonCode;
 use broker_core::event::Event;
 use broker_core::ids::ShardId;
@@ -9,7 +9,7 @@ use broker_core::membership::META;
 use bytes::Bytes;
 use std::fmt;
 
-/// The name of a Raft group: a shard, or the meta group, which holds the cluster's directory.
+/// The name of a Raft group: a shard, or the meta group, which holds the cluster metadata.
 #[doc(hidden)]
 pub fn group_name(group: ShardId) -> String {
     if group == META { "the meta group".to_owned() } else { format!("shard {group}") }
@@ -19,7 +19,7 @@ impl fmt::Display for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let micros = self.at.as_nanos() / 1_000;
         write!(f, "{:>6}.{:03} ms  ", micros / 1_000, micros % 1_000)?;
-        self.what.fmt(f)
+        self.kind.fmt(f)
     }
 }
 
@@ -38,41 +38,43 @@ impl fmt::Debug for PayloadPrefix<'_> {
     }
 }
 
-impl fmt::Display for What {
+impl fmt::Display for EventKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            What::Opened { client, conn, node } => {
+            EventKind::Opened { client, conn, node } => {
                 write!(f, "{client} opens connection {conn} to node {node}")
             }
-            What::Closed { client, conn, by } => {
+            EventKind::Closed { client, conn, by } => {
                 let closer = match by {
-                    Closer::Client => "the client",
-                    Closer::Broker => "the broker",
-                    Closer::Network => "the network",
+                    ClosedBy::Client => "the client",
+                    ClosedBy::Broker => "the broker",
+                    ClosedBy::Network => "the network",
                 };
                 write!(f, "connection {conn} of {client} is closed by {closer}")
             }
-            What::Sent { client, conn, packet } => write!(f, "{client} sends {packet} on connection {conn}"),
-            What::Received { client, conn, packet } => {
+            EventKind::Sent { client, conn, packet } => {
+                write!(f, "{client} sends {packet} on connection {conn}")
+            }
+            EventKind::Received { client, conn, packet } => {
                 write!(f, "{client} receives {packet} on connection {conn}")
             }
-            What::Ignored { client, conn, packet } => {
+            EventKind::Ignored { client, conn, packet } => {
                 write!(f, "{client} ignores {packet} on the superseded connection {conn}")
             }
-            What::ClientDown { client, keeps_session } => {
+            EventKind::ClientDown { client, keeps_session } => {
                 write!(
                     f,
                     "{client} crashes{}",
                     if *keeps_session { "" } else { " and loses its session state" }
                 )
             }
-            What::ClientUp { client } => write!(f, "{client} restarts"),
-            What::Undecodable { client, conn, why } => {
+            EventKind::ClientUp { client } => write!(f, "{client} restarts"),
+            EventKind::Undecodable { client, conn, why } => {
                 write!(f, "{client} receives a malformed packet on connection {conn}: {why}")
             }
-            What::FaultStarted { fault } => write!(f, "fault {fault} begins"),
-            What::FaultEnded { fault } => write!(f, "fault {fault} ends"),
-            What::LogRead { node, records, torn_tail, unreadable_snapshots } => {
+            EventKind::FaultStarted { fault } => write!(f, "fault {fault} begins"),
+            EventKind::FaultEnded { fault } => write!(f, "fault {fault} ends"),
+            EventKind::LogRead { node, records, torn_tail, unreadable_snapshots } => {
                 write!(f, "node {node} reads {records} records of its log")?;
                 if *torn_tail {
                     f.write_str(", discards a torn tail")?;
@@ -82,59 +84,61 @@ impl fmt::Display for What {
                     count => write!(f, ", cannot read {count} snapshots"),
                 }
             }
-            What::NodeUp { node } => write!(f, "node {node} is up"),
-            What::NodeDown { node, why } => match why {
-                NodeDown::Killed => write!(f, "node {node} is killed"),
-                NodeDown::PowerLost => write!(f, "node {node} loses power"),
-                NodeDown::DiskFailed(error) => write!(f, "node {node} exits after a disk error: {error}"),
-                NodeDown::Panicked(message) => write!(f, "node {node} panics: {message}"),
-                NodeDown::Stopped => write!(f, "node {node} has shut down"),
+            EventKind::NodeUp { node } => write!(f, "node {node} is up"),
+            EventKind::NodeDown { node, why } => match why {
+                DownReason::Killed => write!(f, "node {node} is killed"),
+                DownReason::PowerLost => write!(f, "node {node} loses power"),
+                DownReason::DiskFailed(error) => write!(f, "node {node} exits after a disk error: {error}"),
+                DownReason::Panicked(message) => write!(f, "node {node} panics: {message}"),
+                DownReason::Stopped => write!(f, "node {node} has shut down"),
             },
-            What::PeerUp { node, peer } => write!(f, "node {node} has a link to node {peer}"),
-            What::PeerDown { node, peer } => write!(f, "node {node} lost its link to node {peer}"),
-            What::NodeRefused { node, why } => write!(f, "node {node} refuses to start: {why}"),
-            What::Healed => f.write_str("all faults have ended"),
-            What::End { restless } if restless.is_empty() => f.write_str("the run ends"),
-            What::End { restless } => {
+            EventKind::PeerUp { node, peer } => write!(f, "node {node} has a link to node {peer}"),
+            EventKind::PeerDown { node, peer } => write!(f, "node {node} lost its link to node {peer}"),
+            EventKind::NodeRefused { node, why } => write!(f, "node {node} refuses to start: {why}"),
+            EventKind::Healed => f.write_str("all faults have ended"),
+            EventKind::End { restless } if restless.is_empty() => f.write_str("the run ends"),
+            EventKind::End { restless } => {
                 let clients: Vec<String> = restless.iter().map(ToString::to_string).collect();
                 write!(f, "the run ends; unfinished clients: {}", clients.join(", "))
             }
-            What::Broker { node, event: Event::Leading { shard, term } } => {
+            EventKind::Broker { node, event: Event::Leading { shard, term } } => {
                 write!(f, "node {node} leads {} in term {term}", group_name(*shard))
             }
-            What::Broker { node, event: Event::Dropped { client_id, topic, payload, reason } }
+            EventKind::Broker { node, event: Event::Dropped { client_id, topic, payload, reason } }
                 if !f.alternate() =>
             {
                 write!(f, "node {node} reports Dropped {{ client_id: {client_id:?}, topic: {topic:?}, ")?;
                 write!(f, "payload: {:?}, reason: {reason:?} }}", PayloadPrefix(payload))
             }
-            What::Broker { node, event: Event::Locked { client_id, topic, payload } } if !f.alternate() => {
+            EventKind::Broker { node, event: Event::Locked { client_id, topic, payload } }
+                if !f.alternate() =>
+            {
                 write!(f, "node {node} reports Locked {{ client_id: {client_id:?}, topic: {topic:?}, ")?;
                 write!(f, "payload: {:?} }}", PayloadPrefix(payload))
             }
             // Show the meta group's shard id as `META`. Changing its `Debug` output instead would change the
             // trace hash, which covers that output.
-            What::Broker { node, event } => {
+            EventKind::Broker { node, event } => {
                 let text = format!("{event:?}").replace(&format!("{META:?}"), "META");
                 write!(f, "node {node} reports {text}")
             }
-            What::Cluster { node, level, members } => {
+            EventKind::Cluster { node, level, members } => {
                 let members: Vec<String> = members.iter().map(ToString::to_string).collect();
                 write!(f, "node {node} reports feature level {level} and the members {}", members.join(", "))
             }
-            What::StateViolation(violation) => {
+            EventKind::StateViolation(violation) => {
                 write!(f, "the state monitor reports a violation of {:?}", violation.invariant)?;
                 if f.alternate() { write!(f, ": {}", violation.message) } else { Ok(()) }
             }
-            What::Backup(event) => event.fmt(f),
-            What::Bridge(event) => event.fmt(f),
-            What::Admin(event) => event.fmt(f),
-            What::DiskSpace { node, bytes } => {
+            EventKind::Backup(event) => event.fmt(f),
+            EventKind::Bridge(event) => event.fmt(f),
+            EventKind::Admin(event) => event.fmt(f),
+            EventKind::DiskSpace { node, bytes } => {
                 write!(f, "node {node} has at least {bytes} bytes of disk space for new messages")
             }
-            What::Sockets(sockets) => write!(f, "the simulator observed {} sockets", sockets.len()),
-            What::ExactTiming => write!(f, "the simulator made this run, so all times are exact"),
-            What::Health(health) => {
+            EventKind::Sockets(sockets) => write!(f, "the simulator observed {} sockets", sockets.len()),
+            EventKind::ExactTiming => write!(f, "the simulator made this run, so all times are exact"),
+            EventKind::Health(health) => {
                 let ready = health.why_unready().unwrap_or_else(|| "ready".to_owned());
                 write!(f, "node {} reports its health: {ready}", health.node)?;
                 health.tolerance().iter().try_for_each(|tolerance| write!(f, "; {tolerance}"))
@@ -145,9 +149,9 @@ impl fmt::Display for What {
 
 /// A reason code with its description. The lowest codes have no description, because their meaning
 /// depends on the packet and on the version.
-struct Reason(u8);
+struct ReasonDisplay(u8);
 
-impl fmt::Display for Reason {
+impl fmt::Display for ReasonDisplay {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "0x{:02X}", self.0)?;
         let known = ReasonCode::new(self.0).filter(|_| self.0 >= 0x10);
@@ -159,7 +163,7 @@ impl fmt::Display for Packet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ack = |f: &mut fmt::Formatter<'_>, name: &str, ack: &Ack| match ack.reason {
             0 => write!(f, "{name} {}", ack.id),
-            reason => write!(f, "{name} {} {}", ack.id, Reason(reason)),
+            reason => write!(f, "{name} {} {}", ack.id, ReasonDisplay(reason)),
         };
         match self {
             Packet::Connect(connect) => {
@@ -172,7 +176,7 @@ impl fmt::Display for Packet {
             }
             Packet::ConnAck(connack) => {
                 let present = if connack.session_present { "session present" } else { "no session" };
-                write!(f, "CONNACK {}, {present}", Reason(connack.reason))
+                write!(f, "CONNACK {}, {present}", ReasonDisplay(connack.reason))
             }
             Packet::Publish(publish) => publish.fmt(f),
             Packet::PubAck(puback) => ack(f, "PUBACK", puback),
@@ -188,7 +192,7 @@ impl fmt::Display for Packet {
                 write!(f, "SUBACK {}", granted.id)?;
                 granted.reasons.iter().try_for_each(|reason| match reason {
                     0..=2 => write!(f, " QoS {reason}"),
-                    _ => write!(f, " {}", Reason(*reason)),
+                    _ => write!(f, " {}", ReasonDisplay(*reason)),
                 })
             }
             Packet::Unsubscribe(unsubscribe) => {
@@ -196,15 +200,15 @@ impl fmt::Display for Packet {
             }
             Packet::UnsubAck(granted) => {
                 write!(f, "UNSUBACK {}", granted.id)?;
-                granted.reasons.iter().try_for_each(|reason| write!(f, " {}", Reason(*reason)))
+                granted.reasons.iter().try_for_each(|reason| write!(f, " {}", ReasonDisplay(*reason)))
             }
             Packet::PingReq => f.write_str("PINGREQ"),
             Packet::PingResp => f.write_str("PINGRESP"),
             Packet::Disconnect(disconnect) => {
-                write!(f, "DISCONNECT {}", Reason(disconnect.reason))?;
+                write!(f, "DISCONNECT {}", ReasonDisplay(disconnect.reason))?;
                 disconnect.session_expiry_s.iter().try_for_each(|expiry_s| write!(f, ", expiry {expiry_s} s"))
             }
-            Packet::Auth { reason } => write!(f, "AUTH {}", Reason(*reason)),
+            Packet::Auth { reason } => write!(f, "AUTH {}", ReasonDisplay(*reason)),
             Packet::Garbage { bytes } => write!(f, "{bytes} bytes of garbage"),
         }
     }
@@ -243,7 +247,7 @@ impl fmt::Display for Subscription {
 
 #[cfg(test)]
 mod tests {
-    use super::{Event, Record, What};
+    use super::{Event, EventKind, Record};
     use broker_core::event::DropReason;
     use broker_core::ids::NodeId;
     use broker_core::time::Instant;
@@ -252,7 +256,7 @@ mod tests {
         let payload = payload.to_vec().into();
         let reason = DropReason::QueueFull;
         let event = Event::Dropped { client_id: None, topic: "a/b".into(), payload, reason };
-        Record { at: Instant::from_millis(7), what: What::Broker { node: NodeId(1), event } }
+        Record { at: Instant::from_millis(7), kind: EventKind::Broker { node: NodeId(1), event } }
     }
 
     #[test]

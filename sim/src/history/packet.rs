@@ -20,7 +20,7 @@ pub enum Version {
 
 /// Quality of service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Qos {
+pub enum QoS {
     /// At most once.
     #[default]
     AtMostOnce,
@@ -50,11 +50,11 @@ pub enum Packet {
     /// SUBSCRIBE.
     Subscribe(Subscribe),
     /// SUBACK.
-    SubAck(Granted),
+    SubAck(AckReasons),
     /// UNSUBSCRIBE.
     Unsubscribe(Unsubscribe),
     /// UNSUBACK; 3.1.1 has no reasons, so the list is empty there.
-    UnsubAck(Granted),
+    UnsubAck(AckReasons),
     /// PINGREQ.
     PingReq,
     /// PINGRESP.
@@ -102,10 +102,10 @@ pub struct Connect {
 pub struct Will {
     /// Will Topic.
     pub topic: ByteString,
-    /// The Will Payload. Like every payload, it starts with a [`Tag`] that is unique in the run.
+    /// The Will Payload. Like every payload, it starts with a [`MessageId`] that is unique in the run.
     pub payload: Bytes,
     /// Will QoS.
-    pub qos: Qos,
+    pub qos: QoS,
     /// Will Retain.
     pub retain: bool,
     /// Will Delay Interval in seconds.
@@ -157,7 +157,7 @@ pub struct Publish {
     /// DUP.
     pub dup: bool,
     /// Quality of service.
-    pub qos: Qos,
+    pub qos: QoS,
     /// RETAIN.
     pub retain: bool,
     /// The topic. If the packet used an alias, it is already resolved. The topic is empty only if
@@ -165,7 +165,7 @@ pub struct Publish {
     pub topic: ByteString,
     /// The packet identifier; 0 with QoS 0.
     pub id: u16,
-    /// The payload: unique (see [`Tag`]), or empty to clear a retained message.
+    /// The payload: unique (see [`MessageId`]), or empty to clear a retained message.
     pub payload: Bytes,
     /// Message Expiry Interval in seconds.
     pub expiry_s: Option<u32>,
@@ -227,7 +227,7 @@ pub struct Subscription {
     /// The topic filter, including any `$share/NAME/` prefix.
     pub filter: ByteString,
     /// The maximum QoS requested.
-    pub qos: Qos,
+    pub qos: QoS,
     /// No Local.
     pub no_local: bool,
     /// Retain As Published.
@@ -238,7 +238,7 @@ pub struct Subscription {
 
 impl Subscription {
     /// A subscription to `filter` at `qos`, with none of the options that MQTT 5.0 added.
-    pub fn plain(filter: impl Into<ByteString>, qos: Qos) -> Self {
+    pub fn plain(filter: impl Into<ByteString>, qos: QoS) -> Self {
         Subscription {
             filter: filter.into(),
             qos,
@@ -252,7 +252,7 @@ impl Subscription {
 /// The reason codes of a SUBACK or UNSUBACK.
 #[doc(alias("SubAck", "UnsubAck"))]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Granted {
+pub struct AckReasons {
     /// The packet identifier.
     pub id: u16,
     /// One reason code for each filter, in the order of the request.
@@ -284,15 +284,15 @@ pub struct Disconnect {
 /// payload continues with `|` and padding. Numbers are never reused within a run. Retransmissions
 /// carry the same payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Tag {
+pub struct MessageId {
     /// The client of the scenario that published the message.
-    pub publisher: super::ClientNo,
+    pub publisher: super::ClientIndex,
     /// The publisher's sequence number for the message. Numbers start at 0 and increase in the
     /// order of first transmission. Wills are part of the same sequence.
     pub number: u32,
 }
 
-impl Tag {
+impl MessageId {
     /// The payload with this tag, padded to at least `bytes` bytes.
     pub fn payload(self, bytes: usize) -> Bytes {
         let mut text = self.to_string();
@@ -305,11 +305,11 @@ impl Tag {
     }
 
     /// Parses the tag of `payload`; `None` for an empty or untagged payload.
-    pub fn parse(payload: &[u8]) -> Option<Tag> {
+    pub fn parse(payload: &[u8]) -> Option<MessageId> {
         let (publisher, rest) = leading_number(payload.strip_prefix(b"p")?)?;
         let (number, rest) = leading_number(rest.strip_prefix(b".")?)?;
-        let publisher = super::ClientNo(publisher);
-        matches!(rest, [] | [b'|', ..]).then_some(Tag { publisher, number })
+        let publisher = super::ClientIndex(publisher);
+        matches!(rest, [] | [b'|', ..]).then_some(MessageId { publisher, number })
     }
 }
 
@@ -322,7 +322,7 @@ fn leading_number(bytes: &[u8]) -> Option<(u32, &[u8])> {
     (rest.len() < bytes.len()).then_some((number, rest))
 }
 
-impl fmt::Display for Tag {
+impl fmt::Display for MessageId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "p{}.{}", self.publisher.0, self.number)
     }
@@ -330,8 +330,8 @@ impl fmt::Display for Tag {
 
 impl Publish {
     /// The unique message identifier at the start of the payload; `None` for an empty payload.
-    pub fn tag(&self) -> Option<Tag> {
-        Tag::parse(&self.payload)
+    pub fn tag(&self) -> Option<MessageId> {
+        MessageId::parse(&self.payload)
     }
 
     /// Whether the message is a node's `$SYS` statistics report. No client publishes such reports,
@@ -343,19 +343,19 @@ impl Publish {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::ClientNo, Tag};
+    use super::{super::ClientIndex, MessageId};
 
     #[test]
     fn a_tag_round_trips_with_any_padding() {
-        let tag = Tag { publisher: ClientNo(3), number: 41 };
+        let tag = MessageId { publisher: ClientIndex(3), number: 41 };
         for bytes in [0, 5, 6, 7, 300] {
             let payload = tag.payload(bytes);
             assert!(payload.len() >= bytes);
-            assert_eq!(Tag::parse(&payload), Some(tag));
+            assert_eq!(MessageId::parse(&payload), Some(tag));
         }
-        assert_eq!(Tag::parse(b""), None);
+        assert_eq!(MessageId::parse(b""), None);
         for foreign in ["p1", "p1.", "p.1", "p1.2x", "p1.2.3", "q1.2", "p1.4294967296"] {
-            assert_eq!(Tag::parse(foreign.as_bytes()), None, "{foreign}");
+            assert_eq!(MessageId::parse(foreign.as_bytes()), None, "{foreign}");
         }
     }
 }

@@ -1,14 +1,15 @@
 //! The MQTT 5.0 properties that simulated clients attach to requests.
 //!
 //! A *request* is a PUBLISH or a will whose topic ends with `/request`. It carries every property that a
-//! broker must forward, with values that follow from its [`Tag`].
+//! broker must forward, with values that follow from its [`MessageId`].
 
-use super::{Connect, Publish, Tag, Version};
+use super::{Connect, MessageId, Publish, Version};
 
 impl Publish {
     /// Adds the properties of a request, if the topic names one.
     pub(crate) fn add_request_properties(&mut self) {
-        let Some(tag @ Tag { number, .. }) = self.tag().filter(|_| self.topic.ends_with("/request")) else {
+        let Some(tag @ MessageId { number, .. }) = self.tag().filter(|_| self.topic.ends_with("/request"))
+        else {
             return;
         };
         self.response_topic = Some(format!("response/{tag}").into());

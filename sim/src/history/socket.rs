@@ -7,7 +7,7 @@ use serde::Serialize;
 /// network, and not from the broker's reports.
 #[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
-pub struct Socket {
+pub struct SocketTimes {
     /// When a process accepted the connection. `None` if the node was down, or the handshake never arrived.
     pub accepted_at: Option<Instant>,
     /// For each packet of the client: when it was sent, and when the process had read all of it.

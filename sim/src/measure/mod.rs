@@ -9,7 +9,7 @@ pub use traffic::LinkBytes;
 pub(crate) use traffic::TrafficMeter;
 pub use wan::{SiteLink, Wan};
 
-use crate::history::{ClientNo, Qos};
+use crate::history::{ClientIndex, QoS};
 use crate::scenario::PublishSpec;
 use broker_core::extension::RoutingOptions;
 use broker_core::time::{Duration, Instant};
@@ -19,11 +19,11 @@ use std::ops::Range;
 
 /// The settings of a performance measurement that a scenario cannot express, such as CPU costs.
 #[derive(Clone, Debug, Default)]
-pub struct Environment {
+pub struct MeasurementEnvironment {
     /// The processor of each node. Without one, computation takes no time.
     pub cpu: Option<CpuModel>,
     /// Makes the processors pay for TLS and passwords.
-    pub security: Option<Security>,
+    pub security: Option<SecurityCosts>,
     /// Replaces Raft's minimum election timeout, in ticks of 100 ms. It must be at least 3.
     pub election_ticks: Option<usize>,
     /// The location of nodes and clients.
@@ -32,9 +32,9 @@ pub struct Environment {
     pub routing: RoutingOptions,
     /// Closed-loop load: maps a subscriber to a publisher and a message, which that publisher sends each time
     /// the subscriber receives a delivery.
-    pub closed_loop: BTreeMap<ClientNo, (ClientNo, PublishSpec)>,
+    pub closed_loop: BTreeMap<ClientIndex, (ClientIndex, PublishSpec)>,
     /// The clients that imitate a real library.
-    pub libraries: BTreeMap<ClientNo, Library>,
+    pub libraries: BTreeMap<ClientIndex, ClientLibrary>,
 }
 
 /// How a real client library differs from the simulator's own client.
@@ -42,7 +42,7 @@ pub struct Environment {
 /// Each library pings after a whole keep-alive, backs off without jitter, and queues any number of
 /// publishes. Its application tries the next node after each lost connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Library {
+pub struct ClientLibrary {
     /// Whether it pings once in each keep-alive period, even if other packets flow.
     pub pings_periodically: bool,
     /// How long it waits for PINGRESP, in percent of the keep-alive.
@@ -57,19 +57,19 @@ pub struct Library {
 #[derive(Clone, Debug)]
 pub struct CpuModel {
     /// The CPU time of each operation, in microseconds.
-    pub costs_us: Operations,
+    pub costs_us: PerOperation,
     /// The CPU time that a node gets in each period, and that period, as in a Linux cgroup.
     pub quota: Option<(Duration, Duration)>,
     /// The time from which operations cost CPU time.
     pub charged_from: Instant,
-    /// The measurement window: CPU operations and [`Stats::frames`](crate::Stats::frames) count only within
-    /// it.
+    /// The measurement window: CPU operations and [`Stats::frames`](crate::RunStats::frames) count only
+    /// within it.
     pub counted: Range<Instant>,
 }
 
 /// The additional CPU time, in microseconds, if all connections use TLS and each client has a password.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Security {
+pub struct SecurityCosts {
     /// A full TLS handshake with a client.
     pub handshake_us: f64,
     /// The encryption or decryption for one socket call.
@@ -84,7 +84,7 @@ pub struct Security {
 
 /// A count or a cost for each kind of operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Operations {
+pub struct PerOperation {
     /// Iterations of the node's event loop.
     pub turns: f64,
     /// Socket reads and writes. Each socket has at most one read and one write per event loop iteration.
@@ -103,33 +103,33 @@ pub struct Operations {
     pub forwards: f64,
 }
 
-impl Operations {
-    /// The number of kinds of operations, which is the number of fields of [`Operations`].
+impl PerOperation {
+    /// The number of kinds of operations, which is the number of fields of [`PerOperation`].
     pub const KINDS: usize = 8;
 
     /// The value for each kind of operation, in the order in which the fields are declared.
     pub fn to_array(self) -> [f64; Self::KINDS] {
-        let Operations { turns, socket_calls, packets, frames, entries, syncs, queues, forwards } = self;
+        let PerOperation { turns, socket_calls, packets, frames, entries, syncs, queues, forwards } = self;
         [turns, socket_calls, packets, frames, entries, syncs, queues, forwards]
     }
 
-    /// The inverse of [`Operations::to_array`].
+    /// The inverse of [`PerOperation::to_array`].
     pub fn from_array(values: [f64; Self::KINDS]) -> Self {
         let [turns, socket_calls, packets, frames, entries, syncs, queues, forwards] = values;
-        Operations { turns, socket_calls, packets, frames, entries, syncs, queues, forwards }
+        PerOperation { turns, socket_calls, packets, frames, entries, syncs, queues, forwards }
     }
 
     /// The CPU time of these operations, in microseconds.
-    pub fn cost_us(self, costs_us: Operations) -> f64 {
+    pub fn cost_us(self, costs_us: PerOperation) -> f64 {
         self.to_array().iter().zip(costs_us.to_array()).map(|(count, cost)| count * cost).sum()
     }
 }
 
-impl std::ops::Add for Operations {
+impl std::ops::Add for PerOperation {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
-        Operations::from_array(std::array::from_fn(|kind| self.to_array()[kind] + other.to_array()[kind]))
+        PerOperation::from_array(std::array::from_fn(|kind| self.to_array()[kind] + other.to_array()[kind]))
     }
 }
 
@@ -137,13 +137,13 @@ impl std::ops::Add for Operations {
 #[derive(Clone, Copy, Debug)]
 pub struct Reading {
     /// The publisher.
-    pub client: ClientNo,
+    pub client: ClientIndex,
     /// The publisher's sequence number for the message. `None` if the client's buffer was full.
     pub number: Option<u32>,
     /// When the application produced the message.
     pub at: Instant,
     /// The QoS of the publish.
-    pub qos: Qos,
+    pub qos: QoS,
     /// Whether the client was connected or trying to connect.
     pub is_online: bool,
 }
@@ -154,8 +154,9 @@ pub struct Measurements {
     /// All messages that the clients' applications produced, in chronological order.
     pub readings: Vec<Reading>,
     /// The counts of each node's CPU-consuming operations, in the order of the topology.
-    pub operations: Vec<Operations>,
-    /// The CPU time of each node in each second of the run, up to its last busy one. It includes [`Security`].
+    pub operations: Vec<PerOperation>,
+    /// The CPU time of each node in each second of the run, up to its last busy one. It includes
+    /// [`SecurityCosts`].
     pub cpu_time: Vec<Vec<Duration>>,
     /// The bytes that each site has sent to each other site.
     pub traffic: BTreeMap<(usize, usize), LinkBytes>,

@@ -1,10 +1,10 @@
 //! Counts the bytes between sites: the frames of nodes, and the MQTT packets of remote clients and of bridges.
 
-use super::{Environment, Wan};
-use crate::history::ClientNo;
+use super::{MeasurementEnvironment, Wan};
+use crate::history::ClientIndex;
 use crate::scenario::Scenario;
 use broker_core::ids::{ConnId, NodeId};
-use broker_core::internal::architecture::{split_by_purpose, traffic::Purpose};
+use broker_core::internal::architecture::{split_by_purpose, traffic::TrafficClass};
 use broker_core::time::Instant;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -43,7 +43,7 @@ struct PacketStream {
 }
 
 impl TrafficMeter {
-    pub(crate) fn new(scenario: &Scenario, environment: &Environment) -> Self {
+    pub(crate) fn new(scenario: &Scenario, environment: &MeasurementEnvironment) -> Self {
         let (wan, nodes) = (environment.wan.clone(), scenario.topology.nodes.iter().map(|spec| spec.node));
         let whole_run = Instant::ZERO..scenario.phases.end_at();
         TrafficMeter {
@@ -62,7 +62,7 @@ impl TrafficMeter {
         }
     }
 
-    pub(crate) fn on_open(&mut self, now: Instant, conn: ConnId, client: ClientNo, node: NodeId) {
+    pub(crate) fn on_open(&mut self, now: Instant, conn: ConnId, client: ClientIndex, node: NodeId) {
         if !self.wan.uplinks.is_empty() {
             self.follow(conn, self.wan.site_at(client, now), self.node_sites[&node]);
         }
@@ -96,14 +96,14 @@ impl TrafficMeter {
         packets.into_iter().for_each(|(purpose, bytes)| self.count(now, sites, purpose, bytes));
     }
 
-    fn count(&mut self, now: Instant, sites: (usize, usize), purpose: Purpose, bytes: usize) {
+    fn count(&mut self, now: Instant, sites: (usize, usize), purpose: TrafficClass, bytes: usize) {
         let link = self.links.entry(sites).or_default();
         let counter = match purpose {
-            Purpose::Subscriptions if now < self.window.start => &mut link.initial_subscriptions,
+            TrafficClass::Subscriptions if now < self.window.start => &mut link.initial_subscriptions,
             _ if !self.window.contains(&now) => return,
-            Purpose::Data => &mut link.data,
-            Purpose::Subscriptions => &mut link.subscriptions,
-            Purpose::Upkeep => &mut link.upkeep,
+            TrafficClass::Data => &mut link.data,
+            TrafficClass::Subscriptions => &mut link.subscriptions,
+            TrafficClass::Upkeep => &mut link.upkeep,
         };
         *counter += bytes as u64;
     }
@@ -111,7 +111,7 @@ impl TrafficMeter {
 
 impl PacketStream {
     /// The purpose and the length of each packet whose fixed header ends in `bytes`.
-    fn split(&mut self, mut bytes: &[u8]) -> Vec<(Purpose, usize)> {
+    fn split(&mut self, mut bytes: &[u8]) -> Vec<(TrafficClass, usize)> {
         let mut packets = Vec::new();
         loop {
             let skipped = self.remaining.min(bytes.len());
@@ -123,7 +123,7 @@ impl PacketStream {
             if self.header.len() == 5 || (self.header.len() > 1 && byte < 0x80) {
                 let digits = self.header[1..].iter().rev();
                 self.remaining = digits.fold(0, |length, digit| length << 7 | usize::from(digit & 0x7F));
-                packets.push((Purpose::of_packet(self.header[0]), self.header.len() + self.remaining));
+                packets.push((TrafficClass::of_packet(self.header[0]), self.header.len() + self.remaining));
                 self.header.clear();
             }
         }
@@ -132,7 +132,7 @@ impl PacketStream {
 
 #[cfg(test)]
 mod tests {
-    use super::{PacketStream, Purpose};
+    use super::{PacketStream, TrafficClass};
 
     #[test]
     fn packets_are_counted_wherever_the_stream_is_cut() {
@@ -140,7 +140,10 @@ mod tests {
         for size in 1..bytes.len() {
             let mut stream = PacketStream { sites: (0, 1), header: Vec::new(), remaining: 0 };
             let packets: Vec<_> = bytes.chunks(size).flat_map(|chunk| stream.split(chunk)).collect();
-            assert_eq!(packets, [(Purpose::Data, 131), (Purpose::Upkeep, 2), (Purpose::Subscriptions, 3)]);
+            assert_eq!(
+                packets,
+                [(TrafficClass::Data, 131), (TrafficClass::Upkeep, 2), (TrafficClass::Subscriptions, 3)]
+            );
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The sites of nodes and clients, and the links between sites.
 
-use crate::history::ClientNo;
+use crate::history::ClientIndex;
 use broker_core::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
@@ -12,10 +12,10 @@ pub struct Wan {
     /// The site at which each client starts.
     pub client_sites: Vec<usize>,
     /// The times at which a client moves, in order, each with the new site.
-    pub moves: BTreeMap<ClientNo, Vec<(Instant, usize)>>,
+    pub moves: BTreeMap<ClientIndex, Vec<(Instant, usize)>>,
     /// One idle placeholder client for each site but the first. Network faults of that client model the WAN
     /// link between its site and all lower-numbered sites. If the list is empty, all connections are local.
-    pub uplinks: Vec<ClientNo>,
+    pub uplinks: Vec<ClientIndex>,
     /// The pairs of sites that have a link of their own, with the lower number first.
     pub links: BTreeMap<(usize, usize), SiteLink>,
 }
@@ -28,19 +28,19 @@ pub struct SiteLink {
     /// The bandwidth between each pair of nodes, in each direction.
     pub bytes_per_ms: Option<u64>,
     /// The placeholder client whose network faults apply to the connections of clients and bridges.
-    pub path: ClientNo,
+    pub path: ClientIndex,
 }
 
 impl Wan {
     /// The site of `client` at the time `at`.
-    pub fn site_at(&self, client: ClientNo, at: Instant) -> usize {
+    pub fn site_at(&self, client: ClientIndex, at: Instant) -> usize {
         let moves = self.moves.get(&client).map_or(&[][..], Vec::as_slice);
         let past = &moves[..moves.partition_point(|(moved_at, _)| *moved_at <= at)];
         past.last().map_or(self.client_sites[client.index()], |(_, site)| *site)
     }
 
     /// All placeholder clients. A client may be repeated.
-    pub fn placeholders(&self) -> impl Iterator<Item = ClientNo> {
+    pub fn placeholders(&self) -> impl Iterator<Item = ClientIndex> {
         self.uplinks.iter().copied().chain(self.links.values().map(|link| link.path))
     }
 
@@ -54,7 +54,7 @@ impl Wan {
 
     /// The client whose network faults apply to a connection that `client` opens at the time `at` to the node
     /// at index `node`: `client` itself within a site, or else the placeholder client that models the WAN link.
-    pub(crate) fn path(&self, client: ClientNo, node: usize, at: Instant) -> ClientNo {
+    pub(crate) fn path(&self, client: ClientIndex, node: usize, at: Instant) -> ClientIndex {
         if self.uplinks.is_empty() {
             return client;
         }

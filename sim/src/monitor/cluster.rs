@@ -1,13 +1,13 @@
 //! Checks the members of a cluster against Raft's invariants and against each other.
 
-use super::appends::Appends;
-use super::difference::Difference;
-use super::group::{Commit, GroupHistory, describe, names_group};
-use super::image::{Image, ReplicaImage, describe_vote};
+use super::appends::GroupRecords;
+use super::difference::FirstDifference;
+use super::group::{GroupHistory, HighestCommit, describe, names_group};
+use super::image::{ReplayedNode, ReplayedReplica, describe_vote};
 use super::journal::position;
-use super::prefixes::{Cut, RecordKind};
-use super::reference::State;
-use super::replica::{Origin, ReplicaTracker, check_applied};
+use super::prefixes::{RecordKind, TruncationKind};
+use super::reference::MachineState;
+use super::replica::{BaseStateOrigin, ReplicaTracker, check_applied};
 use super::snapshots::SnapshotCheck;
 use super::{elections, membership};
 use crate::history::StateInvariant::{
@@ -16,74 +16,74 @@ use crate::history::StateInvariant::{
 };
 use crate::history::{StateViolation, group_name};
 use broker_core::Output;
-use broker_core::ids::{Index, Lsn, NodeId, ShardId, Term};
+use broker_core::ids::{LogIndex, Lsn, NodeId, ShardId, Term};
 use broker_core::internal::inspect::{self, MemberRecord, MemberSnapshot, RaftClaim, RaftView, ReplicaView};
 use broker_core::internal::replication::replica::SnapshotMeta;
-use broker_core::membership::{Directory, META, Placement};
+use broker_core::membership::{ClusterMetadata, META, ShardMap};
 use broker_core::time::{Duration, Instant};
-use broker_core::wal::{Record, Snapshot};
+use broker_core::wal::{Snapshot, WalRecord};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
 /// The index at which a group is bootstrapped.
-const BOOTSTRAP: Index = Index(1);
+const BOOTSTRAP: LogIndex = LogIndex(1);
 
-type Checked = Result<(), StateViolation>;
+type CheckResult = Result<(), StateViolation>;
 
 #[derive(Debug)]
-pub(super) struct Cluster {
-    placement: Placement,
+pub(super) struct ClusterMonitor {
+    placement: ShardMap,
     pub(super) groups: BTreeMap<ShardId, GroupHistory>,
-    members: BTreeMap<NodeId, Member>,
-    /// Each version of the cluster directory (members and shard assignments), with the first node that had
+    members: BTreeMap<NodeId, MonitoredMember>,
+    /// Each version of the cluster metadata (members and shard assignments), with the first node that had
     /// it.
-    directories: BTreeMap<u64, (NodeId, Directory)>,
-    /// Whether the newest cluster directory needs further rebalancing, although no replica is moving.
+    metadata_versions: BTreeMap<u64, (NodeId, ClusterMetadata)>,
+    /// Whether the newest cluster metadata needs further rebalancing, although no replica is moving.
     pub(super) awaits_planner: bool,
 }
 
 #[derive(Debug, Default)]
-struct Member {
+struct MonitoredMember {
     /// The decoded WAL.
     records: Vec<MemberRecord>,
     /// The node's state according to its synced WAL records.
-    durable: Image,
+    durable: ReplayedNode,
     /// The state that the latest snapshot must hold.
-    snapshotted: Image,
+    snapshotted: ReplayedNode,
     /// The pieces of the snapshot that is being appended to the WAL.
     pieces: Vec<Bytes>,
     trackers: BTreeMap<ShardId, ReplicaTracker>,
-    directory_version: u64,
+    metadata_version: u64,
     /// The kinds of the last two WAL records that the node has written since its latest start.
     last_kinds: [Option<RecordKind>; 2],
     next_raft_check: Instant,
 }
 
-impl Member {
-    fn appends(&self, group: ShardId) -> Appends<'_> {
-        Appends { group, records: &self.records, synced: self.durable.records }
+impl MonitoredMember {
+    fn appends(&self, group: ShardId) -> GroupRecords<'_> {
+        GroupRecords { group, records: &self.records, synced: self.durable.records }
     }
 }
 
-impl Cluster {
-    pub(super) fn new(placement: Placement) -> Self {
-        Cluster {
+impl ClusterMonitor {
+    pub(super) fn new(placement: ShardMap) -> Self {
+        ClusterMonitor {
             placement,
             groups: BTreeMap::new(),
             members: BTreeMap::new(),
-            directories: BTreeMap::new(),
+            metadata_versions: BTreeMap::new(),
             awaits_planner: false,
         }
     }
 
-    /// The newest cluster directory (members and shard assignments) that any node has had.
-    pub(super) fn directory(&self) -> Option<&Directory> {
-        self.directories.last_key_value().map(|(_, (_, directory))| directory)
+    /// The newest cluster metadata (members and shard assignments) that any node has had.
+    pub(super) fn metadata(&self) -> Option<&ClusterMetadata> {
+        self.metadata_versions.last_key_value().map(|(_, (_, metadata))| metadata)
     }
 
     /// Notes that the WAL of `node` is synced up to `durable`.
-    pub(super) fn on_synced(&mut self, node: NodeId, durable: Lsn) -> Checked {
-        let Member { records, durable: image, .. } = self.members.entry(node).or_default();
+    pub(super) fn on_synced(&mut self, node: NodeId, durable: Lsn) -> CheckResult {
+        let MonitoredMember { records, durable: image, .. } = self.members.entry(node).or_default();
         for record in records.iter().take(position(durable)).skip(image.records) {
             let result = image.apply(record);
             let MemberRecord::Update { group, first, entries, .. } = record else { continue };
@@ -100,7 +100,7 @@ impl Cluster {
             })?;
             let Some(history) = self.groups.get_mut(group) else { continue };
             for (index, entry) in (first.0..).zip(entries) {
-                history.on_stored(node, Index(index), entry)?;
+                history.on_stored(node, LogIndex(index), entry)?;
             }
         }
         Ok(())
@@ -112,29 +112,29 @@ impl Cluster {
         node: NodeId,
         last: Lsn,
         boot_epoch: u64,
-        directory: &Directory,
+        metadata: &ClusterMetadata,
         replicas: &[ReplicaView<'_>],
-    ) -> Checked {
+    ) -> CheckResult {
         self.on_synced(node, last)?;
         let member = self.members.entry(node).or_default();
         member.records.truncate(position(last));
         if member.snapshotted.records > member.records.len() {
-            member.snapshotted = Image::default();
+            member.snapshotted = ReplayedNode::default();
         }
         member.trackers.clear();
-        (member.directory_version, member.last_kinds) = (0, [None; 2]);
+        (member.metadata_version, member.last_kinds) = (0, [None; 2]);
         let violation = |problem| {
             StateViolation::new(RecoveryComplete, format!("after its restart, node {node} {problem}"))
         };
-        let metadata = &member.durable.metadata;
-        if boot_epoch <= metadata.boot_epoch {
+        let own_state = &member.durable.own_state;
+        if boot_epoch <= own_state.boot_epoch {
             return Err(violation(format!(
                 "reuses a boot epoch; it has {boot_epoch}, and recorded {}",
-                metadata.boot_epoch
+                own_state.boot_epoch
             )));
         }
-        if let Some(recorded) = metadata.directory.as_ref().filter(|recorded| *recorded != directory) {
-            let Difference { field, values } = Difference::between("directory", recorded, directory);
+        if let Some(recorded) = own_state.metadata.as_ref().filter(|recorded| *recorded != metadata) {
+            let FirstDifference { field, values } = FirstDifference::between("directory", recorded, metadata);
             return Err(violation(format!("differs from its WAL in `{field}`; {values}")));
         }
         for replica in replicas {
@@ -144,15 +144,16 @@ impl Cluster {
             };
             let result = image.check_recovered(raft);
             result.map_err(|problem| violation(format!("in {} {problem}", group_name(replica.group))))?;
-            let snapshot = if replica.applied > BOOTSTRAP { replica.applied } else { Index(0) };
-            let tracker = ReplicaTracker::new(Origin::Restart(snapshot), replica.applied, raft.last());
+            let snapshot = if replica.applied > BOOTSTRAP { replica.applied } else { LogIndex(0) };
+            let tracker =
+                ReplicaTracker::new(BaseStateOrigin::Restart(snapshot), replica.applied, raft.last());
             member.trackers.insert(replica.group, tracker);
         }
         Ok(())
     }
 
     /// Notes a record that `node` is about to write.
-    pub(super) fn on_record(&mut self, node: NodeId, record: &Record) -> Checked {
+    pub(super) fn on_record(&mut self, node: NodeId, record: &WalRecord) -> CheckResult {
         let decoded = MemberRecord::decode(record).map_err(|error| {
             StateViolation::new(RecoveryComplete, format!("node {node} writes an unreadable record; {error}"))
         })?;
@@ -177,7 +178,7 @@ impl Cluster {
     }
 
     /// The kinds of the last two WAL records of `node`, between which a power loss could cut the log.
-    pub(super) fn last_cut(&self, node: NodeId) -> Option<Cut> {
+    pub(super) fn last_cut(&self, node: NodeId) -> Option<TruncationKind> {
         let [kept, lost] = self.members.get(&node)?.last_kinds;
         kept.zip(lost)
     }
@@ -191,9 +192,9 @@ impl Cluster {
     }
 
     /// The state that the records of `node` up to `last` describe. `None` if later records are synced, or
-    /// if the records are inconsistent, which [`Cluster::on_synced`] reports.
-    pub(super) fn image_at(&self, node: NodeId, last: Lsn) -> Option<Image> {
-        let Member { records, durable, .. } = self.members.get(&node)?;
+    /// if the records are inconsistent, which [`ClusterMonitor::on_synced`] reports.
+    pub(super) fn image_at(&self, node: NodeId, last: Lsn) -> Option<ReplayedNode> {
+        let MonitoredMember { records, durable, .. } = self.members.get(&node)?;
         let mut image = durable.clone();
         for record in records.get(image.records..position(last))? {
             image.apply(record).ok()?;
@@ -202,7 +203,7 @@ impl Cluster {
     }
 
     /// Checks one replica after an iteration of its node's event loop.
-    pub(super) fn on_replica(&mut self, node: NodeId, replica: ReplicaView<'_>) -> Checked {
+    pub(super) fn on_replica(&mut self, node: NodeId, replica: ReplicaView<'_>) -> CheckResult {
         let (Some(raft), Some(member)) = (replica.raft, self.members.get_mut(&node)) else { return Ok(()) };
         let tracker = member.trackers.entry(replica.group).or_default();
         let (before, status) = (tracker.applied, (raft.commit(), raft.leader_term()));
@@ -216,8 +217,11 @@ impl Cluster {
             elections::check_quorum_of_votes(node, term, before, history)?;
         }
         if replica.applied != before {
-            let appends =
-                Appends { group: replica.group, records: &member.records, synced: member.durable.records };
+            let appends = GroupRecords {
+                group: replica.group,
+                records: &member.records,
+                synced: member.durable.records,
+            };
             let durable = member.durable.replicas.get(&replica.group);
             check_applied(node, before, replica.applied, raft, durable, appends, history)?;
             tracker.advance(replica.applied);
@@ -231,7 +235,12 @@ impl Cluster {
 
     /// Compares the membership of a replica with the committed log, and also its state if
     /// `with_state` is set.
-    pub(super) fn compare(&mut self, node: NodeId, replica: ReplicaView<'_>, with_state: bool) -> Checked {
+    pub(super) fn compare(
+        &mut self,
+        node: NodeId,
+        replica: ReplicaView<'_>,
+        with_state: bool,
+    ) -> CheckResult {
         let raft = replica.raft.filter(|raft| !raft.is_applying() && replica.applied >= BOOTSTRAP);
         let (Some(raft), Some(history)) = (raft, self.groups.get_mut(&replica.group)) else { return Ok(()) };
         let (name, index) = (&history.reference.name, replica.applied);
@@ -261,7 +270,7 @@ impl Cluster {
     }
 
     /// Checks a peer message or a snapshot that `node` emits.
-    pub(super) fn on_output(&mut self, node: NodeId, output: &Output) -> Checked {
+    pub(super) fn on_output(&mut self, node: NodeId, output: &Output) -> CheckResult {
         match output {
             Output::SendPeer { peer, frame } => {
                 let (batch, single) = (inspect::batched_frames(frame), [&frame[..]]);
@@ -275,11 +284,11 @@ impl Cluster {
         }
     }
 
-    /// Checks that all nodes have the same cluster directory at each version, and that no node's version
+    /// Checks that all nodes have the same cluster metadata at each version, and that no node's version
     /// decreases.
-    pub(super) fn on_directory(&mut self, node: NodeId, directory: &Directory) -> Checked {
-        let version = directory.version();
-        let before = std::mem::replace(&mut self.members.entry(node).or_default().directory_version, version);
+    pub(super) fn on_metadata(&mut self, node: NodeId, metadata: &ClusterMetadata) -> CheckResult {
+        let version = metadata.version();
+        let before = std::mem::replace(&mut self.members.entry(node).or_default().metadata_version, version);
         if version == before {
             return Ok(());
         }
@@ -288,14 +297,15 @@ impl Cluster {
                 format!("node {node} goes back from version {before} of the directory to version {version}");
             return Err(StateViolation::new(MembershipAgrees, message));
         }
-        if self.directory().is_none_or(|newest| newest.version() < version) {
-            membership::check_directory(self.directory(), directory, &self.groups)?;
-            let is_settled = directory.assignments().values().all(|assignment| assignment.settled);
-            self.awaits_planner = is_settled && !directory.is_at_rest();
+        if self.metadata().is_none_or(|newest| newest.version() < version) {
+            membership::check_metadata(self.metadata(), metadata, &self.groups)?;
+            let is_settled = metadata.assignments().values().all(|assignment| assignment.settled);
+            self.awaits_planner = is_settled && !metadata.is_at_rest();
         }
-        let (other, known) = self.directories.entry(version).or_insert_with(|| (node, directory.clone()));
-        if known != directory {
-            let Difference { field, values } = Difference::between("directory", known, directory);
+        let (other, known) =
+            self.metadata_versions.entry(version).or_insert_with(|| (node, metadata.clone()));
+        if known != metadata {
+            let FirstDifference { field, values } = FirstDifference::between("directory", known, metadata);
             let message =
                 format!("node {other} and node {node} disagree on `{field}` at version {version}; {values}");
             return Err(StateViolation::new(MembershipAgrees, message));
@@ -305,10 +315,10 @@ impl Cluster {
 
     /// Checks that each shard's copy of a session agrees with the shard that owns the session (its home
     /// shard).
-    pub(super) fn check_across_shards(&mut self) -> Checked {
+    pub(super) fn check_across_shards(&mut self) -> CheckResult {
         let mut shards = Vec::new();
         for (_, history) in self.groups.iter_mut().filter(|(group, _)| **group != META) {
-            if let State::Shard(state) = history.reference.state_at(history.reference.last())? {
+            if let MachineState::Shard(state) = history.reference.state_at(history.reference.last())? {
                 shards.push(state);
             }
         }
@@ -353,15 +363,22 @@ impl Cluster {
     }
 
     /// Checks and tracks a WAL record that creates a replica or replaces its state with a snapshot.
-    fn on_base(&mut self, node: NodeId, group: ShardId, base: &SnapshotMeta, chunks: &[Bytes]) -> Checked {
+    fn on_base(
+        &mut self,
+        node: NodeId,
+        group: ShardId,
+        base: &SnapshotMeta,
+        chunks: &[Bytes],
+    ) -> CheckResult {
         let trackers = &mut self.members.entry(node).or_default().trackers;
         match trackers.get_mut(&group) {
-            Some(tracker) if base.index > Index(0) => tracker.installing = Some(base.index),
-            _ => drop(
-                trackers.insert(group, ReplicaTracker::new(Origin::Log, base.index.min(BOOTSTRAP), Index(0))),
-            ),
+            Some(tracker) if base.index > LogIndex(0) => tracker.installing = Some(base.index),
+            _ => drop(trackers.insert(
+                group,
+                ReplicaTracker::new(BaseStateOrigin::Log, base.index.min(BOOTSTRAP), LogIndex(0)),
+            )),
         }
-        if base.index == Index(0) {
+        if base.index == LogIndex(0) {
             return Ok(());
         }
         let verb = if base.index == BOOTSTRAP { "bootstraps from" } else { "installs from a leader" };
@@ -372,7 +389,8 @@ impl Cluster {
         if let Some(history) = self.groups.get_mut(&group) {
             return check.raft(group, base, chunks, history);
         }
-        let initial = State::restore(group, self.placement, chunks).ok().filter(|_| base.index == BOOTSTRAP);
+        let initial =
+            MachineState::restore(group, self.placement, chunks).ok().filter(|_| base.index == BOOTSTRAP);
         let initial = initial
             .ok_or_else(|| check.violation(format!("is no initial state of {}", group_name(group))))?;
         self.groups.insert(group, GroupHistory::new(group, base, initial));
@@ -380,7 +398,7 @@ impl Cluster {
     }
 
     /// Checks that a replica is deleted only after a committed change has taken its vote away.
-    fn on_removed(&mut self, node: NodeId, group: ShardId) -> Checked {
+    fn on_removed(&mut self, node: NodeId, group: ShardId) -> CheckResult {
         let tracker = self.members.entry(node).or_default().trackers.remove(&group);
         let (Some(tracker), Some(history)) = (tracker, self.groups.get(&group)) else { return Ok(()) };
         let mut configurations = history.configurations_from(tracker.applied).iter();
@@ -399,10 +417,10 @@ impl Cluster {
     fn check_commit(
         &mut self,
         node: NodeId,
-        before: Index,
+        before: LogIndex,
         replica: ReplicaView<'_>,
         raft: RaftView<'_>,
-    ) -> Checked {
+    ) -> CheckResult {
         let Some(history) = self.groups.get_mut(&replica.group) else { return Ok(()) };
         let (index, term) = (raft.commit(), raft.term_at(raft.commit()).unwrap_or_default());
         let holds = |node: NodeId| {
@@ -422,7 +440,7 @@ impl Cluster {
             );
             return Err(StateViolation::new(DurableCommit, message));
         }
-        history.commit = Commit { index, term, in_term: raft.term_and_vote().0 };
+        history.commit = HighestCommit { index, term, in_term: raft.term_and_vote().0 };
         Ok(())
     }
 
@@ -434,8 +452,8 @@ impl Cluster {
         group: ShardId,
         term: Term,
         claim: RaftClaim,
-    ) -> Checked {
-        let empty = ReplicaImage::default();
+    ) -> CheckResult {
+        let empty = ReplayedReplica::default();
         let image =
             self.members.get(&node).and_then(|member| member.durable.replicas.get(&group)).unwrap_or(&empty);
         let (message, is_durable) = match claim {
@@ -464,12 +482,12 @@ impl Cluster {
 
     /// Checks that the newest state of a shard does not refer to a segment that `frame` reports as obsolete.
     /// The receiver never requests such a file again.
-    fn check_obsolete(&mut self, node: NodeId, peer: NodeId, frame: &[u8]) -> Checked {
+    fn check_obsolete(&mut self, node: NodeId, peer: NodeId, frame: &[u8]) -> CheckResult {
         let Some((shard, id)) = inspect::obsolete_claim(frame) else { return Ok(()) };
         let Some(history) = self.groups.get_mut(&shard) else { return Ok(()) };
         let last = history.reference.last();
         match history.reference.state_at(last)? {
-            State::Shard(state) if state.refers_to_segment(id) => {
+            MachineState::Shard(state) if state.refers_to_segment(id) => {
                 let message = format!(
                     "node {node} tells node {peer} that a live segment of {} is obsolete; the state at index \
                      {last} refers to {id:?}",
@@ -481,14 +499,14 @@ impl Cluster {
         }
     }
 
-    fn check_snapshot(&mut self, node: NodeId, snapshot: &Snapshot) -> Checked {
+    fn check_snapshot(&mut self, node: NodeId, snapshot: &Snapshot) -> CheckResult {
         let check = SnapshotCheck {
             subject: format!("the snapshot that node {node} writes"),
             placement: self.placement,
         };
         let decoded = MemberSnapshot::decode(snapshot)
             .map_err(|error| check.violation(format!("is unreadable; {error}")))?;
-        let Member { records, snapshotted, .. } = self.members.entry(node).or_default();
+        let MonitoredMember { records, snapshotted, .. } = self.members.entry(node).or_default();
         for record in records.iter().take(position(snapshot.upto)).skip(snapshotted.records) {
             snapshotted
                 .apply(record)

@@ -5,7 +5,7 @@
 //! So the monitor copies the disk just before a sync, when the most changes are unsynced, cuts the power of
 //! the copy, and recovers it.
 
-use super::journal::Journal;
+use super::journal::WalJournal;
 use crate::disk::SimDisk;
 use crate::history::{StateInvariant, StateViolation};
 use crate::scenario::NodeSpec;
@@ -26,7 +26,7 @@ const FILE_ONE_IN: u64 = 128;
 
 /// The key by which syncs are counted for sampling: the last disk call before the sync, and the first two
 /// letters of its file's name, which identify the file's type.
-type Site = (&'static str, [u8; 2]);
+type SyncSite = (&'static str, [u8; 2]);
 
 /// A disk that has lost power just before a sync.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ pub(super) struct CrashPoint {
 
 impl CrashPoint {
     /// Checks the recovery of the disk against the `journal` of its node.
-    pub(super) fn check(self, journal: &Journal) -> Result<(), StateViolation> {
+    pub(super) fn check(self, journal: &WalJournal) -> Result<(), StateViolation> {
         let CrashPoint { node, segment_bytes, after: (call, file), disk } = self;
         journal.check_disk(node, segment_bytes, disk).map_err(|problem| {
             let message = format!(
@@ -55,12 +55,12 @@ impl CrashPoint {
 /// The disk copies with a simulated power loss that await a recovery check, and the state for sampling them.
 /// The monitor shares this with the disks of all nodes.
 #[derive(Clone, Debug, Default)]
-pub(super) struct CrashPoints(Rc<RefCell<Shared>>);
+pub(super) struct CrashPoints(Rc<RefCell<SharedCrashState>>);
 
 #[derive(Debug, Default)]
-struct Shared {
+struct SharedCrashState {
     rng: Option<Rng>,
-    occurrences: BTreeMap<Site, u64>,
+    occurrences: BTreeMap<SyncSite, u64>,
     copied_bytes: u64,
     unchecked: Vec<CrashPoint>,
 }
@@ -99,7 +99,7 @@ impl MonitoredDisk {
     /// Randomly decides whether to test a power loss between the disk `call` and its sync. If so, queues a
     /// copy of the disk, with its power cut, for a recovery check.
     fn sample(&self, call: &'static str, file: &str, one_in: u64) {
-        let Shared { rng: Some(rng), occurrences, copied_bytes, unchecked } =
+        let SharedCrashState { rng: Some(rng), occurrences, copied_bytes, unchecked } =
             &mut *self.points.0.borrow_mut()
         else {
             return;

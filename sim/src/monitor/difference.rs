@@ -9,27 +9,27 @@ const CONTEXT_LINES: usize = 5;
 
 /// The first difference between two values.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Difference {
+pub(super) struct FirstDifference {
     /// The names of the enclosing fields, separated by dots.
     pub(super) field: String,
     /// Excerpts of the expected and the found value.
     pub(super) values: String,
 }
 
-impl Difference {
+impl FirstDifference {
     /// Compares two unequal values of the field `name`.
     pub(super) fn between(name: &str, expected: &dyn Debug, found: &dyn Debug) -> Self {
         let (expected, found) = (format!("{expected:#?}"), format!("{found:#?}"));
         let (expected, found): (Vec<&str>, Vec<&str>) = (expected.lines().collect(), found.lines().collect());
         let Some(line) = expected.iter().zip(&found).position(|(expected, found)| expected != found) else {
             let values = "the difference is in a part that the `Debug` output omits".to_owned();
-            return Difference { field: name.to_owned(), values };
+            return FirstDifference { field: name.to_owned(), values };
         };
         let fields = enclosing_fields(&expected[..=line]);
         let names: Vec<&str> = [name].into_iter().chain(fields.iter().map(|(_, name)| *name)).collect();
         let start = fields.last().map_or(0, |(start, _)| *start);
         let [expected, found] = [expected, found].map(|lines| excerpt(&lines, start, line));
-        Difference { field: names.join("."), values: format!("expected `{expected}`, found `{found}`") }
+        FirstDifference { field: names.join("."), values: format!("expected `{expected}`, found `{found}`") }
     }
 }
 

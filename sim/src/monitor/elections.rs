@@ -5,10 +5,10 @@
 use super::group::{GroupHistory, describe};
 use crate::history::StateInvariant::{ElectionSafety, MembershipAgrees, StateConsistent};
 use crate::history::{StateViolation, group_name};
-use broker_core::ids::{Index, NodeId, Term};
+use broker_core::ids::{LogIndex, NodeId, Term};
 use broker_core::internal::inspect::{RaftClaim, ReplicaView};
 
-type Checked = Result<(), StateViolation>;
+type CheckResult = Result<(), StateViolation>;
 
 /// Records and checks the vote, vote request or acknowledgement in a Raft message from `node` to `peer`. The
 /// synced log of `node` ends at `end`.
@@ -16,9 +16,9 @@ pub(super) fn on_claim(
     (node, peer): (NodeId, NodeId),
     term: Term,
     claim: RaftClaim,
-    end: (Term, Index),
+    end: (Term, LogIndex),
     history: &mut GroupHistory,
-) -> Checked {
+) -> CheckResult {
     match claim {
         RaftClaim::Term => Ok(()),
         RaftClaim::Stored(index) => {
@@ -41,11 +41,11 @@ pub(super) fn on_claim(
 fn check_vote(
     (voter, candidate): (NodeId, NodeId),
     term: Term,
-    end: (Term, Index),
+    end: (Term, LogIndex),
     history: &GroupHistory,
-) -> Checked {
+) -> CheckResult {
     let name = &history.reference.name;
-    if end.1 == Index(0) {
+    if end.1 == LogIndex(0) {
         let message = format!(
             "node {voter} votes in {name} with an empty replica; it votes for node {candidate} in term {term}"
         );
@@ -70,9 +70,9 @@ fn check_vote(
 pub(super) fn check_quorum_of_votes(
     node: NodeId,
     term: Term,
-    applied: Index,
+    applied: LogIndex,
     history: &GroupHistory,
-) -> Checked {
+) -> CheckResult {
     let has_voted = |voter: NodeId| voter == node || history.votes.get(&(term, voter)) == Some(&node);
     if history.configurations_from(applied).iter().any(|(_, members)| members.is_majority(has_voted)) {
         return Ok(());
@@ -89,7 +89,7 @@ pub(super) fn check_quorum_of_votes(
 }
 
 /// Checks that a leader is a voter, and that the replica agrees with its Raft library.
-pub(super) fn check_volatile_state(node: NodeId, replica: ReplicaView<'_>) -> Checked {
+pub(super) fn check_volatile_state(node: NodeId, replica: ReplicaView<'_>) -> CheckResult {
     let Some(raft) = replica.raft else { return Ok(()) };
     if let Some(term) = raft.leader_term().filter(|_| raft.members().voting().all(|voter| voter != node)) {
         let (name, members) = (group_name(replica.group), describe(raft.members()));

@@ -3,9 +3,9 @@
 //! Once all requests of a gateway are answered, the shard has applied them. The comparison is then exact,
 //! whatever faults are active.
 
-use super::Checked;
-use super::cluster::Cluster;
-use super::reference::State;
+use super::CheckResult;
+use super::cluster::ClusterMonitor;
+use super::reference::MachineState;
 use crate::history::{StateInvariant, StateViolation};
 use broker_core::TopicFilter;
 use broker_core::broker::Node;
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 /// Checks that each shard counts as many subscribers for a filter as the gateway of `node` has clean
 /// sessions with that filter.
-pub(super) fn check_subscriptions(cluster: &mut Cluster, node: NodeId, core: &Node) -> Checked {
+pub(super) fn check_subscriptions(cluster: &mut ClusterMonitor, node: NodeId, core: &Node) -> CheckResult {
     let Some(internals) = core.internals() else { return Ok(()) };
     for (shard, history) in cluster.groups.iter_mut().filter(|(group, _)| **group != META) {
         let Some((requests, (gateway, filters))) =
@@ -23,13 +23,16 @@ pub(super) fn check_subscriptions(cluster: &mut Cluster, node: NodeId, core: &No
         else {
             continue;
         };
-        let State::Shard(state) = history.reference.state_at(history.reference.last())? else { continue };
+        let MachineState::Shard(state) = history.reference.state_at(history.reference.last())? else {
+            continue;
+        };
         // Skips a gateway whose state the shard has discarded: a node that was paused learns of that only
         // later.
         if requests > 0 && !state.gateways().any(|known| known == gateway) {
             continue;
         }
-        let counted = state.hub(gateway).into_iter().flat_map(|hub| hub.subscriber_counts());
+        let counted =
+            state.clean_queue(gateway).into_iter().flat_map(|clean_queue| clean_queue.subscriber_counts());
         if let Some((filter, expected, found)) = first_mismatch(&filters, counted) {
             let message = format!(
                 "shard {shard} and node {node} disagree on a subscription of clean sessions; the node has \

@@ -1,18 +1,18 @@
 //! The history of one Raft group over all nodes: its leaders, votes, entries and configurations.
 
-use super::reference::{Reference, State};
+use super::reference::{MachineState, ReferenceReplay};
 use crate::history::StateInvariant::{ElectionSafety, LogMatching, MembershipAgrees};
 use crate::history::{StateViolation, group_name};
-use broker_core::ids::{Index, NodeId, ShardId, Term};
+use broker_core::ids::{LogIndex, NodeId, ShardId, Term};
 use broker_core::internal::inspect::RaftView;
-use broker_core::internal::replication::configuration::{Configuration, MemberStep, Reconfigure};
+use broker_core::internal::replication::configuration::{ConfigChange, RaftConfig, RoleChange};
 use broker_core::internal::replication::replica::{EntryKind, LogEntry, SnapshotMeta};
 use std::collections::BTreeMap;
 
 /// The highest commit index that any replica has reached.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Commit {
-    pub(super) index: Index,
+pub(super) struct HighestCommit {
+    pub(super) index: LogIndex,
     /// The term of the entry at `index`.
     pub(super) term: Term,
     /// The term in which the entry was committed.
@@ -22,29 +22,29 @@ pub(super) struct Commit {
 #[derive(Debug)]
 pub(super) struct GroupHistory {
     /// The entries that any replica has applied.
-    pub(super) reference: Reference,
-    pub(super) commit: Commit,
+    pub(super) reference: ReferenceReplay,
+    pub(super) commit: HighestCommit,
     /// The term of each applied index, from index 1 on.
     terms: Vec<Term>,
     /// Each configuration, with the index from which it is in force.
-    configurations: Vec<(Index, Configuration)>,
+    configurations: Vec<(LogIndex, RaftConfig)>,
     /// All entries that were ever durable, each with the first node that stored it.
-    entries: BTreeMap<(Index, Term), (NodeId, LogEntry)>,
+    entries: BTreeMap<(LogIndex, Term), (NodeId, LogEntry)>,
     pub(super) leaders: BTreeMap<Term, NodeId>,
     /// The candidate that each node voted for in each term.
     pub(super) votes: BTreeMap<(Term, NodeId), NodeId>,
     /// The end of each candidate's log when it first requested votes in a term.
-    pub(super) candidates: BTreeMap<(Term, NodeId), (Term, Index)>,
+    pub(super) candidates: BTreeMap<(Term, NodeId), (Term, LogIndex)>,
     /// The highest index that each node has acknowledged to any leader.
-    pub(super) acknowledged: BTreeMap<NodeId, Index>,
+    pub(super) acknowledged: BTreeMap<NodeId, LogIndex>,
 }
 
 impl GroupHistory {
     /// Begins the history of a Raft group from its bootstrap snapshot `base`, which is at index 1.
-    pub(super) fn new(group: ShardId, base: &SnapshotMeta, state: State) -> Self {
+    pub(super) fn new(group: ShardId, base: &SnapshotMeta, state: MachineState) -> Self {
         GroupHistory {
-            reference: Reference::new(group_name(group), base.index, state),
-            commit: Commit { index: base.index, term: base.term, in_term: base.term },
+            reference: ReferenceReplay::new(group_name(group), base.index, state),
+            commit: HighestCommit { index: base.index, term: base.term, in_term: base.term },
             terms: vec![base.term],
             configurations: vec![(base.index, base.members.clone())],
             entries: BTreeMap::new(),
@@ -56,27 +56,27 @@ impl GroupHistory {
     }
 
     /// The term of the applied entry at `index`.
-    pub(super) fn term_at(&self, index: Index) -> Option<Term> {
+    pub(super) fn term_at(&self, index: LogIndex) -> Option<Term> {
         self.terms.get(usize::try_from(index.0.checked_sub(1)?).ok()?).copied()
     }
 
     /// The entry with this index and term, if it was ever durable on any node.
-    pub(super) fn entry(&self, index: Index, term: Term) -> Option<&LogEntry> {
+    pub(super) fn entry(&self, index: LogIndex, term: Term) -> Option<&LogEntry> {
         self.entries.get(&(index, term)).map(|(_, entry)| entry)
     }
 
     /// The configuration in force at `index`, and all later ones.
-    pub(super) fn configurations_from(&self, index: Index) -> &[(Index, Configuration)] {
+    pub(super) fn configurations_from(&self, index: LogIndex) -> &[(LogIndex, RaftConfig)] {
         let current = self.configurations.partition_point(|(from, _)| *from <= index).saturating_sub(1);
         &self.configurations[current..]
     }
 
-    pub(super) fn configuration_at(&self, index: Index) -> &Configuration {
+    pub(super) fn configuration_at(&self, index: LogIndex) -> &RaftConfig {
         &self.configurations_from(index)[0].1
     }
 
     /// The configuration after the last applied entry.
-    pub(super) fn configuration(&self) -> &Configuration {
+    pub(super) fn configuration(&self) -> &RaftConfig {
         self.configuration_at(self.reference.last())
     }
 
@@ -92,7 +92,7 @@ impl GroupHistory {
             let message = format!("{name} has two leaders in term {term}: node {first} and node {node}");
             return Err(StateViolation::new(ElectionSafety, message));
         }
-        let Commit { index, term: entry_term, in_term } = self.commit;
+        let HighestCommit { index, term: entry_term, in_term } = self.commit;
         let lacks_entry = raft.last() < index || raft.term_at(index).is_some_and(|found| found != entry_term);
         if term > in_term && lacks_entry {
             let message = format!(
@@ -124,7 +124,7 @@ impl GroupHistory {
     pub(super) fn on_stored(
         &mut self,
         node: NodeId,
-        index: Index,
+        index: LogIndex,
         entry: &LogEntry,
     ) -> Result<(), StateViolation> {
         let (other, known) = self.entries.entry((index, entry.term)).or_insert_with(|| (node, entry.clone()));
@@ -142,7 +142,7 @@ impl GroupHistory {
     pub(super) fn on_applied(
         &mut self,
         node: NodeId,
-        index: Index,
+        index: LogIndex,
         term: Term,
     ) -> Result<(), StateViolation> {
         let name = &self.reference.name;
@@ -166,7 +166,7 @@ impl GroupHistory {
         }
         let LogEntry { kind, data, .. } = self.entry(index, term).expect("the entry is durable").clone();
         if kind == EntryKind::Members {
-            let change = Reconfigure::decode(&data).map_err(|error| {
+            let change = ConfigChange::decode(&data).map_err(|error| {
                 let message =
                     format!("the configuration change at index {index} of {name} is unreadable; {error}");
                 StateViolation::new(MembershipAgrees, message)
@@ -175,27 +175,27 @@ impl GroupHistory {
             self.configurations.extend(next.map(|next| (index, next)));
         }
         self.terms.push(term);
-        self.reference.push((kind == EntryKind::Machine && !data.is_empty()).then_some(data));
+        self.reference.push((kind == EntryKind::State && !data.is_empty()).then_some(data));
         Ok(())
     }
 }
 
 /// The configuration after `change`, or `None` if Raft ignores the change. A change has one step or
 /// passes through joint consensus, so the quorums of successive configurations overlap.
-pub(super) fn reconfigured(current: &Configuration, change: &Reconfigure) -> Option<Configuration> {
+pub(super) fn reconfigured(current: &RaftConfig, change: &ConfigChange) -> Option<RaftConfig> {
     if current.is_joint() != change.steps.is_empty() {
         return None;
     }
     let outgoing = if change.steps.len() > 1 { current.voters.clone() } else { Vec::new() };
-    let mut next = Configuration { outgoing, epoch: current.epoch.max(change.epoch), ..current.clone() };
+    let mut next = RaftConfig { outgoing, epoch: current.epoch.max(change.epoch), ..current.clone() };
     for step in &change.steps {
-        let (MemberStep::Learner(node) | MemberStep::Voter(node) | MemberStep::Remove(node)) = *step;
+        let (RoleChange::Learner(node) | RoleChange::Voter(node) | RoleChange::Remove(node)) = *step;
         next.voters.retain(|voter| *voter != node);
         next.learners.retain(|learner| *learner != node);
         match step {
-            MemberStep::Learner(_) => next.learners.push(node),
-            MemberStep::Voter(_) => next.voters.push(node),
-            MemberStep::Remove(_) => {}
+            RoleChange::Learner(_) => next.learners.push(node),
+            RoleChange::Voter(_) => next.voters.push(node),
+            RoleChange::Remove(_) => {}
         }
     }
     next.voters.sort_unstable();
@@ -212,8 +212,8 @@ pub(super) fn names_group(message: &str, group: ShardId) -> bool {
 }
 
 /// Describes a configuration on one line.
-pub(super) fn describe(configuration: &Configuration) -> String {
-    let Configuration { voters, outgoing, learners, epoch } = configuration;
+pub(super) fn describe(configuration: &RaftConfig) -> String {
+    let RaftConfig { voters, outgoing, learners, epoch } = configuration;
     let [voters, outgoing, learners] =
         [voters, outgoing, learners].map(|nodes| nodes.iter().map(|node| node.0).collect::<Vec<u32>>());
     format!("voters {voters:?}, outgoing voters {outgoing:?} and learners {learners:?} in epoch {epoch}")

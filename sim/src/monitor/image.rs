@@ -1,40 +1,40 @@
 //! The state that a prefix of a member's WAL describes. It is computed independently of the broker's
 //! recovery, and is never compacted.
 
-use broker_core::ids::{Index, NodeId, ShardId, Term};
+use broker_core::ids::{LogIndex, NodeId, ShardId, Term};
 use broker_core::internal::inspect::{MemberMetadata, MemberRecord, RaftView};
 use std::collections::BTreeMap;
 
 /// The state that results from replaying the first `records` WAL records of a member.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Image {
+pub(super) struct ReplayedNode {
     pub(super) records: usize,
-    pub(super) metadata: MemberMetadata,
-    pub(super) replicas: BTreeMap<ShardId, ReplicaImage>,
+    pub(super) own_state: MemberMetadata,
+    pub(super) replicas: BTreeMap<ShardId, ReplayedReplica>,
 }
 
 /// The Raft state of one replica.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ReplicaImage {
+pub(super) struct ReplayedReplica {
     pub(super) term: Term,
     pub(super) vote: Option<NodeId>,
     /// False once the replica is removed. Its term and vote remain.
     pub(super) exists: bool,
     /// The last index of the log at its removal. An acknowledgement may still wait in a link's queue then.
-    pub(super) removed_at: Index,
+    pub(super) removed_at: LogIndex,
     /// The index of the snapshot with which the log begins.
-    pub(super) base: Index,
+    pub(super) base: LogIndex,
     base_term: Term,
     /// The term of each entry after `base`.
     terms: Vec<Term>,
 }
 
-impl Image {
+impl ReplayedNode {
     /// Applies the next record. The error describes a record that cannot follow the earlier ones.
     pub(super) fn apply(&mut self, record: &MemberRecord) -> Result<(), String> {
         self.records += 1;
         match record {
-            MemberRecord::Metadata(change) => self.metadata.apply(change),
+            MemberRecord::Metadata(change) => self.own_state.apply(change),
             MemberRecord::Piece { .. } => {}
             MemberRecord::Base { group, base, .. } => {
                 let replica = self.replicas.entry(*group).or_default();
@@ -47,7 +47,7 @@ impl Image {
             MemberRecord::Removed { group } => {
                 let replica = self.replicas.entry(*group).or_default();
                 replica.removed_at = replica.last();
-                (replica.exists, replica.base, replica.base_term) = (false, Index(0), Term(0));
+                (replica.exists, replica.base, replica.base_term) = (false, LogIndex(0), Term(0));
                 replica.terms.clear();
             }
             MemberRecord::Update { group, hard, first, entries } => {
@@ -70,23 +70,23 @@ impl Image {
     }
 }
 
-impl ReplicaImage {
-    pub(super) fn last(&self) -> Index {
-        Index(self.base.0 + self.terms.len() as u64)
+impl ReplayedReplica {
+    pub(super) fn last(&self) -> LogIndex {
+        LogIndex(self.base.0 + self.terms.len() as u64)
     }
 
     /// The term and the index of the last entry. The more up-to-date of two logs has the greater pair.
-    pub(super) fn end(&self) -> (Term, Index) {
+    pub(super) fn end(&self) -> (Term, LogIndex) {
         (self.terms.last().copied().unwrap_or(self.base_term), self.last())
     }
 
     /// The term of the entry at `index`, if it is in the log.
-    pub(super) fn term_at(&self, index: Index) -> Option<Term> {
+    pub(super) fn term_at(&self, index: LogIndex) -> Option<Term> {
         self.terms.get(self.offset(index)?).copied()
     }
 
     /// Whether the replica has this entry, or a snapshot that covers its index.
-    pub(super) fn holds(&self, index: Index, term: Term) -> bool {
+    pub(super) fn holds(&self, index: LogIndex, term: Term) -> bool {
         index <= self.base || self.term_at(index) == Some(term)
     }
 
@@ -111,8 +111,8 @@ impl ReplicaImage {
     /// may return `None` for compacted entries.
     pub(super) fn check_same_log(
         &self,
-        last: Index,
-        term_at: impl Fn(Index) -> Option<Term>,
+        last: LogIndex,
+        term_at: impl Fn(LogIndex) -> Option<Term>,
     ) -> Result<(), String> {
         if last != self.last() {
             return Err(format!(
@@ -121,7 +121,7 @@ impl ReplicaImage {
             ));
         }
         for (index, expected) in (self.base.0 + 1..).zip(&self.terms) {
-            if let Some(found) = term_at(Index(index)).filter(|found| found != expected) {
+            if let Some(found) = term_at(LogIndex(index)).filter(|found| found != expected) {
                 return Err(format!(
                     "has a wrong Raft entry; expected term {expected} at index {index}, found {found}"
                 ));
@@ -130,7 +130,7 @@ impl ReplicaImage {
         Ok(())
     }
 
-    fn offset(&self, index: Index) -> Option<usize> {
+    fn offset(&self, index: LogIndex) -> Option<usize> {
         usize::try_from(index.0.checked_sub(self.base.0 + 1)?).ok()
     }
 }

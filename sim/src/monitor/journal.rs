@@ -4,7 +4,7 @@ use crate::disk::SimDisk;
 use crate::history::{StateInvariant, StateViolation};
 use broker_core::ids::{Lsn, NodeId};
 use broker_core::wal::disk::Disk as _;
-use broker_core::wal::{DataId, Record, Recovered, Snapshot, Wal, WalOptions};
+use broker_core::wal::{DataDirId, Recovered, Snapshot, Wal, WalOptions, WalRecord};
 use bytes::Bytes;
 use sans_io_sim::disk::Disk;
 use sans_io_sim::panics;
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 /// The records and snapshots of one node, over all its restarts.
 #[derive(Debug, Default)]
-pub(super) struct Journal {
+pub(super) struct WalJournal {
     /// The body of each record, from LSN 1 on.
     bodies: Vec<Bytes>,
     /// The last record that the WAL has reported as synced.
@@ -30,7 +30,7 @@ pub(super) struct Journal {
     replacements: u64,
 }
 
-impl Journal {
+impl WalJournal {
     pub(super) fn last(&self) -> Lsn {
         Lsn(self.bodies.len() as u64)
     }
@@ -39,7 +39,7 @@ impl Journal {
         self.bodies.get(position(Lsn(lsn.0.checked_sub(1)?)))
     }
 
-    pub(super) fn push(&mut self, record: &Record) {
+    pub(super) fn push(&mut self, record: &WalRecord) {
         self.bodies.push(record.body.clone());
     }
 
@@ -80,7 +80,7 @@ impl Journal {
         };
         let bodies = self.bodies.get(position(self.stored)..position(last))?;
         let numbered = (self.stored.0 + 1..).zip(bodies);
-        let records = numbered.map(|(lsn, body)| Record { lsn: Lsn(lsn), body: body.clone() }).collect();
+        let records = numbered.map(|(lsn, body)| WalRecord { lsn: Lsn(lsn), body: body.clone() }).collect();
         Some(Recovered { snapshot, records })
     }
 
@@ -106,7 +106,7 @@ impl Journal {
             }
             last = *upto;
         }
-        for Record { lsn, body } in &recovered.records {
+        for WalRecord { lsn, body } in &recovered.records {
             if *lsn != last.next() {
                 return Err(format!("returns a log with a gap; record {lsn} follows record {last}"));
             }
@@ -198,7 +198,7 @@ impl Journal {
 
 /// Reads the WAL on `disk`. The error is a phrase to which the caller adds the subject.
 fn read(node: NodeId, segment_bytes: u64, disk: SimDisk) -> Result<Recovered, String> {
-    let options = WalOptions { node, data_id: DataId(0), segment_bytes };
+    let options = WalOptions { node, data_id: DataDirId(0), segment_bytes };
     let read = panics::guarded(|| Wal::read(disk, options).map_err(|error| error.to_string()));
     read.and_then(|read| read).map(|(_, recovered)| recovered).map_err(|error| format!("fails; {error}"))
 }

@@ -4,13 +4,13 @@
 //! whatever faults are active elsewhere. Timeouts, elections and reconnects repair a disagreement, so
 //! clients seldom see one.
 
-use super::Checked;
-use super::cluster::Cluster;
+use super::CheckResult;
+use super::cluster::ClusterMonitor;
 use crate::history::{StateInvariant, StateViolation};
 use broker_core::broker::Node;
 use broker_core::ids::NodeId;
 use broker_core::internal::inspect::{LeaderView, QueueView, StateView, StreamView};
-use broker_core::internal::shard::{Attachment, Producer, SessionRecord};
+use broker_core::internal::shard::{FencingToken, Producer, SessionRecord};
 use broker_core::membership::META;
 use broker_core::time::{Duration, Instant};
 use broker_core::{Input, Output};
@@ -22,7 +22,7 @@ const COMPARISON_INTERVAL: Duration = Duration::from_millis(300);
 
 /// The frame counters at one node's end of a peer link, which tell whether frames are in transit.
 #[derive(Clone, Copy, Debug, Default)]
-struct LinkEnd {
+struct FrameCounters {
     /// The numbers of frames that the node has sent and handled since the peer link came up.
     sent: u64,
     handled: u64,
@@ -32,17 +32,19 @@ struct LinkEnd {
 /// The frame counters of all peer links, by node and peer. Each node also has an entry for itself, so that
 /// its gateway is compared with its own shard leaders.
 #[derive(Debug, Default)]
-pub(super) struct Links(BTreeMap<NodeId, BTreeMap<NodeId, LinkEnd>>);
+pub(super) struct LinkCounters(BTreeMap<NodeId, BTreeMap<NodeId, FrameCounters>>);
 
-impl Links {
+impl LinkCounters {
     pub(super) fn on_start(&mut self, node: NodeId) {
-        self.0.insert(node, [(node, LinkEnd::default())].into());
+        self.0.insert(node, [(node, FrameCounters::default())].into());
     }
 
     /// Updates the frame counters of the peer links of `node` for an input that the node handles.
     pub(super) fn on_input(&mut self, node: NodeId, input: &Input) {
         match input {
-            Input::PeerUp { peer } => _ = self.0.entry(node).or_default().insert(*peer, LinkEnd::default()),
+            Input::PeerUp { peer } => {
+                _ = self.0.entry(node).or_default().insert(*peer, FrameCounters::default());
+            }
             Input::PeerDown { peer } => _ = self.0.entry(node).or_default().remove(peer),
             Input::PeerFrame { peer, .. } => self.update(node, *peer, |end| end.handled += 1),
             _ => {}
@@ -73,7 +75,7 @@ impl Links {
         }
     }
 
-    fn update(&mut self, node: NodeId, peer: NodeId, change: impl FnOnce(&mut LinkEnd)) {
+    fn update(&mut self, node: NodeId, peer: NodeId, change: impl FnOnce(&mut FrameCounters)) {
         if let Some(end) = self.0.get_mut(&node).and_then(|ends| ends.get_mut(&peer)) {
             change(end);
         }
@@ -83,11 +85,11 @@ impl Links {
 /// Checks that the gateway (client-facing layer) of one node agrees with the shard leaders on another node,
 /// or on the same node. `running` lists the broker cores of all running nodes.
 pub(super) fn compare(
-    cluster: &Cluster,
+    cluster: &ClusterMonitor,
     (gateway_node, gateway): (NodeId, &Node),
     (leader_node, leader): (NodeId, &Node),
     running: &[(NodeId, &Node)],
-) -> Checked {
+) -> CheckResult {
     let Some(internals) = leader.internals() else { return Ok(()) };
     for (shard, history) in cluster.groups.iter().filter(|(group, _)| **group != META) {
         // Skips a deposed leader, which lacks entries whose effects the gateway may have seen.
@@ -109,8 +111,8 @@ pub(super) fn compare(
 
 /// Whether the connection `session` is certainly still attached to its session, according to a replica of the
 /// session's shard that has applied the latest entry.
-fn is_current(cluster: &Cluster, running: &[(NodeId, &Node)], session: Attachment) -> bool {
-    let home = session.incarnation.shard();
+fn is_current(cluster: &ClusterMonitor, running: &[(NodeId, &Node)], session: FencingToken) -> bool {
+    let home = session.session_id.shard();
     let (last, mut is_current) = (cluster.groups.get(&home).map(|history| history.reference.last()), false);
     for internals in running.iter().filter_map(|(_, core)| core.internals()) {
         internals.visit_replicas(&mut |replica| {
@@ -118,15 +120,15 @@ fn is_current(cluster: &Cluster, running: &[(NodeId, &Node)], session: Attachmen
                 && Some(replica.applied) == last
                 && replica.raft.is_some_and(|raft| !raft.is_applying())
             {
-                is_current |= state.session(session.incarnation).is_some_and(|record| holds(record, session));
+                is_current |= state.session(session.session_id).is_some_and(|record| holds(record, session));
             }
         });
     }
     is_current
 }
 
-fn holds(record: &SessionRecord, session: Attachment) -> bool {
-    record.attachment() == session && record.gateway.is_some()
+fn holds(record: &SessionRecord, session: FencingToken) -> bool {
+    record.fencing_token() == session && record.gateway.is_some()
 }
 
 /// Describes the first disagreement between a gateway and the leader on `leader_node`.
@@ -134,7 +136,7 @@ fn disagreement(
     leader_node: NodeId,
     leader: &LeaderView<'_>,
     stream: &StreamView,
-    is_current: impl Fn(Attachment) -> bool,
+    is_current: impl Fn(FencingToken) -> bool,
 ) -> Option<String> {
     if stream.announced_term > leader.term {
         return None;
@@ -155,18 +157,18 @@ fn disagreement(
         .filter_map(|queue| queue_disagreement(leader, stream, queue).filter(|_| is_current(queue.session)));
     queues
         .next()
-        .or_else(|| hub_disagreement(leader, stream))
+        .or_else(|| clean_disagreement(leader, stream))
         .or_else(|| if is_known && leader.is_idle { request_disagreement(leader, stream) } else { None })
 }
 
 /// Checks a session queue that the gateway reads: the shard leader must be pushing it, the gateway must have
 /// all pushed items, and the shard must have the gateway's delivery progress.
 fn queue_disagreement(leader: &LeaderView<'_>, stream: &StreamView, queue: &QueueView) -> Option<String> {
-    let participant = leader.state.participant(queue.session.incarnation)?;
-    if !participant.is_bound(queue.session) {
+    let session_state = leader.state.session_state(queue.session.session_id)?;
+    if !session_state.is_bound(queue.session) {
         return None;
     }
-    let client = &participant.client_id;
+    let client = &session_state.client_id;
     let Some((_, pushed)) = leader.feeds.iter().find(|(session, _)| *session == queue.session) else {
         return Some(format!(
             "the leader does not push a session queue that the gateway reads; the client is '{client}'"
@@ -181,7 +183,7 @@ fn queue_disagreement(leader: &LeaderView<'_>, stream: &StreamView, queue: &Queu
             queue.received
         ));
     }
-    let base = participant.queue.base();
+    let base = session_state.queue.base();
     let reported = queue.reported.filter(|reported| stream.is_answered && *reported > base)?;
     Some(format!(
         "the shard lacks delivery progress that the gateway counts as committed; '{client}' has acknowledged all \
@@ -189,16 +191,16 @@ fn queue_disagreement(leader: &LeaderView<'_>, stream: &StreamView, queue: &Queu
     ))
 }
 
-/// Checks that the leader pushes the gateway's queue for clean sessions (the hub queue) if the gateway reads
+/// Checks that the leader pushes the gateway's queue for clean sessions if the gateway reads
 /// it, and that the gateway has consumed the pushed items.
-fn hub_disagreement(leader: &LeaderView<'_>, stream: &StreamView) -> Option<String> {
-    let consumed = stream.hub_next.filter(|_| leader.state.hub(stream.gateway).is_some())?;
-    match leader.hub_feeds.iter().find(|(gateway, _)| *gateway == stream.gateway) {
-        None => {
-            Some(format!("the leader does not push the hub queue; the gateway waits for item {consumed}"))
-        }
+fn clean_disagreement(leader: &LeaderView<'_>, stream: &StreamView) -> Option<String> {
+    let consumed = stream.clean_next.filter(|_| leader.state.clean_queue(stream.gateway).is_some())?;
+    match leader.clean_cursors.iter().find(|(gateway, _)| *gateway == stream.gateway) {
+        None => Some(format!(
+            "the leader does not push the clean-session queue; the gateway waits for item {consumed}"
+        )),
         Some((_, next)) if *next > consumed => Some(format!(
-            "the gateway lacks a part of the hub queue that the leader has pushed; the leader is at item {next}, \
+            "the gateway lacks a part of the clean-session queue that the leader has pushed; the leader is at item {next}, \
              and the gateway at {consumed}"
         )),
         Some(_) => None,
@@ -219,14 +221,14 @@ fn request_disagreement(leader: &LeaderView<'_>, stream: &StreamView) -> Option<
     if !stream.is_answered || !leader.held_answers.is_empty() {
         return None;
     }
-    let is_attached = |session: &&Attachment| {
-        leader.state.session(session.incarnation).is_some_and(|record| holds(record, **session))
+    let is_attached = |session: &&FencingToken| {
+        leader.state.session(session.session_id).is_some_and(|record| holds(record, **session))
     };
-    if let Some(session) = stream.attachments.iter().find(|session| !is_attached(session)) {
+    if let Some(session) = stream.fencing_tokens.iter().find(|session| !is_attached(session)) {
         return Some(format!("the gateway keeps a connection that has lost its session; it is {session:?}"));
     }
     let mut connected = leader.state.sessions().filter(|record| record.gateway == Some(stream.gateway));
-    let record = connected.find(|record| !stream.attachments.contains(&record.attachment()))?;
+    let record = connected.find(|record| !stream.fencing_tokens.contains(&record.fencing_token()))?;
     Some(format!(
         "the shard counts a session as connected that has no connection; the client is '{}'",
         record.client_id
@@ -236,21 +238,22 @@ fn request_disagreement(leader: &LeaderView<'_>, stream: &StreamView) -> Option<
 #[cfg(test)]
 mod tests {
     use super::{
-        Input, Instant, LeaderView, Links, NodeId, Output, StreamView, disagreement, request_disagreement,
+        Input, Instant, LeaderView, LinkCounters, NodeId, Output, StreamView, disagreement,
+        request_disagreement,
     };
-    use broker_core::ids::{Epoch, Incarnation, Index, Term};
-    use broker_core::internal::shard::{Attachment, ShardState};
+    use broker_core::ids::{LogIndex, SessionEpoch, SessionId, Term};
+    use broker_core::internal::shard::{FencingToken, ShardState};
 
-    const SESSION: Attachment = Attachment { incarnation: Incarnation(1), epoch: Epoch(1) };
+    const SESSION: FencingToken = FencingToken { session_id: SessionId(1), epoch: SessionEpoch(1) };
 
     fn idle_leader(state: &ShardState) -> LeaderView<'_> {
         LeaderView {
             term: Term(2),
-            applied: Index(1),
+            applied: LogIndex(1),
             state,
             is_idle: true,
             feeds: Vec::new(),
-            hub_feeds: Vec::new(),
+            clean_cursors: Vec::new(),
             held_answers: Vec::new(),
             awaited_closes: Vec::new(),
         }
@@ -258,7 +261,7 @@ mod tests {
 
     #[test]
     fn a_link_is_compared_only_without_frames_in_transit() {
-        let (one, other, mut links) = (NodeId(1), NodeId(2), Links::default());
+        let (one, other, mut links) = (NodeId(1), NodeId(2), LinkCounters::default());
         links.on_input(one, &Input::PeerUp { peer: other });
         assert_eq!(links.due_peers(one, Instant::ZERO), []);
         links.on_input(other, &Input::PeerUp { peer: one });
@@ -291,7 +294,7 @@ mod tests {
         assert!(request_disagreement(&leader, &stream).is_some_and(|problem| problem.contains("request 4")));
         leader.held_answers.push((stream.gateway, 4));
         assert_eq!(request_disagreement(&leader, &stream), None);
-        let stream = StreamView { is_answered: true, attachments: vec![SESSION], ..StreamView::default() };
+        let stream = StreamView { is_answered: true, fencing_tokens: vec![SESSION], ..StreamView::default() };
         assert!(request_disagreement(&idle_leader(&state), &stream).is_some());
     }
 }

@@ -1,17 +1,17 @@
-//! Checks promotions of learners and each new version of the cluster directory, and explains a replica's
+//! Checks promotions of learners and each new version of the cluster metadata, and explains a replica's
 //! wrong membership.
 //!
 //! The reference replica applies the meta group's log with the broker's own code, so it cannot find a wrong
 //! transition. The rules here are independent of that code.
 
 use super::group::{GroupHistory, describe};
-use super::replica::{ReplicaTracker, Transition};
+use super::replica::{DivergenceContext, ReplicaTracker};
 use crate::history::StateInvariant::MembershipAgrees;
 use crate::history::{StateViolation, group_name};
-use broker_core::ids::{Index, NodeId, ShardId};
-use broker_core::internal::replication::configuration::{Configuration, MemberStep, Reconfigure};
+use broker_core::ids::{LogIndex, NodeId, ShardId};
+use broker_core::internal::replication::configuration::{ConfigChange, RaftConfig, RoleChange};
 use broker_core::internal::replication::replica::{EntryKind, LogEntry};
-use broker_core::membership::{Assignment, Directory, MemberState};
+use broker_core::membership::{ClusterMetadata, MemberState, ReplicaAssignment};
 use std::collections::BTreeMap;
 
 /// The number of entries by which a learner may trail the commit index when it is promoted.
@@ -29,16 +29,16 @@ pub(super) fn check_promotions(
             && history.commit.in_term == entry.term
     });
     for step in
-        changes.filter_map(|entry| Reconfigure::decode(&entry.data).ok()).flat_map(|change| change.steps)
+        changes.filter_map(|entry| ConfigChange::decode(&entry.data).ok()).flat_map(|change| change.steps)
     {
-        let MemberStep::Voter(promoted) = step else { continue };
+        let RoleChange::Voter(promoted) = step else { continue };
         // The leader is a voter already. It names itself to commit a new epoch with the same members.
         if promoted == node {
             continue;
         }
         let (stored, commit) =
             (history.acknowledged.get(&promoted).copied().unwrap_or_default(), history.commit.index);
-        if stored == Index(0) || stored.0 + CAUGHT_UP_ENTRIES < commit.0 {
+        if stored == LogIndex(0) || stored.0 + CAUGHT_UP_ENTRIES < commit.0 {
             let message = format!(
                 "node {node} promotes a replica of {} that has not caught up; node {promoted} has acknowledged index \
                  {stored}, and the commit index is {commit}",
@@ -54,15 +54,14 @@ pub(super) fn check_promotions(
 /// `stored` is the membership that goes into snapshots, and `counted` the one that raft-rs uses for quorums.
 pub(super) fn divergence(
     node: NodeId,
-    index: Index,
-    [stored, counted]: [&Configuration; 2],
+    index: LogIndex,
+    [stored, counted]: [&RaftConfig; 2],
     tracker: &ReplicaTracker,
     history: &GroupHistory,
 ) -> StateViolation {
     let (name, expected) = (&history.reference.name, history.configuration_at(index));
     // Compares only the nodes, because the configuration in raft-rs has no epoch.
-    let same_nodes =
-        |a: &Configuration, b: &Configuration| Configuration { epoch: b.epoch, ..a.clone() } == *b;
+    let same_nodes = |a: &RaftConfig, b: &RaftConfig| RaftConfig { epoch: b.epoch, ..a.clone() } == *b;
     let (found, agreed, copies) = if stored == expected {
         (
             counted,
@@ -78,14 +77,14 @@ pub(super) fn divergence(
     } else {
         (stored, tracker.members_agreed, "both the log storage and raft-rs have a wrong membership")
     };
-    let Transition { kind, installed, steps } = tracker.transition(agreed, index);
+    let DivergenceContext { kind, installed, steps } = tracker.transition(agreed, index);
     let is_kept = match agreed {
         Some(agreed) => {
             let previous = history.configuration_at(agreed.index);
             if stored == expected { same_nodes(found, previous) } else { found == previous }
         }
         // A replica that joins a group has no members until its first snapshot.
-        None => installed.is_some() && same_nodes(found, &Configuration::default()),
+        None => installed.is_some() && same_nodes(found, &RaftConfig::default()),
     };
     let summary = if is_kept {
         format!("node {node} keeps its previous Raft membership of {name} after {kind}")
@@ -103,33 +102,33 @@ pub(super) fn divergence(
     StateViolation::new(MembershipAgrees, message)
 }
 
-/// Checks a new version of the cluster directory against the Raft `groups`, and against an `earlier` version.
-pub(super) fn check_directory(
-    earlier: Option<&Directory>,
-    directory: &Directory,
+/// Checks a new version of the cluster metadata against the Raft `groups`, and against an `earlier` version.
+pub(super) fn check_metadata(
+    earlier: Option<&ClusterMetadata>,
+    metadata: &ClusterMetadata,
     groups: &BTreeMap<ShardId, GroupHistory>,
 ) -> Result<(), StateViolation> {
-    let checked = directory.assignments().iter().try_for_each(|(group, assignment)| {
+    let checked = metadata.assignments().iter().try_for_each(|(group, assignment)| {
         let before = earlier.and_then(|earlier| earlier.assignments().get(group));
-        check_assignment(before, assignment, directory, groups.get(group))
+        check_assignment(before, assignment, metadata, groups.get(group))
             .map_err(|problem| format!("has an assignment of {} that {problem}", group_name(*group)))
     });
-    checked.and_then(|()| earlier.map_or(Ok(()), |earlier| check_members(earlier, directory))).map_err(
+    checked.and_then(|()| earlier.map_or(Ok(()), |earlier| check_members(earlier, metadata))).map_err(
         |problem| {
-            let message = format!("the directory {problem}, at version {}", directory.version());
+            let message = format!("the directory {problem}, at version {}", metadata.version());
             StateViolation::new(MembershipAgrees, message)
         },
     )
 }
 
 fn check_assignment(
-    before: Option<&Assignment>,
-    assignment: &Assignment,
-    directory: &Directory,
+    before: Option<&ReplicaAssignment>,
+    assignment: &ReplicaAssignment,
+    metadata: &ClusterMetadata,
     history: Option<&GroupHistory>,
 ) -> Result<(), String> {
-    let Assignment { replicas, epoch, settled } = assignment;
-    if replicas.is_empty() || replicas.iter().any(|node| !directory.members().contains_key(node)) {
+    let ReplicaAssignment { replicas, epoch, settled } = assignment;
+    if replicas.is_empty() || replicas.iter().any(|node| !metadata.members().contains_key(node)) {
         return Err(format!("is not a set of members; found {assignment:?}"));
     }
     if let Some(before) = before.filter(|before| *before != assignment) {
@@ -138,9 +137,9 @@ fn check_assignment(
             return Err(format!("changes without a new epoch; {before:?} became {assignment:?}"));
         }
     }
-    let is_reached = |members: &Configuration| members.epoch == *epoch && members.is_exactly(replicas);
+    let is_reached = |members: &RaftConfig| members.epoch == *epoch && members.is_exactly(replicas);
     match history.filter(|_| *settled) {
-        Some(history) if !history.configurations_from(Index(0)).iter().any(|(_, one)| is_reached(one)) => {
+        Some(history) if !history.configurations_from(LogIndex(0)).iter().any(|(_, one)| is_reached(one)) => {
             let members = describe(history.configuration());
             Err(format!(
                 "is settled before the group has reached it; found {assignment:?}, and the group has {members}"
@@ -150,13 +149,13 @@ fn check_assignment(
     }
 }
 
-fn check_members(earlier: &Directory, directory: &Directory) -> Result<(), String> {
-    if directory.level() < earlier.level() {
-        return Err(format!("lowers the feature level; {} became {}", earlier.level(), directory.level()));
+fn check_members(earlier: &ClusterMetadata, metadata: &ClusterMetadata) -> Result<(), String> {
+    if metadata.level() < earlier.level() {
+        return Err(format!("lowers the feature level; {} became {}", earlier.level(), metadata.level()));
     }
     for (node, before) in earlier.members() {
-        match directory.members().get(node) {
-            None if !directory.is_former(*node) => {
+        match metadata.members().get(node) {
+            None if !metadata.is_former(*node) => {
                 return Err(format!("forgets a member; node {node} is neither a member nor a former member"));
             }
             Some(now) if before.standing == MemberState::Leaving && now.standing != MemberState::Leaving => {
@@ -165,16 +164,16 @@ fn check_members(earlier: &Directory, directory: &Directory) -> Result<(), Strin
             _ => {}
         }
     }
-    if let Some(node) = directory.members().keys().find(|node| earlier.is_former(**node)) {
+    if let Some(node) = metadata.members().keys().find(|node| earlier.is_former(**node)) {
         return Err(format!("reuses the ID of a former member; node {node} is a member again"));
     }
     // A new cluster may have fewer members than replicas.
-    let shortage = |directory: &Directory| {
-        let serving = directory.members().values().filter(|member| member.standing == MemberState::Serving);
-        usize::from(directory.shape().1).saturating_sub(serving.count())
+    let shortage = |metadata: &ClusterMetadata| {
+        let serving = metadata.members().values().filter(|member| member.standing == MemberState::Serving);
+        usize::from(metadata.shape().1).saturating_sub(serving.count())
     };
-    if shortage(directory) > shortage(earlier) {
-        let (missing, replicas) = (shortage(directory), directory.shape().1);
+    if shortage(metadata) > shortage(earlier) {
+        let (missing, replicas) = (shortage(metadata), metadata.shape().1);
         return Err(format!("has too few serving members; {replicas} replicas need {missing} more"));
     }
     Ok(())

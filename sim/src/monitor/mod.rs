@@ -5,7 +5,7 @@
 //! and of every snapshot (`snapshots`). `cluster` and `standalone` run these checks after each turn, and
 //! `progress` looks for stuck work after the heal. `prefixes` tries restarts from torn writes.
 //! `crash_points` tries power losses within the WAL's operations. `elections` and `membership` check
-//! votes, promotions and the directory. `gateways` compares the subscriptions of a gateway with the shards.
+//! votes, promotions and the metadata. `gateways` compares the subscriptions of a gateway with the shards.
 //! `links` compares a gateway with the leaders. `appends` explains a violation from the WAL records.
 //!
 //! The monitor changes nothing and draws no random numbers of the run. It records its first violation in
@@ -35,24 +35,24 @@ mod tests;
 
 pub(crate) use crash_points::MonitoredDisk;
 
-use crate::context::{CoreTime, SimContext};
-use crate::history::{StateInvariant, StateViolation, What};
+use crate::context::{CoreClock, SimContext};
+use crate::history::{EventKind, StateInvariant, StateViolation};
 use crate::scenario::{Architecture, FaultKind, NodeSpec, Scenario};
 use broker_core::broker::Node;
 use broker_core::ids::{Lsn, NodeId, Term};
 use broker_core::internal::inspect::{ReplicaView, StateView};
 
 use broker_core::time::{Duration, Instant};
-use broker_core::wal::{Record, Recovered, Snapshot, WalError};
+use broker_core::wal::{Recovered, Snapshot, WalError, WalRecord};
 use broker_core::{Broker, Input, Output, Setup};
-use cluster::Cluster;
+use cluster::ClusterMonitor;
 use crash_points::CrashPoints;
-use journal::Journal;
-use links::Links;
-use prefixes::Sampler;
-use progress::{Outstanding, Progress};
+use journal::WalJournal;
+use links::LinkCounters;
+use prefixes::PrefixSampler;
+use progress::{OutstandingWork, ProgressMonitor};
 use sans_io_sim::disk::Disk;
-use standalone::Standalone;
+use standalone::StandaloneMonitor;
 use std::collections::BTreeMap;
 
 /// The interval at which the shards of a cluster are checked against each other.
@@ -61,7 +61,7 @@ const CROSS_SHARD_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval at which the volatile Raft state of a node is checked.
 const RAFT_STATE_INTERVAL: Duration = Duration::from_millis(100);
 
-type Checked = Result<(), StateViolation>;
+type CheckResult = Result<(), StateViolation>;
 
 /// The parts of a running node that the monitor inspects between the node's event loop iterations.
 pub(crate) struct RunningNode<'a> {
@@ -71,36 +71,36 @@ pub(crate) struct RunningNode<'a> {
 }
 
 #[derive(Debug)]
-pub(crate) struct Monitor {
+pub(crate) struct StateMonitor {
     /// Whether checks run. False after a violation or an injected loss of synced data, and if the broker
     /// under test does not expose its internal state.
     is_active: bool,
-    journals: BTreeMap<NodeId, Journal>,
+    journals: BTreeMap<NodeId, WalJournal>,
     /// The nodes whose disks a fault has damaged. Their recovery may lose synced data.
     damaged: Vec<NodeId>,
-    cluster: Option<Cluster>,
-    standalones: BTreeMap<NodeId, Standalone>,
+    cluster: Option<ClusterMonitor>,
+    standalones: BTreeMap<NodeId, StandaloneMonitor>,
     next_cross_shard_check: Instant,
-    links: Links,
-    progress: Progress,
+    links: LinkCounters,
+    progress: ProgressMonitor,
     /// The parameters with which each member last started, for trial restarts from prefixes of its WAL.
     setups: BTreeMap<NodeId, Setup>,
     /// Chooses the WAL prefixes for trial restarts. Created with the seed of the first member that starts.
-    sampler: Option<Sampler>,
+    sampler: Option<PrefixSampler>,
     crash_points: CrashPoints,
 }
 
-impl Monitor {
+impl StateMonitor {
     pub(crate) fn new() -> Self {
-        Monitor {
+        StateMonitor {
             is_active: true,
             journals: BTreeMap::new(),
             damaged: Vec::new(),
             cluster: None,
             standalones: BTreeMap::new(),
             next_cross_shard_check: Instant::ZERO,
-            links: Links::default(),
-            progress: Progress::default(),
+            links: LinkCounters::default(),
+            progress: ProgressMonitor::default(),
             setups: BTreeMap::new(),
             sampler: None,
             crash_points: CrashPoints::default(),
@@ -174,17 +174,17 @@ impl Monitor {
             let journal = monitor.journals.entry(node).or_default();
             journal.restart(recovered);
             let replicas = replicas_of(core);
-            let Some(directory) = broker.directory() else {
-                let new = || Standalone::new(node, setup.durability);
+            let Some(metadata) = broker.metadata() else {
+                let new = || StandaloneMonitor::new(node, setup.durability);
                 let standalone = monitor.standalones.entry(node).or_insert_with(new);
                 return replicas
                     .into_iter()
                     .try_for_each(|replica| standalone.on_start(recovered, journal, replica));
             };
-            let cluster = monitor.cluster.get_or_insert_with(|| Cluster::new(directory.placement()));
-            monitor.sampler.get_or_insert_with(|| Sampler::new(setup.seed));
+            let cluster = monitor.cluster.get_or_insert_with(|| ClusterMonitor::new(metadata.placement()));
+            monitor.sampler.get_or_insert_with(|| PrefixSampler::new(setup.seed));
             monitor.setups.insert(node, setup);
-            cluster.on_start(node, journal.last(), core.boot_epoch(), directory, &replicas)
+            cluster.on_start(node, journal.last(), core.boot_epoch(), metadata, &replicas)
         });
     }
 
@@ -311,7 +311,7 @@ impl Monitor {
         broker: &dyn Broker,
         outputs: &[Output],
         durable: Lsn,
-    ) -> Checked {
+    ) -> CheckResult {
         let Some(internals) = core_of(broker).and_then(Node::internals) else { return Ok(()) };
         self.journals.entry(node).or_default().durable = durable;
         if let Some(cluster) = &mut self.cluster {
@@ -346,11 +346,11 @@ impl Monitor {
             let mut replicas = core_of(broker).map(replicas_of).unwrap_or_default().into_iter();
             replicas.try_for_each(|replica| elections::check_volatile_state(node, replica))?;
         }
-        let (Some(cluster), Some(directory)) = (&mut self.cluster, broker.directory()) else {
+        let (Some(cluster), Some(metadata)) = (&mut self.cluster, broker.metadata()) else {
             return Ok(());
         };
         outputs.iter().try_for_each(|output| cluster.on_output(node, output))?;
-        cluster.on_directory(node, directory)?;
+        cluster.on_metadata(node, metadata)?;
         if now >= self.next_cross_shard_check {
             self.next_cross_shard_check = now + CROSS_SHARD_INTERVAL;
             cluster.check_across_shards()?;
@@ -361,7 +361,7 @@ impl Monitor {
 
     /// Notes a WAL record that `node` is about to write, and may test a restart from the WAL without this
     /// record.
-    fn on_record(&mut self, node: NodeId, record: &Record) -> Checked {
+    fn on_record(&mut self, node: NodeId, record: &WalRecord) -> CheckResult {
         let journal = self.journals.entry(node).or_default();
         let last = journal.last();
         journal.push(record);
@@ -384,7 +384,7 @@ impl Monitor {
         })
     }
 
-    fn compare_all(&mut self, running: &[RunningNode<'_>]) -> Checked {
+    fn compare_all(&mut self, running: &[RunningNode<'_>]) -> CheckResult {
         for RunningNode { spec, broker, .. } in running {
             for replica in core_of(*broker).map(replicas_of).unwrap_or_default() {
                 match (&mut self.cluster, self.standalones.get_mut(&spec.node)) {
@@ -394,15 +394,15 @@ impl Monitor {
                 }
             }
         }
-        self.cluster.as_mut().map_or(Ok(()), Cluster::check_across_shards)
+        self.cluster.as_mut().map_or(Ok(()), ClusterMonitor::check_across_shards)
     }
 
     /// The unfinished work of the running nodes. `None` if no progress can be expected, because a disk is
     /// full or a Raft group has no quorum.
-    fn outstanding(&self, scenario: &Scenario, running: &[RunningNode<'_>]) -> Option<Outstanding> {
-        let directory = self.cluster.as_ref().and_then(Cluster::directory);
-        let is_member = |node| directory.is_none_or(|directory| directory.members().contains_key(&node));
-        let (mut items, mut nodes) = (Outstanding::default(), BTreeMap::new());
+    fn outstanding(&self, scenario: &Scenario, running: &[RunningNode<'_>]) -> Option<OutstandingWork> {
+        let metadata = self.cluster.as_ref().and_then(ClusterMonitor::metadata);
+        let is_member = |node| metadata.is_none_or(|metadata| metadata.members().contains_key(&node));
+        let (mut items, mut nodes) = (OutstandingWork::default(), BTreeMap::new());
         for node in running.iter().filter(|node| is_member(node.spec.node)) {
             let (id, core) = (node.spec.node, core_of(node.broker).filter(|_| !node.is_low_on_space)?);
             core.outstanding_work().iter().for_each(|item| items.add(id, item));
@@ -454,7 +454,7 @@ impl Monitor {
 
     /// Checks recovery from each disk copy with a simulated power loss that was taken since the last check.
     /// The monitor's copies of the WALs (`journals`) have not changed since then.
-    fn try_crash_points(&mut self) -> Checked {
+    fn try_crash_points(&mut self) -> CheckResult {
         while let Some(point) = self.crash_points.next() {
             if !self.damaged.contains(&point.node) {
                 let journal = self.journals.entry(point.node).or_default();
@@ -464,12 +464,12 @@ impl Monitor {
         Ok(())
     }
 
-    fn check(&mut self, context: &mut SimContext, check: impl FnOnce(&mut Monitor) -> Checked) {
+    fn check(&mut self, context: &mut SimContext, check: impl FnOnce(&mut StateMonitor) -> CheckResult) {
         if self.is_active
             && let Err(violation) = self.try_crash_points().and_then(|()| check(self))
         {
             self.is_active = false;
-            context.record(What::StateViolation(Box::new(violation)));
+            context.record(EventKind::StateViolation(Box::new(violation)));
         }
     }
 }

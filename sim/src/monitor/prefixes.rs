@@ -4,15 +4,15 @@
 //! An injected power loss seldom tears a write at exactly that point, so the monitor tries such prefixes
 //! itself. It samples them by the kinds of the records on both sides of the cut.
 
-use super::difference::Difference;
+use super::difference::FirstDifference;
 use super::group::GroupHistory;
-use super::image::Image;
+use super::image::ReplayedNode;
 use super::{core_of, replicas_of};
 use crate::history::group_name;
 use crate::markers::CoreHooks;
-use crate::{Opener, Production};
+use crate::{BrokerFactory, CoreFactory};
 use broker_core::broker::OpenOptions;
-use broker_core::ids::{Index, ShardId};
+use broker_core::ids::{LogIndex, ShardId};
 use broker_core::internal::inspect::{MemberRecord, MetadataChange, RaftView, ReplicaView};
 use broker_core::internal::markers::install;
 use broker_core::internal::replication::replica::EntryKind;
@@ -44,16 +44,16 @@ pub(super) enum RecordKind {
     NewReplica,
     InstalledSnapshot,
     RemovedReplica,
-    Directory,
     Metadata,
+    NodeState,
 }
 
 /// Classifies a WAL truncation point by the kinds of the last surviving record and the first lost record.
-pub(super) type Cut = (RecordKind, RecordKind);
+pub(super) type TruncationKind = (RecordKind, RecordKind);
 
 impl RecordKind {
     /// Classifies a new WAL record. `durable` is the node's state according to its synced records.
-    pub(super) fn of(record: &MemberRecord, durable: &Image) -> Self {
+    pub(super) fn of(record: &MemberRecord, durable: &ReplayedNode) -> Self {
         match record {
             MemberRecord::Update { entries, .. } if entries.is_empty() => RecordKind::HardState,
             MemberRecord::Update { group, hard, first, entries } => {
@@ -71,10 +71,10 @@ impl RecordKind {
             MemberRecord::Base { base, .. } if base.index.0 <= 1 => RecordKind::NewReplica,
             MemberRecord::Base { .. } => RecordKind::InstalledSnapshot,
             MemberRecord::Removed { .. } => RecordKind::RemovedReplica,
-            MemberRecord::Metadata(MetadataChange::Directory(_) | MetadataChange::DirectoryUpdate(_)) => {
-                RecordKind::Directory
+            MemberRecord::Metadata(MetadataChange::Metadata(_) | MetadataChange::MetadataUpdate(_)) => {
+                RecordKind::Metadata
             }
-            MemberRecord::Metadata(_) => RecordKind::Metadata,
+            MemberRecord::Metadata(_) => RecordKind::NodeState,
         }
     }
 
@@ -85,8 +85,8 @@ impl RecordKind {
             RecordKind::InstalledSnapshot | RecordKind::RemovedReplica => 2,
             RecordKind::Truncation | RecordKind::EntriesBelowCommit => 4,
             RecordKind::ConfigurationChange => 16,
-            RecordKind::SnapshotPiece | RecordKind::NewReplica | RecordKind::Directory => 32,
-            RecordKind::HardState | RecordKind::Entries | RecordKind::Metadata => 64,
+            RecordKind::SnapshotPiece | RecordKind::NewReplica | RecordKind::Metadata => 32,
+            RecordKind::HardState | RecordKind::Entries | RecordKind::NodeState => 64,
         }
     }
 }
@@ -94,20 +94,24 @@ impl RecordKind {
 /// Chooses the WAL prefixes for trial restarts. The more often a pair of record kinds occurs around the
 /// truncation point, the less often it is tried.
 #[derive(Debug)]
-pub(super) struct Sampler {
+pub(super) struct PrefixSampler {
     rng: Rng,
-    occurrences: BTreeMap<Cut, u64>,
+    occurrences: BTreeMap<TruncationKind, u64>,
     trials: u32,
 }
 
-impl Sampler {
+impl PrefixSampler {
     pub(super) fn new(seed: u64) -> Self {
-        Sampler { rng: Rng::from_seed(seed).fork("WAL prefixes"), occurrences: BTreeMap::new(), trials: 0 }
+        PrefixSampler {
+            rng: Rng::from_seed(seed).fork("WAL prefixes"),
+            occurrences: BTreeMap::new(),
+            trials: 0,
+        }
     }
 
     /// Counts an occurrence of this kind of WAL truncation point, and randomly decides whether to test a
     /// restart there.
-    pub(super) fn is_due(&mut self, cut: Cut) -> bool {
+    pub(super) fn is_due(&mut self, cut: TruncationKind) -> bool {
         let occurrences = self.occurrences.entry(cut).or_default();
         *occurrences += 1;
         let one_in = *occurrences * cut.0.one_in().min(cut.1.one_in());
@@ -123,14 +127,14 @@ impl Sampler {
 pub(super) fn try_start(
     setup: Setup,
     recovered: Recovered,
-    image: &Image,
+    image: &ReplayedNode,
     groups: &mut BTreeMap<ShardId, GroupHistory>,
 ) -> Result<(), String> {
     // Separate hooks keep this throwaway core from affecting the run's coverage counts and buggify decisions.
     let _hooks = install(Rc::new(CoreHooks::default()));
     let start = || {
         let (now, wall) = (Instant::ZERO, setup.wall);
-        let mut broker = Production
+        let mut broker = CoreFactory
             .open(OpenOptions::default(), setup, recovered, now)
             .map_err(|error| format!("refuse to start; {error}"))?;
         for replica in core_of(&*broker).map(replicas_of).unwrap_or_default() {
@@ -161,13 +165,13 @@ pub(super) fn try_start(
 fn check_state(replica: ReplicaView<'_>, groups: &mut BTreeMap<ShardId, GroupHistory>) -> Result<(), String> {
     let Some(GroupHistory { reference, .. }) = groups.get_mut(&replica.group) else { return Ok(()) };
     let index = replica.applied;
-    if replica.raft.is_none_or(RaftView::is_applying) || index <= Index(1) || index > reference.last() {
+    if replica.raft.is_none_or(RaftView::is_applying) || index <= LogIndex(1) || index > reference.last() {
         return Ok(());
     }
     let difference = reference
         .compare(index, replica.state)
         .map_err(|violation| format!("start from an inconsistent log; {}", violation.message))?;
-    difference.map_or(Ok(()), |Difference { field, values }| {
+    difference.map_or(Ok(()), |FirstDifference { field, values }| {
         let name = &reference.name;
         Err(format!(
             "restore a state of {name} that differs from the log in `{field}`; at index {index}, {values}"
@@ -178,12 +182,12 @@ fn check_state(replica: ReplicaView<'_>, groups: &mut BTreeMap<ShardId, GroupHis
 #[cfg(test)]
 mod tests {
     use super::RecordKind::{Entries, HardState, InstalledSnapshot};
-    use super::{BTreeMap, Image, Sampler, TRIALS_MAX, try_start};
+    use super::{BTreeMap, PrefixSampler, ReplayedNode, TRIALS_MAX, try_start};
     use crate::scenario::Scenario;
     use broker_core::Setup;
     use broker_core::ids::{Lsn, ShardId, Term};
     use broker_core::time::WallTime;
-    use broker_core::wal::{Record, Recovered};
+    use broker_core::wal::{Recovered, WalRecord};
     use bytes::Bytes;
 
     fn setup() -> Setup {
@@ -204,7 +208,7 @@ mod tests {
     #[test]
     fn a_rare_cut_is_tried_although_frequent_cuts_precede_it() {
         let is_tried = |seed: &u64| {
-            let mut sampler = Sampler::new(*seed);
+            let mut sampler = PrefixSampler::new(*seed);
             let frequent = (0..5_000).filter(|_| sampler.is_due((Entries, HardState))).count();
             assert!(frequent < TRIALS_MAX as usize, "seed {seed}");
             sampler.is_due((InstalledSnapshot, HardState))
@@ -214,9 +218,9 @@ mod tests {
 
     #[test]
     fn a_trial_reports_a_refusal_and_a_forgotten_term() {
-        let mut image = Image::default();
+        let mut image = ReplayedNode::default();
         assert_eq!(try_start(setup(), Recovered::default(), &image, &mut BTreeMap::new()), Ok(()));
-        let records = vec![Record { lsn: Lsn(1), body: Bytes::from_static(&[0xff; 4]) }];
+        let records = vec![WalRecord { lsn: Lsn(1), body: Bytes::from_static(&[0xff; 4]) }];
         let problem = try_start(setup(), Recovered { snapshot: None, records }, &image, &mut BTreeMap::new())
             .unwrap_err();
         assert!(problem.starts_with("refuse to start"), "{problem}");

@@ -3,7 +3,7 @@
 //! The outstanding items are listed periodically. An item that stays in the list for too long, while
 //! no node or link changes, is stuck or leaked.
 
-use super::cluster::Cluster;
+use super::cluster::ClusterMonitor;
 use super::group::{GroupHistory, describe};
 use super::membership::CAUGHT_UP_ENTRIES;
 use crate::history::StateInvariant::{NoLeak, ReplicasCatchUp};
@@ -62,9 +62,9 @@ pub(super) fn snapshot_receivers_in_quorum(
 /// Unfinished work items by description. Each has the invariant that is violated if the item stays stuck, and
 /// the time that it may take beyond the usual limit.
 #[derive(Debug, Default)]
-pub(super) struct Outstanding(BTreeMap<String, (StateInvariant, Duration)>);
+pub(super) struct OutstandingWork(BTreeMap<String, (StateInvariant, Duration)>);
 
-impl Outstanding {
+impl OutstandingWork {
     pub(super) fn add(&mut self, node: NodeId, item: &str) {
         self.0.insert(format!("node {node} keeps {item}"), (NoLeak, Duration::ZERO));
     }
@@ -114,19 +114,19 @@ impl Outstanding {
         }
     }
 
-    /// Lists as unfinished work each difference between the newest cluster directory and the running `nodes`
+    /// Lists as unfinished work each difference between the newest cluster metadata and the running `nodes`
     /// with their `replicas`. For a replica move, each segment file that the leader verifies counts as
     /// progress, in any shard, because its shards take turns.
     pub(super) fn add_rebalancing(
         &mut self,
-        cluster: &Cluster,
+        cluster: &ClusterMonitor,
         nodes: &BTreeMap<NodeId, &Node>,
         replicas: &[NodeReplica<'_>],
     ) {
-        let Some(directory) = cluster.directory() else { return };
-        let version = directory.version();
+        let Some(metadata) = cluster.metadata() else { return };
+        let version = metadata.version();
         for (id, node) in nodes {
-            if let Some(own) = node.directory().filter(|own| own.version() < version) {
+            if let Some(own) = node.metadata().filter(|own| own.version() < version) {
                 self.add(*id, &format!("an outdated directory, of version {}", own.version()));
             }
         }
@@ -136,7 +136,7 @@ impl Outstanding {
         if cluster.awaits_planner {
             add("the meta group does not continue to rebalance; no replica is moving".to_owned());
         }
-        for (group, assignment) in directory.assignments() {
+        for (group, assignment) in metadata.assignments() {
             let Some(history) = cluster.groups.get(group) else { continue };
             let mut holders = replicas.iter().filter(|(_, replica)| replica.group == *group);
             let members = history.configuration();
@@ -208,31 +208,34 @@ impl Outstanding {
         };
         self.add_sessions(state, term, |gateway| current(gateway).map(|(node, _)| node));
         for (id, internals) in nodes.iter().filter_map(|(id, node)| Some((id, node.internals()?))) {
-            for session in internals.attachments_at(shard) {
-                let record = state.session(session.incarnation);
-                if record.is_none_or(|record| record.attachment() != session || record.gateway.is_none()) {
+            for session in internals.fencing_tokens_at(shard) {
+                let record = state.session(session.session_id);
+                if record.is_none_or(|record| record.fencing_token() != session || record.gateway.is_none()) {
                     self.add(*id, &format!("a connection that shard {shard} has detached ({session:?})"));
                 }
             }
         }
         for gateway in state.gateways() {
-            let GatewayId { node, life, generation } = gateway;
+            let GatewayId { node, boot_epoch, generation } = gateway;
             let Some((_, wanted)) = current(gateway) else {
                 let item = format!(
-                    "shard {shard} keeps the state of the former gateway {life}.{generation} of node {node}, in term {term}"
+                    "shard {shard} keeps the state of the former gateway {boot_epoch}.{generation} of node {node}, in term {term}"
                 );
                 self.0.insert(item, (NoLeak, LEASE));
                 continue;
             };
-            let Some(hub) = state.hub(gateway) else { continue };
-            for filter in hub.filters().filter(|filter| !wanted.contains(filter)) {
+            let Some(clean_queue) = state.clean_queue(gateway) else { continue };
+            for filter in clean_queue.filters().filter(|filter| !wanted.contains(filter)) {
                 let item = format!(
                     "shard {shard} keeps the subscription '{filter}' of node {node}, which no client has"
                 );
                 self.0.insert(item, (NoLeak, Duration::ZERO));
             }
-            if hub.base() < hub.tail() {
-                let item = format!("shard {shard} keeps message {} in its queue for node {node}", hub.base());
+            if clean_queue.base() < clean_queue.tail() {
+                let item = format!(
+                    "shard {shard} keeps message {} in its queue for node {node}",
+                    clean_queue.base()
+                );
                 self.0.insert(item, (NoLeak, Duration::ZERO));
             }
         }
@@ -241,9 +244,9 @@ impl Outstanding {
 
 /// The time at which each unfinished work item was first seen, keyed by its description.
 #[derive(Debug, Default)]
-pub(super) struct Progress(BTreeMap<String, Instant>);
+pub(super) struct ProgressMonitor(BTreeMap<String, Instant>);
 
-impl Progress {
+impl ProgressMonitor {
     /// Restarts the timers of all outstanding work, because a node or a link has gone up or down.
     pub(super) fn reset(&mut self) {
         self.0.clear();
@@ -255,7 +258,7 @@ impl Progress {
         &mut self,
         now: Instant,
         limit: Duration,
-        items: Outstanding,
+        items: OutstandingWork,
     ) -> Result<(), StateViolation> {
         self.0.retain(|item, _| items.0.contains_key(item));
         let mut overdue = None;

@@ -1,14 +1,14 @@
 //! The reference replica of a state machine. It only replays the committed log: it never restarts,
 //! and never uses a snapshot.
 
-use super::difference::Difference;
+use super::difference::FirstDifference;
 use crate::history::{StateInvariant, StateViolation};
-use broker_core::ids::{Index, ShardId};
+use broker_core::ids::{LogIndex, ShardId};
 use broker_core::internal::inspect::{self, StateView};
-use broker_core::internal::markers::{self, BuggifyPoint, Hooks, Marker};
+use broker_core::internal::markers::{self, BuggifyPoint, Marker, SimulationHooks};
 use broker_core::internal::replication::local;
 use broker_core::internal::shard::ShardState;
-use broker_core::membership::{Directory, META, Placement};
+use broker_core::membership::{ClusterMetadata, META, ShardMap};
 use bytes::Bytes;
 use sans_io_sim::panics;
 use std::collections::VecDeque;
@@ -21,29 +21,33 @@ const VALUE_CHARS_MAX: usize = 240;
 
 /// An owned state of a shard or of the meta group.
 #[derive(Clone, Debug)]
-pub(super) enum State {
+pub(super) enum MachineState {
     Shard(Box<ShardState>),
-    Meta(Box<Directory>),
+    Meta(Box<ClusterMetadata>),
 }
 
-impl State {
+impl MachineState {
     /// Restores the snapshot of `group`. A shard's snapshot without chunks is the empty state.
-    pub(super) fn restore(group: ShardId, placement: Placement, chunks: &[Bytes]) -> Result<State, String> {
+    pub(super) fn restore(
+        group: ShardId,
+        placement: ShardMap,
+        chunks: &[Bytes],
+    ) -> Result<MachineState, String> {
         panics::guarded(|| match group {
             META => inspect::restore_meta(&chunks.concat())
-                .map(|directory| State::Meta(Box::new(directory)))
+                .map(|metadata| MachineState::Meta(Box::new(metadata)))
                 .map_err(|error| error.to_string()),
-            _ if chunks.is_empty() => Ok(State::Shard(Box::new(ShardState::new(group, placement)))),
+            _ if chunks.is_empty() => Ok(MachineState::Shard(Box::new(ShardState::new(group, placement)))),
             _ => ShardState::restore(chunks, placement)
-                .map(|state| State::Shard(Box::new(state)))
+                .map(|state| MachineState::Shard(Box::new(state)))
                 .map_err(|error| error.to_string()),
         })?
     }
 
     pub(super) fn view(&self) -> StateView<'_> {
         match self {
-            State::Shard(state) => StateView::Shard(state),
-            State::Meta(directory) => StateView::Meta(directory),
+            MachineState::Shard(state) => StateView::Shard(state),
+            MachineState::Meta(metadata) => StateView::Meta(metadata),
         }
     }
 
@@ -51,14 +55,14 @@ impl State {
         let _muted = markers::install(Rc::new(NoHooks));
         let mut effects = Vec::new();
         commands.try_for_each(|command| match self {
-            State::Shard(state) => {
+            MachineState::Shard(state) => {
                 let entry = local::decode_entry(command).map_err(|_| "an entry cannot be decoded")?;
                 state.apply(&entry, &mut effects);
                 effects.clear();
                 Ok(())
             }
-            State::Meta(directory) => {
-                inspect::apply_meta_entry(directory, command).map(drop).map_err(|error| error.to_string())
+            MachineState::Meta(metadata) => {
+                inspect::apply_meta_entry(metadata, command).map(drop).map_err(|error| error.to_string())
             }
         })
     }
@@ -67,7 +71,7 @@ impl State {
 /// Hooks that do nothing, so that the markers that a replay reaches do not count as coverage of the run.
 struct NoHooks;
 
-impl Hooks for NoHooks {
+impl SimulationHooks for NoHooks {
     fn reach(&self, _: Marker) {}
 
     fn buggify(&self, _: BuggifyPoint) -> bool {
@@ -77,32 +81,32 @@ impl Hooks for NoHooks {
 
 /// The place in the log at which a state occurs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Occurrence {
+pub(super) enum StatePosition {
     /// The state before the first entry.
     Initial,
-    At(Index),
+    At(LogIndex),
 }
 
 /// The committed commands of one state machine, and its states at some indexes.
 #[derive(Debug)]
-pub(super) struct Reference {
+pub(super) struct ReferenceReplay {
     /// The name of the state machine in violation messages.
     pub(super) name: String,
-    initial: (Index, State),
+    initial: (LogIndex, MachineState),
     /// The command at each index after the initial state. `None` for entries that do not change the state.
     commands: Vec<Option<Bytes>>,
     /// Recent states, each of which has passed [`ShardState::check`].
-    checkpoints: VecDeque<(Index, State)>,
+    checkpoints: VecDeque<(LogIndex, MachineState)>,
 }
 
-impl Reference {
-    pub(super) fn new(name: String, index: Index, state: State) -> Self {
-        Reference { name, initial: (index, state), commands: Vec::new(), checkpoints: VecDeque::new() }
+impl ReferenceReplay {
+    pub(super) fn new(name: String, index: LogIndex, state: MachineState) -> Self {
+        ReferenceReplay { name, initial: (index, state), commands: Vec::new(), checkpoints: VecDeque::new() }
     }
 
     /// The last index of the log.
-    pub(super) fn last(&self) -> Index {
-        Index(self.initial.0.0 + self.commands.len() as u64)
+    pub(super) fn last(&self) -> LogIndex {
+        LogIndex(self.initial.0.0 + self.commands.len() as u64)
     }
 
     pub(super) fn push(&mut self, command: Option<Bytes>) {
@@ -110,13 +114,13 @@ impl Reference {
     }
 
     /// Discards the commands after `last`, which a standalone node has lost in a crash.
-    pub(super) fn truncate(&mut self, last: Index) {
+    pub(super) fn truncate(&mut self, last: LogIndex) {
         self.commands.truncate(self.count_upto(last));
         self.checkpoints.retain(|(index, _)| *index <= last);
     }
 
     /// The state at `index`, which must not be beyond the log.
-    pub(super) fn state_at(&mut self, index: Index) -> Result<&State, StateViolation> {
+    pub(super) fn state_at(&mut self, index: LogIndex) -> Result<&MachineState, StateViolation> {
         if let Some(position) = self.checkpoints.iter().position(|(at, _)| *at == index) {
             return Ok(&self.checkpoints[position].1);
         }
@@ -141,15 +145,15 @@ impl Reference {
     /// Compares `found` with the state at `index`.
     pub(super) fn compare(
         &mut self,
-        index: Index,
+        index: LogIndex,
         found: StateView<'_>,
-    ) -> Result<Option<Difference>, StateViolation> {
+    ) -> Result<Option<FirstDifference>, StateViolation> {
         Ok(match (self.state_at(index)?.view(), found) {
             (StateView::Shard(expected), StateView::Shard(found)) => expected
                 .first_difference(found)
-                .map(|(name, expected, found)| Difference::between(name, expected, found)),
+                .map(|(name, expected, found)| FirstDifference::between(name, expected, found)),
             (StateView::Meta(expected), StateView::Meta(found)) => {
-                (expected != found).then(|| Difference::between("directory", expected, found))
+                (expected != found).then(|| FirstDifference::between("directory", expected, found))
             }
             _ => unreachable!("a group has one kind of state"),
         })
@@ -157,26 +161,29 @@ impl Reference {
 
     /// Finds the index nearest to `near` whose state equals `found` in every field. Replays the whole log, so
     /// it is only for the explanation of a violation.
-    pub(super) fn locate(&self, found: StateView<'_>, near: Index) -> Option<Occurrence> {
-        let equals = |state: &State| match (state.view(), found) {
+    pub(super) fn locate(&self, found: StateView<'_>, near: LogIndex) -> Option<StatePosition> {
+        let equals = |state: &MachineState| match (state.view(), found) {
             (StateView::Shard(state), StateView::Shard(found)) => state.first_difference(found).is_none(),
             (StateView::Meta(state), StateView::Meta(found)) => state == found,
             _ => false,
         };
         let (first, mut state) = self.initial.clone();
         if equals(&state) {
-            return Some(Occurrence::Initial);
+            return Some(StatePosition::Initial);
         }
         let indexes = (first.0 + 1..).zip(&self.commands).map_while(|(index, command)| {
             panics::guarded(|| state.replay(command.iter())).ok()?.ok()?;
             Some(equals(&state).then_some(index))
         });
-        indexes.flatten().min_by_key(|index| index.abs_diff(near.0)).map(|index| Occurrence::At(Index(index)))
+        indexes
+            .flatten()
+            .min_by_key(|index| index.abs_diff(near.0))
+            .map(|index| StatePosition::At(LogIndex(index)))
     }
 
     /// Finds the entry that made the state inconsistent. The state at index `sound` is consistent, and the
     /// state at index `unsound` fails `assertion`.
-    fn first_inconsistency(&self, sound: Index, unsound: Index, assertion: String) -> StateViolation {
+    fn first_inconsistency(&self, sound: LogIndex, unsound: LogIndex, assertion: String) -> StateViolation {
         let mut state =
             self.checkpoints.iter().find(|(at, _)| *at == sound).unwrap_or(&self.initial).1.clone();
         let commands = &self.commands[self.count_upto(sound)..self.count_upto(unsound)];
@@ -196,7 +203,7 @@ impl Reference {
         StateViolation::new(StateInvariant::StateConsistent, message)
     }
 
-    fn count_upto(&self, index: Index) -> usize {
+    fn count_upto(&self, index: LogIndex) -> usize {
         usize::try_from(index.0.saturating_sub(self.initial.0.0))
             .expect("the log is in memory, so its indexes fit in usize")
     }
@@ -209,8 +216,8 @@ pub(super) fn operation_name(command: &[u8]) -> String {
 }
 
 /// The assertion of [`ShardState::check`] that `state` fails.
-fn failed_assertion(state: &State) -> Option<String> {
-    let State::Shard(state) = state else { return None };
+fn failed_assertion(state: &MachineState) -> Option<String> {
+    let MachineState::Shard(state) = state else { return None };
     panics::guarded(|| state.check()).err().map(|panic| describe_assertion(&panic))
 }
 

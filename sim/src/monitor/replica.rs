@@ -1,11 +1,11 @@
 //! Tracks one replica, and compares its state with a reference replay of the committed log.
 
-use super::appends::Appends;
+use super::appends::GroupRecords;
 use super::group::GroupHistory;
-use super::image::ReplicaImage;
-use super::reference::{Occurrence, Reference};
+use super::image::ReplayedReplica;
+use super::reference::{ReferenceReplay, StatePosition};
 use crate::history::{StateInvariant, StateViolation};
-use broker_core::ids::{Index, NodeId, Term};
+use broker_core::ids::{LogIndex, NodeId, Term};
 use broker_core::internal::inspect::{RaftView, ReplicaView, StateView};
 use std::fmt;
 
@@ -16,40 +16,40 @@ const ENTRIES_PER_ITEM: u64 = 4;
 
 /// How a replica obtained its base state, on top of which it has applied entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Origin {
+pub(super) enum BaseStateOrigin {
     #[default]
     Log,
     /// The replica restarted from the node's own snapshot at this index.
-    Restart(Index),
+    Restart(LogIndex),
     /// A snapshot from the leader at this index.
-    Install(Index),
+    Install(LogIndex),
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for BaseStateOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Origin::Log => f.write_str("applied every entry without a restart"),
-            Origin::Restart(Index(0)) => f.write_str("restarted and replayed its WAL"),
-            Origin::Restart(index) => write!(f, "restarted from its snapshot at index {index}"),
-            Origin::Install(index) => write!(f, "installed a leader's snapshot at index {index}"),
+            BaseStateOrigin::Log => f.write_str("applied every entry without a restart"),
+            BaseStateOrigin::Restart(LogIndex(0)) => f.write_str("restarted and replayed its WAL"),
+            BaseStateOrigin::Restart(index) => write!(f, "restarted from its snapshot at index {index}"),
+            BaseStateOrigin::Install(index) => write!(f, "installed a leader's snapshot at index {index}"),
         }
     }
 }
 
 /// The point at which a replica last matched the reference replay of the committed log.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Agreement {
-    pub(super) index: Index,
-    origin: Origin,
+pub(super) struct LastMatch {
+    pub(super) index: LogIndex,
+    origin: BaseStateOrigin,
 }
 
 /// Describes what a replica did between last matching the committed log and diverging from it.
 #[derive(Debug)]
-pub(super) struct Transition {
+pub(super) struct DivergenceContext {
     /// The first thing that the replica did after it last matched the log, such as "a restart".
     pub(super) kind: &'static str,
     /// The index of the leader's snapshot, if the replica has installed one since it last matched the log.
-    pub(super) installed: Option<Index>,
+    pub(super) installed: Option<LogIndex>,
     /// A sentence that lists the replica's restart, snapshot installation and applied entries, with their
     /// indexes.
     pub(super) steps: String,
@@ -57,33 +57,33 @@ pub(super) struct Transition {
 
 #[derive(Debug, Default)]
 pub(super) struct ReplicaTracker {
-    pub(super) applied: Index,
+    pub(super) applied: LogIndex,
     /// The replica's commit index, and its term if it was the leader, when it was last observed.
-    pub(super) raft: (Index, Option<Term>),
-    origin: Origin,
+    pub(super) raft: (LogIndex, Option<Term>),
+    origin: BaseStateOrigin,
     /// The index of a received snapshot that is not applied yet.
-    pub(super) installing: Option<Index>,
+    pub(super) installing: Option<LogIndex>,
     /// The applied index at which the replica is next compared with a replay of the log.
-    compare_at: Index,
+    compare_at: LogIndex,
     /// The end of the log that the replica replays after its restart.
-    replay_end: Index,
+    replay_end: LogIndex,
     /// The last point at which the replica's state, and its membership in raft-rs, matched the committed log.
-    pub(super) state_agreed: Option<Agreement>,
+    pub(super) state_agreed: Option<LastMatch>,
     /// The last point at which the membership in the replica's log storage matched the committed log.
-    pub(super) members_agreed: Option<Agreement>,
+    pub(super) members_agreed: Option<LastMatch>,
 }
 
 impl ReplicaTracker {
     /// Starts tracking a replica that has applied up to `applied`, and whose log ends at `last`.
-    pub(super) fn new(origin: Origin, applied: Index, last: Index) -> Self {
+    pub(super) fn new(origin: BaseStateOrigin, applied: LogIndex, last: LogIndex) -> Self {
         ReplicaTracker { applied, origin, replay_end: last, ..ReplicaTracker::default() }
     }
 
     /// Notes the applied index.
-    pub(super) fn advance(&mut self, applied: Index) {
+    pub(super) fn advance(&mut self, applied: LogIndex) {
         self.applied = applied;
         if let Some(index) = self.installing.take_if(|index| *index <= applied) {
-            (self.origin, self.compare_at) = (Origin::Install(index), applied);
+            (self.origin, self.compare_at) = (BaseStateOrigin::Install(index), applied);
         }
     }
 
@@ -94,34 +94,34 @@ impl ReplicaTracker {
     }
 
     /// Notes that the stored membership is correct at `index`.
-    pub(super) fn on_members_agree(&mut self, index: Index) {
-        self.members_agreed = Some(Agreement { index, origin: self.origin });
+    pub(super) fn on_members_agree(&mut self, index: LogIndex) {
+        self.members_agreed = Some(LastMatch { index, origin: self.origin });
     }
 
     /// Describes how the replica got to `index` from `agreed`, where it last matched the committed log.
-    pub(super) fn transition(&self, agreed: Option<Agreement>, index: Index) -> Transition {
+    pub(super) fn transition(&self, agreed: Option<LastMatch>, index: LogIndex) -> DivergenceContext {
         const APPLYING: &str = "applying entries";
         let origin = self.origin;
-        if let Some(Agreement { index: agreed, .. }) = agreed.filter(|agreed| agreed.origin == origin) {
+        if let Some(LastMatch { index: agreed, .. }) = agreed.filter(|agreed| agreed.origin == origin) {
             let kind = if agreed < index { APPLYING } else { "a change without an entry" };
             let steps = format!("the replica {origin}, and still agreed at index {agreed}");
-            return Transition { kind, installed: None, steps };
+            return DivergenceContext { kind, installed: None, steps };
         }
         let (kind, installed, from) = match origin {
-            Origin::Log => {
-                return Transition {
+            BaseStateOrigin::Log => {
+                return DivergenceContext {
                     kind: APPLYING,
                     installed: None,
                     steps: format!("the replica {origin}"),
                 };
             }
-            Origin::Restart(from) => ("a restart", None, from),
-            Origin::Install(from) => ("installing a leader's snapshot", Some(from), from),
+            BaseStateOrigin::Restart(from) => ("a restart", None, from),
+            BaseStateOrigin::Install(from) => ("installing a leader's snapshot", Some(from), from),
         };
         let since = if from < index { format!("the entries up to {index}") } else { "no entry".to_owned() };
         let before =
             agreed.map_or_else(String::new, |agreed| format!("agreed at index {}, then ", agreed.index));
-        Transition {
+        DivergenceContext {
             kind,
             installed,
             steps: format!("the replica {before}{origin}, and has applied {since} since"),
@@ -133,7 +133,7 @@ impl ReplicaTracker {
         &mut self,
         node: NodeId,
         replica: ReplicaView<'_>,
-        reference: &mut Reference,
+        reference: &mut ReferenceReplay,
     ) -> Result<(), StateViolation> {
         let index = replica.applied;
         let (sessions, messages) = match replica.state {
@@ -141,18 +141,18 @@ impl ReplicaTracker {
             StateView::Meta(_) => (0, 0),
         };
         self.compare_at =
-            Index(index.0 + ENTRIES_PER_COMPARISON + ENTRIES_PER_ITEM * (sessions + messages) as u64);
+            LogIndex(index.0 + ENTRIES_PER_COMPARISON + ENTRIES_PER_ITEM * (sessions + messages) as u64);
         if index < self.replay_end {
             self.compare_at = self.compare_at.min(self.replay_end);
         }
         let Some(difference) = reference.compare(index, replica.state)? else {
-            self.state_agreed = Some(Agreement { index, origin: self.origin });
+            self.state_agreed = Some(LastMatch { index, origin: self.origin });
             return Ok(());
         };
-        let Transition { kind, steps, .. } = self.transition(self.state_agreed, index);
+        let DivergenceContext { kind, steps, .. } = self.transition(self.state_agreed, index);
         let note = match reference.locate(replica.state, index) {
-            Some(Occurrence::At(actual)) => format!("; every field equals the state at index {actual}"),
-            Some(Occurrence::Initial) => "; every field equals the initial state".to_owned(),
+            Some(StatePosition::At(actual)) => format!("; every field equals the state at index {actual}"),
+            Some(StatePosition::Initial) => "; every field equals the initial state".to_owned(),
             None => String::new(),
         };
         let message = format!(
@@ -167,11 +167,11 @@ impl ReplicaTracker {
 /// Checks the entries that a replica has applied since the index `before`, and adds them to `history`.
 pub(super) fn check_applied(
     node: NodeId,
-    before: Index,
-    applied: Index,
+    before: LogIndex,
+    applied: LogIndex,
     raft: RaftView<'_>,
-    durable: Option<&ReplicaImage>,
-    appends: Appends<'_>,
+    durable: Option<&ReplayedReplica>,
+    appends: GroupRecords<'_>,
     history: &mut GroupHistory,
 ) -> Result<(), StateViolation> {
     let (name, commit) = (&history.reference.name, raft.commit());
@@ -182,7 +182,7 @@ pub(super) fn check_applied(
         );
         return Err(StateViolation::new(StateInvariant::LogMatching, message));
     }
-    let is_durable = |image: &&ReplicaImage| match raft.term_at(applied) {
+    let is_durable = |image: &&ReplayedReplica| match raft.term_at(applied) {
         Some(term) => image.holds(applied, term),
         None => applied <= image.last(),
     };
@@ -190,12 +190,12 @@ pub(super) fn check_applied(
         let message = format!(
             "node {node} applies an entry of {name} that is not on its disk; it applied index {applied}, and its synced log \
              ends at {}; {}",
-            durable.map_or(Index(0), ReplicaImage::last),
+            durable.map_or(LogIndex(0), ReplayedReplica::last),
             appends.explain_absence(applied, raft.term_at(applied))
         );
         return Err(StateViolation::new(StateInvariant::DurableCommit, message));
     };
-    let indexes = (before.max(image.base).0 + 1..=applied.0).map(Index);
+    let indexes = (before.max(image.base).0 + 1..=applied.0).map(LogIndex);
     let mut entries = indexes.filter_map(|index| Some((index, image.term_at(index)?)));
     entries.try_for_each(|(index, term)| history.on_applied(node, index, term))
 }

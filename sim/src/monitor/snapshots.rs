@@ -1,15 +1,15 @@
 //! Restores each snapshot when it is written, and compares the result with the state that it claims to
 //! hold.
 
-use super::difference::Difference;
+use super::difference::FirstDifference;
 use super::group::{GroupHistory, describe};
-use super::image::Image;
-use super::reference::{Occurrence, Reference, State};
+use super::image::ReplayedNode;
+use super::reference::{MachineState, ReferenceReplay, StatePosition};
 use crate::history::{StateInvariant, StateViolation, group_name};
-use broker_core::ids::{Index, ShardId};
+use broker_core::ids::{LogIndex, ShardId};
 use broker_core::internal::inspect::MemberSnapshot;
-use broker_core::internal::replication::replica::{Replica, SnapshotMeta};
-use broker_core::membership::Placement;
+use broker_core::internal::replication::replica::{PersistentReplica, SnapshotMeta};
+use broker_core::membership::ShardMap;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 pub(super) struct SnapshotCheck {
     /// The snapshot's name in error messages, such as "the snapshot that node 1 writes".
     pub(super) subject: String,
-    pub(super) placement: Placement,
+    pub(super) placement: ShardMap,
 }
 
 impl SnapshotCheck {
@@ -25,14 +25,14 @@ impl SnapshotCheck {
     pub(super) fn state(
         &self,
         group: ShardId,
-        index: Index,
+        index: LogIndex,
         chunks: &[Bytes],
-        reference: &mut Reference,
+        reference: &mut ReferenceReplay,
     ) -> Result<(), StateViolation> {
         if index > reference.last() {
             let (name, last) = (&reference.name, reference.last());
-            let restored = State::restore(group, self.placement, chunks).ok();
-            if let Some(Occurrence::At(actual)) =
+            let restored = MachineState::restore(group, self.placement, chunks).ok();
+            if let Some(StatePosition::At(actual)) =
                 restored.and_then(|state| reference.locate(state.view(), index))
             {
                 return Err(self.wrong_index(name, index, actual));
@@ -43,16 +43,16 @@ impl SnapshotCheck {
         }
         // An inconsistent state cannot be restored exactly, and is the more specific finding.
         reference.state_at(index)?;
-        let restored = State::restore(group, self.placement, chunks).map_err(|error| {
+        let restored = MachineState::restore(group, self.placement, chunks).map_err(|error| {
             self.violation(format!("cannot be restored for {}; at index {index}: {error}", reference.name))
         })?;
-        let Some(Difference { field, values }) = reference.compare(index, restored.view())? else {
+        let Some(FirstDifference { field, values }) = reference.compare(index, restored.view())? else {
             return Ok(());
         };
         let name = &reference.name;
         let note = match reference.locate(restored.view(), index) {
-            Some(Occurrence::At(actual)) => return Err(self.wrong_index(name, index, actual)),
-            Some(Occurrence::Initial) => "; it restores the initial state",
+            Some(StatePosition::At(actual)) => return Err(self.wrong_index(name, index, actual)),
+            Some(StatePosition::Initial) => "; it restores the initial state",
             None => "",
         };
         Err(self.violation(format!("does not restore `{field}` of {name}; at index {index}, {values}{note}")))
@@ -60,7 +60,7 @@ impl SnapshotCheck {
 
     /// Builds the violation for a snapshot that is labelled with index `claimed` but holds the state at
     /// `actual`.
-    fn wrong_index(&self, name: &str, claimed: Index, actual: Index) -> StateViolation {
+    fn wrong_index(&self, name: &str, claimed: LogIndex, actual: LogIndex) -> StateViolation {
         self.violation(format!(
             "does not hold the state of {name} at its index; it claims index {claimed}, but every field \
              equals the state at index {actual}"
@@ -97,12 +97,12 @@ impl SnapshotCheck {
     pub(super) fn member(
         &self,
         snapshot: &MemberSnapshot,
-        image: &Image,
+        image: &ReplayedNode,
         groups: &mut BTreeMap<ShardId, GroupHistory>,
     ) -> Result<(), StateViolation> {
-        if snapshot.metadata != image.metadata {
-            let Difference { field, values } =
-                Difference::between("node", &image.metadata, &snapshot.metadata);
+        if snapshot.own_state != image.own_state {
+            let FirstDifference { field, values } =
+                FirstDifference::between("node", &image.own_state, &snapshot.own_state);
             return Err(self.violation(format!("does not restore `{field}`; {values}")));
         }
         for (group, expected) in &image.replicas {
@@ -118,12 +118,12 @@ impl SnapshotCheck {
             let hard = replica.map(|replica| &replica.hard).or(snapshot.removed_replicas.get(group));
             let hard = hard.copied().unwrap_or_default();
             expected.check_successor(hard.term, hard.vote).map_err(|problem| violation(&problem))?;
-            let Some(replica @ Replica { base, machine, entries, .. }) = replica else { continue };
+            let Some(replica @ PersistentReplica { base, state, entries, .. }) = replica else { continue };
             let entry_at =
-                |index: Index| entries.get(usize::try_from(index.0.checked_sub(base.index.0 + 1)?).ok()?);
+                |index: LogIndex| entries.get(usize::try_from(index.0.checked_sub(base.index.0 + 1)?).ok()?);
             let term_at = |index| entry_at(index).map(|entry| entry.term);
             expected.check_same_log(replica.last(), term_at).map_err(|problem| violation(&problem))?;
-            let Some(history) = groups.get_mut(group).filter(|_| base.index > Index(0)) else { continue };
+            let Some(history) = groups.get_mut(group).filter(|_| base.index > LogIndex(0)) else { continue };
             if hard.commit > history.commit.index {
                 let (found, commit) = (hard.commit, history.commit.index);
                 return Err(violation(&format!(
@@ -131,11 +131,11 @@ impl SnapshotCheck {
                 )));
             }
             for (index, entry) in (base.index.0 + 1..).zip(entries) {
-                if history.entry(Index(index), entry.term).is_some_and(|known| known != entry) {
+                if history.entry(LogIndex(index), entry.term).is_some_and(|known| known != entry) {
                     return Err(violation(&format!("changes the Raft entry at index {index}")));
                 }
             }
-            self.raft(*group, base, machine, history)?;
+            self.raft(*group, base, state, history)?;
         }
         Ok(())
     }

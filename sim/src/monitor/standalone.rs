@@ -1,32 +1,32 @@
 //! Checks a node that stores its state alone: a single node, or a node of a federation.
 
-use super::journal::Journal;
-use super::reference::{Reference, State, operation_name};
-use super::replica::{Origin, ReplicaTracker};
+use super::journal::WalJournal;
+use super::reference::{MachineState, ReferenceReplay, operation_name};
+use super::replica::{BaseStateOrigin, ReplicaTracker};
 use super::snapshots::SnapshotCheck;
 use crate::history::{StateInvariant, StateViolation};
-use broker_core::ids::{Index, Lsn, NodeId, ShardId};
+use broker_core::ids::{LogIndex, Lsn, NodeId, ShardId};
 use broker_core::internal::inspect::ReplicaView;
 use broker_core::internal::replication::local;
 use broker_core::internal::shard::{Op, ShardState};
-use broker_core::membership::Placement;
+use broker_core::membership::ShardMap;
 use broker_core::wal::Recovered;
 use broker_core::{Durability, Output};
 
 #[derive(Debug)]
-pub(super) struct Standalone {
+pub(super) struct StandaloneMonitor {
     node: NodeId,
     durability: Durability,
     /// The expected state, from a replay of the node's WAL. The index of an entry is its LSN.
-    reference: Reference,
+    reference: ReferenceReplay,
     tracker: ReplicaTracker,
 }
 
-impl Standalone {
+impl StandaloneMonitor {
     pub(super) fn new(node: NodeId, durability: Durability) -> Self {
-        let state = State::Shard(Box::new(ShardState::standalone()));
-        let reference = Reference::new("the shard".to_owned(), Index(0), state);
-        Standalone { node, durability, reference, tracker: ReplicaTracker::default() }
+        let state = MachineState::Shard(Box::new(ShardState::standalone()));
+        let reference = ReferenceReplay::new("the shard".to_owned(), LogIndex(0), state);
+        StandaloneMonitor { node, durability, reference, tracker: ReplicaTracker::default() }
     }
 
     /// Checks the state that a restarted node has recovered. `journal` must already be reset to the recovered
@@ -34,10 +34,10 @@ impl Standalone {
     pub(super) fn on_start(
         &mut self,
         recovered: &Recovered,
-        journal: &Journal,
+        journal: &WalJournal,
         replica: ReplicaView<'_>,
     ) -> Result<(), StateViolation> {
-        let (node, last) = (self.node, Index(journal.last().0));
+        let (node, last) = (self.node, LogIndex(journal.last().0));
         self.reference.truncate(last);
         if replica.applied != last {
             let applied = replica.applied;
@@ -45,8 +45,9 @@ impl Standalone {
                 format!("node {node} does not replay all recovered records; it is at {applied} of {last}");
             return Err(StateViolation::new(StateInvariant::RecoveryComplete, message));
         }
-        let snapshot = Index(recovered.snapshot.as_ref().map_or(0, |snapshot| snapshot.upto.0));
-        let origin = if last == Index(0) { Origin::Log } else { Origin::Restart(snapshot) };
+        let snapshot = LogIndex(recovered.snapshot.as_ref().map_or(0, |snapshot| snapshot.upto.0));
+        let origin =
+            if last == LogIndex(0) { BaseStateOrigin::Log } else { BaseStateOrigin::Restart(snapshot) };
         self.tracker = ReplicaTracker::new(origin, last, last);
         self.compare(replica)
     }
@@ -56,7 +57,7 @@ impl Standalone {
     pub(super) fn on_turn(
         &mut self,
         outputs: &[Output],
-        journal: &Journal,
+        journal: &WalJournal,
         replica: ReplicaView<'_>,
     ) -> Result<(), StateViolation> {
         while let Some(body) = journal.body(Lsn(self.reference.last().0 + 1)) {
@@ -72,8 +73,8 @@ impl Standalone {
         for output in outputs {
             if let Output::Snapshot(snapshot) = output {
                 let subject = format!("the snapshot that node {} writes", self.node);
-                let check = SnapshotCheck { subject, placement: Placement::new(1) };
-                check.state(ShardId(0), Index(snapshot.upto.0), &snapshot.chunks, &mut self.reference)?;
+                let check = SnapshotCheck { subject, placement: ShardMap::new(1) };
+                check.state(ShardId(0), LogIndex(snapshot.upto.0), &snapshot.chunks, &mut self.reference)?;
             }
         }
         Ok(())
@@ -83,7 +84,7 @@ impl Standalone {
         self.tracker.compare(self.node, replica, &mut self.reference)
     }
 
-    fn check_applied(&self, journal: &Journal, applied: Index) -> Result<(), StateViolation> {
+    fn check_applied(&self, journal: &WalJournal, applied: LogIndex) -> Result<(), StateViolation> {
         let (node, before, last) = (self.node, self.tracker.applied, self.reference.last());
         if !(before..=last).contains(&applied) {
             let message = format!(

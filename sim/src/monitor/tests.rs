@@ -1,28 +1,28 @@
 //! Tests the state monitor: runs scenarios on brokers with seeded bugs, and feeds single checks with faulty
 //! data.
 
-use super::difference::Difference;
+use super::difference::FirstDifference;
 use super::group::{GroupHistory, names_group, reconfigured};
-use super::journal::Journal;
+use super::journal::WalJournal;
 use super::membership;
-use super::reference::State;
-use super::replica::{Origin, ReplicaTracker};
-use crate::history::{Qos, StateInvariant, StateViolation, Subscription, Version, What};
-use crate::scenario::{Action, ClientSpec, FaultKind, PublishSpec, Scenario, When};
-use crate::{Opener, Production, RunOptions};
+use super::reference::MachineState;
+use super::replica::{BaseStateOrigin, ReplicaTracker};
+use crate::history::{EventKind, QoS, StateInvariant, StateViolation, Subscription, Version};
+use crate::scenario::{Action, ClientSpec, FaultKind, PublishSpec, Scenario, Trigger};
+use crate::{BrokerFactory, CoreFactory, RunOptions};
 use broker_core::broker::OpenOptions;
-use broker_core::ids::{Index, Lsn, NodeId, ShardId, Term};
+use broker_core::ids::{LogIndex, Lsn, NodeId, ShardId, Term};
 use broker_core::internal::inspect;
-use broker_core::internal::replication::configuration::{Configuration, MemberStep, Reconfigure};
+use broker_core::internal::replication::configuration::{ConfigChange, RaftConfig, RoleChange};
 use broker_core::internal::replication::replica::{EntryKind, LogEntry, SnapshotMeta};
 use broker_core::internal::shard::ShardState;
 use broker_core::time::Instant;
-use broker_core::wal::{Record, Recovered};
+use broker_core::wal::{Recovered, WalRecord};
 use broker_core::{Broker, Input, Output, Setup};
 use bytes::Bytes;
 
 #[derive(Clone, Copy, PartialEq)]
-enum Bug {
+enum SeededBug {
     None,
     /// The seeded bug reports each write as synced immediately.
     EarlySync,
@@ -40,14 +40,14 @@ enum Bug {
     DeafReplica,
 }
 
-struct Faulty {
+struct FaultyBroker {
     core: Box<dyn Broker>,
-    bug: Bug,
+    bug: SeededBug,
     node: NodeId,
     now: Instant,
 }
 
-impl Opener for Bug {
+impl BrokerFactory for SeededBug {
     fn open(
         &self,
         options: OpenOptions,
@@ -56,21 +56,28 @@ impl Opener for Bug {
         now: Instant,
     ) -> Result<Box<dyn Broker>, String> {
         match (self, &mut recovered.snapshot) {
-            (Bug::ShortReplay, _) => drop(recovered.records.pop()),
-            (Bug::EmptyRestore, Some(snapshot)) => snapshot.chunks = ShardState::standalone().snapshot(),
+            (SeededBug::ShortReplay, _) => drop(recovered.records.pop()),
+            (SeededBug::EmptyRestore, Some(snapshot)) => {
+                snapshot.chunks = ShardState::standalone().snapshot();
+            }
             _ => {}
         }
         let node = setup.node;
-        Ok(Box::new(Faulty { core: Production.open(options, setup, recovered, now)?, bug: *self, node, now }))
+        Ok(Box::new(FaultyBroker {
+            core: CoreFactory.open(options, setup, recovered, now)?,
+            bug: *self,
+            node,
+            now,
+        }))
     }
 }
 
-impl Broker for Faulty {
+impl Broker for FaultyBroker {
     fn handle(&mut self, now: Instant, input: Input) {
         self.now = now;
         match (&input, self.bug) {
-            (Input::Persisted { .. }, Bug::EarlySync) => {}
-            (Input::PeerFrame { frame, .. }, Bug::DeafReplica)
+            (Input::Persisted { .. }, SeededBug::EarlySync) => {}
+            (Input::PeerFrame { frame, .. }, SeededBug::DeafReplica)
                 if self.node == NodeId(3) && matches!(inspect::raft_claim(frame), Some((ShardId(0), ..))) => {
             }
             _ => self.core.handle(now, input),
@@ -79,16 +86,16 @@ impl Broker for Faulty {
 
     fn drain(&mut self, out: &mut Vec<Output>) {
         self.core.drain(out);
-        out.retain(|output| self.bug != Bug::NoSnapshot || !matches!(output, Output::Snapshot(_)));
+        out.retain(|output| self.bug != SeededBug::NoSnapshot || !matches!(output, Output::Snapshot(_)));
         for output in out {
             match (output, self.bug) {
-                (Output::Persist { write, .. }, Bug::EarlySync) => {
+                (Output::Persist { write, .. }, SeededBug::EarlySync) => {
                     self.core.handle(self.now, Input::Persisted { write: *write });
                 }
-                (Output::Snapshot(snapshot), Bug::EmptySnapshot) => {
+                (Output::Snapshot(snapshot), SeededBug::EmptySnapshot) => {
                     snapshot.chunks = ShardState::standalone().snapshot();
                 }
-                (Output::Snapshot(snapshot), Bug::EarlySnapshotIndex) => {
+                (Output::Snapshot(snapshot), SeededBug::EarlySnapshotIndex) => {
                     snapshot.upto = Lsn(snapshot.upto.0.saturating_sub(1));
                 }
                 _ => {}
@@ -96,7 +103,7 @@ impl Broker for Faulty {
         }
     }
 
-    crate::forward_broker!(core: set_wall, deadline, directory, inspect);
+    crate::forward_broker!(core: set_wall, deadline, metadata, inspect);
 }
 
 /// Adds traffic, frequent snapshots and a restart of node 1.
@@ -104,11 +111,11 @@ fn busy(mut scenario: Scenario) -> Scenario {
     scenario.topology.nodes.iter_mut().for_each(|node| node.snapshot_log_bytes = 1_000);
     let subscriber = scenario.client(ClientSpec::durable("subscriber", Version::V5));
     let publisher = scenario.client(ClientSpec::durable("publisher", Version::V5));
-    let at = |ms| When::At(Instant::from_millis(ms));
-    let filters = vec![Subscription::plain("t/#", Qos::ExactlyOnce)];
+    let at = |ms| Trigger::At(Instant::from_millis(ms));
+    let filters = vec![Subscription::plain("t/#", QoS::ExactlyOnce)];
     scenario.step(at(2_500), subscriber, Action::Subscribe { filters, subscription_id: None });
     for number in 0..120 {
-        let publish = PublishSpec::new(&format!("t/{}", number % 4), Qos::ExactlyOnce);
+        let publish = PublishSpec::new(&format!("t/{}", number % 4), QoS::ExactlyOnce);
         scenario.step(at(3_000 + 25 * number), publisher, Action::Publish(publish));
     }
     scenario.fault(4_000, 4_200, FaultKind::Kill { node: NodeId(1) });
@@ -124,10 +131,10 @@ fn cluster() -> Scenario {
     busy(Scenario::cluster("monitor", 1, 3, 2, 3))
 }
 
-fn finding(scenario: &Scenario, bug: Bug) -> Option<StateViolation> {
+fn finding(scenario: &Scenario, bug: SeededBug) -> Option<StateViolation> {
     let records = crate::run(scenario, &bug, RunOptions::default()).history.records;
-    records.into_iter().find_map(|record| match record.what {
-        What::StateViolation(violation) => Some(*violation),
+    records.into_iter().find_map(|record| match record.kind {
+        EventKind::StateViolation(violation) => Some(*violation),
         _ => None,
     })
 }
@@ -141,14 +148,18 @@ fn assert_finds(found: Option<StateViolation>, invariant: StateInvariant, phrase
 
 #[test]
 fn a_correct_core_violates_nothing() {
-    assert_eq!(finding(&single_node(), Bug::None), None);
-    assert_eq!(finding(&cluster(), Bug::None), None);
+    assert_eq!(finding(&single_node(), SeededBug::None), None);
+    assert_eq!(finding(&cluster(), SeededBug::None), None);
 }
 
 #[test]
 fn an_early_sync_is_found_without_a_power_loss() {
-    assert_finds(finding(&single_node(), Bug::EarlySync), StateInvariant::DurableCommit, &["node 1"]);
-    assert_finds(finding(&cluster(), Bug::EarlySync), StateInvariant::DurableBeforeSend, &["the disk has"]);
+    assert_finds(finding(&single_node(), SeededBug::EarlySync), StateInvariant::DurableCommit, &["node 1"]);
+    assert_finds(
+        finding(&cluster(), SeededBug::EarlySync),
+        StateInvariant::DurableBeforeSend,
+        &["the disk has"],
+    );
 }
 
 #[test]
@@ -156,7 +167,7 @@ fn a_short_replay_is_found_at_the_restart() {
     let mut scenario = single_node();
     scenario.topology.nodes[0].snapshot_log_bytes = 1 << 30;
     assert_finds(
-        finding(&scenario, Bug::ShortReplay),
+        finding(&scenario, SeededBug::ShortReplay),
         StateInvariant::RecoveryComplete,
         &["does not replay"],
     );
@@ -171,7 +182,7 @@ fn a_wrong_restore_names_the_field_and_the_origin_of_the_state() {
         "expected `",
         "restarted from its snapshot at index",
     ];
-    assert_finds(finding(&single_node(), Bug::EmptyRestore), StateInvariant::ReplicasAgree, &phrases);
+    assert_finds(finding(&single_node(), SeededBug::EmptyRestore), StateInvariant::ReplicasAgree, &phrases);
 }
 
 #[test]
@@ -179,7 +190,7 @@ fn a_wrong_snapshot_is_found_without_a_restart() {
     let mut scenario = single_node();
     scenario.faults.clear();
     assert_finds(
-        finding(&scenario, Bug::EmptySnapshot),
+        finding(&scenario, SeededBug::EmptySnapshot),
         StateInvariant::SnapshotRestores,
         &["restore `time`"],
     );
@@ -190,31 +201,35 @@ fn a_snapshot_of_another_index_is_not_blamed_on_a_field() {
     let mut scenario = single_node();
     scenario.faults.clear();
     let phrases = ["does not hold the state", "every field equals the state at index"];
-    assert_finds(finding(&scenario, Bug::EarlySnapshotIndex), StateInvariant::SnapshotRestores, &phrases);
+    assert_finds(
+        finding(&scenario, SeededBug::EarlySnapshotIndex),
+        StateInvariant::SnapshotRestores,
+        &phrases,
+    );
 }
 
 #[test]
 fn a_wrong_membership_names_the_transition_and_the_wrong_copy() {
-    let (node, state) = (NodeId(1), State::Shard(Box::new(ShardState::standalone())));
+    let (node, state) = (NodeId(1), MachineState::Shard(Box::new(ShardState::standalone())));
     let base = SnapshotMeta::of_new_group(&[node, NodeId(2)]);
     let history = GroupHistory::new(ShardId(0), &base, state);
     let (right, wrong, empty) =
-        (&base.members, &Configuration::of(&[node]), &SnapshotMeta::of_joining().members);
-    let check = |tracker: &ReplicaTracker, copies: [&Configuration; 2], phrases: &[&str]| {
+        (&base.members, &RaftConfig::of(&[node]), &SnapshotMeta::of_joining().members);
+    let check = |tracker: &ReplicaTracker, copies: [&RaftConfig; 2], phrases: &[&str]| {
         let found = membership::divergence(node, tracker.applied, copies, tracker, &history);
         assert_finds(Some(found), StateInvariant::MembershipAgrees, phrases);
     };
-    let mut tracker = ReplicaTracker::new(Origin::Log, Index(0), Index(0));
-    tracker.installing = Some(Index(5));
-    tracker.advance(Index(5));
+    let mut tracker = ReplicaTracker::new(BaseStateOrigin::Log, LogIndex(0), LogIndex(0));
+    tracker.installing = Some(LogIndex(5));
+    tracker.advance(LogIndex(5));
     let kept = "keeps its previous Raft membership of shard 0 after installing a leader's snapshot";
     check(&tracker, [empty, right], &[kept, "applied no entry", "only the membership in the log storage"]);
 
-    tracker.on_members_agree(Index(5));
-    tracker.advance(Index(7));
+    tracker.on_members_agree(LogIndex(5));
+    tracker.advance(LogIndex(7));
     check(&tracker, [wrong, wrong], &["log after applying entries", "still agreed at index 5", "both"]);
 
-    let restarted = ReplicaTracker::new(Origin::Restart(Index(5)), Index(5), Index(5));
+    let restarted = ReplicaTracker::new(BaseStateOrigin::Restart(LogIndex(5)), LogIndex(5), LogIndex(5));
     check(&restarted, [right, wrong], &["log after a restart", "only the membership in raft-rs"]);
 }
 
@@ -226,26 +241,30 @@ fn a_group_is_not_named_by_a_longer_number() {
 
 #[test]
 fn a_log_that_is_never_compacted_is_a_leak() {
-    assert_finds(finding(&single_node(), Bug::NoSnapshot), StateInvariant::NoLeak, &["without a snapshot"]);
+    assert_finds(
+        finding(&single_node(), SeededBug::NoSnapshot),
+        StateInvariant::NoLeak,
+        &["without a snapshot"],
+    );
 }
 
 #[test]
 fn a_replica_that_stays_behind_is_found_although_clients_are_served() {
     let phrases = ["shard 0 on node 3"];
-    assert_finds(finding(&cluster(), Bug::DeafReplica), StateInvariant::ReplicasCatchUp, &phrases);
+    assert_finds(finding(&cluster(), SeededBug::DeafReplica), StateInvariant::ReplicasCatchUp, &phrases);
 }
 
 #[test]
 fn a_group_history_rejects_second_votes_and_changed_entries() {
     let [one, two, three] = [1, 2, 3].map(NodeId);
-    let state = State::Shard(Box::new(ShardState::standalone()));
+    let state = MachineState::Shard(Box::new(ShardState::standalone()));
     let mut group = GroupHistory::new(ShardId(0), &SnapshotMeta::of_new_group(&[one, two, three]), state);
     assert_eq!(group.on_vote(one, Term(2), two).and(group.on_vote(one, Term(3), three)), Ok(()));
     assert_finds(group.on_vote(one, Term(2), three).err(), StateInvariant::ElectionSafety, &["voted twice"]);
 
     let entry =
-        |term, data| LogEntry { term: Term(term), kind: EntryKind::Machine, data: Bytes::from_static(data) };
-    let index = Index(2);
+        |term, data| LogEntry { term: Term(term), kind: EntryKind::State, data: Bytes::from_static(data) };
+    let index = LogIndex(2);
     assert_eq!(
         group.on_stored(one, index, &entry(2, b"a")).and(group.on_stored(two, index, &entry(3, b"b"))),
         Ok(())
@@ -262,23 +281,23 @@ fn a_group_history_rejects_second_votes_and_changed_entries() {
 #[test]
 fn a_swap_of_voters_passes_through_joint_consensus() {
     let [one, two, three] = [1, 2, 3].map(NodeId);
-    let change = |steps: &[MemberStep]| Reconfigure { epoch: 7, steps: steps.to_vec() };
-    let swap = change(&[MemberStep::Voter(three), MemberStep::Remove(one)]);
-    let joint = reconfigured(&Configuration::of(&[one, two]), &swap).expect("the change is valid");
+    let change = |steps: &[RoleChange]| ConfigChange { epoch: 7, steps: steps.to_vec() };
+    let swap = change(&[RoleChange::Voter(three), RoleChange::Remove(one)]);
+    let joint = reconfigured(&RaftConfig::of(&[one, two]), &swap).expect("the change is valid");
     assert_eq!((&joint.voters[..], &joint.outgoing[..]), (&[two, three][..], &[one, two][..]));
-    assert_eq!(reconfigured(&joint, &change(&[MemberStep::Remove(two)])), None);
-    let expected = Configuration { epoch: 7, ..Configuration::of(&[two, three]) };
+    assert_eq!(reconfigured(&joint, &change(&[RoleChange::Remove(two)])), None);
+    let expected = RaftConfig { epoch: 7, ..RaftConfig::of(&[two, three]) };
     assert_eq!(reconfigured(&joint, &change(&[])), Some(expected));
 }
 
 #[test]
 fn recovery_may_lose_only_unsynced_records() {
-    let record = |lsn, body| Record { lsn: Lsn(lsn), body: Bytes::from_static(body) };
+    let record = |lsn, body| WalRecord { lsn: Lsn(lsn), body: Bytes::from_static(body) };
     let written = [record(1, b"a"), record(2, b"b"), record(3, b"c")];
-    let mut journal = Journal::default();
+    let mut journal = WalJournal::default();
     written.iter().for_each(|record| journal.push(record));
     journal.durable = Lsn(2);
-    let recovered = |records: &[Record]| Recovered { snapshot: None, records: records.to_vec() };
+    let recovered = |records: &[WalRecord]| Recovered { snapshot: None, records: records.to_vec() };
     assert_eq!(journal.check(&recovered(&written[..2])), Ok(()));
     assert!(journal.check(&recovered(&written[..1])).is_err_and(|problem| problem.contains("loses synced")));
     assert!(journal.check(&recovered(&written[1..])).is_err_and(|problem| problem.contains("gap")));
@@ -289,18 +308,18 @@ fn recovery_may_lose_only_unsynced_records() {
 #[test]
 fn a_difference_names_the_innermost_field() {
     let meta = |learners: &[u32]| SnapshotMeta {
-        members: Configuration {
+        members: RaftConfig {
             learners: learners.iter().copied().map(NodeId).collect(),
-            ..Configuration::of(&[NodeId(1)])
+            ..RaftConfig::of(&[NodeId(1)])
         },
         ..SnapshotMeta::of_joining()
     };
-    let difference = Difference::between("base", &meta(&[2, 3]), &meta(&[2]));
+    let difference = FirstDifference::between("base", &meta(&[2, 3]), &meta(&[2]));
     assert_eq!(difference.field, "base.members.learners");
     assert_eq!(
         difference.values,
         "expected `learners: [NodeId(2), NodeId(3)]`, found `learners: [NodeId(2)]`"
     );
-    let difference = Difference::between("base", &meta(&[2]), &meta(&[2, 3]));
+    let difference = FirstDifference::between("base", &meta(&[2]), &meta(&[2, 3]));
     assert_eq!(difference.field, "base.members.learners");
 }

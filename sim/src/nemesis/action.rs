@@ -1,6 +1,6 @@
 //! The actions that the nemesis may take on a broker, and their translation to the faults of a scenario.
 
-use crate::history::ClientNo;
+use crate::history::ClientIndex;
 use crate::scenario::{BuggifyPoint, Direction, FaultKind, Scenario};
 use crate::time;
 use broker_core::ids::NodeId;
@@ -65,11 +65,11 @@ pub(super) enum BrokerAction {
 }
 
 /// The nodes and the client that an action affects.
-pub(super) struct Targets {
+pub(super) struct ActionTargets {
     pub(super) node: NodeId,
     /// All nodes except the target node, in random order.
     pub(super) others: Vec<NodeId>,
-    pub(super) client: ClientNo,
+    pub(super) client: ClientIndex,
 }
 
 /// The actions that `scenario` supports, and the broker's time scale. Also returns the actions for rare
@@ -149,11 +149,11 @@ impl BrokerAction {
     /// same time, in the returned order.
     pub(super) fn faults(
         self,
-        targets: &Targets,
+        targets: &ActionTargets,
         duration: Duration,
         rng: &mut Rng,
     ) -> Vec<(FaultKind, Duration)> {
-        let Targets { node, ref others, client } = *targets;
+        let ActionTargets { node, ref others, client } = *targets;
         let buggify = |point, node| FaultKind::Buggify { point, node, one_in: 1 };
         match self {
             Self::Snapshot => vec![(buggify(BuggifyPoint::EarlySnapshot, Some(node)), SNAPSHOT_WINDOW)],

@@ -5,13 +5,13 @@
 //! keeps to the limits and exclusions of any generator.
 
 use super::marker_reach;
-use crate::history::{ClientNo, Packet, Publish, Subscribe, What};
-use crate::scenario::{Action, PublishSpec, Scenario, Step, StepId, When};
+use crate::history::{ClientIndex, EventKind, Packet, Publish, Subscribe};
+use crate::scenario::{Action, PublishSpec, Scenario, ScriptStep, StepId, Trigger};
 use broker_core::internal::markers::Marker;
 use broker_core::time::{Duration, Instant};
 use broker_core::{TopicFilter, TopicName};
 use sans_io_sim::Rng;
-use sans_io_sim::world::{Entry, HistoryEvent};
+use sans_io_sim::world::{HistoryEntry, HistoryEvent};
 
 /// The most reactions in a run, and to one marker.
 const REACTIONS_MAX: usize = 24;
@@ -28,7 +28,7 @@ const PAYLOAD_BYTES_MAX: usize = 1_024;
 pub(super) struct ClientActions {
     rng: Rng,
     /// The injected steps. Their ids are consecutive from `first_id`.
-    pub(super) steps: Vec<Step>,
+    pub(super) steps: Vec<ScriptStep>,
     first_id: u32,
     /// The marker of each reaction so far.
     reactions: Vec<Marker>,
@@ -40,12 +40,17 @@ impl ClientActions {
         ClientActions { rng, steps: Vec::new(), first_id, reactions: Vec::new() }
     }
 
-    pub(super) fn step(&self, id: StepId) -> Option<&Step> {
+    pub(super) fn step(&self, id: StepId) -> Option<&ScriptStep> {
         self.steps.get(id.0.checked_sub(self.first_id)? as usize)
     }
 
     /// Returns the steps to add in reaction to `marker`. All of them start just after `now`.
-    pub(super) fn at_marker(&mut self, now: Instant, marker: Marker, history: &[Entry<What>]) -> &[Step] {
+    pub(super) fn at_marker(
+        &mut self,
+        now: Instant,
+        marker: Marker,
+        history: &[HistoryEntry<EventKind>],
+    ) -> &[ScriptStep] {
         let known = self.steps.len();
         let is_due = self.reactions.len() < REACTIONS_MAX
             && (marker_reach::percent(marker) <= RARE_PERCENT || self.rng.chance(1, COMMON_ONE_IN))
@@ -57,16 +62,16 @@ impl ClientActions {
                 // An odd time keeps the step's place in the event queue the same in a replay.
                 at = at + Duration::from_nanos(self.rng.between(1, 50_000));
                 let id = StepId(self.first_id + self.steps.len() as u32);
-                self.steps.push(Step { id, when: When::At(at), client, action });
+                self.steps.push(ScriptStep { id, when: Trigger::At(at), client, action });
             }
         }
         &self.steps[known..]
     }
 
     /// After a SUBSCRIBE, publishes to some of its topics. After a PUBLISH, repeats it or a matching SUBSCRIBE.
-    fn react(&mut self, history: &[Entry<What>]) -> Vec<(ClientNo, Action)> {
+    fn react(&mut self, history: &[HistoryEntry<EventKind>]) -> Vec<(ClientIndex, Action)> {
         let sent = history.iter().rev().take(LOOKBACK).filter_map(|entry| match &entry.event {
-            HistoryEvent::System(What::Sent { client, packet, .. }) => Some((*client, packet)),
+            HistoryEvent::System(EventKind::Sent { client, packet, .. }) => Some((*client, packet)),
             _ => None,
         });
         let mut publishes = sent.clone().filter_map(|(client, packet)| match packet {

@@ -88,7 +88,7 @@ fn period(point: BuggifyPoint, scenario: &Scenario) -> Option<(u64, u64)> {
         | BuggifyPoint::SkipUnloggedBackoff
         | BuggifyPoint::DeclineDelegation
         | BuggifyPoint::OrphanedSnapshotPiece
-        | BuggifyPoint::EarlyHubProgress => (scenario.has_leaders(), (1, 4)),
+        | BuggifyPoint::EarlyCleanProgress => (scenario.has_leaders(), (1, 4)),
     };
     exists.then_some(range)
 }
@@ -107,7 +107,7 @@ fn is_seldom_passed(point: BuggifyPoint) -> bool {
         point,
         BuggifyPoint::AbortSnapshotTransfer
             | BuggifyPoint::DeclineDelegation
-            | BuggifyPoint::EarlyHubProgress
+            | BuggifyPoint::EarlyCleanProgress
             | BuggifyPoint::EarlyUnloggedRetry
             | BuggifyPoint::OrphanedSnapshotPiece
             | BuggifyPoint::RefuseUnloggedPublish

@@ -12,18 +12,18 @@ mod marker_reach;
 mod recovery;
 mod site;
 
-pub(crate) use site::{Point, Site, frame_kind, packet_kind};
+pub(crate) use site::{FaultPoint, InjectionSite, frame_kind, packet_kind};
 
-use crate::history::{ClientNo, FaultId, What};
+use crate::history::{ClientIndex, EventKind, FaultId};
 use crate::scenario::{self, Fault, FaultKind, Scenario, StepId};
 use crate::time;
-use action::{BROKER_ACTIONS, Targets};
+use action::{ActionTargets, BROKER_ACTIONS};
 use broker_core::ids::ConnId;
 use broker_core::internal::markers::Marker;
 use broker_core::time::{Duration, Instant};
 use client_actions::ClientActions;
-use sans_io_sim::nemesis::{Injection, Nemesis, Step, Visit};
-use sans_io_sim::world::Entry;
+use sans_io_sim::nemesis::{FaultInjection, Nemesis, NemesisStep, PointVisit};
+use sans_io_sim::world::HistoryEntry;
 use sans_io_sim::{Node, Rng};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,9 +44,9 @@ pub(crate) struct BrokerNemesis {
     started: BTreeSet<Node>,
     unsynced: Vec<Node>,
     /// The client of each connection.
-    pub(crate) clients: BTreeMap<ConnId, ClientNo>,
+    pub(crate) clients: BTreeMap<ConnId, ClientIndex>,
     /// The client that has last sent or received a packet.
-    latest_client: ClientNo,
+    latest_client: ClientIndex,
     /// The probability of faults that make the cluster depend on the state that a node has just recovered.
     recovery_percent: u64,
     recovery_budget: u64,
@@ -82,7 +82,7 @@ impl BrokerNemesis {
             started: BTreeSet::new(),
             unsynced: Vec::new(),
             clients: BTreeMap::new(),
-            latest_client: ClientNo(0),
+            latest_client: ClientIndex(0),
             recovery_percent: *rng.pick(&[20, 50, 90]),
             recovery_budget: RECOVERY_TESTS_MAX,
             recovery_until: Instant::ZERO,
@@ -96,7 +96,7 @@ impl BrokerNemesis {
     }
 
     /// The injected step with this id.
-    pub(crate) fn step(&self, id: StepId) -> Option<&scenario::Step> {
+    pub(crate) fn step(&self, id: StepId) -> Option<&scenario::ScriptStep> {
         self.client_actions.step(id)
     }
 
@@ -111,29 +111,30 @@ impl BrokerNemesis {
         &mut self,
         now: Instant,
         marker: Marker,
-        history: &[Entry<What>],
-    ) -> &[scenario::Step] {
+        history: &[HistoryEntry<EventKind>],
+    ) -> &[scenario::ScriptStep] {
         if now < self.until { self.client_actions.at_marker(now, marker, history) } else { &[] }
     }
 
-    /// Records the start of a process. Returns [`Site::Restarted`], unless it is the node's first process.
-    pub(crate) fn on_started(&mut self, node: Node) -> Option<Site> {
-        (!self.started.insert(node)).then_some(Site::Restarted)
+    /// Records the start of a process. Returns [`InjectionSite::Restarted`], unless it is the node's first
+    /// process.
+    pub(crate) fn on_started(&mut self, node: Node) -> Option<InjectionSite> {
+        (!self.started.insert(node)).then_some(InjectionSite::Restarted)
     }
 
-    /// Records whether `node` has unsynced writes. On a change, returns [`Site::Written`] or
-    /// [`Site::Synced`].
-    pub(crate) fn on_disk_state(&mut self, node: Node, is_unsynced: bool) -> Option<Site> {
+    /// Records whether `node` has unsynced writes. On a change, returns [`InjectionSite::Written`] or
+    /// [`InjectionSite::Synced`].
+    pub(crate) fn on_disk_state(&mut self, node: Node, is_unsynced: bool) -> Option<InjectionSite> {
         if self.unsynced.contains(&node) == is_unsynced {
             return None;
         }
         self.unsynced.retain(|other| *other != node);
         self.unsynced.extend(is_unsynced.then_some(node));
-        Some(if is_unsynced { Site::Written } else { Site::Synced })
+        Some(if is_unsynced { InjectionSite::Written } else { InjectionSite::Synced })
     }
 
     /// Returns the faults to inject in reaction to the observed event `point`. All of them start after `now`.
-    pub(crate) fn at_point(&mut self, scenario: &Scenario, now: Instant, point: Point) -> &[Fault] {
+    pub(crate) fn at_point(&mut self, scenario: &Scenario, now: Instant, point: FaultPoint) -> &[Fault] {
         let known = self.faults.len();
         self.latest_client = point.client.unwrap_or(self.latest_client);
         // All events of one event loop iteration have the same time, so at most one of them triggers an
@@ -148,7 +149,7 @@ impl BrokerNemesis {
     }
 
     /// Randomly adds faults that test the state that a node has just recovered. Returns whether it did.
-    fn test_recovery(&mut self, scenario: &Scenario, now: Instant, point: Point) -> bool {
+    fn test_recovery(&mut self, scenario: &Scenario, now: Instant, point: FaultPoint) -> bool {
         let weight = recovery::weight_percent(point.site) * self.recovery_percent;
         let is_due = weight > 0
             && self.recovery_budget > 0
@@ -167,26 +168,26 @@ impl BrokerNemesis {
         is_due
     }
 
-    fn ask_engine(&mut self, scenario: &Scenario, now: Instant, point: Point) {
+    fn ask_engine(&mut self, scenario: &Scenario, now: Instant, point: FaultPoint) {
         let (kind, site) = point.site.to_engine();
-        let visit = Visit {
+        let visit = PointVisit {
             peer: point.peer,
             hazard: point.site.hazard(!self.unsynced.is_empty()),
-            reach_percent: if let Site::Marker(marker) = point.site {
+            reach_percent: if let InjectionSite::Marker(marker) = point.site {
                 Some(marker_reach::percent(marker))
             } else {
                 None
             },
             unsynced: &self.unsynced,
-            ..Visit::new(time::to_engine(now), site, kind, point.node)
+            ..PointVisit::new(time::to_engine(now), site, kind, point.node)
         };
         for step in self.engine.at_point(&visit) {
             match step {
-                Step::Fault(Injection { delay, duration, fault, .. }) => {
+                NemesisStep::Fault(FaultInjection { delay, duration, fault, .. }) => {
                     let (kind, duration) = action::from_engine(scenario, fault, duration);
                     self.add(scenario, now + delay, duration, kind);
                 }
-                Step::Custom { number, node, delay, duration } => {
+                NemesisStep::Custom { number, node, delay, duration } => {
                     let targets = self.targets(scenario, node);
                     for (kind, duration) in BROKER_ACTIONS[number].0.faults(&targets, duration, &mut self.rng)
                     {
@@ -197,10 +198,14 @@ impl BrokerNemesis {
         }
     }
 
-    fn targets(&mut self, scenario: &Scenario, node: Node) -> Targets {
+    fn targets(&mut self, scenario: &Scenario, node: Node) -> ActionTargets {
         let id = |node: Node| scenario.topology.nodes[node.0].node;
         let others = self.engine.limits().shuffled_others(node, &mut self.rng);
-        Targets { node: id(node), others: others.into_iter().map(id).collect(), client: self.latest_client }
+        ActionTargets {
+            node: id(node),
+            others: others.into_iter().map(id).collect(),
+            client: self.latest_client,
+        }
     }
 
     fn add(&mut self, scenario: &Scenario, from: Instant, duration: Duration, kind: FaultKind) {

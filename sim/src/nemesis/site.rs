@@ -1,17 +1,17 @@
 //! The kinds of event at which the nemesis injects faults into a broker.
 
-use crate::history::ClientNo;
+use crate::history::ClientIndex;
 use broker_core::internal::markers::Marker;
 use sans_io_sim::Node;
 use sans_io_sim::fault::PointKind;
-use sans_io_sim::nemesis::{self, Hazard};
+use sans_io_sim::nemesis::{self, FaultHazard};
 
 /// The first bytes of PUBACK, PUBREC, PUBREL, PUBCOMP and SUBACK, without their flags.
 const ACKNOWLEDGEMENTS: [u8; 5] = [0x40, 0x50, 0x60, 0x70, 0x90];
 
 /// A kind of event at which the nemesis can inject a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Site {
+pub(crate) enum InjectionSite {
     Marker(Marker),
     /// A node has sent a frame of this [`frame_kind`].
     FrameSent(u16),
@@ -32,49 +32,49 @@ pub(crate) enum Site {
     Restarted,
 }
 
-impl Site {
+impl InjectionSite {
     /// The engine's kind of point, and a number that is unique to the site.
-    pub(super) fn to_engine(self) -> (PointKind, nemesis::Site) {
+    pub(super) fn to_engine(self) -> (PointKind, nemesis::InjectionSite) {
         let (kind, variant) = match self {
-            Site::Marker(marker) => (PointKind::Marker, marker as u64),
-            Site::FrameSent(frame) => (PointKind::Send, frame.into()),
-            Site::FrameReceived(frame) => (PointKind::Receive, frame.into()),
-            Site::LinkUp => (PointKind::Receive, 1 << 16),
-            Site::LinkDown => (PointKind::Receive, 2 << 16),
-            Site::PacketSent(packet) => (PointKind::Answer, packet.into()),
-            Site::PacketReceived(packet) => (PointKind::Request, packet.into()),
-            Site::ConnectionClosed => (PointKind::Request, 1 << 16),
-            Site::Written => (PointKind::DiskWrite, 0),
-            Site::Synced => (PointKind::DiskSync, 0),
-            Site::Restarted => (PointKind::Start, 0),
+            InjectionSite::Marker(marker) => (PointKind::Marker, marker as u64),
+            InjectionSite::FrameSent(frame) => (PointKind::Send, frame.into()),
+            InjectionSite::FrameReceived(frame) => (PointKind::Receive, frame.into()),
+            InjectionSite::LinkUp => (PointKind::Receive, 1 << 16),
+            InjectionSite::LinkDown => (PointKind::Receive, 2 << 16),
+            InjectionSite::PacketSent(packet) => (PointKind::Answer, packet.into()),
+            InjectionSite::PacketReceived(packet) => (PointKind::Request, packet.into()),
+            InjectionSite::ConnectionClosed => (PointKind::Request, 1 << 16),
+            InjectionSite::Written => (PointKind::DiskWrite, 0),
+            InjectionSite::Synced => (PointKind::DiskSync, 0),
+            InjectionSite::Restarted => (PointKind::Start, 0),
         };
         (kind, (kind as u64) << 32 | variant)
     }
 
-    pub(super) fn hazard(self, has_unsynced_writes: bool) -> Option<Hazard> {
+    pub(super) fn hazard(self, has_unsynced_writes: bool) -> Option<FaultHazard> {
         let acknowledges = match self {
-            Site::Marker(Marker::ConfigurationProposed) => return Some(Hazard::QuorumChange),
-            Site::PacketSent(kind) => ACKNOWLEDGEMENTS.contains(&kind),
-            site => site == Site::Marker(Marker::VoteGranted),
+            InjectionSite::Marker(Marker::ConfigurationProposed) => return Some(FaultHazard::QuorumChange),
+            InjectionSite::PacketSent(kind) => ACKNOWLEDGEMENTS.contains(&kind),
+            site => site == InjectionSite::Marker(Marker::VoteGranted),
         };
-        (acknowledges && has_unsynced_writes).then_some(Hazard::Acknowledgement)
+        (acknowledges && has_unsynced_writes).then_some(FaultHazard::Acknowledgement)
     }
 }
 
 /// One event at which the nemesis can inject a fault: its kind, and where it occurred.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Point {
-    pub(crate) site: Site,
+pub(crate) struct FaultPoint {
+    pub(crate) site: InjectionSite,
     pub(crate) node: Node,
     /// The remote node, if the event concerns a peer frame or link.
     pub(crate) peer: Option<Node>,
     /// The client, if the event concerns an MQTT packet or a client connection.
-    pub(crate) client: Option<ClientNo>,
+    pub(crate) client: Option<ClientIndex>,
 }
 
-impl Point {
-    pub(crate) fn new(site: Site, node: Node) -> Self {
-        Point { site, node, peer: None, client: None }
+impl FaultPoint {
+    pub(crate) fn new(site: InjectionSite, node: Node) -> Self {
+        FaultPoint { site, node, peer: None, client: None }
     }
 }
 

@@ -1,10 +1,10 @@
 //! The simulated operator's admin requests to one broker process.
 
 use super::commands::QueuedCommand;
-use crate::backup::Response;
+use crate::backup::BackupReply;
 use crate::history::{AdminEvent, FaultId};
 use broker_core::Broker;
-use broker_core::internal::admin::{self, Command, Outcome, RequestId, SettingsChange};
+use broker_core::internal::admin::{self, AdminCommand, AdminOutcome, RequestId, SettingsChange};
 use broker_core::internal::backup::{BackupRequest, CallError};
 use broker_core::time::Instant;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ pub(crate) struct AdminRequests {
     queued: Vec<(u64, BackupRequest)>,
     /// The latest submitted backup request. Responses to earlier requests are no longer awaited.
     submitted: Option<(u64, RequestId)>,
-    response: Option<(u64, Response)>,
+    response: Option<(u64, BackupReply)>,
     /// The settings changes to submit in the next event loop iteration.
     pub(super) queued_changes: Vec<SettingsChange>,
     /// The unanswered settings changes, each identified by the first key that it writes.
@@ -47,11 +47,13 @@ impl AdminRequests {
         for change in self.queued_changes.drain(..) {
             let admin = admin::of_mut(broker).expect("only a core with settings is sent changes");
             let key = change.entries[0].0.clone();
-            self.changes.insert(admin.submit(now, Command::ChangeSettings(change)), key);
+            self.changes.insert(admin.submit(now, AdminCommand::ChangeSettings(change)), key);
         }
         for (step, request) in self.queued.drain(..) {
             match admin::of_mut(broker) {
-                Some(admin) => self.submitted = Some((step, admin.submit(now, Command::Backup(request)))),
+                Some(admin) => {
+                    self.submitted = Some((step, admin.submit(now, AdminCommand::Backup(request))));
+                }
                 None => {
                     let error = CallError::Fatal("this core cannot be administered".to_owned());
                     self.response = Some((step, Err(error)));
@@ -69,17 +71,18 @@ impl AdminRequests {
         for (request, outcome) in outcomes {
             if let Some(fault) = self.faults.remove(&request) {
                 let deleted =
-                    |outcome| if let Outcome::Deleted { sessions } = outcome { sessions } else { 0 };
+                    |outcome| if let AdminOutcome::Deleted { sessions } = outcome { sessions } else { 0 };
                 self.events.push(AdminEvent::Answered { fault, result: outcome.map(deleted) });
                 continue;
             }
-            if let (Some(key), Ok(Outcome::Settings { revision })) = (self.changes.remove(&request), &outcome)
+            if let (Some(key), Ok(AdminOutcome::Settings { revision })) =
+                (self.changes.remove(&request), &outcome)
             {
                 self.changed.push((key, *revision));
             }
             let Some((step, _)) = self.submitted.filter(|(_, awaited)| *awaited == request) else { continue };
             let response = outcome.map_err(CallError::Node).map(|outcome| match outcome {
-                Outcome::Backup(response) => response,
+                AdminOutcome::Backup(response) => response,
                 other => panic!("a step of a backup has the outcome {other:?}"),
             });
             self.response = Some((step, response));
@@ -87,7 +90,7 @@ impl AdminRequests {
     }
 
     /// Takes the response to the backup request with the sequence number `step`.
-    pub(super) fn take_response(&mut self, step: u64) -> Option<Response> {
+    pub(super) fn take_response(&mut self, step: u64) -> Option<BackupReply> {
         self.response.take().filter(|(of, _)| *of == step).map(|(_, response)| response)
     }
 }

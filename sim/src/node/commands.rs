@@ -1,12 +1,12 @@
-//! Executes the operator's [`AdminCommand`]s on a broker core, as the admin API of the real runtime does.
+//! Executes the operator's [`OperatorCommand`]s on a broker core, as the admin API of the real runtime does.
 
-use crate::history::{AdminEvent, FaultId, Qos, Tag};
-use crate::scenario::AdminCommand;
+use crate::history::{AdminEvent, FaultId, MessageId, QoS};
+use crate::scenario::OperatorCommand;
 use broker_core::codec::ReasonCode;
-use broker_core::codec::packet::{PublishProperties, QoS};
+use broker_core::codec::packet::{PublishProperties, QoS as CoreQoS};
 use broker_core::ids::{ConnId, NodeId};
-use broker_core::internal::admin::browse::Browser;
-use broker_core::internal::admin::{self, Command, Message, RequestId};
+use broker_core::internal::admin::browse::NodeBrowser;
+use broker_core::internal::admin::{self, AdminCommand, Message, RequestId};
 use broker_core::time::Instant;
 use broker_core::{Broker, TopicName};
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use bytestring::ByteString;
 pub(crate) struct QueuedCommand {
     pub(crate) fault: FaultId,
     pub(crate) node: NodeId,
-    pub(crate) command: AdminCommand,
+    pub(crate) command: OperatorCommand,
     /// The identifier of the client that the command names.
     pub(crate) client_id: ByteString,
 }
@@ -31,15 +31,15 @@ impl QueuedCommand {
         events: &mut Vec<AdminEvent>,
     ) -> Option<RequestId> {
         let QueuedCommand { fault, node, command, client_id } = self;
-        let browser = Browser::of(broker, now)?;
+        let browser = NodeBrowser::of(broker, now)?;
         let request = match &command {
-            AdminCommand::Publish { topic, qos, retain } => {
-                publish(topic, Tag::of_operator(fault).payload(0), *qos, *retain)?
+            OperatorCommand::Publish { topic, qos, retain } => {
+                publish(topic, MessageId::of_operator(fault).payload(0), *qos, *retain)?
             }
-            AdminCommand::DeleteRetained(topic) => publish(topic, Bytes::new(), Qos::AtMostOnce, true)?,
-            AdminCommand::DeleteSession(_) => Command::DeleteSession { client_id },
-            AdminCommand::DeleteSessionsOf(_) => Command::DeleteSessionsOf { user: client_id },
-            AdminCommand::Kick(_) | AdminCommand::Ban(_) | AdminCommand::Redirect(_) => {
+            OperatorCommand::DeleteRetained(topic) => publish(topic, Bytes::new(), QoS::AtMostOnce, true)?,
+            OperatorCommand::DeleteSession(_) => AdminCommand::DeleteSession { client_id },
+            OperatorCommand::DeleteSessionsOf(_) => AdminCommand::DeleteSessionsOf { user: client_id },
+            OperatorCommand::Kick(_) | OperatorCommand::Ban(_) | OperatorCommand::Redirect(_) => {
                 let conns = browser.clients().filter(|(_, view)| view.client == client_id);
                 for conn in conns.map(|(conn, _)| conn).collect::<Vec<ConnId>>() {
                     let reason = close(admin::of_mut(broker)?, now, conn, &command) as u8;
@@ -47,7 +47,7 @@ impl QueuedCommand {
                 }
                 return None;
             }
-            AdminCommand::Balance => {
+            OperatorCommand::Balance => {
                 let candidates = browser.redirectable().filter(|entry| entry.risk.is_none());
                 let candidates: Vec<ConnId> = candidates.map(|entry| entry.conn).collect();
                 events.extend(candidates.iter().map(|&conn| AdminEvent::Movable { conn }));
@@ -56,11 +56,11 @@ impl QueuedCommand {
                 events.push(AdminEvent::Closed { conn, reason });
                 return None;
             }
-            AdminCommand::List => {
+            OperatorCommand::List => {
                 events.push(list(&browser, node));
                 return None;
             }
-            AdminCommand::SetAddress => unreachable!("the operator sends membership changes as inputs"),
+            OperatorCommand::SetAddress => unreachable!("the operator sends membership changes as inputs"),
         };
         events.push(AdminEvent::Submitted { fault, node, command });
         Some(admin::of_mut(broker)?.submit(now, request))
@@ -68,11 +68,11 @@ impl QueuedCommand {
 }
 
 /// `None` if the topic is invalid, which the admin API refuses before the core sees it.
-fn publish(topic: &str, payload: Bytes, qos: Qos, retain: bool) -> Option<Command> {
-    Some(Command::Publish(Message {
+fn publish(topic: &str, payload: Bytes, qos: QoS, retain: bool) -> Option<AdminCommand> {
+    Some(AdminCommand::Publish(Message {
         topic: TopicName::parse(topic.into()).ok()?,
         payload,
-        qos: [QoS::AtMostOnce, QoS::AtLeastOnce, QoS::ExactlyOnce][qos as usize],
+        qos: [CoreQoS::AtMostOnce, CoreQoS::AtLeastOnce, CoreQoS::ExactlyOnce][qos as usize],
         retain,
         properties: PublishProperties::default(),
         publisher: ByteString::new(),
@@ -81,13 +81,18 @@ fn publish(topic: &str, payload: Bytes, qos: Qos, retain: bool) -> Option<Comman
 }
 
 /// Closes a connection, and returns the documented reason code.
-fn close(admin: &mut dyn admin::Admin, now: Instant, conn: ConnId, command: &AdminCommand) -> ReasonCode {
+fn close(
+    admin: &mut dyn admin::AdminApi,
+    now: Instant,
+    conn: ConnId,
+    command: &OperatorCommand,
+) -> ReasonCode {
     match command {
-        AdminCommand::Ban(_) => {
+        OperatorCommand::Ban(_) => {
             admin.refuse_banned(now, conn);
             ReasonCode::NotAuthorized
         }
-        AdminCommand::Redirect(_) | AdminCommand::Balance => {
+        OperatorCommand::Redirect(_) | OperatorCommand::Balance => {
             admin.redirect(now, conn, Some("another-node:1883".into()));
             ReasonCode::UseAnotherServer
         }
@@ -98,8 +103,8 @@ fn close(admin: &mut dyn admin::Admin, now: Instant, conn: ConnId, command: &Adm
     }
 }
 
-fn list(browser: &Browser<'_>, node: NodeId) -> AdminEvent {
-    let tagged = |message: &Message| Some((message.topic.to_string(), Tag::parse(&message.payload)?));
+fn list(browser: &NodeBrowser<'_>, node: NodeId) -> AdminEvent {
+    let tagged = |message: &Message| Some((message.topic.to_string(), MessageId::parse(&message.payload)?));
     AdminEvent::Listed {
         node,
         shards: browser.led_shards().collect(),

@@ -1,8 +1,8 @@
 //! The environment of a broker process during one event.
 
 use crate::cluster_view::ClusterView;
-use crate::context::{CoreTime, NodeEvent, SimContext, SimEvent};
-use crate::monitor::Monitor;
+use crate::context::{CoreClock, NodeEvent, SimContext, SimEvent};
+use crate::monitor::StateMonitor;
 use crate::scenario::{NodeSpec, Scenario};
 use crate::time;
 use broker_core::time::{Duration, Instant, WallTime};
@@ -15,7 +15,7 @@ pub(crate) struct NodeContext<'a> {
     pub(crate) host: &'a mut SimHost,
     pub(crate) context: &'a mut SimContext,
     pub(crate) view: &'a mut ClusterView,
-    pub(crate) monitor: &'a mut Monitor,
+    pub(crate) monitor: &'a mut StateMonitor,
 }
 
 impl NodeContext<'_> {

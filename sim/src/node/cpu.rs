@@ -5,7 +5,7 @@
 //! in the real runtime.
 
 use super::cpu_counts::{forwarded_count, packet_count, queue_count};
-use crate::measure::{CpuModel, Operations};
+use crate::measure::{CpuModel, PerOperation};
 use broker_core::broker::Node;
 use broker_core::ids::{ConnId, NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
@@ -13,20 +13,20 @@ use broker_core::{Broker, Input, Output};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Socket {
+enum SocketKind {
     Client(ConnId),
     Peer(NodeId),
 }
 
-pub(crate) struct Cpu {
+pub(crate) struct SimCpu {
     model: CpuModel,
     busy_until: Instant,
     /// The end of the current CPU quota period, and the CPU time that is left in that period.
     period_end: Instant,
     budget: Duration,
     /// The operations counted so far, whose CPU time is charged to the next event loop iteration.
-    pending: Operations,
-    pub(crate) counted: Operations,
+    pending: PerOperation,
+    pub(crate) counted: PerOperation,
     /// The CPU time of the work that began in each second of the run.
     pub(crate) time: Vec<Duration>,
     /// The last applied index of each replica.
@@ -35,17 +35,17 @@ pub(crate) struct Cpu {
     delayed: VecDeque<(Instant, Output)>,
 }
 
-impl Cpu {
+impl SimCpu {
     /// Creates an idle CPU. `seed` selects the offset at which the periods of the CPU quota begin.
     pub(crate) fn new(model: CpuModel, seed: u64) -> Self {
         let phase = model.quota.map_or(0, |(_, period)| seed % period.as_nanos() as u64);
-        Cpu {
+        SimCpu {
             model,
             busy_until: Instant::ZERO,
             period_end: Instant::from_nanos(phase),
             budget: Duration::ZERO,
-            pending: Operations::default(),
-            counted: Operations::default(),
+            pending: PerOperation::default(),
+            counted: PerOperation::default(),
             time: Vec::new(),
             applied: BTreeMap::new(),
             delayed: VecDeque::new(),
@@ -76,11 +76,11 @@ impl Cpu {
                 Input::ClientSent { .. } => continue,
                 Input::ClientBytes { conn, bytes } => {
                     self.pending.packets += packet_count(bytes);
-                    read.insert(Socket::Client(*conn));
+                    read.insert(SocketKind::Client(*conn));
                 }
                 Input::PeerFrame { peer, frame } => {
                     self.count_frame(frame);
-                    read.insert(Socket::Peer(*peer));
+                    read.insert(SocketKind::Peer(*peer));
                 }
                 Input::ClientOpened { .. } | Input::ClientClosed { .. } => self.pending.socket_calls += 1.0,
                 Input::Persisted { .. } => self.pending.syncs += 1.0,
@@ -101,7 +101,7 @@ impl Cpu {
     }
 
     /// Charges CPU time for the event loop iteration that began at `now`, and delays its network `outputs`.
-    /// Returns the times at which [`Cpu::release`] must be called.
+    /// Returns the times at which [`SimCpu::release`] must be called.
     pub(super) fn finish_turn(
         &mut self,
         now: Instant,
@@ -118,12 +118,12 @@ impl Cpu {
         }
         let computation = std::mem::take(&mut self.pending);
         self.charge(now, computation);
-        let write = Operations { socket_calls: 1.0, ..Operations::default() };
+        let write = PerOperation { socket_calls: 1.0, ..PerOperation::default() };
         let mut written = BTreeMap::new();
         for output in outputs {
             let socket = match &output {
-                Output::SendClient { conn, .. } => Some(Socket::Client(*conn)),
-                Output::SendPeer { peer, .. } => Some(Socket::Peer(*peer)),
+                Output::SendClient { conn, .. } => Some(SocketKind::Client(*conn)),
+                Output::SendPeer { peer, .. } => Some(SocketKind::Peer(*peer)),
                 _ => None,
             };
             let at = socket.map(|socket| *written.entry(socket).or_insert_with(|| self.charge(now, write)));
@@ -160,7 +160,7 @@ impl Cpu {
 
     /// Charges the CPU time of `operations`, queued after all earlier work, and returns their completion
     /// time.
-    fn charge(&mut self, now: Instant, operations: Operations) -> Instant {
+    fn charge(&mut self, now: Instant, operations: PerOperation) -> Instant {
         self.busy_until = self.busy_until.max(now);
         if self.model.counted.contains(&self.busy_until) {
             self.counted = self.counted + operations;
@@ -168,7 +168,7 @@ impl Cpu {
         self.spend(now, operations.cost_us(self.model.costs_us))
     }
 
-    /// Like [`Cpu::charge`], for work that is not among the counted operations.
+    /// Like [`SimCpu::charge`], for work that is not among the counted operations.
     pub(super) fn spend(&mut self, now: Instant, cost_us: f64) -> Instant {
         self.busy_until = self.busy_until.max(now);
         if now < self.model.charged_from {
@@ -198,14 +198,16 @@ impl Cpu {
 
 #[cfg(test)]
 mod tests {
-    use super::{Cpu, CpuModel, Duration, Instant, Operations, packet_count};
+    use super::{CpuModel, Duration, Instant, PerOperation, SimCpu, packet_count};
 
     /// The completion time of each job, given as its arrival time and its CPU time. All are in milliseconds.
     fn completions(quota: Option<(Duration, Duration)>, jobs: [(u64, f64); 3]) -> [u64; 3] {
-        let syncs = |syncs| Operations { syncs, ..Operations::default() };
+        let syncs = |syncs| PerOperation { syncs, ..PerOperation::default() };
         let counted = Instant::ZERO..Instant::ZERO;
-        let mut cpu =
-            Cpu::new(CpuModel { costs_us: syncs(1_000.0), quota, charged_from: Instant::ZERO, counted }, 0);
+        let mut cpu = SimCpu::new(
+            CpuModel { costs_us: syncs(1_000.0), quota, charged_from: Instant::ZERO, counted },
+            0,
+        );
         jobs.map(|(at, cost)| cpu.charge(Instant::from_millis(at), syncs(cost)).as_millis())
     }
 

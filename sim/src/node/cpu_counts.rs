@@ -4,7 +4,7 @@ use broker_core::internal::architecture::federated;
 use broker_core::internal::inspect::MemberRecord;
 use broker_core::internal::replication::local;
 use broker_core::membership::META;
-use broker_core::wal::Record;
+use broker_core::wal::WalRecord;
 
 /// The number of MQTT packets that begin in `bytes`, which starts at a packet boundary.
 pub(super) fn packet_count(mut bytes: &[u8]) -> f64 {
@@ -25,7 +25,7 @@ pub(super) fn forwarded_count(frame: &[u8]) -> f64 {
 }
 
 /// The number of session queues whose progress a WAL record stores.
-pub(super) fn queue_count(record: &Record) -> f64 {
+pub(super) fn queue_count(record: &WalRecord) -> f64 {
     // Raft's own entries are not entries of a shard.
     let of_entry = |bytes: &[u8]| local::decode_entry(bytes).map_or(0, |entry| entry.op.progress().count());
     let count: usize = match MemberRecord::decode(record) {

@@ -2,7 +2,7 @@
 //!
 //! Each step of a client carries its credentials: its password, a space and its user name.
 
-use broker_core::auth::{AuthAnswer, AuthRequest};
+use broker_core::auth::{AuthRequest, AuthResponse};
 use broker_core::ids::ConnId;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -25,15 +25,15 @@ impl EnhancedAuth {
     }
 
     /// Verifies the pending step of `conn`, if there is one.
-    pub(super) fn finish_step(&mut self, conn: ConnId) -> Option<AuthAnswer> {
+    pub(super) fn finish_step(&mut self, conn: ConnId) -> Option<AuthResponse> {
         let request = self.steps.remove(&conn)?;
         let credentials = str::from_utf8(&request.data).ok().and_then(|text| text.split_once(' '));
         Some(match credentials {
-            None => AuthAnswer::Refused("the authentication data is malformed".to_owned()),
-            Some(_) if request.is_first => AuthAnswer::Continue(Bytes::from_static(b"challenge")),
+            None => AuthResponse::Refused("the authentication data is malformed".to_owned()),
+            Some(_) if request.is_first => AuthResponse::Continue(Bytes::from_static(b"challenge")),
             Some((password, user)) => {
                 self.passwords.insert(conn, password.to_owned());
-                AuthAnswer::Proven { user: user.into(), data: Bytes::from_static(b"signature") }
+                AuthResponse::Proven { user: user.into(), data: Bytes::from_static(b"signature") }
             }
         })
     }

@@ -18,7 +18,7 @@ pub(super) struct GroupCommit {
 
 /// The next action of the group commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Next {
+pub(super) enum GroupCommitStep {
     /// Start a sync now.
     Sync,
     /// Poll again at this time.
@@ -46,16 +46,16 @@ impl GroupCommit {
     }
 
     /// Decides whether a sync must start. If so, the sync counts as in progress from now on.
-    pub(super) fn next(&mut self, now: Instant) -> Option<Next> {
+    pub(super) fn next(&mut self, now: Instant) -> Option<GroupCommitStep> {
         if self.is_syncing() {
             return None;
         }
         let write = self.unsynced?;
         match self.due {
-            Some(due) if !self.urgent && due > now => Some(Next::Later(due)),
+            Some(due) if !self.urgent && due > now => Some(GroupCommitStep::Later(due)),
             _ => {
                 *self = GroupCommit { in_progress: Some(write), ..GroupCommit::default() };
-                Some(Next::Sync)
+                Some(GroupCommitStep::Sync)
             }
         }
     }
@@ -76,7 +76,7 @@ impl GroupCommit {
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, GroupCommit, Instant, Next, WriteId};
+    use super::{Duration, GroupCommit, GroupCommitStep, Instant, WriteId};
 
     const LAZY_DELAY: Duration = Duration::from_millis(50);
 
@@ -85,13 +85,13 @@ mod tests {
         let mut commit = GroupCommit::default();
         let now = Instant::ZERO;
         commit.appended(now, WriteId(1), true, LAZY_DELAY);
-        assert_eq!(commit.next(now), Some(Next::Sync));
+        assert_eq!(commit.next(now), Some(GroupCommitStep::Sync));
         commit.appended(now, WriteId(2), false, LAZY_DELAY);
         commit.held_back(true);
         assert_eq!(commit.next(now), None);
         assert_eq!(commit.done(), WriteId(1));
         commit.appended(now, WriteId(3), false, LAZY_DELAY);
-        assert_eq!(commit.next(now), Some(Next::Sync));
+        assert_eq!(commit.next(now), Some(GroupCommitStep::Sync));
         assert_eq!(commit.done(), WriteId(3));
         assert!(commit.is_idle());
     }
@@ -101,12 +101,12 @@ mod tests {
         let mut commit = GroupCommit::default();
         commit.appended(Instant::ZERO, WriteId(1), false, LAZY_DELAY);
         let due = Instant::from_millis(50);
-        assert_eq!(commit.next(Instant::ZERO), Some(Next::Later(due)));
-        assert_eq!(commit.next(due), Some(Next::Sync));
+        assert_eq!(commit.next(Instant::ZERO), Some(GroupCommitStep::Later(due)));
+        assert_eq!(commit.next(due), Some(GroupCommitStep::Sync));
         assert_eq!(commit.done(), WriteId(1));
         commit.appended(due, WriteId(2), false, LAZY_DELAY);
         commit.appended(due, WriteId(3), true, LAZY_DELAY);
-        assert_eq!(commit.next(due), Some(Next::Sync));
+        assert_eq!(commit.next(due), Some(GroupCommitStep::Sync));
         assert_eq!(commit.done(), WriteId(3));
     }
 }

@@ -3,12 +3,12 @@
 //!
 //! Sampling schedules nothing and draws no random numbers, so it does not change a run.
 
-use crate::context::{CoreTime, SimContext};
-use crate::history::{HEALTH_SAMPLE_PERIOD, What};
+use crate::context::{CoreClock, SimContext};
+use crate::history::{EventKind, HEALTH_SAMPLE_PERIOD};
 use broker_core::Broker;
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
-use broker_core::view::View;
+use broker_core::view::MonitoringView;
 use broker_core::view::health::Health;
 use broker_core::wal::DiskSpace;
 
@@ -16,7 +16,7 @@ use broker_core::wal::DiskSpace;
 #[derive(Debug, Default)]
 pub(super) struct HealthSampler {
     next_at: Instant,
-    /// The version of the cluster directory at the last sample.
+    /// The version of the cluster metadata at the last sample.
     version: Option<u64>,
     recorded: Option<Health>,
     recorded_bytes: Option<u64>,
@@ -28,26 +28,27 @@ impl HealthSampler {
         let free = space.bytes.saturating_sub(space.reserve);
         if self.recorded_bytes.is_none_or(|bound| !(free / 8 * 7..=free).contains(&bound)) {
             let bytes = *self.recorded_bytes.insert(free - free / 16);
-            context.record(What::DiskSpace { node, bytes });
+            context.record(EventKind::DiskSpace { node, bytes });
         }
     }
 
-    /// Records the node's reported health if a sample is due, or the directory has changed. Called after each event loop iteration. Only
-    /// members of Raft clusters are sampled: their heartbeats guarantee several iterations a second.
+    /// Records the node's reported health if a sample is due, or the metadata has changed. Called after each
+    /// event loop iteration. Only members of Raft clusters are sampled: their heartbeats guarantee several
+    /// iterations a second.
     pub(super) fn sample(&mut self, broker: &dyn Broker, context: &mut SimContext) {
-        let Some(directory) = broker.directory() else { return };
-        if self.version.replace(directory.version()) == Some(directory.version())
+        let Some(metadata) = broker.metadata() else { return };
+        if self.version.replace(metadata.version()) == Some(metadata.version())
             && context.core_now() < self.next_at
         {
             return;
         }
         self.next_at = context.core_now() + HEALTH_SAMPLE_PERIOD;
-        let mut health = broker.view().and_then(View::health);
+        let mut health = broker.view().and_then(MonitoringView::health);
         // Ignores the reported backlog, which changes with every message and would make each sample a new
         // history record.
         health.iter_mut().for_each(|health| health.backlog = None);
         if let Some(health) = health.filter(|health| self.recorded.as_ref() != Some(health)) {
-            context.record(What::Health(Box::new(health.clone())));
+            context.record(EventKind::Health(Box::new(health.clone())));
             self.recorded = Some(health);
         }
     }

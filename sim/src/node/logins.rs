@@ -3,7 +3,7 @@
 //! Handshakes run on the event loop, and the core sees a connection only afterwards. A password that is not
 //! cached is hashed by another thread on the same processor core. Each client identifier is one user.
 
-use crate::measure::Security;
+use crate::measure::SecurityCosts;
 use broker_core::Input;
 use broker_core::ids::ConnId;
 use broker_core::time::{Duration, Instant};
@@ -21,14 +21,14 @@ const SYN_TIMEOUT: Duration = Duration::from_secs(1);
 const TIME_SLICE_US: f64 = 1_000.0;
 
 /// A password check that has missed the cache.
-struct Check {
+struct PasswordCheck {
     conn: ConnId,
     user: ByteString,
     remaining_us: f64,
 }
 
-pub(crate) struct Logins {
-    security: Security,
+pub(crate) struct LoginModel {
+    security: SecurityCosts,
     /// The users with a verified password. The running members of a cluster share it without delay.
     cache: Rc<RefCell<BTreeSet<ByteString>>>,
     /// The inputs of each open connection that has had no handshake yet.
@@ -36,15 +36,15 @@ pub(crate) struct Logins {
     backlog: VecDeque<ConnId>,
     /// Each is retried in the first turn after its time.
     dropped_syns: VecDeque<(Instant, ConnId)>,
-    checks: VecDeque<Check>,
+    checks: VecDeque<PasswordCheck>,
     /// The cache hits of the current turn.
     hits: u32,
 }
 
-impl Logins {
+impl LoginModel {
     /// Starts with the cache of a running `member` of the same cluster, or else with an empty one.
-    pub(crate) fn new(security: Security, member: Option<&Logins>) -> Self {
-        Logins {
+    pub(crate) fn new(security: SecurityCosts, member: Option<&LoginModel>) -> Self {
+        LoginModel {
             security,
             cache: member.map(|member| member.cache.clone()).unwrap_or_default(),
             withheld: BTreeMap::new(),
@@ -78,7 +78,7 @@ impl Logins {
         count as f64 * self.security.handshake_us
     }
 
-    /// Begins a password check. Returns whether it has to wait for [`Logins::run_checks`].
+    /// Begins a password check. Returns whether it has to wait for [`LoginModel::run_checks`].
     pub(super) fn begin_check(&mut self, now: Instant, conn: ConnId, user: &ByteString) -> bool {
         if now < self.security.logins_charged_from {
             self.cache.borrow_mut().insert(user.clone());
@@ -88,7 +88,11 @@ impl Logins {
             self.hits += 1;
             return false;
         }
-        self.checks.push_back(Check { conn, user: user.clone(), remaining_us: self.security.first_login_us });
+        self.checks.push_back(PasswordCheck {
+            conn,
+            user: user.clone(),
+            remaining_us: self.security.first_login_us,
+        });
         true
     }
 

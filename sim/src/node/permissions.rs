@@ -1,6 +1,6 @@
 //! Applies access lists: when a client connects, and when a later list takes effect.
 
-use crate::history::ClientNo;
+use crate::history::ClientIndex;
 use crate::scenario::Scenario;
 use broker_core::auth::{Credentials, Decision};
 use broker_core::ids::ConnId;
@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 /// The clients that are connected to a node, and the access list that applies to them.
 #[derive(Debug, Default)]
-pub(super) struct Permissions {
-    clients: BTreeMap<ConnId, ClientNo>,
+pub(super) struct NodePermissions {
+    clients: BTreeMap<ConnId, ClientIndex>,
     /// The number of the scenario's ACL versions that had taken effect when the permissions were last
     /// updated.
     lists: usize,
@@ -21,7 +21,7 @@ pub(super) struct Permissions {
     awaited: Option<Instant>,
 }
 
-impl Permissions {
+impl NodePermissions {
     /// Authenticates a client. Simulated clients identify themselves by their password: `c` and
     /// their number. `proven` is the password from an enhanced authentication.
     pub(super) fn decide(
@@ -34,7 +34,7 @@ impl Permissions {
         let password =
             credentials.password.as_ref().and_then(|password| str::from_utf8(password.reveal()).ok());
         let number = password.or(proven).and_then(|password| password.strip_prefix('c')?.parse().ok());
-        match number.map(ClientNo) {
+        match number.map(ClientIndex) {
             Some(client) if client.index() < scenario.clients.len() => {
                 self.clients.insert(conn, client);
                 allowed(scenario, client, now)
@@ -79,12 +79,12 @@ impl Permissions {
         if let Some(admin) = admin::of_mut(broker) {
             admin.review_absent_sessions(local_now, &|client_id, _| {
                 let index = scenario.clients.iter().position(|client| client.client_id == client_id)?;
-                Some(Arc::new(scenario.permissions(ClientNo(index as u32), now)))
+                Some(Arc::new(scenario.permissions(ClientIndex(index as u32), now)))
             });
         }
     }
 }
 
-fn allowed(scenario: &Scenario, client: ClientNo, now: Instant) -> Decision {
+fn allowed(scenario: &Scenario, client: ClientIndex, now: Instant) -> Decision {
     Decision::Allowed(Arc::new(scenario.permissions(client, now)))
 }

@@ -2,21 +2,21 @@
 
 use super::admin::AdminRequests;
 use super::context::NodeContext;
-use super::cpu::Cpu;
+use super::cpu::SimCpu;
 use super::enhanced_auth::{AUTH_METHOD, EnhancedAuth};
-use super::group_commit::{GroupCommit, Next};
+use super::group_commit::{GroupCommit, GroupCommitStep};
 use super::health::HealthSampler;
-use super::logins::Logins;
-use super::permissions::Permissions;
-use super::protection::Protection;
+use super::logins::LoginModel;
+use super::permissions::NodePermissions;
+use super::protection::InjectedLimits;
 use super::segment_audit::SegmentAudit;
 use super::segment_io::SegmentIo;
 use super::trace::{trace_event, trace_input};
-use crate::backup::Response;
+use crate::backup::BackupReply;
+use crate::broker_factory::BrokerFactory;
 use crate::context::NodeEvent;
-use crate::history::What;
+use crate::history::EventKind;
 use crate::monitor::{MonitoredDisk, RunningNode};
-use crate::opener::Opener;
 use crate::scenario::{Architecture, BrokerOption, FaultKind, NodeSpec};
 use crate::time;
 use broker_core::auth::Credentials;
@@ -26,13 +26,13 @@ use broker_core::ids::{ConnId, NodeId, ShardId};
 use broker_core::internal::activity::Diagnostics;
 use broker_core::internal::admin::{self, Settings, SettingsChange};
 use broker_core::internal::backup::BackupRequest;
-use broker_core::internal::bridge::BridgePort;
+use broker_core::internal::bridge::BridgeHandle;
 use broker_core::internal::latency_budget::LoopPacer;
 use broker_core::time::{Duration, Instant};
-use broker_core::wal::{Backlog, DataId, DiskSpace, Snapshot, Wal, WalError, WalOptions};
+use broker_core::wal::{DataDirId, DiskSpace, PendingWrites, Snapshot, Wal, WalError, WalOptions};
 use broker_core::{Broker, FeatureLevel, Input, Output, Setup};
 use sans_io_sim::panics;
-use sans_io_sim::world::Exit;
+use sans_io_sim::world::ExitReason;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The interval at which a node checks for free disk space while its next WAL segment does not fit.
@@ -53,7 +53,7 @@ pub(crate) struct Process {
     broker: Box<dyn Broker>,
     wal: Wal<MonitoredDisk>,
     /// The writes that wait for the end of a sync, or for disk space.
-    backlog: Backlog,
+    backlog: PendingWrites,
     /// The disk space that was last reported to the core.
     disk_space: DiskSpace,
     space_check_scheduled: bool,
@@ -65,18 +65,18 @@ pub(crate) struct Process {
     /// The credentials that are being verified.
     authenticating: BTreeMap<ConnId, Credentials>,
     enhanced_auth: EnhancedAuth,
-    permissions: Permissions,
-    protection: Protection,
+    permissions: NodePermissions,
+    protection: InjectedLimits,
     pub(crate) admin: AdminRequests,
-    /// The version of the cluster directory that was last recorded.
-    directory_version: u64,
+    /// The version of the cluster metadata that was last recorded.
+    metadata_version: u64,
     health: HealthSampler,
     wake_at: Option<Instant>,
     outputs: Vec<Output>,
     /// The CPU cost model. Set only in runs that measure performance.
-    pub(crate) cpu: Option<Cpu>,
+    pub(crate) cpu: Option<SimCpu>,
     /// Set only if the CPU model charges for TLS and passwords.
-    pub(crate) logins: Option<Logins>,
+    pub(crate) logins: Option<LoginModel>,
 }
 
 impl Process {
@@ -84,15 +84,15 @@ impl Process {
     /// The disk is changed only if the core accepts its contents.
     pub(crate) fn open(
         cx: &mut NodeContext<'_>,
-        opener: &dyn Opener,
+        factory: &dyn BrokerFactory,
         program: FeatureLevel,
-    ) -> Result<Self, Exit> {
+    ) -> Result<Self, ExitReason> {
         let recovery_error = |error: WalError| match error {
             WalError::Disk(_) => wal_error(error),
-            damage => Exit::Refused(damage.to_string()),
+            damage => ExitReason::Refused(damage.to_string()),
         };
         let spec = cx.spec;
-        let data_id = DataId(cx.host.rng.next_u64());
+        let data_id = DataDirId(cx.host.rng.next_u64());
         let options = WalOptions { node: spec.node, data_id, segment_bytes: spec.segment_bytes };
         let read = Wal::read(cx.monitor.watch(cx.scenario.seed, spec, cx.host.disk.clone()), options);
         cx.monitor.on_recovery(cx.context, spec.node, read.as_ref().map(|(_, recovered)| recovered));
@@ -118,8 +118,8 @@ impl Process {
         };
         let options =
             OpenOptions { max_level: program, founding_key: cx.scenario.founding_key(), federation };
-        let broker = guarded(|| opener.open(options, setup, recovered, now));
-        let mut broker = broker?.map_err(Exit::Refused)?;
+        let broker = guarded(|| factory.open(options, setup, recovered, now));
+        let mut broker = broker?.map_err(ExitReason::Refused)?;
         broker.set_auth_methods(&[AUTH_METHOD]);
         if let Some(mut diagnostics) = Diagnostics::of(&mut *broker) {
             diagnostics.publish_presence(cx.scenario.annotates_messages());
@@ -149,14 +149,14 @@ impl Process {
             );
         }
         let segment_audit = SegmentAudit::start(cx, &mut *broker);
-        if let Some(port) = BridgePort::of(&mut *broker) {
+        if let Some(port) = BridgeHandle::of(&mut *broker) {
             port.configure(Vec::new(), wal.data_id());
         }
         cx.host.rng = rng;
         cx.monitor.on_start(cx.context, monitored_setup, &monitored, &*broker);
         cx.monitor.on_synced(cx.context, spec, &cx.host.disk, wal.durable_lsn(), None);
         let report = wal.report();
-        cx.context.record(What::LogRead {
+        cx.context.record(EventKind::LogRead {
             node: spec.node,
             records,
             torn_tail: report.torn.is_some(),
@@ -171,7 +171,7 @@ impl Process {
             next_turn_at: Instant::ZERO,
             broker,
             wal,
-            backlog: Backlog::default(),
+            backlog: PendingWrites::default(),
             disk_space: DiskSpace::AMPLE,
             space_check_scheduled: false,
             commit: GroupCommit::default(),
@@ -180,10 +180,10 @@ impl Process {
             segment_audit,
             authenticating: BTreeMap::new(),
             enhanced_auth: EnhancedAuth::default(),
-            permissions: Permissions::default(),
-            protection: Protection::default(),
+            permissions: NodePermissions::default(),
+            protection: InjectedLimits::default(),
             admin: AdminRequests::default(),
-            directory_version: 0,
+            metadata_version: 0,
             health: HealthSampler::default(),
             wake_at: None,
             outputs: Vec::new(),
@@ -211,7 +211,7 @@ impl Process {
     }
 
     /// Takes the response to the backup or restore request with the sequence number `step`.
-    pub(crate) fn take_response(&mut self, step: u64) -> Option<Response> {
+    pub(crate) fn take_response(&mut self, step: u64) -> Option<BackupReply> {
         self.admin.take_response(step)
     }
 
@@ -245,7 +245,7 @@ impl Process {
         cx: &mut NodeContext<'_>,
         event: NodeEvent,
         network: &mut Vec<Output>,
-    ) -> Result<(), Exit> {
+    ) -> Result<(), ExitReason> {
         match event {
             NodeEvent::Turn => self.turn_scheduled = false,
             NodeEvent::OutputsDue => {
@@ -316,7 +316,7 @@ impl Process {
     }
 
     /// Runs an event loop iteration and charges it to `cpu`, or defers the iteration while `cpu` is busy.
-    fn timed_turn(&mut self, cx: &mut NodeContext<'_>, cpu: &mut Cpu) -> Result<(), Exit> {
+    fn timed_turn(&mut self, cx: &mut NodeContext<'_>, cpu: &mut SimCpu) -> Result<(), ExitReason> {
         if cpu.busy_until() > cx.now() {
             if !std::mem::replace(&mut self.turn_scheduled, true) {
                 cx.schedule_at(cpu.busy_until(), NodeEvent::Turn);
@@ -367,7 +367,7 @@ impl Process {
             && self.commit.is_idle()
             && self.snapshot.is_none()
             && self.inbox.is_empty()
-            && !self.cpu.as_ref().is_some_and(Cpu::has_delayed_outputs)
+            && !self.cpu.as_ref().is_some_and(SimCpu::has_delayed_outputs)
     }
 
     pub(crate) fn take_has_turned(&mut self) -> bool {
@@ -397,9 +397,9 @@ impl Process {
     fn turn(
         &mut self,
         cx: &mut NodeContext<'_>,
-        cpu: Option<&mut Cpu>,
+        cpu: Option<&mut SimCpu>,
         network: &mut Vec<Output>,
-    ) -> Result<(), Exit> {
+    ) -> Result<(), ExitReason> {
         let (now, wall, index) = (cx.local_now(), cx.wall_now(), cx.index());
         self.has_turned = true;
         self.inbox.iter().for_each(|input| trace_input(cx.context, index, input));
@@ -445,20 +445,19 @@ impl Process {
 
     /// Records the node's view of its cluster if that view has changed.
     fn record_directory(&mut self, cx: &mut NodeContext<'_>) {
-        let Some(directory) =
-            self.broker.directory().filter(|known| known.version() != self.directory_version)
+        let Some(metadata) = self.broker.metadata().filter(|known| known.version() != self.metadata_version)
         else {
             return;
         };
-        self.directory_version = directory.version();
-        let (node, level) = (cx.spec.node, directory.level());
-        if !directory.members().contains_key(&node) {
+        self.metadata_version = metadata.version();
+        let (node, level) = (cx.spec.node, metadata.level());
+        if !metadata.members().contains_key(&node) {
             return;
         }
-        let members: Vec<NodeId> = directory.members().keys().copied().collect();
+        let members: Vec<NodeId> = metadata.members().keys().copied().collect();
         let view = (level, members.clone());
-        if cx.view.directories.insert(node, view.clone()) != Some(view) {
-            cx.context.record(What::Cluster { node, level, members });
+        if cx.view.metadata_versions.insert(node, view.clone()) != Some(view) {
+            cx.context.record(EventKind::Cluster { node, level, members });
         }
     }
 
@@ -467,7 +466,7 @@ impl Process {
         cx: &mut NodeContext<'_>,
         output: Output,
         network: &mut Vec<Output>,
-    ) -> Result<(), Exit> {
+    ) -> Result<(), ExitReason> {
         let index = cx.index();
         match output {
             Output::Persist { write, records, urgent } => {
@@ -503,7 +502,7 @@ impl Process {
                 if let Event::Leading { shard, .. } = &event {
                     cx.view.leaders.insert(*shard, cx.spec.node);
                 }
-                cx.context.record(What::Broker { node: cx.spec.node, event });
+                cx.context.record(EventKind::Broker { node: cx.spec.node, event });
             }
             Output::SendClient { .. }
             | Output::CloseClient { .. }
@@ -516,7 +515,7 @@ impl Process {
     }
 
     /// Appends as many of the waiting writes to the WAL as the disk has space for.
-    fn append(&mut self, cx: &mut NodeContext<'_>, urgent: bool) -> Result<(), Exit> {
+    fn append(&mut self, cx: &mut NodeContext<'_>, urgent: bool) -> Result<(), ExitReason> {
         if let Some(write) = guarded(|| self.backlog.append_to(&mut self.wal))?.map_err(wal_error)? {
             self.commit.appended(cx.now(), write, urgent, Duration::from_millis(cx.spec.lazy_sync_ms));
         }
@@ -528,11 +527,11 @@ impl Process {
     }
 
     /// Appends the writes that arrived during a sync.
-    fn append_backlog(&mut self, cx: &mut NodeContext<'_>) -> Result<(), Exit> {
+    fn append_backlog(&mut self, cx: &mut NodeContext<'_>) -> Result<(), ExitReason> {
         if self.backlog.is_empty() { Ok(()) } else { self.append(cx, false) }
     }
 
-    fn report_disk_space(&mut self, now: Instant, cx: &mut NodeContext<'_>) -> Result<(), Exit> {
+    fn report_disk_space(&mut self, now: Instant, cx: &mut NodeContext<'_>) -> Result<(), ExitReason> {
         self.wal.refresh_free_space();
         let space = self.wal.disk_space().less(self.backlog.bytes());
         if std::mem::replace(&mut self.disk_space, space) != space {
@@ -544,17 +543,17 @@ impl Process {
 
     fn schedule_sync(&mut self, cx: &mut NodeContext<'_>) {
         match self.commit.next(cx.now()) {
-            Some(Next::Sync) => {
+            Some(GroupCommitStep::Sync) => {
                 let duration = cx.sync_time();
                 cx.schedule_in(duration, NodeEvent::SyncDone);
             }
-            Some(Next::Later(at)) => cx.schedule_at(at, NodeEvent::SyncDue),
+            Some(GroupCommitStep::Later(at)) => cx.schedule_at(at, NodeEvent::SyncDue),
             None => {}
         }
     }
 
     /// Completes a simulated sync. The data becomes durable only now, so a crash during the sync can lose it.
-    fn sync_done(&mut self, cx: &mut NodeContext<'_>) -> Result<(), Exit> {
+    fn sync_done(&mut self, cx: &mut NodeContext<'_>) -> Result<(), ExitReason> {
         self.wal.sync().map_err(wal_error)?;
         cx.monitor.on_synced(cx.context, cx.spec, &cx.host.disk, self.wal.durable_lsn(), None);
         self.inbox.push_back(Input::Persisted { write: self.commit.done() });
@@ -567,7 +566,7 @@ impl Process {
         Ok(())
     }
 
-    fn snapshot_done(&mut self, cx: &mut NodeContext<'_>) -> Result<(), Exit> {
+    fn snapshot_done(&mut self, cx: &mut NodeContext<'_>) -> Result<(), ExitReason> {
         let Some(snapshot) = self.snapshot.take() else { return Ok(()) };
         self.append_backlog(cx)?;
         let (now, upto) = (cx.local_now(), snapshot.upto);
@@ -590,11 +589,11 @@ impl Process {
     }
 }
 
-fn guarded<T>(code: impl FnOnce() -> T) -> Result<T, Exit> {
-    panics::guarded(code).map_err(Exit::Panic)
+fn guarded<T>(code: impl FnOnce() -> T) -> Result<T, ExitReason> {
+    panics::guarded(code).map_err(ExitReason::Panic)
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
-fn wal_error(error: WalError) -> Exit {
-    Exit::Error(error.to_string())
+fn wal_error(error: WalError) -> ExitReason {
+    ExitReason::Error(error.to_string())
 }

@@ -9,14 +9,14 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The memory pressure and rate limits that a node's active faults impose on the core.
 #[derive(Debug, Default)]
-pub(super) struct Protection {
+pub(super) struct InjectedLimits {
     memory: MemoryPressure,
     rates: RateLimits,
     /// When to report the memory pressure and the rate limits to the core next.
     report_at: Option<Instant>,
 }
 
-impl Protection {
+impl InjectedLimits {
     /// Derives memory pressure and rate limits from the node's `active` faults. The latest rate limit
     /// applies.
     pub(super) fn set<'a>(&mut self, active: impl Iterator<Item = &'a FaultKind>) {
@@ -32,7 +32,7 @@ impl Protection {
             }
         }
         if (memory, rates) != (self.memory, self.rates) {
-            *self = Protection { memory, rates, report_at: Some(Instant::ZERO) };
+            *self = InjectedLimits { memory, rates, report_at: Some(Instant::ZERO) };
         }
     }
 

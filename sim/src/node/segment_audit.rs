@@ -8,7 +8,7 @@ use crate::scenario::FaultKind;
 use broker_core::event::Event;
 use broker_core::internal::activity::Diagnostics;
 use broker_core::internal::backlog::{SegmentFile, SegmentFiles};
-use broker_core::view::View;
+use broker_core::view::MonitoringView;
 use broker_core::{Broker, Output};
 
 /// Compares the health that one process reports with the segment files on its disk.
@@ -40,7 +40,7 @@ impl SegmentAudit {
 
     /// Audits a member of a Raft cluster after an event-loop turn that has produced `outputs`.
     pub(super) fn on_turn(&mut self, cx: &mut NodeContext<'_>, broker: &mut dyn Broker, outputs: &[Output]) {
-        if !self.is_enabled || broker.directory().is_none() {
+        if !self.is_enabled || broker.metadata().is_none() {
             return;
         }
         let mut must_check = std::mem::take(&mut self.is_starting);
@@ -59,7 +59,7 @@ impl SegmentAudit {
         if !must_check && self.damaged.is_empty() {
             return;
         }
-        let health = broker.view().and_then(View::health).unwrap_or_default();
+        let health = broker.view().and_then(MonitoringView::health).unwrap_or_default();
         let Some(files) = segment_files(broker) else { return };
         if must_check {
             self.damaged = files.expected().filter(|file| is_damaged(cx, *file)).collect();

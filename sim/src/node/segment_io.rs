@@ -2,7 +2,7 @@
 
 use super::context::NodeContext;
 use crate::context::NodeEvent;
-use broker_core::internal::backlog::{SegmentPort, SegmentRequest};
+use broker_core::internal::backlog::{SegmentIoQueues, SegmentRequest};
 use broker_core::time::Duration;
 use broker_core::wal::disk::Disk;
 use broker_core::wal::{Wal, WalError};
@@ -18,7 +18,7 @@ pub(super) struct SegmentIo {
 }
 
 impl SegmentIo {
-    pub(super) fn submit(&mut self, cx: &mut NodeContext<'_>, port: &mut SegmentPort) {
+    pub(super) fn submit(&mut self, cx: &mut NodeContext<'_>, port: &mut SegmentIoQueues) {
         for request in port.requests.drain(..) {
             let (queue, duration, event) = match request {
                 SegmentRequest::Read(_) => (
@@ -42,7 +42,7 @@ impl SegmentIo {
         cx: &mut NodeContext<'_>,
         only_reads: bool,
         wal: &mut Wal<impl Disk>,
-        port: &mut SegmentPort,
+        port: &mut SegmentIoQueues,
     ) -> Result<(), WalError> {
         let changes = if only_reads { Vec::new() } else { std::mem::take(&mut self.changes) };
         cx.context.trace("segments", &[cx.index(), self.reads.len() as u64, changes.len() as u64], b"");

@@ -1,6 +1,6 @@
 //! The administrative commands that the operator can issue.
 
-use crate::history::{ClientNo, Qos};
+use crate::history::{ClientIndex, QoS};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -8,78 +8,78 @@ use std::fmt;
 /// nothing for a client without one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub enum AdminCommand {
+pub enum OperatorCommand {
     /// Publishes a message without a session.
     Publish {
         /// The topic name.
         topic: String,
         /// The message's QoS.
-        qos: Qos,
+        qos: QoS,
         /// Whether the message is retained.
         retain: bool,
     },
     /// Deletes the retained message of this topic.
     DeleteRetained(String),
     /// Deletes the client's session.
-    DeleteSession(ClientNo),
+    DeleteSession(ClientIndex),
     /// Deletes all sessions of the user whose name is the client's identifier.
-    DeleteSessionsOf(ClientNo),
+    DeleteSessionsOf(ClientIndex),
     /// Closes the client's connections on all nodes.
-    Kick(ClientNo),
+    Kick(ClientIndex),
     /// Closes the client's connections on all nodes, as a ban does. The ban ends at once.
-    Ban(ClientNo),
+    Ban(ClientIndex),
     /// Tells the client to use another node, as the balancer does.
-    Redirect(ClientNo),
+    Redirect(ClientIndex),
     /// Lists the connections, sessions and retained messages of all nodes.
     List,
-    /// Changes the member's address in the cluster directory. The simulated network ignores addresses.
+    /// Changes the member's address in the cluster metadata. The simulated network ignores addresses.
     SetAddress,
     /// Redirects the node's oldest connection that a reconnect cannot harm, if it has one.
     Balance,
 }
 
-impl AdminCommand {
+impl OperatorCommand {
     /// The client that the command names.
-    pub const fn client(&self) -> Option<ClientNo> {
+    pub const fn client(&self) -> Option<ClientIndex> {
         match self {
-            AdminCommand::DeleteSession(client)
-            | AdminCommand::DeleteSessionsOf(client)
-            | AdminCommand::Kick(client)
-            | AdminCommand::Ban(client)
-            | AdminCommand::Redirect(client) => Some(*client),
+            OperatorCommand::DeleteSession(client)
+            | OperatorCommand::DeleteSessionsOf(client)
+            | OperatorCommand::Kick(client)
+            | OperatorCommand::Ban(client)
+            | OperatorCommand::Redirect(client) => Some(*client),
             _ => None,
         }
     }
 
-    /// Like [`AdminCommand::client`], for changing the client.
-    pub const fn client_mut(&mut self) -> Option<&mut ClientNo> {
+    /// Like [`OperatorCommand::client`], for changing the client.
+    pub const fn client_mut(&mut self) -> Option<&mut ClientIndex> {
         match self {
-            AdminCommand::DeleteSession(client)
-            | AdminCommand::DeleteSessionsOf(client)
-            | AdminCommand::Kick(client)
-            | AdminCommand::Ban(client)
-            | AdminCommand::Redirect(client) => Some(client),
+            OperatorCommand::DeleteSession(client)
+            | OperatorCommand::DeleteSessionsOf(client)
+            | OperatorCommand::Kick(client)
+            | OperatorCommand::Ban(client)
+            | OperatorCommand::Redirect(client) => Some(client),
             _ => None,
         }
     }
 }
 
-impl fmt::Display for AdminCommand {
+impl fmt::Display for OperatorCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            AdminCommand::Publish { topic, qos, retain } => {
+            OperatorCommand::Publish { topic, qos, retain } => {
                 let retained = if *retain { " retained" } else { "" };
                 write!(f, "publish a{retained} message on '{topic}' with QoS {}", *qos as u8)
             }
-            AdminCommand::DeleteRetained(topic) => write!(f, "delete the retained message of '{topic}'"),
-            AdminCommand::DeleteSession(client) => write!(f, "delete the session of {client}"),
-            AdminCommand::DeleteSessionsOf(client) => write!(f, "delete the sessions of {client}'s user"),
-            AdminCommand::Kick(client) => write!(f, "kick {client}"),
-            AdminCommand::Ban(client) => write!(f, "ban {client}"),
-            AdminCommand::Redirect(client) => write!(f, "redirect {client}"),
-            AdminCommand::List => f.write_str("list clients, sessions and retained messages"),
-            AdminCommand::SetAddress => f.write_str("change the member's address"),
-            AdminCommand::Balance => f.write_str("move a client to another node"),
+            OperatorCommand::DeleteRetained(topic) => write!(f, "delete the retained message of '{topic}'"),
+            OperatorCommand::DeleteSession(client) => write!(f, "delete the session of {client}"),
+            OperatorCommand::DeleteSessionsOf(client) => write!(f, "delete the sessions of {client}'s user"),
+            OperatorCommand::Kick(client) => write!(f, "kick {client}"),
+            OperatorCommand::Ban(client) => write!(f, "ban {client}"),
+            OperatorCommand::Redirect(client) => write!(f, "redirect {client}"),
+            OperatorCommand::List => f.write_str("list clients, sessions and retained messages"),
+            OperatorCommand::SetAddress => f.write_str("change the member's address"),
+            OperatorCommand::Balance => f.write_str("move a client to another node"),
         }
     }
 }

@@ -1,9 +1,9 @@
 //! Client specifications: identity, connection options, behaviour and workload.
 
-use crate::history::{Qos, Subscription, Version};
+use crate::history::{QoS, Subscription, Version};
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
-pub use sans_io_sim::rng::Span;
+pub use sans_io_sim::rng::RandomRange;
 use serde::{Deserialize, Serialize};
 
 /// The configuration of one client.
@@ -18,7 +18,8 @@ pub struct ClientSpec {
     /// The nodes that the client may connect to. It starts with the first one.
     pub nodes: Vec<NodeId>,
     /// How the client chooses a node when it reconnects.
-    pub roams: Roams,
+    #[serde(rename = "roams")]
+    pub failover: FailoverPolicy,
     /// When the client first connects. `None` if a step makes it connect.
     pub connect_at: Option<Instant>,
     /// When the client asks for a clean start.
@@ -39,7 +40,7 @@ pub struct ClientSpec {
     /// The will that the client sends in CONNECT.
     pub will: Option<WillSpec>,
     /// The client's protocol behaviour: delays, timeouts and backoff.
-    pub conduct: Conduct,
+    pub conduct: ClientBehaviour,
     /// Random operations that the client performs in addition to the scenario's steps.
     pub workload: Option<Workload>,
 }
@@ -52,7 +53,7 @@ impl ClientSpec {
             client_id: client_id.to_owned(),
             version,
             nodes: vec![NodeId(1)],
-            roams: Roams::Stay,
+            failover: FailoverPolicy::Stay,
             connect_at: Some(Instant::ZERO),
             clean_start: CleanStart::Never,
             session_expiry_s: 3_600,
@@ -62,7 +63,7 @@ impl ClientSpec {
             topic_alias_max: 0,
             uses_aliases: false,
             will: None,
-            conduct: Conduct::default(),
+            conduct: ClientBehaviour::default(),
             workload: None,
         }
     }
@@ -88,11 +89,10 @@ impl ClientSpec {
 
 /// The failover policy of a client: the node that it reconnects to.
 ///
-/// Even with [`Roams::Stay`], a client moves to the next node after a failed connection attempt, a
+/// Even with [`FailoverPolicy::Stay`], a client moves to the next node after a failed connection attempt, a
 /// missing CONNACK, a refusal, or a DISCONNECT that redirects it (0x89, 0x8B, 0x9C, 0x9D).
-#[doc(alias = "FailoverPolicy")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Roams {
+pub enum FailoverPolicy {
     /// The client reconnects to the same node.
     #[default]
     Stay,
@@ -124,7 +124,7 @@ pub struct WillSpec {
     /// The topic that the will is published to.
     pub topic: String,
     /// Will QoS.
-    pub qos: Qos,
+    pub qos: QoS,
     /// Will Retain.
     pub retain: bool,
     /// Will Delay Interval in seconds (5.0).
@@ -135,13 +135,12 @@ pub struct WillSpec {
 
 /// The protocol behaviour of a client. By default, a client acknowledges at once, and reconnects
 /// after a connection loss.
-#[doc(alias("Behaviour", "Behavior"))]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Conduct {
+pub struct ClientBehaviour {
     /// The delay before the client acknowledges a PUBLISH, PUBREC or PUBREL, in milliseconds. It is
     /// drawn for each packet, so acknowledgements may be reordered unless `answers_in_order` is
     /// set.
-    pub ack_ms: Span,
+    pub ack_ms: RandomRange,
     /// Whether the client acknowledges in the order of arrival, regardless of the delays.
     pub answers_in_order: bool,
     /// Percent of PUBRELs that the client sends twice. MQTT allows this only after a reconnect, so
@@ -165,10 +164,10 @@ pub struct Conduct {
     pub inflight_max: u16,
 }
 
-impl Default for Conduct {
+impl Default for ClientBehaviour {
     fn default() -> Self {
-        Conduct {
-            ack_ms: Span::exactly(0),
+        ClientBehaviour {
+            ack_ms: RandomRange::exactly(0),
             answers_in_order: true,
             double_pubrel_percent: 0,
             refuse_percent: 0,
@@ -206,9 +205,9 @@ pub struct Workload {
     /// When the workload ends. It ends earlier if the run's safety phase does.
     pub until: Instant,
     /// The pause between two operations in milliseconds.
-    pub pause_ms: Span,
+    pub pause_ms: RandomRange,
     /// How often each operation is drawn.
-    pub weights: Weights,
+    pub weights: OpWeights,
     /// The topics that the client publishes to.
     pub topics: Vec<String>,
     /// The subscriptions that the client chooses from. It makes the first `initial` of them when
@@ -220,16 +219,16 @@ pub struct Workload {
     /// in `subscriptions`, counted from 1.
     pub subscription_ids: bool,
     /// The size of payloads in bytes.
-    pub payload_bytes: Span,
+    pub payload_bytes: RandomRange,
     /// Percent of publishes with a Message Expiry Interval (5.0).
     pub expiry_percent: u8,
     /// The range of the Message Expiry Interval in seconds, for the publishes that have one.
-    pub expiry_s: Span,
+    pub expiry_s: RandomRange,
 }
 
 /// The relative frequency of each operation in a client's random workload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Weights {
+pub struct OpWeights {
     /// PUBLISH with QoS 0.
     pub publish_qos0: u16,
     /// PUBLISH with QoS 1.
@@ -256,6 +255,7 @@ pub struct Weights {
     pub forget: u16,
     /// PINGREQ.
     pub ping: u16,
-    /// A random protocol violation: see [`Misdeed`](super::Misdeed).
-    pub misdeed: u16,
+    /// A random protocol violation: see [`ProtocolViolation`](super::ProtocolViolation).
+    #[serde(rename = "misdeed")]
+    pub violation: u16,
 }

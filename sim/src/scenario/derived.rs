@@ -8,7 +8,7 @@ use broker_core::internal::annotation::MessageOptions;
 use broker_core::internal::architecture::ownership::FoundingKey;
 use broker_core::internal::backlog::BacklogOptions;
 use broker_core::limits::Limits;
-use broker_core::membership::Placement;
+use broker_core::membership::ShardMap;
 use broker_core::wal::WalOptions;
 
 /// The sizes of the files that store queued messages, on nodes with small WAL segments. A few messages fill
@@ -119,8 +119,8 @@ impl Scenario {
 
     /// The mapping of topics and sessions to shards.
     #[doc(hidden)]
-    pub fn placement(&self) -> Placement {
-        Placement::new(u16::try_from(self.shards().max(1)).unwrap_or(u16::MAX))
+    pub fn placement(&self) -> ShardMap {
+        ShardMap::new(u16::try_from(self.shards().max(1)).unwrap_or(u16::MAX))
             .with_key_levels(self.shard_key().levels)
     }
 }

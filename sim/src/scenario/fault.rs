@@ -9,9 +9,9 @@ mod targets;
 #[cfg(test)]
 mod tests;
 
-use super::admin::{AdminCommand, BridgeCommand};
+use super::admin::{BridgeCommand, OperatorCommand};
 use super::options::BrokerOption;
-use crate::history::{ClientNo, FaultId, Qos};
+use crate::history::{ClientIndex, FaultId, QoS};
 use broker_core::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::markers::{BuggifyPoint, Threshold};
@@ -141,40 +141,40 @@ pub enum FaultKind {
     /// The link between a client and its node becomes slower.
     Latency {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
         /// The extra time in each direction, in milliseconds.
         extra_ms: u64,
     },
     /// The client's connection is reset when the fault begins.
     Reset {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
     },
     /// Bytes are dropped in both directions, and neither end sees a close. A connection that is open when the
     /// fault begins never recovers, as if a router had dropped its state. New connections get no response
     /// until the fault ends.
     HalfOpen {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
     },
     /// The client's traffic is held back until the fault ends, and then delivered.
     Stall {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
         /// The direction that is held back.
         direction: Direction,
     },
     /// The client reads from its socket slowly, which causes backpressure on the broker's writes.
     SlowReader {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
         /// The number of bytes that the client reads every 10 milliseconds.
         bytes_per_10ms: u32,
     },
     /// Bytes arrive in chunks of at most `bytes_max`, in both directions.
     Fragment {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
         /// The longest chunk in bytes, at least 1.
         bytes_max: u32,
     },
@@ -197,17 +197,17 @@ pub enum FaultKind {
     /// survives if it is persistent.
     ClientCrash {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
     },
     /// A client is suspended: it neither reads nor sends.
     ClientStall {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
     },
     /// A client delays its acknowledgements.
     LateAck {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
         /// The extra time in milliseconds.
         extra_ms: u64,
     },
@@ -326,7 +326,7 @@ pub enum FaultKind {
     /// it sends all outstanding acknowledgements.
     NoAck {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
     },
     /// The node is upgraded. Until the fault ends, every start of the node uses an old binary that supports
     /// only [`FeatureLevel::OLDEST_SERVED`]. The node is stopped when the fault begins, and runs the current
@@ -341,7 +341,7 @@ pub enum FaultKind {
     /// whole run. The broker must not give it their session.
     Stranger {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
     },
     /// Like [`FaultKind::Upgrade`], but the old binary supports the feature levels up to `level`.
     UpgradeFrom {
@@ -412,7 +412,7 @@ pub enum FaultKind {
     /// password. On such a connection, it authenticates again with each ping.
     EnhancedAuth {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
     },
     /// The node's data directory is rolled back. A copy is taken when the fault begins, and replaces the
     /// directory at the first restart after the fault ends. Another fault must cause that restart.
@@ -437,7 +437,7 @@ pub enum FaultKind {
         /// The number of nodes in the cluster at the bridge's remote end. Both ends keep at least one node.
         remote_nodes: u8,
         /// The client whose protocol version, keep alive and network faults apply to the bridge.
-        client: ClientNo,
+        client: ClientIndex,
         /// Whether each of the two bridged clusters runs a bridge for its own outgoing messages. If not, the
         /// first cluster runs one bridge for both directions.
         both_dial: bool,
@@ -477,7 +477,7 @@ pub enum FaultKind {
         /// The prefix that these topics have at the other sites.
         remote_prefix: String,
         /// The highest QoS with which a message is forwarded.
-        qos: Qos,
+        qos: QoS,
     },
     /// The operator administers all bridges.
     AdministerBridges {
@@ -505,7 +505,7 @@ pub enum FaultKind {
         /// The node that receives the command, or whose address the command changes.
         node: NodeId,
         /// The command.
-        command: AdminCommand,
+        command: OperatorCommand,
     },
     /// For the whole run, all nodes queue QoS 0 for durable sessions, and send arrival times to subscribers.
     AnnotateMessages {
@@ -520,6 +520,6 @@ pub enum FaultKind {
     /// For the whole run, an MQTT 3.1.1 client speaks MQTT 3.1. The history shows its packets as 3.1.1.
     Mqtt31 {
         /// The client.
-        client: ClientNo,
+        client: ClientIndex,
     },
 }

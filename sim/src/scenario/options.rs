@@ -2,7 +2,7 @@
 
 use super::{Architecture, FaultKind, Scenario};
 use broker_core::RoutingPolicy;
-use broker_core::auth::ClientIds;
+use broker_core::auth::ClientIdPolicy;
 use broker_core::extension::{Extension, RoutingOptions};
 use broker_core::ids::NodeId;
 use broker_core::internal::backlog::Overflow;
@@ -114,13 +114,13 @@ impl Scenario {
     }
 
     /// The client identifiers that `node` accepts.
-    pub(crate) fn client_ids(&self, node: NodeId) -> ClientIds {
+    pub(crate) fn client_ids(&self, node: NodeId) -> ClientIdPolicy {
         if self.has_option_at(node, BrokerOption::UserNameAsClientId) {
-            ClientIds::UserName
+            ClientIdPolicy::UserName
         } else if self.has_option_at(node, BrokerOption::ClientIdPrefixes) {
-            ClientIds::Prefixed(('a'..='z').map(String::from).chain(["%u".to_owned()]).collect())
+            ClientIdPolicy::Prefixed(('a'..='z').map(String::from).chain(["%u".to_owned()]).collect())
         } else {
-            ClientIds::Any
+            ClientIdPolicy::Any
         }
     }
 }

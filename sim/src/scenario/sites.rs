@@ -1,17 +1,17 @@
 //! Divides a scenario's nodes into sites: separate clusters that MQTT bridges connect.
 
 use super::{BridgeCommand, FaultKind, NodeSpec, Scenario};
-use crate::history::{ClientNo, Version};
+use crate::history::{ClientIndex, Version};
 use broker_core::TopicName;
 use broker_core::codec::QoS;
 use broker_core::ids::NodeId;
-use broker_core::internal::bridge::{BridgeConfig, Protocol, Rule};
+use broker_core::internal::bridge::{BridgeConfig, BridgeProtocol, Rule};
 use broker_core::time::Duration;
 
 /// The separate clusters (sites) and MQTT bridges that a scenario's [`FaultKind::BridgedSites`] faults
 /// create.
 #[derive(Clone, Debug)]
-pub(crate) struct Sites<'a> {
+pub(crate) struct BridgedSites<'a> {
     /// The nodes of each separate cluster (site). Bridges connect the first site to each of the others.
     pub(crate) nodes: Vec<&'a [NodeSpec]>,
     pub(crate) bridges: Vec<SiteBridge>,
@@ -24,11 +24,11 @@ pub(crate) struct Sites<'a> {
 pub(crate) struct SiteBridge {
     from: usize,
     pub(crate) to: usize,
-    pub(crate) client: ClientNo,
+    pub(crate) client: ClientIndex,
     is_outgoing_only: bool,
 }
 
-impl Sites<'_> {
+impl BridgedSites<'_> {
     /// The index of the bridged cluster (site) that `node` belongs to.
     pub(crate) fn of(&self, node: NodeId) -> usize {
         self.nodes.iter().position(|site| site.iter().any(|spec| spec.node == node)).unwrap_or(0)
@@ -41,8 +41,9 @@ impl Sites<'_> {
 }
 
 impl Scenario {
-    pub(crate) fn sites(&self) -> Option<Sites<'_>> {
-        let mut sites = Sites { nodes: vec![&self.topology.nodes], bridges: Vec::new(), has_rules: false };
+    pub(crate) fn sites(&self) -> Option<BridgedSites<'_>> {
+        let mut sites =
+            BridgedSites { nodes: vec![&self.topology.nodes], bridges: Vec::new(), has_rules: false };
         for fault in &self.faults {
             sites.has_rules |= matches!(fault.kind, FaultKind::BridgeRules { .. });
             let (hub, remote) = (sites.nodes[0], sites.nodes.len());
@@ -92,7 +93,7 @@ impl Scenario {
             let state_topic =
                 |end| TopicName::parse(format!("$SYS/broker/connection/{name}{end}/state").into());
             let mut config = BridgeConfig {
-                protocol: if spec.version == Version::V5 { Protocol::V5 } else { Protocol::V311 },
+                protocol: if spec.version == Version::V5 { BridgeProtocol::V5 } else { BridgeProtocol::V311 },
                 incoming: if is_outgoing_only { Vec::new() } else { entering.clone() },
                 outgoing: if from == 0 { leaving.clone() } else { entering.clone() },
                 user: Some("bridge".into()),

@@ -1,6 +1,6 @@
 //! The steps of a script as data: a client, an action and a trigger.
 
-use crate::history::{ClientNo, Disconnect, Qos, Subscription};
+use crate::history::{ClientIndex, Disconnect, QoS, Subscription};
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
 use serde::{Deserialize, Serialize};
@@ -12,21 +12,20 @@ pub struct StepId(pub u32);
 
 /// One step of a script.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Step {
+pub struct ScriptStep {
     /// The step's id.
     pub id: StepId,
     /// The trigger of the step.
-    pub when: When,
+    pub when: Trigger,
     /// The client that performs the action.
-    pub client: ClientNo,
+    pub client: ClientIndex,
     /// The action.
     pub action: Action,
 }
 
 /// The trigger of the step.
-#[doc(alias = "Trigger")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum When {
+pub enum Trigger {
     /// At this time.
     At(Instant),
     /// The step runs `delay_ms` after an earlier step has progressed as far as `milestone`.
@@ -34,14 +33,14 @@ pub enum When {
         /// The earlier step.
         step: StepId,
         /// How far the earlier step must have progressed, for example sent or acknowledged.
-        milestone: Milestone,
+        milestone: StepProgress,
         /// The delay after the earlier step's milestone, in milliseconds.
         delay_ms: u64,
     },
     /// The step runs `delay_ms` after `client` has processed its `count`-th PUBLISH of the run.
     Received {
         /// The client that receives.
-        client: ClientNo,
+        client: ClientIndex,
         /// The number of PUBLISH packets that the client must have processed.
         count: u32,
         /// The delay after the client has processed that many PUBLISH packets, in milliseconds.
@@ -51,7 +50,7 @@ pub enum When {
 
 /// The progress of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Milestone {
+pub enum StepProgress {
     /// The step's packet was sent.
     Sent,
     /// The step's PUBREC was received.
@@ -94,7 +93,7 @@ pub enum Action {
     /// Sends PINGREQ.
     Ping,
     /// Commits a protocol violation.
-    Misdeed(Misdeed),
+    Misdeed(ProtocolViolation),
 }
 
 impl fmt::Display for Action {
@@ -123,7 +122,7 @@ impl fmt::Display for Action {
             Action::Disconnect(disconnect) => write!(f, "disconnects with 0x{:02X}", disconnect.reason),
             Action::Drop => f.write_str("drops its connection"),
             Action::Ping => f.write_str("pings"),
-            Action::Misdeed(misdeed) => write!(f, "violates the protocol: {misdeed:?}"),
+            Action::Misdeed(violation) => write!(f, "violates the protocol: {violation:?}"),
         }
     }
 }
@@ -134,7 +133,7 @@ pub struct PublishSpec {
     /// The topic.
     pub topic: String,
     /// The quality of service.
-    pub qos: Qos,
+    pub qos: QoS,
     /// RETAIN.
     pub retain: bool,
     /// The size of the payload in bytes, raised if needed to fit the unique message identifier. `None` is an
@@ -148,7 +147,7 @@ pub struct PublishSpec {
 
 impl PublishSpec {
     /// A publish whose payload is only the unique message identifier (tag), without padding.
-    pub fn new(topic: &str, qos: Qos) -> Self {
+    pub fn new(topic: &str, qos: QoS) -> Self {
         PublishSpec {
             topic: topic.to_owned(),
             qos,
@@ -167,9 +166,8 @@ impl PublishSpec {
 }
 
 /// A protocol violation by a client. The broker must disconnect only that client.
-#[doc(alias = "ProtocolViolation")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Misdeed {
+pub enum ProtocolViolation {
     /// Sends these bytes.
     Bytes(Vec<u8>),
     /// Sends random bytes.

@@ -1,11 +1,11 @@
 //! Passes the operator's commands to the nodes, and records the results.
 
 use super::BrokerSystem;
-use crate::context::{CoreTime, SimEvent};
-use crate::history::{FaultId, What};
+use crate::context::{CoreClock, SimEvent};
+use crate::history::{EventKind, FaultId};
 use crate::node::QueuedCommand;
 use crate::operator::REQUEST_TIMEOUT;
-use crate::scenario::{AdminCommand, Architecture, FaultKind};
+use crate::scenario::{Architecture, FaultKind, OperatorCommand};
 use crate::world_config::engine_node;
 use sans_io_sim::Node;
 use sans_io_sim::world::World;
@@ -20,11 +20,12 @@ impl BrokerSystem<'_> {
         }
         let receiver = engine_node(self.scenario, *node).0;
         let hosts = match command {
-            AdminCommand::SetAddress => return,
+            OperatorCommand::SetAddress => return,
             // The real runtime forwards these commands to all members.
-            AdminCommand::Kick(_) | AdminCommand::Ban(_) | AdminCommand::Redirect(_) | AdminCommand::List => {
-                0..self.first_site_len()
-            }
+            OperatorCommand::Kick(_)
+            | OperatorCommand::Ban(_)
+            | OperatorCommand::Redirect(_)
+            | OperatorCommand::List => 0..self.first_site_len(),
             _ => receiver..receiver + 1,
         };
         for host in hosts.map(Node) {
@@ -44,7 +45,7 @@ impl BrokerSystem<'_> {
     /// Records the commands that `node` has started or finished while it handled an event.
     pub(super) fn record_commands(&mut self, world: &mut World<Self>, node: Node) {
         for event in self.processes[node.0].iter_mut().flat_map(|process| process.admin.events.drain(..)) {
-            world.context.record(What::Admin(Box::new(event)));
+            world.context.record(EventKind::Admin(Box::new(event)));
         }
     }
 

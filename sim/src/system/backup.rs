@@ -1,9 +1,9 @@
 //! Connects the operator's backup or restore command to the simulated nodes.
 
 use super::BrokerSystem;
-use crate::backup::{Action, BackupCommand, salvage};
-use crate::context::{CoreTime, SimEvent};
-use crate::history::{self, BackupEvent, What};
+use crate::backup::{BackupAction, BackupCommand, salvage};
+use crate::context::{CoreClock, SimEvent};
+use crate::history::{self, BackupEvent, EventKind};
 use crate::scenario::{Fault, FaultKind};
 use broker_core::internal::admin::backup::ExportRequest;
 use broker_core::internal::backup::{BackupError, BackupRequest, CallError};
@@ -36,10 +36,10 @@ impl BrokerSystem<'_> {
 
     fn start_backup(&mut self, world: &mut World<Self>, kind: &FaultKind) {
         self.backup.started = Some((kind.clone(), world.context.core_now()));
-        world.context.record(What::Backup(BackupEvent::Started));
+        world.context.record(EventKind::Backup(BackupEvent::Started));
         let (acknowledged, settings) = self.settings.for_backup();
         if !acknowledged.is_empty() {
-            world.context.record(What::Backup(BackupEvent::Settings(acknowledged)));
+            world.context.record(EventKind::Backup(BackupEvent::Settings(acknowledged)));
         }
         if matches!(kind, FaultKind::Salvage { .. }) {
             return self.salvage(world, kind);
@@ -66,7 +66,7 @@ impl BrokerSystem<'_> {
         let disks = disks.filter(|(id, _)| !is_tampered(*id)).collect();
         let (report, result) = salvage(self.scenario, kind, disks, self.operator_wall(world));
         let keeps_state = report.losses.is_empty();
-        world.context.record(What::Backup(BackupEvent::Salvaged(Box::new(report))));
+        world.context.record(EventKind::Backup(BackupEvent::Salvaged(Box::new(report))));
         self.finish_backup(world, result, keeps_state);
     }
 
@@ -81,7 +81,7 @@ impl BrokerSystem<'_> {
             .as_ref()
             .map_or_else(|error| BackupEvent::Failed(error.to_string()), |_| BackupEvent::Completed);
         (self.backup.command, self.backup.output) = (None, result.ok());
-        world.context.record(What::Backup(event));
+        world.context.record(EventKind::Backup(event));
     }
 
     fn operator_wall(&self, world: &World<Self>) -> WallTime {
@@ -98,11 +98,11 @@ impl BrokerSystem<'_> {
         let action = command.poll(wall);
         let step = command.step();
         match action {
-            Action::Call { node, request, timeout } => {
+            BackupAction::Call { node, request, timeout } => {
                 if matches!(request, BackupRequest::Export(ExportRequest::Next { .. }))
                     && !std::mem::replace(&mut self.backup.is_chunked, true)
                 {
-                    world.context.record(What::Backup(BackupEvent::Chunked));
+                    world.context.record(EventKind::Backup(BackupEvent::Chunked));
                 }
                 let delay = match world.is_running(Node(node)) {
                     true => timeout,
@@ -111,14 +111,14 @@ impl BrokerSystem<'_> {
                 world.context.schedule_in(delay, SimEvent::Backup(step));
                 self.with_process(world, Node(node), |process, cx| process.submit(cx, step, request));
             }
-            Action::Wait(event, delay) => {
-                world.context.record(What::Backup(event));
+            BackupAction::Wait(event, delay) => {
+                world.context.record(EventKind::Backup(event));
                 world.context.schedule_in(delay, SimEvent::Backup(step));
             }
-            Action::Done(result) => {
+            BackupAction::Done(result) => {
                 let keys = command.imported_keys();
                 if !keys.is_empty() {
-                    world.context.record(What::Backup(BackupEvent::Settings(keys)));
+                    world.context.record(EventKind::Backup(BackupEvent::Settings(keys)));
                 }
                 let (_, started_at) = self.backup.started.as_ref().expect("the command has started");
                 self.finish_backup(world, result, self.clients.is_silent_since(*started_at));

@@ -4,11 +4,11 @@ mod operator;
 
 use super::BrokerSystem;
 use super::streams::conn_of;
-use crate::context::CoreTime as _;
-use crate::history::ClientNo;
+use crate::context::CoreClock as _;
+use crate::history::ClientIndex;
 use crate::world_config::engine_node;
 use broker_core::internal::base::password::Password;
-use broker_core::internal::bridge::{self, BridgePort, BridgeState, SocketCommand, SocketEvent, SocketId};
+use broker_core::internal::bridge::{self, BridgeHandle, BridgeState, SocketCommand, SocketEvent, SocketId};
 use sans_io_sim::Node;
 use sans_io_sim::world::{ClientEvent, StreamId, World};
 use std::collections::BTreeMap;
@@ -41,8 +41,8 @@ impl BrokerSystem<'_> {
         self.sites.as_ref().map_or(self.processes.len(), |sites| sites.nodes[0].len())
     }
 
-    fn bridge_port(&mut self, node: Node) -> Option<BridgePort<'_>> {
-        BridgePort::of(self.processes[node.0].as_mut()?.broker_mut())
+    fn bridge_port(&mut self, node: Node) -> Option<BridgeHandle<'_>> {
+        BridgeHandle::of(self.processes[node.0].as_mut()?.broker_mut())
     }
 
     pub(super) fn execute_bridge_commands(&mut self, world: &mut World<Self>, node: Node) {
@@ -131,7 +131,7 @@ impl BrokerSystem<'_> {
     }
 
     /// The client that stands for the bridges, unless they are settled.
-    pub(super) fn unsettled_bridge(&self) -> Option<ClientNo> {
+    pub(super) fn unsettled_bridge(&self) -> Option<ClientIndex> {
         self.sites.as_ref().filter(|_| !self.are_bridges_settled()).map(|sites| sites.bridges[0].client)
     }
 
@@ -148,7 +148,9 @@ impl BrokerSystem<'_> {
         event: SocketEvent,
     ) {
         self.with_process(world, node, |process, cx| {
-            BridgePort::of(process.broker_mut()).expect("the socket came from this port").push(socket, event);
+            BridgeHandle::of(process.broker_mut())
+                .expect("the socket came from this port")
+                .push(socket, event);
             process.schedule_turn(cx);
         });
     }

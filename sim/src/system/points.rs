@@ -1,11 +1,11 @@
 //! Reports a run's events to the nemesis as fault injection points, and schedules its faults and steps.
 
 use super::BrokerSystem;
-use crate::context::{ClientEvent, CoreTime, SimEvent};
-use crate::history::ClientNo;
-use crate::nemesis::{Point, Site, frame_kind, packet_kind};
+use crate::context::{ClientEvent, CoreClock, SimEvent};
+use crate::history::ClientIndex;
+use crate::nemesis::{FaultPoint, InjectionSite, frame_kind, packet_kind};
 use crate::node::Process;
-use crate::scenario::{Fault, When};
+use crate::scenario::{Fault, Trigger};
 use crate::time;
 use crate::world_config::{engine_fault, engine_node};
 use broker_core::ids::{ConnId, NodeId};
@@ -16,7 +16,7 @@ use sans_io_sim::world::World;
 
 /// The client or peer node that an input comes from, or that an output goes to.
 #[derive(Clone, Copy)]
-enum Remote {
+enum RemoteEndpoint {
     None,
     Peer(NodeId),
     Client(ConnId),
@@ -26,8 +26,8 @@ impl BrokerSystem<'_> {
     pub(super) fn observe_start(&mut self, world: &mut World<Self>, node: Node) {
         let Some(nemesis) = &mut self.nemesis else { return };
         let restarted = nemesis.on_started(node);
-        for site in self.hooks.take_latest().into_iter().map(Site::Marker).chain(restarted) {
-            self.reach(world, node, site, Remote::None);
+        for site in self.hooks.take_latest().into_iter().map(InjectionSite::Marker).chain(restarted) {
+            self.reach(world, node, site, RemoteEndpoint::None);
         }
     }
 
@@ -37,7 +37,7 @@ impl BrokerSystem<'_> {
         }
     }
 
-    pub(super) fn observe_accept(&mut self, conn: ConnId, client: ClientNo) {
+    pub(super) fn observe_accept(&mut self, conn: ConnId, client: ClientIndex) {
         if let Some(nemesis) = &mut self.nemesis {
             nemesis.clients.insert(conn, client);
         }
@@ -48,13 +48,15 @@ impl BrokerSystem<'_> {
             return;
         }
         let (site, remote) = match input {
-            Input::PeerFrame { peer, frame } => (Site::FrameReceived(frame_kind(frame)), Remote::Peer(*peer)),
-            Input::PeerUp { peer } => (Site::LinkUp, Remote::Peer(*peer)),
-            Input::PeerDown { peer } => (Site::LinkDown, Remote::Peer(*peer)),
-            Input::ClientBytes { conn, bytes } => {
-                (Site::PacketReceived(packet_kind(bytes)), Remote::Client(*conn))
+            Input::PeerFrame { peer, frame } => {
+                (InjectionSite::FrameReceived(frame_kind(frame)), RemoteEndpoint::Peer(*peer))
             }
-            Input::ClientClosed { conn } => (Site::ConnectionClosed, Remote::Client(*conn)),
+            Input::PeerUp { peer } => (InjectionSite::LinkUp, RemoteEndpoint::Peer(*peer)),
+            Input::PeerDown { peer } => (InjectionSite::LinkDown, RemoteEndpoint::Peer(*peer)),
+            Input::ClientBytes { conn, bytes } => {
+                (InjectionSite::PacketReceived(packet_kind(bytes)), RemoteEndpoint::Client(*conn))
+            }
+            Input::ClientClosed { conn } => (InjectionSite::ConnectionClosed, RemoteEndpoint::Client(*conn)),
             _ => return,
         };
         self.reach(world, node, site, remote);
@@ -69,17 +71,19 @@ impl BrokerSystem<'_> {
         // A fault at a coverage marker usually targets the first peer to which the node sends a frame in this
         // step.
         let peer = outputs.iter().find_map(|output| match output {
-            Output::SendPeer { peer, .. } => Some(Remote::Peer(*peer)),
+            Output::SendPeer { peer, .. } => Some(RemoteEndpoint::Peer(*peer)),
             _ => None,
         });
-        for site in self.hooks.take_latest().into_iter().map(Site::Marker).chain(disk) {
-            self.reach(world, node, site, peer.unwrap_or(Remote::None));
+        for site in self.hooks.take_latest().into_iter().map(InjectionSite::Marker).chain(disk) {
+            self.reach(world, node, site, peer.unwrap_or(RemoteEndpoint::None));
         }
         for output in outputs {
             let (site, remote) = match output {
-                Output::SendPeer { peer, frame } => (Site::FrameSent(frame_kind(frame)), Remote::Peer(*peer)),
+                Output::SendPeer { peer, frame } => {
+                    (InjectionSite::FrameSent(frame_kind(frame)), RemoteEndpoint::Peer(*peer))
+                }
                 Output::SendClient { conn, bytes } => {
-                    (Site::PacketSent(packet_kind(bytes)), Remote::Client(*conn))
+                    (InjectionSite::PacketSent(packet_kind(bytes)), RemoteEndpoint::Client(*conn))
                 }
                 _ => continue,
             };
@@ -87,13 +91,13 @@ impl BrokerSystem<'_> {
         }
     }
 
-    fn reach(&mut self, world: &mut World<Self>, node: Node, site: Site, remote: Remote) {
-        let mut point = Point::new(site, node);
+    fn reach(&mut self, world: &mut World<Self>, node: Node, site: InjectionSite, remote: RemoteEndpoint) {
+        let mut point = FaultPoint::new(site, node);
         let Some(nemesis) = &mut self.nemesis else { return };
         match remote {
-            Remote::None => {}
-            Remote::Peer(peer) => point.peer = Some(engine_node(self.scenario, peer)),
-            Remote::Client(conn) => point.client = nemesis.clients.get(&conn).copied(),
+            RemoteEndpoint::None => {}
+            RemoteEndpoint::Peer(peer) => point.peer = Some(engine_node(self.scenario, peer)),
+            RemoteEndpoint::Client(conn) => point.client = nemesis.clients.get(&conn).copied(),
         }
         for Fault { id, from, until, kind } in
             nemesis.at_point(self.scenario, world.context.core_now(), point)
@@ -101,9 +105,9 @@ impl BrokerSystem<'_> {
             let (duration, fault) = (until.saturating_since(*from), engine_fault(self.scenario, kind));
             world.context.add_fault(FaultId(id.0), time::to_engine(*from), duration, fault);
         }
-        let Site::Marker(marker) = site else { return };
+        let InjectionSite::Marker(marker) = site else { return };
         for step in nemesis.at_marker(world.context.core_now(), marker, world.context.history()) {
-            let When::At(at) = step.when else { unreachable!("the nemesis adds only timed steps") };
+            let Trigger::At(at) = step.when else { unreachable!("the nemesis adds only timed steps") };
             world.context.schedule_at(at, SimEvent::Client(ClientEvent::Step(step.id)));
         }
     }

@@ -1,23 +1,23 @@
 //! Gives each process its CPU model in a run that measures performance, and collects the usage.
 
 use super::BrokerSystem;
-use crate::measure::{Environment, Measurements, Operations};
-use crate::monitor::Monitor;
-use crate::node::{Cpu, Logins, Process};
+use crate::measure::{MeasurementEnvironment, Measurements, PerOperation};
+use crate::monitor::StateMonitor;
+use crate::node::{LoginModel, Process, SimCpu};
 use sans_io_sim::Node;
 use sans_io_sim::world::World;
 use std::mem::take;
 
 impl BrokerSystem<'_> {
     /// Prepares a run that measures performance.
-    pub(crate) fn measure(&mut self, environment: &Environment) {
+    pub(crate) fn measure(&mut self, environment: &MeasurementEnvironment) {
         (self.cpu, self.security) = (environment.cpu.clone(), environment.security);
         self.paths.wan = environment.wan.clone();
-        self.measurements.operations = vec![Operations::default(); self.processes.len()];
+        self.measurements.operations = vec![PerOperation::default(); self.processes.len()];
         self.measurements.cpu_time = vec![Vec::new(); self.processes.len()];
         self.routing = environment.routing.clone();
         self.clients.measure(self.scenario, environment);
-        self.monitors.iter_mut().for_each(Monitor::disable);
+        self.monitors.iter_mut().for_each(StateMonitor::disable);
     }
 
     pub(crate) fn take_measurements(&mut self) -> Measurements {
@@ -32,9 +32,9 @@ impl BrokerSystem<'_> {
             let member = (0..self.processes.len())
                 .filter(|other| self.site(Node(*other)) == self.site(node))
                 .find_map(|other| self.processes[other].as_ref()?.logins.as_ref());
-            process.logins = Some(Logins::new(security, member));
+            process.logins = Some(LoginModel::new(security, member));
         }
-        let mut cpu = Cpu::new(model, world.host_mut(node).0.rng.next_u64());
+        let mut cpu = SimCpu::new(model, world.host_mut(node).0.rng.next_u64());
         cpu.time = take(&mut self.measurements.cpu_time[node.0]);
         process.cpu = Some(cpu);
     }

@@ -4,7 +4,7 @@
 //! removes one of a few shared keys, so that keys often return to an earlier value.
 
 use super::BrokerSystem;
-use crate::history::{StateInvariant, StateViolation, What};
+use crate::history::{EventKind, StateInvariant, StateViolation};
 use crate::node::Process;
 use crate::scenario::{Architecture, FaultKind, Scenario};
 use crate::world_config::engine_node;
@@ -126,7 +126,7 @@ impl BrokerSystem<'_> {
         if let Err(message) = result {
             self.settings.has_failed = true;
             let violation = StateViolation::new(StateInvariant::MembershipAgrees, message);
-            world.context.record(What::StateViolation(Box::new(violation)));
+            world.context.record(EventKind::StateViolation(Box::new(violation)));
         }
     }
 
@@ -135,7 +135,7 @@ impl BrokerSystem<'_> {
     pub(super) fn have_settings_converged(&self) -> bool {
         let acknowledged = self.settings.acknowledged.iter().map(|(_, revision)| *revision).max();
         let nodes = (0..self.processes.len()).map(Node);
-        let members = nodes.filter(|node| self.view.directories.contains_key(&self.id(*node)));
+        let members = nodes.filter(|node| self.view.metadata_versions.contains_key(&self.id(*node)));
         let revisions: Vec<u64> =
             members.filter_map(|node| Some(self.member_settings(node)?.revision())).collect();
         revisions.iter().all(|revision| *revision == revisions[0] && Some(*revision) >= acknowledged)

@@ -3,8 +3,8 @@
 use super::BrokerSystem;
 use super::sockets::SocketRecorder;
 use crate::clients::Transport;
-use crate::context::{CoreTime, SimContext};
-use crate::history::ClientNo;
+use crate::context::{CoreClock, SimContext};
+use crate::history::ClientIndex;
 use crate::measure::Wan;
 use crate::scenario::Scenario;
 use crate::world_config::engine_node;
@@ -14,37 +14,37 @@ use sans_io_sim::world::{StreamId, World};
 use std::collections::BTreeMap;
 
 /// Assigns a network path to each connection.
-pub(super) struct Paths<'a> {
+pub(super) struct NetworkPaths<'a> {
     scenario: &'a Scenario,
     pub(super) wan: Wan,
     /// The client of each stream that crosses the WAN. Such streams share the network path of an uplink, so
     /// the path does not identify the client.
-    remote: BTreeMap<StreamId, ClientNo>,
+    remote: BTreeMap<StreamId, ClientIndex>,
 }
 
-impl<'a> Paths<'a> {
+impl<'a> NetworkPaths<'a> {
     pub(super) fn new(scenario: &'a Scenario) -> Self {
-        Paths { scenario, wan: Wan::default(), remote: BTreeMap::new() }
+        NetworkPaths { scenario, wan: Wan::default(), remote: BTreeMap::new() }
     }
 
     /// The client that opened `stream`, which uses the simulated network path with the index `path`.
-    pub(super) fn client(&self, stream: StreamId, path: usize) -> ClientNo {
-        self.remote.get(&stream).copied().unwrap_or(ClientNo(path as u32))
+    pub(super) fn client(&self, stream: StreamId, path: usize) -> ClientIndex {
+        self.remote.get(&stream).copied().unwrap_or(ClientIndex(path as u32))
     }
 }
 
-pub(super) struct Streams<'w, 'a>(
+pub(super) struct StreamTransport<'w, 'a>(
     pub(super) &'w mut World<BrokerSystem<'a>>,
-    pub(super) &'w mut Paths<'a>,
+    pub(super) &'w mut NetworkPaths<'a>,
     pub(super) &'w mut SocketRecorder,
 );
 
-impl Transport for Streams<'_, '_> {
+impl Transport for StreamTransport<'_, '_> {
     fn context(&mut self) -> &mut SimContext {
         &mut self.0.context
     }
 
-    fn open(&mut self, conn: ConnId, client: ClientNo, node: NodeId) {
+    fn open(&mut self, conn: ConnId, client: ClientIndex, node: NodeId) {
         let node = engine_node(self.1.scenario, node);
         let path = self.1.wan.path(client, node.0, self.0.context.core_now());
         let stream = self.0.connect(path.index(), node);

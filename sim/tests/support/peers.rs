@@ -8,7 +8,7 @@ use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
 use broker_core::{Broker, ClusterSetup, Input, Output, Setup, TimerKind};
 use bytes::Bytes;
-use sim::Opener;
+use sim::BrokerFactory;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -18,7 +18,7 @@ const SEND_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The contents of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Frame {
+pub(crate) struct TestFrame {
     /// The number of times that the sender has started.
     pub(crate) epoch: u32,
     /// The number of connections that the sender has had to this peer since the sender last started.
@@ -35,17 +35,17 @@ pub(crate) enum LinkEvent {
     /// The link went down.
     Down,
     /// A frame.
-    Frame(Frame),
+    Frame(TestFrame),
 }
 
 /// A received event: the receiving node, its boot epoch, its local time, the peer, and the event.
-pub(crate) type Entry = (NodeId, u32, Instant, NodeId, LinkEvent);
+pub(crate) type LoggedEvent = (NodeId, u32, Instant, NodeId, LinkEvent);
 
 /// The events that all processes received, and the number of starts of each node.
 #[derive(Debug, Default)]
-pub(crate) struct Log {
+pub(crate) struct EventLog {
     /// The events, in the order of arrival.
-    pub(crate) received: Vec<Entry>,
+    pub(crate) received: Vec<LoggedEvent>,
     /// Starts by node.
     pub(crate) starts: BTreeMap<NodeId, u32>,
     /// The cluster configuration that each process started with.
@@ -53,8 +53,8 @@ pub(crate) struct Log {
 }
 
 /// Returns a factory for stub broker cores, and the log in which they record link events.
-pub(crate) fn stub_cores() -> (impl Opener, Rc<RefCell<Log>>) {
-    let log = Rc::new(RefCell::new(Log::default()));
+pub(crate) fn stub_cores() -> (impl BrokerFactory, Rc<RefCell<EventLog>>) {
+    let log = Rc::new(RefCell::new(EventLog::default()));
     let shared = Rc::clone(&log);
     let open = move |_options, setup: Setup, _recovered, now| {
         let epoch = {
@@ -89,7 +89,7 @@ struct StubCore {
     /// For each peer: the number of links so far, and the number of frames sent over the present
     /// link, if there is one.
     peers: BTreeMap<NodeId, (u32, Option<u32>)>,
-    log: Rc<RefCell<Log>>,
+    log: Rc<RefCell<EventLog>>,
 }
 
 impl StubCore {
@@ -131,7 +131,7 @@ impl Broker for StubCore {
         }
         for (peer, (link, sent)) in &mut self.peers {
             if let Some(number) = sent {
-                let frame = write(Frame { epoch, link: *link, number: *number });
+                let frame = write(TestFrame { epoch, link: *link, number: *number });
                 *number += 1;
                 out.push(Output::SendPeer { peer: *peer, frame });
             }
@@ -145,14 +145,14 @@ impl Broker for StubCore {
 }
 
 /// Encodes a frame, with enough padding that a low bandwidth delays it noticeably.
-fn write(frame: Frame) -> Bytes {
+fn write(frame: TestFrame) -> Bytes {
     let numbers = [frame.epoch, frame.link, frame.number];
     numbers.iter().flat_map(|number| number.to_be_bytes()).chain([0; 48]).collect()
 }
 
-fn read(frame: &[u8]) -> Frame {
+fn read(frame: &[u8]) -> TestFrame {
     let mut numbers =
         frame.chunks_exact(4).map(|part| u32::from_be_bytes(part.try_into().expect("four bytes")));
     let mut next = || numbers.next().expect("a frame begins with three numbers");
-    Frame { epoch: next(), link: next(), number: next() }
+    TestFrame { epoch: next(), link: next(), number: next() }
 }

@@ -3,9 +3,9 @@
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Qos, Subscription, Version};
+use sim::history::{ClientIndex, QoS, Subscription, Version};
 use sim::scenario::{
-    CleanStart, ClientSpec, Direction, FaultKind, Scenario, Span, Weights, WillSpec, Workload,
+    CleanStart, ClientSpec, Direction, FaultKind, OpWeights, RandomRange, Scenario, WillSpec, Workload,
 };
 
 const NODE: NodeId = NodeId(1);
@@ -34,13 +34,16 @@ pub(crate) fn random_scenario(seed: u64) -> Scenario {
         spec.topic_alias_max = *rng.pick(&[0, 2]);
         spec.uses_aliases = rng.chance(1, 2);
         spec.conduct.rising_ids = rng.chance(1, 3);
-        spec.conduct.ack_ms =
-            *rng.pick(&[Span::exactly(0), Span { min: 0, max: 20 }, Span { min: 50, max: 300 }]);
+        spec.conduct.ack_ms = *rng.pick(&[
+            RandomRange::exactly(0),
+            RandomRange { min: 0, max: 20 },
+            RandomRange { min: 50, max: 300 },
+        ]);
         spec.conduct.double_pubrel_percent = *rng.pick(&[0, 20]);
         spec.conduct.refuse_percent = *rng.pick(&[0, 10]);
         spec.will = rng.chance(1, 3).then(|| WillSpec {
             topic: "t/will".to_owned(),
-            qos: Qos::AtLeastOnce,
+            qos: QoS::AtLeastOnce,
             retain: false,
             delay_s: 0,
             expiry_s: None,
@@ -60,15 +63,15 @@ pub(crate) fn random_scenario(seed: u64) -> Scenario {
 fn workload(rng: &mut Rng) -> Workload {
     let plain = |filter: &str, qos| Subscription::plain(filter.to_owned(), qos);
     let subscriptions = vec![
-        plain("t/#", Qos::ExactlyOnce),
-        plain("t/+", Qos::AtLeastOnce),
-        plain("t/a", Qos::AtMostOnce),
-        plain("$share/g/t/b", Qos::ExactlyOnce),
-        Subscription { retain_handling: 1, retain_as_published: true, ..plain("+/a", Qos::ExactlyOnce) },
+        plain("t/#", QoS::ExactlyOnce),
+        plain("t/+", QoS::AtLeastOnce),
+        plain("t/a", QoS::AtMostOnce),
+        plain("$share/g/t/b", QoS::ExactlyOnce),
+        Subscription { retain_handling: 1, retain_as_published: true, ..plain("+/a", QoS::ExactlyOnce) },
     ];
     let mut some =
         |most: u64| u16::try_from(if rng.chance(2, 3) { rng.between(0, most) } else { 0 }).expect("small");
-    let weights = Weights {
+    let weights = OpWeights {
         publish_qos0: some(10),
         publish_qos1: 5 + some(30),
         publish_qos2: 5 + some(30),
@@ -82,25 +85,25 @@ fn workload(rng: &mut Rng) -> Workload {
         takeover: some(2),
         forget: some(1),
         ping: some(3),
-        misdeed: some(1),
+        violation: some(1),
     };
     Workload {
         from: Instant::from_millis(rng.between(0, 200)),
         until: Instant::from_millis(5_000),
-        pause_ms: Span { min: 1, max: *rng.pick(&[50, 200, 500]) },
+        pause_ms: RandomRange { min: 1, max: *rng.pick(&[50, 200, 500]) },
         weights,
         topics: vec!["t/a".to_owned(), "t/b".to_owned(), "t/c/d".to_owned()],
         subscriptions,
         initial: u16::try_from(rng.between(0, 4)).expect("small"),
         subscription_ids: rng.chance(1, 2),
-        payload_bytes: *rng.pick(&[Span::exactly(0), Span { min: 0, max: 2_000 }]),
+        payload_bytes: *rng.pick(&[RandomRange::exactly(0), RandomRange { min: 0, max: 2_000 }]),
         expiry_percent: *rng.pick(&[0, 20]),
-        expiry_s: Span { min: 1, max: 3 },
+        expiry_s: RandomRange { min: 1, max: 3 },
     }
 }
 
 fn fault(rng: &mut Rng, clients: u64) -> FaultKind {
-    let client = ClientNo(u32::try_from(rng.below(clients)).expect("few clients"));
+    let client = ClientIndex(u32::try_from(rng.below(clients)).expect("few clients"));
     let ops = u32::try_from(rng.between(1, 40)).expect("few");
     match rng.below(20) {
         0 => FaultKind::Kill { node: NODE },

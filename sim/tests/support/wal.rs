@@ -3,17 +3,17 @@
 use broker_core::ids::{Lsn, NodeId};
 use broker_core::internal::base::rng::Rng;
 use broker_core::wal::disk::Disk as _;
-use broker_core::wal::{DataId, Record, Recovered, Snapshot, Wal, WalError, WalOptions};
+use broker_core::wal::{DataDirId, Recovered, Snapshot, Wal, WalError, WalOptions, WalRecord};
 use bytes::Bytes;
 use sim::disk::SimDisk;
 use std::collections::BTreeMap;
 
 pub(crate) const OPTIONS: WalOptions =
-    WalOptions { node: NodeId(1), data_id: DataId(0xda7a), segment_bytes: 4096 };
+    WalOptions { node: NodeId(1), data_id: DataDirId(0xda7a), segment_bytes: 4096 };
 
 /// A model of the WAL: the appended records, and the prefix that the WAL reported durable.
 #[derive(Clone, Default)]
-pub(crate) struct Model {
+pub(crate) struct WalModel {
     /// Counts the times that the WAL was opened. Each non-empty record body includes the count, so that a
     /// stale record is detected if it reappears under a reused LSN.
     pub(crate) epoch: u8,
@@ -23,7 +23,7 @@ pub(crate) struct Model {
     pub(crate) durable: u64,
 }
 
-impl Model {
+impl WalModel {
     /// The length of a body without its filler.
     pub(crate) const MARK_BYTES: usize = 9;
 
@@ -33,14 +33,14 @@ impl Model {
 
     /// Creates the next record. Its body is a prefix that identifies the LSN and the WAL's open count, then
     /// `len` bytes of filler. If `len` is 0, the body is empty.
-    pub(crate) fn record(&mut self, len: usize) -> Record {
+    pub(crate) fn record(&mut self, len: usize) -> WalRecord {
         let lsn = self.last() + 1;
         let mut body = vec![self.epoch];
         body.extend_from_slice(&lsn.to_le_bytes());
         body.extend((0..len).map(|i| u8::try_from((lsn + i as u64) % 251).unwrap()));
         let body = if len == 0 { Bytes::new() } else { Bytes::from(body) };
         self.bodies.push(body.clone());
-        Record { lsn: Lsn(lsn), body }
+        WalRecord { lsn: Lsn(lsn), body }
     }
 
     /// A verifiable snapshot: the checksum of all bodies that it covers, and some filler.
@@ -83,7 +83,7 @@ fn fingerprint(body: &[u8]) -> u64 {
 }
 
 /// Opens the WAL on `disk`, and checks the recovered data against the model.
-pub(crate) fn open(disk: &SimDisk, model: &mut Model) -> Result<Wal<SimDisk>, WalError> {
+pub(crate) fn open(disk: &SimDisk, model: &mut WalModel) -> Result<Wal<SimDisk>, WalError> {
     let (wal, recovered) = Wal::open(disk.clone(), OPTIONS)?;
     model.check(&recovered, wal.last_lsn());
     assert_eq!(wal.durable_lsn(), wal.last_lsn(), "recovered records must be durable");
@@ -94,12 +94,12 @@ pub(crate) fn open(disk: &SimDisk, model: &mut Model) -> Result<Wal<SimDisk>, Wa
 /// segment, syncs, blocking and incremental snapshots, and idle-time maintenance.
 pub(crate) fn run_workload(
     wal: &mut Wal<SimDisk>,
-    model: &mut Model,
+    model: &mut WalModel,
     rng: &mut Rng,
     rounds: u64,
 ) -> Result<(), WalError> {
     for _ in 0..rounds {
-        let batch: Vec<Record> = (0..rng.between(1, 4))
+        let batch: Vec<WalRecord> = (0..rng.between(1, 4))
             .map(|_| {
                 let len = match rng.below(20) {
                     0..3 => 0,
@@ -161,14 +161,14 @@ pub(crate) fn put(disk: &SimDisk, name: &str, content: &[u8]) {
 }
 
 /// Appends `count` records with bodies of about `len` bytes, without a sync.
-pub(crate) fn append(wal: &mut Wal<SimDisk>, model: &mut Model, count: usize, len: usize) {
+pub(crate) fn append(wal: &mut Wal<SimDisk>, model: &mut WalModel, count: usize, len: usize) {
     for _ in 0..count {
         wal.append(&[model.record(len)]).unwrap();
     }
 }
 
 /// Syncs the WAL, and marks all records durable in the model.
-pub(crate) fn sync(wal: &mut Wal<SimDisk>, model: &mut Model) {
+pub(crate) fn sync(wal: &mut Wal<SimDisk>, model: &mut WalModel) {
     wal.sync().unwrap();
     model.durable = model.last();
 }

@@ -1,12 +1,12 @@
 //! Tests the CPU and memory cost of password checks.
 
 use super::{ACCEPTED, BAD_LOGIN, configure, login, start_cluster};
-use quorate_admin::admin_api::client::Client;
+use quorate_admin::admin_api::client::HttpClient;
 use tests::{TIMEOUT, Workdir, block_on, eventually, http};
 
 /// Reads the metric `quorate_password_cache_NAME` through the admin socket of `node`.
 fn cache_metric(dir: &Workdir, node: u8, name: &str) -> usize {
-    let client = Client::for_socket(&dir.path(&node.to_string()));
+    let client = HttpClient::for_socket(&dir.path(&node.to_string()));
     let metrics = block_on(client.get("/metrics", TIMEOUT)).expect("the node responds").body;
     http::metric(&String::from_utf8_lossy(&metrics), &format!("quorate_password_cache_{name}"))
         .expect("the metric exists")

@@ -1,6 +1,6 @@
 //! Live and retained payloads need the same permission as archived ones.
 
-use quorate_admin::admin_api::client::Client as HttpClient;
+use quorate_admin::admin_api::client::HttpClient;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};

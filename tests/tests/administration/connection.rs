@@ -5,7 +5,7 @@ use rustix::process::Signal;
 use std::net::Ipv4Addr;
 use tests::http::{self, MockServer};
 use tests::installed::has_loopback_network;
-use tests::{Finished, Workdir, await_ready, eventually, free_address, run, send_signal};
+use tests::{FinishedProcess, Workdir, await_ready, eventually, free_address, run, send_signal};
 
 const OPTIONS: [&str; 5] = ["--connection", "--config", "--url", "--token-file", "--ca-file"];
 
@@ -13,7 +13,7 @@ const OPTIONS: [&str; 5] = ["--connection", "--config", "--url", "--token-file",
 const LOCAL: &str = "deploy upgrade reboot add-host replace-host dev prepare install serve config check join passwd certs import-mosquitto \
                      import-acl bench completions man";
 
-fn run_with_variable(dir: &Workdir, file: &str, line: &str) -> Finished {
+fn run_with_variable(dir: &Workdir, file: &str, line: &str) -> FinishedProcess {
     run(dir.command(line).env("QUORATE_CONNECTION", file))
 }
 

@@ -14,7 +14,7 @@ const FOREIGN: [&str; 2] = [
 
 /// A route with a valid request.
 #[derive(Debug)]
-struct Route {
+struct RouteCase {
     method: String,
     /// The method and path, as in the audit log.
     name: String,
@@ -43,7 +43,7 @@ fn example(method: &str, path: &str) -> Option<(&'static str, &'static str)> {
     })
 }
 
-fn documented_routes(node: SocketAddr) -> Vec<Route> {
+fn documented_routes(node: SocketAddr) -> Vec<RouteCase> {
     let mut routes = Vec::new();
     for (path, operations) in get(node, "openapi.json")["paths"].as_object().expect("paths") {
         for (method, operation) in operations.as_object().expect("operations") {
@@ -53,7 +53,7 @@ fn documented_routes(node: SocketAddr) -> Vec<Route> {
             let parameters = operation["parameters"].as_array().map_or(&[][..], Vec::as_slice);
             let needs_admin = operation["security"] == json!([{ "admin": [] }]);
             assert!(needs_admin || method == "GET", "{method} {path} must need the admin token");
-            routes.push(Route {
+            routes.push(RouteCase {
                 name: format!("{method} /api/v1{path}"),
                 target: format!("/api/v1{path}{query}"),
                 body,
@@ -98,12 +98,12 @@ fn every_route_checks_the_credential_and_the_origin_and_records_writes() {
         let (mut stream, length) = (dial(node), body.len());
         let head = format!("{method} {target} HTTP/1.1\r\nHost: {node}\r\nContent-Length: {length}\r\n");
         stream.write_all(format!("{head}{headers}\r\n{body}").as_bytes()).expect("the node reads");
-        let response = http::Message::read(stream).expect("the node responds");
+        let response = http::HttpMessage::read(stream).expect("the node responds");
         let head = response.head.to_lowercase();
         assert!(!head.contains("access-control-"), "no other origin may read {target}");
         response.status()
     };
-    let call = |route: &Route, headers: &str| status(&route.method, &route.target, headers, route.body);
+    let call = |route: &RouteCase, headers: &str| status(&route.method, &route.target, headers, route.body);
 
     for route in &routes {
         assert_eq!(call(route, ""), 401, "{route:?}");
@@ -156,7 +156,7 @@ fn every_route_checks_the_credential_and_the_origin_and_records_writes() {
     );
     assert_eq!((&retained["text"], &retained["payload_base64"]), (&json!("x".repeat(100)), &Value::Null));
 
-    let writes: Vec<&Route> = routes.iter().filter(|route| route.needs_admin).collect();
+    let writes: Vec<&RouteCase> = routes.iter().filter(|route| route.needs_admin).collect();
     let mut expected: Vec<(&str, u16)> = writes.iter().map(|route| (&*route.name, 401)).collect();
     for route in &writes {
         let status = call(route, ADMIN);

@@ -1,7 +1,7 @@
 //! A user reads the history of exactly the topics that the user may subscribe to.
 
 use std::fs;
-use tests::{Cluster, Finished, Workdir, http, run};
+use tests::{Cluster, FinishedProcess, Workdir, http, run};
 
 const CONFIG: &str = "password_file = 'passwords'
 admin.token_file = 'admin-token'
@@ -31,7 +31,7 @@ fn the_rules_bans_and_passwords_of_mqtt_apply_at_every_node() {
     for topic in TOPICS {
         nodes.succeed(&format!("publish --config 1.toml {topic} 21"));
     }
-    let export = |node: u8, (user, password): (&str, &str), options: &str| -> Finished {
+    let export = |node: u8, (user, password): (&str, &str), options: &str| -> FinishedProcess {
         let line = format!("export --url {} --user {user} {options}", nodes.http_address(node));
         run(nodes.command(&line).env("QUORATE_PASSWORD", password))
     };

@@ -12,16 +12,16 @@ use tests::{
 const READING_BYTES: usize = 1 << 16;
 
 /// A standalone node that archives `lab/#` on a small disk.
-struct Lab {
+struct SmallDiskNode {
     node: Process,
     address: SocketAddr,
     dir: Workdir,
     disk: SmallDisk,
 }
 
-impl Lab {
+impl SmallDiskNode {
     fn start(disk_mib: u32) -> Option<Self> {
-        Lab::start_with(disk_mib, |disk, _| format!("data = '{disk}/data'"))
+        SmallDiskNode::start_with(disk_mib, |disk, _| format!("data = '{disk}/data'"))
     }
 
     /// `config` gets the mount point, and a directory on a large disk.
@@ -35,7 +35,7 @@ impl Lab {
             ),
         );
         let mut node = Process::start(&mut command(&disk, &dir, "serve"));
-        let lab = Lab { address: node.address(), node, dir, disk };
+        let lab = SmallDiskNode { address: node.address(), node, dir, disk };
         succeed(&mut lab.quorate("archive add lab/#"));
         Some(lab)
     }
@@ -77,7 +77,7 @@ fn command(disk: &SmallDisk, dir: &Workdir, line: &str) -> Command {
 
 #[test]
 fn a_forgotten_session_gives_way_before_the_archive() {
-    let Some(lab) = Lab::start(400) else { return };
+    let Some(lab) = SmallDiskNode::start(400) else { return };
     let mut laptop = Client::connect(lab.address, v5("laptop").durable());
     laptop.subscribe("#");
     laptop.disconnect();
@@ -87,7 +87,7 @@ fn a_forgotten_session_gives_way_before_the_archive() {
 
 #[test]
 fn a_backup_without_room_for_the_archive_saves_the_rest_and_takes_no_space() {
-    let Some(lab) = Lab::start(400) else { return };
+    let Some(lab) = SmallDiskNode::start(400) else { return };
     lab.record(0..2_300);
     let saved = lab.disk.folder().join("saved");
     let backup = run(&mut lab.quorate(&format!("backup --keep 2 {}/", saved.display())));
@@ -102,9 +102,9 @@ fn a_backup_without_room_for_the_archive_saves_the_rest_and_takes_no_space() {
 
 #[test]
 fn a_stopped_archive_refuses_readings_until_it_has_room_and_loses_none() {
-    let Some(mut lab) =
-        Lab::start_with(160, |disk, data| format!("data = '{data}'\narchive.directory = '{disk}/archive'"))
-    else {
+    let Some(mut lab) = SmallDiskNode::start_with(160, |disk, data| {
+        format!("data = '{data}'\narchive.directory = '{disk}/archive'")
+    }) else {
         return;
     };
     let mut accepted = 0;

@@ -11,7 +11,7 @@ mod downloads;
 #[cfg(full_campaign)]
 mod filling_disk;
 #[cfg(full_campaign)]
-mod lost_machines;
+mod lost_hosts;
 #[cfg(full_campaign)]
 mod transfers;
 #[cfg(full_campaign)]

@@ -18,20 +18,20 @@ pub(super) fn durable(version: Version, id: &str) -> Connect {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct History {
+pub(super) struct DeviceHistory {
     pub(super) payloads: BTreeSet<Bytes>,
     pub(super) references: Vec<SocketAddr>,
 }
 
 /// A subscriber of `readings`. It subscribes only once, so a lost session shows as lost messages.
-pub(super) struct Device(Arc<Mutex<History>>);
+pub(super) struct TestDevice(Arc<Mutex<DeviceHistory>>);
 
-impl Device {
+impl TestDevice {
     /// The device tries `addresses` in turn, and follows a Server Reference to one of them.
     pub(super) fn start(connect: Connect, addresses: Vec<SocketAddr>) -> Self {
         let mut client = Client::connect(addresses[0], connect.clone());
         client.subscribe("readings");
-        let device = Device(Arc::default());
+        let device = TestDevice(Arc::default());
         let history = Arc::downgrade(&device.0);
         thread::spawn(move || {
             let (mut client, mut index) = (Some(client), 0);
@@ -46,13 +46,13 @@ impl Device {
         device
     }
 
-    pub(super) fn history(&self) -> History {
+    pub(super) fn history(&self) -> DeviceHistory {
         self.0.lock().expect("not poisoned").clone()
     }
 }
 
 /// Receives messages until the connection ends, and returns the Server Reference.
-fn consume(mut client: Client, history: &Weak<Mutex<History>>) -> Option<SocketAddr> {
+fn consume(mut client: Client, history: &Weak<Mutex<DeviceHistory>>) -> Option<SocketAddr> {
     loop {
         match client.read().ok()?? {
             Packet::Publish(publish) => {

@@ -1,16 +1,16 @@
 //! Tests the balancing of clients, and the announcement of listeners, on real nodes.
 
 mod device;
-mod goodbye;
+mod graceful_disconnect;
 
 use broker_core::TopicName;
 use broker_core::codec::packet::{Connect, Publish, Will, WillProperties};
 use broker_core::codec::{Packet, QoS, ReasonCode, Version};
-use device::{Device, durable};
+use device::{TestDevice, durable};
 use mdns_sd::{IfKind, ServiceDaemon, ServiceEvent};
 use serde_json::{Value, json};
 use std::iter;
-use tests::{Client, Cluster, Finished, TIMEOUT, poll_until, qos1, v5};
+use tests::{Client, Cluster, FinishedProcess, TIMEOUT, poll_until, qos1, v5};
 
 /// Starts three nodes, with `options` in their `[balancing]` sections.
 fn start(options: &str) -> Cluster {
@@ -20,7 +20,7 @@ fn start(options: &str) -> Cluster {
     cluster
 }
 
-fn balance(cluster: &Cluster, flags: &str) -> Finished {
+fn balance(cluster: &Cluster, flags: &str) -> FinishedProcess {
     cluster.run(&format!("clients balance --config 2.toml {flags}"))
 }
 
@@ -42,7 +42,7 @@ fn restarted_node_gets_its_share_and_nothing_is_lost() {
     let start_device = |index: usize| {
         let mut addresses = cluster.nodes().map(|node| cluster.address(node)).collect::<Vec<_>>();
         addresses.rotate_left(index % 3);
-        Device::start(durable([Version::V3, Version::V5][index % 2], &format!("dev-{index}")), addresses)
+        TestDevice::start(durable([Version::V3, Version::V5][index % 2], &format!("dev-{index}")), addresses)
     };
     let devices: Vec<_> = (0..30).map(start_device).collect();
     cluster.kill(3);
@@ -100,8 +100,8 @@ fn command_moves_only_clients_that_lose_nothing_and_only_to_ready_nodes() {
     pinned[1].next_message();
     pinned[3].subscribe("will");
     let devices = [
-        Device::start(durable_v5("dev-one-address"), vec![cluster.address(1)]),
-        Device::start(
+        TestDevice::start(durable_v5("dev-one-address"), vec![cluster.address(1)]),
+        TestDevice::start(
             with_will("dev-delayed-will", Some(60)),
             cluster.nodes().map(|node| cluster.address(node)).collect::<Vec<_>>(),
         ),

@@ -6,7 +6,7 @@ mod flow;
 mod wan;
 
 use broker_core::codec::QoS::{AtLeastOnce, ExactlyOnce};
-use flow::Flow;
+use flow::MessageFlow;
 use rustix::process::Signal;
 use serde_json::Value;
 use std::net::SocketAddr;
@@ -14,14 +14,14 @@ use std::thread;
 use std::time::{Duration, Instant};
 use tests::installed::are_installed;
 use tests::{Cluster, Workdir, free_address, http, number_from_env, poll_within, send_signal, succeed};
-use wan::Wan;
+use wan::WanProxy;
 
 /// The timeout for a reconnection, an alert, or the delivery of a backlog.
 const BRIDGE_TIMEOUT: Duration = Duration::from_secs(90);
 
 #[test]
 fn two_clusters_lose_and_repeat_nothing() {
-    let wan = Wan::default();
+    let wan = WanProxy::default();
     let mut remote = Cluster::builder(3).shards(4).config(Cluster::FOR_TRAFFIC).start();
     let [first, second, third] = addresses(&remote).map(|address| wan.proxy(address));
     let options = format!("address = '{first}'\nfallback_addresses = ['{second}', '{third}']");
@@ -36,11 +36,11 @@ fn two_clusters_lose_and_repeat_nothing() {
         .find(|(_, address)| connected_to == address.to_string())
         .expect("a known address");
     remote.kill(node);
-    flows.iter().for_each(Flow::await_deliveries);
+    flows.iter().for_each(MessageFlow::await_deliveries);
     remote.start_all();
 
     partition(&local, &wan, &flows);
-    flows.into_iter().for_each(Flow::finish);
+    flows.into_iter().for_each(MessageFlow::finish);
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn bridge_to_mosquitto(protocol: &str) {
     if !are_installed(&["mosquitto", "mosquitto_passwd"]) {
         return;
     }
-    let (wan, dir, far, tls) = (Wan::default(), Workdir::new(), [free_address()], free_address());
+    let (wan, dir, far, tls) = (WanProxy::default(), Workdir::new(), [free_address()], free_address());
     dir.succeed("certs certs central,central.example site");
     succeed(&mut dir.program("mosquitto_passwd", "-c -b users site secret"));
     dir.write("password", "secret\r\n");
@@ -76,22 +76,24 @@ fn bridge_to_mosquitto(protocol: &str) {
     let flows = start_flows(&near, &far);
     kill_runner(&mut local, &flows);
     partition(&local, &wan, &flows);
-    flows.into_iter().for_each(Flow::finish);
+    flows.into_iter().for_each(MessageFlow::finish);
 
     // mosquitto acknowledges messages before it saves them. To lose none, cut the link and make it save
     // before the kill, so that only unacknowledged messages are in flight.
     eventually_across_bridge(|| status(&local)["queued_messages"] == 0);
     wan.set_cut(true);
-    let flows =
-        [Flow::start("out/3", AtLeastOnce, &near, &far), Flow::start("out/4", ExactlyOnce, &near, &far)];
-    flows.iter().for_each(Flow::await_acknowledgements);
+    let flows = [
+        MessageFlow::start("out/3", AtLeastOnce, &near, &far),
+        MessageFlow::start("out/4", ExactlyOnce, &near, &far),
+    ];
+    flows.iter().for_each(MessageFlow::await_acknowledgements);
     send_signal(broker.pid(), Signal::USR1);
     eventually_across_bridge(|| dir.path("mosquitto.db").exists());
     broker.kill();
     wan.set_cut(false);
     broker = mosquitto();
-    flows.iter().for_each(Flow::await_deliveries);
-    flows.into_iter().for_each(Flow::finish);
+    flows.iter().for_each(MessageFlow::await_deliveries);
+    flows.into_iter().for_each(MessageFlow::finish);
     broker.stop();
 }
 
@@ -126,22 +128,22 @@ fn start(dir: &Workdir, config: &str, options: &str) -> Cluster {
 }
 
 /// Starts flows of QoS 1 and QoS 2 in both directions.
-fn start_flows(near: &[SocketAddr], far: &[SocketAddr]) -> [Flow; 4] {
+fn start_flows(near: &[SocketAddr], far: &[SocketAddr]) -> [MessageFlow; 4] {
     [
-        Flow::start("out/1", AtLeastOnce, near, far),
-        Flow::start("out/2", ExactlyOnce, near, far),
-        Flow::start("in/1", AtLeastOnce, far, near),
-        Flow::start("in/2", ExactlyOnce, far, near),
+        MessageFlow::start("out/1", AtLeastOnce, near, far),
+        MessageFlow::start("out/2", ExactlyOnce, near, far),
+        MessageFlow::start("in/1", AtLeastOnce, far, near),
+        MessageFlow::start("in/2", ExactlyOnce, far, near),
     ]
 }
 
 /// Kills the node that runs the bridge, and restarts it once another node has taken over.
-fn kill_runner(cluster: &mut Cluster, flows: &[Flow]) {
-    flows.iter().for_each(Flow::await_deliveries);
+fn kill_runner(cluster: &mut Cluster, flows: &[MessageFlow]) {
+    flows.iter().for_each(MessageFlow::await_deliveries);
     let node = await_connected(cluster)["node"].as_u64().expect("a node runs the bridge");
     cluster.kill(node as u8);
     assert_ne!(await_connected(cluster)["node"], node);
-    flows.iter().for_each(Flow::await_deliveries);
+    flows.iter().for_each(MessageFlow::await_deliveries);
     cluster.start_all();
 }
 
@@ -149,7 +151,7 @@ fn partition_time() -> Duration {
     Duration::from_secs(number_from_env("QUORATE_PARTITION_S", 0))
 }
 
-fn partition(cluster: &Cluster, wan: &Wan, flows: &[Flow]) {
+fn partition(cluster: &Cluster, wan: &WanProxy, flows: &[MessageFlow]) {
     let until = Instant::now() + partition_time();
     let metrics = |node| http::get(cluster.http_address(node), "/metrics");
     let nodes_with = |line: &str| cluster.running().filter(|node| metrics(*node).contains(line)).count();
@@ -157,11 +159,11 @@ fn partition(cluster: &Cluster, wan: &Wan, flows: &[Flow]) {
     eventually_across_bridge(|| nodes_with("quorate_alert_active{alert=\"bridge_down\"} 1") > 0);
     assert!(status(cluster)["queued_messages"].as_u64() > Some(0));
     // During the partition, the brokers at both ends of the bridge keep serving their own clients.
-    flows.iter().for_each(Flow::await_acknowledgements);
+    flows.iter().for_each(MessageFlow::await_acknowledgements);
     thread::sleep(until.saturating_duration_since(Instant::now()));
     wan.set_cut(false);
     eventually_across_bridge(|| nodes_with("quorate_bridge_connected{bridge=\"central\"} 1") == 1);
-    flows.iter().for_each(Flow::await_deliveries);
+    flows.iter().for_each(MessageFlow::await_deliveries);
 }
 
 fn status(cluster: &Cluster) -> Value {

@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 #[derive(Clone, Default)]
-pub(super) struct Wan {
+pub(super) struct WanProxy {
     is_cut: Arc<AtomicBool>,
 }
 
-impl Wan {
+impl WanProxy {
     pub(super) fn set_cut(&self, is_cut: bool) {
         self.is_cut.store(is_cut, Ordering::SeqCst);
     }

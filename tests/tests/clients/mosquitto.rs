@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use std::{fs, thread};
 use tempfile::tempdir;
-use tests::Broker;
+use tests::TestBroker;
 use tests::external_clients::{Subscriber, VERSIONS, have_mosquitto, leave_session, publish};
 
 /// Runs `test` for both versions of the protocol against one broker, if mosquitto's clients are installed.
-fn with_both_versions(test: impl Fn(&Broker, &str)) {
-    let Some(broker) = have_mosquitto().then(Broker::start) else { return };
+fn with_both_versions(test: impl Fn(&TestBroker, &str)) {
+    let Some(broker) = have_mosquitto().then(TestBroker::start) else { return };
     for version in VERSIONS {
         test(&broker, version);
     }
@@ -164,7 +164,7 @@ fn a_shared_subscription_gives_each_message_to_one_member() {
 
 #[test]
 fn properties_of_version_5_reach_the_subscriber() {
-    let Some(broker) = have_mosquitto().then(Broker::start) else { return };
+    let Some(broker) = have_mosquitto().then(TestBroker::start) else { return };
     let format = "%t|%p|%R|%D|%C|%F|%E|%P";
     let mut subscriber =
         Subscriber::start_with_format(&broker, "mqttv5", format, &["-t", "props", "-q", "1"]);
@@ -192,7 +192,7 @@ fn properties_of_version_5_reach_the_subscriber() {
 
 #[test]
 fn a_topic_alias_stands_for_the_topic_of_an_earlier_message() {
-    let Some(broker) = have_mosquitto().then(Broker::start) else { return };
+    let Some(broker) = have_mosquitto().then(TestBroker::start) else { return };
     let mut subscriber = Subscriber::start(&broker, "mqttv5", &["-t", "aliased", "-q", "1"]);
     let alias = ["-D", "publish", "topic-alias", "3"];
     let arguments = [&["-t", "aliased", "-q", "1", "-m", "again", "--repeat", "3"][..], &alias].concat();
@@ -204,7 +204,7 @@ fn a_topic_alias_stands_for_the_topic_of_an_earlier_message() {
 
 #[test]
 fn a_message_that_expired_while_its_subscriber_was_away_is_not_delivered() {
-    let Some(broker) = have_mosquitto().then(Broker::start) else { return };
+    let Some(broker) = have_mosquitto().then(TestBroker::start) else { return };
     let session = ["-i", "sleeper", "-t", "expiring", "-q", "1"];
     leave_session(&broker, "mqttv5", &session);
     let expiry = ["-D", "publish", "message-expiry-interval", "1"];

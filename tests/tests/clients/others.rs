@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 use tests::installed::{are_installed, runs, skip};
-use tests::{Broker, Process, succeed};
+use tests::{Process, TestBroker, succeed};
 
 /// The directory of Debian's Node modules.
 const MODULES: &str = "/usr/share/nodejs";
@@ -19,7 +19,7 @@ fn mqtt_js_receives_a_publish_pipelined_after_its_subscribe() {
         skip("MQTT.js is not installed");
         return;
     }
-    let broker = Broker::start();
+    let broker = TestBroker::start();
     let (host, port) = (broker.address().ip().to_string(), broker.address().port().to_string());
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/mqttjs.js").display().to_string();
     for version in ["3", "4", "5"] {
@@ -33,7 +33,7 @@ fn the_client_in_c_gets_its_messages_in_each_version() {
     if !are_installed(&["paho_cs_pub", "paho_cs_sub"]) {
         return;
     }
-    let broker = Broker::start();
+    let broker = TestBroker::start();
     let (host, port) = (broker.address().ip().to_string(), broker.address().port().to_string());
     for version in ["31", "311", "5"] {
         for qos in ["0", "1", "2"] {

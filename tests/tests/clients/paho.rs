@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 use tests::external_clients::python_with_paho;
-use tests::{Broker, Process};
+use tests::{Process, TestBroker};
 
 /// The timeout for all cases together. Each case also has its own timeouts.
 const SUITE_TIMEOUT: Duration = Duration::from_secs(240);
@@ -22,7 +22,7 @@ fn paho_speaks_version_5_0() {
 /// Runs all cases for `version`, of which there must be `count`.
 fn run_cases(version: &str, count: usize) {
     let Some(python) = python_with_paho() else { return };
-    let broker = Broker::start();
+    let broker = TestBroker::start();
     let address = broker.address();
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/run.py");
     let mut command = Command::new(python);

@@ -9,7 +9,7 @@ use tests::wire;
 
 /// The expected result of decoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Expected {
+enum ExpectedResult {
     /// The bytes are a valid packet.
     Good,
     /// The packet is incomplete.
@@ -18,20 +18,20 @@ enum Expected {
     Refused(ReasonCode),
 }
 
-use Expected::{Good, Incomplete};
-const MALFORMED: Expected = Expected::Refused(ReasonCode::MalformedPacket);
-const PROTOCOL: Expected = Expected::Refused(ReasonCode::ProtocolError);
-const VERSION: Expected = Expected::Refused(ReasonCode::UnsupportedProtocolVersion);
-const TOPIC: Expected = Expected::Refused(ReasonCode::TopicNameInvalid);
-const LARGE: Expected = Expected::Refused(ReasonCode::PacketTooLarge);
-const QUOTA: Expected = Expected::Refused(ReasonCode::QuotaExceeded);
+use ExpectedResult::{Good, Incomplete};
+const MALFORMED: ExpectedResult = ExpectedResult::Refused(ReasonCode::MalformedPacket);
+const PROTOCOL: ExpectedResult = ExpectedResult::Refused(ReasonCode::ProtocolError);
+const VERSION: ExpectedResult = ExpectedResult::Refused(ReasonCode::UnsupportedProtocolVersion);
+const TOPIC: ExpectedResult = ExpectedResult::Refused(ReasonCode::TopicNameInvalid);
+const LARGE: ExpectedResult = ExpectedResult::Refused(ReasonCode::PacketTooLarge);
+const QUOTA: ExpectedResult = ExpectedResult::Refused(ReasonCode::QuotaExceeded);
 
 const V3: &[Version] = &[Version::V3];
 const V5: &[Version] = &[Version::V5];
 const BOTH: &[Version] = &[Version::V3, Version::V5];
 
 /// The protocol versions, the bytes in the notation of [`wire`], and the expected result.
-type Row = (&'static [Version], &'static str, Expected);
+type DecodeCase = (&'static [Version], &'static str, ExpectedResult);
 
 /// The largest packet accepted here.
 const PACKET_BYTES_MAX: u32 = 1 << 20;
@@ -552,7 +552,7 @@ fn list_lengths_are_limited() {
 }
 
 /// Checks every row, and that each valid packet survives a round trip.
-fn check(rows: &[Row]) {
+fn check(rows: &[DecodeCase]) {
     for (versions, notation, expected) in rows {
         let bytes = wire::bytes(notation);
         for &version in *versions {
@@ -570,11 +570,11 @@ fn check(rows: &[Row]) {
     }
 }
 
-fn decode_result(version: Version, bytes: &[u8], chunk: usize) -> Expected {
+fn decode_result(version: Version, bytes: &[u8], chunk: usize) -> ExpectedResult {
     match first_packet(version, bytes, chunk) {
         Ok(Some(_)) => Good,
         Ok(None) => Incomplete,
-        Err(reason) => Expected::Refused(reason),
+        Err(reason) => ExpectedResult::Refused(reason),
     }
 }
 

@@ -12,7 +12,7 @@ use broker_core::internal::base::rng::Rng;
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
-use tests::mutate::{Parts, corpus, mutant};
+use tests::mutate::{PacketParts, corpus, mutant};
 
 /// How many streams `cargo test` runs.
 const STREAMS: u64 = 40_000;
@@ -24,7 +24,7 @@ fn nearly_valid_streams_break_nothing() {
     let seconds = setting("QUORATE_FUZZ_SECONDS");
     let seed = setting("QUORATE_FUZZ_SEED").unwrap_or(1);
     let end = seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds));
-    let mut fuzz = Fuzz::new(seed);
+    let mut fuzz = PacketFuzzer::new(seed);
     while end.map_or(fuzz.streams < STREAMS, |end| Instant::now() < end) {
         fuzz.run_stream();
     }
@@ -51,10 +51,10 @@ fn setting(name: &str) -> Option<u64> {
 }
 
 /// The corpus and the statistics of the fuzzer.
-struct Fuzz {
+struct PacketFuzzer {
     rng: Rng,
     seed: u64,
-    corpora: [(Version, Vec<Parts>); 2],
+    corpora: [(Version, Vec<PacketParts>); 2],
     streams: u64,
     accepted: u64,
     refused: u64,
@@ -62,11 +62,11 @@ struct Fuzz {
     refusals: BTreeSet<(Version, &'static str, &'static str)>,
 }
 
-impl Fuzz {
+impl PacketFuzzer {
     fn new(seed: u64) -> Self {
         let corpora = [Version::V3, Version::V5].map(|version| (version, corpus(version, seed, CORPUS)));
         let rng = Rng::from_seed(seed).fork("fuzz");
-        Fuzz { rng, seed, corpora, streams: 0, accepted: 0, refused: 0, refusals: BTreeSet::new() }
+        PacketFuzzer { rng, seed, corpora, streams: 0, accepted: 0, refused: 0, refusals: BTreeSet::new() }
     }
 
     fn run_stream(&mut self) {
@@ -79,7 +79,7 @@ impl Fuzz {
         let sizes: Vec<_> = (0..8).map(|_| rng.between(1, 40) as usize).collect();
 
         let report_on_panic =
-            OnPanic { seed: self.seed, number: self.streams, version, stream: stream.clone() };
+            PanicReporter { seed: self.seed, number: self.streams, version, stream: stream.clone() };
         let whole = frames(packet_bytes_max, std::slice::from_ref(&stream));
         let chunks = cut(&stream, &sizes);
         assert_eq!(frames(packet_bytes_max, &chunks), whole, "framing differs in chunks of {sizes:?}");
@@ -109,15 +109,15 @@ impl Fuzz {
             }
         };
         let packet: &Vec<u8> = self.rng.pick(packets);
-        let Some(parts) = Parts::of(packet).filter(|_| new) else { return };
-        let of_version = |(of, _): &&mut (Version, Vec<Parts>)| *of == version;
+        let Some(parts) = PacketParts::of(packet).filter(|_| new) else { return };
+        let of_version = |(of, _): &&mut (Version, Vec<PacketParts>)| *of == version;
         let (_, corpus) = self.corpora.iter_mut().find(of_version).expect("a corpus for each version");
         let at = self.rng.below(corpus.len() as u64) as usize;
         corpus[at] = parts;
     }
 }
 
-fn any_bytes(version: Version, corpus: &[Parts], rng: &mut Rng) -> Vec<u8> {
+fn any_bytes(version: Version, corpus: &[PacketParts], rng: &mut Rng) -> Vec<u8> {
     match rng.below(20) {
         0 => (0..rng.below(40)).map(|_| rng.next_u64() as u8).collect(),
         1..=5 => rng.pick(corpus).bytes(),
@@ -247,14 +247,14 @@ fn memory<T>(list: &Vec<T>) -> usize {
 }
 
 /// Prints the current stream after a panic.
-struct OnPanic {
+struct PanicReporter {
     seed: u64,
     number: u64,
     version: Version,
     stream: Bytes,
 }
 
-impl Drop for OnPanic {
+impl Drop for PanicReporter {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let hex: String = self.stream.iter().map(|byte| format!("{byte:02x}")).collect();

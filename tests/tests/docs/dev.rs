@@ -51,7 +51,7 @@ fn the_readme_cluster_example_works_on_other_ports() {
         .split_once("\n## Run a cluster\n")
         .expect("the page has the section");
     let mut blocks = section.split("```console\n").skip(1).filter_map(|rest| rest.split("```").next());
-    let shown: Vec<Node> =
+    let shown: Vec<DevNodeLine> =
         blocks.next().expect("the block that starts the cluster").lines().filter_map(node_line).collect();
     let mut text = blocks.next().expect("the block with the clients").to_owned();
 
@@ -60,7 +60,7 @@ fn the_readme_cluster_example_works_on_other_ports() {
     let nodes = await_nodes(&mut dev);
     assert_eq!(shown.len(), nodes.len());
     for (shown, node) in shown.iter().zip(&nodes) {
-        let port = |node: &Node| format!("-p {} ", node.address.port());
+        let port = |node: &DevNodeLine| format!("-p {} ", node.address.port());
         text = text.replace(&port(shown), &port(node)).replace(&shown.pid.to_string(), &node.pid.to_string());
     }
     for step in text.split("$ ").skip(1) {
@@ -165,16 +165,16 @@ fn a_fourth_node_joins_a_cluster_of_three() {
 
 /// `node ID mqtt ADDR:PORT pid PID`
 #[derive(Debug)]
-struct Node {
+struct DevNodeLine {
     number: u16,
     address: SocketAddr,
     pid: u32,
 }
 
-fn node_line(line: &str) -> Option<Node> {
+fn node_line(line: &str) -> Option<DevNodeLine> {
     let words: Vec<&str> = line.split(' ').collect();
     let ["node", number, "mqtt", address, "pid", pid] = words[..] else { return None };
-    Some(Node { number: number.parse().ok()?, address: address.parse().ok()?, pid: pid.parse().ok()? })
+    Some(DevNodeLine { number: number.parse().ok()?, address: address.parse().ok()?, pid: pid.parse().ok()? })
 }
 
 fn start(dir: &Workdir) -> Process {
@@ -185,8 +185,8 @@ fn start_with(dir: &Workdir, port: u16, nodes: u16) -> Process {
     dir.start(&format!("dev --port {port} --nodes {nodes} --data dev"))
 }
 
-fn await_nodes(dev: &mut Process) -> Vec<Node> {
-    let mut nodes: Vec<Node> = (0..3).map(|_| dev.expect("three nodes", node_line)).collect();
+fn await_nodes(dev: &mut Process) -> Vec<DevNodeLine> {
+    let mut nodes: Vec<DevNodeLine> = (0..3).map(|_| dev.expect("three nodes", node_line)).collect();
     nodes.sort_by_key(|node| node.number);
     dev.expect_line("cluster ready");
     nodes

@@ -18,8 +18,8 @@ use std::path::Path;
 use std::process::Command;
 use tests::external_clients::have_mosquitto;
 use tests::installed::{are_installed, report_skipped, runs};
-use tests::numbered::{NumberedSubscriber, Publisher};
-use tests::{Broker, Client, Cluster, Process, eventually, qos1, quorate_binary, succeed, v5};
+use tests::numbered::{NumberedPublisher, NumberedSubscriber};
+use tests::{Client, Cluster, Process, TestBroker, eventually, qos1, quorate_binary, succeed, v5};
 
 const README: &str = include_str!("../../../README.md");
 
@@ -56,7 +56,7 @@ fn one_node_speaks_every_version_of_mqtt() {
     if !have_mosquitto() {
         return;
     }
-    let broker = Broker::start();
+    let broker = TestBroker::start();
     let port = broker.address().port().to_string();
     for version in ["mqttv31", "mqttv311", "mqttv5"] {
         let run = |program: &str, arguments: &[&str]| {
@@ -72,7 +72,7 @@ fn one_node_speaks_every_version_of_mqtt() {
 
 /// Publishes the numbers below `count` and an end marker, and waits for all acknowledgements.
 fn publish(address: SocketAddr, topic: &'static str, qos: QoS, count: u64) {
-    let (mut publisher, mut numbers) = (Publisher::new(Version::V5, topic, qos), 0..count);
+    let (mut publisher, mut numbers) = (NumberedPublisher::new(Version::V5, topic, qos), 0..count);
     publisher.run(address, || numbers.next().is_some(), || {}).expect("every message is acknowledged");
     assert_eq!(publisher.acknowledged().len() as u64, count);
 }
@@ -101,7 +101,7 @@ fn any_two_of_three_disks_hold_every_acknowledged_message() {
 
 #[test]
 fn a_queue_keeps_as_many_messages_as_the_readme_says() {
-    let broker = Broker::start();
+    let broker = TestBroker::start();
     let mut subscriber = NumberedSubscriber::subscribe(broker.address(), Version::V5, "absent", &["lab/#"]);
     assert_claims("(by default, [until the disk is nearly full]");
     let count = u64::from(Limits::default().queue_messages_max) + 1_000;

@@ -69,7 +69,7 @@ fn huge_http_response_is_refused_before_its_body_arrives() {
     let url = format!("http://{}", listener.local_addr().expect("the socket is bound"));
     let server = thread::spawn(move || {
         let mut stream = listener.accept().expect("a client").0;
-        http::Message::read(&stream).expect("the client sends a request");
+        http::HttpMessage::read(&stream).expect("the client sends a request");
         stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 5000000000\r\n\r\n").expect("the client waits");
         stream
     });

@@ -3,9 +3,9 @@
 use std::net::{Ipv4Addr, TcpListener};
 use std::time::{Duration, Instant};
 use tests::http::MockServer;
-use tests::{Finished, Workdir};
+use tests::{FinishedProcess, Workdir};
 
-fn health(url: &str) -> Finished {
+fn health(url: &str) -> FinishedProcess {
     Workdir::new().run(&format!("health --url {url}"))
 }
 

@@ -29,16 +29,16 @@ fn answer(path: &str) -> (u16, String) {
 }
 
 /// An 80x24 tmux terminal that runs a shell.
-struct Terminal(Workdir);
+struct TmuxTerminal(Workdir);
 
-impl Terminal {
+impl TmuxTerminal {
     /// `None` if tmux is not installed.
     fn open() -> Option<Self> {
         if Command::new("tmux").arg("-V").output().is_err() {
             report_skipped("tmux is not installed");
             return None;
         }
-        let terminal = Terminal(Workdir::new());
+        let terminal = TmuxTerminal(Workdir::new());
         terminal.tmux(&["new-session", "-d", "-x", "80", "-y", "24", "env PS1='$ ' sh"]);
         Some(terminal)
     }
@@ -69,7 +69,7 @@ impl Terminal {
     }
 }
 
-impl Drop for Terminal {
+impl Drop for TmuxTerminal {
     fn drop(&mut self) {
         self.tmux(&["kill-server"]);
     }
@@ -78,7 +78,7 @@ impl Drop for Terminal {
 #[test]
 fn top_moves_to_another_node_of_a_saved_connection() {
     static FAILED: AtomicUsize = AtomicUsize::new(1);
-    let Some(terminal) = Terminal::open() else { return };
+    let Some(terminal) = TmuxTerminal::open() else { return };
     let nodes = [0, 1].map(|index| {
         MockServer::start(move |path| match path {
             _ if FAILED.load(Ordering::Relaxed) == index => (503, String::new()),
@@ -98,7 +98,7 @@ fn top_moves_to_another_node_of_a_saved_connection() {
 
 #[test]
 fn screen_reacts_to_keys_and_terminal_is_restored_on_exit() {
-    let Some(terminal) = Terminal::open() else { return };
+    let Some(terminal) = TmuxTerminal::open() else { return };
     let node = MockServer::start(answer);
     let program = quorate_binary().display();
     let top = format!("{program} top --url {}; echo ended with $?; stty -a", node.url());

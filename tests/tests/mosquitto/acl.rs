@@ -1,6 +1,6 @@
 //! Differential tests: mosquitto and an imported node must make the same access decisions.
 
-use super::installation::{HASH, Installation, assert_has};
+use super::installation::{HASH, MosquittoInstallation, assert_has};
 use super::{accepted_topics, connect, received_topics, subscribe};
 use broker_core::codec::QoS;
 use broker_core::codec::Version::V5;
@@ -44,7 +44,7 @@ fn generated_acl_files_give_the_same_decisions() {
     let files = number_from_env("QUORATE_ACL_FILES", FILES);
     let mut covered = BTreeSet::new();
     for seed in 0..files {
-        let (install, acl) = (Installation::new(CONF), generate(&mut Rng::from_seed(seed)));
+        let (install, acl) = (MosquittoInstallation::new(CONF), generate(&mut Rng::from_seed(seed)));
         install.write("acl", &acl);
         install.write(
             "passwd",
@@ -77,7 +77,7 @@ fn an_untidy_password_file_admits_the_same_users() {
     if !are_installed(&["mosquitto"]) {
         return;
     }
-    let install = Installation::new("LISTENER\npassword_file passwd");
+    let install = MosquittoInstallation::new("LISTENER\npassword_file passwd");
     let file = "  # users: all\r\n a : HASH \r\nb:OTHER\nb:HASH\nc:HASH\nc:OTHER\n\
                 d:secret\ne\n  #f:HASH\ng:HASH:room 4";
     install.write("passwd", file.replace("OTHER", &HASH.replace("PdCs", "AAAA")).replace("HASH", HASH));
@@ -101,7 +101,7 @@ fn names_with_wildcards_get_their_own_rules_but_no_patterns() {
     if !are_installed(&["mosquitto"]) {
         return;
     }
-    let install = Installation::new(CONF);
+    let install = MosquittoInstallation::new(CONF);
     install.write("passwd", ["a", "a#b", "a+b"].map(|user| format!("{user}:{HASH}\n")).concat());
     install.write("acl", "pattern write pub/#\npattern $x/#\nuser a#b\ntopic own\nuser a\ntopic d/%u/#");
     let granted = || {
@@ -125,7 +125,7 @@ fn names_with_wildcards_get_their_own_rules_but_no_patterns() {
 
 #[test]
 fn rules_for_unverified_names_fail_unless_they_equal_the_anonymous_rules() {
-    let install = Installation::new("acl_file acl");
+    let install = MosquittoInstallation::new("acl_file acl");
     install.write("acl", "topic lab/#\nuser a\ntopic read lab/#");
     assert_has(
         &install.refusal(),
@@ -137,7 +137,7 @@ fn rules_for_unverified_names_fail_unless_they_equal_the_anonymous_rules() {
 
 #[test]
 fn remaining_differences_are_reported() {
-    let install = Installation::new("acl_file acl");
+    let install = MosquittoInstallation::new("acl_file acl");
     install.write("acl", "# rules\rpattern d/%c\r");
     assert_has(
         &install.assert_widens("acl has CR line endings"),
@@ -146,7 +146,7 @@ fn remaining_differences_are_reported() {
 }
 
 #[derive(Debug, PartialEq)]
-struct Decision {
+struct AclDecisionCase {
     user: Option<&'static str>,
     /// "publish", or the filter of a subscription.
     request: &'static str,
@@ -154,13 +154,13 @@ struct Decision {
     topics: Option<Vec<String>>,
 }
 
-fn decisions(address: SocketAddr) -> Vec<Decision> {
+fn decisions(address: SocketAddr) -> Vec<AclDecisionCase> {
     let mut root = connect(address, V5, "root", Some("root"), false);
     let mut decisions = Vec::new();
     for user in USERS {
         let mut client = connect(address, V5, "c1", user, false);
         assert_eq!(client.connack(), [0, 0], "{user:?}");
-        decisions.push(Decision {
+        decisions.push(AclDecisionCase {
             user,
             request: "publish",
             topics: Some(accepted_topics(&mut client, &TOPICS)),
@@ -172,7 +172,7 @@ fn decisions(address: SocketAddr) -> Vec<Decision> {
                 client.unsubscribe(&[filter]);
                 received_topics(&mut client).into_iter().collect()
             });
-            decisions.push(Decision { user, request: filter, topics });
+            decisions.push(AclDecisionCase { user, request: filter, topics });
         }
         client.disconnect();
     }

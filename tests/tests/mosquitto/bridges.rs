@@ -1,6 +1,6 @@
 //! An imported bridge forwards the same topics with the same QoS, or the report says otherwise.
 
-use super::installation::{Installation, assert_has};
+use super::installation::{MosquittoInstallation, assert_has};
 use super::{accept_bridge, connect};
 use broker_core::codec::QoS::{AtLeastOnce, AtMostOnce};
 use broker_core::codec::Version::V3;
@@ -11,7 +11,7 @@ use tests::qos1;
 #[test]
 fn overlapping_topics_keep_their_prefixes_and_the_highest_qos() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let install = Installation::new(&format!(
+    let install = MosquittoInstallation::new(&format!(
         "LISTENER\nallow_anonymous true\nconnection up\naddress {}\nnotifications_local_only true\n\
          topic lab/# out 0\ntopic lab/alarm/# out 1\ntopic door/# out 0 lab/ north/\ntopic +/+/fault out 1\n\
          topic \"a b/#\" out 1",
@@ -43,9 +43,10 @@ fn a_clean_local_session_is_reported_with_its_consequence() {
         ("local_cleansession true", Some(":4: local_cleansession: ")),
         ("cleansession true\nlocal_cleansession false", None),
     ] {
-        let report =
-            Installation::new(&format!("connection up\naddress localhost\ntopic # out 1\n{options}"))
-                .import();
+        let report = MosquittoInstallation::new(&format!(
+            "connection up\naddress localhost\ntopic # out 1\n{options}"
+        ))
+        .import();
         let note = report.lines().find(|line| line.contains("delivers them late"));
         assert_eq!(note.is_some(), expected.is_some(), "{report}");
         assert_has(note.unwrap_or_default(), expected.as_slice());
@@ -61,7 +62,7 @@ fn notifications_become_the_local_and_the_remote_status_topic() {
         ("notification_topic up/state\nnotifications_local_only true", Some("up/state"), None),
         ("notification_topic up/state\nnotifications false", Some(""), None),
     ] {
-        let install = Installation::new(&format!(
+        let install = MosquittoInstallation::new(&format!(
             "connection up\naddress localhost\nclientid edge\ntopic #\n{options}"
         ));
         let config: toml::Table = install.import_with("").1.parse().expect("valid TOML");
@@ -72,7 +73,7 @@ fn notifications_become_the_local_and_the_remote_status_topic() {
 
 #[test]
 fn queued_and_upgraded_qos0_are_imported() {
-    let install = Installation::new(
+    let install = MosquittoInstallation::new(
         "queue_qos0_messages true\nupgrade_outgoing_qos true\n\
          connection up\naddress localhost\ntopic # out 1",
     );

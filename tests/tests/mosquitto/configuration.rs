@@ -1,7 +1,7 @@
 //! The conversion of `mosquitto.conf`: its result, its report and its refusals.
 
 use super::connect;
-use super::installation::{HASH, Installation, assert_has};
+use super::installation::{HASH, MosquittoInstallation, assert_has};
 use broker_core::codec::Version::V5;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -9,7 +9,7 @@ use tests::{free_address, qos1};
 
 #[test]
 fn other_commands_name_a_mosquitto_configuration() {
-    let install = Installation::new("# lab\nLISTENER\nallow_anonymous true\n");
+    let install = MosquittoInstallation::new("# lab\nLISTENER\nallow_anonymous true\n");
     for (command, status) in [
         ("check FILE", 2),
         ("serve --config FILE", 2),
@@ -72,8 +72,9 @@ fn unsafe_and_invalid_lines_fail_with_their_place() {
         ("connection c;address localhost;topic # up", "3: topic: \"up\" is not"),
         ("connection c;address localhost;topic # in 1 a", "3: topic: \"a#\" is not"),
     ] {
-        let install =
-            Installation::new(&conf.replace(';', "\n").replace("EACH", "per_listener_settings true"));
+        let install = MosquittoInstallation::new(
+            &conf.replace(';', "\n").replace("EACH", "per_listener_settings true"),
+        );
         install.write("a", format!("alice:{HASH}"));
         install.write("b", format!("bob+1:{HASH}"));
         install.write("acl", "pattern %u");
@@ -83,7 +84,7 @@ fn unsafe_and_invalid_lines_fail_with_their_place() {
 
 #[test]
 fn a_copied_installation_is_converted_privately_and_only_once() {
-    let install = Installation::new("");
+    let install = MosquittoInstallation::new("");
     let conf = b"# B\xfcro\r\nlistener 1883 0.0.0.0 # all\r\nmax_connections 50\r\nlog_dest stdout\r\n\
                  password_file C:\\broker\\passwd\r\ninclude_dir /etc/mosquitto/conf.d\r\n";
     install.write("config/mosquitto.conf", conf);
@@ -133,8 +134,8 @@ fn a_copied_installation_is_converted_privately_and_only_once() {
 
 #[test]
 fn an_ambiguous_path_is_not_guessed() {
-    let host = Installation::new("");
-    let copy = Installation::new(&format!("acl_file {}", host.path("acl").display()));
+    let host = MosquittoInstallation::new("");
+    let copy = MosquittoInstallation::new(&format!("acl_file {}", host.path("acl").display()));
     host.write("acl", "topic #");
     copy.write("acl", "topic a");
     assert_has(&copy.refusal(), &["acl_file: both ", "--map"]);
@@ -145,7 +146,7 @@ fn an_ambiguous_path_is_not_guessed() {
 #[test]
 fn an_open_local_listener_does_not_open_the_others() {
     let guarded = free_address();
-    let install = Installation::new(&format!(
+    let install = MosquittoInstallation::new(&format!(
         "per_listener_settings true\nLISTENER\nallow_anonymous true\n\
          listener {} 127.0.0.1\npassword_file passwd\nacl_file acl",
         guarded.port()
@@ -163,7 +164,8 @@ fn an_open_local_listener_does_not_open_the_others() {
 
 #[test]
 fn cluster_nodes_keep_local_listeners_local() {
-    let install = Installation::new("allow_anonymous true\nlistener 1883 127.0.0.1\nlistener 1884 192.0.2.1");
+    let install =
+        MosquittoInstallation::new("allow_anonymous true\nlistener 1883 127.0.0.1\nlistener 1884 192.0.2.1");
     let command = "import-mosquitto mosquitto.conf --nodes 192.0.2.2 192.0.2.3";
     assert_has(install.run(&format!("{command} 192.0.2.4")).error(1), &[":3: listener: it admits anonymous"]);
     install.succeed(&format!("{command} 192.0.2.1"));
@@ -174,7 +176,7 @@ fn cluster_nodes_keep_local_listeners_local() {
 
 #[test]
 fn a_bridge_keeps_the_defaults_of_mosquitto() {
-    let install = Installation::new(
+    let install = MosquittoInstallation::new(
         "connection site/1\naddresses localhost ::1:8883\nclientid edge\nusername u\npassword a #secret\n\
          topic # # all\ntopic x/+ BOTH 2 \"\" site/\ntopic \"\" in 1 here there\nrestart_timeout 2 9\n\
          cleansession true\nbridge_capath /etc/ssl/certs/\nbridge_insecure true\nlocal_password secret\n\
@@ -210,14 +212,14 @@ fn a_bridge_keeps_the_defaults_of_mosquitto() {
 
 #[test]
 fn a_wrong_import_command_gets_specific_advice() {
-    let install = Installation::new("LISTENER");
+    let install = MosquittoInstallation::new("LISTENER");
     assert_has(install.run("import-mosquitto .").error(1), &["is a directory", "./mosquitto.conf"]);
     assert_has(&install.run("import-mosquitto -c mosquitto.conf").stderr, &["unexpected argument '-c'"]);
 }
 
 #[test]
 fn a_missing_database_ends_the_output_with_a_warning() {
-    let install = Installation::new("persistence true");
+    let install = MosquittoInstallation::new("persistence true");
     for text in [install.import(), install.read("imported/report.txt")] {
         assert_has(text.rsplit("\n\n").next().expect("a paragraph"), &["WARNING: ", "--database FILE"]);
     }
@@ -235,7 +237,7 @@ fn oversized_files_are_refused_with_the_limit() {
         (plugin, "16 MiB"),
         ("persistence true\npersistence_file big.conf", "4096 MiB"),
     ] {
-        let install = Installation::new(conf);
+        let install = MosquittoInstallation::new(conf);
         fs::File::create(install.path("big.conf"))
             .and_then(|file| file.set_len(5 << 30))
             .expect("a sparse file");

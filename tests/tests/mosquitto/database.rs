@@ -3,7 +3,7 @@
 //! Each file in `databases` was written by that version of mosquitto after [`populate`]. To add one,
 //! put the version first in `PATH`, and run this module with `QUORATE_SAVE_DATABASE=FILE`.
 
-use super::installation::{HASH, Installation, assert_has};
+use super::installation::{HASH, MosquittoInstallation, assert_has};
 use super::{accept_bridge, connect, subscribe};
 use broker_core::codec::Version::{V3, V5};
 use broker_core::codec::packet::{
@@ -11,7 +11,7 @@ use broker_core::codec::packet::{
 };
 use broker_core::codec::{Packet, QoS, ReasonCode};
 use broker_core::ids::PacketId;
-use broker_core::internal::backup::mosquitto::{Database, Options, write_backup};
+use broker_core::internal::backup::mosquitto::{ConversionOptions, Database, write_backup};
 use broker_core::time::WallTime;
 use std::collections::BTreeMap;
 use std::io::Cursor;
@@ -59,7 +59,7 @@ fn populate(address: SocketAddr) {
     sensor.disconnect();
 }
 
-fn import_and_verify(install: &Installation) {
+fn import_and_verify(install: &MosquittoInstallation) {
     assert_has(&install.import(), &["sessions           3", "queued messages    9", "retained messages  1"]);
     let _node = install.start_quorate("mqtt");
     let [mut sensor, mut logger, mut display] =
@@ -88,7 +88,7 @@ fn clients_resume_their_queues_and_exchanges() {
     if !are_installed(&["mosquitto"]) {
         return;
     }
-    let install = Installation::new(CONF);
+    let install = MosquittoInstallation::new(CONF);
     let mosquitto = install.start_mosquitto();
     populate(install.address);
     mosquitto.stop();
@@ -101,7 +101,7 @@ fn clients_resume_their_queues_and_exchanges() {
 #[test]
 fn the_databases_of_other_versions_hold_the_same() {
     for version in ["1.4.15", "1.5.9", "1.6.9", "2.0.20", "2.1.2"] {
-        let install = Installation::new(CONF);
+        let install = MosquittoInstallation::new(CONF);
         install.write("mosquitto.db", saved(version));
         import_and_verify(&install);
     }
@@ -110,7 +110,7 @@ fn the_databases_of_other_versions_hold_the_same() {
 #[test]
 fn a_bridge_completes_its_exchange_and_sends_its_queue() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let install = Installation::new(&format!(
+    let install = MosquittoInstallation::new(&format!(
         "{CONF}\nconnection up\naddress {}\nclientid edge\nlocal_clientid logger\ntry_private false\n\
          notifications false\ntopic # out 2 lab/ site/",
         listener.local_addr().expect("the socket is bound")
@@ -132,7 +132,7 @@ fn properties_options_owners_and_expiry_are_kept() {
     if !are_installed(&["mosquitto"]) {
         return;
     }
-    let install = Installation::new(WITH_USERS);
+    let install = MosquittoInstallation::new(WITH_USERS);
     install.write("passwd", format!("alice:{HASH}\nbob:{HASH}\n"));
     install.write("acl", "pattern #");
     let mosquitto = install.start_mosquitto();
@@ -181,7 +181,7 @@ fn properties_options_owners_and_expiry_are_kept() {
         .expect("it can be parsed");
     let counts_after = |hours: u64| {
         let now = WallTime::from_millis(real_runtime::wall_time().as_millis() + hours * 3_600_000);
-        let options = Options {
+        let options = ConversionOptions {
             id: 1,
             now,
             bridges: &BTreeMap::new(),
@@ -196,7 +196,7 @@ fn properties_options_owners_and_expiry_are_kept() {
 
 #[test]
 fn damaged_and_stale_files_are_reported() {
-    let (install, intact) = (Installation::new(CONF), saved("2.0.20"));
+    let (install, intact) = (MosquittoInstallation::new(CONF), saved("2.0.20"));
     let changed = |at: usize, byte: u8| [&intact[..at], &[byte], &intact[at + 1..]].concat();
     for (bytes, expected) in [
         (Vec::new(), "is truncated"),
@@ -226,7 +226,7 @@ fn qos0_stays_queued_and_is_still_queued_after_the_import() {
     if !are_installed(&["mosquitto"]) {
         return;
     }
-    let install = Installation::new(&format!("{CONF}\nqueue_qos0_messages true"));
+    let install = MosquittoInstallation::new(&format!("{CONF}\nqueue_qos0_messages true"));
     let join = |id| connect(install.address, V3, id, None, id == "logger");
     let measure = |payload: &'static str| {
         let mut sensor = join("sensor");

@@ -2,7 +2,7 @@
 //!
 //! For another mosquitto, put it first in `PATH`, and set `QUORATE_DYNAMIC_SECURITY` to its plugin.
 
-use super::installation::{Installation, assert_has};
+use super::installation::{MosquittoInstallation, assert_has};
 use super::{accepted_topics, connect, received_topics, subscribe};
 use broker_core::codec::QoS;
 use broker_core::codec::Version::V5;
@@ -22,8 +22,8 @@ const TOPICS: [&str; 6] = ["a", "a/b", "a/c", "b/b", "a/b/c", "$x/b"];
 const WILDCARDS: [&str; 5] = ["#", "a/#", "a/+", "+/b", "$x/#"];
 const PLACEHOLDERS: [&str; 4] = ["%u/#", "a/%c", "%c/#", "+/%u"];
 
-fn with_plugin(plugin: &str, file: &Value) -> Installation {
-    let install = Installation::new(&format!(
+fn with_plugin(plugin: &str, file: &Value) -> MosquittoInstallation {
+    let install = MosquittoInstallation::new(&format!(
         "LISTENER\nallow_anonymous true\nset_tcp_nodelay true\n\
          plugin {plugin}\nplugin_opt_config_file dynsec.json"
     ));
@@ -31,7 +31,7 @@ fn with_plugin(plugin: &str, file: &Value) -> Installation {
     install
 }
 
-fn offline_installation(file: &Value) -> Installation {
+fn offline_installation(file: &Value) -> MosquittoInstallation {
     with_plugin("mosquitto_dynamic_security.so", file)
 }
 

@@ -9,12 +9,12 @@ use tests::{Process, Workdir, free_address};
 pub(super) const HASH: &str = "$6$PdCs/Zj+uNslmrSk$LtoWlYWjJzRJB/sa2QLkjg+OFvT8NnKXLvMvY70pU5QIHqiAuOfBoWQg\
                                fDav7UpIbbxRzx3LeUIMngI3dFuG7g==";
 
-pub(super) struct Installation {
+pub(super) struct MosquittoInstallation {
     dir: Workdir,
     pub(super) address: SocketAddr,
 }
 
-impl Deref for Installation {
+impl Deref for MosquittoInstallation {
     type Target = Workdir;
 
     fn deref(&self) -> &Workdir {
@@ -22,10 +22,11 @@ impl Deref for Installation {
     }
 }
 
-impl Installation {
-    /// Writes `mosquitto.conf`, in which `LISTENER` stands for a listener on [`Installation::address`].
+impl MosquittoInstallation {
+    /// Writes `mosquitto.conf`, in which `LISTENER` stands for a listener on
+    /// [`MosquittoInstallation::address`].
     pub(super) fn new(conf: &str) -> Self {
-        let install = Installation { dir: Workdir::new(), address: free_address() };
+        let install = MosquittoInstallation { dir: Workdir::new(), address: free_address() };
         install.write(
             "mosquitto.conf",
             conf.replace("LISTENER", &format!("listener {} 127.0.0.1", install.address.port())),

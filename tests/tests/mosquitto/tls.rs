@@ -1,14 +1,14 @@
 //! An imported TLS listener admits the same certificates as before.
 
-use super::installation::{HASH, Installation, assert_has};
+use super::installation::{HASH, MosquittoInstallation, assert_has};
 use tests::installed::are_installed;
 use tests::{free_address, run, succeed};
 
 const MUTUAL: &str = "LISTENER\ncertfile certs/broker.crt\nkeyfile certs/broker.key\ncafile ca.crt\n\
                       require_certificate true\ncrlfile certs/ca.crt\npassword_file passwd\n";
 
-fn with_certificates(conf: &str) -> Installation {
-    let install = Installation::new(conf);
+fn with_certificates(conf: &str) -> MosquittoInstallation {
+    let install = MosquittoInstallation::new(conf);
     install.write("passwd", format!("alice:{HASH}\n"));
     install.succeed("certs certs broker,127.0.0.1 good stolen");
     install.write("ca.crt", install.read("certs/ca.crt"));
@@ -16,7 +16,7 @@ fn with_certificates(conf: &str) -> Installation {
     install
 }
 
-fn is_admitted(install: &Installation, options: &str) -> bool {
+fn is_admitted(install: &MosquittoInstallation, options: &str) -> bool {
     let arguments =
         format!("-h 127.0.0.1 -p {} --cafile ca.crt -q 1 -t a -m 1{options}", install.address.port());
     run(&mut install.program("mosquitto_pub", &arguments)).status.success()
@@ -61,7 +61,7 @@ fn an_intermediate_in_the_ca_file_completes_the_chain() {
     if !are_installed(&["openssl", "mosquitto_pub"]) {
         return;
     }
-    let install = Installation::new(
+    let install = MosquittoInstallation::new(
         "LISTENER\nallow_anonymous true\ncafile chain.crt\ncertfile leaf.crt\nkeyfile leaf.key",
     );
     for (name, options) in [
@@ -87,7 +87,7 @@ fn a_device_needs_a_current_and_complete_crl_of_its_issuer() {
     }
     let tls = "certfile broker.crt\nkeyfile broker.key\nrequire_certificate true\ncafile trusted.crt";
     let other_port = free_address().port();
-    let install = Installation::new(&format!(
+    let install = MosquittoInstallation::new(&format!(
         "allow_anonymous true\nLISTENER\n{tls}\ncrlfile own.crl\n\
          listener {other_port} 127.0.0.1\n{tls}\ncrlfile other.crl"
     ));

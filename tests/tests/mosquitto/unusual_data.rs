@@ -1,18 +1,18 @@
 //! The import skips only the invalid items of `mosquitto.db`, and every imported session can be resumed.
 
 use super::connect;
-use super::installation::{HASH, Installation, assert_has};
+use super::installation::{HASH, MosquittoInstallation, assert_has};
 use broker_core::codec::Version::V5;
 use broker_core::internal::backup::mosquitto::MAGIC;
 use std::fs;
 use tests::qos1;
 
 /// Builds a database of format 6.
-struct Database(Vec<u8>);
+struct DatabaseBuilder(Vec<u8>);
 
-impl Database {
+impl DatabaseBuilder {
     fn new() -> Self {
-        let mut database = Database([MAGIC, &[0; 4], &6_u32.to_be_bytes()].concat());
+        let mut database = DatabaseBuilder([MAGIC, &[0; 4], &6_u32.to_be_bytes()].concat());
         database.chunk(1, &[&99_u64.to_le_bytes(), &[1, 8]]);
         database
     }
@@ -52,8 +52,8 @@ fn length(text: &[u8]) -> [u8; 2] {
 
 #[test]
 fn an_invalid_value_costs_only_itself() {
-    let install = Installation::new("LISTENER\nallow_anonymous true\npersistence true");
-    let mut database = Database::new();
+    let install = MosquittoInstallation::new("LISTENER\nallow_anonymous true\npersistence true");
+    let mut database = DatabaseBuilder::new();
     // A Response Topic with a wildcard, a Content Type, a second Content Type, and an unknown property.
     let properties = b"\x0E\x08\0\x01#\x03\0\x01t\x03\0\x01u\x7F\0";
     database.message(1, b"odd", properties).message(2, b"a/+", b"").message(3, b"\xFF", b"");
@@ -88,12 +88,12 @@ fn an_invalid_value_costs_only_itself() {
 
 #[test]
 fn every_imported_session_can_be_resumed() {
-    let install = Installation::new(
+    let install = MosquittoInstallation::new(
         "LISTENER\npassword_file passwd\nacl_file acl\nclientid_prefixes c\npersistence true",
     );
     install.write("passwd", format!("alice:{HASH}\nbob:{HASH}\n"));
     install.write("acl", "pattern %c/#");
-    let mut database = Database::new();
+    let mut database = DatabaseBuilder::new();
     database.session(b"c1", b"alice").session(b"c2", b"removed").session(b"c+", b"alice");
     database.session(b"other", b"alice").session(b"c/3", b"alice").session(&[b'c'; 300], b"alice");
     database.subscription(b"c1", &[b'/'; 5_000]);
@@ -122,12 +122,12 @@ fn every_imported_session_can_be_resumed() {
 
 #[test]
 fn sizes_are_checked_before_memory_is_allocated() {
-    let install = Installation::new("persistence true");
-    let mut database = Database::new();
+    let install = MosquittoInstallation::new("persistence true");
+    let mut database = DatabaseBuilder::new();
     database.0.extend([0, 0, 0, 2, 0xFF, 0xFF, 0xFF, 0xFF]);
     install.write("mosquitto.db", &database.0);
     assert_has(&install.refusal(), &["is truncated"]);
-    install.write("mosquitto.db", &Database::new().0);
+    install.write("mosquitto.db", &DatabaseBuilder::new().0);
     let file =
         fs::File::options().write(true).open(install.path("mosquitto.db")).expect("the file is writable");
     file.set_len(4 << 30).expect("a sparse file");

@@ -1,13 +1,13 @@
 //! The options, plugins and rules of mosquitto 2.1.
 
 use super::connect;
-use super::installation::{HASH, Installation, assert_has};
+use super::installation::{HASH, MosquittoInstallation, assert_has};
 use broker_core::codec::Version::V5;
 use tests::{free_address, qos1};
 
 #[test]
 fn the_http_listener_of_the_container_is_left_out() {
-    let install = Installation::new(
+    let install = MosquittoInstallation::new(
         "listener 1883\nallow_anonymous true\nlistener 9883\nprotocol http_api\nhttp_dir /www",
     );
     let (report, config) = install.import_with("");
@@ -18,7 +18,7 @@ fn the_http_listener_of_the_container_is_left_out() {
 #[test]
 fn plugins_protect_the_listeners_that_use_them() {
     let open = free_address();
-    let install = Installation::new(&format!(
+    let install = MosquittoInstallation::new(&format!(
         "allow_anonymous true\n\
          plugin_load users /usr/lib/mosquitto_password_file.so\nplugin_opt_password_file passwd\n\
          global_plugin C:\\Program Files\\mosquitto_acl_file.dll\nplugin_opt_acl_file acl\n\
@@ -57,7 +57,7 @@ fn new_options_are_converted_or_reported() {
                     bridge_max_topic_alias 1;bridge_receive_maximum 1;bridge_reload_type lazy;\
                     bridge_session_expiry_interval 1;bridge_tcp_keepalive 1 1 1;bridge_tcp_user_timeout 1;\
                     bridge_ciphers a;restart_timeout 1 2 3";
-    let install = Installation::new(&format!(
+    let install = MosquittoInstallation::new(&format!(
         "listener 8080\nport 1883\nlistener_allow_anonymous true\nprotocol websockets\n\
          websockets_origin https://lab.example\nmax_topic_alias_broker 3\npersistent_client_expiration 90s\n\
          {}\naddress localhost\ntopic #",
@@ -76,13 +76,13 @@ fn new_options_are_converted_or_reported() {
 
 #[test]
 fn lost_restrictions_need_the_flag() {
-    Installation::new("plugin /usr/lib/go-auth.so\nauth_opt_backends files")
+    MosquittoInstallation::new("plugin /usr/lib/go-auth.so\nauth_opt_backends files")
         .assert_widens(":1: plugin: Quorate cannot run");
     let listener =
         |port| format!("listener {port}\nprotocol websockets\nwebsockets_origin https://{port}.example\n");
-    Installation::new(&format!("allow_anonymous true\n{}{}", listener(1), listener(2)))
+    MosquittoInstallation::new(&format!("allow_anonymous true\n{}{}", listener(1), listener(2)))
         .assert_widens("one list of origins");
-    let install = Installation::new("global_plugin mosquitto_acl_file.so\nplugin_opt_acl_file acl");
+    let install = MosquittoInstallation::new("global_plugin mosquitto_acl_file.so\nplugin_opt_acl_file acl");
     install.write("acl", "pattern #\npattern deny dev-%c");
     install.assert_widens("acl:2: the pattern \"dev-%c\"");
 }
@@ -95,7 +95,7 @@ fn a_placeholder_inside_a_level_grants_nothing_in_2_1() {
         ("", "--mosquitto-version 2.1", false, true),
         ("global_max_clients 9", "", false, true),
     ] {
-        let install = Installation::new(&format!("acl_file acl\n{conf}"));
+        let install = MosquittoInstallation::new(&format!("acl_file acl\n{conf}"));
         install.write("acl", "pattern write dev-%c/#\npattern write dev/%c");
         let (report, config) = install.import_with(options);
         assert_has(&config, &["dev/%c"]);
@@ -106,7 +106,8 @@ fn a_placeholder_inside_a_level_grants_nothing_in_2_1() {
 
 #[test]
 fn sqlite_persistence_gets_a_recipe_and_a_warning() {
-    let install = Installation::new("plugin /usr/lib/mosquitto_persist_sqlite.so\nplugin_opt_sync full");
+    let install =
+        MosquittoInstallation::new("plugin /usr/lib/mosquitto_persist_sqlite.so\nplugin_opt_sync full");
     assert_has(
         &install.import(),
         &[":1: plugin: the import cannot read SQLite; add `persistence true`", "WARNING"],

@@ -4,22 +4,22 @@ use std::collections::BTreeMap;
 use std::fs;
 use tests::{Client, Cluster, ConnectExt as _, eventually, poll_until, v3};
 
-type Files = BTreeMap<String, Vec<u8>>;
+type FileContents = BTreeMap<String, Vec<u8>>;
 
-fn files(nodes: &Cluster, node: u8) -> Files {
+fn files(nodes: &Cluster, node: u8) -> FileContents {
     let entries = fs::read_dir(nodes.path(&node.to_string())).expect("the directory exists").flatten();
     let all = entries.map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry.path()));
     let segments = all.filter(|(name, _)| name.starts_with("messages-"));
     segments.map(|(name, path)| (name, fs::read(path).expect("the file is readable"))).collect()
 }
 
-fn has_files(nodes: &Cluster, node: u8, wanted: &Files) -> bool {
+fn has_files(nodes: &Cluster, node: u8, wanted: &FileContents) -> bool {
     let found = files(nodes, node);
     wanted.iter().all(|(name, content)| found.get(name) == Some(content))
 }
 
 /// Three members with so many files that the scrub needs minutes. Also returns the intact files.
-fn with_backlog() -> (Cluster, Files) {
+fn with_backlog() -> (Cluster, FileContents) {
     let storage = "[storage]\nsegment_bytes = 65536\nsnapshot_log_bytes = 65536\n";
     let nodes = Cluster::builder(3).shards(1).config(storage).start();
     let mut logger = Client::when_available(nodes.address(1), &v3("logger").durable());

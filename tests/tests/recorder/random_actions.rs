@@ -19,7 +19,7 @@ use tests::{Client, Process, Workdir, eventually, number_from_env, poll_until, v
 const STEPS: usize = 25;
 
 #[derive(Clone, Copy, Debug)]
-enum Action {
+enum RandomAction {
     Start,
     Stop,
     Kill,
@@ -37,9 +37,9 @@ enum Action {
     RepeatSetup,
 }
 
-const ACTIONS: [Action; 15] = {
-    use Action::{CloseReader, Copy, CopyByCommand, Kill, Move, OpenReader, Rename, RepeatSetup};
-    use Action::{Restore, Rotate, Start, Stop};
+const ACTIONS: [RandomAction; 15] = {
+    use RandomAction::{CloseReader, Copy, CopyByCommand, Kill, Move, OpenReader, Rename, RepeatSetup};
+    use RandomAction::{Restore, Rotate, Start, Stop};
     [
         Start,
         Start,
@@ -60,15 +60,15 @@ const ACTIONS: [Action; 15] = {
 };
 
 /// An `sqlite3` shell with an unfinished transaction.
-struct Reader(Child);
+struct SqliteReader(Child);
 
-impl Drop for Reader {
+impl Drop for SqliteReader {
     fn drop(&mut self) {
         self.0.kill().and_then(|()| self.0.wait()).expect("the reader is our child");
     }
 }
 
-struct Lab {
+struct Fixture {
     dir: Workdir,
     rng: Rng,
     client_id: String,
@@ -79,7 +79,7 @@ struct Lab {
     /// The name of the current database.
     current: String,
     recorder: Option<Process>,
-    reader: Option<Reader>,
+    reader: Option<SqliteReader>,
     copies: Vec<String>,
     /// The files that were moved away or rotated.
     archives: Vec<String>,
@@ -97,22 +97,22 @@ fn query<T: FromSql>(path: &Path, sql: &str) -> rusqlite::Result<Vec<T>> {
     connection.prepare(sql)?.query_map([], |row| row.get(0))?.collect()
 }
 
-impl Lab {
-    fn apply(&mut self, action: Action) {
+impl Fixture {
+    fn apply(&mut self, action: RandomAction) {
         let (current, exists) = (self.current.clone(), self.dir.path(&self.current).exists());
         match action {
-            Action::Start => self.start(),
-            Action::Stop => self.end_recorder(false),
-            Action::Kill => self.end_recorder(true),
-            Action::RepeatSetup if self.recorder.is_some() => {
+            RandomAction::Start => self.start(),
+            RandomAction::Stop => self.end_recorder(false),
+            RandomAction::Kill => self.end_recorder(true),
+            RandomAction::RepeatSetup if self.recorder.is_some() => {
                 self.dir.run(&self.setup_line()).assert_error(1, "another recorder");
             }
-            Action::RepeatSetup => {
+            RandomAction::RepeatSetup => {
                 self.launch(&self.setup_line(), "subscribed to ").finish().assert_success();
             }
-            Action::CloseReader => self.reader = None,
-            Action::OpenReader if !self.is_disturbed => self.open_reader(),
-            Action::Restore if !self.copies.is_empty() => {
+            RandomAction::CloseReader => self.reader = None,
+            RandomAction::OpenReader if !self.is_disturbed => self.open_reader(),
+            RandomAction::Restore if !self.copies.is_empty() => {
                 let copy = self.rng.pick(&self.copies).clone();
                 if exists && self.rng.chance(1, 2) {
                     fs::remove_file(self.dir.path(&current)).expect("the file exists");
@@ -121,7 +121,7 @@ impl Lab {
                 self.may_have_gaps = true;
                 self.after_disturbance();
             }
-            Action::Copy if exists => {
+            RandomAction::Copy if exists => {
                 let (copy, scratch) = (self.new_name(), Workdir::new());
                 fs::copy(self.dir.path(&current), self.dir.path(&copy)).expect("the file exists");
                 fs::copy(self.dir.path(&copy), scratch.path("r.db")).expect("the copy exists");
@@ -132,8 +132,8 @@ impl Lab {
                     false => assert!(self.recorder.is_some() || self.is_disturbed, "the copy is damaged"),
                 }
             }
-            Action::CopyByCommand | Action::Rotate if exists => {
-                let (target, is_copy) = (self.new_name(), matches!(action, Action::CopyByCommand));
+            RandomAction::CopyByCommand | RandomAction::Rotate if exists => {
+                let (target, is_copy) = (self.new_name(), matches!(action, RandomAction::CopyByCommand));
                 let option = if is_copy { "copy" } else { "rotate" };
                 // A rotation of a restored file would fail on the reader's lock.
                 self.reader.take_if(|_| self.is_disturbed);
@@ -146,13 +146,13 @@ impl Lab {
                     self.archives.push(target);
                 }
             }
-            Action::Move if !self.is_disturbed => {
+            RandomAction::Move if !self.is_disturbed => {
                 self.moved = self.new_name();
                 self.rename(&current, &self.moved);
                 self.archives.push(self.moved.clone());
                 self.after_disturbance();
             }
-            Action::Rename if !self.is_disturbed => {
+            RandomAction::Rename if !self.is_disturbed => {
                 self.current = self.new_name();
                 self.rename(&current, &self.current);
                 self.after_disturbance();
@@ -247,7 +247,7 @@ impl Lab {
         let script = b".bail on\n.timeout 60000\nBEGIN; SELECT count(*) FROM readings;\n";
         child.stdin.as_mut().expect("a pipe").write_all(script).expect("sqlite3 reads");
         let count = BufReader::new(child.stdout.as_mut().expect("a pipe")).lines().next();
-        self.reader = Some(Reader(child));
+        self.reader = Some(SqliteReader(child));
         count.expect("the query succeeds").expect("a line");
     }
 
@@ -306,7 +306,7 @@ fn no_handling_of_the_files_loses_a_reading_silently() {
         connect.properties.user.push((ARRIVAL_PROPERTY.into(), "1".into()));
         let mut witness = Client::connect(address, connect);
         witness.subscribe("lab/#");
-        let mut lab = Lab {
+        let mut lab = Fixture {
             client_id: name(&dir),
             dir,
             rng: Rng::from_seed(seed),

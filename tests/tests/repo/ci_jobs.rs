@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use tests::installed::are_installed;
 use tests::sources::{read, root};
-use tests::{Finished, Workdir, run, succeed};
+use tests::{FinishedProcess, Workdir, run, succeed};
 
 /// The scripts in `ci/` that are no jobs: they measure, or generate files.
 const TOOLS: [&str; 10] = [
@@ -13,7 +13,7 @@ const TOOLS: [&str; 10] = [
     "fixtures",
     "gallery",
     "measure",
-    "mistakes-runtime",
+    "seeded-bugs-runtime",
     "misuse",
     "mutants",
     "study",
@@ -46,7 +46,7 @@ fn every_script_is_a_job_or_a_tool() {
 }
 
 /// Runs `ci/full`, and also returns the names of the jobs that it started.
-fn run_full(dir: &Workdir, arguments: &str) -> (Finished, String) {
+fn run_full(dir: &Workdir, arguments: &str) -> (FinishedProcess, String) {
     dir.write("target/started", "");
     let finished = run(dir.program("bash", &format!("ci/full {arguments}")).env_remove("CARGO_TARGET_DIR"));
     (finished, dir.read("target/started"))

@@ -31,9 +31,9 @@ const CORE_CYCLES: [[&str; 2]; 1] = [
 /// A module or item path, relative to the crate root.
 type ItemPath = Vec<String>;
 /// The production code of each module.
-type Modules = BTreeMap<ItemPath, String>;
+type ModuleSources = BTreeMap<ItemPath, String>;
 /// For each module, the siblings that it imports.
-type Graph = BTreeMap<String, BTreeSet<String>>;
+type ImportGraph = BTreeMap<String, BTreeSet<String>>;
 
 #[test]
 fn real_runtime_has_no_import_cycle() {
@@ -61,7 +61,7 @@ fn the_simulation_engine_has_no_import_cycle() {
     let graph = sibling_imports(&modules_of("sim/sans-io-sim"), &[]);
     // Check only top-level modules: the methods of `World`, and those of the machine driver, are each spread
     // over the files of one folder, which may import each other.
-    let top_level: Graph = graph.into_iter().filter(|(module, _)| !module.contains("::")).collect();
+    let top_level: ImportGraph = graph.into_iter().filter(|(module, _)| !module.contains("::")).collect();
     assert!(top_level["world"].contains("net"), "the imports of `world` were not found");
     let cycles = cycles(&top_level);
     assert!(cycles.is_empty(), "these modules import each other: {cycles:?}");
@@ -82,14 +82,14 @@ fn assert_acyclic(package: &str) {
     assert!(cycles.is_empty(), "these modules of {package} import each other: {cycles:?}");
 }
 
-fn modules_of(package: &str) -> Modules {
+fn modules_of(package: &str) -> ModuleSources {
     modules_in(&format!("{package}/src"))
 }
 
 /// The modules of the crate whose root file is in `folder`.
-fn modules_in(folder: &str) -> Modules {
+fn modules_in(folder: &str) -> ModuleSources {
     let source = root().join(folder);
-    let mut modules = Modules::new();
+    let mut modules = ModuleSources::new();
     for file in rust_files(&source).into_iter().filter(|file| !is_test_module(file)) {
         let relative = file.strip_prefix(&source).expect("the file is below `src`").with_extension("");
         let mut module: ItemPath = relative.iter().map(|part| part.to_string_lossy().into_owned()).collect();
@@ -102,7 +102,7 @@ fn modules_in(folder: &str) -> Modules {
     modules
 }
 
-fn sibling_imports(modules: &Modules, groups: &[&str]) -> Graph {
+fn sibling_imports(modules: &ModuleSources, groups: &[&str]) -> ImportGraph {
     // The modules that contain `path`, outermost first. A grouping folder (see `CORE_GROUPS`) is left out.
     let ancestors = |path: &[String]| {
         let depth = (1..=path.len()).take_while(|depth| modules.contains_key(&path[..*depth])).count();
@@ -112,7 +112,7 @@ fn sibling_imports(modules: &Modules, groups: &[&str]) -> Graph {
         names.extend(innermost);
         names
     };
-    let mut graph = Graph::new();
+    let mut graph = ImportGraph::new();
     for (module, code) in modules {
         for target in paths_in(code).iter().filter_map(|path| resolve(modules, module, path)) {
             let mut pairs = ancestors(module).into_iter().zip(ancestors(&target));
@@ -125,7 +125,7 @@ fn sibling_imports(modules: &Modules, groups: &[&str]) -> Graph {
 }
 
 /// Makes `path`, as written in `module`, absolute. `None` if it does not start in this crate.
-fn resolve(modules: &Modules, module: &[String], path: &[&str]) -> Option<ItemPath> {
+fn resolve(modules: &ModuleSources, module: &[String], path: &[&str]) -> Option<ItemPath> {
     let mut absolute = module.to_vec();
     for (index, segment) in path.iter().enumerate() {
         match *segment {
@@ -211,7 +211,7 @@ fn is_word_character(character: char) -> bool {
 }
 
 /// The strongly connected components of `graph` that contain a cycle, in alphabetical order.
-fn cycles(graph: &Graph) -> Vec<Vec<String>> {
+fn cycles(graph: &ImportGraph) -> Vec<Vec<String>> {
     let reachable = |start: &String| {
         let (mut found, mut stack) = (BTreeSet::new(), vec![start.clone()]);
         while let Some(module) = stack.pop() {

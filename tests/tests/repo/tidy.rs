@@ -363,11 +363,11 @@ fn every_seeded_bug_patch_applies() {
     if !(runs("patch", &["--version"]) || skip("patch is not installed")) {
         return;
     }
-    let bugs = files_in(&root().join("chaos-scenarios/mistakes"), "patch");
+    let bugs = files_in(&root().join("chaos-scenarios/seeded-bugs"), "patch");
     assert!(bugs.len() > 20, "too few patches of seeded bugs were found");
     let mut refused = Vec::new();
     for bug in &bugs {
-        // Apply the patch as ci/mistakes does: without fuzz, and without reversing an applied patch.
+        // Apply the patch as ci/seeded-bugs does: without fuzz, and without reversing an applied patch.
         let applied = Command::new("patch")
             .args(["--dry-run", "--force", "--fuzz=0", "--strip=1", "--input"])
             .arg(bug)

@@ -5,7 +5,7 @@ use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 use std::time::Duration;
 use tests::installed::are_installed;
-use tests::{Finished, Process, Workdir, chaos_binary, eventually, free_address, succeed};
+use tests::{FinishedProcess, Process, Workdir, chaos_binary, eventually, free_address, succeed};
 
 const PASSWORD: &str = "correct-horse";
 /// Uses every kind of state that a broker keeps, and subscribes to everything.
@@ -32,13 +32,13 @@ subscribe = "$share/workers/plant/+"
 const ONE_SEED: &str = "--scenario scenario.toml --seeds 1 --yes";
 
 /// A mosquitto whose user `alice` may use the topics below `alice`.
-struct Mosquitto {
+struct MosquittoProcess {
     dir: Workdir,
     process: Process,
     port: u16,
 }
 
-impl Mosquitto {
+impl MosquittoProcess {
     fn start() -> Option<Self> {
         are_installed(&["mosquitto", "mosquitto_passwd", "mosquitto_pub", "mosquitto_sub"]).then_some(())?;
         let (dir, address) = (Workdir::new(), free_address());
@@ -48,7 +48,7 @@ impl Mosquitto {
         let port = address.port();
         let config =
             format!("listener {port} 127.0.0.1\npassword_file passwords\nacl_file acl\npersistence true");
-        let mosquitto = Mosquitto { process: dir.start_mosquitto(&config, address), dir, port };
+        let mosquitto = MosquittoProcess { process: dir.start_mosquitto(&config, address), dir, port };
         mosquitto.write_recipe("");
         Some(mosquitto)
     }
@@ -89,14 +89,14 @@ fn command(dir: &Workdir, options: &str) -> Command {
     command
 }
 
-fn torture(dir: &Workdir, options: &str) -> Finished {
+fn torture(dir: &Workdir, options: &str) -> FinishedProcess {
     let finished = Process::start(&mut command(dir, options)).with_timeout(Duration::from_secs(180)).finish();
     assert!(!finished.lines.concat().contains(PASSWORD), "{finished:?}");
     finished
 }
 
 #[track_caller]
-fn assert_error(finished: &Finished, expected: &str) {
+fn assert_error(finished: &FinishedProcess, expected: &str) {
     assert!(
         finished.status.code() == Some(2) && finished.stderr.contains(expected),
         "{expected}: {finished:?}"
@@ -106,7 +106,7 @@ fn assert_error(finished: &Finished, expected: &str) {
 
 #[test]
 fn mosquitto_passes_twice_and_keeps_only_the_state_of_its_other_clients() {
-    let Some(broker) = Mosquitto::start() else { return };
+    let Some(broker) = MosquittoProcess::start() else { return };
     broker.client("mosquitto_sub", "-i logger -c -t alice/queue -E");
     broker.client("mosquitto_pub", "-t alice/queue -m queued");
     broker.client("mosquitto_pub", "-t alice/test-rig -r -m retained");
@@ -127,7 +127,7 @@ fn mosquitto_passes_twice_and_keeps_only_the_state_of_its_other_clients() {
 
 #[test]
 fn an_experiment_needs_a_confirmation_cleans_up_and_stops_at_the_first_error() {
-    let Some(broker) = Mosquitto::start() else { return };
+    let Some(broker) = MosquittoProcess::start() else { return };
     let compare = |options: &str| {
         let line = format!("compare scenario.toml --on recipe.toml --csv runs.csv {options}");
         let mut command = broker.dir.program(chaos_binary(), &line);
@@ -158,7 +158,7 @@ fn arrival_times_are_no_alteration() {
 
 #[test]
 fn nothing_is_injected_without_a_confirmation_a_login_or_the_topics() {
-    let Some(broker) = Mosquitto::start() else { return };
+    let Some(broker) = MosquittoProcess::start() else { return };
     let commands = "kill = 'touch killed {node}'\nstart = 'true'";
     for (old, new, options, expected) in [
         ("lab", "lab", "", "the plan needs a confirmation; run this in a terminal, or add --yes"),
@@ -178,7 +178,7 @@ fn nothing_is_injected_without_a_confirmation_a_login_or_the_topics() {
 #[test]
 fn a_signal_heals_and_cleans_up_and_further_signals_do_not_end_the_healing_command() {
     for signal in [Signal::INT, Signal::TERM, Signal::HUP, Signal::TSTP] {
-        let Some(broker) = Mosquitto::start() else { return };
+        let Some(broker) = MosquittoProcess::start() else { return };
         broker.write_recipe(
             "pause = 'kill -STOP PID; touch paused'\ntimeout_s = 120\n\
              resume = 'echo >>healing; until [ -e go ]; do sleep 0.05; done; kill -CONT PID'",
@@ -207,7 +207,7 @@ fn a_signal_heals_and_cleans_up_and_further_signals_do_not_end_the_healing_comma
 #[test]
 fn a_command_that_fails_or_has_no_effect_ends_the_test_without_a_report() {
     let check = |kind: &str, commands: &str, expected: &[&str]| {
-        let Some(broker) = Mosquitto::start() else { return };
+        let Some(broker) = MosquittoProcess::start() else { return };
         broker.write_recipe(commands);
         broker.write_fault("5min", &format!("{{ kind = '{kind}', at = '300ms', for = '10ms' }}"));
         let finished = torture(&broker.dir, ONE_SEED);
@@ -241,7 +241,7 @@ fn a_command_that_fails_or_has_no_effect_ends_the_test_without_a_report() {
 #[test]
 fn a_broker_that_loses_its_state_fails_unless_the_recipe_excludes_persistence() {
     let check = |without: &str, status: i32| {
-        let Some(broker) = Mosquitto::start() else { return };
+        let Some(broker) = MosquittoProcess::start() else { return };
         // The kill waits until the client has a session. The restarted broker is not a child of this test, so
         // `timeout` bounds its life.
         broker.write_recipe(&format!(
@@ -257,7 +257,11 @@ fn a_broker_that_loses_its_state_fails_unless_the_recipe_excludes_persistence() 
         tests::send_signal(broker.dir.read("pid").trim().parse().expect("a process id"), Signal::TERM);
         assert!(finished.status.code() == Some(status) && finished.stdout.contains("1 kill"), "{finished:?}");
         assert!(finished.stdout.contains("longest outage  lost messages\nkill, node 1 "), "{finished:?}");
-        assert_eq!(finished.stdout.contains("| 19 Resume | 1 of 1 | 0 |"), status == 1, "{finished:?}");
+        assert_eq!(
+            finished.stdout.contains("| 19 SessionResumed | 1 of 1 | 0 |"),
+            status == 1,
+            "{finished:?}"
+        );
     };
     std::thread::scope(|scope| {
         scope.spawn(|| check("", 1));

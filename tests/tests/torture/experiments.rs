@@ -4,14 +4,14 @@ use super::{SERVE, save};
 use serde_json::Value;
 use std::time::Duration;
 use tests::installed::has_loopback_network;
-use tests::{Finished, Process, Workdir, chaos_binary, quorate_binary};
+use tests::{FinishedProcess, Process, Workdir, chaos_binary, quorate_binary};
 
 /// The logger is at the first site, and the sensors are at the other two. A fault lasts two seconds.
 const SITE: &str = "nodes = 3\nseconds = 10\nshards = 2\nclients = [\
                     { name = 'logger', count = 1, subscribe = ['lab/#'] },\
                     { name = 'sensor', count = 2, publish = 'lab/{n}', every_s = 0.2 }]";
 
-fn compare(dir: &Workdir, keys: &str, on: &str) -> Finished {
+fn compare(dir: &Workdir, keys: &str, on: &str) -> FinishedProcess {
     dir.write("lab.toml", format!("{keys}\n{SITE}"));
     let mut command =
         dir.program(chaos_binary(), &format!("compare lab.toml --seeds 1 --json runs.json --on {on}"));

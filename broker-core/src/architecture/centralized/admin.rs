@@ -1,45 +1,45 @@
 //! Administration of a standalone node.
 
-use super::{Centralized, SHARD, Ticket};
+use super::{CentralizedNode, OnCommit, SHARD};
 use crate::admin::{AdminError, ReadBarrier, Settings};
-use crate::architecture::admin::{AdminBackend, Request, Response, Responses};
+use crate::architecture::admin::{AdminBackend, AdminStep, AdminStepResult, AdminStepResults};
 use crate::architecture::disk_quota::deletes_retained;
-use crate::architecture::exports::Exports;
-use crate::base::ids::{Index, NodeId};
+use crate::architecture::exports::OpenExports;
+use crate::base::ids::{LogIndex, NodeId};
 use crate::gateway::Gateway;
-use crate::membership::Placement;
-use crate::shard::admin::{AdminOp, AdminVerdict, Barrier};
-use crate::shard::{Op, Verdict};
+use crate::membership::ShardMap;
+use crate::shard::admin::{AdminOp, AdminOpResult, BarrierId};
+use crate::shard::{ApplyResult, Op};
 
 /// The administrative work in progress.
 #[derive(Default)]
 pub(super) struct AdminRequests {
-    responses: Responses,
-    pub(super) exports: Exports,
+    responses: AdminStepResults,
+    pub(super) exports: OpenExports,
     pub(super) is_federated: bool,
 }
 
 impl AdminRequests {
     /// Records the verdict of the committed entry of request `number`.
-    pub(super) fn on_commit(&mut self, number: u64, verdict: Option<Verdict>) {
+    pub(super) fn on_commit(&mut self, number: u64, verdict: Option<ApplyResult>) {
         let response = match verdict {
-            Some(Verdict::Admin(AdminVerdict::Settings(result))) => {
-                result.map(Response::Settings).map_err(AdminError::from)
+            Some(ApplyResult::Admin(AdminOpResult::Settings(result))) => {
+                result.map(AdminStepResult::Settings).map_err(AdminError::from)
             }
-            Some(verdict) => Ok(Response::Shard(verdict)),
+            Some(verdict) => Ok(AdminStepResult::Shard(verdict)),
             None => Err(AdminError::Undecided),
         };
         self.responses.push((number, response));
     }
 }
 
-impl AdminBackend for Centralized {
+impl AdminBackend for CentralizedNode {
     fn settings(&self) -> &Settings {
         self.state.settings()
     }
 
-    fn placement(&self) -> Placement {
-        Placement::new(SHARD.0 + 1)
+    fn placement(&self) -> ShardMap {
+        ShardMap::new(SHARD.0 + 1)
     }
 
     fn is_federated(&self) -> bool {
@@ -51,32 +51,35 @@ impl AdminBackend for Centralized {
             return ReadBarrier::default();
         }
         self.group.request_sync();
-        ReadBarrier(vec![(SHARD, Index(self.group.proposed().0))])
+        ReadBarrier(vec![(SHARD, LogIndex(self.group.proposed().0))])
     }
 
     fn has_reached(&self, barrier: &ReadBarrier) -> bool {
         barrier.0.iter().all(|(_, index)| index.0 <= self.group.applied().0)
     }
 
-    fn submit(&mut self, number: u64, request: Request, gateway: &mut Gateway) -> Result<(), AdminError> {
+    fn submit(&mut self, number: u64, request: AdminStep, gateway: &mut Gateway) -> Result<(), AdminError> {
         let op = match request {
-            Request::Settings(change) => Op::Admin(Box::new(AdminOp::ChangeSettings(change))),
+            AdminStep::Settings(change) => Op::Admin(Box::new(AdminOp::ChangeSettings(change))),
             // Everything acknowledged is already applied, so a full disk need not prevent a backup.
-            Request::Shard(_, Op::Admin(op)) if *op == AdminOp::Barrier => {
-                self.admin.on_commit(number, Some(Verdict::Admin(AdminVerdict::Barrier(Barrier::default()))));
+            AdminStep::Shard(_, Op::Admin(op)) if *op == AdminOp::Barrier => {
+                self.admin.on_commit(
+                    number,
+                    Some(ApplyResult::Admin(AdminOpResult::Barrier(BarrierId::default()))),
+                );
                 return Ok(());
             }
-            Request::Export(request) => {
+            AdminStep::Export(request) => {
                 let state = |_| Some((&self.state, gateway.wall()));
                 let chunk = self.admin.exports.read(request, NodeId::default(), state, gateway.now())?;
-                self.admin.responses.push((number, Ok(Response::Chunk(chunk))));
+                self.admin.responses.push((number, Ok(AdminStepResult::Chunk(chunk))));
                 return Ok(());
             }
-            Request::Shard(_, Op::Report(mut message)) => {
+            AdminStep::Shard(_, Op::Report(mut message)) => {
                 self.mark_clean_subscriber(&mut message, gateway);
                 Op::Report(message)
             }
-            Request::Shard(_, op) => op,
+            AdminStep::Shard(_, op) => op,
         };
         if op.level() > self.max_level {
             return Err(AdminError::NotUpgraded);
@@ -84,16 +87,16 @@ impl AdminBackend for Centralized {
         if !self.has_space_for_admin(&op, gateway) {
             return Err(AdminError::DiskFull);
         }
-        self.propose(gateway, op, Ticket::Admin { number }, true);
+        self.propose(gateway, op, OnCommit::Admin { number }, true);
         Ok(())
     }
 
-    fn take_responses(&mut self) -> Responses {
+    fn take_responses(&mut self) -> AdminStepResults {
         std::mem::take(&mut self.admin.responses)
     }
 }
 
-impl Centralized {
+impl CentralizedNode {
     /// Records that this broker is the local part of a federated node.
     pub(crate) fn mark_federated(&mut self) {
         self.admin.is_federated = true;

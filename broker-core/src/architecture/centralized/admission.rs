@@ -1,19 +1,19 @@
 //! Admission control on a standalone node with a nearly full disk. Requests that would store new
 //! data are refused; all others are served.
 
-use super::{Centralized, SubscribeTarget, Ticket};
+use super::{CentralizedNode, OnCommit, SubscribeTarget};
 use crate::architecture::SHARD;
 use crate::architecture::disk_quota::{ENTRY_BYTES, deletes_retained};
-use crate::base::ids::{ConnId, Incarnation, PacketId};
+use crate::base::ids::{ConnId, PacketId, SessionId};
 use crate::codec::ReasonCode;
 use crate::codec::packet::SubscriptionOptions;
 use crate::event::DropReason;
 use crate::gateway::Gateway;
-use crate::gateway::inbound::Answer;
+use crate::gateway::inbound::ResponseCodes;
 use crate::gateway::outbound::deliver::drop_event;
 use crate::message::{Message, is_node};
-use crate::replication::{Committed, Receipt};
-use crate::shard::{Attach, Attachment};
+use crate::replication::{CommitProof, Receipt};
+use crate::shard::{AttachOp, FencingToken};
 use crate::topic::TopicFilter;
 use std::rc::Rc;
 
@@ -30,11 +30,11 @@ pub(in crate::architecture) struct PublishRefusal {
 /// The refusal for lack of disk space.
 pub(super) const DISK_FULL: PublishRefusal = PublishRefusal {
     reason: ReasonCode::QuotaExceeded,
-    dropped: DropReason::NoRoom,
+    dropped: DropReason::DiskFull,
     text: "the disk is full",
 };
 
-impl Centralized {
+impl CentralizedNode {
     /// Sets aside some disk space for messages forwarded by federated peers, which local clients
     /// may not use.
     pub(in crate::architecture) fn keep_forwarding_headroom(&mut self) {
@@ -85,7 +85,7 @@ impl Centralized {
     }
 
     /// Whether there is disk space to log a client's CONNECT, its will and its later disconnect.
-    pub(super) fn may_attach(&self, attach: &Attach) -> bool {
+    pub(super) fn may_attach(&self, attach: &AttachOp) -> bool {
         let will = attach.will.as_ref().map_or(0, |will| will.message.size());
         let (bytes, pending) = (will + 2 * ENTRY_BYTES, self.group.unwritten_bytes());
         self.disk_quota.may_connect(&self.state, &attach.client_id, bytes, pending)
@@ -97,7 +97,7 @@ impl Centralized {
         &mut self,
         conn: ConnId,
         receipt: Option<Receipt>,
-        taken: Option<(Incarnation, PacketId)>,
+        taken: Option<(SessionId, PacketId)>,
         message: &Message,
         why: &PublishRefusal,
         gateway: &mut Gateway,
@@ -123,13 +123,13 @@ impl Centralized {
     /// existing subscriptions.
     pub(super) fn refuse_filters(
         &mut self,
-        session: Attachment,
+        session: FencingToken,
         for_shard: &mut Vec<(TopicFilter, SubscriptionOptions)>,
         targets: &mut [SubscribeTarget],
         gateway: &mut Gateway,
     ) {
         let bytes = for_shard.iter().map(|(filter, _)| filter.as_str().len() as u64).sum();
-        let record = self.state.session(session.incarnation);
+        let record = self.state.session(session.session_id);
         let is_held = |filter| record.is_some_and(|record| record.subscriptions.contains_key(filter));
         let is_repeated = for_shard.iter().all(|(filter, _)| is_held(filter))
             && self.disk_quota.has_space_to_continue(bytes + ENTRY_BYTES, self.group.unwritten_bytes());
@@ -150,13 +150,13 @@ impl Centralized {
     pub(super) fn answer(
         &self,
         receipt: Receipt,
-        committed: Committed,
+        committed: CommitProof,
         reason: ReasonCode,
-        unless_taken: Option<(Incarnation, PacketId)>,
+        unless_taken: Option<(SessionId, PacketId)>,
         gateway: &mut Gateway,
     ) {
         let reason = if self.is_unreleased(unless_taken) { ReasonCode::Success } else { reason };
-        gateway.confirm(receipt, committed, Answer::Reason(reason));
+        gateway.confirm(receipt, committed, ResponseCodes::Reason(reason));
     }
 
     /// Sends a response that needs no log entry, in order with the connection's other responses.
@@ -164,22 +164,22 @@ impl Centralized {
         &mut self,
         receipt: Receipt,
         reason: ReasonCode,
-        unless_taken: Option<(Incarnation, PacketId)>,
+        unless_taken: Option<(SessionId, PacketId)>,
         gateway: &mut Gateway,
     ) {
         let conn = receipt.conn();
         if gateway.conns.has_uncommitted(conn) {
             gateway.add_uncommitted(conn);
-            self.group.propose_barrier(Ticket::Answer { receipt, reason, unless_taken });
+            self.group.propose_barrier(OnCommit::Answer { receipt, reason, unless_taken });
         } else {
             self.answer(receipt, self.group.at_once(), reason, unless_taken, gateway);
         }
     }
 
     /// Whether a QoS 2 publish with this packet identifier was accepted and still awaits PUBREL.
-    pub(super) fn is_unreleased(&self, id: Option<(Incarnation, PacketId)>) -> bool {
+    pub(super) fn is_unreleased(&self, id: Option<(SessionId, PacketId)>) -> bool {
         id.is_some_and(|(session, id)| {
-            self.state.participant(session).is_some_and(|participant| participant.inbound.contains(&id))
+            self.state.session_state(session).is_some_and(|session_state| session_state.inbound.contains(&id))
         })
     }
 }

@@ -2,22 +2,22 @@
 
 mod unawaited;
 
-use super::Centralized;
+use super::CentralizedNode;
 use crate::api::DiskSpace;
 use crate::architecture::Architecture;
 use crate::architecture::admin::AdminBackend;
 use crate::architecture::inspect::{
-    Inspect, ReplicaView, StateView, full_without_messages, overdue_deadline,
+    NodeInspector, ReplicaView, StateView, full_without_messages, overdue_deadline,
 };
-use crate::base::ids::{Index, NodeId, WriteId};
+use crate::base::ids::{LogIndex, NodeId, WriteId};
 use crate::base::time::{Instant, WallTime};
-use crate::gateway::{Gateway, Intent, LeaderTotals};
+use crate::gateway::{ClientIntent, Gateway, LeaderTotals};
 use crate::message::Message;
 use crate::shard::ShardState;
 use crate::view::health::Health;
-use crate::wal::message_files::SegmentPort;
+use crate::wal::message_files::SegmentIoQueues;
 
-impl Architecture for Centralized {
+impl Architecture for CentralizedNode {
     fn machines(&self) -> Vec<&ShardState> {
         vec![self.shard_state()]
     }
@@ -26,7 +26,7 @@ impl Architecture for Centralized {
         Health { backlog: self.backlog_usage(), ..Health::unreplicated(own, []) }
     }
 
-    fn segment_port(&mut self) -> Option<&mut SegmentPort> {
+    fn segment_port(&mut self) -> Option<&mut SegmentIoQueues> {
         Some(&mut self.segment_files.port)
     }
 
@@ -42,16 +42,16 @@ impl Architecture for Centralized {
         Some(self)
     }
 
-    fn inspect(&self) -> Option<&dyn Inspect> {
+    fn inspect(&self) -> Option<&dyn NodeInspector> {
         Some(self)
     }
 
-    fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {
+    fn on_intent(&mut self, intent: ClientIntent, gateway: &mut Gateway) {
         self.on_intent_deferring(intent, gateway);
     }
 
     fn on_persisted(&mut self, write: WriteId, gateway: &mut Gateway) {
-        Centralized::on_persisted(self, write, gateway);
+        CentralizedNode::on_persisted(self, write, gateway);
     }
 
     fn request_snapshot(&mut self) {
@@ -63,11 +63,11 @@ impl Architecture for Centralized {
     }
 
     fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
-        Centralized::on_timer(self, now, gateway);
+        CentralizedNode::on_timer(self, now, gateway);
     }
 
     fn set_wall(&mut self, _: Instant, wall: WallTime, gateway: &Gateway) {
-        Centralized::set_wall(self, wall, gateway);
+        CentralizedNode::set_wall(self, wall, gateway);
     }
 
     fn set_room(&mut self, _: Instant, space: DiskSpace, gateway: &mut Gateway) {
@@ -75,13 +75,13 @@ impl Architecture for Centralized {
     }
 
     fn advance(&mut self, gateway: &mut Gateway) {
-        Centralized::advance(self, gateway);
+        CentralizedNode::advance(self, gateway);
         gateway.pump(self.shard_state());
     }
 
     fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
         self.end_long_deferral(now);
-        Centralized::drain(self, now, gateway);
+        CentralizedNode::drain(self, now, gateway);
     }
 
     fn led(&self) -> LeaderTotals {
@@ -89,17 +89,17 @@ impl Architecture for Centralized {
     }
 
     fn is_reporting(&self) -> bool {
-        Centralized::is_reporting(self)
+        CentralizedNode::is_reporting(self)
     }
 
     fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
-        Centralized::report(self, messages, gateway);
+        CentralizedNode::report(self, messages, gateway);
     }
 }
 
-impl Inspect for Centralized {
+impl NodeInspector for CentralizedNode {
     fn visit_replicas<'a>(&'a self, visit: &mut dyn FnMut(ReplicaView<'a>)) {
-        let (group, applied) = (self.state.shard(), Index(self.group.applied().0));
+        let (group, applied) = (self.state.shard(), LogIndex(self.group.applied().0));
         visit(ReplicaView { group, applied, state: StateView::Shard(&self.state), raft: None });
     }
 

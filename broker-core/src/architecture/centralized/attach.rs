@@ -6,14 +6,14 @@
 //! client, logged before that detach, would take over the session and publish the will. The second
 //! attach is therefore deferred.
 
-use super::{Centralized, SHARD, Ticket};
+use super::{CentralizedNode, OnCommit, SHARD};
 use crate::base::ids::ConnId;
 use crate::codec::ReasonCode;
 use crate::gateway::Gateway;
-use crate::gateway::connect::session_takeover::{Attached, ResumeFrom};
-use crate::gateway::inbound::Answer;
-use crate::replication::{Committed, Receipt};
-use crate::shard::{Attach, Claim, Detach, Entry, Op, Verdict};
+use crate::gateway::connect::session_takeover::{AttachResult, ResumePosition};
+use crate::gateway::inbound::ResponseCodes;
+use crate::replication::{CommitProof, Receipt};
+use crate::shard::{ApplyResult, AttachOp, DetachOp, Op, OwnerClaim, ShardEntry};
 use bytestring::ByteString;
 use std::collections::BTreeMap;
 
@@ -25,19 +25,19 @@ pub(super) struct PendingWills {
     clients: BTreeMap<ConnId, ByteString>,
     /// For each client with an uncommitted CONNECT that has a will, the later CONNECTs that wait
     /// for it, in order.
-    deferred: BTreeMap<ByteString, Vec<(Receipt, Claim, Box<Attach>)>>,
+    deferred: BTreeMap<ByteString, Vec<(Receipt, OwnerClaim, Box<AttachOp>)>>,
     /// Clients whose CONNECT with a will has committed, so that their later CONNECTs may proceed.
     committed: Vec<ByteString>,
 }
 
-impl Centralized {
+impl CentralizedNode {
     /// Proposes the log entry for a CONNECT. Defers it if the same client has an earlier,
     /// uncommitted CONNECT with a will.
     pub(super) fn on_attach(
         &mut self,
         receipt: Receipt,
-        claim: Claim,
-        mut attach: Box<Attach>,
+        claim: OwnerClaim,
+        mut attach: Box<AttachOp>,
         gateway: &mut Gateway,
     ) {
         let conn = receipt.conn();
@@ -52,7 +52,7 @@ impl Centralized {
             self.pending_wills.deferred.insert(attach.client_id.clone(), Vec::new());
         }
         let op = Op::AttachAs { claim, attach };
-        self.propose_connection(gateway, op, Ticket::Attach { receipt }, true);
+        self.propose_connection(gateway, op, OnCommit::Attach { receipt }, true);
     }
 
     /// Proposes the CONNECTs that waited for an earlier CONNECT of the same client to commit.
@@ -77,44 +77,52 @@ impl Centralized {
     pub(super) fn confirm_attach(
         &mut self,
         receipt: Receipt,
-        committed: Committed,
-        verdict: Option<&Verdict>,
+        committed: CommitProof,
+        verdict: Option<&ApplyResult>,
         gateway: &mut Gateway,
     ) {
         self.pending_wills.committed.extend(self.pending_wills.clients.remove(&receipt.conn()));
         let (session, present, durable) = match verdict {
-            Some(&Verdict::Attached { session, present, durable, .. }) => (session, present, durable),
-            Some(Verdict::Admin(_)) => return gateway.refuse_during_restore(receipt, committed),
-            Some(Verdict::NotOwner { owner }) => return gateway.refuse_non_owner(receipt, committed, owner),
+            Some(&ApplyResult::Attached { session, present, durable, .. }) => (session, present, durable),
+            Some(ApplyResult::Admin(_)) => return gateway.refuse_during_restore(receipt, committed),
+            Some(ApplyResult::NotOwner { owner }) => {
+                return gateway.refuse_non_owner(receipt, committed, owner);
+            }
             _ => {
                 gateway.limit_reached("sessions_max", receipt.conn());
-                gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::QuotaExceeded));
+                gateway.confirm(receipt, committed, ResponseCodes::Reason(ReasonCode::QuotaExceeded));
                 return;
             }
         };
-        if let Some(exchanges) = self.state.restored_exchanges(session.incarnation) {
+        if let Some(exchanges) = self.state.restored_exchanges(session.session_id) {
             gateway.expect_exchanges(session, exchanges.clone());
         }
-        let participant = self.state.participant(session.incarnation);
-        let (base, sent) = participant
-            .map(|participant| (participant.queue.base(), participant.queue.sent()))
+        let session_state = self.state.session_state(session.session_id);
+        let (base, sent) = session_state
+            .map(|session_state| (session_state.queue.base(), session_state.queue.sent()))
             .unwrap_or_default();
-        let from = ResumeFrom { shard: SHARD, base, sent };
+        let from = ResumePosition { shard: SHARD, base, sent };
         let from = if durable { &[from][..] } else { &[] };
-        let attached = Attached { session, present, durable, from };
+        let attached = AttachResult { session, present, durable, from };
         gateway.confirm_attach(receipt, committed, &attached);
     }
 
     /// Proposes the log entry for a client's connect or disconnect. If the entry leaves no durable
     /// state and no earlier entry is waiting for the disk, it is applied immediately and written
     /// with a later batch.
-    pub(super) fn propose_connection(&mut self, gateway: &Gateway, op: Op, ticket: Ticket, urgent: bool) {
+    pub(super) fn propose_connection(
+        &mut self,
+        gateway: &Gateway,
+        op: Op,
+        on_commit: OnCommit,
+        urgent: bool,
+    ) {
         if self.group.is_settled() && self.state.allows_lazy_commit(&op, gateway.wall()) {
             self.last_entry_at = gateway.now();
             marker!(LazyCommit);
-            self.group.propose_lazy(Entry { at: gateway.wall(), stamp: None, op }, ticket);
+            self.group.propose_lazy(ShardEntry { at: gateway.wall(), stamp: None, op }, on_commit);
         } else {
-            self.propose(gateway, op, ticket, urgent);
+            self.propose(gateway, op, on_commit, urgent);
         }
     }
 
@@ -122,15 +130,27 @@ impl Centralized {
     /// the entry commits only if the client relies on the entry: to discard its will, to change its
     /// session expiry, or to get responses to earlier packets. Otherwise the entry is written with
     /// a later batch; if it is lost, recovery treats the session as connected until the crash.
-    pub(super) fn end_connection(&mut self, receipt: Option<Receipt>, detach: Detach, gateway: &mut Gateway) {
-        let session = self.state.session(detach.session.incarnation);
+    pub(super) fn end_connection(
+        &mut self,
+        receipt: Option<Receipt>,
+        detach: DetachOp,
+        gateway: &mut Gateway,
+    ) {
+        let session = self.state.session(detach.session.session_id);
         let changes = detach.expiry_s.is_some() || session.is_none_or(|session| session.will.is_some());
         match receipt {
             Some(receipt) if !changes && self.group.is_settled() => {
-                gateway.confirm(receipt, self.group.at_once(), Answer::Reason(ReasonCode::Success));
-                self.propose_connection(gateway, Op::Detach(detach), Ticket::Close { receipt: None }, false);
+                gateway.confirm(receipt, self.group.at_once(), ResponseCodes::Reason(ReasonCode::Success));
+                self.propose_connection(
+                    gateway,
+                    Op::Detach(detach),
+                    OnCommit::Close { receipt: None },
+                    false,
+                );
             }
-            receipt => self.propose_connection(gateway, Op::Detach(detach), Ticket::Close { receipt }, true),
+            receipt => {
+                self.propose_connection(gateway, Op::Detach(detach), OnCommit::Close { receipt }, true);
+            }
         }
     }
 }

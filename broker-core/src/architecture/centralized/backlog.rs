@@ -1,26 +1,26 @@
 //! The message segments and snapshots of a standalone node.
 
-use super::{ALIVE_PERIOD, Centralized, SHARD, Ticket};
+use super::{ALIVE_PERIOD, CentralizedNode, OnCommit, SHARD};
 use crate::api::{Output, Snapshot};
 use crate::architecture::backlog_budget::NodeBacklog;
-use crate::architecture::segment_files::{SegmentFiles, SegmentStore, Usage};
+use crate::architecture::segment_files::{SegmentFiles, SegmentStore, SegmentUsage};
 use crate::architecture::snapshot_encoder::SnapshotEncoder;
 use crate::base::ids::Term;
 use crate::base::time::Instant;
 use crate::event::Event;
-use crate::gateway::{Gateway, Turn};
+use crate::gateway::{Gateway, LoopTurn};
 use crate::shard::Op;
 use crate::shard::backlog::BacklogOp;
 use crate::view::health::BacklogUsage;
 use bytes::Bytes;
 
-impl SegmentStore for Centralized {
+impl SegmentStore for CentralizedNode {
     fn segment_files(&mut self) -> &mut SegmentFiles {
         &mut self.segment_files
     }
 }
 
-impl Centralized {
+impl CentralizedNode {
     /// Handles segment file I/O and compaction. Returns true if the event-loop turn has more work.
     pub(super) fn advance_segments(&mut self, gateway: &mut Gateway) -> bool {
         let proposed = self.group.proposed();
@@ -58,7 +58,8 @@ impl Centralized {
 
     fn sweep_segments(&mut self, free_bytes: u64, gateway: &Gateway) {
         let (files, segments) = (&mut self.segment_files, self.state.segments());
-        let usage = |id| segments.get(id).map_or(Usage::Garbage, |segment| Usage::Live(segment, true));
+        let usage =
+            |id| segments.get(id).map_or(SegmentUsage::Garbage, |segment| SegmentUsage::Live(segment, true));
         let (last, durable) = (self.group.applied(), self.group.durable());
         if !files.sweep(usage, last, durable, self.disk_quota.is_short(), gateway.now()) {
             return;
@@ -83,11 +84,11 @@ impl Centralized {
     }
 
     fn propose_backlog_op(&mut self, op: BacklogOp, gateway: &Gateway) {
-        self.propose(gateway, Op::Backlog(Box::new(op)), Ticket::Silent, true);
+        self.propose(gateway, Op::Backlog(Box::new(op)), OnCommit::Silent, true);
     }
 
     /// Starts a snapshot of the current shard state.
-    pub(super) fn begin_snapshot(&mut self, now: Instant, turn: &mut Turn) {
+    pub(super) fn begin_snapshot(&mut self, now: Instant, turn: &mut LoopTurn) {
         let state_bytes = self.state.size();
         self.snapshots.begin(state_bytes);
         self.encoding = Some(SnapshotEncoder::new([(SHARD, self.state.freeze())], state_bytes, now));
@@ -98,7 +99,7 @@ impl Centralized {
 
     /// Encodes the next slice of the snapshot if one is due, and passes the finished snapshot to
     /// the driver.
-    pub(super) fn continue_snapshot(&mut self, now: Instant, turn: &mut Turn) {
+    pub(super) fn continue_snapshot(&mut self, now: Instant, turn: &mut LoopTurn) {
         if let Some(encoding) = self.encoding.take_if(|encoding| encoding.encode_step(now)) {
             let chunks: Vec<Bytes> =
                 encoding.into_encoded().into_iter().flat_map(|(_, chunks)| chunks).collect();

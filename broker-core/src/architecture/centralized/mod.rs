@@ -14,9 +14,9 @@ mod migration;
 use crate::api::{Durability, Output, TimerKind};
 use crate::architecture::backlog_budget::BacklogGauge;
 use crate::architecture::disk_quota::DiskQuota;
-use crate::architecture::effects::{SubscribeTarget, Ticket, UnsubscribeTarget};
+use crate::architecture::effects::{OnCommit, SubscribeTarget, UnsubscribeTarget};
 use crate::architecture::expiry_search::ExpirySearch;
-use crate::architecture::local_retained::LocalRetained;
+use crate::architecture::local_retained::LocalRetainedCursors;
 use crate::architecture::segment_files::SegmentFiles;
 use crate::architecture::snapshot_encoder::SnapshotEncoder;
 use crate::architecture::snapshot_policy::SnapshotPolicy;
@@ -27,17 +27,19 @@ use crate::base::ids::{ConnId, Lsn, PacketId, WriteId};
 use crate::base::time::{CORRECTION_WINDOW, ClockOffset, Duration, Instant, WallTime};
 use crate::codec::ReasonCode;
 use crate::codec::packet::SubscriptionOptions;
-use crate::gateway::inbound::Answer;
-use crate::gateway::{Gateway, Intent};
+use crate::gateway::inbound::ResponseCodes;
+use crate::gateway::{ClientIntent, Gateway};
 use crate::message::Message;
-use crate::probe::Probe;
-use crate::replication::{Committed, LocalGroup, Receipt};
+use crate::probe::ProbeEvent;
+use crate::replication::{CommitProof, LocalGroup, Receipt};
 use crate::shard::admin::AdminOp;
 use crate::shard::backlog::BacklogOp;
 use crate::shard::deadlines::ALIVE_INTERVAL;
 use crate::shard::downtime::DowntimeOp;
 use crate::shard::retained_op::RetainedOp;
-use crate::shard::{Attachment, Effect, Entry, Op, Publish, QueueLimits, ReadRules, ShardState, Verdict};
+use crate::shard::{
+    ApplyResult, FencingToken, Op, PublishOp, QueueLimits, ReadRules, ShardEntry, ShardState, SideEffect,
+};
 use crate::topic::TopicFilter;
 use admission::DISK_FULL;
 use attach::PendingWills;
@@ -55,7 +57,7 @@ const RETAINED_REQUESTS_PER_TURN: usize = 8;
 /// The state that a standalone node has recovered from its disk.
 pub(crate) struct StandaloneState {
     /// The shard state.
-    pub machine: ShardState,
+    pub state: ShardState,
     /// The last WAL record applied to the state.
     pub last: Lsn,
     /// The size in bytes of the WAL records after the snapshot.
@@ -65,14 +67,14 @@ pub(crate) struct StandaloneState {
 }
 
 /// The [`Architecture`](super::Architecture) of a standalone node.
-pub struct Centralized {
+pub struct CentralizedNode {
     /// The highest feature level that this build supports.
     max_level: FeatureLevel,
-    group: LocalGroup<Ticket>,
+    group: LocalGroup<OnCommit>,
     /// The last WAL record found on disk at startup.
     opened_at: Lsn,
     state: ShardState,
-    effects: Vec<Effect>,
+    effects: Vec<SideEffect>,
     /// The wall-clock offset most recently proposed to the log.
     clock: ClockOffset,
     /// `None` until the wall clock has been read.
@@ -101,15 +103,15 @@ pub struct Centralized {
     /// are ignored too.
     cut_off: Option<ConnId>,
     pending_wills: PendingWills,
-    local_retained: LocalRetained,
+    local_retained: LocalRetainedCursors,
     /// The requests for retained messages. They wait for the timer, so that no turn runs a cursor to its end.
     retained_requests: VecDeque<(ConnId, RetainedOp)>,
     admin: admin::AdminRequests,
     /// The changed memberships in shared subscriptions. `None` unless they are being recorded.
-    member_changes: Option<Vec<migration::MemberChange>>,
+    member_changes: Option<Vec<migration::GroupMemberChange>>,
 }
 
-impl Centralized {
+impl CentralizedNode {
     /// Creates the node from the recovered state, as a build whose highest feature level is `max_level`.
     pub(crate) fn new(
         max_level: FeatureLevel,
@@ -118,13 +120,13 @@ impl Centralized {
         snapshot_log_bytes: u64,
         now: Instant,
     ) -> Self {
-        Centralized {
+        CentralizedNode {
             max_level,
             group: LocalGroup::new(durability, opened.last, opened.log_bytes, now),
             opened_at: opened.last,
-            clock: opened.machine.clock(),
+            clock: opened.state.clock(),
             startup_clock: None,
-            state: opened.machine,
+            state: opened.state,
             effects: Vec::new(),
             rotation: 0,
             last_entry_at: now,
@@ -141,7 +143,7 @@ impl Centralized {
             backlog_gauge: BacklogGauge::default(),
             cut_off: None,
             pending_wills: PendingWills::default(),
-            local_retained: LocalRetained::default(),
+            local_retained: LocalRetainedCursors::default(),
             retained_requests: VecDeque::new(),
             admin: admin::AdminRequests::default(),
             member_changes: None,
@@ -152,16 +154,16 @@ impl Centralized {
     /// connections and applies `limits`. Also raises the feature level to this build's highest,
     /// since there are no peers to stay compatible with.
     pub(crate) fn boot(&mut self, limits: QueueLimits, gateway: &mut Gateway) {
-        self.propose(gateway, Op::Boot(limits), Ticket::Silent, true);
+        self.propose(gateway, Op::Boot(limits), OnCommit::Silent, true);
         if self.admin.is_federated && self.state.level() < FeatureLevel::GROUP_QUEUES {
-            self.propose(gateway, Op::Backlog(Box::new(BacklogOp::ForgoGroupQueues)), Ticket::Silent, true);
+            self.propose(gateway, Op::Backlog(Box::new(BacklogOp::ForgoGroupQueues)), OnCommit::Silent, true);
         }
         if self.state.level() < self.max_level {
-            self.propose(gateway, Op::Level(self.max_level), Ticket::Silent, true);
+            self.propose(gateway, Op::Level(self.max_level), OnCommit::Silent, true);
         }
         // An outage without any message that can expire still explains a correction after the next one.
         if self.opened_at > Lsn(0) {
-            self.propose(gateway, Op::Downtime(DowntimeOp::Resume), Ticket::Silent, true);
+            self.propose(gateway, Op::Downtime(DowntimeOp::Resume), OnCommit::Silent, true);
         }
         gateway.turn().annotator.level = self.max_level;
     }
@@ -174,13 +176,13 @@ impl Centralized {
         let (startup, offset) = (*self.startup_clock.get_or_insert(first), ClockOffset::between(wall, time));
         if offset.is_step_from(self.clock) && !startup.is_unset(now, wall, time) {
             self.clock = offset;
-            self.propose(gateway, Op::Clock(offset), Ticket::Silent, true);
+            self.propose(gateway, Op::Clock(offset), OnCommit::Silent, true);
             // The offset comes first, or a crash between the two entries would count the downtime twice.
             if now < startup.started_at + CORRECTION_WINDOW
                 && self.opened_at > Lsn(0)
                 && let Some(op) = DowntimeOp::correction(time, startup.time_by_wall(wall), Duration::ZERO)
             {
-                self.propose(gateway, Op::Downtime(op), Ticket::Silent, true);
+                self.propose(gateway, Op::Downtime(op), OnCommit::Silent, true);
             }
         }
     }
@@ -202,67 +204,69 @@ impl Centralized {
         }
         for message in messages {
             self.reports_pending += 1;
-            self.propose(gateway, Op::Report(Rc::new(message)), Ticket::Report, false);
+            self.propose(gateway, Op::Report(Rc::new(message)), OnCommit::Report, false);
         }
     }
 
     /// Handles a client's request.
-    pub(crate) fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {
+    pub(crate) fn on_intent(&mut self, intent: ClientIntent, gateway: &mut Gateway) {
         match intent {
-            Intent::Publish { conn, session, durable, receipt, inbound, message } => {
+            ClientIntent::Publish { conn, session, durable, receipt, inbound, message } => {
                 let inbound = inbound.filter(|_| durable);
                 self.on_publish(conn, session, receipt, inbound, message, gateway);
             }
-            Intent::Answer { receipt, reason, unless_taken } => {
+            ClientIntent::Answer { receipt, reason, unless_taken } => {
                 self.answer_in_order(receipt, reason, unless_taken, gateway);
             }
-            Intent::Attach { receipt, attach, .. } if !self.may_attach(&attach) => {
+            ClientIntent::Attach { receipt, attach, .. } if !self.may_attach(&attach) => {
                 gateway.refuse_for_disk_space(receipt.conn());
                 gateway.abandon_attach(&attach.client_id);
             }
-            Intent::Attach { receipt, claim, attach } => {
+            ClientIntent::Attach { receipt, claim, attach } => {
                 let exists = self.state.session_of(&attach.client_id).is_some();
                 if exists || !gateway.shed_unknown_session(receipt.conn(), &attach) {
                     self.on_attach(receipt, claim, attach, gateway);
                 }
             }
-            Intent::Release { session, receipt, id } => {
+            ClientIntent::Release { session, receipt, id } => {
                 gateway.add_uncommitted(receipt.conn());
                 // PUBCOMP waits for the entry. The client may then reuse the identifier, and if a crash lost
                 // the release, its next message would count as a duplicate.
-                self.propose(gateway, Op::Release { session, id }, Ticket::Release { receipt }, true);
+                self.propose(gateway, Op::Release { session, id }, OnCommit::Release { receipt }, true);
             }
-            Intent::Subscribe { session, durable, receipt, subscription_id, filters } => {
+            ClientIntent::Subscribe { session, durable, receipt, subscription_id, filters } => {
                 self.on_subscribe(session, durable, receipt, subscription_id, filters, gateway);
             }
-            Intent::Unsubscribe { session, durable, receipt, filters } => {
+            ClientIntent::Unsubscribe { session, durable, receipt, filters } => {
                 self.on_unsubscribe(session, durable, receipt, filters, gateway);
             }
-            Intent::Progress { session, receipt, steps, .. } => {
+            ClientIntent::Progress { session, receipt, steps, .. } => {
                 let urgent = receipt.is_some();
-                let ticket = Ticket::Progress { session: session.incarnation, receipt };
-                self.propose(gateway, Op::Progress { session, steps }, ticket, urgent);
+                let on_commit = OnCommit::Progress { session: session.session_id, receipt };
+                self.propose(gateway, Op::Progress { session, steps }, on_commit, urgent);
             }
-            Intent::Detach { receipt, detach } => {
+            ClientIntent::Detach { receipt, detach } => {
                 self.end_connection(receipt, detach, gateway);
             }
-            Intent::Retained { conn, op: op @ RetainedOp::CloseClean { .. }, .. } => {
+            ClientIntent::Retained { conn, op: op @ RetainedOp::CloseClean { .. }, .. } => {
                 self.serve_retained(conn, op, gateway);
             }
-            Intent::Retained { conn, op, .. } => self.retained_requests.push_back((conn, op)),
-            Intent::Report { op, .. } => self.propose(gateway, Op::Connection(op), Ticket::Silent, false),
-            Intent::ForgetExchanges { session, releases_too } => {
-                let op = AdminOp::ForgetExchanges { session: session.incarnation, releases_too };
-                self.propose(gateway, Op::Admin(Box::new(op)), Ticket::Silent, true);
+            ClientIntent::Retained { conn, op, .. } => self.retained_requests.push_back((conn, op)),
+            ClientIntent::Report { op, .. } => {
+                self.propose(gateway, Op::Connection(op), OnCommit::Silent, false);
             }
-            Intent::ReadRules { session, permissions, is_joining, .. } => {
-                let (id, rules) = (session.incarnation, ReadRules::of(&permissions));
+            ClientIntent::ForgetExchanges { session, releases_too } => {
+                let op = AdminOp::ForgetExchanges { session: session.session_id, releases_too };
+                self.propose(gateway, Op::Admin(Box::new(op)), OnCommit::Silent, true);
+            }
+            ClientIntent::ReadRules { session, permissions, is_joining, .. } => {
+                let (id, rules) = (session.session_id, ReadRules::of(&permissions));
                 let is_needed = is_joining
                     || self.state.is_group_member(id)
                     || (self.state.keeps_read_rules(id) && rules.as_ref() != self.state.read_rules(id));
                 if is_needed {
                     let op = Op::SetReadRules { session, rules, is_joining };
-                    self.propose(gateway, op, Ticket::Silent, true);
+                    self.propose(gateway, op, OnCommit::Silent, true);
                 }
             }
         }
@@ -291,7 +295,7 @@ impl Centralized {
         }
         if !self.tick_proposed && (due || (silent && timed)) {
             self.tick_proposed = true;
-            self.propose(gateway, Op::Tick, Ticket::Tick, true);
+            self.propose(gateway, Op::Tick, OnCommit::Tick, true);
         } else if silent {
             self.last_entry_at = now;
         }
@@ -300,7 +304,7 @@ impl Centralized {
     fn serve_retained(&mut self, conn: ConnId, op: RetainedOp, gateway: &mut Gateway) {
         match op {
             RetainedOp::Fetch { .. } => {
-                self.propose(gateway, Op::Retained(op), Ticket::Retained { conn }, true);
+                self.propose(gateway, Op::Retained(op), OnCommit::Retained { conn }, true);
             }
             RetainedOp::FetchClean { tag } => self.local_retained.fetch(tag, &self.state, gateway),
             RetainedOp::CloseClean { tag } => self.local_retained.close(tag, gateway),
@@ -323,7 +327,7 @@ impl Centralized {
                 probe!(state: &self.state);
                 let verdict = self.state.apply(&entry, &mut effects);
                 count_variant!(&entry.op);
-                probe!(Probe::applied(None, &entry, &verdict));
+                probe!(ProbeEvent::applied(None, &entry, &verdict));
                 probe!(state: &self.state);
                 if let Some(changes) = &mut self.member_changes {
                     migration::record_member_changes(&entry.op, &effects, &self.state, changes);
@@ -331,7 +335,7 @@ impl Centralized {
                 verdict
             });
             self.local_retained.on_applied(&effects, &self.state, gateway);
-            self.on_commit(commit.ticket, verdict, commit.committed, &mut effects, gateway);
+            self.on_commit(commit.on_commit, verdict, commit.committed, &mut effects, gateway);
             self.effects = effects;
         }
         // With asynchronous durability, the deferred CONNECTs commit as soon as they are proposed,
@@ -349,7 +353,7 @@ impl Centralized {
         let due = due.map(|at| now + at.saturating_since(gateway.wall()));
         let log_bytes = self.new_log_bytes();
         if self.group.needs_urgent_sync() || self.snapshots.needs_record(log_bytes, &self.disk_quota, now) {
-            self.propose(gateway, Op::Tick, Ticket::Silent, true);
+            self.propose(gateway, Op::Tick, OnCommit::Silent, true);
         }
         if let Some(write) = self.group.take_write(now) {
             gateway.output(Output::Persist { write: write.id, records: write.records, urgent: write.urgent });
@@ -368,15 +372,15 @@ impl Centralized {
         gateway.timers().set(TimerKind::Expiry, next.unwrap_or(alive));
     }
 
-    fn propose(&mut self, gateway: &Gateway, op: Op, ticket: Ticket, urgent: bool) {
+    fn propose(&mut self, gateway: &Gateway, op: Op, on_commit: OnCommit, urgent: bool) {
         self.last_entry_at = gateway.now();
-        self.group.propose(Entry { at: gateway.wall(), stamp: None, op }, ticket, urgent);
+        self.group.propose(ShardEntry { at: gateway.wall(), stamp: None, op }, on_commit, urgent);
     }
 
     fn on_publish(
         &mut self,
         conn: ConnId,
-        session: Attachment,
+        session: FencingToken,
         receipt: Option<Receipt>,
         inbound: Option<PacketId>,
         message: Rc<Message>,
@@ -391,7 +395,7 @@ impl Centralized {
         }
         let is_stored = message.retain || inbound.is_some() || wanted;
         if is_stored && !self.has_space_for_message(conn, &message, gateway) {
-            let taken = inbound.map(|id| (session.incarnation, id));
+            let taken = inbound.map(|id| (session.session_id, id));
             return self.refuse_publish(conn, receipt, taken, &message, &DISK_FULL, gateway);
         }
         if gateway.conns.awaits_refusal(conn, &message) {
@@ -409,35 +413,35 @@ impl Centralized {
             let mut message = message;
             Rc::make_mut(&mut message).make_owned();
             self.mark_clean_subscriber(&mut message, gateway);
-            let op = Op::Publish(Publish { session, inbound, message });
-            self.propose(gateway, op, Ticket::Publish { conn, receipt }, true);
+            let op = Op::Publish(PublishOp { session, inbound, message });
+            self.propose(gateway, op, OnCommit::Publish { conn, receipt }, true);
         } else if gateway.conns.has_uncommitted(conn) {
             gateway.add_uncommitted(conn);
-            self.group.propose_barrier(Ticket::Volatile { conn, receipt, message });
+            self.group.propose_barrier(OnCommit::Qos0Publish { conn, receipt, message });
         } else {
-            self.publish_volatile(receipt, self.group.at_once(), &message, gateway);
+            self.publish_qos0(receipt, self.group.at_once(), &message, gateway);
         }
     }
 
     /// Delivers a message that needs no log entry to the connected subscribers, and acknowledges
     /// it.
-    fn publish_volatile(
+    fn publish_qos0(
         &mut self,
         receipt: Option<Receipt>,
-        committed: Committed,
+        committed: CommitProof,
         message: &Rc<Message>,
         gateway: &mut Gateway,
     ) {
         self.rotation = self.rotation.wrapping_add(1);
         self.local_retained.before_publish(&message.topic, &self.state, gateway);
         let live = gateway.deliver_live(message, false);
-        let matched = self.state.route_volatile(message, self.rotation, |effect| {
-            if let Effect::Volatile { session, message, retain, subscription_ids } = effect {
-                gateway.deliver_volatile(session, &message, retain, &subscription_ids);
+        let matched = self.state.route_qos0(message, self.rotation, |effect| {
+            if let SideEffect::Qos0Publish { session, message, retain, subscription_ids } = effect {
+                gateway.deliver_qos0(session, &message, retain, &subscription_ids);
             }
         });
         if let Some(receipt) = receipt {
-            gateway.confirm(receipt, committed, Answer::Reason(effects::accepted(live || matched)));
+            gateway.confirm(receipt, committed, ResponseCodes::Reason(effects::accepted(live || matched)));
         }
     }
 
@@ -445,62 +449,62 @@ impl Centralized {
     /// messages and events.
     fn on_commit(
         &mut self,
-        ticket: Ticket,
-        verdict: Option<Verdict>,
-        committed: Committed,
-        effects: &mut Vec<Effect>,
+        on_commit: OnCommit,
+        verdict: Option<ApplyResult>,
+        committed: CommitProof,
+        effects: &mut Vec<SideEffect>,
         gateway: &mut Gateway,
     ) {
         // On a takeover, disconnect the old connection before sending CONNACK to the new one.
         for effect in effects.iter() {
-            if let Effect::Evicted { session, .. } = effect {
+            if let SideEffect::Evicted { session, .. } = effect {
                 gateway.evict(*session);
             }
         }
-        if let Some(conn) = ticket.ordered_connection() {
+        if let Some(conn) = on_commit.ordered_connection() {
             gateway.remove_uncommitted(conn);
         }
-        match (ticket, verdict) {
-            (Ticket::Silent, _) => {}
-            (Ticket::Tick, _) => self.tick_proposed = false,
-            (Ticket::Report, _) => self.reports_pending -= 1,
-            (Ticket::Admin { number }, verdict) => self.admin.on_commit(number, verdict),
-            (Ticket::Close { receipt }, _) => {
+        match (on_commit, verdict) {
+            (OnCommit::Silent, _) => {}
+            (OnCommit::Tick, _) => self.tick_proposed = false,
+            (OnCommit::Report, _) => self.reports_pending -= 1,
+            (OnCommit::Admin { number }, verdict) => self.admin.on_commit(number, verdict),
+            (OnCommit::Close { receipt }, _) => {
                 if let Some(receipt) = receipt {
-                    gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::Success));
+                    gateway.confirm(receipt, committed, ResponseCodes::Reason(ReasonCode::Success));
                 }
             }
-            (Ticket::Progress { session, receipt }, _) => {
+            (OnCommit::Progress { session, receipt }, _) => {
                 if let Some(receipt) = receipt {
-                    gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::Success));
+                    gateway.confirm(receipt, committed, ResponseCodes::Reason(ReasonCode::Success));
                 }
                 // The client's delivery progress is committed, so more queued messages may be sent
                 // to it.
                 gateway.set_ready(session, SHARD);
             }
-            (Ticket::Answer { receipt, reason, unless_taken }, _) => {
+            (OnCommit::Answer { receipt, reason, unless_taken }, _) => {
                 self.answer(receipt, committed, reason, unless_taken, gateway);
             }
-            (Ticket::Volatile { receipt, message, .. }, _) => {
-                self.publish_volatile(receipt, committed, &message, gateway);
+            (OnCommit::Qos0Publish { receipt, message, .. }, _) => {
+                self.publish_qos0(receipt, committed, &message, gateway);
             }
-            (Ticket::Publish { receipt, .. }, Some(verdict)) => {
+            (OnCommit::Publish { receipt, .. }, Some(verdict)) => {
                 let live = effects::dispatch_effects(effects, gateway);
                 effects::confirm_publish(receipt, committed, &verdict, live, gateway);
             }
-            (Ticket::Retained { conn }, Some(Verdict::RetainedBatch { end, is_last })) => {
+            (OnCommit::Retained { conn }, Some(ApplyResult::RetainedBatch { end, is_last })) => {
                 gateway.on_retained_batch(conn, SHARD, None, end, is_last);
             }
-            (Ticket::Attach { receipt }, verdict) => {
+            (OnCommit::Attach { receipt }, verdict) => {
                 self.confirm_attach(receipt, committed, verdict.as_ref(), gateway);
             }
-            (Ticket::Release { receipt }, Some(Verdict::Released { known })) => {
+            (OnCommit::Release { receipt }, Some(ApplyResult::Released { known })) => {
                 let reason = if known { ReasonCode::Success } else { ReasonCode::PacketIdentifierNotFound };
-                gateway.confirm(receipt, committed, Answer::Reason(reason));
+                gateway.confirm(receipt, committed, ResponseCodes::Reason(reason));
             }
-            (Ticket::Subscribe { receipt, subscription_id, filters }, verdict) => {
+            (OnCommit::Subscribe { receipt, subscription_id, filters }, verdict) => {
                 self.pending_subscribes -= 1;
-                if let Some(Verdict::Subscribed(answers)) = verdict {
+                if let Some(ApplyResult::Subscribed(answers)) = verdict {
                     let targets = effects::SubscribeRequest { subscription_id, filters };
                     effects::confirm_subscribe(
                         &self.state,
@@ -513,16 +517,16 @@ impl Centralized {
                     );
                 }
             }
-            (Ticket::Unsubscribe { receipt, filters }, Some(Verdict::Unsubscribed(existed))) => {
+            (OnCommit::Unsubscribe { receipt, filters }, Some(ApplyResult::Unsubscribed(existed))) => {
                 effects::confirm_unsubscribe(receipt, committed, filters, existed, gateway);
             }
             // The client's session has ended or been taken over, and its connection is already
             // closed.
             (
-                Ticket::Publish { .. }
-                | Ticket::Release { .. }
-                | Ticket::Unsubscribe { .. }
-                | Ticket::Retained { .. },
+                OnCommit::Publish { .. }
+                | OnCommit::Release { .. }
+                | OnCommit::Unsubscribe { .. }
+                | OnCommit::Retained { .. },
                 _,
             ) => {}
         }
@@ -531,7 +535,7 @@ impl Centralized {
 
     fn on_subscribe(
         &mut self,
-        session: Attachment,
+        session: FencingToken,
         durable: bool,
         receipt: Receipt,
         subscription_id: Option<u32>,
@@ -545,7 +549,7 @@ impl Centralized {
                 for_shard.push((filter, options));
                 SubscribeTarget::Shard
             }
-            Ok((filter, options)) => SubscribeTarget::Hub(filter, options),
+            Ok((filter, options)) => SubscribeTarget::CleanQueue(filter, options),
         });
         let mut targets: Vec<SubscribeTarget> = targets.collect();
         self.refuse_filters(session, &mut for_shard, &mut targets, gateway);
@@ -565,14 +569,14 @@ impl Centralized {
             let op = Op::Subscribe { session, subscription_id, filters: for_shard };
             gateway.add_uncommitted(receipt.conn());
             self.pending_subscribes += 1;
-            let ticket = Ticket::Subscribe { receipt, subscription_id, filters: targets };
-            self.propose(gateway, op, ticket, true);
+            let on_commit = OnCommit::Subscribe { receipt, subscription_id, filters: targets };
+            self.propose(gateway, op, on_commit, true);
         }
     }
 
     fn on_unsubscribe(
         &mut self,
-        session: Attachment,
+        session: FencingToken,
         durable: bool,
         receipt: Receipt,
         filters: Vec<Result<TopicFilter, ReasonCode>>,
@@ -585,7 +589,7 @@ impl Centralized {
                 for_shard.push(filter);
                 UnsubscribeTarget::Shard
             }
-            Ok(filter) => UnsubscribeTarget::Hub(filter),
+            Ok(filter) => UnsubscribeTarget::CleanQueue(filter),
         });
         let targets: Vec<UnsubscribeTarget> = targets.collect();
         if for_shard.is_empty() {
@@ -593,7 +597,7 @@ impl Centralized {
         } else {
             let op = Op::Unsubscribe { session, filters: for_shard };
             gateway.add_uncommitted(receipt.conn());
-            self.propose(gateway, op, Ticket::Unsubscribe { receipt, filters: targets }, true);
+            self.propose(gateway, op, OnCommit::Unsubscribe { receipt, filters: targets }, true);
         }
     }
 }

@@ -2,31 +2,31 @@
 //! peers.
 
 use super::peer_link::LinkStage;
-use super::{Federated, is_internal};
-use crate::api::{Availability, DiskSpace, Forward, Output};
+use super::{FederatedNode, is_internal};
+use crate::api::{Availability, DiskSpace, ForwardPolicy, Output};
 use crate::architecture::Architecture;
 use crate::architecture::admin::AdminBackend;
-use crate::architecture::inspect::Inspect;
+use crate::architecture::inspect::NodeInspector;
 use crate::base::ids::{NodeId, WriteId};
 use crate::base::time::{Instant, WallTime};
 use crate::extension::RoutingOptions;
-use crate::gateway::{Gateway, Intent, LeaderTotals};
+use crate::gateway::{ClientIntent, Gateway, LeaderTotals};
 use crate::message::Message;
 use crate::shard::ShardState;
 use crate::view::health::Health;
-use crate::wal::message_files::SegmentPort;
+use crate::wal::message_files::SegmentIoQueues;
 use bytes::Bytes;
 
-impl Architecture for Federated {
+impl Architecture for FederatedNode {
     fn machines(&self) -> Vec<&ShardState> {
         self.local.machines()
     }
 
-    fn life(&self) -> u64 {
+    fn boot_epoch(&self) -> u64 {
         self.boot_epoch
     }
 
-    fn segment_port(&mut self) -> Option<&mut SegmentPort> {
+    fn segment_port(&mut self) -> Option<&mut SegmentIoQueues> {
         self.local.segment_port()
     }
 
@@ -42,7 +42,7 @@ impl Architecture for Federated {
         Some(&mut self.local)
     }
 
-    fn inspect(&self) -> Option<&dyn Inspect> {
+    fn inspect(&self) -> Option<&dyn NodeInspector> {
         Some(&self.local)
     }
 
@@ -50,16 +50,17 @@ impl Architecture for Federated {
         self.configure(options, gateway);
     }
 
-    fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {
+    fn on_intent(&mut self, intent: ClientIntent, gateway: &mut Gateway) {
         let Some(intent) = self.apply_partition_policy(intent, gateway) else { return };
         match intent {
-            Intent::Attach { receipt, claim, attach }
+            ClientIntent::Attach { receipt, claim, attach }
                 if self.migrates_sessions() && !is_internal(receipt.conn()) =>
             {
                 self.on_connect(receipt, claim, attach, gateway);
             }
             mut intent => {
-                if let (Intent::Publish { message, .. }, Some(router)) = (&mut intent, &mut self.router) {
+                if let (ClientIntent::Publish { message, .. }, Some(router)) = (&mut intent, &mut self.router)
+                {
                     router.route(message, gateway.now());
                 }
                 self.note_subscriptions(&intent);
@@ -150,7 +151,7 @@ impl Architecture for Federated {
 
     fn led(&self) -> LeaderTotals {
         let mut totals = Architecture::led(&self.local);
-        if self.federation.forward == Forward::Durable {
+        if self.federation.forward == ForwardPolicy::Durable {
             // Exclude the sessions of peer nodes from the client statistics.
             let nodes = self.links.len();
             totals.sessions = totals.sessions.saturating_sub(nodes);
@@ -163,7 +164,7 @@ impl Architecture for Federated {
 
     fn health(&self, own: NodeId) -> Health {
         let health = Health::unreplicated(own, self.links.iter().map(|(peer, link)| (*peer, link.is_linked)));
-        let policy = self.federation.apart;
+        let policy = self.federation.partition_policy;
         let refuses = [policy.register, policy.publish, policy.subscribe].contains(&Availability::Refuse);
         let missing = health.unreachable().next().filter(|_| refuses);
         let closed = missing

@@ -2,13 +2,13 @@
 //! [`Frame::Packets`] the MQTT bytes that follow.
 
 use super::migration_state::{MigrationRequest, MigrationResponse, SessionChunk};
-use super::tree::{LinkCosts, View};
+use super::tree::{LinkCosts, LinkStateAdvertisement};
 use crate::api::Output;
-use crate::architecture::traffic::Purpose;
+use crate::architecture::traffic::TrafficClass;
 use crate::base::format;
 use crate::base::ids::NodeId;
 use crate::gateway::Gateway;
-use crate::shard::Presence;
+use crate::shard::MemberAvailability;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 /// The format version. No frame of another architecture starts with this byte.
 const VERSION: u8 = 32;
 
-/// The bit of [`Hello::end`] that announces support for [`Frame::Groups`] and for the
+/// The bit of [`FederationHello::end`] that announces support for [`Frame::Groups`] and for the
 /// [audience](crate::message::audience) of messages.
 pub(super) const SUPPORTS_GROUPS: u64 = 1 << 63;
 
@@ -26,7 +26,7 @@ pub(super) const SUPPORTS_ANNOTATIONS: u64 = 1 << 62;
 /// Like [`SUPPORTS_GROUPS`], for [`Frame::LinkCosts`]. Only a node with configured costs sets it.
 pub(super) const SUPPORTS_LINK_COSTS: u64 = 1 << 61;
 
-/// The bits of [`Hello::end`] that are not part of the handshake counter.
+/// The bits of [`FederationHello::end`] that are not part of the handshake counter.
 pub(super) const FEATURES: u64 = SUPPORTS_GROUPS | SUPPORTS_ANNOTATIONS | SUPPORTS_LINK_COSTS;
 
 /// A message between federated nodes. The variant order is part of the wire format, so append new
@@ -34,16 +34,16 @@ pub(super) const FEATURES: u64 = SUPPORTS_GROUPS | SUPPORTS_ANNOTATIONS | SUPPOR
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) enum Frame {
     /// The sender starts or restarts the handshake.
-    Hello(Hello),
+    Hello(FederationHello),
     /// A chunk of the MQTT byte stream. `to` is the handshake counter from the recipient's
-    /// [`Hello`], so that chunks from before a reconnect can be dropped. For flow control, `taken`
+    /// [`FederationHello`], so that chunks from before a reconnect can be dropped. For flow control, `taken`
     /// is the number of the recipient's bytes that the sender has consumed since its last report.
     Packets { to: u64, taken: u64 },
     /// The topic filters that the sender's clients have added (`begun`) and removed (`ended`). If
     /// `all` is set, `begun` is the complete list.
     Filters { all: bool, begun: Vec<ByteString>, ended: Vec<ByteString> },
     /// Link-state advertisements, each with its originating node.
-    LinkStates(Vec<(NodeId, View)>),
+    LinkStates(Vec<(NodeId, LinkStateAdvertisement)>),
     /// The hash of the sender's view of the topology.
     TopologyHash(u64),
     /// Requests the session of a client that has connected to the sender.
@@ -64,7 +64,7 @@ pub(super) enum Frame {
     Complete { number: u64 },
     /// The shared subscriptions of the sender's clients that have changed; `None` withdraws one. If `all`
     /// is set, the list is complete.
-    Groups { all: bool, groups: Vec<(ByteString, Option<Presence>)> },
+    Groups { all: bool, groups: Vec<(ByteString, Option<MemberAvailability>)> },
     /// The configured link costs of some nodes of a spanning tree.
     LinkCosts(Vec<(NodeId, LinkCosts)>),
     /// A message between the routers of an extension.
@@ -73,7 +73,7 @@ pub(super) enum Frame {
 
 /// The handshake message of a federation link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Hello {
+pub(super) struct FederationHello {
     /// The sender's link generation: the number of handshakes that it has started with the
     /// recipient since its process started. May include [`FEATURES`].
     pub(super) end: u64,
@@ -133,10 +133,12 @@ pub fn describe_frame(bytes: &[u8]) -> Option<(String, &[u8])> {
 }
 
 /// The purpose of an encoded frame. `None` if it is no frame of a federation.
-pub(in crate::architecture) fn purpose(bytes: &[u8]) -> Option<Purpose> {
+pub(in crate::architecture) fn purpose(bytes: &[u8]) -> Option<TrafficClass> {
     let (frame, packets) = Frame::split(bytes)?;
     Some(match frame {
-        Frame::Packets { .. } => packets.first().map_or(Purpose::Upkeep, |first| Purpose::of_packet(*first)),
+        Frame::Packets { .. } => {
+            packets.first().map_or(TrafficClass::Upkeep, |first| TrafficClass::of_packet(*first))
+        }
         Frame::Filters { .. }
         | Frame::Groups { .. }
         | Frame::SessionRequest(_)
@@ -145,12 +147,12 @@ pub(in crate::architecture) fn purpose(bytes: &[u8]) -> Option<Purpose> {
         | Frame::ChunkAck { .. }
         | Frame::Cancel { .. }
         | Frame::Settled { .. }
-        | Frame::Complete { .. } => Purpose::Subscriptions,
+        | Frame::Complete { .. } => TrafficClass::Subscriptions,
         Frame::Hello(_)
         | Frame::LinkStates(_)
         | Frame::TopologyHash(_)
         | Frame::LinkCosts(_)
-        | Frame::Control(_) => Purpose::Upkeep,
+        | Frame::Control(_) => TrafficClass::Upkeep,
     })
 }
 
@@ -162,19 +164,20 @@ pub(super) fn send_frame(peer: NodeId, frame: &Frame, gateway: &mut Gateway) {
 #[cfg(test)]
 mod tests {
     use super::{
-        Bytes, Frame, Hello, LinkCosts, MigrationRequest, MigrationResponse, NodeId, SessionChunk, View,
-        describe_frame,
+        Bytes, FederationHello, Frame, LinkCosts, LinkStateAdvertisement, MigrationRequest,
+        MigrationResponse, NodeId, SessionChunk, describe_frame,
     };
     use crate::base::time::WallTime;
-    use crate::shard::{Claim, MigrationChunk, Owner, Presence};
+    use crate::shard::{MemberAvailability, MigrationChunk, Owner, OwnerClaim};
 
-    const HELLO: Hello = Hello { end: 300, receive_max: 64, packet_bytes_max: 1 << 20, is_new: true };
+    const HELLO: FederationHello =
+        FederationHello { end: 300, receive_max: 64, packet_bytes_max: 1 << 20, is_new: true };
 
     #[test]
     fn frames_are_read_as_they_were_written() {
-        let view = View { number: 9, links: [NodeId(2)].into() };
+        let view = LinkStateAdvertisement { number: 9, links: [NodeId(2)].into() };
         let listens = Frame::Filters { all: true, begun: vec!["a/#".into()], ended: Vec::new() };
-        let claim = Claim { user: Owner::Anonymous, takes_anonymous: true };
+        let claim = OwnerClaim { user: Owner::Anonymous, takes_anonymous: true };
         let request = MigrationRequest { number: 1, client_id: "c".into(), claim, clean: false, late: true };
         let session_chunk = SessionChunk {
             expiry_s: 2,
@@ -205,7 +208,7 @@ mod tests {
             (Frame::Settled { requester: NodeId(1), holder: NodeId(2), number: 3 }, b"", &[32, 10, 1, 2, 3]),
             (Frame::Complete { number: 3 }, b"", &[32, 11, 3]),
             (
-                Frame::Groups { all: true, groups: vec![("g".into(), Some(Presence::Queueing))] },
+                Frame::Groups { all: true, groups: vec![("g".into(), Some(MemberAvailability::Queueing))] },
                 b"",
                 &[32, 12, 1, 1, 1, b'g', 1, 1],
             ),

@@ -2,8 +2,8 @@
 //! peer advertises. The shard state then chooses one node for each message and group.
 
 use super::frame::{Frame, send_frame};
-use super::local_subscriptions::Changes;
-use super::{FILTERS_PER_PACKET_MAX, Federated, subscribe_with_id, unsubscribe};
+use super::local_subscriptions::FilterChanges;
+use super::{FILTERS_PER_PACKET_MAX, FederatedNode, subscribe_with_id, unsubscribe};
 use crate::api::RoutingPolicy;
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::NodeId;
@@ -11,15 +11,15 @@ use crate::codec::packet::RetainHandling;
 use crate::event::Event;
 use crate::gateway::Gateway;
 use crate::message::audience::NON_SHARED;
-use crate::shard::Presence;
+use crate::shard::MemberAvailability;
 use crate::topic::TopicFilter;
 use bytestring::ByteString;
 use std::collections::BTreeSet;
 
 /// Each changed shared subscription with the state of its most available member, or `None` if withdrawn.
-type GroupChanges = [(TopicFilter, Option<Presence>)];
+type GroupChanges = [(TopicFilter, Option<MemberAvailability>)];
 
-impl Federated {
+impl FederatedNode {
     /// Whether shared subscriptions span nodes. An extension advertises them as plain filters,
     /// because a copy for a group would bypass its routing strategy.
     pub(super) fn supports_groups(&self) -> bool {
@@ -33,7 +33,7 @@ impl Federated {
     }
 
     /// Returns the groups that have changed since the last call.
-    pub(super) fn group_changes(&mut self) -> Vec<(TopicFilter, Option<Presence>)> {
+    pub(super) fn group_changes(&mut self) -> Vec<(TopicFilter, Option<MemberAvailability>)> {
         for (session, group) in self.local.take_member_changes() {
             match group {
                 Some(group) => self.local_groups.update(session, group, self.local.shard_state()),
@@ -56,8 +56,12 @@ impl Federated {
     }
 
     /// Merges the changes of filters and groups into plain filters, for a router.
-    pub(super) fn merged_changes(&self, filters: Option<&Changes>, groups: &GroupChanges) -> Changes {
-        let Changes { mut begun, mut ended } = filters.cloned().unwrap_or_default();
+    pub(super) fn merged_changes(
+        &self,
+        filters: Option<&FilterChanges>,
+        groups: &GroupChanges,
+    ) -> FilterChanges {
+        let FilterChanges { mut begun, mut ended } = filters.cloned().unwrap_or_default();
         for (group, presence) in groups {
             let list = if presence.is_some() { &mut begun } else { &mut ended };
             list.push(group.as_str().into());
@@ -66,7 +70,7 @@ impl Federated {
             let shared = self.group_filters();
             ended.retain(|filter| !shared.contains(filter) && !local_filters.is_advertised(filter));
         }
-        Changes { begun, ended }
+        FilterChanges { begun, ended }
     }
 
     /// Applies a peer's advertised groups to its session on this node.
@@ -74,7 +78,7 @@ impl Federated {
         &mut self,
         peer: NodeId,
         all: bool,
-        groups: &[(ByteString, Option<Presence>)],
+        groups: &[(ByteString, Option<MemberAvailability>)],
         gateway: &mut Gateway,
     ) {
         let Some(conn) = self.link(peer).conn() else { return };
@@ -85,7 +89,7 @@ impl Federated {
         let with = |wanted| -> Vec<ByteString> {
             groups.iter().filter(|(_, presence)| *presence == wanted).map(|(text, _)| text.clone()).collect()
         };
-        for presence in Presence::ALL {
+        for presence in MemberAvailability::ALL {
             let id = Some(presence as u32);
             for filters in with(Some(presence)).chunks(FILTERS_PER_PACKET_MAX) {
                 // A shared subscription must not have No Local. [MQTT-3.8.3-4]

@@ -1,29 +1,29 @@
 //! Tracks the shared subscriptions of local clients, which are advertised to peers.
 
 use crate::base::collect::CollectBTree as _;
-use crate::base::ids::Incarnation;
+use crate::base::ids::SessionId;
 use crate::codec::packet::QoS;
 use crate::message::is_node;
-use crate::shard::{Participant, Presence, ShardState};
+use crate::shard::{MemberAvailability, SessionShardState, ShardState};
 use crate::topic::TopicFilter;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The committed memberships of all local sessions.
 #[derive(Debug, Default)]
 pub(super) struct LocalGroups {
-    sessions: BTreeMap<Incarnation, BTreeMap<TopicFilter, Presence>>,
-    members: BTreeSet<(TopicFilter, Presence, Incarnation)>,
-    advertised: BTreeMap<TopicFilter, Presence>,
+    sessions: BTreeMap<SessionId, BTreeMap<TopicFilter, MemberAvailability>>,
+    members: BTreeSet<(TopicFilter, MemberAvailability, SessionId)>,
+    advertised: BTreeMap<TopicFilter, MemberAvailability>,
     /// The groups whose members have changed since the last advertisement.
     touched: BTreeSet<TopicFilter>,
 }
 
 impl LocalGroups {
     /// Reads all memberships of a session from `state`.
-    pub(super) fn update_session(&mut self, session: Incarnation, state: &ShardState) {
+    pub(super) fn update_session(&mut self, session: SessionId, state: &ShardState) {
         let known = self.sessions.get(&session).into_iter().flat_map(BTreeMap::keys);
         // Shared filters sort last.
-        let current = state.participant(session).into_iter().flat_map(|it| it.routes.keys().rev());
+        let current = state.session_state(session).into_iter().flat_map(|it| it.routes.keys().rev());
         let current = current.take_while(|filter| filter.share().is_some());
         for group in known.chain(current).cloned().collect_btree::<BTreeSet<_>>() {
             self.update(session, group, state);
@@ -31,12 +31,12 @@ impl LocalGroups {
     }
 
     /// Reads one membership from `state`.
-    pub(super) fn update(&mut self, session: Incarnation, group: TopicFilter, state: &ShardState) {
+    pub(super) fn update(&mut self, session: SessionId, group: TopicFilter, state: &ShardState) {
         let groups = self.sessions.entry(session).or_default();
         if let Some(old) = groups.remove(&group) {
             self.members.remove(&(group.clone(), old, session));
         }
-        if let Some(new) = state.participant(session).and_then(|member| presence(member, &group)) {
+        if let Some(new) = state.session_state(session).and_then(|member| presence(member, &group)) {
             groups.insert(group.clone(), new);
             self.members.insert((group.clone(), new, session));
         } else if groups.is_empty() {
@@ -46,10 +46,11 @@ impl LocalGroups {
     }
 
     /// Returns the changes since the last call, and marks them as advertised. `None` withdraws a group.
-    pub(super) fn changes(&mut self) -> Vec<(TopicFilter, Option<Presence>)> {
+    pub(super) fn changes(&mut self) -> Vec<(TopicFilter, Option<MemberAvailability>)> {
         let mut changes = Vec::new();
         for group in std::mem::take(&mut self.touched) {
-            let best = self.members.range((group.clone(), Presence::Connected, Incarnation(0))..).next();
+            let best =
+                self.members.range((group.clone(), MemberAvailability::Connected, SessionId(0))..).next();
             let new = best.filter(|(of, ..)| *of == group).map(|(_, presence, _)| *presence);
             let old = match new {
                 Some(new) => self.advertised.insert(group.clone(), new),
@@ -62,16 +63,16 @@ impl LocalGroups {
         changes
     }
 
-    pub(super) fn advertised(&self) -> &BTreeMap<TopicFilter, Presence> {
+    pub(super) fn advertised(&self) -> &BTreeMap<TopicFilter, MemberAvailability> {
         &self.advertised
     }
 }
 
-fn presence(member: &Participant, group: &TopicFilter) -> Option<Presence> {
+fn presence(member: &SessionShardState, group: &TopicFilter) -> Option<MemberAvailability> {
     let subscription = member.routes.get(group).filter(|_| !is_node(&member.client_id))?;
     Some(match (member.bound, subscription.options.qos) {
-        (Some(_), _) => Presence::Connected,
-        (None, QoS::AtMostOnce) => Presence::Absent,
-        (None, QoS::AtLeastOnce | QoS::ExactlyOnce) => Presence::Queueing,
+        (Some(_), _) => MemberAvailability::Connected,
+        (None, QoS::AtMostOnce) => MemberAvailability::Absent,
+        (None, QoS::AtLeastOnce | QoS::ExactlyOnce) => MemberAvailability::Queueing,
     })
 }

@@ -1,6 +1,6 @@
 //! Tracks the non-shared topic filters of local clients, which are advertised to peers.
 
-use crate::base::ids::Incarnation;
+use crate::base::ids::SessionId;
 use crate::topic::TopicFilter;
 use bytestring::ByteString;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The reference-counted topic filters of all local sessions.
 #[derive(Debug, Default)]
 pub(super) struct LocalSubscriptions {
-    sessions: BTreeMap<Incarnation, BTreeSet<TopicFilter>>,
+    sessions: BTreeMap<SessionId, BTreeSet<TopicFilter>>,
     /// The sessions of each client. A new session may start before the end of the old one is
     /// reported.
-    clients: BTreeMap<ByteString, BTreeSet<Incarnation>>,
+    clients: BTreeMap<ByteString, BTreeSet<SessionId>>,
     /// The number of subscriptions for each filter.
     counts: BTreeMap<ByteString, usize>,
     /// The filters advertised to peers. `touched` holds the filters whose count has changed since
@@ -22,14 +22,14 @@ pub(super) struct LocalSubscriptions {
 
 /// The filters added and removed since the last advertisement.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Changes {
+pub(super) struct FilterChanges {
     pub(super) begun: Vec<ByteString>,
     pub(super) ended: Vec<ByteString>,
 }
 
 impl LocalSubscriptions {
     /// Records a subscription, which may not be committed yet.
-    pub(super) fn begin(&mut self, client_id: &ByteString, session: Incarnation, filter: &TopicFilter) {
+    pub(super) fn begin(&mut self, client_id: &ByteString, session: SessionId, filter: &TopicFilter) {
         if filter.share().is_some() {
             return;
         }
@@ -42,16 +42,16 @@ impl LocalSubscriptions {
     }
 
     /// Removes a subscription; the UNSUBSCRIBE may not be committed yet.
-    pub(super) fn end(&mut self, session: Incarnation, filter: &TopicFilter) {
+    pub(super) fn end(&mut self, session: SessionId, filter: &TopicFilter) {
         if self.sessions.get_mut(&session).is_some_and(|filters| filters.remove(filter)) {
             self.discount(filter);
         }
     }
 
     /// Removes the subscriptions of a client's ended sessions, for which `exists` returns false.
-    pub(super) fn end_sessions(&mut self, client_id: &str, exists: impl Fn(Incarnation) -> bool) {
+    pub(super) fn end_sessions(&mut self, client_id: &str, exists: impl Fn(SessionId) -> bool) {
         let Some(sessions) = self.clients.get_mut(client_id) else { return };
-        let ended: Vec<Incarnation> = sessions.iter().copied().filter(|session| !exists(*session)).collect();
+        let ended: Vec<SessionId> = sessions.iter().copied().filter(|session| !exists(*session)).collect();
         sessions.retain(|session| exists(*session));
         if sessions.is_empty() {
             self.clients.remove(client_id);
@@ -75,8 +75,8 @@ impl LocalSubscriptions {
 
     /// Returns the filters added and removed since the last call, and marks them as advertised to
     /// peers. `None` if nothing has changed.
-    pub(super) fn changes(&mut self) -> Option<Changes> {
-        let mut changes = Changes { begun: Vec::new(), ended: Vec::new() };
+    pub(super) fn changes(&mut self) -> Option<FilterChanges> {
+        let mut changes = FilterChanges { begun: Vec::new(), ended: Vec::new() };
         for filter in std::mem::take(&mut self.touched) {
             match self.counts.contains_key(&filter) {
                 true if self.advertised.insert(filter.clone()) => changes.begun.push(filter),
@@ -99,20 +99,20 @@ impl LocalSubscriptions {
 
 #[cfg(test)]
 mod tests {
-    use super::{ByteString, Changes, Incarnation, LocalSubscriptions, TopicFilter};
+    use super::{ByteString, FilterChanges, LocalSubscriptions, SessionId, TopicFilter};
 
     fn filter(text: &str) -> TopicFilter {
         TopicFilter::parse(&ByteString::from(text)).expect("valid")
     }
 
-    fn changes(begun: &[&str], ended: &[&str]) -> Option<Changes> {
+    fn changes(begun: &[&str], ended: &[&str]) -> Option<FilterChanges> {
         let texts = |texts: &[&str]| texts.iter().map(|text| ByteString::from(*text)).collect();
-        Some(Changes { begun: texts(begun), ended: texts(ended) })
+        Some(FilterChanges { begun: texts(begun), ended: texts(ended) })
     }
 
     #[test]
     fn filter_is_advertised_with_its_first_subscriber_and_withdrawn_with_its_last() {
-        let (mut local_filters, [one, two]) = (LocalSubscriptions::default(), [1, 2].map(Incarnation));
+        let (mut local_filters, [one, two]) = (LocalSubscriptions::default(), [1, 2].map(SessionId));
         local_filters.begin(&"a".into(), one, &filter("t/#"));
         local_filters.begin(&"b".into(), two, &filter("t/#"));
         local_filters.begin(&"b".into(), two, &filter("$share/g/u"));
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn the_end_of_a_session_leaves_the_next_one_of_its_client_alone() {
-        let (mut local_filters, [old, new]) = (LocalSubscriptions::default(), [1, 2].map(Incarnation));
+        let (mut local_filters, [old, new]) = (LocalSubscriptions::default(), [1, 2].map(SessionId));
         local_filters.begin(&"a".into(), old, &filter("x"));
         local_filters.begin(&"a".into(), new, &filter("y"));
         local_filters.end_sessions("a", |session| session == new);

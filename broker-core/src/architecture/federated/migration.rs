@@ -26,15 +26,15 @@
 //!
 //! A new node without space for a chunk declines the migration, and requests the rest later.
 
-use super::Federated;
+use super::FederatedNode;
 use crate::api::{Availability, Output, RoutingPolicy};
 use crate::base::ids::NodeId;
 use crate::codec::ReasonCode;
 use crate::event::Event;
 use crate::gateway::Gateway;
-use crate::shard::{Claim, Owner};
+use crate::shard::{Owner, OwnerClaim};
 
-impl Federated {
+impl FederatedNode {
     /// Whether sessions migrate with their clients.
     pub(super) fn migrates_sessions(&self) -> bool {
         self.federation.policy == RoutingPolicy::Routes
@@ -42,10 +42,10 @@ impl Federated {
 
     /// Returns the identity of the user who owns the local session of `client_id`, for use in a
     /// migration request. The user is anonymous if there is no such session.
-    pub(super) fn owner_of(&self, client_id: &str) -> Claim {
+    pub(super) fn owner_of(&self, client_id: &str) -> OwnerClaim {
         let state = self.local.shard_state();
-        let owner = state.session_of(client_id).and_then(|session| state.owner(session.incarnation));
-        Claim { user: owner.cloned().unwrap_or(Owner::Anonymous), takes_anonymous: false }
+        let owner = state.session_of(client_id).and_then(|session| state.owner(session.session_id));
+        OwnerClaim { user: owner.cloned().unwrap_or(Owner::Anonymous), takes_anonymous: false }
     }
 
     /// Advances the migrations as far as possible. This runs after every input, so it polls only the
@@ -71,7 +71,7 @@ impl Federated {
         for (_, known) in migrations.remote_sessions.iter_mut().filter(|((node, _), _)| *node == peer) {
             known.asked = None;
         }
-        let is_strict = self.federation.apart.register == Availability::Refuse;
+        let is_strict = self.federation.partition_policy.register == Availability::Refuse;
         for number in migrations.pending_connects.keys() {
             if let Some(connect) = migrations.pending_connects.update(number)
                 && connect.waits_for.remove(&peer)

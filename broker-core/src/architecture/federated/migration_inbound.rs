@@ -1,20 +1,20 @@
 //! The receiving side of session migration. The protocol is described in
 //! [`migration`](super::migration).
 
-use super::Federated;
+use super::FederatedNode;
 use super::frame::{Frame, send_frame};
 use super::migration_state::{
-    InboundMigration, MigrationRequest, MigrationResponse, Migrations, PendingConnect, RemoteSession,
-    SessionChunk,
+    InboundMigration, MigrationRequest, MigrationResponse, PendingConnect, RemoteSession, SessionChunk,
+    SessionMigrations,
 };
 use crate::api::Output;
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::NodeId;
 use crate::base::time::Duration;
 use crate::codec::ReasonCode;
-use crate::gateway::{Gateway, Intent};
+use crate::gateway::{ClientIntent, Gateway};
 use crate::replication::Receipt;
-use crate::shard::{Attach, Claim};
+use crate::shard::{AttachOp, OwnerClaim};
 use bytestring::ByteString;
 use std::collections::{BTreeSet, VecDeque};
 
@@ -26,13 +26,13 @@ const ROUTE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The delay before a migration that was declined for lack of disk space is requested again.
 const DISK_FULL_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-impl Federated {
+impl FederatedNode {
     /// Handles CONNECT by requesting the client's session from all peers.
     pub(super) fn on_connect(
         &mut self,
         receipt: Receipt,
-        claim: Claim,
-        attach: Box<Attach>,
+        claim: OwnerClaim,
+        attach: Box<AttachOp>,
         gateway: &mut Gateway,
     ) {
         let (client_id, clean) = (attach.client_id.clone(), attach.clean_start);
@@ -213,7 +213,7 @@ impl Federated {
                 let session = self.local.shard_state().session_of(&inbound.client_id);
                 if let Some((local_filters, session)) = self.local_filters.as_mut().zip(session) {
                     for (filter, _) in &session_chunk.moved.subscriptions {
-                        local_filters.begin(&inbound.client_id, session.incarnation, filter);
+                        local_filters.begin(&inbound.client_id, session.session_id, filter);
                     }
                 }
                 if !session_chunk.moved.messages.is_empty() {
@@ -318,7 +318,7 @@ impl Federated {
     /// Cancels migration request `number`, because its client was refused or has disconnected. A
     /// peer that has already started to send the session continues.
     fn withdraw(&mut self, number: u64, client_id: &ByteString, gateway: &mut Gateway) {
-        let Migrations { remote_sessions, inbound, .. } = &mut self.migrations;
+        let SessionMigrations { remote_sessions, inbound, .. } = &mut self.migrations;
         for &peer in self.links.keys() {
             let key = (peer, client_id.clone());
             let is_asked = remote_sessions.get(&key).is_some_and(|known| known.asked == Some(number));
@@ -354,9 +354,9 @@ impl Federated {
             if !is_connected {
                 gateway.abandon_attach(&attach.client_id);
             } else if let Some(reason) = refused {
-                self.local.on_intent(Intent::Answer { receipt, reason, unless_taken: None }, gateway);
+                self.local.on_intent(ClientIntent::Answer { receipt, reason, unless_taken: None }, gateway);
             } else {
-                self.local.on_intent(Intent::Attach { receipt, claim, attach }, gateway);
+                self.local.on_intent(ClientIntent::Attach { receipt, claim, attach }, gateway);
             }
         }
     }

@@ -1,14 +1,14 @@
 //! The sending side of session migration, for clients that have connected to another node. The
 //! protocol is described in [`migration`](super::migration).
 
-use super::Federated;
+use super::FederatedNode;
 use super::frame::{Frame, send_frame};
 use super::inject_packet;
 use super::migration_state::{
     MigrationRequest, MigrationResponse, OutboundMigration, OutboundStage, SessionChunk,
 };
 
-use crate::base::ids::{ConnId, NodeId, Position};
+use crate::base::ids::{ConnId, NodeId, QueuePos};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Connect, Disconnect, Packet, Version};
 use crate::gateway::Gateway;
@@ -22,7 +22,7 @@ const CHUNK_BYTES: u64 = 1 << 20;
 /// size doubles with each further chunk.
 const LATE_CHUNK_BYTES: u64 = 16 << 10;
 
-impl Federated {
+impl FederatedNode {
     /// Handles a peer's request for the session of a client that has connected there.
     pub(super) fn on_migration_request(
         &mut self,
@@ -80,13 +80,13 @@ impl Federated {
             was_last,
             written: None,
             unsent: None,
-            exclusive_end: Position(0),
+            exclusive_end: QueuePos(0),
             chunk_bytes: if late { LATE_CHUNK_BYTES } else { CHUNK_BYTES },
             settled: BTreeMap::new(),
             settling: Vec::new(),
             settled_early: BTreeMap::new(),
             has_arrived: false,
-            adopted_end: Position(0),
+            adopted_end: QueuePos(0),
         };
         self.migrations.outbound.insert((peer, number), client_id, outbound);
     }
@@ -163,7 +163,7 @@ impl Federated {
                 continue;
             };
             let (expiry_s, at) = (session.expiry_s, gateway.wall());
-            let (attachment, mut qos0) = (session.attachment(), Vec::new());
+            let (fencing_token, mut qos0) = (session.fencing_token(), Vec::new());
             match outbound.stage {
                 OutboundStage::Closing { ends: true } => {
                     end_session(conn, gateway);
@@ -181,7 +181,7 @@ impl Federated {
                     if !outbound.was_last {
                         moved.inbound.clear();
                     }
-                    let upto = Position(moved.base.0 + moved.slots.len() as u64);
+                    let upto = QueuePos(moved.base.0 + moved.slots.len() as u64);
                     qos0 = moved.retain_qos0(|_, _| true);
                     outbound.unsent = Some(SessionChunk { expiry_s, at, moved, is_transferred });
                     marker!(MigrationChunkSent);
@@ -189,7 +189,7 @@ impl Federated {
                 }
                 OutboundStage::CatchingUp => {
                     let settled = &outbound.settled;
-                    let has = |position: Position, message: &Message| {
+                    let has = |position: QueuePos, message: &Message| {
                         let from = node_of(&message.publisher).unwrap_or(self.own);
                         settled.get(&from).is_some_and(|end| *end <= position)
                             && outbound.adopted_end <= position
@@ -201,7 +201,7 @@ impl Federated {
                     };
                     moved.set_origin(&origin);
                     if !moved.slots.is_empty() {
-                        let upto = Position(moved.base.0 + moved.slots.len() as u64);
+                        let upto = QueuePos(moved.base.0 + moved.slots.len() as u64);
                         // The session's new node may have received the other QoS 0 messages directly.
                         qos0 = moved.retain_qos0(|position, queued| {
                             queued.group.is_some() || position < outbound.exclusive_end
@@ -231,9 +231,9 @@ impl Federated {
                         for filter in session.subscriptions.keys() {
                             self.local_filters
                                 .iter_mut()
-                                .for_each(|filters| filters.end(session.incarnation, filter));
+                                .for_each(|filters| filters.end(session.session_id, filter));
                         }
-                        self.local.unsubscribe_for(session.attachment(), gateway);
+                        self.local.unsubscribe_for(session.fencing_token(), gateway);
                         outbound.written = Some(self.local.proposed());
                     }
                 }
@@ -241,7 +241,7 @@ impl Federated {
             }
             if !qos0.is_empty() {
                 // An unacknowledged chunk is built and sent again, which must not repeat QoS 0. [MQTT-4.3.1]
-                outbound.written = Some(self.local.delete_positions(attachment, qos0, gateway));
+                outbound.written = Some(self.local.delete_positions(fencing_token, qos0, gateway));
             } else if let Some(session_chunk) = outbound.unsent.take() {
                 if session_chunk.is_transferred {
                     outbound.exclusive_end = end;

@@ -9,9 +9,9 @@
 //!
 //! Older versions send only the first and the third kind.
 
-use super::Federated;
+use super::FederatedNode;
 use super::frame::{Frame, send_frame};
-use super::migration_state::{Notice, RouteConfirmation};
+use super::migration_state::{PendingSettledFrame, RouteConfirmation};
 use crate::api::Output;
 use crate::base::ids::NodeId;
 use crate::base::time::Duration;
@@ -21,7 +21,7 @@ use crate::gateway::Gateway;
 /// accepted. A link that stays open this long proves the same, because a refused message closes the link.
 const REPETITION_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl Federated {
+impl FederatedNode {
     pub(super) fn on_settled(
         &mut self,
         from: NodeId,
@@ -106,7 +106,7 @@ impl Federated {
 
     pub(super) fn note_settled(&mut self, requester: NodeId, holder: NodeId, number: u64) {
         let written = self.local.proposed();
-        let notice = Notice { requester, holder, number, written, behind: None, is_sent: false };
+        let notice = PendingSettledFrame { requester, holder, number, written, behind: None, is_sent: false };
         self.migrations.notices.entry((requester, holder, number)).or_insert(notice);
     }
 
@@ -120,7 +120,7 @@ impl Federated {
             }
             let conn = self.link(notice.holder).conn().filter(|conn| gateway.is_open(*conn));
             if let Some((end, conn)) = notice.behind.zip(conn) {
-                let Notice { requester, holder, number, .. } = notice;
+                let PendingSettledFrame { requester, holder, number, .. } = notice;
                 let settled = || Output::SendPeer {
                     peer: holder,
                     frame: Frame::Settled { requester, holder, number }.encode(&[]),

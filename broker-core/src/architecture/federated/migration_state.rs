@@ -1,11 +1,11 @@
 //! The state of session migrations. The protocol is described in [`migration`](super::migration).
 
 use super::migration_table::MigrationTable;
-use crate::base::ids::{ConnId, Lsn, NodeId, Position};
+use crate::base::ids::{ConnId, Lsn, NodeId, QueuePos};
 use crate::base::time::{Instant, WallTime};
 use crate::codec::ReasonCode;
 use crate::replication::Receipt;
-use crate::shard::{Attach, Claim, MigrationChunk};
+use crate::shard::{AttachOp, MigrationChunk, OwnerClaim};
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -17,7 +17,7 @@ pub(super) struct MigrationRequest {
     pub(super) number: u64,
     pub(super) client_id: ByteString,
     /// The user that the client has connected as.
-    pub(super) claim: Claim,
+    pub(super) claim: OwnerClaim,
     /// Whether the session is to be discarded instead of migrated, as for Clean Start.
     pub(super) clean: bool,
     /// Whether this is a delayed request, for a client that connected while the two nodes were
@@ -53,7 +53,7 @@ pub(super) struct SessionChunk {
 #[derive(Clone, Debug)]
 pub(super) struct RemoteSession {
     /// The user that the client has connected as on this node.
-    pub(super) claim: Claim,
+    pub(super) claim: OwnerClaim,
     pub(super) clean: bool,
     /// The ID of the unanswered migration request, or `None` if the request must be sent again when
     /// the peer reconnects.
@@ -62,7 +62,7 @@ pub(super) struct RemoteSession {
 
 /// The state of all session migrations on this node.
 #[derive(Debug, Default)]
-pub(super) struct Migrations {
+pub(super) struct SessionMigrations {
     /// The ID of the last session migration request that this node sent.
     pub(super) last: u64,
     /// The last applied WAL record at the time of the last poll.
@@ -85,7 +85,7 @@ pub(super) struct Migrations {
     /// Unsent `Settled` frames, which tell a migration's source node that this node routes to the
     /// new node. Each waits until the earlier messages for its recipient are sent.
     /// The key is the requesting node, the source node and the request number.
-    pub(super) notices: BTreeMap<(NodeId, NodeId, u64), Notice>,
+    pub(super) notices: BTreeMap<(NodeId, NodeId, u64), PendingSettledFrame>,
     /// Migrated sessions for which this node still awaits the filters of their new node. The key is the new
     /// node, and each value is a source node and a request number.
     pub(super) awaiting_routes: BTreeMap<NodeId, Vec<(NodeId, u64)>>,
@@ -97,8 +97,8 @@ pub(super) struct Migrations {
 #[derive(Debug)]
 pub(super) struct PendingConnect {
     pub(super) receipt: Receipt,
-    pub(super) claim: Claim,
-    pub(super) attach: Box<Attach>,
+    pub(super) claim: OwnerClaim,
+    pub(super) attach: Box<AttachOp>,
     pub(super) waits_for: BTreeSet<NodeId>,
     pub(super) until: Instant,
     /// The peers that have not confirmed their routes for the migrated session. The next field is the
@@ -112,7 +112,7 @@ pub(super) struct PendingConnect {
 #[derive(Debug)]
 pub(super) struct InboundMigration {
     pub(super) client_id: ByteString,
-    pub(super) claim: Claim,
+    pub(super) claim: OwnerClaim,
     pub(super) chunks: VecDeque<SessionChunk>,
     /// The WAL record that stores the first chunk in `chunks`, once it is proposed.
     pub(super) written: Option<Lsn>,
@@ -139,14 +139,14 @@ pub(super) struct OutboundMigration {
     pub(super) unsent: Option<SessionChunk>,
     /// The tail of the session's queue when the subscriptions were sent. Later messages may also reach the
     /// new node directly.
-    pub(super) exclusive_end: Position,
+    pub(super) exclusive_end: QueuePos,
     /// The size at which a chunk is complete.
     pub(super) chunk_bytes: u64,
     /// The WAL record of the last migration step. The next step waits until it is applied.
     pub(super) written: Option<Lsn>,
     /// The nodes that now route the client's messages to its new node, each with the tail position
     /// of the session's queue when this node learned of the switch.
-    pub(super) settled: BTreeMap<NodeId, Position>,
+    pub(super) settled: BTreeMap<NodeId, QueuePos>,
     /// Nodes that have reported that they route the client's messages to its new node. Each is
     /// added to the `settled` map once the given WAL record is applied.
     pub(super) settling: Vec<(NodeId, Lsn)>,
@@ -157,7 +157,7 @@ pub(super) struct OutboundMigration {
     pub(super) has_arrived: bool,
     /// The queue position after the last message received from a node that held the session earlier. Such a
     /// message may predate a node's route switch, although it was queued here after that node's `Settled`.
-    pub(super) adopted_end: Position,
+    pub(super) adopted_end: QueuePos,
 }
 
 impl OutboundMigration {
@@ -170,7 +170,7 @@ impl OutboundMigration {
 /// An unsent `Settled` frame. It tells `holder`, the source node of a session migration, that this
 /// node now routes the session's messages to `requester`.
 #[derive(Debug)]
-pub(super) struct Notice {
+pub(super) struct PendingSettledFrame {
     pub(super) requester: NodeId,
     pub(super) holder: NodeId,
     pub(super) number: u64,
@@ -179,7 +179,7 @@ pub(super) struct Notice {
     pub(super) written: Lsn,
     /// The tail position of this node's outgoing queue to `holder`. The frame is sent only after
     /// the messages before this position. `None` until the WAL record `written` is applied.
-    pub(super) behind: Option<Position>,
+    pub(super) behind: Option<QueuePos>,
     /// Whether the `Settled` frame was sent once. It is sent again when the holder has acknowledged the
     /// messages that precede it.
     pub(super) is_sent: bool,
@@ -204,10 +204,10 @@ pub(super) enum OutboundStage {
     Sending,
     /// A chunk with the session's queue up to `upto` awaits the peer's acknowledgement.
     /// `is_transferred` marks the chunk that ends the queue and carries the subscriptions.
-    AwaitingAck { upto: Position, is_transferred: bool },
+    AwaitingAck { upto: QueuePos, is_transferred: bool },
     /// The session's queue and subscriptions have been transferred. Messages that still reach this
     /// node for the session are sent on in further chunks.
     CatchingUp,
     /// A catch-up chunk with the queue up to `upto` awaits its acknowledgement.
-    AwaitingCatchUpAck { upto: Position },
+    AwaitingCatchUpAck { upto: QueuePos },
 }

@@ -28,8 +28,8 @@ mod tree;
 mod tree_forwarding;
 
 use super::Architecture as _;
-use super::centralized::Centralized;
-use crate::api::{Federation, Forward, Output, RoutingPolicy, TimerKind};
+use super::centralized::CentralizedNode;
+use crate::api::{Federation, ForwardPolicy, Output, RoutingPolicy, TimerKind};
 use crate::base::collect::CollectBTree as _;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, NodeId, PacketId};
@@ -50,10 +50,10 @@ use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
 pub use frame::describe_frame;
 pub(super) use frame::purpose;
-use frame::{FEATURES, Frame, Hello, SUPPORTS_ANNOTATIONS, SUPPORTS_GROUPS, SUPPORTS_LINK_COSTS};
+use frame::{FEATURES, FederationHello, Frame, SUPPORTS_ANNOTATIONS, SUPPORTS_GROUPS, SUPPORTS_LINK_COSTS};
 use local_groups::LocalGroups;
-use local_subscriptions::{Changes, LocalSubscriptions};
-use migration_state::Migrations;
+use local_subscriptions::{FilterChanges, LocalSubscriptions};
+use migration_state::SessionMigrations;
 use peer_link::{LinkStage, PeerLink};
 use router_driver::RouterDriver;
 use routes::retain_handling_for;
@@ -85,11 +85,11 @@ const FLOW_REPORT_BYTES: u64 = 4 << 10;
 const FLOW_REPORT_DELAY: Duration = Duration::from_secs(1);
 
 /// The [`Architecture`](super::Architecture) of a federated node.
-pub struct Federated {
+pub struct FederatedNode {
     own: NodeId,
     /// The configured members, including this node, in ascending order.
     members: Vec<NodeId>,
-    local: Centralized,
+    local: CentralizedNode,
     federation: Federation,
     links: BTreeMap<NodeId, PeerLink>,
     last_conn: ConnId,
@@ -105,18 +105,18 @@ pub struct Federated {
     spanning_tree: Option<TreeForwarding>,
     /// The router, if the policy is an extension that has one.
     router: Option<RouterDriver>,
-    migrations: Migrations,
+    migrations: SessionMigrations,
     /// When link maintenance is next due.
     maintenance_at: Option<Instant>,
 }
 
-impl Federated {
+impl FederatedNode {
     /// Creates a federated node around the standalone broker `local`. With durable forwarding,
     /// sessions for `peers` are created immediately, so that messages published before the first
     /// handshake are queued.
     pub fn new(
         own: NodeId,
-        local: Centralized,
+        local: CentralizedNode,
         mut federation: Federation,
         peers: Vec<NodeId>,
         limits: &Limits,
@@ -127,10 +127,10 @@ impl Federated {
         let overlay = federation.policy.strategy().overlay();
         let is_tree = overlay == Overlay::SpanningTree;
         if is_tree {
-            federation.forward = Forward::Memory;
+            federation.forward = ForwardPolicy::Memory;
         }
         let boot_epoch = local.opened_at().0 + 1;
-        let mut federated = Federated {
+        let mut federated = FederatedNode {
             own,
             members,
             boot_epoch,
@@ -145,7 +145,7 @@ impl Federated {
             local_groups: LocalGroups::default(),
             spanning_tree: is_tree.then(|| TreeForwarding::new(own, boot_epoch)),
             router: None,
-            migrations: Migrations::default(),
+            migrations: SessionMigrations::default(),
             maintenance_at: None,
         };
         federated.remove_former_members(gateway);
@@ -157,7 +157,7 @@ impl Federated {
             federated.group_changes();
             federated.packet_bytes_max = audience::packet_bytes_max(limits);
         }
-        if federation.forward == Forward::Durable {
+        if federation.forward == ForwardPolicy::Durable {
             federated.local.keep_forwarding_headroom();
             let peers = federated.links.keys().copied();
             let unknown: Vec<NodeId> = peers.filter(|peer| federated.is_unknown(*peer)).collect();
@@ -182,7 +182,7 @@ impl Federated {
         let mut begun = self.local_filters.as_ref().map(LocalSubscriptions::advertised).unwrap_or_default();
         begun.extend(self.group_filters());
         if let Some(router) = &mut self.router {
-            router.on_filters(None, true, Changes { begun, ended: Vec::new() });
+            router.on_filters(None, true, FilterChanges { begun, ended: Vec::new() });
         }
     }
 
@@ -229,13 +229,13 @@ impl Federated {
         session.is_none_or(|session| session.subscriptions.is_empty())
     }
 
-    /// The bits of [`Hello::end`] that this node announces, and that its peers must announce too.
+    /// The bits of [`FederationHello::end`] that this node announces, and that its peers must announce too.
     fn required_features(&self, gateway: &Gateway) -> u64 {
         let groups = if self.supports_groups() { SUPPORTS_GROUPS } else { 0 };
         groups | if gateway.annotates_messages() { SUPPORTS_ANNOTATIONS } else { 0 }
     }
 
-    /// Resets the link to a peer, increments its handshake counter, and sends `Hello`.
+    /// Resets the link to a peer, increments its handshake counter, and sends `FederationHello`.
     fn start_handshake(&mut self, peer: NodeId, gateway: &mut Gateway) {
         let is_new = self.local.began_empty() && !self.link(peer).was_established;
         let (receive_max, packet_bytes_max) = (self.receive_max, self.packet_bytes_max);
@@ -245,14 +245,14 @@ impl Federated {
         }
         let link = self.link(peer);
         link.own += 1;
-        let hello = Hello { end: link.own | features, receive_max, packet_bytes_max, is_new };
+        let hello = FederationHello { end: link.own | features, receive_max, packet_bytes_max, is_new };
         link.reset(LinkStage::Handshaking).into_iter().for_each(|conn| gateway.on_connection_lost(conn));
         gateway.output(Output::SendPeer { peer, frame: Frame::Hello(hello).encode(&[]) });
     }
 
-    /// Handles a peer's `Hello`: replies unless this node has already sent its own, and opens the
+    /// Handles a peer's `FederationHello`: replies unless this node has already sent its own, and opens the
     /// peer's connection.
-    fn on_hello(&mut self, peer: NodeId, hello: Hello, gateway: &mut Gateway) {
+    fn on_hello(&mut self, peer: NodeId, hello: FederationHello, gateway: &mut Gateway) {
         let missing = self.required_features(gateway) & !hello.end;
         if missing != 0 {
             let newest = FeatureLevel::new(if missing & SUPPORTS_GROUPS == 0 { 3 } else { 2 });
@@ -273,7 +273,7 @@ impl Federated {
         // Skip the default subscription to `#` if the peer's session already has subscriptions. The
         // default may match only retained messages, and would briefly replace a full subscription
         // to `#`.
-        let is_known = self.federation.forward == Forward::Durable && !self.is_unknown(peer);
+        let is_known = self.federation.forward == ForwardPolicy::Durable && !self.is_unknown(peer);
         if hello.is_new || !is_known {
             self.subscribe_default(conn, retain_handling_for(hello.is_new), gateway);
         }
@@ -297,7 +297,7 @@ impl Federated {
     ) -> ConnId {
         self.last_conn = self.last_conn.next();
         let mut connect = Connect::new(Version::V5, self.name_of(peer));
-        let is_durable = self.federation.forward == Forward::Durable;
+        let is_durable = self.federation.forward == ForwardPolicy::Durable;
         connect.clean_start = !is_durable;
         connect.properties.session_expiry_s = is_durable.then_some(NEVER_S);
         connect.properties.receive_max = NonZeroU16::new(receive_max);
@@ -426,7 +426,7 @@ impl Federated {
                 Event::Connected { conn, .. }
                 | Event::Disconnected { conn, .. }
                 | Event::Refused { conn, .. }
-                | Event::ClientTrouble { conn, .. },
+                | Event::ClientIncident { conn, .. },
             ) if is_internal(*conn) => *conn,
             _ => return true,
         };

@@ -1,7 +1,7 @@
 //! Runs the [`Router`] of an extension: passes it events and messages, and advertises filters as it decides.
 
 use super::frame::Frame;
-use super::local_subscriptions::Changes;
+use super::local_subscriptions::FilterChanges;
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::NodeId;
 use crate::base::time::Instant;
@@ -13,20 +13,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::rc::Rc;
 
-type Filters = BTreeSet<ByteString>;
+type FilterSet = BTreeSet<ByteString>;
 
 pub(super) struct RouterDriver {
     router: Box<dyn Router>,
     cx: RouterContext,
     /// The filters of the local clients (`None`), and of each peer that has advertised any since this process
     /// started. A peer's filters outlast its link, so that its messages are queued.
-    learned: BTreeMap<Option<NodeId>, Filters>,
+    learned: BTreeMap<Option<NodeId>, FilterSet>,
     /// The filters of the peers.
     index: SubscriptionTrie<NodeId, ()>,
     /// The filters that each connected peer has been sent. A new link has no entry.
-    advertised: BTreeMap<NodeId, Filters>,
+    advertised: BTreeMap<NodeId, FilterSet>,
     /// The filters whose sources have changed since the last advertisement.
-    touched: Filters,
+    touched: FilterSet,
     /// Whether the router may now decide differently on any filter.
     is_stale: bool,
 }
@@ -110,8 +110,8 @@ impl RouterDriver {
     }
 
     /// Applies the valid filters of a peer, or of the local clients. If `is_complete`, `begun` has all of them.
-    pub(super) fn on_filters(&mut self, from: Option<NodeId>, is_complete: bool, changes: Changes) {
-        let (known, Changes { begun, mut ended }) = (self.learned.entry(from).or_default(), changes);
+    pub(super) fn on_filters(&mut self, from: Option<NodeId>, is_complete: bool, changes: FilterChanges) {
+        let (known, FilterChanges { begun, mut ended }) = (self.learned.entry(from).or_default(), changes);
         if is_complete {
             ended = known.iter().cloned().collect();
         }
@@ -143,7 +143,7 @@ impl RouterDriver {
         for &peer in &self.cx.connected {
             let all = !self.advertised.contains_key(&peer);
             let advertised = self.advertised.entry(peer).or_default();
-            let Changes { mut begun, mut ended } = Changes::default();
+            let FilterChanges { mut begun, mut ended } = FilterChanges::default();
             for filter in &touched {
                 let is_wanted = self.learned.iter().any(|(from, filters)| {
                     *from != Some(peer)

@@ -7,25 +7,25 @@
 
 use super::frame::Frame;
 use super::group_routes::groups_frame;
-use super::local_subscriptions::{Changes, LocalSubscriptions};
-use super::{ALL_TOPICS, FILTERS_PER_PACKET_MAX, Federated, subscribe_with_id, unsubscribe};
+use super::local_subscriptions::{FilterChanges, LocalSubscriptions};
+use super::{ALL_TOPICS, FILTERS_PER_PACKET_MAX, FederatedNode, subscribe_with_id, unsubscribe};
 use crate::api::Output;
 use crate::base::ids::{ConnId, NodeId};
 use crate::codec::packet::RetainHandling;
 use crate::event::Event;
 use crate::extension::Overlay;
-use crate::gateway::{Gateway, Intent};
+use crate::gateway::{ClientIntent, Gateway};
 use crate::message::is_node;
 use crate::topic::TopicFilter;
 use bytestring::ByteString;
 
-impl Federated {
+impl FederatedNode {
     /// Collects the filters of all client sessions recovered from disk.
     pub(super) fn recovered_subscriptions(&self) -> LocalSubscriptions {
         let mut local_filters = LocalSubscriptions::default();
         for session in self.local.shard_state().sessions().filter(|session| !is_node(&session.client_id)) {
             for filter in session.subscriptions.keys() {
-                local_filters.begin(&session.client_id, session.incarnation, filter);
+                local_filters.begin(&session.client_id, session.session_id, filter);
             }
         }
         local_filters.changes();
@@ -34,18 +34,18 @@ impl Federated {
 
     /// Updates the advertised filters for a client's SUBSCRIBE or UNSUBSCRIBE, before it is
     /// applied.
-    pub(super) fn note_subscriptions(&mut self, intent: &Intent) {
+    pub(super) fn note_subscriptions(&mut self, intent: &ClientIntent) {
         let Some(local_filters) = &mut self.local_filters else { return };
         match intent {
-            Intent::Subscribe { session, filters, .. } => {
-                let record = self.local.shard_state().session(session.incarnation);
+            ClientIntent::Subscribe { session, filters, .. } => {
+                let record = self.local.shard_state().session(session.session_id);
                 let Some(record) = record.filter(|record| !is_node(&record.client_id)) else { return };
                 for (filter, _) in filters.iter().flatten() {
-                    local_filters.begin(&record.client_id, session.incarnation, filter);
+                    local_filters.begin(&record.client_id, session.session_id, filter);
                 }
             }
-            Intent::Unsubscribe { session, filters, .. } => {
-                filters.iter().flatten().for_each(|filter| local_filters.end(session.incarnation, filter));
+            ClientIntent::Unsubscribe { session, filters, .. } => {
+                filters.iter().flatten().for_each(|filter| local_filters.end(session.session_id, filter));
             }
             _ => {}
         }
@@ -71,7 +71,9 @@ impl Federated {
         }
         let frames = [
             (!groups.is_empty()).then(|| groups_frame(false, &groups).encode(&[])),
-            filters.map(|Changes { begun, ended }| Frame::Filters { all: false, begun, ended }.encode(&[])),
+            filters.map(|FilterChanges { begun, ended }| {
+                Frame::Filters { all: false, begun, ended }.encode(&[])
+            }),
         ];
         for (&peer, _) in self.links.iter().filter(|(_, link)| link.conn().is_some()) {
             out.extend(frames.iter().flatten().map(|frame| Output::SendPeer { peer, frame: frame.clone() }));
@@ -116,7 +118,7 @@ impl Federated {
             return gateway.event(Event::PeerFrameRefused { peer });
         }
         if let Some(router) = &mut self.router {
-            return router.on_filters(Some(peer), all, Changes { begun: begun.to_vec(), ended });
+            return router.on_filters(Some(peer), all, FilterChanges { begun: begun.to_vec(), ended });
         }
         self.link(peer).has_filters |= all;
         let id = self.route_id();

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A node's link-state advertisement.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct View {
+pub(super) struct LinkStateAdvertisement {
     /// The sequence number, which increases with each change.
     pub(super) number: u64,
     pub(super) links: BTreeSet<NodeId>,
@@ -27,23 +27,24 @@ pub(super) struct LinkCosts {
     pub(super) costs: BTreeMap<NodeId, u32>,
 }
 
-/// The bits of [`View::number`] below the node's boot epoch, which keeps the numbers increasing across restarts.
+/// The bits of [`LinkStateAdvertisement::number`] below the node's boot epoch, which keeps the numbers
+/// increasing across restarts.
 pub(super) const SEQUENCE_BITS: u32 = 32;
 
 /// The link-state database: the latest known links of every node.
 #[derive(Debug)]
-pub(super) struct Tree {
+pub(super) struct LinkStateDatabase {
     own: NodeId,
-    views: BTreeMap<NodeId, View>,
+    views: BTreeMap<NodeId, LinkStateAdvertisement>,
     costs: BTreeMap<NodeId, LinkCosts>,
 }
 
-impl Tree {
+impl LinkStateDatabase {
     /// Creates a database without links. `number` must exceed all sequence numbers from the node's
     /// earlier runs.
     pub(super) fn new(own: NodeId, number: u64) -> Self {
-        let views = BTreeMap::from([(own, View { number, links: BTreeSet::new() })]);
-        Tree { own, views, costs: BTreeMap::new() }
+        let views = BTreeMap::from([(own, LinkStateAdvertisement { number, links: BTreeSet::new() })]);
+        LinkStateDatabase { own, views, costs: BTreeMap::new() }
     }
 
     /// Returns the latest link costs of each node that is known to have any.
@@ -61,7 +62,7 @@ impl Tree {
     }
 
     /// Returns the latest advertisement of each known node.
-    pub(super) fn views(&self) -> &BTreeMap<NodeId, View> {
+    pub(super) fn views(&self) -> &BTreeMap<NodeId, LinkStateAdvertisement> {
         &self.views
     }
 
@@ -70,14 +71,14 @@ impl Tree {
         let own = self.views.entry(self.own).or_default();
         let is_new = own.links != links;
         if is_new {
-            *own = View { number: own.number + 1, links };
+            *own = LinkStateAdvertisement { number: own.number + 1, links };
         }
         is_new
     }
 
     /// Stores another node's advertisement if it is newer than the known one. Returns whether it
     /// was.
-    pub(super) fn learn(&mut self, node: NodeId, view: View) -> bool {
+    pub(super) fn learn(&mut self, node: NodeId, view: LinkStateAdvertisement) -> bool {
         let is_new = node != self.own && self.views.get(&node).is_none_or(|known| known.number < view.number);
         if is_new {
             self.views.insert(node, view);
@@ -171,19 +172,19 @@ impl Tree {
 
 #[cfg(test)]
 mod tests {
-    use super::{BTreeSet, LinkCosts, NodeId, Tree, View};
+    use super::{BTreeSet, LinkCosts, LinkStateAdvertisement, LinkStateDatabase, NodeId};
 
     /// Returns the trees of nodes 1 to 4, given the linked pairs.
-    fn trees(links: &[(u32, u32)]) -> Vec<Tree> {
+    fn trees(links: &[(u32, u32)]) -> Vec<LinkStateDatabase> {
         let of = |node: u32| {
             let ends = links.iter().flat_map(|(a, b)| [(*a, *b), (*b, *a)]);
             ends.filter(|(a, _)| *a == node).map(|(_, b)| NodeId(b)).collect::<BTreeSet<_>>()
         };
         let tree = |own: u32| {
-            let mut tree = Tree::new(NodeId(own), 7);
+            let mut tree = LinkStateDatabase::new(NodeId(own), 7);
             assert!(tree.set_links(of(own)) || of(own).is_empty());
             for node in (1..=4).filter(|node| *node != own) {
-                assert!(tree.learn(NodeId(node), View { number: 8, links: of(node) }));
+                assert!(tree.learn(NodeId(node), LinkStateAdvertisement { number: 8, links: of(node) }));
             }
             tree
         };
@@ -191,7 +192,7 @@ mod tests {
     }
 
     fn edges(links: &[(u32, u32)]) -> Vec<Vec<u32>> {
-        let edges = |tree: &Tree| tree.edges().0.into_iter().map(|node| node.0).collect();
+        let edges = |tree: &LinkStateDatabase| tree.edges().0.into_iter().map(|node| node.0).collect();
         trees(links).iter().map(edges).collect()
     }
 
@@ -225,14 +226,14 @@ mod tests {
         assert_eq!(edges, [2, 4].map(NodeId).into());
         assert_ne!(topology_hash, star.1);
         let links = [1, 2, 3].map(NodeId).into();
-        assert!(tree.learn(NodeId(4), View { number: 1 << 32, links }));
+        assert!(tree.learn(NodeId(4), LinkStateAdvertisement { number: 1 << 32, links }));
         assert_eq!(tree.edges().0, star.0, "node 4 has restarted without costs");
     }
 
     #[test]
     fn stale_advertisement_is_ignored() {
-        let mut tree = Tree::new(NodeId(1), 0);
-        let view = |number| View { number, links: BTreeSet::from([NodeId(1)]) };
+        let mut tree = LinkStateDatabase::new(NodeId(1), 0);
+        let view = |number| LinkStateAdvertisement { number, links: BTreeSet::from([NodeId(1)]) };
         assert!(
             tree.learn(NodeId(2), view(5))
                 && !tree.learn(NodeId(2), view(5))

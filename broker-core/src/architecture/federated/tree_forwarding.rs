@@ -3,8 +3,8 @@
 
 use super::frame::Frame;
 use super::routes::retain_handling_for;
-use super::tree::{LinkCosts, SEQUENCE_BITS, Tree, View};
-use super::{ALL_TOPICS, Federated, REQUEST_ID, inject_packet, subscribe};
+use super::tree::{LinkCosts, LinkStateAdvertisement, LinkStateDatabase, SEQUENCE_BITS};
+use super::{ALL_TOPICS, FederatedNode, REQUEST_ID, inject_packet, subscribe};
 use crate::api::Output;
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{ConnId, NodeId};
@@ -23,7 +23,7 @@ const ADVERTISE_DELAY: Duration = Duration::from_millis(50);
 pub(super) struct TreeForwarding {
     own: NodeId,
     boot_epoch: u64,
-    tree: Tree,
+    tree: LinkStateDatabase,
     /// The connected peers.
     conns: BTreeMap<NodeId, ConnId>,
     /// Newly connected peers, which still need the full link state.
@@ -48,7 +48,7 @@ impl TreeForwarding {
         TreeForwarding {
             own,
             boot_epoch,
-            tree: Tree::new(own, boot_epoch << SEQUENCE_BITS),
+            tree: LinkStateDatabase::new(own, boot_epoch << SEQUENCE_BITS),
             conns: BTreeMap::new(),
             begun: BTreeSet::new(),
             changed: BTreeSet::new(),
@@ -62,7 +62,7 @@ impl TreeForwarding {
     }
 
     /// Merges a link-state advertisement from a peer, and schedules new entries for relaying.
-    pub(super) fn on_views(&mut self, views: Vec<(NodeId, View)>, now: Instant) {
+    pub(super) fn on_views(&mut self, views: Vec<(NodeId, LinkStateAdvertisement)>, now: Instant) {
         for (node, view) in views {
             if self.tree.learn(node, view) {
                 self.changed.insert(node);
@@ -154,7 +154,7 @@ impl TreeForwarding {
     }
 }
 
-impl Federated {
+impl FederatedNode {
     /// Updates the link state and the topology hash, and from them the edges that carry messages.
     pub(super) fn update_tree(&mut self, gateway: &mut Gateway) {
         let Some(spanning_tree) = &mut self.spanning_tree else { return };

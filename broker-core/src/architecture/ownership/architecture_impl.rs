@@ -4,34 +4,34 @@
 use super::cluster::cluster_id::FENCED;
 use super::leader::NodeContext;
 use super::peer::frame::Frames;
-use super::{LEASE_RENEWAL_INTERVAL, Ownership};
+use super::{LEASE_RENEWAL_INTERVAL, OwnershipNode};
 use crate::api::{DiskSpace, Output};
 use crate::architecture::Architecture;
 use crate::architecture::admin::AdminBackend;
-use crate::architecture::inspect::Inspect;
+use crate::architecture::inspect::NodeInspector;
 use crate::base::collect::CollectBTree as _;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, WriteId};
 use crate::base::time::{Instant, WallTime};
 use crate::event::Event;
-use crate::gateway::{Gateway, Intent, LeaderTotals, Turn};
-use crate::membership::{Change, Directory, MemberState};
+use crate::gateway::{ClientIntent, Gateway, LeaderTotals, LoopTurn};
+use crate::membership::{ClusterMetadata, MemberChange, MemberState};
 use crate::message::Message;
 use crate::raft::{RaftGroup, TICK};
 use crate::shard::ShardState;
 use crate::view::health::Health;
 use crate::view::{ShardStats, ShardView};
-use crate::wal::message_files::SegmentPort;
+use crate::wal::message_files::SegmentIoQueues;
 use bytes::Bytes;
 
 /// Maximum number of clients that a drained node disconnects per tick.
 const DISCONNECTS_PER_TICK: usize = 64;
 
-impl Ownership {
+impl OwnershipNode {
     /// Handles a client's request.
-    pub(crate) fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {
+    pub(crate) fn on_intent(&mut self, intent: ClientIntent, gateway: &mut Gateway) {
         if self.fenced_by.is_some()
-            && let Intent::Attach { receipt, .. } = &intent
+            && let ClientIntent::Attach { receipt, .. } = &intent
         {
             return gateway.close_unavailable(receipt.conn(), FENCED);
         }
@@ -69,7 +69,7 @@ impl Ownership {
             let cx = &mut NodeContext { turn: gateway.turn(), leaders, linked, out: &mut out };
             let mut needs_advance = self.replicas.advance(&mut self.log, self.peers.contacts(), cx);
             self.emit_recovered(gateway.turn());
-            let version = self.directory.version();
+            let version = self.metadata.version();
             needs_advance |= self.advance_meta(gateway.turn(), &mut out);
             self.report_directory_since(version, gateway);
             self.introduce(gateway.turn());
@@ -88,13 +88,13 @@ impl Ownership {
         }
     }
 
-    /// Whether [`Ownership::advance`] would find nothing to do.
+    /// Whether [`OwnershipNode::advance`] would find nothing to do.
     fn is_idle(&self) -> bool {
         !self.peers.has_loopback()
             && !self.replicas.any_dirty()
             && self.recovery.is_none()
             && self.shard_client.is_idle()
-            && !self.has_pending_introductions()
+            && !self.has_pending_hellos()
     }
 
     /// Ends the event-loop turn.
@@ -114,7 +114,7 @@ impl Ownership {
             self.peers.on_paused(self.ticks.next(), now);
         }
         if let Some(elapsed) = self.ticks.poll(now).filter(|_| !self.suspends_elections(now)) {
-            let version = self.directory.version();
+            let version = self.metadata.version();
             let is_idle = self.tick_groups(now, elapsed, gateway.turn(), &mut out);
             self.report_directory_since(version, gateway);
             gateway.redirect_clients(DISCONNECTS_PER_TICK);
@@ -141,13 +141,13 @@ impl Ownership {
         self.send(out, gateway.turn());
     }
 
-    /// Calls [`Ownership::report_membership`] if a directory after `version` has been adopted, and reports a
-    /// rise of the feature level.
+    /// Calls [`OwnershipNode::report_membership`] if a metadata after `version` has been adopted, and reports
+    /// a rise of the feature level.
     pub(super) fn report_directory_since(&mut self, version: u64, gateway: &mut Gateway) {
-        if self.directory.version() == version {
+        if self.metadata.version() == version {
             return;
         }
-        let (has_served, level) = (self.serves_clients(), self.directory.level());
+        let (has_served, level) = (self.serves_clients(), self.metadata.level());
         if std::mem::replace(&mut self.gateway_level, level) < level && self.serves_clients() {
             marker!(FeatureLevelRaised);
             gateway.event(Event::LevelRisen { level });
@@ -173,15 +173,15 @@ impl Ownership {
     /// Reports the member list to the driver, and configures the gateway: its feature level, and
     /// whether it accepts clients.
     pub fn report_membership(&mut self, gateway: &mut Gateway) {
-        gateway.turn().annotator.level = self.directory.required_level();
-        let members = self.directory.members();
+        gateway.turn().annotator.level = self.metadata.required_level();
+        let members = self.metadata.members();
         let standing = members.get(&self.node).map(|member| member.standing);
-        // A node that is not in the directory yet is about to join, so it accepts clients.
+        // A node that is not in the metadata yet is about to join, so it accepts clients.
         let serves =
-            standing.map_or(!self.directory.is_former(self.node), |state| state == MemberState::Serving);
+            standing.map_or(!self.metadata.is_former(self.node), |state| state == MemberState::Serving);
         gateway.admission.set_draining(!serves);
         let members = members.iter().map(|(node, member)| (*node, member.address.clone())).collect_btree();
-        gateway.output(Output::Members { version: self.directory.version(), members });
+        gateway.output(Output::Members { version: self.metadata.version(), members });
     }
 
     /// Publishes the node's `$SYS` statistics.
@@ -193,7 +193,7 @@ impl Ownership {
     }
 
     /// Emits the pending WAL write, starts or continues a snapshot, and sets the next timer deadline.
-    fn finish_turn(&mut self, now: Instant, turn: &mut Turn) {
+    fn finish_turn(&mut self, now: Instant, turn: &mut LoopTurn) {
         self.share_disk_status(turn);
         // Only urgent writes measure the disk's latency, which decides whether a slow node may lead.
         if self.disk_stalls.was_last_write_slow() {
@@ -225,25 +225,25 @@ impl Ownership {
     }
 
     #[inline]
-    pub(super) fn send(&mut self, frames: Frames, turn: &mut Turn) {
+    pub(super) fn send(&mut self, frames: Frames, turn: &mut LoopTurn) {
         self.peers.send(frames, self.placement, turn);
     }
 }
 
-impl Architecture for Ownership {
+impl Architecture for OwnershipNode {
     fn machines(&self) -> Vec<&ShardState> {
-        Ownership::shard_states(self).collect()
+        OwnershipNode::shard_states(self).collect()
     }
 
-    fn life(&self) -> u64 {
-        Ownership::boot_epoch(self)
+    fn boot_epoch(&self) -> u64 {
+        OwnershipNode::boot_epoch(self)
     }
 
-    fn directory(&self) -> Option<&Directory> {
-        Some(Ownership::directory(self))
+    fn metadata(&self) -> Option<&ClusterMetadata> {
+        Some(OwnershipNode::metadata(self))
     }
 
-    fn segment_port(&mut self) -> Option<&mut SegmentPort> {
+    fn segment_port(&mut self) -> Option<&mut SegmentIoQueues> {
         Some(&mut self.backlog.files.port)
     }
 
@@ -263,12 +263,12 @@ impl Architecture for Ownership {
         Some(self)
     }
 
-    fn inspect(&self) -> Option<&dyn Inspect> {
+    fn inspect(&self) -> Option<&dyn NodeInspector> {
         Some(self)
     }
 
-    fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {
-        Ownership::on_intent(self, intent, gateway);
+    fn on_intent(&mut self, intent: ClientIntent, gateway: &mut Gateway) {
+        OwnershipNode::on_intent(self, intent, gateway);
     }
 
     fn on_persisted(&mut self, write: WriteId, gateway: &mut Gateway) {
@@ -276,7 +276,7 @@ impl Architecture for Ownership {
         if self.log.deferred_since().is_none() {
             self.disk_stalls.on_synced(self.log.unsynced_age(gateway.now()));
         }
-        Ownership::on_persisted(self, write);
+        OwnershipNode::on_persisted(self, write);
     }
 
     fn request_snapshot(&mut self) {
@@ -289,28 +289,28 @@ impl Architecture for Ownership {
 
     fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
         gateway.expire_barriers();
-        Ownership::on_timer(self, now, gateway);
+        OwnershipNode::on_timer(self, now, gateway);
     }
 
     fn on_peer_up(&mut self, peer: NodeId, _: &mut Gateway) {
-        Ownership::on_peer_up(self, peer);
+        OwnershipNode::on_peer_up(self, peer);
     }
 
     fn on_peer_frame(&mut self, peer: NodeId, frame: &Bytes, gateway: &mut Gateway) {
-        Ownership::on_peer_frame(self, peer, frame, gateway);
+        OwnershipNode::on_peer_frame(self, peer, frame, gateway);
     }
 
     fn on_peer_down(&mut self, peer: NodeId, gateway: &mut Gateway) {
         self.ticks.restore_skipped_tick(gateway.now());
-        Ownership::on_peer_down(self, peer);
+        OwnershipNode::on_peer_down(self, peer);
     }
 
-    fn on_change(&mut self, request: u64, change: Change, gateway: &mut Gateway) {
+    fn on_change(&mut self, request: u64, change: MemberChange, gateway: &mut Gateway) {
         self.request_change(request, change, gateway.turn());
     }
 
     fn set_wall(&mut self, now: Instant, wall: WallTime, _: &Gateway) {
-        Ownership::set_wall(self, now, wall);
+        OwnershipNode::set_wall(self, now, wall);
     }
 
     fn set_room(&mut self, now: Instant, space: DiskSpace, gateway: &mut Gateway) {
@@ -322,43 +322,43 @@ impl Architecture for Ownership {
     }
 
     fn advance_turn(&mut self, gateway: &mut Gateway) {
-        Ownership::advance(self, gateway);
+        OwnershipNode::advance(self, gateway);
         gateway.pump_queue_caches();
     }
 
     fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
-        Ownership::drain(self, now, gateway);
+        OwnershipNode::drain(self, now, gateway);
     }
 
     fn led(&self) -> LeaderTotals {
         self.led_shard_states().fold(LeaderTotals::default(), |sum, state| sum.and(LeaderTotals::of(state)))
     }
 
-    fn led_machines(&self) -> Vec<&ShardState> {
-        Ownership::led_shard_states(self).collect()
+    fn led_states(&self) -> Vec<&ShardState> {
+        OwnershipNode::led_shard_states(self).collect()
     }
 
     fn shards(&self, _: NodeId, summarize: fn(&ShardState) -> ShardStats) -> Vec<ShardView> {
-        Ownership::shards(self, summarize)
+        OwnershipNode::shards(self, summarize)
     }
 
     fn health(&self, _: NodeId) -> Health {
-        Ownership::health(self)
+        OwnershipNode::health(self)
     }
 
     fn is_reporting(&self) -> bool {
-        Ownership::is_reporting(self)
+        OwnershipNode::is_reporting(self)
     }
 
     fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
-        Ownership::report(self, messages, gateway);
+        OwnershipNode::report(self, messages, gateway);
     }
 
     fn stop(&mut self, now: Instant) {
-        Ownership::stop(self, now);
+        OwnershipNode::stop(self, now);
     }
 
     fn may_stop(&self) -> bool {
-        Ownership::may_stop(self)
+        OwnershipNode::may_stop(self)
     }
 }

@@ -4,7 +4,7 @@
 //! that the other leads. A leader therefore yields to a voter that reaches all its peers and more. That is a
 //! partial order, so leadership cannot circle.
 
-use super::Ownership;
+use super::OwnershipNode;
 use crate::base::ids::{NodeId, ShardId};
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ pub(super) struct BrokenLinks {
     pauses: BTreeMap<ShardId, u32>,
 }
 
-impl Ownership {
+impl OwnershipNode {
     /// Whether `peer` lacks a link that this node has, so that it is the worse leader.
     pub(super) fn is_worse_connected(&self, peer: NodeId) -> bool {
         let theirs = self.statuses.links_of(peer);

@@ -8,47 +8,47 @@
 //! The result holds until the process exits, so load cannot make readiness flap. It affects only the health
 //! report, so no election or commit waits for it.
 
-use super::Ownership;
-use crate::base::ids::{Index, ShardId};
+use super::OwnershipNode;
+use crate::base::ids::{LogIndex, ShardId};
 use crate::base::time::{Duration, Instant};
 use crate::membership::{META, MemberState};
-use crate::raft::{RaftGroup, Role};
+use crate::raft::{RaftGroup, RaftRole};
 
 /// The longest round after which the member counts as caught up.
 const LAST_ROUND_MAX: Duration = Duration::from_secs(2);
 
 /// The progress of this process towards readiness.
 #[derive(Debug)]
-pub(super) enum CatchUp {
+pub(super) enum CatchUpProgress {
     /// The next round starts when the leaders' commit indexes are known.
     Waiting,
     Round {
         since: Instant,
-        targets: Vec<(ShardId, Index)>,
+        targets: Vec<(ShardId, LogIndex)>,
     },
     Done,
 }
 
-impl Ownership {
+impl OwnershipNode {
     pub(super) fn is_catching_up(&self) -> bool {
-        !matches!(self.catch_up, CatchUp::Done)
+        !matches!(self.catch_up, CatchUpProgress::Done)
     }
 
     /// Starts and ends rounds. Called each tick.
     pub(super) fn poll_catch_up(&mut self, now: Instant) {
-        if matches!(self.catch_up, CatchUp::Waiting)
+        if matches!(self.catch_up, CatchUpProgress::Waiting)
             && let Some(targets) = self.catch_up_targets()
         {
-            self.catch_up = CatchUp::Round { since: now, targets };
+            self.catch_up = CatchUpProgress::Round { since: now, targets };
         }
-        let CatchUp::Round { since, targets } = &self.catch_up else { return };
-        let is_reached = |&(group, target): &(ShardId, Index)| {
+        let CatchUpProgress::Round { since, targets } = &self.catch_up else { return };
+        let is_reached = |&(group, target): &(ShardId, LogIndex)| {
             self.voting_replica(group).is_none_or(|replica| replica.applied() >= target)
         };
         if targets.iter().all(is_reached) {
             self.catch_up = match now.saturating_since(*since) <= LAST_ROUND_MAX {
-                true => CatchUp::Done,
-                false => CatchUp::Waiting,
+                true => CatchUpProgress::Done,
+                false => CatchUpProgress::Waiting,
             };
         }
     }
@@ -57,7 +57,7 @@ impl Ownership {
     pub(super) fn outstanding_catch_up(&self) -> impl Iterator<Item = String> {
         let is_awaited = |group: &ShardId| {
             self.voting_replica(*group).is_some_and(|replica| {
-                matches!(replica.role(), Role::Follower { leader: Some(_), .. })
+                matches!(replica.role(), RaftRole::Follower { leader: Some(_), .. })
                     && replica.leader_commit().is_none()
             })
         };
@@ -66,9 +66,9 @@ impl Ownership {
     }
 
     /// The commit index of each group whose quorum can need this node. `None` if a round cannot start yet.
-    fn catch_up_targets(&self) -> Option<Vec<(ShardId, Index)>> {
+    fn catch_up_targets(&self) -> Option<Vec<(ShardId, LogIndex)>> {
         let knows_leaders = self.placement.all().all(|shard| self.leaders.leader(shard).is_some());
-        let is_member = self.directory.members().contains_key(&self.node);
+        let is_member = self.metadata.members().contains_key(&self.node);
         if !knows_leaders || !is_member || self.is_replacing_lost_member() {
             return None;
         }
@@ -84,7 +84,7 @@ impl Ownership {
 
     /// This node's replica of `group`, unless it is a learner or is being removed.
     fn voting_replica(&self, group: ShardId) -> Option<&RaftGroup> {
-        let (assignment, replica) = (self.directory.assignments().get(&group)?, self.replicas.group(group)?);
+        let (assignment, replica) = (self.metadata.assignments().get(&group)?, self.replicas.group(group)?);
         // A lagging replica may not have applied its own promotion.
         let votes = assignment.settled || replica.members().voting().any(|voter| voter == self.node);
         (votes && assignment.replicas.contains(&self.node)).then_some(replica)
@@ -92,7 +92,7 @@ impl Ownership {
 
     /// Whether this node replaces an unreachable member, whose groups lack a voter until it is removed.
     fn is_replacing_lost_member(&self) -> bool {
-        let members = self.directory.members();
+        let members = self.metadata.members();
         let seat = members.get(&self.node).map(|own| own.seat);
         members.iter().any(|(node, member)| {
             Some(member.seat) == seat

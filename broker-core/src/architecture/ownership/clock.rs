@@ -1,16 +1,16 @@
 //! Shard time (the clock by which sessions and messages expire) at this node's replicas, and its
 //! offset from the node's wall clock.
 
-use super::Ownership;
+use super::OwnershipNode;
 use crate::architecture::startup_clock::StartupClock;
 use crate::base::collect::CollectBTree as _;
 use crate::base::time::{ClockOffset, Duration, Instant, WallTime};
-use crate::gateway::outbound::queue_cache::Pushed;
+use crate::gateway::outbound::queue_cache::PushedItem;
 use crate::message::Message;
 use crate::raft::TICK;
 use std::rc::Rc;
 
-impl Ownership {
+impl OwnershipNode {
     /// Handles a wall clock reading, and persists the clock offsets if the clock has stepped. The
     /// offsets are needed after all replicas of a shard were down: each replica then estimates
     /// shard time from its wall clock and its stored offset.
@@ -54,7 +54,7 @@ pub(super) struct ClockReading {
 
 /// The shard time according to all replicas that this node has reports of.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct AgreedTime {
+pub(super) struct AgreedShardTime {
     pub(super) time: WallTime,
     /// This node's monotonic time at `time`.
     pub(super) at: Instant,
@@ -80,7 +80,7 @@ pub(super) struct ShardClock {
     /// estimate depends on the wall clock.
     is_synchronized: bool,
     /// Replaces an unsynchronized estimate at an election. `None` below feature level 5.
-    pub(super) agreed: Option<AgreedTime>,
+    pub(super) agreed: Option<AgreedShardTime>,
 }
 
 impl ShardClock {
@@ -182,10 +182,10 @@ pub(super) fn convert_expiry(message: Rc<Message>, from: WallTime, to: WallTime)
 
 /// Converts the expiry time of a queue item from the shard leader's clock, which reads `from`, to
 /// this gateway's clock, which reads `to`.
-pub(super) fn convert_item_expiry(item: Pushed, from: WallTime, to: WallTime) -> Pushed {
+pub(super) fn convert_item_expiry(item: PushedItem, from: WallTime, to: WallTime) -> PushedItem {
     match item {
-        Pushed::Message { queued, message } => {
-            Pushed::Message { queued, message: convert_expiry(message, from, to) }
+        PushedItem::Message { queued, message } => {
+            PushedItem::Message { queued, message: convert_expiry(message, from, to) }
         }
         other => other,
     }

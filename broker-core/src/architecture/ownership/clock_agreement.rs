@@ -3,15 +3,15 @@
 //! Members report their estimates of shard time to each other. A report is sent when a link comes up, so a
 //! new leader has the reports of the majority that has elected it.
 
-use super::Ownership;
-use super::clock::AgreedTime;
+use super::OwnershipNode;
+use super::clock::AgreedShardTime;
 use super::peer::frame::{ClockReport, Frame, Frames, OutgoingFrame};
 use super::replica::ShardReplica;
 use crate::architecture::startup_clock::StartupClock;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Duration, Instant, WallTime};
-use crate::gateway::Turn;
-use crate::replication::configuration::Configuration;
+use crate::gateway::LoopTurn;
+use crate::replication::configuration::RaftConfig;
 use crate::shard::downtime::DowntimeOp;
 use std::collections::BTreeMap;
 
@@ -33,14 +33,14 @@ pub(super) struct ClockReports {
     received: BTreeMap<NodeId, (Instant, Vec<ClockReport>)>,
 }
 
-impl Ownership {
+impl OwnershipNode {
     pub(super) fn on_clock_reports(&mut self, from: NodeId, reports: Vec<ClockReport>, now: Instant) {
         self.clocks.received.insert(from, (now, reports));
         self.update_agreed_times(now);
     }
 
     /// Sends the reports that are due, and proposes the corrections of downtimes that a majority supports.
-    pub(super) fn poll_clocks(&mut self, turn: &Turn, out: &mut Frames) {
+    pub(super) fn poll_clocks(&mut self, turn: &LoopTurn, out: &mut Frames) {
         let (now, (sent_at, sent)) = (turn.now(), &self.clocks.sent);
         let (age, current) = (now.saturating_since(*sent_at), Vec::from_iter(self.own_reports(now)));
         let is_unchanged = sent.len() == current.len()
@@ -65,7 +65,7 @@ impl Ownership {
             let measured = synchronized.map(|(_, report)| report.time).max();
             let by_majority =
                 || majority_time(replica.group().members(), &reports, |report| Some(report.time));
-            replica.clock.agreed = Some(AgreedTime {
+            replica.clock.agreed = Some(AgreedShardTime {
                 time: measured.or_else(by_majority).unwrap_or(replica.state.time()),
                 at: now,
                 is_measured: measured.is_some(),
@@ -74,7 +74,7 @@ impl Ownership {
         }
     }
 
-    fn correct_downtimes(&mut self, turn: &Turn) {
+    fn correct_downtimes(&mut self, turn: &LoopTurn) {
         let due = self.replicas.iter().filter_map(|(shard, replica)| {
             replica.serving_since()?;
             let clock = replica.read_clock(turn);
@@ -136,7 +136,7 @@ impl ClockReport {
 
 /// The latest time that a majority of the voters has reached, as Raft derives its commit index.
 fn majority_time(
-    members: &Configuration,
+    members: &RaftConfig,
     reports: &[(NodeId, ClockReport)],
     time_of: fn(&ClockReport) -> Option<WallTime>,
 ) -> Option<WallTime> {

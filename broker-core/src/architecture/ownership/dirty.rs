@@ -4,15 +4,15 @@ use std::ops::{Deref, DerefMut};
 
 /// A value with a dirty flag, which every mutable dereference sets.
 #[derive(Debug)]
-pub(super) struct Dirty<T> {
+pub(super) struct DirtyTracked<T> {
     value: T,
     is_dirty: bool,
 }
 
-impl<T> Dirty<T> {
+impl<T> DirtyTracked<T> {
     /// Wraps `value`, initially dirty.
     pub(super) fn new(value: T) -> Self {
-        Dirty { value, is_dirty: true }
+        DirtyTracked { value, is_dirty: true }
     }
 
     /// Whether the dirty flag is set.
@@ -40,7 +40,7 @@ impl<T> Dirty<T> {
     }
 }
 
-impl<T> Deref for Dirty<T> {
+impl<T> Deref for DirtyTracked<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -48,7 +48,7 @@ impl<T> Deref for Dirty<T> {
     }
 }
 
-impl<T> DerefMut for Dirty<T> {
+impl<T> DerefMut for DirtyTracked<T> {
     fn deref_mut(&mut self) -> &mut T {
         self.is_dirty = true;
         &mut self.value
@@ -57,11 +57,11 @@ impl<T> DerefMut for Dirty<T> {
 
 #[cfg(test)]
 mod tests {
-    use super::Dirty;
+    use super::DirtyTracked;
 
     #[test]
     fn only_mutable_access_sets_dirty_flag() {
-        let mut list = Dirty::new(vec![1]);
+        let mut list = DirtyTracked::new(vec![1]);
         assert!(list.is_dirty());
         list.clear_dirty();
         assert!(list.len() == 1 && !list.is_dirty());

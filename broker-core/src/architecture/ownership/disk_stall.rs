@@ -11,14 +11,14 @@
 //! The reference is the median latency of the linked members, so equally slow disks move no leadership.
 //! The periods count ticks, so a suspended process does not mistake its pause for a stall.
 
-use super::Ownership;
+use super::OwnershipNode;
 use super::peer::frame::{DiskLatency, Frame, Frames, OutgoingFrame};
 use super::slow_disks::SlowDisks;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
 use crate::event::Event;
-use crate::gateway::Turn;
-use crate::view::health::Problem;
+use crate::gateway::LoopTurn;
+use crate::view::health::HealthProblem;
 use std::collections::BTreeMap;
 
 /// The bounds of the reference latency, with which this node's disk latency is compared. Lower latencies are
@@ -79,8 +79,8 @@ impl DiskStalls {
     }
 
     /// A health problem to report for each member with a stalled disk. `own` is this node.
-    pub(super) fn problems(&self, own: NodeId) -> Vec<Problem> {
-        self.stalled_peers().chain(self.is_stalled.then_some(own)).map(Problem::stalled_disk).collect()
+    pub(super) fn problems(&self, own: NodeId) -> Vec<HealthProblem> {
+        self.stalled_peers().chain(self.is_stalled.then_some(own)).map(HealthProblem::stalled_disk).collect()
     }
 
     /// The upper median of the latencies of `peers` members, within the bounds.
@@ -117,9 +117,15 @@ impl DiskStalls {
     }
 }
 
-impl Ownership {
+impl OwnershipNode {
     /// Called each tick. Checks whether this node's disk is stalled, and reports changes to the peers.
-    pub(super) fn check_disk_latency(&mut self, ticks: u32, now: Instant, turn: &mut Turn, out: &mut Frames) {
+    pub(super) fn check_disk_latency(
+        &mut self,
+        ticks: u32,
+        now: Instant,
+        turn: &mut LoopTurn,
+        out: &mut Frames,
+    ) {
         // Writes also wait on a full disk, which has its own handling.
         let is_full = self.disk_quota.is_short();
         let age = self.log.unsynced_age(now);
@@ -153,7 +159,7 @@ impl Ownership {
         for peer in self.peers.up() {
             slow.observe(*peer, ticks, received.get(peer).copied().unwrap_or_default());
         }
-        slow.retain_members(|node| self.directory.members().contains_key(&node));
+        slow.retain_members(|node| self.metadata.members().contains_key(&node));
         if own.millis > 0 && self.log.is_idle() && slow.take_probe(self.node, ticks) {
             self.log.append_noop();
         }

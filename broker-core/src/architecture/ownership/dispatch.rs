@@ -3,24 +3,24 @@
 
 use super::clock::{convert_expiry, convert_item_expiry};
 use super::leader::{GatewayRequest, NodeContext, SessionQuery, UnloggedBatch};
-use super::peer::frame::{AnswerCondition, BadFrame, Frame, Frames, HubItem, OutgoingFrame};
+use super::peer::frame::{AckCondition, BadFrame, CleanQueueItem, Frame, Frames, OutgoingFrame};
 use super::peer::frame_view::{invalid_frame, rejected_raft_message, undecodable_frame};
-use super::unlogged_publish::Confirmation;
-use super::validate::is_valid_directory;
-use super::{Ownership, disk_space};
+use super::unlogged_publish::LeaderAck;
+use super::validate::is_valid_metadata;
+use super::{OwnershipNode, disk_space};
 use crate::base::ids::{NodeId, ShardId, Term};
 use crate::base::time::Duration;
 use crate::event::{DropReason, Event};
-use crate::gateway::hub::DeliveryPath;
+use crate::gateway::clean_subscriptions::DeliveryPath;
 use crate::gateway::outbound::deliver::drop_event;
-use crate::gateway::{Gateway, Turn};
-use crate::membership::rollback::Fence;
-use crate::membership::{Directory, META};
-use crate::probe::Probe;
+use crate::gateway::{Gateway, LoopTurn};
+use crate::membership::rollback::FenceReason;
+use crate::membership::{ClusterMetadata, META};
+use crate::probe::ProbeEvent;
 use crate::raft::{RaftGroup, StepError};
 use bytes::Bytes;
 
-impl Ownership {
+impl OwnershipNode {
     /// Handles a frame from a peer. An undecodable or invalid frame is logged and changes nothing.
     /// Before the handshake is complete, all frames except those of the handshake are ignored.
     pub(crate) fn on_peer_frame(&mut self, peer: NodeId, bytes: &Bytes, gateway: &mut Gateway) {
@@ -57,8 +57,8 @@ impl Ownership {
             count_variant!(frame);
         }
         match frame {
-            Ok(Frame::Introduction(introduction, levels)) => {
-                self.on_introduction(peer, introduction, levels, gateway.turn());
+            Ok(Frame::Hello(hello, levels)) => {
+                self.on_hello(peer, hello, levels, gateway.turn());
             }
             Ok(Frame::UnsupportedLevel(level)) => {
                 gateway.event(Event::ProgramTooOld { level, newest: self.max_level });
@@ -100,7 +100,7 @@ impl Ownership {
 
     /// Handles a valid frame from a linked peer or from this node.
     pub(super) fn on_frame(&mut self, from: NodeId, frame: Frame, gateway: &mut Gateway) {
-        probe!(frame.view(self.placement).map(|frame| Probe::FrameReceived { from, frame }));
+        probe!(frame.view(self.placement).map(|frame| ProbeEvent::FrameReceived { from, frame }));
         let mut out = self.peers.take_frame_buffer();
         match frame {
             Frame::Raft { shard, message } => self.on_raft_message(from, shard, &message, gateway.turn()),
@@ -114,13 +114,13 @@ impl Ownership {
             }
             Frame::Admin(frame) => self.on_admin_frame(from, *frame, gateway, &mut out),
             Frame::Answer { .. }
-            | Frame::FeedStart { .. }
-            | Frame::FeedFlushed { .. }
+            | Frame::StreamStart { .. }
+            | Frame::StreamFlushed { .. }
             | Frame::RetainedPending { .. }
             | Frame::Push { .. }
-            | Frame::HubPush { .. }
-            | Frame::VolatilePush { .. }
-            | Frame::VolatilePushFrom { .. }
+            | Frame::CleanPush { .. }
+            | Frame::Qos0Push { .. }
+            | Frame::Qos0PushFrom { .. }
             | Frame::Recall { .. }
             | Frame::Drain { .. }
             | Frame::Superseded { .. }
@@ -130,20 +130,22 @@ impl Ownership {
             | Frame::Yield { .. }
             | Frame::Renewed { .. } => self.on_gateway_frame(from, frame, gateway, &mut out),
             Frame::UnloggedPush { .. }
-            | Frame::HubPushRetry { .. }
+            | Frame::CleanPushRetry { .. }
             | Frame::LeaderCheck { .. }
             | Frame::DelegateAnswer { .. }
             | Frame::UnloggedAnswer { .. } => self.on_unlogged_frame(from, frame, gateway, &mut out),
             // Accept the QoS 0 publish only in the term that it was sent for. Otherwise it could follow later
             // messages that another leader has delivered in between.
-            Frame::VolatileInTerm { shard, term, message, .. } if self.serving_term(shard) != Some(term) => {
+            Frame::Qos0PublishInTerm { shard, term, message, .. }
+                if self.serving_term(shard) != Some(term) =>
+            {
                 gateway.event(drop_event(None, &message, DropReason::InTransit));
             }
             _ if frame.shard(self.placement).is_some() => {
                 self.on_leader_frame(from, frame, gateway.turn(), &mut out);
             }
             _ => {
-                let version = self.directory.version();
+                let version = self.metadata.version();
                 self.on_node_frame(from, frame, gateway.turn(), &mut out);
                 self.report_directory_since(version, gateway);
             }
@@ -157,7 +159,7 @@ impl Ownership {
         replica.serving_since().filter(|term| *term == replica.group().term())
     }
 
-    fn on_raft_message(&mut self, from: NodeId, shard: ShardId, message: &Bytes, turn: &mut Turn) {
+    fn on_raft_message(&mut self, from: NodeId, shard: ShardId, message: &Bytes, turn: &mut LoopTurn) {
         if !self.admit_raft_message(shard, message)
             || self.absorb_heartbeat_response(from, shard, message, turn.now())
         {
@@ -177,7 +179,7 @@ impl Ownership {
                 turn.event(Event::ReplicaDiverged { shard, leader: from, index: index.0 });
                 // The leader may compact the conflicting entries away. A restarted replica would then notice
                 // no conflict, and install a snapshot. So the next start fences this node.
-                self.log.set_fence(Fence::Diverged { shard, leader: from, index: index.0 });
+                self.log.set_fence(FenceReason::Diverged { shard, leader: from, index: index.0 });
             }
             Err(error) => {
                 probe!(rejected_raft_message(from, shard, message, error));
@@ -220,45 +222,45 @@ impl Ownership {
                 }
                 self.shard_client.on_answer(shard, addressee, sequence, verdict, gateway, out);
             }
-            Frame::FeedStart { shard, session, base, sent } => {
+            Frame::StreamStart { shard, session, base, sent } => {
                 gateway.open_shard_queue(session, shard, base, sent);
             }
             Frame::RetainedPending { shard, session, end } => {
                 gateway.on_retained_pending(session, shard, end);
             }
-            Frame::FeedFlushed { shard, session } => {
-                gateway.client_of(session).iter_mut().for_each(|client| client.on_feed_flushed(shard));
+            Frame::StreamFlushed { shard, session } => {
+                gateway.client_of(session).iter_mut().for_each(|client| client.on_stream_flushed(shard));
             }
             Frame::Push { shard, session, wall: theirs, first, end, items } => {
                 let items = items.into_iter().map(|item| convert_item_expiry(item, theirs, wall)).collect();
                 gateway.cache_queue_items(session, shard, first, end, items);
             }
-            Frame::HubPush { shard, gateway: addressee, wall: theirs, first, mut items } => {
+            Frame::CleanPush { shard, gateway: addressee, wall: theirs, first, mut items } => {
                 for item in &mut items {
                     item.message = item.message.take().map(|message| convert_expiry(message, theirs, wall));
                 }
-                self.shard_client.on_hub_push(shard, addressee, first, items, gateway);
+                self.shard_client.on_clean_push(shard, addressee, first, items, gateway);
             }
             // QoS 0 has no queue position to order it by, so a previous leader's late frames are dropped.
-            Frame::VolatilePush { shard, message, .. } | Frame::VolatilePushFrom { shard, message, .. }
+            Frame::Qos0Push { shard, message, .. } | Frame::Qos0PushFrom { shard, message, .. }
                 if self.leaders.leader(shard) != Some(from) =>
             {
                 gateway.event(drop_event(None, &message, DropReason::InTransit));
             }
-            Frame::VolatilePush { shard, place, wall: theirs, message, live, targets } => {
+            Frame::Qos0Push { shard, sequence, wall: theirs, message, live, targets } => {
                 let message = convert_expiry(message, theirs, wall);
-                let targets = self.shard_client.on_volatile(shard, &message, live, targets, gateway);
+                let targets = self.shard_client.on_qos0_publish(shard, &message, live, targets, gateway);
                 if !targets.is_empty() {
                     marker!(Qos0Returned);
-                    let frame = Frame::Returned { shard, place, wall, message, targets };
+                    let frame = Frame::Returned { shard, sequence, wall, message, targets };
                     out.push(OutgoingFrame { to: from, frame });
                 }
             }
-            Frame::VolatilePushFrom { publisher, shard, place, wall: theirs, message, live, targets } => {
+            Frame::Qos0PushFrom { publisher, shard, sequence, wall: theirs, message, live, targets } => {
                 // A new leader does not know which connections have published through its predecessors.
                 let is_current = self.shard_client.admit_qos0(shard, &message.publisher, publisher, wall);
                 if is_current {
-                    let frame = Frame::VolatilePush { shard, place, wall: theirs, message, live, targets };
+                    let frame = Frame::Qos0Push { shard, sequence, wall: theirs, message, live, targets };
                     self.on_frame(from, frame, gateway);
                 } else {
                     gateway.event(drop_event(None, &message, DropReason::InTransit));
@@ -285,7 +287,7 @@ impl Ownership {
             Frame::Renewed { shard, gateway: addressee, at, last } => {
                 let has_overtaken = self.peers.links().may_have_overtaken(from, shard, at);
                 self.shard_client.on_renewed(shard, addressee, at, now, last, has_overtaken);
-                if addressee.life == self.log.boot_epoch() {
+                if addressee.boot_epoch == self.log.boot_epoch() {
                     self.peers.on_round_trip(from, now.saturating_since(at));
                 }
             }
@@ -303,10 +305,10 @@ impl Ownership {
             {
                 self.unlogged.on_push(shard, &publishers, messages, |message| {
                     let message = convert_expiry(message, theirs, wall);
-                    gateway.deliver_from_shard(shard, DeliveryPath::Passing, &message, true);
+                    gateway.deliver_from_shard(shard, DeliveryPath::Unlogged, &message, true);
                 });
             }
-            Frame::HubPushRetry {
+            Frame::CleanPushRetry {
                 shard,
                 gateway: addressee,
                 wall: theirs,
@@ -314,15 +316,17 @@ impl Ownership {
                 message,
                 unlogged_id,
             } => {
-                // A duplicate is not delivered, but still consumes its position in the hub queue.
+                // A duplicate is not delivered, but still consumes its position in the clean-session queue.
                 let is_new = !self.unlogged.has_delivered(shard, unlogged_id);
                 marker!(UnloggedRetryDeduplicated, if !is_new);
-                let item =
-                    HubItem { message: is_new.then(|| convert_expiry(message, theirs, wall)), tag: None };
-                self.shard_client.on_hub_push(shard, addressee, position, vec![item], gateway);
+                let item = CleanQueueItem {
+                    message: is_new.then(|| convert_expiry(message, theirs, wall)),
+                    tag: None,
+                };
+                self.shard_client.on_clean_push(shard, addressee, position, vec![item], gateway);
             }
             Frame::LeaderCheck { shard, term, upto } => {
-                let Confirmation { accepts_leader, votes } = self.confirm_leader(shard, from, term);
+                let LeaderAck { accepts_leader, votes } = self.confirm_leader(shard, from, term);
                 if accepts_leader || votes {
                     let frame = Frame::LeaderCheckResponse { shard, term, upto, accepts_leader, votes };
                     out.push(OutgoingFrame { to: from, frame });
@@ -331,7 +335,7 @@ impl Ownership {
             Frame::DelegateAnswer { shard, term, upto, gateway: addressee, numbers } => {
                 // This node is the only subscriber gateway, and completes the leader's quorum. So it may
                 // answer only if it has delivered the messages and has not seen a later term.
-                let Confirmation { accepts_leader, votes } = self.confirm_leader(shard, from, term);
+                let LeaderAck { accepts_leader, votes } = self.confirm_leader(shard, from, term);
                 let may_answer = accepts_leader && votes && self.peers.is_up(addressee.node);
                 let (to, frame) = if may_answer && !buggify!(DeclineDelegation) {
                     self.unlogged.defer_confirmation(from, shard, term, upto);
@@ -345,8 +349,8 @@ impl Ownership {
             }
             Frame::UnloggedAnswer { shard, gateway: addressee, mut answers, provided } => {
                 // The leader has counted this node's confirmation without asking for it.
-                if let Some(AnswerCondition { term, votes: must_vote }) = provided {
-                    let Confirmation { accepts_leader, votes } = self.confirm_leader(shard, from, term);
+                if let Some(AckCondition { term, votes: must_vote }) = provided {
+                    let LeaderAck { accepts_leader, votes } = self.confirm_leader(shard, from, term);
                     // If the leader has changed, the publishes are retried with the new leader.
                     if !accepts_leader {
                         return;
@@ -361,20 +365,20 @@ impl Ownership {
         }
     }
 
-    fn confirm_leader(&self, shard: ShardId, leader: NodeId, term: Term) -> Confirmation {
+    fn confirm_leader(&self, shard: ShardId, leader: NodeId, term: Term) -> LeaderAck {
         let votes = self.replicas.get(shard).is_some_and(|replica| replica.group().term() <= term);
-        Confirmation { accepts_leader: self.leaders.get(shard) == (Some(leader), term), votes }
+        LeaderAck { accepts_leader: self.leaders.get(shard) == (Some(leader), term), votes }
     }
 
     /// Handles the frames that concern the node as a whole, or the meta group.
-    fn on_node_frame(&mut self, from: NodeId, frame: Frame, turn: &mut Turn, out: &mut Frames) {
+    fn on_node_frame(&mut self, from: NodeId, frame: Frame, turn: &mut LoopTurn, out: &mut Frames) {
         match frame {
             Frame::CoalescedHeartbeat { shards, meta } => {
                 self.replicas.on_coalesced_heartbeat(from, shards, meta);
             }
-            Frame::EncodedDirectory(directory) => match Directory::decode(&directory) {
-                Ok(directory) if self.is_founded_differently(&directory, turn) => self.exclude(from),
-                Ok(directory) if is_valid_directory(&directory) => self.on_directory(directory, turn, out),
+            Frame::EncodedMetadata(metadata) => match ClusterMetadata::decode(&metadata) {
+                Ok(metadata) if self.is_founded_differently(&metadata, turn) => self.exclude(from),
+                Ok(metadata) if is_valid_metadata(&metadata) => self.on_metadata(metadata, turn, out),
                 _ => turn.event(Event::PeerFrameRefused { peer: from }),
             },
             Frame::Change { request, change } => {
@@ -397,7 +401,7 @@ impl Ownership {
     }
 
     /// Handles frames for the leader of a shard.
-    fn on_leader_frame(&mut self, from: NodeId, frame: Frame, turn: &mut Turn, out: &mut Frames) {
+    fn on_leader_frame(&mut self, from: NodeId, frame: Frame, turn: &mut LoopTurn, out: &mut Frames) {
         let Some(shard) = frame.shard(self.placement) else { return };
         let has_space = match &frame {
             Frame::Request { op, .. } => self.take_disk_space(disk_space::bytes_of(op)),
@@ -435,11 +439,13 @@ impl Ownership {
         let Some((leader, state, group)) = replica.leading() else { return };
         let cx = &mut node.for_leader(state, clock.time);
         match frame {
-            Frame::Feed { session, next, .. } => leader.pushes.on_feed(from, session, next),
-            Frame::FlushFeed { session, .. } => leader.pushes.on_flush_feed(session),
-            Frame::HubFeed { gateway, next, .. } => leader.pushes.on_hub_feed(from, gateway, next),
-            Frame::VolatileInTerm { session, wall: theirs, message, .. } => {
-                leader.on_volatile(session, message, theirs, cx);
+            Frame::StreamQueue { session, next, .. } => leader.pushes.on_stream_queue(from, session, next),
+            Frame::FlushStream { session, .. } => leader.pushes.on_flush_stream(session),
+            Frame::StreamCleanQueue { gateway, next, .. } => {
+                leader.pushes.on_stream_clean_queue(from, gateway, next);
+            }
+            Frame::Qos0PublishInTerm { session, wall: theirs, message, .. } => {
+                leader.on_qos0_publish(session, message, theirs, cx);
             }
             Frame::Drained { term, sent, .. } => leader.on_drained(from, term, sent),
             Frame::UnloggedPublish { gateway, wall, answered, first, publishes, .. } => {
@@ -448,7 +454,7 @@ impl Ownership {
             }
             Frame::LeaderCheckResponse { term, upto, accepts_leader, votes, .. } => {
                 let Some(tracker) = leader.unlogged_in(term) else { return };
-                tracker.on_leader_check_response(from, upto, Confirmation { accepts_leader, votes });
+                tracker.on_leader_check_response(from, upto, LeaderAck { accepts_leader, votes });
             }
             Frame::DelegationDeclined { term, gateway, numbers, .. } => {
                 let Some(tracker) = leader.unlogged_in(term) else { return };
@@ -466,9 +472,9 @@ impl Ownership {
                 leader.on_query_with_age(from, query, Duration::from_millis(age_ms.into()), cx);
             }
             Frame::Confirmed { to, upto, .. } => leader.on_confirmed(to, upto, cx),
-            Frame::Returned { place, wall: theirs, message, targets, .. } => {
+            Frame::Returned { sequence, wall: theirs, message, targets, .. } => {
                 let message = convert_expiry(message, theirs, clock.time);
-                leader.on_returned(place, &message, targets, state, clock);
+                leader.on_returned(sequence, &message, targets, state, clock);
             }
             Frame::Recalled { session, .. } => leader.on_recalled(from, session),
             Frame::Yielded { session } => leader.takeovers.on_yielded(from, session),

@@ -2,17 +2,17 @@
 //! the shards that this node leads.
 //!
 //! `Frame::LeaderAnnouncement` announces a new leader, but no frame of the Raft protocol tells other nodes
-//! that a leader has stepped down. So each member sends its [`Status`] to all peers whenever it changes. A
-//! status never affects routing. Below feature level 3 there is no such frame, and a node infers the same
+//! that a leader has stepped down. So each member sends its [`PeerStatus`] to all peers whenever it changes.
+//! A status never affects routing. Below feature level 3 there is no such frame, and a node infers the same
 //! facts from its own links and replicas.
 
-use super::Ownership;
-use super::peer::frame::{Frame, Frames, OutgoingFrame, Status};
+use super::OwnershipNode;
+use super::peer::frame::{Frame, Frames, OutgoingFrame, PeerStatus};
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{NodeId, ShardId, Term};
-use crate::membership::{Assignment, Directory, META, MemberState};
-use crate::raft::{RaftGroup, Role};
-use crate::replication::configuration::Configuration;
+use crate::membership::{ClusterMetadata, META, MemberState, ReplicaAssignment};
+use crate::raft::{RaftGroup, RaftRole};
+use crate::replication::configuration::RaftConfig;
 use crate::shard::ShardState;
 use crate::view::health::{GroupHealth, Health};
 use crate::view::{ShardStats, ShardView};
@@ -20,19 +20,19 @@ use std::collections::BTreeMap;
 
 /// The statuses that this node has sent and received.
 #[derive(Debug, Default)]
-pub(super) struct Statuses {
+pub(super) struct PeerStatuses {
     /// The status sent last, and the sum of the known terms of all groups at that time. A changed
     /// sum forces a resend, in case this node became leader and stepped down again between two
     /// heartbeats.
-    sent: Option<(Status, u64)>,
-    received: BTreeMap<NodeId, Status>,
+    sent: Option<(PeerStatus, u64)>,
+    received: BTreeMap<NodeId, PeerStatus>,
     /// For each group, the latest term whose leader is known to have stepped down.
     ended_terms: BTreeMap<ShardId, Term>,
     /// For each group that was reassigned since this node started, its previous settled assignment.
-    replaced: BTreeMap<ShardId, Assignment>,
+    replaced: BTreeMap<ShardId, ReplicaAssignment>,
 }
 
-impl Statuses {
+impl PeerStatuses {
     /// Handles the loss of a link. Both sides discard the other's status, so it must be sent again.
     pub(super) fn on_peer_down(&mut self, peer: NodeId) {
         self.received.remove(&peer);
@@ -50,7 +50,7 @@ impl Statuses {
     }
 
     /// Remembers the settled assignments of `old` that `new` replaces.
-    pub(super) fn on_directory(&mut self, old: &Directory, new: &Directory) {
+    pub(super) fn on_metadata(&mut self, old: &ClusterMetadata, new: &ClusterMetadata) {
         for (group, before) in old.assignments() {
             if before.settled && new.assignments().get(group).is_some_and(|after| after.epoch > before.epoch)
             {
@@ -60,13 +60,13 @@ impl Statuses {
     }
 }
 
-impl Ownership {
+impl OwnershipNode {
     /// Sends this node's status to all peers, if it has changed. Called with each heartbeat.
     pub(super) fn share_status(&mut self, out: &mut Frames) {
         let led = self
             .all_groups()
             .filter_map(|group| Some((group, self.replicas.led_group(group)?.members().clone())));
-        let status = Status { linked: self.peers.linked().to_vec(), led: led.collect_btree() };
+        let status = PeerStatus { linked: self.peers.linked().to_vec(), led: led.collect_btree() };
         let terms = self.all_groups().fold(0_u64, |sum, group| sum.wrapping_add(self.leaders.term(group).0));
         let current = (status, terms);
         if self.statuses.sent.as_ref() != Some(&current) {
@@ -81,14 +81,14 @@ impl Ownership {
     }
 
     /// The newest configuration of `group` that a peer has reported as its leader.
-    pub(super) fn reported_configuration(&self, group: ShardId) -> Option<&Configuration> {
+    pub(super) fn reported_configuration(&self, group: ShardId) -> Option<&RaftConfig> {
         let reported = self.statuses.received.values().filter_map(|status| status.led.get(&group));
         reported.max_by_key(|configuration| configuration.epoch)
     }
 
     /// Handles a peer's status. No later frame overtakes a status. So if the peer has announced itself
     /// as a group's leader and its status no longer lists the group, it has stepped down.
-    pub(super) fn on_status(&mut self, from: NodeId, status: Status) {
+    pub(super) fn on_status(&mut self, from: NodeId, status: PeerStatus) {
         for group in self.all_groups() {
             let (leader, term) = self.leaders.get(group);
             if leader == Some(from) && !status.led.contains_key(&group) {
@@ -100,7 +100,7 @@ impl Ownership {
 
     /// The health of the cluster as this node observes it.
     pub(super) fn health(&self) -> Health {
-        let members = self.directory.members();
+        let members = self.metadata.members();
         let standing = members.get(&self.node).map(|member| member.standing);
         let closed = standing.and_then(|standing| match standing {
             MemberState::Serving => None,
@@ -151,8 +151,8 @@ impl Ownership {
         let is_voter = |own: &&RaftGroup| own.members().voting().any(|voter| voter == self.node);
         let voter = self.replicas.group(group).filter(is_voter);
         let serves = match voter.filter(|_| status.is_none()).map(RaftGroup::role) {
-            Some(Role::Follower { leader: Some(followed), .. }) if Some(followed) == leader => true,
-            Some(Role::Candidate { .. }) => false,
+            Some(RaftRole::Follower { leader: Some(followed), .. }) if Some(followed) == leader => true,
+            Some(RaftRole::Candidate { .. }) => false,
             _ => has_quorum,
         };
         health.set_leader(leader.filter(|_| serves && self.serves_clients()));
@@ -160,13 +160,13 @@ impl Ownership {
     }
 
     /// The voters and the outgoing voters (joint consensus) of a Raft group, as far as this node
-    /// knows them. Outside a reconfiguration, the directory's replica assignment lists the voters.
+    /// knows them. Outside a reconfiguration, the metadata's replica assignment lists the voters.
     /// During a reconfiguration, only the group's replicas know them. Other nodes assume the
     /// previous voters, because the reconfiguration cannot begin without a majority of them.
     fn voters(&self, group: ShardId) -> (&[NodeId], &[NodeId]) {
-        let assignment = self.directory.assignments().get(&group);
+        let assignment = self.metadata.assignments().get(&group);
         let own = self.replicas.group(group).map(RaftGroup::members).filter(|own| !own.voters.is_empty());
-        let is_current = |own: &&Configuration| {
+        let is_current = |own: &&RaftConfig| {
             assignment.is_none_or(|assignment| !assignment.settled || own.epoch >= assignment.epoch)
         };
         match (own.filter(is_current), assignment) {

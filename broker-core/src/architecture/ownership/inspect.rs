@@ -1,18 +1,18 @@
 //! Shows the internals of a cluster member to the simulator's state monitor.
 
-use super::Ownership;
+use super::OwnershipNode;
 use super::cluster::meta_group;
 use super::peer::frame::SegmentFrame;
 use crate::architecture::backlog_budget::queue_memory_bytes;
 use crate::architecture::inspect::{
-    Inspect, LeaderView, ReplicaView, StateView, StreamView, full_without_messages, overdue_deadline,
+    LeaderView, NodeInspector, ReplicaView, StateView, StreamView, full_without_messages, overdue_deadline,
 };
 use crate::base::format::FormatError;
 use crate::base::ids::{NodeId, ShardId, Term};
 use crate::gateway::Gateway;
-use crate::membership::{Directory, META};
+use crate::membership::{ClusterMetadata, META};
 use crate::raft::{self, RaftClaim, RaftGroup, RaftView};
-use crate::shard::{Attachment, GatewayId};
+use crate::shard::{FencingToken, GatewayId};
 use crate::topic::TopicFilter;
 use crate::wal::message_files::SegmentId;
 
@@ -21,7 +21,7 @@ const RAFT_FRAME: u8 = 0;
 /// The variant index of `Frame::DeferrableAppend`, which has the same fields.
 const DEFERRABLE_APPEND_FRAME: u8 = 0x3e;
 
-impl Inspect for Ownership {
+impl NodeInspector for OwnershipNode {
     fn visit_replicas<'a>(&'a self, visit: &mut dyn FnMut(ReplicaView<'a>)) {
         let view = |group, raft: &'a RaftGroup, state| ReplicaView {
             group,
@@ -33,7 +33,7 @@ impl Inspect for Ownership {
             visit(view(shard, replica.group(), StateView::Shard(&replica.state)));
         }
         if let Some(meta) = self.replicas.meta() {
-            visit(view(META, &meta.group, StateView::Meta(meta.directory())));
+            visit(view(META, &meta.group, StateView::Meta(meta.metadata())));
         }
     }
 
@@ -89,8 +89,8 @@ impl Inspect for Ownership {
         self.shard_client.answered_requests(shard)
     }
 
-    fn attachments_at(&self, shard: ShardId) -> Vec<Attachment> {
-        self.shard_client.attachments_at(shard)
+    fn fencing_tokens_at(&self, shard: ShardId) -> Vec<FencingToken> {
+        self.shard_client.fencing_tokens_at(shard)
     }
 
     fn is_drained_towards(&self, node: NodeId, gateway: &Gateway) -> bool {
@@ -143,18 +143,18 @@ pub fn batched_frames(frame: &[u8]) -> Option<Vec<&[u8]>> {
     postcard::from_bytes(frames).ok()
 }
 
-/// Applies an encoded entry of the meta group, and returns whether the directory accepted it.
+/// Applies an encoded entry of the meta group, and returns whether the metadata accepted it.
 ///
 /// # Errors
 /// If the entry is malformed.
-pub fn apply_meta_entry(directory: &mut Directory, data: &[u8]) -> Result<bool, FormatError> {
-    Ok(directory.apply(&meta_group::decode_op(data)?).is_ok())
+pub fn apply_meta_entry(metadata: &mut ClusterMetadata, data: &[u8]) -> Result<bool, FormatError> {
+    Ok(metadata.apply(&meta_group::decode_op(data)?).is_ok())
 }
 
 /// Decodes a snapshot of the meta group.
 ///
 /// # Errors
 /// If the snapshot is malformed.
-pub fn restore_meta(snapshot: &[u8]) -> Result<Directory, FormatError> {
-    Directory::decode(snapshot)
+pub fn restore_meta(snapshot: &[u8]) -> Result<ClusterMetadata, FormatError> {
+    ClusterMetadata::decode(snapshot)
 }

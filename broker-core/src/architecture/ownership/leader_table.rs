@@ -6,12 +6,12 @@ use crate::membership::META;
 /// The last known leader of each Raft group, including the groups without a replica on this node.
 #[derive(Debug)]
 pub(super) struct LeaderTable {
-    shards: Vec<Announced>,
-    meta: Announced,
+    shards: Vec<AnnouncedLeader>,
+    meta: AnnouncedLeader,
 }
 
 /// The leader while its link is up, and the highest term that any leader has announced.
-type Announced = (Option<NodeId>, Term);
+type AnnouncedLeader = (Option<NodeId>, Term);
 
 impl LeaderTable {
     pub(super) fn new(shards: u16) -> Self {
@@ -19,7 +19,7 @@ impl LeaderTable {
     }
 
     /// The leader of `group` and its term.
-    pub(super) fn get(&self, group: ShardId) -> Announced {
+    pub(super) fn get(&self, group: ShardId) -> AnnouncedLeader {
         match group {
             META => self.meta,
             shard => self.shards.get(usize::from(shard.0)).copied().unwrap_or_default(),

@@ -9,19 +9,19 @@
 //!
 //! Time is counted in ticks, so a pause of the process does not count as a stable period.
 
-use super::Ownership;
+use super::OwnershipNode;
 use super::leader_table::LeaderTable;
-use super::local_replicas::Replicas;
+use super::local_replicas::LocalReplicas;
 use crate::base::ids::{NodeId, ShardId, Term};
 use crate::base::rng::mix;
 use crate::base::time::{Duration, Instant};
 use crate::extension::PlacementPolicy;
-use crate::membership::{Directory, MemberState};
-use crate::raft::{RaftGroup, Role};
+use crate::membership::{ClusterMetadata, MemberState};
+use crate::raft::{RaftGroup, RaftRole};
 use std::collections::BTreeMap;
 
 /// Ten seconds, in [`TICK`](crate::raft::TICK)s. A transfer requires that the
-/// leadership, the link to the preferred leader and the directory have been stable for this long. A
+/// leadership, the link to the preferred leader and the metadata have been stable for this long. A
 /// failed transfer restarts the period.
 const STABLE_TICKS: u64 = 100;
 
@@ -47,9 +47,9 @@ pub(super) struct LeadershipTransfers {
     /// The groups in which this node is the leader and ready for requests, each with its term and
     /// the tick at which the leadership began or a transfer last failed.
     leads: BTreeMap<ShardId, (Term, u64)>,
-    /// The directory version, and the tick at which it was first seen.
-    directory: (u64, u64),
-    /// The preferred leader of each group, cached for the directory version in `directory`.
+    /// The metadata version, and the tick at which it was first seen.
+    metadata: (u64, u64),
+    /// The preferred leader of each group, cached for the metadata version in `metadata`.
     preferred: BTreeMap<ShardId, NodeId>,
     /// The transfer in progress: the group, this node's term as its leader, and the starting tick.
     current: Option<(ShardId, Term, u64)>,
@@ -77,7 +77,7 @@ impl LeadershipHandoff {
 }
 
 /// The result of choosing a group's next leader.
-enum Successor {
+enum NextLeaderChoice {
     /// Transfer leadership to this member.
     Member(NodeId),
     /// There are candidates, but none is caught up at the moment.
@@ -100,12 +100,12 @@ impl LeadershipTransfers {
     }
 
     /// Advances the tick counter. Records the current tick for each leadership that this node has
-    /// newly gained, and for a new directory version, to measure how long they stay unchanged.
+    /// newly gained, and for a new metadata version, to measure how long they stay unchanged.
     fn update_stable_periods(
         &mut self,
         ticks: u32,
-        replicas: &Replicas,
-        directory: &Directory,
+        replicas: &LocalReplicas,
+        metadata: &ClusterMetadata,
         policy: &dyn PlacementPolicy,
     ) {
         self.ticks += u64::from(ticks);
@@ -114,15 +114,15 @@ impl LeadershipTransfers {
         for (group, term) in served {
             self.leads.entry(group).or_insert((term, self.ticks));
         }
-        if self.directory.0 != directory.version() {
-            (self.directory, self.preferred) =
-                ((directory.version(), self.ticks), directory.leaders_with(policy));
+        if self.metadata.0 != metadata.version() {
+            (self.metadata, self.preferred) =
+                ((metadata.version(), self.ticks), metadata.leaders_with(policy));
         }
     }
 
     /// Whether the current transfer is still pending. Clears it once it has succeeded, failed or
     /// timed out.
-    fn is_waiting_for_leader(&mut self, replicas: &Replicas, leaders: &LeaderTable) -> bool {
+    fn is_waiting_for_leader(&mut self, replicas: &LocalReplicas, leaders: &LeaderTable) -> bool {
         let Some((group, term, since)) = self.current else { return false };
         if replicas.group(group).is_some_and(|replica| replica.transfer_target().is_some()) {
             return true;
@@ -150,11 +150,11 @@ impl LeadershipTransfers {
     }
 }
 
-impl Ownership {
+impl OwnershipNode {
     /// Advances the tick counter by `ticks`, and transfers at most one group to a better leader.
     pub(super) fn balance(&mut self, ticks: u32) {
         let transfers = &mut self.transfers;
-        transfers.update_stable_periods(ticks, &self.replicas, &self.directory, self.placement_policy);
+        transfers.update_stable_periods(ticks, &self.replicas, &self.metadata, self.placement_policy);
         let is_shedding = transfers.stop.is_some() || transfers.disk_fault.is_some();
         if is_shedding || transfers.is_waiting_for_leader(&self.replicas, &self.leaders) {
             return;
@@ -244,7 +244,7 @@ impl Ownership {
     /// or can still start.
     fn shed_group_leadership(&mut self, group: ShardId, stop: &mut LeadershipHandoff) -> bool {
         let Some(replica) = self.replicas.group(group) else { return false };
-        let Role::Leader { term } = replica.role() else {
+        let RaftRole::Leader { term } = replica.role() else {
             // Wait for the new leader's announcement. Until then it may not have applied the
             // requests that this node accepted.
             return stop.transferred.get(&group).is_some_and(|term| self.leaders.term(group) <= *term);
@@ -253,10 +253,10 @@ impl Ownership {
             return true;
         }
         match self.choose_successor(group, replica, stop) {
-            Successor::Nobody => false,
-            Successor::Later => true,
-            Successor::Member(_) if !self.replicas.quiesce(group) => true,
-            Successor::Member(to) => {
+            NextLeaderChoice::Nobody => false,
+            NextLeaderChoice::Later => true,
+            NextLeaderChoice::Member(_) if !self.replicas.quiesce(group) => true,
+            NextLeaderChoice::Member(to) => {
                 stop.asked.entry(group).or_default().push(to);
                 stop.transferred.insert(group, term);
                 self.replicas.group_mut(group).into_iter().for_each(|replica| replica.transfer_leader(to));
@@ -268,22 +268,27 @@ impl Ownership {
     /// Chooses the group's next leader among the caught-up voters: the preferred leader if
     /// possible, otherwise the member that leads the fewest shards. Members that do not accept
     /// clients, or have a slow disk, come last.
-    fn choose_successor(&self, group: ShardId, replica: &RaftGroup, stop: &LeadershipHandoff) -> Successor {
+    fn choose_successor(
+        &self,
+        group: ShardId,
+        replica: &RaftGroup,
+        stop: &LeadershipHandoff,
+    ) -> NextLeaderChoice {
         let asked = stop.asked.get(&group).map_or(&[][..], |asked| asked);
         let voters =
             replica.members().voters.iter().copied().filter(|node| !self.disk_stalls.is_peer_stalled(*node));
         let mut left = voters.filter(|node| self.peers.is_up(*node) && !asked.contains(node)).peekable();
         if left.peek().is_none() {
-            return Successor::Nobody;
+            return NextLeaderChoice::Nobody;
         }
         let eligible = left.filter(|node| replica.can_transfer_to(*node));
         let best = eligible.min_by_key(|node| {
             let preferred = self.transfers.preferred.get(&group) == Some(node);
-            let member = self.directory.members().get(node);
+            let member = self.metadata.members().get(node);
             let serves = member.is_some_and(|member| member.standing == MemberState::Serving);
             (self.disk_stalls.slow.is_suspect(*node), !preferred, !serves, self.load(*node, stop), *node)
         });
-        best.map_or(Successor::Later, Successor::Member)
+        best.map_or(NextLeaderChoice::Later, NextLeaderChoice::Member)
     }
 
     /// The number of shards that a member is known to lead, or has been asked to lead.
@@ -299,7 +304,7 @@ impl Ownership {
     /// preferred one or, if this node's disk is slow, any suitable voter.
     fn due(&self) -> Option<(ShardId, Term, NodeId)> {
         let known = &self.transfers;
-        if !known.is_stable(known.directory.1) {
+        if !known.is_stable(known.metadata.1) {
             return None;
         }
         let is_slow = self.disk_stalls.slow.is_slow(self.node);
@@ -321,7 +326,7 @@ impl Ownership {
             && !self.disk_stalls.is_peer_stalled(to)
             && !self.disk_stalls.slow.is_suspect(to)
             // During a reconfiguration, `reconfigure_towards` decides on leadership transfers.
-            && self.directory.assignments().get(&group).is_some_and(|assignment| assignment.settled)
+            && self.metadata.assignments().get(&group).is_some_and(|assignment| assignment.settled)
             // Avoid a congested or slow link: the transfer would time out, and block proposals meanwhile.
             && !self.peers.links().has_backlog(to)
             && !self.peers.slow_members().is_peer_slow(to)

@@ -2,15 +2,15 @@
 
 use super::cluster::meta_group::MetaReplica;
 use super::leader::NodeContext;
-use super::peer::contacts::Contacts;
-use super::peer::heartbeats::Heartbeats;
+use super::peer::heartbeats::HeartbeatBatch;
+use super::peer::liveness::PeerLivenessTable;
 use super::replica::ShardReplica;
-use super::ticks::Elapsed;
+use super::ticks::ElapsedTicks;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId, Term};
 use crate::base::time::Instant;
 use crate::event::Event;
-use crate::gateway::Turn;
+use crate::gateway::LoopTurn;
 use crate::membership::META;
 use crate::raft::RaftGroup;
 use crate::replication::node_log::NodeLog;
@@ -19,11 +19,11 @@ use std::collections::BTreeMap;
 
 /// The replicas of shards and of the meta group. A modified replica is advanced in the same event-loop turn.
 #[derive(Default)]
-pub(super) struct Replicas {
+pub(super) struct LocalReplicas {
     all: BTreeMap<ShardId, ShardReplica>,
     /// The dirty set: replicas that may need to be advanced.
     dirty: ShardSet,
-    /// The replica of the meta group, which replicates the directory.
+    /// The replica of the meta group, which replicates the metadata.
     meta: Option<MetaReplica>,
     is_meta_dirty: bool,
     /// Replicas that may need to prepare a snapshot for a lagging follower.
@@ -36,7 +36,7 @@ pub(super) struct Replicas {
     with_standby_deadline: ShardSet,
 }
 
-impl Replicas {
+impl LocalReplicas {
     pub(super) fn contains(&self, shard: ShardId) -> bool {
         self.all.contains_key(&shard)
     }
@@ -95,11 +95,11 @@ impl Replicas {
     pub(super) fn on_tick(
         &mut self,
         log: &NodeLog,
-        contacts: &Contacts,
-        elapsed: Elapsed,
+        contacts: &PeerLivenessTable,
+        elapsed: ElapsedTicks,
         level: FeatureLevel,
-        heartbeats: &mut Heartbeats<'_>,
-        turn: &Turn,
+        heartbeats: &mut HeartbeatBatch<'_>,
+        turn: &LoopTurn,
     ) -> bool {
         let mut is_idle = true;
         for (shard, replica) in &mut self.all {
@@ -135,7 +135,7 @@ impl Replicas {
     pub(super) fn advance(
         &mut self,
         log: &mut NodeLog,
-        contacts: &Contacts,
+        contacts: &PeerLivenessTable,
         cx: &mut NodeContext<'_>,
     ) -> bool {
         let mut needs_advance = false;
@@ -304,7 +304,7 @@ impl Replicas {
     }
 
     /// Decodes the due slices of received snapshots, and returns the deadline of the next.
-    pub(super) fn decode(&mut self, now: Instant, turn: &mut Turn) -> Option<Instant> {
+    pub(super) fn decode(&mut self, now: Instant, turn: &mut LoopTurn) -> Option<Instant> {
         let shards = std::mem::take(&mut self.decoding);
         let deadlines = shards.iter().filter_map(|shard| {
             // This marks the replica dirty, so the next turn adds it to the set again.

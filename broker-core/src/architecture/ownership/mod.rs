@@ -45,29 +45,29 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Lsn, NodeId, WriteId};
 use crate::base::time::{Duration, Instant};
 use crate::extension::PlacementPolicy;
-use crate::gateway::Turn;
+use crate::gateway::LoopTurn;
 use crate::limits::GroupLimits;
-use crate::membership::{Change, Directory, META, Placement};
+use crate::membership::{ClusterMetadata, META, MemberChange, ShardMap};
 use crate::replication::node_log::NodeLog;
 use crate::shard::{QueueLimits, ShardState};
-use backlog::Backlog;
-use cluster::cluster_id::FoundingGrace;
+use backlog::BacklogStorage;
+use cluster::cluster_id::BootstrapGracePeriod;
 pub use cluster::shard_key::FoundingKey;
-use health::Statuses;
+use health::PeerStatuses;
 use leader::NodeContext;
 use leader_table::LeaderTable;
 use leadership_transfer::LeadershipTransfers;
-use local_replicas::Replicas;
+use local_replicas::LocalReplicas;
 pub use open::{MemberOpenError, MemberSetup};
-use peer::Peers;
+use peer::PeerTable;
 pub use peer::frame::describe_frame;
 use peer::frame::{Frame, Frames, OutgoingFrame};
-use peer::heartbeats::Heartbeats;
-pub(super) use peer::purpose::split_by_purpose;
+use peer::heartbeats::HeartbeatBatch;
+pub(super) use peer::traffic_class::split_by_purpose;
 use shard_client::ShardClient;
 use snapshot_encoding::SnapshotEncoders;
 use std::collections::BTreeMap;
-use ticks::{Elapsed, Ticks};
+use ticks::{ElapsedTicks, TickSchedule};
 use unlogged_publish::UnloggedReceiver;
 
 /// Interval at which a gateway renews its lease with each shard.
@@ -78,46 +78,47 @@ const LEASE_RENEWAL_INTERVAL: Duration = Duration::from_millis(1_500);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One node of an `ownership` cluster: its gateway's shard client, its replicas and its peer state.
-pub struct Ownership {
+pub struct OwnershipNode {
     node: NodeId,
     /// The highest feature level that this binary supports.
     max_level: FeatureLevel,
-    placement: Placement,
+    placement: ShardMap,
     placement_policy: &'static dyn PlacementPolicy,
     seed: u64,
     limits: QueueLimits,
     group_limits: GroupLimits,
     log: NodeLog,
-    peers: Peers,
+    peers: PeerTable,
     leaders: LeaderTable,
     shard_client: ShardClient,
     unlogged: UnloggedReceiver,
-    /// This node's copy of the cluster directory: the members and the replica assignments.
-    directory: Directory,
-    directory_sync: cluster::directory_sync::DirectorySync,
-    replicas: Replicas,
+    /// This node's copy of the cluster metadata: the members and the replica assignments.
+    metadata: ClusterMetadata,
+    metadata_sync: cluster::metadata_sync::MetadataSync,
+    replicas: LocalReplicas,
 
     /// Unanswered membership changes by request ID, each with the time it was requested.
-    changes: BTreeMap<u64, (Instant, Change)>,
+    changes: BTreeMap<u64, (Instant, MemberChange)>,
     admin: cluster::admin::AdminRequests,
     /// The health status (links and led groups) that this node last sent, and those received from
     /// peers.
-    statuses: Statuses,
+    statuses: PeerStatuses,
     broken_links: broken_links::BrokenLinks,
-    catch_up: catch_up::CatchUp,
+    catch_up: catch_up::CatchUpProgress,
     /// The random cluster ID that this node proposes as leader of the meta group.
     identity_candidate: u64,
-    founding: FoundingGrace,
+    founding: BootstrapGracePeriod,
     /// The cluster's feature level, as last reported to the gateway.
     gateway_level: FeatureLevel,
     /// The peer that showed that this node's data is lost, outdated or diverged. While set, the node refuses
-    /// clients and takes no part in the cluster. See [`Ownership::fence_if_empty`] and [`NodeLog::fence`].
+    /// clients and takes no part in the cluster. See [`OwnershipNode::fence_if_empty`] and
+    /// [`NodeLog::fence`].
     fenced_by: Option<NodeId>,
     transfers: LeadershipTransfers,
     /// The WAL record of the current boot epoch. No request is sent to a shard before it is
     /// durable.
     boot_epoch_record: Lsn,
-    ticks: Ticks,
+    ticks: TickSchedule,
     next_renewal: Instant,
     /// The next time at which to check whether the wall clock has jumped relative to the shards'
     /// clocks.
@@ -125,24 +126,24 @@ pub struct Ownership {
     clocks: clock_agreement::ClockReports,
     snapshots: SnapshotPolicy,
     encoders: SnapshotEncoders,
-    backlog: Backlog,
+    backlog: BacklogStorage,
     disk_quota: DiskQuota,
-    disks: disk_space::Disks,
+    disks: disk_space::DiskStatuses,
     disk_stalls: disk_stall::DiskStalls,
     /// The number of WAL records recovered after the snapshot, and the last LSN. `None` once the
     /// recovery event has been emitted.
     recovery: Option<(u64, Lsn)>,
 }
 
-impl Ownership {
+impl OwnershipNode {
     /// The node's boot epoch, which increases with every start.
     pub(crate) fn boot_epoch(&self) -> u64 {
         self.log.boot_epoch()
     }
 
-    /// This node's copy of the cluster directory. It may be stale.
-    pub(crate) fn directory(&self) -> &Directory {
-        &self.directory
+    /// This node's copy of the cluster metadata. It may be stale.
+    pub(crate) fn metadata(&self) -> &ClusterMetadata {
+        &self.metadata
     }
 
     /// The applied state of each shard of which this node has a replica.
@@ -163,7 +164,7 @@ impl Ownership {
         self.shard_client.on_peer_down(peer);
         self.disks.on_peer_down(peer);
         self.disk_stalls.on_peer_down(peer);
-        self.directory_sync.on_peer_down(peer);
+        self.metadata_sync.on_peer_down(peer);
         self.leaders.on_peer_down(peer);
         self.replicas.on_peer_down(peer);
     }
@@ -176,21 +177,27 @@ impl Ownership {
     }
 
     /// Ticks the Raft groups, and moves replicas and leaderships. Returns whether all groups are idle.
-    fn tick_groups(&mut self, now: Instant, elapsed: Elapsed, turn: &mut Turn, out: &mut Frames) -> bool {
+    fn tick_groups(
+        &mut self,
+        now: Instant,
+        elapsed: ElapsedTicks,
+        turn: &mut LoopTurn,
+        out: &mut Frames,
+    ) -> bool {
         self.discard_stale_appends();
         self.extend_snapshot_deadlines(now);
         // Leaders raise their shards only to the cluster's feature level: other members may be older builds.
-        let level = self.directory.level();
+        let level = self.metadata.level();
         let watchers = self.peers.up().iter().filter(|_| elapsed.beats);
         let mut heartbeats =
-            Heartbeats::new(elapsed.beats.then_some(self.peers.linked()), watchers.copied().collect());
+            HeartbeatBatch::new(elapsed.beats.then_some(self.peers.linked()), watchers.copied().collect());
         let is_idle =
             self.replicas.on_tick(&self.log, self.peers.contacts(), elapsed, level, &mut heartbeats, turn);
 
         out.extend(heartbeats.into_frames());
         self.changes.retain(|_, (since, _)| now.saturating_since(*since) < CHANGE_TIMEOUT);
         self.poll_admin(now, out);
-        self.poll_directory_sync(turn, out);
+        self.poll_metadata_sync(turn, out);
         if !self.transfers.is_stopping() {
             self.reconfigure_groups(out);
         }
@@ -203,9 +210,9 @@ impl Ownership {
         is_idle
     }
 
-    /// Advances the meta group, as [`Ownership::advance`] does for shards. Returns true if it needs
+    /// Advances the meta group, as [`OwnershipNode::advance`] does for shards. Returns true if it needs
     /// another pass in this event-loop turn.
-    fn advance_meta(&mut self, turn: &mut Turn, out: &mut Frames) -> bool {
+    fn advance_meta(&mut self, turn: &mut LoopTurn, out: &mut Frames) -> bool {
         let Some(meta) = self.replicas.take_dirty_meta() else { return false };
         let mut messages = Vec::new();
         meta.group.advance(&mut self.log, &mut messages);
@@ -213,19 +220,19 @@ impl Ownership {
             let frame = Frame::Raft { shard: META, message };
             OutgoingFrame { to, frame }
         }));
-        let common_level = |directory: &Directory| self.peers.common_level(directory);
+        let common_level = |metadata: &ClusterMetadata| self.peers.common_level(metadata);
         meta.identity.candidate = self.identity_candidate;
         let cx = &mut NodeContext { turn, leaders: &self.leaders, linked: self.peers.linked(), out };
-        let directory =
+        let metadata =
             meta.advance(common_level, self.placement_policy, &self.disks.full_members(self.node), cx);
         let (needs_advance, decided) = (meta.group.needs_advance(), meta.identity.decided.take());
-        let is_dirty = !meta.group.is_settled(&self.log) || directory.is_some();
+        let is_dirty = !meta.group.is_settled(&self.log) || metadata.is_some();
         self.replicas.set_meta_dirty(is_dirty);
         if let Some(id) = decided {
             self.adopt_identity(id, out);
         }
-        if let Some(directory) = directory {
-            self.on_directory(directory, turn, out);
+        if let Some(metadata) = metadata {
+            self.on_metadata(metadata, turn, out);
         }
         needs_advance
     }

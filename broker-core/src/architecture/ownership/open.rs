@@ -1,20 +1,20 @@
 //! Opens a cluster member from the data recovered from its disk.
 
-use super::backlog::Backlog;
-use super::cluster::cluster_id::FoundingGrace;
+use super::backlog::BacklogStorage;
+use super::cluster::cluster_id::BootstrapGracePeriod;
 use super::cluster::members;
-use super::health::Statuses;
+use super::health::PeerStatuses;
 use super::leader::NodeContext;
 use super::leader_table::LeaderTable;
 use super::leadership_transfer::LeadershipTransfers;
-use super::local_replicas::Replicas;
-use super::peer::Peers;
+use super::local_replicas::LocalReplicas;
+use super::peer::PeerTable;
 use super::peer::frame::Frames;
 use super::shard_client::ShardClient;
 use super::snapshot_encoding::SnapshotEncoders;
-use super::ticks::Ticks;
+use super::ticks::TickSchedule;
 use super::unlogged_publish::UnloggedReceiver;
-use super::{FoundingKey, LEASE_RENEWAL_INTERVAL, Ownership, validate};
+use super::{FoundingKey, LEASE_RENEWAL_INTERVAL, OwnershipNode, validate};
 use crate::api::{ClusterSetup, Recovered};
 use crate::architecture::disk_quota::DiskQuota;
 use crate::architecture::snapshot_policy::SnapshotPolicy;
@@ -24,12 +24,12 @@ use crate::base::ids::{Lsn, NodeId, ShardId};
 use crate::base::rng::Rng;
 use crate::base::time::Instant;
 use crate::event::Event;
-use crate::gateway::Turn;
-use crate::membership::identity::Affiliation;
-use crate::membership::rollback::{self, Fence};
-use crate::membership::{Directory, Introduction};
-use crate::replication::node_log::{NodeLog, NodeLogError, Opened};
-use crate::replication::replica::Replica as StoredReplica;
+use crate::gateway::LoopTurn;
+use crate::membership::identity::ClusterAffiliation;
+use crate::membership::rollback::{self, FenceReason};
+use crate::membership::{ClusterMetadata, PeerHello};
+use crate::replication::node_log::{NodeLog, NodeLogError, OpenedNodeLog};
+use crate::replication::replica::PersistentReplica as StoredReplica;
 use crate::shard::{QueueLimits, ShardState};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -110,7 +110,7 @@ pub struct MemberSetup {
     pub snapshot_log_bytes: u64,
 }
 
-impl Ownership {
+impl OwnershipNode {
     /// Opens a member with the data recovered from its disk, as a build whose highest feature level is
     /// `max_level`.
     ///
@@ -127,28 +127,28 @@ impl Ownership {
         let MemberSetup { node, cluster, seed, limits, snapshot_log_bytes } = setup;
         let last = recovered.records.last().map(|record| record.lsn);
         let last = last.or(recovered.snapshot.as_ref().map(|snapshot| snapshot.upto)).unwrap_or_default();
-        let Opened { mut log, replicas: mut found, directory: recorded } =
+        let OpenedNodeLog { mut log, replicas: mut found, metadata: recorded } =
             NodeLog::open_as(max_level, recovered, now).map_err(MemberOpenError::Log)?;
         check_levels(max_level, recorded.as_ref(), &found)?;
         let begins = recorded.is_none();
-        let directory = members::first_directory(node, &cluster, recorded, key.placement_policy())?;
-        if !validate::is_valid_directory(&directory) {
-            return Err(MemberOpenError::Log(NodeLogError::Directory(FormatError::Malformed)));
+        let metadata = members::first_directory(node, &cluster, recorded, key.placement_policy())?;
+        if !validate::is_valid_metadata(&metadata) {
+            return Err(MemberOpenError::Log(NodeLogError::Metadata(FormatError::Malformed)));
         }
-        let directory = key.apply(directory, begins, &mut found, &mut log);
-        let placement = directory.placement();
+        let metadata = key.apply(metadata, begins, &mut found, &mut log);
+        let placement = metadata.placement();
         let states = validate::restore_replicas(&found, placement)?;
         let fenced_by = match log.affiliation() {
-            Some(Affiliation::Fenced { by }) => Some(by),
-            Some(Affiliation::Member(_)) | None => log.fence().map(Fence::peer),
+            Some(ClusterAffiliation::Fenced { by }) => Some(by),
+            Some(ClusterAffiliation::Member(_)) | None => log.fence().map(FenceReason::peer),
         };
         if begins {
-            log.directory(&directory);
+            log.metadata(&metadata);
         }
         // The boot epoch of this start is not in the log yet: it is recorded below, after new
         // replicas are created. So add 1 to the previous epoch.
         let shard_client = ShardClient::new(node, log.boot_epoch() + 1, placement);
-        let mut ownership = Ownership {
+        let mut ownership = OwnershipNode {
             node,
             max_level,
             placement,
@@ -157,35 +157,35 @@ impl Ownership {
             limits,
             group_limits: cluster.groups,
             log,
-            peers: Peers::new(node, max_level),
+            peers: PeerTable::new(node, max_level),
             leaders: LeaderTable::new(cluster.shards),
             shard_client,
             unlogged: UnloggedReceiver::default(),
-            gateway_level: directory.level(),
-            directory,
-            replicas: Replicas::default(),
+            gateway_level: metadata.level(),
+            metadata,
+            replicas: LocalReplicas::default(),
 
             changes: BTreeMap::new(),
             admin: super::cluster::admin::AdminRequests::default(),
-            directory_sync: super::cluster::directory_sync::DirectorySync::default(),
-            statuses: Statuses::default(),
+            metadata_sync: super::cluster::metadata_sync::MetadataSync::default(),
+            statuses: PeerStatuses::default(),
             broken_links: super::broken_links::BrokenLinks::default(),
-            catch_up: super::catch_up::CatchUp::Waiting,
+            catch_up: super::catch_up::CatchUpProgress::Waiting,
             identity_candidate: Rng::from_seed(seed).fork("cluster identity").next_u64(),
-            founding: FoundingGrace::new(now),
+            founding: BootstrapGracePeriod::new(now),
             fenced_by,
             transfers: LeadershipTransfers::default(),
             boot_epoch_record: Lsn(0),
-            ticks: Ticks::new(now),
+            ticks: TickSchedule::new(now),
             next_renewal: now + LEASE_RENEWAL_INTERVAL,
             next_clock_check: now,
             clocks: super::clock_agreement::ClockReports::default(),
             snapshots: SnapshotPolicy::new(snapshot_log_bytes, 0),
             encoders: SnapshotEncoders::default(),
-            backlog: Backlog::default(),
+            backlog: BacklogStorage::default(),
             disk_quota: DiskQuota::default(),
             disk_stalls: super::disk_stall::DiskStalls::default(),
-            disks: super::disk_space::Disks::default(),
+            disks: super::disk_space::DiskStatuses::default(),
             recovery: Some((recovered.records.len() as u64, last)),
         };
         ownership.open_replicas(found);
@@ -197,17 +197,17 @@ impl Ownership {
         let folder = ownership.log.data_dir_id(numbers.next_u64());
         ownership.log.increment_boot_epoch();
         let start = rollback::recorded_process_id(numbers.next_u64());
-        let own = Introduction { folder, life: ownership.log.boot_epoch(), start };
-        // The introduction waits for this record. Otherwise a crash could lose a start that a peer
+        let own = PeerHello { folder, boot_epoch: ownership.log.boot_epoch(), start };
+        // The hello waits for this record. Otherwise a crash could lose a start that a peer
         // remembers, and the peer would take this directory for a copy.
         ownership.boot_epoch_record = ownership.log.record_start(own);
-        ownership.peers.set_introduction(own);
+        ownership.peers.set_hello(own);
         Ok(ownership)
     }
 
     /// Applies the recovered entries one shard at a time, and frees each shard's temporary memory before
     /// the next. Replay seals segments again, although most of them are on disk.
-    pub(super) fn replay(&mut self, turn: &mut Turn, out: &mut Frames) {
+    pub(super) fn replay(&mut self, turn: &mut LoopTurn, out: &mut Frames) {
         self.backlog.files.complete(turn);
         let cx = &mut NodeContext { turn, leaders: &self.leaders, linked: self.peers.linked(), out };
         for (_, replica) in self.replicas.iter_mut() {
@@ -222,7 +222,7 @@ impl Ownership {
 
     /// Emits the recovery event once. Its session and message counts reflect the snapshot: the
     /// entries after the snapshot are not applied until they are known to be committed.
-    pub(super) fn emit_recovered(&mut self, turn: &mut Turn) {
+    pub(super) fn emit_recovered(&mut self, turn: &mut LoopTurn) {
         let Some((entries, last)) = self.recovery.take() else { return };
         let counts = self.shard_states().map(ShardState::counts);
         let (sessions, messages) = counts.fold((0, 0), |sum, each| (sum.0 + each.0, sum.1 + each.1));
@@ -230,8 +230,8 @@ impl Ownership {
         if let Some(by) = self.fenced_by {
             turn.event(match self.log.fence() {
                 None => Event::EmptyMemberFenced { by },
-                Some(Fence::Outdated { by }) => Event::OutdatedMemberFenced { by },
-                Some(Fence::Diverged { shard, leader, index }) => {
+                Some(FenceReason::Outdated { by }) => Event::OutdatedMemberFenced { by },
+                Some(FenceReason::Diverged { shard, leader, index }) => {
                     Event::ReplicaDiverged { shard, leader, index }
                 }
             });
@@ -242,10 +242,10 @@ impl Ownership {
 /// Checks that a binary of feature level `max_level` can use the data on disk.
 fn check_levels(
     max_level: FeatureLevel,
-    directory: Option<&Directory>,
+    metadata: Option<&ClusterMetadata>,
     replicas: &BTreeMap<ShardId, StoredReplica>,
 ) -> Result<(), MemberOpenError> {
-    if let Some(level) = directory.map(Directory::level).filter(|level| *level > max_level) {
+    if let Some(level) = metadata.map(ClusterMetadata::level).filter(|level| *level > max_level) {
         return Err(MemberOpenError::Level { used: level, newest: max_level });
     }
     for (group, replica) in replicas {

@@ -1,47 +1,49 @@
 //! One replica of a shard: its Raft node, its applied shard state, and the leader-only state while
 //! it leads.
 
-use super::arrivals::Arrivals;
+use super::arrivals::EntryArrivalTimes;
 use super::clock::{ClockReading, ShardClock};
-use super::dirty::Dirty;
+use super::dirty::DirtyTracked;
 use super::entry_cache::EntryCache;
 use super::leader::{NodeContext, ShardLeader, propose};
-use super::peer::contacts::Contacts;
 use super::peer::frame::{Frame, OutgoingFrame};
-use super::peer::heartbeats::Heartbeats;
-use super::snapshot_decoding::IncomingStates;
-use super::ticks::Elapsed;
+use super::peer::heartbeats::HeartbeatBatch;
+use super::peer::liveness::PeerLivenessTable;
+use super::snapshot_decoding::SnapshotDecoders;
+use super::ticks::ElapsedTicks;
 use crate::architecture::inspect::LeaderView;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
 use crate::base::format::FormatError;
-use crate::base::ids::{Index, NodeId, ShardId, Term};
+use crate::base::ids::{LogIndex, NodeId, ShardId, Term};
 use crate::base::time::{ClockOffset, Instant, WallTime};
 use crate::event::Event;
-use crate::gateway::Turn;
+use crate::gateway::LoopTurn;
 use crate::gateway::outbound::deliver::drop_event;
-use crate::membership::Placement;
-use crate::probe::Probe;
-use crate::raft::{Commit, RaftGroup, RaftView, Reader, Role, StepError, TICK};
+use crate::membership::ShardMap;
+use crate::probe::ProbeEvent;
+use crate::raft::{CommittedItem, FormatValidator, RaftGroup, RaftRole, RaftView, StepError, TICK};
 use crate::replication::local;
 use crate::replication::node_log::NodeLog;
-use crate::replication::replica::{EntryKind, LogEntry, Replica as StoredReplica, SnapshotMeta};
+use crate::replication::replica::{EntryKind, LogEntry, PersistentReplica as StoredReplica, SnapshotMeta};
 use crate::shard::downtime::DowntimeOp;
-use crate::shard::{Effect, Entry, Op, QueueLimits, ShardSnapshotEncoder, ShardState, SnapshotError};
+use crate::shard::{
+    Op, QueueLimits, ShardEntry, ShardSnapshotEncoder, ShardState, SideEffect, SnapshotError,
+};
 use crate::wal::message_files::SegmentId;
 use bytes::Bytes;
 
 /// One replica of a shard.
 pub(super) struct ShardReplica {
     shard: ShardId,
-    placement: Placement,
+    placement: ShardMap,
     /// The Raft node, with a dirty flag because most of a leader's event-loop turns do not change
     /// it.
-    group: Dirty<RaftGroup>,
+    group: DirtyTracked<RaftGroup>,
     pub(super) state: ShardState,
-    pub(super) incoming: IncomingStates,
+    pub(super) incoming: SnapshotDecoders,
     limits: QueueLimits,
-    arrivals: Arrivals,
+    arrivals: EntryArrivalTimes,
     pub(super) clock: ShardClock,
     leader: Option<ShardLeader>,
     /// The latest term in which this replica led, which identifies the entries that it proposed
@@ -50,11 +52,11 @@ pub(super) struct ShardReplica {
     /// The target of the leadership transfer when the replica was last advanced. Used to detect
     /// that a transfer has started or failed.
     transfer_target: Option<NodeId>,
-    effects: Vec<Effect>,
+    effects: Vec<SideEffect>,
     /// The entries that this replica has validated as a follower.
     decoded: EntryCache,
     /// The applied index at the last compaction of the in-memory log.
-    compacted_at: Index,
+    compacted_at: LogIndex,
     /// The cache of [`ShardReplica::is_segment_live`], and the term for which it holds.
     live_segments: Option<(Term, Vec<SegmentId>)>,
 }
@@ -62,7 +64,7 @@ pub(super) struct ShardReplica {
 impl ShardReplica {
     pub(super) fn new(
         shard: ShardId,
-        placement: Placement,
+        placement: ShardMap,
         mut group: RaftGroup,
         limits: QueueLimits,
     ) -> Self {
@@ -70,13 +72,13 @@ impl ShardReplica {
         group.enable_deferred_syncs();
         group.delay_transfers();
         let state = ShardState::new(shard, placement);
-        let arrivals = Arrivals::new(group.last());
+        let arrivals = EntryArrivalTimes::new(group.last());
         ShardReplica {
             shard,
             placement,
-            group: Dirty::new(group),
+            group: DirtyTracked::new(group),
             state,
-            incoming: IncomingStates::default(),
+            incoming: SnapshotDecoders::default(),
             limits,
             arrivals,
             clock: ShardClock::default(),
@@ -85,7 +87,7 @@ impl ShardReplica {
             transfer_target: None,
             effects: Vec::new(),
             decoded: EntryCache::default(),
-            compacted_at: Index(0),
+            compacted_at: LogIndex(0),
             live_segments: None,
         }
     }
@@ -158,7 +160,7 @@ impl ShardReplica {
         self.clock.time(self.state.time(), now, wall)
     }
 
-    pub(super) fn read_clock(&self, turn: &Turn) -> ClockReading {
+    pub(super) fn read_clock(&self, turn: &LoopTurn) -> ClockReading {
         ClockReading { time: self.time(turn.now(), turn.wall()), now: turn.now() }
     }
 
@@ -175,7 +177,7 @@ impl ShardReplica {
 
     /// Proposes `op` at shard time `at`. A refusal can only delay an expiry.
     pub(super) fn propose_downtime(&mut self, op: DowntimeOp, at: WallTime) {
-        propose(&mut self.group, &Entry { at, stamp: None, op: Op::Downtime(op) });
+        propose(&mut self.group, &ShardEntry { at, stamp: None, op: Op::Downtime(op) });
     }
 
     /// Captures this replica for the node's snapshot. The shard state is returned separately,
@@ -201,8 +203,8 @@ impl ShardReplica {
     /// # Errors
     /// If the message is rejected. The replica is then unchanged.
     pub(super) fn step(&mut self, from: NodeId, message: &Bytes) -> Result<(), StepError> {
-        let check = &mut |reader: Reader, index, entry: &LogEntry| {
-            if entry.kind != EntryKind::Machine || entry.data.is_empty() {
+        let check = &mut |reader: FormatValidator, index, entry: &LogEntry| {
+            if entry.kind != EntryKind::State || entry.data.is_empty() {
                 return reader.check_entry(entry);
             }
             let decoded = local::decode_checked(reader.program, &entry.data)?;
@@ -215,7 +217,7 @@ impl ShardReplica {
         self.incoming.start(&mut self.group, self.shard, self.placement)
     }
 
-    /// See [`IncomingStates::resume`].
+    /// See [`SnapshotDecoders::resume`].
     pub(super) fn resume_decoding(&mut self, now: Instant) -> Result<(), NodeId> {
         self.incoming.resume(&mut self.group, now)
     }
@@ -300,7 +302,7 @@ impl ShardReplica {
     }
 
     /// Lets the leader log a change of the suspected gateways that cannot wait for the next tick.
-    pub(super) fn review_gateways(&mut self, log: &NodeLog, contacts: &Contacts, turn: &Turn) {
+    pub(super) fn review_gateways(&mut self, log: &NodeLog, contacts: &PeerLivenessTable, turn: &LoopTurn) {
         if self.leader.as_ref().is_some_and(|leader| leader.serves() && leader.must_review_gateways()) {
             let clock = self.read_clock(turn);
             let leader = self.leader.as_mut().expect("checked above");
@@ -339,7 +341,7 @@ impl ShardReplica {
     fn apply_committed(&mut self, cx: &mut NodeContext<'_>) {
         while let Some(commit) = self.group.next_committed() {
             match commit {
-                Commit::Machine { index, chunks } => {
+                CommittedItem::State { index, chunks } => {
                     self.restore(index, &chunks);
                     self.clock.restored(self.state.time(), cx.turn.now());
                     if let Some(from) = self.group.take_sender() {
@@ -347,7 +349,7 @@ impl ShardReplica {
                         cx.turn.event(Event::StateTaken { shard: self.shard, from });
                     }
                 }
-                Commit::Entry { index, term, data } => {
+                CommittedItem::Entry { index, term, data } => {
                     // The timestamp was current when the entry arrived, which can be long ago.
                     let arrived_at = self.arrivals.take(index);
                     if let Some(proposed_at) = arrived_at.filter(|_| self.led_term == Some(term))
@@ -362,8 +364,8 @@ impl ShardReplica {
         }
     }
 
-    fn sync_leader_state(&mut self, turn: &Turn) {
-        let Role::Leader { term } = self.group.role() else {
+    fn sync_leader_state(&mut self, turn: &LoopTurn) {
+        let RaftRole::Leader { term } = self.group.role() else {
             marker!(LeaderSteppedDown, if self.leader.is_some());
             self.leader = None;
             self.clock.on_step_down();
@@ -379,9 +381,9 @@ impl ShardReplica {
         // The leader serves once this entry is applied. Until then its state may lack committed entries.
         if self.leader.as_ref().is_some_and(ShardLeader::needs_first_entry) {
             let at = self.time(turn.now(), turn.wall());
-            let entry = Entry { at, stamp: None, op: Op::Lead(self.limits) };
+            let entry = ShardEntry { at, stamp: None, op: Op::Lead(self.limits) };
             let proposed = propose(&mut self.group, &entry);
-            probe!(Probe::Proposed {
+            probe!(ProbeEvent::Proposed {
                 shard: self.shard,
                 entry: Box::new(entry.clone()),
                 is_accepted: proposed
@@ -397,7 +399,7 @@ impl ShardReplica {
     }
 
     /// Lets a leader that does not serve yet propose the feature level that it needs for serving.
-    fn raise_level(&mut self, turn: &Turn) {
+    fn raise_level(&mut self, turn: &LoopTurn) {
         let clock = self.read_clock(turn);
         if let Some(leader) = self.leader.as_mut().filter(|it| !it.serves() && !it.needs_first_entry()) {
             leader.raise_level(&self.state, &mut self.group, FeatureLevel::OLDEST_SERVED, clock);
@@ -425,7 +427,7 @@ impl ShardReplica {
         }
     }
 
-    fn restore(&mut self, index: Index, chunks: &[Bytes]) {
+    fn restore(&mut self, index: LogIndex, chunks: &[Bytes]) {
         self.state = if chunks.is_empty() {
             ShardState::new(self.shard, self.placement)
         } else {
@@ -435,7 +437,7 @@ impl ShardReplica {
     }
 
     #[inline]
-    fn decode(&mut self, index: Index, data: &[u8]) -> Entry {
+    fn decode(&mut self, index: LogIndex, data: &[u8]) -> ShardEntry {
         let cache = match &mut self.leader {
             Some(leader) if leader.serves() => &mut leader.decoded,
             _ => &mut self.decoded,
@@ -444,31 +446,31 @@ impl ShardReplica {
         cache.take(index, data).unwrap_or_else(decode)
     }
 
-    fn apply(&mut self, index: Index, term: Term, data: &[u8], cx: &mut NodeContext<'_>) {
+    fn apply(&mut self, index: LogIndex, term: Term, data: &[u8], cx: &mut NodeContext<'_>) {
         let entry = self.decode(index, data);
         let mut effects = std::mem::take(&mut self.effects);
         probe!(state: &self.state);
         let verdict = self.state.apply(&entry, &mut effects);
         count_variant!(&entry.op);
-        probe!(Probe::applied(Some(index), &entry, &verdict));
+        probe!(ProbeEvent::applied(Some(index), &entry, &verdict));
         probe!(state: &self.state);
         // The rest of a long queue is sent only as progress commits, so it waits for the followers too.
         for (session, _) in entry.op.progress() {
-            let participant = self.state.participant(session.incarnation);
-            cx.turn.has_backlog |= participant.is_some_and(|it| it.queue.tail() > it.send_end());
+            let session_state = self.state.session_state(session.session_id);
+            cx.turn.has_backlog |= session_state.is_some_and(|it| it.queue.tail() > it.send_end());
         }
         // Every replica logs why a message was dropped, so that the event survives the loss of any
         // one node. Only the replica that proposed the entry counts it in the metrics.
         let counts = self.led_term == Some(term);
         for effect in &effects {
             let dropped = match effect {
-                Effect::Dropped { client_id, message, reason } => {
+                SideEffect::Dropped { client_id, message, reason } => {
                     drop_event(client_id.clone(), message, *reason)
                 }
-                Effect::BacklogDropped { client_id, count, reason } => {
+                SideEffect::BacklogDropped { client_id, count, reason } => {
                     Event::BacklogDropped { client_id: client_id.clone(), count: *count, reason: *reason }
                 }
-                Effect::WillSuperseded(will) => Event::WillSuperseded {
+                SideEffect::WillSuperseded(will) => Event::WillSuperseded {
                     client_id: will.publisher.clone(),
                     topic: will.topic.as_str().into(),
                     payload: will.payload.clone(),
@@ -501,11 +503,11 @@ impl ShardReplica {
     pub(super) fn on_tick(
         &mut self,
         log: &NodeLog,
-        contacts: &Contacts,
-        elapsed: Elapsed,
+        contacts: &PeerLivenessTable,
+        elapsed: ElapsedTicks,
         level: FeatureLevel,
-        heartbeats: &mut Heartbeats<'_>,
-        turn: &Turn,
+        heartbeats: &mut HeartbeatBatch<'_>,
+        turn: &LoopTurn,
     ) -> bool {
         self.incoming.discard_stale(&self.group);
         let group = self.group.get_mut_untracked();
@@ -535,7 +537,7 @@ impl ShardReplica {
     }
 
     /// Whether the replica is idle enough to skip the next tick.
-    pub(super) fn is_idle(&self, turn: &Turn) -> bool {
+    pub(super) fn is_idle(&self, turn: &LoopTurn) -> bool {
         let soon = self.time(turn.now(), turn.wall()) + 2 * TICK;
         self.group.is_idle() && self.leader.as_ref().is_none_or(|leader| leader.is_idle(&self.state, soon))
     }
@@ -550,11 +552,11 @@ impl ShardReplica {
 }
 
 /// The validator for a shard's entries and snapshots, for a binary of feature level `max_level`.
-pub(super) fn reader(max_level: FeatureLevel) -> Reader {
-    Reader {
+pub(super) fn reader(max_level: FeatureLevel) -> FormatValidator {
+    FormatValidator {
         program: max_level,
         entry: local::check_entry,
-        machine: |max_level, chunks| {
+        state: |max_level, chunks| {
             ShardState::check_snapshot(max_level, chunks).map_err(|why| match why {
                 SnapshotError::Version(version) => FormatError::Version(version),
                 SnapshotError::Malformed | SnapshotError::Shards { .. } => FormatError::Malformed,

@@ -23,14 +23,14 @@ const PROBE_INTERVAL_TICKS: u32 = 10;
 
 /// A share is above a threshold if it reaches both `percent`, and `factor` times the median of the others.
 #[derive(Clone, Copy)]
-struct Threshold {
+struct SlowDiskThreshold {
     percent: u32,
     factor: u32,
 }
 
-const PROBE: Threshold = Threshold { percent: 8, factor: 2 };
-const SUSPECT: Threshold = Threshold { percent: 12, factor: 2 };
-const SLOW: Threshold = Threshold { percent: 25, factor: 4 };
+const PROBE: SlowDiskThreshold = SlowDiskThreshold { percent: 8, factor: 2 };
+const SUSPECT: SlowDiskThreshold = SlowDiskThreshold { percent: 12, factor: 2 };
+const SLOW: SlowDiskThreshold = SlowDiskThreshold { percent: 25, factor: 4 };
 
 #[derive(Debug, Default)]
 pub(super) struct SlowDisks {
@@ -75,7 +75,7 @@ impl SlowDisks {
         is_due
     }
 
-    fn exceeds(&self, node: NodeId, Threshold { percent, factor }: Threshold) -> bool {
+    fn exceeds(&self, node: NodeId, SlowDiskThreshold { percent, factor }: SlowDiskThreshold) -> bool {
         self.shares.get(&node).filter(|share| **share >= percent * PERCENT).is_some_and(|share| {
             let faster = self.shares.values().filter(|other| **other * factor <= *share).count();
             2 * faster > self.shares.len() - 1

@@ -4,10 +4,10 @@
 //! waits here until the snapshot is durable.
 
 use crate::architecture::snapshot_encoder::{PAUSE, SLICE_BYTES_MAX, SLOW_PAUSE};
-use crate::base::ids::{Index, NodeId, ShardId};
-use crate::base::stepwise::Stepwise;
+use crate::base::ids::{LogIndex, NodeId, ShardId};
+use crate::base::incremental::IncrementalTask;
 use crate::base::time::{Duration, Instant};
-use crate::membership::Placement;
+use crate::membership::ShardMap;
 use crate::raft::{RaftGroup, StepError};
 use crate::shard::{ShardState, SnapshotError};
 use std::collections::BTreeMap;
@@ -17,23 +17,23 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The states in the snapshots that a replica has not applied yet.
 #[derive(Default)]
-pub(super) struct IncomingStates {
-    decoding: Option<Decoding>,
+pub(super) struct SnapshotDecoders {
+    decoding: Option<SnapshotDecoding>,
     /// The decoded states by log index. With a slow disk, a snapshot can arrive before the last is applied.
-    decoded: BTreeMap<Index, ShardState>,
+    decoded: BTreeMap<LogIndex, ShardState>,
 }
 
-struct Decoding {
+struct SnapshotDecoding {
     shard: ShardId,
-    index: Index,
-    steps: Stepwise<Result<ShardState, SnapshotError>>,
+    index: LogIndex,
+    steps: IncrementalTask<Result<ShardState, SnapshotError>>,
     slice: usize,
     pause: Duration,
     next_at: Instant,
     progress_at: Instant,
 }
 
-impl IncomingStates {
+impl SnapshotDecoders {
     /// Starts decoding the snapshot that `group` has just received, if any. A small one is finished at once.
     ///
     /// # Errors
@@ -42,7 +42,7 @@ impl IncomingStates {
         &mut self,
         group: &mut RaftGroup,
         shard: ShardId,
-        placement: Placement,
+        placement: ShardMap,
     ) -> Result<(), StepError> {
         let Some((index, chunks)) = group.start_snapshot_validation() else { return Ok(()) };
         let (slice, pause) = if buggify!(SlowSnapshotEncoding) {
@@ -52,7 +52,8 @@ impl IncomingStates {
             (SLICE_BYTES_MAX as usize, PAUSE)
         };
         let (steps, due) = (ShardState::restore_stepwise(chunks, placement), Instant::ZERO);
-        self.decoding = Some(Decoding { shard, index, steps, slice, pause, next_at: due, progress_at: due });
+        self.decoding =
+            Some(SnapshotDecoding { shard, index, steps, slice, pause, next_at: due, progress_at: due });
         self.step(group)?;
         // Install a snapshot without segment files now, because its disk space is reserved for this turn
         // only. If decoding finishes later, the segment download reserves the space again and installs it.
@@ -87,12 +88,12 @@ impl IncomingStates {
         self.decoding.as_ref().map(|decoding| decoding.next_at)
     }
 
-    pub(super) fn insert(&mut self, index: Index, state: ShardState) {
+    pub(super) fn insert(&mut self, index: LogIndex, state: ShardState) {
         self.decoded.insert(index, state);
     }
 
     /// Takes the state of the snapshot at `index`, which the group has delivered.
-    pub(super) fn take(&mut self, index: Index) -> ShardState {
+    pub(super) fn take(&mut self, index: LogIndex) -> ShardState {
         self.decoded.remove(&index).expect("a snapshot is decoded before the group accepts it")
     }
 
@@ -102,7 +103,9 @@ impl IncomingStates {
     }
 
     fn step(&mut self, group: &mut RaftGroup) -> Result<(), StepError> {
-        let Some(Decoding { shard, index, steps, slice, .. }) = &mut self.decoding else { return Ok(()) };
+        let Some(SnapshotDecoding { shard, index, steps, slice, .. }) = &mut self.decoding else {
+            return Ok(());
+        };
         let Some(result) = steps.step(*slice) else { return Ok(()) };
         let (index, state) = (*index, result.ok().filter(|state| state.shard() == *shard));
         self.decoding = None;

@@ -1,12 +1,12 @@
 //! Encodes snapshots of shard state: of all shards for the node's snapshot, and of one shard for a
 //! lagging follower. Both are encoded incrementally, one chunk per event-loop turn.
 
-use super::Ownership;
+use super::OwnershipNode;
 use crate::api::Output;
 use crate::architecture::snapshot_encoder::{PAUSE, SnapshotEncoder};
 use crate::base::time::Instant;
 use crate::event::Event;
-use crate::gateway::Turn;
+use crate::gateway::LoopTurn;
 use crate::membership::META;
 use crate::replication::node_log::NodeSnapshot;
 use crate::replication::replica::SnapshotMeta;
@@ -20,8 +20,8 @@ pub(super) struct SnapshotEncoders {
     follower_snapshot: Option<(SnapshotMeta, SnapshotEncoder)>,
 }
 
-impl Ownership {
-    pub(super) fn begin_snapshot(&mut self, now: Instant, turn: &mut Turn) {
+impl OwnershipNode {
+    pub(super) fn begin_snapshot(&mut self, now: Instant, turn: &mut LoopTurn) {
         let (mut replicas, mut states) = (BTreeMap::new(), Vec::new());
         for (shard, replica) in self.replicas.iter() {
             let (recorded, state) = replica.freeze();
@@ -36,7 +36,7 @@ impl Ownership {
     }
 
     /// For fault injection: begins a snapshot while a replica has a change that is not yet durable.
-    pub(super) fn snapshot_if_changing(&mut self, now: Instant, turn: &mut Turn) {
+    pub(super) fn snapshot_if_changing(&mut self, now: Instant, turn: &mut LoopTurn) {
         let is_changing =
             self.replicas.raft_groups().any(|(_, group)| group.has_unsynced_change(self.log.durable()));
         if is_changing && self.snapshots.may_start_early(&self.disk_quota) {
@@ -47,7 +47,7 @@ impl Ownership {
     /// Encodes the next chunk if it is due, and returns the deadline for the following one. A
     /// follower's snapshot has priority, because the follower provides no redundancy until it has
     /// caught up.
-    pub(super) fn encode(&mut self, now: Instant, turn: &mut Turn) -> Option<Instant> {
+    pub(super) fn encode(&mut self, now: Instant, turn: &mut LoopTurn) -> Option<Instant> {
         if self.encoders.follower_snapshot.is_none() {
             self.encoders.follower_snapshot =
                 self.replicas.next_needing_snapshot().map(|(shard, replica)| {

@@ -8,7 +8,7 @@ use crate::raft::TICK;
 
 /// The time that has elapsed since the last processed tick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Elapsed {
+pub(super) struct ElapsedTicks {
     /// The number of ticks: 1, or 2 if a tick was skipped.
     pub(super) ticks: u32,
     /// Whether leaders send heartbeats on this tick.
@@ -17,7 +17,7 @@ pub(super) struct Elapsed {
 
 /// The tick schedule of a member.
 #[derive(Debug)]
-pub(super) struct Ticks {
+pub(super) struct TickSchedule {
     next: Instant,
     /// Whether leaders send heartbeats on the next tick.
     beats: bool,
@@ -25,9 +25,9 @@ pub(super) struct Ticks {
     skipped: Option<Instant>,
 }
 
-impl Ticks {
+impl TickSchedule {
     pub(super) fn new(now: Instant) -> Self {
-        Ticks { next: now + TICK, beats: true, skipped: None }
+        TickSchedule { next: now + TICK, beats: true, skipped: None }
     }
 
     pub(super) fn next(&self) -> Instant {
@@ -36,12 +36,12 @@ impl Ticks {
 
     /// Returns the elapsed ticks if the deadline has passed. Lateness adds no ticks: a node that
     /// was paused must not mistake its own pause for a leader failure.
-    pub(super) fn poll(&mut self, now: Instant) -> Option<Elapsed> {
+    pub(super) fn poll(&mut self, now: Instant) -> Option<ElapsedTicks> {
         if self.next > now {
             return None;
         }
         let ticks = if self.skipped.take().is_some() { 2 } else { 1 };
-        let elapsed = Elapsed { ticks, beats: self.beats };
+        let elapsed = ElapsedTicks { ticks, beats: self.beats };
         (self.next, self.beats) = (now + TICK, !self.beats);
         Some(elapsed)
     }
@@ -64,10 +64,10 @@ impl Ticks {
 
 #[cfg(test)]
 mod tests {
-    use super::{Elapsed, Instant, TICK, Ticks};
+    use super::{ElapsedTicks, Instant, TICK, TickSchedule};
 
-    const SINGLE: Elapsed = Elapsed { ticks: 1, beats: false };
-    const WITH_HEARTBEATS: Elapsed = Elapsed { ticks: 1, beats: true };
+    const SINGLE: ElapsedTicks = ElapsedTicks { ticks: 1, beats: false };
+    const WITH_HEARTBEATS: ElapsedTicks = ElapsedTicks { ticks: 1, beats: true };
 
     fn at(ticks: u32) -> Instant {
         Instant::from_nanos(0) + TICK * ticks
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn heartbeat_interval_is_unchanged_by_skipped_ticks() {
-        let mut ticks = Ticks::new(at(0));
+        let mut ticks = TickSchedule::new(at(0));
         assert_eq!(ticks.poll(at(0)), None);
         assert_eq!(ticks.poll(at(1)), Some(WITH_HEARTBEATS));
         assert_eq!(ticks.poll(at(2)), Some(SINGLE));
@@ -83,14 +83,14 @@ mod tests {
         assert_eq!(ticks.poll(at(3)), Some(WITH_HEARTBEATS));
         ticks.skip_idle_tick();
         assert_eq!((ticks.next(), ticks.poll(at(4))), (at(5), None));
-        assert_eq!(ticks.poll(at(5)), Some(Elapsed { ticks: 2, beats: true }));
+        assert_eq!(ticks.poll(at(5)), Some(ElapsedTicks { ticks: 2, beats: true }));
         assert_eq!(ticks.poll(at(6)), Some(SINGLE));
     }
 
     #[test]
     fn skipped_tick_is_restored_only_before_its_deadline() {
         for late in [false, true] {
-            let mut ticks = Ticks::new(at(0));
+            let mut ticks = TickSchedule::new(at(0));
             ticks.poll(at(1));
             ticks.skip_idle_tick();
             ticks.restore_skipped_tick(at(if late { 2 } else { 1 }));

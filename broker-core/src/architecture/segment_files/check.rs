@@ -37,7 +37,7 @@ impl SegmentFile {
 
 /// The progress of a check.
 #[derive(Default)]
-pub(super) struct Check {
+pub(super) struct SegmentCheck {
     /// The files that may have changed. They are read before the rest of the pass.
     suspects: BTreeSet<SegmentId>,
     /// The unread files of the current pass, the oldest last.
@@ -51,7 +51,7 @@ pub(super) struct Check {
     damage_count: usize,
 }
 
-impl Check {
+impl SegmentCheck {
     pub(super) fn on_damage(&mut self) {
         self.needs_pass = true;
         self.follows_damage = true;

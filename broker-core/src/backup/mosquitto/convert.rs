@@ -1,16 +1,18 @@
 //! Converts the sessions and messages of a parsed `mosquitto.db` to the records of a backup.
 
-use super::database::{Database, MessageId, QueueEntry, Session, Stage, StoredMessage};
-use super::warnings::Warnings;
-use crate::backup::file::Writer;
-use crate::backup::summary::{Header, Summary};
+use super::database::{
+    Database, DeliveryStage, MosquittoSession, QueueEntry, StoredMessage, StoredMessageId,
+};
+use super::warnings::ImportWarnings;
+use crate::backup::file::BackupWriter;
+use crate::backup::summary::{BackupHeader, Summary};
 use crate::base::collect::CollectBTree as _;
-use crate::base::ids::{Incarnation, Position, is_archive};
+use crate::base::ids::{QueuePos, SessionId, is_archive};
 use crate::base::time::WallTime;
 use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::message::{BRIDGE_ID_PREFIX, Message};
 use crate::shard::Owner;
-use crate::shard::admin::record::{Delivery, Exchanges, Record, SessionBackup};
+use crate::shard::admin::record::{DeliveryBackup, Qos2Exchanges, Record, SessionBackup};
 use crate::shard::session::NEVER_S;
 use crate::shard::session::Subscription;
 use crate::topic::{SubscriptionTrie, TopicFilter, TopicName};
@@ -25,7 +27,7 @@ const BLOCK_BYTES: u64 = 128 << 10;
 type PublishCheck<'a> = &'a mut dyn FnMut(&str, Option<&str>, &TopicName) -> bool;
 
 /// The inputs of a conversion, apart from the database.
-pub struct Options<'a> {
+pub struct ConversionOptions<'a> {
     /// A random number that identifies the backup.
     pub id: u64,
     /// The current Unix time.
@@ -55,15 +57,15 @@ pub struct BridgeSession {
 /// If `out` cannot be written.
 pub fn write_backup(
     database: &Database,
-    options: Options<'_>,
+    options: ConversionOptions<'_>,
     out: impl Write + Seek,
 ) -> io::Result<Summary> {
     let source = format!("mosquitto.db, format version {}", database.version);
-    let header = Header { id: options.id, created_at: options.now, shards: 1, key_levels: 0, source };
-    let mut conversion = Conversion::new(database, options);
+    let header = BackupHeader { id: options.id, created_at: options.now, shards: 1, key_levels: 0, source };
+    let mut conversion = DatabaseConversion::new(database, options);
     conversion.run();
     let warnings = conversion.warnings();
-    let mut writer = Writer::new(out, header, Vec::new())?;
+    let mut writer = BackupWriter::new(out, header, Vec::new())?;
     let (mut block, mut bytes) = (Vec::new(), 0);
     for record in conversion.into_records() {
         bytes += record.bytes();
@@ -83,9 +85,9 @@ pub fn write_backup(
 /// puts an older message behind a newer one, and such an entry sorts after that newer message.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct QueueOrder {
-    newest: MessageId,
+    newest: StoredMessageId,
     behind: u64,
-    message: MessageId,
+    message: StoredMessageId,
 }
 
 struct ImportedSession {
@@ -94,19 +96,19 @@ struct ImportedSession {
     last: Option<QueueOrder>,
 }
 
-struct Conversion<'a, 'o> {
+struct DatabaseConversion<'a, 'o> {
     database: &'a Database,
-    options: Options<'o>,
+    options: ConversionOptions<'o>,
     sessions: Vec<ImportedSession>,
-    queued: BTreeMap<QueueOrder, (Rc<Message>, Vec<Delivery>)>,
+    queued: BTreeMap<QueueOrder, (Rc<Message>, Vec<DeliveryBackup>)>,
     retained: BTreeMap<TopicName, Rc<Message>>,
-    warnings: Warnings,
+    warnings: ImportWarnings,
 }
 
-impl<'a, 'o> Conversion<'a, 'o> {
-    fn new(database: &'a Database, options: Options<'o>) -> Self {
+impl<'a, 'o> DatabaseConversion<'a, 'o> {
+    fn new(database: &'a Database, options: ConversionOptions<'o>) -> Self {
         let ((queued, retained), warnings) = (Default::default(), database.warnings.clone());
-        Conversion { database, options, sessions: Vec::new(), queued, retained, warnings }
+        DatabaseConversion { database, options, sessions: Vec::new(), queued, retained, warnings }
     }
 
     fn run(&mut self) {
@@ -132,7 +134,7 @@ impl<'a, 'o> Conversion<'a, 'o> {
     }
 
     /// Looks up a message that `holder` refers to. `None` if it is missing or has expired.
-    fn message(&mut self, id: MessageId, holder: &str) -> Option<Rc<Message>> {
+    fn message(&mut self, id: StoredMessageId, holder: &str) -> Option<Rc<Message>> {
         let Some(StoredMessage { message, .. }) = self.database.messages.get(&id) else {
             if !self.database.skipped.contains(&id) {
                 self.warn("References to messages that are missing from the file", holder);
@@ -152,10 +154,10 @@ impl<'a, 'o> Conversion<'a, 'o> {
         })
     }
 
-    fn add_session(&mut self, client_id: &str, session: &Session) {
+    fn add_session(&mut self, client_id: &str, session: &MosquittoSession) {
         let (bridge, now) = (self.options.bridges.get(client_id), self.options.now);
         let mut backup = SessionBackup {
-            key: Incarnation(self.sessions.len() as u64),
+            key: SessionId(self.sessions.len() as u64),
             client_id: bridge.map_or(client_id, |bridge| &bridge.client_id).into(),
             owner: None,
             expiry_s: NEVER_S,
@@ -191,8 +193,10 @@ impl<'a, 'o> Conversion<'a, 'o> {
         }
         let index = self.sessions.len();
         self.sessions.push(ImportedSession { backup, queue_length: 0, last: None });
-        for entry in
-            session.entries.iter().filter(|entry| matches!(entry.stage, Stage::Queued | Stage::InFlight))
+        for entry in session
+            .entries
+            .iter()
+            .filter(|entry| matches!(entry.stage, DeliveryStage::Queued | DeliveryStage::InFlight))
         {
             let Some(message) = self.message(entry.message, client_id) else { continue };
             if bridge
@@ -204,7 +208,7 @@ impl<'a, 'o> Conversion<'a, 'o> {
                 let entry = QueueEntry { qos: QoS::AtLeastOnce, subscription_ids: Vec::new(), ..*entry };
                 self.enqueue(index, &entry, message);
             } else {
-                if entry.qos == QoS::ExactlyOnce && entry.stage != Stage::Queued {
+                if entry.qos == QoS::ExactlyOnce && entry.stage != DeliveryStage::Queued {
                     self.warn("QoS 2 messages that were in flight, and can arrive twice", client_id);
                 }
                 self.enqueue(index, entry, message);
@@ -218,9 +222,9 @@ impl<'a, 'o> Conversion<'a, 'o> {
             Some(last) => QueueOrder { behind: last.behind + 1, message: entry.message, ..last },
             None => QueueOrder { newest: entry.message, behind: 0, message: entry.message },
         };
-        self.queued.entry(order).or_insert((message, Vec::new())).1.push(Delivery {
+        self.queued.entry(order).or_insert((message, Vec::new())).1.push(DeliveryBackup {
             session: session.backup.key,
-            position: Position(session.queue_length),
+            position: QueuePos(session.queue_length),
             // The import assigns a new packet identifier, which the client cannot have seen.
             maybe_sent: false,
             qos: entry.qos,
@@ -232,7 +236,7 @@ impl<'a, 'o> Conversion<'a, 'o> {
         session.last = Some(order);
     }
 
-    fn add_retained(&mut self, id: MessageId) {
+    fn add_retained(&mut self, id: StoredMessageId) {
         let Some(message) = self.message(id, "the retained messages") else { return };
         let stored = &self.database.messages[&id];
         let (publisher, user) =
@@ -261,7 +265,7 @@ impl<'a, 'o> Conversion<'a, 'o> {
             }
         }
         for (client_id, session) in &self.database.sessions {
-            for inbound in session.entries.iter().filter(|entry| entry.stage == Stage::Inbound) {
+            for inbound in session.entries.iter().filter(|entry| entry.stage == DeliveryStage::Inbound) {
                 let Some(message) = self.message(inbound.message, client_id) else { continue };
                 let mut entries = BTreeMap::new();
                 routes.for_each_match(&message.topic, |index, subscription| {
@@ -304,13 +308,13 @@ impl<'a, 'o> Conversion<'a, 'o> {
 }
 
 /// The packet identifiers of a session's open QoS 2 exchanges.
-fn exchanges(session: &Session) -> Exchanges {
-    let mut exchanges = Exchanges::default();
+fn exchanges(session: &MosquittoSession) -> Qos2Exchanges {
+    let mut exchanges = Qos2Exchanges::default();
     for entry in session.entries.iter().filter(|entry| entry.qos == QoS::ExactlyOnce) {
         match entry.stage {
-            Stage::Inbound => exchanges.inbound.extend(entry.packet),
-            Stage::InFlight | Stage::Received => exchanges.releases.extend(entry.packet),
-            Stage::Queued => {}
+            DeliveryStage::Inbound => exchanges.inbound.extend(entry.packet),
+            DeliveryStage::InFlight | DeliveryStage::Received => exchanges.releases.extend(entry.packet),
+            DeliveryStage::Queued => {}
         }
     }
     exchanges

@@ -10,8 +10,8 @@
 //! The format has no checksums and no end marker, so only damage to its structure is detected. An
 //! invalid value in an intact chunk costs only that value or chunk, with a warning.
 
-use super::fields::{DatabaseError, Fields, Parsed, Text};
-use super::warnings::Warnings;
+use super::fields::{DatabaseError, FieldReader, ParseResult, RawText};
+use super::warnings::ImportWarnings;
 use crate::base::ids::PacketId;
 use crate::base::time::WallTime;
 use crate::codec::packet::{PublishProperties, QoS, SubscriptionOptions};
@@ -43,17 +43,17 @@ pub struct Database {
     /// Whether mosquitto wrote the file at shutdown, and not as a periodic save.
     pub(super) is_final: bool,
     is_big_endian: bool,
-    pub(super) messages: BTreeMap<MessageId, StoredMessage>,
-    pub(super) sessions: BTreeMap<ByteString, Session>,
-    pub(super) retained: Vec<MessageId>,
+    pub(super) messages: BTreeMap<StoredMessageId, StoredMessage>,
+    pub(super) sessions: BTreeMap<ByteString, MosquittoSession>,
+    pub(super) retained: Vec<StoredMessageId>,
     /// The messages that were left out, and that other chunks may refer to.
-    pub(super) skipped: BTreeSet<MessageId>,
-    pub(super) warnings: Warnings,
+    pub(super) skipped: BTreeSet<StoredMessageId>,
+    pub(super) warnings: ImportWarnings,
 }
 
 /// The lowest limits that admit the contents of a database.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Requirements {
+pub struct RequiredLimits {
     /// The size of the largest message, in bytes.
     pub message_bytes: u64,
     /// The largest number of subscriptions of one session.
@@ -74,7 +74,7 @@ pub struct Requirements {
 
 /// How a session is imported, given the new broker's users and access rules, with any warning to report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SessionVerdict {
+pub enum SessionImport {
     /// The session is imported as it is.
     Keep,
     /// The session is imported as it is, with a warning.
@@ -87,7 +87,7 @@ pub enum SessionVerdict {
 
 /// Mosquitto's ID of a stored message. IDs increase in the order in which messages were received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct MessageId(u64);
+pub(super) struct StoredMessageId(u64);
 
 #[derive(Debug)]
 pub(super) struct StoredMessage {
@@ -97,7 +97,7 @@ pub(super) struct StoredMessage {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Session {
+pub(super) struct MosquittoSession {
     /// Empty if the user is anonymous or unknown.
     pub(super) user: ByteString,
     pub(super) expiry_s: u32,
@@ -109,9 +109,9 @@ pub(super) struct Session {
 
 #[derive(Debug)]
 pub(super) struct QueueEntry {
-    pub(super) message: MessageId,
+    pub(super) message: StoredMessageId,
     pub(super) packet: Option<PacketId>,
-    pub(super) stage: Stage,
+    pub(super) stage: DeliveryStage,
     pub(super) qos: QoS,
     pub(super) retain: bool,
     pub(super) subscription_ids: Vec<u32>,
@@ -119,7 +119,7 @@ pub(super) struct QueueEntry {
 
 /// The progress of a queue entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum DeliveryStage {
     /// The client's own QoS 2 publish. Mosquitto routes it only when PUBREL arrives.
     Inbound,
     Queued,
@@ -138,7 +138,7 @@ impl Database {
         if !file.iter().zip(MAGIC).all(|(byte, expected)| byte == expected) {
             return Err(DatabaseError::NotADatabase);
         }
-        let (size, mut rest) = (file.len(), Fields(file));
+        let (size, mut rest) = (file.len(), FieldReader(file));
         // An unused checksum field follows the magic number.
         let version = rest.bytes(MAGIC.len() + 4).and_then(|_| rest.u32());
         let version = version.map_err(|_| DatabaseError::Truncated(0))?;
@@ -150,7 +150,7 @@ impl Database {
             let offset = size - rest.0.len();
             let (kind, body) =
                 database.next_chunk(&mut rest).map_err(|_| DatabaseError::Truncated(offset))?;
-            database.add(kind, &mut Fields(body)).map_err(|why| DatabaseError::Damaged(offset, why))?;
+            database.add(kind, &mut FieldReader(body)).map_err(|why| DatabaseError::Damaged(offset, why))?;
             if rest.0.is_empty() {
                 return Ok(database);
             }
@@ -163,8 +163,8 @@ impl Database {
     }
 
     /// The lowest limits that admit the contents.
-    pub fn requirements(&self) -> Requirements {
-        let mut needs = Requirements { sessions: self.sessions.len() as u64, ..Requirements::default() };
+    pub fn requirements(&self) -> RequiredLimits {
+        let mut needs = RequiredLimits { sessions: self.sessions.len() as u64, ..RequiredLimits::default() };
         let raise = |limit: &mut u64, value: usize| *limit = (*limit).max(value as u64);
         let mut add_topic = |topic: &str| {
             raise(&mut needs.topic_bytes, topic.len());
@@ -187,16 +187,16 @@ impl Database {
     }
 
     /// Applies `verdict` to each durable session, given its client identifier and saved user name.
-    pub fn review_sessions(&mut self, verdict: &dyn Fn(&str, Option<&str>) -> SessionVerdict) {
+    pub fn review_sessions(&mut self, verdict: &dyn Fn(&str, Option<&str>) -> SessionImport) {
         for (client_id, session) in self.sessions.iter_mut().filter(|(_, session)| session.expiry_s != 0) {
             let warning = match verdict(client_id, Some(&*session.user).filter(|user| !user.is_empty())) {
-                SessionVerdict::Keep => continue,
-                SessionVerdict::Warn(warning) => warning,
-                SessionVerdict::Disown(warning) => {
+                SessionImport::Keep => continue,
+                SessionImport::Warn(warning) => warning,
+                SessionImport::Disown(warning) => {
                     session.user = ByteString::new();
                     warning
                 }
-                SessionVerdict::Skip(warning) => {
+                SessionImport::Skip(warning) => {
                     session.is_skipped = true;
                     warning
                 }
@@ -209,13 +209,13 @@ impl Database {
         self.version >= 5
     }
 
-    fn next_chunk(&self, rest: &mut Fields) -> Parsed<(u32, Bytes)> {
+    fn next_chunk(&self, rest: &mut FieldReader) -> ParseResult<(u32, Bytes)> {
         let kind = if self.has_structs() { rest.u32()? } else { rest.u16()?.into() };
         let length = rest.u32()?;
         Ok((kind, rest.bytes(length as usize)?))
     }
 
-    fn add(&mut self, kind: u32, body: &mut Fields) -> Parsed<()> {
+    fn add(&mut self, kind: u32, body: &mut FieldReader) -> ParseResult<()> {
         match kind {
             CHUNK_CONFIG => self.add_config(body)?,
             CHUNK_MESSAGE => self.add_message(body)?,
@@ -229,11 +229,11 @@ impl Database {
         if body.0.len() <= 8 { Ok(()) } else { Err("a chunk is longer than its fields") }
     }
 
-    fn message_id(&self, body: &mut Fields) -> Parsed<MessageId> {
-        body.u64_le().map(|id| MessageId(if self.is_big_endian { id.swap_bytes() } else { id }))
+    fn message_id(&self, body: &mut FieldReader) -> ParseResult<StoredMessageId> {
+        body.u64_le().map(|id| StoredMessageId(if self.is_big_endian { id.swap_bytes() } else { id }))
     }
 
-    fn add_config(&mut self, body: &mut Fields) -> Parsed<()> {
+    fn add_config(&mut self, body: &mut FieldReader) -> ParseResult<()> {
         let (last_id, shutdown, id_bytes);
         if self.has_structs() {
             (last_id, shutdown, id_bytes) = (body.u64_le()?, body.u8()?, body.u8()?);
@@ -247,9 +247,9 @@ impl Database {
         if id_bytes == 8 { Ok(()) } else { Err("message identifiers do not have 8 bytes") }
     }
 
-    fn add_message(&mut self, body: &mut Fields) -> Parsed<()> {
+    fn add_message(&mut self, body: &mut FieldReader) -> ParseResult<()> {
         let id = self.message_id(body)?;
-        let (mut expires_at, mut user) = (None, Text::default());
+        let (mut expires_at, mut user) = (None, RawText::default());
         let (publisher, topic, qos, retain, payload_bytes);
         if self.has_structs() {
             (expires_at, payload_bytes) = (body.time()?, body.u32()?);
@@ -299,8 +299,8 @@ impl Database {
         Ok(())
     }
 
-    fn add_session(&mut self, body: &mut Fields) -> Parsed<()> {
-        let mut session = Session { expiry_s: NEVER_S, ..Session::default() };
+    fn add_session(&mut self, body: &mut FieldReader) -> ParseResult<()> {
+        let mut session = MosquittoSession { expiry_s: NEVER_S, ..MosquittoSession::default() };
         let (client_id, user);
         if self.has_structs() {
             (session.expires_at, session.expiry_s) = (body.time()?, body.u32()?);
@@ -322,7 +322,7 @@ impl Database {
         Ok(())
     }
 
-    fn add_queue_entry(&mut self, body: &mut Fields) -> Parsed<()> {
+    fn add_queue_entry(&mut self, body: &mut FieldReader) -> ParseResult<()> {
         let (client_id, message, packet, qos, retain, direction, state);
         if self.has_structs() {
             (message, packet) = (self.message_id(body)?, body.u16()?);
@@ -337,10 +337,10 @@ impl Database {
         let (packet, subscription_ids) = (PacketId::new(packet), body.properties()?.valid.subscription_ids);
         // The values of `mosquitto_msg_direction` and `mosquitto_msg_state`.
         let stage = match (direction, state) {
-            (0, 0..=11) => Some(Stage::Inbound),
-            (1, 0 | 11) => Some(Stage::Queued),
-            (1, 6 | 9) => Some(Stage::Received),
-            (1, _) => Some(Stage::InFlight),
+            (0, 0..=11) => Some(DeliveryStage::Inbound),
+            (1, 0 | 11) => Some(DeliveryStage::Queued),
+            (1, 6 | 9) => Some(DeliveryStage::Received),
+            (1, _) => Some(DeliveryStage::InFlight),
             _ => None,
         };
         let session = client_id.valid().and_then(|client_id| self.sessions.get_mut(&client_id));
@@ -354,7 +354,7 @@ impl Database {
         Ok(())
     }
 
-    fn add_subscription(&mut self, body: &mut Fields) -> Parsed<()> {
+    fn add_subscription(&mut self, body: &mut FieldReader) -> ParseResult<()> {
         let (mut id, mut flags) = (0, 0);
         let (client_id, filter, qos);
         if self.has_structs() {

@@ -36,7 +36,7 @@ impl fmt::Display for DatabaseError {
 impl std::error::Error for DatabaseError {}
 
 /// A parsed value, or a description of why its chunk is malformed.
-pub(super) type Parsed<T> = Result<T, &'static str>;
+pub(super) type ParseResult<T> = Result<T, &'static str>;
 
 const TOO_SHORT: &str = "a chunk is shorter than its fields";
 
@@ -45,9 +45,9 @@ const USER_PROPERTY: u8 = 0x26;
 
 /// A name or topic as it is stored. Old versions of mosquitto accept any bytes.
 #[derive(Default)]
-pub(super) struct Text(Bytes);
+pub(super) struct RawText(Bytes);
 
-impl Text {
+impl RawText {
     /// `None` unless the text is a valid MQTT string.
     pub(super) fn valid(&self) -> Option<ByteString> {
         ByteString::try_from(self.0.clone()).ok().filter(|text| !text.contains('\0'))
@@ -61,7 +61,7 @@ impl Text {
 
 /// The properties of a message.
 #[derive(Default)]
-pub(super) struct Properties {
+pub(super) struct MessageProperties {
     pub(super) valid: PublishProperties,
     /// Whether the message had further properties, which MQTT 5.0 forbids.
     pub(super) has_invalid: bool,
@@ -69,46 +69,46 @@ pub(super) struct Properties {
 
 /// The unread bytes. Integers are big-endian, except for those of 64 bits, which have the byte
 /// order of the machine that wrote them.
-pub(super) struct Fields(pub(super) Bytes);
+pub(super) struct FieldReader(pub(super) Bytes);
 
-impl Fields {
-    pub(super) fn u8(&mut self) -> Parsed<u8> {
+impl FieldReader {
+    pub(super) fn u8(&mut self) -> ParseResult<u8> {
         self.0.try_get_u8().map_err(|_| TOO_SHORT)
     }
 
-    pub(super) fn u16(&mut self) -> Parsed<u16> {
+    pub(super) fn u16(&mut self) -> ParseResult<u16> {
         self.0.try_get_u16().map_err(|_| TOO_SHORT)
     }
 
-    pub(super) fn u32(&mut self) -> Parsed<u32> {
+    pub(super) fn u32(&mut self) -> ParseResult<u32> {
         self.0.try_get_u32().map_err(|_| TOO_SHORT)
     }
 
-    pub(super) fn u64_le(&mut self) -> Parsed<u64> {
+    pub(super) fn u64_le(&mut self) -> ParseResult<u64> {
         self.0.try_get_u64_le().map_err(|_| TOO_SHORT)
     }
 
     /// Reads a Unix time, where 0 means none. Only one byte order gives a plausible date.
-    pub(super) fn time(&mut self) -> Parsed<Option<WallTime>> {
+    pub(super) fn time(&mut self) -> ParseResult<Option<WallTime>> {
         let raw = self.u64_le()?;
         Ok((raw != 0).then(|| WallTime::from_millis(raw.min(raw.swap_bytes()).saturating_mul(1_000))))
     }
 
-    pub(super) fn bytes(&mut self, length: usize) -> Parsed<Bytes> {
+    pub(super) fn bytes(&mut self, length: usize) -> ParseResult<Bytes> {
         if length <= self.0.len() { Ok(self.0.split_to(length)) } else { Err(TOO_SHORT) }
     }
 
-    pub(super) fn text(&mut self, length: u16) -> Parsed<Text> {
-        self.bytes(length.into()).map(Text)
+    pub(super) fn text(&mut self, length: u16) -> ParseResult<RawText> {
+        self.bytes(length.into()).map(RawText)
     }
 
-    pub(super) fn prefixed_text(&mut self) -> Parsed<Text> {
+    pub(super) fn prefixed_text(&mut self) -> ParseResult<RawText> {
         let length = self.u16()?;
         self.text(length)
     }
 
     /// Reads the two strings that end a chunk. The padding before them depends on the writer's ABI.
-    pub(super) fn padded_texts(&mut self, first: u16, second: u16) -> Parsed<(Text, Text)> {
+    pub(super) fn padded_texts(&mut self, first: u16, second: u16) -> ParseResult<(RawText, RawText)> {
         let padding = self.0.len().checked_sub(usize::from(first) + usize::from(second));
         self.bytes(
             padding.filter(|bytes| matches!(bytes, 0 | 2 | 4)).ok_or("a chunk has the wrong length")?,
@@ -118,13 +118,13 @@ impl Fields {
 
     /// Reads the MQTT 5.0 properties that may end a chunk. Mosquitto stores some that the standard
     /// forbids, such as a Response Topic with a wildcard.
-    pub(super) fn properties(&mut self) -> Parsed<Properties> {
+    pub(super) fn properties(&mut self) -> ParseResult<MessageProperties> {
         if self.0.is_empty() {
-            return Ok(Properties::default());
+            return Ok(MessageProperties::default());
         }
-        let mut list = Fields(std::mem::take(&mut self.0));
+        let mut list = FieldReader(std::mem::take(&mut self.0));
         if let Ok(valid) = decode_publish_properties(list.0.clone()) {
-            return Ok(Properties { valid, has_invalid: false });
+            return Ok(MessageProperties { valid, has_invalid: false });
         }
         if list.varint()? != list.0.len() {
             return Err("a property list has the wrong length");
@@ -139,11 +139,11 @@ impl Fields {
                 kept.extend_from_slice(&property);
             }
         }
-        Ok(Properties { valid: decode_list(&kept)?, has_invalid: true })
+        Ok(MessageProperties { valid: decode_list(&kept)?, has_invalid: true })
     }
 
     /// Reads one property of a PUBLISH, with its identifier. \[MQTT-3.3.2.3\]
-    fn property(&mut self) -> Parsed<Bytes> {
+    fn property(&mut self) -> ParseResult<Bytes> {
         let start = self.0.clone();
         match self.u8()? {
             0x01 => self.u8().map(drop),
@@ -157,7 +157,7 @@ impl Fields {
         Ok(start.slice(..start.len() - self.0.len()))
     }
 
-    fn varint(&mut self) -> Parsed<usize> {
+    fn varint(&mut self) -> ParseResult<usize> {
         let mut value = 0;
         for shift in [0, 7, 14, 21] {
             let byte = self.u8()?;
@@ -171,7 +171,7 @@ impl Fields {
 }
 
 /// Decodes a property list that lacks its length prefix.
-fn decode_list(list: &[u8]) -> Parsed<PublishProperties> {
+fn decode_list(list: &[u8]) -> ParseResult<PublishProperties> {
     let (mut bytes, mut length) = (Vec::new(), list.len());
     while length >= 0x80 {
         bytes.push(length as u8 | 0x80);

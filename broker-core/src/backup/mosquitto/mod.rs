@@ -7,6 +7,6 @@ mod database;
 mod fields;
 mod warnings;
 
-pub use convert::{BridgeSession, Options, write_backup};
-pub use database::{Database, MAGIC, Requirements, SessionVerdict};
+pub use convert::{BridgeSession, ConversionOptions, write_backup};
+pub use database::{Database, MAGIC, RequiredLimits, SessionImport};
 pub use fields::DatabaseError;

@@ -7,9 +7,9 @@ const SUBJECT_CHARS_MAX: usize = 200;
 
 /// The number of cases of each warning, and the first affected client or topic.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Warnings(BTreeMap<&'static str, (u64, String)>);
+pub(super) struct ImportWarnings(BTreeMap<&'static str, (u64, String)>);
 
-impl Warnings {
+impl ImportWarnings {
     pub(super) fn add(&mut self, warning: &'static str, subject: &str) {
         let first = || (0, subject.chars().take(SUBJECT_CHARS_MAX).collect());
         self.0.entry(warning).or_insert_with(first).0 += 1;

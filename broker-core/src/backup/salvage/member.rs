@@ -1,49 +1,49 @@
 //! Merges the salvaged logs of cluster members, by taking the most recent replica of each shard.
 
-use super::{FormatTime, Shards};
+use super::{FormatTime, SalvagedShards};
 use crate::admin::Settings;
 use crate::architecture::ownership::inspect::{apply_meta_entry, restore_meta};
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Index, NodeId, ShardId, Term};
+use crate::base::ids::{LogIndex, NodeId, ShardId, Term};
 use crate::base::time::{ClockOffset, Instant, WallTime};
-use crate::membership::identity::{Affiliation, ClusterId};
-use crate::membership::{Directory, META, Placement};
+use crate::membership::identity::{ClusterAffiliation, ClusterId};
+use crate::membership::{ClusterMetadata, META, ShardMap};
 use crate::replication::local;
-use crate::replication::node_log::{NodeLog, Opened};
-use crate::replication::replica::{EntryKind, Replica};
+use crate::replication::node_log::{NodeLog, OpenedNodeLog};
+use crate::replication::replica::{EntryKind, PersistentReplica};
 use crate::shard::ShardState;
 use crate::wal::Recovered;
-use crate::wal::salvage::Salvaged;
+use crate::wal::salvage::SalvagedWal;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most recent state found in the members' data directories that have been read so far.
 #[derive(Default)]
-pub(super) struct Members {
-    directory: Option<Directory>,
+pub(super) struct SalvagedMembers {
+    metadata: Option<ClusterMetadata>,
     cluster: Option<ClusterId>,
-    replicas: BTreeMap<ShardId, (Replica, ClockOffset)>,
+    replicas: BTreeMap<ShardId, (PersistentReplica, ClockOffset)>,
     /// For each Raft group, the members whose replicas were read without loss.
     intact: BTreeMap<ShardId, BTreeSet<NodeId>>,
 }
 
-impl Members {
+impl SalvagedMembers {
     pub(super) fn is_empty(&self) -> bool {
-        self.directory.is_none()
+        self.metadata.is_none()
     }
 
-    /// The most recent settings. A member records its copy of the directory only after a change has been
+    /// The most recent settings. A member records its copy of the metadata only after a change has been
     /// acknowledged, so the latest changes may be only in the meta group's log.
     pub(super) fn settings(&self) -> Option<Settings> {
         let replayed = self.replicas.get(&META).and_then(|(replica, _)| replay_meta(replica));
-        let settings = self.directory.iter().chain(&replayed).map(Directory::settings);
+        let settings = self.metadata.iter().chain(&replayed).map(ClusterMetadata::settings);
         settings.max_by_key(|settings| settings.revision()).cloned()
     }
 
     /// Adds one member's log. Raft entries cannot be applied past a gap, so the log ends at the
     /// first lost record.
-    pub(super) fn add(&mut self, found: Salvaged, findings: &mut Vec<String>) -> Result<(), String> {
-        let Salvaged { node, snapshot, mut records, last, is_end_unreadable, .. } = found;
+    pub(super) fn add(&mut self, found: SalvagedWal, findings: &mut Vec<String>) -> Result<(), String> {
+        let SalvagedWal { node, snapshot, mut records, last, is_end_unreadable, .. } = found;
         let base = snapshot.as_ref().map_or(0, |snapshot| snapshot.upto.0);
         let usable = records.iter().zip(1..).take_while(|(record, nth)| record.lsn.0 - base == *nth).count();
         records.truncate(usable);
@@ -53,30 +53,30 @@ impl Members {
                 "record {first_lost} is lost, so records {first_lost} to {last} cannot be used"
             ));
         }
-        let Opened { log, replicas, directory } =
+        let OpenedNodeLog { log, replicas, metadata } =
             NodeLog::open_as(FeatureLevel::NEWEST, &Recovered { snapshot, records }, Instant::ZERO)
                 .map_err(|error| error.to_string())?;
-        let directory =
-            directory.ok_or("the beginning of its log is lost; use the directory of another member")?;
+        let metadata =
+            metadata.ok_or("the beginning of its log is lost; use the directory of another member")?;
         let cluster = match log.affiliation() {
-            Some(Affiliation::Member(cluster)) => Some(cluster),
-            Some(Affiliation::Fenced { .. }) => {
+            Some(ClusterAffiliation::Member(cluster)) => Some(cluster),
+            Some(ClusterAffiliation::Fenced { .. }) => {
                 return Err("the node was fenced, and has no data; omit it".to_owned());
             }
             None => None,
         };
         let is_foreign = cluster.zip(self.cluster).is_some_and(|(one, other)| one != other)
-            || self.directory.as_ref().is_some_and(|known| known.shape().0 != directory.shape().0);
+            || self.metadata.as_ref().is_some_and(|known| known.shape().0 != metadata.shape().0);
         if is_foreign {
             return Err("it belongs to another cluster than the earlier directories".to_owned());
         }
         self.cluster = self.cluster.or(cluster);
-        if self.directory.as_ref().is_none_or(|known| known.version() < directory.version()) {
-            self.directory = Some(directory);
+        if self.metadata.as_ref().is_none_or(|known| known.version() < metadata.version()) {
+            self.metadata = Some(metadata);
         }
         let is_intact = first_lost > last.0 && !is_end_unreadable;
         // A replica that has not received its first snapshot is empty.
-        for (group, replica) in replicas.into_iter().filter(|(_, replica)| replica.base.index > Index(0)) {
+        for (group, replica) in replicas.into_iter().filter(|(_, replica)| replica.base.index > LogIndex(0)) {
             self.intact.entry(group).or_default().extend(node.filter(|_| is_intact));
             if self.replicas.get(&group).is_none_or(|(known, _)| recency(known) < recency(&replica)) {
                 self.replicas.insert(group, (replica, log.clocks().get(&group).copied().unwrap_or_default()));
@@ -91,14 +91,14 @@ impl Members {
         mut self,
         format_time: FormatTime,
         warnings: &mut Vec<String>,
-    ) -> Result<(Placement, Shards), String> {
-        let directory = self.directory.take().ok_or("no data directory was given")?;
-        let count = directory.shape().0;
+    ) -> Result<(ShardMap, SalvagedShards), String> {
+        let metadata = self.metadata.take().ok_or("no data directory was given")?;
+        let count = metadata.shape().0;
         if !(1..=crate::api::SHARDS_MAX).contains(&count) {
             return Err("the cluster's directory is malformed".to_owned());
         }
-        let placement = directory.placement();
-        let (mut shards, mut missing, mut stale) = (Shards::new(), Vec::new(), Vec::new());
+        let placement = metadata.placement();
+        let (mut shards, mut missing, mut stale) = (SalvagedShards::new(), Vec::new(), Vec::new());
         for shard in placement.all() {
             let replica = self.replicas.remove(&shard);
             match replica.and_then(|(replica, clock)| Some((replay(shard, placement, &replica)?, clock))) {
@@ -108,9 +108,9 @@ impl Members {
                     continue;
                 }
             }
-            stale.extend((!self.has_every_commit(shard, &directory)).then_some(shard));
+            stale.extend((!self.has_every_commit(shard, &metadata)).then_some(shard));
         }
-        let describe = |groups: &[ShardId]| self.describe(groups, &directory);
+        let describe = |groups: &[ShardId]| self.describe(groups, &metadata);
         if !missing.is_empty() {
             let (shards, nodes) = describe(&missing);
             warnings.push(format!(
@@ -133,7 +133,7 @@ impl Members {
         let is_unreadable =
             self.replicas.get(&META).is_some_and(|(replica, _)| replay_meta(replica).is_none());
         // Even empty settings may be stale, because their first change can be the missing one.
-        if is_unreadable || !self.has_every_commit(META, &directory) {
+        if is_unreadable || !self.has_every_commit(META, &metadata) {
             warnings
                 .push("Possibly stale: the users and access rules may lack their latest changes.".to_owned());
         }
@@ -141,8 +141,8 @@ impl Members {
     }
 
     /// Whether the intact replicas of `group` intersect every majority of its replicas.
-    fn has_every_commit(&self, group: ShardId, directory: &Directory) -> bool {
-        let Some((assignment, intact)) = directory.assignments().get(&group).zip(self.intact.get(&group))
+    fn has_every_commit(&self, group: ShardId, metadata: &ClusterMetadata) -> bool {
+        let Some((assignment, intact)) = metadata.assignments().get(&group).zip(self.intact.get(&group))
         else {
             return false;
         };
@@ -152,9 +152,9 @@ impl Members {
 
     /// Returns two parts of a warning: the phrase that names `groups`, and a sentence that names the other
     /// nodes with replicas of them.
-    fn describe(&self, groups: &[ShardId], directory: &Directory) -> (String, String) {
+    fn describe(&self, groups: &[ShardId], metadata: &ClusterMetadata) -> (String, String) {
         let list = |items: Vec<String>| items.join(", ");
-        let count = directory.shape().0;
+        let count = metadata.shape().0;
         let subject = if groups.len() == usize::from(count) {
             format!("all {count} shards have")
         } else {
@@ -167,7 +167,7 @@ impl Members {
         let mut holders = BTreeSet::new();
         for group in groups {
             let assigned =
-                directory.assignments().get(group).into_iter().flat_map(|assignment| &assignment.replicas);
+                metadata.assignments().get(group).into_iter().flat_map(|assignment| &assignment.replicas);
             holders.extend(
                 assigned.filter(|node| self.intact.get(group).is_none_or(|intact| !intact.contains(node))),
             );
@@ -183,14 +183,14 @@ impl Members {
 }
 
 /// Orders replicas as a Raft election does. The greatest in a majority has all committed entries.
-fn recency(replica: &Replica) -> (Term, Index) {
+fn recency(replica: &PersistentReplica) -> (Term, LogIndex) {
     (replica.entries.last().map_or(replica.base.term, |entry| entry.term), replica.last())
 }
 
 /// Applies a replica's whole log. Entries beyond its commit index are included, because the commit
 /// index is stored lazily, so they may have been acknowledged.
-fn replay(shard: ShardId, placement: Placement, replica: &Replica) -> Option<ShardState> {
-    let mut state = match &replica.machine[..] {
+fn replay(shard: ShardId, placement: ShardMap, replica: &PersistentReplica) -> Option<ShardState> {
+    let mut state = match &replica.state[..] {
         [] => ShardState::new(shard, placement),
         chunks => ShardState::restore(chunks, placement).ok().filter(|state| state.shard() == shard)?,
     };
@@ -203,16 +203,16 @@ fn replay(shard: ShardId, placement: Placement, replica: &Replica) -> Option<Sha
 }
 
 /// Like [`replay`], for a replica of the meta group.
-fn replay_meta(replica: &Replica) -> Option<Directory> {
-    let mut directory = restore_meta(&replica.machine.concat()).ok()?;
+fn replay_meta(replica: &PersistentReplica) -> Option<ClusterMetadata> {
+    let mut metadata = restore_meta(&replica.state.concat()).ok()?;
     for entry in operations(replica) {
-        apply_meta_entry(&mut directory, entry).ok()?;
+        apply_meta_entry(&mut metadata, entry).ok()?;
     }
-    Some(directory)
+    Some(metadata)
 }
 
 /// The encoded operations in a replica's log.
-fn operations(replica: &Replica) -> impl Iterator<Item = &Bytes> {
-    let entries = replica.entries.iter().filter(|entry| entry.kind == EntryKind::Machine);
+fn operations(replica: &PersistentReplica) -> impl Iterator<Item = &Bytes> {
+    let entries = replica.entries.iter().filter(|entry| entry.kind == EntryKind::State);
     entries.map(|entry| &entry.data).filter(|data| !data.is_empty())
 }

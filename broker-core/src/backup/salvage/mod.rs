@@ -5,44 +5,49 @@ mod segments;
 mod standalone;
 
 use super::error::BackupError;
-use super::file::Writer;
-use super::summary::{Header, SettingsEntries, Summary};
+use super::file::BackupWriter;
+use super::summary::{BackupHeader, SettingsEntries, Summary};
 use crate::admin::Settings;
 use crate::base::collect::CollectBTree as _;
-use crate::base::ids::{Incarnation, ShardId};
+use crate::base::ids::{SessionId, ShardId};
 use crate::base::time::{ClockOffset, WallTime};
-use crate::membership::Placement;
+use crate::membership::ShardMap;
 use crate::message::is_node;
 use crate::shard::ShardState;
-use crate::shard::admin::record::{Exchanges, Record, SessionBackup};
+use crate::shard::admin::record::{Qos2Exchanges, Record, SessionBackup};
 use crate::shard::session::NEVER_S;
 use crate::shard::state::export::ExportPart;
 use crate::wal::disk::Disk;
 use crate::wal::salvage::salvage;
 use bytestring::ByteString;
-use member::Members;
+use member::SalvagedMembers;
 use segments::SegmentReader;
 use std::collections::BTreeMap;
 use std::io::{Seek, Write};
 
 /// The state of the shards that could be read, each with the offset of its clock.
-type Shards = BTreeMap<ShardId, (ShardState, ClockOffset)>;
+type SalvagedShards = BTreeMap<ShardId, (ShardState, ClockOffset)>;
 
 /// Formats a Unix time for a warning. The core has no calendar.
 type FormatTime = fn(WallTime) -> String;
 
 /// The data salvaged from one standalone node, or from members of one cluster.
-pub struct Salvage {
+pub struct SalvagedData {
     format_time: FormatTime,
     standalone: Option<ShardState>,
-    members: Members,
+    members: SalvagedMembers,
     warnings: Vec<String>,
 }
 
-impl Salvage {
+impl SalvagedData {
     /// Starts without data. `format_time` formats the Unix times in the warnings.
     pub fn new(format_time: FormatTime) -> Self {
-        Salvage { format_time, standalone: None, members: Members::default(), warnings: Vec::new() }
+        SalvagedData {
+            format_time,
+            standalone: None,
+            members: SalvagedMembers::default(),
+            warnings: Vec::new(),
+        }
     }
 
     /// Reads the data directory on `disk`, without changing it. `name` identifies it in messages.
@@ -94,7 +99,7 @@ impl Salvage {
     ) -> Result<Summary, BackupError> {
         let (placement, shards) = match self.standalone {
             Some(state) => {
-                (Placement::new(1), Shards::from([(state.shard(), (state.clone(), state.clock()))]))
+                (ShardMap::new(1), SalvagedShards::from([(state.shard(), (state.clone(), state.clock()))]))
             }
             None => self
                 .members
@@ -108,7 +113,7 @@ impl Salvage {
             );
         }
         if shards.values().any(|(state, _)| state.sessions().any(|record| is_node(&record.client_id))) {
-            self.warnings.push(super::take::FEDERATED.to_owned());
+            self.warnings.push(super::create::FEDERATED.to_owned());
         }
         let mut rebuilt = rebuild_sessions(&shards);
         if !rebuilt.is_empty() {
@@ -118,9 +123,9 @@ impl Salvage {
                 rebuilt.len()
             ));
         }
-        let mut writer = Writer::new(
+        let mut writer = BackupWriter::new(
             out,
-            Header {
+            BackupHeader {
                 id,
                 created_at: wall,
                 shards: placement.shards(),
@@ -160,26 +165,26 @@ impl Salvage {
 
 /// Rebuilds the durable sessions that have a queue in some shard, but whose home shard is missing or
 /// too stale to know them.
-fn rebuild_sessions(shards: &Shards) -> BTreeMap<ByteString, SessionBackup> {
+fn rebuild_sessions(shards: &SalvagedShards) -> BTreeMap<ByteString, SessionBackup> {
     let is_unknown =
-        |key: Incarnation| shards.get(&key.shard()).is_none_or(|(home, _)| key >= home.next_session());
-    let mut by_key: BTreeMap<Incarnation, SessionBackup> = BTreeMap::new();
-    let participants = shards.values().flat_map(|(state, _)| state.participants());
-    for (key, participant) in participants.filter(|(key, _)| is_unknown(*key)) {
+        |key: SessionId| shards.get(&key.shard()).is_none_or(|(home, _)| key >= home.next_session());
+    let mut by_key: BTreeMap<SessionId, SessionBackup> = BTreeMap::new();
+    let session_states = shards.values().flat_map(|(state, _)| state.session_states());
+    for (key, session_state) in session_states.filter(|(key, _)| is_unknown(*key)) {
         let session = by_key.entry(key).or_insert_with(|| SessionBackup {
             key,
-            client_id: participant.client_id.clone(),
+            client_id: session_state.client_id.clone(),
             owner: None,
             expiry_s: NEVER_S,
             expires_in_ms: None,
             will: None,
             subscriptions: Vec::new(),
             read_rules: None,
-            exchanges: Exchanges::default(),
+            exchanges: Qos2Exchanges::default(),
         });
         session
             .subscriptions
-            .extend(participant.routes.iter().map(|(filter, options)| (filter.clone(), *options)));
+            .extend(session_state.routes.iter().map(|(filter, options)| (filter.clone(), *options)));
     }
     // Skip sessions with only shared subscriptions: they may be clean sessions, which are not backed up.
     by_key.retain(|_, session| session.subscriptions.iter().any(|(filter, _)| filter.share().is_none()));

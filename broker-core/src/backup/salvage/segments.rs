@@ -2,16 +2,16 @@
 
 use crate::base::ids::Offset;
 use crate::shard::backlog::segment::decode_page;
-use crate::shard::backlog::segments::Segments;
-use crate::shard::backlog::{Lookup, Messages};
+use crate::shard::backlog::segments::BacklogSegments;
+use crate::shard::backlog::{MessageLookup, MessagesByOffset};
 use crate::wal::disk::Disk;
-use crate::wal::message_files::{Extent, SegmentId};
+use crate::wal::message_files::{SegmentExtent, SegmentId};
 use std::collections::BTreeSet;
 
 pub(super) struct SegmentReader<'a, D> {
     disks: &'a mut [D],
     /// The last page that was read. It has no messages if it is unreadable.
-    page: Option<(Extent, Messages)>,
+    page: Option<(SegmentExtent, MessagesByOffset)>,
     lost_messages: u64,
     damaged: BTreeSet<SegmentId>,
 }
@@ -21,8 +21,10 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         SegmentReader { disks, page: None, lost_messages: 0, damaged: BTreeSet::new() }
     }
 
-    pub(super) fn lookup(&mut self, segments: &Segments, offset: Offset) -> Lookup {
-        let Some(extent) = segments.page_of(offset).map(|page| page.extent) else { return Lookup::Gone };
+    pub(super) fn lookup(&mut self, segments: &BacklogSegments, offset: Offset) -> MessageLookup {
+        let Some(extent) = segments.page_of(offset).map(|page| page.extent) else {
+            return MessageLookup::Gone;
+        };
         self.page.take_if(|(cached, _)| *cached != extent);
         let (_, messages) = self.page.get_or_insert_with(|| {
             let bytes = segments
@@ -31,11 +33,11 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
             (extent, bytes.and_then(|bytes| decode_page(&bytes)).unwrap_or_default())
         });
         if let Ok(position) = messages.binary_search_by_key(&offset, |(offset, _)| *offset) {
-            return Lookup::Found(messages[position].1.clone());
+            return MessageLookup::Found(messages[position].1.clone());
         }
         self.lost_messages += 1;
         self.damaged.insert(extent.segment);
-        Lookup::Gone
+        MessageLookup::Gone
     }
 
     /// Describes the messages that could not be read, if any.

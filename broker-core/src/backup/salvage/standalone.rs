@@ -5,23 +5,23 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::Lsn;
 use crate::base::time::WallTime;
 use crate::replication::local::{self, RecordError};
-use crate::shard::state::salvage::Replayed;
-use crate::shard::{Entry, ShardState};
-use crate::wal::salvage::Salvaged;
+use crate::shard::state::salvage::ReplayOutcome;
+use crate::shard::{ShardEntry, ShardState};
+use crate::wal::salvage::SalvagedWal;
 
 /// The maximum number of times that the entries after a gap are replayed with another guess of the
 /// number of sessions that the gap created.
 const GUESSES_MAX: u32 = 16;
 
 /// Consecutive entries, and the number of lost records before them.
-struct Run {
+struct ContiguousEntries {
     lost: u64,
     first: Lsn,
-    entries: Vec<Entry>,
+    entries: Vec<ShardEntry>,
 }
 
 /// Whether the directory belongs to a standalone or federated node, and not to a member.
-pub(super) fn is_standalone(found: &Salvaged) -> bool {
+pub(super) fn is_standalone(found: &SalvagedWal) -> bool {
     match &found.snapshot {
         Some(snapshot) => ShardState::check_snapshot(FeatureLevel::NEWEST, &snapshot.chunks).is_ok(),
         None => found.records.first().is_some_and(|record| local::decode(record).is_ok()),
@@ -30,7 +30,7 @@ pub(super) fn is_standalone(found: &Salvaged) -> bool {
 
 /// Returns the node's last state, and describes the lost records in `findings`.
 pub(super) fn replay(
-    found: Salvaged,
+    found: SalvagedWal,
     format_time: FormatTime,
     findings: &mut Vec<String>,
 ) -> Result<ShardState, String> {
@@ -41,7 +41,7 @@ pub(super) fn replay(
         ),
         None => (ShardState::standalone(), Lsn(0)),
     };
-    let mut runs: Vec<Run> = Vec::new();
+    let mut runs: Vec<ContiguousEntries> = Vec::new();
     for record in found.records {
         let entry = match local::decode(&record) {
             Ok(entry) => entry,
@@ -53,7 +53,7 @@ pub(super) fn replay(
         match runs.last_mut() {
             Some(run) if lost == 0 => run.entries.push(entry),
             None if lost == 0 => drop(state.apply(&entry, &mut Vec::new())),
-            _ => runs.push(Run { lost, first: record.lsn, entries: vec![entry] }),
+            _ => runs.push(ContiguousEntries { lost, first: record.lsn, entries: vec![entry] }),
         }
     }
     let mut orphaned = 0;
@@ -86,7 +86,7 @@ pub(super) fn replay(
 ///
 /// Sessions are numbered in the order of their creation. An entry that names a session beyond the
 /// last one shows that the lost records created some, so the run is replayed with those skipped.
-fn replay_after_gap(state: &mut ShardState, run: &Run) -> u64 {
+fn replay_after_gap(state: &mut ShardState, run: &ContiguousEntries) -> u64 {
     let before = state.clone();
     let (mut skipped, mut guesses) = (0, 1);
     'guess: loop {
@@ -94,16 +94,18 @@ fn replay_after_gap(state: &mut ShardState, run: &Run) -> u64 {
         state.skip_gap(skipped);
         for entry in &run.entries {
             match state.apply_after_gap(entry) {
-                Replayed::Applied => {}
-                Replayed::MissingSessions(more) if more <= run.lost - skipped && guesses < GUESSES_MAX => {
+                ReplayOutcome::Applied => {}
+                ReplayOutcome::MissingSessions(more)
+                    if more <= run.lost - skipped && guesses < GUESSES_MAX =>
+                {
                     (*state, skipped, guesses) = (before.clone(), skipped + more, guesses + 1);
                     continue 'guess;
                 }
-                Replayed::MissingSessions(more) => {
+                ReplayOutcome::MissingSessions(more) => {
                     state.skip_gap(more);
-                    orphaned += u64::from(state.apply_after_gap(entry) != Replayed::Applied);
+                    orphaned += u64::from(state.apply_after_gap(entry) != ReplayOutcome::Applied);
                 }
-                Replayed::OrphanedSubscription => orphaned += 1,
+                ReplayOutcome::OrphanedSubscription => orphaned += 1,
             }
         }
         return orphaned;

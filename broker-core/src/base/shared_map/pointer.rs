@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// A kind of reference-counted pointer.
-pub trait Pointer: Clone + 'static {
+pub trait PointerKind: Clone + 'static {
     /// The pointer to a `T`.
     type To<T>: Clone + Deref<Target = T>;
 
@@ -19,13 +19,13 @@ pub trait Pointer: Clone + 'static {
 
 /// [`Rc`], for a map that stays on one thread.
 #[derive(Clone, Debug)]
-pub enum Local {}
+pub enum RcPointer {}
 
 /// [`Arc`], for a map that threads share.
 #[derive(Clone, Debug)]
-pub enum Atomic {}
+pub enum ArcPointer {}
 
-impl Pointer for Local {
+impl PointerKind for RcPointer {
     type To<T> = Rc<T>;
 
     fn allocate<T>(value: T) -> Rc<T> {
@@ -52,7 +52,7 @@ impl Pointer for Local {
     }
 }
 
-impl Pointer for Atomic {
+impl PointerKind for ArcPointer {
     type To<T> = Arc<T>;
 
     fn allocate<T>(value: T) -> Arc<T> {

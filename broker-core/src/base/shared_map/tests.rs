@@ -5,7 +5,7 @@ use proptest::prelude::{Strategy, any, prop, prop_assert_eq, prop_oneof, proptes
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug)]
-enum Change {
+enum MapChange {
     Insert(u16, u8),
     Remove(u16),
     Write(u16, u8),
@@ -13,33 +13,33 @@ enum Change {
     PopFirst,
 }
 
-fn changes() -> impl Strategy<Value = Vec<Change>> {
+fn changes() -> impl Strategy<Value = Vec<MapChange>> {
     // A small key range makes keys repeat, and many operations make nodes split and merge.
     let key = 0_u16..600;
     let change = prop_oneof![
-        (key.clone(), any::<u8>()).prop_map(|(key, value)| Change::Insert(key, value)),
-        key.clone().prop_map(Change::Remove),
+        (key.clone(), any::<u8>()).prop_map(|(key, value)| MapChange::Insert(key, value)),
+        key.clone().prop_map(MapChange::Remove),
         (key.clone(), any::<u8>()).prop_map(|(key, value)| match value {
-            0..32 => Change::PopFirst,
-            _ => Change::Push(key, value),
+            0..32 => MapChange::PopFirst,
+            _ => MapChange::Push(key, value),
         }),
-        (key, any::<u8>()).prop_map(|(key, value)| Change::Write(key, value)),
+        (key, any::<u8>()).prop_map(|(key, value)| MapChange::Write(key, value)),
     ];
     prop::collection::vec(change, 0..2_000)
 }
 
-fn apply(map: &mut SharedMap<u16, u8>, model: &mut BTreeMap<u16, u8>, change: &Change) {
+fn apply(map: &mut SharedMap<u16, u8>, model: &mut BTreeMap<u16, u8>, change: &MapChange) {
     match *change {
-        Change::Insert(key, value) => assert_eq!(map.insert(key, value), model.insert(key, value)),
-        Change::Remove(key) => assert_eq!(map.remove(&key), model.remove(&key)),
-        Change::Push(key, mut value) => {
+        MapChange::Insert(key, value) => assert_eq!(map.insert(key, value), model.insert(key, value)),
+        MapChange::Remove(key) => assert_eq!(map.remove(&key), model.remove(&key)),
+        MapChange::Push(key, mut value) => {
             map.push(key, value);
             model.insert(key, value);
             let is_last = model.keys().next_back() == Some(&key);
             assert_eq!(map.get_last_mut(&key), is_last.then_some(&mut value));
         }
-        Change::PopFirst => assert_eq!(map.pop_first(), model.pop_first().map(|(_, value)| value)),
-        Change::Write(key, value) => {
+        MapChange::PopFirst => assert_eq!(map.pop_first(), model.pop_first().map(|(_, value)| value)),
+        MapChange::Write(key, value) => {
             let (ours, theirs) = (map.get_mut(&key), model.get_mut(&key));
             assert_eq!(ours.as_deref(), theirs.as_deref());
             ours.into_iter().chain(theirs).for_each(|stored| *stored = value);

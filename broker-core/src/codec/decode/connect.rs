@@ -6,7 +6,7 @@ use crate::codec::framing::Frame;
 use crate::codec::packet::{
     ConnAck, ConnAckProperties, Connect, ConnectProperties, PacketType, QoS, Version, Will, WillProperties,
 };
-use crate::codec::property::{Properties, PropertyId};
+use crate::codec::property::{PropertyId, PropertyReader};
 use crate::codec::read::PacketReader;
 use crate::codec::reason::ReasonCode;
 
@@ -14,7 +14,7 @@ use super::reply::reason_for;
 
 /// The protocol variant that a CONNECT announces, beyond its [`Version`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Dialect {
+pub struct ProtocolDialect {
     /// The protocol level: 3 for MQTT 3.1, 4 for 3.1.1, 5 for 5.0.
     pub level: u8,
     /// Whether the client is another broker's bridge. Mosquitto bridges signal this with the top
@@ -24,12 +24,12 @@ pub struct Dialect {
 }
 
 /// The dialect of `frame`, a CONNECT that [`super::decode_connect`] accepts.
-pub fn dialect(frame: &Frame) -> Dialect {
+pub fn dialect(frame: &Frame) -> ProtocolDialect {
     match protocol(&mut PacketReader::new(frame.body.clone())) {
-        Ok(Protocol::Mqtt(level) | Protocol::MqIsdp(level)) => {
-            Dialect { level: level & !BRIDGE, is_bridge: level & BRIDGE != 0 }
+        Ok(ProtocolHeader::Mqtt(level) | ProtocolHeader::MqIsdp(level)) => {
+            ProtocolDialect { level: level & !BRIDGE, is_bridge: level & BRIDGE != 0 }
         }
-        Ok(Protocol::Other) | Err(_) => Dialect::default(),
+        Ok(ProtocolHeader::Other) | Err(_) => ProtocolDialect::default(),
     }
 }
 
@@ -41,26 +41,26 @@ pub fn answer_version(frame: &Frame) -> Option<Version> {
         return None;
     }
     match protocol(&mut PacketReader::new(frame.body.clone())).ok()? {
-        Protocol::Mqtt(level) if level & !BRIDGE <= Version::V3.level() => Some(Version::V3),
-        Protocol::Mqtt(_) => Some(Version::V5),
-        Protocol::MqIsdp(_) => Some(Version::V3),
-        Protocol::Other => None,
+        ProtocolHeader::Mqtt(level) if level & !BRIDGE <= Version::V3.level() => Some(Version::V3),
+        ProtocolHeader::Mqtt(_) => Some(Version::V5),
+        ProtocolHeader::MqIsdp(_) => Some(Version::V3),
+        ProtocolHeader::Other => None,
     }
 }
 
 pub(super) fn connect(body: &mut PacketReader) -> Result<Connect, DecodeError> {
     let protocol = protocol(body)?;
     let version = match protocol {
-        Protocol::Mqtt(level) if level & !BRIDGE == 4 => Version::V3,
-        Protocol::Mqtt(level) if level & !BRIDGE == 5 => Version::V5,
-        Protocol::MqIsdp(level) if level & !BRIDGE == 3 => Version::V3,
-        Protocol::Mqtt(_) => return Err(unsupported("protocol version", "is neither 4 nor 5")),
-        Protocol::MqIsdp(_) => {
+        ProtocolHeader::Mqtt(level) if level & !BRIDGE == 4 => Version::V3,
+        ProtocolHeader::Mqtt(level) if level & !BRIDGE == 5 => Version::V5,
+        ProtocolHeader::MqIsdp(level) if level & !BRIDGE == 3 => Version::V3,
+        ProtocolHeader::Mqtt(_) => return Err(unsupported("protocol version", "is neither 4 nor 5")),
+        ProtocolHeader::MqIsdp(_) => {
             return Err(unsupported("protocol version", "must be 3 for protocol name MQIsdp"));
         }
-        Protocol::Other => return Err(unsupported("protocol name", "is not MQTT")),
+        ProtocolHeader::Other => return Err(unsupported("protocol name", "is not MQTT")),
     };
-    let flags = ConnectFlags::read(version, matches!(protocol, Protocol::MqIsdp(_)), body)?;
+    let flags = ConnectFlags::read(version, matches!(protocol, ProtocolHeader::MqIsdp(_)), body)?;
     let keep_alive_s = body.u16("keep alive")?;
     let properties = match version {
         Version::V3 => ConnectProperties::default(),
@@ -102,7 +102,7 @@ const BRIDGE: u8 = 0x80;
 
 /// The protocol name and level of a CONNECT.
 #[derive(Clone, Copy)]
-enum Protocol {
+enum ProtocolHeader {
     /// Protocol name `MQTT`, with the protocol level.
     Mqtt(u8),
     /// Protocol name `MQIsdp` (MQTT 3.1 and its variants), with the protocol level.
@@ -110,13 +110,13 @@ enum Protocol {
     Other,
 }
 
-fn protocol(body: &mut PacketReader) -> Result<Protocol, DecodeError> {
+fn protocol(body: &mut PacketReader) -> Result<ProtocolHeader, DecodeError> {
     let name = body.string("protocol name")?;
     let level = body.u8("protocol version")?;
     Ok(match &*name {
-        "MQTT" => Protocol::Mqtt(level),
-        "MQIsdp" => Protocol::MqIsdp(level),
-        _ => Protocol::Other,
+        "MQTT" => ProtocolHeader::Mqtt(level),
+        "MQIsdp" => ProtocolHeader::MqIsdp(level),
+        _ => ProtocolHeader::Other,
     })
 }
 
@@ -177,7 +177,7 @@ fn will(version: Version, qos: QoS, retain: bool, body: &mut PacketReader) -> Re
 
 fn will_properties(body: &mut PacketReader) -> Result<WillProperties, DecodeError> {
     let mut properties = WillProperties::default();
-    let mut list = Properties::read(body)?;
+    let mut list = PropertyReader::read(body)?;
     while let Some(id) = list.next_id()? {
         match id {
             PropertyId::WillDelay => properties.delay_s = Some(list.u32()?),
@@ -195,7 +195,7 @@ fn will_properties(body: &mut PacketReader) -> Result<WillProperties, DecodeErro
 
 fn connect_properties(body: &mut PacketReader) -> Result<ConnectProperties, DecodeError> {
     let mut properties = ConnectProperties::default();
-    let mut list = Properties::read(body)?;
+    let mut list = PropertyReader::read(body)?;
     while let Some(id) = list.next_id()? {
         match id {
             PropertyId::SessionExpiry => properties.session_expiry_s = Some(list.u32()?),
@@ -226,7 +226,7 @@ fn connect_properties(body: &mut PacketReader) -> Result<ConnectProperties, Deco
 
 fn conn_ack_properties(body: &mut PacketReader) -> Result<ConnAckProperties, DecodeError> {
     let mut properties = ConnAckProperties::default();
-    let mut list = Properties::read(body)?;
+    let mut list = PropertyReader::read(body)?;
     while let Some(id) = list.next_id()? {
         match id {
             PropertyId::SessionExpiry => properties.session_expiry_s = Some(list.u32()?),

@@ -6,7 +6,7 @@ mod reply;
 mod subscribe;
 
 pub use super::property::USER_PROPERTIES_MAX;
-pub use connect::{Dialect, answer_version, dialect};
+pub use connect::{ProtocolDialect, answer_version, dialect};
 pub(crate) use publish::decode_publish_properties;
 pub use subscribe::FILTERS_MAX;
 

@@ -2,7 +2,7 @@
 
 use crate::codec::error::DecodeError;
 use crate::codec::packet::{Publish, PublishExtras, PublishProperties, QoS, Version};
-use crate::codec::property::{Properties, PropertyId};
+use crate::codec::property::{PropertyId, PropertyReader};
 use crate::codec::read::PacketReader;
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -38,7 +38,7 @@ fn topic(version: Version, body: &mut PacketReader) -> Result<ByteString, Decode
 fn publish_properties(body: &mut PacketReader) -> Result<PublishProperties, DecodeError> {
     let mut properties = PublishProperties::default();
     let mut extras = PublishExtras::default();
-    let mut list = Properties::read(body)?.with_many_subscription_ids();
+    let mut list = PropertyReader::read(body)?.with_many_subscription_ids();
     while let Some(id) = list.next_id()? {
         match id {
             PropertyId::PayloadFormat => properties.payload_format = Some(list.payload_format()?),

@@ -5,7 +5,7 @@ use crate::codec::error::DecodeError;
 use crate::codec::packet::{
     Ack, AckProperties, Auth, AuthProperties, Disconnect, DisconnectProperties, PacketType, Version,
 };
-use crate::codec::property::{Properties, PropertyId};
+use crate::codec::property::{PropertyId, PropertyReader};
 use crate::codec::read::PacketReader;
 use crate::codec::reason::ReasonCode;
 
@@ -54,7 +54,7 @@ pub(super) fn reason_for(packet: PacketType, code: u8) -> Result<ReasonCode, Dec
 /// Reads the properties common to all acknowledgements.
 pub(super) fn ack_properties(body: &mut PacketReader) -> Result<AckProperties, DecodeError> {
     let mut properties = AckProperties::default();
-    let mut list = Properties::read(body)?;
+    let mut list = PropertyReader::read(body)?;
     while let Some(id) = list.next_id()? {
         match id {
             PropertyId::ReasonString => properties.reason_string = Some(list.string()?),
@@ -84,7 +84,7 @@ fn optional<T: Default>(
 
 fn disconnect_properties(body: &mut PacketReader) -> Result<DisconnectProperties, DecodeError> {
     let mut properties = DisconnectProperties::default();
-    let mut list = Properties::read(body)?;
+    let mut list = PropertyReader::read(body)?;
     while let Some(id) = list.next_id()? {
         match id {
             PropertyId::SessionExpiry => properties.session_expiry_s = Some(list.u32()?),
@@ -99,7 +99,7 @@ fn disconnect_properties(body: &mut PacketReader) -> Result<DisconnectProperties
 
 fn auth_properties(body: &mut PacketReader) -> Result<AuthProperties, DecodeError> {
     let mut properties = AuthProperties::default();
-    let mut list = Properties::read(body)?;
+    let mut list = PropertyReader::read(body)?;
     while let Some(id) = list.next_id()? {
         match id {
             PropertyId::AuthMethod => properties.method = Some(list.string()?),

@@ -6,7 +6,7 @@ use crate::codec::packet::{
     AckProperties, PacketType, QoS, RetainHandling, SubAck, Subscribe, SubscribeFilter, SubscribeProperties,
     SubscriptionOptions, UnsubAck, Unsubscribe, UserProperties, Version,
 };
-use crate::codec::property::{Properties, PropertyId};
+use crate::codec::property::{PropertyId, PropertyReader};
 use crate::codec::read::PacketReader;
 use crate::codec::reason::ReasonCode;
 
@@ -126,7 +126,7 @@ fn suback_v3(code: u8) -> Result<ReasonCode, DecodeError> {
 
 fn subscribe_properties(body: &mut PacketReader) -> Result<SubscribeProperties, DecodeError> {
     let mut properties = SubscribeProperties::default();
-    let mut list = Properties::read(body)?;
+    let mut list = PropertyReader::read(body)?;
     while let Some(id) = list.next_id()? {
         match id {
             PropertyId::SubscriptionId => properties.subscription_id = Some(list.subscription_id()?),
@@ -139,7 +139,7 @@ fn subscribe_properties(body: &mut PacketReader) -> Result<SubscribeProperties, 
 
 fn user_properties(body: &mut PacketReader) -> Result<UserProperties, DecodeError> {
     let mut user = UserProperties::new();
-    let mut list = Properties::read(body)?;
+    let mut list = PropertyReader::read(body)?;
     while let Some(id) = list.next_id()? {
         match id {
             PropertyId::UserProperty => list.user(&mut user)?,

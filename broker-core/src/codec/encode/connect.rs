@@ -4,17 +4,17 @@ use crate::codec::packet::{
     ConnAck, ConnAckProperties, Connect, ConnectProperties, QoS, Version, Will, WillProperties,
 };
 use crate::codec::property::PropertyId;
-use crate::codec::write::{PropertyList, Sink};
+use crate::codec::write::{ByteSink, PropertyList};
 use std::num::{NonZeroU16, NonZeroU32};
 
 /// The 3.1.1 return code (Server unavailable) used for reasons that have no 3.1.1 equivalent.
 const CONNACK_V3_OTHER: u8 = 3;
 
-pub(super) fn connect<S: Sink>(connect: &Connect, sink: &mut S) {
+pub(super) fn connect<S: ByteSink>(connect: &Connect, sink: &mut S) {
     connect_in_dialect(connect, connect.version.level(), false, sink);
 }
 
-pub(super) fn connect_in_dialect<S: Sink>(connect: &Connect, level: u8, is_bridge: bool, sink: &mut S) {
+pub(super) fn connect_in_dialect<S: ByteSink>(connect: &Connect, level: u8, is_bridge: bool, sink: &mut S) {
     sink.bytes(if level < Version::V3.level() { b"MQIsdp" } else { b"MQTT" });
     sink.u8(level | u8::from(is_bridge) << 7);
     sink.u8(flags(connect));
@@ -38,7 +38,7 @@ pub(super) fn connect_in_dialect<S: Sink>(connect: &Connect, level: u8, is_bridg
     }
 }
 
-pub(super) fn conn_ack<S: Sink>(version: Version, ack: &ConnAck, sink: &mut S) {
+pub(super) fn conn_ack<S: ByteSink>(version: Version, ack: &ConnAck, sink: &mut S) {
     sink.u8(u8::from(ack.session_present));
     match version {
         Version::V3 => sink.u8(ack.reason.connack_v3().unwrap_or(CONNACK_V3_OTHER)),
@@ -61,7 +61,7 @@ fn flags(connect: &Connect) -> u8 {
 }
 
 impl PropertyList for WillProperties {
-    fn write<S: Sink>(&self, sink: &mut S) {
+    fn write<S: ByteSink>(&self, sink: &mut S) {
         sink.property_u32(PropertyId::WillDelay, self.delay_s);
         sink.property_u8(PropertyId::PayloadFormat, self.payload_format.map(|format| format as u8));
         sink.property_u32(PropertyId::MessageExpiry, self.message_expiry_s);
@@ -73,7 +73,7 @@ impl PropertyList for WillProperties {
 }
 
 impl PropertyList for ConnectProperties {
-    fn write<S: Sink>(&self, sink: &mut S) {
+    fn write<S: ByteSink>(&self, sink: &mut S) {
         sink.property_u32(PropertyId::SessionExpiry, self.session_expiry_s);
         sink.property_u16(PropertyId::ReceiveMaximum, self.receive_max.map(NonZeroU16::get));
         sink.property_u32(PropertyId::MaximumPacketSize, self.packet_bytes_max.map(NonZeroU32::get));
@@ -93,7 +93,7 @@ impl PropertyList for ConnectProperties {
 }
 
 impl PropertyList for ConnAckProperties {
-    fn write<S: Sink>(&self, sink: &mut S) {
+    fn write<S: ByteSink>(&self, sink: &mut S) {
         sink.property_u32(PropertyId::SessionExpiry, self.session_expiry_s);
         sink.property_u16(PropertyId::ReceiveMaximum, self.receive_max.map(NonZeroU16::get));
         // Maximum QoS 2 can only be expressed by omitting the property.

@@ -8,7 +8,7 @@ mod subscribe;
 pub use publish::PublishHead;
 
 use super::packet::{AckProperties, Connect, Packet, PacketType, UserProperties, Version};
-use super::write::{Count, Sink};
+use super::write::{ByteSink, CountingSink};
 use bytes::BytesMut;
 use bytestring::ByteString;
 
@@ -101,18 +101,18 @@ fn first_byte(version: Version, packet: &Packet) -> u8 {
 
 /// The total size of a packet whose body has `body_bytes` bytes.
 pub(super) fn packet_bytes(body_bytes: usize) -> usize {
-    let mut head = Count(1);
+    let mut head = CountingSink(1);
     head.varint(body_bytes);
     head.0 + body_bytes
 }
 
 fn body_bytes(version: Version, packet: &Packet) -> usize {
-    let mut count = Count(0);
+    let mut count = CountingSink(0);
     body(version, packet, &mut count);
     count.0
 }
 
-fn body<S: Sink>(version: Version, packet: &Packet, sink: &mut S) {
+fn body<S: ByteSink>(version: Version, packet: &Packet, sink: &mut S) {
     match packet {
         Packet::Connect(connect) => connect::connect(connect, sink),
         Packet::ConnAck(ack) => connect::conn_ack(version, ack, sink),

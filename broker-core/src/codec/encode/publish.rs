@@ -4,7 +4,7 @@ use crate::base::ids::PacketId;
 use crate::codec::packet::{PacketType, Publish, PublishProperties, QoS, Version};
 use crate::codec::property::PropertyId;
 use crate::codec::read::VARINT_MAX;
-use crate::codec::write::{Count, PropertyList, Sink};
+use crate::codec::write::{ByteSink, CountingSink, PropertyList};
 use bytes::BytesMut;
 use std::num::NonZeroU16;
 
@@ -96,7 +96,7 @@ impl<'a> PublishHead<'a> {
     }
 
     /// Writes the variable header: topic name, packet identifier and properties.
-    pub(super) fn variable_header<S: Sink>(&self, version: Version, sink: &mut S) {
+    pub(super) fn variable_header<S: ByteSink>(&self, version: Version, sink: &mut S) {
         sink.bytes(self.topic.as_bytes());
         if let Some(id) = self.id {
             sink.u16(id.get());
@@ -107,14 +107,14 @@ impl<'a> PublishHead<'a> {
     }
 
     fn body_bytes(&self, version: Version) -> usize {
-        let mut count = Count(self.payload_bytes);
+        let mut count = CountingSink(self.payload_bytes);
         self.variable_header(version, &mut count);
         count.0
     }
 }
 
 impl PropertyList for PublishHead<'_> {
-    fn write<S: Sink>(&self, sink: &mut S) {
+    fn write<S: ByteSink>(&self, sink: &mut S) {
         let properties = self.properties;
         sink.property_u8(PropertyId::PayloadFormat, properties.payload_format.map(|format| format as u8));
         sink.property_u32(PropertyId::MessageExpiry, self.message_expiry_s);

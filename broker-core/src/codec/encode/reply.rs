@@ -5,22 +5,22 @@ use crate::codec::packet::{
 };
 use crate::codec::property::PropertyId;
 use crate::codec::reason::ReasonCode;
-use crate::codec::write::{PropertyList, Sink};
+use crate::codec::write::{ByteSink, PropertyList};
 
-pub(super) fn ack<S: Sink>(version: Version, ack: &Ack, sink: &mut S) {
+pub(super) fn ack<S: ByteSink>(version: Version, ack: &Ack, sink: &mut S) {
     sink.u16(ack.id.get());
     if version == Version::V5 {
         optional(ack.reason, &ack.properties, sink);
     }
 }
 
-pub(super) fn disconnect<S: Sink>(version: Version, disconnect: &Disconnect, sink: &mut S) {
+pub(super) fn disconnect<S: ByteSink>(version: Version, disconnect: &Disconnect, sink: &mut S) {
     if version == Version::V5 {
         optional(disconnect.reason, &disconnect.properties, sink);
     }
 }
 
-pub(super) fn auth<S: Sink>(version: Version, auth: &Auth, sink: &mut S) {
+pub(super) fn auth<S: ByteSink>(version: Version, auth: &Auth, sink: &mut S) {
     assert_eq!(version, Version::V5, "3.1.1 has no AUTH");
     if auth.reason != ReasonCode::Success || !PropertyList::is_empty(&auth.properties) {
         sink.u8(auth.reason.code());
@@ -29,7 +29,7 @@ pub(super) fn auth<S: Sink>(version: Version, auth: &Auth, sink: &mut S) {
 }
 
 /// Writes the reason code and properties in their shortest form. \[MQTT-3.4.2.1, 3.14.2.1\]
-fn optional<S: Sink>(reason: ReasonCode, properties: &impl PropertyList, sink: &mut S) {
+fn optional<S: ByteSink>(reason: ReasonCode, properties: &impl PropertyList, sink: &mut S) {
     match (reason, properties.is_empty()) {
         (ReasonCode::Success, true) => {}
         (reason, true) => sink.u8(reason.code()),
@@ -41,14 +41,14 @@ fn optional<S: Sink>(reason: ReasonCode, properties: &impl PropertyList, sink: &
 }
 
 impl PropertyList for AckProperties {
-    fn write<S: Sink>(&self, sink: &mut S) {
+    fn write<S: ByteSink>(&self, sink: &mut S) {
         sink.property_bytes(PropertyId::ReasonString, self.reason_string.as_ref());
         sink.property_user(&self.user);
     }
 }
 
 impl PropertyList for DisconnectProperties {
-    fn write<S: Sink>(&self, sink: &mut S) {
+    fn write<S: ByteSink>(&self, sink: &mut S) {
         sink.property_u32(PropertyId::SessionExpiry, self.session_expiry_s);
         sink.property_bytes(PropertyId::ReasonString, self.reason_string.as_ref());
         sink.property_bytes(PropertyId::ServerReference, self.server_reference.as_ref());
@@ -57,7 +57,7 @@ impl PropertyList for DisconnectProperties {
 }
 
 impl PropertyList for AuthProperties {
-    fn write<S: Sink>(&self, sink: &mut S) {
+    fn write<S: ByteSink>(&self, sink: &mut S) {
         sink.property_bytes(PropertyId::AuthMethod, self.method.as_ref());
         sink.property_bytes(PropertyId::AuthData, self.data.as_ref());
         sink.property_bytes(PropertyId::ReasonString, self.reason_string.as_ref());

@@ -5,9 +5,9 @@ use crate::codec::packet::{
     Version,
 };
 use crate::codec::property::PropertyId;
-use crate::codec::write::{PropertyList, Sink};
+use crate::codec::write::{ByteSink, PropertyList};
 
-pub(super) fn subscribe<S: Sink>(version: Version, subscribe: &Subscribe, sink: &mut S) {
+pub(super) fn subscribe<S: ByteSink>(version: Version, subscribe: &Subscribe, sink: &mut S) {
     sink.u16(subscribe.id.get());
     if version == Version::V5 {
         sink.properties(&subscribe.properties);
@@ -18,7 +18,7 @@ pub(super) fn subscribe<S: Sink>(version: Version, subscribe: &Subscribe, sink: 
     }
 }
 
-pub(super) fn sub_ack<S: Sink>(version: Version, ack: &SubAck, sink: &mut S) {
+pub(super) fn sub_ack<S: ByteSink>(version: Version, ack: &SubAck, sink: &mut S) {
     sink.u16(ack.id.get());
     if version == Version::V5 {
         sink.properties(&ack.properties);
@@ -31,7 +31,7 @@ pub(super) fn sub_ack<S: Sink>(version: Version, ack: &SubAck, sink: &mut S) {
     }
 }
 
-pub(super) fn unsubscribe<S: Sink>(version: Version, unsubscribe: &Unsubscribe, sink: &mut S) {
+pub(super) fn unsubscribe<S: ByteSink>(version: Version, unsubscribe: &Unsubscribe, sink: &mut S) {
     sink.u16(unsubscribe.id.get());
     if version == Version::V5 {
         sink.properties(&unsubscribe.user);
@@ -41,7 +41,7 @@ pub(super) fn unsubscribe<S: Sink>(version: Version, unsubscribe: &Unsubscribe, 
     }
 }
 
-pub(super) fn unsub_ack<S: Sink>(version: Version, ack: &UnsubAck, sink: &mut S) {
+pub(super) fn unsub_ack<S: ByteSink>(version: Version, ack: &UnsubAck, sink: &mut S) {
     sink.u16(ack.id.get());
     if version == Version::V5 {
         sink.properties(&ack.properties);
@@ -64,7 +64,7 @@ fn options(version: Version, options: SubscriptionOptions) -> u8 {
 }
 
 impl PropertyList for SubscribeProperties {
-    fn write<S: Sink>(&self, sink: &mut S) {
+    fn write<S: ByteSink>(&self, sink: &mut S) {
         if let Some(id) = self.subscription_id {
             sink.property_varint(PropertyId::SubscriptionId, id);
         }
@@ -73,7 +73,7 @@ impl PropertyList for SubscribeProperties {
 }
 
 impl PropertyList for UserProperties {
-    fn write<S: Sink>(&self, sink: &mut S) {
+    fn write<S: ByteSink>(&self, sink: &mut S) {
         sink.property_user(self);
     }
 }

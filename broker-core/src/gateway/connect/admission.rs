@@ -2,19 +2,19 @@
 //! and assigns client identifiers.
 
 use super::refusal::ConnRefusal;
-use crate::auth::{ClientIds, Permissions, ResolvedId, escaped, is_bridge_state_of, login_name};
+use crate::auth::{ClientIdPolicy, Permissions, ResolvedClientId, escaped, is_bridge_state_of, login_name};
 use crate::base::ids::is_archive;
 use crate::base::limits::Limits;
 use crate::base::rng::Rng;
 use crate::base::text;
 use crate::codec::packet::{Connect, PublishProperties, Version, Will as ConnectWill};
-use crate::codec::{Dialect, ReasonCode};
-use crate::gateway::connection::{Attaching, Conn, ConnState};
+use crate::codec::{ProtocolDialect, ReasonCode};
+use crate::gateway::connection::{Conn, ConnState, PendingConnAck};
 use crate::gateway::inbound::publish::{TOPIC_LIMITS, describe_invalid_message, validate_message};
 use crate::message::{BRIDGE_ID_PREFIX, Message, is_node, remove_sites};
-use crate::shard::entry::Will;
+use crate::shard::entry::StoredWill;
 use crate::shard::session::NEVER_S;
-use crate::shard::{Claim, Owner};
+use crate::shard::{Owner, OwnerClaim};
 use crate::view::entries::{RECONNECT_TIME_S, ReconnectRisk};
 use bytestring::ByteString;
 use std::sync::Arc;
@@ -30,13 +30,13 @@ pub(super) const MQTT_3_1: u8 = 3;
 /// The length of a client identifier that the broker assigns.
 const ASSIGNED_CLIENT_ID_BYTES: usize = "q-0123456789abcdef".len();
 
-/// Maximum length of [`Admission::blocking_sessions`], which a driver need not drain.
+/// Maximum length of [`ConnectAdmission::blocking_sessions`], which a driver need not drain.
 const BLOCKING_SESSIONS_MAX: usize = 64;
 
 /// The settings that decide whether a client may connect, and which session it may claim.
 #[derive(Debug)]
-pub(crate) struct Admission {
-    client_ids: ClientIds,
+pub(crate) struct ConnectAdmission {
+    client_ids: ClientIdPolicy,
     auth_methods: Vec<ByteString>,
     /// The source of assigned client identifiers.
     rng: Rng,
@@ -54,10 +54,10 @@ pub(crate) struct Admission {
     blocking_sessions: Vec<(ByteString, ByteString)>,
 }
 
-impl Admission {
+impl ConnectAdmission {
     pub(crate) fn new(rng: Rng) -> Self {
-        Admission {
-            client_ids: ClientIds::Any,
+        ConnectAdmission {
+            client_ids: ClientIdPolicy::Any,
             auth_methods: Vec::new(),
             rng,
             is_draining: false,
@@ -97,8 +97,8 @@ impl Admission {
 
     /// Returns the user on whose behalf a CONNECT requests its session, and whether that user may
     /// take over an anonymous session.
-    pub(super) fn claim(&self, connect: &Connect) -> Claim {
-        Claim { user: Owner::of(connect.user_name.as_ref()), takes_anonymous: !self.allows_anonymous }
+    pub(super) fn claim(&self, connect: &Connect) -> OwnerClaim {
+        OwnerClaim { user: Owner::of(connect.user_name.as_ref()), takes_anonymous: !self.allows_anonymous }
     }
 
     /// Validates an authenticated CONNECT. Returns the negotiated connection parameters and the
@@ -113,7 +113,7 @@ impl Admission {
         permissions: Arc<Permissions>,
         is_peer: bool,
         limits: &Limits,
-    ) -> Result<(Attaching, Option<Will>), ConnRefusal> {
+    ) -> Result<(PendingConnAck, Option<StoredWill>), ConnRefusal> {
         if self.is_draining {
             return Err(ConnRefusal::new(ReasonCode::UseAnotherServer, "this node is draining"));
         }
@@ -126,8 +126,8 @@ impl Admission {
             connect.will.as_ref().is_some_and(|will| is_bridge_state_of(&connect.client_id, &will.topic));
         if !is_placeholder {
             connect.client_id = match self.resolve_client_id(&connect, limits)? {
-                ResolvedId::Given(client_id) => text::own(&client_id),
-                ResolvedId::Assigned(prefix) => self.assign_client_id(&prefix),
+                ResolvedClientId::Given(client_id) => text::own(&client_id),
+                ResolvedClientId::Assigned(prefix) => self.assign_client_id(&prefix),
             };
         }
         let expiry_max_s = if is_node(&connect.client_id) { NEVER_S } else { limits.session_expiry_max_s };
@@ -143,7 +143,7 @@ impl Admission {
         let will_topic = will.as_ref().map(|will| will.message.topic.owned());
         let inflight_max = if is_placeholder { 0 } else { limits.inflight_max };
         let receive_max = connect.properties.receive_max.map_or(u16::MAX, u16::from).min(inflight_max);
-        let attaching = Attaching {
+        let attaching = PendingConnAck {
             connect,
             will_topic,
             is_will_in_doubt: false,
@@ -162,7 +162,7 @@ impl Admission {
     pub(crate) fn session_client_id(&self, conn: &Conn, limits: &Limits) -> Option<ByteString> {
         let ConnState::Authenticating(connect) = &conn.state else { return conn.client_id().cloned() };
         match self.resolve_client_id(connect, limits) {
-            Ok(ResolvedId::Given(client_id)) if conn.is_client() => Some(client_id),
+            Ok(ResolvedClientId::Given(client_id)) if conn.is_client() => Some(client_id),
             _ => Some(connect.client_id.clone()),
         }
     }
@@ -172,15 +172,15 @@ impl Admission {
         &self,
         connect: &Connect,
         limits: &Limits,
-    ) -> Result<ResolvedId, ConnRefusal> {
+    ) -> Result<ResolvedClientId, ConnRefusal> {
         if is_node(&connect.client_id) {
-            return Ok(ResolvedId::Given(connect.client_id.clone()));
+            return Ok(ResolvedClientId::Given(connect.client_id.clone()));
         }
         let name = self.client_ids.resolve(&connect.client_id, login_name(connect.user_name.as_ref()));
         let name = name.map_err(|why| ConnRefusal::new(ReasonCode::ClientIdentifierNotValid, &why))?;
         let start: &str = match &name {
-            ResolvedId::Given(client_id) => client_id,
-            ResolvedId::Assigned(prefix) => prefix,
+            ResolvedClientId::Given(client_id) => client_id,
+            ResolvedClientId::Assigned(prefix) => prefix,
         };
         if is_archive(start) {
             let why =
@@ -193,11 +193,11 @@ impl Admission {
             return Err(ConnRefusal::new(ReasonCode::ClientIdentifierNotValid, why));
         }
         let bytes = match &name {
-            ResolvedId::Given(client_id) => client_id.len(),
-            ResolvedId::Assigned(prefix) if prefix.is_empty() => 0,
+            ResolvedClientId::Given(client_id) => client_id.len(),
+            ResolvedClientId::Assigned(prefix) if prefix.is_empty() => 0,
             // Apply the length limit to an assigned identifier too, because the client must be able
             // to reconnect with it.
-            ResolvedId::Assigned(prefix) => prefix.len() + ASSIGNED_CLIENT_ID_BYTES,
+            ResolvedClientId::Assigned(prefix) => prefix.len() + ASSIGNED_CLIENT_ID_BYTES,
         };
         if bytes > usize::from(limits.client_id_bytes_max) {
             let refusal = ConnRefusal::limit("client_id_bytes_max", ReasonCode::ClientIdentifierNotValid);
@@ -213,7 +213,7 @@ impl Admission {
         ByteString::from(format!("{prefix}q-{:016x}", self.rng.next_u64()))
     }
 
-    pub(in crate::gateway) fn set_client_ids(&mut self, client_ids: ClientIds) {
+    pub(in crate::gateway) fn set_client_ids(&mut self, client_ids: ClientIdPolicy) {
         self.client_ids = client_ids;
     }
 
@@ -304,8 +304,8 @@ pub(super) fn admit_internal(
     connect: Box<Connect>,
     permissions: Arc<Permissions>,
     receive_max: u16,
-) -> Attaching {
-    Attaching {
+) -> PendingConnAck {
+    PendingConnAck {
         connect,
         will_topic: None,
         is_will_in_doubt: false,
@@ -319,7 +319,7 @@ pub(super) fn admit_internal(
 }
 
 /// Checks the client identifier against the rules of MQTT 3.1 and 3.1.1, before authentication.
-pub(super) fn check_connect(connect: &Connect, dialect: Dialect) -> Result<(), ConnRefusal> {
+pub(super) fn check_connect(connect: &Connect, dialect: ProtocolDialect) -> Result<(), ConnRefusal> {
     // MQTT 3.1 also limits identifiers to 23 characters, but its clients rely on brokers that allow more.
     if dialect.level == MQTT_3_1 && connect.client_id.is_empty() {
         return Err(ConnRefusal::new(
@@ -360,7 +360,7 @@ fn validate_will(
     client_id: &ByteString,
     permissions: &Permissions,
     limits: &Limits,
-) -> Result<Will, ConnRefusal> {
+) -> Result<StoredWill, ConnRefusal> {
     let format = will.properties.payload_format;
     validate_message(limits, permissions, client_id, &will.topic, format, &will.payload).map_err(
         |reason| {
@@ -390,7 +390,7 @@ fn validate_will(
         publisher: client_id.clone(),
         expires_at: None,
     };
-    Ok(Will { delay_s, expiry_s, message: message.owned() })
+    Ok(StoredWill { delay_s, expiry_s, message: message.owned() })
 }
 
 /// Returns the requested session expiry in seconds. In MQTT 3.1.1 a session without Clean Session

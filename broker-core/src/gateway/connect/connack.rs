@@ -1,14 +1,14 @@
 //! Builds the CONNACK and the state of a connected client, once the attach to the session is
 //! committed.
 
-use super::session_takeover::{Attached, ResumeFrom};
+use super::session_takeover::{AttachResult, ResumePosition};
 use crate::base::lazy_box::LazyBox;
 use crate::base::limits::Limits;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{ConnAck, Version};
-use crate::gateway::client::Shared;
-use crate::gateway::connected_client::{ClientLimits, ColdState, ConnectedClient};
-use crate::gateway::connection::Attaching;
+use crate::gateway::client::SharedState;
+use crate::gateway::connected_client::{ClientLimits, ColdClientState, ConnectedClient};
+use crate::gateway::connection::PendingConnAck;
 use crate::gateway::inbound::order::InboundOrder;
 use crate::gateway::keep_alive::KeepAlive;
 use crate::gateway::outbound::delivery_cursor::{DeliveryCursor, DeliveryCursors};
@@ -16,7 +16,7 @@ use crate::gateway::topic_alias;
 use crate::shard::Owner;
 use std::num::{NonZeroU16, NonZeroU32};
 
-impl Attaching {
+impl PendingConnAck {
     /// Builds the successful CONNACK. `present` is its Session Present flag.
     pub(super) fn connack(&self, present: bool, limits: &Limits) -> ConnAck {
         let connect = &self.connect;
@@ -42,12 +42,12 @@ impl Attaching {
     /// Builds the state of the connected client.
     pub(super) fn to_connected(
         &self,
-        attached: &Attached<'_>,
+        attached: &AttachResult<'_>,
         node_limits: &Limits,
-        shared: &Shared,
+        shared: &SharedState,
     ) -> ConnectedClient {
         let mut cursors = DeliveryCursors::default();
-        for ResumeFrom { shard, base, sent } in attached.from {
+        for ResumePosition { shard, base, sent } in attached.from {
             cursors.add(DeliveryCursor::new(shared.id_ranges, *shard, *base, *sent));
         }
         let connect = &self.connect;
@@ -57,9 +57,9 @@ impl Attaching {
             topic_alias_max: properties.topic_alias_max.unwrap_or(0).min(node_limits.topic_alias_out_max),
             problem_information: properties.request_problem_information.unwrap_or(true),
         };
-        let mut cold = LazyBox::<ColdState>::default();
+        let mut cold = LazyBox::<ColdClientState>::default();
         if limits.topic_alias_max > 0 {
-            cold.aliases_out = LazyBox::new(topic_alias::Outgoing::new(limits.topic_alias_max));
+            cold.aliases_out = LazyBox::new(topic_alias::OutgoingAliases::new(limits.topic_alias_max));
         }
         ConnectedClient {
             client_id: connect.client_id.clone(),

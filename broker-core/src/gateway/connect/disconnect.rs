@@ -3,18 +3,18 @@
 
 use super::refusal::ConnRefusal;
 use crate::api::{Output, TimerKind};
-use crate::base::ids::{ConnId, Incarnation};
+use crate::base::ids::{ConnId, SessionId};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Disconnect, Packet, Version};
 use crate::event::Event;
 use crate::gateway::Gateway;
-use crate::gateway::client::Client;
+use crate::gateway::client::ClientHandle;
 use crate::gateway::connected_client::ConnectedClient;
 use crate::gateway::connection::{Conn, ConnState};
 use crate::gateway::inbound::order::{CloseCause, ordered_conn};
-use crate::gateway::intent::Intent;
+use crate::gateway::intent::ClientIntent;
 use crate::replication::{Receipt, ResponseKind};
-use crate::shard::Detach;
+use crate::shard::DetachOp;
 use bytestring::ByteString;
 
 impl Gateway {
@@ -45,7 +45,7 @@ impl Gateway {
         }
     }
 
-    /// Handles DISCONNECT, which `Client::take_packets` has checked.
+    /// Handles DISCONNECT, which `ClientHandle::take_packets` has checked.
     pub(crate) fn on_disconnect(&mut self, id: ConnId, disconnect: &Disconnect) {
         const WHY: &str = "the client sent DISCONNECT";
         self.report_closed(id, disconnect.reason, WHY);
@@ -69,7 +69,7 @@ impl Gateway {
     /// Closes the connection of a client that sent DISCONNECT, once the disconnect is committed to
     /// the log.
     pub(crate) fn close_after_disconnect(&mut self, id: ConnId) {
-        self.client(id).iter_mut().for_each(Client::flush);
+        self.client(id).iter_mut().for_each(ClientHandle::flush);
         if self.take_connection(id).is_some() {
             self.shared.turn.output(Output::CloseClient { conn: id });
         }
@@ -146,7 +146,7 @@ impl Gateway {
 
     /// Closes the connections of `sessions`. Called when the disk has stalled, so that changes to
     /// these sessions cannot be written.
-    pub(crate) fn close_sessions(&mut self, sessions: impl Iterator<Item = Incarnation>) {
+    pub(crate) fn close_sessions(&mut self, sessions: impl Iterator<Item = SessionId>) {
         let conns: Vec<ConnId> = sessions.filter_map(|session| self.conns.of_session(session)).collect();
         for id in conns {
             self.close(id, ReasonCode::ServerBusy, "the session's changes cannot be written to disk");
@@ -236,8 +236,8 @@ impl Gateway {
         self.shared.intents.extend(connected.take_progress());
         let discard_will = discard_will || connected.is_will_unauthorized();
         let detach =
-            Detach { session: connected.session, expiry_s, discard_will, sent: connected.sent(), grace_ms };
-        self.shared.intents.push(Intent::Detach { receipt, detach });
+            DetachOp { session: connected.session, expiry_s, discard_will, sent: connected.sent(), grace_ms };
+        self.shared.intents.push(ClientIntent::Detach { receipt, detach });
     }
 
     /// Removes a connection and its subscriptions from all indexes.
@@ -283,7 +283,7 @@ impl Gateway {
                 conn.write_disconnect(reason, WHY);
             }
         }
-        self.client(id).iter_mut().for_each(Client::flush);
+        self.client(id).iter_mut().for_each(ClientHandle::flush);
         self.remove_connection(id, reason, WHY);
     }
 

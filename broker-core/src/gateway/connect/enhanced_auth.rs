@@ -2,7 +2,7 @@
 //! each step of the exchange. \[MQTT-4.12\]
 
 use super::refusal::{ClientName, ConnRefusal};
-use crate::base::lazy_box::Empty;
+use crate::base::lazy_box::StaticEmpty;
 use crate::codec::ReasonCode;
 use bytestring::ByteString;
 
@@ -16,20 +16,20 @@ pub(crate) struct AuthState {
     /// The enhanced authentication method, if one is used.
     method: Option<ByteString>,
     /// The enhanced authentication exchange in progress, if any.
-    exchange: Option<Exchange>,
+    exchange: Option<AuthExchange>,
     /// The identity from a refused CONNECT, kept for logging.
     pub(crate) refused_as: Option<Box<ClientName>>,
 }
 
 /// An enhanced authentication exchange in progress.
 #[derive(Debug)]
-struct Exchange {
+struct AuthExchange {
     method: ByteString,
     /// True while waiting for the client's next AUTH, false while waiting for the driver.
     awaits_client: bool,
 }
 
-impl Empty for AuthState {
+impl StaticEmpty for AuthState {
     const NOTHING: &'static Self = &AuthState {
         certificate_user: None,
         ignores_credentials: false,
@@ -86,7 +86,7 @@ impl AuthState {
     /// Records that a step of the client was passed to the driver.
     pub(crate) fn on_step_requested(&mut self, method: &ByteString) {
         self.method = Some(method.clone());
-        self.exchange = Some(Exchange { method: method.clone(), awaits_client: false });
+        self.exchange = Some(AuthExchange { method: method.clone(), awaits_client: false });
     }
 
     /// Records that the driver has challenged the client to send another step.

@@ -11,34 +11,34 @@ pub(super) mod admission;
 mod connack;
 mod disconnect;
 pub(super) mod enhanced_auth;
+pub(super) mod queued_reconnects;
 pub(super) mod refusal;
 mod restored;
 pub mod session_takeover;
-pub(super) mod successors;
 
 use self::admission::{MQTT_3_1, check_connect};
 use self::refusal::{ClientName, ConnRefusal};
-use self::session_takeover::{Attached, spend_connack};
+use self::session_takeover::{AttachResult, spend_connack};
 use crate::api::{Output, TimerKind};
-use crate::auth::{AuthAnswer, Credentials, Decision, Permissions, ResolvedId, login_name};
+use crate::auth::{AuthResponse, Credentials, Decision, Permissions, ResolvedClientId, login_name};
 use crate::base::ids::ConnId;
 use crate::base::time::Duration;
 use crate::codec;
 use crate::codec::packet::{Connect, Packet, Version};
-use crate::codec::{Dialect, Frame, Framer, ReasonCode};
+use crate::codec::{Frame, Framer, ProtocolDialect, ReasonCode};
 use crate::event::Event;
 use crate::gateway::Gateway;
-use crate::gateway::client::Client;
+use crate::gateway::client::ClientHandle;
 use crate::gateway::connection::{BridgeRole, Conn, ConnState};
-use crate::gateway::flow_control::backpressure::Pause;
-use crate::gateway::intent::Intent;
+use crate::gateway::flow_control::backpressure::PauseReason;
+use crate::gateway::intent::ClientIntent;
 use crate::message::annotation::ARRIVAL_PROPERTY;
 use crate::message::{DisallowedCharacter, SITE_PROPERTY, sites};
-use crate::probe::Probe;
-use crate::replication::{Committed, Receipt, ResponseKind};
-use crate::shard::entry::Expected;
+use crate::probe::ProbeEvent;
+use crate::replication::{CommitProof, Receipt, ResponseKind};
+use crate::shard::entry::AttachPrecondition;
 use crate::shard::session::NEVER_S;
-use crate::shard::{Attach, Detach, Owner, SentUpto};
+use crate::shard::{AttachOp, DetachOp, Owner, SendPositions};
 use crate::view::Direction;
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -125,7 +125,7 @@ impl Gateway {
         &mut self,
         id: ConnId,
         connect: Connect,
-        dialect: Dialect,
+        dialect: ProtocolDialect,
     ) -> Result<(), ConnRefusal> {
         let (connections, max) = (self.conns.len(), self.limits.connections_max);
         if connections > max as usize {
@@ -171,11 +171,11 @@ impl Gateway {
     }
 
     /// Handles the driver's response to an authentication step.
-    pub(crate) fn answer_auth(&mut self, id: ConnId, answer: AuthAnswer) {
+    pub(crate) fn answer_auth(&mut self, id: ConnId, answer: AuthResponse) {
         let Some(mut client) = self.client(id) else { return };
         let Some(method) = client.conn.auth.method_awaiting_driver() else { return };
         let result = match answer {
-            AuthAnswer::Continue(data) => {
+            AuthResponse::Continue(data) => {
                 client.conn.auth.on_challenge();
                 client.send_auth(ReasonCode::ContinueAuthentication, method, data);
                 self.process(id);
@@ -184,11 +184,13 @@ impl Gateway {
                 }
                 Ok(())
             }
-            AuthAnswer::Proven { user, data } => {
+            AuthResponse::Proven { user, data } => {
                 client.conn.auth.on_success();
                 self.on_auth_success(id, &user, method, data)
             }
-            AuthAnswer::Refused(why) => Err(ConnRefusal::with_private_reason(ReasonCode::NotAuthorized, why)),
+            AuthResponse::Refused(why) => {
+                Err(ConnRefusal::with_private_reason(ReasonCode::NotAuthorized, why))
+            }
         };
         if let Err(refusal) = result {
             self.refuse(id, refusal);
@@ -232,8 +234,8 @@ impl Gateway {
     /// Asks the driver to authenticate the client and to look up its permissions.
     fn request_authentication(&mut self, id: ConnId, connect: Box<Connect>) -> Result<(), ConnRefusal> {
         let client_id = match self.admission.resolve_client_id(&connect, &self.limits)? {
-            ResolvedId::Given(client_id) => client_id,
-            ResolvedId::Assigned(_) => ByteString::new(),
+            ResolvedClientId::Given(client_id) => client_id,
+            ResolvedClientId::Assigned(_) => ByteString::new(),
         };
         let conn = self.conns.get_mut(id).expect("the connection has just delivered a frame");
         let credentials = Credentials {
@@ -304,7 +306,7 @@ impl Gateway {
         will.iter_mut().for_each(|will| self.shared.turn.annotator.on_will(&mut will.message));
         let connect = &attaching.connect;
         let claim = self.admission.claim(connect);
-        let attach = Attach {
+        let attach = AttachOp {
             client_id: connect.client_id.clone(),
             clean_start: connect.clean_start,
             expiry_s: attaching.expiry_s,
@@ -313,18 +315,23 @@ impl Gateway {
             // `freeze` proposes the old connection's delivery progress now. After the attach, the session's
             // new epoch would fence that progress.
             old: self.freeze(&connect.client_id, &claim),
-            expected: Expected::Anything,
+            expected: AttachPrecondition::Anything,
         };
         self.conns.index_attaching(id, connect);
         let conn = self.conns.get_mut(id).expect("the connection has just been authenticated");
         conn.state = ConnState::Attaching(Box::new(attaching));
         let receipt = Receipt::new(id, ResponseKind::ConnAck);
-        self.shared.intents.push(Intent::Attach { receipt, claim, attach: Box::new(attach) });
+        self.shared.intents.push(ClientIntent::Attach { receipt, claim, attach: Box::new(attach) });
         Ok(())
     }
 
     /// Handles a committed attach: sends CONNACK and opens the connection.
-    pub(crate) fn confirm_attach(&mut self, receipt: Receipt, committed: Committed, attached: &Attached<'_>) {
+    pub(crate) fn confirm_attach(
+        &mut self,
+        receipt: Receipt,
+        committed: CommitProof,
+        attached: &AttachResult<'_>,
+    ) {
         let present = attached.present;
         let id = spend_connack(receipt, committed);
         let attaching = match self.conns.get_mut(id) {
@@ -346,7 +353,7 @@ impl Gateway {
             connack.properties.user.push((SITE_PROPERTY.into(), self.admission.site()));
         }
         self.shared.turn.annotator.on_connect(&attaching.connect, conn, &mut connack);
-        let mut client = Client { id, conn, limits: &self.limits, shared: &mut self.shared };
+        let mut client = ClientHandle { id, conn, limits: &self.limits, shared: &mut self.shared };
         client.mark_dirty();
         if !client.conn.write(attaching.connect.version, Packet::ConnAck(connack)) {
             let (reason, peer) = (ReasonCode::PacketTooLarge, client.conn.peer.to_string());
@@ -356,7 +363,7 @@ impl Gateway {
             return self.close(id, reason, why);
         }
         let connected = attaching.to_connected(attached, client.limits, client.shared);
-        probe!(Probe::Connected {
+        probe!(ProbeEvent::Connected {
             conn: id,
             client_id: connected.client_id.clone(),
             session: connected.session
@@ -381,7 +388,7 @@ impl Gateway {
         }
         self.resume_exchanges(id, attached.session);
         self.successors.on_changed(id);
-        self.client(id).iter_mut().for_each(|client| client.pause(Pause::Handshake, false));
+        self.client(id).iter_mut().for_each(|client| client.pause(PauseReason::Handshake, false));
         self.resume_reading(id);
     }
 
@@ -390,11 +397,11 @@ impl Gateway {
     ///
     /// The client may already be reconnecting, so the expiry of a resumed session starts only after
     /// one connect timeout.
-    fn detach_unsent(&mut self, attached: &Attached<'_>) {
-        let (session, sent) = (attached.session, SentUpto::new());
+    fn detach_unsent(&mut self, attached: &AttachResult<'_>) {
+        let (session, sent) = (attached.session, SendPositions::new());
         let grace_ms = if attached.present { self.limits.connect_timeout_ms } else { 0 };
-        let detach = Detach { session, expiry_s: None, discard_will: true, sent, grace_ms };
-        self.shared.intents.push(Intent::Detach { receipt: None, detach });
+        let detach = DetachOp { session, expiry_s: None, discard_will: true, sent, grace_ms };
+        self.shared.intents.push(ClientIntent::Detach { receipt: None, detach });
     }
 
     /// Closes a connection whose handshake has timed out. The reason code depends on whether the

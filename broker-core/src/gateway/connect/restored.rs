@@ -9,28 +9,28 @@ use crate::base::ids::{ConnId, PacketId};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Ack, Packet, Publish, QoS};
 use crate::gateway::Gateway;
-use crate::gateway::client::Client;
-use crate::gateway::intent::Intent;
-use crate::shard::Attachment;
-use crate::shard::admin::record::Exchanges;
+use crate::gateway::client::ClientHandle;
+use crate::gateway::intent::ClientIntent;
+use crate::shard::FencingToken;
+use crate::shard::admin::record::Qos2Exchanges;
 
 impl Gateway {
     /// Stores the QoS 2 exchanges, restored from a backup, of the session that gets the next CONNACK.
     /// Call this directly before confirming its attach, because any other CONNACK discards them.
-    pub(crate) fn expect_exchanges(&mut self, session: Attachment, exchanges: Exchanges) {
+    pub(crate) fn expect_exchanges(&mut self, session: FencingToken, exchanges: Qos2Exchanges) {
         self.restored = Some(Box::new((session, exchanges)));
     }
 
     /// Hands the restored QoS 2 exchanges to a connection that was just sent CONNACK, and resends their
     /// PUBRELs. These precede every PUBLISH, so the client frees each identifier before the broker reuses it.
-    pub(super) fn resume_exchanges(&mut self, id: ConnId, session: Attachment) {
+    pub(super) fn resume_exchanges(&mut self, id: ConnId, session: FencingToken) {
         let Some((_, exchanges)) = self.restored.take().map(|boxed| *boxed).filter(|(of, _)| *of == session)
         else {
             return;
         };
         let Some(mut client) = self.client(id) else { return };
         if !exchanges.inbound.is_empty() {
-            client.shared.intents.push(Intent::ForgetExchanges { session, releases_too: false });
+            client.shared.intents.push(ClientIntent::ForgetExchanges { session, releases_too: false });
         }
         client.connected().cold.restored = Some(Box::new(exchanges));
         // A local bridge is not connected to the remote broker yet, so its PUBRELs are resent later.
@@ -53,7 +53,7 @@ impl Gateway {
     }
 }
 
-impl Client<'_> {
+impl ClientHandle<'_> {
     /// Whether `publish` retransmits a QoS 2 message that was accepted before the backup was taken.
     pub(in crate::gateway) fn repeats_restored_publish(&mut self, publish: &Publish) -> bool {
         let Some((packet, exchanges)) = publish.id.zip(self.restored_exchanges()) else { return false };
@@ -75,12 +75,12 @@ impl Client<'_> {
         let is_answer = exchanges.releases.remove(&packet);
         if is_answer && exchanges.releases.is_empty() {
             let session = self.connected().session;
-            self.shared.intents.push(Intent::ForgetExchanges { session, releases_too: true });
+            self.shared.intents.push(ClientIntent::ForgetExchanges { session, releases_too: true });
         }
         is_answer
     }
 
-    fn restored_exchanges(&mut self) -> Option<&mut Exchanges> {
+    fn restored_exchanges(&mut self) -> Option<&mut Qos2Exchanges> {
         // Check through a shared borrow first: a mutable borrow allocates the cold state.
         let connected = self.conn.connected_mut().filter(|connected| connected.cold.restored.is_some())?;
         connected.cold.restored.as_deref_mut()

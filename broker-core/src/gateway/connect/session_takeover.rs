@@ -11,38 +11,38 @@
 use super::admission::RESTORING;
 use super::refusal::ConnRefusal;
 use crate::api::Output;
-use crate::base::ids::{ConnId, Incarnation, Position, ShardId};
+use crate::base::ids::{ConnId, QueuePos, SessionId, ShardId};
 use crate::codec::ReasonCode;
 use crate::event::Event;
 use crate::gateway::Gateway;
-use crate::gateway::client::Client;
+use crate::gateway::client::ClientHandle;
 use crate::gateway::connection::{Conn, ConnState};
-use crate::replication::{Committed, Receipt, ResponseKind};
-use crate::shard::{Attachment, Claim, OldConnection, Owner};
+use crate::replication::{CommitProof, Receipt, ResponseKind};
+use crate::shard::{FencingToken, OldConnection, Owner, OwnerClaim};
 use bytestring::ByteString;
 
 /// The position at which delivery from a shard's queue resumes.
 #[derive(Clone, Copy, Debug)]
-pub struct ResumeFrom {
+pub struct ResumePosition {
     /// The shard.
     pub shard: ShardId,
     /// The delivery of all messages below this queue position is complete.
-    pub base: Position,
+    pub base: QueuePos,
     /// Messages below this position may have been sent on an earlier connection.
-    pub sent: Position,
+    pub sent: QueuePos,
 }
 
 /// The result of attaching a connection to its session.
 #[derive(Clone, Copy, Debug)]
-pub struct Attached<'a> {
+pub struct AttachResult<'a> {
     /// The session and its new epoch.
-    pub session: Attachment,
+    pub session: FencingToken,
     /// Whether the session existed.
     pub present: bool,
     /// Whether the session outlives its connection.
     pub durable: bool,
     /// The resume position of each of the session's queues.
-    pub from: &'a [ResumeFrom],
+    pub from: &'a [ResumePosition],
 }
 
 impl Gateway {
@@ -53,7 +53,7 @@ impl Gateway {
     /// The frozen connection is closed when the takeover commits. An earlier connection that is
     /// still waiting to be attached to the session is closed immediately. Connections of other
     /// users are not affected.
-    pub(super) fn freeze(&mut self, client_id: &ByteString, claim: &Claim) -> OldConnection {
+    pub(super) fn freeze(&mut self, client_id: &ByteString, claim: &OwnerClaim) -> OldConnection {
         let may_take_over = |user: &Owner| claim.covers(user);
         let attaching: Vec<ConnId> = self
             .conns
@@ -74,7 +74,7 @@ impl Gateway {
         if !self.conns.get(old).is_some_and(is_replaceable) {
             return OldConnection::Unknown;
         }
-        self.client(old).iter_mut().for_each(Client::abandon_response_barrier);
+        self.client(old).iter_mut().for_each(ClientHandle::abandon_response_barrier);
         let Some(conn) = self.conns.get_mut(old) else { return OldConnection::Unknown };
         // A peer node's connection is not suspended during a session takeover; it stays active
         // until the takeover commits.
@@ -97,9 +97,9 @@ impl Gateway {
 
     /// Returns the queue positions up to which messages were sent on `last`, the session's previous
     /// connection, or `Unknown` if that connection is not on this node.
-    pub(crate) fn old_connection(&self, last: Option<Attachment>) -> OldConnection {
+    pub(crate) fn old_connection(&self, last: Option<FencingToken>) -> OldConnection {
         let conn =
-            last.and_then(|last| self.conns.of_session(last.incarnation)).and_then(|id| self.conns.get(id));
+            last.and_then(|last| self.conns.of_session(last.session_id)).and_then(|id| self.conns.get(id));
         match conn.map(|conn| &conn.state) {
             Some(ConnState::Open(connected) | ConnState::Frozen(connected))
                 if Some(connected.session) == last =>
@@ -112,8 +112,8 @@ impl Gateway {
 
     /// Closes a connection whose session was taken over, without detaching the session.
     /// \[MQTT-3.1.4-3\]
-    pub(crate) fn evict(&mut self, session: Attachment) {
-        let Some(id) = self.conns.of_session(session.incarnation) else { return };
+    pub(crate) fn evict(&mut self, session: FencingToken) {
+        let Some(id) = self.conns.of_session(session.session_id) else { return };
         // A delayed eviction must not close a later connection of the session.
         if self.conns.get(id).and_then(Conn::established).is_none_or(|connected| connected.session != session)
         {
@@ -155,7 +155,7 @@ impl Gateway {
     /// Closes a session's connection because its client is about to attach again, on this or
     /// another node. A connection that the client has already ended is skipped: it closes once its
     /// pending packets are applied. \[MQTT-3.1.4-3\]
-    pub(crate) fn close_for_reconnect(&mut self, session: Incarnation) {
+    pub(crate) fn close_for_reconnect(&mut self, session: SessionId) {
         if let Some(id) = self.conns.of_session(session)
             && !self.conns.is_closing(id)
         {
@@ -176,7 +176,7 @@ impl Gateway {
 
     /// Refuses a client because the session belongs to another user. The log names both users; the
     /// client learns neither name.
-    pub(crate) fn refuse_non_owner(&mut self, receipt: Receipt, committed: Committed, owner: &Owner) {
+    pub(crate) fn refuse_non_owner(&mut self, receipt: Receipt, committed: CommitProof, owner: &Owner) {
         let id = spend_connack(receipt, committed);
         self.conns.set_will_in_doubt(id, false);
         let Some(Conn { state: ConnState::Attaching(attaching), .. }) = self.conns.get(id) else { return };
@@ -196,7 +196,7 @@ impl Gateway {
     }
 
     /// Refuses a CONNECT because a backup is being loaded.
-    pub(crate) fn refuse_during_restore(&mut self, receipt: Receipt, committed: Committed) {
+    pub(crate) fn refuse_during_restore(&mut self, receipt: Receipt, committed: CommitProof) {
         let id = spend_connack(receipt, committed);
         self.conns.set_will_in_doubt(id, false);
         self.close_unavailable(id, RESTORING);
@@ -204,7 +204,7 @@ impl Gateway {
 }
 
 /// Consumes the receipt (the token for a pending response) of a CONNACK, and returns its connection.
-pub(super) fn spend_connack(receipt: Receipt, committed: Committed) -> ConnId {
+pub(super) fn spend_connack(receipt: Receipt, committed: CommitProof) -> ConnId {
     let id = receipt.conn();
     assert_eq!(receipt.spend(committed), ResponseKind::ConnAck, "the response to an attach must be CONNACK");
     id

@@ -10,7 +10,7 @@ pub(super) const EARLY_BYTES_MAX: usize = 65_536;
 
 /// A reason for pausing reads from a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pause {
+pub(crate) enum PauseReason {
     /// Too many of the client's packets are waiting for their log entries to commit.
     Log = 1,
     /// The client does not read its responses, and its send buffer is full.
@@ -23,18 +23,19 @@ pub(crate) enum Pause {
     Rate = 16,
 }
 
-impl Pause {
+impl PauseReason {
     /// The pauses that the broker imposes on an open connection although the client may be active.
     /// The client's packets go unread during such a pause, so its keep-alive timeout does not run.
-    pub(super) const SUSPENDING_KEEP_ALIVE: [Pause; 3] = [Pause::Log, Pause::Order, Pause::Rate];
+    pub(super) const SUSPENDING_KEEP_ALIVE: [PauseReason; 3] =
+        [PauseReason::Log, PauseReason::Order, PauseReason::Rate];
 }
 
 /// The set of reasons for which reads from a connection are paused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Pauses(u8);
+pub(crate) struct PauseReasons(u8);
 
-impl Pauses {
-    pub(crate) fn has(self, pause: Pause) -> bool {
+impl PauseReasons {
+    pub(crate) fn has(self, pause: PauseReason) -> bool {
         self.0 & pause as u8 != 0
     }
 
@@ -44,10 +45,10 @@ impl Pauses {
 
     /// Whether one of the active pauses also suspends the connection's keep-alive timeout.
     pub(crate) fn suspend_keep_alive(self) -> bool {
-        Pause::SUSPENDING_KEEP_ALIVE.iter().any(|pause| self.has(*pause))
+        PauseReason::SUSPENDING_KEEP_ALIVE.iter().any(|pause| self.has(*pause))
     }
 
-    pub(crate) fn set(&mut self, pause: Pause, on: bool) {
+    pub(crate) fn set(&mut self, pause: PauseReason, on: bool) {
         if on {
             self.0 |= pause as u8;
         } else {

@@ -4,15 +4,15 @@ pub(super) mod backpressure;
 pub(super) mod memory_pressure;
 pub(super) mod rate_limiter;
 
-use self::backpressure::{EARLY_BYTES_MAX, Pause, UNCOMMITTED_MAX};
+use self::backpressure::{EARLY_BYTES_MAX, PauseReason, UNCOMMITTED_MAX};
 use self::memory_pressure::MEMORY_LIMIT;
 use crate::api::{MemoryPressure, Output, RateLimits, TimerKind};
 use crate::base::ids::ConnId;
 use crate::codec::ReasonCode;
 use crate::gateway::Gateway;
-use crate::gateway::client::Client;
+use crate::gateway::client::ClientHandle;
 use crate::gateway::connection::ConnState;
-use crate::shard::Attach;
+use crate::shard::AttachOp;
 
 impl Gateway {
     /// Counts a packet of connection `id` as uncommitted, and pauses reading if there are too many.
@@ -22,7 +22,7 @@ impl Gateway {
         if connected.uncommitted == threshold!(UncommittedPackets, UNCOMMITTED_MAX)
             && let Some(mut client) = self.client(id)
         {
-            client.pause(Pause::Log, true);
+            client.pause(PauseReason::Log, true);
             self.shared.turn.has_new_waiter = true;
         }
     }
@@ -40,7 +40,7 @@ impl Gateway {
             client.requeue_held();
         }
         if uncommitted == threshold!(UncommittedPackets, UNCOMMITTED_MAX) / 2 {
-            client.pause(Pause::Log, false);
+            client.pause(PauseReason::Log, false);
         }
     }
 
@@ -52,7 +52,7 @@ impl Gateway {
         }
         let now = self.shared.turn.now;
         for (id, conn) in self.conns.iter_mut() {
-            let is_paused = conn.pauses.has(Pause::Rate);
+            let is_paused = conn.pauses.has(PauseReason::Rate);
             let Some(connected) = conn.connected_mut() else { continue };
             // A mutable access would allocate the cold state of every idle client.
             if !connected.cold.rate_limiter.is_full(now) {
@@ -76,7 +76,7 @@ impl Gateway {
 
     /// Under memory pressure, refuses a client that asks to resume a session that does not exist. Returns
     /// whether it has. A CONNECT with Clean Start is refused before its authentication.
-    pub(crate) fn shed_unknown_session(&mut self, id: ConnId, attach: &Attach) -> bool {
+    pub(crate) fn shed_unknown_session(&mut self, id: ConnId, attach: &AttachOp) -> bool {
         let Err(refusal) = self.shared.load_shedder.check_new_session() else { return false };
         let is_shed = !attach.clean_start && self.conns.is_client(id) && self.is_attaching(id);
         if is_shed {
@@ -104,9 +104,9 @@ impl Gateway {
     }
 }
 
-impl Client<'_> {
+impl ClientHandle<'_> {
     /// Sets or clears one reason to pause reading. Reading resumes when no reason is left.
-    pub(super) fn pause(&mut self, why: Pause, on: bool) {
+    pub(super) fn pause(&mut self, why: PauseReason, on: bool) {
         let before = self.conn.pauses;
         self.conn.pauses.set(why, on);
         if before.any() != self.conn.pauses.any() {
@@ -114,7 +114,7 @@ impl Client<'_> {
         }
         // Restart the keep-alive interval when reading resumes: no packets arrived because the
         // broker had paused reading, not because the client was idle.
-        if Pause::SUSPENDING_KEEP_ALIVE.contains(&why)
+        if PauseReason::SUSPENDING_KEEP_ALIVE.contains(&why)
             && before.has(why)
             && !on
             && let Some(connected) = self.conn.connected_mut()
@@ -127,7 +127,7 @@ impl Client<'_> {
     pub(super) fn pause_if_too_much_before_connack(&mut self) {
         let early = matches!(self.conn.state, ConnState::Authenticating(_) | ConnState::Attaching(_));
         if early && self.conn.framer.held_bytes() > threshold!(EarlyBytes, EARLY_BYTES_MAX) {
-            self.pause(Pause::Handshake, true);
+            self.pause(PauseReason::Handshake, true);
         }
     }
 
@@ -135,14 +135,14 @@ impl Client<'_> {
     /// alone normally stay below this threshold, because they are queued once the send buffer fills up.
     pub(super) fn pause_if_send_buffer_full(&mut self) {
         let (bytes, max) = (self.conn.send_buffer.bytes(), self.limits.unsent_bytes_max() as usize);
-        match self.conn.pauses.has(Pause::SendBuffer) {
+        match self.conn.pauses.has(PauseReason::SendBuffer) {
             // Two peers that both paused would wait for each other forever. A peer's in-flight window
             // bounds the responses to it.
             false if bytes > 2 * max && self.conn.is_client() => {
                 self.limit_reached("outbox_bytes_max");
-                self.pause(Pause::SendBuffer, true);
+                self.pause(PauseReason::SendBuffer, true);
             }
-            true if bytes <= max => self.pause(Pause::SendBuffer, false),
+            true if bytes <= max => self.pause(PauseReason::SendBuffer, false),
             _ => {}
         }
     }
@@ -150,7 +150,8 @@ impl Client<'_> {
     /// Pauses reading from a client that exceeds its rate limits, and resumes once it is within them.
     pub(super) fn apply_rate_limit(&mut self) {
         let now = self.shared.turn.now;
-        let (is_paused, is_exceeded) = (self.conn.pauses.has(Pause::Rate), self.conn.is_rate_limited(now));
+        let (is_paused, is_exceeded) =
+            (self.conn.pauses.has(PauseReason::Rate), self.conn.is_rate_limited(now));
         let Some(connected) = self.conn.connected_mut().filter(|_| is_paused || is_exceeded) else { return };
         if is_exceeded {
             let (at, limit) = connected.cold.rate_limiter.resume_at(now);
@@ -160,7 +161,7 @@ impl Client<'_> {
             self.shared.turn.timers.set(TimerKind::Rate(self.id), at);
         }
         if is_paused != is_exceeded {
-            self.pause(Pause::Rate, is_exceeded);
+            self.pause(PauseReason::Rate, is_exceeded);
         }
     }
 }

@@ -2,7 +2,7 @@
 //! is throttled by pausing reads, so no packets are lost and other clients are not delayed.
 
 use crate::api::RateLimits;
-use crate::base::lazy_box::Empty;
+use crate::base::lazy_box::StaticEmpty;
 use crate::base::time::{Duration, Instant};
 
 /// The burst allowance, as a duration: at a rate of N per second, a client may send N at once.
@@ -16,7 +16,7 @@ pub(crate) struct RateLimiter {
     is_reported: bool,
 }
 
-impl Empty for RateLimiter {
+impl StaticEmpty for RateLimiter {
     const NOTHING: &'static Self =
         &RateLimiter { publishes: Instant::ZERO, bytes: Instant::ZERO, is_reported: false };
 }

@@ -10,9 +10,9 @@ use crate::base::time::{Duration, Instant};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::gateway::Gateway;
-use crate::gateway::client::Client;
-use crate::message::copy_detector::{Arrival, CopyDetector};
-use crate::message::marks::Resent;
+use crate::gateway::client::ClientHandle;
+use crate::message::copy_detector::{CopyArrival, RetainedCopyDetector};
+use crate::message::marks::ResendReason;
 use crate::topic::{TopicFilter, TopicName};
 use std::collections::BTreeMap;
 use xxhash_rust::xxh64::xxh64;
@@ -33,7 +33,7 @@ const NODE_UNAVAILABLE: [ReasonCode; 3] =
 /// The number of bridges whose last activity a gateway remembers.
 const BRIDGES_MAX: usize = 1_000;
 
-impl Client<'_> {
+impl ClientHandle<'_> {
     /// Handles a SUBSCRIBE with these `filters`, or an UNSUBSCRIBE, if the client is such a bridge.
     pub(super) fn expect_copies(&mut self, filters: &mut dyn Iterator<Item = &TopicFilter>) {
         // Quorate's bridges identify themselves in MQTT 5.0, and send no copies to a session that exists.
@@ -49,7 +49,7 @@ impl Client<'_> {
         }
         let confirmed_at = self.shared.bridges_active_at.get(&hash(&connected.client_id)).copied();
         let copies = connected.cold.bridge_copies.get_or_insert_with(|| {
-            let mut detector = CopyDetector::with_repetitions();
+            let mut detector = RetainedCopyDetector::with_repetitions();
             detector.expect(&TopicFilter::parse(&"#".into()).expect("the filter is valid"), now);
             Box::new(BridgeCopies { detector, subscribed: Vec::new(), confirmed_at, received: 0 })
         });
@@ -91,12 +91,12 @@ impl Client<'_> {
         let Some(copies) = connected.cold.bridge_copies.as_mut().filter(|_| !is_own_state) else { return };
         let resent = match copies.detector.on_publish(topic.as_str(), publish, is_pipelined, now) {
             None => return,
-            Some(Arrival::Repeated(repetition)) => return repetition.mark(&mut publish.properties),
-            Some(Arrival::Late) => Resent::Possibly,
-            Some(Arrival::InBurst) if copies.subscribed.iter().any(|filter| filter.matches(topic)) => {
-                Resent::echo(copies.confirmed_at, now)
+            Some(CopyArrival::Repeated(repetition)) => return repetition.mark(&mut publish.properties),
+            Some(CopyArrival::Late) => ResendReason::Possibly,
+            Some(CopyArrival::InBurst) if copies.subscribed.iter().any(|filter| filter.matches(topic)) => {
+                ResendReason::echo(copies.confirmed_at, now)
             }
-            Some(Arrival::InBurst) => Resent::Copy,
+            Some(CopyArrival::InBurst) => ResendReason::Copy,
         };
         resent.mark(&mut publish.properties);
     }

@@ -2,16 +2,16 @@
 
 use super::publish::TOPIC_LIMITS;
 use crate::auth::AuthRequest;
-use crate::base::ids::{PacketId, Position};
+use crate::base::ids::{PacketId, QueuePos};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{
     Ack, Auth, AuthProperties, Disconnect, Packet, QoS, Subscribe, Unsubscribe, Version,
 };
-use crate::gateway::client::Client;
+use crate::gateway::client::ClientHandle;
 use crate::gateway::connect::refusal::ConnRefusal;
 use crate::gateway::flow_control::memory_pressure::MEMORY_LIMIT;
-use crate::gateway::intent::Intent;
-use crate::gateway::outbound::window::{PubRec, Window};
+use crate::gateway::intent::ClientIntent;
+use crate::gateway::outbound::window::{InFlightWindow, PubRecOutcome};
 use crate::gateway::stats::sys_topics::matches_sys_broker;
 use crate::message::recording::RECORDING_ID;
 use crate::replication::{Receipt, ResponseKind};
@@ -21,7 +21,7 @@ use crate::topic::name::DEAD_LETTER_LEVEL;
 use bytes::Bytes;
 use bytestring::ByteString;
 
-impl Client<'_> {
+impl ClientHandle<'_> {
     /// Rejects an acknowledgement whose type does not match the QoS of its message. \[MQTT-4.3\]
     pub(super) fn check_ack_qos(&mut self, id: PacketId, acked_qos: QoS) -> Result<(), ConnRefusal> {
         let id_ranges = self.shared.id_ranges;
@@ -51,17 +51,17 @@ impl Client<'_> {
         let session = connected.session;
         if let Some(cursor) = connected.cursors.of_id(ack.id) {
             match cursor.window.on_pubrec(ack.id) {
-                PubRec::Received(position) => {
+                PubRecOutcome::Received(position) => {
                     let (shard, mut steps) = (cursor.shard, std::mem::take(&mut cursor.progress));
                     steps.push((position, DeliveryStep::Received));
                     // PUBREL waits until PUBREC is committed. After PUBREL the client frees the identifier,
                     // and would take a PUBLISH that is resent after a crash for a new message.
                     let receipt = Some(Receipt::new(id, ResponseKind::PubRel(shard, position)));
-                    self.shared.intents.push(Intent::Progress { session, shard, receipt, steps });
+                    self.shared.intents.push(ClientIntent::Progress { session, shard, receipt, steps });
                     return Ok(());
                 }
-                PubRec::Repeated => return Ok(()),
-                PubRec::Unknown => {}
+                PubRecOutcome::Repeated => return Ok(()),
+                PubRecOutcome::Unknown => {}
             }
         }
         // The identifier belongs to a shard whose leader has not yet reported where the session's
@@ -72,14 +72,14 @@ impl Client<'_> {
         }
         let local = connected.local(id_ranges);
         match local.on_pubrec(ack.id) {
-            PubRec::Received(position) => {
+            PubRecOutcome::Received(position) => {
                 // A clean session's in-flight state ends with the connection, so nothing needs to
                 // be persisted.
                 local.on_received_committed(position);
                 self.send(Packet::PubRel(Ack::new(ack.id, ReasonCode::Success)))
             }
-            PubRec::Repeated => Ok(()),
-            PubRec::Unknown => {
+            PubRecOutcome::Repeated => Ok(()),
+            PubRecOutcome::Unknown => {
                 self.send(Packet::PubRel(Ack::new(ack.id, ReasonCode::PacketIdentifierNotFound)))
             }
         }
@@ -89,15 +89,15 @@ impl Client<'_> {
         let receipt = Receipt::new(self.id, ResponseKind::PubComp(packet));
         if self.release_restored_publish(packet) {
             let reason = ReasonCode::Success;
-            return self.shared.intents.push(Intent::Answer { receipt, reason, unless_taken: None });
+            return self.shared.intents.push(ClientIntent::Answer { receipt, reason, unless_taken: None });
         }
         let connected = self.connected();
         let intent = if connected.durable {
-            Intent::Release { session: connected.session, receipt, id: packet }
+            ClientIntent::Release { session: connected.session, receipt, id: packet }
         } else {
             let known = connected.awaiting_pubrel.remove(&packet);
             let reason = if known { ReasonCode::Success } else { ReasonCode::PacketIdentifierNotFound };
-            Intent::Answer { receipt, reason, unless_taken: None }
+            ClientIntent::Answer { receipt, reason, unless_taken: None }
         };
         self.shared.intents.push(intent);
     }
@@ -135,7 +135,7 @@ impl Client<'_> {
         }
         self.expect_copies(&mut filters.iter().flatten().map(|(filter, _)| filter));
         let connected = self.connected();
-        let intent = Intent::Subscribe {
+        let intent = ClientIntent::Subscribe {
             session: connected.session,
             durable: connected.durable,
             receipt: Receipt::new(self.id, ResponseKind::SubAck(subscribe.id)),
@@ -226,7 +226,7 @@ impl Client<'_> {
                 connected.cold.shared_filters.remove(filter);
             }
         }
-        let intent = Intent::Unsubscribe {
+        let intent = ClientIntent::Unsubscribe {
             session: connected.session,
             durable: connected.durable,
             receipt: Receipt::new(self.id, ResponseKind::UnsubAck(unsubscribe.id)),
@@ -271,7 +271,11 @@ impl Client<'_> {
 
     /// Handles an acknowledgement that may complete a delivery. For a message from a shard's queue,
     /// the progress is recorded and proposed in a batch.
-    fn complete(&mut self, packet: PacketId, mut acknowledge: impl FnMut(&mut Window) -> Option<Position>) {
+    fn complete(
+        &mut self,
+        packet: PacketId,
+        mut acknowledge: impl FnMut(&mut InFlightWindow) -> Option<QueuePos>,
+    ) {
         let id_ranges = self.shared.id_ranges;
         let connected = self.connected();
         let progress_max = connected.progress_max();

@@ -12,7 +12,7 @@ pub(crate) mod publish;
 pub(super) mod refusal_order;
 
 use self::order::{CloseCause, HELD_MAX, ordered_conn};
-use crate::base::ids::{ConnId, PacketId, Position, ShardId};
+use crate::base::ids::{ConnId, PacketId, QueuePos, ShardId};
 use crate::codec::packet::{Ack, AckProperties, Disconnect, Packet, QoS, SubAck, UnsubAck};
 use crate::codec::{DecodeError, Frame, ReasonCode};
 use crate::gateway::Gateway;
@@ -22,13 +22,13 @@ use self::dispatch::violation;
 use crate::api::TimerKind;
 use crate::base::time::Duration;
 use crate::codec;
-use crate::gateway::client::Client;
+use crate::gateway::client::ClientHandle;
 use crate::gateway::connection::ConnState;
-use crate::gateway::flow_control::backpressure::Pause;
-use crate::gateway::intent::Intent;
+use crate::gateway::flow_control::backpressure::PauseReason;
+use crate::gateway::intent::ClientIntent;
 use crate::message::Message;
-use crate::probe::Probe;
-use crate::replication::{Committed, Receipt, ResponseKind};
+use crate::probe::ProbeEvent;
+use crate::replication::{CommitProof, Receipt, ResponseKind};
 use crate::view::Direction;
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -40,7 +40,7 @@ const RESEND_IN_ORDER: &str = "publishes are accepted again; reconnect to resend
 
 /// The reason codes of a response.
 #[derive(Debug)]
-pub enum Answer {
+pub enum ResponseCodes {
     /// One reason code.
     Reason(ReasonCode),
     /// One reason code for each topic filter.
@@ -148,7 +148,7 @@ impl Gateway {
     /// Returns the next intent that the routing layer may handle. When no intent is queued, this
     /// also closes the connections whose pending packets are applied, and admits the reconnecting
     /// clients that were waiting for those connections.
-    pub(crate) fn next_intent(&mut self) -> Option<Intent> {
+    pub(crate) fn next_intent(&mut self) -> Option<ClientIntent> {
         loop {
             while let Some(intent) = self.shared.intents.pop() {
                 let Some(id) = ordered_conn(&intent) else { return Some(intent) };
@@ -156,8 +156,8 @@ impl Gateway {
                 // A SUBSCRIBE waits while the response barrier awaits earlier messages. Those must precede
                 // the SUBACK, and could not be told from the new subscription's messages, which must follow
                 // it.
-                let awaits_messages =
-                    matches!(intent, Intent::Subscribe { .. }) && connected.cold.response_barrier.is_some();
+                let awaits_messages = matches!(intent, ClientIntent::Subscribe { .. })
+                    && connected.cold.response_barrier.is_some();
                 let is_settled = connected.uncommitted == 0 && !awaits_messages;
                 if let Some(intent) = connected.order.admit(intent, is_settled) {
                     if !self.conns.track_refusals(id, &intent, self.limits.receive_max) {
@@ -176,7 +176,7 @@ impl Gateway {
                     && connected.order.len() >= held_max
                     && let Some(mut client) = self.client(id)
                 {
-                    client.pause(Pause::Order, true);
+                    client.pause(PauseReason::Order, true);
                 }
             }
             match self.next_to_close() {
@@ -196,14 +196,14 @@ impl Gateway {
 
     /// Sends the pending response, such as PUBACK or SUBACK, that `receipt` identifies. Does
     /// nothing if the connection is already closed.
-    pub(crate) fn confirm(&mut self, receipt: Receipt, committed: Committed, answer: Answer) {
+    pub(crate) fn confirm(&mut self, receipt: Receipt, committed: CommitProof, answer: ResponseCodes) {
         let id = receipt.conn();
         if let Some(since) = receipt.since() {
             self.shared.turn.stats.on_acknowledged(self.shared.turn.now.saturating_since(since));
         }
         let result = match (receipt.spend(committed), answer) {
             (ResponseKind::Close, _) => return self.close_after_disconnect(id),
-            (ResponseKind::ConnAck, Answer::Reason(reason)) => {
+            (ResponseKind::ConnAck, ResponseCodes::Reason(reason)) => {
                 self.conns.set_will_in_doubt(id, false);
                 Err(ConnRefusal::new(reason, "the connection could not be attached to its session"))
             }
@@ -260,7 +260,7 @@ impl Gateway {
         if !connected.cold.refusals.blocks(&message.topic) {
             return true;
         }
-        probe!(Probe::stopped(&message.payload, "dropped", "it would have overtaken a refused publish"));
+        probe!(ProbeEvent::stopped(&message.payload, "dropped", "it would have overtaken a refused publish"));
         self.stop_publishes(conn, CloseCause::Resend);
         false
     }
@@ -332,7 +332,7 @@ impl Gateway {
     }
 }
 
-impl Client<'_> {
+impl ClientHandle<'_> {
     /// Handles complete packets that have arrived.
     fn take_packets(&mut self) -> Result<StopReason, ConnRefusal> {
         loop {
@@ -438,10 +438,14 @@ impl Client<'_> {
         Ok(())
     }
 
-    fn send_response(&mut self, response_kind: &ResponseKind, answer: Answer) -> Result<(), ConnRefusal> {
+    fn send_response(
+        &mut self,
+        response_kind: &ResponseKind,
+        answer: ResponseCodes,
+    ) -> Result<(), ConnRefusal> {
         let (reason, reasons) = match answer {
-            Answer::Reason(reason) => (reason, Vec::new()),
-            Answer::Reasons(reasons) => (ReasonCode::Success, reasons),
+            ResponseCodes::Reason(reason) => (reason, Vec::new()),
+            ResponseCodes::Reasons(reasons) => (ReasonCode::Success, reasons),
         };
         if let Some(error) = [reason].iter().chain(&reasons).find(|reason| reason.is_error()) {
             self.report_refused(*error);
@@ -541,7 +545,7 @@ impl Client<'_> {
 
     /// Sends PUBREL for the message at `position`, now that the client's PUBREC is committed to the
     /// log.
-    fn send_pubrel(&mut self, shard: ShardId, position: Position) -> Result<(), ConnRefusal> {
+    fn send_pubrel(&mut self, shard: ShardId, position: QueuePos) -> Result<(), ConnRefusal> {
         let cursor = self.conn.connected_mut().and_then(|connected| connected.cursors.get_mut(shard));
         let packet = cursor.and_then(|cursor| cursor.window.on_received_committed(position));
         match packet {

@@ -5,10 +5,10 @@
 //! that waits for SUBACK anyway.
 
 use crate::base::ids::ConnId;
-use crate::base::lazy_box::{Empty, LazyBox};
+use crate::base::lazy_box::{LazyBox, StaticEmpty};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Disconnect;
-use crate::gateway::intent::Intent;
+use crate::gateway::intent::ClientIntent;
 use bytestring::ByteString;
 use std::collections::VecDeque;
 
@@ -23,7 +23,7 @@ pub(crate) struct InboundOrder(LazyBox<PendingInbound>);
 #[derive(Debug, Default)]
 struct PendingInbound {
     /// The intents that are held until earlier intents are applied.
-    held: VecDeque<Intent>,
+    held: VecDeque<ClientIntent>,
     /// Whether the last request passed to the routing layer is a SUBSCRIBE or UNSUBSCRIBE that may
     /// not be applied yet. Later packets must wait for it.
     has_barrier: bool,
@@ -31,7 +31,7 @@ struct PendingInbound {
     close: Option<CloseCause>,
 }
 
-impl Empty for PendingInbound {
+impl StaticEmpty for PendingInbound {
     const NOTHING: &'static Self = &PendingInbound { held: VecDeque::new(), has_barrier: false, close: None };
 }
 
@@ -54,8 +54,8 @@ impl InboundOrder {
     /// Returns `intent` if it may be passed to the routing layer now; otherwise buffers it until
     /// earlier intents are applied. `is_settled` is true if all intents that this connection has
     /// passed on are applied.
-    pub(super) fn admit(&mut self, intent: Intent, is_settled: bool) -> Option<Intent> {
-        let is_barrier = matches!(intent, Intent::Subscribe { .. } | Intent::Unsubscribe { .. });
+    pub(super) fn admit(&mut self, intent: ClientIntent, is_settled: bool) -> Option<ClientIntent> {
+        let is_barrier = matches!(intent, ClientIntent::Subscribe { .. } | ClientIntent::Unsubscribe { .. });
         let may_route = is_settled || (!is_barrier && !self.0.has_barrier);
         if !self.0.held.is_empty() || !may_route {
             self.0.held.push_back(intent);
@@ -69,19 +69,19 @@ impl InboundOrder {
     }
 
     /// Takes back the intent that was admitted last, and holds it until earlier intents are applied.
-    pub(crate) fn hold_again(&mut self, intent: Intent) {
+    pub(crate) fn hold_again(&mut self, intent: ClientIntent) {
         self.0.held.push_front(intent);
     }
 
     /// Holds `later` behind the intents that are already held, in time independent of its length.
-    pub(super) fn hold_all(&mut self, mut later: VecDeque<Intent>) {
+    pub(super) fn hold_all(&mut self, mut later: VecDeque<ClientIntent>) {
         self.0.held.drain(..).rev().for_each(|intent| later.push_front(intent));
         self.0.held = later;
     }
 
     /// Takes the requests that were held back to keep the connection's packets in order. Called
     /// once all of its earlier requests are applied.
-    pub(crate) fn take_held(&mut self) -> VecDeque<Intent> {
+    pub(crate) fn take_held(&mut self) -> VecDeque<ClientIntent> {
         if self.is_closing() {
             self.0.has_barrier = false;
             return std::mem::take(&mut self.0.held);
@@ -131,19 +131,19 @@ impl InboundOrder {
 
 /// Returns the connection that sent `intent`, if this kind of intent must stay in order with the
 /// connection's other packets.
-pub(crate) fn ordered_conn(intent: &Intent) -> Option<ConnId> {
+pub(crate) fn ordered_conn(intent: &ClientIntent) -> Option<ConnId> {
     match intent {
-        Intent::Publish { conn, .. } => Some(*conn),
-        Intent::Answer { receipt, .. }
-        | Intent::Release { receipt, .. }
-        | Intent::Subscribe { receipt, .. }
-        | Intent::Unsubscribe { receipt, .. } => Some(receipt.conn()),
-        Intent::Attach { .. }
-        | Intent::Progress { .. }
-        | Intent::Detach { .. }
-        | Intent::ForgetExchanges { .. }
-        | Intent::Report { .. }
-        | Intent::Retained { .. }
-        | Intent::ReadRules { .. } => None,
+        ClientIntent::Publish { conn, .. } => Some(*conn),
+        ClientIntent::Answer { receipt, .. }
+        | ClientIntent::Release { receipt, .. }
+        | ClientIntent::Subscribe { receipt, .. }
+        | ClientIntent::Unsubscribe { receipt, .. } => Some(receipt.conn()),
+        ClientIntent::Attach { .. }
+        | ClientIntent::Progress { .. }
+        | ClientIntent::Detach { .. }
+        | ClientIntent::ForgetExchanges { .. }
+        | ClientIntent::Report { .. }
+        | ClientIntent::Retained { .. }
+        | ClientIntent::ReadRules { .. } => None,
     }
 }

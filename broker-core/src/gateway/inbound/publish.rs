@@ -8,13 +8,13 @@ use crate::base::time::WallTime;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{PayloadFormat, Publish, QoS, Version};
 use crate::event::{DropReason, Event};
-use crate::gateway::client::Client;
+use crate::gateway::client::ClientHandle;
 use crate::gateway::connect::refusal::ConnRefusal;
 use crate::gateway::flow_control::memory_pressure::MEMORY_LIMIT;
-use crate::gateway::intent::Intent;
-use crate::message::marks::Resent;
+use crate::gateway::intent::ClientIntent;
+use crate::message::marks::ResendReason;
 use crate::message::{self, DisallowedCharacter, Message};
-use crate::probe::Probe;
+use crate::probe::ProbeEvent;
 use crate::replication::{Receipt, ResponseKind};
 use crate::topic::TopicName;
 use bytestring::ByteString;
@@ -53,7 +53,7 @@ pub(crate) fn describe_invalid_message(reason: ReasonCode) -> &'static str {
     }
 }
 
-impl Client<'_> {
+impl ClientHandle<'_> {
     /// Handles an inbound PUBLISH. \[MQTT-3.3\]
     pub(crate) fn on_publish(&mut self, mut publish: Publish) -> Result<(), ConnRefusal> {
         self.traffic().publishes_received += 1;
@@ -99,7 +99,7 @@ impl Client<'_> {
         {
             // A duplicate: send PUBREC again, in order with the other responses. [MQTT-4.3.3-10]
             let receipt = Receipt::new(id, ResponseKind::PubRec(packet));
-            probe!(Probe::PublishRepeated { conn: id, id: packet, payload: publish.payload.clone() });
+            probe!(ProbeEvent::PublishRepeated { conn: id, id: packet, payload: publish.payload.clone() });
             self.answer(receipt, ReasonCode::Success);
             return Ok(());
         }
@@ -133,7 +133,7 @@ impl Client<'_> {
             connected.awaiting_pubrel.insert(packet);
         }
         let mut message = build_message(publish, topic, connected.client_id.clone(), wall);
-        let is_marked = || Resent::of(&message.properties).is_some();
+        let is_marked = || ResendReason::of(&message.properties).is_some();
         let is_copy = message.retain && is_marked();
         // A bridge marks an empty message whose RETAIN flag the remote broker may have cleared.
         let may_have_lost_retain = !message.retain && self.conn.is_local_bridge() && is_marked();
@@ -155,7 +155,7 @@ impl Client<'_> {
             self.mark_for_refusal(&mut message);
         }
         let message = Rc::new(message);
-        probe!(Probe::PublishAccepted { conn: id, payload: message.payload.clone() });
+        probe!(ProbeEvent::PublishAccepted { conn: id, payload: message.payload.clone() });
         let is_peer = self.conn.is_peer;
         let receipt = acknowledged.map(|(packet, qos)| match is_peer {
             true => Receipt::new(id, response_kind(packet, qos)),
@@ -175,7 +175,7 @@ impl Client<'_> {
             }
         }
         let connected = self.connected();
-        let intent = Intent::Publish {
+        let intent = ClientIntent::Publish {
             conn: id,
             session: connected.session,
             durable: connected.durable,
@@ -243,7 +243,7 @@ impl Client<'_> {
         topic: &TopicName,
         reason: ReasonCode,
     ) -> Result<(), ConnRefusal> {
-        probe!(Probe::stopped(&publish.payload, "refused", describe_invalid_message(reason)));
+        probe!(ProbeEvent::stopped(&publish.payload, "refused", describe_invalid_message(reason)));
         if reason != ReasonCode::NotAuthorized {
             self.shared.tracer.on_denied(reason, describe_invalid_message(reason));
         }
@@ -281,7 +281,7 @@ impl Client<'_> {
         topic: &TopicName,
         character: DisallowedCharacter,
     ) -> Result<(), ConnRefusal> {
-        probe!(Probe::stopped(&publish.payload, "refused", "it contained a disallowed character"));
+        probe!(ProbeEvent::stopped(&publish.payload, "refused", "it contained a disallowed character"));
         let (reason, why) = (character.reason(), format!("PUBLISH is refused: {character}"));
         let detail = format!("PUBLISH to {:?} is refused: {character}", topic.as_str());
         let version = self.connected().version;
@@ -296,7 +296,7 @@ impl Client<'_> {
     /// Refuses a publish because memory is exhausted. An MQTT 3.1.1 publisher of QoS 1 or 2 is
     /// disconnected instead, because its acknowledgements cannot carry an error.
     fn refuse_for_memory(&mut self, publish: &Publish, topic: &TopicName) -> Result<(), ConnRefusal> {
-        probe!(Probe::stopped(&publish.payload, "refused", "the node had reached its memory limit"));
+        probe!(ProbeEvent::stopped(&publish.payload, "refused", "the node had reached its memory limit"));
         self.shared.tracer.on_denied(ReasonCode::QuotaExceeded, "the node has reached its memory limit");
         if publish.id.is_some() && self.connected().version == Version::V3 {
             return Err(ConnRefusal::limit(MEMORY_LIMIT, ReasonCode::QuotaExceeded));
@@ -307,7 +307,7 @@ impl Client<'_> {
             None => {
                 self.report_refused(ReasonCode::QuotaExceeded);
                 let (topic, payload) = (topic.text().clone(), publish.payload.clone());
-                self.event(Event::Dropped { client_id: None, topic, payload, reason: DropReason::NoRoom });
+                self.event(Event::Dropped { client_id: None, topic, payload, reason: DropReason::DiskFull });
             }
         }
         Ok(())
@@ -327,12 +327,12 @@ impl Client<'_> {
             return;
         }
         let unless_taken =
-            (exactly_once && connected.durable).then_some((connected.session.incarnation, packet));
-        self.shared.intents.push(Intent::Answer { receipt, reason, unless_taken });
+            (exactly_once && connected.durable).then_some((connected.session.session_id, packet));
+        self.shared.intents.push(ClientIntent::Answer { receipt, reason, unless_taken });
     }
 
     fn answer(&mut self, receipt: Receipt, reason: ReasonCode) {
-        self.shared.intents.push(Intent::Answer { receipt, reason, unless_taken: None });
+        self.shared.intents.push(ClientIntent::Answer { receipt, reason, unless_taken: None });
     }
 }
 

@@ -17,8 +17,8 @@
 //! it repeats a message that the session has accepted. A later message waits for that outcome.
 
 use crate::base::ids::PacketId;
-use crate::base::lazy_box::Empty;
-use crate::gateway::intent::Intent;
+use crate::base::lazy_box::StaticEmpty;
+use crate::gateway::intent::ClientIntent;
 use crate::topic::TopicName;
 use std::collections::{BTreeSet, VecDeque};
 
@@ -26,7 +26,7 @@ use std::collections::{BTreeSet, VecDeque};
 /// refused publish whose refusal the client may not have received yet.
 #[derive(Debug, Default)]
 pub(crate) struct UnconfirmedRefusals {
-    publishes: VecDeque<(PacketId, Blocks)>,
+    publishes: VecDeque<(PacketId, BlockedTopics)>,
     /// The refused QoS 2 publishes whose PUBREC is not sent yet.
     provisional: BTreeSet<PacketId>,
     /// Whether the connection is closing because a publish was left unacknowledged. All later
@@ -39,7 +39,7 @@ pub(crate) struct UnconfirmedRefusals {
 /// The topics on which a publisher's later messages must not be accepted until it is known to have
 /// received the response to an earlier publish.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Blocks {
+pub(crate) enum BlockedTopics {
     /// No topic is blocked: the publish was accepted, or refused for a reason that also applies to
     /// a resend.
     NoTopic,
@@ -48,17 +48,17 @@ pub(crate) enum Blocks {
     AllTopics,
 }
 
-impl Blocks {
+impl BlockedTopics {
     fn covers(&self, topic: &TopicName) -> bool {
         match self {
-            Blocks::NoTopic => false,
-            Blocks::Topic(refused) => refused == topic,
-            Blocks::AllTopics => true,
+            BlockedTopics::NoTopic => false,
+            BlockedTopics::Topic(refused) => refused == topic,
+            BlockedTopics::AllTopics => true,
         }
     }
 }
 
-impl Empty for UnconfirmedRefusals {
+impl StaticEmpty for UnconfirmedRefusals {
     const NOTHING: &'static Self = &UnconfirmedRefusals {
         publishes: VecDeque::new(),
         provisional: BTreeSet::new(),
@@ -90,14 +90,14 @@ impl UnconfirmedRefusals {
     /// Forgets the refused publishes whose refusal the client must have received before it sent the
     /// packet behind `intent`. Returns false if the intent must be dropped because the connection
     /// is closing.
-    pub(crate) fn on_intent(&mut self, intent: &Intent, receive_max: u16) -> bool {
+    pub(crate) fn on_intent(&mut self, intent: &ClientIntent, receive_max: u16) -> bool {
         match intent {
-            Intent::Publish { .. } | Intent::Answer { .. } if self.is_closing => return false,
-            Intent::Publish { receipt: Some(_), .. } if self.is_lingering => return false,
-            Intent::Publish { receipt: Some(receipt), .. } | Intent::Answer { receipt, .. } => {
+            ClientIntent::Publish { .. } | ClientIntent::Answer { .. } if self.is_closing => return false,
+            ClientIntent::Publish { receipt: Some(_), .. } if self.is_lingering => return false,
+            ClientIntent::Publish { receipt: Some(receipt), .. } | ClientIntent::Answer { receipt, .. } => {
                 receipt.publish_id().into_iter().for_each(|id| self.on_publish(id, receive_max));
             }
-            Intent::Release { id, .. } => self.confirm(*id),
+            ClientIntent::Release { id, .. } => self.confirm(*id),
             _ => {}
         }
         true
@@ -115,12 +115,12 @@ impl UnconfirmedRefusals {
         self.confirm(id);
         self.discard_oldest((self.publishes.len() + 1).saturating_sub(receive_max.max(1).into()));
         if !self.publishes.is_empty() {
-            self.publishes.push_back((id, Blocks::NoTopic));
+            self.publishes.push_back((id, BlockedTopics::NoTopic));
         }
     }
 
     /// Records the refusal of the latest publish, which has the packet identifier `id`.
-    pub(crate) fn on_refusal(&mut self, id: PacketId, blocks: Blocks) {
+    pub(crate) fn on_refusal(&mut self, id: PacketId, blocks: BlockedTopics) {
         self.publishes.pop_back_if(|(latest, _)| *latest == id);
         self.publishes.push_back((id, blocks));
     }
@@ -148,7 +148,7 @@ impl UnconfirmedRefusals {
     pub(super) fn on_pubrec(&mut self, id: PacketId, is_success: bool) {
         self.provisional.remove(&id);
         if is_success && let Some((_, blocks)) = self.publishes.iter_mut().find(|(other, _)| *other == id) {
-            *blocks = Blocks::NoTopic;
+            *blocks = BlockedTopics::NoTopic;
             self.discard_oldest(0);
         }
     }
@@ -161,13 +161,13 @@ impl UnconfirmedRefusals {
 
     fn discard_oldest(&mut self, count: usize) {
         self.publishes.drain(..count);
-        while self.publishes.pop_front_if(|(_, blocks)| *blocks == Blocks::NoTopic).is_some() {}
+        while self.publishes.pop_front_if(|(_, blocks)| *blocks == BlockedTopics::NoTopic).is_some() {}
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Blocks, PacketId, TopicName, UnconfirmedRefusals};
+    use super::{BlockedTopics, PacketId, TopicName, UnconfirmedRefusals};
 
     fn id(number: u16) -> PacketId {
         PacketId::new(number).expect("not 0")
@@ -180,7 +180,7 @@ mod tests {
     /// Publish 1 on topic `a` was refused, and publish 2 on another topic was accepted.
     fn after_refusal(receive_max: u16) -> UnconfirmedRefusals {
         let mut refusals = UnconfirmedRefusals::default();
-        refusals.on_refusal(id(1), Blocks::Topic(topic("a")));
+        refusals.on_refusal(id(1), BlockedTopics::Topic(topic("a")));
         refusals.on_publish(id(2), receive_max);
         assert!(refusals.blocks(&topic("a")) && !refusals.blocks(&topic("b")));
         refusals
@@ -223,7 +223,7 @@ mod tests {
     #[test]
     fn a_confirmation_does_not_cover_later_refusals() {
         let mut refusals = after_refusal(10);
-        refusals.on_refusal(id(2), Blocks::Topic(topic("b")));
+        refusals.on_refusal(id(2), BlockedTopics::Topic(topic("b")));
         refusals.confirm(id(1));
         assert!(!refusals.blocks(&topic("a")) && refusals.blocks(&topic("b")));
     }

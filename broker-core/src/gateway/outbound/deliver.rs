@@ -2,26 +2,26 @@
 //! its session's queues in the shards.
 
 use super::delivery_queues::{Delivery, DeliveryOptions, LiveMessage};
-use super::queue_cache::{LocalSlice, QueueSlice};
+use super::queue_cache::{LocalQueueSlice, QueueSlice};
 use crate::auth::Action;
-use crate::base::ids::{PacketId, Position, ShardId};
+use crate::base::ids::{PacketId, QueuePos, ShardId};
 use crate::base::time::WallTime;
 use crate::codec::packet::{Ack, Packet, QoS, Version};
 use crate::codec::{PublishHead, ReasonCode};
 use crate::event::{DropReason, Event};
 use crate::gateway::archive::ArchiveDelivery;
-use crate::gateway::client::Client;
+use crate::gateway::client::ClientHandle;
 use crate::gateway::connect::refusal::ConnRefusal;
 use crate::gateway::connection::ConnState;
-use crate::gateway::intent::Intent;
+use crate::gateway::intent::ClientIntent;
 use crate::gateway::topic_alias::{TopicEncoding, WithTopicEncoding};
 use crate::message::recording::{GAP_TOPIC, is_recorded};
 use crate::message::{Message, audience};
-use crate::probe::Probe;
+use crate::probe::ProbeEvent;
 use crate::replication::{Receipt, ResponseKind};
-use crate::shard::queue::Queued;
-use crate::shard::state::read::Pending;
-use crate::shard::{DeliveryStep, Participant, ShardSet, ShardState, window_share};
+use crate::shard::queue::QueuedMessage;
+use crate::shard::state::read::PendingPacket;
+use crate::shard::{DeliveryStep, SessionShardState, ShardSet, ShardState, window_share};
 use crate::view::Direction;
 use bytestring::ByteString;
 
@@ -29,7 +29,7 @@ use bytestring::ByteString;
 /// with the largest header: 1,024 user properties of 128 KiB each.
 const ALWAYS_FITS_PAYLOAD_BYTES: usize = 64 << 20;
 
-impl Client<'_> {
+impl ClientHandle<'_> {
     /// Sends a message to a clean session, or a QoS 0 message to any session. Queues the message if
     /// the in-flight window or the send buffer is full.
     pub(crate) fn deliver(&mut self, live: &mut LiveMessage<'_>, options: DeliveryOptions<'_>) {
@@ -57,7 +57,7 @@ impl Client<'_> {
             let connected = self.connected();
             connected.local_queue_bytes += message.size();
             connected.local_queue.push_back(live.delivery(options));
-            probe!(Probe::buffered(self.id, message, "QoS 1 and 2 queue"));
+            probe!(ProbeEvent::buffered(self.id, message, "QoS 1 and 2 queue"));
         } else {
             self.record_drop(message, DropReason::QueueFull);
         }
@@ -78,7 +78,7 @@ impl Client<'_> {
         } else if let Some(buffer) = connected.cold.retained_barrier.buffer_mut(shard) {
             buffer.push_back(live.delivery(options));
             connected.local_queue_bytes += message.size();
-            probe!(Probe::buffered(self.id, message, "retained barrier"));
+            probe!(ProbeEvent::buffered(self.id, message, "retained barrier"));
         }
     }
 
@@ -130,7 +130,7 @@ impl Client<'_> {
             let connected = self.connected();
             connected.local_queue_bytes += live.message().size();
             connected.cold.qos0_backlog.push_back(live.delivery(options));
-            probe!(Probe::buffered(self.id, live.message(), "QoS 0 backlog"));
+            probe!(ProbeEvent::buffered(self.id, live.message(), "QoS 0 backlog"));
         } else {
             self.record_drop(live.message(), DropReason::SlowConsumer);
         }
@@ -201,12 +201,12 @@ impl Client<'_> {
     /// Sends from the session's queue in the local shard state.
     pub(super) fn pump_local_shard(&mut self, state: &ShardState) -> Result<(), ConnRefusal> {
         let Some(connected) = self.conn.connected_mut() else { return Ok(()) };
-        let Some(participant) = state.participant(connected.session.incarnation) else { return Ok(()) };
-        self.pump_shard_queue(ShardId(0), &LocalSlice { state, participant })?;
-        self.propose_progress_if_needed(ShardId(0), participant);
+        let Some(session_state) = state.session_state(connected.session.session_id) else { return Ok(()) };
+        self.pump_shard_queue(ShardId(0), &LocalQueueSlice { state, session_state })?;
+        self.propose_progress_if_needed(ShardId(0), session_state);
         let connected = self.connected();
         if let Some(cursor) = connected.cursors.get_mut(ShardId(0)) {
-            state.request_if_uncached(connected.session.incarnation, cursor.window.next());
+            state.request_if_uncached(connected.session.session_id, cursor.window.next());
         }
         Ok(())
     }
@@ -263,30 +263,31 @@ impl Client<'_> {
                 return Ok(());
             }
             let Some(pending) = pending else { return Ok(()) };
-            cursor.has_shared |= matches!(pending, Pending::Message { queued, .. } if queued.group.is_some());
+            cursor.has_shared |=
+                matches!(pending, PendingPacket::Message { queued, .. } if queued.group.is_some());
             let is_blocked = quota == 0 || !has_space;
             match pending {
                 // This message is being dropped; wait until the drop is durable.
-                Pending::Message { .. } if position < cursor.dropped => return Ok(()),
-                Pending::Message { queued, .. } if cursor.is_requeued(position, queued) => {
+                PendingPacket::Message { .. } if position < cursor.dropped => return Ok(()),
+                PendingPacket::Message { queued, .. } if cursor.is_requeued(position, queued) => {
                     cursor.window.skip();
                 }
-                Pending::Message { .. } | Pending::Release if is_blocked => {
+                PendingPacket::Message { .. } | PendingPacket::Release if is_blocked => {
                     self.shared.turn.has_backlog |= has_sent;
                     return Ok(());
                 }
-                Pending::Done => cursor.window.skip(),
-                Pending::Release => {
+                PendingPacket::Done => cursor.window.skip(),
+                PendingPacket::Release => {
                     let packet = cursor.window.send_release();
                     self.send(Packet::PubRel(Ack::new(packet, ReasonCode::Success)))?;
                 }
-                Pending::Message { queued, message, .. } if is_archive => {
+                PendingPacket::Message { queued, message, .. } if is_archive => {
                     let (id, offset) = (cursor.window.next_id(), queued.offset);
                     cursor.window.send_publish(QoS::AtLeastOnce);
                     let message = Message::clone(message);
                     self.shared.archive.push(ArchiveDelivery { id, shard, position, offset, message });
                 }
-                Pending::Message { queued, message, maybe_sent } if queued.qos == QoS::AtMostOnce => {
+                PendingPacket::Message { queued, message, maybe_sent } if queued.qos == QoS::AtMostOnce => {
                     let corrected = queue.corrected(queued, message);
                     let message = corrected.as_ref().unwrap_or(message);
                     // The internal connection of a migrating session must not consume its queue.
@@ -299,7 +300,7 @@ impl Client<'_> {
                     }
                     self.send_queued_qos0(shard, queued, message, maybe_sent);
                 }
-                Pending::Message { queued, message, maybe_sent } => {
+                PendingPacket::Message { queued, message, maybe_sent } => {
                     let corrected = queue.corrected(queued, message);
                     let message = corrected.as_ref().unwrap_or(message);
                     let packet = cursor.window.next_id();
@@ -325,7 +326,13 @@ impl Client<'_> {
     }
 
     /// Sends the next message of the session's queue in `shard` with QoS 0, which completes its delivery.
-    fn send_queued_qos0(&mut self, shard: ShardId, queued: &Queued, message: &Message, maybe_sent: bool) {
+    fn send_queued_qos0(
+        &mut self,
+        shard: ShardId,
+        queued: &QueuedMessage,
+        message: &Message,
+        maybe_sent: bool,
+    ) {
         let mut step = DeliveryStep::Done;
         // QoS 0 is never resent, so a drop need not be durable before the next message either. [MQTT-4.3.1]
         if !maybe_sent && let Err(reason) = self.write(message, queued_options(queued), None, false) {
@@ -350,7 +357,7 @@ impl Client<'_> {
     fn drop_from(
         &mut self,
         shard: ShardId,
-        position: Position,
+        position: QueuePos,
         first: DeliveryStep,
         queue: &impl QueueSlice,
     ) {
@@ -358,7 +365,7 @@ impl Client<'_> {
         // The packet size does not depend on the value of the identifier.
         let id = self.connected().cursors.get_mut(shard).map(|cursor| cursor.window.next_id());
         while let Some(pending) = queue.pending(next) {
-            if let Pending::Message { queued, message, maybe_sent } = pending {
+            if let PendingPacket::Message { queued, message, maybe_sent } = pending {
                 if self.connected().cursors.get_mut(shard).is_some_and(|it| it.is_requeued(next, queued)) {
                     break;
                 }
@@ -378,32 +385,32 @@ impl Client<'_> {
         cursor.dropped = next;
         let mut steps = std::mem::take(&mut cursor.progress);
         steps.append(&mut dropped);
-        self.shared.intents.push(Intent::Progress { session, shard, receipt, steps });
+        self.shared.intents.push(ClientIntent::Progress { session, shard, receipt, steps });
     }
 
     /// Proposes the client's acknowledgements to the log now, instead of when the progress timer
     /// expires, in two cases. First, if more messages are queued and delivery is about to stall: it
-    /// may run only [`Participant::span`] positions ahead of the last committed acknowledgement.
+    /// may run only [`SessionShardState::span`] positions ahead of the last committed acknowledgement.
     /// Second, if the queue is half full, so that acknowledged messages stop counting against its
     /// limits.
-    fn propose_progress_if_needed(&mut self, shard: ShardId, participant: &Participant) {
-        let (messages, bytes) = participant.queue.backlog();
+    fn propose_progress_if_needed(&mut self, shard: ShardId, session_state: &SessionShardState) {
+        let (messages, bytes) = session_state.queue.backlog();
         let is_half_full =
             messages >= self.limits.queue_messages_max / 2 || bytes >= self.limits.queue_bytes_max / 2;
         let connected = self.connected();
         let window = u64::from(connected.limits.receive_max);
         let Some(cursor) = connected.cursors.get_mut(shard) else { return };
-        let committed = participant.queue.base();
+        let committed = session_state.queue.base();
         let ahead = cursor.window.base().0.saturating_sub(committed.0);
         // Delivery stalls `span` positions after the last committed one. Of those, `ahead` are
         // acknowledged but not yet committed, and up to `window` more may be in flight. Propose the
         // acknowledgements once `ahead` exceeds half of `span - window`, so that delivery can
         // continue during the fsync.
-        let is_near_end = ahead > participant.span.saturating_sub(window) / 2;
+        let is_near_end = ahead > session_state.span.saturating_sub(window) / 2;
         // A member of a group gets no more messages than its share, so that the queue never looks long.
-        let share = window_share(participant.span, 1);
+        let share = window_share(session_state.span, 1);
         let awaits_share = cursor.has_shared && u64::from(messages) >= share && ahead >= share.div_ceil(2);
-        if awaits_share || (is_near_end && participant.queue.tail() > cursor.window.next()) {
+        if awaits_share || (is_near_end && session_state.queue.tail() > cursor.window.next()) {
             // Propose only if the previous urgent proposal has committed, so that at most one is in
             // flight. Later acknowledgements go into the next proposal.
             if committed >= cursor.urgent_upto {
@@ -423,7 +430,7 @@ impl Client<'_> {
         let Some(cursor) = connected.cursors.get_mut(shard) else { return };
         cursor.urgent_upto = cursor.window.base();
         let steps = std::mem::take(&mut cursor.progress);
-        self.shared.intents.push(Intent::Progress { session, shard, receipt, steps });
+        self.shared.intents.push(ClientIntent::Progress { session, shard, receipt, steps });
     }
 
     /// Returns the send buffer size in bytes above which QoS 1 and 2 messages stay queued.
@@ -530,7 +537,7 @@ impl Client<'_> {
         }
         head.with_topic_encoding(encoding).encode(version, self.conn.send_buffer.packet());
         self.conn.send_buffer.payload(&message.payload);
-        probe!(Probe::Written { conn: self.id, payload: message.payload.clone() });
+        probe!(ProbeEvent::Written { conn: self.id, payload: message.payload.clone() });
         self.traffic().publishes_sent += 1;
         self.conn.counters.messages_sent += 1;
         self.conn.note_qos(options.qos);
@@ -555,8 +562,8 @@ pub fn limit_for_drop(reason: DropReason) -> Option<&'static str> {
         | DropReason::SessionEnded
         | DropReason::NotAuthorized
         | DropReason::PacketTooLarge
-        | DropReason::NoRoom
-        | DropReason::Apart
+        | DropReason::DiskFull
+        | DropReason::Partition
         | DropReason::InTransit => None,
     }
 }
@@ -571,7 +578,7 @@ pub(crate) fn drop_event(client_id: Option<ByteString>, message: &Message, reaso
     }
 }
 
-fn queued_options(queued: &Queued) -> DeliveryOptions<'_> {
+fn queued_options(queued: &QueuedMessage) -> DeliveryOptions<'_> {
     DeliveryOptions { qos: queued.qos, retain: queued.retain, ids: queued.client_subscription_ids() }
 }
 

@@ -1,12 +1,12 @@
 //! Delivery cursors: the delivery state of one connection for its session's queue in each shard.
 
 use super::queue_cache::QueueCache;
-use super::window::{PacketIdRange, Window};
-use crate::base::ids::{PacketId, Position, ShardId};
-use crate::base::lazy_box::{Empty, LazyBox};
+use super::window::{InFlightWindow, PacketIdRange};
+use crate::base::ids::{PacketId, QueuePos, ShardId};
+use crate::base::lazy_box::{LazyBox, StaticEmpty};
 use crate::base::limits::Limits;
-use crate::shard::participant::send_span;
-use crate::shard::queue::Queued;
+use crate::shard::queue::QueuedMessage;
+use crate::shard::session_state::send_span;
 use crate::shard::{DeliveryStep, window_share};
 use std::ops::Range;
 
@@ -54,21 +54,21 @@ pub const INFLIGHT_CEILING: u16 = PacketIdRanges::of(1).local().span_max();
 #[derive(Debug)]
 pub(crate) struct DeliveryCursor {
     pub(crate) shard: ShardId,
-    pub(crate) window: Window,
+    pub(crate) window: InFlightWindow,
     /// The end of the range of undeliverable messages that the gateway has proposed to drop from
     /// the queue. No later message is sent until that proposal is committed.
-    pub(crate) dropped: Position,
+    pub(crate) dropped: QueuePos,
     /// The delivery step that each queue position has reached, for the steps that are not proposed
     /// to the log yet.
-    pub(crate) progress: Vec<(Position, DeliveryStep)>,
+    pub(crate) progress: Vec<(QueuePos, DeliveryStep)>,
     /// The queue position up to which the client's acknowledgements were last proposed with a
     /// request for an immediate write.
-    pub(crate) urgent_upto: Position,
+    pub(crate) urgent_upto: QueuePos,
     /// Whether the queue has had a message of a shared subscription on this connection.
     pub(super) has_shared: bool,
     pub(super) lock: LockState,
     /// The positions whose messages the shard has been asked to queue again, behind the unlocked ones.
-    pub(super) requeued: Range<Position>,
+    pub(super) requeued: Range<QueuePos>,
     /// The cached part of the queue that the shard leader has pushed, or `None` if the queue is
     /// read directly from the local shard state.
     pub(crate) cache: Option<QueueCache>,
@@ -86,8 +86,8 @@ pub(super) enum LockState {
 impl DeliveryCursor {
     /// Creates a cursor. Messages below `base` are complete; messages below `sent` may have been sent
     /// on an earlier connection.
-    pub(crate) fn new(id_ranges: PacketIdRanges, shard: ShardId, base: Position, sent: Position) -> Self {
-        let window = Window::new(id_ranges.shard(shard), base, sent);
+    pub(crate) fn new(id_ranges: PacketIdRanges, shard: ShardId, base: QueuePos, sent: QueuePos) -> Self {
+        let window = InFlightWindow::new(id_ranges.shard(shard), base, sent);
         DeliveryCursor {
             shard,
             window,
@@ -102,7 +102,7 @@ impl DeliveryCursor {
     }
 
     /// Like `new`, but for a queue that the shard leader pushes to this gateway.
-    pub(crate) fn cached(id_ranges: PacketIdRanges, shard: ShardId, base: Position, sent: Position) -> Self {
+    pub(crate) fn cached(id_ranges: PacketIdRanges, shard: ShardId, base: QueuePos, sent: QueuePos) -> Self {
         DeliveryCursor {
             cache: Some(QueueCache::new(base, sent)),
             ..DeliveryCursor::new(id_ranges, shard, base, sent)
@@ -116,7 +116,7 @@ impl DeliveryCursor {
     }
 
     /// Whether the shard queues this message again at a later position.
-    pub(super) fn is_requeued(&self, position: Position, queued: &Queued) -> bool {
+    pub(super) fn is_requeued(&self, position: QueuePos, queued: &QueuedMessage) -> bool {
         self.requeued.contains(&position) && queued.group.is_none()
     }
 
@@ -148,7 +148,7 @@ struct CursorList {
     awaited: Vec<ShardId>,
 }
 
-impl Empty for CursorList {
+impl StaticEmpty for CursorList {
     const NOTHING: &'static Self = &CursorList { open: Vec::new(), awaited: Vec::new() };
 }
 

@@ -1,20 +1,22 @@
 //! The subscriptions of the connected clean sessions, and the fan-out of a message to them.
 
 use crate::base::ids::{ConnId, ShardId};
+use crate::gateway::clean_subscriptions::{
+    CleanSubscription, CleanSubscriptions, DeliveryPath, DeliveryRoute,
+};
 use crate::gateway::connected_client::ConnectedClient;
 use crate::gateway::connection::Conn;
 use crate::gateway::connection_table::ConnectionTable;
-use crate::gateway::hub::{DeliveryPath, Hub, HubSubscription, Route};
 use crate::message::Message;
 use crate::shard::session::Subscription;
 use crate::topic::TopicFilter;
 
-/// Keeps the [`Hub`] index consistent with each connected client's own list of subscriptions.
+/// Keeps the [`CleanSubscriptions`] index consistent with each connected client's own list of subscriptions.
 #[derive(Debug, Default)]
 pub(crate) struct FanOut {
-    hub: Hub,
+    clean_subscriptions: CleanSubscriptions,
     /// A buffer that is reused for the routes of each message.
-    routes: Vec<Route>,
+    routes: Vec<DeliveryRoute>,
 }
 
 impl FanOut {
@@ -28,11 +30,11 @@ impl FanOut {
         subscription: Subscription,
     ) {
         let entry = match connected.subscriptions.get(filter) {
-            Some(existing) => HubSubscription { subscription, ..*existing },
-            None => HubSubscription::new(subscription),
+            Some(existing) => CleanSubscription { subscription, ..*existing },
+            None => CleanSubscription::new(subscription),
         };
         connected.subscriptions.insert(filter.clone(), entry);
-        self.hub.subscribe(id, filter, entry);
+        self.clean_subscriptions.subscribe(id, filter, entry);
     }
 
     /// Activates a subscription for messages from `shard` that arrive by `path`.
@@ -47,7 +49,7 @@ impl FanOut {
         if let Some(entry) = connected.subscriptions.get_mut(filter)
             && entry.activate(shard, path)
         {
-            self.hub.subscribe(id, filter, *entry);
+            self.clean_subscriptions.subscribe(id, filter, *entry);
         }
     }
 
@@ -60,7 +62,7 @@ impl FanOut {
     ) -> bool {
         let existed = connected.subscriptions.remove(filter).is_some();
         if existed {
-            self.hub.unsubscribe(id, filter);
+            self.clean_subscriptions.unsubscribe(id, filter);
         }
         existed
     }
@@ -68,7 +70,7 @@ impl FanOut {
     /// Removes the subscriptions of a connection that has ended from the index.
     pub(crate) fn unsubscribe_all(&mut self, id: ConnId, connected: &ConnectedClient) {
         for filter in connected.subscriptions.keys() {
-            self.hub.unsubscribe(id, filter);
+            self.clean_subscriptions.unsubscribe(id, filter);
         }
     }
 
@@ -78,12 +80,12 @@ impl FanOut {
         conns: &ConnectionTable,
         message: &Message,
         source: (ShardId, DeliveryPath),
-    ) -> std::vec::Drain<'_, Route> {
+    ) -> std::vec::Drain<'_, DeliveryRoute> {
         let excludes = |id: ConnId, subscription: &Subscription| {
             let client_id = conns.get(id).and_then(Conn::client_id);
             client_id.is_some_and(|client_id| subscription.excludes(client_id, message))
         };
-        self.hub.routes(message, source, excludes, &mut self.routes);
+        self.clean_subscriptions.routes(message, source, excludes, &mut self.routes);
         self.routes.drain(..)
     }
 }

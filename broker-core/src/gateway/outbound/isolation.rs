@@ -1,13 +1,14 @@
-//! Finds the message on which a session is [stuck](crate::shard::stuck), by sending one message at a time.
+//! Finds the message on which a session is [stuck](crate::shard::stuck_messages), by sending one message at a
+//! time.
 //!
 //! A client that closes its socket with unread data resets the connection, which discards the acknowledgements
 //! that it has not transmitted yet. With a full window, it may thus never acknowledge the messages that precede
 //! the one which it rejects.
 
 use crate::api::TimerKind;
-use crate::base::ids::Incarnation;
+use crate::base::ids::SessionId;
 use crate::base::time::Duration;
-use crate::gateway::client::Client;
+use crate::gateway::client::ClientHandle;
 use std::collections::BTreeSet;
 
 /// How long a connection keeps a window of one message. A client that acknowledges in batches waits this long.
@@ -17,17 +18,17 @@ const ISOLATION_TIME: Duration = Duration::from_secs(1);
 const SUSPECTS_MAX: usize = 4_096;
 
 /// Adds a session whose connection has acknowledged none of its retransmissions to the node's `suspects`.
-pub(in crate::gateway) fn add_suspect(suspects: &mut BTreeSet<Incarnation>, session: Incarnation) {
+pub(in crate::gateway) fn add_suspect(suspects: &mut BTreeSet<SessionId>, session: SessionId) {
     if suspects.len() >= SUSPECTS_MAX {
         suspects.pop_first();
     }
     suspects.insert(session);
 }
 
-impl Client<'_> {
+impl ClientHandle<'_> {
     /// Lowers the window of a new connection to one message, if its session is a suspect.
     pub(in crate::gateway) fn isolate_if_suspect(&mut self) {
-        let session = self.connected().session.incarnation;
+        let session = self.connected().session.session_id;
         if self.conn.is_client() && self.shared.suspects.remove(&session) {
             let connected = self.connected();
             connected.cold.full_window = Some(std::mem::replace(&mut connected.limits.receive_max, 1));

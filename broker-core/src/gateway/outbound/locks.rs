@@ -2,23 +2,23 @@
 //! permissions change. See `docs/internals/locked-queues.md`.
 
 use super::delivery_cursor::LockState;
-use crate::base::ids::{Position, ShardId};
+use crate::base::ids::{QueuePos, ShardId};
 use crate::codec::packet::QoS;
 use crate::event::{DropReason, Event};
-use crate::gateway::client::Client;
-use crate::gateway::intent::Intent;
+use crate::gateway::client::ClientHandle;
+use crate::gateway::intent::ClientIntent;
 use crate::message::Message;
 use crate::replication::{Receipt, ResponseKind};
 use crate::shard::DeliveryStep;
-use crate::shard::queue::Queued;
+use crate::shard::queue::QueuedMessage;
 
-impl Client<'_> {
+impl ClientHandle<'_> {
     /// Returns the step for a message of the queue in `shard` that cannot be sent, and records its drop unless it
     /// is locked.
     pub(super) fn withhold(
         &mut self,
         shard: ShardId,
-        queued: &Queued,
+        queued: &QueuedMessage,
         message: &Message,
         reason: DropReason,
         maybe_sent: bool,
@@ -59,10 +59,10 @@ impl Client<'_> {
         let span = id_ranges.send_span(connected.cold.full_window.unwrap_or(connected.limits.receive_max));
         let from = cursor.window.first_unsent().max(cursor.dropped);
         cursor.lock = LockState::Unlocked;
-        cursor.requeued = from..Position(from.0 + span);
+        cursor.requeued = from..QueuePos(from.0 + span);
         let mut steps = std::mem::take(&mut cursor.progress);
         steps.extend([(from, DeliveryStep::Requeue), (cursor.requeued.end, DeliveryStep::Unlock)]);
         let (session, receipt) = (connected.session, Some(Receipt::new(conn, ResponseKind::Span(shard))));
-        self.shared.intents.push(Intent::Progress { session, shard, receipt, steps });
+        self.shared.intents.push(ClientIntent::Progress { session, shard, receipt, steps });
     }
 }

@@ -20,23 +20,23 @@ pub mod window;
 
 use self::delivery_cursor::DeliveryCursor;
 use self::delivery_queues::{DeliveryOptions, LiveMessage};
-use self::queue_cache::Pushed;
+use self::queue_cache::PushedItem;
 use crate::api::TimerKind;
 use crate::auth::Action;
-use crate::base::ids::{ConnId, Incarnation, Position, ShardId};
+use crate::base::ids::{ConnId, QueuePos, SessionId, ShardId};
 use crate::base::time::Duration;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::event::Event;
 use crate::gateway::Gateway;
-use crate::gateway::client::Client;
+use crate::gateway::clean_subscriptions::{DeliveryPath, DeliveryRoute};
+use crate::gateway::client::ClientHandle;
 use crate::gateway::connect::refusal::ConnRefusal;
 use crate::gateway::connected_client::ConnectedClient;
-use crate::gateway::hub::{DeliveryPath, Route};
 use crate::message::{Message, is_node, withholds_retained};
-use crate::probe::Probe;
+use crate::probe::ProbeEvent;
 use crate::shard::session::Subscription;
-use crate::shard::{Attachment, ShardState};
+use crate::shard::{FencingToken, ShardState};
 use crate::topic::TopicFilter;
 use std::rc::Rc;
 
@@ -46,21 +46,21 @@ const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 impl Gateway {
     /// Adds a clean session's subscription on a single-shard node, effective immediately. Returns
     /// the granted QoS and whether the subscription is new.
-    pub(crate) fn hub_subscribe(
+    pub(crate) fn subscribe_clean(
         &mut self,
         id: ConnId,
         filter: &TopicFilter,
         options: SubscriptionOptions,
         subscription_id: Option<u32>,
     ) -> Result<(QoS, bool), ReasonCode> {
-        let new = self.hub_prepare(id, filter, options, subscription_id)?;
-        self.hub_activate(id, filter, ShardId(0), DeliveryPath::Passing);
+        let new = self.prepare_clean(id, filter, options, subscription_id)?;
+        self.activate_clean(id, filter, ShardId(0), DeliveryPath::Unlogged);
         Ok((options.qos, new))
     }
 
     /// Adds a clean session's subscription or updates its options. Returns whether it is new. A new
-    /// subscription matches no messages until [`Gateway::hub_activate`] activates it.
-    pub(crate) fn hub_prepare(
+    /// subscription matches no messages until [`Gateway::activate_clean`] activates it.
+    pub(crate) fn prepare_clean(
         &mut self,
         id: ConnId,
         filter: &TopicFilter,
@@ -82,7 +82,7 @@ impl Gateway {
     }
 
     /// Activates a clean session's subscription for messages from `shard` that arrive by `path`.
-    pub(crate) fn hub_activate(
+    pub(crate) fn activate_clean(
         &mut self,
         id: ConnId,
         filter: &TopicFilter,
@@ -95,7 +95,7 @@ impl Gateway {
     }
 
     /// Removes a subscription of a clean session. Returns whether it existed.
-    pub(crate) fn hub_unsubscribe(&mut self, id: ConnId, filter: &TopicFilter) -> bool {
+    pub(crate) fn unsubscribe_clean(&mut self, id: ConnId, filter: &TopicFilter) -> bool {
         let Some(connected) = self.conns.connected_mut(id) else { return false };
         self.shared.intents.extend(connected.cold.retained_barrier.close_requests(id, Some(filter)));
         self.fan_out.unsubscribe(id, connected, filter)
@@ -153,17 +153,17 @@ impl Gateway {
     /// whether any matched. `is_owned` is true if the message owns its memory instead of borrowing from
     /// a read buffer.
     pub(crate) fn deliver_live(&mut self, message: &Rc<Message>, is_owned: bool) -> bool {
-        self.deliver_from_shard(ShardId(0), DeliveryPath::Passing, message, is_owned)
+        self.deliver_from_shard(ShardId(0), DeliveryPath::Unlogged, message, is_owned)
     }
 
     /// Whether a clean session would receive `message` from `shard`.
     pub(crate) fn has_clean_subscriber(&mut self, shard: ShardId, message: &Message) -> bool {
-        self.fan_out.routes(&self.conns, message, (shard, DeliveryPath::Passing)).next().is_some()
+        self.fan_out.routes(&self.conns, message, (shard, DeliveryPath::Unlogged)).next().is_some()
     }
 
     /// Like [`Gateway::has_clean_subscriber`], but only for a session that may read `message`, and has space for it.
     pub(crate) fn has_clean_taker(&mut self, shard: ShardId, message: &Message) -> bool {
-        let routes = self.fan_out.routes(&self.conns, message, (shard, DeliveryPath::Passing));
+        let routes = self.fan_out.routes(&self.conns, message, (shard, DeliveryPath::Unlogged));
         routes.filter_map(|route| self.conns.connected(route.conn)).any(|connected| {
             connected.permissions.allows(Action::Subscribe, &message.topic)
                 && connected.can_queue(message, &self.limits)
@@ -181,20 +181,20 @@ impl Gateway {
     ) -> bool {
         let routes = self.fan_out.routes(&self.conns, message, (shard, path));
         let matched = routes.len() > 0;
-        probe!(Probe::Matched {
+        probe!(ProbeEvent::Matched {
             payload: message.payload.clone(),
             conns: routes.as_slice().iter().map(|route| route.conn).collect()
         });
         let mut live = if is_owned { LiveMessage::owned(message) } else { LiveMessage::borrowed(message) };
-        for Route { conn: id, qos, retain, subscription_ids } in routes {
+        for DeliveryRoute { conn: id, qos, retain, subscription_ids } in routes {
             let Some(conn) = self.conns.get_mut(id) else { continue };
-            let mut client = Client { id, conn, limits: &self.limits, shared: &mut self.shared };
+            let mut client = ClientHandle { id, conn, limits: &self.limits, shared: &mut self.shared };
             let options = DeliveryOptions { qos, retain, ids: &subscription_ids };
             // Only QoS 0 messages wait for a new subscription's retained messages. A QoS 1 or 2
             // message bypasses the shard's queue only after the earlier items of that queue,
             // including the retained messages, are delivered. If it waited here, the publisher's
             // next message could overtake it through the queue.
-            let may_overtake_retained = path == DeliveryPath::Passing && message.qos == QoS::AtMostOnce;
+            let may_overtake_retained = path == DeliveryPath::Unlogged && message.qos == QoS::AtMostOnce;
             let must_wait = |connected: &ConnectedClient| {
                 let barrier = &connected.cold.retained_barrier;
                 barrier.holds(shard)
@@ -211,21 +211,21 @@ impl Gateway {
     }
 
     /// Sends a QoS 0 message to a durable session of a single-shard node, if it is connected.
-    pub(crate) fn deliver_volatile(
+    pub(crate) fn deliver_qos0(
         &mut self,
-        session: Incarnation,
+        session: SessionId,
         message: &Rc<Message>,
         retain: bool,
         ids: &[u32],
     ) {
-        self.deliver_volatile_from(ShardId(0), session, message, retain, ids);
+        self.deliver_qos0_from(ShardId(0), session, message, retain, ids);
     }
 
     /// Sends a QoS 0 message from `shard` to a durable session, if it is connected here.
-    pub(crate) fn deliver_volatile_from(
+    pub(crate) fn deliver_qos0_from(
         &mut self,
         shard: ShardId,
-        session: Incarnation,
+        session: SessionId,
         message: &Rc<Message>,
         retain: bool,
         ids: &[u32],
@@ -248,7 +248,7 @@ impl Gateway {
     }
 
     /// Schedules delivery for a session whose queue in `shard` has new messages.
-    pub(crate) fn set_ready(&mut self, session: Incarnation, shard: ShardId) {
+    pub(crate) fn set_ready(&mut self, session: SessionId, shard: ShardId) {
         let Some(id) = self.conns.of_session(session) else { return };
         let id_ranges = self.shared.id_ranges;
         let Some(mut client) = self.client(id) else { return };
@@ -257,7 +257,7 @@ impl Gateway {
             // its shared subscriptions, so such a session has no cursor until the first of those
             // messages arrives.
             if connected.cursors.get_mut(shard).is_none() {
-                connected.cursors.add(DeliveryCursor::new(id_ranges, shard, Position(0), Position(0)));
+                connected.cursors.add(DeliveryCursor::new(id_ranges, shard, QueuePos(0), QueuePos(0)));
             }
             client.schedule_delivery();
         }
@@ -266,10 +266,10 @@ impl Gateway {
     /// Starts delivery from a session's queue at the position that the shard leader has reported.
     pub(crate) fn open_shard_queue(
         &mut self,
-        session: Attachment,
+        session: FencingToken,
         shard: ShardId,
-        base: Position,
-        sent: Position,
+        base: QueuePos,
+        sent: QueuePos,
     ) {
         let id_ranges = self.shared.id_ranges;
         let Some(connected) = self.conns.connected_of_mut(session) else { return };
@@ -277,7 +277,7 @@ impl Gateway {
             connected.cursors.add(DeliveryCursor::cached(id_ranges, shard, base, sent));
         }
         if connected.cold.retransmits_first {
-            self.set_ready(session.incarnation, shard);
+            self.set_ready(session.session_id, shard);
         }
     }
 
@@ -286,11 +286,11 @@ impl Gateway {
     /// client's acknowledgements are committed.
     pub(crate) fn cache_queue_items(
         &mut self,
-        session: Attachment,
+        session: FencingToken,
         shard: ShardId,
-        first: Position,
-        end: Position,
-        items: Vec<Pushed>,
+        first: QueuePos,
+        end: QueuePos,
+        items: Vec<PushedItem>,
     ) {
         let Some(mut client) = self.client_of(session) else { return };
         let cursor = client.connected().cursors.get_mut(shard);
@@ -302,7 +302,7 @@ impl Gateway {
 
     /// Whether all messages below position `upto` in the session's shard queues have been sent on
     /// connection `id`. Also true if that connection is not open.
-    pub(crate) fn has_sent(&self, id: ConnId, upto: Position) -> bool {
+    pub(crate) fn has_sent(&self, id: ConnId, upto: QueuePos) -> bool {
         let connected = self.conns.connected(id);
         connected.is_none_or(|connected| connected.cursors.iter().all(|cursor| cursor.window.next() >= upto))
     }
@@ -330,7 +330,7 @@ impl Gateway {
     /// Delivers to each ready connection, first from the queues that the gateway holds and then
     /// from its shard queues. All queues count against the client's one Receive Maximum, so an
     /// acknowledgement for any of them may unblock the others.
-    fn pump_ready(&mut self, pump_shards: impl Fn(&mut Client<'_>) -> Result<(), ConnRefusal>) {
+    fn pump_ready(&mut self, pump_shards: impl Fn(&mut ClientHandle<'_>) -> Result<(), ConnRefusal>) {
         while let Some(id) = self.shared.ready.pop() {
             let Some(mut client) = self.client(id) else { continue };
             client.pump_qos0_backlog();

@@ -2,7 +2,7 @@
 //! subject to the queue limits.
 
 use super::delivery_queues::Delivery;
-use crate::base::lazy_box::Empty;
+use crate::base::lazy_box::StaticEmpty;
 use crate::base::time::{Duration, Instant};
 use std::collections::VecDeque;
 
@@ -18,7 +18,7 @@ pub(crate) struct Qos0Backlog {
     since: Instant,
 }
 
-impl Empty for Qos0Backlog {
+impl StaticEmpty for Qos0Backlog {
     const NOTHING: &'static Self = &Qos0Backlog { queue: VecDeque::new(), since: Instant::ZERO };
 }
 

@@ -1,16 +1,16 @@
 //! Read access to a session's queue: in the local shard state, or in the gateway's cache, which the shard
 //! leader fills by pushing items.
 
-use crate::base::ids::Position;
+use crate::base::ids::QueuePos;
 use crate::message::Message;
-use crate::shard::queue::Queued;
-use crate::shard::state::read::Pending;
-use crate::shard::{Attachment, DeliveryStep, Participant, ShardState};
+use crate::shard::queue::QueuedMessage;
+use crate::shard::state::read::PendingPacket;
+use crate::shard::{DeliveryStep, FencingToken, SessionShardState, ShardState};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-/// How many queue positions beyond the send window a `LocalSlice` exposes. This bounds the scan for
+/// How many queue positions beyond the send window a `LocalQueueSlice` exposes. This bounds the scan for
 /// undeliverable messages, which must skip the empty slots of expired messages.
 const LOOKAHEAD: u64 = 1 << 16;
 
@@ -18,18 +18,18 @@ const LOOKAHEAD: u64 = 1 << 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PushRequest {
     /// The session.
-    pub session: Attachment,
+    pub session: FencingToken,
     /// The next position needed, or `None` if the queue's start position is not known yet.
-    pub next: Option<Position>,
+    pub next: Option<QueuePos>,
 }
 
 /// One item of a session's queue, as a shard leader pushes it to a gateway.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Pushed {
+pub(crate) enum PushedItem {
     /// Send a message.
     Message {
         /// The delivery options.
-        queued: Queued,
+        queued: QueuedMessage,
         /// The message.
         #[serde(deserialize_with = "Message::read_shared")]
         message: Rc<Message>,
@@ -43,35 +43,35 @@ pub(crate) enum Pushed {
 /// A gateway's cache of consecutive queue items, starting at the next position to send.
 #[derive(Debug)]
 pub(crate) struct QueueCache {
-    first: Position,
-    items: VecDeque<Pushed>,
+    first: QueuePos,
+    items: VecDeque<PushedItem>,
     /// Messages below this position may have been sent on an earlier connection.
-    sent_before: Position,
+    sent_before: QueuePos,
     /// The exclusive upper bound on the queue positions that may be sent. The shard leader raises
     /// it as the client's acknowledgements are committed.
-    end: Position,
+    end: QueuePos,
     /// An estimate of the size of the sent messages whose delivery has not been reported to the shard.
     pub(super) unreported_bytes: u64,
 }
 
 impl QueueCache {
-    pub(crate) fn new(base: Position, sent_before: Position) -> Self {
+    pub(crate) fn new(base: QueuePos, sent_before: QueuePos) -> Self {
         QueueCache { first: base, items: VecDeque::new(), sent_before, end: base, unreported_bytes: 0 }
     }
 
     /// Returns the first position that has not been received yet.
-    pub(crate) fn next(&self) -> Position {
-        Position(self.first.0 + self.items.len() as u64)
+    pub(crate) fn next(&self) -> QueuePos {
+        QueuePos(self.first.0 + self.items.len() as u64)
     }
 
     /// Returns the first position that has not been received yet, and the end of the send window.
-    pub(crate) fn received(&self) -> (Position, Position) {
+    pub(crate) fn received(&self) -> (QueuePos, QueuePos) {
         (self.next(), self.end)
     }
 
     /// Appends `items`, which start at position `first`, skipping duplicates. Items after a gap are
     /// ignored, because the leader pushes them again.
-    pub(crate) fn push(&mut self, first: Position, end: Position, items: Vec<Pushed>) {
+    pub(crate) fn push(&mut self, first: QueuePos, end: QueuePos, items: Vec<PushedItem>) {
         self.end = self.end.max(end);
         if first > self.next() {
             return;
@@ -82,25 +82,25 @@ impl QueueCache {
 
     /// Marks the cached messages below `position` as dropped. Call this once the log entry that
     /// drops them is committed.
-    pub(crate) fn drop_below(&mut self, position: Position) {
+    pub(crate) fn drop_below(&mut self, position: QueuePos) {
         let dropped = usize::try_from(position.0.saturating_sub(self.first.0)).unwrap_or(usize::MAX);
-        let positions = (self.first.0..).map(Position);
+        let positions = (self.first.0..).map(QueuePos);
         for (position, item) in positions.zip(&mut self.items).take(dropped) {
-            if let Pushed::Message { queued, .. } = item {
+            if let PushedItem::Message { queued, .. } = item {
                 *item = match DeliveryStep::of_drop(queued.qos, position < self.sent_before) {
-                    DeliveryStep::Received => Pushed::Release,
-                    _ => Pushed::Done,
+                    DeliveryStep::Received => PushedItem::Release,
+                    _ => PushedItem::Done,
                 };
             }
         }
     }
 
     /// Evicts the items below `position`, which have been sent.
-    pub(crate) fn evict_below(&mut self, position: Position) {
+    pub(crate) fn evict_below(&mut self, position: QueuePos) {
         while self.first < position
             && let Some(item) = self.items.pop_front()
         {
-            if let Pushed::Message { message, .. } = item {
+            if let PushedItem::Message { message, .. } = item {
                 self.unreported_bytes += message.size();
             }
             self.first = self.first.next();
@@ -109,18 +109,18 @@ impl QueueCache {
 }
 
 impl QueueSlice for QueueCache {
-    fn pending(&self, position: Position) -> Option<Pending<'_>> {
+    fn pending(&self, position: QueuePos) -> Option<PendingPacket<'_>> {
         let index = usize::try_from(position.0.checked_sub(self.first.0)?).ok()?;
         Some(match self.items.get(index)? {
-            Pushed::Message { queued, message } => {
-                Pending::Message { queued, message, maybe_sent: position < self.sent_before }
+            PushedItem::Message { queued, message } => {
+                PendingPacket::Message { queued, message, maybe_sent: position < self.sent_before }
             }
-            Pushed::Release => Pending::Release,
-            Pushed::Done => Pending::Done,
+            PushedItem::Release => PendingPacket::Release,
+            PushedItem::Done => PendingPacket::Done,
         })
     }
 
-    fn send_end(&self) -> Position {
+    fn send_end(&self) -> QueuePos {
         self.end
     }
 
@@ -132,15 +132,15 @@ impl QueueSlice for QueueCache {
 /// A slice of a session's queue from which messages can be sent.
 pub(crate) trait QueueSlice {
     /// Returns the item at `position`, or `None` if it does not exist or has not arrived yet.
-    fn pending(&self, position: Position) -> Option<Pending<'_>>;
+    fn pending(&self, position: QueuePos) -> Option<PendingPacket<'_>>;
 
     /// See [`ShardState::corrected_message`]. A leader corrects the items before it pushes them.
-    fn corrected(&self, _: &Queued, _: &Message) -> Option<Rc<Message>> {
+    fn corrected(&self, _: &QueuedMessage, _: &Message) -> Option<Rc<Message>> {
         None
     }
 
     /// The exclusive end of the send window. It advances when delivery progress is committed.
-    fn send_end(&self) -> Position;
+    fn send_end(&self) -> QueuePos;
 
     /// Whether the queue's items are pushed by a shard leader rather than read from the local shard
     /// state. The leader pushes no item beyond `send_end`, so a gateway that reaches `send_end`
@@ -151,67 +151,75 @@ pub(crate) trait QueueSlice {
 }
 
 /// A session's queue, read directly from the local shard state.
-pub(super) struct LocalSlice<'m> {
+pub(super) struct LocalQueueSlice<'m> {
     pub(super) state: &'m ShardState,
-    pub(super) participant: &'m Participant,
+    pub(super) session_state: &'m SessionShardState,
 }
 
-impl QueueSlice for LocalSlice<'_> {
-    fn pending(&self, position: Position) -> Option<Pending<'_>> {
+impl QueueSlice for LocalQueueSlice<'_> {
+    fn pending(&self, position: QueuePos) -> Option<PendingPacket<'_>> {
         if position.0 >= self.send_end().0 + LOOKAHEAD {
             return None;
         }
-        self.state.pending(self.participant, position)
+        self.state.pending(self.session_state, position)
     }
 
-    fn send_end(&self) -> Position {
-        self.participant.send_end()
+    fn send_end(&self) -> QueuePos {
+        self.session_state.send_end()
     }
 
     #[inline]
-    fn corrected(&self, queued: &Queued, message: &Message) -> Option<Rc<Message>> {
+    fn corrected(&self, queued: &QueuedMessage, message: &Message) -> Option<Rc<Message>> {
         self.state.corrected_message(queued.offset, message)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Message, Pending, Position, Pushed, QueueCache, QueueSlice, Queued, Rc};
+    use super::{Message, PendingPacket, PushedItem, QueueCache, QueuePos, QueueSlice, QueuedMessage, Rc};
     use crate::base::ids::Offset;
     use crate::codec::packet::QoS;
     use crate::topic::TopicName;
 
-    fn message(qos: QoS) -> Pushed {
-        let queued = Queued { offset: Offset(0), qos, retain: false, subscription_ids: vec![], group: None };
+    fn message(qos: QoS) -> PushedItem {
+        let queued =
+            QueuedMessage { offset: Offset(0), qos, retain: false, subscription_ids: vec![], group: None };
         let topic = TopicName::parse("t".into()).expect("valid");
         let message = Message::new(topic, "m".into(), qos);
-        Pushed::Message { queued, message: Rc::new(message) }
+        PushedItem::Message { queued, message: Rc::new(message) }
     }
 
     #[test]
     fn dropped_messages_are_skipped_but_a_possibly_started_qos_2_exchange_is_released() {
-        let mut cache = QueueCache::new(Position(5), Position(7));
+        let mut cache = QueueCache::new(QueuePos(5), QueuePos(7));
         let all = [QoS::ExactlyOnce, QoS::AtLeastOnce, QoS::ExactlyOnce, QoS::ExactlyOnce];
-        cache.push(Position(5), Position(20), all.map(message).into());
-        cache.drop_below(Position(8));
-        assert!(matches!(cache.pending(Position(5)), Some(Pending::Release)), "5 may have been sent");
-        assert!(matches!(cache.pending(Position(6)), Some(Pending::Done)), "QoS 1 needs no PUBREL");
-        assert!(matches!(cache.pending(Position(7)), Some(Pending::Done)), "7 was never sent");
-        assert!(matches!(cache.pending(Position(8)), Some(Pending::Message { .. })), "8 is not dropped");
+        cache.push(QueuePos(5), QueuePos(20), all.map(message).into());
+        cache.drop_below(QueuePos(8));
+        assert!(matches!(cache.pending(QueuePos(5)), Some(PendingPacket::Release)), "5 may have been sent");
+        assert!(matches!(cache.pending(QueuePos(6)), Some(PendingPacket::Done)), "QoS 1 needs no PUBREL");
+        assert!(matches!(cache.pending(QueuePos(7)), Some(PendingPacket::Done)), "7 was never sent");
+        assert!(
+            matches!(cache.pending(QueuePos(8)), Some(PendingPacket::Message { .. })),
+            "8 is not dropped"
+        );
     }
 
     #[test]
     fn contiguous_items_are_cached_and_duplicates_and_gaps_are_ignored() {
-        let mut cache = QueueCache::new(Position(5), Position(6));
-        cache.push(Position(6), Position(20), vec![Pushed::Done]);
-        assert_eq!(cache.next(), Position(5), "5 is missing");
-        cache.push(Position(5), Position(20), vec![Pushed::Release, Pushed::Done]);
-        cache.push(Position(5), Position(18), vec![Pushed::Release, Pushed::Done, Pushed::Release]);
-        assert_eq!((cache.next(), cache.send_end()), (Position(8), Position(20)));
-        cache.evict_below(Position(7));
-        assert!(cache.pending(Position(6)).is_none());
-        assert!(matches!(cache.pending(Position(7)), Some(Pending::Release)));
-        cache.evict_below(Position(30));
-        assert_eq!(cache.next(), Position(8));
+        let mut cache = QueueCache::new(QueuePos(5), QueuePos(6));
+        cache.push(QueuePos(6), QueuePos(20), vec![PushedItem::Done]);
+        assert_eq!(cache.next(), QueuePos(5), "5 is missing");
+        cache.push(QueuePos(5), QueuePos(20), vec![PushedItem::Release, PushedItem::Done]);
+        cache.push(
+            QueuePos(5),
+            QueuePos(18),
+            vec![PushedItem::Release, PushedItem::Done, PushedItem::Release],
+        );
+        assert_eq!((cache.next(), cache.send_end()), (QueuePos(8), QueuePos(20)));
+        cache.evict_below(QueuePos(7));
+        assert!(cache.pending(QueuePos(6)).is_none());
+        assert!(matches!(cache.pending(QueuePos(7)), Some(PendingPacket::Release)));
+        cache.evict_below(QueuePos(30));
+        assert_eq!(cache.next(), QueuePos(8));
     }
 }

@@ -8,15 +8,15 @@ use super::BARRIER_TIMEOUT;
 use super::barrier_state::ResponseBarrier;
 use crate::base::ids::ShardId;
 use crate::codec::packet::Packet;
-use crate::gateway::client::Client;
+use crate::gateway::client::ClientHandle;
 
 /// Once this many responses are held back, they are sent without waiting for the earlier messages.
 const RESPONSES_MAX: usize = 1_024;
 
-impl Client<'_> {
-    /// Holds the responses until [`Client::on_feed_flushed`] is called for `shard`. Returns false if the
-    /// connection is a peer's or a bridge's, whose responses never wait.
-    pub(crate) fn await_feed_flush(&mut self, shard: ShardId) -> bool {
+impl ClientHandle<'_> {
+    /// Holds the responses until [`ClientHandle::on_stream_flushed`] is called for `shard`. Returns false if
+    /// the connection is a peer's or a bridge's, whose responses never wait.
+    pub(crate) fn await_stream_flush(&mut self, shard: ShardId) -> bool {
         if self.conn.is_client() {
             self.raise_response_barrier().awaited.insert(shard);
         }
@@ -24,12 +24,12 @@ impl Client<'_> {
     }
 
     /// Whether the responses wait for the session's queue in `shard`.
-    pub(crate) fn awaits_feed_flush(&mut self, shard: ShardId) -> bool {
+    pub(crate) fn awaits_stream_flush(&mut self, shard: ShardId) -> bool {
         self.response_barrier().is_some_and(|it| it.awaited.contains(shard))
     }
 
     /// Records that the leader of `shard` has pushed as much of the session's queue as may be sent.
-    pub(crate) fn on_feed_flushed(&mut self, shard: ShardId) {
+    pub(crate) fn on_stream_flushed(&mut self, shard: ShardId) {
         let Some(barrier) = self.response_barrier() else { return };
         barrier.awaited = barrier.awaited.iter().filter(|other| *other != shard).collect();
         self.schedule_delivery();

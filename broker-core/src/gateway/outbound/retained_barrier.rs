@@ -2,10 +2,10 @@
 //! messages arrive through a queue or a [cursor](super::retained_pacing), which QoS 0 messages bypass.
 
 use super::delivery_queues::Delivery;
-use crate::base::ids::{ConnId, Position, ShardId};
-use crate::base::lazy_box::Empty;
+use crate::base::ids::{ConnId, QueuePos, ShardId};
+use crate::base::lazy_box::StaticEmpty;
 use crate::codec::packet::QoS;
-use crate::gateway::intent::Intent;
+use crate::gateway::intent::ClientIntent;
 use crate::shard::retained_op::RetainedOp;
 use crate::topic::TopicFilter;
 use std::collections::{BTreeMap, VecDeque};
@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, VecDeque};
 pub(crate) struct RetainedBarrier {
     shards: BTreeMap<ShardId, ShardBarrier>,
     /// The cursors whose last batch has not been sent, oldest first.
-    pub(super) cursors: Vec<PacedCursor>,
+    pub(super) cursors: Vec<PacedRetainedCursor>,
 }
 
 #[derive(Debug, Default)]
@@ -30,16 +30,16 @@ struct ShardBarrier {
 
 /// The gateway's state of a retained cursor.
 #[derive(Debug)]
-pub(super) struct PacedCursor {
+pub(super) struct PacedRetainedCursor {
     pub(super) shard: ShardId,
     /// `None` stands for all cursors of a durable session in the shard.
-    pub(super) clean: Option<CleanCursor>,
-    pub(super) batch: Batch,
+    pub(super) clean: Option<CleanSessionCursor>,
+    pub(super) batch: RetainedBatch,
 }
 
 /// The subscription of a clean session's cursor.
 #[derive(Debug)]
-pub(crate) struct CleanCursor {
+pub(crate) struct CleanSessionCursor {
     pub(crate) tag: u64,
     pub(crate) filter: TopicFilter,
     /// The granted QoS and No Local.
@@ -48,14 +48,14 @@ pub(crate) struct CleanCursor {
 
 /// The state of a cursor's latest batch.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Batch {
+pub(super) enum RetainedBatch {
     /// `is_stale` is set if the shard may have opened another cursor after it answered the request.
     Requested { is_stale: bool },
     /// `end` is the position after the batch in a durable session's queue.
-    Arrived { end: Position, is_last: bool },
+    Arrived { end: QueuePos, is_last: bool },
 }
 
-impl Empty for RetainedBarrier {
+impl StaticEmpty for RetainedBarrier {
     const NOTHING: &'static Self = &RetainedBarrier { shards: BTreeMap::new(), cursors: Vec::new() };
 }
 
@@ -105,7 +105,7 @@ impl RetainedBarrier {
     }
 
     /// The latest batch of the clean subscription `tag`, or of the durable session.
-    pub(super) fn batch_mut(&mut self, shard: ShardId, tag: Option<u64>) -> Option<&mut Batch> {
+    pub(super) fn batch_mut(&mut self, shard: ShardId, tag: Option<u64>) -> Option<&mut RetainedBatch> {
         let mut cursors = self.cursors.iter_mut().filter(|cursor| cursor.shard == shard);
         cursors.find(|it| it.clean.as_ref().map(|clean| clean.tag) == tag).map(|it| &mut it.batch)
     }
@@ -115,11 +115,11 @@ impl RetainedBarrier {
         &self,
         conn: ConnId,
         filter: Option<&TopicFilter>,
-    ) -> impl Iterator<Item = Intent> {
+    ) -> impl Iterator<Item = ClientIntent> {
         self.cursors.iter().filter_map(move |cursor| {
             let clean =
                 cursor.clean.as_ref().filter(|it| filter.is_none_or(|filter| it.filter == *filter))?;
-            Some(Intent::Retained {
+            Some(ClientIntent::Retained {
                 conn,
                 shard: cursor.shard,
                 op: RetainedOp::CloseClean { tag: clean.tag },

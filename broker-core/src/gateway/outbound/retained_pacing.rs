@@ -9,12 +9,12 @@
 //! Live QoS 0 messages bypass the shard's state, so it cannot put a retained message before them. They wait
 //! at the [retained barrier](super::retained_barrier) until the cursor is closed.
 
-use super::retained_barrier::{Batch, CleanCursor, PacedCursor};
-use crate::base::ids::{ConnId, Position, ShardId};
+use super::retained_barrier::{CleanSessionCursor, PacedRetainedCursor, RetainedBatch};
+use crate::base::ids::{ConnId, QueuePos, ShardId};
 use crate::gateway::Gateway;
-use crate::gateway::client::Client;
-use crate::gateway::intent::Intent;
-use crate::shard::Attachment;
+use crate::gateway::client::ClientHandle;
+use crate::gateway::intent::ClientIntent;
+use crate::shard::FencingToken;
 use crate::shard::retained_op::RetainedOp;
 
 /// The next batch is requested once the send buffer has drained to this size.
@@ -22,8 +22,8 @@ const SEND_BUFFER_LOW_BYTES: usize = 64 << 10;
 
 impl Gateway {
     /// Starts to pace the cursor of a clean session's subscription. Its first batch counts as requested.
-    pub(crate) fn open_clean_cursor(&mut self, conn: ConnId, shard: ShardId, clean: CleanCursor) {
-        let close = |tag| Intent::Retained { conn, shard, op: RetainedOp::CloseClean { tag } };
+    pub(crate) fn open_clean_cursor(&mut self, conn: ConnId, shard: ShardId, clean: CleanSessionCursor) {
+        let close = |tag| ClientIntent::Retained { conn, shard, op: RetainedOp::CloseClean { tag } };
         let Some(connected) = self.conns.connected_mut(conn) else {
             return self.shared.intents.push(close(clean.tag));
         };
@@ -34,20 +34,24 @@ impl Gateway {
         if let Some(superseded) = repeated.skip(1).last() {
             self.shared.intents.push(close(superseded.tag));
         }
-        cursors.push(PacedCursor { shard, clean: Some(clean), batch: Batch::Requested { is_stale: false } });
+        cursors.push(PacedRetainedCursor {
+            shard,
+            clean: Some(clean),
+            batch: RetainedBatch::Requested { is_stale: false },
+        });
     }
 
     /// Handles the notice that `shard` has retained messages for a durable session, and has queued some of
     /// them below `end`. A stale or repeated notice only costs a request.
-    pub(crate) fn on_retained_pending(&mut self, session: Attachment, shard: ShardId, end: Position) {
+    pub(crate) fn on_retained_pending(&mut self, session: FencingToken, shard: ShardId, end: QueuePos) {
         // The internal connection of a migrating session does not consume its queue.
         let Some(mut client) = self.client_of(session).filter(|client| !client.conn.is_peer) else { return };
         let barrier = &mut client.connected().cold.retained_barrier;
-        let arrived = Batch::Arrived { end, is_last: false };
+        let arrived = RetainedBatch::Arrived { end, is_last: false };
         match barrier.batch_mut(shard, None) {
-            Some(Batch::Requested { is_stale }) => *is_stale = true,
+            Some(RetainedBatch::Requested { is_stale }) => *is_stale = true,
             Some(batch) => *batch = arrived,
-            None => barrier.cursors.push(PacedCursor { shard, clean: None, batch: arrived }),
+            None => barrier.cursors.push(PacedRetainedCursor { shard, clean: None, batch: arrived }),
         }
         client.schedule_delivery();
     }
@@ -59,7 +63,7 @@ impl Gateway {
         conn: ConnId,
         shard: ShardId,
         tag: Option<u64>,
-        end: Position,
+        end: QueuePos,
         is_last: bool,
     ) {
         let Some(mut client) = self.client(conn) else { return };
@@ -68,19 +72,19 @@ impl Gateway {
         // One finished cursor keeps the barrier up. More would pile up for a client that subscribes without
         // reading.
         if is_last {
-            barrier
-                .cursors
-                .retain(|it| it.shard != shard || !matches!(it.batch, Batch::Arrived { is_last: true, .. }));
+            barrier.cursors.retain(|it| {
+                it.shard != shard || !matches!(it.batch, RetainedBatch::Arrived { is_last: true, .. })
+            });
         }
         if let Some(batch) = barrier.batch_mut(shard, tag) {
-            let is_stale = matches!(batch, Batch::Requested { is_stale: true });
-            *batch = Batch::Arrived { end, is_last: is_last && !is_stale };
+            let is_stale = matches!(batch, RetainedBatch::Requested { is_stale: true });
+            *batch = RetainedBatch::Arrived { end, is_last: is_last && !is_stale };
             client.schedule_delivery();
         }
     }
 }
 
-impl Client<'_> {
+impl ClientHandle<'_> {
     /// Requests the next batch of each cursor whose previous batch is sent, or closes the cursor. Call this
     /// after a delivery pass.
     pub(super) fn pace_retained(&mut self) {
@@ -94,8 +98,8 @@ impl Client<'_> {
         });
         let Some(connected) = self.conn.connected_mut().filter(|_| is_due) else { return };
         let mut closed = Vec::new();
-        connected.cold.retained_barrier.cursors.retain_mut(|PacedCursor { shard, clean, batch }| {
-            let Batch::Arrived { end, is_last } = *batch else { return true };
+        connected.cold.retained_barrier.cursors.retain_mut(|PacedRetainedCursor { shard, clean, batch }| {
+            let RetainedBatch::Arrived { end, is_last } = *batch else { return true };
             if is_last {
                 closed.push(*shard);
                 return false;
@@ -105,8 +109,8 @@ impl Client<'_> {
                 (None, Some(sent)) if sent >= end => RetainedOp::Fetch { session: connected.session, sent },
                 (None, _) => return true,
             };
-            self.shared.intents.push(Intent::Retained { conn: self.id, shard: *shard, op });
-            *batch = Batch::Requested { is_stale: false };
+            self.shared.intents.push(ClientIntent::Retained { conn: self.id, shard: *shard, op });
+            *batch = RetainedBatch::Requested { is_stale: false };
             true
         });
         for shard in closed {

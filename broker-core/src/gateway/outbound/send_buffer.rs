@@ -1,7 +1,7 @@
 //! The send buffer of one connection. Bytes accumulate during an event-loop turn, go to the driver
 //! at its end, and count against the buffer limit until they are written to the socket.
 
-use crate::base::lazy_box::{Empty, LazyBox};
+use crate::base::lazy_box::{LazyBox, StaticEmpty};
 use bytes::{Bytes, BytesMut};
 
 /// A payload of at least this size is sent as a shared slice instead of being copied after its
@@ -18,7 +18,7 @@ pub(crate) struct SendBuffer {
     /// segment.
     buffer: BytesMut,
     /// Completed segments that precede `buffer`. Used only for shared payloads.
-    segments: LazyBox<Segments>,
+    segments: LazyBox<BufferSegments>,
     /// The number of bytes passed to the driver but not yet written to the socket.
     unsent: usize,
     /// The number of packets started since the last call of `take_packets`.
@@ -28,16 +28,16 @@ pub(crate) struct SendBuffer {
 }
 
 #[derive(Debug, Default)]
-struct Segments {
+struct BufferSegments {
     list: Vec<Bytes>,
     bytes: usize,
 }
 
-impl Empty for Segments {
-    const NOTHING: &'static Self = &Segments { list: Vec::new(), bytes: 0 };
+impl StaticEmpty for BufferSegments {
+    const NOTHING: &'static Self = &BufferSegments { list: Vec::new(), bytes: 0 };
 }
 
-impl Segments {
+impl BufferSegments {
     fn push(&mut self, segment: Bytes) {
         self.bytes += segment.len();
         self.list.push(segment);
@@ -87,7 +87,7 @@ impl SendBuffer {
 
     /// Takes the buffered segments for the driver.
     pub(crate) fn take(&mut self) -> impl Iterator<Item = Bytes> {
-        let (Segments { list, bytes }, last) = (self.segments.take(), self.close_segment());
+        let (BufferSegments { list, bytes }, last) = (self.segments.take(), self.close_segment());
         self.unsent += bytes + last.as_ref().map_or(0, Bytes::len);
         list.into_iter().chain(last)
     }

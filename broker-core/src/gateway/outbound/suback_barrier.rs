@@ -7,16 +7,16 @@
 use super::BARRIER_TIMEOUT;
 use super::barrier_state::SubackBarrier;
 use super::delivery_queues::{Delivery, DeliveryOptions, LiveMessage};
-use crate::gateway::client::Client;
+use crate::gateway::client::ClientHandle;
 use crate::message::Message;
-use crate::probe::Probe;
+use crate::probe::ProbeEvent;
 use crate::topic::TopicFilter;
 use crate::topic::trie::SubscriptionTrie;
 
 /// The maximum bytes of messages that all connections of a node may hold back until a SUBACK.
 const NODE_BYTES_MAX: u64 = 128 << 20;
 
-impl Client<'_> {
+impl ClientHandle<'_> {
     /// Holds the messages that match `filters` until the connection's next SUBACK.
     pub(crate) fn raise_suback_barrier<'f>(&mut self, filters: impl Iterator<Item = &'f TopicFilter>) {
         let is_client = self.conn.is_client();
@@ -48,9 +48,9 @@ impl Client<'_> {
         })
     }
 
-    /// Holds a message that [awaits a SUBACK](Client::awaits_suback).
+    /// Holds a message that [awaits a SUBACK](ClientHandle::awaits_suback).
     pub(super) fn hold_for_suback(&mut self, live: &mut LiveMessage<'_>, options: DeliveryOptions<'_>) {
-        probe!(Probe::buffered(self.id, live.message(), "SUBACK barrier"));
+        probe!(ProbeEvent::buffered(self.id, live.message(), "SUBACK barrier"));
         let limits = self.limits;
         let barrier = self.connected().cold.suback_barrier.as_mut().expect("the barrier is up");
         barrier.deliveries.push(live.delivery(options));

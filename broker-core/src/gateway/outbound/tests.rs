@@ -3,17 +3,17 @@
 use super::{ConnId, Gateway, ShardId};
 use crate::api::Output;
 use crate::auth::{Decision, Permissions};
-use crate::base::ids::{Epoch, Incarnation};
+use crate::base::ids::{SessionEpoch, SessionId};
 use crate::base::limits::Limits;
 use crate::base::rng::Rng;
 use crate::codec::packet::{Connect, Packet, QoS, SubscriptionOptions, Version};
 use crate::codec::{self, Framer};
-use crate::gateway::connect::session_takeover::Attached;
-use crate::gateway::hub::DeliveryPath;
-use crate::gateway::{Intent, PacketIdRanges};
+use crate::gateway::clean_subscriptions::DeliveryPath;
+use crate::gateway::connect::session_takeover::AttachResult;
+use crate::gateway::{ClientIntent, PacketIdRanges};
 use crate::message::Message;
-use crate::replication::Upstream;
-use crate::shard::Attachment;
+use crate::replication::RequestWindow;
+use crate::shard::FencingToken;
 use crate::topic::{TopicFilter, TopicName};
 use bytes::BytesMut;
 use std::rc::Rc;
@@ -33,17 +33,17 @@ fn with_a_subscriber() -> Gateway {
     );
     gateway.on_bytes(CLIENT, connect.freeze());
     gateway.authenticated(CLIENT, Decision::Allowed(Permissions::all().into()));
-    let Some(Intent::Attach { receipt, .. }) = gateway.shared.intents.pop() else {
+    let Some(ClientIntent::Attach { receipt, .. }) = gateway.shared.intents.pop() else {
         panic!("CONNECT must produce an attach intent")
     };
-    let session = Attachment { incarnation: Incarnation(1), epoch: Epoch(1) };
-    let attached = Attached { session, present: false, durable: false, from: &[] };
-    gateway.confirm_attach(receipt, Upstream::<(), ()>::new().at_once(), &attached);
+    let session = FencingToken { session_id: SessionId(1), epoch: SessionEpoch(1) };
+    let attached = AttachResult { session, present: false, durable: false, from: &[] };
+    gateway.confirm_attach(receipt, RequestWindow::<(), ()>::new().at_once(), &attached);
     let filter = TopicFilter::parse(&"#".into()).expect("valid");
     let options = SubscriptionOptions { qos: QoS::ExactlyOnce, ..SubscriptionOptions::default() };
-    assert_eq!(gateway.hub_prepare(CLIENT, &filter, options, None), Ok(true));
-    gateway.hub_activate(CLIENT, &filter, SHARD, DeliveryPath::Passing);
-    gateway.hub_activate(CLIENT, &filter, SHARD, DeliveryPath::Queued);
+    assert_eq!(gateway.prepare_clean(CLIENT, &filter, options, None), Ok(true));
+    gateway.activate_clean(CLIENT, &filter, SHARD, DeliveryPath::Unlogged);
+    gateway.activate_clean(CLIENT, &filter, SHARD, DeliveryPath::Queued);
     assert_eq!(received(&mut gateway), "", "nothing is published yet");
     gateway
 }
@@ -75,17 +75,17 @@ fn only_qos_0_waits_for_all_pending_subscriptions() {
     let mut gateway = with_a_subscriber();
     gateway.conns.raise_retained_barrier(CLIENT, SHARD);
     gateway.conns.raise_retained_barrier(CLIENT, SHARD);
-    publish(&mut gateway, DeliveryPath::Passing, QoS::AtMostOnce, "zero");
+    publish(&mut gateway, DeliveryPath::Unlogged, QoS::AtMostOnce, "zero");
     // QoS 1 and 2 messages must not wait for the retained messages: a later message that arrives
     // through the shard's queue would overtake them.
-    publish(&mut gateway, DeliveryPath::Passing, QoS::AtLeastOnce, "one");
-    publish(&mut gateway, DeliveryPath::Passing, QoS::ExactlyOnce, "two");
+    publish(&mut gateway, DeliveryPath::Unlogged, QoS::AtLeastOnce, "one");
+    publish(&mut gateway, DeliveryPath::Unlogged, QoS::ExactlyOnce, "two");
     publish(&mut gateway, DeliveryPath::Queued, QoS::AtLeastOnce, "queued");
     assert_eq!(received(&mut gateway), "one two queued");
     gateway.lower_retained_barrier(CLIENT, SHARD);
     assert_eq!(received(&mut gateway), "", "another subscription is pending");
     gateway.lower_retained_barrier(CLIENT, SHARD);
     assert_eq!(received(&mut gateway), "zero");
-    publish(&mut gateway, DeliveryPath::Passing, QoS::AtMostOnce, "later");
+    publish(&mut gateway, DeliveryPath::Unlogged, QoS::AtMostOnce, "later");
     assert_eq!(received(&mut gateway), "later");
 }

@@ -16,7 +16,7 @@
 //! Packet identifiers are derived from queue positions: `first + position mod len`, where `first`
 //! and `len` describe the queue's range of the identifier space.
 
-use crate::base::ids::{PacketId, Position};
+use crate::base::ids::{PacketId, QueuePos};
 use crate::codec::packet::QoS;
 use std::collections::VecDeque;
 
@@ -50,7 +50,7 @@ impl PacketIdRange {
     }
 
     /// Returns the packet identifier of a queue position.
-    pub(crate) fn id(self, position: Position) -> PacketId {
+    pub(crate) fn id(self, position: QueuePos) -> PacketId {
         let step = u16::try_from(position.0 % u64::from(self.len))
             .expect("the remainder of a u16 divisor fits in a u16");
         PacketId::new(self.first + step).expect("the first identifier of a range is at least 1")
@@ -58,17 +58,17 @@ impl PacketIdRange {
 
     /// Returns the first position at or above `base` that maps to `id`, or `None` if `id` is
     /// outside this range.
-    pub(crate) fn position(self, id: PacketId, base: Position) -> Option<Position> {
+    pub(crate) fn position(self, id: PacketId, base: QueuePos) -> Option<QueuePos> {
         let step = id.get().checked_sub(self.first).filter(|step| *step < self.len)?;
         let len = u64::from(self.len);
         let ahead = (u64::from(step) + len - base.0 % len) % len;
-        Some(Position(base.0 + ahead))
+        Some(QueuePos(base.0 + ahead))
     }
 }
 
 /// The acknowledgement state of a sent position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum InFlight {
+enum AckState {
     AwaitingPubAck,
     AwaitingPubRec,
     CommittingPubRec,
@@ -78,9 +78,9 @@ enum InFlight {
 
 /// The result of matching a received PUBREC against the in-flight messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PubRec {
+pub enum PubRecOutcome {
     /// The client has received the QoS 2 message at this queue position.
-    Received(Position),
+    Received(QueuePos),
     /// The PUBREC is a duplicate: PUBREL was already sent or will follow, or the message is about
     /// to be resent.
     Repeated,
@@ -90,32 +90,32 @@ pub enum PubRec {
 
 /// The in-flight window of one queue.
 #[derive(Debug)]
-pub struct Window {
+pub struct InFlightWindow {
     range: PacketIdRange,
-    base: Position,
-    slots: VecDeque<InFlight>,
+    base: QueuePos,
+    slots: VecDeque<AckState>,
     in_flight: u16,
     /// The number of in-flight QoS 2 messages.
     in_flight_qos2: u16,
     /// Messages below this queue position may have been sent on an earlier connection.
-    sent_before: Position,
+    sent_before: QueuePos,
 }
 
-impl Window {
+impl InFlightWindow {
     /// A window that begins at `base`, with nothing sent on this connection. Messages below
     /// `sent_before` may have been sent on an earlier one.
-    pub(crate) fn new(range: PacketIdRange, base: Position, sent_before: Position) -> Self {
-        Window { range, base, slots: VecDeque::new(), in_flight: 0, in_flight_qos2: 0, sent_before }
+    pub(crate) fn new(range: PacketIdRange, base: QueuePos, sent_before: QueuePos) -> Self {
+        InFlightWindow { range, base, slots: VecDeque::new(), in_flight: 0, in_flight_qos2: 0, sent_before }
     }
 
     /// Returns the lowest position whose delivery is not complete.
-    pub(crate) fn base(&self) -> Position {
+    pub(crate) fn base(&self) -> QueuePos {
         self.base
     }
 
     /// The next position to send.
-    pub(crate) fn next(&self) -> Position {
-        Position(self.base.0 + self.slots.len() as u64)
+    pub(crate) fn next(&self) -> QueuePos {
+        QueuePos(self.base.0 + self.slots.len() as u64)
     }
 
     /// Whether a message that may have been sent on an earlier connection has yet to be sent on this one.
@@ -124,7 +124,7 @@ impl Window {
     }
 
     /// The first position that has not been sent on any connection.
-    pub(super) fn first_unsent(&self) -> Position {
+    pub(super) fn first_unsent(&self) -> QueuePos {
         self.next().max(self.sent_before)
     }
 
@@ -149,19 +149,19 @@ impl Window {
     /// Counts the in-flight messages, and those with QoS 2, from the state of each position.
     pub(crate) fn recount(&self) -> (u16, u16) {
         self.slots.iter().fold((0, 0), |(all, qos2), slot| match slot {
-            InFlight::Done => (all, qos2),
-            InFlight::AwaitingPubAck => (all + 1, qos2),
-            InFlight::AwaitingPubRec | InFlight::CommittingPubRec | InFlight::AwaitingPubComp => {
+            AckState::Done => (all, qos2),
+            AckState::AwaitingPubAck => (all + 1, qos2),
+            AckState::AwaitingPubRec | AckState::CommittingPubRec | AckState::AwaitingPubComp => {
                 (all + 1, qos2 + 1)
             }
         })
     }
 
     /// Whether the message at `position` was sent, and awaits PUBACK or PUBREC.
-    pub(crate) fn awaits_receipt(&self, position: Position) -> bool {
+    pub(crate) fn awaits_receipt(&self, position: QueuePos) -> bool {
         let index = position.0.checked_sub(self.base.0).and_then(|index| usize::try_from(index).ok());
         let slot = index.and_then(|index| self.slots.get(index));
-        matches!(slot, Some(InFlight::AwaitingPubAck | InFlight::AwaitingPubRec))
+        matches!(slot, Some(AckState::AwaitingPubAck | AckState::AwaitingPubRec))
     }
 
     /// Whether `id` is in this window's packet identifier range.
@@ -179,9 +179,9 @@ impl Window {
         self.in_flight += 1;
         if qos == QoS::ExactlyOnce {
             self.in_flight_qos2 += 1;
-            return self.take_next(InFlight::AwaitingPubRec);
+            return self.take_next(AckState::AwaitingPubRec);
         }
-        self.take_next(InFlight::AwaitingPubAck)
+        self.take_next(AckState::AwaitingPubAck)
     }
 
     /// Marks the next queue position as awaiting PUBCOMP, and returns its packet identifier. Used
@@ -189,77 +189,81 @@ impl Window {
     pub(crate) fn send_release(&mut self) -> PacketId {
         self.in_flight += 1;
         self.in_flight_qos2 += 1;
-        self.take_next(InFlight::AwaitingPubComp)
+        self.take_next(AckState::AwaitingPubComp)
     }
 
     /// Marks the next queue position as complete without sending anything.
     pub fn skip(&mut self) {
-        self.take_next(InFlight::Done);
+        self.take_next(AckState::Done);
         self.trim();
     }
 
     /// Handles PUBACK. Returns the position that it completes, if any.
-    pub(crate) fn on_puback(&mut self, id: PacketId) -> Option<Position> {
-        self.complete(id, |slot| slot == InFlight::AwaitingPubAck)
+    pub(crate) fn on_puback(&mut self, id: PacketId) -> Option<QueuePos> {
+        self.complete(id, |slot| slot == AckState::AwaitingPubAck)
     }
 
     /// Handles a PUBREC with a success reason code.
-    pub(crate) fn on_pubrec(&mut self, id: PacketId) -> PubRec {
-        let Some(position) = self.range.position(id, self.base) else { return PubRec::Unknown };
+    pub(crate) fn on_pubrec(&mut self, id: PacketId) -> PubRecOutcome {
+        let Some(position) = self.range.position(id, self.base) else { return PubRecOutcome::Unknown };
         let Some((position, slot)) = self.slot(id) else {
             // The PUBREC may acknowledge a message from an earlier connection, which will be
             // resent. Replying that the identifier is unknown would make the client treat the
             // resend as a new message. [MQTT-4.3.3-10]
-            return if position < self.sent_before { PubRec::Repeated } else { PubRec::Unknown };
+            return if position < self.sent_before {
+                PubRecOutcome::Repeated
+            } else {
+                PubRecOutcome::Unknown
+            };
         };
         match slot {
-            InFlight::AwaitingPubRec => {
+            AckState::AwaitingPubRec => {
                 marker!(Qos2ReceiptCommitting);
-                *slot = InFlight::CommittingPubRec;
-                PubRec::Received(position)
+                *slot = AckState::CommittingPubRec;
+                PubRecOutcome::Received(position)
             }
-            InFlight::CommittingPubRec | InFlight::AwaitingPubComp => PubRec::Repeated,
-            InFlight::AwaitingPubAck | InFlight::Done => PubRec::Unknown,
+            AckState::CommittingPubRec | AckState::AwaitingPubComp => PubRecOutcome::Repeated,
+            AckState::AwaitingPubAck | AckState::Done => PubRecOutcome::Unknown,
         }
     }
 
     /// Handles a PUBREC with an error reason code. Returns the position that it completes, if any.
     /// \[MQTT-4.4.0-2\]
-    pub(crate) fn on_pubrec_error(&mut self, id: PacketId) -> Option<Position> {
-        self.complete(id, |slot| slot == InFlight::AwaitingPubRec)
+    pub(crate) fn on_pubrec_error(&mut self, id: PacketId) -> Option<QueuePos> {
+        self.complete(id, |slot| slot == AckState::AwaitingPubRec)
     }
 
     /// Records that the client's PUBREC for `position` is committed to the log. Returns the packet
     /// identifier of the PUBREL to send.
-    pub(crate) fn on_received_committed(&mut self, position: Position) -> Option<PacketId> {
+    pub(crate) fn on_received_committed(&mut self, position: QueuePos) -> Option<PacketId> {
         let id = self.range.id(position);
         let (found, slot) = self.slot(id)?;
-        if found != position || *slot != InFlight::CommittingPubRec {
+        if found != position || *slot != AckState::CommittingPubRec {
             return None;
         }
         marker!(Qos2DeliveryReleased);
-        *slot = InFlight::AwaitingPubComp;
+        *slot = AckState::AwaitingPubComp;
         Some(id)
     }
 
     /// Handles PUBCOMP. Returns the position that it completes, if any.
-    pub(crate) fn on_pubcomp(&mut self, id: PacketId) -> Option<Position> {
-        self.complete(id, |slot| slot == InFlight::AwaitingPubComp)
+    pub(crate) fn on_pubcomp(&mut self, id: PacketId) -> Option<QueuePos> {
+        self.complete(id, |slot| slot == AckState::AwaitingPubComp)
     }
 
     /// Whether an acknowledgement for QoS `acked_qos` mismatches the QoS of the in-flight message
     /// `id`.
     pub(crate) fn is_qos_mismatch(&mut self, id: PacketId, acked_qos: QoS) -> bool {
         match self.slot(id) {
-            Some((_, InFlight::AwaitingPubAck)) => acked_qos == QoS::ExactlyOnce,
-            Some((_, InFlight::AwaitingPubRec | InFlight::CommittingPubRec | InFlight::AwaitingPubComp)) => {
+            Some((_, AckState::AwaitingPubAck)) => acked_qos == QoS::ExactlyOnce,
+            Some((_, AckState::AwaitingPubRec | AckState::CommittingPubRec | AckState::AwaitingPubComp)) => {
                 acked_qos == QoS::AtLeastOnce
             }
-            Some((_, InFlight::Done)) | None => false,
+            Some((_, AckState::Done)) | None => false,
         }
     }
 
-    fn take_next(&mut self, state: InFlight) -> PacketId {
+    fn take_next(&mut self, state: AckState) -> PacketId {
         let id = self.range.id(self.next());
         assert!(
             self.slots.len() < usize::from(self.range.len),
@@ -269,19 +273,19 @@ impl Window {
         id
     }
 
-    fn slot(&mut self, id: PacketId) -> Option<(Position, &mut InFlight)> {
+    fn slot(&mut self, id: PacketId) -> Option<(QueuePos, &mut AckState)> {
         let position = self.range.position(id, self.base)?;
         let index = usize::try_from(position.0 - self.base.0).ok()?;
         Some((position, self.slots.get_mut(index)?))
     }
 
-    fn complete(&mut self, id: PacketId, expected: impl Fn(InFlight) -> bool) -> Option<Position> {
+    fn complete(&mut self, id: PacketId, expected: impl Fn(AckState) -> bool) -> Option<QueuePos> {
         let (position, slot) = self.slot(id)?;
         if !expected(*slot) {
             return None;
         }
-        let is_qos2 = *slot != InFlight::AwaitingPubAck;
-        *slot = InFlight::Done;
+        let is_qos2 = *slot != AckState::AwaitingPubAck;
+        *slot = AckState::Done;
         self.in_flight -= 1;
         self.in_flight_qos2 -= u16::from(is_qos2);
         self.trim();
@@ -289,7 +293,7 @@ impl Window {
     }
 
     fn trim(&mut self) {
-        while self.slots.pop_front_if(|slot| *slot == InFlight::Done).is_some() {
+        while self.slots.pop_front_if(|slot| *slot == AckState::Done).is_some() {
             self.base = self.base.next();
         }
     }
@@ -297,72 +301,72 @@ impl Window {
 
 #[cfg(test)]
 mod tests {
-    use super::{PacketIdRange, Position, PubRec, QoS, Window};
+    use super::{InFlightWindow, PacketIdRange, PubRecOutcome, QoS, QueuePos};
 
     #[test]
     fn ranges_do_not_overlap_and_wrap_within_themselves() {
         let (low, high) = (PacketIdRange::of(0, 2), PacketIdRange::of(1, 2));
-        assert_eq!(low.id(Position(0)).get(), 1);
-        assert_eq!(low.id(Position(32_766)).get(), 32_767);
-        assert_eq!(low.id(Position(32_767)).get(), 1);
-        assert_eq!(high.id(Position(0)).get(), 32_768);
-        assert_eq!(high.id(Position(32_766)).get(), 65_534);
-        let base = Position(100_000);
-        assert_eq!(low.position(low.id(Position(100_009)), base), Some(Position(100_009)));
-        assert_eq!(low.position(high.id(Position(100_009)), base), None);
+        assert_eq!(low.id(QueuePos(0)).get(), 1);
+        assert_eq!(low.id(QueuePos(32_766)).get(), 32_767);
+        assert_eq!(low.id(QueuePos(32_767)).get(), 1);
+        assert_eq!(high.id(QueuePos(0)).get(), 32_768);
+        assert_eq!(high.id(QueuePos(32_766)).get(), 65_534);
+        let base = QueuePos(100_000);
+        assert_eq!(low.position(low.id(QueuePos(100_009)), base), Some(QueuePos(100_009)));
+        assert_eq!(low.position(high.id(QueuePos(100_009)), base), None);
         assert_eq!(
-            low.position(high.id(Position(0)), base),
+            low.position(high.id(QueuePos(0)), base),
             None,
             "the identifier belongs to the next range"
         );
         // Three ranges cover the identifier space exactly.
         let last = PacketIdRange::of(2, 3);
-        assert_eq!(last.id(Position(21_844)).get(), u16::MAX);
-        assert!(last.has(last.id(Position(21_844))) && !high.has(last.id(Position(21_844))));
+        assert_eq!(last.id(QueuePos(21_844)).get(), u16::MAX);
+        assert!(last.has(last.id(QueuePos(21_844))) && !high.has(last.id(QueuePos(21_844))));
     }
 
     #[test]
     fn pubrel_is_sent_only_after_pubrec_is_durable() {
-        let mut window = Window::new(PacketIdRange::of(1, 2), Position(5), Position(5));
+        let mut window = InFlightWindow::new(PacketIdRange::of(1, 2), QueuePos(5), QueuePos(5));
         let id = window.send_publish(QoS::ExactlyOnce);
         assert_eq!(window.on_puback(id), None, "PUBACK does not answer QoS 2");
         assert_eq!(window.on_pubcomp(id), None, "nothing was released");
-        assert_eq!(window.on_pubrec(id), PubRec::Received(Position(5)));
+        assert_eq!(window.on_pubrec(id), PubRecOutcome::Received(QueuePos(5)));
         assert_eq!(window.on_pubcomp(id), None, "PUBREL was not sent");
-        assert_eq!(window.on_pubrec(id), PubRec::Repeated);
-        assert_eq!(window.on_received_committed(Position(5)), Some(id));
-        assert_eq!(window.on_received_committed(Position(5)), None);
-        assert_eq!(window.on_pubcomp(id), Some(Position(5)));
-        assert_eq!((window.in_flight(), window.next()), (0, Position(6)));
-        assert_eq!(window.on_pubrec(id), PubRec::Unknown);
+        assert_eq!(window.on_pubrec(id), PubRecOutcome::Repeated);
+        assert_eq!(window.on_received_committed(QueuePos(5)), Some(id));
+        assert_eq!(window.on_received_committed(QueuePos(5)), None);
+        assert_eq!(window.on_pubcomp(id), Some(QueuePos(5)));
+        assert_eq!((window.in_flight(), window.next()), (0, QueuePos(6)));
+        assert_eq!(window.on_pubrec(id), PubRecOutcome::Unknown);
     }
 
     #[test]
     fn acknowledgements_out_of_order_hold_the_base_back() {
-        let mut window = Window::new(PacketIdRange::of(0, 2), Position(0), Position(0));
+        let mut window = InFlightWindow::new(PacketIdRange::of(0, 2), QueuePos(0), QueuePos(0));
         let first = window.send_publish(QoS::AtLeastOnce);
         let second = window.send_publish(QoS::AtLeastOnce);
-        assert_eq!(window.on_puback(second), Some(Position(1)));
+        assert_eq!(window.on_puback(second), Some(QueuePos(1)));
         assert_eq!(window.in_flight(), 1);
         assert_eq!(window.on_puback(second), None);
-        assert_eq!(window.on_puback(first), Some(Position(0)));
+        assert_eq!(window.on_puback(first), Some(QueuePos(0)));
         window.skip();
-        assert_eq!(window.next(), Position(3));
+        assert_eq!(window.next(), QueuePos(3));
     }
 
     #[test]
     fn pubrec_for_an_earlier_connection_waits_for_the_resend() {
-        let mut window = Window::new(PacketIdRange::of(1, 2), Position(3), Position(5));
-        let id = |position| PacketIdRange::of(1, 2).id(Position(position));
-        assert_eq!(window.on_pubrec(id(4)), PubRec::Repeated);
-        assert_eq!(window.on_pubrec(id(5)), PubRec::Unknown, "position 5 was never sent");
+        let mut window = InFlightWindow::new(PacketIdRange::of(1, 2), QueuePos(3), QueuePos(5));
+        let id = |position| PacketIdRange::of(1, 2).id(QueuePos(position));
+        assert_eq!(window.on_pubrec(id(4)), PubRecOutcome::Repeated);
+        assert_eq!(window.on_pubrec(id(5)), PubRecOutcome::Unknown, "position 5 was never sent");
         window.send_publish(QoS::ExactlyOnce);
-        assert_eq!(window.on_pubrec(id(3)), PubRec::Received(Position(3)));
+        assert_eq!(window.on_pubrec(id(3)), PubRecOutcome::Received(QueuePos(3)));
     }
 
     #[test]
     fn one_unacknowledged_message_stops_the_window_before_identifiers_run_out() {
-        let mut window = Window::new(PacketIdRange::of(0, 2), Position(0), Position(0));
+        let mut window = InFlightWindow::new(PacketIdRange::of(0, 2), QueuePos(0), QueuePos(0));
         window.send_publish(QoS::AtLeastOnce);
         let mut sent = 1;
         while window.has_capacity() {
@@ -371,25 +375,25 @@ mod tests {
             sent += 1;
         }
         assert_eq!((sent, window.in_flight()), (16_383, 1));
-        assert!(window.on_puback(PacketIdRange::of(0, 2).id(Position(0))).is_some());
+        assert!(window.on_puback(PacketIdRange::of(0, 2).id(QueuePos(0))).is_some());
         assert!(window.has_capacity());
     }
 
     #[test]
     fn resumed_pubrel_stays_in_flight_until_pubcomp() {
-        let mut window = Window::new(PacketIdRange::of(0, 2), Position(7), Position(8));
+        let mut window = InFlightWindow::new(PacketIdRange::of(0, 2), QueuePos(7), QueuePos(8));
         let id = window.send_release();
-        assert_eq!((window.in_flight(), window.on_pubrec(id)), (1, PubRec::Repeated));
-        assert_eq!((window.on_pubcomp(id), window.in_flight()), (Some(Position(7)), 0));
+        assert_eq!((window.in_flight(), window.on_pubrec(id)), (1, PubRecOutcome::Repeated));
+        assert_eq!((window.on_pubcomp(id), window.in_flight()), (Some(QueuePos(7)), 0));
     }
 
     #[test]
     fn a_refused_message_is_complete() {
-        let mut window = Window::new(PacketIdRange::of(0, 2), Position(7), Position(7));
+        let mut window = InFlightWindow::new(PacketIdRange::of(0, 2), QueuePos(7), QueuePos(7));
         let qos1 = window.send_publish(QoS::AtLeastOnce);
         let qos2 = window.send_publish(QoS::ExactlyOnce);
-        assert!(window.owns(qos2) && !window.owns(PacketIdRange::of(1, 2).id(Position(8))));
+        assert!(window.owns(qos2) && !window.owns(PacketIdRange::of(1, 2).id(QueuePos(8))));
         assert_eq!(window.on_pubrec_error(qos1), None, "PUBREC does not answer QoS 1");
-        assert_eq!((window.on_pubrec_error(qos2), window.in_flight()), (Some(Position(8)), 1));
+        assert_eq!((window.on_pubrec_error(qos2), window.in_flight()), (Some(QueuePos(8)), 1));
     }
 }

@@ -8,20 +8,20 @@ use crate::event::{DropReason, Event};
 use crate::message::Message;
 use crate::shard::ShardState;
 use crate::view::health::{Health, HealthLog};
-use crate::view::{Counters, Latencies};
+use crate::view::{NodeCounters, NodeLatencies};
 use std::collections::BTreeMap;
 
 /// The traffic counters and latency histograms of a node.
 #[derive(Debug, Default)]
-pub(crate) struct Stats {
+pub(crate) struct GatewayStats {
     clients: TrafficCounters,
     /// Counters for the connections of peer nodes.
     peers: TrafficCounters,
-    latency: Latencies,
+    latency: NodeLatencies,
     sampler: LatencySampler,
 }
 
-impl Stats {
+impl GatewayStats {
     /// Returns the counters for peer nodes if `is_peer`, otherwise those for clients.
     pub(crate) fn traffic(&mut self, is_peer: bool) -> &mut TrafficCounters {
         if is_peer { &mut self.peers } else { &mut self.clients }
@@ -32,7 +32,7 @@ impl Stats {
         &self.clients
     }
 
-    pub(super) fn latency(&self) -> &Latencies {
+    pub(super) fn latency(&self) -> &NodeLatencies {
         &self.latency
     }
 
@@ -64,13 +64,13 @@ impl Stats {
     }
 
     /// Returns the counters since the process started.
-    pub(crate) fn counters(&self) -> Counters {
+    pub(crate) fn counters(&self) -> NodeCounters {
         let traffic = &self.clients;
         let mut messages_dropped = traffic.dropped.clone();
         for (reason, count) in &self.peers.dropped {
             *messages_dropped.entry(*reason).or_default() += count;
         }
-        Counters {
+        NodeCounters {
             messages_received: traffic.publishes_received,
             messages_sent: traffic.publishes_sent,
             messages_dropped,

@@ -1,13 +1,13 @@
 //! Reports logins, closes and refusals to the trace, the device records and the shards.
 
-use super::presence::Presence;
-use crate::activity::{Close, Usage};
+use super::presence::PresenceTracker;
+use crate::activity::{ConnectionClose, ConnectionTraffic};
 use crate::base::ids::{ConnId, ShardId};
 use crate::codec::ReasonCode;
 use crate::event::ClientIdentity;
 use crate::gateway::Gateway;
-use crate::gateway::client::{Client, Shared};
-use crate::gateway::intent::{Intent, IntentQueue};
+use crate::gateway::client::{ClientHandle, SharedState};
+use crate::gateway::intent::{ClientIntent, IntentQueue};
 use crate::gateway::outbound::isolation::add_suspect;
 use crate::shard::connection_op::ConnectionOp;
 
@@ -19,7 +19,7 @@ const CLOSED_BY_BROKER: [ReasonCode; 4] = [
     ReasonCode::AdministrativeAction,
 ];
 
-impl Client<'_> {
+impl ClientHandle<'_> {
     /// Records a refusal that the log reports only as a reached limit, or not at all.
     #[cold]
     pub(in crate::gateway) fn report_refused(&mut self, reason: ReasonCode) {
@@ -36,7 +36,7 @@ impl Client<'_> {
 
     /// Called once the connection is open.
     pub(in crate::gateway) fn report_connected(&mut self, clean_start: bool, is_resumed: bool) {
-        let Shared { turn, tracer, presence, intents, .. } = self.shared;
+        let SharedState { turn, tracer, presence, intents, .. } = self.shared;
         let session = if is_resumed { "resumed the session" } else { "began a new session" };
         tracer.on_lifecycle(self.conn, "CONNACK", ReasonCode::Success, session);
         let Some(connected) = self.conn.established().filter(|_| self.conn.is_client()) else { return };
@@ -44,7 +44,7 @@ impl Client<'_> {
             activity.devices.on_connected(self.id, &self.conn.identity(), now_ms);
         }
         if let Some(op) = presence.on_connected(self.id, self.conn, clean_start) {
-            report(intents, connected.session.incarnation.shard(), op);
+            report(intents, connected.session.session_id.shard(), op);
         }
     }
 }
@@ -61,7 +61,7 @@ impl Gateway {
     pub(in crate::gateway) fn report_closed(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
         self.note_bridge_close(id, reason);
         let Some(conn) = self.conns.get(id) else { return };
-        let Shared { turn, tracer, presence, intents, suspects, .. } = &mut self.shared;
+        let SharedState { turn, tracer, presence, intents, suspects, .. } = &mut self.shared;
         tracer.on_lifecycle(conn, "CLOSE", reason, why);
         let closed = presence.on_closed(id, conn, reason, turn);
         let Some(connected) = conn.established().filter(|_| conn.is_client()) else { return };
@@ -70,16 +70,16 @@ impl Gateway {
             let saturated = |number| u32::try_from(number).unwrap_or(u32::MAX);
             let open_ms = now.saturating_since(conn.counters.since).as_millis();
             let idle_ms = connected.keep_alive.idle_time(now).as_millis();
-            let usage = Usage {
+            let usage = ConnectionTraffic {
                 publishes: saturated(u128::from(conn.counters.messages_received)),
                 active_ms: saturated(open_ms.saturating_sub(idle_ms)),
                 idle_ms: saturated(idle_ms),
                 may_receive: connected.durable || !connected.subscriptions.is_empty(),
             };
-            let close = Close { address: &conn.peer, reason, why, usage };
+            let close = ConnectionClose { address: &conn.peer, reason, why, usage };
             activity.devices.on_closed(id, &connected.client_id, close, now_ms);
         }
-        let session = connected.session.incarnation;
+        let session = connected.session.session_id;
         closed.into_iter().for_each(|op| report(intents, session.shard(), op));
         if let Some((shard, position)) = connected.first_unacknowledged_resend()
             && !CLOSED_BY_BROKER.contains(&reason)
@@ -99,11 +99,11 @@ impl Gateway {
         }
     }
 
-    pub(crate) fn presence(&mut self) -> &mut Presence {
+    pub(crate) fn presence(&mut self) -> &mut PresenceTracker {
         &mut self.shared.presence
     }
 }
 
 fn report(intents: &mut IntentQueue, shard: ShardId, op: ConnectionOp) {
-    intents.push(Intent::Report { shard, op: Box::new(op) });
+    intents.push(ClientIntent::Report { shard, op: Box::new(op) });
 }

@@ -13,7 +13,7 @@ use self::sys_topics::sys_message;
 use crate::base::ids::ConnId;
 use crate::codec::packet::QoS;
 use crate::gateway::Gateway;
-use crate::gateway::client::Client;
+use crate::gateway::client::ClientHandle;
 use crate::message::Message;
 use crate::topic::TopicName;
 use crate::view::NodeView;
@@ -56,7 +56,7 @@ impl Gateway {
         self.sys.update_latest(&self.conns, &self.shared, totals);
         for (id, conn) in self.conns.iter_mut() {
             if conn.connected().is_some_and(|connected| !connected.cold.sys_filters.is_empty()) {
-                let mut client = Client { id, conn, limits: &self.limits, shared: &mut self.shared };
+                let mut client = ClientHandle { id, conn, limits: &self.limits, shared: &mut self.shared };
                 self.sys.send_latest(&mut client, None);
             }
         }
@@ -67,7 +67,7 @@ impl Gateway {
         let Some(conn) = self.conns.get_mut(id) else { return };
         let connected = conn.connected_mut().filter(|connected| !connected.cold.new_sys_filters.is_empty());
         let Some(filters) = connected.map(|connected| connected.cold.new_sys_filters.take()) else { return };
-        let mut client = Client { id, conn, limits: &self.limits, shared: &mut self.shared };
+        let mut client = ClientHandle { id, conn, limits: &self.limits, shared: &mut self.shared };
         for filter in &filters {
             self.sys.send_latest(&mut client, Some(filter));
         }

@@ -6,7 +6,7 @@ use crate::codec::ReasonCode;
 use crate::event::{DropReason, Event};
 use crate::gateway::connected_client::ConnectedClient;
 use crate::gateway::connection::Conn;
-use crate::gateway::turn::Turn;
+use crate::gateway::turn::LoopTurn;
 use crate::message::Message;
 use crate::shard::connection_op::ConnectionOp;
 use crate::shard::presence::{ConnectionInfo, KICKED, SOCKET_CLOSED, TAKEN_OVER};
@@ -18,10 +18,10 @@ const PENDING_BYTES_MAX: u64 = 8 << 20;
 
 /// Tracks the announced connections, and buffers the events that the gateway publishes itself.
 #[derive(Debug, Default)]
-pub(crate) struct Presence {
+pub(crate) struct PresenceTracker {
     /// Set while the messages are enabled.
     pub(crate) node: Option<NodeId>,
-    connections: BTreeMap<ConnId, Stage>,
+    connections: BTreeMap<ConnId, PresenceStage>,
     pending: Vec<Message>,
     pending_bytes: u64,
     /// The `$SYS` statistics that wait for the next batch. Steady reconnects would otherwise starve them.
@@ -30,13 +30,13 @@ pub(crate) struct Presence {
 
 /// How far a connection has been announced.
 #[derive(Debug)]
-enum Stage {
+enum PresenceStage {
     /// The client has dialled this port, and has no CONNACK yet.
     Accepted(u16),
     AnnouncedByShard,
 }
 
-impl Presence {
+impl PresenceTracker {
     pub(crate) fn has_pending(&self) -> bool {
         !self.pending.is_empty() || !self.statistics.is_empty()
     }
@@ -49,7 +49,7 @@ impl Presence {
 
     pub(super) fn on_accepted(&mut self, id: ConnId, port: u16) {
         if self.node.is_some() {
-            self.connections.insert(id, Stage::Accepted(port));
+            self.connections.insert(id, PresenceStage::Accepted(port));
         }
     }
 
@@ -61,28 +61,30 @@ impl Presence {
         clean_start: bool,
     ) -> Option<ConnectionOp> {
         let (node, connected) = self.node.zip(conn.established())?;
-        let port = if let Some(Stage::Accepted(port)) = self.connections.get(&id) { *port } else { 0 };
+        let port =
+            if let Some(PresenceStage::Accepted(port)) = self.connections.get(&id) { *port } else { 0 };
         let info = describe(node, conn, connected, port);
         let (keep_alive_s, expiry_s) = (connected.keep_alive.interval_s(), connected.expiry_s);
         let session = format!(r#""clean_start":{clean_start},"expiry_interval":{expiry_s}"#);
         let details = format!(r#""connack":0,"keepalive":{keep_alive_s},{session}"#);
-        self.connections.insert(id, Stage::AnnouncedByShard);
+        self.connections.insert(id, PresenceStage::AnnouncedByShard);
         let (session, details) = (connected.session, details.into());
         Some(ConnectionOp::Connected { session, info, details, announced_at: None })
     }
 
-    /// Like [`Presence::on_connected`], for the end of any connection. The end of an announced connection is
-    /// announced even if the events have been turned off since, or the client would seem to stay online.
+    /// Like [`PresenceTracker::on_connected`], for the end of any connection. The end of an announced
+    /// connection is announced even if the events have been turned off since, or the client would seem to
+    /// stay online.
     pub(super) fn on_closed(
         &mut self,
         id: ConnId,
         conn: &Conn,
         reason: ReasonCode,
-        turn: &mut Turn,
+        turn: &mut LoopTurn,
     ) -> Option<ConnectionOp> {
         let stage = self.connections.remove(&id);
         let connected = conn.established().filter(|_| conn.is_client())?;
-        if matches!(stage, Some(Stage::AnnouncedByShard)) {
+        if matches!(stage, Some(PresenceStage::AnnouncedByShard)) {
             let (session, reason) = (connected.session, reason_name(reason).into());
             return Some(ConnectionOp::Closed { session, reason });
         }
@@ -94,7 +96,7 @@ impl Presence {
         None
     }
 
-    fn push(&mut self, event: Option<Message>, turn: &mut Turn) {
+    fn push(&mut self, event: Option<Message>, turn: &mut LoopTurn) {
         let Some(message) = event else { return };
         if self.pending_bytes >= PENDING_BYTES_MAX {
             let (topic, payload) = (message.topic.into_text(), message.payload);
@@ -102,7 +104,7 @@ impl Presence {
                 client_id: None,
                 topic,
                 payload,
-                reason: DropReason::NoRoom,
+                reason: DropReason::DiskFull,
             });
         }
         self.pending_bytes += message.size();
@@ -133,7 +135,7 @@ fn reason_name(reason: ReasonCode) -> String {
     }
 }
 
-fn unix_ms(turn: &Turn) -> u64 {
+fn unix_ms(turn: &LoopTurn) -> u64 {
     turn.annotator.system_time(turn.wall()).as_millis()
 }
 

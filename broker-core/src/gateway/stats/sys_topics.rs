@@ -9,7 +9,7 @@ use crate::api::TimerKind;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::codec::packet::QoS;
-use crate::gateway::client::{Client, Shared};
+use crate::gateway::client::{ClientHandle, SharedState};
 use crate::gateway::connection_table::ConnectionTable;
 use crate::gateway::outbound::delivery_queues::{DeliveryOptions, LiveMessage};
 use crate::message::Message;
@@ -29,13 +29,13 @@ const BROKER: &str = "$SYS/broker";
 #[derive(Debug, Default)]
 pub(crate) struct SysPublisher {
     /// Set if the node publishes its statistics.
-    schedule: Option<Schedule>,
+    schedule: Option<SysPublishSchedule>,
     /// The most recently published `$SYS/broker` statistics.
     latest: Vec<Rc<Message>>,
 }
 
 #[derive(Debug)]
-struct Schedule {
+struct SysPublishSchedule {
     node: NodeId,
     period: Duration,
     started_at: Instant,
@@ -44,14 +44,14 @@ struct Schedule {
 
 impl SysPublisher {
     /// Schedules the `$SYS` statistics to be published now, and then once every `period`.
-    pub(in crate::gateway) fn start(&mut self, node: NodeId, period: Duration, shared: &mut Shared) {
-        self.schedule = Some(Schedule { node, period, started_at: shared.turn.now, is_due: false });
+    pub(in crate::gateway) fn start(&mut self, node: NodeId, period: Duration, shared: &mut SharedState) {
+        self.schedule = Some(SysPublishSchedule { node, period, started_at: shared.turn.now, is_due: false });
         shared.turn.timers.set(TimerKind::Report, shared.turn.now);
     }
 
     /// Marks the `$SYS` statistics as due to be published, and re-arms the timer for the next
     /// period.
-    pub(in crate::gateway) fn on_timer(&mut self, shared: &mut Shared) {
+    pub(in crate::gateway) fn on_timer(&mut self, shared: &mut SharedState) {
         let Some(schedule) = &mut self.schedule else { return };
         schedule.is_due = true;
         shared.turn.timers.set(TimerKind::Report, shared.turn.now + schedule.period);
@@ -66,7 +66,7 @@ impl SysPublisher {
     pub(in crate::gateway) fn report(
         &self,
         conns: &ConnectionTable,
-        shared: &Shared,
+        shared: &SharedState,
         totals: LeaderTotals,
     ) -> Vec<Message> {
         let Some(schedule) = &self.schedule else { return Vec::new() };
@@ -91,7 +91,12 @@ impl SysPublisher {
     }
 
     /// Updates the `$SYS/broker` statistics.
-    pub(super) fn update_latest(&mut self, conns: &ConnectionTable, shared: &Shared, totals: LeaderTotals) {
+    pub(super) fn update_latest(
+        &mut self,
+        conns: &ConnectionTable,
+        shared: &SharedState,
+        totals: LeaderTotals,
+    ) {
         let traffic = shared.turn.stats.clients();
         let connected = conns.client_count();
         let local: usize = conns.clients().map(|(_, client)| client.subscriptions.len()).sum();
@@ -123,7 +128,7 @@ impl SysPublisher {
 
     /// Sends a client the latest `$SYS/broker` statistics that match `filter`, or that match any of
     /// its subscriptions if `filter` is `None`.
-    pub(super) fn send_latest(&self, client: &mut Client<'_>, filter: Option<&TopicFilter>) {
+    pub(super) fn send_latest(&self, client: &mut ClientHandle<'_>, filter: Option<&TopicFilter>) {
         for message in &self.latest {
             let is_match = |filter: &TopicFilter| filter.matches(&message.topic);
             let is_subscribed = match filter {

@@ -1,6 +1,6 @@
 //! The difference between two revisions of the settings.
 
-use super::{ChangeId, Key, Settings};
+use super::{ChangeId, SettingKey, Settings};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -11,7 +11,7 @@ pub(crate) struct SettingsDelta {
     since: u64,
     revision: u64,
     /// Every key that has changed in between, with its value at `revision`.
-    entries: Vec<(Key, Option<Bytes>)>,
+    entries: Vec<(SettingKey, Option<Bytes>)>,
     recent: Vec<ChangeId>,
 }
 
@@ -55,7 +55,7 @@ impl Settings {
         Some(next)
     }
 
-    fn keys_after(&self, revision: u64) -> Option<Vec<&Key>> {
+    fn keys_after(&self, revision: u64) -> Option<Vec<&SettingKey>> {
         self.journal.keys_after(revision).filter(|_| revision <= self.revision)
     }
 }

@@ -1,4 +1,4 @@
-use super::{FilterShards, Placement, ShardId, TopicFilter, TopicName};
+use super::{FilterShards, ShardId, ShardMap, TopicFilter, TopicName};
 use bytestring::ByteString;
 
 fn topic(text: &str) -> TopicName {
@@ -11,7 +11,7 @@ fn filter(text: &str) -> TopicFilter {
 
 #[test]
 fn a_filter_reaches_the_shards_of_the_topics_it_matches() {
-    let placement = Placement::new(16);
+    let placement = ShardMap::new(16);
     for wildcard in ["#", "+", "a/+", "a/#", "$share/g/a/#", "+/b"] {
         assert_eq!(placement.filter_shards(&filter(wildcard)), FilterShards::All, "{wildcard}");
     }
@@ -25,7 +25,7 @@ fn a_filter_reaches_the_shards_of_the_topics_it_matches() {
 
 #[test]
 fn topics_and_clients_are_spread_over_all_shards() {
-    let placement = Placement::new(16);
+    let placement = ShardMap::new(16);
     let (mut topics, mut clients) = ([0; 16], [0; 16]);
     for n in 0..16_000 {
         topics[usize::from(placement.topic_shard(&topic(&format!("plant/{n}/temperature"))).0)] += 1;
@@ -40,7 +40,7 @@ fn topics_and_clients_are_spread_over_all_shards() {
 #[test]
 #[rustfmt::skip]
 fn the_placement_never_changes() {
-    let placement = Placement::new(16);
+    let placement = ShardMap::new(16);
     let topics = ["a", "a/b", "sensors/1/temperature", "$SYS/uptime", "é"];
     let topics = topics.map(|text| placement.topic_shard(&topic(text)).0);
     let clients = ["", "a", "client-1", "é"].map(|text| placement.session_shard(text).0);
@@ -50,7 +50,7 @@ fn the_placement_never_changes() {
 
 #[test]
 fn filter_with_a_literal_shard_key_needs_one_shard() {
-    let placement = Placement::new(16).with_key_levels(2);
+    let placement = ShardMap::new(16).with_key_levels(2);
     let home = FilterShards::One(placement.topic_shard(&topic("dev/7")));
     for text in ["dev/7", "dev/7/#", "dev/7/+/set", "$share/g/dev/7/#"] {
         assert_eq!(placement.filter_shards(&filter(text)), home, "{text}");
@@ -74,7 +74,7 @@ fn filter_covers_the_shard_of_every_topic_that_it_matches() {
     for filter in paths(&["", "a", "+", "#"]).filter_map(|text| TopicFilter::parse(&text).ok()) {
         let topics = paths(&["", "a", "b"]).filter_map(|text| TopicName::parse(text).ok());
         for topic in topics.filter(|topic| filter.matches(topic)) {
-            for placement in (0..4).map(|levels| Placement::new(64).with_key_levels(levels)) {
+            for placement in (0..4).map(|levels| ShardMap::new(64).with_key_levels(levels)) {
                 assert!(
                     placement.filter_shards(&filter).contains(placement.topic_shard(&topic)),
                     "{filter}, {topic:?}"

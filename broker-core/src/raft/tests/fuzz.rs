@@ -1,8 +1,8 @@
 //! Feeds a replica random messages and inputs.
 
 use super::{
-    Bytes, Commit, Configuration, EntryKind, Index, LogEntry, MemberStep, NodeId, RaftGroup, Reconfigure,
-    Role, SnapshotMeta, Term, TestReplica, Wire, members, position,
+    Bytes, CommittedItem, ConfigChange, EntryKind, LogEntry, LogIndex, NodeId, RaftConfig, RaftGroup,
+    RaftMessage, RaftRole, RoleChange, SnapshotMeta, Term, TestReplica, members, position,
 };
 use crate::base::rng::Rng;
 
@@ -31,22 +31,23 @@ fn arbitrary_messages_never_panic() {
             }
         }
         subject.turn(true);
-        installs += subject.applied.iter().filter(|commit| matches!(commit, Commit::Machine { .. })).count();
+        installs +=
+            subject.applied.iter().filter(|commit| matches!(commit, CommittedItem::State { .. })).count();
     }
     assert!(installs > 100, "only {installs} snapshots were installed");
     assert!(refused > 1_000, "{refused} messages were refused");
 }
 
 /// A random message whose term and indices are close to those of the group.
-fn random_message(rng: &mut Rng, group: &RaftGroup) -> Wire {
+fn random_message(rng: &mut Rng, group: &RaftGroup) -> RaftMessage {
     let applied = group.applied().0;
     let near = |rng: &mut Rng| (applied + rng.below(6)).saturating_sub(2);
     let now = match group.role() {
-        Role::Leader { term } | Role::Candidate { term } | Role::Follower { term, .. } => term.0,
+        RaftRole::Leader { term } | RaftRole::Candidate { term } | RaftRole::Follower { term, .. } => term.0,
     };
     let term = Term((now + rng.below(4)).saturating_sub(1));
     let earlier = |rng: &mut Rng| term.0.saturating_sub(rng.below(3));
-    let (index, commit) = (Index(near(rng)), Index(near(rng)));
+    let (index, commit) = (LogIndex(near(rng)), LogIndex(near(rng)));
     let somewhere = position(near(rng), earlier(rng));
     let committed = position(near(rng), earlier(rng));
     match rng.below(13) {
@@ -55,40 +56,41 @@ fn random_message(rng: &mut Rng, group: &RaftGroup) -> Wire {
                 let term = Term(if rng.chance(3, 4) { term.0 } else { earlier(rng) });
                 match rng.below(4) {
                     0 => LogEntry { term, kind: EntryKind::Members, data: any_change(rng).encode() },
-                    _ => LogEntry { term, kind: EntryKind::Machine, data: Bytes::from_static(b"theirs") },
+                    _ => LogEntry { term, kind: EntryKind::State, data: Bytes::from_static(b"theirs") },
                 }
             });
-            Wire::Append { term, entries: entries.collect(), previous: somewhere, commit }
+            RaftMessage::Append { term, entries: entries.collect(), previous: somewhere, commit }
         }
-        2 => Wire::Appended { term, index, commit, refused: rng.chance(1, 2).then_some(somewhere) },
-        3 => Wire::Heartbeat { term, commit },
-        4 => Wire::HeartbeatResponse { term, commit },
+        2 => RaftMessage::Appended { term, index, commit, refused: rng.chance(1, 2).then_some(somewhere) },
+        3 => RaftMessage::Heartbeat { term, commit },
+        4 => RaftMessage::HeartbeatResponse { term, commit },
         5 => {
             let (pre, transfer) = (rng.chance(1, 2), rng.chance(1, 4));
-            Wire::Campaign { pre, term, last: somewhere, committed, transfer }
+            RaftMessage::Campaign { pre, term, last: somewhere, committed, transfer }
         }
-        6 | 7 => Wire::Vote { pre: rng.chance(1, 2), term, granted: rng.chance(3, 4), committed },
-        8 => Wire::TakeOver { term },
-        9 => Wire::Declined { term },
+        6 | 7 => RaftMessage::Vote { pre: rng.chance(1, 2), term, granted: rng.chance(3, 4), committed },
+        8 => RaftMessage::TakeOver { term },
+        9 => RaftMessage::Declined { term },
         10 | 11 => {
-            let base =
-                SnapshotMeta { index, term: Term(earlier(rng)), members: Configuration::of(&members()) };
+            let base = SnapshotMeta { index, term: Term(earlier(rng)), members: RaftConfig::of(&members()) };
             let count = u32::try_from(rng.between(1, 2)).expect("a small number");
             let number = u32::try_from(rng.below(3)).expect("a small number");
-            Wire::Piece { term, base, number, count, piece: Bytes::from_static(b"piece") }
+            RaftMessage::Piece { term, base, number, count, piece: Bytes::from_static(b"piece") }
         }
-        _ => Wire::PieceAck { term, index, taken: u32::try_from(rng.below(4)).expect("a small number") },
+        _ => {
+            RaftMessage::PieceAck { term, index, taken: u32::try_from(rng.below(4)).expect("a small number") }
+        }
     }
 }
 
-fn any_change(rng: &mut Rng) -> Reconfigure {
+fn any_change(rng: &mut Rng) -> ConfigChange {
     let steps = (0..rng.below(3)).map(|_| {
         let node = NodeId(u32::try_from(rng.between(1, 4)).expect("a small number"));
         match rng.below(3) {
-            0 => MemberStep::Learner(node),
-            1 => MemberStep::Voter(node),
-            _ => MemberStep::Remove(node),
+            0 => RoleChange::Learner(node),
+            1 => RoleChange::Voter(node),
+            _ => RoleChange::Remove(node),
         }
     });
-    Reconfigure { epoch: 1, steps: steps.collect() }
+    ConfigChange { epoch: 1, steps: steps.collect() }
 }

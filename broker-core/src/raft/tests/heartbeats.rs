@@ -1,8 +1,8 @@
 //! Tests of heartbeats that are coalesced at node level.
 
 use super::{TestReplica, append, elect, members, position};
-use crate::base::ids::{Index, NodeId};
-use crate::raft::wire::Wire;
+use crate::base::ids::{LogIndex, NodeId};
+use crate::raft::message::RaftMessage;
 use bytes::Bytes;
 
 /// Runs one heartbeat interval and responds to any heartbeats. True if the leader's heartbeat was
@@ -13,10 +13,10 @@ fn beat(subject: &mut TestReplica, linked: &[NodeId]) -> bool {
         subject.group.tick_in_step(2, true);
     }
     subject.turn(true);
-    let beats = subject.sent().into_iter().filter(|(_, wire)| matches!(wire, Wire::Heartbeat { .. }));
+    let beats = subject.sent().into_iter().filter(|(_, wire)| matches!(wire, RaftMessage::Heartbeat { .. }));
     let recipients: Vec<NodeId> = beats.map(|(to, _)| to).collect();
     assert_eq!(recipients.is_empty(), is_coalesced, "a heartbeat is either sent or coalesced");
-    let answer = Wire::HeartbeatResponse { term: subject.group.term(), commit: Index(1) };
+    let answer = RaftMessage::HeartbeatResponse { term: subject.group.term(), commit: LogIndex(1) };
     recipients
         .iter()
         .for_each(|follower| subject.receive(follower.0, &answer).expect("the response is valid"));
@@ -28,7 +28,7 @@ fn catch_up(subject: &mut TestReplica) {
     let (term, index) = (subject.group.term(), subject.group.last());
     for follower in [2, 3] {
         subject
-            .receive(follower, &Wire::Appended { term, index, commit: index, refused: None })
+            .receive(follower, &RaftMessage::Appended { term, index, commit: index, refused: None })
             .expect("the response is valid");
     }
     subject.turn(true);
@@ -79,6 +79,9 @@ fn only_current_leaders_coalesced_heartbeat_prevents_campaign() {
             subject.group.on_coalesced_heartbeat(NodeId(sender));
             subject.turn(true);
         }
-        assert_eq!(subject.sent().iter().any(|(_, wire)| matches!(wire, Wire::Campaign { .. })), campaigns);
+        assert_eq!(
+            subject.sent().iter().any(|(_, wire)| matches!(wire, RaftMessage::Campaign { .. })),
+            campaigns
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! Tests of the entries that a leader keeps in memory for its followers.
 
-use super::{GroupLimits, GroupSetup, RaftGroup, TestReplica, Wire, elect, empty_log, members, setup};
-use crate::base::ids::{Index, NodeId, Term};
+use super::{GroupLimits, GroupSetup, RaftGroup, RaftMessage, TestReplica, elect, empty_log, members, setup};
+use crate::base::ids::{LogIndex, NodeId, Term};
 use bytes::Bytes;
 use raft::Storage as _;
 
@@ -25,7 +25,7 @@ fn leader() -> (TestReplica, Term) {
 }
 
 fn take(subject: &mut TestReplica, from: u32, term: Term, index: u64) {
-    let taken = Wire::Appended { term, index: Index(index), commit: Index(1), refused: None };
+    let taken = RaftMessage::Appended { term, index: LogIndex(index), commit: LogIndex(1), refused: None };
     subject.receive(from, &taken).expect("the response is valid");
     subject.turn(true);
 }
@@ -46,7 +46,7 @@ fn entries_are_kept_for_lagging_follower_while_it_responds() {
     let last = subject.group.last().0;
     take(&mut subject, 3, term, 10);
     take(&mut subject, 2, term, last);
-    assert_eq!(subject.group.applied(), Index(last));
+    assert_eq!(subject.group.applied(), LogIndex(last));
     assert_eq!(kept(&mut subject) as u64, last - 10, "the entries that node 3 lacks are kept");
     subject.group.unreachable(NodeId(3));
     assert_eq!(kept(&mut subject) as u64, last - 10, "a briefly unreachable follower keeps its entries");
@@ -58,7 +58,9 @@ fn entries_are_kept_for_lagging_follower_while_it_responds() {
     let few = kept(&mut subject);
     assert!((20..30).contains(&few), "{few} entries are kept for a silent follower");
     assert_eq!(subject.snapshots, 0);
-    subject.receive(3, &Wire::HeartbeatResponse { term, commit: Index(10) }).expect("the response is valid");
+    subject
+        .receive(3, &RaftMessage::HeartbeatResponse { term, commit: LogIndex(10) })
+        .expect("the response is valid");
     subject.turn(true);
     assert_eq!(subject.snapshots, 1, "the returning follower is sent a snapshot");
 }

@@ -1,6 +1,6 @@
 use super::{
-    Configuration, EntryKind, GROUP, Index, LogEntry, MemberStep, NodeId, Reconfigure, Role, Term,
-    TestReplica, Wire, append, elect, position,
+    ConfigChange, EntryKind, GROUP, LogEntry, LogIndex, NodeId, RaftConfig, RaftMessage, RaftRole,
+    RoleChange, Term, TestReplica, append, elect, position,
 };
 use crate::raft::convert::{members_of, members_to_raft};
 use bytes::Bytes;
@@ -13,13 +13,15 @@ fn nodes<const N: usize>(numbers: [u32; N]) -> [NodeId; N] {
 
 /// Makes the nodes in `from` acknowledge the leader's whole log, until it stops growing.
 fn acknowledge_all(subject: &mut TestReplica, from: &[u32]) {
-    let mut taken = Index(0);
+    let mut taken = LogIndex(0);
     while taken < subject.group.last() {
         taken = subject.group.last();
         subject.turn(true);
         for node in from {
-            let Role::Leader { term } = subject.group.role() else { panic!("the replica is not the leader") };
-            let answer = Wire::Appended { term, index: taken, commit: Index(1), refused: None };
+            let RaftRole::Leader { term } = subject.group.role() else {
+                panic!("the replica is not the leader")
+            };
+            let answer = RaftMessage::Appended { term, index: taken, commit: LogIndex(1), refused: None };
             subject.receive(*node, &answer).expect("the response is valid");
         }
         subject.turn(true);
@@ -45,20 +47,20 @@ fn replica_is_replaced_in_three_steps() {
     assert!(steps(&mut subject, &wanted));
     let last = subject.group.last();
     subject
-        .receive(2, &Wire::Appended { term: Term(2), index: last, commit: Index(1), refused: None })
+        .receive(2, &RaftMessage::Appended { term: Term(2), index: last, commit: LogIndex(1), refused: None })
         .expect("the response is valid");
     subject.turn(false);
     assert!(subject.group.needs_advance(), "the new learner must be contacted");
     subject.turn(true);
     assert!(!subject.group.needs_advance());
     let learning =
-        Configuration { learners: vec![NodeId(4)], epoch: EPOCH, ..Configuration::of(&nodes([1, 2, 3])) };
+        RaftConfig { learners: vec![NodeId(4)], epoch: EPOCH, ..RaftConfig::of(&nodes([1, 2, 3])) };
     assert_eq!(*subject.group.members(), learning);
     assert!(!steps(&mut subject, &wanted), "the learner has not caught up");
 
     acknowledge_all(&mut subject, &[4]);
     subject
-        .receive(4, &Wire::Appended { term: Term(2), index: last, commit: Index(1), refused: None })
+        .receive(4, &RaftMessage::Appended { term: Term(2), index: last, commit: LogIndex(1), refused: None })
         .expect("the response is valid");
     assert!(
         subject.group.is_caught_up(NodeId(4)) && !subject.group.can_transfer_to(NodeId(4)),
@@ -69,7 +71,7 @@ fn replica_is_replaced_in_three_steps() {
     assert_eq!(subject.group.members().outgoing, nodes([1, 2, 3]));
     assert!(steps(&mut subject, &wanted));
     acknowledge_all(&mut subject, &[2, 4]);
-    assert_eq!(*subject.group.members(), Configuration { epoch: EPOCH, ..Configuration::of(&wanted) });
+    assert_eq!(*subject.group.members(), RaftConfig { epoch: EPOCH, ..RaftConfig::of(&wanted) });
 
     let last = subject.group.last();
     assert!(subject.group.reconfigure_towards(&wanted, EPOCH));
@@ -100,7 +102,7 @@ fn a_group_settles_only_when_its_configuration_is_durable() {
     assert!(steps(&mut subject, &wanted));
     let index = subject.group.last();
     subject
-        .receive(2, &Wire::Appended { term, index, commit: Index(1), refused: None })
+        .receive(2, &RaftMessage::Appended { term, index, commit: LogIndex(1), refused: None })
         .expect("the response is valid");
     subject.turn(false);
     assert!(
@@ -131,11 +133,11 @@ fn an_acknowledgement_of_a_deleted_replica_does_not_count_for_its_successor() {
     assert!(steps(&mut subject, &wanted));
     acknowledge_all(&mut subject, &[2, 3]);
 
-    let delayed = Wire::Appended { term, index, commit: Index(1), refused: None };
+    let delayed = RaftMessage::Appended { term, index, commit: LogIndex(1), refused: None };
     subject.receive(4, &delayed).expect("the response is valid");
     assert!(!steps(&mut subject, &wanted), "the learner lacks the entry that added it");
 
-    let empty = Wire::Appended { term, index, commit: Index(0), refused: Some(position(0, 0)) };
+    let empty = RaftMessage::Appended { term, index, commit: LogIndex(0), refused: Some(position(0, 0)) };
     subject.receive(4, &empty).expect("the response is valid");
     assert_eq!(subject.group.replication_lag()[&NodeId(4)], subject.group.last().0);
 }
@@ -145,7 +147,7 @@ fn a_removed_replica_keeps_only_its_recorded_vote() {
     for (is_recorded, expected) in [(false, (Term(1), None)), (true, (Term(3), Some(NodeId(2))))] {
         let mut subject = TestReplica::new(1);
         let (last, committed) = (position(1, 1), position(1, 1));
-        let campaign = Wire::Campaign { pre: false, term: Term(3), last, committed, transfer: true };
+        let campaign = RaftMessage::Campaign { pre: false, term: Term(3), last, committed, transfer: true };
         subject.receive(2, &campaign).expect("the request is valid");
         if is_recorded {
             subject.turn(true);
@@ -181,7 +183,7 @@ fn departing_leader_tries_remaining_voters_in_turn() {
     for target in [2, 3, 2] {
         assert!(!steps(&mut subject, &nodes([2, 3])));
         assert_eq!(subject.group.transfer_target(), Some(NodeId(target)));
-        subject.receive(target, &Wire::Declined { term: Term(2) }).expect("the decline is valid");
+        subject.receive(target, &RaftMessage::Declined { term: Term(2) }).expect("the decline is valid");
     }
 }
 
@@ -195,7 +197,7 @@ fn departing_leader_transfers_to_remaining_voter() {
     acknowledge_all(&mut subject, &[2, 3, 4]);
     let index = subject.group.last();
     subject
-        .receive(4, &Wire::Appended { term: Term(2), index, commit: Index(1), refused: None })
+        .receive(4, &RaftMessage::Appended { term: Term(2), index, commit: LogIndex(1), refused: None })
         .expect("the response is valid");
     assert!(!steps(&mut subject, &wanted));
     assert_eq!(subject.group.transfer_target(), Some(NodeId(3)));
@@ -211,11 +213,11 @@ fn new_replica_is_added_as_extra_voter_if_no_voter_stays() {
     acknowledge_all(&mut subject, &[2, 3, 4]);
     let index = subject.group.last();
     subject
-        .receive(4, &Wire::Appended { term: Term(2), index, commit: Index(1), refused: None })
+        .receive(4, &RaftMessage::Appended { term: Term(2), index, commit: LogIndex(1), refused: None })
         .expect("the response is valid");
     assert!(steps(&mut subject, &wanted));
     acknowledge_all(&mut subject, &[2, 3, 4]);
-    let beside = Configuration { epoch: EPOCH, ..Configuration::of(&nodes([1, 2, 3, 4])) };
+    let beside = RaftConfig { epoch: EPOCH, ..RaftConfig::of(&nodes([1, 2, 3, 4])) };
     assert_eq!(*subject.group.members(), beside);
 }
 
@@ -223,26 +225,26 @@ fn new_replica_is_added_as_extra_voter_if_no_voter_stays() {
 fn removed_leader_steps_down_after_leaving_joint_consensus() {
     let mut subject = TestReplica::new(1);
     elect(&mut subject);
-    let steps = vec![MemberStep::Voter(NodeId(4)), MemberStep::Remove(NodeId(1))];
-    subject.group.reconfigure(&Reconfigure { epoch: EPOCH, steps });
+    let steps = vec![RoleChange::Voter(NodeId(4)), RoleChange::Remove(NodeId(1))];
+    subject.group.reconfigure(&ConfigChange { epoch: EPOCH, steps });
     acknowledge_all(&mut subject, &[2, 3, 4]);
     assert!(subject.group.members().is_joint());
-    assert_eq!(subject.group.role(), Role::Leader { term: Term(2) });
-    subject.group.reconfigure(&Reconfigure { epoch: EPOCH, steps: Vec::new() });
+    assert_eq!(subject.group.role(), RaftRole::Leader { term: Term(2) });
+    subject.group.reconfigure(&ConfigChange { epoch: EPOCH, steps: Vec::new() });
     subject.turn(true);
     let index = subject.group.last();
     for node in [2, 3] {
-        let answer = Wire::Appended { term: Term(2), index, commit: Index(1), refused: None };
+        let answer = RaftMessage::Appended { term: Term(2), index, commit: LogIndex(1), refused: None };
         subject.receive(node, &answer).expect("the response is valid");
     }
     subject.turn(true);
-    assert_eq!(subject.group.role(), Role::Follower { leader: None, term: Term(2) });
+    assert_eq!(subject.group.role(), RaftRole::Follower { leader: None, term: Term(2) });
 }
 
 /// The numbers of the snapshot pieces sent to node 3 since the last call.
 fn pieces(subject: &mut TestReplica) -> Vec<u32> {
     let piece = |(to, wire)| match wire {
-        Wire::Piece { number, .. } if to == NodeId(3) => Some(number),
+        RaftMessage::Piece { number, .. } if to == NodeId(3) => Some(number),
         _ => None,
     };
     subject.sent().into_iter().filter_map(piece).collect()
@@ -258,7 +260,7 @@ fn snapshot_is_cached_while_transfers_use_it() {
     }
     let heard = |subject: &mut TestReplica, node| {
         subject
-            .receive(node, &Wire::HeartbeatResponse { term, commit: Index(1) })
+            .receive(node, &RaftMessage::HeartbeatResponse { term, commit: LogIndex(1) })
             .expect("the response is valid");
         subject.turn(true);
     };
@@ -271,7 +273,9 @@ fn snapshot_is_cached_while_transfers_use_it() {
     for _ in 0..50 {
         subject.group.tick();
         heard(&mut subject, 2);
-        subject.receive(3, &Wire::PieceAck { term, index, taken: 1 }).expect("the acknowledgement is valid");
+        subject
+            .receive(3, &RaftMessage::PieceAck { term, index, taken: 1 })
+            .expect("the acknowledgement is valid");
     }
     assert_eq!(pieces(&mut subject), [4], "the window size is unchanged");
     subject.group.unreachable(NodeId(3));
@@ -292,9 +296,13 @@ fn snapshot_is_cached_while_transfers_use_it() {
         (vec![0, 1, 2, 3], 2),
         "the unused snapshot was dropped and is prepared again"
     );
-    subject.receive(2, &Wire::Heartbeat { term: Term(3), commit: Index(1) }).expect("another leader");
+    subject
+        .receive(2, &RaftMessage::Heartbeat { term: Term(3), commit: LogIndex(1) })
+        .expect("another leader");
     subject.turn(true);
-    subject.receive(3, &Wire::PieceAck { term, index, taken: 1 }).expect("a delayed message is accepted");
+    subject
+        .receive(3, &RaftMessage::PieceAck { term, index, taken: 1 })
+        .expect("a delayed message is accepted");
     subject.turn(true);
     assert!(pieces(&mut subject).is_empty(), "a deposed leader sends no more pieces");
 }
@@ -318,11 +326,11 @@ fn slightly_lagging_follower_counts_as_caught_up() {
 
 #[test]
 fn configuration_round_trips_through_raft_rs() {
-    let members = Configuration {
+    let members = RaftConfig {
         outgoing: nodes([2, 3]).to_vec(),
         learners: nodes([7]).to_vec(),
         epoch: 9,
-        ..Configuration::of(&nodes([1, 2]))
+        ..RaftConfig::of(&nodes([1, 2]))
     };
     assert_eq!(members_of(&members_to_raft(&members), 9), members);
 }
@@ -332,7 +340,7 @@ fn ticks_until_campaign(subject: &mut TestReplica) -> usize {
     let campaigns = |subject: &mut TestReplica| {
         subject.group.tick();
         subject.turn(true);
-        matches!(subject.group.role(), Role::Candidate { .. })
+        matches!(subject.group.role(), RaftRole::Candidate { .. })
     };
     (1..).find(|_| campaigns(subject)).expect("the replica campaigns eventually")
 }
@@ -353,9 +361,10 @@ fn campaigns_are_staggered_after_losing_leader_link() {
 fn campaigns_are_staggered_after_the_leader_is_removed() {
     let followers = [1, 3].map(|node| {
         let mut subject = TestReplica::new(node);
-        let removal = Reconfigure { epoch: EPOCH, steps: vec![MemberStep::Remove(NodeId(2))] };
+        let removal = ConfigChange { epoch: EPOCH, steps: vec![RoleChange::Remove(NodeId(2))] };
         let entries = vec![LogEntry { term: Term(2), kind: EntryKind::Members, data: removal.encode() }];
-        let append = Wire::Append { term: Term(2), previous: position(1, 1), commit: Index(2), entries };
+        let append =
+            RaftMessage::Append { term: Term(2), previous: position(1, 1), commit: LogIndex(2), entries };
         subject.receive(2, &append).expect("the append is valid");
         subject.turn(true);
         assert_eq!(subject.group.members().voters, nodes([1, 3]));
@@ -370,7 +379,9 @@ fn heartbeat_after_link_loss_restores_election_timeout() {
     subject.receive(2, &append(2, position(1, 1), 2, b"a")).expect("the append is valid");
     subject.group.unreachable(NodeId(3));
     subject.group.unreachable(NodeId(2));
-    subject.receive(2, &Wire::Heartbeat { term: Term(2), commit: Index(2) }).expect("the link is back");
+    subject
+        .receive(2, &RaftMessage::Heartbeat { term: Term(2), commit: LogIndex(2) })
+        .expect("the link is back");
     subject.turn(true);
     assert!(ticks_until_campaign(&mut subject) >= 10);
 }

@@ -4,15 +4,15 @@ mod log_compaction;
 mod members;
 mod proposals;
 
-use super::wire::{LogPosition, Wire};
-use super::{Commit, GroupSetup, ProposeError, RaftGroup, Role, StepError};
+use super::message::{LogPosition, RaftMessage};
+use super::{CommittedItem, GroupSetup, ProposeError, RaftGroup, RaftRole, StepError};
 use crate::api::Recovered;
-use crate::base::ids::{Index, NodeId, ShardId, Term, WriteId};
+use crate::base::ids::{LogIndex, NodeId, ShardId, Term, WriteId};
 use crate::base::limits::GroupLimits;
 use crate::base::time::Instant;
-use crate::replication::configuration::{Configuration, MemberStep, Reconfigure};
+use crate::replication::configuration::{ConfigChange, RaftConfig, RoleChange};
 use crate::replication::node_log::NodeLog;
-use crate::replication::replica::{EntryKind, LogEntry, Replica, SnapshotMeta};
+use crate::replication::replica::{EntryKind, LogEntry, PersistentReplica, SnapshotMeta};
 use bytes::Bytes;
 
 const GROUP: ShardId = ShardId(5);
@@ -41,8 +41,8 @@ struct TestReplica {
     log: NodeLog,
     group: RaftGroup,
     writing: Option<WriteId>,
-    sent: Vec<(NodeId, Wire)>,
-    applied: Vec<Commit>,
+    sent: Vec<(NodeId, RaftMessage)>,
+    applied: Vec<CommittedItem>,
     /// The number of snapshots prepared for followers.
     snapshots: usize,
 }
@@ -70,7 +70,8 @@ impl TestReplica {
         let mut out = Vec::new();
         self.group.advance(&mut self.log, &mut out);
         self.sent.extend(
-            out.into_iter().map(|(to, bytes)| (to, Wire::decode(&bytes).expect("outgoing messages decode"))),
+            out.into_iter()
+                .map(|(to, bytes)| (to, RaftMessage::decode(&bytes).expect("outgoing messages decode"))),
         );
         self.applied.extend(std::iter::from_fn(|| self.group.next_committed()));
         if self.group.needs_snapshot() {
@@ -79,23 +80,22 @@ impl TestReplica {
         }
     }
 
-    fn receive(&mut self, from: u32, wire: &Wire) -> Result<(), StepError> {
+    fn receive(&mut self, from: u32, wire: &RaftMessage) -> Result<(), StepError> {
         self.group.step(NodeId(from), &wire.encode())
     }
 
-    fn sent(&mut self) -> Vec<(NodeId, Wire)> {
+    fn sent(&mut self) -> Vec<(NodeId, RaftMessage)> {
         std::mem::take(&mut self.sent)
     }
 }
 
 fn position(index: u64, term: u64) -> LogPosition {
-    LogPosition { index: Index(index), term: Term(term) }
+    LogPosition { index: LogIndex(index), term: Term(term) }
 }
 
-fn append(term: u64, previous: LogPosition, commit: u64, data: &'static [u8]) -> Wire {
-    let entries =
-        vec![LogEntry { term: Term(term), kind: EntryKind::Machine, data: Bytes::from_static(data) }];
-    Wire::Append { term: Term(term), previous, commit: Index(commit), entries }
+fn append(term: u64, previous: LogPosition, commit: u64, data: &'static [u8]) -> RaftMessage {
+    let entries = vec![LogEntry { term: Term(term), kind: EntryKind::State, data: Bytes::from_static(data) }];
+    RaftMessage::Append { term: Term(term), previous, commit: LogIndex(commit), entries }
 }
 
 #[test]
@@ -110,12 +110,16 @@ fn follower_does_not_acknowledge_entry_before_fsync() {
     assert_eq!((subject.sent(), &subject.applied[..]), (vec![], &[][..]));
     subject.receive(2, &append(2, position(2, 2), 2, b"b")).expect("the append is valid");
     subject.turn(true);
-    let taken =
-        |index| Wire::Appended { term: Term(2), index: Index(index), commit: Index(2), refused: None };
+    let taken = |index| RaftMessage::Appended {
+        term: Term(2),
+        index: LogIndex(index),
+        commit: LogIndex(2),
+        refused: None,
+    };
     assert_eq!(subject.sent(), [2, 2, 3].map(|index| (NodeId(2), taken(index))));
-    let entry = Commit::Entry { index: Index(2), term: Term(2), data: Bytes::from_static(b"a") };
+    let entry = CommittedItem::Entry { index: LogIndex(2), term: Term(2), data: Bytes::from_static(b"a") };
     assert_eq!(subject.applied, [entry]);
-    assert_eq!((subject.group.applied(), subject.group.last()), (Index(2), Index(3)));
+    assert_eq!((subject.group.applied(), subject.group.last()), (LogIndex(2), LogIndex(3)));
 }
 
 #[test]
@@ -138,7 +142,10 @@ fn backpressure_starts_at_half_of_uncommitted_limit() {
     assert!(!subject.group.has_capacity());
     subject.turn(true);
     subject
-        .receive(2, &Wire::Appended { term, index: subject.group.last(), commit: Index(1), refused: None })
+        .receive(
+            2,
+            &RaftMessage::Appended { term, index: subject.group.last(), commit: LogIndex(1), refused: None },
+        )
         .expect("the response is valid");
     subject.turn(true);
     assert!(subject.group.has_capacity());
@@ -147,7 +154,7 @@ fn backpressure_starts_at_half_of_uncommitted_limit() {
 #[test]
 fn vote_is_synced_before_it_is_sent() {
     let mut subject = TestReplica::new(1);
-    let campaign = Wire::Campaign {
+    let campaign = RaftMessage::Campaign {
         pre: false,
         term: Term(3),
         last: position(1, 1),
@@ -163,7 +170,7 @@ fn vote_is_synced_before_it_is_sent() {
         .sent()
         .into_iter()
         .filter_map(|(to, wire)| match wire {
-            Wire::Vote { granted, .. } => Some((to, granted)),
+            RaftMessage::Vote { granted, .. } => Some((to, granted)),
             _ => None,
         })
         .collect();
@@ -175,25 +182,25 @@ fn sole_voter_syncs_its_term_before_it_replicates_to_a_learner() {
     let mut base = SnapshotMeta::of_new_group(&[NodeId(1)]);
     base.members.learners.push(NodeId(2));
     let mut subject = TestReplica::new(1);
-    subject.group = RaftGroup::open(setup(1), Replica::at(base, Vec::new()), &subject.log);
+    subject.group = RaftGroup::open(setup(1), PersistentReplica::at(base, Vec::new()), &subject.log);
     for _ in 0..100 {
         subject.group.tick();
         subject.turn(false);
-        if subject.group.role() == (Role::Leader { term: Term(2) }) {
+        if subject.group.role() == (RaftRole::Leader { term: Term(2) }) {
             break;
         }
     }
-    assert_eq!(subject.group.role(), Role::Leader { term: Term(2) });
+    assert_eq!(subject.group.role(), RaftRole::Leader { term: Term(2) });
     assert_eq!(subject.sent(), []);
     subject.turn(true);
-    assert_eq!(sent_entries(&subject.sent(), NodeId(2)), [(Index(1), 1)]);
+    assert_eq!(sent_entries(&subject.sent(), NodeId(2)), [(LogIndex(1), 1)]);
 }
 
 #[test]
 fn unsolicited_vote_is_rejected() {
     let mut subject = TestReplica::new(1);
-    let vote = |pre| Wire::Vote { pre, term: Term(2), granted: true, committed: position(1, 1) };
-    while !matches!(subject.group.role(), Role::Candidate { .. }) {
+    let vote = |pre| RaftMessage::Vote { pre, term: Term(2), granted: true, committed: position(1, 1) };
+    while !matches!(subject.group.role(), RaftRole::Candidate { .. }) {
         subject.group.tick();
         subject.turn(true);
     }
@@ -205,7 +212,7 @@ fn unsolicited_vote_is_rejected() {
     );
     subject.turn(true);
     subject.receive(3, &vote(false)).expect("the vote request has been sent");
-    assert_eq!(subject.group.role(), Role::Leader { term: Term(2) });
+    assert_eq!(subject.group.role(), RaftRole::Leader { term: Term(2) });
 }
 
 #[test]
@@ -213,12 +220,12 @@ fn joining_replica_does_not_vote_before_first_snapshot() {
     let mut subject = TestReplica::new(4);
     subject.group = RaftGroup::join(setup(4), &mut subject.log);
     let (last, committed) = (position(9, 2), position(9, 2));
-    let campaign = Wire::Campaign { pre: false, term: Term(3), last, committed, transfer: true };
+    let campaign = RaftMessage::Campaign { pre: false, term: Term(3), last, committed, transfer: true };
     subject.receive(2, &campaign).expect("a candidate");
     subject.turn(true);
     assert_eq!(
         (subject.sent(), subject.group.role()),
-        (vec![], Role::Follower { leader: None, term: Term(0) })
+        (vec![], RaftRole::Follower { leader: None, term: Term(0) })
     );
 }
 
@@ -241,7 +248,7 @@ fn group_is_settled_while_only_waiting_for_fsync() {
 fn entries_in_flight_on_lost_link_are_resent() {
     let mut subject = TestReplica::new(1);
     let term = elect(&mut subject);
-    let taken = Wire::Appended { term, index: Index(2), commit: Index(1), refused: None };
+    let taken = RaftMessage::Appended { term, index: LogIndex(2), commit: LogIndex(1), refused: None };
     subject.receive(2, &taken).expect("the first entry of the term");
     subject.turn(true);
     assert!(subject.group.is_caught_up(NodeId(2)) && !subject.group.is_caught_up(NodeId(3)));
@@ -250,21 +257,23 @@ fn entries_in_flight_on_lost_link_are_resent() {
         subject.group.propose(Bytes::from_static(data)).expect("the replica is the leader");
         subject.turn(true);
     }
-    assert_eq!(sent_entries(&subject.sent(), NodeId(2)), [(Index(2), 1), (Index(3), 1)]);
+    assert_eq!(sent_entries(&subject.sent(), NodeId(2)), [(LogIndex(2), 1), (LogIndex(3), 1)]);
     subject.group.unreachable(NodeId(2));
-    subject.receive(2, &Wire::HeartbeatResponse { term, commit: Index(2) }).expect("the link is back");
+    subject
+        .receive(2, &RaftMessage::HeartbeatResponse { term, commit: LogIndex(2) })
+        .expect("the link is back");
     subject.turn(true);
     assert_eq!(
         sent_entries(&subject.sent(), NodeId(2)),
-        [(Index(2), 2)],
+        [(LogIndex(2), 2)],
         "both unacknowledged entries are resent"
     );
     subject
-        .receive(2, &Wire::Appended { term, index: Index(4), commit: Index(2), refused: None })
+        .receive(2, &RaftMessage::Appended { term, index: LogIndex(4), commit: LogIndex(2), refused: None })
         .expect("the response is valid");
     subject.group.transfer_leader(NodeId(2));
     subject.turn(true);
-    assert!(subject.sent().contains(&(NodeId(2), Wire::TakeOver { term })));
+    assert!(subject.sent().contains(&(NodeId(2), RaftMessage::TakeOver { term })));
     assert_eq!(subject.group.propose(Bytes::from_static(b"c")), Err(ProposeError::Busy));
 }
 
@@ -273,7 +282,7 @@ fn leadership_transfer_aborts_on_decline_or_link_loss() {
     let mut subject = TestReplica::new(1);
     let term = elect(&mut subject);
     for from in [2, 3] {
-        let taken = Wire::Appended { term, index: Index(2), commit: Index(1), refused: None };
+        let taken = RaftMessage::Appended { term, index: LogIndex(2), commit: LogIndex(1), refused: None };
         subject.receive(from, &taken).expect("the first entry of the term");
     }
     subject.turn(true);
@@ -281,10 +290,10 @@ fn leadership_transfer_aborts_on_decline_or_link_loss() {
     assert!(!subject.group.can_transfer_to(NodeId(1)) && !subject.group.can_transfer_to(NodeId(4)));
     subject.group.transfer_leader(NodeId(2));
     for (from, term) in [(3, term), (2, Term(1))] {
-        subject.receive(from, &Wire::Declined { term }).expect("an unrelated decline is ignored");
+        subject.receive(from, &RaftMessage::Declined { term }).expect("an unrelated decline is ignored");
         assert_eq!(subject.group.transfer_target(), Some(NodeId(2)));
     }
-    subject.receive(2, &Wire::Declined { term }).expect("the decline is valid");
+    subject.receive(2, &RaftMessage::Declined { term }).expect("the decline is valid");
     assert_eq!(
         (subject.group.transfer_target(), subject.group.propose(Bytes::from_static(b"a"))),
         (None, Ok(()))
@@ -306,38 +315,41 @@ fn transfer_target_campaigns_or_declines() {
         }
         subject.turn(true);
         subject.sent();
-        subject.receive(2, &Wire::TakeOver { term: Term(2) }).expect("the transfer request is valid");
+        subject.receive(2, &RaftMessage::TakeOver { term: Term(2) }).expect("the transfer request is valid");
         subject.turn(true);
-        let sent: Vec<Wire> = subject.sent().into_iter().map(|(_, wire)| wire).collect();
-        let campaigns =
-            |wire: &Wire| matches!(wire, Wire::Campaign { pre: false, term: Term(3), transfer: true, .. });
+        let sent: Vec<RaftMessage> = subject.sent().into_iter().map(|(_, wire)| wire).collect();
+        let campaigns = |wire: &RaftMessage| {
+            matches!(wire, RaftMessage::Campaign { pre: false, term: Term(3), transfer: true, .. })
+        };
         assert_eq!(
             sent.iter().filter(|wire| campaigns(wire)).count(),
             if declines_leadership { 0 } else { 2 }
         );
-        assert_eq!(sent.contains(&Wire::Declined { term: Term(2) }), declines_leadership);
+        assert_eq!(sent.contains(&RaftMessage::Declined { term: Term(2) }), declines_leadership);
     }
 }
 
 /// Makes the replica campaign and win the election.
 fn elect(subject: &mut TestReplica) -> Term {
-    while !matches!(subject.group.role(), Role::Candidate { .. }) {
+    while !matches!(subject.group.role(), RaftRole::Candidate { .. }) {
         subject.group.tick();
         subject.turn(true);
     }
     for pre in [true, false] {
-        let vote = Wire::Vote { pre, term: Term(2), granted: true, committed: position(1, 1) };
+        let vote = RaftMessage::Vote { pre, term: Term(2), granted: true, committed: position(1, 1) };
         subject.receive(3, &vote).expect("a vote");
         subject.turn(true);
     }
-    assert_eq!(subject.group.role(), Role::Leader { term: Term(2) });
+    assert_eq!(subject.group.role(), RaftRole::Leader { term: Term(2) });
     Term(2)
 }
 
 /// The previous index and the entry count of each append sent to `to`.
-fn sent_entries(sent: &[(NodeId, Wire)], to: NodeId) -> Vec<(Index, usize)> {
-    let append = |(other, wire): &(NodeId, Wire)| match wire {
-        Wire::Append { previous, entries, .. } if *other == to => Some((previous.index, entries.len())),
+fn sent_entries(sent: &[(NodeId, RaftMessage)], to: NodeId) -> Vec<(LogIndex, usize)> {
+    let append = |(other, wire): &(NodeId, RaftMessage)| match wire {
+        RaftMessage::Append { previous, entries, .. } if *other == to => {
+            Some((previous.index, entries.len()))
+        }
         _ => None,
     };
     sent.iter().filter_map(append).collect()
@@ -355,32 +367,39 @@ fn synced_snapshot_supersedes_unapplied_entries() {
     subject.log.persisted(entry);
     // The entry is now committed, but not yet taken by `next_committed`.
     subject.group.advance(&mut subject.log, &mut Vec::new());
-    let base = SnapshotMeta { index: Index(9), term: Term(2), members: Configuration::of(&members()) };
+    let base = SnapshotMeta { index: LogIndex(9), term: Term(2), members: RaftConfig::of(&members()) };
     let piece = Bytes::from_static(b"machine");
-    let whole = Wire::Piece { term: Term(2), base: base.clone(), number: 0, count: 1, piece: piece.clone() };
+    let whole =
+        RaftMessage::Piece { term: Term(2), base: base.clone(), number: 0, count: 1, piece: piece.clone() };
     subject.receive(2, &whole).expect("the snapshot piece is valid");
     let snapshot = write(&mut subject);
     assert_eq!(subject.group.next_committed(), None, "the snapshot is not synced yet");
     let replica = subject.group.replica(|| panic!("the pending snapshot supersedes the applied state"));
-    assert_eq!((replica.base, replica.machine), (base, vec![piece.clone()]));
+    assert_eq!((replica.base, replica.state), (base, vec![piece.clone()]));
     subject.log.persisted(snapshot);
     subject.group.advance(&mut subject.log, &mut Vec::new());
     assert_eq!(
         subject.group.next_committed(),
-        Some(Commit::Machine { index: Index(9), chunks: vec![piece] })
+        Some(CommittedItem::State { index: LogIndex(9), chunks: vec![piece] })
     );
-    assert_eq!((subject.group.next_committed(), subject.group.applied()), (None, Index(9)));
+    assert_eq!((subject.group.next_committed(), subject.group.applied()), (None, LogIndex(9)));
 }
 
 #[test]
 fn snapshot_from_stale_leader_is_ignored() {
     let mut subject = TestReplica::new(1);
-    let base = SnapshotMeta { index: Index(9), term: Term(2), members: Configuration::of(&members()) };
-    let piece = Wire::Piece { term: Term(3), base, number: 0, count: 2, piece: Bytes::from_static(b"half") };
+    let base = SnapshotMeta { index: LogIndex(9), term: Term(2), members: RaftConfig::of(&members()) };
+    let piece =
+        RaftMessage::Piece { term: Term(3), base, number: 0, count: 2, piece: Bytes::from_static(b"half") };
     subject.receive(2, &piece).expect("the snapshot piece is valid");
     subject.turn(true);
-    assert_eq!(subject.sent(), [(NodeId(2), Wire::PieceAck { term: Term(3), index: Index(9), taken: 1 })]);
-    subject.receive(3, &Wire::Heartbeat { term: Term(4), commit: Index(1) }).expect("a later leader");
+    assert_eq!(
+        subject.sent(),
+        [(NodeId(2), RaftMessage::PieceAck { term: Term(3), index: LogIndex(9), taken: 1 })]
+    );
+    subject
+        .receive(3, &RaftMessage::Heartbeat { term: Term(4), commit: LogIndex(1) })
+        .expect("a later leader");
     subject.turn(true);
     subject.sent();
     subject.receive(2, &piece).expect("a delayed message is accepted");
@@ -391,32 +410,34 @@ fn snapshot_from_stale_leader_is_ignored() {
 #[test]
 fn inconsistent_messages_are_rejected() {
     let mut subject = TestReplica::new(1);
-    let heartbeat = |commit| Wire::Heartbeat { term: Term(2), commit: Index(commit) };
-    let lost = StepError::LostEntries { last: Index(1), had: Index(7) };
+    let heartbeat = |commit| RaftMessage::Heartbeat { term: Term(2), commit: LogIndex(commit) };
+    let lost = StepError::LostEntries { last: LogIndex(1), had: LogIndex(7) };
     assert_eq!(subject.receive(2, &heartbeat(7)), Err(lost));
     assert_eq!(subject.receive(1, &heartbeat(1)), Err(StepError::Own));
     assert_eq!(subject.group.step(NodeId(2), &[]), Err(StepError::Malformed));
     assert_eq!(subject.group.step(NodeId(2), &[200, 1]), Err(StepError::Version(200)));
-    let no_term = Wire::Heartbeat { term: Term(0), commit: Index(1) };
+    let no_term = RaftMessage::Heartbeat { term: Term(0), commit: LogIndex(1) };
     assert!(matches!(subject.receive(2, &no_term), Err(StepError::Impossible(_))));
     assert_eq!(subject.receive(2, &heartbeat(1)), Ok(()));
     assert!(lost.to_string().contains("entry 7, but its log now ends at entry 1"), "{lost}");
     let mut far = append(2, position(1, 1), 1 << 61, b"a");
     assert!(matches!(subject.receive(2, &far), Err(StepError::Impossible(_))));
-    let Wire::Append { commit, previous, .. } = &mut far else { unreachable!("the message is an append") };
-    (*commit, previous.index) = (Index(1), Index(1 << 61));
+    let RaftMessage::Append { commit, previous, .. } = &mut far else {
+        unreachable!("the message is an append")
+    };
+    (*commit, previous.index) = (LogIndex(1), LogIndex(1 << 61));
     assert!(matches!(subject.receive(2, &far), Err(StepError::Impossible(_))));
-    let base = SnapshotMeta { index: Index(9), term: Term(2), members: Configuration::of(&members()) };
-    let beyond = Wire::Piece { term: Term(2), base, number: 1, count: 1, piece: Bytes::new() };
+    let base = SnapshotMeta { index: LogIndex(9), term: Term(2), members: RaftConfig::of(&members()) };
+    let beyond = RaftMessage::Piece { term: Term(2), base, number: 1, count: 1, piece: Bytes::new() };
     assert!(matches!(subject.receive(2, &beyond), Err(StepError::Impossible(_))));
 }
 
 #[test]
 fn only_current_leader_rejects_acknowledgement_beyond_its_log() {
-    let taken = |term, index, refused: Option<u64>| Wire::Appended {
+    let taken = |term, index, refused: Option<u64>| RaftMessage::Appended {
         term,
-        index: Index(index),
-        commit: Index(1),
+        index: LogIndex(index),
+        commit: LogIndex(1),
         refused: refused.map(|index| position(index, 1)),
     };
     let mut subject = TestReplica::new(1);

@@ -1,16 +1,16 @@
 //! Decodes a member's WAL records and snapshots without applying them, for the simulator's state
 //! monitor.
 
-use super::record::{Body, NodeLogError};
+use super::record::{NodeLogError, RecordBody};
 use super::snapshot::{self, NodeRecord};
-use crate::api::{Record, Snapshot};
+use crate::api::{Snapshot, WalRecord};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
-use crate::base::ids::{Index, NodeId, ShardId};
+use crate::base::ids::{LogIndex, NodeId, ShardId};
 use crate::base::time::ClockOffset;
-use crate::membership::directory::DirectoryUpdate;
-use crate::membership::{Directory, Introduction};
-use crate::replication::replica::{HardState, LogEntry, Replica, SnapshotMeta};
+use crate::membership::metadata::MetadataUpdate;
+use crate::membership::{ClusterMetadata, PeerHello};
+use crate::replication::replica::{HardState, LogEntry, PersistentReplica, SnapshotMeta};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 #[expect(missing_docs, reason = "the fields are those of the WAL format")]
 pub enum MemberRecord {
     /// A group's new hard state, and entries that replace its log from index `first` on.
-    Update { group: ShardId, hard: Option<HardState>, first: Index, entries: Vec<LogEntry> },
+    Update { group: ShardId, hard: Option<HardState>, first: LogIndex, entries: Vec<LogEntry> },
     /// A piece of a group's snapshot.
     Piece { group: ShardId, piece: Bytes },
     /// The group's last `pieces` pieces replace its state and its log.
@@ -35,10 +35,10 @@ pub enum MemberRecord {
 #[expect(missing_docs, reason = "the variants are the fields of `MemberMetadata`")]
 pub enum MetadataChange {
     BootEpoch(u64),
-    Directory(Box<Directory>),
-    DirectoryUpdate(Box<DirectoryUpdate>),
+    Metadata(Box<ClusterMetadata>),
+    MetadataUpdate(Box<MetadataUpdate>),
     DataDirId(u64),
-    Introduction(NodeId, Introduction),
+    Hello(NodeId, PeerHello),
     Clocks(BTreeMap<ShardId, ClockOffset>),
 }
 
@@ -47,9 +47,9 @@ pub enum MetadataChange {
 #[expect(missing_docs, reason = "the fields are those of `NodeLog`")]
 pub struct MemberMetadata {
     pub boot_epoch: u64,
-    pub directory: Option<Directory>,
+    pub metadata: Option<ClusterMetadata>,
     pub data_dir_id: Option<u64>,
-    pub introductions: BTreeMap<NodeId, Introduction>,
+    pub hellos: BTreeMap<NodeId, PeerHello>,
     pub clocks: BTreeMap<ShardId, ClockOffset>,
 }
 
@@ -57,9 +57,9 @@ pub struct MemberMetadata {
 #[derive(Clone, Debug)]
 pub struct MemberSnapshot {
     /// The node's own metadata.
-    pub metadata: MemberMetadata,
+    pub own_state: MemberMetadata,
     /// The replicas.
-    pub replicas: BTreeMap<ShardId, Replica>,
+    pub replicas: BTreeMap<ShardId, PersistentReplica>,
     /// The hard state of the replicas that were removed.
     pub removed_replicas: BTreeMap<ShardId, HardState>,
 }
@@ -69,26 +69,28 @@ impl MemberRecord {
     ///
     /// # Errors
     /// If the record is malformed.
-    pub fn decode(record: &Record) -> Result<Self, NodeLogError> {
-        let directory = |directory| MemberRecord::Metadata(MetadataChange::Directory(Box::new(directory)));
-        Ok(match format::sharing(&record.body, || Body::decode(FeatureLevel::NEWEST, record))? {
-            Body::GroupUpdate { group, hard, first, entries } => {
+    pub fn decode(record: &WalRecord) -> Result<Self, NodeLogError> {
+        let metadata = |metadata| MemberRecord::Metadata(MetadataChange::Metadata(Box::new(metadata)));
+        Ok(match format::sharing(&record.body, || RecordBody::decode(FeatureLevel::NEWEST, record))? {
+            RecordBody::GroupUpdate { group, hard, first, entries } => {
                 MemberRecord::Update { group, hard, first, entries }
             }
-            Body::SnapshotPiece { group, piece } => MemberRecord::Piece { group, piece },
-            Body::Base { group, base, pieces } => MemberRecord::Base { group, base, pieces },
-            Body::ReplicaRemoved { group } => MemberRecord::Removed { group },
-            Body::Directory(decoded) => directory(decoded),
-            Body::Cluster(bytes) => directory(Directory::decode(&bytes).map_err(NodeLogError::Directory)?),
-            Body::DirectoryUpdate(update) => {
-                MemberRecord::Metadata(MetadataChange::DirectoryUpdate(Box::new(update)))
+            RecordBody::SnapshotPiece { group, piece } => MemberRecord::Piece { group, piece },
+            RecordBody::Base { group, base, pieces } => MemberRecord::Base { group, base, pieces },
+            RecordBody::ReplicaRemoved { group } => MemberRecord::Removed { group },
+            RecordBody::Metadata(decoded) => metadata(decoded),
+            RecordBody::Cluster(bytes) => {
+                metadata(ClusterMetadata::decode(&bytes).map_err(NodeLogError::Metadata)?)
             }
-            Body::BootEpoch(epoch) => MemberRecord::Metadata(MetadataChange::BootEpoch(epoch)),
-            Body::DataDirId(id) => MemberRecord::Metadata(MetadataChange::DataDirId(id)),
-            Body::PeerIntroduced { member, introduction } => {
-                MemberRecord::Metadata(MetadataChange::Introduction(member, introduction))
+            RecordBody::MetadataUpdate(update) => {
+                MemberRecord::Metadata(MetadataChange::MetadataUpdate(Box::new(update)))
             }
-            Body::Clocks(clocks) => MemberRecord::Metadata(MetadataChange::Clocks(clocks)),
+            RecordBody::BootEpoch(epoch) => MemberRecord::Metadata(MetadataChange::BootEpoch(epoch)),
+            RecordBody::DataDirId(id) => MemberRecord::Metadata(MetadataChange::DataDirId(id)),
+            RecordBody::PeerHelloSeen { member, hello } => {
+                MemberRecord::Metadata(MetadataChange::Hello(member, hello))
+            }
+            RecordBody::Clocks(clocks) => MemberRecord::Metadata(MetadataChange::Clocks(clocks)),
         })
     }
 }
@@ -98,13 +100,13 @@ impl MemberMetadata {
     pub fn apply(&mut self, change: &MetadataChange) {
         match change {
             MetadataChange::BootEpoch(epoch) => self.boot_epoch = *epoch,
-            MetadataChange::Directory(directory) => self.directory = Some(Directory::clone(directory)),
-            MetadataChange::DirectoryUpdate(update) => {
-                self.directory = self.directory.as_ref().and_then(|earlier| update.apply_to(earlier));
+            MetadataChange::Metadata(metadata) => self.metadata = Some(ClusterMetadata::clone(metadata)),
+            MetadataChange::MetadataUpdate(update) => {
+                self.metadata = self.metadata.as_ref().and_then(|earlier| update.apply_to(earlier));
             }
             MetadataChange::DataDirId(id) => self.data_dir_id = Some(*id),
-            MetadataChange::Introduction(member, introduction) => {
-                self.introductions.insert(*member, *introduction);
+            MetadataChange::Hello(member, hello) => {
+                self.hellos.insert(*member, *hello);
             }
             MetadataChange::Clocks(clocks) => self.clocks.clone_from(clocks),
         }
@@ -118,8 +120,8 @@ impl MemberSnapshot {
     /// If the snapshot is malformed.
     pub fn decode(snapshot: &Snapshot) -> Result<Self, NodeLogError> {
         let node = snapshot::decode(FeatureLevel::NEWEST, &snapshot.chunks)?;
-        let NodeRecord { boot_epoch, directory, data_dir_id, introductions, clocks, .. } = node;
-        let metadata = MemberMetadata { boot_epoch, directory, data_dir_id, introductions, clocks };
-        Ok(MemberSnapshot { metadata, replicas: node.replicas, removed_replicas: node.removed_replicas })
+        let NodeRecord { boot_epoch, metadata, data_dir_id, hellos, clocks, .. } = node;
+        let own_state = MemberMetadata { boot_epoch, metadata, data_dir_id, hellos, clocks };
+        Ok(MemberSnapshot { own_state, replicas: node.replicas, removed_replicas: node.removed_replicas })
     }
 }

@@ -11,18 +11,18 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
-use super::local::Write;
-use super::replica::{HardState, LogEntry, Replica, SnapshotMeta, pieces};
-use crate::api::{Record, Recovered, Snapshot};
+use super::local::WalWrite;
+use super::replica::{HardState, LogEntry, PersistentReplica, SnapshotMeta, pieces};
+use crate::api::{Recovered, Snapshot, WalRecord};
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Index, Lsn, NodeId, ShardId, WriteId};
+use crate::base::ids::{LogIndex, Lsn, NodeId, ShardId, WriteId};
 use crate::base::time::{ClockOffset, Duration, Instant};
-use crate::membership::identity::{Affiliation, IDENTITY_SLOT};
-use crate::membership::rollback::{self, FENCE_SLOT, Fence};
-use crate::membership::{Directory, IdentityMismatch, Introduction};
+use crate::membership::identity::{ClusterAffiliation, IDENTITY_SLOT};
+use crate::membership::rollback::{self, FENCE_SLOT, FenceReason};
+use crate::membership::{ClusterMetadata, IdentityMismatch, PeerHello};
 use bytes::Bytes;
-use record::Body;
 pub use record::NodeLogError;
+use record::RecordBody;
 use snapshot::NodeRecord;
 pub use snapshot::NodeSnapshot;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -45,7 +45,7 @@ pub struct NodeLog {
     awaited: Lsn,
     /// The last record of the last urgent write. Later writes are deferred.
     last_urgent: Lsn,
-    unwritten: Vec<Record>,
+    unwritten: Vec<WalRecord>,
     unwritten_bytes: u64,
     /// The groups with records in `unwritten`.
     groups: BTreeSet<ShardId>,
@@ -60,13 +60,13 @@ pub struct NodeLog {
 
 /// The state recovered from a node's disk.
 #[derive(Debug)]
-pub struct Opened {
+pub struct OpenedNodeLog {
     /// The log, ready for appending.
     pub log: NodeLog,
     /// The recovered replicas, by shard.
-    pub replicas: BTreeMap<ShardId, Replica>,
-    /// The last recorded cluster directory; `None` on the node's first start.
-    pub directory: Option<Directory>,
+    pub replicas: BTreeMap<ShardId, PersistentReplica>,
+    /// The last recorded cluster metadata; `None` on the node's first start.
+    pub metadata: Option<ClusterMetadata>,
 }
 
 #[derive(Debug)]
@@ -83,7 +83,7 @@ impl NodeLog {
     ///
     /// # Errors
     /// If the snapshot or a record cannot be decoded, or the records are inconsistent.
-    pub fn open(recovered: &Recovered, now: Instant) -> Result<Opened, NodeLogError> {
+    pub fn open(recovered: &Recovered, now: Instant) -> Result<OpenedNodeLog, NodeLogError> {
         NodeLog::open_as(FeatureLevel::NEWEST, recovered, now)
     }
 
@@ -95,9 +95,9 @@ impl NodeLog {
         max_level: FeatureLevel,
         recovered: &Recovered,
         now: Instant,
-    ) -> Result<Opened, NodeLogError> {
+    ) -> Result<OpenedNodeLog, NodeLogError> {
         let mut found = recovery::read(max_level, recovered)?;
-        let (replicas, directory) = (std::mem::take(&mut found.node.replicas), found.node.directory.clone());
+        let (replicas, metadata) = (std::mem::take(&mut found.node.replicas), found.node.metadata.clone());
         let log = NodeLog {
             node: found.node,
             last: found.last,
@@ -113,7 +113,7 @@ impl NodeLog {
             durable_since: now,
             deferral: DEFERRAL_MIN,
         };
-        Ok(Opened { log, replicas, directory })
+        Ok(OpenedNodeLog { log, replicas, metadata })
     }
 
     /// The node's boot epoch: the number of process starts with this data directory. 0 before the
@@ -124,7 +124,7 @@ impl NodeLog {
 
     /// Appends a record that changes no state: it stores the current boot epoch again.
     pub(crate) fn append_noop(&mut self) -> Lsn {
-        self.push(&Body::BootEpoch(self.node.boot_epoch))
+        self.push(&RecordBody::BootEpoch(self.node.boot_epoch))
     }
 
     /// Increments the boot epoch. The new epoch must not be used until the returned record is
@@ -134,7 +134,7 @@ impl NodeLog {
     /// If the boot epoch overflows.
     pub fn increment_boot_epoch(&mut self) -> Lsn {
         self.node.boot_epoch = self.node.boot_epoch.checked_add(1).expect("the boot epoch does not overflow");
-        self.push(&Body::BootEpoch(self.node.boot_epoch))
+        self.push(&RecordBody::BootEpoch(self.node.boot_epoch))
     }
 
     /// Makes the next write urgent, unless the sync of `record` has been requested before. Only the updates
@@ -150,7 +150,7 @@ impl NodeLog {
 
     /// Takes the records appended since the last call as one write. `now` is the time of the
     /// current event-loop turn.
-    pub fn take_write(&mut self, now: Instant) -> Option<Write> {
+    pub fn take_write(&mut self, now: Instant) -> Option<WalWrite> {
         if self.deferred_since().is_some_and(|since| now.saturating_since(since) >= self.deferral) {
             self.request_sync(self.last);
         }
@@ -171,7 +171,7 @@ impl NodeLog {
         });
         self.unwritten_bytes = 0;
         let urgent = is_awaited && !buggify!(DeferredSync);
-        Some(Write { id, records: std::mem::take(&mut self.unwritten), urgent })
+        Some(WalWrite { id, records: std::mem::take(&mut self.unwritten), urgent })
     }
 
     /// Prepares an urgent write, whose sync covers the deferred ones.
@@ -254,7 +254,7 @@ impl NodeLog {
     /// # Panics
     /// If a record was appended since the last [`NodeLog::take_write`]. The snapshot would include
     /// that record's effect but be stored before it.
-    pub fn snapshot(&mut self, replicas: BTreeMap<ShardId, Replica>) -> Snapshot {
+    pub fn snapshot(&mut self, replicas: BTreeMap<ShardId, PersistentReplica>) -> Snapshot {
         self.begin_snapshot(replicas).complete([])
     }
 
@@ -263,7 +263,7 @@ impl NodeLog {
     ///
     /// # Panics
     /// As [`NodeLog::snapshot`].
-    pub(crate) fn begin_snapshot(&mut self, replicas: BTreeMap<ShardId, Replica>) -> NodeSnapshot {
+    pub(crate) fn begin_snapshot(&mut self, replicas: BTreeMap<ShardId, PersistentReplica>) -> NodeSnapshot {
         assert!(self.unwritten.is_empty(), "take the pending write before starting a snapshot");
         self.log_bytes = 0;
         // Keep the votes of removed replicas, because the snapshot replaces the records that store them.
@@ -275,77 +275,73 @@ impl NodeLog {
     pub(crate) fn data_dir_id(&mut self, new_id: u64) -> u64 {
         if self.node.data_dir_id.is_none() {
             self.node.data_dir_id = Some(new_id);
-            self.push(&Body::DataDirId(new_id));
+            self.push(&RecordBody::DataDirId(new_id));
         }
         self.node.data_dir_id.unwrap_or(new_id)
     }
 
-    /// Checks `introduction`, the data directory ID, boot epoch and process ID of a peer that
+    /// Checks `hello`, the data directory ID, boot epoch and process ID of a peer that
     /// claims to be `member`, against the values that this member last reported, and records it.
     ///
     /// # Errors
     /// If the peer cannot be that member. Nothing is recorded in that case.
-    pub(crate) fn record_introduction(
-        &mut self,
-        member: NodeId,
-        introduction: Introduction,
-    ) -> Result<(), IdentityMismatch> {
-        let known = self.node.introductions.get(&member);
-        known.map_or(Ok(()), |known| introduction.follows(known))?;
-        if known != Some(&introduction) {
-            self.node.introductions.insert(member, introduction);
-            self.push(&Body::PeerIntroduced { member, introduction });
+    pub(crate) fn record_hello(&mut self, member: NodeId, hello: PeerHello) -> Result<(), IdentityMismatch> {
+        let known = self.node.hellos.get(&member);
+        known.map_or(Ok(()), |known| hello.follows(known))?;
+        if known != Some(&hello) {
+            self.node.hellos.insert(member, hello);
+            self.push(&RecordBody::PeerHelloSeen { member, hello });
         }
         Ok(())
     }
 
     /// The data directory ID, boot epoch and process ID that `member` last reported.
-    pub(crate) fn introduction_of(&self, member: NodeId) -> Option<Introduction> {
-        self.node.introductions.get(&member).copied()
+    pub(crate) fn hello_of(&self, member: NodeId) -> Option<PeerHello> {
+        self.node.hellos.get(&member).copied()
     }
 
     /// The nodes that have ever introduced themselves to this one. The reserved IDs follow theirs.
     pub(crate) fn introduced(&self) -> impl Iterator<Item = NodeId> {
-        self.node.introductions.keys().copied().take_while(|node| *node < FENCE_SLOT)
+        self.node.hellos.keys().copied().take_while(|node| *node < FENCE_SLOT)
     }
 
     /// The cluster that this data directory belongs to, if that is known.
-    pub(crate) fn affiliation(&self) -> Option<Affiliation> {
-        self.introduction_of(IDENTITY_SLOT).and_then(Affiliation::from_stored)
+    pub(crate) fn affiliation(&self) -> Option<ClusterAffiliation> {
+        self.hello_of(IDENTITY_SLOT).and_then(ClusterAffiliation::from_stored)
     }
 
     /// Records the cluster that this data directory belongs to.
-    pub(crate) fn set_affiliation(&mut self, affiliation: Affiliation) {
+    pub(crate) fn set_affiliation(&mut self, affiliation: ClusterAffiliation) {
         self.write_slot(IDENTITY_SLOT, affiliation.to_stored());
     }
 
     /// Adds this process to the history of starts. No peer may learn `own` until the returned record is
     /// synced.
-    pub(crate) fn record_start(&mut self, own: Introduction) -> Lsn {
-        self.write_slot(rollback::start_slot(own.life), own)
+    pub(crate) fn record_start(&mut self, own: PeerHello) -> Lsn {
+        self.write_slot(rollback::start_slot(own.boot_epoch), own)
     }
 
     /// Whether this data directory has had the start `known`.
-    pub(crate) fn has_started_as(&self, known: Introduction) -> bool {
-        rollback::is_in_history(known, self.introduction_of(rollback::start_slot(known.life)))
+    pub(crate) fn has_started_as(&self, known: PeerHello) -> bool {
+        rollback::is_in_history(known, self.hello_of(rollback::start_slot(known.boot_epoch)))
     }
 
     /// Why this data directory must stay out of its cluster, if it must.
-    pub(crate) fn fence(&self) -> Option<Fence> {
-        self.introduction_of(FENCE_SLOT).and_then(Fence::from_stored)
+    pub(crate) fn fence(&self) -> Option<FenceReason> {
+        self.hello_of(FENCE_SLOT).and_then(FenceReason::from_stored)
     }
 
     /// Records `fence`, unless the data directory already has one.
-    pub(crate) fn set_fence(&mut self, fence: Fence) {
+    pub(crate) fn set_fence(&mut self, fence: FenceReason) {
         if self.fence().is_none() {
             self.write_slot(FENCE_SLOT, fence.to_stored());
         }
     }
 
     /// Stores a value under a reserved node ID.
-    fn write_slot(&mut self, slot: NodeId, introduction: Introduction) -> Lsn {
-        self.node.introductions.insert(slot, introduction);
-        self.push(&Body::PeerIntroduced { member: slot, introduction })
+    fn write_slot(&mut self, slot: NodeId, hello: PeerHello) -> Lsn {
+        self.node.hellos.insert(slot, hello);
+        self.push(&RecordBody::PeerHelloSeen { member: slot, hello })
     }
 
     /// For each shard, the last recorded offset between this node's wall clock and the shard's
@@ -356,23 +352,22 @@ impl NodeLog {
 
     /// Records each shard's offset from this node's wall clock, replacing all previous offsets.
     pub(crate) fn set_clocks(&mut self, clocks: BTreeMap<ShardId, ClockOffset>) {
-        self.push(&Body::Clocks(clocks.clone()));
+        self.push(&RecordBody::Clocks(clocks.clone()));
         self.node.clocks = clocks;
     }
 
-    /// Records this node's current copy of the cluster directory: the members and their replica
+    /// Records this node's current copy of the cluster metadata: the members and their replica
     /// assignments.
-    pub(crate) fn directory(&mut self, directory: &Directory) {
-        let earlier = self.node.directory.replace(directory.clone());
-        if let Some(update) =
-            earlier.and_then(|earlier| directory.update_since(earlier.settings().revision()))
+    pub(crate) fn metadata(&mut self, metadata: &ClusterMetadata) {
+        let earlier = self.node.metadata.replace(metadata.clone());
+        if let Some(update) = earlier.and_then(|earlier| metadata.update_since(earlier.settings().revision()))
         {
-            self.push(&Body::DirectoryUpdate(update));
+            self.push(&RecordBody::MetadataUpdate(update));
             return;
         }
-        self.push(&match directory.level() {
-            FeatureLevel::FIRST => Body::Directory(directory.clone()),
-            _ => Body::Cluster(directory.encode()),
+        self.push(&match metadata.level() {
+            FeatureLevel::FIRST => RecordBody::Metadata(metadata.clone()),
+            _ => RecordBody::Cluster(metadata.encode()),
         });
     }
 
@@ -380,7 +375,7 @@ impl NodeLog {
     /// that a later replica cannot vote twice in a term.
     pub(crate) fn remove_replica(&mut self, group: ShardId, hard: HardState) {
         self.node.removed_replicas.insert(group, hard);
-        self.push(&Body::ReplicaRemoved { group });
+        self.push(&RecordBody::ReplicaRemoved { group });
     }
 
     /// The hard state of this node's removed replica of `group`, or the default if there is none.
@@ -399,7 +394,7 @@ impl NodeLog {
         &mut self,
         group: ShardId,
         hard: Option<HardState>,
-        first: Index,
+        first: LogIndex,
         entries: Vec<LogEntry>,
     ) -> Lsn {
         self.groups.insert(group);
@@ -407,12 +402,12 @@ impl NodeLog {
         let mut first = first;
         let pieces: Vec<_> = pieces(&entries).collect();
         if pieces.len() <= 1 {
-            return self.push(&Body::GroupUpdate { group, hard, first, entries });
+            return self.push(&RecordBody::GroupUpdate { group, hard, first, entries });
         }
         // The hard state goes into the first record, so that no entry survives a crash without its term.
         for piece in pieces {
-            self.push(&Body::GroupUpdate { group, hard: hard.take(), first, entries: piece.to_vec() });
-            first = Index(first.0 + piece.len() as u64);
+            self.push(&RecordBody::GroupUpdate { group, hard: hard.take(), first, entries: piece.to_vec() });
+            first = LogIndex(first.0 + piece.len() as u64);
         }
         self.last
     }
@@ -422,27 +417,27 @@ impl NodeLog {
     pub(crate) fn append_snapshot(&mut self, group: ShardId, base: &SnapshotMeta, chunks: &[Bytes]) -> Lsn {
         self.groups.insert(group);
         self.node.removed_replicas.remove(&group);
-        if base.index > Index(1) && buggify!(OrphanedSnapshotPiece) {
-            self.push(&Body::SnapshotPiece { group, piece: Bytes::from_static(b"orphan") });
+        if base.index > LogIndex(1) && buggify!(OrphanedSnapshotPiece) {
+            self.push(&RecordBody::SnapshotPiece { group, piece: Bytes::from_static(b"orphan") });
         }
         for piece in chunks {
-            self.push(&Body::SnapshotPiece { group, piece: piece.clone() });
+            self.push(&RecordBody::SnapshotPiece { group, piece: piece.clone() });
         }
         let pieces = u32::try_from(chunks.len()).expect("the piece count fits u32");
         // `Base` comes last. Recovery ignores pieces without it, so a crash leaves the old replica intact.
-        self.push(&Body::Base { group, base: base.clone(), pieces })
+        self.push(&RecordBody::Base { group, base: base.clone(), pieces })
     }
 
-    fn push(&mut self, body: &Body) -> Lsn {
+    fn push(&mut self, body: &RecordBody) -> Lsn {
         self.last = self.last.next();
         count_variant!(body);
-        if !matches!(body, Body::GroupUpdate { .. }) {
+        if !matches!(body, RecordBody::GroupUpdate { .. }) {
             self.request_sync(self.last);
         }
         let body = body.encode();
         self.log_bytes += body.len() as u64;
         self.unwritten_bytes += body.len() as u64;
-        self.unwritten.push(Record { lsn: self.last, body });
+        self.unwritten.push(WalRecord { lsn: self.last, body });
         self.last
     }
 }

@@ -1,13 +1,13 @@
-//! The WAL record format of a cluster node: a version byte, then a postcard-encoded [`Body`].
+//! The WAL record format of a cluster node: a version byte, then a postcard-encoded [`RecordBody`].
 
-use crate::api::Record;
+use crate::api::WalRecord;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
 use crate::base::format::{FormatError, Versions};
-use crate::base::ids::{Index, Lsn, NodeId, ShardId};
+use crate::base::ids::{LogIndex, Lsn, NodeId, ShardId};
 use crate::base::time::ClockOffset;
-use crate::membership::directory::DirectoryUpdate;
-use crate::membership::{Directory, Introduction};
+use crate::membership::metadata::MetadataUpdate;
+use crate::membership::{ClusterMetadata, PeerHello};
 use crate::replication::local;
 use crate::replication::replica::{HardState, LogEntry, SnapshotMeta};
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The format versions of [`Body`] and of node snapshots. They are disjoint from the record
+/// The format versions of [`RecordBody`] and of node snapshots. They are disjoint from the record
 /// versions of a standalone node, so that the two kinds of log can be distinguished.
 pub(super) const VERSIONS: Versions =
     Versions(&[(7, FeatureLevel::FIRST), (9, FeatureLevel::OWNED_SESSIONS), (24, FeatureLevel::FOURTH)]);
@@ -23,7 +23,7 @@ pub(super) const VERSIONS: Versions =
 /// The content of a WAL record. The variant order is part of the format: add new variants at the
 /// end, and assign them a feature level.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Body {
+pub(crate) enum RecordBody {
     /// The node started with this boot epoch.
     BootEpoch(u64),
     /// An update of one group's hard state and log.
@@ -32,7 +32,7 @@ pub(crate) enum Body {
         /// The group's new term, vote and commit index; `None` if they are unchanged.
         hard: Option<HardState>,
         /// The Raft log index of `entries[0]`. Existing entries from this index on are overwritten.
-        first: Index,
+        first: LogIndex,
         entries: Vec<LogEntry>,
     },
     /// One piece of a group's snapshot.
@@ -42,36 +42,36 @@ pub(crate) enum Body {
     Base { group: ShardId, base: SnapshotMeta, pieces: u32 },
     /// The group's replica was removed from this node. Its hard state is kept.
     ReplicaRemoved { group: ShardId },
-    /// This node's copy of the cluster directory, in the format of feature level 1.
-    Directory(Directory),
+    /// This node's copy of the cluster metadata, in the format of feature level 1.
+    Metadata(ClusterMetadata),
     /// The ID of this data directory, generated on first use.
     DataDirId(u64),
     /// The data directory ID, boot epoch and process ID that a member reported.
-    PeerIntroduced { member: NodeId, introduction: Introduction },
-    /// The cluster directory, encoded by [`Directory::encode`].
+    PeerHelloSeen { member: NodeId, hello: PeerHello },
+    /// The cluster metadata, encoded by [`ClusterMetadata::encode`].
     Cluster(Bytes),
     /// For each shard on this node, the offset between the node's wall clock and the shard's expiry
     /// clock. Replaces all earlier offsets.
     Clocks(BTreeMap<ShardId, ClockOffset>),
-    /// The cluster directory, with the changes of its settings since the previous directory in this log.
-    DirectoryUpdate(DirectoryUpdate),
+    /// The cluster metadata, with the changes of its settings since the previous metadata in this log.
+    MetadataUpdate(MetadataUpdate),
 }
 
-impl Body {
+impl RecordBody {
     /// The feature level required to read this record.
     fn level(&self) -> FeatureLevel {
         match self {
-            Body::DirectoryUpdate(_) => FeatureLevel::SETTINGS_DELTAS,
-            Body::Cluster(_) => FeatureLevel::VERSIONED_FORMATS,
-            Body::Clocks(_) => FeatureLevel::CLOCK_OFFSETS,
-            Body::BootEpoch(_)
-            | Body::GroupUpdate { .. }
-            | Body::SnapshotPiece { .. }
-            | Body::Base { .. }
-            | Body::ReplicaRemoved { .. }
-            | Body::Directory(_)
-            | Body::DataDirId(_)
-            | Body::PeerIntroduced { .. } => FeatureLevel::FIRST,
+            RecordBody::MetadataUpdate(_) => FeatureLevel::SETTINGS_DELTAS,
+            RecordBody::Cluster(_) => FeatureLevel::VERSIONED_FORMATS,
+            RecordBody::Clocks(_) => FeatureLevel::CLOCK_OFFSETS,
+            RecordBody::BootEpoch(_)
+            | RecordBody::GroupUpdate { .. }
+            | RecordBody::SnapshotPiece { .. }
+            | RecordBody::Base { .. }
+            | RecordBody::ReplicaRemoved { .. }
+            | RecordBody::Metadata(_)
+            | RecordBody::DataDirId(_)
+            | RecordBody::PeerHelloSeen { .. } => FeatureLevel::FIRST,
         }
     }
 
@@ -83,7 +83,7 @@ impl Body {
     ///
     /// # Errors
     /// If the record has an unsupported version or is malformed.
-    pub(super) fn decode(max_level: FeatureLevel, record: &Record) -> Result<Body, NodeLogError> {
+    pub(super) fn decode(max_level: FeatureLevel, record: &WalRecord) -> Result<RecordBody, NodeLogError> {
         let malformed = NodeLogError::Malformed(record.lsn);
         match record.body.split_first() {
             Some((&version, body)) if VERSIONS.is_readable_by(max_level, version) => {
@@ -109,9 +109,9 @@ pub enum NodeLogError {
         /// The affected group.
         group: ShardId,
         /// The index that follows the last entry of the group's log.
-        expected: Index,
+        expected: LogIndex,
         /// The index of the record's first entry.
-        found: Index,
+        found: LogIndex,
     },
     /// A record refers to a group that neither the snapshot nor an earlier record created.
     UnknownGroup(Lsn, ShardId),
@@ -119,8 +119,8 @@ pub enum NodeLogError {
     SnapshotVersion(u8),
     /// The snapshot cannot be decoded.
     SnapshotMalformed,
-    /// The cluster directory in a record or in the snapshot cannot be decoded.
-    Directory(FormatError),
+    /// The cluster metadata in a record or in the snapshot cannot be decoded.
+    Metadata(FormatError),
 }
 
 impl fmt::Display for NodeLogError {
@@ -144,7 +144,7 @@ impl fmt::Display for NodeLogError {
                 "WAL record {lsn} refers to shard {group}, which no earlier record or snapshot created"
             ),
             NodeLogError::SnapshotMalformed => f.write_str("the node's snapshot cannot be decoded"),
-            NodeLogError::Directory(why) => {
+            NodeLogError::Metadata(why) => {
                 write!(f, "cannot load the cluster's membership directory: {why}")
             }
         }

@@ -1,13 +1,13 @@
 //! Recovery of a node's state from its snapshot and WAL at startup.
 
-use super::record::{Body, NodeLogError};
+use super::record::{NodeLogError, RecordBody};
 use super::snapshot::{self, NodeRecord};
 use crate::api::Recovered;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
-use crate::base::ids::{COUNTER_MAX, Index, Lsn, ShardId};
-use crate::membership::Directory;
-use crate::replication::replica::Replica;
+use crate::base::ids::{COUNTER_MAX, LogIndex, Lsn, ShardId};
+use crate::membership::ClusterMetadata;
+use crate::replication::replica::PersistentReplica;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -41,20 +41,20 @@ pub(super) fn read(
     let mut pieces: BTreeMap<ShardId, Vec<Bytes>> = BTreeMap::new();
     for record in &recovered.records {
         // The entries borrow from the records, so the log is in memory only once.
-        match format::sharing(&record.body, || Body::decode(max_level, record))? {
-            Body::BootEpoch(boot_epoch) if boot_epoch > BOOT_EPOCH_MAX => {
+        match format::sharing(&record.body, || RecordBody::decode(max_level, record))? {
+            RecordBody::BootEpoch(boot_epoch) if boot_epoch > BOOT_EPOCH_MAX => {
                 return Err(NodeLogError::Malformed(record.lsn));
             }
-            Body::BootEpoch(boot_epoch) => found.boot_epoch = boot_epoch,
-            Body::SnapshotPiece { group, piece } => pieces.entry(group).or_default().push(piece),
-            Body::Base { group, base, pieces: count } => {
+            RecordBody::BootEpoch(boot_epoch) => found.boot_epoch = boot_epoch,
+            RecordBody::SnapshotPiece { group, piece } => pieces.entry(group).or_default().push(piece),
+            RecordBody::Base { group, base, pieces: count } => {
                 let mut all = pieces.remove(&group).unwrap_or_default();
                 let snapshot_chunks = usize::try_from(count)
                     .ok()
                     .and_then(|count| all.len().checked_sub(count))
                     .map(|begin| all.split_off(begin))
                     .ok_or(NodeLogError::Malformed(record.lsn))?;
-                let mut replica = Replica::at(base, snapshot_chunks);
+                let mut replica = PersistentReplica::at(base, snapshot_chunks);
                 // Keep the replica's previous term and vote, unless the snapshot's term is higher.
                 // The snapshot's term can be higher if a crash lost the next record, which stores
                 // that term.
@@ -65,25 +65,25 @@ pub(super) fn read(
                 }
                 found.replicas.insert(group, replica);
             }
-            Body::ReplicaRemoved { group } => {
+            RecordBody::ReplicaRemoved { group } => {
                 let replica = found.replicas.remove(&group);
                 let replica = replica.ok_or(NodeLogError::UnknownGroup(record.lsn, group))?;
                 found.removed_replicas.insert(group, replica.hard);
             }
-            Body::Directory(directory) => found.directory = Some(directory),
-            Body::Cluster(directory) => {
-                found.directory = Some(Directory::decode(&directory).map_err(NodeLogError::Directory)?);
+            RecordBody::Metadata(metadata) => found.metadata = Some(metadata),
+            RecordBody::Cluster(metadata) => {
+                found.metadata = Some(ClusterMetadata::decode(&metadata).map_err(NodeLogError::Metadata)?);
             }
-            Body::DirectoryUpdate(update) => {
-                let updated = found.directory.as_ref().and_then(|earlier| update.apply_to(earlier));
-                found.directory = Some(updated.ok_or(NodeLogError::Malformed(record.lsn))?);
+            RecordBody::MetadataUpdate(update) => {
+                let updated = found.metadata.as_ref().and_then(|earlier| update.apply_to(earlier));
+                found.metadata = Some(updated.ok_or(NodeLogError::Malformed(record.lsn))?);
             }
-            Body::DataDirId(data_dir_id) => found.data_dir_id = Some(data_dir_id),
-            Body::PeerIntroduced { member, introduction } => {
-                found.introductions.insert(member, introduction);
+            RecordBody::DataDirId(data_dir_id) => found.data_dir_id = Some(data_dir_id),
+            RecordBody::PeerHelloSeen { member, hello } => {
+                found.hellos.insert(member, hello);
             }
-            Body::Clocks(clocks) => found.clocks = clocks,
-            Body::GroupUpdate { group, hard, first, entries } => {
+            RecordBody::Clocks(clocks) => found.clocks = clocks,
+            RecordBody::GroupUpdate { group, hard, first, entries } => {
                 let replica = found.replicas.get_mut(&group);
                 let replica = replica.ok_or(NodeLogError::UnknownGroup(record.lsn, group))?;
                 replica.hard = hard.unwrap_or(replica.hard);
@@ -109,7 +109,7 @@ pub(super) fn read(
 /// Clamps the commit index to the recovered log. A large append spans several WAL records, the
 /// first of which holds the commit index, and a power loss can drop the later records. Clamping is
 /// safe, because no message that depends on the lost records has been sent.
-fn clamp_commit_index(replica: &mut Replica) {
-    let bounds: (Index, Index) = (replica.base.index, replica.last());
+fn clamp_commit_index(replica: &mut PersistentReplica) {
+    let bounds: (LogIndex, LogIndex) = (replica.base.index, replica.last());
     replica.hard.commit = replica.hard.commit.clamp(bounds.0, bounds.1);
 }

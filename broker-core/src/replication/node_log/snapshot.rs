@@ -7,8 +7,8 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::format::{self, UNMARKED};
 use crate::base::ids::{Lsn, NodeId, ShardId};
 use crate::base::time::ClockOffset;
-use crate::membership::{Directory, Introduction};
-use crate::replication::replica::{HardState, LogEntry, Replica, SnapshotMeta, pieces};
+use crate::membership::{ClusterMetadata, PeerHello};
+use crate::replication::replica::{HardState, LogEntry, PersistentReplica, SnapshotMeta, pieces};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -18,11 +18,11 @@ use std::collections::BTreeMap;
 #[derive(Serialize, Deserialize)]
 pub(super) struct SnapshotHeader {
     pub(super) boot_epoch: u64,
-    /// The cluster directory, encoded by [`Directory::encode`].
-    pub(super) directory: Option<Bytes>,
+    /// The cluster metadata, encoded by [`ClusterMetadata::encode`].
+    pub(super) metadata: Option<Bytes>,
     pub(super) removed_replicas: BTreeMap<ShardId, HardState>,
     pub(super) data_dir_id: Option<u64>,
-    pub(super) introductions: BTreeMap<NodeId, Introduction>,
+    pub(super) hellos: BTreeMap<NodeId, PeerHello>,
     pub(super) groups: Vec<SnapshotGroup>,
     pub(super) clocks: BTreeMap<ShardId, ClockOffset>,
 }
@@ -33,15 +33,15 @@ pub(super) struct NodeRecord {
     /// 0 on the first start.
     pub(super) boot_epoch: u64,
     /// `None` on the first start, like `data_dir_id`.
-    pub(super) directory: Option<Directory>,
+    pub(super) metadata: Option<ClusterMetadata>,
     /// The hard state of replicas that were removed from this node.
     pub(super) removed_replicas: BTreeMap<ShardId, HardState>,
     pub(super) data_dir_id: Option<u64>,
     /// The data directory ID, boot epoch and process ID that each member last reported.
-    pub(super) introductions: BTreeMap<NodeId, Introduction>,
+    pub(super) hellos: BTreeMap<NodeId, PeerHello>,
     /// For each shard, the offset between this node's wall clock and the shard's expiry clock.
     pub(super) clocks: BTreeMap<ShardId, ClockOffset>,
-    pub(super) replicas: BTreeMap<ShardId, Replica>,
+    pub(super) replicas: BTreeMap<ShardId, PersistentReplica>,
 }
 
 /// A node snapshot whose shard states are still being encoded.
@@ -61,7 +61,7 @@ impl NodeSnapshot {
     pub(crate) fn complete(mut self, states: impl IntoIterator<Item = (ShardId, Vec<Bytes>)>) -> Snapshot {
         for (group, state) in states {
             if let Some(replica) = self.node_state.replicas.get_mut(&group) {
-                replica.machine = state;
+                replica.state = state;
             }
         }
         Snapshot { upto: self.upto, chunks: encode(self.node_state) }
@@ -80,9 +80,9 @@ pub(super) struct SnapshotGroup {
 
 /// Encodes the node's state as chunks.
 pub(super) fn encode(node_state: NodeRecord) -> Vec<Bytes> {
-    let NodeRecord { boot_epoch, directory, removed_replicas, data_dir_id, introductions, clocks, replicas } =
+    let NodeRecord { boot_epoch, metadata, removed_replicas, data_dir_id, hellos, clocks, replicas } =
         node_state;
-    let level = directory.as_ref().map_or(FeatureLevel::FIRST, Directory::level);
+    let level = metadata.as_ref().map_or(FeatureLevel::FIRST, ClusterMetadata::level);
     let mut groups = Vec::new();
     // Reserve a slot for the header, which can only be built after all groups.
     let mut chunks = vec![Bytes::new()];
@@ -93,31 +93,23 @@ pub(super) fn encode(node_state: NodeRecord) -> Vec<Bytes> {
             group,
             hard: replica.hard,
             base: replica.base,
-            state_chunks: count(replica.machine.len()),
+            state_chunks: count(replica.state.len()),
             entries: count(entries.len()),
         });
-        chunks.extend(replica.machine);
+        chunks.extend(replica.state);
         chunks.extend(entries);
     }
     // Later feature levels added WAL record types, but did not change the snapshot header's format.
     chunks[0] = if level == FeatureLevel::FIRST && clocks.is_empty() {
         format::encode(
             VERSIONS.of(FeatureLevel::FIRST),
-            &SnapshotHeaderV7 { boot_epoch, directory, removed_replicas, data_dir_id, introductions, groups },
+            &SnapshotHeaderV7 { boot_epoch, metadata, removed_replicas, data_dir_id, hellos, groups },
         )
     } else {
-        let directory = directory.as_ref().map(Directory::encode);
+        let metadata = metadata.as_ref().map(ClusterMetadata::encode);
         format::encode(
             VERSIONS.of(FeatureLevel::VERSIONED_FORMATS),
-            &SnapshotHeader {
-                boot_epoch,
-                directory,
-                removed_replicas,
-                data_dir_id,
-                introductions,
-                groups,
-                clocks,
-            },
+            &SnapshotHeader { boot_epoch, metadata, removed_replicas, data_dir_id, hellos, groups, clocks },
         )
     };
     chunks
@@ -137,17 +129,21 @@ pub(super) fn decode(max_level: FeatureLevel, chunks: &[Bytes]) -> Result<NodeRe
         None => None,
     };
     let header = contents.ok_or(NodeLogError::SnapshotMalformed)?;
-    let directory =
-        header.directory.as_deref().map(Directory::decode).transpose().map_err(NodeLogError::Directory)?;
+    let metadata = header
+        .metadata
+        .as_deref()
+        .map(ClusterMetadata::decode)
+        .transpose()
+        .map_err(NodeLogError::Metadata)?;
     let mut rest = rest.iter();
     let replicas = header.groups.into_iter().map(|group| replica(group, &mut rest)).collect::<Option<_>>();
     match (replicas, rest.next()) {
         (Some(replicas), None) => Ok(NodeRecord {
             boot_epoch: header.boot_epoch,
-            directory,
+            metadata,
             removed_replicas: header.removed_replicas,
             data_dir_id: header.data_dir_id,
-            introductions: header.introductions,
+            hellos: header.hellos,
             clocks: header.clocks,
             replicas,
         }),
@@ -158,7 +154,7 @@ pub(super) fn decode(max_level: FeatureLevel, chunks: &[Bytes]) -> Result<NodeRe
 fn replica<'a>(
     group: SnapshotGroup,
     chunks: &mut impl Iterator<Item = &'a Bytes>,
-) -> Option<(ShardId, Replica)> {
+) -> Option<(ShardId, PersistentReplica)> {
     let state: Vec<Bytes> = chunks.take(index(group.state_chunks)).cloned().collect();
     if state.len() != index(group.state_chunks) {
         return None;
@@ -168,7 +164,7 @@ fn replica<'a>(
         let piece: Vec<LogEntry> = format::exactly(chunks.next()?)?;
         entries.extend(piece);
     }
-    Some((group.group, Replica { hard: group.hard, base: group.base, machine: state, entries }))
+    Some((group.group, PersistentReplica { hard: group.hard, base: group.base, state, entries }))
 }
 
 fn count(chunks: usize) -> u32 {
@@ -183,24 +179,23 @@ fn index(count: u32) -> usize {
 #[derive(Serialize, Deserialize)]
 struct SnapshotHeaderV7 {
     boot_epoch: u64,
-    directory: Option<Directory>,
+    metadata: Option<ClusterMetadata>,
     removed_replicas: BTreeMap<ShardId, HardState>,
     data_dir_id: Option<u64>,
-    introductions: BTreeMap<NodeId, Introduction>,
+    hellos: BTreeMap<NodeId, PeerHello>,
     groups: Vec<SnapshotGroup>,
 }
 
 impl SnapshotHeaderV7 {
     fn into_header(self) -> SnapshotHeader {
-        let SnapshotHeaderV7 { boot_epoch, directory, removed_replicas, data_dir_id, introductions, groups } =
-            self;
-        let directory = directory.as_ref().map(Directory::encode);
+        let SnapshotHeaderV7 { boot_epoch, metadata, removed_replicas, data_dir_id, hellos, groups } = self;
+        let metadata = metadata.as_ref().map(ClusterMetadata::encode);
         SnapshotHeader {
             boot_epoch,
-            directory,
+            metadata,
             removed_replicas,
             data_dir_id,
-            introductions,
+            hellos,
             groups,
             clocks: BTreeMap::new(),
         }

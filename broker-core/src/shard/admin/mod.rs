@@ -6,13 +6,13 @@ pub mod restore;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use super::request_id::{Attachment, GatewayId};
-use crate::base::ids::Incarnation;
+use super::request_id::{FencingToken, GatewayId};
 use crate::base::ids::PacketId;
+use crate::base::ids::SessionId;
 use crate::base::shared_map::SharedMap;
 use crate::membership::settings::{Settings, SettingsChange, SettingsRefusal};
 use bytestring::ByteString;
-use record::Exchanges;
+use record::Qos2Exchanges;
 use restore::{RestoreItem, RestoreOp, RestoreProgress, RestoreStatus};
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
@@ -30,25 +30,25 @@ pub enum AdminOp {
     Barrier,
     /// A step of loading a backup.
     Restore(RestoreOp),
-    /// Removes a restored session's open inbound QoS 2 [`Exchanges`], which its gateway now tracks.
+    /// Removes a restored session's open inbound QoS 2 [`Qos2Exchanges`], which its gateway now tracks.
     ForgetExchanges {
         /// The session.
-        session: Incarnation,
+        session: SessionId,
         /// Whether to remove the outbound exchanges too, because the client has answered all PUBRELs.
         releases_too: bool,
     },
     /// Checks that a bridge's connection is still the latest of its session.
     VerifyEpoch {
         /// The connection.
-        session: Attachment,
+        session: FencingToken,
         /// Whether to also release the packet identifiers of the session's QoS 2 publishes.
         release_inbound: bool,
     },
-    /// Appends a barrier's marker to the queue of an archive's session. Results in [`AdminVerdict::Fenced`] if
-    /// the shard has no such queue.
+    /// Appends a barrier's marker to the queue of an archive's session. Results in [`AdminOpResult::Fenced`]
+    /// if the shard has no such queue.
     MarkArchive {
         /// The session.
-        session: Incarnation,
+        session: SessionId,
         /// Identifies the barrier.
         token: u64,
     },
@@ -63,13 +63,13 @@ pub enum AdminOp {
 
 /// The result of an [`AdminOp`]. The variant order is part of the on-disk format.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum AdminVerdict {
+pub enum AdminOpResult {
     /// The new revision of the settings, or the reason for refusing the change.
     Settings(Result<u64, SettingsRefusal>),
     /// The number of sessions that ended.
     Deleted(u64),
     /// The identity of the applied barrier.
-    Barrier(Barrier),
+    Barrier(BarrierId),
     /// The status after a step of a restore.
     Restore(RestoreStatus),
     /// A client's attach was refused, because a backup is being loaded.
@@ -85,7 +85,7 @@ pub enum AdminVerdict {
 /// Identifies an applied [`AdminOp::Barrier`] by its gateway and sequence number. Empty on a
 /// standalone node, whose only state is always current.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Barrier(pub(crate) Option<(GatewayId, u64)>);
+pub struct BarrierId(pub(crate) Option<(GatewayId, u64)>);
 
 impl AdminOp {
     /// Whether the operation adds messages or sessions, which a full disk must refuse.
@@ -118,7 +118,7 @@ pub(super) struct AdminState {
     /// The latest restore.
     pub(super) restore: Option<RestoreProgress>,
     /// The open QoS 2 exchanges of restored sessions whose home is this shard.
-    pub(super) exchanges: SharedMap<Incarnation, Rc<Exchanges>>,
+    pub(super) exchanges: SharedMap<SessionId, Rc<Qos2Exchanges>>,
 }
 
 impl AdminState {

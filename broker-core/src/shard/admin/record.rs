@@ -1,7 +1,7 @@
 //! The logical records of a backup. Their postcard encoding is part of the backup format, so a
 //! change to them or to a nested type needs a new format version.
 
-use crate::base::ids::{Incarnation, PacketId, Position, ShardId};
+use crate::base::ids::{PacketId, QueuePos, SessionId, ShardId};
 use crate::codec::packet::QoS;
 use crate::message::Message;
 use crate::shard::session::owner::Owner;
@@ -26,25 +26,25 @@ pub enum Record {
     /// The packet identifiers of a session's QoS 2 publishes that await PUBREL.
     Inbound {
         /// The session's key.
-        session: Incarnation,
+        session: SessionId,
         /// The packet identifiers.
         ids: Vec<PacketId>,
     },
     /// A QoS 2 delivery that the client has received, and for which PUBREL is owed.
     Release {
         /// The session's key.
-        session: Incarnation,
+        session: SessionId,
         /// The shard that held the queue.
         shard: ShardId,
         /// The position in the queue, which determines the packet identifier.
-        position: Position,
+        position: QueuePos,
     },
     /// A queued message, stored once for all session queues that have it as their next message.
     Queued {
         /// The message.
         message: Rc<Message>,
         /// One element for each queue.
-        deliveries: Vec<Delivery>,
+        deliveries: Vec<DeliveryBackup>,
     },
     /// A retained message.
     Retained(Rc<Message>),
@@ -54,7 +54,7 @@ pub enum Record {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SessionBackup {
     /// Identifies the session within the backup.
-    pub key: Incarnation,
+    pub key: SessionId,
     /// The client identifier.
     pub client_id: ByteString,
     /// The user who owns the session. If `None`, the first user to resume the session becomes its owner.
@@ -70,7 +70,7 @@ pub struct SessionBackup {
     /// The topics that the session may read through shared subscriptions. `None` allows all.
     pub read_rules: Option<Rc<ReadRules>>,
     /// The QoS 2 exchanges that an earlier restore has left to complete.
-    pub exchanges: Exchanges,
+    pub exchanges: Qos2Exchanges,
 }
 
 /// A will message.
@@ -84,11 +84,11 @@ pub struct WillBackup {
 
 /// A message's place in one session's queue.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Delivery {
+pub struct DeliveryBackup {
     /// The session's key.
-    pub session: Incarnation,
+    pub session: SessionId,
     /// The position in the queue, which determines the packet identifier.
-    pub position: Position,
+    pub position: QueuePos,
     /// Whether the message may have been sent to the client.
     pub maybe_sent: bool,
     /// The QoS to deliver with: 1 or 2.
@@ -104,14 +104,14 @@ pub struct Delivery {
 /// The QoS 2 exchanges of a restored session that no shard's queue represents. The gateway
 /// completes them when the client connects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Exchanges {
+pub struct Qos2Exchanges {
     /// The client's publishes that were accepted, and await its PUBREL.
     pub inbound: BTreeSet<PacketId>,
     /// The deliveries for which the client may await PUBREL.
     pub releases: BTreeSet<PacketId>,
 }
 
-impl Exchanges {
+impl Qos2Exchanges {
     /// Whether no exchange is left.
     pub fn is_empty(&self) -> bool {
         self.inbound.is_empty() && self.releases.is_empty()

@@ -9,8 +9,8 @@
 //! A loading shard refuses clients, and counts the items that it has applied. Every operation is
 //! idempotent, so an interrupted restore continues after the counted items.
 
-use super::record::{Delivery, ITEM_BYTES, SessionBackup, WillBackup, subscription_bytes};
-use crate::base::ids::{Incarnation, Position};
+use super::record::{DeliveryBackup, ITEM_BYTES, SessionBackup, WillBackup, subscription_bytes};
+use crate::base::ids::{QueuePos, SessionId};
 use crate::message::Message;
 use crate::shard::session::read_rules::ReadRules;
 use crate::shard::session::subscription::Subscription;
@@ -49,23 +49,23 @@ pub enum RestoreItem {
     /// shards in `consuming` have a queue for the session.
     Session { session: Box<SessionBackup>, consuming: ShardSet },
     /// Creates the queue and routes of a session whose home is another shard.
-    Participant {
-        session: Incarnation,
+    SessionState {
+        session: SessionId,
         client_id: ByteString,
         routes: Vec<(TopicFilter, Subscription)>,
         read_rules: Option<Rc<ReadRules>>,
     },
     /// Appends a message to queues. If `keeps_positions` is set, each delivery keeps its position,
     /// and therefore its packet identifier.
-    Queued { message: Rc<Message>, deliveries: Vec<Delivery>, keeps_positions: bool },
+    Queued { message: Rc<Message>, deliveries: Vec<DeliveryBackup>, keeps_positions: bool },
     /// Appends a QoS 2 delivery that awaits only PUBREL and PUBCOMP.
-    Release { session: Incarnation, position: Position },
+    Release { session: SessionId, position: QueuePos },
     /// Stores a retained message without delivering it.
     Retained(Rc<Message>),
     /// Assigns a message to a member of the shared subscription `group`.
     Reassigned { message: Rc<Message>, group: Rc<TopicFilter> },
     /// Starts a session's expiry interval, and the delay of its will.
-    Timers { session: Incarnation, expires_in_ms: Option<u64>, will: Option<(WillBackup, u64)> },
+    Timers { session: SessionId, expires_in_ms: Option<u64>, will: Option<(WillBackup, u64)> },
     /// Publishes a will.
     Will(WillBackup),
 }
@@ -76,7 +76,7 @@ pub struct RestoreProgress {
     /// The ID of the backup.
     pub backup: u64,
     /// The ID of the first restored session. Later ones have consecutive IDs.
-    pub first_session: Incarnation,
+    pub first_session: SessionId,
     /// The number of items applied.
     pub items: u64,
     /// Whether the shard accepts clients again.
@@ -100,7 +100,7 @@ impl RestoreItem {
         ITEM_BYTES
             + match self {
                 RestoreItem::Session { session, .. } => session.bytes(),
-                RestoreItem::Participant { client_id, routes, .. } => {
+                RestoreItem::SessionState { client_id, routes, .. } => {
                     client_id.len() as u64 + subscription_bytes(routes)
                 }
                 RestoreItem::Queued { message, deliveries, .. } => {

@@ -1,21 +1,21 @@
-use super::record::{Delivery, Exchanges, Record, SessionBackup, WillBackup};
+use super::record::{DeliveryBackup, Qos2Exchanges, Record, SessionBackup, WillBackup};
 use super::restore::{RestoreItem, RestoreOp, RestoreProgress, RestoreStatus};
-use super::{AdminOp, AdminVerdict, Barrier};
+use super::{AdminOp, AdminOpResult, BarrierId};
 use crate::base::format::tests::check_golden_nested;
-use crate::base::ids::{Incarnation, NodeId, PacketId, Position, ShardId};
+use crate::base::ids::{NodeId, PacketId, QueuePos, SessionId, ShardId};
 use crate::base::time::WallTime;
 use crate::codec::packet::{PublishProperties, QoS, SubscriptionOptions};
 use crate::membership::settings::{SettingsChange, SettingsRefusal};
 use crate::message::Message;
 use crate::shard::session::Subscription;
 use crate::shard::tests::read_rules;
-use crate::shard::{GatewayId, Op, Owner, Verdict};
+use crate::shard::{ApplyResult, GatewayId, Op, Owner};
 use crate::topic::{TopicFilter, TopicName};
 use std::rc::Rc;
 
-const SESSION: Incarnation = Incarnation(300);
-pub(crate) const BARRIER: Barrier =
-    Barrier(Some((GatewayId { node: NodeId(2), life: 300, generation: 2 }, 1_000)));
+const SESSION: SessionId = SessionId(300);
+pub(crate) const BARRIER: BarrierId =
+    BarrierId(Some((GatewayId { node: NodeId(2), boot_epoch: 300, generation: 2 }, 1_000)));
 
 fn message() -> Rc<Message> {
     Rc::new(Message {
@@ -37,9 +37,9 @@ fn will() -> WillBackup {
     WillBackup { message: message(), expiry_s: Some(60) }
 }
 
-pub(crate) fn exchanges() -> Exchanges {
+pub(crate) fn exchanges() -> Qos2Exchanges {
     let ids = |id| PacketId::new(id).into_iter().collect();
-    Exchanges { inbound: ids(7), releases: ids(8) }
+    Qos2Exchanges { inbound: ids(7), releases: ids(8) }
 }
 
 fn session() -> Box<SessionBackup> {
@@ -59,10 +59,10 @@ fn session() -> Box<SessionBackup> {
     })
 }
 
-fn deliveries() -> Vec<Delivery> {
-    vec![Delivery {
+fn deliveries() -> Vec<DeliveryBackup> {
+    vec![DeliveryBackup {
         session: SESSION,
-        position: Position(9),
+        position: QueuePos(9),
         maybe_sent: true,
         qos: QoS::AtLeastOnce,
         retain: false,
@@ -77,7 +77,7 @@ pub(crate) fn records() -> Vec<Record> {
         Record::Session(session()),
         Record::Will(will()),
         Record::Inbound { session: SESSION, ids: exchanges().inbound.into_iter().collect() },
-        Record::Release { session: SESSION, shard: ShardId(3), position: Position(8) },
+        Record::Release { session: SESSION, shard: ShardId(3), position: QueuePos(8) },
         Record::Queued { message: message(), deliveries: deliveries() },
         Record::Retained(message()),
     ]
@@ -94,9 +94,9 @@ fn operation_encodings_are_stable() {
     let (backup, routes) = (77, session().subscriptions);
     let items = vec![
         RestoreItem::Session { session: session(), consuming: [ShardId(3)].into_iter().collect() },
-        RestoreItem::Participant { session: SESSION, client_id: "logger".into(), routes, read_rules: None },
+        RestoreItem::SessionState { session: SESSION, client_id: "logger".into(), routes, read_rules: None },
         RestoreItem::Queued { message: message(), deliveries: deliveries(), keeps_positions: true },
-        RestoreItem::Release { session: SESSION, position: Position(8) },
+        RestoreItem::Release { session: SESSION, position: QueuePos(8) },
         RestoreItem::Retained(message()),
         RestoreItem::Reassigned { message: message(), group: Rc::new(filter()) },
         RestoreItem::Timers { session: SESSION, expires_in_ms: Some(200_000), will: Some((will(), 2_000)) },
@@ -114,7 +114,7 @@ fn operation_encodings_are_stable() {
         AdminOp::Restore(RestoreOp::Finish { backup }),
         AdminOp::ForgetExchanges { session: SESSION, releases_too: true },
         AdminOp::VerifyEpoch {
-            session: crate::shard::Attachment { incarnation: SESSION, epoch: crate::ids::Epoch(2) },
+            session: crate::shard::FencingToken { session_id: SESSION, epoch: crate::ids::SessionEpoch(2) },
             release_inbound: true,
         },
         AdminOp::MarkArchive { session: SESSION, token: 9 },
@@ -127,16 +127,16 @@ fn operation_encodings_are_stable() {
 fn verdict_encodings_are_stable() {
     let progress = RestoreProgress { backup: 77, first_session: SESSION, items: 8, is_finished: true };
     let verdicts = [
-        AdminVerdict::Settings(Ok(6)),
-        AdminVerdict::Settings(Err(SettingsRefusal::Conflict)),
-        AdminVerdict::Settings(Err(SettingsRefusal::Full)),
-        AdminVerdict::Deleted(2),
-        AdminVerdict::Barrier(BARRIER),
-        AdminVerdict::Restore(RestoreStatus { progress: Some(progress), sessions: 1, retained: 2 }),
-        AdminVerdict::Restoring,
-        AdminVerdict::Applied,
-        AdminVerdict::Fenced,
-        AdminVerdict::Verified(PacketId::new(7).into_iter().collect()),
+        AdminOpResult::Settings(Ok(6)),
+        AdminOpResult::Settings(Err(SettingsRefusal::Conflict)),
+        AdminOpResult::Settings(Err(SettingsRefusal::Full)),
+        AdminOpResult::Deleted(2),
+        AdminOpResult::Barrier(BARRIER),
+        AdminOpResult::Restore(RestoreStatus { progress: Some(progress), sessions: 1, retained: 2 }),
+        AdminOpResult::Restoring,
+        AdminOpResult::Applied,
+        AdminOpResult::Fenced,
+        AdminOpResult::Verified(PacketId::new(7).into_iter().collect()),
     ];
-    check_golden_nested("Verdict", &verdicts.map(|verdict| ("Admin", Verdict::Admin(verdict))));
+    check_golden_nested("Verdict", &verdicts.map(|verdict| ("Admin", ApplyResult::Admin(verdict))));
 }

@@ -1,17 +1,17 @@
 //! The expiry times of a segment's messages. They stay in memory, because applying an entry cannot read a file.
 
 use super::StoredMessage;
-use crate::base::column::{Column, DeltaColumn};
+use crate::base::column::{DeltaColumn, PackedColumn};
 use crate::base::ids::Offset;
 use crate::base::time::WallTime;
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroU32;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(in crate::shard) struct Expiries {
+pub(in crate::shard) struct MessageExpiries {
     pub(super) earliest: WallTime,
     /// 1 for each message that expires, and 0 for the others.
-    expires: Column,
+    expires: PackedColumn,
     /// The seconds as in [`ExpiryList`]. A message that never expires repeats its predecessor's value.
     seconds: DeltaColumn,
 }
@@ -20,7 +20,7 @@ pub(in crate::shard) struct Expiries {
 /// expiry in seconds after it, rounded up, plus 1 to be nonzero.
 pub(super) type ExpiryList = (WallTime, Vec<Option<NonZeroU32>>);
 
-impl Expiries {
+impl MessageExpiries {
     /// Collects the expiry times of `messages`. `None` if no message expires.
     pub(super) fn of(messages: &[(Offset, StoredMessage)]) -> Option<Self> {
         let times = || messages.iter().map(|(_, stored)| stored.message.expires_at);
@@ -29,7 +29,7 @@ impl Expiries {
             let seconds = (at?.as_millis() - earliest.as_millis()).div_ceil(1_000);
             NonZeroU32::new(u32::try_from(seconds + 1).ok()?)
         });
-        Some(Expiries::from_list((earliest, seconds.collect())))
+        Some(MessageExpiries::from_list((earliest, seconds.collect())))
     }
 
     pub(super) fn from_list((earliest, list): ExpiryList) -> Self {
@@ -39,7 +39,11 @@ impl Expiries {
             expires.push(expiry.is_some().into());
             seconds.push(previous);
         }
-        Expiries { earliest, expires: Column::new(&expires), seconds: DeltaColumn::new(&seconds) }
+        MessageExpiries {
+            earliest,
+            expires: PackedColumn::new(&expires),
+            seconds: DeltaColumn::new(&seconds),
+        }
     }
 
     /// The expiry times of a segment with `len` messages.

@@ -2,7 +2,7 @@
 //!
 //! Applying an entry needs them, and cannot read a file. So they stay in memory, in compressed columns.
 
-use crate::base::column::{ALLOCATION_BYTES, Column, DeltaColumn, PackedInts};
+use crate::base::column::{ALLOCATION_BYTES, DeltaColumn, PackedColumn, PackedInts};
 use serde::{Deserialize, Serialize, Serializer};
 use std::fmt;
 use std::rc::Rc;
@@ -21,15 +21,15 @@ pub(super) struct IndexEntry {
 pub(super) struct SegmentIndex {
     len: usize,
     distances: DeltaColumn,
-    sizes: Column,
-    references: Column,
+    sizes: PackedColumn,
+    references: PackedColumn,
     /// The releases that are not yet subtracted from `references`, because a column is immutable.
     #[serde(skip)]
-    releases: Option<Rc<Releases>>,
+    releases: Option<Rc<ReleaseCounts>>,
 }
 
 #[derive(Clone, Default)]
-struct Releases {
+struct ReleaseCounts {
     by_position: PackedInts,
     total: usize,
 }
@@ -42,8 +42,8 @@ impl SegmentIndex {
         SegmentIndex {
             len: entries.len(),
             distances: DeltaColumn::new(&values(|entry| entry.distance)),
-            sizes: Column::new(&values(|entry| entry.size)),
-            references: Column::new(&values(|entry| entry.references)),
+            sizes: PackedColumn::new(&values(|entry| entry.size)),
+            references: PackedColumn::new(&values(|entry| entry.references)),
             releases: None,
         }
     }
@@ -93,11 +93,11 @@ impl SegmentIndex {
         self.references.get(position) - self.releases.as_ref().map_or(0, |it| it.by_position.get(position))
     }
 
-    fn current_references(&self) -> Column {
+    fn current_references(&self) -> PackedColumn {
         if self.releases.is_none() {
             return self.references.clone();
         }
-        Column::new(&(0..self.len).map(|position| self.references_at(position)).collect::<Vec<_>>())
+        PackedColumn::new(&(0..self.len).map(|position| self.references_at(position)).collect::<Vec<_>>())
     }
 }
 

@@ -13,7 +13,7 @@ mod tests;
 
 use crate::base::backlog_policy::BacklogPolicy;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Incarnation, Offset, Position};
+use crate::base::ids::{Offset, QueuePos, SessionId};
 use crate::message::Message;
 use crate::wal::message_files::SegmentId;
 use serde::{Deserialize, Serialize};
@@ -27,7 +27,7 @@ pub(super) struct StoredMessage {
 }
 
 /// Messages with their offsets, in ascending order.
-pub(crate) type Messages = Vec<(Offset, Rc<Message>)>;
+pub(crate) type MessagesByOffset = Vec<(Offset, Rc<Message>)>;
 
 /// An operation that a shard's leader proposes. The variant order is part of the on-disk format.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -35,9 +35,9 @@ pub enum BacklogOp {
     /// Sets the policy for subsequent entries. The first such entry enables segments.
     SetPolicy(BacklogPolicy),
     /// Replaces a sparse segment by a segment of its remaining messages.
-    Compact(SegmentId, Messages),
+    Compact(SegmentId, MessagesByOffset),
     /// Replaces the sorted list of sessions whose queues, summed over all shards, have reached their limit.
-    SetFullSessions(Vec<Incarnation>),
+    SetFullSessions(Vec<SessionId>),
     /// Raises a federated node to feature level 4 without enabling a queue for each shared subscription. Such
     /// a node forwards shared messages to its peers and migrates them with sessions, so the messages must
     /// stay assigned to a member and in memory.
@@ -62,13 +62,13 @@ impl BacklogOp {
 /// The positions `from..to` of a session's queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueRange {
-    pub(super) session: Incarnation,
-    pub(super) from: Position,
-    pub(super) to: Position,
+    pub(super) session: SessionId,
+    pub(super) from: QueuePos,
+    pub(super) to: QueuePos,
 }
 
 /// The result of looking up a message that may be sealed.
-pub(crate) enum Lookup {
+pub(crate) enum MessageLookup {
     Found(Rc<Message>),
     /// The message's page has been requested.
     Loading,

@@ -1,6 +1,6 @@
 //! The sealed messages that this node has read back, with first-in, first-out eviction by page.
 
-use super::{Messages, weight};
+use super::{MessagesByOffset, weight};
 use crate::base::ids::Offset;
 use crate::message::Message;
 use std::collections::{BTreeMap, VecDeque};
@@ -9,7 +9,7 @@ use std::rc::Rc;
 #[derive(Clone, Default)]
 pub(super) struct PageCache {
     /// The pages by their last offset. They do not overlap.
-    pages: BTreeMap<Offset, Rc<Messages>>,
+    pages: BTreeMap<Offset, Rc<MessagesByOffset>>,
     /// The keys of `pages`, oldest first.
     order: VecDeque<Offset>,
     bytes: u64,
@@ -21,7 +21,7 @@ impl PageCache {
         page.binary_search_by_key(&offset, |(offset, _)| *offset).ok().map(|position| &page[position].1)
     }
 
-    pub(super) fn insert(&mut self, last: Offset, page: Messages) {
+    pub(super) fn insert(&mut self, last: Offset, page: MessagesByOffset) {
         if !self.pages.contains_key(&last) {
             self.bytes += weight_of(&page);
             self.pages.insert(last, Rc::new(page));
@@ -48,6 +48,6 @@ impl PageCache {
     }
 }
 
-fn weight_of(page: &Messages) -> u64 {
+fn weight_of(page: &MessagesByOffset) -> u64 {
     page.iter().map(|(_, message)| weight(message.size())).sum()
 }

@@ -3,17 +3,17 @@
 //! A file is [`HEADER`], followed by pages. A page is a sequence of postcard-encoded pairs of an
 //! offset and a message. It is the unit of reading and of checksums.
 
-use super::expiries::{Expiries, ExpiryList};
+use super::expiries::{ExpiryList, MessageExpiries};
 use super::index::{IndexEntry, SegmentIndex};
-use super::{Messages, StoredMessage, weight};
+use super::{MessagesByOffset, StoredMessage, weight};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
 use crate::base::ids::{COUNTER_MAX, Offset, ShardId};
+use crate::base::incremental::SLOT_WORK;
 use crate::base::snapshot_reader::SnapshotReader;
-use crate::base::stepwise::SLOT_WORK;
 use crate::base::time::WallTime;
 use crate::message::Message;
-use crate::wal::message_files::{Extent, SegmentId};
+use crate::wal::message_files::{SegmentExtent, SegmentId};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
@@ -32,7 +32,7 @@ const OVERHEAD_BYTES: usize = 512;
 
 /// The replicated description of a segment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Segment {
+pub(crate) struct BacklogSegment {
     pub(crate) id: SegmentId,
     pages: Rc<[PageEntry]>,
     index: SegmentIndex,
@@ -40,7 +40,7 @@ pub(crate) struct Segment {
     weight: u64,
     pub(crate) live_weight: u64,
     /// The messages' expiry times. They are recorded from feature level 4 on.
-    pub(in crate::shard) expiries: Option<Expiries>,
+    pub(in crate::shard) expiries: Option<MessageExpiries>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -53,13 +53,13 @@ struct PageEntry {
 
 /// The location of a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Page {
-    pub(crate) extent: Extent,
+pub(crate) struct PageLocation {
+    pub(crate) extent: SegmentExtent,
     /// The offset of its last message.
     pub(crate) last: Offset,
 }
 
-impl Segment {
+impl BacklogSegment {
     /// Encodes `messages`, which must not be empty, and whose offsets must span less than 2³².
     pub(super) fn encode(
         shard: ShardId,
@@ -88,7 +88,7 @@ impl Segment {
         let index = SegmentIndex::new(&index);
         let id = SegmentId { shard, first, len: narrow(file.len() as u64), checksum: crc32c::crc32c(&file) };
         (
-            Segment { id, pages: pages.into(), index, weight, live_weight: weight, expiries: None },
+            BacklogSegment { id, pages: pages.into(), index, weight, live_weight: weight, expiries: None },
             file.into_boxed_slice().into(),
         )
     }
@@ -105,23 +105,24 @@ impl Segment {
         }
     }
 
-    /// Reverses [`Segment::describe`]. `None` if the description is malformed or inconsistent.
+    /// Reverses [`BacklogSegment::describe`]. `None` if the description is malformed or inconsistent.
     pub(super) async fn read(level: FeatureLevel, reader: &mut SnapshotReader) -> Option<Self> {
         if level >= FeatureLevel::COMPRESSED_INDEXES {
-            let segment = reader.value().await.filter(Segment::is_valid)?;
+            let segment = reader.value().await.filter(BacklogSegment::is_valid)?;
             reader.budget.spend(segment.index.len() * SLOT_WORK).await;
             return Some(segment);
         }
         let (id, pages, entries, weight, live_weight): (_, _, Vec<_>, _, _) = reader.value().await?;
         let expiries: Option<ExpiryList> =
             if level >= FeatureLevel::EAGER_EXPIRY { reader.value().await? } else { None };
-        let (index, expiries) = (SegmentIndex::new(&entries), expiries.map(Expiries::from_list));
-        Some(Segment { id, pages, index, weight, live_weight, expiries }).filter(Segment::is_valid)
+        let (index, expiries) = (SegmentIndex::new(&entries), expiries.map(MessageExpiries::from_list));
+        Some(BacklogSegment { id, pages, index, weight, live_weight, expiries })
+            .filter(BacklogSegment::is_valid)
     }
 
     /// The approximate memory of the description.
     pub(super) fn memory_bytes(&self) -> u64 {
-        let columns = self.index.heap_bytes() + self.expiries.as_ref().map_or(0, Expiries::heap_bytes);
+        let columns = self.index.heap_bytes() + self.expiries.as_ref().map_or(0, MessageExpiries::heap_bytes);
         (OVERHEAD_BYTES + size_of_val(&*self.pages) + columns) as u64
     }
 
@@ -167,10 +168,10 @@ impl Segment {
     }
 
     /// The first page that does not end before `offset`.
-    pub(super) fn page(&self, offset: Offset) -> Option<Page> {
+    pub(super) fn page(&self, offset: Offset) -> Option<PageLocation> {
         let PageEntry { last, start, len, checksum } =
             *self.pages.get(self.pages.partition_point(|page| page.last < offset))?;
-        Some(Page { extent: Extent { segment: self.id, start, len, checksum }, last })
+        Some(PageLocation { extent: SegmentExtent { segment: self.id, start, len, checksum }, last })
     }
 
     /// Whether a decoded description is consistent.
@@ -192,7 +193,7 @@ impl Segment {
 }
 
 /// Decodes a page. `None` if it is malformed.
-pub(crate) fn decode_page(mut bytes: &[u8]) -> Option<Messages> {
+pub(crate) fn decode_page(mut bytes: &[u8]) -> Option<MessagesByOffset> {
     let mut messages = Vec::new();
     while !bytes.is_empty() {
         let ((offset, message), rest): ((Offset, Message), _) = postcard::take_from_bytes(bytes).ok()?;

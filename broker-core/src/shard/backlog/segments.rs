@@ -1,17 +1,17 @@
 //! The sealed messages of a shard: the replicated index, and the contents that this node has in memory.
 
-use super::expiries::Expiries;
+use super::expiries::MessageExpiries;
 use super::page_cache::PageCache;
-use super::segment::{Page, Segment, decode_page};
-use super::{Lookup, Messages, StoredMessage, weight};
+use super::segment::{BacklogSegment, PageLocation, decode_page};
+use super::{MessageLookup, MessagesByOffset, StoredMessage, weight};
 use crate::base::backlog_policy::BacklogPolicy;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Incarnation, Offset, ShardId};
+use crate::base::ids::{Offset, SessionId, ShardId};
 use crate::base::shared_map::SharedMap;
 use crate::base::snapshot_reader::SnapshotReader;
 use crate::base::time::WallTime;
 use crate::message::Message;
-use crate::wal::message_files::{Extent, SegmentId};
+use crate::wal::message_files::{SegmentExtent, SegmentId};
 use bytes::Bytes;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -29,30 +29,30 @@ const CACHE_BYTES_MIN: u32 = 256 << 10;
 
 /// The segments of a shard. Comparisons ignore the node-local fields.
 #[derive(Clone, Default)]
-pub(crate) struct Segments {
+pub(crate) struct BacklogSegments {
     /// `None` until a leader enables segments.
     pub(in crate::shard) policy: Option<BacklogPolicy>,
     /// The segments by their last offset. They do not overlap.
-    pub(in crate::shard) by_last: SharedMap<Offset, Segment>,
+    pub(in crate::shard) by_last: SharedMap<Offset, BacklogSegment>,
     /// The number of referenced messages.
     messages: usize,
     /// The total length of the files.
     file_bytes: u64,
     /// Node-local: the memory of the descriptions in `by_last`.
     index_bytes: u64,
-    /// The segments with messages that expire. See [`Segment::expiry_key`].
+    /// The segments with messages that expire. See [`BacklogSegment::expiry_key`].
     expiring: BTreeSet<(WallTime, Offset)>,
     /// Node-local: the files that are not on disk yet. The node's own snapshots include them.
     pub(in crate::shard) unwritten: SharedMap<SegmentId, Bytes>,
     /// The pages read back from disk. Not replicated.
     cache: PageCache,
     /// Node-local: the cache misses, each with the session to wake. Readers borrow the state immutably.
-    misses: RefCell<BTreeSet<(Offset, Option<Incarnation>)>>,
+    misses: RefCell<BTreeSet<(Offset, Option<SessionId>)>>,
     /// Node-local: whether the index is from a snapshot, and has not been compared with the disk.
     is_unchecked: bool,
 }
 
-impl Segments {
+impl BacklogSegments {
     /// Reads the segments from a snapshot of `shard`. `None` if they are inconsistent.
     pub(in crate::shard) async fn read(
         shard: ShardId,
@@ -60,10 +60,11 @@ impl Segments {
         level: FeatureLevel,
         reader: &mut SnapshotReader,
     ) -> Option<Self> {
-        let mut segments = Segments { policy: Some(policy), is_unchecked: true, ..Segments::default() };
+        let mut segments =
+            BacklogSegments { policy: Some(policy), is_unchecked: true, ..BacklogSegments::default() };
         let mut previous = None;
         for _ in 0..reader.value::<usize>().await? {
-            let segment = Segment::read(level, reader).await?;
+            let segment = BacklogSegment::read(level, reader).await?;
             if segment.id.shard != shard || previous >= Some(segment.id.first) {
                 return None;
             }
@@ -96,7 +97,7 @@ impl Segments {
         self.by_last.values().map(|segment| segment.id)
     }
 
-    pub(crate) fn get(&self, id: SegmentId) -> Option<&Segment> {
+    pub(crate) fn get(&self, id: SegmentId) -> Option<&BacklogSegment> {
         self.starting_at(id.first).next().filter(|segment| segment.id == id)
     }
 
@@ -131,7 +132,7 @@ impl Segments {
 
     /// The offset and reference count of each message, in order.
     pub(in crate::shard) fn references(&self) -> impl Iterator<Item = (Offset, u32)> {
-        self.by_last.values().flat_map(Segment::live).map(|(offset, entry)| (offset, entry.references))
+        self.by_last.values().flat_map(BacklogSegment::live).map(|(offset, entry)| (offset, entry.references))
     }
 
     /// Adds a segment of `messages`.
@@ -142,10 +143,10 @@ impl Segments {
         level: FeatureLevel,
     ) {
         let (mut segment, file) =
-            Segment::encode(shard, messages, self.policy.map_or(0, |policy| policy.segment_bytes));
+            BacklogSegment::encode(shard, messages, self.policy.map_or(0, |policy| policy.segment_bytes));
         // Snapshots of lower feature levels omit expiry times, so recording them would make replicas diverge.
         if level >= FeatureLevel::EAGER_EXPIRY {
-            segment.expiries = Expiries::of(messages);
+            segment.expiries = MessageExpiries::of(messages);
         }
         self.unwritten.insert(segment.id, file);
         self.insert(segment);
@@ -164,7 +165,12 @@ impl Segments {
     }
 
     /// Rewrites the segment `id`. Does nothing unless `messages` includes all its referenced messages.
-    pub(in crate::shard) fn compact(&mut self, id: SegmentId, messages: &Messages, level: FeatureLevel) {
+    pub(in crate::shard) fn compact(
+        &mut self,
+        id: SegmentId,
+        messages: &MessagesByOffset,
+        level: FeatureLevel,
+    ) {
         let Some(segment) = self.get(id) else { return };
         let mut supplied = messages.iter();
         let live = segment.live().map(|(offset, entry)| {
@@ -177,7 +183,7 @@ impl Segments {
         self.seal(id.shard, &live, level);
     }
 
-    fn insert(&mut self, segment: Segment) {
+    fn insert(&mut self, segment: BacklogSegment) {
         self.messages += segment.live().count();
         self.index_bytes += segment.memory_bytes();
         self.file_bytes += u64::from(segment.id.len);
@@ -198,13 +204,13 @@ impl Segments {
     }
 
     /// The segments that do not end before `offset`.
-    fn starting_at(&self, offset: Offset) -> impl Iterator<Item = &Segment> {
+    fn starting_at(&self, offset: Offset) -> impl Iterator<Item = &BacklogSegment> {
         self.by_last.iter_from(|last| last.cmp(&offset)).map(|(_, segment)| segment)
     }
 }
 
 /// Node-local operations, which leave the replicated state unchanged.
-impl Segments {
+impl BacklogSegments {
     /// Returns true once after the segments were restored from a snapshot.
     pub(crate) fn take_unchecked(&mut self) -> bool {
         std::mem::take(&mut self.is_unchecked)
@@ -220,13 +226,13 @@ impl Segments {
     }
 
     /// Reads from a file that is still in memory.
-    pub(crate) fn read_unwritten(&self, extent: Extent) -> Option<Bytes> {
+    pub(crate) fn read_unwritten(&self, extent: SegmentExtent) -> Option<Bytes> {
         let start = extent.start as usize;
         Some(self.unwritten.get(&extent.segment)?.slice(start..start + extent.len as usize))
     }
 
     /// The page of the message at `offset`, if that message is sealed and referenced.
-    pub(crate) fn page_of(&self, offset: Offset) -> Option<Page> {
+    pub(crate) fn page_of(&self, offset: Offset) -> Option<PageLocation> {
         self.starting_at(offset).next().filter(|segment| segment.entry(offset).is_some())?.page(offset)
     }
 
@@ -235,20 +241,20 @@ impl Segments {
     }
 
     /// Looks up a message. A cache miss requests it and the messages behind it.
-    pub(crate) fn lookup(&self, offset: Offset) -> Lookup {
+    pub(crate) fn lookup(&self, offset: Offset) -> MessageLookup {
         if let Some(message) = self.cached(offset) {
-            return Lookup::Found(message.clone());
+            return MessageLookup::Found(message.clone());
         }
         if self.size_of(offset).is_none() {
-            return Lookup::Gone;
+            return MessageLookup::Gone;
         }
-        let live = self.starting_at(offset).flat_map(Segment::live).map(|(at, _)| at);
+        let live = self.starting_at(offset).flat_map(BacklogSegment::live).map(|(at, _)| at);
         self.request(live.skip_while(|at| *at < offset), None);
-        Lookup::Loading
+        MessageLookup::Loading
     }
 
     /// The referenced messages of a segment, or `None` while some of them are being read.
-    pub(crate) fn collect(&self, segment: &Segment) -> Option<Messages> {
+    pub(crate) fn collect(&self, segment: &BacklogSegment) -> Option<MessagesByOffset> {
         let offsets = || segment.live().map(|(offset, _)| offset);
         self.request(offsets().filter(|offset| self.cached(*offset).is_none()), None);
         offsets().map(|offset| Some((offset, self.cached(offset)?.clone()))).collect()
@@ -259,7 +265,7 @@ impl Segments {
     pub(in crate::shard) fn request(
         &self,
         offsets: impl Iterator<Item = Offset>,
-        mut session: Option<Incarnation>,
+        mut session: Option<SessionId>,
     ) {
         let (mut bytes, mut covered) = (0, None);
         for offset in offsets.take(threshold!(ReadAheadMessages, READ_AHEAD)) {
@@ -284,17 +290,17 @@ impl Segments {
     }
 
     /// Ends the requests for the offsets `first..=last`, and adds their sessions to `woken`.
-    pub(crate) fn resolve(&mut self, first: Offset, last: Offset, woken: &mut Vec<Incarnation>) {
+    pub(crate) fn resolve(&mut self, first: Offset, last: Offset, woken: &mut Vec<SessionId>) {
         let resolved = self.misses.get_mut().extract_if((first, None)..(last.next(), None), |_| true);
         woken.extend(resolved.filter_map(|(_, session)| session));
     }
 
     /// Caches a page, unless its segment has been removed. Returns false if the page is malformed.
-    pub(crate) fn load(&mut self, extent: Extent, bytes: &[u8], woken: &mut Vec<Incarnation>) -> bool {
+    pub(crate) fn load(&mut self, extent: SegmentExtent, bytes: &[u8], woken: &mut Vec<SessionId>) -> bool {
         let Some(segment) = self.get(extent.segment) else { return true };
         let Some(mut page) = decode_page(bytes).filter(|page| !page.is_empty()) else { return false };
         let (first, last) = (page[0].0, page[page.len() - 1].0);
-        if first > last || segment.page(last) != Some(Page { extent, last }) {
+        if first > last || segment.page(last) != Some(PageLocation { extent, last }) {
             return false;
         }
         page.retain(|(offset, _)| segment.entry(*offset).is_some());
@@ -315,14 +321,14 @@ impl Segments {
     }
 }
 
-impl PartialEq for Segments {
+impl PartialEq for BacklogSegments {
     fn eq(&self, other: &Self) -> bool {
         (self.policy, self.messages, self.file_bytes) == (other.policy, other.messages, other.file_bytes)
             && (&self.by_last, &self.expiring) == (&other.by_last, &other.expiring)
     }
 }
 
-impl fmt::Debug for Segments {
+impl fmt::Debug for BacklogSegments {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Segments")
             .field("policy", &self.policy)

@@ -5,20 +5,20 @@ use crate::base::backlog_policy::{BacklogOptions, BacklogPolicy, Overflow};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
 use crate::base::format::tests::check_golden_nested;
-use crate::base::ids::{Incarnation, Offset, Position};
+use crate::base::ids::{Offset, QueuePos, SessionId};
 use crate::base::rng::mix;
 use crate::base::time::WallTime;
 use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::message::Message;
-use crate::shard::entry::{Detach, Expected};
-use crate::shard::participant::retired::RELEASE_STEP;
-use crate::shard::queue::encoding::{Packing, elements};
-use crate::shard::queue::slots::Slots;
-use crate::shard::queue::{Queued, Slot};
+use crate::shard::entry::{AttachPrecondition, DetachOp};
+use crate::shard::queue::encoding::{QueueEncoding, elements};
+use crate::shard::queue::slots::SlotDeque;
+use crate::shard::queue::{QueueSlot, QueuedMessage};
 use crate::shard::session::SessionRecord;
+use crate::shard::session_state::retired::RELEASE_STEP;
 use crate::shard::state::ExpiryCursor;
 use crate::shard::tests::{attach_as, message};
-use crate::shard::{Effect, Entry, GatewayId, Op, ShardState, Verdict};
+use crate::shard::{ApplyResult, GatewayId, Op, ShardEntry, ShardState, SideEffect};
 use crate::topic::TopicFilter;
 use proptest::prelude::{ProptestConfig, any, prop, prop_assert, prop_assert_eq, proptest};
 use std::collections::VecDeque;
@@ -27,12 +27,12 @@ use std::rc::Rc;
 const POLICY: BacklogPolicy =
     BacklogPolicy { segment_bytes: 100, memory_bytes: 200, is_unlimited: true, overflow: Overflow::Refuse };
 
-fn slot(number: u64) -> Slot {
+fn slot(number: u64) -> QueueSlot {
     let subscription_ids = vec![7; (number % 3) as usize];
     match number % 11 {
-        0 => Slot::Done,
-        1 => Slot::Received,
-        _ => Slot::Waiting(Queued {
+        0 => QueueSlot::Done,
+        1 => QueueSlot::Received,
+        _ => QueueSlot::Waiting(QueuedMessage {
             offset: Offset(number),
             qos: QoS::AtLeastOnce,
             retain: false,
@@ -47,8 +47,9 @@ fn slot(number: u64) -> Slot {
 /// A state whose session had `count` queued messages when segments were enabled.
 fn upgraded(count: usize) -> ShardState {
     let mut state = ShardState::standalone();
-    let mut apply = |op| state.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
-    let Verdict::Attached { session, .. } = apply(attach_as("alice")) else {
+    let mut apply =
+        |op| state.apply(&ShardEntry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
+    let ApplyResult::Attached { session, .. } = apply(attach_as("alice")) else {
         panic!("the first attach must succeed")
     };
     let options = SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };
@@ -67,9 +68,11 @@ fn queue_of_an_older_version_is_sealed_and_survives_a_snapshot() {
     let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
     restored.check();
     assert!(state.first_difference(&restored).is_none());
-    let (_, participant) = restored.participants().next().expect("a queue");
-    let Some(Slot::Waiting(first)) = participant.queue.get(Position(0)) else { panic!("a queued message") };
-    assert!(restored.pending(participant, Position(0)).is_none(), "the message is sealed");
+    let (_, session_state) = restored.session_states().next().expect("a queue");
+    let Some(QueueSlot::Waiting(first)) = session_state.queue.get(QueuePos(0)) else {
+        panic!("a queued message")
+    };
+    assert!(restored.pending(session_state, QueuePos(0)).is_none(), "the message is sealed");
     assert_eq!(
         restored.message_in_memory(first.offset).expect("the file is unwritten").payload,
         message().payload
@@ -97,9 +100,9 @@ fn encodings_are_stable() {
     check_golden_nested("BacklogSnapshot", &[("sealed", state.snapshot())]);
 }
 
-fn apply(state: &mut ShardState, op: Op) -> Vec<Effect> {
+fn apply(state: &mut ShardState, op: Op) -> Vec<SideEffect> {
     let mut effects = Vec::new();
-    state.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut effects);
+    state.apply(&ShardEntry { at: WallTime::default(), stamp: None, op }, &mut effects);
     effects
 }
 
@@ -110,12 +113,12 @@ fn long_queue_of_an_ended_session_is_released_in_steps_that_survive_a_snapshot()
     let mut clean_start = attach_as("alice");
     let Op::AttachAs { attach, .. } = &mut clean_start else { panic!("an attach") };
     (attach.clean_start, attach.expected) =
-        (true, Expected::Last(state.sessions().next().map(SessionRecord::attachment)));
+        (true, AttachPrecondition::Last(state.sessions().next().map(SessionRecord::fencing_token)));
     let steps = [(clean_start, 0), (Op::Tick, RELEASE_STEP), (Op::Tick, RELEASE_STEP), (Op::Tick, 5)];
     for (op, expected) in steps {
         let counts = apply(&mut state, op).into_iter().map(|effect| match effect {
-            Effect::Dropped { .. } => 1,
-            Effect::BacklogDropped { count, .. } => count as usize,
+            SideEffect::Dropped { .. } => 1,
+            SideEffect::BacklogDropped { count, .. } => count as usize,
             _ => 0,
         });
         assert_eq!(counts.sum::<usize>(), expected);
@@ -130,7 +133,7 @@ fn long_queue_of_an_ended_session_is_released_in_steps_that_survive_a_snapshot()
 #[test]
 fn encodings_of_level_4_are_stable_and_refused_at_level_3() {
     let mut state = upgraded(4);
-    let op = BacklogOp::SetFullSessions(state.sessions().map(|record| record.incarnation).collect());
+    let op = BacklogOp::SetFullSessions(state.sessions().map(|record| record.session_id).collect());
     apply(&mut state, Op::Backlog(Box::new(op.clone())));
     assert!(ShardState::check_snapshot(FeatureLevel::THIRD, &state.snapshot()).is_err());
     let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
@@ -143,7 +146,7 @@ fn encodings_of_group_queues_are_stable() {
     let mut state = ShardState::standalone();
     apply(&mut state, Op::Level(FeatureLevel::GROUP_QUEUES));
     apply(&mut state, attach_as("alice"));
-    let session = state.sessions().next().expect("a session").attachment();
+    let session = state.sessions().next().expect("a session").fencing_token();
     let options = SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };
     let filters = vec![(TopicFilter::parse(&"$share/g/t".into()).expect("valid"), options)];
     apply(&mut state, Op::Subscribe { session, subscription_id: None, filters });
@@ -158,7 +161,7 @@ fn encodings_of_group_queues_are_stable() {
     }
     let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
     assert!(state.first_difference(&restored).is_none());
-    assert_eq!(restored.participants().filter(|(id, _)| crate::shard::is_subqueue(*id)).count(), 1);
+    assert_eq!(restored.session_states().filter(|(id, _)| crate::shard::is_subqueue(*id)).count(), 1);
     check_golden_nested(
         "GroupQueues",
         &[("op_and_snapshot", (BacklogOp::ForgoGroupQueues, state.snapshot()))],
@@ -171,9 +174,12 @@ const LATER: WallTime = WallTime::from_millis(10_000);
 fn with_expiring(lasting: usize, expiring: u64) -> ShardState {
     let mut state = upgraded(lasting);
     apply(&mut state, Op::Level(FeatureLevel::EAGER_EXPIRY));
-    let session = state.sessions().next().expect("a session").attachment();
-    let sent = vec![(state.shard(), Position(0))];
-    apply(&mut state, Op::Detach(Detach { session, expiry_s: None, discard_will: false, sent, grace_ms: 0 }));
+    let session = state.sessions().next().expect("a session").fencing_token();
+    let sent = vec![(state.shard(), QueuePos(0))];
+    apply(
+        &mut state,
+        Op::Detach(DetachOp { session, expiry_s: None, discard_will: false, sent, grace_ms: 0 }),
+    );
     for number in 0..expiring {
         let expires_at = Some(WallTime::from_millis(1_000 + number % 3 * 700));
         apply(&mut state, Op::Report(Rc::new(Message { expires_at, ..message() })));
@@ -187,7 +193,8 @@ fn expiry_takes_bounded_steps_and_leaves_bounded_gaps() {
     for (lasting, kept) in [(0, 0), (1, 3)] {
         let snapshot = with_expiring(lasting, 9_000).snapshot();
         let mut state = ShardState::restore_standalone(&snapshot).expect("a fresh snapshot decodes");
-        let waiting = |state: &ShardState| state.participants().next().expect("a queue").1.queue.backlog().0;
+        let waiting =
+            |state: &ShardState| state.session_states().next().expect("a queue").1.queue.backlog().0;
         let mut cursor = ExpiryCursor::default();
         for _ in 0..9 {
             let (before, op) =
@@ -196,7 +203,7 @@ fn expiry_takes_bounded_steps_and_leaves_bounded_gaps() {
             let restored =
                 ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
             assert!(state.first_difference(&restored).is_none());
-            state.apply(&Entry { at: LATER, stamp: None, op }, &mut Vec::new());
+            state.apply(&ShardEntry { at: LATER, stamp: None, op }, &mut Vec::new());
             state.check();
             assert!(before - waiting(&state) <= 1_001);
         }
@@ -211,15 +218,15 @@ fn expiry_takes_bounded_steps_and_leaves_bounded_gaps() {
 fn replica_keeps_the_messages_of_a_logged_range_that_have_not_expired() {
     let mut state = with_expiring(1, 30);
     let op = state.find_expired(&mut ExpiryCursor::default(), 100, LATER).expect("an entry");
-    let entry = Entry { at: WallTime::from_millis(1_699), stamp: None, op: Op::Backlog(Box::new(op)) };
+    let entry = ShardEntry { at: WallTime::from_millis(1_699), stamp: None, op: Op::Backlog(Box::new(op)) };
     state.apply(&entry, &mut Vec::new());
-    let waiting = state.participants().next().expect("a queue").1.queue.backlog().0;
+    let waiting = state.session_states().next().expect("a queue").1.queue.backlog().0;
     assert!((21..31).contains(&waiting), "{waiting} messages are left, and 10 of 31 have expired");
 }
 
 #[test]
 fn encodings_of_expiry_are_stable() {
-    let range = QueueRange { session: Incarnation(1), from: Position(2), to: Position(300) };
+    let range = QueueRange { session: SessionId(1), from: QueuePos(2), to: QueuePos(300) };
     let value = (BacklogOp::DropExpired(vec![range]), with_expiring(0, 4).snapshot());
     check_golden_nested("Expiry", &[("op_and_snapshot", value)]);
 }
@@ -230,10 +237,10 @@ fn encodings_of_compressed_indexes_are_stable() {
     apply(&mut state, Op::Level(FeatureLevel::COMPRESSED_INDEXES));
     let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
     assert!(state.first_difference(&restored).is_none());
-    let (queue, mut bytes) = (&state.participants().next().expect("a queue").1.queue, Vec::new());
+    let (queue, mut bytes) = (&state.session_states().next().expect("a queue").1.queue, Vec::new());
     let last = state.segments().by_last.values().last().expect("a segment");
     last.describe(FeatureLevel::COMPRESSED_INDEXES, &mut bytes);
-    bytes.extend(encode(queue.slots(), queue.base(), Packing::Columns));
+    bytes.extend(encode(queue.slots(), queue.base(), QueueEncoding::Columns));
     check_golden_nested("CompressedIndexes", &[("segment_and_slots", bytes)]);
 }
 
@@ -246,13 +253,14 @@ fn reading_on_disk_takes_less_than_a_byte_of_memory() {
             let payload = vec![0; 20 + mix(number) as usize % 16].into();
             apply(&mut state, Op::Report(Rc::new(Message { payload, ..message() })));
         }
-        state.segments().index_bytes() + state.participants().next().expect("a queue").1.queue.memory_bytes()
+        state.segments().index_bytes()
+            + state.session_states().next().expect("a queue").1.queue.memory_bytes()
     };
     let (before, after) = (memory_after(16_384), memory_after(65_536));
     assert!((16_384..65_536).contains(&(after - before)), "{before} bytes grew to {after}");
 }
 
-fn encode(slots: &Slots, base: Position, packing: Packing) -> Vec<u8> {
+fn encode(slots: &SlotDeque, base: QueuePos, packing: QueueEncoding) -> Vec<u8> {
     let ((count, elements), mut bytes) = (elements(slots, base, packing), Vec::new());
     format::append(&count, &mut bytes);
     elements.for_each(|(element, _)| format::append(&element, &mut bytes));
@@ -266,7 +274,7 @@ proptest! {
     fn packed_slots_behave_like_a_plain_queue(
         rounds in prop::collection::vec((any::<u64>(), 0..6_000_u64, 0..3_000_usize, 0..2_000_usize), 1..6),
     ) {
-        let (mut slots, mut model, mut base) = (Slots::default(), VecDeque::new(), Position(0));
+        let (mut slots, mut model, mut base) = (SlotDeque::default(), VecDeque::new(), QueuePos(0));
         for (first, pushes, pops, index) in rounds {
             for number in (0..pushes).map(|nth| first.wrapping_add(nth)) {
                 slots.push_back(base, slot(number));
@@ -277,16 +285,16 @@ proptest! {
                 prop_assert_eq!(slots.pop_front(), model.pop_front());
             }
             let dropped: Vec<_> = (0..model.len()).step_by(1 + index).collect();
-            slots.update(&dropped, |slot| *slot = Slot::Done);
-            dropped.iter().for_each(|index| model[*index] = Slot::Done);
+            slots.update(&dropped, |slot| *slot = QueueSlot::Done);
+            dropped.iter().for_each(|index| model[*index] = QueueSlot::Done);
             prop_assert!(slots.iter().eq(&model));
             prop_assert!(slots.scan(index).eq(model.iter().skip(index).cloned()));
-            let is_shared = |at: &usize| matches!(&model[*at], Slot::Waiting(it) if it.group.is_some());
+            let is_shared = |at: &usize| matches!(&model[*at], QueueSlot::Waiting(it) if it.group.is_some());
             prop_assert!(slots.shared().map(|(at, _)| at).eq((0..model.len()).filter(is_shared)));
-            let canonical = encode(&slots, base, Packing::Columns);
-            for packing in [Packing::None, Packing::Varints, Packing::Columns] {
-                let decoded = format::exactly::<Slots>(&encode(&slots, base, packing)).expect("valid");
-                prop_assert!(decoded == slots && encode(&decoded, base, Packing::Columns) == canonical);
+            let canonical = encode(&slots, base, QueueEncoding::Columns);
+            for packing in [QueueEncoding::None, QueueEncoding::Varints, QueueEncoding::Columns] {
+                let decoded = format::exactly::<SlotDeque>(&encode(&slots, base, packing)).expect("valid");
+                prop_assert!(decoded == slots && encode(&decoded, base, QueueEncoding::Columns) == canonical);
                 if first.is_multiple_of(3) {
                     slots = decoded;
                 }

@@ -7,8 +7,8 @@
 
 mod writes;
 
-use super::request_id::{Attachment, GatewayId};
-use crate::base::ids::Incarnation;
+use super::request_id::{FencingToken, GatewayId};
+use crate::base::ids::SessionId;
 use crate::base::shared_map::SharedMap;
 use crate::base::time::{Duration, WallTime};
 use serde::{Deserialize, Serialize};
@@ -26,7 +26,7 @@ pub enum WillOp {
     /// The gateway has closed a connection. Precedes the connection's `Detach`.
     Closed {
         /// The session and the connection.
-        session: Attachment,
+        session: FencingToken,
         /// The time of the close: on the gateway's clock in a request, and in shard time in the log.
         at: WallTime,
         /// Whether the gateway is stopping or draining.
@@ -45,7 +45,7 @@ pub(super) struct ConnectionEnd {
 
 /// The time at which a will message was due: when a standalone broker would have published it.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub struct WillDue {
+pub struct WillDueTime {
     /// The due time, on the clock of the session's home shard.
     at: WallTime,
     /// The home shard's time when the will was sent to the topic's shard. The clocks of shards differ, so
@@ -54,7 +54,7 @@ pub struct WillDue {
     is_gateway_lost: bool,
 }
 
-impl WillDue {
+impl WillDueTime {
     /// The will message's due time on the receiving shard's clock, which reads `now`. A retained publish
     /// after that time supersedes the will message. `None` if the will message is not late.
     pub(super) fn superseded_after(self, now: WallTime) -> Option<WallTime> {
@@ -71,7 +71,7 @@ impl WillDue {
 pub(super) struct WillTimes {
     pub(super) alive_at: BTreeMap<GatewayId, WallTime>,
     /// The sessions whose connection has ended, and whose retained will message is not published yet.
-    pub(super) ends: SharedMap<Incarnation, ConnectionEnd>,
+    pub(super) ends: SharedMap<SessionId, ConnectionEnd>,
 }
 
 impl WillTimes {
@@ -80,12 +80,12 @@ impl WillTimes {
         *known = at.max(*known);
     }
 
-    pub(super) fn on_closed(&mut self, session: Incarnation, at: WallTime, is_gateway_lost: bool) {
+    pub(super) fn on_closed(&mut self, session: SessionId, at: WallTime, is_gateway_lost: bool) {
         self.ends.get_or_insert_with(&session, || ConnectionEnd { at, is_gateway_lost });
     }
 
     /// Records that the connection of `session` ended when its lost `gateway` was last known to be alive.
-    pub(super) fn on_orphaned(&mut self, session: Incarnation, gateway: GatewayId) {
+    pub(super) fn on_orphaned(&mut self, session: SessionId, gateway: GatewayId) {
         if let Some(at) = self.alive_at.get(&gateway) {
             self.on_closed(session, *at, true);
         }
@@ -98,11 +98,11 @@ impl WillTimes {
     /// Takes the recorded disconnect time of `session`, and adds `delay` to get its will message's due time.
     pub(super) fn take_due(
         &mut self,
-        session: Incarnation,
+        session: SessionId,
         delay: Duration,
         now: WallTime,
-    ) -> Option<WillDue> {
+    ) -> Option<WillDueTime> {
         let ConnectionEnd { at, is_gateway_lost } = self.ends.remove(&session)?;
-        Some(WillDue { at: now.min(at + delay), sent_at: now, is_gateway_lost })
+        Some(WillDueTime { at: now.min(at + delay), sent_at: now, is_gateway_lost })
     }
 }

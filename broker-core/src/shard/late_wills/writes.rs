@@ -17,12 +17,12 @@ const DELETIONS_MAX: usize = 4_096;
 pub(in crate::shard) struct RetainedWrites {
     pub(in crate::shard) stored_at: SharedMap<Offset, WallTime>,
     /// The most recent deletions of retained messages, oldest first.
-    pub(in crate::shard) deletions: VecDeque<Deletion>,
+    pub(in crate::shard) deletions: VecDeque<RetainedDeletion>,
 }
 
 /// A retained publish with an empty payload. Topic and client identifier are hashed, as each may be 64 KiB.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub(in crate::shard) struct Deletion {
+pub(in crate::shard) struct RetainedDeletion {
     topic: u64,
     /// For a will message, the 32-bit checksum of the deleted payload instead.
     publisher: u64,
@@ -32,11 +32,11 @@ pub(in crate::shard) struct Deletion {
 impl RetainedWrites {
     pub(in crate::shard) fn on_deleted(&mut self, message: &Message, at: WallTime) {
         let (topic, publisher) = hashed_names(message);
-        self.push(Deletion { topic, publisher, at });
+        self.push(RetainedDeletion { topic, publisher, at });
     }
 
     pub(in crate::shard) fn on_deleted_by_will(&mut self, will: &Message, checksum: u32, at: WallTime) {
-        self.push(Deletion { topic: hashed_names(will).0, publisher: checksum.into(), at });
+        self.push(RetainedDeletion { topic: hashed_names(will).0, publisher: checksum.into(), at });
     }
 
     /// The time of the last deletion of the topic of `message`, if a will message has deleted a payload with
@@ -55,7 +55,7 @@ impl RetainedWrites {
         last.is_some_and(|last| last.publisher != publisher)
     }
 
-    fn push(&mut self, deletion: Deletion) {
+    fn push(&mut self, deletion: RetainedDeletion) {
         if self.deletions.len() == DELETIONS_MAX {
             self.deletions.pop_front();
         }

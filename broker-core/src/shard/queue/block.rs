@@ -1,8 +1,8 @@
 //! Consecutive slots of a queue, in compressed columns.
 
-use crate::base::column::{ALLOCATION_BYTES, Column, DeltaColumn};
+use crate::base::column::{ALLOCATION_BYTES, DeltaColumn, PackedColumn};
 use crate::base::ids::Offset;
-use crate::shard::queue::Slot;
+use crate::shard::queue::QueueSlot;
 use serde::{Deserialize, Serialize};
 use std::cell::OnceCell;
 use std::rc::Rc;
@@ -23,28 +23,28 @@ pub(super) fn merged_lens() -> [usize; 2] {
 }
 
 /// A chunk of slots, once one of them has been borrowed.
-type UnpackedChunk = OnceCell<Rc<[Slot]>>;
+type UnpackedChunk = OnceCell<Rc<[QueueSlot]>>;
 
 /// Immutable slots. If they have equal options and evenly spaced offsets, the size of a block is constant.
 #[derive(Clone, Serialize, Deserialize)]
-pub(in crate::shard) struct Block {
+pub(in crate::shard) struct SlotBlock {
     len: usize,
     /// The distinct slots, with their offsets set to 0.
-    templates: Rc<[Slot]>,
-    template_indexes: Column,
+    templates: Rc<[QueueSlot]>,
+    template_indexes: PackedColumn,
     offsets: DeltaColumn,
     /// Slots are borrowed only near the front of the queue.
     #[serde(skip)]
     unpacked: OnceCell<Box<[UnpackedChunk]>>,
 }
 
-impl Block {
-    pub(super) fn pack(slots: &mut dyn Iterator<Item = Slot>) -> Self {
+impl SlotBlock {
+    pub(super) fn pack(slots: &mut dyn Iterator<Item = QueueSlot>) -> Self {
         let (templates, indexes, offsets) = split(slots);
-        Block {
+        SlotBlock {
             len: offsets.len(),
             templates: templates.into(),
-            template_indexes: Column::new(&indexes),
+            template_indexes: PackedColumn::new(&indexes),
             offsets: DeltaColumn::new(&offsets),
             unpacked: OnceCell::new(),
         }
@@ -55,14 +55,14 @@ impl Block {
     }
 
     /// Copies the slots from `from` on.
-    pub(super) fn scan(&self, from: usize) -> impl Iterator<Item = Slot> {
+    pub(super) fn scan(&self, from: usize) -> impl Iterator<Item = QueueSlot> {
         self.offsets.range(from, self.len).map(|(index, offset)| {
             with_offset(&self.templates[self.template_indexes.get(index) as usize], offset)
         })
     }
 
     /// Borrows a slot, which keeps its chunk unpacked.
-    pub(super) fn get(&self, index: usize) -> &Slot {
+    pub(super) fn get(&self, index: usize) -> &QueueSlot {
         let len = chunk_len();
         let chunks = self.unpacked.get_or_init(|| vec![OnceCell::new(); self.len.div_ceil(len)].into());
         &chunks[index / len].get_or_init(|| self.scan(index - index % len).take(len).collect())[index % len]
@@ -77,7 +77,7 @@ impl Block {
 
     /// Whether any message came through a shared subscription.
     pub(super) fn has_shared(&self) -> bool {
-        self.templates.iter().any(|slot| matches!(slot, Slot::Waiting(queued) if queued.group.is_some()))
+        self.templates.iter().any(|slot| matches!(slot, QueueSlot::Waiting(queued) if queued.group.is_some()))
     }
 
     /// Whether a decoded block can be read.
@@ -89,18 +89,18 @@ impl Block {
     /// The approximate memory of the block in a half-full tree node, without its unpacked chunks.
     pub(super) fn memory_bytes(&self) -> usize {
         let columns = self.template_indexes.heap_bytes() + self.offsets.heap_bytes();
-        2 * size_of::<Block>() + ALLOCATION_BYTES + size_of_val(&*self.templates) + columns
+        2 * size_of::<SlotBlock>() + ALLOCATION_BYTES + size_of_val(&*self.templates) + columns
     }
 }
 
 /// Returns the distinct slots without their offsets, each slot's index among them, and each slot's offset. A
 /// slot without a message repeats the previous offset.
-pub(super) fn split(slots: &mut dyn Iterator<Item = Slot>) -> (Vec<Slot>, Vec<u64>, Vec<u64>) {
+pub(super) fn split(slots: &mut dyn Iterator<Item = QueueSlot>) -> (Vec<QueueSlot>, Vec<u64>, Vec<u64>) {
     let (mut templates, mut indexes, mut offsets) = (Vec::new(), Vec::new(), Vec::new());
     for mut slot in slots {
         offsets.push(match &mut slot {
-            Slot::Waiting(queued) => std::mem::take(&mut queued.offset).0,
-            Slot::Received | Slot::Done => offsets.last().copied().unwrap_or(0),
+            QueueSlot::Waiting(queued) => std::mem::take(&mut queued.offset).0,
+            QueueSlot::Received | QueueSlot::Done => offsets.last().copied().unwrap_or(0),
         });
         let index = templates.iter().position(|known| *known == slot).unwrap_or_else(|| {
             templates.push(slot);
@@ -111,9 +111,9 @@ pub(super) fn split(slots: &mut dyn Iterator<Item = Slot>) -> (Vec<Slot>, Vec<u6
     (templates, indexes, offsets)
 }
 
-pub(super) fn with_offset(template: &Slot, offset: u64) -> Slot {
+pub(super) fn with_offset(template: &QueueSlot, offset: u64) -> QueueSlot {
     let mut slot = template.clone();
-    if let Slot::Waiting(queued) = &mut slot {
+    if let QueueSlot::Waiting(queued) = &mut slot {
         queued.offset = Offset(offset);
     }
     slot

@@ -1,10 +1,10 @@
 //! The slots of a session's queue. The middle of a long queue is packed into [blocks](super::block).
 
-use super::block::{Block, chunk_len, merged_lens};
-use crate::base::ids::Position;
+use super::block::{SlotBlock, chunk_len, merged_lens};
+use crate::base::ids::QueuePos;
 use crate::base::shared_map::SharedMap;
 use crate::base::shared_queue::SharedQueue;
-use crate::shard::queue::{Queued, Slot};
+use crate::shard::queue::{QueueSlot, QueuedMessage};
 use std::fmt;
 
 /// The length up to which a queue is not packed.
@@ -12,26 +12,26 @@ const HEAD: usize = 256;
 
 /// A copy-on-write queue of slots. Its layout in memory differs between replicas.
 #[derive(Clone, Default)]
-pub(in crate::shard) struct Slots {
+pub(in crate::shard) struct SlotDeque {
     /// The oldest slots. Only these can be borrowed mutably.
-    head: SharedQueue<Slot>,
-    rest: Option<Box<Rest>>,
+    head: SharedQueue<QueueSlot>,
+    rest: Option<Box<TailSlots>>,
 }
 
 /// The slots after the head. Blocks end at round queue positions, so that a snapshot can reuse them.
 #[derive(Clone, Default)]
-struct Rest {
+struct TailSlots {
     /// The blocks hold the positions `start..end`. The first block may begin before `start`.
     start: u64,
     end: u64,
     /// The blocks, by the position of their last slot.
-    blocks: SharedMap<u64, Block>,
+    blocks: SharedMap<u64, SlotBlock>,
     block_bytes: usize,
     /// The newest slots, fewer than a chunk.
-    tail: Vec<Slot>,
+    tail: Vec<QueueSlot>,
 }
 
-impl Slots {
+impl SlotDeque {
     pub(in crate::shard) fn len(&self) -> usize {
         self.head.len()
             + self.rest.as_ref().map_or(0, |rest| (rest.end - rest.start) as usize + rest.tail.len())
@@ -45,11 +45,11 @@ impl Slots {
     pub(in crate::shard) fn memory_bytes(&self) -> usize {
         let (tail, blocks) =
             self.rest.as_ref().map_or((0, 0), |rest| (rest.tail.capacity(), rest.block_bytes));
-        (self.head.len() + tail) * size_of::<Slot>() + blocks
+        (self.head.len() + tail) * size_of::<QueueSlot>() + blocks
     }
 
     #[inline]
-    pub(in crate::shard) fn front(&self) -> Option<&Slot> {
+    pub(in crate::shard) fn front(&self) -> Option<&QueueSlot> {
         self.head.front().or_else(|| self.get(0))
     }
 
@@ -59,9 +59,9 @@ impl Slots {
     }
 
     /// The messages that came through shared subscriptions, with their indexes. Unpacks only their blocks.
-    pub(in crate::shard) fn shared(&self) -> impl Iterator<Item = (usize, Queued)> {
-        fn shared(index: usize, slot: &Slot) -> Option<(usize, Queued)> {
-            let Slot::Waiting(queued) = slot else { return None };
+    pub(in crate::shard) fn shared(&self) -> impl Iterator<Item = (usize, QueuedMessage)> {
+        fn shared(index: usize, slot: &QueueSlot) -> Option<(usize, QueuedMessage)> {
+            let QueueSlot::Waiting(queued) = slot else { return None };
             queued.group.is_some().then(|| (index, queued.clone()))
         }
         let head = self.head.iter().enumerate().filter_map(|(index, slot)| shared(index, slot));
@@ -78,8 +78,8 @@ impl Slots {
         }))
     }
 
-    /// Borrows a slot, which keeps its chunk unpacked. Use [`Slots::scan`] to read far ahead.
-    pub(in crate::shard) fn get(&self, index: usize) -> Option<&Slot> {
+    /// Borrows a slot, which keeps its chunk unpacked. Use [`SlotDeque::scan`] to read far ahead.
+    pub(in crate::shard) fn get(&self, index: usize) -> Option<&QueueSlot> {
         let Some(index) = index.checked_sub(self.head.len()) else { return self.head.get(index) };
         let rest = self.rest.as_deref()?;
         let position = rest.start.checked_add(index as u64)?;
@@ -89,26 +89,26 @@ impl Slots {
         }
     }
 
-    /// Borrows each slot, as [`Slots::get`] does.
-    pub(in crate::shard) fn iter(&self) -> impl Iterator<Item = &Slot> {
+    /// Borrows each slot, as [`SlotDeque::get`] does.
+    pub(in crate::shard) fn iter(&self) -> impl Iterator<Item = &QueueSlot> {
         (0..).map_while(|index| self.get(index))
     }
 
     /// Copies the slots from `from` on, in constant memory.
-    pub(in crate::shard) fn scan(&self, from: usize) -> impl Iterator<Item = Slot> {
+    pub(in crate::shard) fn scan(&self, from: usize) -> impl Iterator<Item = QueueSlot> {
         let head = (from..).map_while(|index| self.head.get(index).cloned());
         let from = from.saturating_sub(self.head.len()) as u64;
         head.chain(self.rest.iter().flat_map(move |rest| rest.scan(rest.start + from)))
     }
 
     /// The block that holds exactly the `len` slots from `index` on, if there is one.
-    pub(super) fn block(&self, index: usize, len: usize) -> Option<&Block> {
+    pub(super) fn block(&self, index: usize, len: usize) -> Option<&SlotBlock> {
         let rest = self.rest.as_deref()?;
         let end = rest.start + (index.checked_sub(self.head.len())? + len) as u64;
         rest.blocks.get(&(end - 1)).filter(|block| block.len() == len)
     }
 
-    pub(in crate::shard) fn get_mut(&mut self, index: usize) -> Option<&mut Slot> {
+    pub(in crate::shard) fn get_mut(&mut self, index: usize) -> Option<&mut QueueSlot> {
         if index >= self.head.len() && index < self.len() {
             self.unpack_through(index);
         }
@@ -116,7 +116,7 @@ impl Slots {
     }
 
     /// Changes the slots at `indices`, which exist and are in ascending order. Blocks stay packed.
-    pub(in crate::shard) fn update(&mut self, indices: &[usize], mut change: impl FnMut(&mut Slot)) {
+    pub(in crate::shard) fn update(&mut self, indices: &[usize], mut change: impl FnMut(&mut QueueSlot)) {
         let head = self.head.len();
         let (in_head, in_rest) = indices.split_at(indices.partition_point(|index| *index < head));
         for index in in_head {
@@ -130,7 +130,7 @@ impl Slots {
     }
 
     /// Appends a slot to a queue that starts at `base`.
-    pub(in crate::shard) fn push_back(&mut self, base: Position, slot: Slot) {
+    pub(in crate::shard) fn push_back(&mut self, base: QueuePos, slot: QueueSlot) {
         if self.rest.is_none() && self.head.len() < threshold!(QueueHeadSlots, HEAD) {
             return self.head.push_back(slot);
         }
@@ -143,21 +143,23 @@ impl Slots {
     }
 
     /// Appends the slots of `block` to a queue that starts at `base`.
-    pub(super) fn push_block(&mut self, base: Position, block: Block) {
+    pub(super) fn push_block(&mut self, base: QueuePos, block: SlotBlock) {
         let rest = self.rest_mut(base);
         rest.pack_tail();
         rest.append(block);
     }
 
-    pub(in crate::shard) fn pop_front(&mut self) -> Option<Slot> {
+    pub(in crate::shard) fn pop_front(&mut self) -> Option<QueueSlot> {
         self.unpack_through(0);
         self.head.pop_front()
     }
 
-    fn rest_mut(&mut self, base: Position) -> &mut Rest {
+    fn rest_mut(&mut self, base: QueuePos) -> &mut TailSlots {
         // Only the alignment of the positions matters. The remainder keeps a decoded base from overflowing.
         let start = || base.0 % merged_lens()[0] as u64 + self.head.len() as u64;
-        self.rest.get_or_insert_with(|| Box::new(Rest { start: start(), end: start(), ..Rest::default() }))
+        self.rest.get_or_insert_with(|| {
+            Box::new(TailSlots { start: start(), end: start(), ..TailSlots::default() })
+        })
     }
 
     /// Moves slots to the head until it includes `index`.
@@ -175,32 +177,32 @@ impl Slots {
     }
 }
 
-impl Rest {
+impl TailSlots {
     /// The blocks that do not end before `position`, each with the position of its first slot.
-    fn blocks_from(&self, position: u64) -> impl Iterator<Item = (u64, &Block)> {
+    fn blocks_from(&self, position: u64) -> impl Iterator<Item = (u64, &SlotBlock)> {
         self.blocks.iter_from(|last| last.cmp(&position)).map(with_first_position)
     }
 
-    fn block_at(&self, position: u64) -> Option<(u64, &Block)> {
+    fn block_at(&self, position: u64) -> Option<(u64, &SlotBlock)> {
         // Deliveries read the first block, which needs no search.
         let front = self.blocks.first().filter(|(last, _)| position <= **last);
         front.map(with_first_position).or_else(|| self.blocks_from(position).next())
     }
 
-    fn scan(&self, from: u64) -> impl Iterator<Item = Slot> {
+    fn scan(&self, from: u64) -> impl Iterator<Item = QueueSlot> {
         let packed = self
             .blocks_from(from)
             .flat_map(move |(first, block)| block.scan(from.saturating_sub(first) as usize));
         packed.chain(self.tail.iter().skip(from.saturating_sub(self.end) as usize).cloned())
     }
 
-    fn update(&mut self, mut positions: &[u64], change: &mut dyn FnMut(&mut Slot)) {
+    fn update(&mut self, mut positions: &[u64], change: &mut dyn FnMut(&mut QueueSlot)) {
         while let Some((first, block)) = positions.first().and_then(|position| self.block_at(*position)) {
             let (last, mut slots) = (first + block.len() as u64 - 1, block.scan(0).collect::<Vec<_>>());
             let (within, later) = positions.split_at(positions.partition_point(|position| *position <= last));
             within.iter().for_each(|position| change(&mut slots[(position - first) as usize]));
             self.remove(last);
-            self.insert(last, Block::pack(&mut slots.into_iter()));
+            self.insert(last, SlotBlock::pack(&mut slots.into_iter()));
             positions = later;
         }
         positions.iter().for_each(|position| change(&mut self.tail[(position - self.end) as usize]));
@@ -216,7 +218,7 @@ impl Rest {
         let limit = merged.map_or(self.end, |len| self.start.max(end - len as u64));
         let from = self.blocks_from(limit).map(|(first, _)| first).find(|first| *first >= limit);
         let from = from.unwrap_or(self.end);
-        let block = Block::pack(&mut self.scan(from));
+        let block = SlotBlock::pack(&mut self.scan(from));
         while self.end > from {
             self.end -= self.remove(self.end - 1).len() as u64;
         }
@@ -225,7 +227,7 @@ impl Rest {
     }
 
     /// Moves the first packed slots to `head`.
-    fn move_chunk(&mut self, head: &mut SharedQueue<Slot>) {
+    fn move_chunk(&mut self, head: &mut SharedQueue<QueueSlot>) {
         let (first, block) = self.block_at(self.start).expect("a slot is packed");
         let (index, last) = ((self.start - first) as usize, first + block.len() as u64 - 1);
         block.scan(index).take(chunk_len()).for_each(|slot| head.push_back(slot));
@@ -237,34 +239,34 @@ impl Rest {
         }
     }
 
-    fn append(&mut self, block: Block) {
+    fn append(&mut self, block: SlotBlock) {
         self.end += block.len() as u64;
         self.insert(self.end - 1, block);
     }
 
-    fn insert(&mut self, last: u64, block: Block) {
+    fn insert(&mut self, last: u64, block: SlotBlock) {
         self.block_bytes += block.memory_bytes();
         self.blocks.insert(last, block);
     }
 
-    fn remove(&mut self, last: u64) -> Block {
+    fn remove(&mut self, last: u64) -> SlotBlock {
         let block = self.blocks.remove(&last).expect("a block's key is its last position");
         self.block_bytes -= block.memory_bytes();
         block
     }
 }
 
-fn with_first_position<'a>((last, block): (&u64, &'a Block)) -> (u64, &'a Block) {
+fn with_first_position<'a>((last, block): (&u64, &'a SlotBlock)) -> (u64, &'a SlotBlock) {
     (last + 1 - block.len() as u64, block)
 }
 
-impl fmt::Debug for Slots {
+impl fmt::Debug for SlotDeque {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.scan(0)).finish()
     }
 }
 
-impl PartialEq for Slots {
+impl PartialEq for SlotDeque {
     fn eq(&self, other: &Self) -> bool {
         self.scan(0).eq(other.scan(0))
     }

@@ -1,11 +1,11 @@
 //! The state transferred when a session migrates between nodes.
 
 use super::subscription::Subscription;
-use crate::base::ids::{PacketId, Position};
+use crate::base::ids::{PacketId, QueuePos};
 use crate::base::time::WallTime;
 use crate::codec::QoS;
 use crate::message::{Message, is_node};
-use crate::shard::queue::{Queued, Slot};
+use crate::shard::queue::{QueueSlot, QueuedMessage};
 use crate::topic::TopicFilter;
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
@@ -16,11 +16,11 @@ use std::rc::Rc;
 pub struct MigrationChunk {
     /// The position of the first slot. Migration preserves positions, and therefore packet
     /// identifiers.
-    pub base: Position,
+    pub base: QueuePos,
     /// Messages below this position may have been sent.
-    pub sent: Position,
+    pub sent: QueuePos,
     /// The queue slots. The offset of a waiting message is its index in `messages`.
-    pub slots: Vec<Slot>,
+    pub slots: Vec<QueueSlot>,
     /// The messages that the slots refer to.
     pub messages: Vec<Rc<Message>>,
     /// The packet identifiers of QoS 2 publishes that were received but not released.
@@ -40,27 +40,27 @@ impl MigrationChunk {
     }
 
     /// The waiting deliveries, each with its message.
-    pub(crate) fn deliveries(&self) -> impl Iterator<Item = (&Queued, &Rc<Message>)> {
+    pub(crate) fn deliveries(&self) -> impl Iterator<Item = (&QueuedMessage, &Rc<Message>)> {
         self.slots.iter().filter_map(|slot| match slot {
-            Slot::Waiting(queued) => {
+            QueueSlot::Waiting(queued) => {
                 Some((queued, self.messages.get(usize::try_from(queued.offset.0).ok()?)?))
             }
-            Slot::Received | Slot::Done => None,
+            QueueSlot::Received | QueueSlot::Done => None,
         })
     }
 
     /// Keeps the unsent QoS 0 deliveries that `keep` selects, and returns their positions. Marks the other
     /// QoS 0 deliveries as complete.
-    pub(crate) fn retain_qos0(&mut self, keep: impl Fn(Position, &Queued) -> bool) -> Vec<Position> {
+    pub(crate) fn retain_qos0(&mut self, keep: impl Fn(QueuePos, &QueuedMessage) -> bool) -> Vec<QueuePos> {
         let mut kept = Vec::new();
-        for (position, slot) in (self.base.0..).map(Position).zip(&mut self.slots) {
-            if let Slot::Waiting(queued) = slot
+        for (position, slot) in (self.base.0..).map(QueuePos).zip(&mut self.slots) {
+            if let QueueSlot::Waiting(queued) = slot
                 && queued.qos == QoS::AtMostOnce
             {
                 if position >= self.sent && keep(position, queued) {
                     kept.push(position);
                 } else {
-                    *slot = Slot::Done;
+                    *slot = QueueSlot::Done;
                 }
             }
         }

@@ -5,13 +5,13 @@ pub(super) mod owner;
 pub(super) mod read_rules;
 pub(super) mod subscription;
 
-use super::deadlines::{Deadlines, Timeout};
-use super::entry::Will;
-use super::peer::PeerOp;
-use super::request_id::{Attachment, GatewayId};
+use super::cross_shard::CrossShardOp;
+use super::deadlines::{Deadlines, TimeoutAction};
+use super::entry::StoredWill;
+use super::request_id::{FencingToken, GatewayId};
 use super::shard_set::ShardSet;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Epoch, Incarnation};
+use crate::base::ids::{SessionEpoch, SessionId};
 use crate::base::lazy_box::LazyBox;
 use crate::base::time::{Duration, WallTime};
 use crate::topic::TopicFilter;
@@ -24,15 +24,15 @@ pub use subscription::Subscription;
 pub const NEVER_S: u32 = u32::MAX;
 
 /// A session's state on its home shard. Its messages are queued on the shards of their topics: see
-/// [`Participant`](super::Participant).
+/// [`SessionShardState`](super::SessionShardState).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SessionRecord {
     /// The client identifier.
     pub client_id: ByteString,
     /// The unique ID of the session.
-    pub incarnation: Incarnation,
+    pub session_id: SessionId,
     /// The epoch of the session's latest connection.
-    pub epoch: Epoch,
+    pub epoch: SessionEpoch,
     /// Whether the session was created with a nonzero expiry interval. Shards hold the messages and
     /// QoS 2 packet identifiers of a durable session, and the gateway holds those of a clean
     /// session.
@@ -44,7 +44,7 @@ pub struct SessionRecord {
     /// When the session expires. Set only while it is disconnected.
     pub expires_at: Option<WallTime>,
     /// The will of the last connection, until it is sent or deleted.
-    pub will: Option<Box<Will>>,
+    pub will: Option<Box<StoredWill>>,
     /// When to publish the will. Set only while the session is disconnected.
     pub will_due: Option<WallTime>,
     /// The maximum number of unacknowledged messages in flight to the client.
@@ -60,8 +60,8 @@ pub struct SessionRecord {
 
 impl SessionRecord {
     /// The session ID together with the epoch of the session's latest connection.
-    pub fn attachment(&self) -> Attachment {
-        Attachment { incarnation: self.incarnation, epoch: self.epoch }
+    pub fn fencing_token(&self) -> FencingToken {
+        FencingToken { session_id: self.session_id, epoch: self.epoch }
     }
 
     /// The shards that may hold state for the session.
@@ -95,24 +95,24 @@ impl SessionRecord {
 
     /// Schedules the will and the expiry of a disconnected session.
     pub(super) fn schedule_timeouts(&self, deadlines: &mut Deadlines) {
-        deadlines.schedule(self.will_due, || Timeout::Will(self.incarnation));
-        deadlines.schedule(self.expires_at, || Timeout::Session(self.incarnation));
+        deadlines.schedule(self.will_due, || TimeoutAction::Will(self.session_id));
+        deadlines.schedule(self.expires_at, || TimeoutAction::Session(self.session_id));
     }
 
     /// Keeps a disconnected session for at least `expiry_s` after `from`.
     pub(super) fn extend_expiry(&mut self, from: WallTime, expiry_s: u32, deadlines: &mut Deadlines) {
         let Some(current) = self.expires_at else { return };
-        deadlines.cancel(Some(current), || Timeout::Session(self.incarnation));
+        deadlines.cancel(Some(current), || TimeoutAction::Session(self.session_id));
         self.expiry_s = self.expiry_s.max(expiry_s);
         self.expires_at =
             (expiry_s != NEVER_S).then(|| current.max(from + Duration::from_secs(expiry_s.into())));
-        deadlines.schedule(self.expires_at, || Timeout::Session(self.incarnation));
+        deadlines.schedule(self.expires_at, || TimeoutAction::Session(self.session_id));
     }
 
     /// Stops the will delay and the expiry.
     pub(super) fn cancel_timeouts(&mut self, deadlines: &mut Deadlines) {
-        deadlines.cancel(self.will_due.take(), || Timeout::Will(self.incarnation));
-        deadlines.cancel(self.expires_at.take(), || Timeout::Session(self.incarnation));
+        deadlines.cancel(self.will_due.take(), || TimeoutAction::Will(self.session_id));
+        deadlines.cancel(self.expires_at.take(), || TimeoutAction::Session(self.session_id));
     }
 
     pub(super) fn has_shared_subscription(&self) -> bool {
@@ -125,9 +125,9 @@ impl SessionRecord {
     }
 
     /// The `Bind` operation that a topic's shard needs before it can hold state for the session.
-    pub(super) fn bind(&self) -> PeerOp {
-        PeerOp::Bind {
-            attachment: self.attachment(),
+    pub(super) fn bind(&self) -> CrossShardOp {
+        CrossShardOp::Bind {
+            fencing_token: self.fencing_token(),
             client_id: self.client_id.clone(),
             window: self.window,
             gateway: self.gateway,

@@ -1,6 +1,6 @@
 //! The owner of a session.
 
-use crate::base::lazy_box::Empty;
+use crate::base::lazy_box::StaticEmpty;
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -15,7 +15,7 @@ pub enum Owner {
     User(ByteString),
 }
 
-impl Empty for Owner {
+impl StaticEmpty for Owner {
     const NOTHING: &'static Self = &Owner::Anonymous;
 }
 
@@ -38,7 +38,7 @@ impl fmt::Display for Owner {
 
 /// The user identity with which a client attaches to a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Claim {
+pub struct OwnerClaim {
     /// The connecting user.
     pub user: Owner,
     /// Whether the user may take over the sessions of anonymous clients, because anonymous access
@@ -46,7 +46,7 @@ pub struct Claim {
     pub takes_anonymous: bool,
 }
 
-impl Claim {
+impl OwnerClaim {
     /// Whether the user may attach to a session that belongs to `owner`.
     pub(crate) fn covers(&self, owner: &Owner) -> bool {
         self.user == *owner || (self.takes_anonymous && *owner == Owner::Anonymous)
@@ -55,12 +55,12 @@ impl Claim {
 
 #[cfg(test)]
 mod tests {
-    use super::{Claim, Owner};
+    use super::{Owner, OwnerClaim};
 
     #[test]
     fn claim_covers_own_sessions_and_optionally_anonymous_ones() {
         let user = |name: &'static str| Owner::User(name.into());
-        let claim = |user: Owner, takes_anonymous| Claim { user, takes_anonymous };
+        let claim = |user: Owner, takes_anonymous| OwnerClaim { user, takes_anonymous };
         assert!(claim(user("a"), false).covers(&user("a")));
         assert!(!claim(user("a"), true).covers(&user("b")));
         assert!(!claim(Owner::Anonymous, false).covers(&user("a")));

@@ -99,14 +99,14 @@ fn most_general_topic(levels: &[&str]) -> String {
 #[cfg(test)]
 mod tests {
     use super::{Action, Permissions, ReadRules, TopicFilter, TopicName};
-    use crate::auth::Rule;
+    use crate::auth::AclEntry;
     use proptest::prelude::{Strategy, any, proptest};
     use proptest::{collection, sample};
 
-    fn rule() -> impl Strategy<Value = Rule> {
+    fn rule() -> impl Strategy<Value = AclEntry> {
         let actions = sample::select(&[Action::Publish, Action::Subscribe][..]);
         let filters = sample::select(&["a", "a/b", "a/#", "+/b", "#"][..]);
-        (any::<bool>(), actions, filters).prop_map(|(allow, action, filter)| Rule {
+        (any::<bool>(), actions, filters).prop_map(|(allow, action, filter)| AclEntry {
             allow,
             action,
             filter: TopicFilter::parse(&filter.into()).expect("valid"),

@@ -1,7 +1,7 @@
 //! The options of a subscription.
 
 use crate::codec::packet::{QoS, SubscriptionOptions};
-use crate::message::audience::Audience;
+use crate::message::audience::MessageAudience;
 use crate::message::recording::RECORDING_ID;
 use crate::message::{self, Message};
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ impl Subscription {
     /// matches. For a client, this implements No Local. For a peer node, the routing strategy decides.
     /// A copy for a shared subscription is withheld from both.
     pub(crate) fn excludes(&self, client_id: &str, message: &Message) -> bool {
-        if Audience::of(message) == Audience::Group {
+        if MessageAudience::of(message) == MessageAudience::Group {
             return true;
         }
         if message::is_node(client_id) {

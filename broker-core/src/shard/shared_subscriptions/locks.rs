@@ -1,11 +1,11 @@
 //! Tells whether a withdrawal of access has locked the queue of a group.
 
 use super::SharedSubscriptions;
-use super::queues::Subqueue;
-use crate::base::ids::Incarnation;
+use super::queues::GroupSubqueue;
+use crate::base::ids::SessionId;
 use crate::shard::message_store::MessageStore;
-use crate::shard::participant::Participants;
-use crate::shard::queue::Slot;
+use crate::shard::queue::QueueSlot;
+use crate::shard::session_state::SessionShardStates;
 use crate::topic::{TopicFilter, TopicName};
 
 impl SharedSubscriptions {
@@ -18,12 +18,12 @@ impl SharedSubscriptions {
     pub(in crate::shard) fn is_locked(
         &self,
         group: &TopicFilter,
-        participants: &Participants,
+        session_states: &SessionShardStates,
         messages: &MessageStore,
     ) -> bool {
-        let is_locked = |subqueue: &Subqueue| {
-            let queue = &participants.by_session()[&subqueue.id].queue;
-            let Some(Slot::Waiting(head)) = queue.get(queue.base()) else { return false };
+        let is_locked = |subqueue: &GroupSubqueue| {
+            let queue = &session_states.by_session()[&subqueue.id].queue;
+            let Some(QueueSlot::Waiting(head)) = queue.get(queue.base()) else { return false };
             // The topic of a message on disk is unknown, so the filter stands in for it.
             let is_denied = |session| match messages.resident(head.offset) {
                 Some(message) => !self.may_read(session, &message.topic),
@@ -38,14 +38,14 @@ impl SharedSubscriptions {
     /// The groups whose queue is locked.
     pub(in crate::shard) fn locked_groups(
         &self,
-        participants: &Participants,
+        session_states: &SessionShardStates,
         messages: &MessageStore,
     ) -> impl Iterator<Item = &TopicFilter> {
         let groups = self.queues.subqueues.iter().map(|(group, _)| group);
-        groups.filter(|group| self.is_locked(group, participants, messages))
+        groups.filter(|group| self.is_locked(group, session_states, messages))
     }
 
-    pub(super) fn members_of(&self, group: &TopicFilter) -> impl Iterator<Item = Incarnation> {
+    pub(super) fn members_of(&self, group: &TopicFilter) -> impl Iterator<Item = SessionId> {
         let members = self.groups.groups.get(group).into_iter().flat_map(|group| group.clients());
         members.map(|member| member.session)
     }

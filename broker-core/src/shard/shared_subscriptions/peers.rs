@@ -4,12 +4,12 @@
 //! chooses one node for a message, and that node chooses the client. If it has no suitable client any
 //! more, it passes the message on.
 
-use super::{Group, GroupMember, SharedSubscriptions};
+use super::{GroupMember, SharedGroup, SharedSubscriptions};
 use crate::base::ids::NodeId;
 use crate::codec::packet::QoS;
-use crate::message::audience::{Audience, GroupCopy, HOPS_MAX};
+use crate::message::audience::{HOPS_MAX, MessageAudience, SharedGroupRoute};
 use crate::message::{Message, is_node, node_of};
-use crate::shard::participant::{Participants, Recipient};
+use crate::shard::session_state::{Recipient, SessionShardStates};
 use crate::topic::TopicFilter;
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +20,7 @@ const VISITS_MAX: usize = 2;
 /// The state of the most available member of a group at one node, best first. The variant order is part
 /// of the wire format. The value is stored as the identifier of the peer's subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Presence {
+pub(crate) enum MemberAvailability {
     Connected = 1,
     /// Disconnected, with a subscription of QoS 1 or 2.
     Queueing = 2,
@@ -28,23 +28,24 @@ pub(crate) enum Presence {
     Absent = 3,
 }
 
-impl Presence {
-    pub(crate) const ALL: [Presence; 3] = [Presence::Connected, Presence::Queueing, Presence::Absent];
+impl MemberAvailability {
+    pub(crate) const ALL: [MemberAvailability; 3] =
+        [MemberAvailability::Connected, MemberAvailability::Queueing, MemberAvailability::Absent];
 }
 
 /// How well a node suits a message. The lowest rank wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Rank {
+struct NodeRank {
     /// Whether the node would discard the message, judging by the member state that it last advertised.
     would_discard: bool,
     /// The number of times that the node has passed the message on.
     visits: usize,
     is_unreachable: bool,
-    presence: Presence,
+    presence: MemberAvailability,
 }
 
 /// A shared subscription group to which a message must be delivered.
-pub(in crate::shard) struct Target {
+pub(in crate::shard) struct TargetGroup {
     pub(in crate::shard) group: TopicFilter,
     /// The nodes that have sent the message, or `None` if it must stay at this node.
     pub(in crate::shard) path: Option<Vec<NodeId>>,
@@ -52,20 +53,22 @@ pub(in crate::shard) struct Target {
 
 impl SharedSubscriptions {
     /// The shared subscription groups to which a newly arrived message must be delivered.
-    pub(in crate::shard) fn targets(&self, message: &Message) -> Vec<Target> {
-        match Audience::of(message) {
-            Audience::NonShared => Vec::new(),
-            Audience::Group => {
-                let copy = GroupCopy::of(message).filter(|copy| copy.group.matches(&message.topic));
-                Vec::from_iter(copy.map(|GroupCopy { group, path }| Target { group, path: Some(path) }))
+    pub(in crate::shard) fn targets(&self, message: &Message) -> Vec<TargetGroup> {
+        match MessageAudience::of(message) {
+            MessageAudience::NonShared => Vec::new(),
+            MessageAudience::Group => {
+                let copy = SharedGroupRoute::of(message).filter(|copy| copy.group.matches(&message.topic));
+                Vec::from_iter(
+                    copy.map(|SharedGroupRoute { group, path }| TargetGroup { group, path: Some(path) }),
+                )
             }
-            Audience::All => {
+            MessageAudience::All => {
                 // If a peer sent this message without naming a group, it sent it to every node with a member.
                 // So only a local client's message gets a `path` and may be forwarded.
                 let mut targets = Vec::new();
                 self.routes.for_each_match(&message.topic, |group, ()| {
                     let path = (!is_node(&message.publisher)).then(Vec::new);
-                    targets.push(Target { group: group.clone(), path });
+                    targets.push(TargetGroup { group: group.clone(), path });
                 });
                 targets
             }
@@ -75,11 +78,11 @@ impl SharedSubscriptions {
     /// Chooses the node for a logged message. Returns `None` for this node.
     pub(in crate::shard) fn pick_peer(
         &mut self,
-        target: &Target,
+        target: &TargetGroup,
         message: &Message,
-        participants: &Participants,
+        session_states: &SessionShardStates,
     ) -> Option<Recipient> {
-        let nodes = self.best_nodes(target, message, participants)?;
+        let nodes = self.best_nodes(target, message, session_states)?;
         let turn = if nodes.len() > 1 { self.groups.groups.get_mut(&target.group)?.next_node() } else { 0 };
         target.recipient(&nodes, turn, message)
     }
@@ -88,44 +91,44 @@ impl SharedSubscriptions {
     /// go to a peer.
     pub(in crate::shard) fn next_local_recipient(
         &self,
-        target: &Target,
+        target: &TargetGroup,
         message: &Message,
-        participants: &Participants,
+        session_states: &SessionShardStates,
     ) -> Option<Recipient> {
-        let nodes = self.best_nodes(target, message, participants);
+        let nodes = self.best_nodes(target, message, session_states);
         if nodes.is_some_and(|nodes| nodes.iter().any(Option::is_some)) {
             return None;
         }
         let group = self.groups.groups.get(&target.group)?;
         let may_read = |session| self.may_read(session, &message.topic);
-        let index = group.next_client(may_read, |session| participants.is_connected(session))?;
+        let index = group.next_client(may_read, |session| session_states.is_connected(session))?;
         Some(group.clients()[index].recipient(message, &target.group))
     }
 
     /// Chooses the peer or the client for a message that is not logged.
     pub(in crate::shard) fn pick_unlogged(
         &self,
-        target: &Target,
+        target: &TargetGroup,
         message: &Message,
         mut rotation: u64,
-        participants: &Participants,
+        session_states: &SessionShardStates,
     ) -> Option<Recipient> {
-        if let Some(nodes) = self.best_nodes(target, message, participants) {
+        if let Some(nodes) = self.best_nodes(target, message, session_states) {
             if let Some(peer) = target.recipient(&nodes, rotation, message) {
                 return Some(peer);
             }
             rotation /= nodes.len() as u64;
         }
-        let member = self.pick_volatile(&target.group, &message.topic, rotation, participants)?;
+        let member = self.pick_qos0(&target.group, &message.topic, rotation, session_states)?;
         Some(member.recipient(message, &target.group))
     }
 
     /// The nodes with the best rank, where `None` is this node. Returns `None` if no peer is a candidate.
     fn best_nodes(
         &self,
-        target: &Target,
+        target: &TargetGroup,
         message: &Message,
-        participants: &Participants,
+        session_states: &SessionShardStates,
     ) -> Option<Vec<Option<GroupMember>>> {
         // Never forward on reserved topics such as `$SYS`, which other nodes refuse, or at the hop limit.
         let path =
@@ -133,10 +136,10 @@ impl SharedSubscriptions {
         let group = self.groups.groups.get(&target.group)?;
         let peers = group.members[..group.peers]
             .iter()
-            .filter_map(|peer| Some((peer_rank(peer, path, message, participants)?, Some(*peer))));
+            .filter_map(|peer| Some((peer_rank(peer, path, message, session_states)?, Some(*peer))));
         let mut nodes: Vec<_> = peers.collect();
         let mut best = nodes.iter().map(|(rank, _)| *rank).min()?;
-        if let Some(local) = self.local_rank(group, message, participants).filter(|local| *local <= best) {
+        if let Some(local) = self.local_rank(group, message, session_states).filter(|local| *local <= best) {
             if !path.is_empty() {
                 return None;
             }
@@ -146,12 +149,18 @@ impl SharedSubscriptions {
         Some(nodes.into_iter().filter(|(rank, _)| *rank == best).map(|(_, node)| node).collect())
     }
 
-    fn local_rank(&self, group: &Group, message: &Message, participants: &Participants) -> Option<Rank> {
+    fn local_rank(
+        &self,
+        group: &SharedGroup,
+        message: &Message,
+        session_states: &SessionShardStates,
+    ) -> Option<NodeRank> {
         let may_read = |session| self.may_read(session, &message.topic);
-        let connected = |session| participants.is_connected(session);
+        let connected = |session| session_states.is_connected(session);
         let is_connected = connected(group.clients()[group.next_client(may_read, connected)?].session);
-        let presence = if is_connected { Presence::Connected } else { Presence::Queueing };
-        let rank = Rank { would_discard: false, visits: 0, is_unreachable: false, presence };
+        let presence =
+            if is_connected { MemberAvailability::Connected } else { MemberAvailability::Queueing };
+        let rank = NodeRank { would_discard: false, visits: 0, is_unreachable: false, presence };
         (is_connected || message.is_queueable()).then_some(rank)
     }
 }
@@ -160,28 +169,28 @@ fn peer_rank(
     peer: &GroupMember,
     path: &[NodeId],
     message: &Message,
-    participants: &Participants,
-) -> Option<Rank> {
-    let session = participants.get(peer.session)?;
+    session_states: &SessionShardStates,
+) -> Option<NodeRank> {
+    let session = session_states.get(peer.session)?;
     let (node, is_unreachable) = (node_of(&session.client_id)?, session.bound.is_none());
-    let presence = Presence::ALL.into_iter().find(|it| peer.subscription.id == Some(*it as u32))?;
+    let presence = MemberAvailability::ALL.into_iter().find(|it| peer.subscription.id == Some(*it as u32))?;
     let would_discard = match message.qos {
-        QoS::AtMostOnce if message.queues_qos0() => is_unreachable || presence == Presence::Absent,
-        QoS::AtMostOnce => is_unreachable || presence != Presence::Connected,
-        QoS::AtLeastOnce | QoS::ExactlyOnce => presence == Presence::Absent,
+        QoS::AtMostOnce if message.queues_qos0() => is_unreachable || presence == MemberAvailability::Absent,
+        QoS::AtMostOnce => is_unreachable || presence != MemberAvailability::Connected,
+        QoS::AtLeastOnce | QoS::ExactlyOnce => presence == MemberAvailability::Absent,
     };
     // Do not count the first sender: it may have suitable members, and have forwarded only to balance load.
     let visits = path.iter().skip(1).filter(|sender| **sender == node).count();
     let visits_max = if would_discard { 1 } else { VISITS_MAX };
-    (visits < visits_max).then_some(Rank { would_discard, visits, is_unreachable, presence })
+    (visits < visits_max).then_some(NodeRank { would_discard, visits, is_unreachable, presence })
 }
 
-impl Target {
+impl TargetGroup {
     /// The delivery to the node whose turn it is, unless that is this node. The queue entry names no group,
     /// so it can move to disk like the peer's other messages.
     fn recipient(&self, nodes: &[Option<GroupMember>], turn: u64, message: &Message) -> Option<Recipient> {
         let peer = nodes[usize::try_from(turn.checked_rem(nodes.len() as u64)?).ok()?]?;
-        let subscription_ids = GroupCopy::encode(&self.group, self.path.as_ref()?);
+        let subscription_ids = SharedGroupRoute::encode(&self.group, self.path.as_ref()?);
         Some(Recipient { subscription_ids, ..Recipient::new(message, peer.session, &peer.subscription) })
     }
 }

@@ -5,12 +5,12 @@
 //! equal share of that. A member that hangs thus holds no more in a cluster than on a single node.
 
 use super::SharedSubscriptions;
-use crate::base::ids::Incarnation;
-use crate::membership::{FilterShards, Placement};
+use crate::base::ids::SessionId;
+use crate::membership::{FilterShards, ShardMap};
 use crate::shard::entry::QueueLimits;
-use crate::shard::participant::{Participant, Participants, SPAN_SLACK};
+use crate::shard::session_state::{SPAN_SLACK, SessionShardState, SessionShardStates};
 
-/// The most shared messages that a member with this [span](Participant::span) holds in each of `shards`
+/// The most shared messages that a member with this [span](SessionShardState::span) holds in each of `shards`
 /// shards. It is at least 1, or the member could take nothing.
 pub(crate) fn window_share(span: u64, shards: u16) -> u64 {
     (span.saturating_sub(SPAN_SLACK) / u64::from(shards)).max(1)
@@ -18,7 +18,7 @@ pub(crate) fn window_share(span: u64, shards: u16) -> u64 {
 
 impl SharedSubscriptions {
     /// Limits the members to their shares of the shards of `placement`, from now on.
-    pub(in crate::shard) fn divide_windows(&mut self, placement: Placement) {
+    pub(in crate::shard) fn divide_windows(&mut self, placement: ShardMap) {
         self.placement = Some(placement);
     }
 
@@ -27,20 +27,20 @@ impl SharedSubscriptions {
     /// progress. Half of the queue limits stay free for other subscriptions.
     pub(super) fn can_take(
         &self,
-        session: Incarnation,
-        participants: &Participants,
+        session: SessionId,
+        session_states: &SessionShardStates,
         limits: &QueueLimits,
     ) -> bool {
-        participants.get(session).is_some_and(|member| {
+        session_states.get(session).is_some_and(|member| {
             let (count, bytes) = member.queue.backlog();
             let has_room = count < limits.queue_messages_max / 2 && bytes < limits.queue_bytes_max / 2;
-            participants.is_connected(session)
+            session_states.is_connected(session)
                 && member.queue.tail() <= member.send_end()
                 && (count == 0 || (has_room && self.is_below_share(member)))
         })
     }
 
-    fn is_below_share(&self, member: &Participant) -> bool {
+    fn is_below_share(&self, member: &SessionShardState) -> bool {
         let Some(placement) = self.placement else { return true };
         // Shared filters sort last.
         let mut shared = member.routes.keys().rev().take_while(|filter| filter.share().is_some());

@@ -8,15 +8,15 @@
 
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
-use crate::base::ids::Incarnation;
-use crate::base::shared_map::{SharedMap, Walk};
+use crate::base::ids::SessionId;
+use crate::base::incremental::{ITEM_WORK, SLOT_WORK};
+use crate::base::shared_map::{MapCursor, SharedMap};
 use crate::base::shared_queue::SharedQueue;
-use crate::base::stepwise::{ITEM_WORK, SLOT_WORK};
-use crate::shard::backlog::segments::Segments;
-use crate::shard::hub::HubQueue;
+use crate::shard::backlog::segments::BacklogSegments;
+use crate::shard::clean_queue::CleanSessionQueue;
 use crate::shard::message_store::MessageStore;
-use crate::shard::participant::Participant;
-use crate::shard::queue::encoding::{Packing, elements};
+use crate::shard::queue::encoding::{QueueEncoding, elements};
+use crate::shard::session_state::SessionShardState;
 use bytes::Bytes;
 use serde::Serialize;
 use std::collections::VecDeque;
@@ -35,7 +35,7 @@ const SLOTS_PER_ITEM: usize = 128;
 /// result with [`ShardSnapshotEncoder::into_chunks`].
 pub struct ShardSnapshotEncoder {
     /// The sections still to be encoded, in order.
-    sections: VecDeque<Section>,
+    sections: VecDeque<SectionEncoder>,
     chunks: Vec<Bytes>,
     /// The chunk being filled.
     chunk: Vec<u8>,
@@ -45,7 +45,7 @@ pub struct ShardSnapshotEncoder {
 
 /// Encodes the next item of a section into the buffer. Returns the item's minimum cost against the step's
 /// byte budget, or `None` when the section is exhausted.
-type Section = Box<dyn FnMut(&mut Vec<u8>) -> Option<usize>>;
+type SectionEncoder = Box<dyn FnMut(&mut Vec<u8>) -> Option<usize>>;
 
 impl ShardSnapshotEncoder {
     /// Starts a snapshot with the format version byte `version`.
@@ -132,7 +132,7 @@ impl ShardSnapshotEncoder {
     pub(in crate::shard) fn each<K: 'static, V: 'static>(
         &mut self,
         len: usize,
-        mut entries: Walk<K, V>,
+        mut entries: MapCursor<K, V>,
         append: impl Fn(&K, &V, &mut Vec<u8>) + 'static,
     ) {
         self.value(len);
@@ -152,10 +152,10 @@ impl ShardSnapshotEncoder {
         }));
     }
 
-    /// Adds a gateway's hub queue (the messages and topic filters of its clean sessions) as the
+    /// Adds a gateway's clean-session queue (the messages and topic filters of its clean sessions) as the
     /// next section to encode.
-    pub(in crate::shard) fn hub(&mut self, hub: &HubQueue) {
-        let (filters, base, entries, bytes) = hub.parts();
+    pub(in crate::shard) fn clean_queue(&mut self, clean_queue: &CleanSessionQueue) {
+        let (filters, base, entries, bytes) = clean_queue.parts();
         self.map(filters);
         self.value(base);
         self.queue(entries);
@@ -164,21 +164,21 @@ impl ShardSnapshotEncoder {
 
     /// Adds the per-session state of the shard's topics as the next section to encode. A session's
     /// message queue can be long, so it is encoded in several steps.
-    pub(in crate::shard) fn participants(
+    pub(in crate::shard) fn session_states(
         &mut self,
         len: usize,
-        mut all: Walk<Incarnation, Rc<Participant>>,
-        packing: Packing,
+        mut all: MapCursor<SessionId, Rc<SessionShardState>>,
+        packing: QueueEncoding,
     ) {
         self.value(len);
         let mut current = None;
         self.sections.push_back(Box::new(move |out| {
-            let Some((participant, elements)) = &mut current else {
-                current = all.next(|session, participant| {
+            let Some((session_state, elements)) = &mut current else {
+                current = all.next(|session, session_state| {
                     let (count, elements) =
-                        elements(participant.queue.slots(), participant.queue.base(), packing);
-                    format::append(&(session, participant.before_slots(), count), out);
-                    (participant.clone(), elements)
+                        elements(session_state.queue.slots(), session_state.queue.base(), packing);
+                    format::append(&(session, session_state.before_slots(), count), out);
+                    (session_state.clone(), elements)
                 });
                 return current.is_some().then_some(ITEM_WORK);
             };
@@ -190,7 +190,7 @@ impl ShardSnapshotEncoder {
                 slots += copied;
             }
             if slots == 0 {
-                format::append(&participant.queue.after_slots(), out);
+                format::append(&session_state.queue.after_slots(), out);
                 current = None;
             }
             Some(ITEM_WORK.max(slots * SLOT_WORK))
@@ -204,7 +204,9 @@ impl ShardSnapshotEncoder {
         level: FeatureLevel,
         includes_unwritten: bool,
     ) {
-        let Segments { policy: Some(policy), by_last, unwritten, .. } = &messages.segments else { return };
+        let BacklogSegments { policy: Some(policy), by_last, unwritten, .. } = &messages.segments else {
+            return;
+        };
         self.value(*policy);
         self.map(messages.unsealed());
         self.each(by_last.len(), by_last.walk(), move |_, segment, out| segment.describe(level, out));

@@ -9,38 +9,38 @@ pub(super) mod encoder;
 mod tests;
 
 use super::admin::AdminState;
-use super::by_session::BySession;
-use super::deduplication::Streams;
-use super::downtime::Downtimes;
+use super::clean_queue::{CleanSessionQueue, UnloggedIds};
+use super::deduplication::DedupTable;
+use super::downtime::DowntimeLog;
 use super::entry::QueueLimits;
-use super::hub::{HubQueue, UnloggedIds};
 use super::late_wills::{RetainedWrites, WillTimes};
 use super::message_store::MessageStore;
-use super::outbox::Outboxes;
-use super::participant::Participant;
-use super::participant::locks::Lock;
-use super::participant::recordings::UnreportedGap;
-use super::participant::suspension::Suspensions;
-use super::presence::Announcements;
+use super::outbox::ShardOutboxes;
+use super::presence::PendingPresenceEvents;
 use super::publisher_fencing::PublisherFencing;
 use super::queue::Queue;
 use super::queue::encoding::push_element;
-use super::queue::slots::Slots;
+use super::queue::slots::SlotDeque;
 use super::request_id::GatewayId;
 use super::retained_cursors::RetainedCursors;
 use super::session::SessionRecord;
 use super::session::owner::Owner;
 use super::session::read_rules::ReadRules;
-use super::shared_subscriptions::Groups;
+use super::session_map::SessionMap;
+use super::session_state::SessionShardState;
+use super::session_state::locks::BacklogLock;
+use super::session_state::recordings::UnreportedGap;
+use super::session_state::suspension::DeliverySuspensions;
+use super::shared_subscriptions::SharedGroups;
 use super::shared_subscriptions::queues::GroupQueues;
-use super::stuck::StuckRecord;
+use super::stuck_messages::StuckMessageRecord;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format::Versions;
-use crate::base::ids::{Incarnation, Offset, ShardId};
+use crate::base::ids::{Offset, SessionId, ShardId};
+use crate::base::incremental::{SLOT_WORK, StepBudget};
 use crate::base::lazy_box::LazyBox;
 use crate::base::shared_map::SharedMap;
 use crate::base::snapshot_reader::SnapshotReader;
-use crate::base::stepwise::{Budget, SLOT_WORK};
 use crate::base::time::{ClockOffset, WallTime};
 use crate::topic::TopicName;
 use bytes::Bytes;
@@ -95,16 +95,16 @@ pub(super) struct BaseSnapshot {
     pub(super) shards: u16,
     pub(super) limits: QueueLimits,
     pub(super) time: WallTime,
-    pub(super) streams: Streams,
-    pub(super) outboxes: Outboxes,
-    pub(super) next_incarnation: Incarnation,
+    pub(super) streams: DedupTable,
+    pub(super) outboxes: ShardOutboxes,
+    pub(super) next_session_id: SessionId,
     pub(super) sessions: Vec<SessionRecord>,
     pub(super) log: MessageStore,
-    pub(super) participants: BySession<Participant>,
-    pub(super) tombstones: SharedMap<Incarnation, WallTime>,
+    pub(super) session_states: SessionMap<SessionShardState>,
+    pub(super) tombstones: SharedMap<SessionId, WallTime>,
     pub(super) publishers: PublisherFencing,
-    pub(super) groups: Groups,
-    pub(super) hubs: BTreeMap<GatewayId, HubQueue>,
+    pub(super) groups: SharedGroups,
+    pub(super) clean_queues: BTreeMap<GatewayId, CleanSessionQueue>,
     pub(super) retained: Vec<(TopicName, Offset)>,
 }
 
@@ -114,7 +114,7 @@ pub(super) struct SnapshotExtension {
     /// The feature level at which entries are applied.
     pub(super) level: FeatureLevel,
     /// The owner of each session. A session that is not listed has no owner yet.
-    pub(super) owners: SharedMap<Incarnation, LazyBox<Owner>>,
+    pub(super) owners: SharedMap<SessionId, LazyBox<Owner>>,
     /// The wall clock offset of a standalone node.
     pub(super) clock: ClockOffset,
     /// The IDs of messages queued for gateways that may already have been delivered without a log
@@ -124,13 +124,13 @@ pub(super) struct SnapshotExtension {
     /// The read rules of the subscribers that may not read every topic. Encoded after
     /// `unlogged_ids`, from feature level 3 on.
     #[serde(skip)]
-    pub(super) read_rules: SharedMap<Incarnation, Rc<ReadRules>>,
+    pub(super) read_rules: SharedMap<SessionId, Rc<ReadRules>>,
     /// The state that administrators change. Below level 4, it is omitted if it is empty and last.
     #[serde(skip)]
     pub(super) admin: AdminState,
     /// The queues of ended sessions that are not released yet.
     #[serde(skip)]
-    pub(super) retired: BySession<Participant>,
+    pub(super) retired: SessionMap<SessionShardState>,
     /// The disconnect and write times that decide whether a retained publish supersedes a late will message.
     #[serde(skip)]
     pub(super) late_wills: (WillTimes, RetainedWrites),
@@ -139,37 +139,37 @@ pub(super) struct SnapshotExtension {
     pub(super) group_queues: GroupQueues,
     /// The sessions whose queues, summed over all shards, have reached their limit.
     #[serde(skip)]
-    pub(super) full_sessions: Vec<Incarnation>,
+    pub(super) full_sessions: Vec<SessionId>,
     /// The suspected gateways and the suspended connections.
     #[serde(skip)]
-    pub(super) suspensions: Suspensions,
+    pub(super) suspensions: DeliverySuspensions,
     /// The last outage, and the corrected downtimes.
     #[serde(skip)]
-    pub(super) downtimes: Downtimes,
+    pub(super) downtimes: DowntimeLog,
     /// The checksums of the payloads that the retained messages have replaced.
     #[serde(skip)]
     pub(super) replaced: SharedMap<Offset, u32>,
     /// The connections whose presence event `disconnected` is still to be published.
     #[serde(skip)]
-    pub(super) announcements: Announcements,
+    pub(super) announcements: PendingPresenceEvents,
     /// The messages at which connections have ended.
     #[serde(skip)]
-    pub(super) stuck: SharedMap<Incarnation, StuckRecord>,
+    pub(super) stuck: SharedMap<SessionId, StuckMessageRecord>,
     /// The cursors through the retained messages.
     #[serde(skip)]
     pub(super) cursors: RetainedCursors,
     /// The dropped messages of which recording sessions have not been told.
     #[serde(skip)]
-    pub(super) gaps: SharedMap<Incarnation, UnreportedGap>,
+    pub(super) gaps: SharedMap<SessionId, UnreportedGap>,
     /// The connections whose publishes a full queue has refused lately.
     #[serde(skip)]
     pub(super) refused: PublisherFencing,
     /// The members of shared subscriptions that have clean sessions.
     #[serde(skip)]
-    pub(super) clean_members: SharedMap<Incarnation, ()>,
+    pub(super) clean_members: SharedMap<SessionId, ()>,
     /// The withdrawals of access that affect queued messages. Side queues are encoded as participants.
     #[serde(skip)]
-    pub(super) locks: SharedMap<Incarnation, Lock>,
+    pub(super) locks: SharedMap<SessionId, BacklogLock>,
 }
 
 /// An error restoring a shard snapshot.
@@ -210,7 +210,7 @@ impl std::error::Error for SnapshotError {}
 /// Decodes a shard snapshot.
 pub(super) async fn decode(
     chunks: Vec<Bytes>,
-    budget: Budget,
+    budget: StepBudget,
 ) -> Result<(BaseSnapshot, SnapshotExtension), SnapshotError> {
     check(FeatureLevel::NEWEST, &chunks)?;
     let mut reader = SnapshotReader::new(chunks, budget).await;
@@ -237,7 +237,7 @@ async fn read(reader: &mut SnapshotReader) -> Option<(BaseSnapshot, SnapshotExte
     }
     let mut has_backlog = version == WITH_BACKLOG;
     if version >= WITH_RETIRED {
-        extension.retired = reader.participants().await?;
+        extension.retired = reader.session_states().await?;
         let will_times = WillTimes { alive_at: reader.value().await?, ends: reader.map().await? };
         let writes = RetainedWrites { stored_at: reader.map().await?, deletions: reader.value().await? };
         extension.late_wills = (will_times, writes);
@@ -246,11 +246,11 @@ async fn read(reader: &mut SnapshotReader) -> Option<(BaseSnapshot, SnapshotExte
     }
     if version >= WITH_SUSPENSIONS {
         extension.suspensions =
-            Suspensions { alive_from: reader.value().await?, pushed_end: reader.map().await? };
+            DeliverySuspensions { alive_from: reader.value().await?, pushed_end: reader.map().await? };
         extension.downtimes = reader.value().await?;
         extension.replaced = reader.map().await?;
         extension.announcements =
-            Announcements { open: reader.map().await?, connected_at_min: reader.value().await? };
+            PendingPresenceEvents { open: reader.map().await?, connected_at_min: reader.value().await? };
         extension.stuck = reader.map().await?;
         extension.cursors =
             RetainedCursors::from_parts(reader.map().await?, reader.map().await?, reader.value().await?);
@@ -271,7 +271,7 @@ async fn read(reader: &mut SnapshotReader) -> Option<(BaseSnapshot, SnapshotExte
 
 async fn read_base(reader: &mut SnapshotReader) -> Option<BaseSnapshot> {
     let (shard, shards, limits, time) = reader.value().await?;
-    let (streams, outboxes, next_incarnation) = reader.value().await?;
+    let (streams, outboxes, next_session_id) = reader.value().await?;
     Some(BaseSnapshot {
         shard,
         shards,
@@ -279,14 +279,14 @@ async fn read_base(reader: &mut SnapshotReader) -> Option<BaseSnapshot> {
         time,
         streams,
         outboxes,
-        next_incarnation,
+        next_session_id,
         sessions: reader.list().await?,
         log: MessageStore::read(reader).await?,
-        participants: reader.participants().await?,
+        session_states: reader.session_states().await?,
         tombstones: reader.map().await?,
         publishers: PublisherFencing::from_parts(reader.map().await?, reader.queue().await?),
         groups: reader.value().await?,
-        hubs: reader.list::<(GatewayId, HubQueue)>().await?.into_iter().collect(),
+        clean_queues: reader.list::<(GatewayId, CleanSessionQueue)>().await?.into_iter().collect(),
         retained: reader.list().await?,
     })
 }
@@ -302,21 +302,21 @@ pub(super) fn check(program: FeatureLevel, chunks: &[Bytes]) -> Result<(), Snaps
 }
 
 impl SnapshotReader {
-    /// Reads the participants, whose queues can be too long for one step.
-    async fn participants(&mut self) -> Option<BySession<Participant>> {
-        let mut participants = BySession::default();
+    /// Reads the session states, whose queues can be too long for one step.
+    async fn session_states(&mut self) -> Option<SessionMap<SessionShardState>> {
+        let mut session_states = SessionMap::default();
         for _ in 0..self.value::<usize>().await? {
             let (session, client_id, epoch, bound, span, routes, inbound) = self.value().await?;
             let queue = self.session_queue().await?;
-            participants
-                .insert(session, Participant { client_id, epoch, bound, span, routes, inbound, queue });
+            session_states
+                .insert(session, SessionShardState { client_id, epoch, bound, span, routes, inbound, queue });
         }
-        Some(participants)
+        Some(session_states)
     }
 
     async fn session_queue(&mut self) -> Option<Queue> {
         let (base, count): (_, usize) = self.value().await?;
-        let mut slots = Slots::default();
+        let mut slots = SlotDeque::default();
         for _ in 0..count {
             let (element, len) = self.take()?;
             let added = push_element(&mut slots, base, element)?;

@@ -4,11 +4,11 @@ use crate::base::backlog_policy::BacklogOptions;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::time::WallTime;
 use crate::codec::packet::{QoS, SubscriptionOptions};
-use crate::membership::Placement;
+use crate::membership::ShardMap;
 use crate::message::Message;
 use crate::shard::backlog::BacklogOp;
 use crate::shard::tests::{attach_as, message};
-use crate::shard::{Attachment, Entry, Op, ShardState, SnapshotError, Verdict};
+use crate::shard::{ApplyResult, FencingToken, Op, ShardEntry, ShardState, SnapshotError};
 use crate::topic::{TopicFilter, TopicName};
 use std::rc::Rc;
 
@@ -17,15 +17,15 @@ const STEP: usize = 16 << 10;
 const STEP_SLOTS: usize = 1_024;
 const STEP_ITEMS: usize = 256;
 
-fn apply(state: &mut ShardState, op: Op) -> Verdict {
-    state.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new())
+fn apply(state: &mut ShardState, op: Op) -> ApplyResult {
+    state.apply(&ShardEntry { at: WallTime::default(), stamp: None, op }, &mut Vec::new())
 }
 
-fn attach(state: &mut ShardState, number: usize) -> Attachment {
+fn attach(state: &mut ShardState, number: usize) -> FencingToken {
     let mut op = attach_as("alice");
     let Op::AttachAs { attach, .. } = &mut op else { panic!("an attach") };
     attach.client_id = number.to_string().into();
-    let Verdict::Attached { session, .. } = apply(state, op) else { panic!("the attach must succeed") };
+    let ApplyResult::Attached { session, .. } = apply(state, op) else { panic!("the attach must succeed") };
     session
 }
 
@@ -53,7 +53,7 @@ fn with_queues_at(level: FeatureLevel, sessions: usize, messages: usize) -> Shar
 fn steps(state: &ShardState) -> (usize, usize) {
     let mut encoder = state.freeze_for_transfer();
     let encoding = (1..).find(|_| encoder.encode_step(STEP)).expect("the encoding ends");
-    let mut restore = ShardState::restore_stepwise(encoder.into_chunks(), Placement::new(1));
+    let mut restore = ShardState::restore_stepwise(encoder.into_chunks(), ShardMap::new(1));
     let (restoring, restored) =
         (1..).find_map(|count| Some((count, restore.step(STEP)?))).expect("the restoring ends");
     let restored = restored.expect("a fresh snapshot decodes");

@@ -7,22 +7,22 @@
 
 use super::ShardState;
 use super::context::ShardContext;
-use super::topics::Topics;
+use super::topics::TopicState;
 use crate::base::backlog_policy::Overflow;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::is_archive;
 use crate::codec::QoS;
 use crate::message::{Message, is_node};
+use crate::shard::apply_result::{ApplyResult, SideEffect};
 use crate::shard::deadlines::TOMBSTONE_TTL;
-use crate::shard::entry::{Attachment, QueueLimits};
-use crate::shard::participant::Recipient;
-use crate::shard::shared_subscriptions::peers::Target;
-use crate::shard::verdict::{Effect, Verdict};
+use crate::shard::entry::{FencingToken, QueueLimits};
+use crate::shard::session_state::Recipient;
+use crate::shard::shared_subscriptions::peers::TargetGroup;
 use bytestring::ByteString;
 
 /// The outcome of a publish for one session or shared subscription that matches it.
 #[derive(Debug, PartialEq, Eq)]
-enum Intake {
+enum EnqueueOutcome {
     Takes,
     /// It does not count as a recipient, and is no reason for a refusal.
     Misses,
@@ -32,7 +32,7 @@ enum Intake {
 
 /// The condition under which full queues refuse a publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Rule {
+enum RefusalRule {
     /// Any queue is full, except the archive's.
     AnyFull,
     /// A durable queue is full, and nobody takes the message.
@@ -46,7 +46,7 @@ impl ShardState {
     }
 }
 
-impl Topics {
+impl TopicState {
     /// Refuses the publish of a connection, if full queues require that.
     ///
     /// Publishes are pipelined, so the next one can arrive when the queue has space again, before the client has
@@ -54,11 +54,11 @@ impl Topics {
     /// reconnected. So a refusal also fences the topic for the rest of the connection. \[MQTT-4.6.0-5\]
     pub(super) fn refuse_publish(
         &mut self,
-        session: Attachment,
+        session: FencingToken,
         message: &Message,
         context: &ShardContext,
-        effects: &mut Vec<Effect>,
-    ) -> Option<Verdict> {
+        effects: &mut Vec<SideEffect>,
+    ) -> Option<ApplyResult> {
         if !self.refused.is_empty() {
             self.refused.evict_expired(context.time, TOMBSTONE_TTL);
         }
@@ -73,12 +73,12 @@ impl Topics {
             if is_fenceable() {
                 self.refused.admit(&key(), session, context.time, TOMBSTONE_TTL);
             }
-            effects.push(Effect::Refused { queue });
-            return Some(Verdict::QueueFull);
+            effects.push(SideEffect::Refused { queue });
+            return Some(ApplyResult::QueueFull);
         }
         let is_fenced =
             !self.refused.is_empty() && is_fenceable() && self.refused.latest(&key()) == Some(session);
-        is_fenced.then_some(Verdict::BehindRefusal)
+        is_fenced.then_some(ApplyResult::BehindRefusal)
     }
 
     /// The name of a full queue, if `message` must be refused because of it.
@@ -87,12 +87,13 @@ impl Topics {
             return None;
         }
         let under = |rule| self.full_queue(rule, message, &context.limits);
-        let if_all_full =
-            || (context.level >= FeatureLevel::LOSSLESS_QUEUES).then(|| under(Rule::AllFull)).flatten();
+        let if_all_full = || {
+            (context.level >= FeatureLevel::LOSSLESS_QUEUES).then(|| under(RefusalRule::AllFull)).flatten()
+        };
         // A new shard has no policy until its leader has logged one.
         match self.messages.segments.policy.map(|policy| policy.overflow).unwrap_or_default() {
             Overflow::DropNewest | Overflow::DropOldest => None,
-            Overflow::Refuse => under(Rule::AnyFull).or_else(if_all_full),
+            Overflow::Refuse => under(RefusalRule::AnyFull).or_else(if_all_full),
             Overflow::RefuseIfAllFull => if_all_full(),
         }
     }
@@ -100,89 +101,95 @@ impl Topics {
     /// Whether any queue has a limit. Without group queues, the messages of shared subscriptions always have one.
     fn may_have_full_queue(&self) -> bool {
         self.messages.segments.policy.is_none_or(|policy| !policy.is_unlimited)
-            || !self.participants.full_sessions.is_empty()
+            || !self.session_states.full_sessions.is_empty()
             || !(self.shared.has_queues() || self.shared.is_empty())
     }
 
-    fn full_queue(&self, rule: Rule, message: &Message, limits: &QueueLimits) -> Option<ByteString> {
-        let (recipients, targets) = (self.participants.recipients(message), self.shared.targets(message));
+    fn full_queue(&self, rule: RefusalRule, message: &Message, limits: &QueueLimits) -> Option<ByteString> {
+        let (recipients, targets) = (self.session_states.recipients(message), self.shared.targets(message));
         let sessions = recipients.iter().map(|it| self.intake_of_session(rule, it, message, limits));
         let groups = targets.iter().map(|it| self.intake_of_group(rule, it, message, limits));
         let mut full = Vec::new();
         for intake in sessions.chain(groups) {
             match intake {
-                Intake::Takes if rule == Rule::AllFull => return None,
-                Intake::Takes | Intake::Misses => {}
-                Intake::Full(queue) => full.push(queue),
+                EnqueueOutcome::Takes if rule == RefusalRule::AllFull => return None,
+                EnqueueOutcome::Takes | EnqueueOutcome::Misses => {}
+                EnqueueOutcome::Full(queue) => full.push(queue),
             }
         }
         // The archive has its own alert.
         let queue = full.into_iter().min_by_key(|queue| is_archive(queue))?;
-        (rule == Rule::AnyFull || !self.has_clean_subscriber(message)).then_some(queue)
+        (rule == RefusalRule::AnyFull || !self.has_clean_subscriber(message)).then_some(queue)
     }
 
     fn intake_of_session(
         &self,
-        rule: Rule,
+        rule: RefusalRule,
         recipient: &Recipient,
         message: &Message,
         limits: &QueueLimits,
-    ) -> Intake {
-        let client_id = &self.participants.by_session()[&recipient.session].client_id;
+    ) -> EnqueueOutcome {
+        let client_id = &self.session_states.by_session()[&recipient.session].client_id;
         let is_ignored = match rule {
-            Rule::AnyFull => self.participants.is_archive(recipient),
+            RefusalRule::AnyFull => self.session_states.is_archive(recipient),
             // A federated peer's queue does not tell whether a subscriber at that peer wants the message.
-            Rule::AllFull => is_node(client_id),
+            RefusalRule::AllFull => is_node(client_id),
         };
         let is_qos0 = recipient.qos == QoS::AtMostOnce;
         let is_denied =
             self.shared.locks_backlogs && !self.shared.may_read(recipient.session, &message.topic);
         if is_ignored || is_denied {
-            Intake::Misses
+            EnqueueOutcome::Misses
         } else if is_qos0 && !message.queues_qos0() {
-            if self.participants.is_connected(recipient.session) { Intake::Takes } else { Intake::Misses }
-        } else if !self.participants.is_full(recipient, message.size(), &self.messages, limits) {
-            Intake::Takes
+            if self.session_states.is_connected(recipient.session) {
+                EnqueueOutcome::Takes
+            } else {
+                EnqueueOutcome::Misses
+            }
+        } else if !self.session_states.is_full(recipient, message.size(), &self.messages, limits) {
+            EnqueueOutcome::Takes
         } else if is_qos0
             || self.shared.clean_members.contains_key(&recipient.session)
-            || self.participants.is_locked(recipient.session)
+            || self.session_states.is_locked(recipient.session)
         {
-            Intake::Misses
+            EnqueueOutcome::Misses
         } else {
-            Intake::Full(client_id.clone())
+            EnqueueOutcome::Full(client_id.clone())
         }
     }
 
     fn intake_of_group(
         &self,
-        rule: Rule,
-        target: &Target,
+        rule: RefusalRule,
+        target: &TargetGroup,
         message: &Message,
         limits: &QueueLimits,
-    ) -> Intake {
+    ) -> EnqueueOutcome {
         let (shared, group) = (&self.shared, &target.group);
         if !shared.has_queues() {
-            let member = shared.next_local_recipient(target, message, &self.participants);
-            let member = member.filter(|_| rule == Rule::AllFull);
-            return member.map_or(Intake::Misses, |it| self.intake_of_session(rule, &it, message, limits));
+            let member = shared.next_local_recipient(target, message, &self.session_states);
+            let member = member.filter(|_| rule == RefusalRule::AllFull);
+            return member
+                .map_or(EnqueueOutcome::Misses, |it| self.intake_of_session(rule, &it, message, limits));
         }
         let may_refuse = || match rule {
-            Rule::AnyFull => !shared.is_qos0_group(group),
-            Rule::AllFull => shared.is_durable(group),
+            RefusalRule::AnyFull => !shared.is_qos0_group(group),
+            RefusalRule::AllFull => shared.is_durable(group),
         };
-        let is_locked = || shared.is_locked(group, &self.participants, &self.messages);
-        match shared.overflows(group, message, &self.participants, &self.messages, limits) {
-            _ if shared.denies(group, &message.topic) => Intake::Misses,
-            Some(false) => Intake::Takes,
-            Some(true) if may_refuse() && !is_locked() => Intake::Full(group.to_string().into()),
-            Some(true) | None => Intake::Misses,
+        let is_locked = || shared.is_locked(group, &self.session_states, &self.messages);
+        match shared.overflows(group, message, &self.session_states, &self.messages, limits) {
+            _ if shared.denies(group, &message.topic) => EnqueueOutcome::Misses,
+            Some(false) => EnqueueOutcome::Takes,
+            Some(true) if may_refuse() && !is_locked() => EnqueueOutcome::Full(group.to_string().into()),
+            Some(true) | None => EnqueueOutcome::Misses,
         }
     }
 
     /// Whether a connected clean session subscribes to `message`. The gateway of a suspected node may be gone.
     fn has_clean_subscriber(&self, message: &Message) -> bool {
-        let is_alive = |gateway| !self.participants.suspensions.suspects(gateway);
-        message.has_clean_subscriber() || self.hubs.subscribers(&message.topic).into_iter().any(is_alive)
+        let is_alive = |gateway| !self.session_states.suspensions.suspects(gateway);
+        message.has_clean_subscriber()
+            || self.clean_queues.subscribers(&message.topic).into_iter().any(is_alive)
     }
 }
 

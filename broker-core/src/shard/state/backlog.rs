@@ -2,31 +2,31 @@
 
 use super::ShardState;
 use super::context::ShardContext;
-use super::topics::Topics;
+use super::topics::TopicState;
 use crate::base::collect::CollectBTree as _;
-use crate::base::ids::{Incarnation, Offset, Position};
+use crate::base::ids::{Offset, QueuePos, SessionId};
 use crate::message::Message;
+use crate::shard::apply_result::SideEffect;
 use crate::shard::backlog::BacklogOp;
 use crate::shard::backlog::segment::decode_page;
-use crate::shard::backlog::segments::{READ_AHEAD, Segments};
+use crate::shard::backlog::segments::{BacklogSegments, READ_AHEAD};
 use crate::shard::entry::QueueLimits;
-use crate::shard::queue::Slot;
-use crate::shard::verdict::Effect;
+use crate::shard::queue::QueueSlot;
 use std::rc::Rc;
 
 impl ShardState {
-    pub(crate) fn segments(&self) -> &Segments {
+    pub(crate) fn segments(&self) -> &BacklogSegments {
         &self.topics.messages.segments
     }
 
     /// The message segments, for cache and disk operations that do not change the replicated state.
-    pub(crate) fn segments_mut(&mut self) -> &mut Segments {
+    pub(crate) fn segments_mut(&mut self) -> &mut BacklogSegments {
         &mut self.topics.messages.segments
     }
 
     /// The sessions at their queue limit over all shards, as set by [`BacklogOp::SetFullSessions`].
-    pub(crate) fn full_sessions(&self) -> &[Incarnation] {
-        &self.topics.participants.full_sessions
+    pub(crate) fn full_sessions(&self) -> &[SessionId] {
+        &self.topics.session_states.full_sessions
     }
 
     /// The limits that the last leader has logged.
@@ -62,32 +62,34 @@ impl ShardState {
 
     /// If the message at `position` of a session's queue is not loaded, requests it and its successors, and
     /// returns true. The session is woken when the message arrives.
-    pub(crate) fn request_if_uncached(&self, session: Incarnation, position: Position) -> bool {
+    pub(crate) fn request_if_uncached(&self, session: SessionId, position: QueuePos) -> bool {
         if self.segments().is_empty() {
             return false;
         }
-        let Some(participant) = self.participant(session) else { return false };
-        let is_missing = position < participant.queue.tail() && self.pending(participant, position).is_none();
+        let Some(session_state) = self.session_state(session) else { return false };
+        let is_missing =
+            position < session_state.queue.tail() && self.pending(session_state, position).is_none();
         if is_missing {
-            let offsets =
-                participant.queue.scan(position).take(threshold!(ReadAheadMessages, READ_AHEAD)).filter_map(
-                    |(_, slot)| match slot {
-                        Slot::Waiting(queued) => Some(queued.offset),
-                        Slot::Received | Slot::Done => None,
-                    },
-                );
+            let offsets = session_state
+                .queue
+                .scan(position)
+                .take(threshold!(ReadAheadMessages, READ_AHEAD))
+                .filter_map(|(_, slot)| match slot {
+                    QueueSlot::Waiting(queued) => Some(queued.offset),
+                    QueueSlot::Received | QueueSlot::Done => None,
+                });
             self.segments().request(offsets, Some(session));
         }
         is_missing
     }
 }
 
-impl Topics {
+impl TopicState {
     pub(super) fn apply_backlog_op(
         &mut self,
         op: &BacklogOp,
         context: &ShardContext,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<SideEffect>,
     ) {
         match op {
             BacklogOp::SetPolicy(policy) => {
@@ -99,7 +101,7 @@ impl Topics {
             BacklogOp::Compact(segment, messages) => {
                 self.messages.segments.compact(*segment, messages, context.level);
             }
-            BacklogOp::SetFullSessions(sessions) => self.participants.full_sessions.clone_from(sessions),
+            BacklogOp::SetFullSessions(sessions) => self.session_states.full_sessions.clone_from(sessions),
             BacklogOp::ForgoGroupQueues => {}
             BacklogOp::DropExpired(ranges) => {
                 ranges.iter().for_each(|range| self.drop_expired(*range, context, effects));
@@ -109,10 +111,14 @@ impl Topics {
 
     /// The messages whose content a later entry may need.
     pub(super) fn pinned_offsets(&self) -> impl Iterator<Item = Offset> {
-        let queues = self.participants.by_session().values().map(|participant| &participant.queue);
+        let queues = self.session_states.by_session().values().map(|session_state| &session_state.queue);
         let queues = queues.filter(|_| !self.shared.has_queues());
         let shared = queues.flat_map(|queue| queue.slots().shared()).map(|(_, queued)| queued.offset);
-        let hubs = self.hubs.by_gateway().values().flat_map(|hub| hub.iter().map(|entry| entry.offset));
-        shared.chain(hubs).chain(self.retained.by_topic().iter().map(|(_, offset)| *offset))
+        let clean_queues = self
+            .clean_queues
+            .by_gateway()
+            .values()
+            .flat_map(|clean_queue| clean_queue.iter().map(|entry| entry.offset));
+        shared.chain(clean_queues).chain(self.retained.by_topic().iter().map(|(_, offset)| *offset))
     }
 }

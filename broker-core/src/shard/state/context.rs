@@ -1,12 +1,12 @@
 //! The identity, limits and clock of a shard, which all parts of its state use.
 
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Incarnation, ShardId};
+use crate::base::ids::{SessionId, ShardId};
 use crate::base::time::{ClockOffset, WallTime};
-use crate::membership::{FilterShards, Placement};
+use crate::membership::{FilterShards, ShardMap};
 use crate::message::Message;
 use crate::shard::deadlines::Deadlines;
-use crate::shard::downtime::Downtimes;
+use crate::shard::downtime::DowntimeLog;
 use crate::shard::entry::QueueLimits;
 use crate::shard::shard_set::ShardSet;
 use crate::topic::TopicFilter;
@@ -15,7 +15,7 @@ use crate::topic::TopicFilter;
 #[derive(Clone, Debug)]
 pub(super) struct ShardContext {
     pub(super) shard: ShardId,
-    pub(super) placement: Placement,
+    pub(super) placement: ShardMap,
     pub(super) limits: QueueLimits,
     /// The feature level at which entries are applied.
     pub(super) level: FeatureLevel,
@@ -23,15 +23,15 @@ pub(super) struct ShardContext {
     pub(super) time: WallTime,
     /// The offset of the system clock of a standalone node, or of the leader.
     pub(super) clock: ClockOffset,
-    pub(super) downtimes: Downtimes,
+    pub(super) downtimes: DowntimeLog,
     pub(super) deadlines: Deadlines,
 }
 
 impl ShardContext {
     /// The limits of a gateway's queue for clean sessions: none from feature level 4 on. Below that, one
     /// session's limits applied, and an old log must replay to the same state.
-    pub(super) fn hub_limits(&self) -> Option<&QueueLimits> {
-        (self.level < FeatureLevel::LOSSLESS_HUB_QUEUES).then_some(&self.limits)
+    pub(super) fn clean_limits(&self) -> Option<&QueueLimits> {
+        (self.level < FeatureLevel::LOSSLESS_CLEAN_QUEUES).then_some(&self.limits)
     }
 
     /// The Unix time of the last entry, in milliseconds.
@@ -40,7 +40,7 @@ impl ShardContext {
     }
 
     /// Whether this is the home shard of `session`.
-    pub(super) fn is_home_of(&self, session: Incarnation) -> bool {
+    pub(super) fn is_home_of(&self, session: SessionId) -> bool {
         session.shard() == self.shard
     }
 

@@ -4,13 +4,13 @@
 //! their expiry times are corrected whenever they leave the shard.
 
 use super::ShardState;
-use super::topics::Topics;
+use super::topics::TopicState;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::Offset;
 use crate::base::time::{Duration, WallTime};
 use crate::message::Message;
+use crate::shard::apply_result::SideEffect;
 use crate::shard::downtime::{DowntimeOp, aged};
-use crate::shard::verdict::Effect;
 use std::rc::Rc;
 
 impl ShardState {
@@ -26,7 +26,7 @@ impl ShardState {
         self.context.downtimes.corrected(offset, message).filter(|_| !self.topics.messages.is_pinned(offset))
     }
 
-    pub(super) fn apply_downtime_op(&mut self, op: DowntimeOp, effects: &mut Vec<Effect>) {
+    pub(super) fn apply_downtime_op(&mut self, op: DowntimeOp, effects: &mut Vec<SideEffect>) {
         let (now, next_offset) = (self.context.time, self.next_offset());
         match op {
             DowntimeOp::Resume if self.level() >= FeatureLevel::REPEATED_OUTAGES => {
@@ -44,7 +44,7 @@ impl ShardState {
     }
 
     fn age_pinned_messages(&mut self, end: Offset, age: Duration) {
-        let Topics { messages, retained, .. } = &mut self.topics;
+        let TopicState { messages, retained, .. } = &mut self.topics;
         let pinned = messages.parts().1.clone();
         for (&offset, stored) in pinned.iter().take_while(|(offset, _)| **offset < end) {
             let Some(message) = aged(&stored.message, age) else { continue };

@@ -5,17 +5,17 @@
 
 use super::ShardState;
 use super::context::ShardContext;
-use super::topics::Topics;
+use super::topics::TopicState;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Incarnation, Position};
+use crate::base::ids::{QueuePos, SessionId};
 use crate::base::time::WallTime;
 use crate::event::DropReason;
 use crate::message::recording::is_recorded;
+use crate::shard::apply_result::SideEffect;
 use crate::shard::backlog::{BacklogOp, QueueRange};
 use crate::shard::message_store::MessageStore;
-use crate::shard::participant::{Participant, overflow};
-use crate::shard::queue::Slot;
-use crate::shard::verdict::Effect;
+use crate::shard::queue::QueueSlot;
+use crate::shard::session_state::{SessionShardState, overflow};
 
 /// Every `GAP_MAX`th position keeps its expired message until it reaches the front of the queue. Dropped
 /// messages leave empty slots, so this bounds the slots that one acknowledgement skips and that a full queue
@@ -24,11 +24,11 @@ const GAP_MAX: u64 = 4_096;
 
 /// The place at which the search for expired messages continues.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ExpiryCursor(Incarnation, Position);
+pub(crate) struct ExpiryCursor(SessionId, QueuePos);
 
 impl Default for ExpiryCursor {
     fn default() -> Self {
-        ExpiryCursor(Incarnation(0), Position(0))
+        ExpiryCursor(SessionId(0), QueuePos(0))
     }
 }
 
@@ -50,14 +50,14 @@ impl ShardState {
         now: WallTime,
     ) -> Option<BacklogOp> {
         let (ExpiryCursor(first, resume_at), mut ranges) = (std::mem::take(cursor), Vec::new());
-        for (&session, participant) in self.topics.participants.by_session().iter_from(first) {
-            let tail = participant.queue.tail();
+        for (&session, session_state) in self.topics.session_states.by_session().iter_from(first) {
+            let tail = session_state.queue.tail();
             // A recorder's queue can be long, and its messages stay.
-            let is_recording = self.topics.participants.recordings.contains(session);
-            let start = if is_recording { tail } else { first_unsent(participant) };
+            let is_recording = self.topics.session_states.recordings.contains(session);
+            let start = if is_recording { tail } else { first_unsent(session_state) };
             let from = if session == first { start.max(resume_at) } else { start };
-            let to = Position(from.0 + work).min(tail).max(from);
-            let mut found = expired(participant, from, to, &self.topics.messages, now, self.level());
+            let to = QueuePos(from.0 + work).min(tail).max(from);
+            let mut found = expired(session_state, from, to, &self.topics.messages, now, self.level());
             if let Some(from) = found.next() {
                 ranges.push(QueueRange { session, from, to: found.last().unwrap_or(from).next() });
             }
@@ -66,7 +66,7 @@ impl ShardState {
                 *cursor = if to < tail {
                     ExpiryCursor(session, to)
                 } else {
-                    ExpiryCursor(session.next(), Position(0))
+                    ExpiryCursor(session.next(), QueuePos(0))
                 };
                 break;
             }
@@ -75,22 +75,23 @@ impl ShardState {
     }
 }
 
-impl Topics {
+impl TopicState {
     /// Drops the messages in `range` that have expired by `now`, with a recorded reason.
     pub(super) fn drop_expired(
         &mut self,
         range: QueueRange,
         context: &ShardContext,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<SideEffect>,
     ) {
-        let Some(participant) = self.participants.get_mut(range.session) else { return };
+        let Some(session_state) = self.session_states.get_mut(range.session) else { return };
         let positions: Vec<_> =
-            expired(participant, range.from, range.to, &self.messages, context.time, context.level).collect();
+            expired(session_state, range.from, range.to, &self.messages, context.time, context.level)
+                .collect();
         let mut group = None;
-        for queued in participant.queue.discard(&positions, |queued| self.messages.size_of(queued.offset)) {
+        for queued in session_state.queue.discard(&positions, |queued| self.messages.size_of(queued.offset)) {
             marker!(SealedMessageExpired, if self.messages.resident(queued.offset).is_none());
             overflow::record_drop(
-                &participant.client_id,
+                &session_state.client_id,
                 &queued,
                 DropReason::Expired,
                 &self.messages,
@@ -109,25 +110,25 @@ impl Topics {
 
 /// The first queue position that cannot have been sent. A message does not expire once its delivery has
 /// begun, and a gateway may send anything in its send window without telling the shard. \[MQTT-4.3.3-7\]
-fn first_unsent(participant: &Participant) -> Position {
-    let queue = &participant.queue;
-    queue.sent().max(if participant.bound.is_some() { participant.send_end() } else { queue.base() })
+fn first_unsent(session_state: &SessionShardState) -> QueuePos {
+    let queue = &session_state.queue;
+    queue.sent().max(if session_state.bound.is_some() { session_state.send_end() } else { queue.base() })
 }
 
 /// The positions in `from..to` whose messages can be dropped as expired.
 fn expired(
-    participant: &Participant,
-    from: Position,
-    to: Position,
+    session_state: &SessionShardState,
+    from: QueuePos,
+    to: QueuePos,
     messages: &MessageStore,
     now: WallTime,
     level: FeatureLevel,
-) -> impl Iterator<Item = Position> {
-    let from = from.max(first_unsent(participant));
-    let mut is_front = from == participant.queue.base();
-    let slots = participant.queue.scan(from).take_while(move |(position, _)| *position < to);
-    slots.filter(|(_, slot)| *slot != Slot::Done).filter_map(move |(position, slot)| {
-        let Slot::Waiting(queued) = slot else {
+) -> impl Iterator<Item = QueuePos> {
+    let from = from.max(first_unsent(session_state));
+    let mut is_front = from == session_state.queue.base();
+    let slots = session_state.queue.scan(from).take_while(move |(position, _)| *position < to);
+    slots.filter(|(_, slot)| *slot != QueueSlot::Done).filter_map(move |(position, slot)| {
+        let QueueSlot::Waiting(queued) = slot else {
             is_front = false;
             return None;
         };

@@ -4,25 +4,27 @@
 //! applied in between.
 
 use super::ShardState;
-use crate::base::ids::{Incarnation, Offset, Position, ShardId};
+use crate::base::ids::{Offset, QueuePos, SessionId, ShardId};
 use crate::base::lazy_box::LazyBox;
-use crate::base::shared_map::{SharedMap, Walk};
+use crate::base::shared_map::{MapCursor, SharedMap};
 use crate::base::time::WallTime;
 use crate::message::{BRIDGE_ID_PREFIX, Message, is_internal};
-use crate::shard::admin::record::{Delivery, Exchanges, ITEM_BYTES, Record, SessionBackup, WillBackup};
-use crate::shard::backlog::Lookup;
-use crate::shard::by_session::BySession;
-use crate::shard::downtime::Downtimes;
+use crate::shard::admin::record::{
+    DeliveryBackup, ITEM_BYTES, Qos2Exchanges, Record, SessionBackup, WillBackup,
+};
+use crate::shard::backlog::MessageLookup;
+use crate::shard::downtime::DowntimeLog;
 use crate::shard::message_store::MessageStore;
-use crate::shard::participant::Participant;
-use crate::shard::participant::locks::{is_side_queue, side_queue_of};
-use crate::shard::queue::Slot;
-use crate::shard::retained_cursors::{Reader, RetainedCursors};
+use crate::shard::queue::QueueSlot;
+use crate::shard::retained_cursors::{CursorTarget, RetainedCursors};
 use crate::shard::session::SessionRecord;
 use crate::shard::session::owner::Owner;
 use crate::shard::session::read_rules::ReadRules;
+use crate::shard::session_map::SessionMap;
+use crate::shard::session_state::SessionShardState;
+use crate::shard::session_state::locks::{is_side_queue, side_queue_of};
 use crate::shard::shared_subscriptions::queues::is_subqueue;
-use crate::topic::retained_topics::ByLevels;
+use crate::topic::retained_topics::LevelOrderedTopic;
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -57,13 +59,13 @@ pub enum ExportPart {
 }
 
 /// The export of one part of a shard.
-pub(crate) enum Exporter {
+pub(crate) enum ShardExporter {
     Sessions(SessionExporter),
     Messages(Box<MessageExporter>),
 }
 
 /// The result of one unit of work.
-enum Step {
+enum ExportStep {
     Record(Record),
     Skipped,
     /// A sealed message is being read.
@@ -74,10 +76,10 @@ enum Step {
 impl ShardState {
     /// Captures `part` of the current state, at a cost independent of its size. The shard time is
     /// `time` when the Unix time is `wall`.
-    pub(crate) fn export(&self, part: ExportPart, time: WallTime, wall: WallTime) -> Exporter {
+    pub(crate) fn export(&self, part: ExportPart, time: WallTime, wall: WallTime) -> ShardExporter {
         let time = time.max(self.context.time);
         match part {
-            ExportPart::Sessions => Exporter::Sessions(SessionExporter {
+            ExportPart::Sessions => ShardExporter::Sessions(SessionExporter {
                 time,
                 sent_wills: self.unconfirmed_wills(),
                 records: self.sessions.records().walk(),
@@ -85,14 +87,14 @@ impl ShardState {
                 read_rules: self.topics.shared.read_rules().clone(),
                 exchanges: self.admin.exchanges.clone(),
             }),
-            ExportPart::Messages => Exporter::Messages(Box::new(MessageExporter {
+            ExportPart::Messages => ShardExporter::Messages(Box::new(MessageExporter {
                 shard: self.context.shard,
                 time,
                 wall,
                 downtimes: self.context.downtimes.clone(),
                 messages: self.topics.messages.clone(),
-                participants: self.topics.participants.by_session().walk(),
-                side_queues: self.topics.participants.by_session().clone(),
+                session_states: self.topics.session_states.by_session().walk(),
+                side_queues: self.topics.session_states.by_session().clone(),
                 heads: BTreeMap::new(),
                 pending: PendingRetained {
                     cursors: self.topics.cursors.clone(),
@@ -114,24 +116,27 @@ impl ShardState {
     }
 }
 
-impl Exporter {
+impl ShardExporter {
     /// Returns the next records, and whether they are the last.
     /// `sealed` supplies sealed messages. A chunk ends early, and may be empty, while one is loading.
-    pub(crate) fn next_chunk(&mut self, mut sealed: impl FnMut(Offset) -> Lookup) -> (Vec<Record>, bool) {
+    pub(crate) fn next_chunk(
+        &mut self,
+        mut sealed: impl FnMut(Offset) -> MessageLookup,
+    ) -> (Vec<Record>, bool) {
         let (mut records, mut bytes) = (Vec::new(), 0);
         while bytes < CHUNK_BYTES {
             let step = match self {
-                Exporter::Sessions(exporter) => exporter.step(),
-                Exporter::Messages(exporter) => exporter.step(&mut sealed),
+                ShardExporter::Sessions(exporter) => exporter.step(),
+                ShardExporter::Messages(exporter) => exporter.step(&mut sealed),
             };
             match step {
-                Step::Record(record) => {
+                ExportStep::Record(record) => {
                     bytes += record.bytes();
                     records.push(record);
                 }
-                Step::Skipped => bytes += ITEM_BYTES,
-                Step::Blocked => break,
-                Step::End => return (records, true),
+                ExportStep::Skipped => bytes += ITEM_BYTES,
+                ExportStep::Blocked => break,
+                ExportStep::End => return (records, true),
             }
             if buggify!(SmallMigrationChunks) {
                 break;
@@ -144,31 +149,31 @@ impl Exporter {
 pub(crate) struct SessionExporter {
     time: WallTime,
     sent_wills: Vec<WillBackup>,
-    records: Walk<Incarnation, Rc<SessionRecord>>,
-    owners: SharedMap<Incarnation, LazyBox<Owner>>,
-    read_rules: SharedMap<Incarnation, Rc<ReadRules>>,
-    exchanges: SharedMap<Incarnation, Rc<Exchanges>>,
+    records: MapCursor<SessionId, Rc<SessionRecord>>,
+    owners: SharedMap<SessionId, LazyBox<Owner>>,
+    read_rules: SharedMap<SessionId, Rc<ReadRules>>,
+    exchanges: SharedMap<SessionId, Rc<Qos2Exchanges>>,
 }
 
 impl SessionExporter {
-    fn step(&mut self) -> Step {
+    fn step(&mut self) -> ExportStep {
         if let Some(will) = self.sent_wills.pop() {
-            return Step::Record(Record::Will(will));
+            return ExportStep::Record(Record::Will(will));
         }
-        let Some(record) = self.records.next(|_, record| record.clone()) else { return Step::End };
+        let Some(record) = self.records.next(|_, record| record.clone()) else { return ExportStep::End };
         let left_ms = |at: WallTime| at.as_millis().saturating_sub(self.time.as_millis());
         let will = record.will.as_ref().map(|will| {
             let delay_ms = record.will_due.map_or(u64::from(will.delay_s) * 1_000, left_ms);
             (WillBackup { message: Rc::new(will.message.clone()), expiry_s: will.expiry_s }, delay_ms)
         });
         if is_internal(&record.client_id) {
-            return Step::Skipped;
+            return ExportStep::Skipped;
         }
         if !record.durable || record.expiry_s == 0 {
-            return will.map_or(Step::Skipped, |(will, _)| Step::Record(Record::Will(will)));
+            return will.map_or(ExportStep::Skipped, |(will, _)| ExportStep::Record(Record::Will(will)));
         }
-        let key = record.incarnation;
-        Step::Record(Record::Session(Box::new(SessionBackup {
+        let key = record.session_id;
+        ExportStep::Record(Record::Session(Box::new(SessionBackup {
             key,
             client_id: record.client_id.clone(),
             owner: self.owners.get(&key).map(|owner| Owner::clone(owner)),
@@ -184,7 +189,7 @@ impl SessionExporter {
             exchanges: self
                 .exchanges
                 .get(&key)
-                .map(|exchanges| Exchanges::clone(exchanges))
+                .map(|exchanges| Qos2Exchanges::clone(exchanges))
                 .unwrap_or_default(),
         })))
     }
@@ -196,28 +201,28 @@ pub(crate) struct MessageExporter {
     shard: ShardId,
     time: WallTime,
     wall: WallTime,
-    downtimes: Downtimes,
+    downtimes: DowntimeLog,
     messages: MessageStore,
     /// The sessions that have not been added to `heads` yet.
-    participants: Walk<Incarnation, Rc<Participant>>,
-    /// All participants, to look up the side queues.
-    side_queues: BySession<Participant>,
+    session_states: MapCursor<SessionId, Rc<SessionShardState>>,
+    /// All session states, to look up the side queues.
+    side_queues: SessionMap<SessionShardState>,
     /// The next position of each unfinished queue, keyed by its message. `None` is a position that
     /// awaits PUBREL.
-    heads: BTreeMap<(Option<Offset>, Incarnation), QueueCursor>,
+    heads: BTreeMap<(Option<Offset>, SessionId), QueueCursor>,
     pending: PendingRetained,
-    retained: Walk<ByLevels, Offset>,
+    retained: MapCursor<LevelOrderedTopic, Offset>,
 }
 
 /// Exports the remaining messages of the sessions' retained cursors as if they were queued. A cursor itself
 /// would mean nothing in a cluster with other shards.
 struct PendingRetained {
     cursors: RetainedCursors,
-    topics: Walk<ByLevels, Offset>,
+    topics: MapCursor<LevelOrderedTopic, Offset>,
     /// The client identifier and the next queue position of each session that has a cursor.
-    tails: BTreeMap<Incarnation, (ByteString, Position)>,
+    tails: BTreeMap<SessionId, (ByteString, QueuePos)>,
     /// The message and the deliveries of each remaining record of the current topic.
-    records: VecDeque<(Rc<Message>, Vec<Delivery>)>,
+    records: VecDeque<(Rc<Message>, Vec<DeliveryBackup>)>,
 }
 
 impl PendingRetained {
@@ -227,11 +232,11 @@ impl PendingRetained {
         let Some(offset) = next.filter(|_| !self.tails.is_empty()) else { return false };
         let (message, mut deliveries) = (messages.get(offset), Vec::new());
         for pending in self.cursors.pending(&message.topic, offset) {
-            if let (Reader::Session(session), Some(subscription)) = pending
+            if let (CursorTarget::Session(session), Some(subscription)) = pending
                 && let Some((client_id, tail)) = self.tails.get_mut(&session)
                 && !subscription.excludes(client_id, message)
             {
-                deliveries.push(Delivery {
+                deliveries.push(DeliveryBackup {
                     session,
                     position: *tail,
                     maybe_sent: false,
@@ -250,16 +255,17 @@ impl PendingRetained {
 
 /// A position in a queue, with a copy of the slots from there on.
 struct QueueCursor {
-    participant: Rc<Participant>,
-    position: Position,
-    slots: VecDeque<Slot>,
+    session_state: Rc<SessionShardState>,
+    position: QueuePos,
+    slots: VecDeque<QueueSlot>,
 }
 
 impl QueueCursor {
-    fn slot(&mut self) -> Option<&Slot> {
+    fn slot(&mut self) -> Option<&QueueSlot> {
         if self.slots.is_empty() {
-            self.slots
-                .extend(self.participant.queue.scan(self.position).take(CURSOR_SLOTS).map(|(_, slot)| slot));
+            self.slots.extend(
+                self.session_state.queue.scan(self.position).take(CURSOR_SLOTS).map(|(_, slot)| slot),
+            );
         }
         self.slots.front()
     }
@@ -272,22 +278,26 @@ impl QueueCursor {
 }
 
 impl MessageExporter {
-    fn step(&mut self, sealed: impl FnOnce(Offset) -> Lookup) -> Step {
-        if let Some((session, participant)) = self.participants.next(|session, one| (*session, one.clone())) {
-            if is_internal(&participant.client_id) || is_side_queue(session) {
-                return Step::Skipped;
+    fn step(&mut self, sealed: impl FnOnce(Offset) -> MessageLookup) -> ExportStep {
+        if let Some((session, session_state)) =
+            self.session_states.next(|session, one| (*session, one.clone()))
+        {
+            if is_internal(&session_state.client_id) || is_side_queue(session) {
+                return ExportStep::Skipped;
             }
-            let participant = self.with_locked_messages(session, participant);
-            if self.pending.cursors.has_cursor(Reader::Session(session)) {
-                self.pending.tails.insert(session, (participant.client_id.clone(), participant.queue.tail()));
+            let session_state = self.with_locked_messages(session, session_state);
+            if self.pending.cursors.has_cursor(CursorTarget::Session(session)) {
+                self.pending
+                    .tails
+                    .insert(session, (session_state.client_id.clone(), session_state.queue.tail()));
             }
-            let ids: Vec<_> = participant.inbound.iter().copied().collect();
-            let base = participant.queue.base();
-            self.seek(session, QueueCursor { participant, position: base, slots: VecDeque::new() });
+            let ids: Vec<_> = session_state.inbound.iter().copied().collect();
+            let base = session_state.queue.base();
+            self.seek(session, QueueCursor { session_state, position: base, slots: VecDeque::new() });
             return if ids.is_empty() {
-                Step::Skipped
+                ExportStep::Skipped
             } else {
-                Step::Record(Record::Inbound { session, ids })
+                ExportStep::Record(Record::Inbound { session, ids })
             };
         }
         match self.heads.first_key_value() {
@@ -296,50 +306,58 @@ impl MessageExporter {
                     .messages
                     .resident(offset)
                     .cloned()
-                    .map_or_else(|| sealed(offset), Lookup::Found)
+                    .map_or_else(|| sealed(offset), MessageLookup::Found)
                 {
-                    Lookup::Found(message) if self.messages.is_pinned(offset) => {
+                    MessageLookup::Found(message) if self.messages.is_pinned(offset) => {
                         Some(self.with_unix_expiry(message))
                     }
-                    Lookup::Found(message) => Some(
+                    MessageLookup::Found(message) => Some(
                         self.with_unix_expiry(self.downtimes.corrected(offset, &message).unwrap_or(message)),
                     ),
-                    Lookup::Loading => return Step::Blocked,
+                    MessageLookup::Loading => return ExportStep::Blocked,
                     // The message has left all queues since the view was captured.
-                    Lookup::Gone => None,
+                    MessageLookup::Gone => None,
                 };
                 let deliveries = self.take_deliveries(offset);
-                return message
-                    .map_or(Step::Skipped, |message| Step::Record(Record::Queued { message, deliveries }));
+                return message.map_or(ExportStep::Skipped, |message| {
+                    ExportStep::Record(Record::Queued { message, deliveries })
+                });
             }
             Some(((None, _), _)) => {
                 let ((_, session), cursor) = self.heads.pop_first().expect("a head was found");
                 let position = cursor.position;
                 self.seek(session, cursor.advanced());
-                return Step::Record(Record::Release { session, shard: self.shard, position });
+                return ExportStep::Record(Record::Release { session, shard: self.shard, position });
             }
             None => {}
         }
         if let Some((message, deliveries)) = self.pending.records.pop_front() {
-            return Step::Record(Record::Queued { message: self.with_unix_expiry(message), deliveries });
+            return ExportStep::Record(Record::Queued {
+                message: self.with_unix_expiry(message),
+                deliveries,
+            });
         }
         if self.pending.advance(&self.messages) {
-            return Step::Skipped;
+            return ExportStep::Skipped;
         }
         match self.retained.next(|_, offset| self.messages.get(*offset).clone()) {
-            Some(message) if describes_source(&message) => Step::Skipped,
-            Some(message) => Step::Record(Record::Retained(self.with_unix_expiry(message))),
-            None => Step::End,
+            Some(message) if describes_source(&message) => ExportStep::Skipped,
+            Some(message) => ExportStep::Record(Record::Retained(self.with_unix_expiry(message))),
+            None => ExportStep::End,
         }
     }
 
     /// Returns the locked messages of a session to its queue, as the loss of its connection would.
-    fn with_locked_messages(&self, session: Incarnation, participant: Rc<Participant>) -> Rc<Participant> {
+    fn with_locked_messages(
+        &self,
+        session: SessionId,
+        session_state: Rc<SessionShardState>,
+    ) -> Rc<SessionShardState> {
         let side = self.side_queues.get(&side_queue_of(session)).filter(|_| !is_subqueue(session));
-        let Some(side) = side else { return participant };
-        let mut merged = Participant { bound: None, ..Participant::clone(&participant) };
+        let Some(side) = side else { return session_state };
+        let mut merged = SessionShardState { bound: None, ..SessionShardState::clone(&session_state) };
         let queue = &mut merged.queue;
-        queue.mark_sent(participant.send_end());
+        queue.mark_sent(session_state.send_end());
         let unsent = queue.sent()..queue.tail();
         queue.requeue_behind(side.queue.clone(), unsent.start, [unsent], |it| {
             self.messages.size_of(it.offset)
@@ -348,19 +366,19 @@ impl MessageExporter {
     }
 
     /// Takes the message at `offset` from the heads of the queues.
-    fn take_deliveries(&mut self, offset: Offset) -> Vec<Delivery> {
+    fn take_deliveries(&mut self, offset: Offset) -> Vec<DeliveryBackup> {
         let mut deliveries = Vec::new();
         while deliveries.len() < DELIVERIES_MAX
             && let Some(head) = self.heads.first_entry().filter(|head| head.key().0 == Some(offset))
         {
             let ((_, session), cursor) = head.remove_entry();
-            let (participant, position) = (&cursor.participant, cursor.position);
-            if let Some(Slot::Waiting(queued)) = cursor.slots.front() {
-                let is_in_span = participant.bound.is_some() && position < participant.send_end();
-                deliveries.push(Delivery {
+            let (session_state, position) = (&cursor.session_state, cursor.position);
+            if let Some(QueueSlot::Waiting(queued)) = cursor.slots.front() {
+                let is_in_span = session_state.bound.is_some() && position < session_state.send_end();
+                deliveries.push(DeliveryBackup {
                     session,
                     position,
-                    maybe_sent: is_in_span || position < participant.queue.sent(),
+                    maybe_sent: is_in_span || position < session_state.queue.sent(),
                     qos: queued.qos,
                     retain: queued.retain,
                     subscription_ids: queued.subscription_ids.clone(),
@@ -373,12 +391,12 @@ impl MessageExporter {
     }
 
     /// Makes the first incomplete position from `cursor` on the head of the session's queue.
-    fn seek(&mut self, session: Incarnation, mut cursor: QueueCursor) {
+    fn seek(&mut self, session: SessionId, mut cursor: QueueCursor) {
         let offset = loop {
             match cursor.slot() {
-                Some(Slot::Waiting(queued)) => break Some(queued.offset),
-                Some(Slot::Received) => break None,
-                Some(Slot::Done) => cursor = cursor.advanced(),
+                Some(QueueSlot::Waiting(queued)) => break Some(queued.offset),
+                Some(QueueSlot::Received) => break None,
+                Some(QueueSlot::Done) => cursor = cursor.advanced(),
                 None => return,
             }
         };

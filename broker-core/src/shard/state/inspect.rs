@@ -2,7 +2,7 @@
 
 use super::ShardState;
 use super::context::ShardContext;
-use super::topics::Topics;
+use super::topics::TopicState;
 use crate::shard::request_id::Producer;
 use crate::topic::TopicFilter;
 use crate::wal::message_files::SegmentId;
@@ -25,13 +25,13 @@ impl ShardState {
         // The patterns are exhaustive, so that a new field cannot be left out.
         let ShardState { context, streams, sessions, topics, outboxes, admin, dirty_outboxes } = self;
         let ShardContext { shard, placement, limits, level, time, clock, downtimes, deadlines } = context;
-        let Topics {
+        let TopicState {
             messages,
-            participants,
+            session_states,
             publishers,
             refused,
             shared,
-            hubs,
+            clean_queues,
             retained,
             cursors,
             retired,
@@ -48,11 +48,11 @@ impl ShardState {
             .or_else(|| differ("sessions", sessions, &other.sessions))
             .or_else(|| differ("retained", retained, &other.topics.retained))
             .or_else(|| differ("cursors", cursors, &other.topics.cursors))
-            .or_else(|| differ("participants", participants, &other.topics.participants))
+            .or_else(|| differ("participants", session_states, &other.topics.session_states))
             .or_else(|| differ("retired", retired, &other.topics.retired))
             .or_else(|| differ("stuck", stuck, &other.topics.stuck))
             .or_else(|| differ("shared", shared, &other.topics.shared))
-            .or_else(|| differ("hubs", hubs, &other.topics.hubs))
+            .or_else(|| differ("hubs", clean_queues, &other.topics.clean_queues))
             .or_else(|| differ("messages", messages, &other.topics.messages))
             .or_else(|| differ("publishers", publishers, &other.topics.publishers))
             .or_else(|| differ("refused", refused, &other.topics.refused))
@@ -88,9 +88,9 @@ impl ShardState {
         if applied < sent || self.is_restoring() || home.is_restoring() {
             return Ok(());
         }
-        for (session, participant) in self.participants().filter(|(session, _)| session.shard() == from) {
+        for (session, session_state) in self.session_states().filter(|(session, _)| session.shard() == from) {
             if !home.session(session).is_some_and(|record| record.involved_shards().contains(own)) {
-                let client = &participant.client_id;
+                let client = &session_state.client_id;
                 return Err(format!(
                     "shard {own} keeps state for a session of '{client}' that its home shard {from} has ended \
                      or does not track there"
@@ -99,7 +99,7 @@ impl ShardState {
         }
         for record in home.sessions().filter(|record| record.consuming.contains(own)) {
             let is_local = |(filter, _): &(&TopicFilter, _)| self.context.shards_of(filter).contains(own);
-            let part = match self.participant(record.incarnation) {
+            let part = match self.session_state(record.session_id) {
                 None => "existence",
                 Some(copy) if copy.bound.map(|bound| bound.gateway) != record.gateway => "connection",
                 Some(copy) if !record.subscriptions.iter().filter(is_local).eq(&copy.routes) => {

@@ -5,11 +5,11 @@ use super::ShardState;
 use super::context::ShardContext;
 use super::persistence::references;
 use super::session_table::SessionTable;
-use super::topics::Topics;
-use crate::base::ids::Incarnation;
-use crate::shard::deadlines::{Deadlines, Timeout};
-use crate::shard::participant::{Participant, Participants};
+use super::topics::TopicState;
+use crate::base::ids::SessionId;
+use crate::shard::deadlines::{Deadlines, TimeoutAction};
 use crate::shard::session::SessionRecord;
+use crate::shard::session_state::{SessionShardState, SessionShardStates};
 
 impl ShardState {
     /// Checks the invariants of the state. This takes time proportional to the state's size, so it
@@ -21,24 +21,25 @@ impl ShardState {
         let ShardState { context, sessions, topics, .. } = self;
         check_references(topics);
         sessions.check();
-        topics.participants.check(&topics.messages);
-        topics.shared.check(&topics.participants);
-        topics.shared.check_dispatched(&topics.participants, &context.limits);
-        topics.hubs.check(&topics.messages);
+        topics.session_states.check(&topics.messages);
+        topics.shared.check(&topics.session_states);
+        topics.shared.check_dispatched(&topics.session_states, &context.limits);
+        topics.clean_queues.check(&topics.messages);
         topics.retained.check(&topics.messages);
         assert!(topics.has_queues_of_readers(), "a retained cursor outlived its queue");
-        let has_queues = topics.stuck.iter().all(|(session, _)| topics.participants.get(*session).is_some());
+        let has_queues =
+            topics.stuck.iter().all(|(session, _)| topics.session_states.get(*session).is_some());
         assert!(has_queues, "the record of a stuck message outlived its session");
         check_deadlines(context, sessions, topics);
         for record in sessions.records().values() {
-            check_session(record, context, &topics.participants);
+            check_session(record, context, &topics.session_states);
         }
-        for (session, participant) in topics.participants.by_session() {
+        for (session, session_state) in topics.session_states.by_session() {
             if context.is_home_of(*session) {
-                check_local_participant(*session, participant, context, sessions);
+                check_local_session_state(*session, session_state, context, sessions);
             } else {
-                let has_ended = topics.participants.tombstones().contains_key(session);
-                assert!(!has_ended, "{}: an ended session is still a participant", participant.client_id);
+                let has_ended = topics.session_states.tombstones().contains_key(session);
+                assert!(!has_ended, "{}: an ended session is still a participant", session_state.client_id);
             }
         }
         assert!(self.dirty_outboxes.is_empty(), "an outbox grew without an `Effect::Forward`");
@@ -47,10 +48,13 @@ impl ShardState {
 
 /// The message store holds exactly the messages that queues and retained topics refer to, with
 /// correct reference counts.
-fn check_references(topics: &Topics) {
+fn check_references(topics: &TopicState) {
     let retained = topics.retained.by_topic().iter().map(|(_, offset)| *offset);
-    let referenced =
-        references([topics.participants.by_session(), &topics.retired.0], topics.hubs.by_gateway(), retained);
+    let referenced = references(
+        [topics.session_states.by_session(), &topics.retired.0],
+        topics.clean_queues.by_gateway(),
+        retained,
+    );
     let mut expected: Vec<_> = referenced.collect();
     expected.sort_unstable();
     assert_eq!(topics.messages.references().collect::<Vec<_>>(), expected, "message reference counts");
@@ -64,28 +68,30 @@ fn check_references(topics: &Topics) {
 }
 
 /// The deadline index contains exactly the pending timeouts.
-fn check_deadlines(context: &ShardContext, sessions: &SessionTable, topics: &Topics) {
+fn check_deadlines(context: &ShardContext, sessions: &SessionTable, topics: &TopicState) {
     let mut expected = Deadlines::default();
     for record in sessions.records().values() {
-        expected.schedule(record.will_due, || Timeout::Will(record.incarnation));
-        expected.schedule(record.expires_at, || Timeout::Session(record.incarnation));
+        expected.schedule(record.will_due, || TimeoutAction::Will(record.session_id));
+        expected.schedule(record.expires_at, || TimeoutAction::Session(record.session_id));
     }
     for (topic, offset) in topics.retained.by_topic().iter() {
-        expected
-            .schedule(topics.messages.get(*offset).expires_at, || Timeout::Retained(topic.clone(), *offset));
+        expected.schedule(topics.messages.get(*offset).expires_at, || {
+            TimeoutAction::Retained(topic.clone(), *offset)
+        });
     }
-    for (session, until) in topics.participants.tombstones().iter() {
-        expected.schedule(Some(*until), || Timeout::Tombstone(*session));
+    for (session, until) in topics.session_states.tombstones().iter() {
+        expected.schedule(Some(*until), || TimeoutAction::Tombstone(*session));
     }
     assert_eq!(context.deadlines, expected, "deadline index");
     // A retained message that was already expired when stored is only removed by the next entry.
-    let earliest = context.deadlines.iter().find(|(_, timeout)| !matches!(timeout, Timeout::Retained(..)));
+    let earliest =
+        context.deadlines.iter().find(|(_, timeout)| !matches!(timeout, TimeoutAction::Retained(..)));
     assert!(earliest.is_none_or(|(at, _)| *at > context.time), "an expired deadline was not processed");
 }
 
-fn check_session(record: &SessionRecord, context: &ShardContext, participants: &Participants) {
+fn check_session(record: &SessionRecord, context: &ShardContext, session_states: &SessionShardStates) {
     let client = &record.client_id;
-    assert_eq!(record.incarnation.shard(), context.shard, "{client}: the session ID is from another shard");
+    assert_eq!(record.session_id.shard(), context.shard, "{client}: the session ID is from another shard");
     for filter in record.subscriptions.keys() {
         let shards = record.consuming.union(context.shards_of(filter));
         assert_eq!(record.consuming, shards, "{client}: {filter} matches on a shard that is not consumed");
@@ -101,34 +107,38 @@ fn check_session(record: &SessionRecord, context: &ShardContext, participants: &
         assert_eq!(record.will.is_some(), record.will_due.is_some(), "{client}: a will needs a deadline");
     }
     if record.consuming.contains(context.shard) {
-        let participant = participants.get(record.incarnation).expect("a consuming session is a participant");
-        let bound = participant.bound.map(|bound| bound.gateway);
+        let session_state =
+            session_states.get(record.session_id).expect("a consuming session is a participant");
+        let bound = session_state.bound.map(|bound| bound.gateway);
         assert_eq!(bound, record.gateway, "{client}: the bound gateway is not the session's gateway");
         let local = record
             .subscriptions
             .iter()
             .filter(|(filter, _)| context.shards_of(filter).contains(context.shard));
-        assert!(local.eq(participant.routes.iter()), "{client}: the routes differ from the subscriptions");
+        assert!(local.eq(session_state.routes.iter()), "{client}: the routes differ from the subscriptions");
     }
 }
 
 /// Checks that a session's queue and subscription state agrees with its session record, when both
 /// are on this shard.
-fn check_local_participant(
-    session: Incarnation,
-    participant: &Participant,
+fn check_local_session_state(
+    session: SessionId,
+    session_state: &SessionShardState,
     context: &ShardContext,
     sessions: &SessionTable,
 ) {
-    let client = &participant.client_id;
+    let client = &session_state.client_id;
     let record = sessions.get(session).expect("a session's end removes the participant on its home shard");
     assert!(
         record.involved_shards().contains(context.shard),
         "{client}: the home shard holds the session's queue, but is missing from its `consuming` and `touched` shards"
     );
-    assert!(participant.epoch <= record.epoch, "{client}: the participant's epoch is ahead of the session's");
     assert!(
-        record.durable || participant.inbound.is_empty(),
+        session_state.epoch <= record.epoch,
+        "{client}: the shard's epoch of the session is ahead of the session's"
+    );
+    assert!(
+        record.durable || session_state.inbound.is_empty(),
         "{client}: the shard holds QoS 2 packet identifiers of a clean session"
     );
 }

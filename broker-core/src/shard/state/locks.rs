@@ -8,64 +8,68 @@
 //! ```
 
 use super::ShardState;
-use super::topics::Topics;
+use super::topics::TopicState;
 use crate::auth::Permissions;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Incarnation, Offset, Position};
+use crate::base::ids::{Offset, QueuePos, SessionId};
 use crate::message::{BRIDGE_ID_PREFIX, is_internal};
+use crate::shard::apply_result::SideEffect;
 use crate::shard::entry::{DeliveryStep, Op, QueueLimits};
-use crate::shard::participant::Recipient;
-use crate::shard::participant::locks::{Lock, side_queue_of};
-use crate::shard::queue::{DENIED_MARK, Slot};
+use crate::shard::queue::{DENIED_MARK, QueueSlot};
 use crate::shard::session::SessionRecord;
 use crate::shard::session::owner::Owner;
 use crate::shard::session::read_rules::ReadRules;
-use crate::shard::verdict::Effect;
+use crate::shard::session_state::Recipient;
+use crate::shard::session_state::locks::{BacklogLock, side_queue_of};
 use std::rc::Rc;
 use std::sync::Arc;
 
 /// Returns the current permissions of a client identifier and its user, who may be anonymous, or `None` if the user
 /// cannot log in.
-pub type PermissionsOf<'a> = &'a dyn Fn(&str, Option<&str>) -> Option<Arc<Permissions>>;
+pub type PermissionLookup<'a> = &'a dyn Fn(&str, Option<&str>) -> Option<Arc<Permissions>>;
 
 impl ShardState {
     /// The clients and shared subscriptions whose queue in this shard is locked, with repeats.
     pub(crate) fn locked_queues(&self) -> impl Iterator<Item = String> {
-        let Topics { participants, shared, messages, .. } = &self.topics;
-        let locked = participants.locks.iter().map(|(session, _)| *session);
-        let locked = locked.filter(|session| participants.is_locked(*session));
+        let TopicState { session_states, shared, messages, .. } = &self.topics;
+        let locked = session_states.locks.iter().map(|(session, _)| *session);
+        let locked = locked.filter(|session| session_states.is_locked(*session));
         // An absent client without any access has nothing but denied messages, which no gateway skips.
         let barred = shared.read_rules().iter().filter(|(_, rules)| rules.allow_nothing());
-        let barred = barred.filter_map(|(session, _)| participants.get(*session));
+        let barred = barred.filter_map(|(session, _)| session_states.get(*session));
         let barred = barred.filter(|it| it.bound.is_none() && it.queue.backlog().0 > 0);
-        let clients = locked.filter_map(|session| participants.get(session)).chain(barred);
-        let groups = shared.locked_groups(participants, messages).map(ToString::to_string);
-        clients.map(|participant| participant.client_id.to_string()).chain(groups)
+        let clients = locked.filter_map(|session| session_states.get(session)).chain(barred);
+        let groups = shared.locked_groups(session_states, messages).map(ToString::to_string);
+        clients.map(|session_state| session_state.client_id.to_string()).chain(groups)
     }
 
     /// The sessions of this shard from `first` on.
-    pub(crate) fn sessions_from(&self, first: Incarnation) -> impl Iterator<Item = &SessionRecord> {
+    pub(crate) fn sessions_from(&self, first: SessionId) -> impl Iterator<Item = &SessionRecord> {
         self.sessions.records().iter_from(first).map(|(_, record)| record)
     }
 
     /// Whether the shard keeps the read rules of a session without a shared subscription.
-    pub(crate) fn keeps_read_rules(&self, session: Incarnation) -> bool {
+    pub(crate) fn keeps_read_rules(&self, session: SessionId) -> bool {
         self.session(session).is_some_and(|record| record.needs_read_rules(self.level()))
     }
 
     /// The stored read rules of a session. `None` allows every topic.
-    pub(crate) fn read_rules(&self, session: Incarnation) -> Option<&Rc<ReadRules>> {
+    pub(crate) fn read_rules(&self, session: SessionId) -> Option<&Rc<ReadRules>> {
         self.topics.shared.read_rules().get(&session)
     }
 
     /// The operation that updates the read rules of a disconnected session, if they are out of date. The epoch
     /// fences it if the client connects first.
-    pub(crate) fn read_rules_update(&self, record: &SessionRecord, current: PermissionsOf<'_>) -> Option<Op> {
+    pub(crate) fn read_rules_update(
+        &self,
+        record: &SessionRecord,
+        current: PermissionLookup<'_>,
+    ) -> Option<Op> {
         let is_client = !is_internal(&record.client_id) && !record.client_id.starts_with(BRIDGE_ID_PREFIX);
         if record.gateway.is_some() || !record.needs_read_rules(self.level()) || !is_client {
             return None;
         }
-        let user = match self.owner(record.incarnation)? {
+        let user = match self.owner(record.session_id)? {
             Owner::User(name) if !name.is_empty() => Some(&**name),
             _ => None,
         };
@@ -73,8 +77,8 @@ impl ShardState {
             Some(permissions) => ReadRules::of(&permissions),
             None => ReadRules::of(&Permissions { rules: Vec::new(), otherwise: false }),
         };
-        let session = record.attachment();
-        (rules.as_ref() != self.read_rules(record.incarnation)).then_some(Op::SetReadRules {
+        let session = record.fencing_token();
+        (rules.as_ref() != self.read_rules(record.session_id)).then_some(Op::SetReadRules {
             session,
             rules,
             is_joining: false,
@@ -82,7 +86,7 @@ impl ShardState {
     }
 }
 
-impl Topics {
+impl TopicState {
     /// Marks the delivery of the message at `offset` if the stored rules deny it.
     pub(super) fn mark_if_denied(&self, mut recipient: Recipient, offset: Offset) -> Recipient {
         if self.shared.locks_backlogs
@@ -97,42 +101,41 @@ impl Topics {
     /// Stores the read rules of a session, and records whether they lock or unlock its backlog.
     pub(super) fn change_read_rules(
         &mut self,
-        session: Incarnation,
+        session: SessionId,
         rules: Option<&Rc<ReadRules>>,
         level: FeatureLevel,
     ) {
         let previous = self.shared.read_rules().get(&session).cloned();
         self.shared.set_read_rules(session, rules);
-        let Some(participant) = self.participants.get(session) else { return };
+        let Some(session_state) = self.session_states.get(session) else { return };
         if level < FeatureLevel::LOCKED_QUEUES {
             return;
         }
         // The topic of a message on disk is unknown, so the subscriptions stand in for it.
         let withdraws = |earlier: &Option<Rc<ReadRules>>, rules: &ReadRules| {
-            participant.routes.keys().any(|filter| rules.withdraw(earlier.as_deref(), filter))
+            session_state.routes.keys().any(|filter| rules.withdraw(earlier.as_deref(), filter))
         };
-        let side_queue = self.participants.get(side_queue_of(session));
+        let side_queue = self.session_states.get(side_queue_of(session));
         let is_affected = |earlier: &Option<Rc<ReadRules>>| {
             let Some(rules) = rules.filter(|rules| withdraws(earlier, rules)) else { return false };
-            let queues = side_queue.into_iter().chain([participant]).map(|holder| &holder.queue);
+            let queues = side_queue.into_iter().chain([session_state]).map(|holder| &holder.queue);
             queues.flat_map(|queue| queue.scan(queue.base())).any(|(_, slot)| match slot {
-                Slot::Waiting(queued) if queued.group.is_none() && !queued.was_denied() => {
+                QueueSlot::Waiting(queued) if queued.group.is_none() && !queued.was_denied() => {
                     self.messages.resident(queued.offset).is_none_or(|it| !rules.allow(&it.topic))
                 }
                 _ => false,
             })
         };
-        let lock = self.participants.locks.get(&session).filter(|lock| is_affected(&lock.earlier));
+        let lock = self.session_states.locks.get(&session).filter(|lock| is_affected(&lock.earlier));
         let lock = match lock {
             Some(lock) if !is_affected(&previous) => Some(lock.clone()),
-            Some(lock) => Some(Lock { until: participant.queue.tail(), ..lock.clone() }),
-            None => {
-                is_affected(&previous).then(|| Lock { earlier: previous, until: participant.queue.tail() })
-            }
+            Some(lock) => Some(BacklogLock { until: session_state.queue.tail(), ..lock.clone() }),
+            None => is_affected(&previous)
+                .then(|| BacklogLock { earlier: previous, until: session_state.queue.tail() }),
         };
         match lock {
-            Some(lock) => drop(self.participants.locks.insert(session, lock)),
-            None => drop(self.participants.locks.remove(&session)),
+            Some(lock) => drop(self.session_states.locks.insert(session, lock)),
+            None => drop(self.session_states.locks.remove(&session)),
         }
     }
 
@@ -140,10 +143,10 @@ impl Topics {
     /// connection has ended, because that has returned all locked messages to the queue.
     pub(super) fn apply_lock_steps(
         &mut self,
-        session: Incarnation,
-        steps: &[(Position, DeliveryStep)],
+        session: SessionId,
+        steps: &[(QueuePos, DeliveryStep)],
         limits: &QueueLimits,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<SideEffect>,
     ) {
         let mut requeued = None;
         for &(position, step) in steps {
@@ -153,7 +156,7 @@ impl Topics {
                 DeliveryStep::Unlock if self.is_bound(session) => {
                     self.unlock(session, requeued.unwrap_or(position), position);
                     self.dispatcher(limits, effects).on_read_rules(session);
-                    effects.push(Effect::Ready(session));
+                    effects.push(SideEffect::Ready(session));
                 }
                 _ => {}
             }
@@ -161,47 +164,49 @@ impl Topics {
     }
 
     /// Returns the locked messages of a disconnected session to its queue, before those that were never sent.
-    pub(super) fn unlock_if_unbound(&mut self, session: Incarnation) {
-        if self.participants.get(side_queue_of(session)).is_some() && !self.is_bound(session) {
-            let sent = self.participants.by_session()[&session].queue.sent();
+    pub(super) fn unlock_if_unbound(&mut self, session: SessionId) {
+        if self.session_states.get(side_queue_of(session)).is_some() && !self.is_bound(session) {
+            let sent = self.session_states.by_session()[&session].queue.sent();
             self.unlock(session, sent, sent);
         }
     }
 
     /// Forgets the lock of a session whose affected messages have all left.
-    pub(super) fn forget_spent_lock(&mut self, session: Incarnation) {
-        if !self.participants.locks.is_empty() && !self.participants.is_locked(session) {
-            self.participants.locks.remove(&session);
+    pub(super) fn forget_spent_lock(&mut self, session: SessionId) {
+        if !self.session_states.locks.is_empty() && !self.session_states.is_locked(session) {
+            self.session_states.locks.remove(&session);
         }
     }
 
-    fn is_bound(&self, session: Incarnation) -> bool {
-        self.participants.get(session).is_some_and(|participant| participant.bound.is_some())
+    fn is_bound(&self, session: SessionId) -> bool {
+        self.session_states.get(session).is_some_and(|session_state| session_state.bound.is_some())
     }
 
     /// Moves the message at `position` to the session's side queue.
-    fn lock(&mut self, session: Incarnation, position: Position) {
-        let queue = &mut self.participants.get_mut(session).expect("the session is bound").queue;
-        if !matches!(queue.get(position), Some(Slot::Waiting(queued)) if queued.group.is_none()) {
+    fn lock(&mut self, session: SessionId, position: QueuePos) {
+        let queue = &mut self.session_states.get_mut(session).expect("the session is bound").queue;
+        if !matches!(queue.get(position), Some(QueueSlot::Waiting(queued)) if queued.group.is_none()) {
             return;
         }
         let queued = queue.finish(position, false, |queued| self.messages.size_of(queued.offset));
         let queued = queued.expect("the slot holds a message");
         let size = self.messages.size_of(queued.offset);
-        self.participants.side_queue_mut(session).push(queued, size);
-        self.participants.locks.get_or_insert_with(&session, || Lock { earlier: None, until: position });
+        self.session_states.side_queue_mut(session).push(queued, size);
+        self.session_states
+            .locks
+            .get_or_insert_with(&session, || BacklogLock { earlier: None, until: position });
     }
 
     /// Appends the session's side queue to its queue, followed by the messages from the position `from` on. The
     /// gateway skips `from..to`, but may send what it has been pushed beyond `to`, so that part stays in place.
-    fn unlock(&mut self, session: Incarnation, from: Position, to: Position) {
-        let locked = self.participants.remove(side_queue_of(session)).map(|side| side.queue);
-        let participant = self.participants.get_mut(session).expect("the caller has found the session");
-        let pushed_end = if participant.bound.is_some() { participant.send_end().max(to) } else { to };
-        let queue = &mut participant.queue;
+    fn unlock(&mut self, session: SessionId, from: QueuePos, to: QueuePos) {
+        let locked = self.session_states.remove(side_queue_of(session)).map(|side| side.queue);
+        let session_state = self.session_states.get_mut(session).expect("the caller has found the session");
+        let pushed_end = if session_state.bound.is_some() { session_state.send_end().max(to) } else { to };
+        let queue = &mut session_state.queue;
         let moved = [from..to, pushed_end..queue.tail()];
         queue.requeue_behind(locked.unwrap_or_default(), to, moved, |it| self.messages.size_of(it.offset));
         let tail = queue.tail();
-        self.participants.locks.get_mut(&session).into_iter().for_each(|lock| lock.until = tail);
+        self.session_states.locks.get_mut(&session).into_iter().for_each(|lock| lock.until = tail);
     }
 }

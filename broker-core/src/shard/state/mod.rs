@@ -7,7 +7,7 @@
 //! - As the owner of topics (`topics`), it holds the messages, a queue for each subscribed session
 //!   and for each gateway, the shared subscriptions and the retained messages.
 //!
-//! The first role drives the second through [`PeerOp`](super::PeerOp)s. Operations for
+//! The first role drives the second through [`CrossShardOp`](super::CrossShardOp)s. Operations for
 //! other shards go into an outbox, and those for this shard are applied within the same entry.
 
 mod admin;
@@ -29,44 +29,44 @@ mod retained_delivery;
 pub(crate) mod salvage;
 mod session_lifecycle;
 mod session_table;
-mod stuck;
+mod stuck_messages;
 mod topics;
 mod unawaited;
 mod view;
 
-use super::admin::{AdminState, AdminVerdict};
+use super::admin::{AdminOpResult, AdminState};
+use super::apply_result::{ApplyResult, CachedResponse, SideEffect};
 use super::backlog::BacklogOp;
 use super::connection_op::ConnectionOp;
-use super::deadlines::{Deadlines, Timeout};
-use super::deduplication::{SequenceCheck, Streams};
-use super::downtime::Downtimes;
-use super::entry::{Attachment, Entry, Op, Publish, QueueLimits};
+use super::deadlines::{Deadlines, TimeoutAction};
+use super::deduplication::{DedupTable, SequenceCheck};
+use super::downtime::DowntimeLog;
+use super::entry::{FencingToken, Op, PublishOp, QueueLimits, ShardEntry};
 use super::late_wills::WillOp;
-use super::outbox::Outboxes;
-use super::request_id::{GatewayId, Producer, Stamp, UnloggedPublishId};
+use super::outbox::ShardOutboxes;
+use super::request_id::{GatewayId, Producer, SequenceStamp, UnloggedPublishId};
 use super::retained_op::RetainedOp;
 use super::shard_set::ShardSet;
-use super::verdict::{CachedResponse, Effect, Verdict};
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Incarnation, NodeId, ShardId};
+use crate::base::ids::{NodeId, SessionId, ShardId};
 use crate::base::limits::Limits;
 use crate::base::time::{ClockOffset, WallTime};
 use crate::event::SessionEnd;
-use crate::membership::Placement;
+use crate::membership::ShardMap;
 use context::ShardContext;
 pub(crate) use expiry::ExpiryCursor;
-use session_lifecycle::{PeerRouter, SessionLifecycle};
+use session_lifecycle::{CrossShardRouter, SessionLifecycle};
 use session_table::SessionTable;
-use topics::Topics;
+use topics::TopicState;
 
 /// The deterministic state machine of one shard.
 #[derive(Clone, Debug)]
 pub struct ShardState {
     context: ShardContext,
-    streams: Streams,
+    streams: DedupTable,
     sessions: SessionTable,
-    topics: Topics,
-    outboxes: Outboxes,
+    topics: TopicState,
+    outboxes: ShardOutboxes,
     admin: AdminState,
     /// The destination shards for which the entry being applied has added operations to the outbox.
     dirty_outboxes: ShardSet,
@@ -75,13 +75,13 @@ pub struct ShardState {
 impl ShardState {
     /// Creates the empty state of one shard of `placement`. Default limits apply until the first
     /// [`Op::Boot`] or [`Op::Lead`].
-    pub fn new(shard: ShardId, placement: Placement) -> Self {
+    pub fn new(shard: ShardId, placement: ShardMap) -> Self {
         let limits = QueueLimits::from(&Limits::default());
         ShardState {
-            streams: Streams::default(),
-            sessions: SessionTable::new(Incarnation::first_of(shard)),
-            topics: Topics::new(),
-            outboxes: Outboxes::default(),
+            streams: DedupTable::default(),
+            sessions: SessionTable::new(SessionId::first_of(shard)),
+            topics: TopicState::new(),
+            outboxes: ShardOutboxes::default(),
             admin: AdminState::default(),
             dirty_outboxes: ShardSet::default(),
             context: ShardContext {
@@ -91,7 +91,7 @@ impl ShardState {
                 level: FeatureLevel::default(),
                 time: WallTime::default(),
                 clock: ClockOffset::default(),
-                downtimes: Downtimes::default(),
+                downtimes: DowntimeLog::default(),
                 deadlines: Deadlines::default(),
             },
         }
@@ -105,9 +105,9 @@ impl ShardState {
     /// Applies one committed entry, after processing the deadlines that have expired by the entry's
     /// time.
     ///
-    /// An entry with a [`Stamp`] is applied only if it has its producer's next sequence number. A
+    /// An entry with a [`SequenceStamp`] is applied only if it has its producer's next sequence number. A
     /// duplicate returns the cached verdict and only advances time.
-    pub fn apply(&mut self, entry: &Entry, effects: &mut Vec<Effect>) -> Verdict {
+    pub fn apply(&mut self, entry: &ShardEntry, effects: &mut Vec<SideEffect>) -> ApplyResult {
         let last_entry_at = self.context.time;
         // Shard time never goes back, although a new leader's clock may lag.
         self.context.time = last_entry_at.max(entry.at);
@@ -121,12 +121,12 @@ impl ShardState {
         self.topics.messages.seal_excess(self.context.shard, self.context.level);
         if !self.dirty_outboxes.is_empty() {
             let dirty = std::mem::take(&mut self.dirty_outboxes);
-            effects.extend(dirty.iter().map(|to| Effect::Forward { to }));
+            effects.extend(dirty.iter().map(|to| SideEffect::Forward { to }));
         }
         verdict
     }
 
-    fn raise_level(&mut self, op: &Op, effects: &mut Vec<Effect>) {
+    fn raise_level(&mut self, op: &Op, effects: &mut Vec<SideEffect>) {
         let before = self.context.level;
         self.context.level = before.max(op.level());
         let is_federated = matches!(op, Op::Backlog(op) if **op == BacklogOp::ForgoGroupQueues);
@@ -148,7 +148,12 @@ impl ShardState {
         self.topics.shared.locks_backlogs = self.context.level >= FeatureLevel::LOCKED_QUEUES;
     }
 
-    fn apply_unstamped(&mut self, op: &Op, last_entry_at: WallTime, effects: &mut Vec<Effect>) -> Verdict {
+    fn apply_unstamped(
+        &mut self,
+        op: &Op,
+        last_entry_at: WallTime,
+        effects: &mut Vec<SideEffect>,
+    ) -> ApplyResult {
         // Close lost connections before processing deadlines. Their session expiry and will delay
         // start in the past, so they may already be due.
         match op {
@@ -169,11 +174,11 @@ impl ShardState {
 
     fn apply_stamped(
         &mut self,
-        stamp: Stamp,
+        stamp: SequenceStamp,
         op: &Op,
         last_entry_at: WallTime,
-        effects: &mut Vec<Effect>,
-    ) -> Verdict {
+        effects: &mut Vec<SideEffect>,
+    ) -> ApplyResult {
         let check = self.streams.check_sequence(stamp);
         if let SequenceCheck::First(gateway) = check {
             self.drop_older_gateways(gateway, last_entry_at, effects);
@@ -193,25 +198,25 @@ impl ShardState {
 
     /// Executes `op` for its sender `producer`, which is `None` if the shard's leader or a
     /// standalone node created the entry itself.
-    fn execute(&mut self, producer: Option<Producer>, op: &Op, effects: &mut Vec<Effect>) -> Verdict {
+    fn execute(&mut self, producer: Option<Producer>, op: &Op, effects: &mut Vec<SideEffect>) -> ApplyResult {
         if !may_request(producer, op) {
-            return Verdict::UnknownProducer;
+            return ApplyResult::UnknownProducer;
         }
         let gateway = producer.and_then(Producer::gateway).unwrap_or_default();
         match op {
-            Op::Boot(_) | Op::Lead(_) | Op::GatewayLost(_) | Op::Level(_) => Verdict::Applied,
+            Op::Boot(_) | Op::Lead(_) | Op::GatewayLost(_) | Op::Level(_) => ApplyResult::Applied,
             Op::Tick => {
                 self.topics.retired.release_step(&mut self.topics.messages, effects);
-                Verdict::Applied
+                ApplyResult::Applied
             }
             Op::Attach(_) | Op::AttachAs { .. } if self.is_restoring() => {
-                Verdict::Admin(AdminVerdict::Restoring)
+                ApplyResult::Admin(AdminOpResult::Restoring)
             }
             Op::Attach(attach) => self.lifecycle(effects).attach(attach, None, gateway),
             Op::AttachAs { claim, attach } => self.lifecycle(effects).attach(attach, Some(claim), gateway),
             Op::Detach(detach) => self.lifecycle(effects).detach(detach),
             Op::Subscribe { session, subscription_id, filters }
-                if !self.context.is_home_of(session.incarnation) =>
+                if !self.context.is_home_of(session.session_id) =>
             {
                 self.resubscribe(*session, *subscription_id, filters, effects)
             }
@@ -227,110 +232,105 @@ impl ShardState {
                 self.lifecycle(effects).import(client_id, user, *expiry_s, moved, level)
             }
             Op::Own { session, user } if self.sessions.is_current(*session) => {
-                self.sessions.set_owner_if_none(session.incarnation, user);
-                Verdict::Applied
+                self.sessions.set_owner_if_none(session.session_id, user);
+                ApplyResult::Applied
             }
-            Op::Touch { shard, .. } if shard.0 >= self.context.placement.shards() => Verdict::Fenced,
+            Op::Touch { shard, .. } if shard.0 >= self.context.placement.shards() => ApplyResult::Fenced,
             Op::Touch { session, shard } => match self.sessions.current(*session) {
                 Some(record) => {
                     record.touched.insert(*shard);
-                    Verdict::Touched
+                    ApplyResult::Touched
                 }
-                None => Verdict::Fenced,
+                None => ApplyResult::Fenced,
             },
             Op::Publish(publish) => self.publish(publish, None, effects),
-            Op::PublishAgain { publish, passage: id } => self.publish(publish, Some(*id), effects),
+            Op::RetryUnlogged { publish, unlogged_id: id } => self.publish(publish, Some(*id), effects),
             Op::Report(message) => self.topics.publish_sys(message, &mut self.context, effects),
-            Op::Release { session, id } if self.admit(*session) => Verdict::Released {
-                known: self.topics.participants.release_inbound(session.incarnation, *id),
+            Op::Release { session, id } if self.admit(*session) => ApplyResult::Released {
+                known: self.topics.session_states.release_inbound(session.session_id, *id),
             },
-            Op::AskTaken { session, id } if self.admit(*session) => {
-                Verdict::Released { known: self.topics.participants.has_inbound(session.incarnation, *id) }
-            }
+            Op::AskTaken { session, id } if self.admit(*session) => ApplyResult::Released {
+                known: self.topics.session_states.has_inbound(session.session_id, *id),
+            },
             Op::Progress { session, steps } if self.admit(*session) => {
-                self.topics.record_progress(session.incarnation, steps, &self.context.limits, effects);
-                Verdict::Applied
+                self.topics.record_progress(session.session_id, steps, &self.context.limits, effects);
+                ApplyResult::Applied
             }
             Op::Own { .. } | Op::Release { .. } | Op::AskTaken { .. } | Op::Progress { .. } => {
-                Verdict::Fenced
+                ApplyResult::Fenced
             }
-            Op::Hear { filter, retained, tag } => {
+            Op::SubscribeClean { filter, retained, tag } => {
                 let retained_tag = retained.then_some(*tag);
                 self.topics.subscribe_gateway(gateway, filter, retained_tag, &self.context, effects)
             }
-            Op::Retained(RetainedOp::Fetch { session, .. }) if !self.admit(*session) => Verdict::Fenced,
+            Op::Retained(RetainedOp::Fetch { session, .. }) if !self.admit(*session) => ApplyResult::Fenced,
             Op::Retained(op) => self.topics.apply_retained_op(gateway, *op, &self.context, effects),
-            Op::Unhear { filter } => {
-                self.topics.hubs.unsubscribe(gateway, filter);
-                Verdict::Applied
+            Op::UnsubscribeClean { filter } => {
+                self.topics.clean_queues.unsubscribe(gateway, filter);
+                ApplyResult::Applied
             }
-            Op::Heard { upto } => {
-                self.topics.hubs.acknowledge(gateway, *upto, &mut self.topics.messages);
-                Verdict::Applied
+            Op::CleanProgress { upto } => {
+                self.topics.clean_queues.acknowledge(gateway, *upto, &mut self.topics.messages);
+                ApplyResult::Applied
             }
             Op::Peer(op) => {
                 self.topics.apply_peer_op(op, &mut self.context, effects);
-                Verdict::Applied
+                ApplyResult::Applied
             }
             Op::StreamConfirmed { shard, upto } => {
                 self.outboxes.confirm(*shard, *upto);
-                Verdict::Applied
+                ApplyResult::Applied
             }
-            Op::Admin(op) => Verdict::Admin(self.apply_admin(producer, op, effects)),
+            Op::Admin(op) => ApplyResult::Admin(self.apply_admin(producer, op, effects)),
             Op::ProgressBatch(batch) => {
                 let mut fenced = Vec::new();
                 for (session, steps) in batch {
                     if self.admit(*session) {
-                        self.topics.record_progress(
-                            session.incarnation,
-                            steps,
-                            &self.context.limits,
-                            effects,
-                        );
+                        self.topics.record_progress(session.session_id, steps, &self.context.limits, effects);
                     } else {
                         fenced.push(*session);
                     }
                 }
-                if fenced.is_empty() { Verdict::Applied } else { Verdict::PartlyFenced(fenced) }
+                if fenced.is_empty() { ApplyResult::Applied } else { ApplyResult::PartlyFenced(fenced) }
             }
             Op::Backlog(op) => {
                 self.topics.apply_backlog_op(op, &self.context, effects);
-                Verdict::Applied
+                ApplyResult::Applied
             }
             Op::Will(op) => {
                 self.apply_will_op(op);
-                Verdict::Applied
+                ApplyResult::Applied
             }
             Op::Suspension(op) => {
-                for session in self.topics.participants.apply_suspension(op) {
-                    effects.push(Effect::Ready(session));
+                for session in self.topics.session_states.apply_suspension(op) {
+                    effects.push(SideEffect::Ready(session));
                     self.topics.dispatcher(&self.context.limits, effects).refill(session);
                 }
-                Verdict::Applied
+                ApplyResult::Applied
             }
             Op::Connection(op) => {
                 self.apply_connection_op(op, effects);
-                Verdict::Applied
+                ApplyResult::Applied
             }
             Op::Downtime(op) => {
                 self.apply_downtime_op(*op, effects);
-                Verdict::Applied
+                ApplyResult::Applied
             }
             Op::Clock(offset) => {
                 self.context.clock = *offset;
-                Verdict::Applied
+                ApplyResult::Applied
             }
         }
     }
 
-    fn apply_connection_op(&mut self, op: &ConnectionOp, effects: &mut Vec<Effect>) {
+    fn apply_connection_op(&mut self, op: &ConnectionOp, effects: &mut Vec<SideEffect>) {
         match op {
             ConnectionOp::Connected { session, info, details, announced_at } => {
                 self.lifecycle(effects).announce_connect(*session, info, details, *announced_at);
             }
             ConnectionOp::Closed { session, reason } => {
                 if self.sessions.is_current(*session) {
-                    self.lifecycle(effects).announce_close(session.incarnation, reason);
+                    self.lifecycle(effects).announce_close(session.session_id, reason);
                 }
             }
             ConnectionOp::Stuck { session, position } => self.topics.on_stuck(*session, *position),
@@ -341,56 +341,56 @@ impl ShardState {
     }
 
     /// Borrows the parts of the state that session operations change.
-    fn lifecycle<'a>(&'a mut self, effects: &'a mut Vec<Effect>) -> SessionLifecycle<'a> {
+    fn lifecycle<'a>(&'a mut self, effects: &'a mut Vec<SideEffect>) -> SessionLifecycle<'a> {
         let ShardState { context, sessions, topics, outboxes, dirty_outboxes, admin, .. } = self;
         SessionLifecycle {
             sessions,
             admin,
-            router: PeerRouter { context, topics, outboxes, dirty_outboxes, effects },
+            router: CrossShardRouter { context, topics, outboxes, dirty_outboxes, effects },
         }
     }
 
     /// Checks that a connection has not been superseded, and records its epoch. The session's home
     /// shard sees every connect and session end. Other shards learn of a new epoch from the home
     /// shard or from the connection's own requests, whichever arrives first.
-    fn admit(&mut self, session: Attachment) -> bool {
-        if self.context.is_home_of(session.incarnation) {
+    fn admit(&mut self, session: FencingToken) -> bool {
+        if self.context.is_home_of(session.session_id) {
             self.sessions.is_current(session)
         } else {
-            self.topics.participants.admit(session)
+            self.topics.session_states.admit(session)
         }
     }
 
     fn publish(
         &mut self,
-        publish: &Publish,
+        publish: &PublishOp,
         unlogged_id: Option<UnloggedPublishId>,
-        effects: &mut Vec<Effect>,
-    ) -> Verdict {
+        effects: &mut Vec<SideEffect>,
+    ) -> ApplyResult {
         if !self.admit(publish.session) {
-            return Verdict::Fenced;
+            return ApplyResult::Fenced;
         }
         let verdict = self.topics.publish(publish, unlogged_id, &mut self.context, effects);
         // The home shard must know which shards hold the session's QoS 2 packet identifiers. An
         // earlier `Op::Touch` registers any other shard; the home shard registers itself here.
         if publish.inbound.is_some()
-            && matches!(verdict, Verdict::Accepted { .. })
-            && let Some(record) = self.sessions.get_mut(publish.session.incarnation)
+            && matches!(verdict, ApplyResult::Accepted { .. })
+            && let Some(record) = self.sessions.get_mut(publish.session.session_id)
         {
             record.touched.insert(self.context.shard);
         }
         verdict
     }
 
-    fn process_deadlines(&mut self, effects: &mut Vec<Effect>) {
+    fn process_deadlines(&mut self, effects: &mut Vec<SideEffect>) {
         while let Some(timeout) = self.context.deadlines.pop_expired(self.context.time) {
             match timeout {
-                Timeout::Will(session) => self.lifecycle(effects).send_will(session),
-                Timeout::Session(session) => self.lifecycle(effects).end(session, SessionEnd::Expired),
-                Timeout::Retained(topic, offset) => {
+                TimeoutAction::Will(session) => self.lifecycle(effects).send_will(session),
+                TimeoutAction::Session(session) => self.lifecycle(effects).end(session, SessionEnd::Expired),
+                TimeoutAction::Retained(topic, offset) => {
                     self.topics.expire_retained(&topic, offset, &mut self.context, effects);
                 }
-                Timeout::Tombstone(session) => self.topics.participants.remove_tombstone(session),
+                TimeoutAction::Tombstone(session) => self.topics.session_states.remove_tombstone(session),
             }
         }
     }
@@ -398,9 +398,9 @@ impl ShardState {
     /// Removes the state held for the gateway ID `lost` and for the IDs that its node used before a
     /// restart or lost lease: disconnects their sessions, and removes their clean-session queues
     /// and request streams. Sessions whose home is another shard are disconnected by that shard.
-    fn drop_gateway(&mut self, lost: GatewayId, last_entry_at: WallTime, effects: &mut Vec<Effect>) {
+    fn drop_gateway(&mut self, lost: GatewayId, last_entry_at: WallTime, effects: &mut Vec<SideEffect>) {
         self.lifecycle(effects).close_all(last_entry_at, |gateway| gateway.is_covered_by(lost));
-        self.topics.hubs.remove_gateway(lost, &mut self.topics.messages);
+        self.topics.clean_queues.remove_gateway(lost, &mut self.topics.messages);
         self.sessions.will_times.remove_gateway(lost);
         self.streams.drop_gateway(lost);
         self.topics.cursors.remove_gateway(lost);
@@ -408,11 +408,17 @@ impl ShardState {
 
     /// Drops the state held under a node's earlier gateway IDs when `newer` appears. A node has one
     /// gateway at a time, but takes a higher ID after each restart or lost lease, so the shard may
-    /// still hold sessions, hub queues and streams under the earlier IDs.
-    fn drop_older_gateways(&mut self, newer: GatewayId, last_entry_at: WallTime, effects: &mut Vec<Effect>) {
+    /// still hold sessions, clean-session queues and streams under the earlier IDs.
+    fn drop_older_gateways(
+        &mut self,
+        newer: GatewayId,
+        last_entry_at: WallTime,
+        effects: &mut Vec<SideEffect>,
+    ) {
         let connected = self.sessions.records().values().filter_map(|record| record.gateway);
-        let known =
-            connected.chain(self.topics.hubs.by_gateway().keys().copied()).chain(self.streams.gateways());
+        let known = connected
+            .chain(self.topics.clean_queues.by_gateway().keys().copied())
+            .chain(self.streams.gateways());
         let newest = known.filter(|gateway| gateway.is_covered_by(newer)).max();
         if let Some(newest) = newest {
             self.drop_gateway(newest, last_entry_at, effects);
@@ -445,16 +451,16 @@ impl ShardState {
 
     /// The lowest boot epoch of `node` whose gateways this shard does not suspect.
     pub(crate) fn alive_from(&self, node: NodeId) -> u64 {
-        self.topics.participants.suspensions.alive_from(node)
+        self.topics.session_states.suspensions.alive_from(node)
     }
 
     /// Whether no leader may push the session's queue, because its gateway is or was suspected.
-    pub(crate) fn is_suspended(&self, session: Incarnation) -> bool {
-        self.topics.participants.suspensions.contains(session)
+    pub(crate) fn is_suspended(&self, session: SessionId) -> bool {
+        self.topics.session_states.suspensions.contains(session)
     }
 
-    pub(crate) fn suspended_sessions(&self) -> impl Iterator<Item = Incarnation> {
-        self.topics.participants.suspensions.pushed_end.iter().map(|(session, _)| *session)
+    pub(crate) fn suspended_sessions(&self) -> impl Iterator<Item = SessionId> {
+        self.topics.session_states.suspensions.pushed_end.iter().map(|(session, _)| *session)
     }
 
     /// Whether a connection has a retained will message, so that the leader must log when gateways were
@@ -474,7 +480,7 @@ impl ShardState {
             WillOp::Closed { session, at, is_gateway_lost } => {
                 let record = self.sessions.current(*session);
                 if record.is_some_and(|record| record.gateway.is_some() && record.has_retained_will()) {
-                    self.sessions.will_times.on_closed(session.incarnation, *at, *is_gateway_lost);
+                    self.sessions.will_times.on_closed(session.session_id, *at, *is_gateway_lost);
                 }
             }
             WillOp::GatewaysAlive(times) => {
@@ -490,7 +496,7 @@ impl ShardState {
 
     /// Records the time of a gateway's request, if it has registered a retained will message or written a
     /// retained message. A standalone node sends no requests, and its will messages are never late.
-    fn date_request(&mut self, producer: Producer, op: &Op, verdict: &Verdict) {
+    fn date_request(&mut self, producer: Producer, op: &Op, verdict: &ApplyResult) {
         let Producer::Gateway(gateway) = producer else { return };
         if self.context.level < FeatureLevel::LATE_WILLS {
             return;
@@ -498,10 +504,10 @@ impl ShardState {
         match verdict {
             // The gateway is alive now, so retained publishes from before this CONNECT cannot supersede its
             // will message.
-            Verdict::Attached { .. } if self.dates_wills() => {
+            ApplyResult::Attached { .. } if self.dates_wills() => {
                 self.sessions.will_times.on_alive(gateway, self.context.time);
             }
-            Verdict::Accepted { .. } => {
+            ApplyResult::Accepted { .. } => {
                 if let Some(publish) = op.publish().filter(|publish| publish.message.retain)
                     && !self.context.is_copy(&publish.message)
                 {
@@ -514,8 +520,8 @@ impl ShardState {
 }
 
 /// The placement of a cluster of one node with one shard.
-fn standalone_placement() -> Placement {
-    Placement::new(1)
+fn standalone_placement() -> ShardMap {
+    ShardMap::new(1)
 }
 
 /// Whether the sender `producer` may request `op`. Gateways request client operations, and other
@@ -525,7 +531,10 @@ fn may_request(producer: Option<Producer>, op: &Op) -> bool {
     match op {
         Op::Boot(_) | Op::Lead(_) | Op::GatewayLost(_) | Op::StreamConfirmed { .. } => producer.is_none(),
         Op::Tick | Op::Level(_) | Op::Clock(_) | Op::Adopt { .. } | Op::Backlog(_) => producer.is_none(),
-        Op::Hear { .. } | Op::Unhear { .. } | Op::Heard { .. } | Op::PublishAgain { .. } => {
+        Op::SubscribeClean { .. }
+        | Op::UnsubscribeClean { .. }
+        | Op::CleanProgress { .. }
+        | Op::RetryUnlogged { .. } => {
             matches!(producer, Some(Producer::Gateway(_)))
         }
         Op::Will(WillOp::GatewaysAlive(_)) | Op::Suspension(_) | Op::Downtime(_) => producer.is_none(),

@@ -2,24 +2,24 @@
 
 use super::context::ShardContext;
 use super::session_table::SessionTable;
-use super::topics::Topics;
+use super::topics::TopicState;
 use super::{ShardState, standalone_placement};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
 use crate::base::ids::{COUNTER_MAX, Offset};
+use crate::base::incremental::{IncrementalTask, SLOT_WORK, StepBudget};
 use crate::base::rng::mix;
-use crate::base::stepwise::{Budget, SLOT_WORK, Stepwise};
-use crate::membership::Placement;
-use crate::shard::by_session::BySession;
+use crate::membership::ShardMap;
+use crate::shard::clean_queue::{CleanSessionQueue, CleanSessionQueues};
 use crate::shard::deadlines::Deadlines;
-use crate::shard::hub::{HubQueue, HubQueues};
 use crate::shard::message_store::MessageStore;
-use crate::shard::participant::retired::RetiredQueues;
-use crate::shard::participant::{Participant, Participants};
-use crate::shard::queue::Slot;
-use crate::shard::queue::encoding::Packing;
+use crate::shard::queue::QueueSlot;
+use crate::shard::queue::encoding::QueueEncoding;
 use crate::shard::request_id::GatewayId;
 use crate::shard::retained::RetainedMessages;
+use crate::shard::session_map::SessionMap;
+use crate::shard::session_state::retired::RetiredQueues;
+use crate::shard::session_state::{SessionShardState, SessionShardStates};
 use crate::shard::shard_set::ShardSet;
 use crate::shard::shared_subscriptions::SharedSubscriptions;
 use crate::shard::snapshot::encoder::ShardSnapshotEncoder;
@@ -51,24 +51,24 @@ impl ShardState {
     fn freeze_with(&self, includes_unwritten: bool) -> ShardSnapshotEncoder {
         let level = self.context.level;
         let ShardState { context, sessions, .. } = self;
-        let Topics {
+        let TopicState {
             messages,
-            participants,
+            session_states,
             publishers,
             refused,
             shared,
-            hubs,
+            clean_queues,
             retained,
             cursors,
             retired,
             stuck,
             recipient_buffer: _,
         } = &self.topics;
-        let has_unlogged_ids = !hubs.unlogged_ids().is_empty();
+        let has_unlogged_ids = !clean_queues.unlogged_ids().is_empty();
         let has_read_rules = level >= FeatureLevel::READ_RULES;
         let version = if level >= FeatureLevel::LOSSLESS_QUEUES {
             WITH_REFUSALS
-        } else if !participants.recordings.gaps.is_empty() {
+        } else if !session_states.recordings.gaps.is_empty() {
             WITH_GAPS
         } else if level >= FeatureLevel::SUSPENSIONS {
             WITH_SUSPENSIONS
@@ -85,26 +85,26 @@ impl ShardState {
         };
         let mut encoder = ShardSnapshotEncoder::new(version);
         encoder.write_header(&(context.shard, context.placement.shards(), context.limits, context.time));
-        encoder.write_header(&(&self.streams, &self.outboxes, sessions.next_incarnation()));
+        encoder.write_header(&(&self.streams, &self.outboxes, sessions.next_session_id()));
         let records = sessions.records();
         encoder.each(records.len(), records.walk(), |_, record, out| format::append(record, out));
         let (next_offset, stored) = messages.parts();
         encoder.value(next_offset);
         encoder.map(stored);
-        encoder.participants(
-            participants.by_session().len(),
-            participants.by_session().walk(),
-            if messages.seals() { Packing::at(level) } else { Packing::None },
+        encoder.session_states(
+            session_states.by_session().len(),
+            session_states.by_session().walk(),
+            if messages.seals() { QueueEncoding::at(level) } else { QueueEncoding::None },
         );
-        encoder.map(participants.tombstones());
+        encoder.map(session_states.tombstones());
         let (latest, expiry_queue) = publishers.parts();
         encoder.map(latest);
         encoder.queue(expiry_queue);
         encoder.map(shared.groups());
-        encoder.value(hubs.by_gateway().len());
-        for (gateway, hub) in hubs.by_gateway() {
+        encoder.value(clean_queues.by_gateway().len());
+        for (gateway, clean_queue) in clean_queues.by_gateway() {
             encoder.value(*gateway);
-            encoder.hub(hub);
+            encoder.clean_queue(clean_queue);
         }
         let (writes, replaced, retained) = (retained.writes(), &retained.replaced, retained.by_topic());
         encoder.each(retained.len(), retained.walk(), |topic, offset, out| {
@@ -116,7 +116,7 @@ impl ShardState {
             encoder.value(self.context.clock);
         }
         if has_unlogged_ids || has_read_rules {
-            encoder.map(hubs.unlogged_ids());
+            encoder.map(clean_queues.unlogged_ids());
         }
         if has_read_rules {
             encoder.map(shared.read_rules());
@@ -125,17 +125,17 @@ impl ShardState {
             encoder.value(self.admin.clone());
         }
         if version >= WITH_RETIRED {
-            encoder.participants(retired.0.len(), retired.0.walk(), Packing::at(level));
+            encoder.session_states(retired.0.len(), retired.0.walk(), QueueEncoding::at(level));
             encoder.value(sessions.will_times.alive_at.clone());
             encoder.map(&sessions.will_times.ends);
             encoder.map(&writes.stored_at);
             encoder.value(writes.deletions.clone());
             encoder.value(shared.queues.clone());
-            encoder.value((participants.full_sessions.clone(), messages.seals()));
+            encoder.value((session_states.full_sessions.clone(), messages.seals()));
         }
         if version >= WITH_SUSPENSIONS {
-            encoder.value(participants.suspensions.alive_from.clone());
-            encoder.map(&participants.suspensions.pushed_end);
+            encoder.value(session_states.suspensions.alive_from.clone());
+            encoder.map(&session_states.suspensions.pushed_end);
             encoder.value(context.downtimes.clone());
             encoder.map(replaced);
             encoder.map(&sessions.announcements.open);
@@ -147,14 +147,14 @@ impl ShardState {
             encoder.value(opened);
         }
         if version >= WITH_GAPS {
-            encoder.map(&participants.recordings.gaps);
+            encoder.map(&session_states.recordings.gaps);
         }
         if version >= WITH_REFUSALS {
             let (latest, expiry_queue) = refused.parts();
             encoder.map(latest);
             encoder.queue(expiry_queue);
             encoder.map(&shared.clean_members);
-            encoder.map(&participants.locks);
+            encoder.map(&session_states.locks);
         }
         encoder.backlog(messages, level, includes_unwritten);
         encoder
@@ -174,66 +174,66 @@ impl ShardState {
     /// # Errors
     /// If the snapshot is malformed, has an unsupported version, or is from a cluster with a
     /// different number of shards.
-    pub fn restore(chunks: &[Bytes], placement: Placement) -> Result<Self, SnapshotError> {
+    pub fn restore(chunks: &[Bytes], placement: ShardMap) -> Result<Self, SnapshotError> {
         ShardState::restore_stepwise(chunks.to_vec(), placement).finish()
     }
 
     /// Like [`ShardState::restore`], in steps of bounded work.
     pub(crate) fn restore_stepwise(
         chunks: Vec<Bytes>,
-        placement: Placement,
-    ) -> Stepwise<Result<Self, SnapshotError>> {
-        Stepwise::new(move |budget| ShardState::restore_within(chunks, placement, budget))
+        placement: ShardMap,
+    ) -> IncrementalTask<Result<Self, SnapshotError>> {
+        IncrementalTask::new(move |budget| ShardState::restore_within(chunks, placement, budget))
     }
 
     async fn restore_within(
         chunks: Vec<Bytes>,
-        placement: Placement,
-        budget: Budget,
+        placement: ShardMap,
+        budget: StepBudget,
     ) -> Result<Self, SnapshotError> {
         let (base, extension) = snapshot::decode(chunks, budget.clone()).await?;
         if base.shards != placement.shards() || base.shard.0 >= base.shards {
             return Err(SnapshotError::Shards { held: base.shards, expected: placement.shards() });
         }
-        if base.next_incarnation.shard() != base.shard || base.log.parts().0.0 > COUNTER_MAX {
+        if base.next_session_id.shard() != base.shard || base.log.parts().0.0 > COUNTER_MAX {
             return Err(SnapshotError::Malformed);
         }
         let retained = base.retained.iter().map(|(_, offset)| *offset);
-        let referenced = references([&base.participants, &extension.retired], &base.hubs, retained);
+        let referenced = references([&base.session_states, &extension.retired], &base.clean_queues, retained);
         if !has_references(&base.log, referenced, &budget).await {
             return Err(SnapshotError::Malformed);
         }
         let mut deadlines = Deadlines::default();
-        let (next, owners) = (base.next_incarnation, extension.owners);
+        let (next, owners) = (base.next_session_id, extension.owners);
         let (will_times, writes) = extension.late_wills;
         let mut sessions = SessionTable::restore(next, base.sessions, owners, &mut deadlines, &budget).await;
         sessions.will_times = will_times;
         sessions.announcements = extension.announcements;
         let retained =
             RetainedMessages::restore(base.retained, writes, &base.log, &mut deadlines, &budget).await;
-        let mut participants =
-            Participants::restore(base.participants, base.tombstones, &mut deadlines, &budget).await;
-        participants.full_sessions = extension.full_sessions;
-        participants.suspensions = extension.suspensions;
-        if extension.gaps.iter().any(|(session, _)| participants.get(*session).is_none()) {
+        let mut session_states =
+            SessionShardStates::restore(base.session_states, base.tombstones, &mut deadlines, &budget).await;
+        session_states.full_sessions = extension.full_sessions;
+        session_states.suspensions = extension.suspensions;
+        if extension.gaps.iter().any(|(session, _)| session_states.get(*session).is_none()) {
             return Err(SnapshotError::Malformed);
         }
-        participants.recordings.gaps = extension.gaps;
-        if extension.locks.iter().any(|(session, _)| participants.get(*session).is_none()) {
+        session_states.recordings.gaps = extension.gaps;
+        if extension.locks.iter().any(|(session, _)| session_states.get(*session).is_none()) {
             return Err(SnapshotError::Malformed);
         }
-        participants.locks = extension.locks;
-        let mut topics = Topics {
+        session_states.locks = extension.locks;
+        let mut topics = TopicState {
             retained: retained.ok_or(SnapshotError::Malformed)?,
             messages: base.log,
             recipient_buffer: Vec::new(),
             publishers: base.publishers,
             refused: extension.refused,
             shared: SharedSubscriptions::new(base.groups, extension.read_rules)
-                .with_peers(&participants)
+                .with_peers(&session_states)
                 .with_queues(extension.group_queues, extension.level),
-            participants,
-            hubs: HubQueues::new(base.hubs, extension.unlogged_ids),
+            session_states,
+            clean_queues: CleanSessionQueues::new(base.clean_queues, extension.unlogged_ids),
             retired: RetiredQueues(extension.retired),
             stuck: extension.stuck,
             cursors: extension.cursors,
@@ -278,8 +278,8 @@ impl ShardState {
     pub(crate) fn size(&self) -> u64 {
         // Approximate overhead per session, excluding strings.
         const SESSION_BYTES: u64 = 256;
-        let Topics { messages, participants, .. } = &self.topics;
-        let sessions = (self.sessions.records().len() + participants.by_session().len()) as u64;
+        let TopicState { messages, session_states, .. } = &self.topics;
+        let sessions = (self.sessions.records().len() + session_states.by_session().len()) as u64;
         messages.snapshot_bytes(self.context.level) + SESSION_BYTES * sessions
     }
 }
@@ -289,7 +289,7 @@ impl ShardState {
 async fn has_references(
     messages: &MessageStore,
     referenced: impl Iterator<Item = Offset>,
-    budget: &Budget,
+    budget: &StepBudget,
 ) -> bool {
     let (mut counted, mut difference) = (messages.references(), 0_u64);
     for offset in referenced {
@@ -302,16 +302,17 @@ async fn has_references(
 
 /// The offsets that queues and retained topics refer to, with one element per reference.
 pub(super) fn references(
-    participants: [&BySession<Participant>; 2],
-    hubs: &BTreeMap<GatewayId, HubQueue>,
+    session_states: [&SessionMap<SessionShardState>; 2],
+    clean_queues: &BTreeMap<GatewayId, CleanSessionQueue>,
     retained: impl Iterator<Item = Offset>,
 ) -> impl Iterator<Item = Offset> {
-    let participants = participants.into_iter().flat_map(BySession::values);
-    let slots = participants.flat_map(|participant| participant.queue.scan(participant.queue.base()));
+    let session_states = session_states.into_iter().flat_map(SessionMap::values);
+    let slots = session_states.flat_map(|session_state| session_state.queue.scan(session_state.queue.base()));
     let in_sessions = slots.filter_map(|(_, slot)| match slot {
-        Slot::Waiting(queued) => Some(queued.offset),
+        QueueSlot::Waiting(queued) => Some(queued.offset),
         _ => None,
     });
-    let in_hubs = hubs.values().flat_map(|hub| hub.iter().map(|entry| entry.offset));
-    in_sessions.chain(in_hubs).chain(retained)
+    let in_clean_queues =
+        clean_queues.values().flat_map(|clean_queue| clean_queue.iter().map(|entry| entry.offset));
+    in_sessions.chain(in_clean_queues).chain(retained)
 }

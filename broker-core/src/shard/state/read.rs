@@ -2,29 +2,29 @@
 
 use super::ShardState;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Incarnation, Offset, Position, ShardId};
+use crate::base::ids::{Offset, QueuePos, SessionId, ShardId};
 use crate::base::time::{ClockOffset, WallTime};
 use crate::message::Message;
-use crate::shard::entry::{Attachment, Op};
-use crate::shard::hub::HubQueue;
-use crate::shard::participant::Participant;
-use crate::shard::peer::PeerOp;
-use crate::shard::queue::{Queued, Slot};
+use crate::shard::apply_result::{CachedResponse, SideEffect};
+use crate::shard::clean_queue::CleanSessionQueue;
+use crate::shard::cross_shard::CrossShardOp;
+use crate::shard::entry::{FencingToken, Op};
+use crate::shard::queue::{QueueSlot, QueuedMessage};
 use crate::shard::request_id::{GatewayId, Producer, UnloggedPublishId};
-use crate::shard::retained_cursors::{Reader, RetainedSource};
+use crate::shard::retained_cursors::{CursorTarget, RetainedSource};
 use crate::shard::session::SessionRecord;
-use crate::shard::session::owner::{Claim, Owner};
-use crate::shard::verdict::{CachedResponse, Effect};
+use crate::shard::session::owner::{Owner, OwnerClaim};
+use crate::shard::session_state::SessionShardState;
 use crate::topic::{TopicFilter, TopicName};
 use std::rc::Rc;
 
 /// The packet to send for a queue position.
 #[derive(Clone, Debug)]
-pub enum Pending<'a> {
+pub enum PendingPacket<'a> {
     /// A PUBLISH.
     Message {
         /// The delivery options.
-        queued: &'a Queued,
+        queued: &'a QueuedMessage,
         /// The message to deliver.
         message: &'a Rc<Message>,
         /// Whether the message may have been sent before.
@@ -49,12 +49,12 @@ impl ShardState {
 
     /// The owner of a session; `None` if it was created before sessions had owners and has not been
     /// claimed since.
-    pub(crate) fn owner(&self, session: Incarnation) -> Option<&Owner> {
+    pub(crate) fn owner(&self, session: SessionId) -> Option<&Owner> {
         self.sessions.owner(session)
     }
 
     /// The owner of the session of `client_id`, if that owner prevents `claim` from attaching.
-    pub(crate) fn conflicting_owner(&self, client_id: &str, claim: &Claim) -> Option<&Owner> {
+    pub(crate) fn conflicting_owner(&self, client_id: &str, claim: &OwnerClaim) -> Option<&Owner> {
         self.sessions.conflicting_owner(client_id, claim)
     }
 
@@ -64,7 +64,7 @@ impl ShardState {
     }
 
     /// Looks up a session by its ID.
-    pub fn session(&self, session: Incarnation) -> Option<&SessionRecord> {
+    pub fn session(&self, session: SessionId) -> Option<&SessionRecord> {
         self.sessions.records().get(&session)
     }
 
@@ -74,13 +74,17 @@ impl ShardState {
     }
 
     /// The queue and subscriptions that this shard holds for a session.
-    pub fn participant(&self, session: Incarnation) -> Option<&Participant> {
-        self.topics.participants.by_session().get(&session)
+    pub fn session_state(&self, session: SessionId) -> Option<&SessionShardState> {
+        self.topics.session_states.by_session().get(&session)
     }
 
     /// All sessions that hold state for this shard's topics.
-    pub fn participants(&self) -> impl Iterator<Item = (Incarnation, &Participant)> {
-        self.topics.participants.by_session().iter().map(|(session, participant)| (*session, participant))
+    pub fn session_states(&self) -> impl Iterator<Item = (SessionId, &SessionShardState)> {
+        self.topics
+            .session_states
+            .by_session()
+            .iter()
+            .map(|(session, session_state)| (*session, session_state))
     }
 
     /// The stored message at `offset`.
@@ -114,28 +118,32 @@ impl ShardState {
     }
 
     /// The session ID and epoch of the client's latest connection, if the client has a session.
-    pub fn last_attachment(&self, client_id: &str) -> Option<Attachment> {
-        self.session_of(client_id).map(SessionRecord::attachment)
+    pub fn last_fencing_token(&self, client_id: &str) -> Option<FencingToken> {
+        self.session_of(client_id).map(SessionRecord::fencing_token)
     }
 
     /// The packet to send for a position of a session's queue; `None` at or beyond the tail, and for
     /// a message that has yet to be read from disk.
-    pub fn pending<'m>(&'m self, participant: &'m Participant, position: Position) -> Option<Pending<'m>> {
-        let queue = &participant.queue;
+    pub fn pending<'m>(
+        &'m self,
+        session_state: &'m SessionShardState,
+        position: QueuePos,
+    ) -> Option<PendingPacket<'m>> {
+        let queue = &session_state.queue;
         if position < queue.base() {
             // Delivery is complete for every position before the queue's base. A connection can
             // still ask for such a position if flow control paused it while later messages were
             // completed by other means.
-            return Some(Pending::Done);
+            return Some(PendingPacket::Done);
         }
         Some(match queue.get(position)? {
-            Slot::Waiting(queued) => Pending::Message {
+            QueueSlot::Waiting(queued) => PendingPacket::Message {
                 queued,
                 message: self.topics.messages.loaded(queued.offset)?,
                 maybe_sent: position < queue.sent(),
             },
-            Slot::Received => Pending::Release,
-            Slot::Done => Pending::Done,
+            QueueSlot::Received => PendingPacket::Release,
+            QueueSlot::Done => PendingPacket::Done,
         })
     }
 
@@ -149,20 +157,20 @@ impl ShardState {
     /// subscriptions that exclude this message, such as by No Local.
     pub(crate) fn must_queue(&self, message: &Message) -> bool {
         self.topics.has_queueing_subscriber(&message.topic, |session, subscription| {
-            !self.topics.participants.excludes(session, subscription, message)
-        }) || (message.queues_qos0() && self.topics.participants.any_route(&message.topic, |_, _| true))
+            !self.topics.session_states.excludes(session, subscription, message)
+        }) || (message.queues_qos0() && self.topics.session_states.any_route(&message.topic, |_, _| true))
     }
 
     /// Delivers a message without queueing it (it was published or is subscribed to with QoS 0) to
     /// the matching sessions of this shard, and returns whether any matched. `rotation` is a
     /// counter that selects the member of each shared subscription.
-    pub(crate) fn route_volatile(
+    pub(crate) fn route_qos0(
         &self,
         message: &Rc<Message>,
         rotation: u64,
-        deliver: impl FnMut(Effect),
+        deliver: impl FnMut(SideEffect),
     ) -> bool {
-        self.topics.route_volatile(message, rotation, deliver)
+        self.topics.route_qos0(message, rotation, deliver)
     }
 
     /// Visits the unexpired retained messages that match a filter.
@@ -181,13 +189,13 @@ impl ShardState {
 
     /// The position after the last retained message in a session's queue, while its connection must fetch
     /// more.
-    pub(crate) fn retained_end(&self, session: Incarnation) -> Option<Position> {
+    pub(crate) fn retained_end(&self, session: SessionId) -> Option<QueuePos> {
         self.topics.cursors.end(session)
     }
 
     /// Whether a session has retained messages that are not in its queue yet.
-    pub(crate) fn has_retained_cursor(&self, session: Incarnation) -> bool {
-        self.topics.cursors.has_cursor(Reader::Session(session))
+    pub(crate) fn has_retained_cursor(&self, session: SessionId) -> bool {
+        self.topics.cursors.has_cursor(CursorTarget::Session(session))
     }
 
     /// The number of durable sessions and clean subscriptions that read retained messages through a cursor.
@@ -196,14 +204,14 @@ impl ShardState {
         self.topics.cursors.readers().count()
     }
 
-    /// The hub queue of a gateway's clean sessions, if it has one.
-    pub fn hub(&self, gateway: GatewayId) -> Option<&HubQueue> {
-        self.topics.hubs.by_gateway().get(&gateway)
+    /// The clean-session queue of a gateway's clean sessions, if it has one.
+    pub fn clean_queue(&self, gateway: GatewayId) -> Option<&CleanSessionQueue> {
+        self.topics.clean_queues.by_gateway().get(&gateway)
     }
 
     /// The gateways whose clean sessions subscribe to `topic`, in ascending order.
     pub(crate) fn subscriber_gateways(&self, topic: &TopicName) -> Vec<GatewayId> {
-        self.topics.hubs.subscribers(topic)
+        self.topics.clean_queues.subscribers(topic)
     }
 
     /// Like [`ShardState::subscriber_gateways`], for a publish that is to bypass the log. `None` if
@@ -211,33 +219,33 @@ impl ShardState {
     /// deliver the topic's retained message first.
     pub(crate) fn unlogged_recipients(&self, topic: &TopicName) -> Option<Vec<GatewayId>> {
         let needs_log =
-            self.topics.participants.any_route(topic, |_, _| true) || self.topics.shared.matches(topic);
+            self.topics.session_states.any_route(topic, |_, _| true) || self.topics.shared.matches(topic);
         (!needs_log && !self.topics.is_retained_pending(topic)).then(|| self.subscriber_gateways(topic))
     }
 
-    /// The unlogged publish ID of the message at a hub queue position, if it may already have been
+    /// The unlogged publish ID of the message at a clean-session queue position, if it may already have been
     /// delivered without a log entry.
     pub(crate) fn unlogged_publish_id(
         &self,
         gateway: GatewayId,
-        position: Position,
+        position: QueuePos,
     ) -> Option<UnloggedPublishId> {
-        let ids = self.topics.hubs.unlogged_ids();
+        let ids = self.topics.clean_queues.unlogged_ids();
         if ids.is_empty() { None } else { ids.get(&(gateway, position)).copied() }
     }
 
     /// Whether requests from this connection are accepted: it is not fenced by a newer epoch, and
     /// its session has not ended.
-    pub(crate) fn admits(&self, session: Attachment) -> bool {
-        if self.context.is_home_of(session.incarnation) {
+    pub(crate) fn admits(&self, session: FencingToken) -> bool {
+        if self.context.is_home_of(session.session_id) {
             self.sessions.is_current(session)
         } else {
-            self.topics.participants.admits(session)
+            self.topics.session_states.admits(session)
         }
     }
 
     /// Whether a session of this shard has a shared subscription.
-    pub(crate) fn is_group_member(&self, session: Incarnation) -> bool {
+    pub(crate) fn is_group_member(&self, session: SessionId) -> bool {
         self.session(session).is_some_and(SessionRecord::has_shared_subscription)
     }
 
@@ -252,12 +260,12 @@ impl ShardState {
 
     /// Connected sessions whose expiry or will delay starts at disconnect. While there are any, the
     /// log needs regular entries, from which recovery can estimate the time of a crash.
-    pub(crate) fn timed_sessions(&self) -> impl ExactSizeIterator<Item = Incarnation> {
+    pub(crate) fn timed_sessions(&self) -> impl ExactSizeIterator<Item = SessionId> {
         self.sessions.timed().iter().copied()
     }
 
     /// The unconfirmed operations for shard `to`, in order, starting at `from_sequence`.
-    pub fn outbox(&self, to: ShardId, from_sequence: u64) -> impl Iterator<Item = (u64, &PeerOp)> {
+    pub fn outbox(&self, to: ShardId, from_sequence: u64) -> impl Iterator<Item = (u64, &CrossShardOp)> {
         self.outboxes.from(to, from_sequence)
     }
 
@@ -300,10 +308,10 @@ impl ShardState {
                     && self.sessions.find(&attach.client_id).is_none()
             }
             Op::Detach(detach) => {
-                self.sessions.records().get(&detach.session.incarnation).is_some_and(|record| {
+                self.sessions.records().get(&detach.session.session_id).is_some_and(|record| {
                     let is_clean = !record.durable && record.expiry_s == 0 && detach.expiry_s.is_none();
                     let is_empty = record.subscriptions.is_empty() && record.involved_shards().is_empty();
-                    record.attachment() == detach.session && is_clean && is_empty && record.will.is_none()
+                    record.fencing_token() == detach.session && is_clean && is_empty && record.will.is_none()
                 })
             }
             _ => false,
@@ -315,7 +323,7 @@ impl ShardState {
 mod tests {
     use super::{Op, ShardState, WallTime};
     use crate::shard::tests::attach_as;
-    use crate::shard::{Attach, Detach, Entry, Verdict};
+    use crate::shard::{ApplyResult, AttachOp, DetachOp, ShardEntry};
 
     const NOW: WallTime = WallTime::from_millis(1_797_000_000_000);
 
@@ -323,7 +331,7 @@ mod tests {
         let Op::AttachAs { attach, claim } = attach_as("alice") else {
             unreachable!("`attach_as` returns `Op::AttachAs`")
         };
-        let attach = Attach { client_id: client_id.into(), expiry_s, ..*attach };
+        let attach = AttachOp { client_id: client_id.into(), expiry_s, ..*attach };
         Op::AttachAs { attach: Box::new(attach), claim }
     }
 
@@ -331,12 +339,18 @@ mod tests {
     fn only_stateless_clean_sessions_commit_before_fsync() {
         let mut state = ShardState::standalone();
         let detach = |session| {
-            Op::Detach(Detach { session, expiry_s: None, discard_will: false, sent: Vec::new(), grace_ms: 0 })
+            Op::Detach(DetachOp {
+                session,
+                expiry_s: None,
+                discard_will: false,
+                sent: Vec::new(),
+                grace_ms: 0,
+            })
         };
         let apply_attach = |state: &mut ShardState, op: Op| match state
-            .apply(&Entry { at: NOW, stamp: None, op }, &mut Vec::new())
+            .apply(&ShardEntry { at: NOW, stamp: None, op }, &mut Vec::new())
         {
-            Verdict::Attached { session, .. } => session,
+            ApplyResult::Attached { session, .. } => session,
             other => panic!("{other:?}"),
         };
         assert!(state.allows_lazy_commit(&attach("clean", 0), NOW));
@@ -346,7 +360,7 @@ mod tests {
         assert!(!state.allows_lazy_commit(&attach("clean", 0), NOW), "a session takeover must be durable");
         let durable = apply_attach(&mut state, attach("durable", 300));
         assert!(!state.allows_lazy_commit(&detach(durable), NOW), "the disconnect starts the session expiry");
-        state.apply(&Entry { at: NOW, stamp: None, op: detach(durable) }, &mut Vec::new());
+        state.apply(&ShardEntry { at: NOW, stamp: None, op: detach(durable) }, &mut Vec::new());
         assert!(state.allows_lazy_commit(&attach("other", 0), NOW));
         let later = WallTime::from_millis(NOW.as_millis() + 300_000);
         assert!(!state.allows_lazy_commit(&attach("other", 0), later), "a session expires with that entry");

@@ -4,20 +4,20 @@
 
 use super::ShardState;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{COUNTER_MAX, Epoch, Incarnation, Position, is_archive};
+use crate::base::ids::{COUNTER_MAX, QueuePos, SessionEpoch, SessionId, is_archive};
 use crate::base::time::Duration;
 use crate::codec::packet::QoS;
 use crate::message::{Message, is_node};
-use crate::shard::admin::record::{Delivery, SessionBackup, WillBackup};
+use crate::shard::admin::record::{DeliveryBackup, SessionBackup, WillBackup};
 use crate::shard::admin::restore::{RestoreItem, RestoreOp, RestoreProgress, RestoreStatus};
-use crate::shard::entry::{Attachment, QueueLimits, Will};
-use crate::shard::peer::PeerOp;
-use crate::shard::queue::{Queue, Queued};
+use crate::shard::apply_result::SideEffect;
+use crate::shard::cross_shard::CrossShardOp;
+use crate::shard::entry::{FencingToken, QueueLimits, StoredWill};
+use crate::shard::queue::{Queue, QueuedMessage};
 use crate::shard::session::Subscription;
 use crate::shard::session::read_rules::ReadRules;
 use crate::shard::shard_set::ShardSet;
 use crate::shard::shared_subscriptions::GroupMember;
-use crate::shard::verdict::Effect;
 use crate::topic::TopicFilter;
 use bytestring::ByteString;
 use std::rc::Rc;
@@ -35,7 +35,7 @@ impl ShardState {
         self.admin.restore.is_some_and(|progress| !progress.is_finished)
     }
 
-    pub(super) fn apply_restore(&mut self, op: &RestoreOp, effects: &mut Vec<Effect>) -> RestoreStatus {
+    pub(super) fn apply_restore(&mut self, op: &RestoreOp, effects: &mut Vec<SideEffect>) -> RestoreStatus {
         let loading = self.admin.restore.filter(|progress| !progress.is_finished);
         let loading_of = |backup: &u64| loading.filter(|progress| progress.backup == *backup);
         let (mut sessions, mut retained) = (0, 0);
@@ -74,41 +74,41 @@ impl ShardState {
         RestoreStatus { progress: self.admin.restore, sessions, retained }
     }
 
-    fn begin_restore(&mut self, backup: u64, effects: &mut Vec<Effect>) {
-        let clean: Vec<Incarnation> = self.sessions().map(|record| record.incarnation).collect();
+    fn begin_restore(&mut self, backup: u64, effects: &mut Vec<SideEffect>) {
+        let clean: Vec<SessionId> = self.sessions().map(|record| record.session_id).collect();
         for session in clean {
             // Discard the will message. If retained, it could make another shard non-empty before that shard
             // begins its restore, which it would then refuse.
             self.sessions.get_mut(session).into_iter().for_each(|record| record.will = None);
             self.lifecycle(effects).delete(session);
         }
-        let first_session = self.sessions.next_incarnation();
+        let first_session = self.sessions.next_session_id();
         self.admin.restore = Some(RestoreProgress { backup, first_session, items: 0, is_finished: false });
     }
 
     /// Applies one item. Returns false, and changes nothing, if it contradicts the state.
-    fn load(&mut self, item: &RestoreItem, effects: &mut Vec<Effect>) -> bool {
+    fn load(&mut self, item: &RestoreItem, effects: &mut Vec<SideEffect>) -> bool {
         match item {
             RestoreItem::Session { session, consuming } => return self.load_session(session, *consuming),
-            RestoreItem::Participant { session, client_id, routes, read_rules } => {
-                let participants = &self.topics.participants;
-                let is_known =
-                    participants.get(*session).is_some() || participants.tombstones().contains_key(session);
+            RestoreItem::SessionState { session, client_id, routes, read_rules } => {
+                let session_states = &self.topics.session_states;
+                let is_known = session_states.get(*session).is_some()
+                    || session_states.tombstones().contains_key(session);
                 let is_foreign =
                     !self.context.is_home_of(*session) && session.shard().0 < self.context.placement.shards();
                 if is_known || !is_foreign {
                     return false;
                 }
-                self.load_participant(*session, client_id, routes, read_rules.as_ref());
+                self.load_session_state(*session, client_id, routes, read_rules.as_ref());
             }
             RestoreItem::Queued { message, deliveries, keeps_positions } => {
                 return self.load_queued(message, deliveries, *keeps_positions, effects);
             }
             RestoreItem::Release { session, position } => {
-                let Some(participant) = self.topics.participants.get_mut(*session) else { return false };
-                pad_to(&mut participant.queue, *position);
-                participant.queue.push_without_message(true);
-                participant.queue.mark_sent(participant.queue.tail());
+                let Some(session_state) = self.topics.session_states.get_mut(*session) else { return false };
+                pad_to(&mut session_state.queue, *position);
+                session_state.queue.push_without_message(true);
+                session_state.queue.mark_sent(session_state.queue.tail());
             }
             RestoreItem::Retained(message) => {
                 let message = self.with_shard_expiry(message);
@@ -134,7 +134,7 @@ impl ShardState {
                 return self.start_timers(*session, *expires_in_ms, will.as_ref());
             }
             RestoreItem::Will(WillBackup { message, expiry_s }) => {
-                let op = PeerOp::Publish { message: message.clone(), expiry_s: *expiry_s };
+                let op = CrossShardOp::Publish { message: message.clone(), expiry_s: *expiry_s };
                 self.topics.apply_peer_op(&op, &mut self.context, effects);
             }
         }
@@ -143,7 +143,7 @@ impl ShardState {
 
     fn load_session(&mut self, backup: &SessionBackup, consuming: ShardSet) -> bool {
         let SessionBackup { key: session, client_id, subscriptions, read_rules, .. } = backup;
-        let is_valid = *session == self.sessions.next_incarnation()
+        let is_valid = *session == self.sessions.next_session_id()
             && backup.expiry_s > 0
             && !is_node(client_id)
             && self.sessions.find(client_id).is_none()
@@ -163,7 +163,7 @@ impl ShardState {
         }
         self.topics.shared.set_read_rules(*session, read_rules.as_ref());
         if consuming.contains(self.context.shard) {
-            self.load_participant(*session, client_id, subscriptions, read_rules.as_ref());
+            self.load_session_state(*session, client_id, subscriptions, read_rules.as_ref());
         }
         if !backup.exchanges.is_empty() {
             self.admin.exchanges.insert(*session, Rc::new(backup.exchanges.clone()));
@@ -173,23 +173,23 @@ impl ShardState {
 
     /// Creates a session's queue, and the routes of those subscriptions that can match here. Unlike
     /// a SUBSCRIBE, this queues no retained messages, whatever the Retain Handling option.
-    fn load_participant(
+    fn load_session_state(
         &mut self,
-        session: Incarnation,
+        session: SessionId,
         client_id: &ByteString,
         subscriptions: &[(TopicFilter, Subscription)],
         read_rules: Option<&Rc<ReadRules>>,
     ) {
-        let attachment = Attachment { incarnation: session, epoch: Epoch(0) };
-        self.topics.participants.bind(attachment, client_id, 0, None, &mut Vec::new());
+        let fencing_token = FencingToken { session_id: session, epoch: SessionEpoch(0) };
+        self.topics.session_states.bind(fencing_token, client_id, 0, None, &mut Vec::new());
         self.topics.shared.set_read_rules(session, read_rules);
         for (filter, subscription) in subscriptions {
             if !self.context.shards_of(filter).contains(self.context.shard) {
                 continue;
             }
-            let participant =
-                self.topics.participants.get_mut(session).expect("the participant was bound above");
-            let is_replaced = participant.routes.insert(filter.clone(), *subscription).is_some();
+            let session_state =
+                self.topics.session_states.get_mut(session).expect("the participant was bound above");
+            let is_replaced = session_state.routes.insert(filter.clone(), *subscription).is_some();
             if filter.share().is_some() {
                 self.topics.shared.subscribe(
                     filter,
@@ -198,7 +198,7 @@ impl ShardState {
                     false,
                 );
             } else {
-                self.topics.participants.add_route(filter, session, *subscription);
+                self.topics.session_states.add_route(filter, session, *subscription);
             }
         }
     }
@@ -206,24 +206,25 @@ impl ShardState {
     fn load_queued(
         &mut self,
         message: &Rc<Message>,
-        deliveries: &[Delivery],
+        deliveries: &[DeliveryBackup],
         keeps_positions: bool,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<SideEffect>,
     ) -> bool {
-        let is_valid = |delivery: &Delivery| {
+        let is_valid = |delivery: &DeliveryBackup| {
             (delivery.qos > QoS::AtMostOnce || self.context.level >= FeatureLevel::ANNOTATIONS)
-                && self.topics.participants.get(delivery.session).is_some()
+                && self.topics.session_states.get(delivery.session).is_some()
         };
         if !deliveries.iter().all(is_valid) {
             return false;
         }
         let queues = self.topics.shared.queues_for(message);
         // All members are disconnected after a restore, so unsent messages return to their group's queue.
-        let returns = |delivery: &Delivery| queues && !delivery.maybe_sent;
+        let returns = |delivery: &DeliveryBackup| queues && !delivery.maybe_sent;
         let is_shared = deliveries.iter().any(|delivery| delivery.group.is_some() && !returns(delivery));
         let offset = self.topics.messages.append_as(self.with_shard_expiry(message), is_shared);
         for delivery in deliveries {
-            let Delivery { session, position, maybe_sent, qos, retain, subscription_ids, group } = delivery;
+            let DeliveryBackup { session, position, maybe_sent, qos, retain, subscription_ids, group } =
+                delivery;
             if *maybe_sent && *qos == QoS::AtMostOnce {
                 continue;
             }
@@ -233,13 +234,15 @@ impl ShardState {
                 continue;
             }
             let queue =
-                &mut self.topics.participants.get_mut(*session).expect("the delivery was validated").queue;
+                &mut self.topics.session_states.get_mut(*session).expect("the delivery was validated").queue;
             if keeps_positions {
                 pad_to(queue, *position);
             }
             let (subscription_ids, group) = (subscription_ids.clone(), group.clone());
-            queue
-                .push(Queued { offset, qos: *qos, retain: *retain, subscription_ids, group }, message.size());
+            queue.push(
+                QueuedMessage { offset, qos: *qos, retain: *retain, subscription_ids, group },
+                message.size(),
+            );
             if keeps_positions && *maybe_sent {
                 queue.mark_sent(queue.tail());
             }
@@ -252,7 +255,7 @@ impl ShardState {
 
     fn start_timers(
         &mut self,
-        session: Incarnation,
+        session: SessionId,
         expires_in_ms: Option<u64>,
         will: Option<&(WillBackup, u64)>,
     ) -> bool {
@@ -261,13 +264,13 @@ impl ShardState {
         let after = |ms: u64| now + Duration::from_millis(ms.clamp(1, TIMER_MS_MAX));
         // An administrator may have deleted the session since it was loaded.
         let Some(record) = self.sessions.get_mut(session) else {
-            return session < self.sessions.next_incarnation();
+            return session < self.sessions.next_session_id();
         };
         record.cancel_timeouts(&mut self.context.deadlines);
         record.expires_at = expires_in_ms.map(after);
         record.will = will.map(|(will, delay_ms)| {
             let delay_s = u32::try_from(delay_ms / 1_000).unwrap_or(u32::MAX);
-            Box::new(Will { delay_s, expiry_s: will.expiry_s, message: Message::clone(&will.message) })
+            Box::new(StoredWill { delay_s, expiry_s: will.expiry_s, message: Message::clone(&will.message) })
         });
         record.will_due = will.map(|(_, delay_ms)| after(expires_in_ms.unwrap_or(u64::MAX).min(*delay_ms)));
         record.schedule_timeouts(&mut self.context.deadlines);
@@ -284,7 +287,7 @@ impl ShardState {
 
 /// Makes `position` the next position of `queue`, by marking the positions before it as complete.
 /// A position that no queue can have produced is ignored.
-fn pad_to(queue: &mut Queue, position: Position) {
+fn pad_to(queue: &mut Queue, position: QueuePos) {
     if position.0 > COUNTER_MAX || queue.try_continue_at(position) {
         return;
     }

@@ -1,40 +1,41 @@
-//! Moves retained messages from [cursors](crate::shard::retained_cursors) into session queues and hub queues.
+//! Moves retained messages from [cursors](crate::shard::retained_cursors) into session queues and
+//! clean-session queues.
 
 use super::context::ShardContext;
-use super::topics::Topics;
+use super::topics::TopicState;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Incarnation, Offset, Position};
+use crate::base::ids::{Offset, QueuePos, SessionId};
 use crate::codec::packet::QoS;
 use crate::event::DropReason;
 use crate::message::{self, Message};
-use crate::shard::hub::{HubEntry, HubQueue};
-use crate::shard::participant::Recipient;
-use crate::shard::request_id::{Attachment, GatewayId};
-use crate::shard::retained_cursors::Reader;
+use crate::shard::apply_result::{ApplyResult, SideEffect};
+use crate::shard::clean_queue::{CleanQueueEntry, CleanSessionQueue};
+use crate::shard::request_id::{FencingToken, GatewayId};
+use crate::shard::retained_cursors::CursorTarget;
 use crate::shard::retained_op::RetainedOp;
 use crate::shard::session::Subscription;
-use crate::shard::verdict::{Effect, Verdict};
+use crate::shard::session_state::Recipient;
 use crate::topic::{TopicFilter, TopicName};
 use std::rc::Rc;
 
-impl Topics {
+impl TopicState {
     /// Returns the retained messages that a session's new subscription gets at once. If there are too many,
     /// opens a cursor and returns none.
     pub(super) fn retained_for_session(
         &mut self,
-        session: Incarnation,
+        session: SessionId,
         filter: &TopicFilter,
         subscription: Subscription,
         context: &ShardContext,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<SideEffect>,
     ) -> Vec<Offset> {
         // Federated peers and bridges are few, and rely on the retained messages being queued at the SUBACK.
-        let client_id = &self.participants.by_session()[&session].client_id;
+        let client_id = &self.session_states.by_session()[&session].client_id;
         let is_internal = message::is_node(client_id) || client_id.starts_with(message::BRIDGE_ID_PREFIX);
         if context.level < FeatureLevel::RETAINED_CURSORS || is_internal {
             return self.retained.matching(filter);
         }
-        let (reader, is_reading) = (Reader::Session(session), self.cursors.end(session).is_some());
+        let (reader, is_reading) = (CursorTarget::Session(session), self.cursors.end(session).is_some());
         let source = self.retained.source(&self.messages, context.placement);
         match source.single_batch(filter) {
             Some(offsets) if !is_reading => return offsets,
@@ -53,13 +54,13 @@ impl Topics {
 
     /// Returns the retained messages of a clean session's new subscription, or opens a cursor and returns
     /// `None`.
-    pub(super) fn retained_for_hub(
+    pub(super) fn retained_for_clean_queue(
         &mut self,
         gateway: GatewayId,
         tag: u64,
         filter: &TopicFilter,
         context: &ShardContext,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<SideEffect>,
     ) -> Option<Vec<Offset>> {
         if context.level < FeatureLevel::RETAINED_CURSORS {
             return Some(self.retained.matching(filter));
@@ -67,14 +68,14 @@ impl Topics {
         let source = self.retained.source(&self.messages, context.placement);
         let offsets = source.single_batch(filter);
         let count = offsets.as_ref().map_or(u64::MAX, |offsets| offsets.len() as u64);
-        let has_capacity = self.hubs.by_gateway()[&gateway].admits_retained(count);
-        // Cursors can keep a hub queue busy for a long time, so no SUBACK waits for them.
+        let has_capacity = self.clean_queues.by_gateway()[&gateway].admits_retained(count);
+        // Cursors can keep a clean-session queue busy for a long time, so no SUBACK waits for them.
         if offsets.is_some() && (has_capacity || self.cursors.is_empty()) {
             return offsets;
         }
-        self.cursors.open(Reader::Clean(gateway, tag), filter, None, source);
+        self.cursors.open(CursorTarget::Clean(gateway, tag), filter, None, source);
         if has_capacity {
-            self.queue_batch(Reader::Clean(gateway, tag), context, effects);
+            self.queue_batch(CursorTarget::Clean(gateway, tag), context, effects);
         }
         None
     }
@@ -84,36 +85,39 @@ impl Topics {
         gateway: GatewayId,
         op: RetainedOp,
         context: &ShardContext,
-        effects: &mut Vec<Effect>,
-    ) -> Verdict {
+        effects: &mut Vec<SideEffect>,
+    ) -> ApplyResult {
         let (reader, end, is_last) = match op {
             RetainedOp::Fetch { session, sent } => {
-                let reader = Reader::Session(session.incarnation);
+                let reader = CursorTarget::Session(session.session_id);
                 self.queue_batch(reader, context, effects);
                 // Until the last batch is sent, a new connection must also learn to hold back QoS 0.
-                let end = self.cursors.end(session.incarnation).unwrap_or(sent);
+                let end = self.cursors.end(session.session_id).unwrap_or(sent);
                 (reader, end, !self.cursors.has_cursor(reader) && sent >= end)
             }
             RetainedOp::FetchClean { tag } => {
-                let reader = Reader::Clean(gateway, tag);
+                let reader = CursorTarget::Clean(gateway, tag);
                 self.queue_batch(reader, context, effects);
-                (reader, self.hub_tail(gateway), !self.cursors.has_cursor(reader))
+                (reader, self.clean_tail(gateway), !self.cursors.has_cursor(reader))
             }
-            RetainedOp::CloseClean { tag } => (Reader::Clean(gateway, tag), self.hub_tail(gateway), true),
+            RetainedOp::CloseClean { tag } => {
+                (CursorTarget::Clean(gateway, tag), self.clean_tail(gateway), true)
+            }
         };
         if is_last {
             self.cursors.remove(reader);
         }
-        Verdict::RetainedBatch { end, is_last }
+        ApplyResult::RetainedBatch { end, is_last }
     }
 
     /// Tells the session's connection if retained messages remain to be sent.
-    pub(super) fn announce_retained(&self, incarnation: Incarnation, effects: &mut Vec<Effect>) {
-        if let Some(end) = self.cursors.end(incarnation)
-            && let Some(bound) = self.participants.get(incarnation).and_then(|participant| participant.bound)
+    pub(super) fn announce_retained(&self, session_id: SessionId, effects: &mut Vec<SideEffect>) {
+        if let Some(end) = self.cursors.end(session_id)
+            && let Some(bound) =
+                self.session_states.get(session_id).and_then(|session_state| session_state.bound)
         {
-            let session = Attachment { incarnation, epoch: bound.epoch };
-            effects.push(Effect::RetainedPending { session, gateway: bound.gateway, end });
+            let session = FencingToken { session_id, epoch: bound.epoch };
+            effects.push(SideEffect::RetainedPending { session, gateway: bound.gateway, end });
         }
     }
 
@@ -121,7 +125,7 @@ impl Topics {
     /// newer messages that bypass the queue must wait for it.
     pub(super) fn on_imported(
         &mut self,
-        session: Incarnation,
+        session: SessionId,
         message: &Message,
         (qos, retain): (QoS, bool),
         level: FeatureLevel,
@@ -131,7 +135,7 @@ impl Topics {
             && qos == QoS::AtMostOnce
             && !message.queues_qos0()
         {
-            self.cursors.set_end(session, self.participants.by_session()[&session].queue.tail());
+            self.cursors.set_end(session, self.session_states.by_session()[&session].queue.tail());
         }
     }
 
@@ -141,7 +145,7 @@ impl Topics {
         &mut self,
         topic: &TopicName,
         context: &ShardContext,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<SideEffect>,
     ) {
         if !self.cursors.is_empty()
             && let Some(&offset) = self.retained.by_topic().get(topic)
@@ -158,7 +162,7 @@ impl Topics {
         !self.cursors.is_empty() && self.retained.by_topic().get(topic).is_some_and(is_pending)
     }
 
-    /// The retained message of `topic`, to pass to [`Topics::on_retained_changed`] after a change.
+    /// The retained message of `topic`, to pass to [`TopicState::on_retained_changed`] after a change.
     /// `None` at a level without cursors.
     pub(super) fn retained_of(
         &self,
@@ -175,13 +179,13 @@ impl Topics {
     pub(super) fn on_retained_changed(
         &mut self,
         previous: Option<(Offset, Rc<Message>)>,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<SideEffect>,
     ) {
         if let Some((offset, message)) = previous
             && self.retained.by_topic().get(&message.topic) != Some(&offset)
         {
             self.cursors.forget(offset);
-            effects.push(Effect::RetainedRemoved { offset, message });
+            effects.push(SideEffect::RetainedRemoved { offset, message });
         }
     }
 
@@ -191,21 +195,21 @@ impl Topics {
         topic: &TopicName,
         offset: Offset,
         context: &mut ShardContext,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<SideEffect>,
     ) {
         let previous = self.retained_of(topic, context.level).filter(|(current, _)| *current == offset);
         if let Some((_, message)) = previous.clone().filter(|_| self.is_retained_pending(topic)) {
-            effects.push(Effect::Dropped { client_id: None, message, reason: DropReason::Expired });
+            effects.push(SideEffect::Dropped { client_id: None, message, reason: DropReason::Expired });
         }
         self.retained.expire(topic, offset, &mut self.messages, &mut context.deadlines);
         self.on_retained_changed(previous, effects);
     }
 
-    fn queue_batch(&mut self, reader: Reader, context: &ShardContext, effects: &mut Vec<Effect>) {
+    fn queue_batch(&mut self, reader: CursorTarget, context: &ShardContext, effects: &mut Vec<SideEffect>) {
         let messages_max = match reader {
             // Leave most of a small queue to live messages.
-            Reader::Session(_) => (context.limits.queue_messages_max as usize / 4).max(1),
-            Reader::Clean(..) => usize::MAX,
+            CursorTarget::Session(_) => (context.limits.queue_messages_max as usize / 4).max(1),
+            CursorTarget::Clean(..) => usize::MAX,
         };
         let source = self.retained.source(&self.messages, context.placement);
         let (offsets, subscription) = self.cursors.next_batch(reader, messages_max, source);
@@ -214,46 +218,46 @@ impl Topics {
 
     fn queue_retained(
         &mut self,
-        reader: Reader,
+        reader: CursorTarget,
         subscription: Option<Subscription>,
         offsets: &[Offset],
         context: &ShardContext,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<SideEffect>,
     ) {
         match (reader, subscription) {
-            (Reader::Clean(gateway, tag), _) => {
+            (CursorTarget::Clean(gateway, tag), _) => {
                 for &offset in offsets {
-                    let entry = HubEntry { offset, tag: Some(tag) };
-                    self.hubs.enqueue(gateway, entry, None, &mut self.messages, None, effects);
+                    let entry = CleanQueueEntry { offset, tag: Some(tag) };
+                    self.clean_queues.enqueue(gateway, entry, None, &mut self.messages, None, effects);
                 }
             }
-            (Reader::Session(session), Some(subscription)) => {
+            (CursorTarget::Session(session), Some(subscription)) => {
                 let limits = self.retained.with_room_for_all(&context.limits);
                 for &offset in offsets {
                     let message = self.messages.get(offset);
                     // [MQTT-3.8.3-3, MQTT-3.3.1-8]
-                    if !self.participants.excludes(session, &subscription, message) {
+                    if !self.session_states.excludes(session, &subscription, message) {
                         let recipient =
                             Recipient { retain: true, ..Recipient::new(message, session, &subscription) };
                         let recipient = self.mark_if_denied(recipient, offset);
-                        self.participants.enqueue(recipient, offset, &mut self.messages, &limits, effects);
+                        self.session_states.enqueue(recipient, offset, &mut self.messages, &limits, effects);
                     }
                 }
-                self.cursors.set_end(session, self.participants.by_session()[&session].queue.tail());
+                self.cursors.set_end(session, self.session_states.by_session()[&session].queue.tail());
             }
-            (Reader::Session(_), None) => {}
+            (CursorTarget::Session(_), None) => {}
         }
     }
 
-    fn hub_tail(&self, gateway: GatewayId) -> Position {
-        self.hubs.by_gateway().get(&gateway).map(HubQueue::tail).unwrap_or_default()
+    fn clean_tail(&self, gateway: GatewayId) -> QueuePos {
+        self.clean_queues.by_gateway().get(&gateway).map(CleanSessionQueue::tail).unwrap_or_default()
     }
 
     /// Whether the queue of each reader exists.
     pub(super) fn has_queues_of_readers(&self) -> bool {
         self.cursors.readers().all(|reader| match reader {
-            Reader::Session(session) => self.participants.get(session).is_some(),
-            Reader::Clean(gateway, _) => self.hubs.by_gateway().contains_key(&gateway),
+            CursorTarget::Session(session) => self.session_states.get(session).is_some(),
+            CursorTarget::Clean(gateway, _) => self.clean_queues.by_gateway().contains_key(&gateway),
         })
     }
 }

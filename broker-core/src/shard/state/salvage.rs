@@ -4,9 +4,9 @@
 //! may have shifted. This replay therefore errs towards delivering a message again.
 
 use super::ShardState;
-use crate::base::ids::Incarnation;
-use crate::shard::deadlines::Timeout;
-use crate::shard::entry::{Entry, Op, QueueLimits};
+use crate::base::ids::SessionId;
+use crate::shard::deadlines::TimeoutAction;
+use crate::shard::entry::{Op, QueueLimits, ShardEntry};
 
 /// No limits apply after a gap: subscribers' acknowledgements are then ignored, so the queues only grow.
 const UNLIMITED: QueueLimits = QueueLimits {
@@ -20,7 +20,7 @@ const UNLIMITED: QueueLimits = QueueLimits {
 
 /// The outcome of replaying an entry after a gap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Replayed {
+pub(crate) enum ReplayOutcome {
     /// The entry was applied or safely ignored.
     Applied,
     /// The entry adds a subscription to a session that is unknown.
@@ -31,8 +31,8 @@ pub(crate) enum Replayed {
 
 impl ShardState {
     /// The ID that the next new session will get.
-    pub(crate) fn next_session(&self) -> Incarnation {
-        self.sessions.next_incarnation()
+    pub(crate) fn next_session(&self) -> SessionId {
+        self.sessions.next_session_id()
     }
 
     /// Accounts for lost entries that created `sessions` sessions. Any client may have reconnected
@@ -40,14 +40,14 @@ impl ShardState {
     pub(crate) fn skip_gap(&mut self, sessions: u64) {
         self.sessions.skip_ids(sessions);
         let expiring = self.sessions().filter(|record| record.expires_at.is_some());
-        for session in expiring.map(|record| record.incarnation).collect::<Vec<_>>() {
+        for session in expiring.map(|record| record.session_id).collect::<Vec<_>>() {
             let expires_at = self.sessions.get_mut(session).and_then(|record| record.expires_at.take());
-            self.context.deadlines.cancel(expires_at, || Timeout::Session(session));
+            self.context.deadlines.cancel(expires_at, || TimeoutAction::Session(session));
         }
     }
 
     /// Applies an entry that follows a gap.
-    pub(crate) fn apply_after_gap(&mut self, entry: &Entry) -> Replayed {
+    pub(crate) fn apply_after_gap(&mut self, entry: &ShardEntry) -> ReplayOutcome {
         let mut op = entry.op.clone();
         let is_subscribe = matches!(op, Op::Subscribe { .. });
         let session = match &mut op {
@@ -61,12 +61,12 @@ impl ShardState {
             _ => None,
         };
         if let Some(session) = session {
-            if let Some(beyond) = session.incarnation.0.checked_sub(self.next_session().0) {
-                return Replayed::MissingSessions(beyond.saturating_add(1));
+            if let Some(beyond) = session.session_id.0.checked_sub(self.next_session().0) {
+                return ReplayOutcome::MissingSessions(beyond.saturating_add(1));
             }
-            match self.session(session.incarnation) {
-                Some(record) => *session = record.attachment(),
-                None if is_subscribe => return Replayed::OrphanedSubscription,
+            match self.session(session.session_id) {
+                Some(record) => *session = record.fencing_token(),
+                None if is_subscribe => return ReplayOutcome::OrphanedSubscription,
                 None => {}
             }
         }
@@ -78,7 +78,7 @@ impl ShardState {
             op => op,
         };
         self.context.limits = UNLIMITED;
-        self.apply(&Entry { at: entry.at, stamp: None, op }, &mut Vec::new());
-        Replayed::Applied
+        self.apply(&ShardEntry { at: entry.at, stamp: None, op }, &mut Vec::new());
+        ReplayOutcome::Applied
     }
 }

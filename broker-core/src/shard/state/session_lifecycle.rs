@@ -4,27 +4,27 @@
 
 use super::context::ShardContext;
 use super::session_table::SessionTable;
-use super::topics::Topics;
+use super::topics::TopicState;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Incarnation, ShardId, is_archive};
+use crate::base::ids::{SessionId, ShardId, is_archive};
 use crate::base::time::{Duration, WallTime};
 use crate::codec::ReasonCode;
 use crate::codec::packet::SubscriptionOptions;
 use crate::event::SessionEnd;
 use crate::message::{Message, is_node};
 use crate::shard::admin::AdminState;
+use crate::shard::apply_result::{ApplyResult, SideEffect};
+use crate::shard::cross_shard::{CrossShardOp, SendProgress};
 use crate::shard::deadlines::ALIVE_INTERVAL;
-use crate::shard::entry::{Attach, Attachment, Detach, Expected, OldConnection};
-use crate::shard::outbox::Outboxes;
-use crate::shard::peer::{PeerOp, Sent};
+use crate::shard::entry::{AttachOp, AttachPrecondition, DetachOp, FencingToken, OldConnection};
+use crate::shard::outbox::ShardOutboxes;
 use crate::shard::presence::{self, ConnectionInfo};
 use crate::shard::request_id::GatewayId;
 use crate::shard::session::migration::MigrationChunk;
-use crate::shard::session::owner::{Claim, Owner};
+use crate::shard::session::owner::{Owner, OwnerClaim};
 use crate::shard::session::read_rules::ReadRules;
 use crate::shard::session::{SessionRecord, Subscription};
 use crate::shard::shard_set::ShardSet;
-use crate::shard::verdict::{Effect, Verdict};
 use crate::topic::TopicFilter;
 use bytestring::ByteString;
 use std::rc::Rc;
@@ -37,35 +37,40 @@ const CONNECT_GRACE: Duration = Duration::from_secs(10);
 pub(super) struct SessionLifecycle<'a> {
     pub(super) sessions: &'a mut SessionTable,
     pub(super) admin: &'a mut AdminState,
-    pub(super) router: PeerRouter<'a>,
+    pub(super) router: CrossShardRouter<'a>,
 }
 
 impl SessionLifecycle<'_> {
     /// Attaches a connecting client to a new or resumed session.
-    pub(super) fn attach(&mut self, attach: &Attach, claim: Option<&Claim>, gateway: GatewayId) -> Verdict {
-        let last = self.sessions.find_record(&attach.client_id).map(SessionRecord::attachment);
-        let existing = last.map(|last| last.incarnation);
+    pub(super) fn attach(
+        &mut self,
+        attach: &AttachOp,
+        claim: Option<&OwnerClaim>,
+        gateway: GatewayId,
+    ) -> ApplyResult {
+        let last = self.sessions.find_record(&attach.client_id).map(SessionRecord::fencing_token);
+        let existing = last.map(|last| last.session_id);
         match claim {
             Some(claim) => {
                 if let Some(owner) = self.sessions.conflicting_owner(&attach.client_id, claim) {
-                    return Verdict::NotOwner { owner: owner.clone() };
+                    return ApplyResult::NotOwner { owner: owner.clone() };
                 }
             }
             // The session belongs to a user, but the request names no user: its gateway does not
             // know yet that the cluster has enabled session ownership. Make the gateway retry, so
             // that it sends the user.
             None if existing.is_some_and(|session| self.sessions.owner(session).is_some()) => {
-                return Verdict::AttachedSince { last };
+                return ApplyResult::AttachedSince { last };
             }
             None => {}
         }
-        if matches!(attach.expected, Expected::Last(expected) if expected != last) {
-            return Verdict::AttachedSince { last };
+        if matches!(attach.expected, AttachPrecondition::Last(expected) if expected != last) {
+            return ApplyResult::AttachedSince { last };
         }
         if existing.is_none()
             && self.sessions.records().len() >= self.router.context.limits.sessions_max as usize
         {
-            return Verdict::SessionsFull;
+            return ApplyResult::SessionsFull;
         }
         // All refusals precede the takeover, so that a refused CONNECT closes no connection and sends no
         // will.
@@ -82,8 +87,8 @@ impl SessionLifecycle<'_> {
         record.expiry_s = attach.expiry_s;
         record.window = attach.window;
         record.will = attach.will.clone().map(Box::new);
-        let verdict = Verdict::Attached {
-            session: record.attachment(),
+        let verdict = ApplyResult::Attached {
+            session: record.fencing_token(),
             present: resumed.is_some(),
             durable: record.durable,
             consuming: record.consuming,
@@ -101,32 +106,32 @@ impl SessionLifecycle<'_> {
     }
 
     /// Detaches a closed connection from its session.
-    pub(super) fn detach(&mut self, detach: &Detach) -> Verdict {
-        let Some(record) = self.sessions.current(detach.session) else { return Verdict::Fenced };
+    pub(super) fn detach(&mut self, detach: &DetachOp) -> ApplyResult {
+        let Some(record) = self.sessions.current(detach.session) else { return ApplyResult::Fenced };
         // The connection is already closed. Closing it again would restart the session expiry and the will
         // delay.
         if record.gateway.is_none() {
-            return Verdict::Fenced;
+            return ApplyResult::Fenced;
         }
         if let Some(expiry_s) = detach.expiry_s {
             record.expiry_s = expiry_s;
         }
         if detach.discard_will {
             record.will = None;
-            self.sessions.will_times.ends.remove(&detach.session.incarnation);
+            self.sessions.will_times.ends.remove(&detach.session.session_id);
         }
-        self.announce_close(detach.session.incarnation, presence::SOCKET_CLOSED);
+        self.announce_close(detach.session.session_id, presence::SOCKET_CLOSED);
         let connection = OldConnection::Sent(detach.session, detach.sent.clone());
         let closed_at = self.router.context.time + Duration::from_millis(detach.grace_ms.into());
-        self.close(detach.session.incarnation, closed_at, &connection);
-        Verdict::Applied
+        self.close(detach.session.session_id, closed_at, &connection);
+        ApplyResult::Applied
     }
 
     /// Publishes the presence event of a connection, unless it has already ended. If the gateway has
     /// published that event with the time `announced_at`, only the event for the end is owed.
     pub(super) fn announce_connect(
         &mut self,
-        session: Attachment,
+        session: FencingToken,
         info: &ConnectionInfo,
         details: &str,
         announced_at: Option<u64>,
@@ -134,10 +139,10 @@ impl SessionLifecycle<'_> {
         let is_open = self.sessions.current(session).is_some_and(|record| record.gateway.is_some());
         let (announcements, now_ms) = (&mut self.sessions.announcements, self.router.context.unix_ms());
         let event = match (announced_at, is_open) {
-            (None, true) => announcements.on_connected(session.incarnation, info, details, now_ms),
+            (None, true) => announcements.on_connected(session.session_id, info, details, now_ms),
             (None, false) => None,
             (Some(at), true) => {
-                announcements.open.insert(session.incarnation, (info.clone(), at));
+                announcements.open.insert(session.session_id, (info.clone(), at));
                 None
             }
             (Some(at), false) => info.disconnected(presence::TAKEN_OVER, at, now_ms),
@@ -146,7 +151,7 @@ impl SessionLifecycle<'_> {
     }
 
     /// Publishes the presence event for the end of a connection, if that is still due.
-    pub(super) fn announce_close(&mut self, session: Incarnation, reason: &str) {
+    pub(super) fn announce_close(&mut self, session: SessionId, reason: &str) {
         if !self.sessions.announcements.open.is_empty() {
             let event = self.sessions.announcements.on_closed(session, reason, self.router.context.unix_ms());
             event.into_iter().for_each(|event| self.router.publish(event));
@@ -158,8 +163,8 @@ impl SessionLifecycle<'_> {
     pub(super) fn close_all(&mut self, last_entry_at: WallTime, is_lost: impl Fn(GatewayId) -> bool) {
         let closed_at = self.router.context.time.min(last_entry_at + ALIVE_INTERVAL);
         let lost = self.sessions.records().values().filter(|record| record.gateway.is_some_and(&is_lost));
-        let lost: Vec<(Incarnation, Option<GatewayId>)> = lost
-            .map(|record| (record.incarnation, record.gateway.filter(|_| record.has_retained_will())))
+        let lost: Vec<(SessionId, Option<GatewayId>)> = lost
+            .map(|record| (record.session_id, record.gateway.filter(|_| record.has_retained_will())))
             .collect();
         for (session, will_gateway) in lost {
             marker!(SessionOrphaned);
@@ -173,7 +178,7 @@ impl SessionLifecycle<'_> {
 
     /// Removes a session from this shard and from all shards that may hold state for it. Publishes
     /// its will if that is still pending. \[MQTT-3.1.3.2\]
-    pub(super) fn end(&mut self, session: Incarnation, reason: SessionEnd) {
+    pub(super) fn end(&mut self, session: SessionId, reason: SessionEnd) {
         if let Some(record) = self.sessions.get_mut(session) {
             record.cancel_timeouts(&mut self.router.context.deadlines);
         }
@@ -185,27 +190,27 @@ impl SessionLifecycle<'_> {
         marker!(SessionEnded);
         self.router.topics.shared.set_read_rules(session, None);
         for shard in record.involved_shards().iter() {
-            self.router.send(shard, PeerOp::Retire { incarnation: session });
+            self.router.send(shard, CrossShardOp::Retire { session_id: session });
         }
-        self.router.effects.push(Effect::Ended { session, client_id: record.client_id, why: reason });
+        self.router.effects.push(SideEffect::Ended { session, client_id: record.client_id, why: reason });
     }
 
     /// Ends a session on an administrator's request, and closes its connection.
-    pub(super) fn delete(&mut self, session: Incarnation) {
+    pub(super) fn delete(&mut self, session: SessionId) {
         let Some(record) = self.sessions.get_mut(session) else { return };
         if let Some(gateway) = record.gateway.take() {
-            let attachment = record.attachment();
+            let fencing_token = record.fencing_token();
             self.date_eviction(session, gateway);
             self.announce_close(session, presence::KICKED);
-            self.unbind_all(attachment, &OldConnection::Unknown);
-            self.router.effects.push(Effect::Evicted { session: attachment, gateway });
+            self.unbind_all(fencing_token, &OldConnection::Unknown);
+            self.router.effects.push(SideEffect::Evicted { session: fencing_token, gateway });
         }
         self.end(session, SessionEnd::Deleted);
     }
 
     /// Removes the will and sends it to its topic's shard in the same entry, so that it is
     /// published exactly once. \[MQTT-3.1.2-8, -10\]
-    pub(super) fn send_will(&mut self, session: Incarnation) {
+    pub(super) fn send_will(&mut self, session: SessionId) {
         let Some(record) = self.sessions.get_mut(session) else { return };
         record.will_due = None;
         let Some(will) = record.will.take() else {
@@ -213,13 +218,13 @@ impl SessionLifecycle<'_> {
             return;
         };
         marker!(WillSent);
-        self.router.effects.push(Effect::WillSent { client_id: record.client_id.clone() });
+        self.router.effects.push(SideEffect::WillSent { client_id: record.client_id.clone() });
         let shard = self.router.context.placement.topic_shard(&will.message.topic);
         let delay = Duration::from_secs(will.delay_s.min(record.expiry_s).into());
         let (message, expiry_s) = (Rc::new(will.message), will.expiry_s);
         let op = match self.sessions.will_times.take_due(session, delay, self.router.context.time) {
-            Some(due) => PeerOp::PublishDue { message, expiry_s, due },
-            None => PeerOp::Publish { message, expiry_s },
+            Some(due) => CrossShardOp::PublishDue { message, expiry_s, due },
+            None => CrossShardOp::Publish { message, expiry_s },
         };
         self.router.send(shard, op);
     }
@@ -227,60 +232,64 @@ impl SessionLifecycle<'_> {
     /// Adds subscriptions of a durable session, or shared subscriptions of any session.
     pub(super) fn subscribe(
         &mut self,
-        session: Attachment,
+        session: FencingToken,
         id: Option<u32>,
         filters: &[(TopicFilter, SubscriptionOptions)],
-    ) -> Verdict {
+    ) -> ApplyResult {
         if !self.sessions.is_current(session) {
-            return Verdict::Fenced;
+            return ApplyResult::Fenced;
         }
         let results = filters.iter().map(|(filter, options)| {
-            if !self.has_room_for(session.incarnation, filter) {
+            if !self.has_room_for(session.session_id, filter) {
                 return Err(ReasonCode::QuotaExceeded);
             }
-            self.add_subscription(session.incarnation, filter, Subscription { options: *options, id });
+            self.add_subscription(session.session_id, filter, Subscription { options: *options, id });
             Ok(options.qos)
         });
-        Verdict::Subscribed(results.collect())
+        ApplyResult::Subscribed(results.collect())
     }
 
-    pub(super) fn unsubscribe(&mut self, attachment: Attachment, filters: &[TopicFilter]) -> Verdict {
-        let Some(record) = self.sessions.current(attachment) else { return Verdict::Fenced };
+    pub(super) fn unsubscribe(
+        &mut self,
+        fencing_token: FencingToken,
+        filters: &[TopicFilter],
+    ) -> ApplyResult {
+        let Some(record) = self.sessions.current(fencing_token) else { return ApplyResult::Fenced };
         let mut results = Vec::with_capacity(filters.len());
         for filter in filters {
             let existed = record.subscriptions.remove(filter).is_some();
             if existed {
                 for shard in self.router.context.shards_of(filter).iter() {
-                    self.router.send(shard, PeerOp::Unroute { attachment, filter: filter.clone() });
+                    self.router.send(shard, CrossShardOp::Unroute { fencing_token, filter: filter.clone() });
                 }
             }
             results.push(existed);
         }
-        Verdict::Unsubscribed(results)
+        ApplyResult::Unsubscribed(results)
     }
 
     /// Records a session's read rules, and forwards any change to the shards of its topics.
     pub(super) fn set_read_rules(
         &mut self,
-        session: Attachment,
+        session: FencingToken,
         rules: Option<&Rc<ReadRules>>,
         is_joining: bool,
-    ) -> Verdict {
-        let Some(record) = self.sessions.current(session) else { return Verdict::Fenced };
-        let incarnation = session.incarnation;
+    ) -> ApplyResult {
+        let Some(record) = self.sessions.current(session) else { return ApplyResult::Fenced };
+        let session_id = session.session_id;
         let level = self.router.context.level;
         let rules = rules
             .filter(|_| is_joining || record.has_shared_subscription() || record.needs_read_rules(level));
-        if rules != self.router.topics.shared.read_rules().get(&incarnation) {
+        if rules != self.router.topics.shared.read_rules().get(&session_id) {
             // A shard with a queue compares the new rules with the old ones when it applies the operation below.
             if !record.consuming.contains(self.router.context.shard) {
-                self.router.topics.shared.set_read_rules(incarnation, rules);
+                self.router.topics.shared.set_read_rules(session_id, rules);
             }
             for shard in record.consuming.iter() {
-                self.router.send(shard, PeerOp::ReadRules { incarnation, rules: rules.cloned() });
+                self.router.send(shard, CrossShardOp::ReadRules { session_id, rules: rules.cloned() });
             }
         }
-        Verdict::Applied
+        ApplyResult::Applied
     }
 
     /// Imports one chunk of a session that is migrating from another node, creating the session if
@@ -293,10 +302,10 @@ impl SessionLifecycle<'_> {
         expiry_s: u32,
         chunk: &MigrationChunk,
         level: FeatureLevel,
-    ) -> Verdict {
+    ) -> ApplyResult {
         let existing = self.sessions.find(client_id);
         let session = existing.unwrap_or_else(|| self.create_disconnected(client_id, user, expiry_s));
-        let Some(record) = self.sessions.get_mut(session) else { return Verdict::Fenced };
+        let Some(record) = self.sessions.get_mut(session) else { return ApplyResult::Fenced };
         // The session may remain from an interrupted migration, with an expiry time computed before the
         // client's last connection. Extend it.
         if level >= FeatureLevel::LOSSLESS_MIGRATION {
@@ -308,8 +317,8 @@ impl SessionLifecycle<'_> {
             self.router.send(shard, record.bind());
         }
         let topics = &mut *self.router.topics;
-        if !topics.participants.import(session, chunk, &mut topics.messages) {
-            return Verdict::Fenced;
+        if !topics.session_states.import(session, chunk, &mut topics.messages) {
+            return ApplyResult::Fenced;
         }
         for (queued, message) in chunk.deliveries() {
             topics.on_imported(session, message, (queued.qos, queued.retain), level);
@@ -324,13 +333,13 @@ impl SessionLifecycle<'_> {
                 self.add_subscription(session, filter, *subscription);
             }
         }
-        self.router.effects.push(Effect::Ready(session));
-        Verdict::Applied
+        self.router.effects.push(SideEffect::Ready(session));
+        ApplyResult::Applied
     }
 
     /// Creates a disconnected session for a client that is about to connect. The session limit is
     /// not checked here, only when clients attach.
-    fn create_disconnected(&mut self, client_id: &ByteString, user: &Owner, expiry_s: u32) -> Incarnation {
+    fn create_disconnected(&mut self, client_id: &ByteString, user: &Owner, expiry_s: u32) -> SessionId {
         let session = self.sessions.create(client_id, expiry_s);
         self.sessions.set_owner(session, user);
         let record = self.sessions.get_mut(session).expect("the session was created above");
@@ -342,18 +351,18 @@ impl SessionLifecycle<'_> {
     /// Closes the session's current connection, if any, and returns whether the session is resumed.
     /// The old connection's will is published, unless the session is resumed and the will has a
     /// delay. \[MQTT-3.1.4-3, 3.1.3-9\]
-    fn take_over(&mut self, session: Incarnation, attach: &Attach) -> bool {
+    fn take_over(&mut self, session: SessionId, attach: &AttachOp) -> bool {
         let record = self.sessions.get_mut(session).expect("an indexed session has a record");
         let is_resumed =
             !attach.clean_start && record.durable && !(record.gateway.is_some() && record.expiry_s == 0);
         if let Some(gateway) = record.gateway.take() {
-            let attachment = record.attachment();
+            let fencing_token = record.fencing_token();
             let is_delayed = record.will.as_ref().is_some_and(|will| will.delay_s > 0);
             self.date_eviction(session, gateway);
             marker!(SessionTakenOver);
             self.announce_close(session, presence::TAKEN_OVER);
-            self.unbind_all(attachment, &attach.old);
-            self.router.effects.push(Effect::Evicted { session: attachment, gateway });
+            self.unbind_all(fencing_token, &attach.old);
+            self.router.effects.push(SideEffect::Evicted { session: fencing_token, gateway });
             if !(is_resumed && is_delayed) {
                 self.send_will(session);
             }
@@ -369,8 +378,8 @@ impl SessionLifecycle<'_> {
     /// Dates the retained will of a connection that a takeover or an administrator ends. If its gateway is
     /// suspected, the connection may have been lost long before, so the will is as late as after a lease.
     /// No gateway is suspected below [`FeatureLevel::SUSPENSIONS`].
-    fn date_eviction(&mut self, session: Incarnation, gateway: GatewayId) {
-        if self.router.topics.participants.suspensions.suspects(gateway)
+    fn date_eviction(&mut self, session: SessionId, gateway: GatewayId) {
+        if self.router.topics.session_states.suspensions.suspects(gateway)
             && self.sessions.get(session).is_some_and(SessionRecord::has_retained_will)
         {
             self.sessions.will_times.on_orphaned(session, gateway);
@@ -379,15 +388,15 @@ impl SessionLifecycle<'_> {
 
     /// Handles the end of a session's connection. The session expiry and the will delay start at
     /// `closed_at`.
-    fn close(&mut self, session: Incarnation, closed_at: WallTime, connection: &OldConnection) {
+    fn close(&mut self, session: SessionId, closed_at: WallTime, connection: &OldConnection) {
         let record = self.sessions.get_mut(session).expect("a connected session has a record");
-        let attachment = record.attachment();
+        let fencing_token = record.fencing_token();
         record.detach(closed_at);
         marker!(SessionDetached);
         let has_immediate_will = record.will.as_ref().is_some_and(|will| will.delay_s == 0);
         self.sessions.set_timed(session, false);
         self.sessions.set_retained_will(session, false);
-        self.unbind_all(attachment, connection);
+        self.unbind_all(fencing_token, connection);
         if has_immediate_will {
             self.send_will(session);
         }
@@ -404,23 +413,23 @@ impl SessionLifecycle<'_> {
 
     /// Notifies every shard that holds state for the session that a connection has closed. Each
     /// `Unbind` operation reports how much of the receiving shard's queue was sent to the client.
-    fn unbind_all(&mut self, attachment: Attachment, connection: &OldConnection) {
-        for shard in self.sessions.records()[&attachment.incarnation].involved_shards().iter() {
+    fn unbind_all(&mut self, fencing_token: FencingToken, connection: &OldConnection) {
+        for shard in self.sessions.records()[&fencing_token.session_id].involved_shards().iter() {
             let sent = match connection {
-                OldConnection::Silent => Sent::Nothing,
-                OldConnection::Sent(sender, upto) if *sender == attachment => {
+                OldConnection::Silent => SendProgress::Nothing,
+                OldConnection::Sent(sender, upto) if *sender == fencing_token => {
                     let upto = upto.iter().find(|(queue_shard, _)| *queue_shard == shard);
-                    upto.map_or(Sent::Nothing, |(_, position)| Sent::Below(*position))
+                    upto.map_or(SendProgress::Nothing, |(_, position)| SendProgress::Below(*position))
                 }
-                OldConnection::Sent(..) | OldConnection::Unknown => Sent::Unknown,
+                OldConnection::Sent(..) | OldConnection::Unknown => SendProgress::Unknown,
             };
-            self.router.send(shard, PeerOp::Unbind { attachment, sent });
+            self.router.send(shard, CrossShardOp::Unbind { fencing_token, sent });
         }
     }
 
     /// Whether the subscription limit lets the session add or replace `filter`. Sessions of peer
     /// nodes are exempt, because a node subscribes on behalf of all its clients.
-    fn has_room_for(&self, session: Incarnation, filter: &TopicFilter) -> bool {
+    fn has_room_for(&self, session: SessionId, filter: &TopicFilter) -> bool {
         let record = self.sessions.get(session).expect("the caller checked that the session exists");
         record.subscriptions.len() < self.router.context.limits.subscriptions_max as usize
             || record.subscriptions.contains_key(filter)
@@ -428,7 +437,7 @@ impl SessionLifecycle<'_> {
             || (is_archive(&record.client_id) && self.router.context.level >= FeatureLevel::ARCHIVE)
     }
 
-    fn add_subscription(&mut self, session: Incarnation, filter: &TopicFilter, subscription: Subscription) {
+    fn add_subscription(&mut self, session: SessionId, filter: &TopicFilter, subscription: Subscription) {
         let shards = self.router.context.shards_of(filter);
         let record = self.sessions.get_mut(session).expect("the caller checked that the session exists");
         let existed = record.subscriptions.contains_key(filter);
@@ -436,7 +445,7 @@ impl SessionLifecycle<'_> {
         let already_bound = record.consuming;
         marker!(SubscriptionAdded);
         record.consuming = already_bound.union(shards);
-        let (attachment, bind) = (record.attachment(), record.bind());
+        let (fencing_token, bind) = (record.fencing_token(), record.bind());
         let is_clean = !record.durable && self.router.context.level >= FeatureLevel::LOSSLESS_QUEUES;
         for shard in shards.iter() {
             // Send `Bind` and `ReadRules` before `Route`: a shard ignores the route of an unknown session,
@@ -444,38 +453,39 @@ impl SessionLifecycle<'_> {
             if !already_bound.contains(shard) {
                 self.router.send(shard, bind.clone());
                 if is_clean {
-                    self.router.send(shard, PeerOp::CleanMember { incarnation: session });
+                    self.router.send(shard, CrossShardOp::CleanMember { session_id: session });
                 }
                 if let Some(rules) = self.router.topics.shared.read_rules().get(&session).cloned() {
-                    self.router.send(shard, PeerOp::ReadRules { incarnation: session, rules: Some(rules) });
+                    self.router
+                        .send(shard, CrossShardOp::ReadRules { session_id: session, rules: Some(rules) });
                 }
             }
             let filter = filter.clone();
-            self.router.send(shard, PeerOp::Route { attachment, filter, subscription, existed });
+            self.router.send(shard, CrossShardOp::Route { fencing_token, filter, subscription, existed });
         }
     }
 }
 
 /// Sends the operations of a session's home shard to the shards of its topics. Borrows the parts of
 /// the shard state that this changes while an entry is applied.
-pub(super) struct PeerRouter<'a> {
+pub(super) struct CrossShardRouter<'a> {
     pub(super) context: &'a mut ShardContext,
-    pub(super) topics: &'a mut Topics,
-    pub(super) outboxes: &'a mut Outboxes,
+    pub(super) topics: &'a mut TopicState,
+    pub(super) outboxes: &'a mut ShardOutboxes,
     pub(super) dirty_outboxes: &'a mut ShardSet,
-    pub(super) effects: &'a mut Vec<Effect>,
+    pub(super) effects: &'a mut Vec<SideEffect>,
 }
 
-impl PeerRouter<'_> {
+impl CrossShardRouter<'_> {
     /// Publishes a message of the broker exactly once, like a will.
     fn publish(&mut self, message: Message) {
         let shard = self.context.placement.topic_shard(&message.topic);
-        self.send(shard, PeerOp::Publish { message: Rc::new(message), expiry_s: None });
+        self.send(shard, CrossShardOp::Publish { message: Rc::new(message), expiry_s: None });
     }
 
     /// Sends an operation to shard `to` through the outbox, or applies it immediately if `to` is
     /// this shard.
-    fn send(&mut self, to: ShardId, op: PeerOp) {
+    fn send(&mut self, to: ShardId, op: CrossShardOp) {
         if to == self.context.shard {
             self.topics.apply_peer_op(&op, self.context, self.effects);
         } else {

@@ -1,18 +1,18 @@
 //! The sessions whose home is a shard, with their owners and indexes.
 
-use crate::base::ids::{Epoch, Incarnation};
+use crate::base::ids::{SessionEpoch, SessionId};
+use crate::base::incremental::{ITEM_WORK, StepBudget};
 use crate::base::lazy_box::LazyBox;
 use crate::base::name_index::NameIndex;
 use crate::base::shared_map::SharedMap;
-use crate::base::stepwise::{Budget, ITEM_WORK};
 use crate::base::time::WallTime;
-use crate::shard::by_session::BySession;
 use crate::shard::deadlines::Deadlines;
 use crate::shard::late_wills::WillTimes;
-use crate::shard::presence::Announcements;
-use crate::shard::request_id::Attachment;
+use crate::shard::presence::PendingPresenceEvents;
+use crate::shard::request_id::FencingToken;
 use crate::shard::session::SessionRecord;
-use crate::shard::session::owner::{Claim, Owner};
+use crate::shard::session::owner::{Owner, OwnerClaim};
+use crate::shard::session_map::SessionMap;
 use crate::shard::shard_set::ShardSet;
 use bytestring::ByteString;
 use std::collections::BTreeSet;
@@ -20,24 +20,24 @@ use std::collections::BTreeSet;
 /// Session records by session ID and by client identifier.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct SessionTable {
-    next_incarnation: Incarnation,
-    records: BySession<SessionRecord>,
+    next_session_id: SessionId,
+    records: SessionMap<SessionRecord>,
     /// The owner of each session. A session that is not listed has no owner yet.
-    owners: SharedMap<Incarnation, LazyBox<Owner>>,
+    owners: SharedMap<SessionId, LazyBox<Owner>>,
     by_client_id: NameIndex,
     /// Connected sessions whose disconnect will start an expiry or will delay timer.
-    timed: BTreeSet<Incarnation>,
+    timed: BTreeSet<SessionId>,
     /// Connected sessions with a retained will message.
-    retained_wills: BTreeSet<Incarnation>,
+    retained_wills: BTreeSet<SessionId>,
     pub(super) will_times: WillTimes,
-    pub(super) announcements: Announcements,
+    pub(super) announcements: PendingPresenceEvents,
     close_times: CloseTimes,
 }
 
 /// When each session that never expires was last disconnected, for the admin API. Snapshots omit
 /// these times, so they are not part of the replicated state, and must not affect its behaviour.
 #[derive(Clone, Debug)]
-struct CloseTimes(SharedMap<Incarnation, WallTime>);
+struct CloseTimes(SharedMap<SessionId, WallTime>);
 
 impl PartialEq for CloseTimes {
     fn eq(&self, _: &Self) -> bool {
@@ -46,31 +46,31 @@ impl PartialEq for CloseTimes {
 }
 
 impl SessionTable {
-    pub(super) fn new(next_incarnation: Incarnation) -> Self {
+    pub(super) fn new(next_session_id: SessionId) -> Self {
         SessionTable {
-            next_incarnation,
-            records: BySession::default(),
+            next_session_id,
+            records: SessionMap::default(),
             owners: SharedMap::new(),
             by_client_id: NameIndex::default(),
             timed: BTreeSet::new(),
             retained_wills: BTreeSet::new(),
             will_times: WillTimes::default(),
-            announcements: Announcements::default(),
+            announcements: PendingPresenceEvents::default(),
             close_times: CloseTimes(SharedMap::new()),
         }
     }
 
     /// Indexes `records` and schedules their timeouts.
     pub(super) async fn restore(
-        next_incarnation: Incarnation,
+        next_session_id: SessionId,
         records: Vec<SessionRecord>,
-        owners: SharedMap<Incarnation, LazyBox<Owner>>,
+        owners: SharedMap<SessionId, LazyBox<Owner>>,
         deadlines: &mut Deadlines,
-        budget: &Budget,
+        budget: &StepBudget,
     ) -> Self {
-        let mut table = SessionTable { owners, ..SessionTable::new(next_incarnation) };
+        let mut table = SessionTable { owners, ..SessionTable::new(next_session_id) };
         for record in records {
-            let session = record.incarnation;
+            let session = record.session_id;
             table.by_client_id.insert(&record.client_id, session.0);
             record.schedule_timeouts(deadlines);
             table.set_timed(session, record.is_timed());
@@ -81,45 +81,45 @@ impl SessionTable {
         table
     }
 
-    pub(super) fn next_incarnation(&self) -> Incarnation {
-        self.next_incarnation
+    pub(super) fn next_session_id(&self) -> SessionId {
+        self.next_session_id
     }
 
-    pub(super) fn records(&self) -> &BySession<SessionRecord> {
+    pub(super) fn records(&self) -> &SessionMap<SessionRecord> {
         &self.records
     }
 
-    pub(super) fn owners(&self) -> &SharedMap<Incarnation, LazyBox<Owner>> {
+    pub(super) fn owners(&self) -> &SharedMap<SessionId, LazyBox<Owner>> {
         &self.owners
     }
 
-    pub(super) fn timed(&self) -> &BTreeSet<Incarnation> {
+    pub(super) fn timed(&self) -> &BTreeSet<SessionId> {
         &self.timed
     }
 
-    pub(super) fn get(&self, session: Incarnation) -> Option<&SessionRecord> {
+    pub(super) fn get(&self, session: SessionId) -> Option<&SessionRecord> {
         self.records.get(&session)
     }
 
-    pub(super) fn get_mut(&mut self, session: Incarnation) -> Option<&mut SessionRecord> {
+    pub(super) fn get_mut(&mut self, session: SessionId) -> Option<&mut SessionRecord> {
         self.records.get_mut(&session)
     }
 
     /// The record of a session, if `session` carries the epoch of its latest connection.
-    pub(super) fn current(&mut self, session: Attachment) -> Option<&mut SessionRecord> {
-        self.get_mut(session.incarnation).filter(|record| record.epoch == session.epoch)
+    pub(super) fn current(&mut self, session: FencingToken) -> Option<&mut SessionRecord> {
+        self.get_mut(session.session_id).filter(|record| record.epoch == session.epoch)
     }
 
     /// Whether the session exists and `session` carries the epoch of its latest connection.
-    pub(super) fn is_current(&self, session: Attachment) -> bool {
-        self.get(session.incarnation).is_some_and(|record| record.epoch == session.epoch)
+    pub(super) fn is_current(&self, session: FencingToken) -> bool {
+        self.get(session.session_id).is_some_and(|record| record.epoch == session.epoch)
     }
 
     /// The session ID of a client identifier.
-    pub(super) fn find(&self, client_id: &str) -> Option<Incarnation> {
+    pub(super) fn find(&self, client_id: &str) -> Option<SessionId> {
         let is_match =
-            |number| self.get(Incarnation(number)).is_some_and(|record| record.client_id == client_id);
-        self.by_client_id.find(client_id, is_match).map(Incarnation)
+            |number| self.get(SessionId(number)).is_some_and(|record| record.client_id == client_id);
+        self.by_client_id.find(client_id, is_match).map(SessionId)
     }
 
     /// The session record of a client identifier.
@@ -127,26 +127,26 @@ impl SessionTable {
         self.find(client_id).map(|session| &self.records[&session])
     }
 
-    pub(super) fn owner(&self, session: Incarnation) -> Option<&Owner> {
+    pub(super) fn owner(&self, session: SessionId) -> Option<&Owner> {
         self.owners.get(&session).map(|owner| &**owner)
     }
 
     /// The owner of the session of `client_id`, if that owner prevents `claim` from attaching.
-    pub(super) fn conflicting_owner(&self, client_id: &str, claim: &Claim) -> Option<&Owner> {
+    pub(super) fn conflicting_owner(&self, client_id: &str, claim: &OwnerClaim) -> Option<&Owner> {
         self.owner(self.find(client_id)?).filter(|owner| !claim.covers(owner))
     }
 
-    pub(super) fn set_owner(&mut self, session: Incarnation, user: &Owner) {
+    pub(super) fn set_owner(&mut self, session: SessionId, user: &Owner) {
         self.owners.insert(session, LazyBox::of(user.clone()));
     }
 
-    pub(super) fn set_owner_if_none(&mut self, session: Incarnation, user: &Owner) {
+    pub(super) fn set_owner_if_none(&mut self, session: SessionId, user: &Owner) {
         self.owners.get_or_insert_with(&session, || LazyBox::of(user.clone()));
     }
 
     /// Records whether `session` is connected and will start an expiry or will delay timer when it
     /// disconnects.
-    pub(super) fn set_timed(&mut self, session: Incarnation, is_timed: bool) {
+    pub(super) fn set_timed(&mut self, session: SessionId, is_timed: bool) {
         if is_timed {
             self.timed.insert(session);
         } else {
@@ -155,7 +155,7 @@ impl SessionTable {
     }
 
     /// Records whether `session` is connected and has a retained will message.
-    pub(super) fn set_retained_will(&mut self, session: Incarnation, has_will: bool) {
+    pub(super) fn set_retained_will(&mut self, session: SessionId, has_will: bool) {
         if has_will {
             self.retained_wills.insert(session);
         } else {
@@ -169,14 +169,14 @@ impl SessionTable {
     }
 
     /// Creates a session without a connection, and returns its ID.
-    pub(super) fn create(&mut self, client_id: &ByteString, expiry_s: u32) -> Incarnation {
-        let incarnation = self.next_incarnation;
-        self.next_incarnation = incarnation.next();
-        self.by_client_id.insert(client_id, incarnation.0);
+    pub(super) fn create(&mut self, client_id: &ByteString, expiry_s: u32) -> SessionId {
+        let session_id = self.next_session_id;
+        self.next_session_id = session_id.next();
+        self.by_client_id.insert(client_id, session_id.0);
         let record = SessionRecord {
             client_id: client_id.clone(),
-            incarnation,
-            epoch: Epoch(0),
+            session_id,
+            epoch: SessionEpoch(0),
             durable: expiry_s > 0,
             gateway: None,
             expiry_s,
@@ -188,25 +188,25 @@ impl SessionTable {
             consuming: ShardSet::default(),
             touched: ShardSet::default(),
         };
-        self.records.insert(incarnation, record);
-        incarnation
+        self.records.insert(session_id, record);
+        session_id
     }
 
     /// When a session that never expires was disconnected, if this replica applied that entry.
-    pub(super) fn closed_at(&self, session: Incarnation) -> Option<WallTime> {
+    pub(super) fn closed_at(&self, session: SessionId) -> Option<WallTime> {
         self.close_times.0.get(&session).copied()
     }
 
-    pub(super) fn set_closed_at(&mut self, session: Incarnation, at: WallTime) {
+    pub(super) fn set_closed_at(&mut self, session: SessionId, at: WallTime) {
         self.close_times.0.insert(session, at);
     }
 
     /// Leaves the next `count` session IDs unused.
     pub(super) fn skip_ids(&mut self, count: u64) {
-        self.next_incarnation = Incarnation(self.next_incarnation.0.saturating_add(count));
+        self.next_session_id = SessionId(self.next_session_id.0.saturating_add(count));
     }
 
-    pub(super) fn remove(&mut self, session: Incarnation) -> Option<SessionRecord> {
+    pub(super) fn remove(&mut self, session: SessionId) -> Option<SessionRecord> {
         let record = self.records.remove(&session)?;
         self.by_client_id.remove(&record.client_id, session.0);
         self.owners.remove(&session);
@@ -220,22 +220,18 @@ impl SessionTable {
     pub(super) fn check(&self) {
         let mut by_client_id = NameIndex::default();
         for record in self.records.values() {
-            by_client_id.insert(&record.client_id, record.incarnation.0);
-            assert!(
-                record.incarnation < self.next_incarnation,
-                "{}: unallocated session ID",
-                record.client_id
-            );
+            by_client_id.insert(&record.client_id, record.session_id.0);
+            assert!(record.session_id < self.next_session_id, "{}: unallocated session ID", record.client_id);
         }
         assert_eq!(self.by_client_id, by_client_id, "index of sessions by client identifier");
         let has_sessions = self.owners.iter().all(|(session, _)| self.records.contains_key(session));
         assert!(has_sessions, "an owner is recorded for a session that does not exist");
         let timed = self.records.values().filter(|record| record.is_timed());
-        let timed: BTreeSet<Incarnation> = timed.map(|record| record.incarnation).collect();
+        let timed: BTreeSet<SessionId> = timed.map(|record| record.session_id).collect();
         assert_eq!(self.timed, timed, "index of sessions whose disconnect starts a timer");
         let wills =
             self.records.values().filter(|record| record.gateway.is_some() && record.has_retained_will());
-        assert!(wills.map(|record| &record.incarnation).eq(&self.retained_wills), "index of retained wills");
+        assert!(wills.map(|record| &record.session_id).eq(&self.retained_wills), "index of retained wills");
         let mut announced = self.announcements.open.iter().map(|(session, _)| self.get(*session));
         let are_connected = announced.all(|record| record.is_some_and(|record| record.gateway.is_some()));
         assert!(are_connected, "a connection has ended without its presence event");

@@ -3,32 +3,32 @@
 
 use super::context::ShardContext;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Incarnation, Offset, Position};
+use crate::base::ids::{Offset, QueuePos, SessionId};
 use crate::base::shared_map::SharedMap;
 use crate::codec::packet::QoS;
 use crate::event::DropReason;
 use crate::message::annotation::Annotation;
-use crate::message::audience::{Audience, GroupCopy};
+use crate::message::audience::{MessageAudience, SharedGroupRoute};
 use crate::message::{self, Message, bridged_expiry};
+use crate::shard::apply_result::{ApplyResult, SideEffect};
+use crate::shard::clean_queue::{CleanQueueEntry, CleanSessionQueues};
+use crate::shard::cross_shard::CrossShardOp;
 use crate::shard::deadlines::TOMBSTONE_TTL;
-use crate::shard::entry::{DeliveryStep, Publish, QueueLimits};
-use crate::shard::hub::{HubEntry, HubQueues};
+use crate::shard::entry::{DeliveryStep, PublishOp, QueueLimits};
 use crate::shard::message_store::MessageStore;
-use crate::shard::participant::overflow;
-use crate::shard::participant::retired::RetiredQueues;
-use crate::shard::participant::{Participants, Recipient, send_span};
-use crate::shard::peer::PeerOp;
 use crate::shard::publisher_fencing::PublisherFencing;
-use crate::shard::queue::Queued;
+use crate::shard::queue::QueuedMessage;
 use crate::shard::request_id::{GatewayId, UnloggedPublishId};
 use crate::shard::retained::RetainedMessages;
-use crate::shard::retained_cursors::{Reader, RetainedCursors};
+use crate::shard::retained_cursors::{CursorTarget, RetainedCursors};
 use crate::shard::session::Subscription;
-use crate::shard::shared_subscriptions::dispatch::Dispatcher;
-use crate::shard::shared_subscriptions::peers::Target;
-use crate::shard::shared_subscriptions::{GroupMember, Groups, SharedSubscriptions, may_reassign};
-use crate::shard::stuck::StuckRecord;
-use crate::shard::verdict::{Effect, Verdict};
+use crate::shard::session_state::overflow;
+use crate::shard::session_state::retired::RetiredQueues;
+use crate::shard::session_state::{Recipient, SessionShardStates, send_span};
+use crate::shard::shared_subscriptions::dispatch::GroupDispatcher;
+use crate::shard::shared_subscriptions::peers::TargetGroup;
+use crate::shard::shared_subscriptions::{GroupMember, SharedGroups, SharedSubscriptions, may_reassign};
+use crate::shard::stuck_messages::StuckMessageRecord;
 use crate::topic::{TopicFilter, TopicName};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -37,31 +37,31 @@ const RECIPIENT_BUFFER_CAPACITY_MAX: usize = 64;
 
 /// The state that a shard holds for its topics.
 #[derive(Clone, Debug)]
-pub(super) struct Topics {
+pub(super) struct TopicState {
     pub(super) messages: MessageStore,
-    pub(super) participants: Participants,
+    pub(super) session_states: SessionShardStates,
     pub(super) publishers: PublisherFencing,
     /// The connection of each client and topic whose publish a full queue has refused lately.
     pub(super) refused: PublisherFencing,
     pub(super) shared: SharedSubscriptions,
-    pub(super) hubs: HubQueues,
+    pub(super) clean_queues: CleanSessionQueues,
     pub(super) retained: RetainedMessages,
     pub(super) cursors: RetainedCursors,
     pub(super) retired: RetiredQueues,
-    pub(super) stuck: SharedMap<Incarnation, StuckRecord>,
+    pub(super) stuck: SharedMap<SessionId, StuckMessageRecord>,
     /// Empty between entries.
     pub(super) recipient_buffer: Vec<Recipient>,
 }
 
-impl Topics {
+impl TopicState {
     pub(super) fn new() -> Self {
-        Topics {
+        TopicState {
             messages: MessageStore::default(),
-            participants: Participants::new(),
+            session_states: SessionShardStates::new(),
             publishers: PublisherFencing::default(),
             refused: PublisherFencing::default(),
-            shared: SharedSubscriptions::new(Groups::default(), SharedMap::new()),
-            hubs: HubQueues::new(BTreeMap::new(), SharedMap::new()),
+            shared: SharedSubscriptions::new(SharedGroups::default(), SharedMap::new()),
+            clean_queues: CleanSessionQueues::new(BTreeMap::new(), SharedMap::new()),
             retained: RetainedMessages::new(),
             cursors: RetainedCursors::default(),
             retired: RetiredQueues::default(),
@@ -74,27 +74,27 @@ impl Topics {
     /// is set if the message may already have been delivered without a log entry.
     pub(super) fn publish(
         &mut self,
-        publish: &Publish,
+        publish: &PublishOp,
         unlogged_id: Option<UnloggedPublishId>,
         context: &mut ShardContext,
-        effects: &mut Vec<Effect>,
-    ) -> Verdict {
-        let Publish { session, inbound, message } = publish;
+        effects: &mut Vec<SideEffect>,
+    ) -> ApplyResult {
+        let PublishOp { session, inbound, message } = publish;
         // Reject a publish from a superseded connection of the client. The session's home shard
         // already knows the latest connection, so only other shards need this check.
-        if !context.is_home_of(session.incarnation)
+        if !context.is_home_of(session.session_id)
             && !self.publishers.admit(&message.publisher, *session, context.time, TOMBSTONE_TTL)
         {
-            return Verdict::Fenced;
+            return ApplyResult::Fenced;
         }
         // A QoS 2 retransmission has no effect. [MQTT-4.3.3-10]
         // This check precedes the limits: a refusal would free the identifier of an accepted message.
-        if inbound.is_some_and(|id| self.participants.has_inbound(session.incarnation, id)) {
-            return Verdict::Duplicate;
+        if inbound.is_some_and(|id| self.session_states.has_inbound(session.session_id, id)) {
+            return ApplyResult::Duplicate;
         }
         if context.is_copy(message) && self.retained.is_outdated_echo(message, context.time, &self.messages) {
-            inbound.iter().for_each(|id| self.participants.add_inbound(*session, &message.publisher, *id));
-            return Verdict::Accepted { matched: true };
+            inbound.iter().for_each(|id| self.session_states.add_inbound(*session, &message.publisher, *id));
+            return ApplyResult::Accepted { matched: true };
         }
         // A publisher that cannot be told of the limit would lose its message, so that is delivered without
         // being retained. A bridge's copy of an old retained message is no new message.
@@ -105,7 +105,7 @@ impl Topics {
                 || message.is_copy())
         {
             effects.push(not_retained(message));
-            return Verdict::RetainedFull;
+            return ApplyResult::RetainedFull;
         }
         if let Some(refusal) = self.refuse_publish(*session, message, context, effects) {
             return refusal;
@@ -116,9 +116,9 @@ impl Topics {
         let message = unretained.as_ref().unwrap_or(message);
         // Only an accepted message takes its identifier, because the client reuses a refused one at once.
         if let Some(id) = inbound {
-            self.participants.add_inbound(*session, &message.publisher, *id);
+            self.session_states.add_inbound(*session, &message.publisher, *id);
         }
-        Verdict::Accepted { matched: self.fan_out(message, unlogged_id, context, effects) }
+        ApplyResult::Accepted { matched: self.fan_out(message, unlogged_id, context, effects) }
     }
 
     /// Publishes a node's `$SYS` message, a dead letter or an administrator's message. It has no session, so it
@@ -127,48 +127,48 @@ impl Topics {
         &mut self,
         message: &Rc<Message>,
         context: &mut ShardContext,
-        effects: &mut Vec<Effect>,
-    ) -> Verdict {
+        effects: &mut Vec<SideEffect>,
+    ) -> ApplyResult {
         let earlier = effects.len();
         if self.is_retained_full(message, &context.limits) {
             // A refused dead letter is not lost: its message stays in the bridge's queue.
             effects.extend((!message.topic.is_dead_letter()).then(|| not_retained(message)));
-            return Verdict::RetainedFull;
+            return ApplyResult::RetainedFull;
         }
         if context.level >= FeatureLevel::LOSSLESS_QUEUES
             && !message.topic.is_reserved()
             && let Some(queue) = self.refusing_queue(message, context)
         {
-            effects.push(Effect::Refused { queue });
-            return Verdict::QueueFull;
+            effects.push(SideEffect::Refused { queue });
+            return ApplyResult::QueueFull;
         }
         let matched = self.fan_out(message, None, context, effects);
         // Report a dropped dead letter as unmatched. After a match its stored copy is deleted, which would
         // lose it.
         let is_lost = message.topic.is_dead_letter()
-            && effects[earlier..].iter().any(|effect| matches!(effect, Effect::Dropped { .. }));
-        Verdict::Accepted { matched: matched && !is_lost }
+            && effects[earlier..].iter().any(|effect| matches!(effect, SideEffect::Dropped { .. }));
+        ApplyResult::Accepted { matched: matched && !is_lost }
     }
 
     /// Delivers an unlogged message to the matching sessions, and returns whether any matched.
     /// `rotation` selects the members of shared subscriptions.
-    pub(super) fn route_volatile(
+    pub(super) fn route_qos0(
         &self,
         message: &Rc<Message>,
         rotation: u64,
-        mut deliver: impl FnMut(Effect),
+        mut deliver: impl FnMut(SideEffect),
     ) -> bool {
         let mut matched = false;
-        if self.participants.has_routes() {
-            for recipient in self.participants.recipients(message) {
-                matched |= !self.participants.is_archive(&recipient);
+        if self.session_states.has_routes() {
+            for recipient in self.session_states.recipients(message) {
+                matched |= !self.session_states.is_archive(&recipient);
                 deliver(recipient.volatile(message));
             }
         }
         if !self.shared.is_empty() {
             for target in self.shared.targets(message) {
                 if let Some(recipient) =
-                    self.shared.pick_unlogged(&target, message, rotation, &self.participants)
+                    self.shared.pick_unlogged(&target, message, rotation, &self.session_states)
                 {
                     matched = true;
                     deliver(recipient.volatile(message));
@@ -183,12 +183,12 @@ impl Topics {
     pub(super) fn has_queueing_subscriber(
         &self,
         topic: &TopicName,
-        predicate: impl Fn(Incarnation, &Subscription) -> bool,
+        predicate: impl Fn(SessionId, &Subscription) -> bool,
     ) -> bool {
         let queues = |session, subscription: &Subscription| {
             subscription.options.qos > QoS::AtMostOnce && predicate(session, subscription)
         };
-        self.participants.any_route(topic, queues) || self.shared.matches(topic)
+        self.session_states.any_route(topic, queues) || self.shared.matches(topic)
     }
 
     /// Subscribes a gateway to a filter. If `retained_tag` is set, the matching retained messages
@@ -200,44 +200,54 @@ impl Topics {
         filter: &TopicFilter,
         retained_tag: Option<u64>,
         context: &ShardContext,
-        effects: &mut Vec<Effect>,
-    ) -> Verdict {
-        self.hubs.subscribe(gateway, filter);
+        effects: &mut Vec<SideEffect>,
+    ) -> ApplyResult {
+        self.clean_queues.subscribe(gateway, filter);
         if let Some(tag) = retained_tag {
-            let offsets = self.retained_for_hub(gateway, tag, filter, context, effects);
-            let hub = &self.hubs.by_gateway()[&gateway];
-            let Some(offsets) = offsets else { return Verdict::CursorOpened { from: hub.tail() } };
+            let offsets = self.retained_for_clean_queue(gateway, tag, filter, context, effects);
+            let clean_queue = &self.clean_queues.by_gateway()[&gateway];
+            let Some(offsets) = offsets else {
+                return ApplyResult::CursorOpened { from: clean_queue.tail() };
+            };
             let retained = offsets.len() as u64;
-            if context.level >= FeatureLevel::LOSSLESS_HUB_QUEUES && !hub.admits_retained(retained) {
+            if context.level >= FeatureLevel::LOSSLESS_CLEAN_QUEUES && !clean_queue.admits_retained(retained)
+            {
                 marker!(SubscriptionDeferred);
-                return Verdict::HubBusy { tail: hub.tail(), retained };
+                return ApplyResult::CleanBusy { tail: clean_queue.tail(), retained };
             }
             for offset in offsets {
-                let entry = HubEntry { offset, tag: retained_tag };
-                self.hubs.enqueue(gateway, entry, None, &mut self.messages, context.hub_limits(), effects);
+                let entry = CleanQueueEntry { offset, tag: retained_tag };
+                self.clean_queues.enqueue(
+                    gateway,
+                    entry,
+                    None,
+                    &mut self.messages,
+                    context.clean_limits(),
+                    effects,
+                );
             }
         }
-        Verdict::Hearing { from: self.hubs.by_gateway()[&gateway].tail() }
+        ApplyResult::Hearing { from: self.clean_queues.by_gateway()[&gateway].tail() }
     }
 
     /// Records the delivery outcomes of positions in a session's queue.
     pub(super) fn record_progress(
         &mut self,
-        session: Incarnation,
-        steps: &[(Position, DeliveryStep)],
+        session: SessionId,
+        steps: &[(QueuePos, DeliveryStep)],
         limits: &QueueLimits,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<SideEffect>,
     ) {
         self.apply_lock_steps(session, steps, limits, effects);
-        let Some(participant) = self.participants.get_mut(session) else { return };
+        let Some(session_state) = self.session_states.get_mut(session) else { return };
         let mut shared = Vec::new();
         for &(position, step) in steps.iter().filter(|(_, step)| !step.is_lock_step()) {
             // A message of a shared subscription is released later, because another member may get it.
-            let release = |queued: &Queued| match queued.group {
+            let release = |queued: &QueuedMessage| match queued.group {
                 Some(_) => self.messages.size_of(queued.offset),
                 None => self.messages.release_sized(queued.offset),
             };
-            let Some(queued) = participant.queue.finish(position, step == DeliveryStep::Received, release)
+            let Some(queued) = session_state.queue.finish(position, step == DeliveryStep::Received, release)
             else {
                 continue;
             };
@@ -253,52 +263,54 @@ impl Topics {
     /// Applies an operation from a session's home shard, which may be this shard.
     pub(super) fn apply_peer_op(
         &mut self,
-        op: &PeerOp,
+        op: &CrossShardOp,
         context: &mut ShardContext,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<SideEffect>,
     ) {
         match op {
-            PeerOp::Bind { attachment, client_id, window, gateway } => {
+            CrossShardOp::Bind { fencing_token, client_id, window, gateway } => {
                 let span = send_span(*window, context.placement.shards());
-                self.participants.bind(*attachment, client_id, span, *gateway, effects);
-                self.announce_retained(attachment.incarnation, effects);
-                self.report_gap(attachment.incarnation, effects);
-                self.dispatcher(&context.limits, effects).refill(attachment.incarnation);
+                self.session_states.bind(*fencing_token, client_id, span, *gateway, effects);
+                self.announce_retained(fencing_token.session_id, effects);
+                self.report_gap(fencing_token.session_id, effects);
+                self.dispatcher(&context.limits, effects).refill(fencing_token.session_id);
             }
-            PeerOp::Unbind { attachment, sent } => {
-                self.participants.unbind(*attachment, *sent, effects);
-                self.settle_stuck(attachment.incarnation, &context.limits, effects);
-                self.dispatcher(&context.limits, effects).take_back_unsent(attachment.incarnation);
-                self.unlock_if_unbound(attachment.incarnation);
+            CrossShardOp::Unbind { fencing_token, sent } => {
+                self.session_states.unbind(*fencing_token, *sent, effects);
+                self.settle_stuck(fencing_token.session_id, &context.limits, effects);
+                self.dispatcher(&context.limits, effects).take_back_unsent(fencing_token.session_id);
+                self.unlock_if_unbound(fencing_token.session_id);
             }
             // A member's share of its window depends on all of its subscriptions.
-            PeerOp::Route { attachment, filter, subscription, existed } => {
-                self.route(attachment.incarnation, filter, *subscription, *existed, context, effects);
-                self.dispatcher(&context.limits, effects).refill(attachment.incarnation);
+            CrossShardOp::Route { fencing_token, filter, subscription, existed } => {
+                self.route(fencing_token.session_id, filter, *subscription, *existed, context, effects);
+                self.dispatcher(&context.limits, effects).refill(fencing_token.session_id);
             }
-            PeerOp::Unroute { attachment, filter } => {
-                self.unroute(attachment.incarnation, filter);
+            CrossShardOp::Unroute { fencing_token, filter } => {
+                self.unroute(fencing_token.session_id, filter);
                 let mut dispatcher = self.dispatcher(&context.limits, effects);
                 dispatcher.on_member_change(filter);
-                dispatcher.refill(attachment.incarnation);
+                dispatcher.refill(fencing_token.session_id);
             }
-            PeerOp::Retire { incarnation } => self.retire(*incarnation, context, effects),
-            PeerOp::Publish { message, expiry_s } => self.publish_will(message, *expiry_s, context, effects),
-            PeerOp::PublishDue { message, expiry_s, due } => {
+            CrossShardOp::Retire { session_id } => self.retire(*session_id, context, effects),
+            CrossShardOp::Publish { message, expiry_s } => {
+                self.publish_will(message, *expiry_s, context, effects);
+            }
+            CrossShardOp::PublishDue { message, expiry_s, due } => {
                 let due_at = due.superseded_after(context.time);
                 if due_at.is_some_and(|due_at| self.retained.supersedes(message, due_at, &self.messages)) {
-                    effects.push(Effect::WillSuperseded(message.clone()));
+                    effects.push(SideEffect::WillSuperseded(message.clone()));
                 } else {
                     self.publish_will(message, *expiry_s, context, effects);
                 }
             }
             // These rules cannot leak: the home shard has registered this shard with a `Bind`
             // first, so it sends a `Retire` that removes them when the session ends.
-            PeerOp::ReadRules { incarnation, rules } => {
-                self.change_read_rules(*incarnation, rules.as_ref(), context.level);
-                self.dispatcher(&context.limits, effects).on_read_rules(*incarnation);
+            CrossShardOp::ReadRules { session_id, rules } => {
+                self.change_read_rules(*session_id, rules.as_ref(), context.level);
+                self.dispatcher(&context.limits, effects).on_read_rules(*session_id);
             }
-            PeerOp::CleanMember { incarnation } => _ = self.shared.clean_members.insert(*incarnation, ()),
+            CrossShardOp::CleanMember { session_id } => _ = self.shared.clean_members.insert(*session_id, ()),
         }
     }
 
@@ -307,23 +319,23 @@ impl Topics {
     /// connection's epoch is not checked. \[MQTT-3.8.4-3, -4\]
     fn route(
         &mut self,
-        session: Incarnation,
+        session: SessionId,
         filter: &TopicFilter,
         subscription: Subscription,
         existed: bool,
         context: &ShardContext,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<SideEffect>,
     ) {
         // The home shard sends a `Bind` before any subscription, and the `Bind` creates this
         // shard's state for the session.
-        let Some(participant) = self.participants.get_mut(session) else { return };
-        let is_replaced = participant.routes.insert(filter.clone(), subscription).is_some();
+        let Some(session_state) = self.session_states.get_mut(session) else { return };
+        let is_replaced = session_state.routes.insert(filter.clone(), subscription).is_some();
         if filter.share().is_some() {
-            let is_peer = message::is_node(&participant.client_id);
+            let is_peer = message::is_node(&session_state.client_id);
             self.shared.subscribe(filter, GroupMember { session, subscription }, is_replaced, is_peer);
             return self.dispatcher(&context.limits, effects).on_member_change(filter);
         }
-        self.participants.add_route(filter, session, subscription);
+        self.session_states.add_route(filter, session, subscription);
         if !subscription.options.retain_handling.sends_retained(!existed) {
             return;
         }
@@ -333,20 +345,21 @@ impl Topics {
         let limits = if is_paced { self.retained.with_room_for_all(&context.limits) } else { context.limits };
         let mut has_qos0_backlog = None;
         let mut offsets = self.retained_for_session(session, filter, subscription, context, effects);
-        let participant = &self.participants.by_session()[&session];
+        let session_state = &self.session_states.by_session()[&session];
         // A federated peer publishes each message that it gets, so its clients would get both copies.
-        if context.level >= FeatureLevel::RETAINED_ONCE_PER_PEER && message::is_node(&participant.client_id) {
-            RetainedMessages::exclude_queued(&mut offsets, &participant.queue, &self.messages);
+        if context.level >= FeatureLevel::RETAINED_ONCE_PER_PEER && message::is_node(&session_state.client_id)
+        {
+            RetainedMessages::exclude_queued(&mut offsets, &session_state.queue, &self.messages);
         }
         for offset in offsets {
             let message = self.messages.get(offset).clone();
-            if message::withholds_retained(&self.participants.by_session()[&session].client_id, &message) {
+            if message::withholds_retained(&self.session_states.by_session()[&session].client_id, &message) {
                 continue;
             }
             // No Local. Below feature level 3 it did not apply to retained messages, and an old log must
             // replay to the same state. [MQTT-3.8.3-3]
             if context.level >= FeatureLevel::RETAINED_NO_LOCAL
-                && self.participants.excludes(session, &subscription, &message)
+                && self.session_states.excludes(session, &subscription, &message)
             {
                 continue;
             }
@@ -355,30 +368,30 @@ impl Topics {
             let recipient = Recipient { retain: true, ..Recipient::new(&message, session, &subscription) };
             // The topic may no longer be queued, so that newer messages would overtake a queued one. Thus
             // QoS 0 is queued only if it could otherwise overtake older messages.
-            let scan = || self.participants.by_session()[&session].queue.has_qos0();
+            let scan = || self.session_states.by_session()[&session].queue.has_qos0();
             if self.bypasses_queue(&recipient, &message, context)
                 || (recipient.qos == QoS::AtMostOnce && !*has_qos0_backlog.get_or_insert_with(scan))
             {
                 effects.push(recipient.volatile(&message));
             } else {
                 let recipient = self.mark_if_denied(recipient, offset);
-                self.participants.enqueue(recipient, offset, &mut self.messages, &limits, effects);
+                self.session_states.enqueue(recipient, offset, &mut self.messages, &limits, effects);
             }
         }
     }
 
     /// Removes a session's subscription from this shard. Messages that are already queued are still
     /// delivered. \[MQTT-3.10.4-2, -3\]
-    fn unroute(&mut self, session: Incarnation, filter: &TopicFilter) {
-        let Some(participant) = self.participants.get_mut(session) else { return };
-        if participant.routes.remove(filter).is_some() {
+    fn unroute(&mut self, session: SessionId, filter: &TopicFilter) {
+        let Some(session_state) = self.session_states.get_mut(session) else { return };
+        if session_state.routes.remove(filter).is_some() {
             self.remove_route(filter, session);
         }
     }
 
-    fn remove_route(&mut self, filter: &TopicFilter, session: Incarnation) {
+    fn remove_route(&mut self, filter: &TopicFilter, session: SessionId) {
         if filter.share().is_none() {
-            self.participants.remove_route(filter, session);
+            self.session_states.remove_route(filter, session);
             self.cursors.unsubscribe(session, filter);
         } else {
             self.shared.unsubscribe(filter, session);
@@ -387,39 +400,39 @@ impl Topics {
 
     /// Removes an ended session. Its messages from shared subscriptions are reassigned to other
     /// members where possible, and the rest are dropped with a recorded reason.
-    fn retire(&mut self, session: Incarnation, context: &mut ShardContext, effects: &mut Vec<Effect>) {
+    fn retire(&mut self, session: SessionId, context: &mut ShardContext, effects: &mut Vec<SideEffect>) {
         if !context.is_home_of(session) {
             // Delayed requests of the ended session reach this shard directly, and only the tombstone fences
             // them.
-            self.participants.add_tombstone(session, context.time, &mut context.deadlines);
+            self.session_states.add_tombstone(session, context.time, &mut context.deadlines);
         }
         self.shared.set_read_rules(session, None);
         self.shared.clean_members.remove(&session);
-        let Some(mut participant) = self.participants.remove(session) else { return };
+        let Some(mut session_state) = self.session_states.remove(session) else { return };
         self.stuck.remove(&session);
-        self.cursors.remove(Reader::Session(session));
-        for filter in participant.routes.keys() {
+        self.cursors.remove(CursorTarget::Session(session));
+        for filter in session_state.routes.keys() {
             self.remove_route(filter, session);
         }
         let has_queues = self.shared.has_queues();
         if has_queues {
-            self.dispatcher(&context.limits, effects).on_session_end(session, &mut participant);
+            self.dispatcher(&context.limits, effects).on_session_end(session, &mut session_state);
         }
-        let must_reassign = !has_queues && participant.queue.slots().has_shared();
+        let must_reassign = !has_queues && session_state.queue.slots().has_shared();
         if context.level >= FeatureLevel::RETIRED_QUEUES
-            && RetiredQueues::accepts(&participant.queue)
+            && RetiredQueues::accepts(&session_state.queue)
             && !must_reassign
         {
-            return self.retired.insert(session, participant);
+            return self.retired.insert(session, session_state);
         }
-        for (queued, maybe_sent) in participant.queue.drain() {
+        for (queued, maybe_sent) in session_state.queue.drain() {
             let group =
                 queued.group.clone().filter(|_| must_reassign && may_reassign(queued.qos, maybe_sent));
             if !group
                 .is_some_and(|group| self.reassign(&group, queued.offset, None, &context.limits, effects))
             {
                 overflow::record_drop(
-                    &participant.client_id,
+                    &session_state.client_id,
                     &queued,
                     DropReason::SessionEnded,
                     &self.messages,
@@ -437,7 +450,7 @@ impl Topics {
         will: &Rc<Message>,
         expiry_s: Option<u32>,
         context: &mut ShardContext,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<SideEffect>,
     ) {
         let mut message = Message::clone(will);
         message.expires_at = message::expires_at(context.time, expiry_s);
@@ -468,7 +481,7 @@ impl Topics {
         message: &Rc<Message>,
         unlogged_id: Option<UnloggedPublishId>,
         context: &mut ShardContext,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<SideEffect>,
     ) -> bool {
         self.queue_retained_early(&message.topic, context, effects);
         let is_duplicate = context.level >= FeatureLevel::UNRECORDED_COPIES
@@ -490,14 +503,14 @@ impl Topics {
             });
             self.on_retained_changed(previous, effects);
         }
-        let gateways = self.hubs.subscribers(&message.topic);
+        let gateways = self.clean_queues.subscribers(&message.topic);
         let (qos0_gateways, queueing_gateways) =
             if message.qos == QoS::AtMostOnce { (gateways, Vec::new()) } else { (Vec::new(), gateways) };
-        effects.push(Effect::Live { message: message.clone(), hearers: qos0_gateways });
+        effects.push(SideEffect::Live { message: message.clone(), subscriber_gateways: qos0_gateways });
         let mut recipients = self.recipients(message);
         let groups = if self.shared.queues_for(message) { self.shared.targets(message) } else { Vec::new() };
         let mut matched =
-            recipients.iter().any(|it| !self.participants.is_archive(it)) || !queueing_gateways.is_empty();
+            recipients.iter().any(|it| !self.session_states.is_archive(it)) || !queueing_gateways.is_empty();
         if is_duplicate {
             // A recording would show the copy as a new reading.
             recipients.retain(|it| !it.is_recording || it.group.is_some());
@@ -523,11 +536,11 @@ impl Topics {
             }
             if is_marked {
                 let offset = self.messages.append_as(bridged_expiry::extended(message), false);
-                self.participants.enqueue(recipient, offset, &mut self.messages, &context.limits, effects);
+                self.session_states.enqueue(recipient, offset, &mut self.messages, &context.limits, effects);
                 self.messages.release(offset);
                 continue;
             }
-            if self.participants.is_archive(&recipient) && message.arrived_at().is_none() {
+            if self.session_states.is_archive(&recipient) && message.arrived_at().is_none() {
                 let offset = *timestamped.get_or_insert_with(|| self.append_timestamped(message, context));
                 self.enqueue(recipient, offset, context, effects);
                 continue;
@@ -540,15 +553,22 @@ impl Topics {
         if recipients.capacity() <= RECIPIENT_BUFFER_CAPACITY_MAX {
             self.recipient_buffer = recipients;
         }
-        for Target { group, .. } in &groups {
+        for TargetGroup { group, .. } in &groups {
             let copy = if self.messages.seals() { &mut sealable } else { &mut stored };
             let offset = *copy.get_or_insert_with(|| self.messages.append_as(message.clone(), false));
             matched |= self.dispatcher(&context.limits, effects).publish(group, offset, true);
         }
         for &gateway in &queueing_gateways {
             let offset = *stored.get_or_insert_with(|| self.messages.append(message.clone()));
-            let entry = HubEntry { offset, tag: None };
-            self.hubs.enqueue(gateway, entry, unlogged_id, &mut self.messages, context.hub_limits(), effects);
+            let entry = CleanQueueEntry { offset, tag: None };
+            self.clean_queues.enqueue(
+                gateway,
+                entry,
+                unlogged_id,
+                &mut self.messages,
+                context.clean_limits(),
+                effects,
+            );
         }
         for offset in stored.into_iter().chain(sealable).chain(timestamped) {
             self.messages.release(offset);
@@ -562,7 +582,7 @@ impl Topics {
     /// Federated peers rely on acknowledgements to drain a backlog without loss, so they are excluded.
     fn bypasses_queue(&self, recipient: &Recipient, message: &Message, context: &ShardContext) -> bool {
         let has_queue = || {
-            let client_id = &self.participants.by_session()[&recipient.session].client_id;
+            let client_id = &self.session_states.by_session()[&recipient.session].client_id;
             !message::is_node(client_id)
                 && (context.level >= FeatureLevel::QOS0_FOR_ALL_QUEUES
                     || !client_id.starts_with(message::BRIDGE_ID_PREFIX))
@@ -573,29 +593,30 @@ impl Topics {
 
     /// The QoS with which a QoS 0 message is queued. A bridge acknowledges it, so that neither a dead
     /// connection to the remote broker nor a crash of the waiting bridge's node loses it.
-    fn qos_of_queued_qos0(&self, session: Incarnation) -> QoS {
+    fn qos_of_queued_qos0(&self, session: SessionId) -> QoS {
         if self.is_bridge(session) { QoS::AtLeastOnce } else { QoS::AtMostOnce }
     }
 
-    fn is_bridge(&self, session: Incarnation) -> bool {
-        self.participants.by_session()[&session].client_id.starts_with(message::BRIDGE_ID_PREFIX)
+    fn is_bridge(&self, session: SessionId) -> bool {
+        self.session_states.by_session()[&session].client_id.starts_with(message::BRIDGE_ID_PREFIX)
     }
 
     /// All recipient sessions on this shard, including one chosen member of each matching shared
     /// subscription that cannot queue the message.
     fn recipients(&mut self, message: &Message) -> Vec<Recipient> {
         let mut recipients =
-            self.participants.recipients_in(std::mem::take(&mut self.recipient_buffer), message);
-        if (self.shared.is_empty() && Audience::of(message) != Audience::Group)
+            self.session_states.recipients_in(std::mem::take(&mut self.recipient_buffer), message);
+        if (self.shared.is_empty() && MessageAudience::of(message) != MessageAudience::Group)
             || self.shared.queues_for(message)
         {
             return recipients;
         }
         for target in self.shared.targets(message) {
             let group = &target.group;
-            if let Some(peer) = self.shared.pick_peer(&target, message, &self.participants) {
+            if let Some(peer) = self.shared.pick_peer(&target, message, &self.session_states) {
                 recipients.push(peer);
-            } else if let Some(member) = self.shared.pick_member(group, &message.topic, &self.participants) {
+            } else if let Some(member) = self.shared.pick_member(group, &message.topic, &self.session_states)
+            {
                 recipients.push(member.recipient(message, group));
             }
         }
@@ -605,20 +626,20 @@ impl Topics {
     pub(super) fn dispatcher<'a>(
         &'a mut self,
         limits: &'a QueueLimits,
-        effects: &'a mut Vec<Effect>,
-    ) -> Dispatcher<'a> {
-        let Topics { shared, participants, messages, retired, .. } = self;
-        Dispatcher { shared, participants, messages, retired, limits, effects }
+        effects: &'a mut Vec<SideEffect>,
+    ) -> GroupDispatcher<'a> {
+        let TopicState { shared, session_states, messages, retired, .. } = self;
+        GroupDispatcher { shared, session_states, messages, retired, limits, effects }
     }
 
     /// Handles the shared messages that have left a session's queue, each with whether it was declined, and
     /// refills that queue. The gateway has already recorded the drop of a declined message that nobody takes.
     pub(super) fn finish_shared(
         &mut self,
-        session: Incarnation,
-        finished: Vec<(Position, Queued, bool)>,
+        session: SessionId,
+        finished: Vec<(QueuePos, QueuedMessage, bool)>,
         limits: &QueueLimits,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<SideEffect>,
     ) {
         for (position, queued, is_declined) in finished {
             if self.shared.has_queues() {
@@ -639,27 +660,27 @@ impl Topics {
         &mut self,
         group: &TopicFilter,
         offset: Offset,
-        declined_by: Option<Incarnation>,
+        declined_by: Option<SessionId>,
         limits: &QueueLimits,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<SideEffect>,
     ) -> bool {
         let message = self.messages.get(offset).clone();
         // A declined message keeps its list of visited nodes, so that it cannot be forwarded in a loop.
-        let path = declined_by.and_then(|_| GroupCopy::of(&message)).map(|copy| copy.path);
-        let target = Target { group: group.clone(), path: Some(path.unwrap_or_default()) };
-        if let Some(peer) = self.shared.pick_peer(&target, &message, &self.participants) {
+        let path = declined_by.and_then(|_| SharedGroupRoute::of(&message)).map(|copy| copy.path);
+        let target = TargetGroup { group: group.clone(), path: Some(path.unwrap_or_default()) };
+        if let Some(peer) = self.shared.pick_peer(&target, &message, &self.session_states) {
             // A link never sends QoS 0 from its queue, so the message would block all later ones.
             if message.qos == QoS::AtMostOnce {
                 effects.push(peer.volatile(&message));
                 return true;
             }
-            return self.participants.enqueue(peer, offset, &mut self.messages, limits, effects);
+            return self.session_states.enqueue(peer, offset, &mut self.messages, limits, effects);
         }
         let member = match declined_by {
             // The message was declined for lack of read permission. Choose only among authorized
             // members, or the message could be declined and reassigned forever.
-            Some(_) => self.shared.pick_reader(group, &message.topic, declined_by, &self.participants),
-            None => self.shared.pick_member(group, &message.topic, &self.participants),
+            Some(_) => self.shared.pick_reader(group, &message.topic, declined_by, &self.session_states),
+            None => self.shared.pick_member(group, &message.topic, &self.session_states),
         };
         let Some(member) = member else { return false };
         let recipient = member.recipient(&message, group);
@@ -668,17 +689,17 @@ impl Topics {
             effects.push(recipient.volatile(&message));
             return true;
         }
-        self.participants.enqueue(recipient, offset, &mut self.messages, limits, effects)
+        self.session_states.enqueue(recipient, offset, &mut self.messages, limits, effects)
     }
 }
 
 /// Whether to store `message` as retained. A peer's copy for a shared subscription never is: its RETAIN flag
 /// only serves members with Retain As Published.
 fn is_to_be_retained(message: &Message) -> bool {
-    message.retain && Audience::of(message) != Audience::Group
+    message.retain && MessageAudience::of(message) != MessageAudience::Group
 }
 
 /// Reports that the limits have kept `message` out of the retained messages.
-fn not_retained(message: &Rc<Message>) -> Effect {
-    Effect::Dropped { client_id: None, message: message.clone(), reason: DropReason::RetainedFull }
+fn not_retained(message: &Rc<Message>) -> SideEffect {
+    SideEffect::Dropped { client_id: None, message: message.clone(), reason: DropReason::RetainedFull }
 }

@@ -6,8 +6,8 @@
 use super::ShardState;
 use crate::base::ids::is_archive;
 use crate::codec::QoS;
-use crate::shard::entry::{Attachment, Detach, Op};
-use crate::shard::peer::PeerOp;
+use crate::shard::cross_shard::CrossShardOp;
+use crate::shard::entry::{DetachOp, FencingToken, Op};
 use crate::topic::TopicName;
 
 impl ShardState {
@@ -20,10 +20,10 @@ impl ShardState {
             Op::ProgressBatch(batch) => {
                 !has_groups() && batch.iter().all(|(session, _)| self.is_queue_within_span(*session))
             }
-            Op::Peer(PeerOp::Unbind { .. }) => !has_groups(),
+            Op::Peer(CrossShardOp::Unbind { .. }) => !has_groups(),
             // Read rules start a delivery only for shared subscriptions.
             Op::SetReadRules { session, is_joining: false, .. } => {
-                self.session(session.incarnation).is_some_and(|record| !record.has_shared_subscription())
+                self.session(session.session_id).is_some_and(|record| !record.has_shared_subscription())
             }
             Op::Detach(detach) => self.is_unobservable(detach),
             // The gateway tells the leader if a later packet of the publisher begins to wait.
@@ -43,9 +43,9 @@ impl ShardState {
     /// Whether a shared subscription or a connected durable session matches `topic`. The archive is in no hurry.
     pub(crate) fn has_connected_subscriber(&self, topic: &TopicName) -> bool {
         let is_connected = |session| {
-            self.participant(session).is_some_and(|it| it.bound.is_some() && !is_archive(&it.client_id))
+            self.session_state(session).is_some_and(|it| it.bound.is_some() && !is_archive(&it.client_id))
         };
-        self.topics.participants.any_route(topic, |session, _| is_connected(session))
+        self.topics.session_states.any_route(topic, |session, _| is_connected(session))
             || self.topics.shared.matches(topic)
     }
 
@@ -54,17 +54,17 @@ impl ShardState {
         !self.has_connected_subscriber(topic) && self.subscriber_gateways(topic).is_empty()
     }
 
-    fn is_queue_within_span(&self, session: Attachment) -> bool {
-        self.participant(session.incarnation)
+    fn is_queue_within_span(&self, session: FencingToken) -> bool {
+        self.session_state(session.session_id)
             .is_some_and(|it| it.is_bound(session) && it.queue.tail() < it.send_end())
-            && !self.topics.participants.recordings.gaps.contains_key(&session.incarnation)
+            && !self.topics.session_states.recordings.gaps.contains_key(&session.session_id)
     }
 
     /// Whether `detach` ends a clean session without a will, a queue, a presence event or a successor.
-    fn is_unobservable(&self, detach: &Detach) -> bool {
+    fn is_unobservable(&self, detach: &DetachOp) -> bool {
         detach.grace_ms == 0
             && self.sessions.announcements.open.is_empty()
-            && self.session(detach.session.incarnation).is_some_and(|record| {
+            && self.session(detach.session.session_id).is_some_and(|record| {
                 !record.durable && record.will.is_none() && record.involved_shards().is_empty()
             })
     }

@@ -6,13 +6,13 @@ use crate::base::time::WallTime;
 use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::message::{Message, is_internal};
 use crate::shard::Owner;
-use crate::shard::participant::overflow;
-use crate::shard::queue::Slot;
+use crate::shard::queue::QueueSlot;
 use crate::shard::session::{NEVER_S, SessionRecord};
+use crate::shard::session_state::overflow;
 use crate::topic::TopicFilter;
 use crate::view::entries::{GroupEntry, QueueEntry, SessionEntry};
 use crate::view::{
-    FullestQueue, ListQuery, RetainedView, SessionHome, SessionView, ShardStats, payload_preview,
+    FullestQueue, HomeSessionView, ListQuery, RetainedView, SessionView, ShardStats, payload_preview,
 };
 use bytestring::ByteString;
 
@@ -31,8 +31,8 @@ impl ShardState {
             away += u64::from(record.gateway.is_none());
             subscriptions += record.subscriptions.len() as u64;
         }
-        let queues = self.topics.participants.by_session().values().filter(|it| !is_archive(&it.client_id));
-        let backlogs = queues.map(|participant| participant.queue.backlog());
+        let queues = self.topics.session_states.by_session().values().filter(|it| !is_archive(&it.client_id));
+        let backlogs = queues.map(|session_state| session_state.queue.backlog());
         let (queued_messages, queued_bytes) = backlogs
             .fold((0, 0), |(messages, bytes), (count, size)| (messages + u64::from(count), bytes + size));
         ShardStats {
@@ -69,15 +69,15 @@ impl ShardState {
             |part: u64, whole: u64| part.saturating_mul(100).checked_div(whole).unwrap_or(100).min(100);
         let waiting = self
             .topics
-            .participants
+            .session_states
             .by_session()
             .values()
-            .filter(|participant| participant.queue.backlog().0 > 0);
+            .filter(|session_state| session_state.queue.backlog().0 > 0);
         let limits = overflow::limits(&self.topics.messages, &self.context.limits);
-        let used = waiting.map(|participant| {
-            let (messages, bytes) = participant.queue.backlog();
+        let used = waiting.map(|session_state| {
+            let (messages, bytes) = session_state.queue.backlog();
             let of_messages = percent(messages.into(), limits.queue_messages_max.into());
-            (of_messages.max(percent(bytes, limits.queue_bytes_max)) as u8, &participant.client_id)
+            (of_messages.max(percent(bytes, limits.queue_bytes_max)) as u8, &session_state.client_id)
         });
         used.max().map(|(percent, client)| FullestQueue { client: client.clone(), percent })
     }
@@ -90,21 +90,22 @@ impl ShardState {
     ) -> impl Iterator<Item = SessionView> + 'm {
         let own = self.client_sessions().filter(|record| query.includes([&*record.client_id]));
         let own = own.map(|record| {
-            let participant = self.topics.participants.by_session().get(&record.incarnation);
-            let (messages, bytes) = participant.map_or((0, 0), |participant| participant.queue.backlog());
+            let session_state = self.topics.session_states.by_session().get(&record.session_id);
+            let (messages, bytes) =
+                session_state.map_or((0, 0), |session_state| session_state.queue.backlog());
             let (client, home) = (record.client_id.clone(), Some(self.home_view(record)));
             SessionView { client, home, messages: u64::from(messages), bytes }
         });
-        let others = self.topics.participants.by_session().iter().filter(|(session, participant)| {
+        let others = self.topics.session_states.by_session().iter().filter(|(session, session_state)| {
             session.shard() != self.context.shard
-                && participant.queue.backlog().0 > 0
-                && !is_archive(&participant.client_id)
-                && query.includes([&*participant.client_id])
+                && session_state.queue.backlog().0 > 0
+                && !is_archive(&session_state.client_id)
+                && query.includes([&*session_state.client_id])
         });
-        let others = others.map(|(_, participant)| {
-            let (messages, bytes) = participant.queue.backlog();
+        let others = others.map(|(_, session_state)| {
+            let (messages, bytes) = session_state.queue.backlog();
             SessionView {
-                client: participant.client_id.clone(),
+                client: session_state.client_id.clone(),
                 home: None,
                 messages: u64::from(messages),
                 bytes,
@@ -147,8 +148,8 @@ impl ShardState {
         self.sessions.records().values().filter(|record| !is_internal(&record.client_id))
     }
 
-    fn home_view(&self, record: &SessionRecord) -> SessionHome {
-        SessionHome {
+    fn home_view(&self, record: &SessionRecord) -> HomeSessionView {
+        HomeSessionView {
             shard: self.context.shard,
             connected_to: record.gateway.map(|gateway| gateway.node),
             subscriptions: record.subscriptions.len() as u64,
@@ -175,9 +176,9 @@ impl ShardState {
     }
 
     pub(crate) fn queue_entries(&self) -> impl Iterator<Item = QueueEntry<'_>> {
-        self.topics.participants.by_session().values().filter_map(|participant| {
-            let (messages, bytes) = participant.queue.backlog();
-            let entry = QueueEntry { client: &participant.client_id, messages: messages.into(), bytes };
+        self.topics.session_states.by_session().values().filter_map(|session_state| {
+            let (messages, bytes) = session_state.queue.backlog();
+            let entry = QueueEntry { client: &session_state.client_id, messages: messages.into(), bytes };
             (messages > 0 && !is_internal(entry.client)).then_some(entry)
         })
     }
@@ -189,7 +190,7 @@ impl ShardState {
             shared.has_queues() && self.context.shards_of(filter).iter().next() == Some(shard)
         };
         shared.groups().iter().filter(move |(filter, _)| is_listed(filter)).map(move |(filter, group)| {
-            let members = group.sessions().filter_map(|session| self.participant(session));
+            let members = group.sessions().filter_map(|session| self.session_state(session));
             let members = members.map(|member| (&*member.client_id, member.bound.is_some())).collect();
             GroupEntry { name: filter.to_string(), shard, members }
         })
@@ -199,14 +200,14 @@ impl ShardState {
     ///
     /// The list ends before the first message that is only on disk, and requests it for the next call.
     pub(crate) fn queued_for<'s>(&'s self, client: &str) -> impl Iterator<Item = (&'s Message, QoS)> {
-        let own = self.participants().filter(move |(_, participant)| *participant.client_id == *client);
-        let slots = own.flat_map(move |(session, participant)| {
-            let slots = participant.queue.scan(participant.queue.base());
+        let own = self.session_states().filter(move |(_, session_state)| *session_state.client_id == *client);
+        let slots = own.flat_map(move |(session, session_state)| {
+            let slots = session_state.queue.scan(session_state.queue.base());
             slots.take_while(move |(position, _)| !self.request_if_uncached(session, *position))
         });
         slots.filter_map(|(_, slot)| match slot {
-            Slot::Waiting(queued) => Some((&**self.topics.messages.loaded(queued.offset)?, queued.qos)),
-            Slot::Received | Slot::Done => None,
+            QueueSlot::Waiting(queued) => Some((&**self.topics.messages.loaded(queued.offset)?, queued.qos)),
+            QueueSlot::Received | QueueSlot::Done => None,
         })
     }
 
@@ -228,12 +229,12 @@ impl ShardState {
             _ if record.gateway.is_some() => None,
             Some(at) => Some((now_ms + u64::from(record.expiry_s) * 1_000).saturating_sub(at.as_millis())),
             None => {
-                self.sessions.closed_at(record.incarnation).map(|at| now_ms.saturating_sub(at.as_millis()))
+                self.sessions.closed_at(record.session_id).map(|at| now_ms.saturating_sub(at.as_millis()))
             }
         };
         SessionEntry {
             client: &record.client_id,
-            user: match self.sessions.owner(record.incarnation) {
+            user: match self.sessions.owner(record.session_id) {
                 Some(Owner::User(name)) => Some(name),
                 Some(Owner::Anonymous) | None => None,
             },

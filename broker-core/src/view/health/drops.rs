@@ -42,9 +42,9 @@ pub enum DropCause {
 
 /// The drops of a node, by cause.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Drops(pub(super) BTreeMap<DropCause, QueueDrops>);
+pub(crate) struct DropCounts(pub(super) BTreeMap<DropCause, QueueDrops>);
 
-impl Drops {
+impl DropCounts {
     /// Counts the messages that `event` reports, if their drop needs an alert.
     pub(super) fn note(&mut self, event: &Event) {
         let (client, count, reason) = match event {
@@ -71,7 +71,10 @@ impl Drops {
             DropReason::PacketTooLarge => return,
             DropReason::Expired | DropReason::NotAuthorized => return,
             // These concern only QoS 0.
-            DropReason::SlowConsumer | DropReason::NoRoom | DropReason::Apart | DropReason::InTransit => {
+            DropReason::SlowConsumer
+            | DropReason::DiskFull
+            | DropReason::Partition
+            | DropReason::InTransit => {
                 return;
             }
         };
@@ -85,7 +88,7 @@ impl Drops {
     }
 
     /// Adds the counts of `other`, and takes its last affected clients where `self` has none.
-    pub(super) fn merge(&mut self, other: &Drops) {
+    pub(super) fn merge(&mut self, other: &DropCounts) {
         for (cause, theirs) in &other.0 {
             let own = self.0.entry(*cause).or_default();
             own.count += theirs.count;

@@ -21,13 +21,13 @@ mod tests;
 
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::NodeId;
-use crate::membership::{Directory, META};
+use crate::membership::{ClusterMetadata, META};
 use bytestring::ByteString;
-use drops::Drops;
+use drops::DropCounts;
 pub use drops::{DropCause, QueueDrops};
 pub use group::{GroupHealth, GroupState};
 pub(crate) use problem::HealthLog;
-pub use problem::{Problem, replacement_advice};
+pub use problem::{HealthProblem, replacement_advice};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -51,13 +51,13 @@ pub struct Health {
     pub groups: Vec<GroupHealth>,
     /// Problems that keep a node from serving clients: those of the reporting node, and those of
     /// peers whose links it refuses.
-    pub problems: Vec<Problem>,
+    pub problems: Vec<HealthProblem>,
     /// The reachable members whose disks are full. They lead no shard if another member can, but still accept
-    /// subscribers that drain their queues, so they have no [`Problem`].
+    /// subscribers that drain their queues, so they have no [`HealthProblem`].
     pub full_disks: BTreeSet<NodeId>,
     /// The members that have lost files of queued messages, until they have checked all files and repaired the
-    /// damaged ones. They serve clients, so they have no [`Problem`], but they do not count towards the failure
-    /// tolerance. A member reports only itself.
+    /// damaged ones. They serve clients, so they have no [`HealthProblem`], but they do not count towards the
+    /// failure tolerance. A member reports only itself.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub incomplete_copies: BTreeSet<NodeId>,
     /// Why the reporting node deliberately refuses new clients, for example because it is drained.
@@ -69,7 +69,7 @@ pub struct Health {
     pub queue_drops: QueueDrops,
     /// The same for all causes. Only the reporting node itself has them.
     #[serde(skip)]
-    pub(crate) drops: Drops,
+    pub(crate) drops: DropCounts,
     /// The connections that the reporting node has refused with 0x97. Only that node has the count.
     #[serde(skip)]
     pub(crate) quota_refusals: u64,
@@ -83,7 +83,7 @@ pub struct Health {
 /// The number of arbitrary node failures that leave every Raft group with a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct Tolerance {
+pub struct FailureTolerance {
     /// The failures tolerated when all voters are healthy.
     pub configured: usize,
     /// The further failures tolerated now, in addition to the nodes that have already failed.
@@ -105,10 +105,10 @@ impl Health {
 
     /// Derives the health from the peer links of `node` alone, for a node whose older software
     /// version reports nothing else. Raft groups with a quorum are [`GroupState::Unknown`].
-    pub fn from_links(node: NodeId, directory: &Directory, is_linked: impl Fn(NodeId) -> bool) -> Self {
-        let peers = directory.members().keys().map(|peer| (*peer, is_linked(*peer)));
+    pub fn from_links(node: NodeId, metadata: &ClusterMetadata, is_linked: impl Fn(NodeId) -> bool) -> Self {
+        let peers = metadata.members().keys().map(|peer| (*peer, is_linked(*peer)));
         let health = Health::unreplicated(node, peers);
-        let groups = directory.assignments().iter().map(|(group, assignment)| {
+        let groups = metadata.assignments().iter().map(|(group, assignment)| {
             let mut group = GroupHealth::new(*group, &assignment.replicas, &[], |voter| {
                 health.reachable.contains(&voter)
             });
@@ -187,7 +187,7 @@ impl Health {
     }
 
     /// The problems of one node.
-    pub fn problems_of(&self, node: NodeId) -> impl Iterator<Item = &Problem> {
+    pub fn problems_of(&self, node: NodeId) -> impl Iterator<Item = &HealthProblem> {
         self.problems.iter().filter(move |problem| problem.node == node)
     }
 
@@ -218,7 +218,7 @@ impl Health {
 
     /// The failure tolerance of the weakest group, including the meta group. A voter with a problem or an
     /// incomplete copy counts as failed. `None` without quorum replication, or while the voters are unknown.
-    pub fn tolerance(&self) -> Option<Tolerance> {
+    pub fn tolerance(&self) -> Option<FailureTolerance> {
         if self.groups.iter().any(|group| group.voters.is_empty()) {
             return None;
         }
@@ -226,7 +226,7 @@ impl Health {
         let now = |group: &GroupHealth| {
             group.spare_voters(|voter| group.reachable.contains(&voter) && is_intact(voter))
         };
-        Some(Tolerance {
+        Some(FailureTolerance {
             configured: self.groups.iter().map(|group| group.spare_voters(|_| true)).min()?.unwrap_or(0),
             now: self.groups.iter().map(now).min()?.unwrap_or(0),
         })
@@ -284,9 +284,9 @@ impl Health {
     }
 }
 
-impl fmt::Display for Tolerance {
+impl fmt::Display for FailureTolerance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Tolerance { configured, now } = self;
+        let FailureTolerance { configured, now } = self;
         let failures = if *configured == 1 { "failure" } else { "failures" };
         write!(f, "tolerates {configured} node {failures} as configured, {now} right now")
     }
@@ -325,8 +325,8 @@ pub struct QueueSize {
 }
 
 /// Deduplicates problems by node and kind, preferring the affected node's own report.
-fn problems(observations: &[Health]) -> Vec<Problem> {
-    let mut all: Vec<(&Problem, bool)> = observations
+fn problems(observations: &[Health]) -> Vec<HealthProblem> {
+    let mut all: Vec<(&HealthProblem, bool)> = observations
         .iter()
         .flat_map(|one| one.problems.iter().map(|problem| (problem, problem.node != one.node)))
         .collect();

@@ -3,7 +3,7 @@
 //! To add a kind of problem, add an arm to [`HealthLog::note`]. Every consumer of the health model
 //! handles all kinds alike.
 
-use super::drops::Drops;
+use super::drops::DropCounts;
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::NodeId;
 use crate::event::Event;
@@ -17,7 +17,7 @@ use std::fmt;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
-pub struct Problem {
+pub struct HealthProblem {
     /// The node that cannot serve.
     pub node: NodeId,
     /// A stable machine-readable name, such as `data_lost`.
@@ -26,21 +26,21 @@ pub struct Problem {
     pub text: String,
 }
 
-impl Problem {
+impl HealthProblem {
     pub(crate) fn stalled_disk(node: NodeId) -> Self {
         let text = "its disk hangs, or is much slower than those of the other members; check the disk and the \
                     kernel log. The node returns by itself when the disk recovers";
-        Problem { node, kind: "disk_stalled".to_owned(), text: text.to_owned() }
+        HealthProblem { node, kind: "disk_stalled".to_owned(), text: text.to_owned() }
     }
 
     pub(crate) fn slow_links(node: NodeId) -> Self {
         let text = "its links cannot carry the load, unlike those between the other members; check its \
                     network. The node returns by itself when it has caught up";
-        Problem { node, kind: "links_too_slow".to_owned(), text: text.to_owned() }
+        HealthProblem { node, kind: "links_too_slow".to_owned(), text: text.to_owned() }
     }
 }
 
-impl fmt::Display for Problem {
+impl fmt::Display for HealthProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "node {} cannot serve: {}", self.node, self.text)
     }
@@ -57,7 +57,7 @@ pub fn replacement_advice(node: NodeId) -> String {
 /// The node that has a problem. The variant also determines how long the [`HealthLog`] keeps the
 /// problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Subject {
+enum AffectedNode {
     /// The problem is with the local node, and is kept until the process exits.
     Own,
     /// The problem is with the local node, as reported by the given peer, which refuses its link.
@@ -73,8 +73,8 @@ enum Subject {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HealthLog {
     /// The text of each current problem, by subject and kind.
-    problems: BTreeMap<(Subject, &'static str), String>,
-    pub(super) drops: Drops,
+    problems: BTreeMap<(AffectedNode, &'static str), String>,
+    pub(super) drops: DropCounts,
 }
 
 impl HealthLog {
@@ -85,14 +85,14 @@ impl HealthLog {
             Event::Dropped { .. } | Event::BacklogDropped { .. } | Event::PublishRefused { .. } => {
                 return self.drops.note(event);
             }
-            Event::StrangerRefused { peer, why } => {
-                (Subject::Peer(*peer), "data_lost", format!("{why}; {RESTORE}"))
+            Event::PeerIdentityRefused { peer, why } => {
+                (AffectedNode::Peer(*peer), "data_lost", format!("{why}; {RESTORE}"))
             }
-            Event::TakenForStranger { peer, why } => {
-                (Subject::RefusedBy(*peer), "data_lost", format!("{why}; {RESTORE}"))
+            Event::IdentityRejected { peer, why } => {
+                (AffectedNode::RefusedBy(*peer), "data_lost", format!("{why}; {RESTORE}"))
             }
             Event::EmptyMemberFenced { by } => (
-                Subject::Own,
+                AffectedNode::Own,
                 "data_lost",
                 format!(
                     "the data directory is empty, but node {by} has seen this node with data before; \
@@ -100,7 +100,7 @@ impl HealthLog {
                 ),
             ),
             Event::OutdatedMemberFenced { by } => (
-                Subject::Own,
+                AffectedNode::Own,
                 "data_lost",
                 format!(
                     "the data directory is an outdated copy: node {by} has seen this node with newer data; \
@@ -114,10 +114,10 @@ impl HealthLog {
                 self.on_peer_down(*peer);
                 let text = "the data directory belongs to another cluster; keep the directory, and see \
                      docs/guide/recovery.md";
-                (Subject::Peer(*peer), "foreign_cluster", text.to_owned())
+                (AffectedNode::Peer(*peer), "foreign_cluster", text.to_owned())
             }
             Event::ReplicaDiverged { leader, .. } => (
-                Subject::Own,
+                AffectedNode::Own,
                 "replica_diverged",
                 format!(
                     "the node has committed entries that node {leader} lacks, which can happen after \
@@ -126,10 +126,10 @@ impl HealthLog {
                 ),
             ),
             Event::PeerProgramTooOld { peer, level, newest } => {
-                (Subject::Peer(*peer), "program_too_old", newest.describe_refusal(*level))
+                (AffectedNode::Peer(*peer), "program_too_old", newest.describe_refusal(*level))
             }
             Event::ProgramTooOld { level, newest } => {
-                (Subject::Own, "program_too_old", newest.describe_refusal(*level))
+                (AffectedNode::Own, "program_too_old", newest.describe_refusal(*level))
             }
             _ => return,
         };
@@ -138,18 +138,19 @@ impl HealthLog {
 
     /// Clears the problems recorded for the link to `peer`, after that link has closed.
     pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
-        self.problems
-            .retain(|(subject, _), _| ![Subject::Peer(peer), Subject::RefusedBy(peer)].contains(subject));
+        self.problems.retain(|(subject, _), _| {
+            ![AffectedNode::Peer(peer), AffectedNode::RefusedBy(peer)].contains(subject)
+        });
     }
 
     /// The current problems, deduplicated by node and kind. `own` is this node.
-    pub(super) fn problems(&self, own: NodeId) -> impl Iterator<Item = Problem> {
+    pub(super) fn problems(&self, own: NodeId) -> impl Iterator<Item = HealthProblem> {
         let by_node = self.problems.iter().map(|((subject, kind), text)| match subject {
-            Subject::Own | Subject::RefusedBy(_) => ((own, *kind), text),
-            Subject::Peer(peer) => ((*peer, *kind), text),
+            AffectedNode::Own | AffectedNode::RefusedBy(_) => ((own, *kind), text),
+            AffectedNode::Peer(peer) => ((*peer, *kind), text),
         });
         let distinct: BTreeMap<_, _> = by_node.collect_btree();
-        distinct.into_iter().map(|((node, kind), text)| Problem {
+        distinct.into_iter().map(|((node, kind), text)| HealthProblem {
             node,
             kind: kind.to_owned(),
             text: match kind {
@@ -162,8 +163,8 @@ impl HealthLog {
     /// The peers that refuse this node.
     pub(super) fn refusing_peers(&self) -> impl Iterator<Item = NodeId> {
         self.problems.keys().filter_map(|(subject, _)| match subject {
-            Subject::RefusedBy(peer) => Some(*peer),
-            Subject::Own | Subject::Peer(_) => None,
+            AffectedNode::RefusedBy(peer) => Some(*peer),
+            AffectedNode::Own | AffectedNode::Peer(_) => None,
         })
     }
 

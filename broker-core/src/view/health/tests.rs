@@ -116,7 +116,7 @@ fn leaders_own_report_overrides_peers() {
 #[test]
 fn a_refused_node_is_not_ready_until_the_link_ends() {
     let why = IdentityMismatch::OtherFolder;
-    let mut log = logged(&[1, 2].map(|peer| Event::TakenForStranger { peer: NodeId(peer), why }));
+    let mut log = logged(&[1, 2].map(|peer| Event::IdentityRejected { peer: NodeId(peer), why }));
     let refused = observed(3, 3, &[1, 2], None).with_log(&log);
     assert_eq!((refused.problems.len(), refused.shards_without_quorum()), (1, 1));
     assert!(
@@ -124,7 +124,7 @@ fn a_refused_node_is_not_ready_until_the_link_ends() {
             .why_unready()
             .is_some_and(|why| why.starts_with("node 3 cannot serve: the data directory was lost"))
     );
-    let refusal = logged(&[Event::StrangerRefused { peer: NodeId(3), why }]);
+    let refusal = logged(&[Event::PeerIdentityRefused { peer: NodeId(3), why }]);
     let member = observed(1, 3, &[2], Some(1)).with_log(&refusal);
     assert_eq!(member.why_unready(), None);
     let merged = Health::merge(&[refused, member]);

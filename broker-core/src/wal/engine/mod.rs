@@ -7,17 +7,17 @@ mod scrub;
 mod slices;
 
 pub use opening::ScannedWal;
-pub use scrub::Scrub;
+pub use scrub::ScrubState;
 
 use super::capacity::DiskSpace;
-use super::data::{DataId, Record, Recovered, RecoveryReport, Snapshot};
+use super::data::{DataDirId, Recovered, RecoveryReport, Snapshot, WalRecord};
 use super::disk::{Disk, DiskError};
 use super::error::WalError;
 use super::frame::{self, ATTEST_BYTES};
 use super::message_files::{self, SegmentCompletion, SegmentId, SegmentQueue, SegmentRequest};
 use super::segment::DATA_START;
 use super::snapshot::{self, SnapshotJob};
-use super::space::Space;
+use super::space::SegmentAllocator;
 use crate::base::ids::{Lsn, NodeId};
 
 /// Maximum capacity that the frame buffer keeps between appends.
@@ -33,7 +33,7 @@ pub struct WalOptions {
     pub node: NodeId,
     /// The ID to use if the data directory is new. It should be random, so that files from
     /// different directories can be told apart.
-    pub data_id: DataId,
+    pub data_id: DataDirId,
     /// The segment length in bytes, rounded up to at least 4,096 and to a multiple of 512. A larger
     /// record gets a segment sized to fit it.
     pub segment_bytes: u64,
@@ -55,7 +55,7 @@ impl WalOptions {
 #[derive(Debug)]
 pub struct Wal<D> {
     disk: D,
-    space: Space,
+    space: SegmentAllocator,
     /// The byte offset of the next frame in the active segment.
     end: usize,
     last: Lsn,
@@ -107,7 +107,7 @@ impl<D: Disk> Wal<D> {
     ///
     /// # Panics
     /// If the LSNs do not continue consecutively from [`Wal::last_lsn`].
-    pub fn append(&mut self, records: &[Record]) -> Result<(), WalError> {
+    pub fn append(&mut self, records: &[WalRecord]) -> Result<(), WalError> {
         self.guard(|wal| {
             wal.space.last_refusal = None;
             if wal.append_frames(records)? == records.len() {
@@ -126,7 +126,7 @@ impl<D: Disk> Wal<D> {
     ///
     /// # Panics
     /// If the LSNs do not continue consecutively from [`Wal::last_lsn`].
-    pub fn append_fitting(&mut self, records: &[Record]) -> Result<usize, WalError> {
+    pub fn append_fitting(&mut self, records: &[WalRecord]) -> Result<usize, WalError> {
         self.guard(|wal| wal.append_frames(records))
     }
 
@@ -288,7 +288,7 @@ impl<D: Disk> Wal<D> {
     }
 
     /// The ID of the data directory.
-    pub fn data_id(&self) -> DataId {
+    pub fn data_id(&self) -> DataDirId {
         self.space.identity.data
     }
 
@@ -339,7 +339,7 @@ impl<D: Disk> Wal<D> {
     }
 
     /// Appends as many records as fit on the disk, and returns their count.
-    fn append_frames(&mut self, records: &[Record]) -> Result<usize, DiskError> {
+    fn append_frames(&mut self, records: &[WalRecord]) -> Result<usize, DiskError> {
         let begun = self.last;
         let mut written = begun;
         for (index, record) in records.iter().enumerate() {
@@ -364,7 +364,8 @@ impl<D: Disk> Wal<D> {
     }
 
     /// Rolls over to a new segment that can hold a frame of `frame` bytes. Returns false if the
-    /// disk has no space for one. All records must be durable. See [`Space::add_segment`] for `batch`.
+    /// disk has no space for one. All records must be durable. See [`SegmentAllocator::add_segment`] for
+    /// `batch`.
     fn begin_segment(&mut self, first: Lsn, frame: usize, batch: usize) -> Result<bool, DiskError> {
         self.release_fallback_if_low()?;
         let is_added = self.space.add_segment(&mut self.disk, first, frame, batch)?;

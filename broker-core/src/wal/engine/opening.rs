@@ -6,13 +6,13 @@ use crate::base::ids::Lsn;
 use crate::wal::data::{Recovered, RecoveryReport};
 use crate::wal::disk::{Disk, DiskError, remove_durably};
 use crate::wal::error::WalError;
-use crate::wal::header::Identity;
+use crate::wal::header::FileIdentity;
 use crate::wal::recovery;
-use crate::wal::recovery::{Files, RecoveryScan};
-use crate::wal::segment::{DATA_START, SECTOR, Segment};
+use crate::wal::recovery::{RecoveryScan, WalFiles};
+use crate::wal::segment::{DATA_START, SECTOR, WalSegment};
 use crate::wal::snapshot;
 use crate::wal::space;
-use crate::wal::space::{Space, Spare};
+use crate::wal::space::{SegmentAllocator, SpareFile};
 
 /// The minimum segment length. Smaller configured values are raised to it.
 const SEGMENT_BYTES_MIN: u64 = 4096;
@@ -27,14 +27,14 @@ static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 pub struct ScannedWal<D> {
     disk: D,
     options: WalOptions,
-    content: Content,
+    content: DirectoryContent,
 }
 
 /// The contents of the data directory.
 #[derive(Debug)]
-enum Content {
+enum DirectoryContent {
     /// No log yet, but possibly files left by an interrupted first start.
-    Nothing(Files),
+    Nothing(WalFiles),
     /// An existing log.
     Log(Box<RecoveryScan>),
 }
@@ -43,21 +43,21 @@ impl<D: Disk> ScannedWal<D> {
     /// The damaged snapshots that recovery has skipped, newest first.
     pub fn unreadable_snapshots(&self) -> &[crate::wal::UnreadableSnapshot] {
         match &self.content {
-            Content::Log(scan) => &scan.report.unreadable,
-            Content::Nothing(_) => &[],
+            DirectoryContent::Log(scan) => &scan.report.unreadable,
+            DirectoryContent::Nothing(_) => &[],
         }
     }
 
     pub(super) fn read(mut disk: D, mut options: WalOptions) -> Result<(Self, Recovered), WalError> {
         options.segment_bytes = options.segment_bytes.max(SEGMENT_BYTES_MIN).next_multiple_of(SECTOR);
-        let files = Files::list(&mut disk)?;
+        let files = WalFiles::list(&mut disk)?;
         if files.is_new() {
-            let content = Content::Nothing(files);
+            let content = DirectoryContent::Nothing(files);
             return Ok((ScannedWal { disk, options, content }, Recovered::default()));
         }
         let mut scan = recovery::scan_directory(&mut disk, options.node, files)?;
         let recovered = std::mem::take(&mut scan.recovered);
-        Ok((ScannedWal { disk, options, content: Content::Log(Box::new(scan)) }, recovered))
+        Ok((ScannedWal { disk, options, content: DirectoryContent::Log(Box::new(scan)) }, recovered))
     }
 
     /// The underlying disk.
@@ -73,14 +73,14 @@ impl<D: Disk> ScannedWal<D> {
     pub fn repair(self) -> Result<Wal<D>, WalError> {
         let ScannedWal { disk, options, content } = self;
         match content {
-            Content::Nothing(files) => begin(disk, options, files).map_err(WalError::from),
-            Content::Log(scan) => resume(disk, options, *scan),
+            DirectoryContent::Nothing(files) => begin(disk, options, files).map_err(WalError::from),
+            DirectoryContent::Log(scan) => resume(disk, options, *scan),
         }
     }
 }
 
-fn begin<D: Disk>(mut disk: D, options: WalOptions, files: Files) -> Result<Wal<D>, DiskError> {
-    let identity = Identity { data: options.data_id, node: options.node };
+fn begin<D: Disk>(mut disk: D, options: WalOptions, files: WalFiles) -> Result<Wal<D>, DiskError> {
+    let identity = FileIdentity { data: options.data_id, node: options.node };
     let mut space = clean(&mut disk, identity, options.segment_bytes, files)?;
     if !space.add_segment(&mut disk, Lsn(1), 0, 0)? {
         return Err(space.last_refusal.expect("a failed segment allocation implies a disk error"));
@@ -103,7 +103,7 @@ fn begin<D: Disk>(mut disk: D, options: WalOptions, files: Files) -> Result<Wal<
 }
 
 fn resume<D: Disk>(mut disk: D, options: WalOptions, scan: RecoveryScan) -> Result<Wal<D>, WalError> {
-    let identity = Identity { data: scan.data, node: options.node };
+    let identity = FileIdentity { data: scan.data, node: options.node };
     let mut space = clean(&mut disk, identity, options.segment_bytes, scan.files)?;
     space.segments.extend(scan.segments);
     if let Some(newest) = scan.kept.last() {
@@ -143,7 +143,7 @@ impl<D: Disk> Wal<D> {
     /// The rest of the segment is always zeroed, so that unsynced or recycled bytes never follow a
     /// new record.
     fn rewrite_tail(&mut self, at: usize, unproven: &[u8]) -> Result<(), DiskError> {
-        let Segment { name, bytes, .. } = self.space.active();
+        let WalSegment { name, bytes, .. } = self.space.active();
         if !unproven.is_empty() {
             self.disk.write_at(name, at as u64, unproven)?;
         }
@@ -162,22 +162,22 @@ impl<D: Disk> Wal<D> {
 /// Removes files that a crash left unfinished, and registers the spares.
 fn clean<D: Disk>(
     disk: &mut D,
-    identity: Identity,
+    identity: FileIdentity,
     segment_bytes: u64,
-    files: Files,
-) -> Result<Space, DiskError> {
+    files: WalFiles,
+) -> Result<SegmentAllocator, DiskError> {
     if files.temporary {
         remove_durably(disk, snapshot::TEMPORARY)?;
     }
     if files.unfinished_spare {
         remove_durably(disk, space::TEMPORARY)?;
     }
-    let mut space = Space::new(identity, segment_bytes);
+    let mut space = SegmentAllocator::new(identity, segment_bytes);
     let numbers = files.spares.iter().filter_map(|name| space::spare_number(name));
     space.spare_next = numbers.max().map_or(1, |number| number + 1);
     for name in files.spares {
         let bytes = disk.len(&name)?;
-        if let Some(useless) = space.adopt(Spare { name, bytes }) {
+        if let Some(useless) = space.adopt(SpareFile { name, bytes }) {
             remove_durably(disk, &useless.name)?;
         }
     }

@@ -5,7 +5,7 @@
 //! ```
 //! No file is deleted before the snapshot is durable, so a crash leaves the log no worse than it was.
 
-use super::{Scrub, Wal};
+use super::{ScrubState, Wal};
 use crate::base::ids::Lsn;
 use crate::wal::disk::{Disk, DiskError, if_present};
 use crate::wal::error::WalError;
@@ -17,7 +17,7 @@ impl<D: Disk> Wal<D> {
     /// # Errors
     /// If a disk operation fails.
     #[doc(hidden)]
-    pub fn begin_rewrite(&mut self, scrub: &Scrub) -> Result<(), WalError> {
+    pub fn begin_rewrite(&mut self, scrub: &ScrubState) -> Result<(), WalError> {
         self.guard(|wal| {
             wal.space.forget_missing_spares(&mut wal.disk)?;
             // Recovery reads the whole active segment, even the records that a snapshot covers.

@@ -8,7 +8,7 @@ use super::Wal;
 use crate::base::ids::Lsn;
 use crate::wal::disk::{Disk, DiskError};
 use crate::wal::header::HEADER_BYTES;
-use crate::wal::segment::{DATA_START, Segment};
+use crate::wal::segment::{DATA_START, WalSegment};
 use crate::wal::{SLICE_BYTES, frame, snapshot};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -16,11 +16,11 @@ use std::collections::BTreeMap;
 /// The progress and the findings of scrubbing one [`Wal`].
 #[derive(Debug, Default)]
 #[doc(hidden)]
-pub struct Scrub {
+pub struct ScrubState {
     /// The file of the current pass that is being verified, or that was verified last.
     file: String,
     /// The next frame or chunk in `file`. `None` once that file is finished.
-    position: Option<Position>,
+    position: Option<ScrubPosition>,
     /// The start of the frame or chunk at `position`, if it takes several steps to read.
     partial: Vec<u8>,
     /// The damage by file name.
@@ -28,7 +28,7 @@ pub struct Scrub {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Position {
+struct ScrubPosition {
     offset: usize,
     /// The LSN of the next record, or the index of the next chunk.
     number: u64,
@@ -39,15 +39,15 @@ enum NeededFile {
     Snapshot(Lsn),
     /// The records before `end` must be intact.
     Segment {
-        segment: Segment,
+        segment: WalSegment,
         end: Lsn,
     },
 }
 
 /// The position after a step, `None` at the end of the file, or the damage.
-type Verified = Result<Option<Position>, String>;
+type ScrubStepResult = Result<Option<ScrubPosition>, String>;
 
-impl Scrub {
+impl ScrubState {
     /// The damaged files, each with a description of its damage.
     pub fn damaged(&self) -> &BTreeMap<String, String> {
         &self.damaged
@@ -61,7 +61,7 @@ impl<D: Disk> Wal<D> {
     /// Writes nothing, and a failed read counts as damage instead of failing the log. `before_read` gets the
     /// name of the file, so that the caller can evict it from caches.
     #[doc(hidden)]
-    pub fn scrub(&mut self, scrub: &mut Scrub, before_read: &mut dyn FnMut(&str)) -> Option<usize> {
+    pub fn scrub(&mut self, scrub: &mut ScrubState, before_read: &mut dyn FnMut(&str)) -> Option<usize> {
         let files = self.needed_files();
         // Compaction may have made a file obsolete since the last step.
         scrub.damaged.retain(|name, _| files.contains_key(name));
@@ -118,7 +118,7 @@ impl<D: Disk> Wal<D> {
         files
     }
 
-    fn verify_header(&mut self, name: &str, file: &NeededFile) -> Verified {
+    fn verify_header(&mut self, name: &str, file: &NeededFile) -> ScrubStepResult {
         // An open handle still reads a deleted file, so look for its name.
         if !self.disk.list().map_err(unreadable)?.iter().any(|listed| listed == name) {
             return Err("the file is missing".to_owned());
@@ -130,12 +130,12 @@ impl<D: Disk> Wal<D> {
                 let bytes = self.disk.len(name).map_err(unreadable)?;
                 (
                     snapshot::has_header(&stored, identity, *upto, bytes),
-                    Position { offset: HEADER_BYTES, number: 0 },
+                    ScrubPosition { offset: HEADER_BYTES, number: 0 },
                 )
             }
             NeededFile::Segment { segment, .. } => (
                 stored.len() == DATA_START && stored.starts_with(&segment.header(identity).encode()),
-                Position { offset: DATA_START, number: segment.first.0 },
+                ScrubPosition { offset: DATA_START, number: segment.first.0 },
             ),
         };
         if is_intact {
@@ -147,41 +147,41 @@ impl<D: Disk> Wal<D> {
 
     fn verify_frames(
         &mut self,
-        segment: &Segment,
+        segment: &WalSegment,
         end: Lsn,
-        Position { offset, number }: Position,
+        ScrubPosition { offset, number }: ScrubPosition,
         partial: &mut Vec<u8>,
-    ) -> Verified {
+    ) -> ScrubStepResult {
         if Lsn(number) >= end {
             return Ok(None);
         }
         let first_bytes = |start: &[u8]| frame::first_frame_bytes(start, segment.salt);
         let Some(bytes) = self.read_step(&segment.name, offset, partial, first_bytes)? else {
-            return Ok(Some(Position { offset, number }));
+            return Ok(Some(ScrubPosition { offset, number }));
         };
         let scan = frame::scan(&bytes, 0, segment.salt, Lsn(number), Some(end));
         match scan.end {
             0 => Err(format!("record {number} at byte {offset} is damaged")),
-            verified => {
-                Ok(Some(Position { offset: offset + verified, number: scan.next.0 })
-                    .filter(|_| scan.next < end))
-            }
+            verified => Ok(Some(ScrubPosition { offset: offset + verified, number: scan.next.0 })
+                .filter(|_| scan.next < end)),
         }
     }
 
     fn verify_chunks(
         &mut self,
         name: &str,
-        Position { offset, number }: Position,
+        ScrubPosition { offset, number }: ScrubPosition,
         partial: &mut Vec<u8>,
-    ) -> Verified {
+    ) -> ScrubStepResult {
         let Some(bytes) = self.read_step(name, offset, partial, snapshot::first_chunk_bytes)? else {
-            return Ok(Some(Position { offset, number }));
+            return Ok(Some(ScrubPosition { offset, number }));
         };
         match snapshot::intact_chunks(&bytes, number) {
             _ if bytes.is_empty() => Ok(None),
             (0, _) => Err(format!("chunk {number} at byte {offset} is damaged")),
-            (chunks, verified) => Ok(Some(Position { offset: offset + verified, number: number + chunks })),
+            (chunks, verified) => {
+                Ok(Some(ScrubPosition { offset: offset + verified, number: number + chunks }))
+            }
         }
     }
 

@@ -11,7 +11,7 @@
 //! The reserve file is preallocated, so another program that fills the disk cannot take its space.
 //! When no other segment can be created, it becomes a segment or is split into short ones.
 
-use super::{Space, Spare};
+use super::{SegmentAllocator, SpareFile};
 use crate::wal::capacity::DiskSpace;
 use crate::wal::disk::{Disk, DiskError, remove_durably};
 use crate::wal::segment::DATA_START;
@@ -22,7 +22,7 @@ const RESERVE_BYTES_MIN: u64 = 1 << 20;
 /// File systems allocate space in blocks of this size.
 pub(super) const BLOCK_BYTES: u64 = 4096;
 
-impl Space {
+impl SegmentAllocator {
     /// The remaining capacity of the log, given that the active segment has `rest` bytes left.
     pub(in crate::wal) fn disk_space(&self, rest: u64) -> DiskSpace {
         if self.free_bytes.is_none() && self.last_refusal.is_none() {
@@ -78,7 +78,7 @@ impl Space {
             created => created?,
         }
         disk.sync(&name)?;
-        self.replace_reserve(disk, Spare { name, bytes })
+        self.replace_reserve(disk, SpareFile { name, bytes })
     }
 
     /// The length of the reserve file to create, which is shortened if necessary to leave space for a
@@ -88,12 +88,16 @@ impl Space {
         let available = free.saturating_sub(with_margin(self.estimate.bytes()) + 2 * BLOCK_BYTES);
         let bytes = self.reserve_bytes().min(available / BLOCK_BYTES * BLOCK_BYTES);
         // Replace an undersized reserve file only if the new file would have the full size.
-        let is_better = |current: &Spare| current.bytes < bytes && bytes == self.reserve_bytes();
+        let is_better = |current: &SpareFile| current.bytes < bytes && bytes == self.reserve_bytes();
         (bytes > 0 && self.reserve.as_ref().is_none_or(is_better)).then_some(bytes)
     }
 
     /// Makes the synced `file` the reserve file.
-    pub(super) fn replace_reserve<D: Disk>(&mut self, disk: &mut D, file: Spare) -> Result<(), DiskError> {
+    pub(super) fn replace_reserve<D: Disk>(
+        &mut self,
+        disk: &mut D,
+        file: SpareFile,
+    ) -> Result<(), DiskError> {
         if let Some(short) = self.reserve.replace(file) {
             disk.remove(&short.name)?;
         }
@@ -134,7 +138,7 @@ impl Space {
         self.free() + self.all_spares().map(|spare| spare.bytes).sum::<u64>() + self.temporary_bytes
     }
 
-    /// The disk space, out of [`Space::pool`], that must stay available after the node's state has
+    /// The disk space, out of [`SegmentAllocator::pool`], that must stay available after the node's state has
     /// grown by `growth` bytes: enough for the next snapshot, the reserve file and a minimum-size
     /// segment.
     fn headroom(&self, growth: u64) -> u64 {
@@ -147,7 +151,7 @@ impl Space {
         self.free_bytes.filter(|_| self.last_refusal.is_none()).unwrap_or(0) + unfinished
     }
 
-    fn all_spares(&self) -> impl Iterator<Item = &Spare> {
+    fn all_spares(&self) -> impl Iterator<Item = &SpareFile> {
         self.spares.iter().chain(&self.reserve)
     }
 

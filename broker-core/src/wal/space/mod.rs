@@ -16,8 +16,8 @@ pub(super) use preallocation::TEMPORARY;
 use super::SLICE_BYTES;
 use super::disk::{Disk, DiskError, DiskErrorKind, if_present, remove_durably};
 use super::estimate::SnapshotEstimate;
-use super::header::Identity;
-use super::segment::{DATA_START, SECTOR, Segment, parse_hex};
+use super::header::FileIdentity;
+use super::segment::{DATA_START, SECTOR, WalSegment, parse_hex};
 use crate::base::ids::Lsn;
 use preallocation::Preallocation;
 use std::collections::VecDeque;
@@ -33,17 +33,17 @@ const SAMPLES_PER_SEGMENT: u64 = 64;
 /// Allocates and tracks the segment files of a data directory, and the spare files for future
 /// segments.
 #[derive(Debug)]
-pub(super) struct Space {
-    pub(super) identity: Identity,
+pub(super) struct SegmentAllocator {
+    pub(super) identity: FileIdentity,
     /// The length of a new segment, unless a single record needs more or disk space is low.
     pub(super) segment_bytes: u64,
     /// Oldest first. The last one is the active segment.
-    pub(super) segments: VecDeque<Segment>,
+    pub(super) segments: VecDeque<WalSegment>,
     /// Preallocated or recycled files that can become new segments. Their content is arbitrary.
-    pub(super) spares: Vec<Spare>,
+    pub(super) spares: Vec<SpareFile>,
     /// The reserve file: a spare of last resort, used when the disk has no space for a new segment.
-    reserve: Option<Spare>,
-    /// Whether only [`Space::preallocate`] creates spares and the reserve file.
+    reserve: Option<SpareFile>,
+    /// Whether only [`SegmentAllocator::preallocate`] creates spares and the reserve file.
     pub(super) is_preallocation_sliced: bool,
     preallocation: Option<Preallocation>,
     /// The number for the next spare's file name.
@@ -55,21 +55,21 @@ pub(super) struct Space {
     /// The disk's free space at the last query, or `None` if unknown.
     pub(super) free_bytes: Option<u64>,
     /// The last recoverable error from creating or writing a segment. While it is set, no new
-    /// segment file is created; [`Space::prepare`] clears it and retries.
+    /// segment file is created; [`SegmentAllocator::prepare`] clears it and retries.
     pub(super) last_refusal: Option<DiskError>,
 }
 
 /// A file that can become a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Spare {
+pub(super) struct SpareFile {
     pub(super) name: String,
     pub(super) bytes: u64,
 }
 
-impl Space {
+impl SegmentAllocator {
     /// Creates an allocator of segment files that does not track any file yet.
-    pub(super) fn new(identity: Identity, segment_bytes: u64) -> Self {
-        Space {
+    pub(super) fn new(identity: FileIdentity, segment_bytes: u64) -> Self {
+        SegmentAllocator {
             identity,
             segment_bytes,
             segments: VecDeque::new(),
@@ -87,7 +87,7 @@ impl Space {
 
     /// Registers a preallocated file found on disk at startup. Returns a file that is not needed,
     /// this one or the previous reserve file, for the caller to delete.
-    pub(super) fn adopt(&mut self, spare: Spare) -> Option<Spare> {
+    pub(super) fn adopt(&mut self, spare: SpareFile) -> Option<SpareFile> {
         if spare.bytes == self.segment_bytes {
             self.spares.push(spare);
             return None;
@@ -106,12 +106,13 @@ impl Space {
     ///
     /// # Panics
     /// If no segment has been added yet.
-    pub(super) fn active(&self) -> &Segment {
+    pub(super) fn active(&self) -> &WalSegment {
         self.segments.back().expect("a log has at least one segment")
     }
 
     /// Adds a segment that starts at record `first` and can hold a frame of `frame` bytes. Returns
-    /// false after a recoverable error such as a full disk, which is stored in [`Space::last_refusal`].
+    /// false after a recoverable error such as a full disk, which is stored in
+    /// [`SegmentAllocator::last_refusal`].
     ///
     /// All records of the previous segment must be durable, because recovery relies on that. `batch` is the
     /// size of all frames that wait for the segment.
@@ -132,7 +133,7 @@ impl Space {
         self.finish_spare_early(disk, needed)?;
         let Some(spare) = self.take_spare(disk, needed, zeroed_max)? else { return Ok(false) };
         let seq = self.segments.back().map_or(1, |last| last.seq + 1);
-        let segment = Segment::new(self.identity.data, seq, first, spare.bytes);
+        let segment = WalSegment::new(self.identity.data, seq, first, spare.bytes);
         let mut sector = [0; DATA_START];
         let header = segment.header(self.identity).encode();
         sector[..header.len()].copy_from_slice(&header);
@@ -161,7 +162,7 @@ impl Space {
         disk: &mut D,
         needed: u64,
         zeroed_max: u64,
-    ) -> Result<Option<Spare>, DiskError> {
+    ) -> Result<Option<SpareFile>, DiskError> {
         let mut fitting = self.spares.iter().rposition(|spare| spare.bytes >= needed);
         if let Some(place) = fitting.filter(|place| self.can_afford(self.spares[*place].bytes)) {
             return Ok(Some(self.spares.remove(place)));
@@ -241,7 +242,7 @@ impl Space {
             if old.bytes == self.segment_bytes && self.spares.len() < SPARES_MAX {
                 let name = self.spare_name();
                 if if_present(disk.rename(&old.name, &name))?.is_some() {
-                    self.spares.push(Spare { name, bytes: old.bytes });
+                    self.spares.push(SpareFile { name, bytes: old.bytes });
                 }
             } else {
                 if_present(disk.remove(&old.name))?;
@@ -252,7 +253,7 @@ impl Space {
 
     /// Takes the oldest segment if it is sealed and holds no record above `upto`. The caller releases its
     /// file.
-    pub(super) fn pop_covered(&mut self, upto: Lsn) -> Option<Segment> {
+    pub(super) fn pop_covered(&mut self, upto: Lsn) -> Option<WalSegment> {
         self.segments.get(1).filter(|second| second.first <= upto.next())?;
         self.last_refusal = None;
         self.segments.pop_front()
@@ -261,7 +262,7 @@ impl Space {
     /// Stops tracking the spares that another program has deleted.
     pub(super) fn forget_missing_spares<D: Disk>(&mut self, disk: &mut D) -> Result<(), DiskError> {
         let names = disk.list()?;
-        let is_missing = |spare: &mut Spare| !names.contains(&spare.name);
+        let is_missing = |spare: &mut SpareFile| !names.contains(&spare.name);
         for spare in self.spares.extract_if(.., is_missing).chain(self.reserve.take_if(is_missing)) {
             // This closes the file, whose blocks stay allocated while it is open.
             if_present(disk.remove(&spare.name))?;
@@ -271,7 +272,7 @@ impl Space {
     }
 
     /// The total size of the segments that hold no record above `upto`, excluding the active
-    /// segment. [`Space::recycle`] would release these segments.
+    /// segment. [`SegmentAllocator::recycle`] would release these segments.
     pub(super) fn covered_bytes(&self, upto: Lsn) -> u64 {
         let pairs = self.segments.iter().zip(self.segments.iter().skip(1));
         pairs.take_while(|(_, next)| next.first <= upto.next()).map(|(segment, _)| segment.bytes).sum()
@@ -299,14 +300,14 @@ impl Space {
     }
 
     /// Creates a file for a full-size segment or, if space is low, for a shorter one of at least
-    /// `least` bytes. The file is cut to `zeroed_max`, unless the disk is full: [`Space::disk_space`] then
-    /// counts on a file of the minimum length.
+    /// `least` bytes. The file is cut to `zeroed_max`, unless the disk is full:
+    /// [`SegmentAllocator::disk_space`] then counts on a file of the minimum length.
     fn create_spare<D: Disk>(
         &mut self,
         disk: &mut D,
         least: u64,
         zeroed_max: u64,
-    ) -> Result<Option<Spare>, DiskError> {
+    ) -> Result<Option<SpareFile>, DiskError> {
         let least = least.max(self.segment_bytes_min());
         let mut bytes = self.segment_bytes.max(least);
         loop {
@@ -316,7 +317,7 @@ impl Space {
             let refused = if self.may_create(bytes) || (bytes == least && self.has_free(bytes)) {
                 let bytes = if self.may_create(bytes) { bytes.min(zeroed_max) } else { bytes };
                 match disk.create(&name, bytes) {
-                    Ok(()) => return Ok(Some(Spare { name, bytes })),
+                    Ok(()) => return Ok(Some(SpareFile { name, bytes })),
                     Err(error) if error.is_refusal() => error,
                     Err(error) => return Err(error),
                 }

@@ -4,7 +4,7 @@
 //! a segment before the file is complete, the zeroed part becomes a short segment.
 
 use super::budget::BLOCK_BYTES;
-use super::{Space, Spare, halve};
+use super::{SegmentAllocator, SpareFile, halve};
 use crate::wal::disk::{Disk, DiskError, DiskErrorKind, if_present, remove_durably};
 
 /// The name of the file that is being zeroed.
@@ -23,7 +23,7 @@ pub(super) struct Preallocation {
     pub(super) bytes: u64,
 }
 
-impl Space {
+impl SegmentAllocator {
     /// The allocation in progress, or else the next. `rest` bytes are left in the active segment.
     fn next_preallocation(&self, rest: u64) -> Option<Preallocation> {
         if self.last_refusal.is_some() {
@@ -44,7 +44,7 @@ impl Space {
         self.has_free(target_bytes).then_some(Preallocation { is_reserve: false, target_bytes, bytes: 0 })
     }
 
-    /// Whether [`Space::preallocate`] has work.
+    /// Whether [`SegmentAllocator::preallocate`] has work.
     pub(in crate::wal) fn needs_preallocation(&self, rest: u64) -> bool {
         self.next_preallocation(rest).is_some()
     }
@@ -112,9 +112,9 @@ impl Space {
             return self.discard_preallocation(disk);
         }
         if is_reserve {
-            return self.replace_reserve(disk, Spare { name, bytes });
+            return self.replace_reserve(disk, SpareFile { name, bytes });
         }
-        self.spares.push(Spare { name, bytes });
+        self.spares.push(SpareFile { name, bytes });
         disk.sync_dir()
     }
 }

@@ -9,7 +9,7 @@ const MARGIN: u64 = 1 << 30;
 const BYTES_MAX: u64 = 64_000;
 
 /// Starts nodes whose queues hold about 64 test messages, and returns them with a publisher's connection.
-fn with_viewers(shape: Shape, viewers: &[&str]) -> (Testbed, ConnId) {
+fn with_viewers(shape: ClusterSize, viewers: &[&str]) -> (Testbed, ConnId) {
     let mut bed = Testbed::with(shape, |config| config.limits.queue_bytes_max = BYTES_MAX);
     viewers.iter().for_each(|viewer| bed.add_absent_subscriber(viewer, &format!("{viewer}/#")));
     let camera = bed.connect("camera", false);

@@ -7,10 +7,10 @@ use broker_core::internal::backlog::{Overflow, SegmentFiles};
 use quorate_testbed::prelude::*;
 use std::collections::BTreeMap;
 
-type Files = BTreeMap<String, Vec<u8>>;
+type FileContents = BTreeMap<String, Vec<u8>>;
 
 /// Nodes with so many files that the scrub needs minutes. Also returns the intact files.
-fn with_backlog(shape: Shape) -> (Testbed, Files) {
+fn with_backlog(shape: ClusterSize) -> (Testbed, FileContents) {
     let (mut bed, sensor) = with_logger(shape, Overflow::DropNewest);
     publish_readings(&mut bed, sensor, 0..400);
     bed.advance(WAIT);
@@ -85,7 +85,7 @@ fn check_has_one_read_in_flight_and_intact_files_raise_no_warning() {
 
 #[test]
 fn file_that_is_missing_at_the_start_and_on_all_peers_keeps_the_member_incomplete() {
-    let (mut bed, intact) = with_backlog(Shape::cluster(3, 1, 3));
+    let (mut bed, intact) = with_backlog(ClusterSize::cluster(3, 1, 3));
     // Without a recent snapshot, a replay of the log would seal the file again.
     bed.node_mut(1).request_snapshot();
     bed.advance(WAIT);

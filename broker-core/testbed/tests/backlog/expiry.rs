@@ -51,7 +51,7 @@ fn expired_messages_free_their_files_after_a_restart() {
 
 #[test]
 fn replicas_that_took_a_snapshot_expire_its_messages_after_a_failover() {
-    let (mut bed, sensor) = with_logger(Shape::cluster(3, 1, 3), Overflow::DropNewest);
+    let (mut bed, sensor) = with_logger(ClusterSize::cluster(3, 1, 3), Overflow::DropNewest);
     bed.kill(1);
     bed.advance(WAIT);
     publish_expiring(&mut bed, sensor, 200, 20);

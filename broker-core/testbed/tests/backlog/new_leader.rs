@@ -7,7 +7,7 @@ use quorate_testbed::prelude::*;
 
 /// Three replicas, of which node 1 is down. Also returns the connection of a publisher.
 fn with_lagging_replica() -> (Testbed, ConnId) {
-    let (mut bed, sensor) = with_logger(Shape::cluster(3, 1, 3), Overflow::DropNewest);
+    let (mut bed, sensor) = with_logger(ClusterSize::cluster(3, 1, 3), Overflow::DropNewest);
     bed.kill(1);
     bed.advance(WAIT);
     (bed, sensor)

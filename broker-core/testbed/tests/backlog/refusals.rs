@@ -2,7 +2,7 @@
 
 use super::{LIMIT, WAIT, logged, publish_readings, readings, with_logger, with_logger_at};
 use broker_core::FeatureLevel;
-use broker_core::internal::admin::{AdminError, Command};
+use broker_core::internal::admin::{AdminCommand, AdminError};
 use broker_core::internal::backlog::Overflow;
 use broker_core::internal::message::Message;
 use quorate_testbed::prelude::*;
@@ -12,7 +12,7 @@ const AMPLE_SPACE: u64 = 1 << 32;
 const GROUP: &str = "$share/workers/jobs/#";
 
 /// Starts nodes whose only subscriber, "logger", has a full queue.
-fn with_full_logger(shape: Shape) -> (Testbed, ConnId) {
+fn with_full_logger(shape: ClusterSize) -> (Testbed, ConnId) {
     let (mut bed, sensor) = with_logger(shape, Overflow::default());
     bed.set_free_space(LOW_SPACE);
     publish_readings(&mut bed, sensor, 0..LIMIT);
@@ -178,7 +178,7 @@ fn an_administrator_is_told_of_the_refusal() {
             publisher: "operator".into(),
             expires_at: None,
         };
-        assert_eq!(bed.execute(Command::Publish(message)), Err(AdminError::QueueFull));
+        assert_eq!(bed.execute(AdminCommand::Publish(message)), Err(AdminError::QueueFull));
     }
 }
 
@@ -192,7 +192,7 @@ fn a_cluster_with_older_members_still_drops() {
 
 #[test]
 fn a_retained_publish_beyond_the_limits_is_delivered_unless_it_is_refused() {
-    for shape in [SINGLE, Shape::cluster(3, 1, 3)] {
+    for shape in [SINGLE, ClusterSize::cluster(3, 1, 3)] {
         let mut bed = Testbed::with(shape, |config| config.limits.retained_messages_max = 1);
         bed.add_absent_subscriber("logger", "lab/#");
         let (new, old) = (bed.connect_with(clean("new")), bed.connect_with(v3(clean("old"))));

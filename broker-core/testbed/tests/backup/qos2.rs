@@ -2,7 +2,7 @@
 
 use quorate_testbed::prelude::*;
 
-const MOVES: [(Shape, Shape); 5] =
+const MOVES: [(ClusterSize, ClusterSize); 5] =
     [(SINGLE, SINGLE), (SINGLE, THREE), (THREE, THREE), (THREE, FIVE), (FIVE, SINGLE)];
 
 fn send_publish(bed: &mut Testbed, conn: ConnId, topic: &str, text: &str, dup: bool) {
@@ -23,7 +23,7 @@ fn next_publish(bed: &mut Testbed, conn: ConnId) -> (u16, Publish) {
 }
 
 /// Restores the state of a publisher whose message "first" awaits its PUBREL.
-fn unreleased_publish(from: Shape, to: Shape) -> (Testbed, ConnId) {
+fn unreleased_publish(from: ClusterSize, to: ClusterSize) -> (Testbed, ConnId) {
     let mut source = Testbed::new(from);
     source.add_absent_subscriber("logger", "#");
     let sensor = source.connect("sensor", false);

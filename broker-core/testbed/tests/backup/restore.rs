@@ -1,6 +1,6 @@
 //! The state that a restore reproduces, and its refusals and interruptions.
 
-use broker_core::internal::admin::{Admin as _, Command, Outcome, SettingsChange};
+use broker_core::internal::admin::{AdminApi as _, AdminCommand, AdminOutcome, SettingsChange};
 use broker_core::internal::backup::{BackupError, verify};
 use quorate_testbed::START;
 use quorate_testbed::prelude::*;
@@ -8,7 +8,7 @@ use quorate_testbed::prelude::*;
 const READINGS: usize = 60;
 
 /// A broker to back up, with two offline subscribers, their queues, retained messages and a setting.
-pub(super) fn populated(shape: Shape) -> Testbed {
+pub(super) fn populated(shape: ClusterSize) -> Testbed {
     let mut bed = Testbed::new(shape);
     bed.add_absent_subscriber("logger", "lab/#");
     bed.add_absent_subscriber("door", "lab/0");
@@ -17,7 +17,7 @@ pub(super) fn populated(shape: Shape) -> Testbed {
         bed.publish(sensor, retained(&format!("lab/{}", n % 6), &format!("{n:03}")));
     }
     let entries = vec![("user/alice".to_owned(), Some("hash".into()))];
-    bed.execute(Command::ChangeSettings(SettingsChange { expected_revision: None, entries }))
+    bed.execute(AdminCommand::ChangeSettings(SettingsChange { expected_revision: None, entries }))
         .expect("committed");
     bed
 }
@@ -57,7 +57,7 @@ fn state_moves_between_any_two_shapes_and_survives_a_restart() {
 #[test]
 fn restore_continues_after_an_interruption_at_every_step() {
     let file = populated(THREE).backup();
-    for (shape, steps) in [(SINGLE, 5), (Shape::cluster(3, 2, 3), 9)] {
+    for (shape, steps) in [(SINGLE, 5), (ClusterSize::cluster(3, 2, 3), 9)] {
         for calls in 0..steps {
             let mut target = Testbed::new(shape);
             target.backup_calls.left = Some(calls);
@@ -216,8 +216,8 @@ fn session_keeps_its_owner() {
     target.restore(&source.backup()).expect("restored");
     assert_eq!(target.try_connect(as_user("bob")).reason, ReasonCode::NotAuthorized);
     assert!(target.try_connect(as_user("alice")).session_present);
-    let deleted = target.execute(Command::DeleteSessionsOf { user: "alice".into() });
-    assert_eq!(deleted, Ok(Outcome::Deleted { sessions: 1 }));
+    let deleted = target.execute(AdminCommand::DeleteSessionsOf { user: "alice".into() });
+    assert_eq!(deleted, Ok(AdminOutcome::Deleted { sessions: 1 }));
     assert_eq!(target.try_connect(as_user("bob")).reason, ReasonCode::Success);
     target.check();
 }

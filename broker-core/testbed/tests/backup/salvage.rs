@@ -1,14 +1,14 @@
 //! Backups from the disks of stopped nodes.
 
 use super::restore::{assert_is_populated, populated};
-use broker_core::internal::backup::{BackupError, Salvage};
+use broker_core::internal::backup::{BackupError, SalvagedData};
 use quorate_testbed::prelude::*;
 use quorate_testbed::{MemoryDisk, START};
 use std::io::Cursor;
 
 /// Salvages `disks`, and restores the result. Returns the target and the warnings.
 pub(crate) fn rescue(disks: &[MemoryDisk]) -> Result<(Testbed, String), BackupError> {
-    let mut salvage = Salvage::new(|time| format!("{} ms", time.as_millis()));
+    let mut salvage = SalvagedData::new(|time| format!("{} ms", time.as_millis()));
     for original in disks {
         let mut disk = original.clone();
         salvage.add("DIR", &mut disk)?;

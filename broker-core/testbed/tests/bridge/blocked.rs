@@ -2,15 +2,15 @@
 
 use super::{answer, config, connack, queued, rule, start};
 use broker_core::codec::packet::Disconnect;
-use broker_core::internal::admin::{Command, Outcome};
+use broker_core::internal::admin::{AdminCommand, AdminOutcome};
 use broker_core::internal::base::rng::Rng;
-use broker_core::internal::bridge::{BridgeConfig, BridgeState, Protocol};
-use quorate_testbed::bridge::Remote;
+use broker_core::internal::bridge::{BridgeConfig, BridgeProtocol, BridgeState};
+use quorate_testbed::bridge::RemoteBrokerEnd;
 use quorate_testbed::prelude::*;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy)]
-enum Answer {
+enum RemoteResponse {
     Accept,
     Forbid,
     Ignore,
@@ -21,7 +21,7 @@ enum Answer {
 /// A remote broker that answers each message as a test decides.
 #[derive(Default)]
 struct RemoteBroker {
-    remote: Option<Remote>,
+    remote: Option<RemoteBrokerEnd>,
     connections: usize,
     accepted: Vec<Publish>,
     /// Cuts the connection in a tick with this probability, in percent.
@@ -29,7 +29,7 @@ struct RemoteBroker {
 }
 
 impl RemoteBroker {
-    fn serve(&mut self, bed: &mut Testbed, seconds: u32, mut decide: impl FnMut(&Publish) -> Answer) {
+    fn serve(&mut self, bed: &mut Testbed, seconds: u32, mut decide: impl FnMut(&Publish) -> RemoteResponse) {
         for _ in 0..seconds * 10 {
             bed.advance(TICK);
             if let Some((remote, _)) = bed.poll_dial() {
@@ -44,22 +44,22 @@ impl RemoteBroker {
             {
                 let answer = match packet {
                     Packet::Publish(publish) => match decide(&publish) {
-                        Answer::Accept => {
+                        RemoteResponse::Accept => {
                             let ack = acknowledgement(&publish);
                             self.accepted.push(publish);
                             ack
                         }
-                        Answer::Forbid => {
+                        RemoteResponse::Forbid => {
                             let kind = if publish.qos == QOS2 { Packet::PubRec } else { Packet::PubAck };
                             Some(kind(answer(&publish, ReasonCode::NotAuthorized)))
                         }
-                        Answer::Ignore => None,
-                        Answer::Close => {
+                        RemoteResponse::Ignore => None,
+                        RemoteResponse::Close => {
                             self.remote = None;
                             bed.remote_close(remote);
                             None
                         }
-                        Answer::Disconnect(reason) => {
+                        RemoteResponse::Disconnect(reason) => {
                             self.remote = None;
                             Some(Packet::Disconnect(Disconnect::new(reason)))
                         }
@@ -78,15 +78,15 @@ impl RemoteBroker {
     }
 }
 
-fn start_outgoing(shape: Shape, protocol: Protocol) -> (Testbed, ConnId, RemoteBroker) {
+fn start_outgoing(shape: ClusterSize, protocol: BridgeProtocol) -> (Testbed, ConnId, RemoteBroker) {
     let backoff_max = Duration::from_secs(2);
     let config = BridgeConfig { protocol, incoming: Vec::new(), keep_alive_s: 10, backoff_max, ..config() };
     let (bed, client) = start(shape, config);
     (bed, client, RemoteBroker::default())
 }
 
-fn refuses_bad(answer: Answer) -> impl Fn(&Publish) -> Answer {
-    move |publish| if publish.payload.starts_with(b"bad") { answer } else { Answer::Accept }
+fn refuses_bad(answer: RemoteResponse) -> impl Fn(&Publish) -> RemoteResponse {
+    move |publish| if publish.payload.starts_with(b"bad") { answer } else { RemoteResponse::Accept }
 }
 
 fn dead_letter_payloads(bed: &Testbed) -> Vec<String> {
@@ -101,9 +101,9 @@ fn state(bed: &Testbed) -> BridgeState {
 #[test]
 fn a_message_that_ends_each_connection_is_dead_lettered_and_can_be_resent() {
     for (shape, protocol, answer) in [
-        (SINGLE, Protocol::V311, Answer::Close),
-        (SINGLE, Protocol::V5, Answer::Disconnect(ReasonCode::PacketTooLarge)),
-        (FIVE, Protocol::V311, Answer::Close),
+        (SINGLE, BridgeProtocol::V311, RemoteResponse::Close),
+        (SINGLE, BridgeProtocol::V5, RemoteResponse::Disconnect(ReasonCode::PacketTooLarge)),
+        (FIVE, BridgeProtocol::V311, RemoteResponse::Close),
     ] {
         let (mut bed, client, mut central) = start_outgoing(shape, protocol);
         let large = format!("bad{}", "x".repeat(100));
@@ -117,11 +117,12 @@ fn a_message_that_ends_each_connection_is_dead_lettered_and_can_be_resent() {
         bed.restart();
         let [stored] = &bed.dead_letters("central")[..] else { panic!("expected one message") };
         let (bridge, id) = ("central".to_owned(), stored.id);
-        let resend = Command::ResendDeadLetter { bridge: bridge.clone(), message: Box::new(stored.clone()) };
-        assert_eq!(bed.execute(resend), Ok(Outcome::Published { matched: true }));
-        bed.execute(Command::DiscardDeadLetter { bridge, id }).expect("the cluster is available");
+        let resend =
+            AdminCommand::ResendDeadLetter { bridge: bridge.clone(), message: Box::new(stored.clone()) };
+        assert_eq!(bed.execute(resend), Ok(AdminOutcome::Published { matched: true }));
+        bed.execute(AdminCommand::DiscardDeadLetter { bridge, id }).expect("the cluster is available");
         let mut central = RemoteBroker::default();
-        central.serve(&mut bed, 20, |_| Answer::Accept);
+        central.serve(&mut bed, 20, |_| RemoteResponse::Accept);
         let [resent] = &central.accepted[..] else { panic!("expected one message: {:?}", central.accepted) };
         assert_eq!((&*resent.topic, payload(resent), resent.retain), ("site/out/a", large, true));
         assert_eq!((bed.dead_letters("central"), queued(&bed)), (Vec::new(), 0));
@@ -130,12 +131,12 @@ fn a_message_that_ends_each_connection_is_dead_lettered_and_can_be_resent() {
 
 #[test]
 fn a_suspect_that_blocks_nothing_stays_queued_and_qos0_still_flows() {
-    let (mut bed, client, mut central) = start_outgoing(SINGLE, Protocol::V311);
+    let (mut bed, client, mut central) = start_outgoing(SINGLE, BridgeProtocol::V311);
     bed.publish(client, message("out/a", "bad"));
-    central.serve(&mut bed, 20, refuses_bad(Answer::Close));
+    central.serve(&mut bed, 20, refuses_bad(RemoteResponse::Close));
     for _ in 0..10 {
         bed.send(client, Packet::Publish(message("out/b", "volatile")));
-        central.serve(&mut bed, 1, refuses_bad(Answer::Close));
+        central.serve(&mut bed, 1, refuses_bad(RemoteResponse::Close));
         assert!(state(&bed) < BridgeState::Connected);
     }
     assert!(!central.accepted.is_empty());
@@ -144,28 +145,28 @@ fn a_suspect_that_blocks_nothing_stays_queued_and_qos0_still_flows() {
 
 #[test]
 fn a_forbidden_topic_does_not_cost_an_experiment_for_each_message() {
-    let (mut bed, client, mut central) = start_outgoing(SINGLE, Protocol::V311);
+    let (mut bed, client, mut central) = start_outgoing(SINGLE, BridgeProtocol::V311);
     for number in 0..150 {
         let (topic, text) = if number % 50 == 49 { ("out/b", "good") } else { ("out/a", "bad") };
         bed.publish(client, message(topic, text));
     }
-    central.serve(&mut bed, 40, refuses_bad(Answer::Close));
+    central.serve(&mut bed, 40, refuses_bad(RemoteResponse::Close));
     assert_eq!((central.accepted.len(), bed.dead_letters("central").len(), queued(&bed)), (3, 147, 0));
     assert!(central.connections <= 24, "{} connections", central.connections);
 }
 
 #[test]
 fn a_withheld_acknowledgement_degrades_the_bridge_until_the_message_is_dead_lettered() {
-    let (mut bed, client, mut central) = start_outgoing(SINGLE, Protocol::V311);
+    let (mut bed, client, mut central) = start_outgoing(SINGLE, BridgeProtocol::V311);
     bed.publish_qos2(client, message("out/a", "bad"));
-    central.serve(&mut bed, 20, refuses_bad(Answer::Ignore));
+    central.serve(&mut bed, 20, refuses_bad(RemoteResponse::Ignore));
     for _ in 0..60 {
         assert!(state(&bed) < BridgeState::Connected);
-        central.serve(&mut bed, 1, refuses_bad(Answer::Ignore));
+        central.serve(&mut bed, 1, refuses_bad(RemoteResponse::Ignore));
     }
     assert!(bed.bridge_statuses()[0].error.as_ref().is_some_and(|error| error.contains("not acknowledge")));
     bed.publish(client, message("out/b", "good"));
-    central.serve(&mut bed, 40, refuses_bad(Answer::Ignore));
+    central.serve(&mut bed, 40, refuses_bad(RemoteResponse::Ignore));
     assert_eq!(
         (central.payloads(), dead_letter_payloads(&bed)),
         (vec!["good".to_owned()], vec!["bad".to_owned()])
@@ -175,8 +176,10 @@ fn a_withheld_acknowledgement_degrades_the_bridge_until_the_message_is_dead_lett
 
 #[test]
 fn a_broker_that_refuses_all_messages_for_a_while_gets_them_all() {
-    for (answer, seconds) in (15..=200).step_by(37).flat_map(|n| [(Answer::Close, n), (Answer::Ignore, n)]) {
-        let (mut bed, client, mut central) = start_outgoing(SINGLE, Protocol::V311);
+    for (answer, seconds) in
+        (15..=200).step_by(37).flat_map(|n| [(RemoteResponse::Close, n), (RemoteResponse::Ignore, n)])
+    {
+        let (mut bed, client, mut central) = start_outgoing(SINGLE, BridgeProtocol::V311);
         for number in 10..16 {
             let topic = ["out/a", "out/b"][number % 2];
             bed.publish(client, retained(topic, &number.to_string()));
@@ -186,7 +189,7 @@ fn a_broker_that_refuses_all_messages_for_a_while_gets_them_all() {
         let mut count = 0;
         central.serve(&mut bed, 40, |_| {
             count += 1;
-            if count == 2 { Answer::Close } else { Answer::Accept }
+            if count == 2 { RemoteResponse::Close } else { RemoteResponse::Accept }
         });
         assert_eq!((bed.dead_letters("central"), state(&bed)), (Vec::new(), BridgeState::Connected));
         let retained: BTreeMap<_, _> =
@@ -204,18 +207,18 @@ fn a_broker_that_refuses_all_messages_for_a_while_gets_them_all() {
 #[test]
 fn a_bad_message_is_found_among_similar_ones_and_after_an_outage() {
     for (later_topic, outage_s) in [("out/a", 0), ("out/a", 60), ("out/b", 60)] {
-        let (mut bed, client, mut central) = start_outgoing(SINGLE, Protocol::V311);
+        let (mut bed, client, mut central) = start_outgoing(SINGLE, BridgeProtocol::V311);
         for (topic, text) in [("out/a", "bad"), (later_topic, "good")] {
             bed.publish(client, retained(topic, text));
         }
-        central.serve(&mut bed, outage_s, |_| Answer::Close);
-        central.serve(&mut bed, 120, refuses_bad(Answer::Close));
+        central.serve(&mut bed, outage_s, |_| RemoteResponse::Close);
+        central.serve(&mut bed, 120, refuses_bad(RemoteResponse::Close));
         assert_eq!(central.payloads(), ["good"], "{later_topic} after {outage_s} s");
         if outage_s > 0 {
             // After it has wrongly suspected a message, the bridge needs more failures to blame one. So it
             // may need another good message, as proof that the remote broker works.
             bed.publish(client, message("out/c", "next"));
-            central.serve(&mut bed, 60, refuses_bad(Answer::Close));
+            central.serve(&mut bed, 60, refuses_bad(RemoteResponse::Close));
         }
         assert_eq!(queued(&bed), 0, "{later_topic} after {outage_s} s");
         let is_retained = bed.dead_letters("central")[0].message.retain;
@@ -232,11 +235,11 @@ fn a_resend_into_a_full_queue_is_reported() {
     let mut central = RemoteBroker::default();
     let client = bed.connect("client", false);
     bed.publish(client, message("out/\n", "malformed"));
-    central.serve(&mut bed, 3, |_| Answer::Ignore);
+    central.serve(&mut bed, 3, |_| RemoteResponse::Ignore);
     bed.publish(client, message("out/a", "fills the queue"));
     let message = Box::new(bed.dead_letters("central").remove(0));
-    let resend = Command::ResendDeadLetter { bridge: "central".to_owned(), message };
-    assert_eq!(bed.execute(resend), Ok(Outcome::Published { matched: false }));
+    let resend = AdminCommand::ResendDeadLetter { bridge: "central".to_owned(), message };
+    assert_eq!(bed.execute(resend), Ok(AdminOutcome::Published { matched: false }));
 }
 
 /// The network cuts connections at random times and on random messages. In a cluster, the node that runs the
@@ -247,7 +250,7 @@ fn only_bad_messages_are_dead_lettered_on_a_flaky_network() {
     for seed in 0..seeds {
         let mut rng = Rng::from_seed(seed);
         let shape = if seed % 8 == 0 { THREE } else { SINGLE };
-        let (mut bed, client, mut central) = start_outgoing(shape, Protocol::V311);
+        let (mut bed, client, mut central) = start_outgoing(shape, BridgeProtocol::V311);
         let (mut good, mut bad) = (Vec::new(), Vec::new());
         for number in 0..30 {
             let is_bad = number < 20 && bad.len() < 2 && rng.chance(1, 20);
@@ -259,8 +262,8 @@ fn only_bad_messages_are_dead_lettered_on_a_flaky_network() {
         central.cuts = Some((rng.fork("cuts"), *rng.pick(&[0, 2, 10, 30])));
         let percent = *rng.pick(&[0, 10, 30, 50]);
         let mut flaky = |publish: &Publish| match rng.chance(percent, 100) {
-            true => Answer::Close,
-            false => refuses_bad(Answer::Close)(publish),
+            true => RemoteResponse::Close,
+            false => refuses_bad(RemoteResponse::Close)(publish),
         };
         central.serve(&mut bed, 60, &mut flaky);
         if let Some(remote) = central.remote.take_if(|_| shape != SINGLE) {
@@ -273,9 +276,9 @@ fn only_bad_messages_are_dead_lettered_on_a_flaky_network() {
             if good.iter().all(|text| central.payloads().contains(text)) {
                 break;
             }
-            central.serve(&mut bed, 10, refuses_bad(Answer::Close));
+            central.serve(&mut bed, 10, refuses_bad(RemoteResponse::Close));
         }
-        central.serve(&mut bed, 3, refuses_bad(Answer::Close));
+        central.serve(&mut bed, 3, refuses_bad(RemoteResponse::Close));
         let (accepted, stored) = (central.payloads(), dead_letter_payloads(&bed));
         assert!(stored.iter().all(|text| bad.contains(text)), "seed {seed}: {stored:?} were dead-lettered");
         assert!(good.iter().all(|text| accepted.contains(text)), "seed {seed}: only {accepted:?} arrived");
@@ -285,11 +288,11 @@ fn only_bad_messages_are_dead_lettered_on_a_flaky_network() {
 
 #[test]
 fn queued_messages_that_no_rule_maps_are_dead_lettered_and_hidden_from_clients() {
-    let (mut bed, client, mut central) = start_outgoing(THREE, Protocol::V5);
+    let (mut bed, client, mut central) = start_outgoing(THREE, BridgeProtocol::V5);
     bed.publish(client, message("out/a", ""));
     bed.config.bridges[0].outgoing = vec![rule("new/#", "", "")];
     bed.restart();
-    central.serve(&mut bed, 20, |_| Answer::Accept);
+    central.serve(&mut bed, 20, |_| RemoteResponse::Accept);
     assert_eq!((dead_letter_payloads(&bed), queued(&bed)), (vec![String::new()], 0));
 
     let client = bed.connect("client", true);
@@ -309,7 +312,7 @@ fn queued_messages_that_no_rule_maps_are_dead_lettered_and_hidden_from_clients()
 }
 
 /// Starts nodes whose limit on retained messages leaves no space for a dead letter.
-fn start_without_space(shape: Shape) -> (Testbed, ConnId, RemoteBroker) {
+fn start_without_space(shape: ClusterSize) -> (Testbed, ConnId, RemoteBroker) {
     let mut bed = Testbed::with(shape, |node| {
         node.limits.retained_bytes_max = 10;
         node.bridges.push(BridgeConfig { incoming: Vec::new(), ..config() });
@@ -324,13 +327,13 @@ fn without_space_for_dead_letters_the_messages_wait() {
     for (topic, text) in [("out/\n", "malformed"), ("out/a", "bad"), ("out/b", "good")] {
         bed.publish(client, message(topic, text));
     }
-    central.serve(&mut bed, 30, refuses_bad(Answer::Close));
+    central.serve(&mut bed, 30, refuses_bad(RemoteResponse::Close));
     assert_eq!((bed.dead_letters("central"), state(&bed) < BridgeState::Connected), (Vec::new(), true));
     assert!(central.payloads().iter().all(|text| text == "good") && !central.accepted.is_empty());
     bed.config.limits.retained_bytes_max = 1_000;
     bed.restart();
     let mut central = RemoteBroker::default();
-    central.serve(&mut bed, 10, |_| Answer::Accept);
+    central.serve(&mut bed, 10, |_| RemoteResponse::Accept);
     assert_eq!(central.payloads(), ["bad"]);
     assert_eq!((dead_letter_payloads(&bed), queued(&bed)), (vec!["malformed".to_owned()], 0));
 }
@@ -345,9 +348,9 @@ fn a_forbidden_backlog_waits_and_resumes_in_order_on_the_same_connection() {
             false => bed.publish(client, message("out/a", text)),
         };
         texts[..count].iter().for_each(|text| publish(&mut bed, text));
-        central.serve(&mut bed, 3, |_| Answer::Forbid);
+        central.serve(&mut bed, 3, |_| RemoteResponse::Forbid);
         for _ in 0..8 {
-            central.serve(&mut bed, 1, |_| Answer::Forbid);
+            central.serve(&mut bed, 1, |_| RemoteResponse::Forbid);
             assert_eq!((state(&bed), queued(&bed)), (BridgeState::Degraded, count as u64));
         }
         let statuses = bed.bridge_statuses();
@@ -357,7 +360,7 @@ fn a_forbidden_backlog_waits_and_resumes_in_order_on_the_same_connection() {
         assert!(!bed.has_event(|event| matches!(event, Event::Dropped { .. } | Event::BridgeDropped { .. })));
 
         publish(&mut bed, &texts[count]);
-        central.serve(&mut bed, 8, |_| Answer::Accept);
+        central.serve(&mut bed, 8, |_| RemoteResponse::Accept);
         assert_eq!(central.payloads(), texts);
         assert_eq!((state(&bed), queued(&bed), central.connections), (BridgeState::Connected, 0, 1));
     }
@@ -371,11 +374,11 @@ fn discarding_dead_letters_makes_space_for_a_waiting_message() {
     });
     let (client, mut central) = (bed.connect("client", false), RemoteBroker::default());
     ["bad 1", "bad 2", "good"].into_iter().for_each(|text| bed.publish(client, message("out/a", text)));
-    central.serve(&mut bed, 5, refuses_bad(Answer::Forbid));
+    central.serve(&mut bed, 5, refuses_bad(RemoteResponse::Forbid));
     assert_eq!((dead_letter_payloads(&bed), queued(&bed)), (vec!["bad 1".to_owned()], 1));
     let (bridge, id) = ("central".to_owned(), bed.dead_letters("central")[0].id);
-    bed.execute(Command::DiscardDeadLetter { bridge, id }).expect("the node is available");
-    central.serve(&mut bed, 6, refuses_bad(Answer::Forbid));
+    bed.execute(AdminCommand::DiscardDeadLetter { bridge, id }).expect("the node is available");
+    central.serve(&mut bed, 6, refuses_bad(RemoteResponse::Forbid));
     assert_eq!((dead_letter_payloads(&bed), queued(&bed)), (vec!["bad 2".to_owned()], 0));
     assert_eq!((state(&bed), bed.bridge_statuses()[0].counters.dropped), (BridgeState::Connected, 2));
 }
@@ -383,14 +386,15 @@ fn discarding_dead_letters_makes_space_for_a_waiting_message() {
 #[test]
 fn a_resent_dead_letter_does_not_replace_a_newer_retained_message() {
     for is_replaced in [false, true] {
-        let (mut bed, client, mut central) = start_outgoing(THREE, Protocol::V5);
+        let (mut bed, client, mut central) = start_outgoing(THREE, BridgeProtocol::V5);
         bed.publish(client, retained("out/a", "bad"));
-        central.serve(&mut bed, 3, refuses_bad(Answer::Forbid));
+        central.serve(&mut bed, 3, refuses_bad(RemoteResponse::Forbid));
         bed.publish(client, retained(if is_replaced { "out/a" } else { "out/b" }, "newer"));
-        central.serve(&mut bed, 2, |_| Answer::Accept);
+        central.serve(&mut bed, 2, |_| RemoteResponse::Accept);
         let message = Box::new(bed.dead_letters("central").remove(0));
-        bed.execute(Command::ResendDeadLetter { bridge: "central".to_owned(), message }).expect("resent");
-        central.serve(&mut bed, 2, |_| Answer::Accept);
+        bed.execute(AdminCommand::ResendDeadLetter { bridge: "central".to_owned(), message })
+            .expect("resent");
+        central.serve(&mut bed, 2, |_| RemoteResponse::Accept);
         let resent = central.accepted.iter().find(|publish| publish.payload == "bad").expect("it arrives");
         assert_eq!(resent.retain, !is_replaced);
     }

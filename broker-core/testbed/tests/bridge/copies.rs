@@ -2,20 +2,20 @@
 
 use super::{config, connack, publishes, rule, suback};
 use broker_core::codec::encode;
-use broker_core::internal::activity::{Activity, Diagnostics, SilenceRule, TABLE_BYTES_MAX};
+use broker_core::internal::activity::{ActivityTracker, Diagnostics, SilenceRule, TABLE_BYTES_MAX};
 use broker_core::internal::annotation::{MessageOptions, RECORDING_ID};
-use broker_core::internal::bridge::{BridgeConfig, Protocol};
+use broker_core::internal::bridge::{BridgeConfig, BridgeProtocol};
 use bytes::BytesMut;
-use quorate_testbed::bridge::Remote;
+use quorate_testbed::bridge::RemoteBrokerEnd;
 use quorate_testbed::prelude::*;
 
 const STATE: &str = "lab/state";
 
 /// The protocols, each with a value of `clean_start` with which it fetches two-way topics.
-const FETCHING: [(Protocol, bool); 2] = [(Protocol::V311, false), (Protocol::V5, true)];
+const FETCHING: [(BridgeProtocol, bool); 2] = [(BridgeProtocol::V311, false), (BridgeProtocol::V5, true)];
 
 /// Starts nodes that mirror `lab/#` in both directions, and have a durable listener.
-fn mirror(shape: Shape, protocol: Protocol, clean_start: bool) -> Testbed {
+fn mirror(shape: ClusterSize, protocol: BridgeProtocol, clean_start: bool) -> Testbed {
     let (outgoing, incoming) = (vec![rule("lab/#", "", "")], vec![rule("lab/#", "", "")]);
     let addresses = vec!["only".to_owned()];
     let bridge = BridgeConfig { protocol, clean_start, outgoing, incoming, addresses, ..config() };
@@ -35,12 +35,12 @@ fn connect_device(bed: &mut Testbed, node: u32, will_payload: &str, qos: QoS) ->
 }
 
 /// Plays a remote broker that retains one value, and returns it for each SUBSCRIBE.
-struct Mosquitto {
-    remote: Remote,
+struct FakeMosquitto {
+    remote: RemoteBrokerEnd,
     value: String,
 }
 
-impl Mosquitto {
+impl FakeMosquitto {
     fn serve(&mut self, bed: &mut Testbed, seconds: u32) {
         for _ in 0..seconds * 10 {
             bed.advance(TICK);
@@ -72,8 +72,8 @@ impl Mosquitto {
     }
 }
 
-fn start_mosquitto(bed: &mut Testbed) -> Mosquitto {
-    let mut mosquitto = Mosquitto { remote: bed.accept(connack(false)), value: String::new() };
+fn start_mosquitto(bed: &mut Testbed) -> FakeMosquitto {
+    let mut mosquitto = FakeMosquitto { remote: bed.accept(connack(false)), value: String::new() };
     mosquitto.serve(bed, 12);
     mosquitto
 }
@@ -110,7 +110,7 @@ fn a_fetched_copy_does_not_supersede_a_late_will() {
 
 #[test]
 fn a_device_that_returns_behind_the_bridge_supersedes_its_late_will() {
-    let mut bed = mirror(THREE, Protocol::V311, false);
+    let mut bed = mirror(THREE, BridgeProtocol::V311, false);
     let mut mosquitto = start_mosquitto(&mut bed);
     let node = mosquitto.remote.node;
     connect_device(&mut bed, node, "offline", QOS1);
@@ -156,7 +156,7 @@ fn a_copy_that_crosses_a_will_is_withheld() {
 
 #[test]
 fn a_will_that_the_remote_broker_has_missed_is_sent_again() {
-    let mut bed = mirror(SINGLE, Protocol::V311, false);
+    let mut bed = mirror(SINGLE, BridgeProtocol::V311, false);
     let mut mosquitto = start_mosquitto(&mut bed);
     connect_device(&mut bed, 1, "offline", QOS0);
     mosquitto.serve(&mut bed, 2);
@@ -167,7 +167,7 @@ fn a_will_that_the_remote_broker_has_missed_is_sent_again() {
 
 #[test]
 fn a_value_that_the_remote_site_wrote_during_an_outage_is_fetched() {
-    let mut bed = mirror(SINGLE, Protocol::V5, true);
+    let mut bed = mirror(SINGLE, BridgeProtocol::V5, true);
     let mut mosquitto = start_mosquitto(&mut bed);
     let writer = bed.connect_with(clean("writer"));
     bed.publish(writer, retained(STATE, "here"));
@@ -259,7 +259,7 @@ fn another_brokers_bridge_does_not_undo_a_will() {
     }
 }
 
-fn activity(bed: &mut Testbed) -> &mut Activity {
+fn activity(bed: &mut Testbed) -> &mut ActivityTracker {
     Diagnostics::of(bed.node_mut(1)).and_then(Diagnostics::activity).expect("the node records activity")
 }
 
@@ -277,7 +277,7 @@ fn a_fetched_copy_is_no_sign_of_life() {
             silence.evaluate(now_ms, u64::MAX);
             silence.active().map(|alert| alert.topic.to_string()).collect::<Vec<_>>()
         };
-        let mut mosquitto = Mosquitto { remote: bed.accept(connack(false)), value: "-80".to_owned() };
+        let mut mosquitto = FakeMosquitto { remote: bed.accept(connack(false)), value: "-80".to_owned() };
         for _ in 0..3 {
             mosquitto.serve(&mut bed, 11);
             bed.remote_close(mosquitto.remote);
@@ -294,16 +294,18 @@ fn a_fetched_copy_is_no_sign_of_life() {
 #[test]
 fn a_bridged_deletion_is_no_sign_of_life() {
     // The protocol, `try_private`, and whether the remote broker then keeps the RETAIN flag.
-    for (protocol, try_private, keeps_retain) in
-        [(Protocol::V5, false, true), (Protocol::V311, true, true), (Protocol::V311, false, false)]
-    {
+    for (protocol, try_private, keeps_retain) in [
+        (BridgeProtocol::V5, false, true),
+        (BridgeProtocol::V311, true, true),
+        (BridgeProtocol::V311, false, false),
+    ] {
         let incoming = vec![rule("lab/#", "", "")];
         let bridge = BridgeConfig { protocol, try_private, outgoing: Vec::new(), incoming, ..config() };
         let mut bed = Testbed::with(SINGLE, |config| config.bridges.push(bridge));
         Diagnostics::of(bed.node_mut(1)).expect("a node").record_activity(1, TABLE_BYTES_MAX);
         let listener = bed.connect_with(clean("listener"));
         bed.subscribe(listener, STATE);
-        let mut mosquitto = Mosquitto { remote: bed.accept(connack(false)), value: "-80".to_owned() };
+        let mut mosquitto = FakeMosquitto { remote: bed.accept(connack(false)), value: "-80".to_owned() };
         mosquitto.serve(&mut bed, 3);
         let mut value_after = |retain| {
             bed.remote_send(mosquitto.remote, &Packet::Publish(Publish { retain, ..message(STATE, "") }));
@@ -352,7 +354,7 @@ fn a_connecting_bridge_adds_no_copy_to_a_recording() {
 fn a_fetch_adds_no_copy_to_a_recording_and_keeps_repeated_readings() {
     for backlog in [&[][..], &["21"], &["20", "20"], &["21", "21"], &["21", "22"], &["21", "22", "22"]] {
         let bridge = BridgeConfig {
-            protocol: Protocol::V311,
+            protocol: BridgeProtocol::V311,
             incoming: vec![rule("lab/#", "", "")],
             outgoing: Vec::new(),
             addresses: vec!["only".to_owned()],

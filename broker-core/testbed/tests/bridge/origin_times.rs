@@ -1,14 +1,14 @@
 //! Arrival times across a bridge.
 
 use super::{config, connack, publishes};
-use broker_core::auth::{Action, Permissions, Rule};
+use broker_core::auth::{AclEntry, Action, Permissions};
 use broker_core::codec::packet::{ConnAck, PublishProperties};
 use broker_core::internal::annotation::{ARRIVAL_PROPERTY, MessageOptions};
 use quorate_testbed::prelude::*;
 
 const HOUR_MS: u64 = 3_600_000;
 
-fn start(shape: Shape) -> Testbed {
+fn start(shape: ClusterSize) -> Testbed {
     let mut bed = Testbed::with(shape, |node| {
         (node.messages, node.bridges) = (Some(MessageOptions::default()), vec![config()]);
     });
@@ -86,7 +86,7 @@ fn a_client_can_state_a_time_only_as_a_bridge_that_a_rule_allows() {
         let mut bed = start(SINGLE);
         let recorder = connect_asking(&mut bed, "recorder", false);
         bed.subscribe(recorder, "lab/#");
-        let rule = Rule { allow: true, action: Action::Publish, filter: topic_filter(allowed) };
+        let rule = AclEntry { allow: true, action: Action::Publish, filter: topic_filter(allowed) };
         bed.permissions = Permissions { rules: vec![rule], otherwise: true };
         let station = connect_asking(&mut bed, "station", is_bridge);
         let now_ms = bed.wall().as_millis();

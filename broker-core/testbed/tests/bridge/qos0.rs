@@ -8,7 +8,7 @@ use quorate_testbed::prelude::*;
 const READINGS: [&str; 3] = ["1", "2", "3"];
 
 /// Publishes the readings with QoS 0 while the remote broker is down, and restarts the nodes.
-fn after_outage(shape: Shape, qos: QoS) -> Testbed {
+fn after_outage(shape: ClusterSize, qos: QoS) -> Testbed {
     let mut options = MessageOptions::default();
     options.queue_qos0.push(topic_filter("out/queued"));
     let outgoing = vec![Rule::new("out/#", qos, "", "").expect("a valid rule")];

@@ -3,12 +3,12 @@
 use super::{answer, config, connack, publishes, queued, rule, start, suback};
 use broker_core::codec::packet::RetainHandling;
 use broker_core::internal::annotation::{ARRIVAL_PROPERTY, MessageOptions};
-use broker_core::internal::bridge::{BridgeConfig, Protocol, Rule};
-use quorate_testbed::bridge::Remote;
+use broker_core::internal::bridge::{BridgeConfig, BridgeProtocol, Rule};
+use quorate_testbed::bridge::RemoteBrokerEnd;
 use quorate_testbed::prelude::*;
 
 /// Acknowledges packets for six seconds. Returns the payloads, and "SUBSCRIBE" for each subscription.
-fn serve(bed: &mut Testbed, remote: Remote) -> Vec<String> {
+fn serve(bed: &mut Testbed, remote: RemoteBrokerEnd) -> Vec<String> {
     let mut received = Vec::new();
     for _ in 0..20 {
         for packet in bed.remote_receive(remote) {
@@ -56,7 +56,7 @@ fn the_latest_update_arrives_last_whatever_its_qos() {
 #[test]
 fn a_two_way_rule_fetches_retained_messages_only_after_the_backlog() {
     for shape in [SINGLE, THREE] {
-        for (protocol, clean_start) in [(Protocol::V311, false), (Protocol::V5, true)] {
+        for (protocol, clean_start) in [(BridgeProtocol::V311, false), (BridgeProtocol::V5, true)] {
             let incoming = vec![rule("out/#", "site/", "")];
             let (mut bed, client) =
                 start(shape, BridgeConfig { protocol, incoming, clean_start, ..config() });
@@ -112,7 +112,7 @@ fn retained_messages_are_fetched_again_unless_that_could_echo_or_repeat_qos2() {
 
 #[test]
 fn a_close_in_mqtt_3_names_the_unacknowledged_topic() {
-    let (mut bed, client) = start(SINGLE, BridgeConfig { protocol: Protocol::V311, ..config() });
+    let (mut bed, client) = start(SINGLE, BridgeConfig { protocol: BridgeProtocol::V311, ..config() });
     bed.publish(client, retained("out/a", "unsupported"));
     let remote = bed.accept(connack(true));
     assert_eq!(publishes(&mut bed, remote).len(), 1);

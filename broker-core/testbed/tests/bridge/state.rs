@@ -3,10 +3,10 @@
 use super::{config, connack, start, suback};
 use broker_core::TopicName;
 use broker_core::internal::bridge::{BridgeConfig, BridgeState};
-use quorate_testbed::bridge::Remote;
+use quorate_testbed::bridge::RemoteBrokerEnd;
 use quorate_testbed::prelude::*;
 
-fn grant(bed: &mut Testbed, remote: Remote, reason: ReasonCode) {
+fn grant(bed: &mut Testbed, remote: RemoteBrokerEnd, reason: ReasonCode) {
     bed.advance(Duration::from_secs(1));
     bed.remote_send(remote, &suback(1, reason));
 }

@@ -3,7 +3,7 @@
 
 use super::{STABLE_PERIOD, balanced, elected, others, preferred};
 use crate::support::{SHARDS, connacks, connect, is_disconnect, leaders, pubacks, publish_to, started};
-use broker_core::membership::Placement;
+use broker_core::membership::ShardMap;
 use quorate_testbed::prelude::*;
 
 /// The maximum time from a takeover until the old connection is fenced (invariant 17 in
@@ -13,7 +13,7 @@ const BOUND: Duration = Duration::from_millis(10_500);
 #[test]
 fn publishes_of_a_taken_over_connection_are_not_acknowledged_beyond_the_bound() {
     let mut bed = balanced(6);
-    let (leaders, placement) = (leaders(&bed), Placement::new(SHARDS));
+    let (leaders, placement) = (leaders(&bed), ShardMap::new(SHARDS));
     let leader = leaders[&placement.session_shard("c")];
     let shard = placement.all().find(|shard| leaders[shard] != leader).expect("all nodes lead");
     let old = leaders[&shard];
@@ -41,7 +41,7 @@ fn publishes_of_a_taken_over_connection_are_not_acknowledged_beyond_the_bound() 
 fn the_messages_queued_for_an_abandoned_subscribe_are_released() {
     let mut bed = started(5, 600);
     bed.advance(STABLE_PERIOD + Duration::from_secs(6));
-    let (led_by, placement) = (leaders(&bed), Placement::new(SHARDS));
+    let (led_by, placement) = (leaders(&bed), ShardMap::new(SHARDS));
     let health = bed.health(1);
     let session_shard = health.shards().find(|it| it.group == placement.session_shard("c"));
     let session_voters: Vec<u32> =
@@ -67,8 +67,12 @@ fn the_messages_queued_for_an_abandoned_subscribe_are_released() {
     let id = bed.node(gateway).stream_view(shard).expect("the node is a member").gateway;
     let leader = bed.node(leaders(&bed)[&shard]).internals().expect("the node is a member");
     let view = leader.leader_view(shard, NodeId(gateway)).expect("the node leads the shard");
-    let hub = view.state.hub(id).expect("the gateway has subscribed");
-    assert_eq!(hub.base().0..hub.tail().0, 1..1, "the retained message was queued and released");
+    let clean_queue = view.state.clean_queue(id).expect("the gateway has subscribed");
+    assert_eq!(
+        clean_queue.base().0..clean_queue.tail().0,
+        1..1,
+        "the retained message was queued and released"
+    );
 }
 
 #[test]
@@ -84,7 +88,7 @@ fn a_disconnect_that_cannot_be_committed_is_not_answered_with_a_second_connack()
 #[test]
 fn an_abandoned_connect_does_not_evict_the_next_connection() {
     let mut bed = elected(1);
-    let leader = leaders(&bed)[&Placement::new(SHARDS).session_shard("c")];
+    let leader = leaders(&bed)[&ShardMap::new(SHARDS).session_shard("c")];
     let [gateway, _] = others(leader);
     bed.unlink(gateway, leader);
     let abandoned = connect(&mut bed, gateway);
@@ -102,7 +106,7 @@ fn an_abandoned_connect_does_not_evict_the_next_connection() {
 fn one_broken_link_fences_no_client() {
     let mut bed = balanced(6);
     let client = connect(&mut bed, 1);
-    Placement::new(SHARDS).all().for_each(|shard| bed.write(client, &[publish_to(shard, false)]));
+    ShardMap::new(SHARDS).all().for_each(|shard| bed.write(client, &[publish_to(shard, false)]));
     bed.settle();
     bed.unlink(1, 2);
     bed.advance(3 * STABLE_PERIOD);

@@ -1,18 +1,18 @@
 //! Tests of leadership transfer: to each group's preferred leader, and away from a node that shuts
 //! down.
 
+mod delegated_ack;
 mod fencing;
 mod qos0_loss;
 mod qos0_order;
 mod session_queries;
-mod vouching;
 
 use crate::support::{
     RAFT, SHARDS, connect, elections, is_leadership_change, leaders, pubacks, publish_to, started,
 };
 use broker_core::{Broker as _, Input};
 use quorate_testbed::NodeEvent;
-use quorate_testbed::network::Frame;
+use quorate_testbed::network::InFlightFrame;
 use quorate_testbed::prelude::*;
 use std::collections::BTreeMap;
 
@@ -22,16 +22,18 @@ const SEEDS: u64 = 8;
 
 /// The start of a leadership transfer.
 #[derive(Debug, PartialEq)]
-struct Transfer {
+struct TransferStart {
     at: Instant,
     shard: ShardId,
     from: u32,
     to: u32,
 }
 
-fn transfers_since(bed: &Testbed, since: Instant) -> Vec<Transfer> {
+fn transfers_since(bed: &Testbed, since: Instant) -> Vec<TransferStart> {
     let transfers = bed.events.iter().filter_map(|&NodeEvent { at, node, ref event }| match *event {
-        Event::HandingOver { shard, to } if at >= since => Some(Transfer { at, shard, from: node, to: to.0 }),
+        Event::HandingOver { shard, to } if at >= since => {
+            Some(TransferStart { at, shard, from: node, to: to.0 })
+        }
         _ => None,
     });
     transfers.collect()
@@ -39,7 +41,7 @@ fn transfers_since(bed: &Testbed, since: Instant) -> Vec<Transfer> {
 
 /// The preferred leader of each group.
 fn preferred(bed: &Testbed) -> BTreeMap<ShardId, u32> {
-    bed.directory(1).leaders().into_iter().map(|(shard, leader)| (shard, leader.0)).collect()
+    bed.metadata(1).leaders().into_iter().map(|(shard, leader)| (shard, leader.0)).collect()
 }
 
 /// The other two nodes of a three-node cluster.
@@ -131,7 +133,7 @@ fn uncommitted_publishes_pause_reading() {
 #[test]
 fn heartbeats_are_answered_with_the_next_frame_and_keep_their_leaders() {
     let mut bed = balanced(4);
-    let is_raft_reply = |frame: &Frame| frame.is_reply && frame.kind() == RAFT;
+    let is_raft_reply = |frame: &InFlightFrame| frame.is_reply && frame.kind() == RAFT;
     let changes = bed.count_events(is_leadership_change);
     assert!(!bed.capture(|bed| bed.advance(Duration::from_secs(30))).iter().any(is_raft_reply));
     assert_eq!(bed.count_events(is_leadership_change), changes);

@@ -2,7 +2,7 @@
 
 use super::{ELECTION, STABLE_PERIOD, balanced, others};
 use crate::support::{SHARDS, connect, leaders};
-use broker_core::membership::Placement;
+use broker_core::membership::ShardMap;
 use quorate_testbed::prelude::*;
 
 /// The topic and payload of the first message in a frame.
@@ -13,7 +13,7 @@ const TERM_OFFSET: usize = 3;
 /// A cluster with its preferred leaders, the shard of topic `a`, its leader, and the other two nodes.
 pub(super) fn cluster() -> (Testbed, ShardId, u32, [u32; 2]) {
     let bed = balanced(1);
-    let shard = Placement::new(SHARDS).topic_shard(&topic_name("a"));
+    let shard = ShardMap::new(SHARDS).topic_shard(&topic_name("a"));
     let leader = leaders(&bed)[&shard];
     (bed, shard, leader, others(leader))
 }

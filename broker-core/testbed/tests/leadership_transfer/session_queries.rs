@@ -2,14 +2,14 @@
 
 use super::{ELECTION, STABLE_PERIOD, balanced, others};
 use crate::support::{SHARDS, connacks, is_disconnect, leaders};
-use broker_core::membership::Placement;
+use broker_core::membership::ShardMap;
 use quorate_testbed::prelude::*;
 
 #[test]
 fn a_node_that_leads_again_ignores_a_session_query_of_its_earlier_term() {
     for is_reelected in [true, false] {
         let mut bed = balanced(1);
-        let shard = Placement::new(SHARDS).session_shard("meter");
+        let shard = ShardMap::new(SHARDS).session_shard("meter");
         let leader = leaders(&bed)[&shard];
         let gateway = leader % 3 + 1;
         let client = bed.open(gateway, Version::V3);
@@ -43,7 +43,7 @@ fn a_connect_whose_client_has_hung_up_spares_the_later_connection() {
         [(Duration::from_secs(1), &["reading"][..]), (Duration::from_secs(4), &[])]
     {
         let mut bed = balanced(1);
-        let leader = leaders(&bed)[&Placement::new(SHARDS).session_shard("meter")];
+        let leader = leaders(&bed)[&ShardMap::new(SHARDS).session_shard("meter")];
         let [first, second] = others(leader);
         let viewer = bed.connect_at(second, clean("viewer"));
         bed.subscribe(viewer, "a");
@@ -64,7 +64,7 @@ fn a_connect_whose_client_has_hung_up_spares_the_later_connection() {
 #[test]
 fn a_connect_whose_client_has_hung_up_takes_over_an_earlier_connection() {
     let mut bed = balanced(1);
-    let [first, second] = others(leaders(&bed)[&Placement::new(SHARDS).session_shard("meter")]);
+    let [first, second] = others(leaders(&bed)[&ShardMap::new(SHARDS).session_shard("meter")]);
     let viewer = bed.connect_at(second, clean("viewer"));
     bed.subscribe(viewer, "a");
     let earlier = bed.connect_at(second, clean("meter"));
@@ -81,7 +81,7 @@ fn a_connect_whose_client_has_hung_up_takes_over_an_earlier_connection() {
 #[test]
 fn a_client_that_returns_does_not_wait_behind_its_superseded_connect() {
     let mut bed = balanced(1);
-    let leader = leaders(&bed)[&Placement::new(SHARDS).session_shard("meter")];
+    let leader = leaders(&bed)[&ShardMap::new(SHARDS).session_shard("meter")];
     let [first, second] = others(leader);
     let viewer = bed.connect_at(second, clean("viewer"));
     bed.subscribe(viewer, "a");
@@ -104,7 +104,7 @@ fn a_client_that_returns_does_not_wait_behind_its_superseded_connect() {
 fn a_connect_that_waited_in_the_queue_of_a_paused_node_spares_the_later_connection() {
     for has_reading in [true, false] {
         let mut bed = balanced(1);
-        let [first, second] = others(leaders(&bed)[&Placement::new(SHARDS).session_shard("meter")]);
+        let [first, second] = others(leaders(&bed)[&ShardMap::new(SHARDS).session_shard("meter")]);
         let later = bed.connect_at(second, clean("meter"));
         bed.advance(Duration::from_secs(1));
         // The client opened this socket before the other one, and has closed it since.

@@ -1,14 +1,14 @@
 //! The simulated system: nodes with Raft groups, a workload of proposals, leadership transfers and replica
 //! moves, and the final checks.
 
-use super::machine::SafetyChecker;
-use super::node::{Assignments, Frame, Process, node_id};
+use super::node::{Process, RaftFrame, ShardAssignments, node_id};
+use super::state_machine::SafetyChecker;
 use broker_core::ids::ShardId;
 use broker_core::internal::raft::TICK;
-use broker_core::membership::Assignment;
+use broker_core::membership::ReplicaAssignment;
 use sans_io_sim::disk::CrashModel;
-use sans_io_sim::rng::Span;
-use sans_io_sim::world::{Ending, Exit, HistoryEvent, PeerEvent, System, TraceHash, World, WorldConfig};
+use sans_io_sim::rng::RandomRange;
+use sans_io_sim::world::{ExitReason, HistoryEvent, PeerEvent, RunEnd, SimConfig, System, TraceHash, World};
 use sans_io_sim::{Duration, Node, Rng};
 
 const SHARDS: [ShardId; 2] = [ShardId(0), ShardId(1)];
@@ -19,7 +19,7 @@ pub(crate) enum Event {
     Receive {
         node: Node,
         from: Node,
-        frame: Frame,
+        frame: RaftFrame,
     },
     Propose(ShardId),
     Transfer(ShardId),
@@ -32,7 +32,7 @@ pub(crate) enum Event {
 
 /// Statistics of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Summary {
+pub(crate) struct RunSummary {
     pub(crate) trace: TraceHash,
     pub(crate) acknowledged: usize,
     pub(crate) elections: usize,
@@ -45,39 +45,39 @@ pub(crate) struct Summary {
     pub(crate) moves: usize,
 }
 
-pub(crate) struct Cluster {
+pub(crate) struct RaftTestCluster {
     seed: u64,
     rng: Rng,
     /// Frames lost per thousand, in addition to the 5 % that the simulator's datagrams lose.
     lost: u64,
     /// Each frame has its own delay, so frames are reordered.
     delay_ms_max: u64,
-    sync_us: Span,
+    sync_us: RandomRange,
     proposal_interval_ms_max: u64,
     moves_replicas: bool,
     processes: Vec<Option<Process>>,
-    assignments: Assignments,
+    assignments: ShardAssignments,
     /// Each node's copy of `assignments`. It may be stale, and it survives crashes.
-    views: Vec<Assignments>,
+    views: Vec<ShardAssignments>,
     next_command: u64,
     /// The checker of each shard.
     checkers: [SafetyChecker; SHARDS.len()],
-    summary: Summary,
+    summary: RunSummary,
 }
 
-impl Cluster {
+impl RaftTestCluster {
     /// If `replicas` is given, each group has that many replicas, and they are moved. Otherwise a group has
     /// a replica on every node.
-    pub(crate) fn new(config: &WorldConfig, replicas: Option<usize>) -> Self {
+    pub(crate) fn new(config: &SimConfig, replicas: Option<usize>) -> Self {
         let (mut rng, nodes) = (Rng::from_seed(config.seed).fork("cluster"), config.nodes.len());
         let first = (0..replicas.unwrap_or(nodes)).map(Node).map(node_id).collect();
-        let assignment = Assignment { replicas: first, epoch: 0, settled: true };
-        let assignments = Assignments::from(SHARDS.map(|shard| (shard, assignment.clone())));
-        Cluster {
+        let assignment = ReplicaAssignment { replicas: first, epoch: 0, settled: true };
+        let assignments = ShardAssignments::from(SHARDS.map(|shard| (shard, assignment.clone())));
+        RaftTestCluster {
             seed: config.seed,
             lost: if rng.chance(1, 2) { rng.between(0, 210) } else { 0 },
             delay_ms_max: rng.between(2, 120),
-            sync_us: Span { min: 1_000, max: rng.between(1_000, 40_000) },
+            sync_us: RandomRange { min: 1_000, max: rng.between(1_000, 40_000) },
             proposal_interval_ms_max: rng.between(20, 200),
             rng,
             moves_replicas: replicas.is_some(),
@@ -86,16 +86,16 @@ impl Cluster {
             assignments,
             next_command: 1,
             checkers: Default::default(),
-            summary: Summary::default(),
+            summary: RunSummary::default(),
         }
     }
 
     /// # Panics
     /// If an invariant is violated, or if the replicas do not converge after the faults.
-    pub(crate) fn run(mut self, config: &WorldConfig) -> Summary {
+    pub(crate) fn run(mut self, config: &SimConfig) -> RunSummary {
         let mut world = World::new(config.clone());
         let ending = world.run(&mut self);
-        assert_eq!(ending, Ending::Requested, "the replicas did not converge: {:?}", self.states());
+        assert_eq!(ending, RunEnd::Requested, "the replicas did not converge: {:?}", self.states());
         for (shard, checker) in SHARDS.iter().zip(&self.checkers) {
             // The replicas of a shard have converged, so any of them stands for all.
             let replica = self.processes.iter().flatten().find_map(|process| process.replicas.get(shard));
@@ -105,7 +105,7 @@ impl Cluster {
         }
         let run = world.finish();
         let losses = run.history.iter().filter(|it| matches!(it.event, HistoryEvent::DataLost(..))).count();
-        Summary { trace: run.hash, losses, ..self.summary }
+        RunSummary { trace: run.hash, losses, ..self.summary }
     }
 
     /// Runs one event-loop turn of `node`, unless it is down.
@@ -151,7 +151,7 @@ impl Cluster {
     /// Reassigns a replica to another node, sometimes before the previous move has completed.
     fn move_replica(&mut self, world: &mut World<Self>, shard: ShardId) {
         let to = node_id(Node(self.rng.index(self.processes.len())));
-        let Assignment { replicas, epoch, settled } =
+        let ReplicaAssignment { replicas, epoch, settled } =
             self.assignments.get_mut(&shard).expect("each shard has an assignment");
         if !replicas.contains(&to) && (*settled || self.rng.chance(1, 4)) {
             let from = self.rng.index(replicas.len());
@@ -204,8 +204,8 @@ impl Cluster {
     }
 }
 
-impl System for Cluster {
-    type Message = Frame;
+impl System for RaftTestCluster {
+    type Message = RaftFrame;
     type Event = Event;
     type Record = ();
 
@@ -219,7 +219,7 @@ impl System for Cluster {
         }
     }
 
-    fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), Exit> {
+    fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), ExitReason> {
         world.host(node).disk.set_crash_model(CrashModel::HARSH);
         let mut process = Process::open(node, self.seed, world.host(node).disk.clone(), world.now());
         self.summary.joins += process.reconcile_replicas(&self.views[node.0]);
@@ -240,14 +240,25 @@ impl System for Cluster {
         }
     }
 
-    fn on_peer_event(&mut self, world: &mut World<Self>, node: Node, from: Node, event: PeerEvent<Frame>) {
+    fn on_peer_event(
+        &mut self,
+        world: &mut World<Self>,
+        node: Node,
+        from: Node,
+        event: PeerEvent<RaftFrame>,
+    ) {
         let PeerEvent::Message(frame) = event else { unreachable!("datagrams have no link events") };
         if world.context.is_healed() || !self.rng.chance(self.lost, 1_000) {
             self.schedule(world, 0, self.delay_ms_max, Event::Receive { node, from, frame });
         }
     }
 
-    fn handle_process_event(&mut self, world: &mut World<Self>, _: Node, event: Event) -> Result<(), Exit> {
+    fn handle_process_event(
+        &mut self,
+        world: &mut World<Self>,
+        _: Node,
+        event: Event,
+    ) -> Result<(), ExitReason> {
         self.handle_event(world, event);
         Ok(())
     }

@@ -3,13 +3,13 @@
 //! that remain after shrinking.
 
 mod cluster;
-mod machine;
 mod node;
+mod state_machine;
 
-use cluster::{Cluster, Summary};
+use cluster::{RaftTestCluster, RunSummary};
 use sans_io_sim::fault::{Fault, FaultId, ScheduledFault};
-use sans_io_sim::search::{Budget, Reducer, Tried};
-use sans_io_sim::world::{Network, WorldConfig};
+use sans_io_sim::search::{CaseReducer, ShrinkAttempt, ShrinkBudget};
+use sans_io_sim::world::{NetworkConfig, SimConfig};
 use sans_io_sim::{Duration, Instant, Node, Rng, panics};
 use std::sync::LazyLock;
 
@@ -19,12 +19,12 @@ const FAULTS_MS: u64 = 12_000;
 const CONVERGENCE_MS_MAX: u64 = 60_000;
 
 /// The summaries of the first 40 seeds, computed once because two tests need them.
-static FIRST_RUNS: LazyLock<Vec<Summary>> = LazyLock::new(|| (0..40).map(run).collect());
+static FIRST_RUNS: LazyLock<Vec<RunSummary>> = LazyLock::new(|| (0..40).map(run).collect());
 
 /// The world of one seed, with its fault schedule.
-fn plan(seed: u64, nodes: usize) -> WorldConfig {
-    let mut config = WorldConfig::new(seed, nodes);
-    config.network = Network::Datagrams;
+fn plan(seed: u64, nodes: usize) -> SimConfig {
+    let mut config = SimConfig::new(seed, nodes);
+    config.network = NetworkConfig::Datagrams;
     config.heal_at = Instant::from_millis(FAULTS_MS);
     config.end_at = Instant::from_millis(FAULTS_MS + CONVERGENCE_MS_MAX);
     let mut add = |at_ms, duration_ms, fault| {
@@ -65,15 +65,16 @@ fn periods(rng: &mut Rng, min_ms: u64, max_ms: u64) -> Vec<(u64, u64)> {
     std::iter::successors(first, next).take_while(|(at, _)| *at < FAULTS_MS).collect()
 }
 
-/// Runs one seed. See [`Cluster::new`] for `replicas`.
-fn simulate(seed: u64, nodes: usize, replicas: Option<usize>) -> Summary {
+/// Runs one seed. See [`RaftTestCluster::new`] for `replicas`.
+fn simulate(seed: u64, nodes: usize, replicas: Option<usize>) -> RunSummary {
     panics::listen();
-    let run = |config: &WorldConfig| panics::guarded(|| Cluster::new(config, replicas).run(config));
+    let run = |config: &SimConfig| panics::guarded(|| RaftTestCluster::new(config, replicas).run(config));
     let config = plan(seed, nodes);
     run(&config).unwrap_or_else(|violation| {
-        let attempt = |config: &WorldConfig| Tried { events: 1, fails: run(config).err() };
-        let budget = Budget { events: u64::MAX, in_vain: u64::MAX };
-        let mut shrunk = Reducer::new(config, violation.clone(), 1, budget, 1, |config, _| config, &attempt);
+        let attempt = |config: &SimConfig| ShrinkAttempt { events: 1, fails: run(config).err() };
+        let budget = ShrinkBudget { events: u64::MAX, in_vain: u64::MAX };
+        let mut shrunk =
+            CaseReducer::new(config, violation.clone(), 1, budget, 1, |config, _| config, &attempt);
         shrunk.thin(
             |config| config.faults.len(),
             |config, removed| {
@@ -86,7 +87,7 @@ fn simulate(seed: u64, nodes: usize, replicas: Option<usize>) -> Summary {
     })
 }
 
-fn run(seed: u64) -> Summary {
+fn run(seed: u64) -> RunSummary {
     match seed % 9 {
         0 => simulate(seed, 5, None),
         3 | 6 => simulate(seed, 5, Some(3)),
@@ -96,9 +97,9 @@ fn run(seed: u64) -> Summary {
 
 #[test]
 fn replicas_agree_and_lose_nothing_that_was_acknowledged() {
-    let runs: Vec<Summary> =
+    let runs: Vec<RunSummary> =
         FIRST_RUNS.iter().copied().chain((FIRST_RUNS.len() as u64..SEEDS).map(run)).collect();
-    let sum = |of: fn(&Summary) -> usize| runs.iter().map(of).sum::<usize>();
+    let sum = |of: fn(&RunSummary) -> usize| runs.iter().map(of).sum::<usize>();
     // Check that the faults exercised the intended code paths.
     assert!(sum(|run| run.acknowledged) > 20_000, "{} acknowledged", sum(|run| run.acknowledged));
     assert!(sum(|run| run.elections) > 1_500, "{} elections", sum(|run| run.elections));

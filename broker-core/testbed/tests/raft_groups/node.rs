@@ -1,13 +1,13 @@
 //! The process of a simulated node: its Raft groups, and their WAL on the simulator's disk.
 
-use super::machine::{Command, SafetyChecker, TestStateMachine};
+use super::state_machine::{SafetyChecker, TestCommand, TestStateMachine};
 use broker_core::ids::{Lsn, NodeId, ShardId, WriteId};
-use broker_core::internal::raft::{Commit, GroupSetup, RaftGroup, Role};
+use broker_core::internal::raft::{CommittedItem, GroupSetup, RaftGroup, RaftRole};
 use broker_core::internal::replication::NodeLog;
 use broker_core::limits::GroupLimits;
-use broker_core::membership::Assignment;
+use broker_core::membership::ReplicaAssignment;
 use broker_core::time::Instant as NodeTime;
-use broker_core::wal::{Record, Recovered, Snapshot};
+use broker_core::wal::{Recovered, Snapshot, WalRecord};
 use bytes::{Buf as _, Bytes};
 use sans_io_sim::disk::{Disk, DiskError, PendingSync};
 use sans_io_sim::{Instant, Node};
@@ -23,21 +23,21 @@ const KEPT_ENTRIES_MAX: usize = 20;
 const RECORDS: &str = "records";
 const SNAPSHOTS: &str = "snapshots";
 
-pub(crate) type Assignments = BTreeMap<ShardId, Assignment>;
+pub(crate) type ShardAssignments = BTreeMap<ShardId, ReplicaAssignment>;
 
 #[derive(Clone)]
-pub(crate) struct Frame {
+pub(crate) struct RaftFrame {
     pub(crate) shard: ShardId,
     pub(crate) bytes: Bytes,
 }
 
-impl AsRef<[u8]> for Frame {
+impl AsRef<[u8]> for RaftFrame {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-pub(crate) struct Replica {
+pub(crate) struct TestReplica {
     pub(crate) group: RaftGroup,
     pub(crate) machine: TestStateMachine,
 }
@@ -45,20 +45,20 @@ pub(crate) struct Replica {
 /// The in-memory state of a node, which is lost in a crash.
 pub(crate) struct Process {
     pub(crate) id: NodeId,
-    pub(crate) replicas: BTreeMap<ShardId, Replica>,
+    pub(crate) replicas: BTreeMap<ShardId, TestReplica>,
     seed: u64,
     log: NodeLog,
     disk: Disk,
     /// The syncs in progress, oldest first. The sync of a snapshot has no write ID.
     syncs: VecDeque<(PendingSync, Option<WriteId>)>,
     /// Commands that this node proposed as leader and has not seen applied.
-    proposed: BTreeSet<Command>,
+    proposed: BTreeSet<TestCommand>,
 }
 
 /// The output of one event-loop turn.
 #[derive(Default)]
-pub(crate) struct Turn {
-    pub(crate) frames: Vec<(Node, Frame)>,
+pub(crate) struct TurnOutput {
+    pub(crate) frames: Vec<(Node, RaftFrame)>,
     /// The number of syncs that have begun.
     pub(crate) syncs: usize,
     /// The number of snapshots installed.
@@ -74,7 +74,7 @@ impl Process {
     pub(crate) fn open(node: Node, seed: u64, disk: Disk, now: Instant) -> Self {
         let [mut records, mut snapshots] =
             [RECORDS, SNAPSHOTS].map(|file| recover(&disk, file).expect("no I/O error"));
-        let snapshot = snapshots.pop().map(|Record { lsn: upto, body }| {
+        let snapshot = snapshots.pop().map(|WalRecord { lsn: upto, body }| {
             records.retain(|record| record.lsn > upto);
             Snapshot { upto, chunks: postcard::from_bytes(&body).expect("the snapshot is intact") }
         });
@@ -92,7 +92,7 @@ impl Process {
 
     /// Creates the replicas assigned to this node, and removes those whose move elsewhere has completed.
     /// Returns the number of replicas that join an existing group.
-    pub(crate) fn reconcile_replicas(&mut self, view: &Assignments) -> usize {
+    pub(crate) fn reconcile_replicas(&mut self, view: &ShardAssignments) -> usize {
         let mut joins = 0;
         for (&shard, assignment) in view {
             let (is_assigned, setup) = (assignment.replicas.contains(&self.id), self.setup(shard));
@@ -115,21 +115,21 @@ impl Process {
     }
 
     /// Returns the groups that this node leads and whose membership matches their assignment.
-    pub(crate) fn tick(&mut self, view: &Assignments) -> Vec<ShardId> {
-        let reached = self.replicas.iter_mut().filter_map(|(shard, Replica { group, .. })| {
+    pub(crate) fn tick(&mut self, view: &ShardAssignments) -> Vec<ShardId> {
+        let reached = self.replicas.iter_mut().filter_map(|(shard, TestReplica { group, .. })| {
             group.tick();
             group.reconfigure_towards(&view[shard].replicas, view[shard].epoch).then_some(*shard)
         });
         reached.collect()
     }
 
-    pub(crate) fn receive(&mut self, from: Node, frame: &Frame) {
+    pub(crate) fn receive(&mut self, from: Node, frame: &RaftFrame) {
         if let Some(replica) = self.replicas.get_mut(&frame.shard) {
             replica.group.step(node_id(from), &frame.bytes).expect("messages from members are valid");
         }
     }
 
-    pub(crate) fn propose(&mut self, shard: ShardId, command: Command) {
+    pub(crate) fn propose(&mut self, shard: ShardId, command: TestCommand) {
         if self.group(shard).propose(Bytes::copy_from_slice(&command)).is_ok() {
             self.proposed.insert(command);
         }
@@ -145,7 +145,9 @@ impl Process {
     }
 
     pub(crate) fn leads(&self, shard: ShardId) -> bool {
-        self.replicas.get(&shard).is_some_and(|replica| matches!(replica.group.role(), Role::Leader { .. }))
+        self.replicas
+            .get(&shard)
+            .is_some_and(|replica| matches!(replica.group.role(), RaftRole::Leader { .. }))
     }
 
     pub(crate) fn group(&mut self, shard: ShardId) -> &mut RaftGroup {
@@ -154,9 +156,9 @@ impl Process {
 
     /// Ends an event-loop turn like a production node: advances the groups that have work, applies committed
     /// entries, and submits new WAL records to the disk.
-    pub(crate) fn end_turn(&mut self, checkers: &mut [SafetyChecker], now: Instant) -> Turn {
-        let (mut turn, syncs_before) = (Turn::default(), self.syncs.len());
-        for (&shard, Replica { group, machine }) in &mut self.replicas {
+    pub(crate) fn end_turn(&mut self, checkers: &mut [SafetyChecker], now: Instant) -> TurnOutput {
+        let (mut turn, syncs_before) = (TurnOutput::default(), self.syncs.len());
+        for (&shard, TestReplica { group, machine }) in &mut self.replicas {
             if group.is_settled(&self.log) && !group.needs_snapshot() {
                 continue;
             }
@@ -165,12 +167,12 @@ impl Process {
                 group.advance(&mut self.log, &mut out);
                 while let Some(commit) = group.next_committed() {
                     match commit {
-                        Commit::Machine { index, chunks } => {
+                        CommittedItem::State { index, chunks } => {
                             *machine = TestStateMachine::of_chunks(&chunks);
                             checker.on_snapshot(index, machine);
                             turn.installs += 1;
                         }
-                        Commit::Entry { index, term, data } => {
+                        CommittedItem::Entry { index, term, data } => {
                             let command = data[..].try_into().expect("eight bytes");
                             checker.on_applied(index, term, command);
                             machine.commands.push(command);
@@ -180,7 +182,7 @@ impl Process {
                         }
                     }
                 }
-                if let Role::Leader { term } = group.role() {
+                if let RaftRole::Leader { term } = group.role() {
                     checker.on_leader(term, self.id);
                 }
                 if group.needs_snapshot() {
@@ -191,7 +193,7 @@ impl Process {
                 }
             }
             for (to, bytes) in out {
-                turn.frames.push((Node(to.0 as usize), Frame { shard, bytes }));
+                turn.frames.push((Node(to.0 as usize), RaftFrame { shard, bytes }));
             }
         }
         if let Some(write) = self.log.take_write(NodeTime::from_nanos(now.as_nanos())) {
@@ -202,15 +204,15 @@ impl Process {
                 self.replicas.iter().map(|(shard, it)| (*shard, it.group.replica(|| it.machine.chunks())));
             let Snapshot { upto, chunks } = self.log.snapshot(replicas.collect());
             let body = postcard::to_allocvec(&chunks).expect("chunks can be encoded").into();
-            self.append(SNAPSHOTS, &[Record { lsn: upto, body }], None);
+            self.append(SNAPSHOTS, &[WalRecord { lsn: upto, body }], None);
         }
-        Turn { syncs: self.syncs.len() - syncs_before, ..turn }
+        TurnOutput { syncs: self.syncs.len() - syncs_before, ..turn }
     }
 
     /// Appends `items` to `file`, and begins its sync.
-    fn append(&mut self, file: &str, items: &[Record], write: Option<WriteId>) {
+    fn append(&mut self, file: &str, items: &[WalRecord], write: Option<WriteId>) {
         let mut bytes = Vec::new();
-        for Record { lsn, body } in items {
+        for WalRecord { lsn, body } in items {
             let item = [&(body.len() as u32).to_be_bytes()[..], &lsn.0.to_be_bytes(), body].concat();
             bytes.extend_from_slice(&crc32c::crc32c(&item).to_be_bytes());
             bytes.extend_from_slice(&item);
@@ -221,7 +223,7 @@ impl Process {
     }
 
     fn insert(&mut self, shard: ShardId, group: RaftGroup) {
-        self.replicas.insert(shard, Replica { group, machine: TestStateMachine::default() });
+        self.replicas.insert(shard, TestReplica { group, machine: TestStateMachine::default() });
     }
 
     fn setup(&self, shard: ShardId) -> GroupSetup {
@@ -231,7 +233,7 @@ impl Process {
 }
 
 /// Reads the items of `file`, and truncates it at the first item that a power loss has damaged.
-fn recover(disk: &Disk, file: &str) -> Result<Vec<Record>, DiskError> {
+fn recover(disk: &Disk, file: &str) -> Result<Vec<WalRecord>, DiskError> {
     if !disk.list()?.iter().any(|name| name == file) {
         disk.create(file, 0)?;
         disk.sync_dir()?;
@@ -244,7 +246,7 @@ fn recover(disk: &Disk, file: &str) -> Result<Vec<Record>, DiskError> {
         && let Some((body, tail)) = tail.split_at_checked(len as usize)
         && checksum == crc32c::crc32c_append(crc32c::crc32c(&header[4..]), body)
     {
-        items.push(Record { lsn: Lsn(lsn), body: Bytes::copy_from_slice(body) });
+        items.push(WalRecord { lsn: Lsn(lsn), body: Bytes::copy_from_slice(body) });
         rest = tail;
     }
     disk.truncate(file, (bytes.len() - rest.len()) as u64)?;

@@ -32,7 +32,7 @@ fn a_client_waits_for_the_meta_group_even_if_its_shard_has_a_leader() {
     let mut outcomes = Vec::new();
     for absent in 1..=2 {
         let mut bed = stopped(2, 0);
-        bed.config.shape = Shape::cluster(2, 1, 1);
+        bed.config.shape = ClusterSize::cluster(2, 1, 1);
         let present = 3 - absent;
         bed.start(present);
         bed.advance(ELECTIONS);

@@ -2,7 +2,7 @@
 
 use super::ELECTIONS;
 use crate::support::stopped;
-use broker_core::membership::Change;
+use broker_core::membership::MemberChange;
 use quorate_testbed::prelude::*;
 
 const NEW: u32 = 4;
@@ -15,7 +15,11 @@ fn a_replica_without_a_snapshot_does_not_count_towards_the_quorum() {
         bed.advance(ELECTIONS);
         bed.kill(2);
         bed.advance(ELECTIONS);
-        bed.request_change(Change::Replace { old: NodeId(2), new: NodeId(NEW), address: String::new() });
+        bed.request_change(MemberChange::Replace {
+            old: NodeId(2),
+            new: NodeId(NEW),
+            address: String::new(),
+        });
         let health = bed.health(NEW);
         // The first replica move is assigned, but has not begun. Kill a follower of that Raft group, so that
         // the group keeps its leader but loses its quorum.

@@ -14,7 +14,7 @@ const TOPICS: [&str; 3] = ["t", "t/1", "$s"];
 const FILTERS: [&str; 5] = ["t", "#", "t/+", "$share/g/t", "$share/g/#"];
 
 #[derive(Clone, Debug)]
-enum Action {
+enum FuzzAction {
     Connect { name: usize, connect: Box<Connect> },
     Send { name: usize, packets: Vec<Packet> },
     Drop { name: usize },
@@ -87,38 +87,38 @@ fn connect() -> impl Strategy<Value = Connect> {
     })
 }
 
-fn action() -> impl Strategy<Value = Action> {
+fn action() -> impl Strategy<Value = FuzzAction> {
     let name = 0..NAMES.len();
     let packets = proptest::collection::vec(packet(), 1..6);
     prop_oneof![
-        5 => (name.clone(), connect()).prop_map(|(name, connect)| Action::Connect { name, connect: Box::new(connect) }),
-        20 => (name.clone(), packets).prop_map(|(name, packets)| Action::Send { name, packets }),
-        2 => name.prop_map(|name| Action::Drop { name }),
-        2 => (1..9_000_u64).prop_map(|ms| Action::Advance { ms }),
-        2 => any::<bool>().prop_map(|fast| Action::Disk { fast }),
-        2 => Just(Action::Sync),
-        1 => Just(Action::PowerLoss),
+        5 => (name.clone(), connect()).prop_map(|(name, connect)| FuzzAction::Connect { name, connect: Box::new(connect) }),
+        20 => (name.clone(), packets).prop_map(|(name, packets)| FuzzAction::Send { name, packets }),
+        2 => name.prop_map(|name| FuzzAction::Drop { name }),
+        2 => (1..9_000_u64).prop_map(|ms| FuzzAction::Advance { ms }),
+        2 => any::<bool>().prop_map(|fast| FuzzAction::Disk { fast }),
+        2 => Just(FuzzAction::Sync),
+        1 => Just(FuzzAction::PowerLoss),
     ]
 }
 
-fn perform(harness: &mut Harness, action: &Action) {
+fn perform(harness: &mut Harness, action: &FuzzAction) {
     match action {
-        Action::Connect { name, connect } => {
+        FuzzAction::Connect { name, connect } => {
             if harness.is_open(NAMES[*name]) {
                 harness.drop_connection(NAMES[*name]);
             }
             harness.connect(NAMES[*name], (**connect).clone());
         }
-        Action::Send { name, packets } if harness.is_open(NAMES[*name]) => {
+        FuzzAction::Send { name, packets } if harness.is_open(NAMES[*name]) => {
             harness.send_all(NAMES[*name], packets);
         }
-        Action::Drop { name } if harness.is_open(NAMES[*name]) => harness.drop_connection(NAMES[*name]),
-        Action::Send { .. } | Action::Drop { .. } => {}
-        Action::Advance { ms } => harness.advance(Duration::from_millis(*ms)),
-        Action::Disk { fast: true } => harness.resume_disk(),
-        Action::Disk { fast: false } => harness.stall_disk(),
-        Action::Sync => harness.sync(),
-        Action::PowerLoss => harness.power_loss(Duration::from_secs(1)),
+        FuzzAction::Drop { name } if harness.is_open(NAMES[*name]) => harness.drop_connection(NAMES[*name]),
+        FuzzAction::Send { .. } | FuzzAction::Drop { .. } => {}
+        FuzzAction::Advance { ms } => harness.advance(Duration::from_millis(*ms)),
+        FuzzAction::Disk { fast: true } => harness.resume_disk(),
+        FuzzAction::Disk { fast: false } => harness.stall_disk(),
+        FuzzAction::Sync => harness.sync(),
+        FuzzAction::PowerLoss => harness.power_loss(Duration::from_secs(1)),
     }
 }
 

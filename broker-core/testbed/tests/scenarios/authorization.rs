@@ -9,22 +9,22 @@ use std::fmt::Write as _;
 
 /// The protocol version and session type of the client under test.
 #[derive(Clone, Copy)]
-struct Kind {
+struct ClientKind {
     version: Version,
     durable: bool,
 }
 
-const KINDS: [Kind; 4] = [
-    Kind { version: Version::V3, durable: false },
-    Kind { version: Version::V3, durable: true },
-    Kind { version: Version::V5, durable: false },
-    Kind { version: Version::V5, durable: true },
+const KINDS: [ClientKind; 4] = [
+    ClientKind { version: Version::V3, durable: false },
+    ClientKind { version: Version::V3, durable: true },
+    ClientKind { version: Version::V5, durable: false },
+    ClientKind { version: Version::V5, durable: true },
 ];
 
 /// A node with the client under test, named `it`, and another client with full permissions.
 struct Fixture {
     harness: Harness,
-    kind: Kind,
+    kind: ClientKind,
     /// The permissions of `it` after the restriction takes effect.
     permissions: Permissions,
 }
@@ -174,7 +174,7 @@ const TO_RECEIVE: [AccessPath; 10] = [
 
 /// Runs one case. Returns the error codes sent to the client under test, and whether `receiver` got
 /// the message.
-fn run_case(path: AccessPath, kind: Kind, permissions: Permissions, receiver: &str) -> (String, bool) {
+fn run_case(path: AccessPath, kind: ClientKind, permissions: Permissions, receiver: &str) -> (String, bool) {
     let mut fixture = Fixture { harness: Harness::new(), kind, permissions };
     fixture.harness.connect_subscriber("other", clean("other"), "secret/#", QOS2);
     fixture.harness.timeline();

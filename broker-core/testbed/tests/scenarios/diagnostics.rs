@@ -2,7 +2,7 @@
 
 use super::harness::Harness;
 use broker_core::Broker as _;
-use broker_core::auth::{Action, Rule};
+use broker_core::auth::{AclEntry, Action};
 use broker_core::internal::activity::{DeviceRecord, Diagnostics, TABLE_BYTES_MAX};
 use broker_core::view::TraceFilter;
 use broker_core::view::TracedPacket;
@@ -23,7 +23,11 @@ fn trace_explains_denials_and_closes() {
     let permissions = &mut harness.bed.permissions;
     *permissions = denying(Action::Publish, &["secret/#"]);
     permissions.otherwise = false;
-    permissions.rules.push(Rule { allow: true, action: Action::Subscribe, filter: topic_filter("lab/#") });
+    permissions.rules.push(AclEntry {
+        allow: true,
+        action: Action::Subscribe,
+        filter: topic_filter("lab/#"),
+    });
     harness.node().trace(vec![TraceFilter::Client("esp".into()), TraceFilter::Topic(topic_filter("other"))]);
     harness.connect("esp", with_will(will("secret/will", "x", 0), clean("esp")));
     harness.connect("esp", v3(clean("esp")));

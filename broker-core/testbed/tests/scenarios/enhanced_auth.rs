@@ -1,7 +1,7 @@
 //! Enhanced authentication: multi-step exchanges with AUTH packets. \[MQTT-4.12\]
 
 use super::harness::Harness;
-use broker_core::auth::AuthAnswer;
+use broker_core::auth::AuthResponse;
 use broker_core::codec::packet::{Auth, AuthProperties};
 use bytes::Bytes;
 use insta::assert_snapshot;
@@ -24,11 +24,11 @@ fn auth(reason: ReasonCode, data: &'static str) -> Packet {
     })
 }
 
-fn proven(user: &'static str) -> AuthAnswer {
-    AuthAnswer::Proven { user: user.into(), data: Bytes::from_static(b"so do I") }
+fn proven(user: &'static str) -> AuthResponse {
+    AuthResponse::Proven { user: user.into(), data: Bytes::from_static(b"so do I") }
 }
 
-fn harness(answers: &[AuthAnswer]) -> Harness {
+fn harness(answers: &[AuthResponse]) -> Harness {
     let mut harness = Harness::new();
     harness.records_auth_requests = true;
     harness.node().offer_auth_methods(&[METHOD]);
@@ -38,7 +38,7 @@ fn harness(answers: &[AuthAnswer]) -> Harness {
 
 #[test]
 fn client_authenticates_and_reauthenticates() {
-    let go_on = AuthAnswer::Continue(Bytes::from_static(b"go on"));
+    let go_on = AuthResponse::Continue(Bytes::from_static(b"go on"));
     let mut harness = harness(&[go_on.clone(), proven("alice"), go_on, proven("alice"), proven("bob")]);
     harness.connect("it", with_auth_method("it", METHOD));
     harness.send("it", auth(ReasonCode::ContinueAuthentication, "last"));
@@ -52,8 +52,8 @@ fn client_authenticates_and_reauthenticates() {
 
 #[test]
 fn invalid_authentication_step_closes_the_connection() {
-    let go_on = AuthAnswer::Continue(Bytes::from_static(b"go on"));
-    let wrong = AuthAnswer::Refused("only the log says why".to_owned());
+    let go_on = AuthResponse::Continue(Bytes::from_static(b"go on"));
+    let wrong = AuthResponse::Refused("only the log says why".to_owned());
     let mut harness = harness(&[wrong, go_on.clone(), go_on.clone(), go_on]);
     harness.connect("wrong", with_auth_method("a", METHOD));
     harness.connect("unknown", with_auth_method("b", "GS2-KRB5"));

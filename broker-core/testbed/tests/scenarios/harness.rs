@@ -1,10 +1,10 @@
 //! A standalone node on the testbed, with named clients and a timeline of their traffic.
 
 use super::render::{render, render_event};
-use broker_core::auth::{AuthAnswer, AuthRequest};
+use broker_core::auth::{AuthRequest, AuthResponse};
 use broker_core::broker::Node;
 use quorate_testbed::prelude::*;
-use quorate_testbed::{Observed, Schedule};
+use quorate_testbed::{NodeOrder, TestbedEvent};
 
 use broker_core::time::WallTime;
 use broker_core::{Broker, Durability, Input, MemoryPressure};
@@ -18,7 +18,7 @@ const NODE: u32 = 1;
 pub(crate) struct Harness {
     pub(crate) bed: Testbed,
     /// The scripted results of enhanced authentication steps, in order.
-    pub(crate) auth_answers: VecDeque<AuthAnswer>,
+    pub(crate) auth_answers: VecDeque<AuthResponse>,
     pub(crate) records_auth_requests: bool,
     /// Whether the timeline also shows dropped messages, reached limits and ended sessions.
     pub(crate) records_events: bool,
@@ -38,7 +38,7 @@ impl Harness {
 
     pub(crate) fn with(limits: Limits, durability: Durability) -> Self {
         let mut bed = Testbed::stopped(Config {
-            schedule: Schedule::Batched,
+            schedule: NodeOrder::Batched,
             defers_timers: true,
             wall_at_zero: WallTime::from_millis(1_000_000),
             snapshot_log_bytes: 2_000,
@@ -239,17 +239,17 @@ impl Harness {
         }
     }
 
-    fn describe(&self, observed: Observed) -> Option<String> {
+    fn describe(&self, observed: TestbedEvent) -> Option<String> {
         Some(match observed {
-            Observed::Packet(conn, packet, _) => format!("{} < {}", self.name(conn), render(&packet)),
-            Observed::Closed(conn) => format!("{} x closed by the broker", self.name(conn)),
-            Observed::Reading(conn, true) => format!("{} reading resumed", self.name(conn)),
-            Observed::Reading(conn, false) => format!("{} reading paused", self.name(conn)),
-            Observed::Authenticate(credentials) if self.records_auth_requests => {
+            TestbedEvent::Packet(conn, packet, _) => format!("{} < {}", self.name(conn), render(&packet)),
+            TestbedEvent::Closed(conn) => format!("{} x closed by the broker", self.name(conn)),
+            TestbedEvent::Reading(conn, true) => format!("{} reading resumed", self.name(conn)),
+            TestbedEvent::Reading(conn, false) => format!("{} reading paused", self.name(conn)),
+            TestbedEvent::Authenticate(credentials) if self.records_auth_requests => {
                 format!("! may {:?} connect?", credentials.user_name)
             }
-            Observed::Event(event) if self.records_events => render_event(&event)?,
-            Observed::Authenticate(_) | Observed::Event(_) => return None,
+            TestbedEvent::Event(event) if self.records_events => render_event(&event)?,
+            TestbedEvent::Authenticate(_) | TestbedEvent::Event(_) => return None,
         })
     }
 

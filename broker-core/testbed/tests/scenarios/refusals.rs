@@ -2,7 +2,7 @@
 
 use super::harness::Harness;
 use broker_core::Broker as _;
-use broker_core::auth::{Action, ClientIds};
+use broker_core::auth::{Action, ClientIdPolicy};
 use broker_core::codec::PACKET_BYTES_MAX;
 use broker_core::codec::packet::{PayloadFormat, WillProperties};
 use bytes::Bytes;
@@ -71,14 +71,14 @@ fn of_user(user: &'static str, mut connect: Connect) -> Connect {
 fn client_identifier_of_another_user_is_refused_in_each_version() {
     let mut harness = Harness::new();
     harness.records_events = true;
-    harness.node().bind_client_ids(ClientIds::Prefixed(vec!["%u:".to_owned()]));
+    harness.node().bind_client_ids(ClientIdPolicy::Prefixed(vec!["%u:".to_owned()]));
     harness.connect("alice", of_user("alice", durable_for("alice:1", 60)));
     harness.connect("bob", of_user("bob", clean("alice:1")));
     harness.connect("old bob", v3(of_user("bob", clean("alice:1"))));
     harness.connect("nobody", clean("alice:1"));
     harness.connect("bob leaves it to the broker", of_user("bob", clean("")));
     harness.drop_connection("bob leaves it to the broker");
-    harness.node().bind_client_ids(ClientIds::UserName);
+    harness.node().bind_client_ids(ClientIdPolicy::UserName);
     harness.connect("bob takes what he gets", of_user("bob", clean("alice:1")));
     harness.drop_connection("bob takes what he gets");
     harness.connect("nobody again", clean("c"));
@@ -89,7 +89,7 @@ fn client_identifier_of_another_user_is_refused_in_each_version() {
 #[test]
 fn certificate_user_overrides_connect_user_name() {
     let mut harness = Harness::new();
-    harness.node().bind_client_ids(ClientIds::Prefixed(vec!["%u:".to_owned()]));
+    harness.node().bind_client_ids(ClientIdPolicy::Prefixed(vec!["%u:".to_owned()]));
     for (name, client_id, user) in
         [("own", "lamp:1", None), ("other", "alice:1", Some("alice")), ("named", "lamp:2", Some("alice"))]
     {

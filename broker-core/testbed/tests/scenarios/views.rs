@@ -33,7 +33,7 @@ fn node_view_reports_counters_latencies_and_its_shard() {
     assert_eq!((view.connections, view.clean_subscriptions), (2, 1));
     let counters = &view.counters;
     assert_eq!((counters.messages_received, counters.messages_sent, counters.connects), (2, 2, 3));
-    let latency = |latency: &broker_core::view::Latency| latency.counts.iter().sum::<u64>();
+    let latency = |latency: &broker_core::view::LatencyHistogram| latency.counts.iter().sum::<u64>();
     assert_eq!((latency(&view.latency.acknowledged), latency(&view.latency.delivered)), (2, 2));
     assert_eq!(view.latency.acknowledged.sum_us, 3_000, "the first publish waited for the disk");
     let [shard] = &view.shards[..] else { panic!("a standalone node has one shard") };

@@ -5,15 +5,16 @@ use super::shard::{
     apply, attach, attached, gateway, home_shard, publish, request, retained_publish, session, topic_shard,
 };
 use broker_core::codec::packet::{QoS, SubscriptionOptions};
-use broker_core::ids::{Epoch, Position, ShardId};
+use broker_core::ids::{QueuePos, SessionEpoch, ShardId};
 use broker_core::internal::message::Message;
-use broker_core::internal::shard::entry::{OldConnection, Will};
-use broker_core::internal::shard::peer::Sent;
+use broker_core::internal::shard::cross_shard::SendProgress;
+use broker_core::internal::shard::entry::{OldConnection, StoredWill};
 use broker_core::internal::shard::{
-    Attachment, Effect, Op, PeerOp, Producer, Publish, QueueLimits, ShardState, SnapshotError, Verdict,
+    ApplyResult, CrossShardOp, FencingToken, Op, Producer, PublishOp, QueueLimits, ShardState, SideEffect,
+    SnapshotError,
 };
 use broker_core::limits::Limits;
-use broker_core::membership::Placement;
+use broker_core::membership::ShardMap;
 use bytestring::ByteString;
 use quorate_testbed::packets::{topic_filter, topic_name};
 use std::rc::Rc;
@@ -23,26 +24,29 @@ fn touching_nonexistent_shard_is_fenced() {
     let (mut state, gateway) = (home_shard(4), gateway(1, 1, 0));
     let session = attached(&mut state, gateway);
     let mut touch = |shard| request(&mut state, gateway, Op::Touch { session, shard: ShardId(shard) });
-    assert_eq!((touch(3), touch(4)), (Verdict::Touched, Verdict::Fenced));
+    assert_eq!((touch(3), touch(4)), (ApplyResult::Touched, ApplyResult::Fenced));
 }
 
 #[test]
 fn shard_reports_sessions_and_counts() {
     let (mut state, gateway) = (home_shard(1), gateway(1, 1, 0));
-    assert_eq!((state.counts(), state.last_attachment("a")), ((0, 0), None));
+    assert_eq!((state.counts(), state.last_fencing_token("a")), ((0, 0), None));
     let session = attached(&mut state, gateway);
     request(&mut state, gateway, publish(1, None, "retained"));
-    assert_eq!((state.counts(), state.last_attachment("a")), ((1, 1), Some(session)));
+    assert_eq!((state.counts(), state.last_fencing_token("a")), ((1, 1), Some(session)));
     assert!(state.sessions().map(|record| &record.client_id).eq(["a"]));
 }
 
 #[test]
 fn current_leaders_limits_apply() {
     let (mut state, gateway) = (topic_shard(), gateway(1, 1, 0));
-    assert_eq!(request(&mut state, gateway, publish(1, None, "one")), Verdict::Accepted { matched: false });
+    assert_eq!(
+        request(&mut state, gateway, publish(1, None, "one")),
+        ApplyResult::Accepted { matched: false }
+    );
     let limits = Limits { retained_messages_max: 0, ..Limits::default() };
     apply(&mut state, None, Op::Lead(QueueLimits::from(&limits)));
-    assert_eq!(request(&mut state, gateway, publish(1, None, "another")), Verdict::RetainedFull);
+    assert_eq!(request(&mut state, gateway, publish(1, None, "another")), ApplyResult::RetainedFull);
 }
 
 #[test]
@@ -84,14 +88,15 @@ fn assert_queue_limits(state: &mut ShardState, backlog: impl Fn(&ShardState) -> 
 fn gateway_queue_has_same_limits_as_session_queue() {
     let (mut state, gateway) = (topic_shard(), gateway(1, 1, 0));
     let filter = topic_filter("t");
-    request(&mut state, gateway, Op::Hear { filter: filter.clone(), retained: false, tag: 1 });
-    let backlog = |state: &ShardState| state.hub(gateway).expect("the gateway has a hub queue").backlog();
+    request(&mut state, gateway, Op::SubscribeClean { filter: filter.clone(), retained: false, tag: 1 });
+    let backlog =
+        |state: &ShardState| state.clean_queue(gateway).expect("the gateway has a hub queue").backlog();
     assert_queue_limits(&mut state, backlog);
     let before = backlog(&state);
     let mut live = retained_publish(1, None, "x");
     live.message = Rc::new(Message { qos: QoS::AtMostOnce, ..(*live.message).clone() });
     let (_, effects) = apply(&mut state, Some(Producer::Gateway(gateway)), Op::Publish(live.clone()));
-    assert_eq!(effects, [Effect::Live { message: live.message, hearers: vec![gateway] }]);
+    assert_eq!(effects, [SideEffect::Live { message: live.message, subscriber_gateways: vec![gateway] }]);
     assert_eq!(backlog(&state), before, "QoS 0 is not kept");
 
     let mut state = home_shard(1);
@@ -100,31 +105,34 @@ fn gateway_queue_has_same_limits_as_session_queue() {
     let filters = vec![(filter, options)];
     request(&mut state, gateway, Op::Subscribe { session, subscription_id: None, filters });
     assert_queue_limits(&mut state, |state| {
-        let participant = state.participant(session.incarnation).expect("the session is subscribed");
-        let (messages, bytes) = participant.queue.backlog();
+        let session_state = state.session_state(session.session_id).expect("the session is subscribed");
+        let (messages, bytes) = session_state.queue.backlog();
         (messages.into(), bytes)
     });
 }
 
 #[test]
 fn unbind_carries_sent_position_only_for_current_epoch() {
-    for (epochs_ago, expected) in [(0, Sent::Below(Position(5))), (1, Sent::Unknown)] {
+    for (epochs_ago, expected) in [(0, SendProgress::Below(QueuePos(5))), (1, SendProgress::Unknown)] {
         let (mut state, gateway) = (home_shard(4), gateway(1, 1, 0));
         attached(&mut state, gateway);
         let session = attached(&mut state, gateway);
         request(&mut state, gateway, Op::Touch { session, shard: ShardId(3) });
-        let by = Attachment { epoch: Epoch(session.epoch.0 - epochs_ago), ..session };
-        let old = OldConnection::Sent(by, vec![(ShardId(3), Position(5))]);
+        let by = FencingToken { epoch: SessionEpoch(session.epoch.0 - epochs_ago), ..session };
+        let old = OldConnection::Sent(by, vec![(ShardId(3), QueuePos(5))]);
         request(&mut state, gateway, attach(old));
-        let unbinds: Vec<&PeerOp> = state.outbox(ShardId(3), 1).map(|(_, op)| op).collect();
-        assert!(unbinds.contains(&&PeerOp::Unbind { attachment: session, sent: expected }), "{unbinds:?}");
+        let unbinds: Vec<&CrossShardOp> = state.outbox(ShardId(3), 1).map(|(_, op)| op).collect();
+        assert!(
+            unbinds.contains(&&CrossShardOp::Unbind { fencing_token: session, sent: expected }),
+            "{unbinds:?}"
+        );
         assert!(state.outbox_shards().eq([ShardId(3)]) && state.gateways().eq([gateway]));
     }
 }
 
 #[test]
 fn attach_response_waits_for_will_publication() {
-    let placement = Placement::new(4);
+    let placement = ShardMap::new(4);
     let (mut state, gateway) = (ShardState::new(ShardId(0), placement), gateway(1, 1, 0));
     let publish = retained_publish(1, None, "gone");
     let topics = ["u", "v", "w", "x"].map(topic_name);
@@ -134,8 +142,11 @@ fn attach_response_waits_for_will_publication() {
     let Op::Attach(mut with_will) = attach(OldConnection::Unknown) else {
         unreachable!("the helper builds this operation")
     };
-    with_will.will =
-        Some(Will { delay_s: 0, expiry_s: None, message: Message { topic, ..(*publish.message).clone() } });
+    with_will.will = Some(StoredWill {
+        delay_s: 0,
+        expiry_s: None,
+        message: Message { topic, ..(*publish.message).clone() },
+    });
     request(&mut state, gateway, Op::Attach(with_will));
     request(&mut state, gateway, attach(OldConnection::Unknown));
     let answer = state.cached_response(Producer::Gateway(gateway), 2).expect("the response is still cached");
@@ -147,15 +158,15 @@ fn superseded_connection_is_unbound_once() {
     let mut state = topic_shard();
     let (old, new) = (gateway(1, 1, 0), gateway(2, 1, 0));
     let mut unbound = |epoch, gateway| {
-        let (attachment, client_id) = (session(epoch), ByteString::from("a"));
-        let bind = PeerOp::Bind { attachment, client_id, window: 4, gateway: Some(gateway) };
+        let (fencing_token, client_id) = (session(epoch), ByteString::from("a"));
+        let bind = CrossShardOp::Bind { fencing_token, client_id, window: 4, gateway: Some(gateway) };
         let (_, mut effects) = apply(&mut state, Some(Producer::Shard(ShardId(0))), Op::Peer(bind));
-        effects.retain(|effect| matches!(effect, Effect::Unbound { .. }));
+        effects.retain(|effect| matches!(effect, SideEffect::Unbound { .. }));
         effects
     };
     assert_eq!(unbound(1, old), []);
     assert_eq!(unbound(1, old), []);
-    assert_eq!(unbound(2, new), [Effect::Unbound { session: session(1), gateway: old }]);
+    assert_eq!(unbound(2, new), [SideEffect::Unbound { session: session(1), gateway: old }]);
 }
 
 #[test]
@@ -166,16 +177,16 @@ fn retained_limits_account_for_replaced_messages() {
     let on = |topic: &'static str, payload: &'static str| {
         let topic = topic_name(topic);
         let message = Message { topic, payload: payload.into(), ..(*one.message).clone() };
-        Op::Publish(Publish { message: Rc::new(message), ..one.clone() })
+        Op::Publish(PublishOp { message: Rc::new(message), ..one.clone() })
     };
     let fits = |limits: Limits, earlier: &[Op], op: Op| {
         let mut state = home_shard(1);
         apply(&mut state, None, Op::Lead(QueueLimits::from(&limits)));
         request(&mut state, gateway, attach(OldConnection::Unknown));
         for op in earlier {
-            assert_eq!(request(&mut state, gateway, op.clone()), Verdict::Accepted { matched: false });
+            assert_eq!(request(&mut state, gateway, op.clone()), ApplyResult::Accepted { matched: false });
         }
-        request(&mut state, gateway, op) != Verdict::RetainedFull
+        request(&mut state, gateway, op) != ApplyResult::RetainedFull
     };
     let bytes = |retained_bytes_max| Limits { retained_bytes_max, ..Limits::default() };
     let messages = |retained_messages_max| Limits { retained_messages_max, ..Limits::default() };
@@ -202,9 +213,9 @@ fn retained_limits_account_for_replaced_messages() {
 
 #[test]
 fn snapshot_restore_requires_same_shard_count() {
-    let snapshot = |shard| ShardState::new(ShardId(shard), Placement::new(4)).snapshot();
-    assert!(ShardState::restore(&snapshot(3), Placement::new(4)).is_ok());
+    let snapshot = |shard| ShardState::new(ShardId(shard), ShardMap::new(4)).snapshot();
+    assert!(ShardState::restore(&snapshot(3), ShardMap::new(4)).is_ok());
     let expected = SnapshotError::Shards { held: 4, expected: 8 };
-    assert_eq!(ShardState::restore(&snapshot(3), Placement::new(8)).err(), Some(expected));
-    assert!(ShardState::restore(&snapshot(4), Placement::new(4)).is_err(), "there is no such shard");
+    assert_eq!(ShardState::restore(&snapshot(3), ShardMap::new(8)).err(), Some(expected));
+    assert!(ShardState::restore(&snapshot(4), ShardMap::new(4)).is_err(), "there is no such shard");
 }

@@ -1,13 +1,14 @@
 //! Helpers that apply requests from gateways and other shards to one shard of a cluster.
 
 use broker_core::codec::packet::{PublishProperties, QoS};
-use broker_core::ids::{Epoch, Incarnation, NodeId, PacketId, ShardId};
+use broker_core::ids::{NodeId, PacketId, SessionEpoch, SessionId, ShardId};
 use broker_core::internal::message::Message;
-use broker_core::internal::shard::entry::{Expected, OldConnection};
+use broker_core::internal::shard::entry::{AttachPrecondition, OldConnection};
 use broker_core::internal::shard::{
-    Attach, Attachment, Effect, Entry, GatewayId, Op, PeerOp, Producer, Publish, ShardState, Stamp, Verdict,
+    ApplyResult, AttachOp, CrossShardOp, FencingToken, GatewayId, Op, Producer, PublishOp, SequenceStamp,
+    ShardEntry, ShardState, SideEffect,
 };
-use broker_core::membership::Placement;
+use broker_core::membership::ShardMap;
 use broker_core::time::WallTime;
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -16,46 +17,50 @@ use std::rc::Rc;
 
 /// Shard 1 of four. It holds topics used by sessions whose home is another shard.
 pub(crate) fn topic_shard() -> ShardState {
-    ShardState::new(ShardId(1), Placement::new(4))
+    ShardState::new(ShardId(1), ShardMap::new(4))
 }
 
 /// The home shard of the test's session, in a cluster of `shards`.
 pub(crate) fn home_shard(shards: u16) -> ShardState {
-    ShardState::new(ShardId(0), Placement::new(shards))
+    ShardState::new(ShardId(0), ShardMap::new(shards))
 }
 
-pub(crate) fn session(epoch: u64) -> Attachment {
-    Attachment { incarnation: Incarnation::first_of(ShardId(0)), epoch: Epoch(epoch) }
+pub(crate) fn session(epoch: u64) -> FencingToken {
+    FencingToken { session_id: SessionId::first_of(ShardId(0)), epoch: SessionEpoch(epoch) }
 }
 
-pub(crate) fn gateway(node: u32, life: u64, generation: u32) -> GatewayId {
-    GatewayId { node: NodeId(node), life, generation }
+pub(crate) fn gateway(node: u32, boot_epoch: u64, generation: u32) -> GatewayId {
+    GatewayId { node: NodeId(node), boot_epoch, generation }
 }
 
-pub(crate) fn apply(state: &mut ShardState, producer: Option<Producer>, op: Op) -> (Verdict, Vec<Effect>) {
+pub(crate) fn apply(
+    state: &mut ShardState,
+    producer: Option<Producer>,
+    op: Op,
+) -> (ApplyResult, Vec<SideEffect>) {
     let stamp = producer.map(|producer| {
         let sequence = state.last_sequence(producer) + 1;
-        Stamp { producer, sequence, answered: sequence }
+        SequenceStamp { producer, sequence, answered: sequence }
     });
     let mut effects = Vec::new();
-    let verdict = state.apply(&Entry { at: WallTime::from_millis(1), stamp, op }, &mut effects);
+    let verdict = state.apply(&ShardEntry { at: WallTime::from_millis(1), stamp, op }, &mut effects);
     state.check();
     (verdict, effects)
 }
 
-pub(crate) fn request(state: &mut ShardState, gateway: GatewayId, op: Op) -> Verdict {
+pub(crate) fn request(state: &mut ShardState, gateway: GatewayId, op: Op) -> ApplyResult {
     apply(state, Some(Producer::Gateway(gateway)), op).0
 }
 
-pub(crate) fn apply_peer_op(state: &mut ShardState, op: PeerOp) {
-    assert_eq!(apply(state, Some(Producer::Shard(ShardId(0))), Op::Peer(op)).0, Verdict::Applied);
+pub(crate) fn apply_peer_op(state: &mut ShardState, op: CrossShardOp) {
+    assert_eq!(apply(state, Some(Producer::Shard(ShardId(0))), Op::Peer(op)).0, ApplyResult::Applied);
 }
 
 pub(crate) fn publish(epoch: u64, inbound: Option<u16>, payload: &'static str) -> Op {
     Op::Publish(retained_publish(epoch, inbound, payload))
 }
 
-pub(crate) fn retained_publish(epoch: u64, inbound: Option<u16>, payload: &'static str) -> Publish {
+pub(crate) fn retained_publish(epoch: u64, inbound: Option<u16>, payload: &'static str) -> PublishOp {
     let message = Message {
         topic: topic_name("t"),
         payload: Bytes::from(payload),
@@ -66,25 +71,25 @@ pub(crate) fn retained_publish(epoch: u64, inbound: Option<u16>, payload: &'stat
         expires_at: None,
     };
     let inbound = inbound.and_then(PacketId::new);
-    Publish { session: session(epoch), inbound, message: Rc::new(message) }
+    PublishOp { session: session(epoch), inbound, message: Rc::new(message) }
 }
 
 pub(crate) fn attach(old: OldConnection) -> Op {
-    Op::Attach(Box::new(Attach {
+    Op::Attach(Box::new(AttachOp {
         client_id: ByteString::from("a"),
         clean_start: false,
         expiry_s: 1,
         window: 1,
         will: None,
         old,
-        expected: Expected::Anything,
+        expected: AttachPrecondition::Anything,
     }))
 }
 
 /// Connects the test's client, and returns its attachment.
-pub(crate) fn attached(state: &mut ShardState, gateway: GatewayId) -> Attachment {
+pub(crate) fn attached(state: &mut ShardState, gateway: GatewayId) -> FencingToken {
     match request(state, gateway, attach(OldConnection::Unknown)) {
-        Verdict::Attached { session, .. } => session,
+        ApplyResult::Attached { session, .. } => session,
         other => panic!("the attach was refused: {other:?}"),
     }
 }

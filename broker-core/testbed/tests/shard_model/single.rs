@@ -2,13 +2,13 @@
 //! snapshot does not change behavior, and the state is consistent after every entry.
 
 use broker_core::codec::packet::{PublishProperties, QoS, RetainHandling, SubscriptionOptions};
-use broker_core::ids::{Epoch, Lsn, PacketId, Position, ShardId};
+use broker_core::ids::{Lsn, PacketId, QueuePos, SessionEpoch, ShardId};
 use broker_core::internal::message::Message;
 use broker_core::internal::replication::local::{LocalGroup, decode};
-use broker_core::internal::shard::entry::{Expected, OldConnection, Will};
+use broker_core::internal::shard::entry::{AttachPrecondition, OldConnection, StoredWill};
 use broker_core::internal::shard::{
-    Attach, Attachment, DeliveryStep, Detach, Effect, Entry, Op, Publish, QueueLimits, ShardSnapshotEncoder,
-    ShardState, Verdict,
+    ApplyResult, AttachOp, DeliveryStep, DetachOp, FencingToken, Op, PublishOp, QueueLimits, ShardEntry,
+    ShardSnapshotEncoder, ShardState, SideEffect,
 };
 use broker_core::time::{Duration, Instant, WallTime};
 use broker_core::{Durability, FeatureLevel};
@@ -25,7 +25,7 @@ const FILTERS: [&str; 7] = ["t", "t/#", "#", "+/1", "$share/g/t/#", "$share/h/#"
 
 /// A random action. Its numbers are resolved against the shard's state when it runs.
 #[derive(Clone, Debug)]
-enum Action {
+enum RandomAction {
     Attach {
         client: usize,
         clean_start: bool,
@@ -96,11 +96,11 @@ fn expiry() -> impl Strategy<Value = u32> {
     prop_oneof![Just(0), 1..30_u32, Just(u32::MAX)]
 }
 
-fn action() -> impl Strategy<Value = Action> {
+fn action() -> impl Strategy<Value = RandomAction> {
     let client = 0..CLIENTS.len();
     let will = proptest::option::of((0..20_u32, any::<bool>()));
     let attach = (client.clone(), any::<bool>(), expiry(), 1..6_u16, will, 0..3_u8).prop_map(
-        |(client, clean_start, expiry_s, window, will, old)| Action::Attach {
+        |(client, clean_start, expiry_s, window, will, old)| RandomAction::Attach {
             client,
             clean_start: clean_start && window == 1,
             expiry_s,
@@ -111,7 +111,7 @@ fn action() -> impl Strategy<Value = Action> {
     );
     let grace_ms = prop_oneof![Just(0_u32), 1..9_000_u32];
     let detach = (client.clone(), proptest::option::of(expiry()), any::<bool>(), 0..9_u64, grace_ms)
-        .prop_map(|(client, expiry_s, discard_will, sent, grace_ms)| Action::Detach {
+        .prop_map(|(client, expiry_s, discard_will, sent, grace_ms)| RandomAction::Detach {
             client,
             expiry_s,
             discard_will,
@@ -128,7 +128,7 @@ fn action() -> impl Strategy<Value = Action> {
         proptest::option::of(1..20_u32),
         0..5_u16,
     )
-        .prop_map(|(client, topic, qos, retain, bytes, expiry_s, id)| Action::Publish {
+        .prop_map(|(client, topic, qos, retain, bytes, expiry_s, id)| RandomAction::Publish {
             client,
             topic,
             qos,
@@ -137,14 +137,14 @@ fn action() -> impl Strategy<Value = Action> {
             expiry_s,
             id,
         });
-    let release = (client.clone(), 1..5_u16).prop_map(|(client, id)| Action::Release { client, id });
+    let release = (client.clone(), 1..5_u16).prop_map(|(client, id)| RandomAction::Release { client, id });
     let filters = proptest::collection::vec((0..FILTERS.len(), options()), 1..4);
     let subscribe = (client.clone(), filters, proptest::option::of(1..9_u32))
-        .prop_map(|(client, filters, id)| Action::Subscribe { client, filters, id });
+        .prop_map(|(client, filters, id)| RandomAction::Subscribe { client, filters, id });
     let unsubscribe = (client.clone(), 0..FILTERS.len())
-        .prop_map(|(client, filter)| Action::Unsubscribe { client, filter });
+        .prop_map(|(client, filter)| RandomAction::Unsubscribe { client, filter });
     let steps = proptest::collection::vec((0..9_u64, any::<bool>()), 1..5);
-    let progress = (client, steps).prop_map(|(client, steps)| Action::Progress { client, steps });
+    let progress = (client, steps).prop_map(|(client, steps)| RandomAction::Progress { client, steps });
     prop_oneof![
         4 => attach,
         2 => detach,
@@ -153,68 +153,69 @@ fn action() -> impl Strategy<Value = Action> {
         4 => subscribe,
         1 => unsubscribe,
         5 => progress,
-        1 => (1..6_u32).prop_map(|queue_messages_max| Action::Boot { queue_messages_max }),
-        1 => Just(Action::Tick),
-        1 => Just(Action::Upgrade),
+        1 => (1..6_u32).prop_map(|queue_messages_max| RandomAction::Boot { queue_messages_max }),
+        1 => Just(RandomAction::Tick),
+        1 => Just(RandomAction::Upgrade),
     ]
 }
 
 /// Generates the actions and the step at which to snapshot. Each action has a delay in
 /// milliseconds, and a flag for whether it comes from a stale connection.
-fn run() -> impl Strategy<Value = (Vec<(Action, u64, bool)>, usize)> {
+fn run() -> impl Strategy<Value = (Vec<(RandomAction, u64, bool)>, usize)> {
     let actions = proptest::collection::vec((action(), 0..4_000_u64, proptest::bool::weighted(0.05)), 1..80);
     (actions, 0..80_usize)
 }
 
-fn attachment(state: &ShardState, client: usize, stale: bool) -> Option<Attachment> {
-    let mut attachment = state.session_of(CLIENTS[client])?.attachment();
+fn fencing_token(state: &ShardState, client: usize, stale: bool) -> Option<FencingToken> {
+    let mut fencing_token = state.session_of(CLIENTS[client])?.fencing_token();
     if stale {
-        attachment.epoch = Epoch(attachment.epoch.0.checked_sub(1)?);
+        fencing_token.epoch = SessionEpoch(fencing_token.epoch.0.checked_sub(1)?);
     }
-    Some(attachment)
+    Some(fencing_token)
 }
 
-fn position(state: &ShardState, client: usize, ahead: u64) -> Option<Position> {
-    let session = state.session_of(CLIENTS[client])?.incarnation;
-    let base = state.participant(session).map(|participant| participant.queue.base()).unwrap_or_default();
-    Some(Position(base.0 + ahead))
+fn position(state: &ShardState, client: usize, ahead: u64) -> Option<QueuePos> {
+    let session = state.session_of(CLIENTS[client])?.session_id;
+    let base =
+        state.session_state(session).map(|session_state| session_state.queue.base()).unwrap_or_default();
+    Some(QueuePos(base.0 + ahead))
 }
 
 /// The operation for `action` in the current state, or `None` if no gateway could propose it.
-fn op(state: &ShardState, action: &Action, stale: bool) -> Option<Op> {
+fn op(state: &ShardState, action: &RandomAction, stale: bool) -> Option<Op> {
     Some(match *action {
-        Action::Attach { client, clean_start, expiry_s, window, will, old } => {
-            let participant = attachment(state, client, false);
-            let will = will.map(|(delay_s, retain)| Will {
+        RandomAction::Attach { client, clean_start, expiry_s, window, will, old } => {
+            let session_state = fencing_token(state, client, false);
+            let will = will.map(|(delay_s, retain)| StoredWill {
                 delay_s,
                 expiry_s: None,
                 message: message(client, 0, QoS::AtLeastOnce, retain, 5, None),
             });
-            let old = match (old, participant) {
-                (0, Some(participant)) => {
-                    OldConnection::Sent(participant, vec![(ShardId(0), position(state, client, 2)?)])
+            let old = match (old, session_state) {
+                (0, Some(session_state)) => {
+                    OldConnection::Sent(session_state, vec![(ShardId(0), position(state, client, 2)?)])
                 }
                 (1, _) => OldConnection::Silent,
                 _ => OldConnection::Unknown,
             };
             let client_id = ByteString::from_static(CLIENTS[client]);
-            Op::Attach(Box::new(Attach {
+            Op::Attach(Box::new(AttachOp {
                 client_id,
                 clean_start,
                 expiry_s,
                 window,
                 will,
                 old,
-                expected: Expected::Anything,
+                expected: AttachPrecondition::Anything,
             }))
         }
-        Action::Detach { client, expiry_s, discard_will, sent, grace_ms } => {
-            let session = attachment(state, client, stale)?;
+        RandomAction::Detach { client, expiry_s, discard_will, sent, grace_ms } => {
+            let session = fencing_token(state, client, stale)?;
             // The gateway rejects a DISCONNECT that sets an expiry if CONNECT had none.
             // [MQTT-3.14.2-2]
             let expiry_s =
                 expiry_s.filter(|_| state.session_of(CLIENTS[client]).is_some_and(|s| s.expiry_s > 0));
-            Op::Detach(Detach {
+            Op::Detach(DetachOp {
                 session,
                 expiry_s,
                 discard_will,
@@ -222,45 +223,45 @@ fn op(state: &ShardState, action: &Action, stale: bool) -> Option<Op> {
                 grace_ms,
             })
         }
-        Action::Publish { client, topic, qos, retain, bytes, expiry_s, id } => {
-            let session = attachment(state, client, stale)?;
+        RandomAction::Publish { client, topic, qos, retain, bytes, expiry_s, id } => {
+            let session = fencing_token(state, client, stale)?;
             let durable = state.session_of(CLIENTS[client])?.durable;
             let at = state.time();
             let expires_at = expiry_s.map(|seconds| at + Duration::from_secs(u64::from(seconds)));
-            Op::Publish(Publish {
+            Op::Publish(PublishOp {
                 session,
                 inbound: PacketId::new(id).filter(|_| durable && qos == QoS::ExactlyOnce),
                 message: Rc::new(message(client, topic, qos, retain, bytes, expires_at)),
             })
         }
-        Action::Release { client, id } => {
-            Op::Release { session: attachment(state, client, stale)?, id: PacketId::new(id)? }
+        RandomAction::Release { client, id } => {
+            Op::Release { session: fencing_token(state, client, stale)?, id: PacketId::new(id)? }
         }
-        Action::Subscribe { client, ref filters, id } => {
-            let session = attachment(state, client, stale)?;
+        RandomAction::Subscribe { client, ref filters, id } => {
+            let session = fencing_token(state, client, stale)?;
             let durable = state.session_of(CLIENTS[client])?.durable;
             let requested = filters.iter().map(|(at, options)| (topic_filter(FILTERS[*at]), *options));
             let filters = requested.filter(|(filter, _)| durable || filter.share().is_some()).collect();
             Op::Subscribe { session, subscription_id: id, filters }
         }
-        Action::Unsubscribe { client, filter: at } => {
-            let session = attachment(state, client, stale)?;
+        RandomAction::Unsubscribe { client, filter: at } => {
+            let session = fencing_token(state, client, stale)?;
             Op::Unsubscribe { session, filters: vec![topic_filter(FILTERS[at])] }
         }
-        Action::Progress { client, ref steps } => {
+        RandomAction::Progress { client, ref steps } => {
             let base = position(state, client, 0)?;
             let step = |(ahead, received): &(u64, bool)| {
                 (
-                    Position(base.0 + ahead),
+                    QueuePos(base.0 + ahead),
                     if *received { DeliveryStep::Received } else { DeliveryStep::Done },
                 )
             };
-            let session = attachment(state, client, stale)?;
+            let session = fencing_token(state, client, stale)?;
             Op::Progress { session, steps: steps.iter().map(step).collect() }
         }
-        Action::Boot { queue_messages_max } => Op::Boot(limits(queue_messages_max)),
-        Action::Tick => Op::Tick,
-        Action::Upgrade => Op::Level(FeatureLevel::NEWEST),
+        RandomAction::Boot { queue_messages_max } => Op::Boot(limits(queue_messages_max)),
+        RandomAction::Tick => Op::Tick,
+        RandomAction::Upgrade => Op::Level(FeatureLevel::NEWEST),
     })
 }
 
@@ -295,7 +296,7 @@ fn message(
 }
 
 /// Round-trips an entry through its WAL encoding.
-fn wal_round_trip(group: &mut LocalGroup<()>, entry: &Entry) -> Entry {
+fn wal_round_trip(group: &mut LocalGroup<()>, entry: &ShardEntry) -> ShardEntry {
     group.propose(entry.clone(), (), true);
     let write = group.take_write(Instant::ZERO).expect("a record");
     let read = decode(&write.records[0]).expect("the written record is readable");
@@ -306,12 +307,12 @@ fn wal_round_trip(group: &mut LocalGroup<()>, entry: &Entry) -> Entry {
 /// The tail position of each durable session's queue.
 fn tails(state: &ShardState) -> BTreeMap<ByteString, u64> {
     let durable = state.sessions().filter(|record| record.durable);
-    let tail = |session| state.participant(session).map_or(0, |participant| participant.queue.tail().0);
-    durable.map(|record| (record.client_id.clone(), tail(record.incarnation))).collect()
+    let tail = |session| state.session_state(session).map_or(0, |session_state| session_state.queue.tail().0);
+    durable.map(|record| (record.client_id.clone(), tail(record.session_id))).collect()
 }
 
 /// The sessions that must receive `publish` with QoS 1 or 2 through a non-shared subscription.
-fn wanted_by(state: &ShardState, publish: &Publish) -> Vec<ByteString> {
+fn wanted_by(state: &ShardState, publish: &PublishOp) -> Vec<ByteString> {
     let message = &publish.message;
     let is_subscribed = |record: &&broker_core::internal::shard::session::SessionRecord| {
         record.subscriptions.iter().any(|(filter, subscription)| {
@@ -335,11 +336,11 @@ proptest! {
         let mut restored: Option<ShardState> = None;
         let mut frozen = None;
         let mut wall = WallTime::from_millis(1_000);
-        let first = (Action::Boot { queue_messages_max: 3 }, 0, false);
+        let first = (RandomAction::Boot { queue_messages_max: 3 }, 0, false);
         for (at, (action, pause_ms, stale)) in std::iter::once(&first).chain(&actions).enumerate() {
             wall = wall + Duration::from_millis(*pause_ms);
             let Some(op) = op(&live, action, *stale) else { continue };
-            let entry = wal_round_trip(&mut group, &Entry { at: wall, stamp: None, op });
+            let entry = wal_round_trip(&mut group, &ShardEntry { at: wall, stamp: None, op });
             let quiet = live.next_deadline().is_none_or(|due| due > wall);
             let before = tails(&live);
             let wanted = match &entry.op {
@@ -349,16 +350,16 @@ proptest! {
             let mut effects = Vec::new();
             let verdict = live.apply(&entry, &mut effects);
             live.check();
-            if matches!(verdict, Verdict::Accepted { .. }) {
+            if matches!(verdict, ApplyResult::Accepted { .. }) {
                 for client in &wanted {
                     let queued = tails(&live)[client] > before[client];
                     let dropped = effects.iter().any(|effect| {
-                        matches!(effect, Effect::Dropped { client_id: Some(id), .. } if id == client)
+                        matches!(effect, SideEffect::Dropped { client_id: Some(id), .. } if id == client)
                     });
                     prop_assert!(queued || dropped, "the message for {client} was neither queued nor reported as dropped");
                 }
             }
-            if matches!(verdict, Verdict::Fenced) && quiet {
+            if matches!(verdict, ApplyResult::Fenced) && quiet {
                 prop_assert!(effects.is_empty(), "a fenced request changes nothing");
                 prop_assert_eq!(&before, &tails(&live));
             }

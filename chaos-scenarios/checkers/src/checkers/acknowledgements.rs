@@ -4,7 +4,7 @@ use super::{Checker, Verdict, Violation};
 use crate::checkers::cases::is_judged;
 use crate::model::{Conn, Model, RecordIndex, SessionLifetime};
 use broker_core::event::DropReason;
-use sim::history::{Packet, Publish, Qos, What};
+use sim::history::{EventKind, Packet, Publish, QoS};
 use std::collections::BTreeMap;
 
 /// Exemptions:
@@ -18,7 +18,7 @@ pub(super) const NACK_FINAL: Checker = Checker {
     name: "NackFinal",
     statement: "a PUBACK or PUBREC with a reason of 0x80 or more ends the exchange",
     clause: "MQTT-4.4.0-2",
-    check: |model| Verdict::first(model.lives.iter().find_map(|life| nack_final(model, life))),
+    check: |model| Verdict::first(model.lifetimes.iter().find_map(|lifetime| nack_final(model, lifetime))),
 };
 
 /// Exemptions:
@@ -44,37 +44,39 @@ pub(super) const WELL_FORMED: Checker = Checker {
 };
 
 /// The first PUBREL for an exchange that the client had refused.
-fn nack_final(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
+fn nack_final(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<Violation> {
     let mut refused: BTreeMap<u16, RecordIndex> = BTreeMap::new();
     let mut delivered: BTreeMap<u16, &Publish> = BTreeMap::new();
-    for place in model.places_of(life) {
-        match &model.record(place).what {
-            What::Sent { packet: Packet::PubRec(ack), .. } if ack.is_error() => {
+    for index in model.indexes_of(lifetime) {
+        match &model.record(index).kind {
+            EventKind::Sent { packet: Packet::PubRec(ack), .. } if ack.is_error() => {
                 model.cases.judged("refused deliveries");
-                refused.insert(ack.id, place);
+                refused.insert(ack.id, index);
             }
-            What::Sent { packet: Packet::PubRec(ack), .. } => {
+            EventKind::Sent { packet: Packet::PubRec(ack), .. } => {
                 refused.remove(&ack.id);
             }
-            What::Received { packet: Packet::Publish(publish), .. } if publish.qos != Qos::AtMostOnce => {
+            EventKind::Received { packet: Packet::Publish(publish), .. }
+                if publish.qos != QoS::AtMostOnce =>
+            {
                 refused.remove(&publish.id);
                 delivered.insert(publish.id, publish);
             }
-            What::Received { conn, packet: Packet::PubRel(ack), .. } => {
+            EventKind::Received { conn, packet: Packet::PubRel(ack), .. } => {
                 let is_withheld = |tag| {
-                    let mut reasons = model.reasons(life.client_id, tag).filter(|(at, _)| *at < place);
+                    let mut reasons = model.reasons(lifetime.client_id, tag).filter(|(at, _)| *at < index);
                     reasons
                         .any(|(_, why)| matches!(why, DropReason::NotAuthorized | DropReason::PacketTooLarge))
                 };
                 if let Some(refusal) = refused.get(&ack.id)
                     && is_judged!(model, "refused deliveries",
-                        model.record(*refusal).what.conn() != Some(*conn)
+                        model.record(*refusal).kind.conn() != Some(*conn)
                             && delivered.get(&ack.id).and_then(|it| it.tag()).is_some_and(is_withheld)
                             => "the refusal may have been lost, and the broker dropped the message",
                     )
                 {
                     let what = format!("PUBREL {} arrived although PUBREC had refused the message", ack.id);
-                    return Some(Violation::at(model, place, what).after([*refusal]));
+                    return Some(Violation::at(model, index, what).after([*refusal]));
                 }
             }
             _ => {}
@@ -85,7 +87,7 @@ fn nack_final(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation
 
 /// The acknowledgement that a client waits for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Awaited {
+enum AwaitedAck {
     PubAck,
     PubRec,
     PubComp,
@@ -96,21 +98,23 @@ enum Awaited {
 fn ack_id_matches(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     // For each acknowledgement type and packet identifier: how many may still arrive, and how many topic
     // filters the request had.
-    let mut awaited: BTreeMap<(Awaited, u16), (u32, usize)> = BTreeMap::new();
-    for &place in &conn.places {
-        match &model.record(place).what {
-            What::Sent { packet, .. } => {
+    let mut awaited: BTreeMap<(AwaitedAck, u16), (u32, usize)> = BTreeMap::new();
+    for &index in &conn.indexes {
+        match &model.record(index).kind {
+            EventKind::Sent { packet, .. } => {
                 let request = match packet {
-                    Packet::Publish(publish) if publish.qos == Qos::AtLeastOnce => {
-                        (Awaited::PubAck, publish.id, 0)
+                    Packet::Publish(publish) if publish.qos == QoS::AtLeastOnce => {
+                        (AwaitedAck::PubAck, publish.id, 0)
                     }
-                    Packet::Publish(publish) if publish.qos == Qos::ExactlyOnce => {
-                        (Awaited::PubRec, publish.id, 0)
+                    Packet::Publish(publish) if publish.qos == QoS::ExactlyOnce => {
+                        (AwaitedAck::PubRec, publish.id, 0)
                     }
-                    Packet::PubRel(ack) => (Awaited::PubComp, ack.id, 0),
-                    Packet::Subscribe(subscribe) => (Awaited::SubAck, subscribe.id, subscribe.filters.len()),
+                    Packet::PubRel(ack) => (AwaitedAck::PubComp, ack.id, 0),
+                    Packet::Subscribe(subscribe) => {
+                        (AwaitedAck::SubAck, subscribe.id, subscribe.filters.len())
+                    }
                     Packet::Unsubscribe(unsubscribe) => {
-                        (Awaited::UnsubAck, unsubscribe.id, unsubscribe.filters.len())
+                        (AwaitedAck::UnsubAck, unsubscribe.id, unsubscribe.filters.len())
                     }
                     _ => continue,
                 };
@@ -118,29 +122,29 @@ fn ack_id_matches(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
                 let entry = awaited.entry((kind, id)).or_default();
                 *entry = (entry.0 + 1, filters);
             }
-            What::Received { packet, .. } => {
+            EventKind::Received { packet, .. } => {
                 let (name, kind, id, reasons) = match packet {
-                    Packet::PubAck(ack) => ("PUBACK", Awaited::PubAck, ack.id, None),
-                    Packet::PubRec(ack) => ("PUBREC", Awaited::PubRec, ack.id, None),
-                    Packet::PubComp(ack) => ("PUBCOMP", Awaited::PubComp, ack.id, None),
+                    Packet::PubAck(ack) => ("PUBACK", AwaitedAck::PubAck, ack.id, None),
+                    Packet::PubRec(ack) => ("PUBREC", AwaitedAck::PubRec, ack.id, None),
+                    Packet::PubComp(ack) => ("PUBCOMP", AwaitedAck::PubComp, ack.id, None),
                     Packet::SubAck(granted) => {
-                        ("SUBACK", Awaited::SubAck, granted.id, Some(granted.reasons.len()))
+                        ("SUBACK", AwaitedAck::SubAck, granted.id, Some(granted.reasons.len()))
                     }
                     Packet::UnsubAck(granted) => {
                         let reasons = conn.is_v5().then_some(granted.reasons.len());
-                        ("UNSUBACK", Awaited::UnsubAck, granted.id, reasons)
+                        ("UNSUBACK", AwaitedAck::UnsubAck, granted.id, reasons)
                     }
                     _ => continue,
                 };
                 let Some((count, filters)) = awaited.get_mut(&(kind, id)).filter(|(count, _)| *count > 0)
                 else {
                     let what = format!("{name} {id} arrived, but matches no request on its connection");
-                    return Some(Violation::at(model, place, what).after(conn.accepted()));
+                    return Some(Violation::at(model, index, what).after(conn.accepted()));
                 };
                 if reasons.is_some_and(|reasons| reasons != *filters) {
                     let what =
                         format!("{name} {id} has {} reasons for {filters} filters", reasons.unwrap_or(0));
-                    return Some(Violation::at(model, place, what));
+                    return Some(Violation::at(model, index, what));
                 }
                 model.cases.judged("acknowledgements");
                 *count -= 1;
@@ -152,15 +156,15 @@ fn ack_id_matches(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
 }
 
 fn well_formed(model: &Model<'_>) -> Verdict {
-    let found = model.history.records.iter().enumerate().find_map(|(place, record)| match &record.what {
-        What::Undecodable { why, .. } => {
-            Some(Violation::at(model, place, format!("the broker sent a malformed packet: {why}")))
+    let found = model.history.records.iter().enumerate().find_map(|(index, record)| match &record.kind {
+        EventKind::Undecodable { why, .. } => {
+            Some(Violation::at(model, index, format!("the broker sent a malformed packet: {why}")))
         }
-        What::Received { packet: Packet::Publish(publish), .. } if publish.topic.is_empty() => Some(
-            Violation::at(model, place, "a PUBLISH has a topic alias that was never set".to_owned())
+        EventKind::Received { packet: Packet::Publish(publish), .. } if publish.topic.is_empty() => Some(
+            Violation::at(model, index, "a PUBLISH has a topic alias that was never set".to_owned())
                 .about(publish.tag()),
         ),
-        What::Received { .. } => {
+        EventKind::Received { .. } => {
             model.cases.judged("packets");
             None
         }

@@ -12,7 +12,7 @@ pub(super) fn paused_until(model: &Model<'_>, conn: &Conn<'_>, sent: RecordIndex
     let held = model.scenario.threshold(Threshold::HeldPackets);
     let pending_min = uncommitted.into_iter().chain(held).min()?;
     let requests = requests::of(model, conn);
-    let time_of = |answer: Option<RecordIndex>| answer.map_or(model.ground.last_at, |place| model.at(place));
+    let time_of = |answer: Option<RecordIndex>| answer.map_or(model.faults.last_at, |index| model.at(index));
     let earlier = requests.iter().filter(|request| request.sent < sent);
     let mut answers: Vec<Instant> = earlier.map(|request| time_of(request.answered)).collect();
     answers.sort_unstable();

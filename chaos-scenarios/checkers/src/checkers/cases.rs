@@ -25,7 +25,7 @@ pub(crate) use is_judged;
 
 /// How many cases of one kind, such as deliveries, a checker has judged or exempted.
 #[derive(Clone, Copy, Debug)]
-pub struct Cases<'c> {
+pub struct CaseCounts<'c> {
     /// The checker.
     pub checker: &'static Checker,
     /// The plural name of the checked items, such as "deliveries".
@@ -33,12 +33,12 @@ pub struct Cases<'c> {
     outcomes: &'c BTreeMap<String, u64>,
 }
 
-impl<'c> Cases<'c> {
+impl<'c> CaseCounts<'c> {
     /// The counts of verified and exempt cases that `coverage` holds, ordered by checker number.
     pub fn all(coverage: &'c Coverage) -> Vec<Self> {
         let all = coverage.cases.iter().filter_map(|(key, outcomes)| {
             let (name, kind) = key.split_once(": ")?;
-            Some(Cases {
+            Some(CaseCounts {
                 checker: checkers::ALL.iter().find(|checker| checker.name == name)?,
                 kind,
                 outcomes,
@@ -76,7 +76,7 @@ impl<'c> Cases<'c> {
 /// Describes each checker that met no case in `coverage`, or that judged too few cases of one kind. The
 /// minimum is meant for the full campaigns.
 pub fn below_minimum(coverage: &Coverage) -> Vec<String> {
-    let mut all = Cases::all(coverage);
+    let mut all = CaseCounts::all(coverage);
     all.retain(|cases| !cases.are_skipped_runs());
     let unused =
         checkers::ALL.iter().filter(|checker| all.iter().all(|it| it.checker.number != checker.number));
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn a_case_counts_under_its_first_exemption() {
         let coverage = coverage(5);
-        let all = Cases::all(&coverage);
+        let all = CaseCounts::all(&coverage);
         assert_eq!(all.len(), checkers::ALL.len());
         assert_eq!((all[0].checker.number, all[0].judged(), all[0].exempt()), (1, 5, 3));
         assert_eq!(all[0].exemptions(), [("frequent", 2), ("rare", 1)]);
@@ -122,10 +122,13 @@ mod tests {
     #[test]
     fn a_checker_that_only_exempts_is_below_the_minimum() {
         assert_eq!(below_minimum(&coverage(JUDGED_MIN)), [""; 0]);
-        assert_eq!(below_minimum(&coverage(0))[0], "AckOwned judged 0 deliveries, expected 4; 3 were exempt");
+        assert_eq!(
+            below_minimum(&coverage(0))[0],
+            "NoAcknowledgedLoss judged 0 deliveries, expected 4; 3 were exempt"
+        );
         let mut skipped = Coverage::default();
         let cases = CaseCounter::default();
         cases.record(checkers::ALL[0].name, &mut skipped, || cases.exempt_run("another engine"));
-        assert_eq!(below_minimum(&skipped)[0], "AckOwned met no case");
+        assert_eq!(below_minimum(&skipped)[0], "NoAcknowledgedLoss met no case");
     }
 }

@@ -3,16 +3,17 @@
 //! Checkers 4, 5, 21, 24 and 25 check the same invariant around packet identifier reuse, session resumption
 //! and SUBSCRIBE. Checkers 45 and 47 cover clients that pipeline their packets.
 
-use super::messages::{Stability, has_ordered_topics, may_drop_unseen};
+use super::messages::{UnstablePeriods, has_ordered_topics, may_drop_unseen};
 use super::{Checker, Verdict, Violation, backpressure, if_durable};
 use crate::checkers::cases::is_judged;
 use crate::model::availability::before;
 use crate::model::{
-    Began, Conn, LifetimeId, Missing, Model, Owed, Published, SessionLifetime, Sub, garbled_at,
+    Conn, DeliveryStatus, ExpectedDelivery, LifetimeId, Model, Publication, SessionLifetime, SessionStart,
+    SubscribedFilter, garbled_at,
 };
 use broker_core::auth::Action;
 use broker_core::time::{Duration, Instant};
-use sim::history::{Qos, Tag};
+use sim::history::{MessageId, QoS};
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
@@ -28,9 +29,9 @@ use std::collections::BTreeSet;
 ///   set a Maximum Packet Size or may have lacked the permission for the topic: the broker may drop these.
 ///   `NoSilentDrop` (checker 2) requires a valid reason for each drop. A message may expire 2 s plus twice
 ///   the clock error early.
-pub(super) const ACK_OWNED: Checker = Checker {
+pub(super) const NO_ACKNOWLEDGED_LOSS: Checker = Checker {
     number: 1,
-    name: "AckOwned",
+    name: "NoAcknowledgedLoss",
     statement: "an acknowledged QoS 1 or 2 message reaches every session whose subscription was granted before the publish, despite any crash",
     clause: "MQTT-4.3.2-4, MQTT-4.3.3-8, MQTT-4.5.0-1",
     check: |model| if_durable(model, || first_loss(model, true)),
@@ -39,7 +40,7 @@ pub(super) const ACK_OWNED: Checker = Checker {
 /// Exemptions:
 /// - Histories without the broker's events are not judged.
 /// - Runs that may lose acknowledged data. Recorded drop reasons must be valid even then.
-/// - Messages that the session need not receive (see `AckOwned`).
+/// - Messages that the session need not receive (see `NoAcknowledgedLoss`).
 /// - When a session ends, the broker records only the number of its messages on disk. Each replica's record
 ///   excuses that many messages.
 /// - The same holds for the messages on disk that `drop_oldest` removes, except for those behind an older
@@ -67,8 +68,8 @@ pub(super) const ACK_OWNED: Checker = Checker {
 ///   2 s without a fault.
 /// - `SlowConsumer` is valid only with a backlog of a quarter of `outbox_bytes_max`, and with a message or a
 ///   matching subscription that may have had QoS 0.
-/// - A report that a message was locked counts as `NotAuthorized`. `LockedBacklog` (checker 100) requires its delivery
-///   once the permission is restored.
+/// - A report that a message was locked counts as `NotAuthorized`. `BacklogSurvivesRevocation` (checker 100)
+///   requires its delivery once the permission is restored.
 /// - `NotAuthorized` follows the access rules of the last second or, for a member of a shared
 ///   subscription, of any earlier time. `PacketTooLarge` may be recorded about 20 bytes early.
 /// - A denied transmission does not excuse a message that was acknowledged with MQTT 5.0, except outside the
@@ -88,43 +89,43 @@ pub(super) const NO_SILENT_DROP: Checker = Checker {
 };
 
 /// Exemptions:
-/// - The exemptions of `AckOwned` (checker 1).
+/// - The exemptions of `NoAcknowledgedLoss` (checker 1).
 pub(super) const QOS2_NEW_AFTER_COMP: Checker = Checker {
     number: 4,
     name: "Qos2NewAfterComp",
     statement: "a PUBLISH that reuses a packet identifier after PUBCOMP is a new message, and is delivered",
     clause: "MQTT-4.3.3-12",
-    check: |model| if_durable(model, || lost(model, |owed| reuses_id(model, owed, Qos::ExactlyOnce))),
+    check: |model| if_durable(model, || lost(model, |expected| reuses_id(model, expected, QoS::ExactlyOnce))),
 };
 
 /// Exemptions:
-/// - The exemptions of `AckOwned` (checker 1).
+/// - The exemptions of `NoAcknowledgedLoss` (checker 1).
 pub(super) const QOS1_NEW_AFTER_ACK: Checker = Checker {
     number: 5,
     name: "Qos1NewAfterAck",
     statement: "a PUBLISH that reuses a packet identifier after PUBACK is a new message, regardless of DUP",
     clause: "MQTT-4.3.2-5",
-    check: |model| if_durable(model, || lost(model, |owed| reuses_id(model, owed, Qos::AtLeastOnce))),
+    check: |model| if_durable(model, || lost(model, |expected| reuses_id(model, expected, QoS::AtLeastOnce))),
 };
 
 /// Exemptions:
-/// - The exemptions of `AckOwned` (checker 1).
+/// - The exemptions of `NoAcknowledgedLoss` (checker 1).
 /// - For QoS 0, the exemptions of `SubackEffective` (checker 24).
-pub(super) const RESUMED_ROUTABLE: Checker = Checker {
+pub(super) const RESUMED_SUBSCRIPTIONS_ACTIVE: Checker = Checker {
     number: 21,
-    name: "ResumedRoutable",
+    name: "ResumedSubscriptionsActive",
     statement: "the subscriptions of a resumed session are in force before CONNACK is sent",
     clause: "MQTT-3.1.2-5",
     check: |model| {
         if_durable(model, || {
-            lost(model, |owed| connected_since(model, owed, false))
+            lost(model, |expected| connected_since(model, expected, false))
                 .or_else(|| lost_at_most_once(model, |conn, sub| sub.conn != conn.id && conn.resumed()))
         })
     },
 };
 
 /// Exemptions:
-/// - The exemptions of `AckOwned` (checker 1).
+/// - The exemptions of `NoAcknowledgedLoss` (checker 1).
 /// - QoS 0 messages, unless both connections stayed open for 2 s, and in that time no node, link or leader
 ///   was unstable and neither client had a fault or a half-open connection: QoS 0 is never resent. Outside the
 ///   simulator and in a federation, any fault counts. `NoGap` checks QoS 0 without these two conditions.
@@ -145,20 +146,20 @@ pub(super) const SUBACK_EFFECTIVE: Checker = Checker {
     clause: "MQTT-3.8.4-1",
     check: |model| {
         if_durable(model, || {
-            lost(model, |owed| connected_since(model, owed, true))
+            lost(model, |expected| connected_since(model, expected, true))
                 .or_else(|| lost_at_most_once(model, |conn, sub| sub.conn == conn.id))
         })
     },
 };
 
 /// Exemptions:
-/// - The exemptions of `AckOwned` (checker 1).
+/// - The exemptions of `NoAcknowledgedLoss` (checker 1).
 pub(super) const RESUBSCRIBE_NO_LOSS: Checker = Checker {
     number: 25,
     name: "ResubscribeNoLoss",
     statement: "replacing a subscription loses no message",
     clause: "MQTT-3.8.4-3, MQTT-3.8.4-4",
-    check: |model| if_durable(model, || lost(model, |owed| while_resubscribing(model, owed))),
+    check: |model| if_durable(model, || lost(model, |expected| while_resubscribing(model, expected))),
 };
 
 /// Exemptions:
@@ -167,9 +168,9 @@ pub(super) const RESUBSCRIBE_NO_LOSS: Checker = Checker {
 ///   messages without an acknowledgement.
 /// - Sessions with any No Local subscription. Subscriptions that are shared, not granted, or
 ///   replaced later.
-pub(super) const PACKETS_IN_TURN: Checker = Checker {
+pub(super) const PIPELINED_ORDER: Checker = Checker {
     number: 45,
-    name: "PacketsInTurn",
+    name: "PipelinedOrder",
     statement: "a client receives the messages that it publishes after its own SUBSCRIBE and before its own UNSUBSCRIBE, even if it pipelines these packets",
     clause: "MQTT-3.8.4-1, MQTT-4.6.0-6; ours for different topics",
     check: |model| if_durable(model, || out_of_turn(model)),
@@ -180,9 +181,9 @@ pub(super) const PACKETS_IN_TURN: Checker = Checker {
 /// - Connections that were refused, or whose DISCONNECT may have been lost.
 /// - The QoS 0 exemptions of `SubackEffective` (checker 24), which apply here to every QoS. The publisher
 ///   need not stay connected.
-pub(super) const HEARD_OUT: Checker = Checker {
+pub(super) const PROCESSED_BEFORE_DISCONNECT: Checker = Checker {
     number: 47,
-    name: "HeardOut",
+    name: "ProcessedBeforeDisconnect",
     statement: "the broker processes all packets that precede a DISCONNECT, even if the client did not wait for CONNACK",
     clause: "MQTT-3.1.2-22, MQTT-3.14.4-1; ours",
     check: |model| if_durable(model, || missed(model, was_read_before_disconnect, |_, _, _| true)),
@@ -191,10 +192,10 @@ pub(super) const HEARD_OUT: Checker = Checker {
 /// The first message that was not delivered back to its publisher, although the same connection had sent a
 /// matching SUBSCRIBE before the PUBLISH, and no fault was active.
 fn out_of_turn(model: &Model<'_>) -> Option<Violation> {
-    let (arrived, stability) = (LazyCell::new(|| arrivals(model)), Stability::new(model));
-    let sent_once = |message: &&Published<'_>| message.will_of.is_none() && message.sent.len() == 1;
+    let (arrived, stability) = (LazyCell::new(|| arrivals(model)), UnstablePeriods::new(model));
+    let sent_once = |message: &&Publication<'_>| message.will_of.is_none() && message.sent.len() == 1;
     for message in model.published.values().filter(sent_once) {
-        let (first, sent_at) = (message.first(), model.at(message.first().place));
+        let (first, sent_at) = (message.first(), model.at(message.first().index));
         let conn = &model.conns[&first.conn];
         if !was_accepted(model, message, conn, sent_at)
             || !is_deliverable(model, &stability, message, conn, sent_at)
@@ -202,8 +203,10 @@ fn out_of_turn(model: &Model<'_>) -> Option<Violation> {
         {
             continue;
         }
-        let Some(life) = model.lives.iter().find(|life| life.conns.contains(&conn.id)) else { continue };
-        let subs = model.subs_of(life.no);
+        let Some(lifetime) = model.lifetimes.iter().find(|lifetime| lifetime.conns.contains(&conn.id)) else {
+            continue;
+        };
+        let subs = model.subs_of(lifetime.no);
         if subs.iter().any(|sub| sub.options.no_local) {
             continue;
         }
@@ -211,48 +214,52 @@ fn out_of_turn(model: &Model<'_>) -> Option<Violation> {
             let is_last =
                 !subs.iter().any(|other| other.requested > sub.requested && other.filter == sub.filter);
             sub.conn == conn.id
-                && sub.requested < first.place
+                && sub.requested < first.index
                 && sub.granted().is_some()
-                && sub.unsubscribing.is_none_or(|given_up| given_up > first.place)
+                && sub.unsubscribing.is_none_or(|given_up| given_up > first.index)
                 && is_last
                 && !sub.is_shared()
                 && sub.matches(&message.topic)
         });
         if let Some(sub) = asked
-            && is_judged!(model, "deliveries", has_reason(model, life, message) => HAS_REASON)
-            && !arrived.contains(&(life.no, message.tag))
+            && is_judged!(model, "deliveries", has_reason(model, lifetime, message) => HAS_REASON)
+            && !arrived.contains(&(lifetime.no, message.tag))
         {
             let what = format!(
                 "{} on '{}' was not delivered back to '{}', which had sent SUBSCRIBE '{}' before it",
-                message.tag, message.topic, life.client_id, sub.options.filter
+                message.tag, message.topic, lifetime.client_id, sub.options.filter
             );
-            return Some(Violation::at(model, first.place, what).about(message.tag).after([sub.requested]));
+            return Some(Violation::at(model, first.index, what).about(message.tag).after([sub.requested]));
         }
     }
     None
 }
 
 /// The first required delivery that is missing and not exempt, among those that `concerned` selects.
-fn lost(model: &Model<'_>, concerned: impl Fn(&Owed) -> bool) -> Option<Violation> {
-    first_missing(model, concerned).map(|owed| report(model, owed))
+fn lost(model: &Model<'_>, concerned: impl Fn(&ExpectedDelivery) -> bool) -> Option<Violation> {
+    first_missing(model, concerned).map(|expected| report(model, expected))
 }
 
 /// The first missing delivery that is required and that `concerned` selects. [`lost`] turns it into a
 /// violation.
-pub(super) fn first_missing<'m>(model: &'m Model<'_>, concerned: impl Fn(&Owed) -> bool) -> Option<&'m Owed> {
-    model.owed.iter().filter(|owed| concerned(owed)).find(|owed| {
-        model.cases.count_one("owed deliveries", exemption(owed, true)) && owed.missing == Missing::Silently
+pub(super) fn first_missing<'m>(
+    model: &'m Model<'_>,
+    concerned: impl Fn(&ExpectedDelivery) -> bool,
+) -> Option<&'m ExpectedDelivery> {
+    model.expected.iter().filter(|expected| concerned(expected)).find(|expected| {
+        model.cases.count_one("owed deliveries", exemption(expected, true))
+            && expected.missing == DeliveryStatus::Silently
     })
 }
 
 /// Why a required delivery may be missing. With `may_drop`, a message that MQTT allows the broker to drop is
 /// exempt. Otherwise each drop needs a recorded drop reason.
-fn exemption(owed: &Owed, may_drop: bool) -> Option<&'static str> {
-    match owed.missing {
+fn exemption(expected: &ExpectedDelivery, may_drop: bool) -> Option<&'static str> {
+    match expected.missing {
         _ if !may_drop => None,
-        _ if owed.excusable => Some("the message may expire, or be forbidden or too large"),
-        Missing::Excused(..) => Some(HAS_REASON),
-        Missing::No | Missing::Silently => None,
+        _ if expected.excusable => Some("the message may expire, or be forbidden or too large"),
+        DeliveryStatus::Excused(..) => Some(HAS_REASON),
+        DeliveryStatus::No | DeliveryStatus::Silently => None,
     }
 }
 
@@ -264,56 +271,60 @@ fn first_loss(model: &Model<'_>, may_drop: bool) -> Option<Violation> {
             true => "acknowledged messages for durable sessions",
             false => "acknowledged messages for clean sessions",
         };
-        model.cases.count_one(kind, claim.owed.map_or_else(Some, |owed| exemption(owed, may_drop)));
+        model
+            .cases
+            .count_one(kind, claim.expected.map_or_else(Some, |expected| exemption(expected, may_drop)));
     });
-    let lost =
-        model.owed.iter().find(|it| it.missing == Missing::Silently && exemption(it, may_drop).is_none());
-    lost.map(|owed| report(model, owed))
+    let lost = model
+        .expected
+        .iter()
+        .find(|it| it.missing == DeliveryStatus::Silently && exemption(it, may_drop).is_none());
+    lost.map(|expected| report(model, expected))
 }
 
-fn report(model: &Model<'_>, owed: &Owed) -> Violation {
-    let life = model.life(owed.life);
-    let sub = &model.subs_of(owed.life)[owed.sub];
-    let message = &model.published[&owed.tag];
-    let whom = match &owed.group {
+fn report(model: &Model<'_>, expected: &ExpectedDelivery) -> Violation {
+    let lifetime = model.lifetime(expected.lifetime);
+    let sub = &model.subs_of(expected.lifetime)[expected.sub];
+    let message = &model.published[&expected.tag];
+    let whom = match &expected.group {
         Some(group) => format!("reached no member of {group}"),
-        None => format!("did not reach '{}'", life.client_id),
+        None => format!("did not reach '{}'", lifetime.client_id),
     };
     let what = format!(
         "{} on '{}' (QoS {}) was acknowledged and {whom}, whose subscription to '{}' was acknowledged before it was sent",
-        owed.tag, message.topic, message.qos as u8, sub.options.filter,
+        expected.tag, message.topic, message.qos as u8, sub.options.filter,
     );
-    let answered = sub.granted().map(|(place, _)| place);
-    let conn = &model.conns[life.conns.last().expect("a session lifetime has a connection")];
-    let mut because = Violation::at(model, owed.acknowledged, what)
-        .about(owed.tag)
-        .after(message.sent.iter().map(|sending| sending.place))
+    let answered = sub.granted().map(|(index, _)| index);
+    let conn = &model.conns[lifetime.conns.last().expect("a session lifetime has a connection")];
+    let mut violation = Violation::at(model, expected.acknowledged, what)
+        .about(expected.tag)
+        .after(message.sent.iter().map(|sending| sending.index))
         .after(answered)
         .after(conn.accepted());
-    because.client = Some(conn.client);
-    because.conn = Some(conn.id);
-    because
+    violation.client = Some(conn.client);
+    violation.conn = Some(conn.id);
+    violation
 }
 
-fn reuses_id(model: &Model<'_>, owed: &Owed, qos: Qos) -> bool {
-    let message = &model.published[&owed.tag];
+fn reuses_id(model: &Model<'_>, expected: &ExpectedDelivery, qos: QoS) -> bool {
+    let message = &model.published[&expected.tag];
     message.qos == qos && message.reuses_id_of.is_some()
 }
 
 /// Whether the message was published while the session was connected. With `own`, the subscription must have
 /// been made on that same connection, and otherwise on an earlier one.
-fn connected_since(model: &Model<'_>, owed: &Owed, own: bool) -> bool {
-    let sub = &model.subs_of(owed.life)[owed.sub];
-    let conn = model.conn_before(model.life(owed.life), owed.sent);
-    conn.is_some_and(|conn| conn.open_at(owed.sent) && (sub.conn == conn.id) == own)
+fn connected_since(model: &Model<'_>, expected: &ExpectedDelivery, own: bool) -> bool {
+    let sub = &model.subs_of(expected.lifetime)[expected.sub];
+    let conn = model.conn_before(model.lifetime(expected.lifetime), expected.sent);
+    conn.is_some_and(|conn| conn.open_at(expected.sent) && (sub.conn == conn.id) == own)
 }
 
-fn while_resubscribing(model: &Model<'_>, owed: &Owed) -> bool {
-    let subs = model.subs_of(owed.life);
-    let sub = &subs[owed.sub];
+fn while_resubscribing(model: &Model<'_>, expected: &ExpectedDelivery) -> bool {
+    let subs = model.subs_of(expected.lifetime);
+    let sub = &subs[expected.sub];
     subs.iter().filter(|other| other.requested > sub.requested && other.filter == sub.filter).any(|other| {
-        let answered = other.answered.map_or(usize::MAX, |(place, _)| place);
-        owed.sent < answered && other.requested < owed.acknowledged
+        let answered = other.answered.map_or(usize::MAX, |(index, _)| index);
+        expected.sent < answered && other.requested < expected.acknowledged
     })
 }
 
@@ -328,9 +339,9 @@ pub(super) const QOS0_DELAY_MAX: Duration = Duration::from_secs(2);
 /// `concerned` picks the subscriptions.
 fn lost_at_most_once(
     model: &Model<'_>,
-    concerned: impl Fn(&Conn<'_>, &Sub<'_>) -> bool,
+    concerned: impl Fn(&Conn<'_>, &SubscribedFilter<'_>) -> bool,
 ) -> Option<Violation> {
-    missed(model, was_accepted, |conn, sub, qos| qos == Qos::AtMostOnce && concerned(conn, sub))
+    missed(model, was_accepted, |conn, sub, qos| qos == QoS::AtMostOnce && concerned(conn, sub))
 }
 
 /// The first message that did not reach a connected client, although the broker surely accepted it
@@ -338,57 +349,57 @@ fn lost_at_most_once(
 /// picks the subscriptions, also by the QoS that the delivery would have had.
 fn missed(
     model: &Model<'_>,
-    accepted: impl Fn(&Model<'_>, &Published<'_>, &Conn<'_>, Instant) -> bool,
-    concerned: impl Fn(&Conn<'_>, &Sub<'_>, Qos) -> bool,
+    accepted: impl Fn(&Model<'_>, &Publication<'_>, &Conn<'_>, Instant) -> bool,
+    concerned: impl Fn(&Conn<'_>, &SubscribedFilter<'_>, QoS) -> bool,
 ) -> Option<Violation> {
-    let (arrived, stability) = (LazyCell::new(|| arrivals(model)), Stability::new(model));
-    let sent_once = |message: &&Published<'_>| message.will_of.is_none() && message.sent.len() == 1;
+    let (arrived, stability) = (LazyCell::new(|| arrivals(model)), UnstablePeriods::new(model));
+    let sent_once = |message: &&Publication<'_>| message.will_of.is_none() && message.sent.len() == 1;
     let is_throttled = model.scenario.is_throttled();
     for message in model.published.values().filter(sent_once) {
-        let (first, sent_at) = (message.first(), model.at(message.first().place));
+        let (first, sent_at) = (message.first(), model.at(message.first().index));
         let publisher = &model.conns[&first.conn];
         if !accepted(model, message, publisher, sent_at)
             || !is_deliverable(model, &stability, message, publisher, sent_at)
         {
             continue;
         }
-        for life in &model.lives {
-            let Some(conn) = model.conn_before(life, first.place) else { continue };
+        for lifetime in &model.lifetimes {
+            let Some(conn) = model.conn_before(lifetime, first.index) else { continue };
             if !stays(model, conn, sent_at) || !reachable(model, message, conn) {
                 continue;
             }
-            let subs = model.subs_of(life.no);
-            let own = message.client_id == Some(life.client_id);
+            let subs = model.subs_of(lifetime.no);
+            let own = message.client_id == Some(lifetime.client_id);
             let local = own && subs.iter().any(|other| other.options.no_local);
             let sure = subs.iter().find(|sub| {
                 sub.matches(&message.topic)
                     && !sub.is_shared()
                     && !local
                     && model
-                        .surely(life.no, sub, first.place, usize::MAX)
+                        .surely(lifetime.no, sub, first.index, usize::MAX)
                         .is_some_and(|granted| concerned(conn, sub, granted.min(message.qos)))
             });
             let Some(sub) = sure else { continue };
             // An overlapping subscription raises the QoS, and the message then waits for the client's
             // earlier acknowledgements.
-            let is_queued = |other: &Sub<'_>| {
+            let is_queued = |other: &SubscribedFilter<'_>| {
                 other.options.qos.min(message.qos) > sub.options.qos && other.matches(&message.topic)
             };
             let is_judged = is_judged!(model, "deliveries without a fault",
                 has_client_fault(model, conn, sent_at) => "a fault affected the subscriber",
                 is_throttled && conn.closed.is_some() => "a threshold limits throughput, and the subscriber left",
-                !life.at_rest && subs.iter().any(is_queued) => "the message may still be queued",
-                has_reason(model, life, message) => HAS_REASON,
+                !lifetime.at_rest && subs.iter().any(is_queued) => "the message may still be queued",
+                has_reason(model, lifetime, message) => HAS_REASON,
             );
-            if is_judged && !arrived.contains(&(life.no, message.tag)) {
+            if is_judged && !arrived.contains(&(lifetime.no, message.tag)) {
                 let what = format!(
                     "{} on '{}' did not reach '{}', subscribed to '{}' and connected, although no fault \
                      affected its path",
-                    message.tag, message.topic, life.client_id, sub.options.filter
+                    message.tag, message.topic, lifetime.client_id, sub.options.filter
                 );
-                let mut because = Violation::at(model, first.place, what).about(message.tag);
-                because = because.after(sub.granted().map(|(place, _)| place)).after(conn.accepted());
-                return Some(because);
+                let mut violation = Violation::at(model, first.index, what).about(message.tag);
+                violation = violation.after(sub.granted().map(|(index, _)| index)).after(conn.accepted());
+                return Some(violation);
             }
         }
     }
@@ -397,75 +408,84 @@ fn missed(
 
 /// Whether the broker surely read a message: its connection stayed open, and it was acknowledged or, with
 /// QoS 0, neither followed malformed bytes nor waited behind backpressure until the close.
-fn was_accepted(model: &Model<'_>, message: &Published<'_>, publisher: &Conn<'_>, sent_at: Instant) -> bool {
+fn was_accepted(
+    model: &Model<'_>,
+    message: &Publication<'_>,
+    publisher: &Conn<'_>,
+    sent_at: Instant,
+) -> bool {
     stays(model, publisher, sent_at)
         && match message.qos {
-            Qos::AtMostOnce => {
+            QoS::AtMostOnce => {
                 garbled_at(model, publisher).is_none_or(|at| sent_at < at)
-                    && !backpressure::may_be_unread_at_close(model, publisher, message.first().place)
+                    && !backpressure::may_be_unread_at_close(model, publisher, message.first().index)
             }
-            Qos::AtLeastOnce | Qos::ExactlyOnce => message.acknowledged.is_some(),
+            QoS::AtLeastOnce | QoS::ExactlyOnce => message.acknowledged.is_some(),
         }
 }
 
 /// Whether the broker surely read everything that the publisher sent, up to its DISCONNECT.
-fn was_read_before_disconnect(_: &Model<'_>, _: &Published<'_>, publisher: &Conn<'_>, _: Instant) -> bool {
+fn was_read_before_disconnect(_: &Model<'_>, _: &Publication<'_>, publisher: &Conn<'_>, _: Instant) -> bool {
     publisher.goodbye_heard && publisher.connack.is_none_or(|(_, _, connack)| connack.reason == 0)
 }
 
 /// Whether a fault of the client of `conn` may have delayed or lost a message that was sent at `sent_at`.
 fn has_client_fault(model: &Model<'_>, conn: &Conn<'_>, sent_at: Instant) -> bool {
     let (from, until) = (before(sent_at, QOS0_DELAY_MAX), sent_at + QOS0_DELAY_MAX);
-    let mut own = model.ground.windows.iter().filter(|window| window.kind.client() == Some(conn.client));
+    let mut own = model.faults.windows.iter().filter(|window| window.kind.client() == Some(conn.client));
     // A half-open connection does not recover when its fault ends.
     own.any(|window| window.from <= until && from <= window.until)
-        || model.ground.half_open(conn.client, conn.opened_at, until)
+        || model.faults.half_open(conn.client, conn.opened_at, until)
 }
 
 /// Whether a message must reach its subscribers: no fault affected the nodes or the publisher around its
 /// publish, and it was not refused, forbidden or possibly expired.
 fn is_deliverable(
     model: &Model<'_>,
-    stability: &Stability,
-    message: &Published<'_>,
+    stability: &UnstablePeriods,
+    message: &Publication<'_>,
     publisher: &Conn<'_>,
     sent_at: Instant,
 ) -> bool {
     let (from, until) = (before(sent_at, QOS0_DELAY_MAX), sent_at + QOS0_DELAY_MAX);
     let is_stable = stability.holds(sent_at, until) && has_ordered_topics(model);
     is_judged!(model, "publishes",
-        !is_stable && !model.ground.calm(from, until) => "a node, a link or a leader was unstable",
+        !is_stable && !model.faults.calm(from, until) => "a node, a link or a leader was unstable",
         has_client_fault(model, publisher, sent_at) => "a fault affected the publisher",
-        model.may_have_expired(message, model.ground.last_at) => "the message may expire",
+        model.may_have_expired(message, model.faults.last_at) => "the message may expire",
         message.refused.is_some() || model.may(publisher, Action::Publish, &message.topic) != Some(true)
             => "the publish was refused, or may be forbidden",
     )
 }
 
-fn has_reason(model: &Model<'_>, life: &SessionLifetime<'_>, message: &Published<'_>) -> bool {
-    model.reasons(life.client_id, message.tag).next().is_some()
+fn has_reason(model: &Model<'_>, lifetime: &SessionLifetime<'_>, message: &Publication<'_>) -> bool {
+    model.reasons(lifetime.client_id, message.tag).next().is_some()
 }
 
-pub(super) fn reachable(model: &Model<'_>, message: &Published<'_>, conn: &Conn<'_>) -> bool {
+pub(super) fn reachable(model: &Model<'_>, message: &Publication<'_>, conn: &Conn<'_>) -> bool {
     let small = may_drop_unseen(model, conn);
-    let heard = !model.ground.half_open(conn.client, conn.opened_at, model.ground.last_at);
-    let drained = !conn.hears_until_the_end(&model.ground);
+    let heard = !model.faults.half_open(conn.client, conn.opened_at, model.faults.last_at);
+    let drained = !conn.hears_until_the_end(&model.faults);
     heard && drained && !small && model.may(conn, Action::Subscribe, &message.topic) == Some(true)
 }
 
 /// Whether `conn` was open at `at`, and stayed open for the maximum delivery time of a QoS 0 message.
 fn stays(model: &Model<'_>, conn: &Conn<'_>, at: Instant) -> bool {
-    model.ground.end.is_some() && conn.opened_at <= at && conn.kept_until >= at + QOS0_DELAY_MAX
+    model.faults.end.is_some() && conn.opened_at <= at && conn.kept_until >= at + QOS0_DELAY_MAX
 }
 
 /// The messages that each session has received.
-fn arrivals(model: &Model<'_>) -> BTreeSet<(LifetimeId, Tag)> {
-    let of_lives = model.sessions().flat_map(|(life, _, deliveries)| {
+fn arrivals(model: &Model<'_>) -> BTreeSet<(LifetimeId, MessageId)> {
+    let of_lives = model.sessions().flat_map(|(lifetime, _, deliveries)| {
         // An uncertain lifetime may continue the previous session, and so deliver that session's queue.
-        let continued = std::iter::successors(Some(life), |life| {
-            life.previous.filter(|_| life.began == Began::Perhaps).map(|previous| model.life(previous))
+        let continued = std::iter::successors(Some(lifetime), |lifetime| {
+            lifetime
+                .previous
+                .filter(|_| lifetime.began == SessionStart::Perhaps)
+                .map(|previous| model.lifetime(previous))
         });
-        continued.flat_map(|life| deliveries.iter().filter_map(|delivery| Some((life.no, delivery.tag?))))
+        continued
+            .flat_map(|lifetime| deliveries.iter().filter_map(|delivery| Some((lifetime.no, delivery.tag?))))
     });
     of_lives.collect()
 }
@@ -474,8 +494,8 @@ fn no_silent_drop(model: &Model<'_>) -> Verdict {
     if !model.has_events() {
         return Verdict::Unknown("the history contains no broker events".to_owned());
     }
-    if let Some(because) = super::causes::first_unjustified_drop(model) {
-        return Verdict::Violated(because);
+    if let Some(violation) = super::causes::first_unjustified_drop(model) {
+        return Verdict::Violated(violation);
     }
     if_durable(model, || first_loss(model, false))
 }

@@ -4,15 +4,15 @@
 use super::{Checker, Verdict, Violation};
 use crate::model::Model;
 use broker_core::event::Event;
-use sim::history::{What, group_name};
+use sim::history::{EventKind, group_name};
 use sim::scenario::FaultKind;
 
 /// Exemptions:
 /// - In runs that wipe or damage a disk, a member may fence itself, or report that a peer belongs to another
 ///   cluster.
-pub(super) const SINGLE_HISTORY: Checker = Checker {
+pub(super) const NO_DIVERGENCE: Checker = Checker {
     number: 49,
-    name: "SingleHistory",
+    name: "NoDivergence",
     statement: "no replica diverges from its leader, no member fences itself, and no member takes another one for a foreign cluster",
     clause: "ours",
     check: |model| Verdict::first(first_report(model)),
@@ -22,7 +22,7 @@ fn first_report(model: &Model<'_>) -> Option<Violation> {
     let mut faults = model.scenario.faults.iter();
     let loses_data =
         faults.any(|fault| matches!(fault.kind, FaultKind::Wipe { .. } | FaultKind::BitRot { .. }));
-    model.cases.count("runs of several nodes", None, model.ground.is_cluster().into());
+    model.cases.count("runs of several nodes", None, model.faults.is_cluster().into());
     let has_rot = |node| {
         model
             .scenario
@@ -31,8 +31,8 @@ fn first_report(model: &Model<'_>) -> Option<Violation> {
             .filter(|fault| fault.kind.node() == Some(node))
             .any(|fault| matches!(fault.kind, FaultKind::BitRot { .. } | FaultKind::SegmentRot { .. }))
     };
-    model.history.records.iter().enumerate().find_map(|(place, record)| {
-        let What::Broker { node, event } = &record.what else { return None };
+    model.history.records.iter().enumerate().find_map(|(record_index, record)| {
+        let EventKind::Broker { node, event } = &record.kind else { return None };
         let what = match event {
             Event::ReplicaDiverged { shard, leader, index } => {
                 format!(
@@ -52,6 +52,6 @@ fn first_report(model: &Model<'_>) -> Option<Violation> {
             }
             _ => return None,
         };
-        Some(Violation::at(model, place, what))
+        Some(Violation::at(model, record_index, what))
     })
 }

@@ -2,10 +2,10 @@
 
 use super::{Checker, Verdict, Violation, if_durable};
 use crate::checkers::cases::is_judged;
-use crate::model::{Conn, Copy, Delivery, Model, Published, SessionLifetime};
+use crate::model::{Conn, Delivery, DeliveryKind, Model, Publication, SessionLifetime};
 use broker_core::internal::annotation::RECORDING_ID;
 use broker_core::time::{Duration, Instant};
-use sim::history::{Packet, What};
+use sim::history::{EventKind, Packet};
 
 /// Exemptions:
 /// - Times may be off by the clock drift plus 1 s. In a simulation without recent faults, the normal network
@@ -25,11 +25,13 @@ pub(super) const MESSAGE_EXPIRY: Checker = Checker {
     statement: "an expired message whose delivery has not begun is dropped, and the forwarded interval is \
                 reduced by the waiting time",
     clause: "MQTT-3.3.2-5, MQTT-3.3.2-6",
-    check: |model| Verdict::first(model.lives.iter().find_map(|lifetime| message_expiry(model, lifetime))),
+    check: |model| {
+        Verdict::first(model.lifetimes.iter().find_map(|lifetime| message_expiry(model, lifetime)))
+    },
 };
 
 /// Exemptions:
-/// - The exemptions of `OwedPubrel` and `ResendUnacked` (checkers 7 and 8).
+/// - The exemptions of `PubrelResent` and `ResendUnacked` (checkers 7 and 8).
 pub(super) const NO_EXPIRY_INFLIGHT: Checker = Checker {
     number: 32,
     name: "NoExpiryInflight",
@@ -54,26 +56,26 @@ fn message_expiry(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<V
         let Some(message) = delivery.tag.and_then(|tag| model.published.get(&tag)) else { continue };
         let Some(expiry_s) = message.expiry_s else { continue };
         let conn = &model.conns[&delivery.conn];
-        let because = |what: String| {
-            let sent = message.sent.iter().map(|sending| sending.place);
-            let because = Violation::at(model, delivery.place, what).about(message.tag);
-            because.after(sent).after(message.acknowledged).after(conn.accepted())
+        let violation = |what: String| {
+            let sent = message.sent.iter().map(|sending| sending.index);
+            let violation = Violation::at(model, delivery.index, what).about(message.tag);
+            violation.after(sent).after(message.acknowledged).after(conn.accepted())
         };
         // MQTT 3.1.1 has no expiry interval.
         if conn.is_v5() {
             match delivery.publish.expiry_s {
-                None => return Some(because(format!("{} lost its expiry interval", message.tag))),
+                None => return Some(violation(format!("{} lost its expiry interval", message.tag))),
                 Some(left_s) if left_s > expiry_s => {
-                    return Some(because(format!(
+                    return Some(violation(format!(
                         "{} had an expiry interval of {expiry_s} s and was delivered with {left_s} s",
                         message.tag
                     )));
                 }
                 Some(left_s) => {
-                    let at = model.at(delivery.place);
+                    let at = model.at(delivery.index);
                     if u64::from(expiry_s - left_s) > model.greatest_age(message, at).as_secs() {
-                        let age_s = at.saturating_since(model.at(message.first().place)).as_secs_f64();
-                        return Some(because(format!(
+                        let age_s = at.saturating_since(model.at(message.first().index)).as_secs_f64();
+                        return Some(violation(format!(
                             "the Message Expiry Interval of {} shrank from {expiry_s} s to {left_s} s \
                              within {age_s:.1} s",
                             message.tag
@@ -86,19 +88,19 @@ fn message_expiry(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<V
             continue;
         }
         let waited = waited(model, lifetime, message, delivery, conn);
-        let (sent_at, delivered_at) = (model.at(message.first().place), model.at(delivery.place));
+        let (sent_at, delivered_at) = (model.at(message.first().index), model.at(delivery.index));
         // Expiry intervals count whole seconds, so a wait of less than a second has no visible effect.
         let may_have_waited = delivered_at >= sent_at + Duration::from_secs(1);
         is_judged!(model, "deliveries with an expiry",
             waited.is_none() && may_have_waited => "the message's time in the queue is unknown",
         );
         let Some(waited) = waited else { continue };
-        let is_exact = model.ground.has_exact_timing() && !model.ground.disturbed(sent_at, delivered_at);
-        let margin = if is_exact { model.ground.healthy_delay().min(MARGIN) } else { MARGIN };
-        let slack = model.ground.clock_skew_between(sent_at, delivered_at) + margin;
+        let is_exact = model.faults.has_exact_timing() && !model.faults.disturbed(sent_at, delivered_at);
+        let margin = if is_exact { model.faults.healthy_delay().min(MARGIN) } else { MARGIN };
+        let slack = model.faults.clock_skew_between(sent_at, delivered_at) + margin;
         if waited > Duration::from_secs(expiry_s.into()) + slack {
             let waited_s = waited.as_secs_f64();
-            return Some(because(format!(
+            return Some(violation(format!(
                 "{} had an expiry interval of {expiry_s} s and was first delivered after {waited_s:.1} s",
                 message.tag
             )));
@@ -107,7 +109,7 @@ fn message_expiry(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<V
         let whole_s = waited.saturating_sub(slack).as_secs();
         if conn.is_v5() && u64::from(left_s) + whole_s > u64::from(expiry_s) {
             let waited_s = waited.as_secs_f64();
-            return Some(because(format!(
+            return Some(violation(format!(
                 "{} waited {waited_s:.1} s of {expiry_s} s and was sent with {left_s} s left",
                 message.tag
             )));
@@ -122,7 +124,7 @@ fn message_expiry(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<V
 fn waited(
     model: &Model<'_>,
     lifetime: &SessionLifetime<'_>,
-    message: &Published<'_>,
+    message: &Publication<'_>,
     delivery: &Delivery<'_>,
     conn: &Conn<'_>,
 ) -> Option<Duration> {
@@ -133,12 +135,12 @@ fn waited(
     let shared = model.subs_of(lifetime.no).iter().any(|sub| sub.is_shared() && sub.matches(&message.topic));
     // Include connections without a CONNACK: the broker may have accepted one and sent the message there.
     let list = model.by_client_id.get(lifetime.client_id).into_iter().flatten().map(|id| &model.conns[id]);
-    let sent_at = model.at(message.first().place);
+    let sent_at = model.at(message.first().index);
     let earlier_conn = list.filter(|other| other.id != conn.id).any(|other| {
         !ended_before(model, other, sent_at)
-            && other.connect.is_some_and(|(place, _, _)| place < delivery.place)
+            && other.connect.is_some_and(|(index, _, _)| index < delivery.index)
     });
-    if delivery.copy != Copy::First || shared || earlier_conn {
+    if delivery.copy != DeliveryKind::First || shared || earlier_conn {
         return None;
     }
     let until_connect = (message.acknowledged? < asked).then(|| asked_at.saturating_since(accepted_at));
@@ -153,13 +155,13 @@ fn until_transmission(
     delivery: &Delivery<'_>,
     from: Instant,
 ) -> Option<Duration> {
-    let (ground, at) = (&model.ground, model.at(delivery.place));
-    let waited = at.saturating_since(from).checked_sub(ground.healthy_delay())?;
-    let is_faultless = ground.has_exact_timing() && ground.calm(from, at);
-    let earlier = conn.places[..conn.places.partition_point(|place| *place <= delivery.place)].iter().rev();
-    let recent = earlier.map(|place| model.record(*place)).take_while(|record| record.at + MARGIN >= at);
-    let sizes = recent.map(|record| match &record.what {
-        What::Received { packet: Packet::Publish(publish), .. } => {
+    let (faults, at) = (&model.faults, model.at(delivery.index));
+    let waited = at.saturating_since(from).checked_sub(faults.healthy_delay())?;
+    let is_faultless = faults.has_exact_timing() && faults.calm(from, at);
+    let earlier = conn.indexes[..conn.indexes.partition_point(|index| *index <= delivery.index)].iter().rev();
+    let recent = earlier.map(|index| model.record(*index)).take_while(|record| record.at + MARGIN >= at);
+    let sizes = recent.map(|record| match &record.kind {
+        EventKind::Received { packet: Packet::Publish(publish), .. } => {
             publish.topic.len() + publish.payload.len()
         }
         _ => 0,
@@ -169,5 +171,5 @@ fn until_transmission(
 
 /// Whether the broker had surely noticed the end of `conn` before `at`.
 fn ended_before(model: &Model<'_>, conn: &Conn<'_>, at: Instant) -> bool {
-    conn.settled_at(&model.ground).is_some_and(|settled_at| settled_at < at)
+    conn.settled_at(&model.faults).is_some_and(|settled_at| settled_at < at)
 }

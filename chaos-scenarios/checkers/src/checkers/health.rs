@@ -8,14 +8,14 @@
 
 use super::{Checker, Verdict, Violation};
 use crate::checkers::cases::is_judged;
-use crate::model::{Model, RecordIndex, Window};
+use crate::model::{FaultWindow, Model, RecordIndex};
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::membership::META;
 use broker_core::time::Duration;
 use broker_core::view::health::{GroupHealth, Health};
-use sim::history::{HEALTH_SAMPLE_PERIOD, What};
+use sim::history::{EventKind, HEALTH_SAMPLE_PERIOD};
 use sim::scenario::FaultKind;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,9 +29,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// - Below feature level 3, a restarted node outside a Raft group may count the destination of a replica move
 ///   as a voter, because no frame of those levels lists the current voters. It then judges the quorum of the
 ///   group's last leader by the voters that it counts. A new node may only report no leader for that reason.
-pub(super) const TRUE_HEALTH: Checker = Checker {
+pub(super) const HEALTH_ACCURATE: Checker = Checker {
     number: 48,
-    name: "TrueHealth",
+    name: "HealthAccurate",
     statement: "within 4 s of a change, each member reports the true links, leaders, readiness and failure tolerance, and no slow disk or link without a fault",
     clause: "ours",
     check: |model| {
@@ -51,24 +51,24 @@ const TEMPORARY_PROBLEMS: [(&str, Duration); 2] =
 
 /// The first wrong health report that outlasts [`LAG_MAX`].
 fn lasting_error(model: &Model<'_>) -> Option<Violation> {
-    let mut truth = Truth::default();
+    let mut truth = ActualClusterState::default();
     let mut wrong: Option<(RecordIndex, String)> = None;
-    for (place, record) in model.history.records.iter().enumerate() {
+    for (index, record) in model.history.records.iter().enumerate() {
         if let Some((since, what)) = &mut wrong
             && record.at.saturating_since(model.at(*since)) > LAG_MAX
         {
-            if !is_delayed(model, *since, place) {
+            if !is_delayed(model, *since, index) {
                 return Some(Violation::at(model, *since, what.clone()));
             }
             model.cases.exempt("comparisons", "a fault delayed frames, disks or timers");
             // The report must be corrected once the delay has ended.
-            *since = place;
+            *since = index;
         }
-        match truth.apply(&record.what) {
-            Change::Nothing => {}
-            Change::World => wrong = truth.first_error(model).map(|what| (place, what)),
-            Change::Report => {
-                let since = wrong.map_or(place, |(since, _)| since);
+        match truth.apply(&record.kind) {
+            HealthChange::Nothing => {}
+            HealthChange::World => wrong = truth.first_error(model).map(|what| (index, what)),
+            HealthChange::Report => {
+                let since = wrong.map_or(index, |(since, _)| since);
                 wrong = truth.first_error(model).map(|what| (since, what));
             }
         }
@@ -80,20 +80,20 @@ fn lasting_error(model: &Model<'_>) -> Option<Violation> {
 fn problem_without_cause(model: &Model<'_>) -> Option<Violation> {
     // By reporting node, affected node and kind: the record from which a cause is required.
     let mut reported: BTreeMap<(NodeId, NodeId, (&str, Duration)), RecordIndex> = BTreeMap::new();
-    for (place, record) in model.history.records.iter().enumerate() {
+    for (index, record) in model.history.records.iter().enumerate() {
         for (&(node, subject, (kind, lag)), since) in &mut reported {
             if record.at.saturating_since(model.at(*since)) <= lag {
                 continue;
             }
-            if !is_delayed(model, *since, place) {
+            if !is_delayed(model, *since, index) {
                 let what = format!("node {node} reported `{kind}` for node {subject} without a cause");
                 return Some(Violation::at(model, *since, what));
             }
-            *since = place;
+            *since = index;
         }
-        match &record.what {
-            What::NodeDown { node, .. } => reported.retain(|(reporter, ..), _| reporter != node),
-            What::Health(health) => {
+        match &record.kind {
+            EventKind::NodeDown { node, .. } => reported.retain(|(reporter, ..), _| reporter != node),
+            EventKind::Health(health) => {
                 let current = health.problems.iter().filter_map(|problem| {
                     let kind = TEMPORARY_PROBLEMS.into_iter().find(|(kind, _)| *kind == problem.kind)?;
                     Some((health.node, problem.node, kind))
@@ -101,7 +101,7 @@ fn problem_without_cause(model: &Model<'_>) -> Option<Violation> {
                 let current: Vec<_> = current.collect();
                 reported.retain(|key, _| key.0 != health.node || current.contains(key));
                 for key in current {
-                    reported.entry(key).or_insert(place);
+                    reported.entry(key).or_insert(index);
                 }
             }
             _ => {}
@@ -114,24 +114,24 @@ fn problem_without_cause(model: &Model<'_>) -> Option<Violation> {
 fn unreported_refusal(model: &Model<'_>) -> Option<Violation> {
     let mut refused: BTreeMap<(NodeId, NodeId), RecordIndex> = BTreeMap::new();
     let mut reporting: BTreeSet<NodeId> = BTreeSet::new();
-    for (place, record) in model.history.records.iter().enumerate() {
+    for (index, record) in model.history.records.iter().enumerate() {
         for (&(node, peer), &since) in &refused {
             let is_due = record.at.saturating_since(model.at(since)) > 2 * HEALTH_SAMPLE_PERIOD;
-            if is_due && !reporting.contains(&node) && !is_delayed(model, since, place) {
+            if is_due && !reporting.contains(&node) && !is_delayed(model, since, index) {
                 let what = format!("node {node} reported no problem, although node {peer} refused it");
                 return Some(Violation::at(model, since, what));
             }
         }
-        match &record.what {
-            What::Broker { node, event: Event::TakenForStranger { peer, .. } } => {
-                refused.insert((*node, *peer), place);
+        match &record.kind {
+            EventKind::Broker { node, event: Event::IdentityRejected { peer, .. } } => {
+                refused.insert((*node, *peer), index);
             }
-            What::PeerDown { node, peer } => drop(refused.remove(&(*node, *peer))),
-            What::NodeDown { node, .. } => refused.retain(|(end, _), _| end != node),
-            What::Health(health) if health.is_broken(health.node) && health.why_unready().is_some() => {
+            EventKind::PeerDown { node, peer } => drop(refused.remove(&(*node, *peer))),
+            EventKind::NodeDown { node, .. } => refused.retain(|(end, _), _| end != node),
+            EventKind::Health(health) if health.is_broken(health.node) && health.why_unready().is_some() => {
                 reporting.insert(health.node);
             }
-            What::Health(health) => drop(reporting.remove(&health.node)),
+            EventKind::Health(health) => drop(reporting.remove(&health.node)),
             _ => {}
         }
     }
@@ -140,9 +140,9 @@ fn unreported_refusal(model: &Model<'_>) -> Option<Violation> {
 
 /// Whether a fault delayed frames, disks or timers between two records.
 fn is_delayed(model: &Model<'_>, from: RecordIndex, until: RecordIndex) -> bool {
-    let windows = model.ground.windows.iter();
+    let windows = model.faults.windows.iter();
     // An fsync that begins during the slow-disk fault is delayed even if the fault ends first.
-    let end = |window: &Window<'_>| match *window.kind {
+    let end = |window: &FaultWindow<'_>| match *window.kind {
         FaultKind::SlowSync { extra_ms, .. } => window.until + Duration::from_millis(extra_ms),
         _ => window.until,
     };
@@ -162,7 +162,7 @@ fn is_delayed(model: &Model<'_>, from: RecordIndex, until: RecordIndex) -> bool 
 }
 
 /// The effect of a history record on the comparison of health reports with the true cluster state.
-enum Change {
+enum HealthChange {
     Nothing,
     /// The true cluster state has changed, so health reports may lag for a while.
     World,
@@ -172,7 +172,7 @@ enum Change {
 
 /// The state of the simulated cluster, and the latest health reports of its nodes.
 #[derive(Default)]
-struct Truth<'a> {
+struct ActualClusterState<'a> {
     /// The ends of links that are up, as (node, peer).
     link_ends: BTreeSet<(NodeId, NodeId)>,
     /// The latest term of each Raft group, and the leader elected in it (`None` once that node has gone
@@ -187,17 +187,17 @@ struct Truth<'a> {
     reports: BTreeMap<NodeId, &'a Health>,
 }
 
-impl<'a> Truth<'a> {
-    fn apply(&mut self, what: &'a What) -> Change {
-        match what {
-            What::Health(health) => {
+impl<'a> ActualClusterState<'a> {
+    fn apply(&mut self, kind: &'a EventKind) -> HealthChange {
+        match kind {
+            EventKind::Health(health) => {
                 self.joined.extend((!health.is_member()).then_some(health.node));
                 self.reports.insert(health.node, health);
-                return Change::Report;
+                return HealthChange::Report;
             }
-            What::PeerUp { node, peer } => drop(self.link_ends.insert((*node, *peer))),
-            What::PeerDown { node, peer } => drop(self.link_ends.remove(&(*node, *peer))),
-            What::NodeDown { node, .. } => {
+            EventKind::PeerUp { node, peer } => drop(self.link_ends.insert((*node, *peer))),
+            EventKind::PeerDown { node, peer } => drop(self.link_ends.remove(&(*node, *peer))),
+            EventKind::NodeDown { node, .. } => {
                 self.reports.remove(node);
                 self.restarted.insert(*node);
                 self.link_ends.retain(|(end, _)| end != node);
@@ -205,15 +205,15 @@ impl<'a> Truth<'a> {
                     .values_mut()
                     .for_each(|(_, winner)| *winner = winner.filter(|winner| winner != node));
             }
-            What::Broker { node, event: Event::Leading { shard, term } } => {
+            EventKind::Broker { node, event: Event::Leading { shard, term } } => {
                 let latest = self.elected.entry(*shard).or_default();
                 *latest = (*latest).max((*term, Some(*node)));
             }
-            What::Cluster { node, level, .. } => drop(self.levels.insert(*node, *level)),
-            What::NodeUp { .. } | What::FaultStarted { .. } | What::FaultEnded { .. } => {}
-            _ => return Change::Nothing,
+            EventKind::Cluster { node, level, .. } => drop(self.levels.insert(*node, *level)),
+            EventKind::NodeUp { .. } | EventKind::FaultStarted { .. } | EventKind::FaultEnded { .. } => {}
+            _ => return HealthChange::Nothing,
         }
-        Change::World
+        HealthChange::World
     }
 
     fn first_error(&self, model: &Model<'_>) -> Option<String> {

@@ -7,15 +7,16 @@ use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::{Duration, Instant};
 use bytestring::ByteString;
 use sim::history::{
-    Ack, ClientNo, Closer, ConnAck, Connect, Disconnect, Granted, History, NodeDown, Packet, Publish, Qos,
-    Record, Socket, Subscribe, Subscription, Tag, Unsubscribe, Version, What, Will,
+    Ack, AckReasons, ClientIndex, ClosedBy, ConnAck, Connect, Disconnect, DownReason, EventKind, History,
+    MessageId, Packet, Publish, QoS, Record, SocketTimes, Subscribe, Subscription, Unsubscribe, Version,
+    Will,
 };
 use sim::scenario::{ClientSpec, FaultKind, Scenario};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) const QOS0: Qos = Qos::AtMostOnce;
-pub(crate) const QOS1: Qos = Qos::AtLeastOnce;
-pub(crate) const QOS2: Qos = Qos::ExactlyOnce;
+pub(crate) const QOS0: QoS = QoS::AtMostOnce;
+pub(crate) const QOS1: QoS = QoS::AtLeastOnce;
+pub(crate) const QOS2: QoS = QoS::ExactlyOnce;
 const NODE: NodeId = NodeId(1);
 
 /// A history under construction, with its scenario.
@@ -24,10 +25,10 @@ pub(crate) struct HistoryBuilder {
     pub(crate) history: History,
     now: Instant,
     conns: u64,
-    current: BTreeMap<ClientNo, ConnId>,
-    was_here: BTreeMap<ClientNo, bool>,
-    numbers: BTreeMap<ClientNo, u32>,
-    sent: BTreeMap<Tag, Publish>,
+    current: BTreeMap<ClientIndex, ConnId>,
+    was_here: BTreeMap<ClientIndex, bool>,
+    numbers: BTreeMap<ClientIndex, u32>,
+    sent: BTreeMap<MessageId, Publish>,
 }
 
 impl HistoryBuilder {
@@ -58,29 +59,35 @@ impl HistoryBuilder {
     /// The history so far. One with exact times also gets the sockets of a network without any delay.
     pub(crate) fn with_sockets(&self) -> History {
         let mut history = self.history.clone();
-        let has = |is_kind: fn(&What) -> bool| history.records.iter().any(|record| is_kind(&record.what));
-        if !has(|what| matches!(what, What::ExactTiming)) || has(|what| matches!(what, What::Sockets(_))) {
+        let has =
+            |is_kind: fn(&EventKind) -> bool| history.records.iter().any(|record| is_kind(&record.kind));
+        if !has(|kind| matches!(kind, EventKind::ExactTiming))
+            || has(|kind| matches!(kind, EventKind::Sockets(_)))
+        {
             return history;
         }
-        let (mut sockets, mut down) = (BTreeMap::<ConnId, Socket>::new(), BTreeSet::new());
-        for Record { at, what } in &history.records {
-            let socket = what.conn().map(|conn| sockets.entry(conn).or_default());
-            match (what, socket) {
-                (What::NodeDown { node, .. }, _) => _ = down.insert(*node),
-                (What::NodeUp { node }, _) => _ = down.remove(node),
-                (What::Opened { node, .. }, Some(socket)) => {
+        let (mut sockets, mut down) = (BTreeMap::<ConnId, SocketTimes>::new(), BTreeSet::new());
+        for Record { at, kind } in &history.records {
+            let socket = kind.conn().map(|conn| sockets.entry(conn).or_default());
+            match (kind, socket) {
+                (EventKind::NodeDown { node, .. }, _) => _ = down.insert(*node),
+                (EventKind::NodeUp { node }, _) => _ = down.remove(node),
+                (EventKind::Opened { node, .. }, Some(socket)) => {
                     socket.accepted_at = (!down.contains(node)).then_some(*at);
                 }
-                (What::Sent { .. }, Some(socket)) => {
+                (EventKind::Sent { .. }, Some(socket)) => {
                     socket.packets.push((*at, socket.accepted_at.and(Some(*at))));
                 }
-                (What::Closed { by: Closer::Client, .. }, Some(socket)) => socket.eof_at = Some(*at),
-                (What::Closed { by: Closer::Broker, .. }, Some(socket)) => socket.closed_at = Some(*at),
+                (EventKind::Closed { by: ClosedBy::Client, .. }, Some(socket)) => socket.eof_at = Some(*at),
+                (EventKind::Closed { by: ClosedBy::Broker, .. }, Some(socket)) => {
+                    socket.closed_at = Some(*at);
+                }
                 _ => {}
             }
         }
-        let end = history.records.pop_if(|last| matches!(last.what, What::End { .. }));
-        history.push(history.records.last().map_or(Instant::ZERO, |last| last.at), What::Sockets(sockets));
+        let end = history.records.pop_if(|last| matches!(last.kind, EventKind::End { .. }));
+        history
+            .push(history.records.last().map_or(Instant::ZERO, |last| last.at), EventKind::Sockets(sockets));
         history.records.extend(end);
         history
     }
@@ -88,7 +95,7 @@ impl HistoryBuilder {
     /// Runs `checker` and returns its violation. Panics if it finds none.
     pub(crate) fn violation(&self, checker: Checker) -> Violation {
         match self.verdict(checker) {
-            Verdict::Violated(because) => because,
+            Verdict::Violated(violation) => violation,
             other => panic!("{} says {other:?}", checker.name),
         }
     }
@@ -108,15 +115,15 @@ impl HistoryBuilder {
         }
     }
 
-    pub(crate) fn push(&mut self, what: What) -> usize {
+    pub(crate) fn push(&mut self, kind: EventKind) -> usize {
         self.now = self.now + Duration::from_millis(1);
-        self.history.push(self.now, what);
+        self.history.push(self.now, kind);
         self.history.records.len() - 1
     }
 
     /// Like [`Self::push`], with the time of the previous record.
-    pub(crate) fn push_at_once(&mut self, what: What) {
-        self.history.push(self.now, what);
+    pub(crate) fn push_at_once(&mut self, kind: EventKind) {
+        self.history.push(self.now, kind);
     }
 
     pub(crate) fn wait_ms(&mut self, ms: u64) {
@@ -124,21 +131,21 @@ impl HistoryBuilder {
     }
 
     /// Adds and connects a client that keeps its session for an hour.
-    pub(crate) fn durable(&mut self, client_id: &str) -> ClientNo {
+    pub(crate) fn durable(&mut self, client_id: &str) -> ClientIndex {
         let client = self.scenario.client(ClientSpec::durable(client_id, Version::V5));
         self.join(client);
         client
     }
 
     /// Adds and connects a client whose session ends with its connection.
-    pub(crate) fn clean(&mut self, client_id: &str) -> ClientNo {
+    pub(crate) fn clean(&mut self, client_id: &str) -> ClientIndex {
         let client = self.scenario.client(ClientSpec::clean(client_id, Version::V5));
         self.join(client);
         client
     }
 
     /// The CONNECT that the client's `ClientSpec` describes.
-    pub(crate) fn connect_of(&self, client: ClientNo) -> Connect {
+    pub(crate) fn connect_of(&self, client: ClientIndex) -> Connect {
         let spec = &self.scenario.clients[client.index()];
         Connect {
             version: spec.version,
@@ -153,14 +160,14 @@ impl HistoryBuilder {
 
     /// Connects with the client's default CONNECT. Session Present is set if a durable session existed
     /// before.
-    pub(crate) fn join(&mut self, client: ClientNo) -> ConnId {
+    pub(crate) fn join(&mut self, client: ClientIndex) -> ConnId {
         let connect = self.connect_of(client);
         let present = !connect.clean_start && self.was_here.get(&client).copied().unwrap_or(false);
         self.join_as(client, connect, present)
     }
 
     /// Records `connect`, and a CONNACK with the given Session Present flag.
-    pub(crate) fn join_as(&mut self, client: ClientNo, connect: Connect, session_present: bool) -> ConnId {
+    pub(crate) fn join_as(&mut self, client: ClientIndex, connect: Connect, session_present: bool) -> ConnId {
         let conn = self.call(client, connect);
         self.was_here.insert(client, true);
         self.got(client, Packet::ConnAck(ConnAck { session_present, ..ConnAck::bare(0) }));
@@ -168,17 +175,17 @@ impl HistoryBuilder {
     }
 
     /// Opens a connection and sends CONNECT.
-    pub(crate) fn call(&mut self, client: ClientNo, connect: Connect) -> ConnId {
+    pub(crate) fn call(&mut self, client: ClientIndex, connect: Connect) -> ConnId {
         let conn = ConnId(self.conns);
         self.conns += 1;
-        self.push(What::Opened { client, conn, node: NODE });
+        self.push(EventKind::Opened { client, conn, node: NODE });
         self.current.insert(client, conn);
         self.sends(client, Packet::Connect(connect));
         conn
     }
 
     /// A will message for a CONNECT, and the tag that identifies it in the history.
-    pub(crate) fn will(&mut self, client: ClientNo, topic: &str, delay_s: u32) -> (Tag, Will) {
+    pub(crate) fn will(&mut self, client: ClientIndex, topic: &str, delay_s: u32) -> (MessageId, Will) {
         let tag = self.name(client);
         let will = Will {
             topic: topic.into(),
@@ -195,72 +202,72 @@ impl HistoryBuilder {
         (tag, will)
     }
 
-    pub(crate) fn conn(&self, client: ClientNo) -> ConnId {
+    pub(crate) fn conn(&self, client: ClientIndex) -> ConnId {
         self.current[&client]
     }
 
-    pub(crate) fn closes(&mut self, client: ClientNo, by: Closer) {
+    pub(crate) fn closes(&mut self, client: ClientIndex, by: ClosedBy) {
         let conn = self.conn(client);
-        self.push(What::Closed { client, conn, by });
+        self.push(EventKind::Closed { client, conn, by });
     }
 
-    pub(crate) fn closes_conn(&mut self, client: ClientNo, conn: ConnId, by: Closer) {
-        self.push(What::Closed { client, conn, by });
+    pub(crate) fn closes_conn(&mut self, client: ClientIndex, conn: ConnId, by: ClosedBy) {
+        self.push(EventKind::Closed { client, conn, by });
     }
 
-    pub(crate) fn leaves(&mut self, client: ClientNo, reason: u8) {
+    pub(crate) fn leaves(&mut self, client: ClientIndex, reason: u8) {
         self.sends(client, Packet::Disconnect(Disconnect { reason, session_expiry_s: None }));
-        self.closes(client, Closer::Client);
+        self.closes(client, ClosedBy::Client);
     }
 
-    pub(crate) fn sends(&mut self, client: ClientNo, packet: Packet) -> usize {
+    pub(crate) fn sends(&mut self, client: ClientIndex, packet: Packet) -> usize {
         let conn = self.conn(client);
-        self.push(What::Sent { client, conn, packet })
+        self.push(EventKind::Sent { client, conn, packet })
     }
 
-    pub(crate) fn got(&mut self, client: ClientNo, packet: Packet) -> usize {
+    pub(crate) fn got(&mut self, client: ClientIndex, packet: Packet) -> usize {
         let conn = self.conn(client);
         self.got_on(client, conn, packet)
     }
 
-    pub(crate) fn got_on(&mut self, client: ClientNo, conn: ConnId, packet: Packet) -> usize {
-        self.push(What::Received { client, conn, packet })
+    pub(crate) fn got_on(&mut self, client: ClientIndex, conn: ConnId, packet: Packet) -> usize {
+        self.push(EventKind::Received { client, conn, packet })
     }
 
     /// Records a SUBSCRIBE and the SUBACK that grants it.
-    pub(crate) fn subscribes(&mut self, client: ClientNo, filter: &str, qos: Qos) {
+    pub(crate) fn subscribes(&mut self, client: ClientIndex, filter: &str, qos: QoS) {
         self.subscribes_with(client, Subscription::plain(filter, qos), None);
     }
 
-    pub(crate) fn subscribes_with(&mut self, client: ClientNo, options: Subscription, id: Option<u32>) {
+    pub(crate) fn subscribes_with(&mut self, client: ClientIndex, options: Subscription, id: Option<u32>) {
         let granted = options.qos as u8;
         self.asks(client, options, id);
-        self.got(client, Packet::SubAck(Granted { id: 900, reasons: vec![granted] }));
+        self.got(client, Packet::SubAck(AckReasons { id: 900, reasons: vec![granted] }));
     }
 
     /// Records a SUBSCRIBE without its SUBACK.
-    pub(crate) fn asks(&mut self, client: ClientNo, options: Subscription, subscription_id: Option<u32>) {
+    pub(crate) fn asks(&mut self, client: ClientIndex, options: Subscription, subscription_id: Option<u32>) {
         self.sends(client, Packet::Subscribe(Subscribe { id: 900, filters: vec![options], subscription_id }));
     }
 
-    pub(crate) fn unsubscribes(&mut self, client: ClientNo, filter: &str) {
+    pub(crate) fn unsubscribes(&mut self, client: ClientIndex, filter: &str) {
         self.sends(client, Packet::Unsubscribe(Unsubscribe { id: 901, filters: vec![filter.into()] }));
-        self.got(client, Packet::UnsubAck(Granted { id: 901, reasons: vec![0] }));
+        self.got(client, Packet::UnsubAck(AckReasons { id: 901, reasons: vec![0] }));
     }
 
-    pub(crate) fn name(&mut self, client: ClientNo) -> Tag {
+    pub(crate) fn name(&mut self, client: ClientIndex) -> MessageId {
         let number = self.numbers.entry(client).or_insert(0);
-        let tag = Tag { publisher: client, number: *number };
+        let tag = MessageId { publisher: client, number: *number };
         *number += 1;
         tag
     }
 
     /// Records that the client sends a PUBLISH with packet identifier `id` (0 for QoS 0).
-    pub(crate) fn publishes(&mut self, client: ClientNo, topic: &str, qos: Qos, id: u16) -> Tag {
+    pub(crate) fn publishes(&mut self, client: ClientIndex, topic: &str, qos: QoS, id: u16) -> MessageId {
         self.publishes_with(client, Publish { topic: topic.into(), qos, id, ..Publish::default() })
     }
 
-    pub(crate) fn publishes_with(&mut self, client: ClientNo, publish: Publish) -> Tag {
+    pub(crate) fn publishes_with(&mut self, client: ClientIndex, publish: Publish) -> MessageId {
         let tag = self.name(client);
         let publish = Publish { payload: tag.payload(0), topic_on_wire: true, ..publish };
         self.sent.insert(tag, publish.clone());
@@ -269,20 +276,20 @@ impl HistoryBuilder {
     }
 
     /// Records that the client resends the message `tag`, with DUP set.
-    pub(crate) fn republishes(&mut self, client: ClientNo, tag: Tag) {
+    pub(crate) fn republishes(&mut self, client: ClientIndex, tag: MessageId) {
         let publish = Publish { dup: true, ..self.sent[&tag].clone() };
         self.sends(client, Packet::Publish(publish));
     }
 
     /// Records the PUBACK, or the whole QoS 2 handshake, for the client's message `tag`.
-    pub(crate) fn acknowledged(&mut self, client: ClientNo, tag: Tag) {
+    pub(crate) fn acknowledged(&mut self, client: ClientIndex, tag: MessageId) {
         let publish = self.sent[&tag].clone();
         match publish.qos {
-            Qos::AtMostOnce => {}
-            Qos::AtLeastOnce => {
+            QoS::AtMostOnce => {}
+            QoS::AtLeastOnce => {
                 self.got(client, Packet::PubAck(Ack::ok(publish.id)));
             }
-            Qos::ExactlyOnce => {
+            QoS::ExactlyOnce => {
                 self.got(client, Packet::PubRec(Ack::ok(publish.id)));
                 self.sends(client, Packet::PubRel(Ack::ok(publish.id)));
                 self.got(client, Packet::PubComp(Ack::ok(publish.id)));
@@ -291,14 +298,14 @@ impl HistoryBuilder {
     }
 
     /// Records a PUBLISH and its acknowledgement. QoS 1 and 2 use packet identifier 7.
-    pub(crate) fn says(&mut self, client: ClientNo, topic: &str, qos: Qos) -> Tag {
+    pub(crate) fn says(&mut self, client: ClientIndex, topic: &str, qos: QoS) -> MessageId {
         let tag = self.publishes(client, topic, qos, if qos == QOS0 { 0 } else { 7 });
         self.acknowledged(client, tag);
         tag
     }
 
     /// Records a retained QoS 1 PUBLISH and its PUBACK.
-    pub(crate) fn retains(&mut self, client: ClientNo, topic: &str) -> Tag {
+    pub(crate) fn retains(&mut self, client: ClientIndex, topic: &str) -> MessageId {
         let tag = self.publishes_with(
             client,
             Publish { topic: topic.into(), qos: QOS1, id: 8, retain: true, ..Publish::default() },
@@ -308,31 +315,31 @@ impl HistoryBuilder {
     }
 
     /// The PUBLISH that delivers the message `tag`, with packet identifier `id`.
-    pub(crate) fn copy(&self, tag: Tag, id: u16) -> Publish {
+    pub(crate) fn copy(&self, tag: MessageId, id: u16) -> Publish {
         Publish { id, retain: false, dup: false, ..self.sent[&tag].clone() }
     }
 
     /// The client receives a message and does not acknowledge it.
-    pub(crate) fn hears(&mut self, client: ClientNo, tag: Tag, id: u16) -> usize {
+    pub(crate) fn hears(&mut self, client: ClientIndex, tag: MessageId, id: u16) -> usize {
         let publish = self.copy(tag, id);
         self.got(client, Packet::Publish(publish))
     }
 
     /// Records that the client receives the message `tag` and completes its acknowledgement.
-    pub(crate) fn takes(&mut self, client: ClientNo, tag: Tag, id: u16) {
+    pub(crate) fn takes(&mut self, client: ClientIndex, tag: MessageId, id: u16) {
         let publish = self.copy(tag, id);
         self.takes_as(client, publish);
     }
 
-    pub(crate) fn takes_as(&mut self, client: ClientNo, publish: Publish) {
+    pub(crate) fn takes_as(&mut self, client: ClientIndex, publish: Publish) {
         let (qos, id) = (publish.qos, publish.id);
         self.got(client, Packet::Publish(publish));
         match qos {
-            Qos::AtMostOnce => {}
-            Qos::AtLeastOnce => {
+            QoS::AtMostOnce => {}
+            QoS::AtLeastOnce => {
                 self.sends(client, Packet::PubAck(Ack::ok(id)));
             }
-            Qos::ExactlyOnce => {
+            QoS::ExactlyOnce => {
                 self.sends(client, Packet::PubRec(Ack::ok(id)));
                 self.got(client, Packet::PubRel(Ack::ok(id)));
                 self.sends(client, Packet::PubComp(Ack::ok(id)));
@@ -341,29 +348,29 @@ impl HistoryBuilder {
     }
 
     /// The broker records why it dropped a message.
-    pub(crate) fn drops(&mut self, client: ClientNo, tag: Tag, reason: DropReason) {
+    pub(crate) fn drops(&mut self, client: ClientIndex, tag: MessageId, reason: DropReason) {
         let client_id = ByteString::from(self.scenario.clients[client.index()].client_id.as_str());
         let (topic, payload) = (self.sent[&tag].topic.clone(), tag.payload(0));
         let event = Event::Dropped { client_id: Some(client_id), topic, payload, reason };
-        self.push(What::Broker { node: NODE, event });
+        self.push(EventKind::Broker { node: NODE, event });
     }
 
     pub(crate) fn fault(&mut self, kind: FaultKind, ms: u64) {
         let fault = self.scenario.fault(self.now.as_millis(), self.now.as_millis() + ms, kind);
-        self.push(What::FaultStarted { fault });
+        self.push(EventKind::FaultStarted { fault });
         self.wait_ms(ms);
-        self.push(What::FaultEnded { fault });
+        self.push(EventKind::FaultEnded { fault });
     }
 
     pub(crate) fn starts(&mut self) {
-        self.push(What::NodeUp { node: NODE });
+        self.push(EventKind::NodeUp { node: NODE });
     }
 
     /// Records that the node goes down, and that the connections of `clients` close.
-    pub(crate) fn goes_down(&mut self, why: NodeDown, clients: &[ClientNo]) {
-        self.push(What::NodeDown { node: NODE, why });
+    pub(crate) fn goes_down(&mut self, why: DownReason, clients: &[ClientIndex]) {
+        self.push(EventKind::NodeDown { node: NODE, why });
         for client in clients {
-            self.closes(*client, Closer::Network);
+            self.closes(*client, ClosedBy::Network);
         }
     }
 
@@ -372,9 +379,9 @@ impl HistoryBuilder {
         self.ends_with(&[]);
     }
 
-    pub(crate) fn ends_with(&mut self, restless: &[ClientNo]) {
-        self.push(What::Healed);
+    pub(crate) fn ends_with(&mut self, restless: &[ClientIndex]) {
+        self.push(EventKind::Healed);
         self.wait_ms(10_000);
-        self.push(What::End { restless: restless.to_vec() });
+        self.push(EventKind::End { restless: restless.to_vec() });
     }
 }

@@ -6,7 +6,7 @@ use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
-use sim::history::{NodeDown, What};
+use sim::history::{DownReason, EventKind};
 use sim::scenario::FaultKind;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,9 +16,9 @@ use std::collections::{BTreeMap, BTreeSet};
 ///   the write that recorded the higher level. Only an orderly stop, or a kill after that write, preserves
 ///   it. A full disk or a pause delays the write, and an orderly stop discards a write that still waits for
 ///   space.
-pub(super) const LEVEL_OF_ALL: Checker = Checker {
+pub(super) const FEATURE_LEVEL_SUPPORTED: Checker = Checker {
     number: 42,
-    name: "LevelOfAll",
+    name: "FeatureLevelSupported",
     statement: "a cluster uses a feature level only if every member supports it, and no member returns to a \
                 lower level",
     clause: "ours",
@@ -29,9 +29,9 @@ pub(super) const LEVEL_OF_ALL: Checker = Checker {
 /// - Frames that a node does not report as unreadable: the checker reads the broker's events.
 /// - One frame for each handshake that a member rejects because its peer's version supports only feature
 ///   level 1. That version cannot decode the rejection.
-pub(super) const UNDERSTOOD: Checker = Checker {
+pub(super) const PEER_FRAMES_VALID: Checker = Checker {
     number: 44,
-    name: "Understood",
+    name: "PeerFramesValid",
     statement: "no member sends a frame that its receiver rejects as malformed or invalid",
     clause: "ours",
     check: |model| Verdict::first(not_understood(model)),
@@ -40,7 +40,7 @@ pub(super) const UNDERSTOOD: Checker = Checker {
 /// The feature level and the members that one node reports for its cluster.
 #[derive(Clone, Copy)]
 struct MemberReport<'a> {
-    place: RecordIndex,
+    index: RecordIndex,
     node: NodeId,
     level: FeatureLevel,
     members: &'a [NodeId],
@@ -55,14 +55,14 @@ fn too_early(model: &Model<'_>) -> Option<Violation> {
         let Some(before) = before.filter(|before| before.level < account.level) else { continue };
         model.cases.judged("raised levels");
         let is_old =
-            |member: &&NodeId| model.ground.program(**member, model.at(account.place)) < account.level;
+            |member: &&NodeId| model.faults.program(**member, model.at(account.index)) < account.level;
         let mut stay = account.members.iter().filter(|member| before.members.contains(member));
         if let Some(old) = stay.find(is_old) {
             let (node, level) = (account.node, account.level);
             let what = format!(
                 "node {node} used feature level {level}, which the version on node {old} does not support"
             );
-            return Some(Violation::at(model, account.place, what).after([before.place]));
+            return Some(Violation::at(model, account.index, what).after([before.index]));
         }
     }
     None
@@ -74,36 +74,39 @@ fn falls_back(model: &Model<'_>) -> Option<Violation> {
     accounts(model).filter(|account| !has_lost_its_disk(model, account.node)).find_map(|account| {
         let (node, level) = (account.node, account.level);
         let before = known.insert(node, account).filter(|before| before.level > level)?;
-        let downs = model.ground.downs.iter().filter(|down| down.node == node);
-        let mut downs = downs.filter(|down| (before.place..account.place).contains(&down.place));
+        let downs = model.faults.downs.iter().filter(|down| down.node == node);
+        let mut downs = downs.filter(|down| (before.index..account.index).contains(&down.index));
         let may_fall = downs.any(|down| match down.why {
-            NodeDown::Stopped => waits_for_space(model, node, before.place, down.place),
-            NodeDown::Killed => writable_since(model, node, down.place).is_none_or(|since| {
-                down.at <= model.ground.written_at(node, since.max(model.at(before.place)))
+            DownReason::Stopped => waits_for_space(model, node, before.index, down.index),
+            DownReason::Killed => writable_since(model, node, down.index).is_none_or(|since| {
+                down.at <= model.faults.written_at(node, since.max(model.at(before.index)))
             }),
             // Any other failure may lose the write that recorded the feature level.
             _ => true,
         });
         let what = format!("node {node} used feature level {level} after level {}", before.level);
-        (!may_fall).then(|| Violation::at(model, account.place, what).after([before.place]))
+        (!may_fall).then(|| Violation::at(model, account.index, what).after([before.index]))
     })
 }
 
-/// Whether a disk write of `node` may still be waiting for free space at the history record `place`. The
-/// write began at the record `write`. True if the disk was full both when the write was due and at `place`.
-fn waits_for_space(model: &Model<'_>, node: NodeId, write: RecordIndex, place: RecordIndex) -> bool {
-    let due_at = model.ground.written_at(node, model.at(write));
-    let due = (write..place).find(|later| model.at(*later) > due_at).unwrap_or(place);
-    [due, place].into_iter().all(|place| writable_since(model, node, place).is_none())
+/// Whether a disk write of `node` may still be waiting for free space at the history record `index`. The
+/// write began at the record `write`. True if the disk was full both when the write was due and at `index`.
+fn waits_for_space(model: &Model<'_>, node: NodeId, write: RecordIndex, index: RecordIndex) -> bool {
+    let due_at = model.faults.written_at(node, model.at(write));
+    let due = (write..index).find(|later| model.at(*later) > due_at).unwrap_or(index);
+    [due, index].into_iter().all(|index| writable_since(model, node, index).is_none())
 }
 
-/// The time at which `node` last regained disk space or started, before the record `place`. `None` if the
+/// The time at which `node` last regained disk space or started, before the record `index`. `None` if the
 /// disk is full.
-fn writable_since(model: &Model<'_>, node: NodeId, place: RecordIndex) -> Option<Instant> {
-    for record in model.history.records[..place].iter().rev() {
-        match &record.what {
-            What::Broker { node: of, event: Event::NoRoom } if *of == node => return None,
-            What::Broker { node: of, event: Event::RoomAgain } | What::NodeUp { node: of } if *of == node => {
+fn writable_since(model: &Model<'_>, node: NodeId, index: RecordIndex) -> Option<Instant> {
+    for record in model.history.records[..index].iter().rev() {
+        match &record.kind {
+            EventKind::Broker { node: of, event: Event::DiskFull } if *of == node => return None,
+            EventKind::Broker { node: of, event: Event::DiskSpaceRecovered }
+            | EventKind::NodeUp { node: of }
+                if *of == node =>
+            {
                 return Some(record.at);
             }
             _ => {}
@@ -113,7 +116,7 @@ fn writable_since(model: &Model<'_>, node: NodeId, place: RecordIndex) -> Option
 }
 
 fn has_lost_its_disk(model: &Model<'_>, node: NodeId) -> bool {
-    model.ground.windows.iter().any(|window| match window.kind {
+    model.faults.windows.iter().any(|window| match window.kind {
         FaultKind::Wipe { node: lost } | FaultKind::BitRot { node: lost, .. } => *lost == node,
         _ => false,
     })
@@ -126,7 +129,7 @@ pub(super) fn left_behind(model: &Model<'_>, end: RecordIndex) -> Option<Violati
     let last: BTreeMap<NodeId, MemberReport<'_>> =
         accounts(model).map(|account| (account.node, account)).collect();
     let is_up = |account: &&MemberReport<'_>| {
-        !model.ground.downs.iter().any(|down| down.node == account.node && down.place > account.place)
+        !model.faults.downs.iter().any(|down| down.node == account.node && down.index > account.index)
     };
     let highest = accounts(model).map(|account| account.level).max()?;
     last.values().filter(is_up).find_map(|account| {
@@ -137,13 +140,13 @@ pub(super) fn left_behind(model: &Model<'_>, end: RecordIndex) -> Option<Violati
         };
         let what =
             format!("at the end of the run, node {node} used feature level {level}, but {reason} {expected}");
-        (level < expected).then(|| Violation::at(model, end, what).after([account.place]))
+        (level < expected).then(|| Violation::at(model, end, what).after([account.index]))
     })
 }
 
 /// Whether `member` has failed permanently, and the operator does not remove it.
 fn stays_absent(model: &Model<'_>, member: NodeId) -> bool {
-    let mut faults = model.ground.windows.iter().map(|window| window.kind);
+    let mut faults = model.faults.windows.iter().map(|window| window.kind);
     let removes = |kind: &FaultKind| match kind {
         FaultKind::Leave { node } | FaultKind::Replace { old: node, .. } => *node == member,
         _ => false,
@@ -155,23 +158,26 @@ fn not_understood(model: &Model<'_>) -> Option<Violation> {
     // Handshake rejections in flight to builds of feature level 1, which cannot decode them, by sender and
     // receiver.
     let mut rejections: BTreeSet<(NodeId, NodeId)> = BTreeSet::new();
-    model.history.records.iter().enumerate().find_map(|(place, record)| match &record.what {
-        What::Broker { node, event: Event::PeerProgramTooOld { peer, newest: FeatureLevel::FIRST, .. } } => {
+    model.history.records.iter().enumerate().find_map(|(index, record)| match &record.kind {
+        EventKind::Broker {
+            node,
+            event: Event::PeerProgramTooOld { peer, newest: FeatureLevel::FIRST, .. },
+        } => {
             rejections.insert((*node, *peer));
             None
         }
-        What::PeerUp { .. } => {
+        EventKind::PeerUp { .. } => {
             model.cases.judged("links");
             None
         }
-        What::Broker { node, event: Event::PeerFrameRefused { peer } } => {
+        EventKind::Broker { node, event: Event::PeerFrameRefused { peer } } => {
             if rejections.remove(&(*peer, *node)) {
                 return None;
             }
-            let context = rejection_context(model, *node, *peer, place);
+            let context = rejection_context(model, *node, *peer, index);
             let what =
                 format!("node {node} rejected a frame from node {peer} as malformed or invalid{context}");
-            Some(Violation::at(model, place, what))
+            Some(Violation::at(model, index, what))
         }
         _ => None,
     })
@@ -179,11 +185,11 @@ fn not_understood(model: &Model<'_>) -> Option<Violation> {
 
 /// Context for a rejected frame, because the broker's event names neither the frame nor the reason. In the
 /// simulator, the failure diagnosis later replaces this text with the frame and the reason.
-fn rejection_context(model: &Model<'_>, node: NodeId, peer: NodeId, place: RecordIndex) -> String {
+fn rejection_context(model: &Model<'_>, node: NodeId, peer: NodeId, index: RecordIndex) -> String {
     let mut leaders: BTreeMap<ShardId, NodeId> = BTreeMap::new();
     let mut new_replicas: Vec<ShardId> = Vec::new();
-    for record in &model.history.records[..place] {
-        let What::Broker { node: reporter, event } = &record.what else { continue };
+    for record in &model.history.records[..index] {
+        let EventKind::Broker { node: reporter, event } = &record.kind else { continue };
         match event {
             Event::Leading { shard, .. } => _ = leaders.insert(*shard, *reporter),
             Event::ReplicaBegun { shard } if *reporter == node => new_replicas.push(*shard),
@@ -193,8 +199,8 @@ fn rejection_context(model: &Model<'_>, node: NodeId, peer: NodeId, place: Recor
             _ => {}
         }
     }
-    let at = model.at(place);
-    let (own, theirs) = (model.ground.program(node, at), model.ground.program(peer, at));
+    let at = model.at(index);
+    let (own, theirs) = (model.faults.program(node, at), model.faults.program(peer, at));
     let snapshot = new_replicas.iter().rev().find(|shard| leaders.get(*shard) == Some(&peer)).map(|shard| {
         format!(
             "node {node} has installed no snapshot in its new replica of shard {shard}, whose last elected \
@@ -208,9 +214,9 @@ fn rejection_context(model: &Model<'_>, node: NodeId, peer: NodeId, place: Recor
 }
 
 fn accounts<'a>(model: &Model<'a>) -> impl Iterator<Item = MemberReport<'a>> {
-    model.history.records.iter().enumerate().filter_map(|(place, record)| match &record.what {
-        What::Cluster { node, level, members } => {
-            Some(MemberReport { place, node: *node, level: *level, members })
+    model.history.records.iter().enumerate().filter_map(|(index, record)| match &record.kind {
+        EventKind::Cluster { node, level, members } => {
+            Some(MemberReport { index, node: *node, level: *level, members })
         }
         _ => None,
     })

@@ -4,12 +4,12 @@ use super::client::owners;
 use super::{CONVERGES, Checker, Verdict, Violation, backpressure, levels};
 use crate::checkers::cases::is_judged;
 use crate::model::requests::{self, RequestKind};
-use crate::model::{Conn, Model, RecordIndex, Window};
+use crate::model::{Conn, FaultWindow, Model, RecordIndex};
 use broker_core::auth::Action;
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
-use sim::history::{ClientNo, Closer, NodeDown, Packet, Qos, What, group_name};
+use sim::history::{ClientIndex, ClosedBy, DownReason, EventKind, Packet, QoS, group_name};
 use sim::scenario::{Direction, FaultKind};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,23 +64,23 @@ fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let keep_alive_s = connack.keep_alive_s.unwrap_or(connect.keep_alive_s);
     let limit = Duration::from_millis(1_500 * u64::from(keep_alive_s));
     let sent: Vec<RecordIndex> = conn
-        .places
+        .indexes
         .iter()
         .copied()
-        .filter(|place| matches!(model.record(*place).what, What::Sent { .. }))
+        .filter(|index| matches!(model.record(*index).kind, EventKind::Sent { .. }))
         .collect();
     let last_sent = *sent.last()?;
-    let delayed = model.ground.delayed_until(conn.client, conn.node, conn.opened_at, model.ground.last_at);
-    let unheard = model.ground.half_open(conn.client, conn.opened_at, model.ground.last_at);
-    let closed_at = conn.closed.map_or(model.ground.last_at, |(_, at, _)| at);
-    let slack = model.ground.clock_slack_between(conn.opened_at, closed_at)
+    let delayed = model.faults.delayed_until(conn.client, conn.node, conn.opened_at, model.faults.last_at);
+    let unheard = model.faults.half_open(conn.client, conn.opened_at, model.faults.last_at);
+    let closed_at = conn.closed.map_or(model.faults.last_at, |(_, at, _)| at);
+    let slack = model.faults.clock_slack_between(conn.opened_at, closed_at)
         + Duration::from_millis(500)
-        + model.ground.healthy_delay();
-    if let Some((place, _)) = conn.dismissed.filter(|(_, dismissed)| dismissed.reason == KEEP_ALIVE_TIMEOUT) {
-        let before = sent.iter().rev().find(|sent| **sent < place).copied().unwrap_or(accepted);
-        let silent = model.at(place).saturating_since(model.at(before));
+        + model.faults.healthy_delay();
+    if let Some((index, _)) = conn.dismissed.filter(|(_, dismissed)| dismissed.reason == KEEP_ALIVE_TIMEOUT) {
+        let before = sent.iter().rev().find(|sent| **sent < index).copied().unwrap_or(accepted);
+        let silent = model.at(index).saturating_since(model.at(before));
         let too_soon = keep_alive_s == 0 || silent + slack < limit;
-        let disturbed = model.ground.disturbed(model.at(before), model.at(place));
+        let disturbed = model.faults.disturbed(model.at(before), model.at(index));
         let is_excused = too_soon && (delayed.is_some() || unheard || disturbed);
         if is_judged!(model, "keep-alive timeouts", is_excused => "a fault may have delayed packets")
             && too_soon
@@ -91,26 +91,26 @@ fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
                 conn.id,
                 silent.as_secs_f64()
             );
-            return Some(Violation::at(model, place, what).after([before, accepted]));
+            return Some(Violation::at(model, index, what).after([before, accepted]));
         }
     }
     if keep_alive_s == 0 {
         return None;
     }
-    if let Some(because) = served_after_silence(model, conn, &sent, limit + slack) {
-        return Some(because);
+    if let Some(violation) = served_after_silence(model, conn, &sent, limit + slack) {
+        return Some(violation);
     }
     if delayed.is_some() || unheard {
         return None;
     }
     // For the client, the silence ends when the connection is closed or the run ends.
-    let until = conn.closed.map_or(model.ground.last_at, |(_, at, _)| at);
+    let until = conn.closed.map_or(model.faults.last_at, |(_, at, _)| at);
     let silences = sent.windows(2).map(|pair| (pair[0], model.at(pair[1])));
     let silent = silences.chain([(last_sent, until)]).find(|(from, until)| {
         // The broker does not enforce the keep alive while a client's requests wait for a quorum.
-        let waits = model.ground.disturbed(model.at(*from), *until);
+        let waits = model.faults.disturbed(model.at(*from), *until);
         // A client does not notice that its node has lost power.
-        let is_held = model.ground.is_up_throughout(conn.node, model.at(accepted), model.at(*from));
+        let is_held = model.faults.is_up_throughout(conn.node, model.at(accepted), model.at(*from));
         until.saturating_since(model.at(*from)) > limit + slack
             && up_from(model, *from, *until)
             && !waits
@@ -144,14 +144,14 @@ fn served_after_silence(
     sent: &[RecordIndex],
     limit: Duration,
 ) -> Option<Violation> {
-    let until = conn.closed.map_or(model.ground.last_at, |(_, at, _)| at);
-    let holds_up = |window: &&Window<'_>| match window.kind {
+    let until = conn.closed.map_or(model.faults.last_at, |(_, at, _)| at);
+    let holds_up = |window: &&FaultWindow<'_>| match window.kind {
         FaultKind::Stall { client, direction } => *client == conn.client && *direction != Direction::ToClient,
         _ => false,
     };
     // Faults that delay individual bytes make the start of the silence uncertain. A paused node cannot detect
     // a keep-alive timeout.
-    let blurred = model.ground.windows.iter().any(|window| {
+    let blurred = model.faults.windows.iter().any(|window| {
         let about = window.from <= until && conn.opened_at <= window.until;
         about
             && match window.kind {
@@ -162,17 +162,17 @@ fn served_after_silence(
                 _ => false,
             }
     });
-    if blurred || model.ground.disturbed(conn.opened_at, until) {
+    if blurred || model.faults.disturbed(conn.opened_at, until) {
         return None;
     }
     let accepted = conn.accepted()?;
     let stalls =
-        model.ground.windows.iter().filter(holds_up).filter(|window| window.from > model.at(accepted));
+        model.faults.windows.iter().filter(holds_up).filter(|window| window.from > model.at(accepted));
     let stalls = stalls.map(|window| (window.from, window.until));
     let pauses = sent.windows(2).map(|pair| (pair[0], model.at(pair[1])));
     let pauses = pauses.filter(|(from, until)| until.saturating_since(model.at(*from)) > limit);
     let pauses = pauses.map(|(from, until)| (read_at(model, conn, from), until));
-    let no_stall = model.ground.windows.iter().all(|window| !holds_up(&window));
+    let no_stall = model.faults.windows.iter().all(|window| !holds_up(&window));
     let pauses = pauses.filter(|(from, _)| no_stall && *from >= model.at(accepted));
     let kept = stalls.chain(pauses).find(|(from, until)| {
         until.saturating_since(*from) > limit && conn.alive_at >= *until && conn.opened_at <= *from
@@ -181,46 +181,46 @@ fn served_after_silence(
     let what = format!(
         "a client that had been silent for {silent_s:.1} s got a response instead of being disconnected"
     );
-    Some(Violation::at(model, accepted, what).after(conn.places.last().copied()))
+    Some(Violation::at(model, accepted, what).after(conn.indexes.last().copied()))
 }
 
 /// Whether no node went down between the record `from` and the time `until`.
 fn up_from(model: &Model<'_>, from: RecordIndex, until: Instant) -> bool {
-    !model.ground.downs.iter().any(|down| down.place > from && down.at <= until)
+    !model.faults.downs.iter().any(|down| down.index > from && down.at <= until)
 }
 
 fn converges(model: &Model<'_>) -> Verdict {
     let rotten = |node: NodeId| {
-        let windows = model.ground.windows.iter();
+        let windows = model.faults.windows.iter();
         windows
             .map(|window| window.kind)
             .any(|kind| matches!(kind, FaultKind::BitRot { node: rotten, .. } if *rotten == node))
     };
     // A member with a damaged disk is replaced, so it need not restart.
-    let is_expected = |node: NodeId| rotten(node) && model.ground.is_gone_for_good(node);
-    let refused = model.history.records.iter().enumerate().find_map(|(place, record)| match &record.what {
-        What::NodeRefused { node, why } if !is_expected(*node) => Some((place, *node, why)),
+    let is_expected = |node: NodeId| rotten(node) && model.faults.is_gone_for_good(node);
+    let refused = model.history.records.iter().enumerate().find_map(|(index, record)| match &record.kind {
+        EventKind::NodeRefused { node, why } if !is_expected(*node) => Some((index, *node, why)),
         _ => None,
     });
-    if let Some((place, node, why)) = refused {
+    if let Some((index, node, why)) = refused {
         if rotten(node) {
             return Verdict::Unknown(format!("node {node} refused its damaged disk, as it must: {why}"));
         }
         let what = format!("node {node} could not start from its disk: {why}");
-        return Verdict::Violated(Violation::at(model, place, what));
+        return Verdict::Violated(Violation::at(model, index, what));
     }
-    let Some(end) = model.ground.end else {
+    let Some(end) = model.faults.end else {
         return Verdict::Unknown("the history has no end record".to_owned());
     };
-    let downs = model.ground.downs.iter();
+    let downs = model.faults.downs.iter();
     let stays_down = downs
-        .filter(|down| !model.ground.is_gone_for_good(down.node))
-        .find(|down| !model.ground.ups.iter().any(|(place, node)| *place > down.place && *node == down.node));
-    if let Some(down) = stays_down.filter(|down| !matches!(down.why, NodeDown::Panicked(_))) {
+        .filter(|down| !model.faults.is_gone_for_good(down.node))
+        .find(|down| !model.faults.ups.iter().any(|(index, node)| *index > down.index && *node == down.node));
+    if let Some(down) = stays_down.filter(|down| !matches!(down.why, DownReason::Panicked(_))) {
         let what = format!("node {} went down and never restarted", down.node);
-        return Verdict::Violated(Violation::at(model, down.place, what));
+        return Verdict::Violated(Violation::at(model, down.index, what));
     }
-    let What::End { restless } = &model.record(end).what else { return Verdict::Holds };
+    let EventKind::End { restless } = &model.record(end).kind else { return Verdict::Holds };
     model.cases.count("clients", None, model.scenario.clients.len().saturating_sub(restless.len()));
     let mut unfinished = restless.iter();
     if let Some(client) = unfinished.find(|client| {
@@ -229,7 +229,7 @@ fn converges(model: &Model<'_>) -> Verdict {
             is_replaced_unseen(model, **client, end) => "an unanswered CONNECT replaced the session",
         )
     }) {
-        if let Some(why) = model.ground.forgetful() {
+        if let Some(why) = model.faults.forgetful() {
             return Verdict::Unknown(format!(
                 "{client} waits for the end of an exchange that the broker may have lost: {why}"
             ));
@@ -237,16 +237,16 @@ fn converges(model: &Model<'_>) -> Verdict {
         return Verdict::Violated(unfinished_client(model, end, *client, restless.len()));
     }
     let draining =
-        model.lives.iter().filter_map(|lifetime| lifetime.conns.last()).map(|conn| &model.conns[conn]);
-    let draining = draining.filter(|conn| conn.closed.is_none() && model.ground.healed.is_some());
-    if let Some(conn) = draining.into_iter().find(|conn| conn.hears_until_the_end(&model.ground)) {
+        model.lifetimes.iter().filter_map(|lifetime| lifetime.conns.last()).map(|conn| &model.conns[conn]);
+    let draining = draining.filter(|conn| conn.closed.is_none() && model.faults.healed.is_some());
+    if let Some(conn) = draining.into_iter().find(|conn| conn.hears_until_the_end(&model.faults)) {
         let what = format!(
             "'{}' was still receiving packets at the end of the run",
             conn.client_id().unwrap_or_default()
         );
-        let mut because = Violation::at(model, end, what).after(conn.accepted());
-        because.client = Some(conn.client);
-        return Verdict::Violated(because);
+        let mut violation = Violation::at(model, end, what).after(conn.accepted());
+        violation.client = Some(conn.client);
+        return Verdict::Violated(violation);
     }
     Verdict::first(wrong_leader(model, end).or_else(|| levels::left_behind(model, end)))
 }
@@ -258,9 +258,9 @@ fn wrong_leader(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
         return None;
     }
     let mut leaders: BTreeMap<ShardId, (RecordIndex, NodeId)> = BTreeMap::new();
-    for (place, record) in model.history.records.iter().enumerate() {
-        if let What::Broker { node, event: Event::Leading { shard, .. } } = &record.what {
-            leaders.insert(*shard, (place, *node));
+    for (index, record) in model.history.records.iter().enumerate() {
+        if let EventKind::Broker { node, event: Event::Leading { shard, .. } } = &record.kind {
+            leaders.insert(*shard, (index, *node));
         }
     }
     let wrong = |(shard, wanted): (ShardId, NodeId)| {
@@ -268,7 +268,7 @@ fn wrong_leader(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
         let who = led.map_or("nobody".to_owned(), |(_, node)| format!("node {node}"));
         let what = format!("the last leader of {} was {who} instead of node {wanted}", group_name(shard));
         let wrong = led.is_none_or(|(_, node)| *node != wanted);
-        wrong.then(|| Violation::at(model, end, what).after(led.map(|(place, _)| *place)))
+        wrong.then(|| Violation::at(model, end, what).after(led.map(|(index, _)| *index)))
     };
     model.scenario.leaders().into_iter().find_map(wrong)
 }
@@ -278,7 +278,7 @@ fn wrong_leader(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
 /// because each CONNACK that it sees has Session Present. \[MQTT-3.1.2-4\]
 ///
 /// Only the CONNACKs before the record `until` count.
-pub(super) fn is_replaced_unseen(model: &Model<'_>, client: ClientNo, until: RecordIndex) -> bool {
+pub(super) fn is_replaced_unseen(model: &Model<'_>, client: ClientIndex, until: RecordIndex) -> bool {
     let own = model.conns.values().filter(|conn| conn.client == client);
     let own: Vec<&Conn<'_>> = own.filter(|conn| conn.accepted().is_some_and(|index| index < until)).collect();
     let mut pairs = own.windows(2).rev().take_while(|pair| pair[1].resumed());
@@ -287,8 +287,8 @@ pub(super) fn is_replaced_unseen(model: &Model<'_>, client: ClientNo, until: Rec
 
 fn is_replaced_between(model: &Model<'_>, before: &Conn<'_>, after: &Conn<'_>) -> bool {
     let (Some(from), Some(until)) = (before.accepted(), after.accepted()) else { return false };
-    let mut begun = model.history.records[from..until].iter().filter_map(|record| match &record.what {
-        What::Broker { event: Event::Connected { conn, session_present: false, .. }, .. } => {
+    let mut begun = model.history.records[from..until].iter().filter_map(|record| match &record.kind {
+        EventKind::Broker { event: Event::Connected { conn, session_present: false, .. }, .. } => {
             model.conns.get(conn)
         }
         _ => None,
@@ -305,13 +305,13 @@ fn has_ended_unseen(model: &Model<'_>, before: &Conn<'_>, after: &Conn<'_>) -> b
     else {
         return false;
     };
-    let ended = model.history.records[from..until].iter().any(|record| match &record.what {
-        What::Broker { event: Event::SessionEnded { client_id, .. }, .. } => {
+    let ended = model.history.records[from..until].iter().any(|record| match &record.kind {
+        EventKind::Broker { event: Event::SessionEnded { client_id, .. }, .. } => {
             after.client_id() == Some(client_id.as_ref())
         }
         _ => false,
     });
-    let between = |conn: &Conn<'_>| conn.connect.is_some_and(|(place, ..)| (from..asked).contains(&place));
+    let between = |conn: &Conn<'_>| conn.connect.is_some_and(|(index, ..)| (from..asked).contains(&index));
     let mut conns = model.conns.values();
     ended
         && conns.any(|conn| conn.connack.is_none() && conn.client_id() == after.client_id() && between(conn))
@@ -333,7 +333,7 @@ fn is_taken_over_unseen(model: &Model<'_>, before: &Conn<'_>, last: &Conn<'_>) -
 /// a node that is at its connection limit does not check permissions.
 pub(super) fn last_refusals<'m, 'a>(
     model: &'m Model<'a>,
-    client: ClientNo,
+    client: ClientIndex,
 ) -> impl Iterator<Item = &'m Conn<'a>> {
     let answered =
         model.conns.values().rev().filter(move |conn| conn.client == client && conn.connack.is_some());
@@ -343,7 +343,7 @@ pub(super) fn last_refusals<'m, 'a>(
 
 /// Whether a node's last CONNACK rightly refused the client: it may not publish its own will message, or the
 /// session belongs to another user. The liveness check does not require that such a client connects.
-fn is_shut_out(model: &Model<'_>, client: ClientNo) -> bool {
+fn is_shut_out(model: &Model<'_>, client: ClientIndex) -> bool {
     last_refusals(model, client).any(|conn| {
         let refused = conn.connack.is_some_and(|(_, _, connack)| connack.reason == NOT_AUTHORIZED);
         let will = conn.connect.and_then(|(_, _, connect)| connect.will.as_ref());
@@ -357,7 +357,7 @@ fn is_shut_out(model: &Model<'_>, client: ClientNo) -> bool {
     })
 }
 
-fn unfinished_client(model: &Model<'_>, end: RecordIndex, client: ClientNo, count: usize) -> Violation {
+fn unfinished_client(model: &Model<'_>, end: RecordIndex, client: ClientIndex, count: usize) -> Violation {
     let (client_id, waits_for) = last_connection(model, client);
     let clients = if count == 1 { "client" } else { "clients" };
     let is_bridge =
@@ -371,21 +371,21 @@ fn unfinished_client(model: &Model<'_>, end: RecordIndex, client: ClientNo, coun
              {waits_for}"
         ),
     };
-    let mut because = Violation::at(model, end, what);
-    because.client = Some(client);
+    let mut violation = Violation::at(model, end, what);
+    violation.client = Some(client);
     let own =
-        model.history.records.iter().enumerate().filter(|(_, record)| record.what.client() == Some(client));
-    let last: Vec<RecordIndex> = own.map(|(place, _)| place).collect();
-    because.after(last.iter().rev().take(8).copied())
+        model.history.records.iter().enumerate().filter(|(_, record)| record.kind.client() == Some(client));
+    let last: Vec<RecordIndex> = own.map(|(index, _)| index).collect();
+    violation.after(last.iter().rev().take(8).copied())
 }
 
 /// The MQTT client identifier of `client`, and what became of its last connection.
-fn last_connection(model: &Model<'_>, client: ClientNo) -> (String, String) {
+fn last_connection(model: &Model<'_>, client: ClientIndex) -> (String, String) {
     let Some(conn) = model.conns.values().rfind(|conn| conn.client == client) else {
         return (String::new(), "which never connected".to_owned());
     };
     let state = match (conn.closed, conn.connack) {
-        (Some((_, _, Closer::Broker)), _) => "whose last connection was closed by the broker".to_owned(),
+        (Some((_, _, ClosedBy::Broker)), _) => "whose last connection was closed by the broker".to_owned(),
         (Some(_), _) => "whose last connection is closed".to_owned(),
         (None, None) => "whose last CONNECT was not answered".to_owned(),
         (None, Some(_)) => match unanswered(model, client) {
@@ -397,15 +397,15 @@ fn last_connection(model: &Model<'_>, client: ClientNo) -> (String, String) {
 }
 
 /// The packet that `client` has been waiting for longest, with its identifier.
-fn unanswered(model: &Model<'_>, client: ClientNo) -> Option<(&'static str, u16)> {
+fn unanswered(model: &Model<'_>, client: ClientIndex) -> Option<(&'static str, u16)> {
     let mut waits: Vec<(&'static str, u16)> = Vec::new();
     for record in model.history.of_client(client) {
-        let (answered, awaited) = match &record.what {
-            What::Sent { packet, .. } => match packet {
-                Packet::Publish(publish) if publish.qos == Qos::AtLeastOnce => {
+        let (answered, awaited) = match &record.kind {
+            EventKind::Sent { packet, .. } => match packet {
+                Packet::Publish(publish) if publish.qos == QoS::AtLeastOnce => {
                     (None, Some(("PUBACK", publish.id)))
                 }
-                Packet::Publish(publish) if publish.qos == Qos::ExactlyOnce => {
+                Packet::Publish(publish) if publish.qos == QoS::ExactlyOnce => {
                     (None, Some(("PUBREC", publish.id)))
                 }
                 Packet::PubRec(ack) if ack.reason < 0x80 => (None, Some(("PUBREL", ack.id))),
@@ -414,7 +414,7 @@ fn unanswered(model: &Model<'_>, client: ClientNo) -> Option<(&'static str, u16)
                 Packet::Unsubscribe(unsubscribe) => (None, Some(("UNSUBACK", unsubscribe.id))),
                 _ => continue,
             },
-            What::Received { packet, .. } => match packet {
+            EventKind::Received { packet, .. } => match packet {
                 Packet::ConnAck(connack) if !connack.session_present => {
                     waits.clear();
                     continue;

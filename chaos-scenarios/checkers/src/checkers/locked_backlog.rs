@@ -2,13 +2,13 @@
 
 use super::cases::is_judged;
 use super::{Checker, Violation, if_durable};
-use crate::model::owed::{is_allowed, level_at};
-use crate::model::{Missing, Model, Owed, Published, SessionLifetime};
+use crate::model::expected_deliveries::{is_allowed, level_at};
+use crate::model::{DeliveryStatus, ExpectedDelivery, Model, Publication, SessionLifetime};
 use broker_core::FeatureLevel;
 use broker_core::auth::Action;
 use broker_core::event::{DropReason, Event};
 use broker_core::time::{Duration, Instant};
-use sim::history::{Qos, What};
+use sim::history::{EventKind, QoS};
 
 /// The feature level from which a withdrawal of access locks queued messages.
 const LOCKED_QUEUES: FeatureLevel = FeatureLevel::new(7);
@@ -17,16 +17,16 @@ const LOCKED_QUEUES: FeatureLevel = FeatureLevel::new(7);
 const CLOSE_DELAY: Duration = Duration::from_secs(1);
 
 /// Exemptions:
-/// - The messages that a session need not receive (see `AckOwned`), and clean sessions.
+/// - The messages that a session need not receive (see `NoAcknowledgedLoss`), and clean sessions.
 /// - Runs outside the simulator, in a federation or with a bridge, whose drops are not all recorded.
 /// - A session that lacked the permission at any time before the acknowledgement, or lacks it at the end.
 /// - A message that may have expired, whose publisher may have lacked the permission, or that may have been dropped
 ///   for another reason.
 /// - A message that a node withheld below feature level 7.
 /// - A QoS 2 message that may have been sent on an earlier connection, or that a shared subscription matches.
-pub(super) const LOCKED_BACKLOG: Checker = Checker {
+pub(super) const BACKLOG_SURVIVES_REVOCATION: Checker = Checker {
     number: 100,
-    name: "LockedBacklog",
+    name: "BacklogSurvivesRevocation",
     statement: "a message that was queued before its subscriber lost the permission to read it is delivered once \
                 the permission is restored",
     clause: "ours",
@@ -37,59 +37,65 @@ fn destroyed(model: &Model<'_>) -> Option<Violation> {
     if model.scenario.acl.is_empty() || !model.records_all_drops() {
         return None;
     }
-    let lost = model.owed.iter().find(|owed| must_survive(model, owed) && owed.missing != Missing::No)?;
-    let (message, life) = (&model.published[&lost.tag], model.life(lost.life));
+    let lost = model
+        .expected
+        .iter()
+        .find(|expected| must_survive(model, expected) && expected.missing != DeliveryStatus::No)?;
+    let (message, lifetime) = (&model.published[&lost.tag], model.lifetime(lost.lifetime));
     let what = format!(
         "{} on '{}' was queued for '{}' before that client lost the permission to read it, and was not delivered \
          after the permission was restored",
-        message.tag, message.topic, life.client_id
+        message.tag, message.topic, lifetime.client_id
     );
-    let dropped = model.reasons(life.client_id, message.tag).map(|(place, _)| place);
+    let dropped = model.reasons(lifetime.client_id, message.tag).map(|(index, _)| index);
     Some(Violation::at(model, lost.acknowledged, what).about(message.tag).after(dropped))
 }
 
-/// Whether `owed` met a withdrawal of access that was undone, and had no other reason to be lost.
-fn must_survive(model: &Model<'_>, owed: &Owed) -> bool {
-    let (message, life) = (&model.published[&owed.tag], model.life(owed.life));
-    let (queued_at, end) = (model.at(owed.acknowledged), model.ground.last_at);
+/// Whether `expected` met a withdrawal of access that was undone, and had no other reason to be lost.
+fn must_survive(model: &Model<'_>, expected: &ExpectedDelivery) -> bool {
+    let (message, lifetime) = (&model.published[&expected.tag], model.lifetime(expected.lifetime));
+    let (queued_at, end) = (model.at(expected.acknowledged), model.faults.last_at);
     let allowed = |client, period| {
         model.allowed_between(client, Action::Subscribe, message.topic.as_str(), period) == Some(true)
     };
-    let client = model.client_of(life);
-    if allowed(client, (queued_at, end)) || !model.is_durable(life) {
+    let client = model.client_of(lifetime);
+    if allowed(client, (queued_at, end)) || !model.is_durable(lifetime) {
         return false;
     }
-    let mut clients = model.by_client_id[life.client_id].iter().map(|conn| model.conns[conn].client);
+    let mut clients = model.by_client_id[lifetime.client_id].iter().map(|conn| model.conns[conn].client);
     let drops = || {
         let of_message = model.drops.iter().filter(|((holder, tag), _)| {
-            *tag == owed.tag && (owed.group.is_some() || holder.is_none_or(|it| it == life.client_id))
+            *tag == expected.tag
+                && (expected.group.is_some() || holder.is_none_or(|it| it == lifetime.client_id))
         });
         of_message.flat_map(|(_, drops)| drops)
     };
     is_judged!(model, "queued messages whose read permission was withdrawn",
         !clients.all(|client| allowed(client, (Instant::ZERO, queued_at))) => "the denial may be older",
-        !life.at_rest || !allowed(client, (end, end)) => "the client does not get the permission back",
+        !lifetime.at_rest || !allowed(client, (end, end)) => "the client does not get the permission back",
         !is_allowed(model, message) || model.may_have_expired(message, end) => "the message may be forbidden, or expire",
-        drops().any(|(_, reason)| *reason != DropReason::NotAuthorized) || has_counted_drops(model, owed)
+        drops().any(|(_, reason)| *reason != DropReason::NotAuthorized) || has_counted_drops(model, expected)
             => "the message may have been dropped for another reason",
-        drops().any(|(place, _)| level_at(model, *place) < LOCKED_QUEUES) => "a node was below feature level 7",
-        message.qos == Qos::ExactlyOnce && (owed.group.is_some() || may_be_resent(model, life, message))
+        drops().any(|(index, _)| level_at(model, *index) < LOCKED_QUEUES) => "a node was below feature level 7",
+        message.qos == QoS::ExactlyOnce && (expected.group.is_some() || may_be_resent(model, lifetime, message))
             => "a QoS 2 message may have been sent before",
     )
 }
 
-/// Whether the broker has dropped messages on disk from the queue of `owed`, for which it records only a number.
-fn has_counted_drops(model: &Model<'_>, owed: &Owed) -> bool {
-    model.history.records[owed.sent..].iter().any(|record| {
-        matches!(&record.what, What::Broker { event: Event::BacklogDropped { client_id, .. }, .. }
-            if owed.group.is_some() || **client_id == *model.life(owed.life).client_id)
+/// Whether the broker has dropped messages on disk from the queue of `expected`, for which it records only a
+/// number.
+fn has_counted_drops(model: &Model<'_>, expected: &ExpectedDelivery) -> bool {
+    model.history.records[expected.sent..].iter().any(|record| {
+        matches!(&record.kind, EventKind::Broker { event: Event::BacklogDropped { client_id, .. }, .. }
+            if expected.group.is_some() || **client_id == *model.lifetime(expected.lifetime).client_id)
     })
 }
 
-/// Whether the broker may count `message` as sent on one connection of `life`, and withhold it on a later one.
-fn may_be_resent(model: &Model<'_>, life: &SessionLifetime<'_>, message: &Published<'_>) -> bool {
-    let sent_at = model.at(message.first().place);
-    let conns = model.by_client_id[life.client_id].iter().map(|conn| &model.conns[conn]);
+/// Whether the broker may count `message` as sent on one connection of `lifetime`, and withhold it on a later
+/// one.
+fn may_be_resent(model: &Model<'_>, lifetime: &SessionLifetime<'_>, message: &Publication<'_>) -> bool {
+    let sent_at = model.at(message.first().index);
+    let conns = model.by_client_id[lifetime.client_id].iter().map(|conn| &model.conns[conn]);
     let may_be_open = conns.filter(|conn| {
         !model.scenario.faults.is_empty() || conn.closed.is_none_or(|(_, at, _)| sent_at <= at + CLOSE_DELAY)
     });

@@ -3,8 +3,8 @@
 //!
 //! A checker relies only on what the history proves, mostly the packets that clients saw. An unanswered
 //! operation is indeterminate, so a checker neither requires nor forbids its effect. Some checkers read more:
-//! `NoSilentDrop` reads the broker's drop reasons, `Converges` whether the run converged, and `Bounded` the
-//! configured limits.
+//! `NoSilentDrop` reads the broker's drop reasons, `Converges` whether the run converged, and
+//! `LimitsRespected` the configured limits.
 
 mod acknowledged_drops;
 mod acknowledgements;
@@ -52,7 +52,7 @@ use crate::model::{Model, RecordIndex};
 use broker_core::ids::ConnId;
 use broker_core::time::Instant;
 use serde::{Deserialize, Serialize};
-use sim::history::{ClientNo, Tag};
+use sim::history::{ClientIndex, MessageId};
 use std::fmt;
 use std::sync::OnceLock;
 
@@ -61,7 +61,7 @@ use std::sync::OnceLock;
 pub struct Checker {
     /// The invariant's number in `docs/reference/invariants.md`.
     pub number: u8,
-    /// The invariant's name, such as `AckOwned`.
+    /// The invariant's name, such as `NoAcknowledgedLoss`.
     pub name: &'static str,
     /// The invariant, in a sentence.
     pub statement: &'static str,
@@ -88,13 +88,13 @@ pub struct Violation {
     /// The violation, in one sentence.
     pub what: String,
     /// The client that observed the violation.
-    pub client: Option<ClientNo>,
+    pub client: Option<ClientIndex>,
     /// The connection on which the violation was observed.
     pub conn: Option<ConnId>,
     /// The time at which the violation was observed.
     pub at: Instant,
     /// The affected message.
-    pub message: Option<Tag>,
+    pub message: Option<MessageId>,
     /// The indexes of the history records that led to the violation, in ascending order.
     pub causes: Vec<RecordIndex>,
 }
@@ -116,21 +116,21 @@ pub const CAUSE_SEPARATOR: &str = "; observed: ";
 /// The checkers that report a missing or duplicated message. That is a symptom of many different bugs.
 #[doc(hidden)]
 pub const SYMPTOMS: [u8; 15] = [
-    delivery::ACK_OWNED.number,
+    delivery::NO_ACKNOWLEDGED_LOSS.number,
     delivery::NO_SILENT_DROP.number,
     qos2::QOS2_NO_DUPLICATE.number,
     delivery::QOS2_NEW_AFTER_COMP.number,
     delivery::QOS1_NEW_AFTER_ACK.number,
     qos2::NO_PUBLISH_AFTER_REL.number,
-    delivery::RESUMED_ROUTABLE.number,
+    delivery::RESUMED_SUBSCRIPTIONS_ACTIVE.number,
     client::sessions::KEEP_UNTIL_EXPIRY.number,
     delivery::SUBACK_EFFECTIVE.number,
     delivery::RESUBSCRIBE_NO_LOSS.number,
-    delivery::PACKETS_IN_TURN.number,
-    delivery::HEARD_OUT.number,
+    delivery::PIPELINED_ORDER.number,
+    delivery::PROCESSED_BEFORE_DISCONNECT.number,
     messages::NO_GAP.number,
     timing::deliveries::DELIVERED_IN_TIME.number,
-    outcomes::OUTCOMES.number,
+    outcomes::END_TO_END_OUTCOMES.number,
 ];
 
 pub(crate) static REGISTERED: OnceLock<Vec<Checker>> = OnceLock::new();
@@ -142,27 +142,27 @@ pub fn all() -> &'static [Checker] {
 
 /// The built-in checkers, in the order of their numbers.
 pub const ALL: &[Checker] = &[
-    delivery::ACK_OWNED,
+    delivery::NO_ACKNOWLEDGED_LOSS,
     delivery::NO_SILENT_DROP,
     qos2::QOS2_NO_DUPLICATE,
     delivery::QOS2_NEW_AFTER_COMP,
     delivery::QOS1_NEW_AFTER_ACK,
     qos2::NO_PUBLISH_AFTER_REL,
-    qos2::OWED_PUBREL,
+    qos2::PUBREL_RESENT,
     resend::RESEND_UNACKED,
     resend::NO_OTHER_RESEND,
     resend::DUP_NOT_PROPAGATED,
     resend::FIRST_SEND_DUP0,
     acknowledgements::NACK_FINAL,
-    flow::ID_UNIQUE,
+    flow::PACKET_ID_UNIQUE,
     acknowledgements::ACK_ID_MATCHES,
-    order::ORDER,
+    order::PUBLISH_ORDER,
     client::takeover::ONE_CONNECTION,
     client::takeover::FENCING,
     client::sessions::CLEAN_START_DISCARDS,
-    client::sessions::RESUME,
-    client::sessions::SESSION_PRESENT_TRUE,
-    delivery::RESUMED_ROUTABLE,
+    client::sessions::SESSION_RESUMED,
+    client::sessions::SESSION_PRESENT_ACCURATE,
+    delivery::RESUMED_SUBSCRIPTIONS_ACTIVE,
     client::sessions::KEEP_UNTIL_EXPIRY,
     client::sessions::DISCARD_AT_EXPIRY,
     delivery::SUBACK_EFFECTIVE,
@@ -175,22 +175,22 @@ pub const ALL: &[Checker] = &[
     expiry::MESSAGE_EXPIRY,
     expiry::NO_EXPIRY_INFLIGHT,
     flow::RECEIVE_MAXIMUM,
-    shared::SHARED_ONCE,
-    client::subscriptions::OVERLAP_AND_IDS,
-    client::access::ACL_ON_REPLAY,
+    shared::SHARED_DELIVERED_ONCE,
+    client::subscriptions::OVERLAPPING_SUBSCRIPTIONS,
+    client::access::ACL_ENFORCED,
     liveness::KEEP_ALIVE,
     liveness::CONVERGES_CHECKER,
-    memory::BOUNDED,
+    memory::LIMITS_RESPECTED,
     acknowledgements::WELL_FORMED,
-    reports::NODES_TELL,
-    levels::LEVEL_OF_ALL,
-    client::owners::OWNERS_ONLY,
-    levels::UNDERSTOOD,
-    delivery::PACKETS_IN_TURN,
+    reports::SYS_MESSAGES_VALID,
+    levels::FEATURE_LEVEL_SUPPORTED,
+    client::owners::SESSION_OWNER_ENFORCED,
+    levels::PEER_FRAMES_VALID,
+    delivery::PIPELINED_ORDER,
     waiting::ANSWERED_IN_TIME,
-    delivery::HEARD_OUT,
-    health::TRUE_HEALTH,
-    divergence::SINGLE_HISTORY,
+    delivery::PROCESSED_BEFORE_DISCONNECT,
+    health::HEALTH_ACCURATE,
+    divergence::NO_DIVERGENCE,
     causes::REFUSAL_JUSTIFIED,
     causes::NACK_JUSTIFIED,
     causes::CLOSE_JUSTIFIED,
@@ -217,14 +217,14 @@ pub const ALL: &[Checker] = &[
     backup::RESTORE_COMPLETES,
     backup::RESTORE_LOSES_NOTHING,
     backup::RESTORE_ADDS_NOTHING,
-    messages::UNALTERED,
+    messages::MESSAGE_INTEGRITY,
     timing::disks::STALL_HANDLED_IN_TIME,
-    timing::presence::PRESENCE_CURRENT,
+    timing::presence::NO_STALE_WILL,
     timing::packet_order::PACKET_ORDER,
-    timing::narrow_links::ISOLATED,
-    timing::narrow_links::SERVED_ON_NARROW_LINKS,
-    timing::narrow_links::NARROW_MEMBER_HANDLED,
-    timing::disk_space::SMALL_MINORITY_TOLERATED,
+    timing::narrow_links::NO_OVERLOAD_ON_SLOW_LINKS,
+    timing::narrow_links::SERVED_ON_SLOW_LINKS,
+    timing::narrow_links::SLOW_LINK_MEMBER_HANDLED,
+    timing::disk_space::MINORITY_DISK_FULL_TOLERATED,
     timing::disk_space::BACKLOG_ISOLATED,
     timing::narrow_links::BROKEN_LINK_TOLERATED,
     bridges::BRIDGE_MAPPING,
@@ -233,34 +233,34 @@ pub const ALL: &[Checker] = &[
     bridges::retained::BRIDGE_RETAINED,
     admin::ADMIN_ANSWERED,
     admin::ADMIN_EFFECTIVE,
-    admin::LISTING_TRUE,
+    admin::LISTING_ACCURATE,
     messages::ARRIVAL_TIME,
     messages::QOS0_QUEUED,
-    outcomes::OUTCOMES,
-    timing::status::HARM_REPORTED,
+    outcomes::END_TO_END_OUTCOMES,
+    timing::status::DEGRADATION_REPORTED,
     options::OPTIONS_APPLIED,
-    messages::RECORDED,
-    acknowledged_drops::TAKEN_OR_REFUSED,
-    locked_backlog::LOCKED_BACKLOG,
+    messages::RECORDING_COMPLETE,
+    acknowledged_drops::QUEUED_OR_REFUSED,
+    locked_backlog::BACKLOG_SURVIVES_REVOCATION,
 ];
 
 /// The checkers that also apply to two bridged clusters, viewed as one broker. The checkers of the internal
 /// state apply too. All others assume a single cluster, or would report the QoS 1 duplicates and the delays
 /// that a bridge may cause.
 const ACROSS_BRIDGES: [u8; 27] = [
-    delivery::ACK_OWNED.number,
+    delivery::NO_ACKNOWLEDGED_LOSS.number,
     delivery::NO_SILENT_DROP.number,
     qos2::QOS2_NO_DUPLICATE.number,
     delivery::QOS2_NEW_AFTER_COMP.number,
     delivery::QOS1_NEW_AFTER_ACK.number,
     qos2::NO_PUBLISH_AFTER_REL.number,
-    qos2::OWED_PUBREL.number,
-    flow::ID_UNIQUE.number,
+    qos2::PUBREL_RESENT.number,
+    flow::PACKET_ID_UNIQUE.number,
     acknowledgements::ACK_ID_MATCHES.number,
-    order::ORDER.number,
+    order::PUBLISH_ORDER.number,
     client::takeover::ONE_CONNECTION.number,
-    client::sessions::RESUME.number,
-    client::sessions::SESSION_PRESENT_TRUE.number,
+    client::sessions::SESSION_RESUMED.number,
+    client::sessions::SESSION_PRESENT_ACCURATE.number,
     retained::RETAINED_LATEST.number,
     flow::RECEIVE_MAXIMUM.number,
     liveness::KEEP_ALIVE.number,
@@ -274,7 +274,7 @@ const ACROSS_BRIDGES: [u8; 27] = [
     bridges::DEAD_LETTER_JUSTIFIED.number,
     bridges::BRIDGE_STATE.number,
     bridges::retained::BRIDGE_RETAINED.number,
-    outcomes::OUTCOMES.number,
+    outcomes::END_TO_END_OUTCOMES.number,
 ];
 
 /// Judges a run by all checkers that apply to it, in the order of their numbers. Counts in `coverage` how many
@@ -304,7 +304,7 @@ pub fn violates_any(model: &Model<'_>, numbers: &[u8]) -> bool {
 pub fn is_liveness_failure(number: u8, violation: &Violation) -> bool {
     number == CONVERGES
         || state::is_liveness(number)
-        || (number == outcomes::OUTCOMES.number && outcomes::is_trying(violation))
+        || (number == outcomes::END_TO_END_OUTCOMES.number && outcomes::is_trying(violation))
 }
 
 /// Whether the checker with this number can judge the run as a whole.
@@ -330,28 +330,28 @@ impl Violation {
         self.what.split_once(CAUSE_SEPARATOR).map(|(_, cause)| cause)
     }
 
-    /// Creates a violation that was observed at the history record with index `place`.
-    pub fn at(model: &Model<'_>, place: RecordIndex, what: String) -> Self {
-        let record = model.record(place);
+    /// Creates a violation that was observed at the history record with index `index`.
+    pub fn at(model: &Model<'_>, index: RecordIndex, what: String) -> Self {
+        let record = model.record(index);
         Violation {
             what,
-            client: record.what.client(),
-            conn: record.what.conn(),
+            client: record.kind.client(),
+            conn: record.kind.conn(),
             at: record.at,
             message: None,
-            causes: vec![place],
+            causes: vec![index],
         }
     }
 
     /// Sets the message that the violation is about.
-    pub fn about(mut self, tag: impl Into<Option<Tag>>) -> Self {
+    pub fn about(mut self, tag: impl Into<Option<MessageId>>) -> Self {
         self.message = tag.into();
         self
     }
 
     /// Adds history records that led to the violation.
-    pub fn after(mut self, places: impl IntoIterator<Item = RecordIndex>) -> Self {
-        self.causes.extend(places);
+    pub fn after(mut self, indexes: impl IntoIterator<Item = RecordIndex>) -> Self {
+        self.causes.extend(indexes);
         self.causes.sort_unstable();
         self.causes.dedup();
         self
@@ -367,7 +367,7 @@ impl Verdict {
     /// Why the invariant is violated, if it is.
     pub fn violation(&self) -> Option<&Violation> {
         match self {
-            Verdict::Violated(because) => Some(because),
+            Verdict::Violated(violation) => Some(violation),
             Verdict::Holds | Verdict::Unknown(_) => None,
         }
     }
@@ -382,7 +382,7 @@ impl fmt::Display for Violation {
 /// Runs `judge`, unless the run may legitimately lose acknowledged data, for example in a crash with `async`
 /// durability. The verdict is then `Unknown`.
 fn if_durable(model: &Model<'_>, judge: impl FnOnce() -> Option<Violation>) -> Verdict {
-    match model.ground.forgetful() {
+    match model.faults.forgetful() {
         Some(why) => {
             model.cases.exempt_run(why);
             Verdict::Unknown(why.to_owned())

@@ -2,10 +2,12 @@
 
 use super::{Checker, Violation, if_durable};
 use crate::checkers::cases::is_judged;
-use crate::model::bridges::Bridges;
-use crate::model::{Copy, Delivery, Model, Published, RecordIndex, SessionLifetime, Sub};
+use crate::model::bridges::BridgeHistory;
+use crate::model::{
+    Delivery, DeliveryKind, Model, Publication, RecordIndex, SessionLifetime, SubscribedFilter,
+};
 use broker_core::event::{DropReason, Event};
-use sim::history::{ClientNo, Qos, What};
+use sim::history::{ClientIndex, EventKind, QoS};
 use sim::scenario::Architecture;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -33,9 +35,9 @@ use std::ops::Range;
 /// - With `"drop_oldest"`, a resent QoS 1 message whose first copy a full queue may have dropped.
 /// - Below feature level 3, a QoS 0 publish without RETAIN whose shard leader was re-elected before the
 ///   delivery. The frames of those levels carry no Raft term, which is a documented limitation.
-pub(super) const ORDER: Checker = Checker {
+pub(super) const PUBLISH_ORDER: Checker = Checker {
     number: 15,
-    name: "Order",
+    name: "PublishOrder",
     statement: "first deliveries keep the publish order for each publisher, topic and QoS, and no retained message follows a later one",
     clause: "MQTT-4.6.0-5, MQTT-4.6.0-6",
     check: |model| if_durable(model, || order(model)),
@@ -43,15 +45,15 @@ pub(super) const ORDER: Checker = Checker {
 
 fn order(model: &Model<'_>) -> Option<Violation> {
     const DELIVERIES: &str = "first deliveries";
-    let bridges = Bridges::of(model);
-    for (life, subs, deliveries) in model.sessions() {
-        let mut last: BTreeMap<Ordered<'_>, (&Delivery<'_>, &Published<'_>)> = BTreeMap::new();
-        for delivery in deliveries.iter().filter(|delivery| delivery.copy == Copy::First) {
+    let bridges = BridgeHistory::of(model);
+    for (lifetime, subs, deliveries) in model.sessions() {
+        let mut last: BTreeMap<OrderingKey<'_>, (&Delivery<'_>, &Publication<'_>)> = BTreeMap::new();
+        for delivery in deliveries.iter().filter(|delivery| delivery.copy == DeliveryKind::First) {
             let Some(message) = delivery.tag.and_then(|tag| model.published.get(&tag)) else { continue };
             // A shared subscription's message may arrive late, if it was reassigned from another member.
             let shared = subs.iter().any(|sub| {
                 sub.is_shared()
-                    && sub.perhaps(message.first().place, delivery.place)
+                    && sub.perhaps(message.first().index, delivery.index)
                     && sub.matches(&message.topic)
             });
             if shared || message.will_of.is_some() {
@@ -63,8 +65,8 @@ fn order(model: &Model<'_>) -> Option<Violation> {
             let bridges = bridges.as_ref().filter(|bridges| bridges.crosses(message, delivery.client));
             let topic = message.topic.as_str();
             let qos = (message.qos, delivery.publish.qos);
-            let all = Ordered { publisher: message.tag.publisher, topic, qos, only_retained: false };
-            let retained = Ordered { only_retained: true, ..all };
+            let all = OrderingKey { publisher: message.tag.publisher, topic, qos, only_retained: false };
+            let retained = OrderingKey { only_retained: true, ..all };
             // A retained message that a SUBSCRIBE asked for may be older than live messages
             // published without RETAIN. Compare it only with messages that were published with
             // RETAIN.
@@ -76,41 +78,41 @@ fn order(model: &Model<'_>) -> Option<Violation> {
             match last.get(&key) {
                 Some((other, later)) if message.tag.number < later.tag.number => {
                     let is_ordered = entirely_before(model, message, later)
-                        || (first_sending_counts(model, life, delivery, message, later)
-                            && (model.has_lossless_queues(message.first().place)
+                        || (first_sending_counts(model, lifetime, delivery, message, later)
+                            && (model.has_lossless_queues(message.first().index)
                                 || !super::causes::may_have_refused(
                                     model,
-                                    message.first().place,
-                                    other.place,
+                                    message.first().index,
+                                    other.index,
                                 )));
                     let may_be_dropped = || {
                         // The first copy expires before the later message is sent. Bridges run only in the
                         // simulator, where half of the age's margin of 2 s covers the rounding.
-                        let age_s = model.greatest_age(message, model.at(other.place)).as_secs();
+                        let age_s = model.greatest_age(message, model.at(other.index)).as_secs();
                         message.expiry_s.is_some_and(|expiry_s| age_s > u64::from(expiry_s))
-                            || model.drops.contains_key(&(Some(life.client_id), message.tag))
+                            || model.drops.contains_key(&(Some(lifetime.client_id), message.tag))
                     };
                     let is_judged = is_judged!(model, DELIVERIES,
                         !is_ordered => "the message was resent after the later one",
-                        message.qos == Qos::AtLeastOnce && !entirely_before(model, message, later)
-                            && has_dropped_oldest(model, life, message.first().place..other.place)
+                        message.qos == QoS::AtLeastOnce && !entirely_before(model, message, later)
+                            && has_dropped_oldest(model, lifetime, message.first().index..other.index)
                             => "a full queue may have dropped the first copy",
                         bridges.is_some_and(|it| it.was_resent(message) || it.was_resent(later))
                             => "a dead letter was resent",
-                        bridges.is_some_and(|it| it.may_be_rejected_before(message, model.at(delivery.place)))
+                        bridges.is_some_and(|it| it.may_be_rejected_before(message, model.at(delivery.index)))
                             => "the bridge or the other site may have rejected the message",
-                        model.was_withheld(life, message.tag, 0..other.place) && may_count_as_sent(model, life, other)
+                        model.was_withheld(lifetime, message.tag, 0..other.index) && may_count_as_sent(model, lifetime, other)
                             => "a possibly sent message precedes the locked ones",
                         may_be_stale_qos0(model, message, other, delivery)
                             => "feature levels below 3 may reorder QoS 0",
                         bridges.is_some_and(|it| {
-                            it.was_refused(it.site(message.tag.publisher), message.first().place..other.place)
+                            it.was_refused(it.site(message.tag.publisher), message.first().index..other.index)
                         })
                             => "the other site refused a message of the bridge",
                         bridges.is_some_and(|it| message.sent.len() > 1 && !it.must_queue(message))
                             => "the first copy may have preceded the bridge's subscription",
-                        bridges.is_some_and(|it| (message.qos == Qos::AtLeastOnce || it.may_repeat(message))
-                            && (!was_subscribed(model, it, life, message, other) || may_be_dropped()))
+                        bridges.is_some_and(|it| (message.qos == QoS::AtLeastOnce || it.may_repeat(message))
+                            && (!was_subscribed(model, it, lifetime, message, other) || may_be_dropped()))
                             => "the first copy may have preceded the subscription, or been dropped",
                     );
                     if !is_judged {
@@ -120,8 +122,8 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                         "{} on '{topic}' was delivered after {}, which was sent later",
                         message.tag, later.tag
                     );
-                    let because = Violation::at(model, delivery.place, what).about(message.tag);
-                    return Some(because.after([other.place, message.first().place, later.first().place]));
+                    let violation = Violation::at(model, delivery.index, what).about(message.tag);
+                    return Some(violation.after([other.index, message.first().index, later.first().index]));
                 }
                 _ => {
                     model.cases.judged(DELIVERIES);
@@ -135,29 +137,33 @@ fn order(model: &Model<'_>) -> Option<Violation> {
 
 /// The ordering key: deliveries with the same key must arrive in publish order. \[MQTT-4.6.0-5\]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Ordered<'a> {
-    publisher: ClientNo,
+struct OrderingKey<'a> {
+    publisher: ClientIndex,
     topic: &'a str,
     /// The quality of service as published, and as delivered.
-    qos: (Qos, Qos),
+    qos: (QoS, QoS),
     /// Whether this ordering key covers only the messages that were published with RETAIN.
     only_retained: bool,
 }
 
 /// Whether the broker may have counted `delivery` as sent when an earlier connection ended: it has DUP, or it was
 /// locked as well, in a run with faults.
-fn may_count_as_sent(model: &Model<'_>, life: &SessionLifetime<'_>, delivery: &Delivery<'_>) -> bool {
-    let was_locked = |tag| model.was_withheld(life, tag, 0..delivery.place);
+fn may_count_as_sent(model: &Model<'_>, lifetime: &SessionLifetime<'_>, delivery: &Delivery<'_>) -> bool {
+    let was_locked = |tag| model.was_withheld(lifetime, tag, 0..delivery.index);
     delivery.publish.dup || (!model.scenario.faults.is_empty() && delivery.tag.is_some_and(was_locked))
 }
 
 /// Whether the session's full queue dropped stored messages within these records. The broker reports only their
 /// number.
-fn has_dropped_oldest(model: &Model<'_>, life: &SessionLifetime<'_>, mut places: Range<RecordIndex>) -> bool {
-    places.any(|place| {
-        matches!(&model.record(place).what,
-            What::Broker { event: Event::BacklogDropped { client_id, reason: DropReason::QueueFull, .. }, .. }
-                if &**client_id == life.client_id)
+fn has_dropped_oldest(
+    model: &Model<'_>,
+    lifetime: &SessionLifetime<'_>,
+    mut indexes: Range<RecordIndex>,
+) -> bool {
+    indexes.any(|index| {
+        matches!(&model.record(index).kind,
+            EventKind::Broker { event: Event::BacklogDropped { client_id, reason: DropReason::QueueFull, .. }, .. }
+                if &**client_id == lifetime.client_id)
     })
 }
 
@@ -165,21 +171,22 @@ fn has_dropped_oldest(model: &Model<'_>, life: &SessionLifetime<'_>, mut places:
 /// retransmits in order, so the delivery of a predecessor in its queue proves that too.
 fn was_subscribed(
     model: &Model<'_>,
-    bridges: &Bridges<'_, '_>,
-    life: &SessionLifetime<'_>,
-    message: &Published<'_>,
+    bridges: &BridgeHistory<'_, '_>,
+    lifetime: &SessionLifetime<'_>,
+    message: &Publication<'_>,
     overtaking: &Delivery<'_>,
 ) -> bool {
-    let is_earlier = |sub: &Sub<'_>| sub.granted().is_some_and(|it| it.0 < message.first().place);
+    let is_earlier =
+        |sub: &SubscribedFilter<'_>| sub.granted().is_some_and(|it| it.0 < message.first().index);
     // Retained and rejected messages can enter the queue again, at its end.
-    let is_predecessor = |it: &Published<'_>| {
+    let is_predecessor = |it: &Publication<'_>| {
         (it.tag.publisher, &it.topic, it.qos) == (message.tag.publisher, &message.topic, message.qos)
             && entirely_before(model, it, message)
             && !it.retain
             && !bridges.may_be_rejected(it)
     };
-    let received = model.deliveries_of(life.no).iter().take_while(|it| it.place < overtaking.place);
-    model.subs_of(life.no).iter().any(is_earlier)
+    let received = model.deliveries_of(lifetime.no).iter().take_while(|it| it.index < overtaking.index);
+    model.subs_of(lifetime.no).iter().any(is_earlier)
         || (!message.retain && received.filter_map(|it| model.published.get(&it.tag?)).any(is_predecessor))
 }
 
@@ -187,24 +194,24 @@ fn was_subscribed(
 /// reelection. `overtaking` is the delivery of the later message that arrived first.
 fn may_be_stale_qos0(
     model: &Model<'_>,
-    message: &Published<'_>,
+    message: &Publication<'_>,
     overtaking: &Delivery<'_>,
     delivery: &Delivery<'_>,
 ) -> bool {
     let Architecture::Ownership { .. } = model.scenario.architecture else { return false };
     let (sent, shard) = (message.first(), model.scenario.placement().topic_shard(&message.topic));
     let gateway = model.conns[&sent.conn].node;
-    message.qos == Qos::AtMostOnce
+    message.qos == QoS::AtMostOnce
         && !message.retain
-        && model.may_arrive_in_later_term(gateway, shard, sent.place..overtaking.place, delivery.place)
+        && model.may_arrive_in_later_term(gateway, shard, sent.index..overtaking.index, delivery.index)
 }
 
 /// Whether the broker could know that `message` came before `later`. If they came on two
 /// connections, the broker can know only if the client waited for an answer on the first one.
-fn entirely_before(model: &Model<'_>, message: &Published<'_>, later: &Published<'_>) -> bool {
+fn entirely_before(model: &Model<'_>, message: &Publication<'_>, later: &Publication<'_>) -> bool {
     message.sent.last().is_some_and(|sending| {
         let answered = sending.conn == later.first().conn || model.conns[&sending.conn].connack.is_some();
-        sending.place < later.first().place && answered
+        sending.index < later.first().index && answered
     })
 }
 
@@ -217,16 +224,16 @@ fn entirely_before(model: &Model<'_>, message: &Published<'_>, later: &Published
 /// learn of subscriptions late, so there the rule covers only QoS 2, which is accepted once.
 fn first_sending_counts(
     model: &Model<'_>,
-    life: &SessionLifetime<'_>,
+    lifetime: &SessionLifetime<'_>,
     delivery: &Delivery<'_>,
-    message: &Published<'_>,
-    later: &Published<'_>,
+    message: &Publication<'_>,
+    later: &Publication<'_>,
 ) -> bool {
     let first = message.first();
-    let is_claimed = model.subs_of(life.no).iter().any(|sub| {
-        let granted = model.granted_between(life.no, sub, first.place, delivery.place);
-        let is_local = sub.options.no_local && message.client_id == Some(life.client_id);
-        sub.matches(&message.topic) && !is_local && granted.is_some_and(|qos| qos > Qos::AtMostOnce)
+    let is_claimed = model.subs_of(lifetime.no).iter().any(|sub| {
+        let granted = model.granted_between(lifetime.no, sub, first.index, delivery.index);
+        let is_local = sub.options.no_local && message.client_id == Some(lifetime.client_id);
+        sub.matches(&message.topic) && !is_local && granted.is_some_and(|qos| qos > QoS::AtMostOnce)
     });
     let is_federated = matches!(model.scenario.architecture, Architecture::Federated(_));
     let may_forward = |holder: Option<&str>| {
@@ -235,15 +242,15 @@ fn first_sending_counts(
                 && holder.is_none_or(|id| !model.by_client_id.contains_key(id)))
     };
     first.conn == later.first().conn
-        && first.place < later.first().place
-        && model.sent_in_one_life(message)
+        && first.index < later.first().index
+        && model.sent_in_one_session(message)
         && is_claimed
         && !delivery.retained
         && message.expiry_s.is_none()
-        && (message.qos == Qos::ExactlyOnce || !is_federated)
-        && model.reasons(life.client_id, message.tag).next().is_none()
+        && (message.qos == QoS::ExactlyOnce || !is_federated)
+        && model.reasons(lifetime.client_id, message.tag).next().is_none()
         && !model.drops.keys().any(|(holder, tag)| *tag == message.tag && may_forward(*holder))
-        && !was_delivered_as_published(model, life, delivery, message)
+        && !was_delivered_as_published(model, lifetime, delivery, message)
 }
 
 /// Whether a subscription with Retain As Published may have delivered `message` before `delivery`. That
@@ -251,11 +258,14 @@ fn first_sending_counts(
 /// message looks like the first live one.
 fn was_delivered_as_published(
     model: &Model<'_>,
-    life: &SessionLifetime<'_>,
+    lifetime: &SessionLifetime<'_>,
     delivery: &Delivery<'_>,
-    message: &Published<'_>,
+    message: &Publication<'_>,
 ) -> bool {
-    let mut earlier = model.deliveries_of(life.no).iter().take_while(|copy| copy.place < delivery.place);
-    model.subs_of(life.no).iter().any(|sub| sub.options.retain_as_published && sub.matches(&message.topic))
+    let mut earlier = model.deliveries_of(lifetime.no).iter().take_while(|copy| copy.index < delivery.index);
+    model
+        .subs_of(lifetime.no)
+        .iter()
+        .any(|sub| sub.options.retain_as_published && sub.matches(&message.topic))
         && earlier.any(|copy| copy.retained && copy.tag == delivery.tag)
 }

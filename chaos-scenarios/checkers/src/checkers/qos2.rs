@@ -2,11 +2,11 @@
 
 use super::{Checker, NOT_AT_REST, Violation, if_durable};
 use crate::checkers::cases::is_judged;
-use crate::model::bridges::Bridges;
-use crate::model::{Delivery, Model, Published, RecordIndex, SessionLifetime, Sub};
+use crate::model::bridges::BridgeHistory;
+use crate::model::{Delivery, Model, Publication, RecordIndex, SessionLifetime, SubscribedFilter};
 use broker_core::FeatureLevel;
 use broker_core::ids::ConnId;
-use sim::history::{Packet, Qos, Tag, What};
+use sim::history::{EventKind, MessageId, Packet, QoS};
 use std::collections::BTreeMap;
 
 /// Exemptions:
@@ -43,18 +43,18 @@ pub(super) const NO_PUBLISH_AFTER_REL: Checker = Checker {
 /// - Runs that may lose acknowledged data, such as a crash with `async` durability.
 /// - Sessions that are not connected and idle at the end: the PUBREL may still come.
 /// - Exchanges that the client refused or completed, or whose identifier was used again.
-pub(super) const OWED_PUBREL: Checker = Checker {
+pub(super) const PUBREL_RESENT: Checker = Checker {
     number: 7,
-    name: "OwedPubrel",
+    name: "PubrelResent",
     statement: "an outstanding PUBREL is sent after a reconnect, with its packet identifier",
     clause: "MQTT-4.4.0-1",
     check: |model| if_durable(model, || unfinished(model, |_| true)),
 };
 
 fn no_duplicate(model: &Model<'_>) -> Option<Violation> {
-    let bridges = Bridges::of(model);
-    for (life, subs, deliveries) in model.sessions() {
-        let mut live: BTreeMap<Tag, Vec<&Delivery<'_>>> = BTreeMap::new();
+    let bridges = BridgeHistory::of(model);
+    for (lifetime, subs, deliveries) in model.sessions() {
+        let mut live: BTreeMap<MessageId, Vec<&Delivery<'_>>> = BTreeMap::new();
         for delivery in deliveries.iter().filter(|delivery| delivery.begins() && !delivery.retained) {
             if let Some(tag) = delivery.tag {
                 live.entry(tag).or_default().push(delivery);
@@ -62,27 +62,28 @@ fn no_duplicate(model: &Model<'_>) -> Option<Violation> {
         }
         for (tag, copies) in live {
             let Some(message) = model.published.get(&tag) else { continue };
-            let bridge = bridges.as_ref().filter(|bridges| bridges.crosses(message, model.client_of(life)));
-            let exact = message.qos == Qos::ExactlyOnce
+            let bridge =
+                bridges.as_ref().filter(|bridges| bridges.crosses(message, model.client_of(lifetime)));
+            let exact = message.qos == QoS::ExactlyOnce
                 && is_judged!(model, "received QoS 2 messages",
-                    !model.sent_in_one_life(message) => "the message may have been sent in several sessions",
+                    !model.sent_in_one_session(message) => "the message may have been sent in several sessions",
                     is_refused_at_level_1(model, message) => "a retransmission was refused at feature level 1",
                     bridge.is_some_and(|it| it.may_repeat(message)) => "a bridge may repeat the message",
                 );
             let (Some(first), Some(last)) = (copies.first(), copies.last()) else { continue };
-            let unlocked = copies.iter().filter(|copy| model.is_unlocked_copy(life, copy)).count();
-            if exact && copies.len() - unlocked > routes(life, subs, message, last.place).max(1) {
+            let unlocked = copies.iter().filter(|copy| model.is_unlocked_copy(lifetime, copy)).count();
+            if exact && copies.len() - unlocked > routes(lifetime, subs, message, last.index).max(1) {
                 let what = format!(
                     "{tag} on '{}', published with QoS 2, was delivered {} times to '{}'",
                     message.topic,
                     copies.len(),
-                    life.client_id
+                    lifetime.client_id
                 );
                 return Some(
-                    Violation::at(model, last.place, what)
+                    Violation::at(model, last.index, what)
                         .about(tag)
-                        .after([first.place])
-                        .after(message.sent.iter().map(|sending| sending.place))
+                        .after([first.index])
+                        .after(message.sent.iter().map(|sending| sending.index))
                         .after(message.acknowledged),
                 );
             }
@@ -92,26 +93,26 @@ fn no_duplicate(model: &Model<'_>) -> Option<Violation> {
 }
 
 /// Whether a member at feature level 1 has refused `message`, which was retransmitted more than once.
-pub(super) fn is_refused_at_level_1(model: &Model<'_>, message: &Published<'_>) -> bool {
+pub(super) fn is_refused_at_level_1(model: &Model<'_>, message: &Publication<'_>) -> bool {
     let mut drops = model.drops.get(&(None, message.tag)).into_iter().flatten();
     message.sent.len() > 2
-        && drops.any(|&(place, _)| {
-            matches!(model.record(place).what, What::Broker { node, .. }
-                if model.reported_level(node, place) == Some(FeatureLevel::FIRST))
+        && drops.any(|&(index, _)| {
+            matches!(model.record(index).kind, EventKind::Broker { node, .. }
+                if model.reported_level(node, index) == Some(FeatureLevel::FIRST))
         })
 }
 
 /// How many copies of a live message may reach a session: one for all its non-shared subscriptions together,
 /// and one for each shared subscription.
 fn routes(
-    life: &SessionLifetime<'_>,
-    subs: &[Sub<'_>],
-    message: &Published<'_>,
+    lifetime: &SessionLifetime<'_>,
+    subs: &[SubscribedFilter<'_>],
+    message: &Publication<'_>,
     until: RecordIndex,
 ) -> usize {
-    let is_own = message.client_id == Some(life.client_id);
+    let is_own = message.client_id == Some(lifetime.client_id);
     let matching = subs.iter().filter(|sub| {
-        sub.perhaps(message.first().place, until)
+        sub.perhaps(message.first().index, until)
             && !(is_own && sub.options.no_local)
             && sub.matches(&message.topic)
     });
@@ -123,17 +124,17 @@ fn routes(
 }
 
 fn no_publish_after_rel(model: &Model<'_>) -> Option<Violation> {
-    for (life, _, _) in model.sessions() {
+    for (lifetime, _, _) in model.sessions() {
         // The last PUBLISH of an identifier, and its PUBREL.
-        let mut published: BTreeMap<u16, (Option<Tag>, RecordIndex)> = BTreeMap::new();
+        let mut published: BTreeMap<u16, (Option<MessageId>, RecordIndex)> = BTreeMap::new();
         let mut released: BTreeMap<u16, RecordIndex> = BTreeMap::new();
-        for (place, packet) in received_in(model, life) {
+        for (index, packet) in received_in(model, lifetime) {
             match packet {
                 Packet::PubRel(rel) => {
                     model.cases.judged("PUBREL packets");
-                    released.insert(rel.id, place);
+                    released.insert(rel.id, index);
                 }
-                Packet::Publish(publish) if publish.qos == Qos::ExactlyOnce => {
+                Packet::Publish(publish) if publish.qos == QoS::ExactlyOnce => {
                     let (before, rel) = (published.get(&publish.id), released.remove(&publish.id));
                     if let (Some((tag, sent)), Some(rel)) = (before, rel)
                         && *tag == publish.tag()
@@ -141,10 +142,10 @@ fn no_publish_after_rel(model: &Model<'_>) -> Option<Violation> {
                         && publish.dup
                     {
                         let what = format!("PUBLISH {} was sent again after its PUBREL", publish.id);
-                        let because = Violation::at(model, place, what).about(publish.tag());
-                        return Some(because.after([*sent, rel]));
+                        let violation = Violation::at(model, index, what).about(publish.tag());
+                        return Some(violation.after([*sent, rel]));
                     }
-                    published.insert(publish.id, (publish.tag(), place));
+                    published.insert(publish.id, (publish.tag(), index));
                 }
                 _ => {}
             }
@@ -156,20 +157,20 @@ fn no_publish_after_rel(model: &Model<'_>) -> Option<Violation> {
 /// The packets that the client received on all connections of one session, in order.
 fn received_in<'a>(
     model: &Model<'a>,
-    life: &SessionLifetime<'_>,
+    lifetime: &SessionLifetime<'_>,
 ) -> impl Iterator<Item = (RecordIndex, &'a Packet)> {
-    packets(model, life).filter_map(|(place, sent, _, packet)| (!sent).then_some((place, packet)))
+    packets(model, lifetime).filter_map(|(index, sent, _, packet)| (!sent).then_some((index, packet)))
 }
 
 /// The packets on all connections of one session, in order. Each item is: record index, whether the client
 /// sent it, connection, packet.
 fn packets<'a>(
     model: &Model<'a>,
-    life: &SessionLifetime<'_>,
+    lifetime: &SessionLifetime<'_>,
 ) -> impl Iterator<Item = (RecordIndex, bool, ConnId, &'a Packet)> {
-    model.places_of(life).into_iter().filter_map(|place| match &model.record(place).what {
-        What::Sent { conn, packet, .. } => Some((place, true, *conn, packet)),
-        What::Received { conn, packet, .. } => Some((place, false, *conn, packet)),
+    model.indexes_of(lifetime).into_iter().filter_map(|index| match &model.record(index).kind {
+        EventKind::Sent { conn, packet, .. } => Some((index, true, *conn, packet)),
+        EventKind::Received { conn, packet, .. } => Some((index, false, *conn, packet)),
         _ => None,
     })
 }
@@ -177,7 +178,7 @@ fn packets<'a>(
 /// A QoS 2 exchange that a client takes part in.
 #[derive(Clone, Copy)]
 struct Qos2Exchange {
-    tag: Option<Tag>,
+    tag: Option<MessageId>,
     published: RecordIndex,
     /// The record of the client's PUBREC.
     received: Option<RecordIndex>,
@@ -189,15 +190,15 @@ struct Qos2Exchange {
 
 /// The first QoS 2 exchange that the broker left unfinished with an idle client, among the messages that
 /// `concerned` picks.
-pub(super) fn unfinished(model: &Model<'_>, concerned: impl Fn(Tag) -> bool) -> Option<Violation> {
-    for life in &model.lives {
-        let last = &model.conns[life.conns.last().expect("a session lifetime has a connection")];
+pub(super) fn unfinished(model: &Model<'_>, concerned: impl Fn(MessageId) -> bool) -> Option<Violation> {
+    for lifetime in &model.lifetimes {
+        let last = &model.conns[lifetime.conns.last().expect("a session lifetime has a connection")];
         let accepted = last.accepted().expect("each connection of a session lifetime was accepted");
-        for (id, exchange) in exchanges(model, life) {
+        for (id, exchange) in exchanges(model, lifetime) {
             let silent = exchange.received.is_some() && exchange.released.is_none();
             let again = exchange.released.is_some_and(|(_, conn)| conn != last.id) && !exchange.completed;
             let is_judged = exchange.tag.is_none_or(&concerned)
-                && is_judged!(model, "QoS 2 exchanges", !life.at_rest => NOT_AT_REST);
+                && is_judged!(model, "QoS 2 exchanges", !lifetime.at_rest => NOT_AT_REST);
             if is_judged && (silent || again) {
                 let what = match silent {
                     true => format!("PUBREC {id} was sent, but PUBREL never arrived"),
@@ -206,25 +207,26 @@ pub(super) fn unfinished(model: &Model<'_>, concerned: impl Fn(Tag) -> bool) -> 
                          PUBCOMP"
                     ),
                 };
-                let mut because = Violation::at(model, exchange.published, what).about(exchange.tag);
-                because = because.after(exchange.received).after(exchange.released.map(|(place, _)| place));
-                return Some(because.after([accepted]));
+                let mut violation = Violation::at(model, exchange.published, what).about(exchange.tag);
+                violation =
+                    violation.after(exchange.received).after(exchange.released.map(|(index, _)| index));
+                return Some(violation.after([accepted]));
             }
         }
     }
     None
 }
 
-fn exchanges(model: &Model<'_>, life: &SessionLifetime<'_>) -> BTreeMap<u16, Qos2Exchange> {
+fn exchanges(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> BTreeMap<u16, Qos2Exchange> {
     let mut open: BTreeMap<u16, Qos2Exchange> = BTreeMap::new();
-    for (place, sent, conn, packet) in packets(model, life) {
+    for (index, sent, conn, packet) in packets(model, lifetime) {
         match (sent, packet) {
-            (false, Packet::Publish(publish)) if publish.qos == Qos::ExactlyOnce => {
+            (false, Packet::Publish(publish)) if publish.qos == QoS::ExactlyOnce => {
                 let tag = publish.tag();
                 if open.get(&publish.id).is_none_or(|exchange| exchange.tag != tag) {
                     let fresh = Qos2Exchange {
                         tag,
-                        published: place,
+                        published: index,
                         received: None,
                         released: None,
                         completed: false,
@@ -237,12 +239,12 @@ fn exchanges(model: &Model<'_>, life: &SessionLifetime<'_>) -> BTreeMap<u16, Qos
             }
             (true, Packet::PubRec(ack)) => {
                 if let Some(exchange) = open.get_mut(&ack.id) {
-                    exchange.received.get_or_insert(place);
+                    exchange.received.get_or_insert(index);
                 }
             }
             (false, Packet::PubRel(ack)) => {
                 if let Some(exchange) = open.get_mut(&ack.id) {
-                    exchange.released = Some((place, conn));
+                    exchange.released = Some((index, conn));
                 }
             }
             (true, Packet::PubComp(ack)) => {

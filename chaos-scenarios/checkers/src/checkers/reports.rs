@@ -3,32 +3,32 @@
 use super::{Checker, Verdict, Violation};
 use crate::model::{Model, SessionLifetime};
 use broker_core::ids::NodeId;
-use sim::history::{Packet, Publish, Qos, What};
+use sim::history::{EventKind, Packet, Publish, QoS};
 use std::collections::BTreeMap;
 
 /// Exemptions:
 /// - The values of statistics other than `uptime`. For `$SYS/broker/uptime`, only the format is checked.
 /// - An uptime may fall once for each restart of its node.
-pub(super) const NODES_TELL: Checker = Checker {
+pub(super) const SYS_MESSAGES_VALID: Checker = Checker {
     number: 41,
-    name: "NodesTell",
+    name: "SysMessagesValid",
     statement: "$SYS messages name an existing node, have QoS 0, and arrive in the order of their \
                 publication",
     clause: "ours; MQTT-4.6.0-6",
-    check: |model| Verdict::first(model.lives.iter().find_map(|life| nodes_tell(model, life))),
+    check: |model| Verdict::first(model.lifetimes.iter().find_map(|lifetime| nodes_tell(model, lifetime))),
 };
 
-fn nodes_tell(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
+fn nodes_tell(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<Violation> {
     // For each node: the uptime that it reported last, and how often its uptime fell.
     let mut uptimes: BTreeMap<NodeId, (u64, usize)> = BTreeMap::new();
-    for place in model.places_of(life) {
-        let What::Received { packet: Packet::Publish(publish), .. } = &model.record(place).what else {
+    for index in model.indexes_of(lifetime) {
+        let EventKind::Received { packet: Packet::Publish(publish), .. } = &model.record(index).kind else {
             continue;
         };
         let Some(rest) = publish.topic.strip_prefix("$SYS/") else { continue };
         model.cases.judged("$SYS messages");
-        let wrong = |what: String| Some(Violation::at(model, place, what));
-        if publish.qos != Qos::AtMostOnce {
+        let wrong = |what: String| Some(Violation::at(model, index, what));
+        if publish.qos != QoS::AtMostOnce {
             return wrong(format!("{} was delivered with a QoS above 0", publish.topic));
         }
         // `$SYS/broker/` describes the node that the client is connected to, in mosquitto's format.
@@ -51,7 +51,7 @@ fn nodes_tell(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation
         };
         let known = uptimes.entry(node).or_insert((uptime, 0));
         let falls = known.1 + usize::from(uptime < known.0);
-        let begun = model.ground.ups.iter().filter(|(up, other)| *other == node && *up < place).count();
+        let begun = model.faults.ups.iter().filter(|(up, other)| *other == node && *up < index).count();
         // The first start is not a restart.
         if falls >= begun.max(1) {
             return wrong(format!(

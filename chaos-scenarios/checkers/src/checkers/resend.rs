@@ -5,10 +5,10 @@ use super::messages::has_ordered_topics;
 use super::{Checker, NOT_AT_REST, Verdict, Violation, if_durable};
 use crate::checkers::cases::is_judged;
 use crate::model::availability::NEVER;
-use crate::model::{Conn, Copy, Delivery, Model, Published, RecordIndex, SessionLifetime};
+use crate::model::{Conn, Delivery, DeliveryKind, Model, Publication, RecordIndex, SessionLifetime};
 use broker_core::ids::ConnId;
 use broker_core::time::Instant;
-use sim::history::{Packet, Publish, Qos, Tag, What};
+use sim::history::{EventKind, MessageId, Packet, Publish, QoS};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
@@ -65,28 +65,28 @@ pub(super) const FIRST_SEND_DUP0: Checker = Checker {
 
 /// A delivery that the client has not acknowledged.
 #[derive(Clone, Copy)]
-struct Unanswered<'a> {
+struct UnackedDelivery<'a> {
     /// The history record of the message's latest arrival at the client.
-    place: RecordIndex,
+    index: RecordIndex,
     /// The history record of the message's first arrival, which fixes its place in the resend order even if
     /// an acknowledgement is lost.
     first: RecordIndex,
     publish: &'a Publish,
-    tag: Tag,
+    tag: MessageId,
 }
 
 /// The first unacknowledged message that was not correctly resent after a reconnect. `concerned` selects the
 /// messages to check.
-pub(super) fn resend_unacked(model: &Model<'_>, concerned: impl Fn(Tag) -> bool) -> Option<Violation> {
-    model.lives.iter().find_map(|life| {
-        let mut unanswered: Vec<Unanswered<'_>> = Vec::new();
-        let mut firsts: BTreeMap<(u16, Tag), RecordIndex> = BTreeMap::new();
-        for (position, id) in life.conns.iter().enumerate() {
+pub(super) fn resend_unacked(model: &Model<'_>, concerned: impl Fn(MessageId) -> bool) -> Option<Violation> {
+    model.lifetimes.iter().find_map(|lifetime| {
+        let mut unanswered: Vec<UnackedDelivery<'_>> = Vec::new();
+        let mut firsts: BTreeMap<(u16, MessageId), RecordIndex> = BTreeMap::new();
+        for (position, id) in lifetime.conns.iter().enumerate() {
             let conn = &model.conns[id];
             if position > 0
-                && let Some(because) = resends_on(model, life, conn, &unanswered, &concerned)
+                && let Some(violation) = resends_on(model, lifetime, conn, &unanswered, &concerned)
             {
-                return Some(because);
+                return Some(violation);
             }
             note_deliveries(model, conn, &mut unanswered, &mut firsts);
         }
@@ -98,22 +98,25 @@ pub(super) fn resend_unacked(model: &Model<'_>, concerned: impl Fn(Tag) -> bool)
 fn note_deliveries<'a>(
     model: &Model<'a>,
     conn: &Conn<'a>,
-    unanswered: &mut Vec<Unanswered<'a>>,
-    firsts: &mut BTreeMap<(u16, Tag), RecordIndex>,
+    unanswered: &mut Vec<UnackedDelivery<'a>>,
+    firsts: &mut BTreeMap<(u16, MessageId), RecordIndex>,
 ) {
-    for &place in &conn.places {
-        match &model.record(place).what {
-            What::Received { packet: Packet::Publish(publish), .. } if publish.qos != Qos::AtMostOnce => {
+    for &index in &conn.indexes {
+        match &model.record(index).kind {
+            EventKind::Received { packet: Packet::Publish(publish), .. }
+                if publish.qos != QoS::AtMostOnce =>
+            {
                 let known = unanswered
                     .iter()
                     .any(|open| open.publish.id == publish.id && Some(open.tag) == publish.tag());
                 if let (Some(tag), false) = (publish.tag(), known) {
-                    let first = *firsts.entry((publish.id, tag)).or_insert(place);
-                    unanswered.push(Unanswered { place, first, publish, tag });
+                    let first = *firsts.entry((publish.id, tag)).or_insert(index);
+                    unanswered.push(UnackedDelivery { index, first, publish, tag });
                 }
             }
-            What::Sent {
-                packet: Packet::PubAck(ack) | Packet::PubRec(ack) | Packet::PubComp(ack), ..
+            EventKind::Sent {
+                packet: Packet::PubAck(ack) | Packet::PubRec(ack) | Packet::PubComp(ack),
+                ..
             } => {
                 unanswered.retain(|open| open.publish.id != ack.id);
             }
@@ -125,30 +128,30 @@ fn note_deliveries<'a>(
 /// Judges the resends on a connection that resumed a session with `unanswered` deliveries.
 fn resends_on(
     model: &Model<'_>,
-    life: &SessionLifetime<'_>,
+    lifetime: &SessionLifetime<'_>,
     conn: &Conn<'_>,
-    unanswered: &[Unanswered<'_>],
-    concerned: &impl Fn(Tag) -> bool,
+    unanswered: &[UnackedDelivery<'_>],
+    concerned: &impl Fn(MessageId) -> bool,
 ) -> Option<Violation> {
     let accepted = conn.accepted()?;
     let mut answered_early: BTreeSet<u16> = BTreeSet::new();
     let mut again: BTreeSet<RecordIndex> = BTreeSet::new();
-    let mut last: BTreeMap<(&str, Qos), &Unanswered<'_>> = BTreeMap::new();
-    for &place in &conn.places {
-        let publish = match &model.record(place).what {
-            What::Received { packet: Packet::Publish(publish), .. } => publish,
-            What::Sent { packet: Packet::PubAck(ack) | Packet::PubRec(ack), .. } => {
+    let mut last: BTreeMap<(&str, QoS), &UnackedDelivery<'_>> = BTreeMap::new();
+    for &index in &conn.indexes {
+        let publish = match &model.record(index).kind {
+            EventKind::Received { packet: Packet::Publish(publish), .. } => publish,
+            EventKind::Sent { packet: Packet::PubAck(ack) | Packet::PubRec(ack), .. } => {
                 answered_early.insert(ack.id);
                 continue;
             }
             _ => continue,
         };
-        let fits = |open: &&Unanswered<'_>| {
-            publish.tag() == Some(open.tag) && publish.retain == open.publish.retain && open.place < accepted
+        let fits = |open: &&UnackedDelivery<'_>| {
+            publish.tag() == Some(open.tag) && publish.retain == open.publish.retain && open.index < accepted
         };
         let Some(open) = unanswered.iter().filter(|open| concerned(open.tag)).find(fits) else { continue };
-        if again.contains(&open.place)
-            || (publish.id != open.publish.id && has_several_routes(model, life, open))
+        if again.contains(&open.index)
+            || (publish.id != open.publish.id && has_several_routes(model, lifetime, open))
         {
             continue;
         }
@@ -165,47 +168,49 @@ fn resends_on(
             before.map(|before| format!("was sent again after {}, which it preceded", before.tag))
         };
         if let Some(wrong) = wrong {
-            let because = Violation::at(model, place, format!("{} {wrong}", open.tag)).about(open.tag);
-            return Some(because.after([open.place, accepted]));
+            let violation = Violation::at(model, index, format!("{} {wrong}", open.tag)).about(open.tag);
+            return Some(violation.after([open.index, accepted]));
         }
-        again.insert(open.place);
+        again.insert(open.index);
     }
     let forgotten =
-        unanswered.iter().filter(|open| concerned(open.tag) && open.place < accepted).find(|open| {
-            let is_missing = !again.contains(&open.place);
+        unanswered.iter().filter(|open| concerned(open.tag) && open.index < accepted).find(|open| {
+            let is_missing = !again.contains(&open.index);
             is_judged!(model, "unacknowledged deliveries at a reconnect",
                 is_missing && answered_early.contains(&open.publish.id) => "the client acknowledged first",
-                is_missing && life.conns.last() != Some(&conn.id) => "the connection may have ended first",
-                is_missing && !life.at_rest => NOT_AT_REST,
-                is_missing && model.reasons(life.client_id, open.tag).next().is_some() => HAS_REASON,
+                is_missing && lifetime.conns.last() != Some(&conn.id) => "the connection may have ended first",
+                is_missing && !lifetime.at_rest => NOT_AT_REST,
+                is_missing && model.reasons(lifetime.client_id, open.tag).next().is_some() => HAS_REASON,
             ) && is_missing
         })?;
     let what = format!(
         "{} was unacknowledged, but PUBLISH {} was not resent after the reconnect",
         forgotten.tag, forgotten.publish.id
     );
-    Some(Violation::at(model, forgotten.place, what).about(forgotten.tag).after([accepted]))
+    Some(Violation::at(model, forgotten.index, what).about(forgotten.tag).after([accepted]))
 }
 
 /// Whether a message may reach the session in several copies at once, each with its own packet identifier.
-fn has_several_routes(model: &Model<'_>, life: &SessionLifetime<'_>, open: &Unanswered<'_>) -> bool {
+fn has_several_routes(model: &Model<'_>, lifetime: &SessionLifetime<'_>, open: &UnackedDelivery<'_>) -> bool {
     let copies = model
-        .deliveries_of(life.no)
+        .deliveries_of(lifetime.no)
         .iter()
         .filter(|delivery| delivery.tag == Some(open.tag) && delivery.begins());
-    let shared = model.subs_of(life.no).iter().any(crate::model::Sub::is_shared);
-    let republished = model.published.get(&open.tag).is_some_and(Published::was_resent);
+    let shared = model.subs_of(lifetime.no).iter().any(crate::model::SubscribedFilter::is_shared);
+    let republished = model.published.get(&open.tag).is_some_and(Publication::was_resent);
     copies.count() > 1 || shared || republished
 }
 
 fn no_other_resend(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     // For each identifier: the last message sent with it, and whether the client has answered that
     // message on this connection.
-    let mut sent: BTreeMap<u16, (Option<Tag>, RecordIndex, bool)> = BTreeMap::new();
+    let mut sent: BTreeMap<u16, (Option<MessageId>, RecordIndex, bool)> = BTreeMap::new();
     let mut released: BTreeMap<u16, RecordIndex> = BTreeMap::new();
-    for &place in &conn.places {
-        match &model.record(place).what {
-            What::Received { packet: Packet::Publish(publish), .. } if publish.qos != Qos::AtMostOnce => {
+    for &index in &conn.indexes {
+        match &model.record(index).kind {
+            EventKind::Received { packet: Packet::Publish(publish), .. }
+                if publish.qos != QoS::AtMostOnce =>
+            {
                 model.cases.judged("QoS 1 and 2 deliveries");
                 let tag = publish.tag();
                 if let Some((before, first, answered)) = sent.get(&publish.id)
@@ -214,24 +219,25 @@ fn no_other_resend(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
                     && (publish.dup || !answered)
                 {
                     let what = format!("PUBLISH {} was sent twice on one connection", publish.id);
-                    return Some(Violation::at(model, place, what).about(tag).after([*first]));
+                    return Some(Violation::at(model, index, what).about(tag).after([*first]));
                 }
-                sent.insert(publish.id, (tag, place, false));
+                sent.insert(publish.id, (tag, index, false));
                 released.remove(&publish.id);
             }
-            What::Received { packet: Packet::PubRel(ack), .. } => {
-                if let Some(first) = released.insert(ack.id, place) {
+            EventKind::Received { packet: Packet::PubRel(ack), .. } => {
+                if let Some(first) = released.insert(ack.id, index) {
                     let what = format!("PUBREL {} was sent twice on one connection", ack.id);
                     let tag = sent.get(&ack.id).and_then(|(tag, _, _)| *tag);
-                    return Some(Violation::at(model, place, what).about(tag).after([first]));
+                    return Some(Violation::at(model, index, what).about(tag).after([first]));
                 }
             }
-            What::Sent {
-                packet: Packet::PubAck(ack) | Packet::PubRec(ack) | Packet::PubComp(ack), ..
+            EventKind::Sent {
+                packet: Packet::PubAck(ack) | Packet::PubRec(ack) | Packet::PubComp(ack),
+                ..
             } => {
                 // The broker answers every PUBREC with a PUBREL, even if the packet identifier is unknown,
                 // because MQTT 3.1.1 has no reason code for that error.
-                if matches!(&model.record(place).what, What::Sent { packet: Packet::PubRec(_), .. }) {
+                if matches!(&model.record(index).kind, EventKind::Sent { packet: Packet::PubRec(_), .. }) {
                     released.remove(&ack.id);
                 }
                 if let Some((_, _, answered)) = sent.get_mut(&ack.id) {
@@ -246,10 +252,11 @@ fn no_other_resend(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
 
 /// Finds a first transmission that has DUP set. Checks only messages that no other connection can have been
 /// sent. `concerned` picks the messages.
-fn first_with_dup(model: &Model<'_>, concerned: impl Fn(&Published<'_>) -> bool) -> Option<Violation> {
+fn first_with_dup(model: &Model<'_>, concerned: impl Fn(&Publication<'_>) -> bool) -> Option<Violation> {
     let mut exclusive: BTreeMap<ConnId, Instant> = BTreeMap::new();
-    let deliveries = model.deliveries.iter().flatten().filter(|delivery| delivery.copy == Copy::First);
-    for delivery in deliveries.filter(|it| it.publish.dup || it.publish.qos != Qos::AtMostOnce) {
+    let deliveries =
+        model.deliveries.iter().flatten().filter(|delivery| delivery.copy == DeliveryKind::First);
+    for delivery in deliveries.filter(|it| it.publish.dup || it.publish.qos != QoS::AtMostOnce) {
         let Some(message) = delivery.tag.and_then(|tag| model.published.get(&tag)) else { continue };
         let accepted = accepted(model, delivery.conn);
         let mut exclusive_from = || {
@@ -258,14 +265,14 @@ fn first_with_dup(model: &Model<'_>, concerned: impl Fn(&Published<'_>) -> bool)
         };
         let is_judged = concerned(message)
             && is_judged!(model, "first deliveries",
-                model.at(message.first().place) < exclusive_from()
+                model.at(message.first().index) < exclusive_from()
                     => "an earlier connection may have been sent the message",
             );
         if is_judged && delivery.publish.dup {
             let what = format!("{} had DUP set on its first transmission", message.tag);
-            let sent = message.sent.iter().map(|sending| sending.place);
+            let sent = message.sent.iter().map(|sending| sending.index);
             return Some(
-                Violation::at(model, delivery.place, what).about(message.tag).after(sent).after(accepted),
+                Violation::at(model, delivery.index, what).about(message.tag).after(sent).after(accepted),
             );
         }
     }
@@ -281,19 +288,19 @@ fn exclusive_from(model: &Model<'_>, conn: &Conn<'_>) -> Instant {
     if !conn.resumed() && (earlier.peek().is_none() || has_ordered_topics(model)) {
         return Instant::ZERO;
     }
-    let caught_up_at = model.ground.caught_up_at(model.at(accepted)).unwrap_or(NEVER);
+    let caught_up_at = model.faults.caught_up_at(model.at(accepted)).unwrap_or(NEVER);
     let announced_at = |node, at| model.announced_at(node, at).unwrap_or(NEVER);
-    let mut detached = earlier.map(|other| other.detached_at(&model.ground, other.closed?.1));
+    let mut detached = earlier.map(|other| other.detached_at(&model.faults, other.closed?.1));
     let offline_at = detached.try_fold(Instant::ZERO, |latest, at| Some(latest.max(at?)));
     let offline_at = offline_at.map_or(NEVER, |at| announced_at(conn.node, at));
     caught_up_at.min(announced_at(conn.node, model.at(accepted))).min(offline_at)
 }
 
 fn dup_at_most_once(model: &Model<'_>) -> Option<Violation> {
-    let wrong = |delivery: &&Delivery<'_>| delivery.publish.dup && delivery.publish.qos == Qos::AtMostOnce;
+    let wrong = |delivery: &&Delivery<'_>| delivery.publish.dup && delivery.publish.qos == QoS::AtMostOnce;
     let delivery = model.deliveries.iter().flatten().find(wrong)?;
     let what = "a PUBLISH with QoS 0 had DUP set".to_owned();
-    Some(Violation::at(model, delivery.place, what).about(delivery.tag))
+    Some(Violation::at(model, delivery.index, what).about(delivery.tag))
 }
 
 fn accepted(model: &Model<'_>, conn: ConnId) -> Option<RecordIndex> {

@@ -4,7 +4,7 @@ use super::{Checker, Verdict, Violation};
 use crate::checkers::cases::is_judged;
 use crate::model::{Conn, Model, RecordIndex};
 use broker_core::time::{Duration, Instant};
-use sim::history::{Closer, Packet, What};
+use sim::history::{ClosedBy, EventKind, Packet};
 use std::collections::BTreeMap;
 
 /// Exemptions:
@@ -37,7 +37,7 @@ const TRY_AGAIN: [u8; 5] = [0x88, 0x89, 0x8b, 0x9c, 0x9d];
 
 /// A request that awaits its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Request {
+enum PendingRequest {
     Publish(u16),
     Release(u16),
     Subscribe(u16),
@@ -45,25 +45,25 @@ enum Request {
     Ping,
 }
 
-impl Request {
+impl PendingRequest {
     fn sent(packet: &Packet) -> Option<Self> {
         match packet {
-            Packet::Publish(publish) if publish.id != 0 => Some(Request::Publish(publish.id)),
-            Packet::PubRel(release) => Some(Request::Release(release.id)),
-            Packet::Subscribe(subscribe) => Some(Request::Subscribe(subscribe.id)),
-            Packet::Unsubscribe(unsubscribe) => Some(Request::Unsubscribe(unsubscribe.id)),
-            Packet::PingReq => Some(Request::Ping),
+            Packet::Publish(publish) if publish.id != 0 => Some(PendingRequest::Publish(publish.id)),
+            Packet::PubRel(release) => Some(PendingRequest::Release(release.id)),
+            Packet::Subscribe(subscribe) => Some(PendingRequest::Subscribe(subscribe.id)),
+            Packet::Unsubscribe(unsubscribe) => Some(PendingRequest::Unsubscribe(unsubscribe.id)),
+            Packet::PingReq => Some(PendingRequest::Ping),
             _ => None,
         }
     }
 
     fn answered_by(packet: &Packet) -> Option<Self> {
         match packet {
-            Packet::PubAck(ack) | Packet::PubRec(ack) => Some(Request::Publish(ack.id)),
-            Packet::PubComp(ack) => Some(Request::Release(ack.id)),
-            Packet::SubAck(granted) => Some(Request::Subscribe(granted.id)),
-            Packet::UnsubAck(granted) => Some(Request::Unsubscribe(granted.id)),
-            Packet::PingResp => Some(Request::Ping),
+            Packet::PubAck(ack) | Packet::PubRec(ack) => Some(PendingRequest::Publish(ack.id)),
+            Packet::PubComp(ack) => Some(PendingRequest::Release(ack.id)),
+            Packet::SubAck(granted) => Some(PendingRequest::Subscribe(granted.id)),
+            Packet::UnsubAck(granted) => Some(PendingRequest::Unsubscribe(granted.id)),
+            Packet::PingResp => Some(PendingRequest::Ping),
             _ => None,
         }
     }
@@ -73,24 +73,25 @@ impl Request {
 fn unanswered(model: &Model<'_>) -> Option<Violation> {
     for conn in model.conns.values() {
         let Some(accepted) = conn.accepted().filter(|_| !is_garbled(model, conn)) else { continue };
-        let mut waiting: BTreeMap<Request, RecordIndex> = BTreeMap::new();
+        let mut waiting: BTreeMap<PendingRequest, RecordIndex> = BTreeMap::new();
         let mut late = None;
         // The broker answers pipelined requests in order, so each wait counts from the previous response.
         let mut answered_at = Instant::ZERO;
-        for place in conn.places.iter().copied().filter(|place| *place > accepted) {
-            match &model.record(place).what {
-                What::Sent { packet, .. } => {
-                    if let Some(request) = Request::sent(packet) {
-                        waiting.entry(request).or_insert(place);
+        for index in conn.indexes.iter().copied().filter(|index| *index > accepted) {
+            match &model.record(index).kind {
+                EventKind::Sent { packet, .. } => {
+                    if let Some(request) = PendingRequest::sent(packet) {
+                        waiting.entry(request).or_insert(index);
                     }
                 }
-                What::Received { packet, .. } => {
-                    let answered = Request::answered_by(packet).and_then(|request| waiting.remove(&request));
+                EventKind::Received { packet, .. } => {
+                    let answered =
+                        PendingRequest::answered_by(packet).and_then(|request| waiting.remove(&request));
                     let is_late =
-                        |asked: &RecordIndex| waited(model, conn, (*asked, answered_at), model.at(place));
+                        |asked: &RecordIndex| waited(model, conn, (*asked, answered_at), model.at(index));
                     late = late.or(answered.filter(is_late));
                     if answered.is_some() {
-                        answered_at = model.at(place);
+                        answered_at = model.at(index);
                     }
                 }
                 _ => {}
@@ -109,8 +110,10 @@ fn unanswered(model: &Model<'_>) -> Option<Violation> {
 
 /// Whether the client sent a malformed packet. The broker may then parse the next packet as part of it.
 fn is_garbled(model: &Model<'_>, conn: &Conn<'_>) -> bool {
-    let mut places = conn.places.iter();
-    places.any(|place| matches!(model.record(*place).what, What::Sent { packet: Packet::Garbage { .. }, .. }))
+    let mut indexes = conn.indexes.iter();
+    indexes.any(|index| {
+        matches!(model.record(*index).kind, EventKind::Sent { packet: Packet::Garbage { .. }, .. })
+    })
 }
 
 /// Whether the client waited too long for the answer to the request that it sent at `asked`. The
@@ -129,11 +132,11 @@ fn waited(
 }
 
 fn is_faultless(model: &Model<'_>, conn: &Conn<'_>, from: Instant, until: Instant) -> bool {
-    let ground = &model.ground;
-    ground.calm(from, until)
-        && ground.is_up_throughout(conn.node, from, until)
-        && ground.delayed_until(conn.client, conn.node, from, until).is_none()
-        && !ground.half_open(conn.client, conn.opened_at, until)
+    let faults = &model.faults;
+    faults.calm(from, until)
+        && faults.is_up_throughout(conn.node, from, until)
+        && faults.delayed_until(conn.client, conn.node, from, until).is_none()
+        && !faults.half_open(conn.client, conn.opened_at, until)
 }
 
 /// A client whose repeated connection attempts were not accepted.
@@ -159,15 +162,16 @@ fn shut_out(model: &Model<'_>) -> Option<Violation> {
             };
             let waits_for_connack = |conn: &&Conn<'_>| {
                 let patience = Duration::from_millis(conduct.patience_ms);
-                conn.closed.is_none_or(|(_, at, by)| by != Closer::Client || at >= conn.opened_at + patience)
+                conn.closed
+                    .is_none_or(|(_, at, by)| by != ClosedBy::Client || at >= conn.opened_at + patience)
             };
-            let closed_at = last.closed.map_or(model.ground.last_at, |(_, at, _)| at);
+            let closed_at = last.closed.map_or(model.faults.last_at, |(_, at, _)| at);
             let goes_on =
                 closed_at > due_at || later.first().is_some_and(|next| next.opened_at <= closed_at + pause);
             if goes_on
                 && meanwhile.iter().all(waits_for_connack)
                 && !meanwhile.iter().any(is_settled)
-                && model.ground.last_at > due_at
+                && model.faults.last_at > due_at
                 && is_faultless(model, first, first.opened_at, due_at)
             {
                 let waited_s = due_at.saturating_since(first.opened_at).as_secs_f64();

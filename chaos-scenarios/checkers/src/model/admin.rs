@@ -1,12 +1,12 @@
 //! The operator's administrative commands, with their answers.
 
 use super::RecordIndex;
-use super::writes::Write;
+use super::writes::RetainedWrite;
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::internal::admin::AdminError;
 use broker_core::time::Instant;
-use sim::history::{AdminEvent, FaultId, History, Qos, Tag, What};
-use sim::scenario::{AdminCommand, Scenario};
+use sim::history::{AdminEvent, EventKind, FaultId, History, MessageId, QoS};
+use sim::scenario::{OperatorCommand, Scenario};
 use std::collections::BTreeMap;
 
 /// The reason code Not Authorized, with which a ban closes a connection.
@@ -26,7 +26,7 @@ pub(crate) struct AdminLog<'a> {
 pub(crate) struct AdminRequest<'a> {
     pub(crate) fault: FaultId,
     pub(crate) node: NodeId,
-    pub(crate) command: &'a AdminCommand,
+    pub(crate) command: &'a OperatorCommand,
     /// The client identifier whose session the command deletes.
     pub(crate) deletes: Option<&'a str>,
     pub(crate) submitted: RecordIndex,
@@ -37,8 +37,8 @@ pub(crate) struct AdminRequest<'a> {
 /// A message that the operator published. An empty payload deletes a retained message.
 pub(crate) struct AdminMessage<'a> {
     pub(crate) topic: &'a str,
-    pub(crate) tag: Option<Tag>,
-    pub(crate) qos: Qos,
+    pub(crate) tag: Option<MessageId>,
+    pub(crate) qos: QoS,
     pub(crate) retain: bool,
 }
 
@@ -51,7 +51,7 @@ impl AdminMessage<'_> {
 impl<'a> AdminRequest<'a> {
     /// The record and the time of the command's success.
     pub(crate) fn acknowledged(&self) -> Option<(RecordIndex, Instant)> {
-        self.answer.filter(|(.., result)| result.is_ok()).map(|(place, at, _)| (place, at))
+        self.answer.filter(|(.., result)| result.is_ok()).map(|(index, at, _)| (index, at))
     }
 
     /// Whether the answer says that the command had no effect.
@@ -64,14 +64,14 @@ impl<'a> AdminRequest<'a> {
 
     pub(crate) fn message(&self) -> Option<AdminMessage<'a>> {
         match self.command {
-            AdminCommand::Publish { topic, qos, retain } => Some(AdminMessage {
+            OperatorCommand::Publish { topic, qos, retain } => Some(AdminMessage {
                 topic,
-                tag: Some(Tag::of_operator(self.fault)),
+                tag: Some(MessageId::of_operator(self.fault)),
                 qos: *qos,
                 retain: *retain,
             }),
-            AdminCommand::DeleteRetained(topic) => {
-                Some(AdminMessage { topic, tag: None, qos: Qos::AtMostOnce, retain: true })
+            OperatorCommand::DeleteRetained(topic) => {
+                Some(AdminMessage { topic, tag: None, qos: QoS::AtMostOnce, retain: true })
             }
             _ => None,
         }
@@ -81,23 +81,23 @@ impl<'a> AdminRequest<'a> {
 impl<'a> AdminLog<'a> {
     pub(super) fn new(scenario: &'a Scenario, history: &'a History) -> Self {
         let mut log = AdminLog::default();
-        for (place, record) in history.records.iter().enumerate() {
-            let What::Admin(event) = &record.what else { continue };
+        for (index, record) in history.records.iter().enumerate() {
+            let EventKind::Admin(event) = &record.kind else { continue };
             match &**event {
                 AdminEvent::Submitted { fault, node, command } => log.requests.push(AdminRequest {
                     fault: *fault,
                     node: *node,
                     command,
                     deletes: command.client().map(|client| &*scenario.clients[client.index()].client_id),
-                    submitted: place,
+                    submitted: index,
                     submitted_at: record.at,
                     answer: None,
                 }),
                 AdminEvent::Answered { fault, result } => {
                     let request = log.requests.iter_mut().rfind(|request| request.fault == *fault);
-                    request.expect("an answer follows its command").answer = Some((place, record.at, result));
+                    request.expect("an answer follows its command").answer = Some((index, record.at, result));
                 }
-                AdminEvent::Closed { conn, reason } => log.closes.push((*conn, place, record.at, *reason)),
+                AdminEvent::Closed { conn, reason } => log.closes.push((*conn, index, record.at, *reason)),
                 _ => {}
             }
         }
@@ -116,16 +116,16 @@ impl<'a> AdminLog<'a> {
     }
 
     /// Adds the operator's retained messages and deletions. Each gets a connection number that no client has.
-    pub(super) fn add_writes(&self, writes: &mut BTreeMap<&'a str, Vec<Write>>) {
+    pub(super) fn add_writes(&self, writes: &mut BTreeMap<&'a str, Vec<RetainedWrite>>) {
         for (request, message) in self.messages().filter(|(_, message)| message.retain) {
             let list = writes.entry(message.topic).or_default();
-            let write = Write {
+            let write = RetainedWrite {
                 tag: message.tag,
                 qos: message.qos,
                 expiry_s: None,
-                client: Tag::of_operator(request.fault).publisher,
+                client: MessageId::of_operator(request.fault).publisher,
                 sent: vec![(request.submitted, ConnId(u64::MAX - u64::from(request.fault.0)))],
-                acknowledged: request.acknowledged().map(|(place, _)| place),
+                acknowledged: request.acknowledged().map(|(index, _)| index),
                 refused: false,
                 will: false,
             };

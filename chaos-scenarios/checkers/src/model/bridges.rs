@@ -1,13 +1,15 @@
 //! The guarantees of `docs/guide/bridges.md`, applied to a run with bridged sites: where a message must
 //! arrive, under which topic, and when a bridge may give it up or repeat it.
 
-use super::{Model, Published, RecordIndex, Window};
+use super::{FaultWindow, Model, Publication, RecordIndex};
 use broker_core::auth::Action;
 use broker_core::event::Event;
 use broker_core::time::{Duration, Instant};
 use broker_core::{TopicFilter, TopicName};
 use bytestring::ByteString;
-use sim::history::{BridgeEvent, ClientNo, DeadLetterFate, Packet, Publish, Qos, Tag, Version, What};
+use sim::history::{
+    BridgeEvent, ClientIndex, DeadLetterAction, EventKind, MessageId, Packet, Publish, QoS, Version,
+};
 use sim::scenario::{BridgeCommand, FaultKind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -19,17 +21,17 @@ const PACKET_OVERHEAD_BYTES: usize = 60;
 const RECOVERY_TIME: Duration = Duration::from_secs(2);
 
 /// The bridges of a run. Each connects the first site with another one.
-pub(crate) struct Bridges<'m, 'a> {
+pub(crate) struct BridgeHistory<'m, 'a> {
     model: &'m Model<'a>,
     /// The site of each client.
     sites: Vec<usize>,
     /// The clients whose protocol, permissions and network faults the bridges have.
-    links: Vec<ClientNo>,
+    links: Vec<ClientIndex>,
     outgoing: Vec<TopicFilter>,
     incoming: Vec<TopicFilter>,
     remote_prefix: &'a str,
     /// The highest QoS with which a message is forwarded.
-    pub(crate) qos: Qos,
+    pub(crate) qos: QoS,
     /// Whether all bridges use MQTT 5.0.
     pub(crate) is_v5: bool,
     /// Whether every site sends its messages through a bridge of its own.
@@ -41,7 +43,7 @@ pub(crate) struct Bridges<'m, 'a> {
     /// The same for the filter that [`BridgeCommand::Narrow`] removes.
     resubscribed: RecordIndex,
     /// The dead letters that the operator has found.
-    pub(crate) letters: Vec<Letter<'a>>,
+    pub(crate) letters: Vec<ObservedDeadLetter<'a>>,
     /// The retained messages of each site at the end. Empty unless the bridges have settled.
     pub(crate) retained: BTreeMap<usize, &'a BTreeMap<ByteString, String>>,
     /// The established connections, in order.
@@ -49,12 +51,12 @@ pub(crate) struct Bridges<'m, 'a> {
 }
 
 /// A dead letter.
-pub(crate) struct Letter<'a> {
-    pub(crate) place: RecordIndex,
+pub(crate) struct ObservedDeadLetter<'a> {
+    pub(crate) index: RecordIndex,
     pub(crate) topic: &'a str,
-    pub(crate) tag: Option<Tag>,
+    pub(crate) tag: Option<MessageId>,
     pub(crate) reason: &'a str,
-    pub(crate) fate: DeadLetterFate,
+    pub(crate) fate: DeadLetterAction,
 }
 
 /// An established connection of a bridge.
@@ -67,7 +69,7 @@ pub(crate) struct Connection<'a> {
     pub(crate) failed: Option<RecordIndex>,
 }
 
-impl<'m, 'a> Bridges<'m, 'a> {
+impl<'m, 'a> BridgeHistory<'m, 'a> {
     /// `None` if the run has no bridge.
     pub(crate) fn of(model: &'m Model<'a>) -> Option<Self> {
         let scenario = Some(model.scenario).filter(|scenario| scenario.bridge_count() > 0)?;
@@ -75,14 +77,14 @@ impl<'m, 'a> Bridges<'m, 'a> {
             filters.iter().filter_map(|filter| TopicFilter::parse(&filter.as_str().into()).ok()).collect()
         };
         let all = parse(&["#".to_owned()]);
-        let mut bridges = Bridges {
+        let mut bridges = BridgeHistory {
             model,
             sites: scenario.clients.iter().map(|client| scenario.site_of(client.nodes[0])).collect(),
             links: Vec::new(),
             outgoing: all.clone(),
             incoming: all,
             remote_prefix: "",
-            qos: Qos::ExactlyOnce,
+            qos: QoS::ExactlyOnce,
             is_v5: true,
             both_dial: true,
             has_remote_state: false,
@@ -117,21 +119,21 @@ impl<'m, 'a> Bridges<'m, 'a> {
     }
 
     fn read_history(&mut self) {
-        for (place, record) in self.model.history.records.iter().enumerate() {
-            match &record.what {
-                What::Bridge(BridgeEvent::DeadLetter { topic, tag, reason, fate }) => {
-                    self.letters.push(Letter { place, topic, tag: *tag, reason, fate: *fate });
+        for (index, record) in self.model.history.records.iter().enumerate() {
+            match &record.kind {
+                EventKind::Bridge(BridgeEvent::DeadLetter { topic, tag, reason, fate }) => {
+                    self.letters.push(ObservedDeadLetter { index, topic, tag: *tag, reason, fate: *fate });
                 }
-                What::Bridge(BridgeEvent::Retained { site, messages }) => {
+                EventKind::Bridge(BridgeEvent::Retained { site, messages }) => {
                     self.retained.insert(*site, messages);
                 }
-                What::Broker { node, event: Event::BridgeConnected { bridge, .. } } => {
+                EventKind::Broker { node, event: Event::BridgeConnected { bridge, .. } } => {
                     let site = self.model.scenario.site_of(*node);
-                    self.connections.push(Connection { bridge, site, connected: place, failed: None });
+                    self.connections.push(Connection { bridge, site, connected: index, failed: None });
                 }
-                What::Broker { event: Event::BridgeFailed { bridge, .. }, .. } => {
+                EventKind::Broker { event: Event::BridgeFailed { bridge, .. }, .. } => {
                     if let Some(last) = self.connections.iter_mut().rfind(|it| it.bridge == bridge) {
-                        last.failed.get_or_insert(place);
+                        last.failed.get_or_insert(index);
                     }
                 }
                 _ => {}
@@ -148,18 +150,18 @@ impl<'m, 'a> Bridges<'m, 'a> {
             .map_or(RecordIndex::MAX, |it| it.connected)
     }
 
-    fn windows(&self, command: BridgeCommand) -> impl Iterator<Item = &Window<'a>> {
-        let windows = self.model.ground.windows.iter();
+    fn windows(&self, command: BridgeCommand) -> impl Iterator<Item = &FaultWindow<'a>> {
+        let windows = self.model.faults.windows.iter();
         windows.filter(move |window| *window.kind == FaultKind::AdministerBridges { command })
     }
 
     /// The site of `client`. The operator, who is none of the scenario's clients, is at the first site.
-    pub(crate) fn site(&self, client: ClientNo) -> usize {
+    pub(crate) fn site(&self, client: ClientIndex) -> usize {
         self.sites.get(client.index()).copied().unwrap_or(0)
     }
 
     /// Whether `client` is at another site than the publisher of `message`.
-    pub(crate) fn crosses(&self, message: &Published<'_>, client: ClientNo) -> bool {
+    pub(crate) fn crosses(&self, message: &Publication<'_>, client: ClientIndex) -> bool {
         self.site(message.tag.publisher) != self.site(client)
     }
 
@@ -184,7 +186,7 @@ impl<'m, 'a> Bridges<'m, 'a> {
     }
 
     /// The topic under which `client` may receive `message`.
-    pub(crate) fn topic_at(&self, message: &Published<'_>, client: ClientNo) -> Option<TopicName> {
+    pub(crate) fn topic_at(&self, message: &Publication<'_>, client: ClientIndex) -> Option<TopicName> {
         self.map(message.topic.as_str(), self.site(message.tag.publisher), self.site(client))
     }
 
@@ -197,55 +199,55 @@ impl<'m, 'a> Bridges<'m, 'a> {
     }
 
     /// Whether the bridges' durable subscriptions surely existed from the publish of `message` on.
-    pub(crate) fn must_queue(&self, message: &Published<'_>) -> bool {
+    pub(crate) fn must_queue(&self, message: &Publication<'_>) -> bool {
         let is_narrowed = self.is_narrowed(&message.topic, self.site(message.tag.publisher));
-        self.qos != Qos::AtMostOnce
-            && message.first().place >= if is_narrowed { self.resubscribed } else { self.subscribed }
+        self.qos != QoS::AtMostOnce
+            && message.first().index >= if is_narrowed { self.resubscribed } else { self.subscribed }
     }
 
     /// Whether a node outside the site `home` has refused a bridge's publish for lack of memory, within these
     /// records.
-    pub(crate) fn was_refused(&self, home: usize, places: Range<RecordIndex>) -> bool {
-        self.model.history.records.get(places).unwrap_or_default().iter().any(|record| {
-            matches!(&record.what, What::Broker { node, event: Event::LimitReached { limit, client_id: Some(id) } }
+    pub(crate) fn was_refused(&self, home: usize, indexes: Range<RecordIndex>) -> bool {
+        self.model.history.records.get(indexes).unwrap_or_default().iter().any(|record| {
+            matches!(&record.kind, EventKind::Broker { node, event: Event::LimitReached { limit, client_id: Some(id) } }
                 if *limit == "memory_max_mib" && self.is_session(id) && self.model.scenario.site_of(*node) != home)
         })
     }
 
     /// Whether the operator has resent `message` as a dead letter.
-    pub(crate) fn was_resent(&self, message: &Published<'_>) -> bool {
-        self.letters.iter().any(|it| it.tag == Some(message.tag) && it.fate == DeadLetterFate::Resent)
+    pub(crate) fn was_resent(&self, message: &Publication<'_>) -> bool {
+        self.letters.iter().any(|it| it.tag == Some(message.tag) && it.fate == DeadLetterAction::Resent)
     }
 
     /// Whether the QoS 2 `message` may arrive more than once at another site.
-    pub(crate) fn may_repeat(&self, message: &Published<'_>) -> bool {
+    pub(crate) fn may_repeat(&self, message: &Publication<'_>) -> bool {
         // A bridge subscribes at its own site with MQTT 5.0, whatever the protocol of the remote broker.
         let may_be_fetched = !self.is_v5 && self.site(message.tag.publisher) != 0;
         let may_be_copied = message.retain && (may_be_fetched || !self.must_queue(message));
-        self.qos != Qos::ExactlyOnce || may_be_copied || self.was_resent(message)
+        self.qos != QoS::ExactlyOnce || may_be_copied || self.was_resent(message)
     }
 
     /// Whether `message` is a dead letter that the operator has not resent, or cannot resend.
-    pub(crate) fn is_given_up(&self, message: &Published<'_>) -> bool {
-        let is_gone = self.model.may_have_expired(message, self.model.ground.last_at);
-        self.letters.iter().any(|it| it.tag == Some(message.tag) && it.fate != DeadLetterFate::Resent)
+    pub(crate) fn is_given_up(&self, message: &Publication<'_>) -> bool {
+        let is_gone = self.model.may_have_expired(message, self.model.faults.last_at);
+        self.letters.iter().any(|it| it.tag == Some(message.tag) && it.fate != DeadLetterAction::Resent)
             || (is_gone && self.may_be_rejected(message))
     }
 
     /// The first PUBLISH of `message`. `None` for a will.
-    pub(crate) fn original(&self, message: &Published<'_>) -> Option<&'a Publish> {
-        match &self.model.record(message.first().place).what {
-            What::Sent { packet: Packet::Publish(publish), .. } => Some(publish),
+    pub(crate) fn original(&self, message: &Publication<'_>) -> Option<&'a Publish> {
+        match &self.model.record(message.first().index).kind {
+            EventKind::Sent { packet: Packet::Publish(publish), .. } => Some(publish),
             _ => None,
         }
     }
 
     /// Whether the access rules of another site denied the topic of `message` to a bridge, since its publish.
-    pub(crate) fn may_be_forbidden(&self, message: &Published<'_>) -> bool {
+    pub(crate) fn may_be_forbidden(&self, message: &Publication<'_>) -> bool {
         self.may_forbid(
             message.topic.as_str(),
             self.site(message.tag.publisher),
-            (self.model.at(message.first().place), self.model.ground.last_at),
+            (self.model.at(message.first().index), self.model.faults.last_at),
         )
     }
 
@@ -259,23 +261,23 @@ impl<'m, 'a> Bridges<'m, 'a> {
     }
 
     /// Whether a bridge had a reason to dead-letter `message`.
-    pub(crate) fn may_be_rejected(&self, message: &Published<'_>) -> bool {
+    pub(crate) fn may_be_rejected(&self, message: &Publication<'_>) -> bool {
         self.original(message).is_none_or(|publish| {
-            self.may_reject(publish, self.site(message.tag.publisher), self.model.at(message.first().place))
+            self.may_reject(publish, self.site(message.tag.publisher), self.model.at(message.first().index))
         })
     }
 
     /// Whether `publish`, sent at `site`, was too large, forbidden or unmatched at some time after `since`.
     pub(crate) fn may_reject(&self, publish: &Publish, site: usize, since: Instant) -> bool {
         self.may_be_undeliverable(publish, site, |window| window.until >= since)
-            || self.may_forbid(&publish.topic, site, (since, self.model.ground.last_at))
+            || self.may_forbid(&publish.topic, site, (since, self.model.faults.last_at))
     }
 
     /// Whether a bridge may have rejected `message`, although it reached another site at `delivered_at`. The
     /// delivery shows that the message satisfies the settings that have applied ever since its publish.
-    pub(crate) fn may_be_rejected_before(&self, message: &Published<'_>, delivered_at: Instant) -> bool {
-        let (site, sent_at) = (self.site(message.tag.publisher), self.model.at(message.first().place));
-        let changes = |window: &Window<'_>| {
+    pub(crate) fn may_be_rejected_before(&self, message: &Publication<'_>, delivered_at: Instant) -> bool {
+        let (site, sent_at) = (self.site(message.tag.publisher), self.model.at(message.first().index));
+        let changes = |window: &FaultWindow<'_>| {
             [window.from, window.until].iter().any(|at| (sent_at..=delivered_at).contains(at))
         };
         self.original(message).is_none_or(|publish| self.may_be_undeliverable(publish, site, changes))
@@ -287,7 +289,7 @@ impl<'m, 'a> Bridges<'m, 'a> {
         &self,
         publish: &Publish,
         site: usize,
-        is_selected: impl Fn(&Window<'_>) -> bool,
+        is_selected: impl Fn(&FaultWindow<'_>) -> bool,
     ) -> bool {
         let scenario = self.model.scenario;
         let applied = |command| self.windows(command).any(&is_selected);
@@ -311,7 +313,7 @@ impl<'m, 'a> Bridges<'m, 'a> {
     /// The time from which only the network between the sites has faults. `None` if a disk may stay full.
     pub(crate) fn undisturbed_from(&self) -> Option<Instant> {
         let mut latest = Instant::ZERO;
-        for window in &self.model.ground.windows {
+        for window in &self.model.faults.windows {
             match window.kind {
                 FaultKind::SmallDisk { .. } => return None,
                 kind if kind.client().is_some_and(|client| self.links.contains(&client)) => {}
@@ -320,10 +322,10 @@ impl<'m, 'a> Bridges<'m, 'a> {
         }
         let event = self.model.history.records.iter().rfind(|record| {
             matches!(
-                record.what,
-                What::NodeUp { .. }
-                    | What::NodeDown { .. }
-                    | What::Broker { event: Event::Leading { .. }, .. }
+                record.kind,
+                EventKind::NodeUp { .. }
+                    | EventKind::NodeDown { .. }
+                    | EventKind::Broker { event: Event::Leading { .. }, .. }
             )
         });
         Some(latest.max(event.map_or(Instant::ZERO, |record| record.at)) + RECOVERY_TIME)

@@ -4,7 +4,9 @@ use super::RecordIndex;
 use super::fault_timeline::FaultTimeline;
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::{Duration, Instant};
-use sim::history::{ClientNo, Closer, ConnAck, Connect, Disconnect, History, Packet, Version, What};
+use sim::history::{
+    ClientIndex, ClosedBy, ConnAck, Connect, Disconnect, EventKind, History, Packet, Version,
+};
 use sim::scenario::{Direction, FaultKind};
 use std::collections::BTreeMap;
 
@@ -24,7 +26,7 @@ pub struct Conn<'a> {
     /// The connection's identifier.
     pub id: ConnId,
     /// The client that opened the connection.
-    pub client: ClientNo,
+    pub client: ClientIndex,
     /// The node that the client connected to.
     pub node: NodeId,
     /// The index of the history record in which the client opened the connection.
@@ -42,7 +44,7 @@ pub struct Conn<'a> {
     /// The DISCONNECT that the broker sent.
     pub dismissed: Option<(RecordIndex, &'a Disconnect)>,
     /// The history record and the time of the connection's close, and the side that closed it.
-    pub closed: Option<(RecordIndex, Instant, Closer)>,
+    pub closed: Option<(RecordIndex, Instant, ClosedBy)>,
     /// A time at which the broker surely still held the connection: the time at which the client
     /// sent the last request that was answered.
     pub alive_at: Instant,
@@ -54,7 +56,7 @@ pub struct Conn<'a> {
     /// Whether CONNACK reported a timeout, a shutdown or a drain, which leaves the outcome of the CONNECT open.
     pub put_off: bool,
     /// The indexes of all history records of this connection, in ascending order.
-    pub places: Vec<RecordIndex>,
+    pub indexes: Vec<RecordIndex>,
 }
 
 impl<'a> Conn<'a> {
@@ -71,7 +73,7 @@ impl<'a> Conn<'a> {
 
     /// The record of the successful CONNACK.
     pub fn accepted(&self) -> Option<RecordIndex> {
-        self.connack.filter(|(_, _, connack)| connack.reason == 0).map(|(place, _, _)| place)
+        self.connack.filter(|(_, _, connack)| connack.reason == 0).map(|(index, _, _)| index)
     }
 
     /// Whether the broker accepted the connection with Session Present set.
@@ -98,10 +100,10 @@ impl<'a> Conn<'a> {
         }
     }
 
-    /// Whether the client was told after `place` that another connection had taken over its
+    /// Whether the client was told after `index` that another connection had taken over its
     /// session.
-    pub fn taken_over_after(&self, place: RecordIndex) -> bool {
-        self.dismissed.is_some_and(|(told, sent)| told > place && sent.reason == TAKEN_OVER)
+    pub fn taken_over_after(&self, index: RecordIndex) -> bool {
+        self.dismissed.is_some_and(|(told, sent)| told > index && sent.reason == TAKEN_OVER)
     }
 
     /// Whether the client sent a DISCONNECT that does not ask for its will message.
@@ -119,84 +121,84 @@ impl<'a> Conn<'a> {
         self.connect.map_or(u16::MAX, |(_, _, connect)| connect.receive_max)
     }
 
-    /// Whether the client considered the connection open at the history record `place`.
-    pub fn open_at(&self, place: RecordIndex) -> bool {
-        self.opened <= place && self.closed.is_none_or(|(closed, _, _)| place < closed)
+    /// Whether the client considered the connection open at the history record `index`.
+    pub fn open_at(&self, index: RecordIndex) -> bool {
+        self.opened <= index && self.closed.is_none_or(|(closed, _, _)| index < closed)
     }
 
     /// Whether messages still arrived in the last second of the run. If so, some of the messages
     /// queued for the client may not have arrived.
-    pub fn hears_until_the_end(&self, ground: &FaultTimeline<'_>) -> bool {
-        self.heard_at.is_some_and(|heard_at| heard_at + Duration::from_secs(1) > ground.last_at)
+    pub fn hears_until_the_end(&self, faults: &FaultTimeline<'_>) -> bool {
+        self.heard_at.is_some_and(|heard_at| heard_at + Duration::from_secs(1) > faults.last_at)
     }
 
     /// When the broker had surely noticed the end of the connection and processed all its bytes.
     /// `None` if the connection is open, or if the broker may never have noticed its end.
-    pub fn settled_at(&self, ground: &FaultTimeline<'_>) -> Option<Instant> {
-        ground.settles_at(self.noticed_at(ground)?)
+    pub fn settled_at(&self, faults: &FaultTimeline<'_>) -> Option<Instant> {
+        faults.settles_at(self.noticed_at(faults)?)
     }
 
     /// The time by which the broker had certainly marked the session as disconnected. `None` unless the run
     /// was free of faults from the end of the connection to `until`; [`Conn::settled_at`] also allows for
     /// faults.
-    pub fn detached_at(&self, ground: &FaultTimeline<'_>, until: Instant) -> Option<Instant> {
+    pub fn detached_at(&self, faults: &FaultTimeline<'_>, until: Instant) -> Option<Instant> {
         let (_, closed_at, _) = self.closed?;
         // A node that went down lost the connection before its client noticed.
-        let noticed_at = self.noticed_at(ground)?;
-        let detached_at = noticed_at + ground.healthy_delay();
-        ground.calm(closed_at.min(noticed_at), until.max(detached_at)).then_some(detached_at)
+        let noticed_at = self.noticed_at(faults)?;
+        let detached_at = noticed_at + faults.healthy_delay();
+        faults.calm(closed_at.min(noticed_at), until.max(detached_at)).then_some(detached_at)
     }
 
     /// Whether this CONNECT has no outcome, and can have none once `later` is attached. A CONNECT is a
     /// compare-and-set on the session, which its gateway retries only while it holds the connection.
-    pub(crate) fn is_abandoned_before(&self, later: &Conn<'_>, ground: &FaultTimeline<'_>) -> bool {
+    pub(crate) fn is_abandoned_before(&self, later: &Conn<'_>, faults: &FaultTimeline<'_>) -> bool {
         self.unanswered()
-            && ground.has_single_session_store()
-            && (self.is_unheard(ground) || self.removed_at(ground).is_some_and(|at| at <= later.opened_at))
+            && faults.has_single_session_store()
+            && (self.is_unheard(faults) || self.removed_at(faults).is_some_and(|at| at <= later.opened_at))
     }
 
     /// Whether the simulator knows that no process has read the CONNECT.
-    pub(crate) fn is_unheard(&self, ground: &FaultTimeline<'_>) -> bool {
-        ground.socket(self).is_some_and(|socket| socket.first_read_at().is_none())
+    pub(crate) fn is_unheard(&self, faults: &FaultTimeline<'_>) -> bool {
+        faults.socket(self).is_some_and(|socket| socket.first_read_at().is_none())
     }
 
     /// When the process that accepted the connection ended. Known only in the simulator.
-    pub(crate) fn gateway_exit(&self, ground: &FaultTimeline<'_>) -> Option<Instant> {
-        ground.socket(self)?.exit_at
+    pub(crate) fn gateway_exit(&self, faults: &FaultTimeline<'_>) -> Option<Instant> {
+        faults.socket(self)?.exit_at
     }
 
     /// When the gateway had removed the connection. Known only in the simulator.
-    pub(crate) fn removed_at(&self, ground: &FaultTimeline<'_>) -> Option<Instant> {
-        let socket = ground.socket(self)?;
+    pub(crate) fn removed_at(&self, faults: &FaultTimeline<'_>) -> Option<Instant> {
+        let socket = faults.socket(self)?;
         let without_report = if socket.accepted_at.is_some() { socket.exit_at } else { Some(self.opened_at) };
-        ground.reported_close(self.id).map(|close| close.at).or(without_report)
+        faults.reported_close(self.id).map(|close| close.at).or(without_report)
     }
 
     /// When the gateway had processed the packets that the client sent at `sent_at`. Known only in the simulator,
     /// and only if no fault slowed the node, and the connection was still open.
-    pub(crate) fn processed_at(&self, ground: &FaultTimeline<'_>, sent_at: Instant) -> Option<Instant> {
-        let read_at = ground.socket(self)?.read_at(sent_at)?;
+    pub(crate) fn processed_at(&self, faults: &FaultTimeline<'_>, sent_at: Instant) -> Option<Instant> {
+        let read_at = faults.socket(self)?.read_at(sent_at)?;
         let is_prompt =
-            ground.slowed_until(self.node, self.opened_at, read_at).is_none_or(|end| end < sent_at);
-        (is_prompt && self.removed_at(ground).is_none_or(|at| read_at <= at)).then_some(read_at)
+            faults.slowed_until(self.node, self.opened_at, read_at).is_none_or(|end| end < sent_at);
+        (is_prompt && self.removed_at(faults).is_none_or(|at| read_at <= at)).then_some(read_at)
     }
 
     /// When the client sent the last PINGREQ that was answered. The broker still held the connection then.
     /// Unlike `alive_at`, this does not say that earlier packets have taken effect.
     pub(crate) fn pinged_at(&self, history: &History) -> Option<Instant> {
-        let records = self.places.iter().map(|place| &history.records[*place]);
+        let records = self.indexes.iter().map(|index| &history.records[*index]);
         let pings = records
             .clone()
-            .filter(|record| matches!(record.what, What::Sent { packet: Packet::PingReq, .. }));
-        let answers =
-            records.filter(|record| matches!(record.what, What::Received { packet: Packet::PingResp, .. }));
+            .filter(|record| matches!(record.kind, EventKind::Sent { packet: Packet::PingReq, .. }));
+        let answers = records
+            .filter(|record| matches!(record.kind, EventKind::Received { packet: Packet::PingResp, .. }));
         pings.zip(answers).last().map(|(ping, _)| ping.at)
     }
 
     /// Whether a network fault delayed the traffic to the node at any time up to `until`.
-    fn was_delayed_in_transit(&self, ground: &FaultTimeline<'_>, until: Instant) -> bool {
+    fn was_delayed_in_transit(&self, faults: &FaultTimeline<'_>, until: Instant) -> bool {
         let mut active =
-            ground.windows.iter().filter(|window| window.from <= until && self.opened_at <= window.until);
+            faults.windows.iter().filter(|window| window.from <= until && self.opened_at <= window.until);
         active.any(|window| match *window.kind {
             FaultKind::Latency { client, .. } => client == self.client,
             FaultKind::Stall { client, direction } => {
@@ -208,37 +210,37 @@ impl<'a> Conn<'a> {
 
     /// When the node had surely noticed the end of the connection and read all its bytes. The estimate applies in
     /// the simulator too, because a node must not delay that time by not reading its socket.
-    pub(crate) fn noticed_at(&self, ground: &FaultTimeline<'_>) -> Option<Instant> {
-        let known = ground.socket(self).into_iter().flat_map(|socket| {
-            let slowed_until = |at| ground.slowed_until(self.node, self.opened_at, at);
-            [socket.exit_at, socket.eof_at.map(|at| after_delays(ground, at, slowed_until))]
+    pub(crate) fn noticed_at(&self, faults: &FaultTimeline<'_>) -> Option<Instant> {
+        let known = faults.socket(self).into_iter().flat_map(|socket| {
+            let slowed_until = |at| faults.slowed_until(self.node, self.opened_at, at);
+            [socket.exit_at, socket.eof_at.map(|at| after_delays(faults, at, slowed_until))]
         });
-        known.chain([self.estimate_noticed_at(ground)]).flatten().min()
+        known.chain([self.estimate_noticed_at(faults)]).flatten().min()
     }
 
     /// An upper bound on [`Self::noticed_at`], from the client's view and the faults.
-    fn estimate_noticed_at(&self, ground: &FaultTimeline<'_>) -> Option<Instant> {
-        let delayed_until = |at| ground.delayed_until(self.client, self.node, self.opened_at, at);
-        let quiet = |at| after_delays(ground, at, delayed_until);
+    fn estimate_noticed_at(&self, faults: &FaultTimeline<'_>) -> Option<Instant> {
+        let delayed_until = |at| faults.delayed_until(self.client, self.node, self.opened_at, at);
+        let quiet = |at| after_delays(faults, at, delayed_until);
         // A node that goes down loses all its connections, no matter when their clients notice. A
         // connection that was never answered may have been on its way to the node's next process,
         // for as long as the network delayed it.
         let known_at = match (self.connack, self.closed) {
             (Some((_, answered_at, _)), _) => Some(answered_at),
             (None, closed) => closed.map(|(_, closed_at, _)| {
-                let arrived_at = closed_at + ground.healthy_delay();
-                if self.was_delayed_in_transit(ground, arrived_at) { quiet(closed_at) } else { arrived_at }
+                let arrived_at = closed_at + faults.healthy_delay();
+                if self.was_delayed_in_transit(faults, arrived_at) { quiet(closed_at) } else { arrived_at }
             }),
         };
-        let crash = ground.downs.iter().filter(|down| down.node == self.node);
+        let crash = faults.downs.iter().filter(|down| down.node == self.node);
         let crash = crash.filter(|down| known_at.is_some_and(|known_at| down.at >= known_at));
         let crashed_at = crash.map(|down| down.at).min();
         let Some((_, closed_at, by)) = self.closed else { return crashed_at };
-        if by == Closer::Broker {
+        if by == ClosedBy::Broker {
             return Some(crashed_at.map_or(closed_at, |crashed_at| crashed_at.min(closed_at)));
         }
         let noticed_at = quiet(closed_at);
-        let unheard = ground.half_open(self.client, self.opened_at, closed_at + ground.healthy_delay());
+        let unheard = faults.half_open(self.client, self.opened_at, closed_at + faults.healthy_delay());
         match (crashed_at, unheard) {
             (Some(crashed_at), true) => Some(crashed_at),
             (Some(crashed_at), false) => Some(crashed_at.min(noticed_at)),
@@ -250,12 +252,12 @@ impl<'a> Conn<'a> {
 
 /// The end of a healthy delay that begins at `at`, and again after each fault that `delayed_until` finds.
 fn after_delays(
-    ground: &FaultTimeline<'_>,
+    faults: &FaultTimeline<'_>,
     at: Instant,
     delayed_until: impl Fn(Instant) -> Option<Instant>,
 ) -> Instant {
-    let mut at = at + ground.healthy_delay();
-    let resumed_at = |until| until + ground.healthy_delay() + Duration::from_secs(1);
+    let mut at = at + faults.healthy_delay();
+    let resumed_at = |until| until + faults.healthy_delay() + Duration::from_secs(1);
     while let Some(later) = delayed_until(at).map(resumed_at).filter(|later| *later > at) {
         at = later;
     }
@@ -265,24 +267,26 @@ fn after_delays(
 /// All connections of `history`.
 pub(super) fn read<'a>(history: &'a History, in_cluster: bool) -> BTreeMap<ConnId, Conn<'a>> {
     let mut conns: BTreeMap<ConnId, Conn<'a>> = BTreeMap::new();
-    for (place, record) in history.records.iter().enumerate() {
-        if let What::Opened { client, conn, node } = record.what {
-            conns.insert(conn, opened(client, conn, node, place, record.at));
+    for (index, record) in history.records.iter().enumerate() {
+        if let EventKind::Opened { client, conn, node } = record.kind {
+            conns.insert(conn, opened(client, conn, node, index, record.at));
         }
-        let Some(conn) = record.what.conn().and_then(|conn| conns.get_mut(&conn)) else { continue };
-        conn.places.push(place);
-        match &record.what {
-            What::Sent { packet: Packet::Connect(connect), .. } if conn.connect.is_none() => {
-                conn.connect = Some((place, record.at, connect));
+        let Some(conn) = record.kind.conn().and_then(|conn| conns.get_mut(&conn)) else { continue };
+        conn.indexes.push(index);
+        match &record.kind {
+            EventKind::Sent { packet: Packet::Connect(connect), .. } if conn.connect.is_none() => {
+                conn.connect = Some((index, record.at, connect));
             }
-            What::Received { packet: Packet::ConnAck(connack), .. } if conn.connack.is_none() => {
-                conn.connack = Some((place, record.at, connack));
+            EventKind::Received { packet: Packet::ConnAck(connack), .. } if conn.connack.is_none() => {
+                conn.connack = Some((index, record.at, connack));
                 conn.put_off = in_cluster && PUT_OFF.contains(&connack.reason);
                 conn.alive_at = conn.connect.map_or(record.at, |(_, at, _)| at);
             }
-            What::Sent { packet: Packet::Disconnect(left), .. } => conn.left = Some((place, left)),
-            What::Received { packet: Packet::Disconnect(sent), .. } => conn.dismissed = Some((place, sent)),
-            What::Received { packet, .. } => {
+            EventKind::Sent { packet: Packet::Disconnect(left), .. } => conn.left = Some((index, left)),
+            EventKind::Received { packet: Packet::Disconnect(sent), .. } => {
+                conn.dismissed = Some((index, sent));
+            }
+            EventKind::Received { packet, .. } => {
                 match packet {
                     Packet::Publish(publish) if publish.is_report() => {}
                     Packet::Publish(_) | Packet::PubRel(_) => conn.heard_at = Some(record.at),
@@ -292,8 +296,8 @@ pub(super) fn read<'a>(history: &'a History, in_cluster: bool) -> BTreeMap<ConnI
                     conn.alive_at = conn.alive_at.max(asked_at);
                 }
             }
-            What::Closed { by, .. } if conn.closed.is_none() => {
-                conn.closed = Some((place, record.at, *by));
+            EventKind::Closed { by, .. } if conn.closed.is_none() => {
+                conn.closed = Some((index, record.at, *by));
             }
             _ => {}
         }
@@ -305,11 +309,11 @@ pub(super) fn read<'a>(history: &'a History, in_cluster: bool) -> BTreeMap<ConnI
 /// Marks the DISCONNECTs that the broker surely received, and had the time to carry out.
 pub(super) fn note_goodbyes(
     history: &History,
-    ground: &FaultTimeline<'_>,
+    faults: &FaultTimeline<'_>,
     conns: &mut BTreeMap<ConnId, Conn<'_>>,
     by_client_id: &BTreeMap<&str, Vec<ConnId>>,
 ) {
-    let heard = conns.values().filter(|conn| is_goodbye_heard(history, ground, conns, by_client_id, conn));
+    let heard = conns.values().filter(|conn| is_goodbye_heard(history, faults, conns, by_client_id, conn));
     let heard: Vec<ConnId> = heard.map(|conn| conn.id).collect();
     for id in heard {
         conns.get_mut(&id).expect("the identifier comes from `conns`").goodbye_heard = true;
@@ -318,28 +322,28 @@ pub(super) fn note_goodbyes(
 
 fn is_goodbye_heard(
     history: &History,
-    ground: &FaultTimeline<'_>,
+    faults: &FaultTimeline<'_>,
     conns: &BTreeMap<ConnId, Conn<'_>>,
     by_client_id: &BTreeMap<&str, Vec<ConnId>>,
     conn: &Conn<'_>,
 ) -> bool {
-    let Some(((place, _), (closed, at, by))) = conn.left.zip(conn.closed) else { return false };
+    let Some(((index, _), (closed, at, by))) = conn.left.zip(conn.closed) else { return false };
     // The DISCONNECT may have crossed the close for a full queue, whose cause `CloseJustified` checks.
-    let arrives_by = history.records[place].at + ground.healthy_delay();
-    if ground
+    let arrives_by = history.records[index].at + faults.healthy_delay();
+    if faults
         .reported_close(conn.id)
         .is_some_and(|close| matches!(close.code, 0x89 | 0x97) && close.at <= arrives_by)
     {
         return false;
     }
-    let processed_at = conn.processed_at(ground, history.records[place].at);
-    let until = processed_at.map_or(at, |processed_at| processed_at.max(at)) + ground.healthy_delay();
+    let processed_at = conn.processed_at(faults, history.records[index].at);
+    let until = processed_at.map_or(at, |processed_at| processed_at.max(at)) + faults.healthy_delay();
     let has_arrived = match processed_at {
-        Some(processed_at) => ground.are_nodes_calm(processed_at, until),
+        Some(processed_at) => faults.are_nodes_calm(processed_at, until),
         None => {
-            ground.calm(at, until)
-                && !ground.half_open(conn.client, conn.opened_at, until)
-                && ground
+            faults.calm(at, until)
+                && !faults.half_open(conn.client, conn.opened_at, until)
+                && faults
                     .delayed_until(conn.client, conn.node, conn.opened_at, until)
                     .is_none_or(|end| end <= at)
         }
@@ -350,11 +354,11 @@ fn is_goodbye_heard(
     let mut others = list.map(|id| &conns[id]).filter(|other| other.id != conn.id);
     let taken = others.any(|other| {
         other.connect.is_some_and(|(sent, sent_at, _)| {
-            sent_at <= until && other.closed.is_none_or(|(closed, _, _)| closed > place || sent > place)
+            sent_at <= until && other.closed.is_none_or(|(closed, _, _)| closed > index || sent > index)
         })
     });
-    let in_order = closed > place && by == Closer::Client;
-    in_order && has_arrived && !dismissed && !taken && !ground.may_close(conn, until, None)
+    let in_order = closed > index && by == ClosedBy::Client;
+    in_order && has_arrived && !dismissed && !taken && !faults.may_close(conn, until, None)
 }
 
 /// Sets `kept_until` of each connection: the time at which its client closed it or opened the next one.
@@ -363,7 +367,7 @@ fn note_kept_until<'a>(history: &'a History, conns: &mut BTreeMap<ConnId, Conn<'
     let mut latest_first: Vec<&mut Conn<'_>> = conns.values_mut().collect();
     latest_first.sort_unstable_by_key(|conn| std::cmp::Reverse(conn.opened));
     // When the next connection of the same client, or with the same client identifier, was opened.
-    let mut by_client: BTreeMap<ClientNo, Instant> = BTreeMap::new();
+    let mut by_client: BTreeMap<ClientIndex, Instant> = BTreeMap::new();
     let mut by_client_id: BTreeMap<Option<&str>, Instant> = BTreeMap::new();
     for conn in latest_first {
         let closed_at = conn.closed.map_or(last_at, |(_, at, _)| at);
@@ -375,7 +379,7 @@ fn note_kept_until<'a>(history: &'a History, conns: &mut BTreeMap<ConnId, Conn<'
 }
 
 fn opened<'a>(
-    client: ClientNo,
+    client: ClientIndex,
     id: ConnId,
     node: NodeId,
     opened: RecordIndex,
@@ -397,7 +401,7 @@ fn opened<'a>(
         kept_until: opened_at,
         heard_at: None,
         put_off: false,
-        places: Vec::new(),
+        indexes: Vec::new(),
     }
 }
 
@@ -418,8 +422,8 @@ fn asked_at(history: &History, conn: &Conn<'_>, answer: &Packet) -> Option<Insta
     if !answers {
         return None;
     }
-    conn.places.iter().rev().find_map(|place| match &history.records[*place].what {
-        What::Sent { packet, .. } if fits(packet) => Some(history.records[*place].at),
+    conn.indexes.iter().rev().find_map(|index| match &history.records[*index].kind {
+        EventKind::Sent { packet, .. } if fits(packet) => Some(history.records[*index].at),
         _ => None,
     })
 }

@@ -5,13 +5,13 @@ use super::admin::AdminRequest;
 use super::connections::{Conn, TAKEN_OVER};
 use super::fault_timeline::FaultTimeline;
 use broker_core::time::Instant;
-use sim::scenario::AdminCommand;
+use sim::scenario::OperatorCommand;
 
 impl<'a> FaultTimeline<'a> {
     /// The time by which `request` has taken effect, if it ever does. `None` if the history shows no bound.
     pub(crate) fn decided_at(&self, request: &AdminRequest<'_>) -> Option<Instant> {
         let exit =
-            || self.downs.iter().find(|down| down.node == request.node && down.place > request.submitted);
+            || self.downs.iter().find(|down| down.node == request.node && down.index > request.submitted);
         match request.answer {
             Some((_, at, Ok(_))) => Some(at),
             Some((_, at, Err(_))) => self.settles_at(at),
@@ -49,13 +49,13 @@ impl<'a> FaultTimeline<'a> {
         let (accepted, client_id) = (conn.accepted()?, conn.client_id()?);
         self.admin.requests.iter().find(|request| {
             let covers_session = || {
-                matches!(request.command, AdminCommand::DeleteSession(_))
+                matches!(request.command, OperatorCommand::DeleteSession(_))
                     || !request.is_ineffective()
                     || self.records_owner(conn.client, conn.opened_at)
             };
             request.deletes == Some(client_id)
                 && accepted < request.submitted
-                && request.acknowledged().is_some_and(|(place, _)| place < before)
+                && request.acknowledged().is_some_and(|(index, _)| index < before)
                 && covers_session()
                 && self.forgetful().is_none()
         })

@@ -3,31 +3,31 @@
 
 use super::{LifetimeId, Model, RecordIndex, SessionLifetime};
 use broker_core::ids::ConnId;
-use sim::history::{ClientNo, Packet, Publish, Qos, Tag, What};
+use sim::history::{ClientIndex, EventKind, MessageId, Packet, Publish, QoS};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One PUBLISH that a client processed.
 #[derive(Clone, Debug)]
 pub struct Delivery<'a> {
     /// The index of the history record in which the client processed the PUBLISH.
-    pub place: RecordIndex,
+    pub index: RecordIndex,
     /// The connection on which the PUBLISH arrived.
     pub conn: ConnId,
     /// The simulated client that received the PUBLISH.
-    pub client: ClientNo,
+    pub client: ClientIndex,
     /// The packet.
     pub publish: &'a Publish,
     /// The tag in the payload that identifies the message; `None` for an empty payload.
-    pub tag: Option<Tag>,
+    pub tag: Option<MessageId>,
     /// Whether the PUBLISH is the message's first delivery, a retransmission or a duplicate.
-    pub copy: Copy,
+    pub copy: DeliveryKind,
     /// Whether the PUBLISH has RETAIN set, and so may be a retained message that a SUBSCRIBE asked for.
     pub retained: bool,
 }
 
 /// The relation of a PUBLISH to the earlier deliveries of its session lifetime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Copy {
+pub enum DeliveryKind {
     /// The first delivery of the message to the session. Deliveries with and without RETAIN count separately.
     First,
     /// A retransmission of a QoS 1 or 2 PUBLISH to the same session, with the same packet identifier and
@@ -47,78 +47,79 @@ pub enum Copy {
 impl Delivery<'_> {
     /// Whether the delivery is a new PUBLISH, rather than a retransmission.
     pub fn begins(&self) -> bool {
-        !matches!(self.copy, Copy::Resend { .. })
+        !matches!(self.copy, DeliveryKind::Resend { .. })
     }
 }
 
 impl<'a> Model<'a> {
     /// The deliveries to a session lifetime.
-    pub fn deliveries_of(&self, life: LifetimeId) -> &[Delivery<'a>] {
-        &self.deliveries[life.0]
+    pub fn deliveries_of(&self, lifetime: LifetimeId) -> &[Delivery<'a>] {
+        &self.deliveries[lifetime.0]
     }
 
     /// Whether `delivery` repeats a QoS 1 message under a new packet identifier, because it was locked on another
     /// connection than that of its first copy.
-    pub(crate) fn is_unlocked_copy(&self, life: &SessionLifetime<'_>, delivery: &Delivery<'_>) -> bool {
-        let (Copy::Further { of }, Some(tag)) = (delivery.copy, delivery.tag) else { return false };
-        let first = self.record(of).what.conn().filter(|conn| *conn != delivery.conn);
-        delivery.publish.qos == Qos::AtLeastOnce
-            && first
-                .is_some_and(|conn| self.was_withheld(life, tag, self.conns[&conn].opened..delivery.place))
+    pub(crate) fn is_unlocked_copy(&self, lifetime: &SessionLifetime<'_>, delivery: &Delivery<'_>) -> bool {
+        let (DeliveryKind::Further { of }, Some(tag)) = (delivery.copy, delivery.tag) else { return false };
+        let first = self.record(of).kind.conn().filter(|conn| *conn != delivery.conn);
+        delivery.publish.qos == QoS::AtLeastOnce
+            && first.is_some_and(|conn| {
+                self.was_withheld(lifetime, tag, self.conns[&conn].opened..delivery.index)
+            })
     }
 }
 
 pub(super) fn read<'a>(model: &Model<'a>) -> Vec<Vec<Delivery<'a>>> {
-    model.lives.iter().map(|life| read_life(model, &life.conns)).collect()
+    model.lifetimes.iter().map(|lifetime| read_lifetime(model, &lifetime.conns)).collect()
 }
 
 /// A QoS 1 or 2 delivery to a client, remembered in order to recognize its retransmissions.
-struct Exchange {
-    tag: Option<Tag>,
-    place: RecordIndex,
+struct DeliveryExchange {
+    tag: Option<MessageId>,
+    index: RecordIndex,
     /// The connection on which the client sent its final acknowledgement, if any. The broker may still resend
     /// the message on another connection.
     over_on: Option<ConnId>,
 }
 
-fn read_life<'a>(model: &Model<'a>, conns: &[ConnId]) -> Vec<Delivery<'a>> {
-    let mut places: Vec<RecordIndex> =
-        conns.iter().flat_map(|conn| model.conns[conn].places.iter().copied()).collect();
-    places.sort_unstable();
+fn read_lifetime<'a>(model: &Model<'a>, conns: &[ConnId]) -> Vec<Delivery<'a>> {
+    let mut indexes: Vec<RecordIndex> =
+        conns.iter().flat_map(|conn| model.conns[conn].indexes.iter().copied()).collect();
+    indexes.sort_unstable();
     let mut deliveries = Vec::new();
-    let mut firsts: BTreeMap<(Tag, bool), RecordIndex> = BTreeMap::new();
-    let mut exchanges: BTreeMap<u16, Exchange> = BTreeMap::new();
-    let mut seen_on: BTreeSet<(ConnId, u16, Option<Tag>)> = BTreeSet::new();
-    for place in places {
-        match &model.record(place).what {
+    let mut firsts: BTreeMap<(MessageId, bool), RecordIndex> = BTreeMap::new();
+    let mut exchanges: BTreeMap<u16, DeliveryExchange> = BTreeMap::new();
+    let mut seen_on: BTreeSet<(ConnId, u16, Option<MessageId>)> = BTreeSet::new();
+    for index in indexes {
+        match &model.record(index).kind {
             // Skip `$SYS` messages, which no client has published.
-            What::Received { packet: Packet::Publish(publish), .. } if publish.is_report() => {}
-            What::Received { client, conn, packet: Packet::Publish(publish) } => {
+            EventKind::Received { packet: Packet::Publish(publish), .. } if publish.is_report() => {}
+            EventKind::Received { client, conn, packet: Packet::Publish(publish) } => {
                 let tag = publish.tag();
-                let first = tag.map(|tag| *firsts.entry((tag, publish.retain)).or_insert(place));
-                let open = exchanges.get(&publish.id).filter(|_| publish.qos != Qos::AtMostOnce);
+                let first = tag.map(|tag| *firsts.entry((tag, publish.retain)).or_insert(index));
+                let open = exchanges.get(&publish.id).filter(|_| publish.qos != QoS::AtMostOnce);
                 // A PUBLISH is a resend if it comes on a new connection, or if DUP says so.
                 let resend = open.filter(|exchange| {
                     let elsewhere = !seen_on.contains(&(*conn, publish.id, tag));
                     exchange.tag == tag && (elsewhere || publish.dup) && exchange.over_on != Some(*conn)
                 });
                 let copy = match (resend, first) {
-                    (Some(exchange), _) => Copy::Resend { of: exchange.place },
-                    (None, Some(first)) if first != place => Copy::Further { of: first },
-                    _ => Copy::First,
+                    (Some(exchange), _) => DeliveryKind::Resend { of: exchange.index },
+                    (None, Some(first)) if first != index => DeliveryKind::Further { of: first },
+                    _ => DeliveryKind::First,
                 };
-                if publish.qos != Qos::AtMostOnce {
+                if publish.qos != QoS::AtMostOnce {
                     let began = match copy {
-                        Copy::Resend { of } => of,
-                        Copy::First | Copy::Further { .. } => place,
+                        DeliveryKind::Resend { of } => of,
+                        DeliveryKind::First | DeliveryKind::Further { .. } => index,
                     };
-                    exchanges.insert(publish.id, Exchange { tag, place: began, over_on: None });
+                    exchanges.insert(publish.id, DeliveryExchange { tag, index: began, over_on: None });
                     seen_on.insert((*conn, publish.id, tag));
                 }
                 let (conn, client, retained) = (*conn, *client, publish.retain);
-                deliveries.push(Delivery { place, conn, client, publish, tag, copy, retained });
+                deliveries.push(Delivery { index, conn, client, publish, tag, copy, retained });
             }
-            What::Sent { conn, packet: Packet::PubAck(ack) | Packet::PubComp(ack), .. } => {
+            EventKind::Sent { conn, packet: Packet::PubAck(ack) | Packet::PubComp(ack), .. } => {
                 if let Some(exchange) = exchanges.get_mut(&ack.id) {
                     exchange.over_on = Some(*conn);
                 }

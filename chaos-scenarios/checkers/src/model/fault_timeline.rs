@@ -11,7 +11,7 @@ use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::{Duration, Instant};
 use broker_core::{Durability, FeatureLevel};
 use clocks::ClockErrors;
-use sim::history::{ClientNo, History, NodeDown, Socket, What};
+use sim::history::{ClientIndex, DownReason, EventKind, History, SocketTimes};
 use sim::scenario::{Architecture, FaultKind, Scenario};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -37,10 +37,10 @@ pub struct FaultTimeline<'a> {
     scenario: &'a Scenario,
     /// The faults, each with the time during which it was active. Administrative commands and changes of the
     /// settings are omitted, because they must not disturb anything but their targets.
-    pub windows: Vec<Window<'a>>,
+    pub windows: Vec<FaultWindow<'a>>,
     pub(crate) admin: AdminLog<'a>,
     /// When nodes went down, in order.
-    pub downs: Vec<Down<'a>>,
+    pub downs: Vec<NodeOutage<'a>>,
     /// When nodes came up, in order.
     pub ups: Vec<(RecordIndex, NodeId)>,
     /// When the nodes of a cluster were disturbed: by faults, by nodes that were down, by links
@@ -49,8 +49,8 @@ pub struct FaultTimeline<'a> {
     /// Each downtime of a node: the node, when it went down, and when it was up again.
     outages: Vec<(NodeId, Instant, Instant)>,
     /// The first report of each connection that its gateway has refused or removed.
-    pub(super) gateway_closes: BTreeMap<ConnId, Close>,
-    pub(super) sockets: Option<&'a BTreeMap<ConnId, Socket>>,
+    pub(super) gateway_closes: BTreeMap<ConnId, ConnectionClose>,
+    pub(super) sockets: Option<&'a BTreeMap<ConnId, SocketTimes>>,
     clock_errors: ClockErrors,
     has_exact_timing: bool,
     /// The cache of `Model::availability`.
@@ -67,7 +67,7 @@ pub struct FaultTimeline<'a> {
 
 /// A fault and the time during which it was active.
 #[derive(Debug)]
-pub struct Window<'a> {
+pub struct FaultWindow<'a> {
     /// The kind of the fault.
     pub kind: &'a FaultKind,
     /// The start of the fault.
@@ -76,7 +76,7 @@ pub struct Window<'a> {
     pub until: Instant,
 }
 
-impl Window<'_> {
+impl FaultWindow<'_> {
     pub(crate) fn overlaps(&self, from: Instant, until: Instant) -> bool {
         self.from <= until && from <= self.until
     }
@@ -93,28 +93,28 @@ impl Window<'_> {
 /// A report never justifies a close. It only narrows the search for a cause: a full disk cannot excuse a close
 /// that the node has reported as a takeover, although an MQTT 3.1.1 client sees no difference.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Close {
+pub(crate) struct ConnectionClose {
     pub(crate) at: Instant,
     pub(crate) code: u8,
 }
 
 /// A node that went down.
 #[derive(Debug)]
-pub struct Down<'a> {
+pub struct NodeOutage<'a> {
     /// The index of the history record that reports the node as down.
-    pub place: RecordIndex,
+    pub index: RecordIndex,
     /// When the node went down.
     pub at: Instant,
     /// The node that went down.
     pub node: NodeId,
     /// Why the node went down.
-    pub why: &'a NodeDown,
+    pub why: &'a DownReason,
 }
 
 impl<'a> FaultTimeline<'a> {
     pub(super) fn new(scenario: &'a Scenario, history: &'a History) -> Self {
         let last_at = history.records.last().map_or(Instant::ZERO, |record| record.at);
-        let mut ground = FaultTimeline {
+        let mut faults = FaultTimeline {
             scenario,
             windows: Vec::new(),
             admin: AdminLog::new(scenario, history),
@@ -132,11 +132,11 @@ impl<'a> FaultTimeline<'a> {
             end: None,
             last_at,
         };
-        for (place, record) in history.records.iter().enumerate() {
-            match &record.what {
-                What::FaultStarted { fault } => {
-                    let until = history.records[place..].iter().find_map(|later| match later.what {
-                        What::FaultEnded { fault: ended } if ended == *fault => Some(later.at),
+        for (index, record) in history.records.iter().enumerate() {
+            match &record.kind {
+                EventKind::FaultStarted { fault } => {
+                    let until = history.records[index..].iter().find_map(|later| match later.kind {
+                        EventKind::FaultEnded { fault: ended } if ended == *fault => Some(later.at),
                         _ => None,
                     });
                     // A low threshold and an administrative command are normal operation, and excuse nothing.
@@ -153,37 +153,40 @@ impl<'a> FaultTimeline<'a> {
                     {
                         let until = last_move_at(history, &kind.kind).or(until).unwrap_or(last_at);
                         let from = record.at;
-                        ground.windows.push(Window { kind: &kind.kind, from, until });
+                        faults.windows.push(FaultWindow { kind: &kind.kind, from, until });
                     }
                 }
-                What::NodeDown { node, why } => {
-                    ground.downs.push(Down { place, at: record.at, node: *node, why });
+                EventKind::NodeDown { node, why } => {
+                    faults.downs.push(NodeOutage { index, at: record.at, node: *node, why });
                 }
-                What::NodeUp { node } => ground.ups.push((place, *node)),
-                What::Broker {
+                EventKind::NodeUp { node } => faults.ups.push((index, *node)),
+                EventKind::Broker {
                     event: Event::Disconnected { conn, code, .. } | Event::Refused { conn, code, .. },
                     ..
                 } => {
-                    ground.gateway_closes.entry(*conn).or_insert(Close { at: record.at, code: *code });
+                    faults
+                        .gateway_closes
+                        .entry(*conn)
+                        .or_insert(ConnectionClose { at: record.at, code: *code });
                 }
-                What::Broker { event: Event::Leading { .. }, .. } => ground.elections.push(record.at),
-                What::Sockets(sockets) => ground.sockets = Some(sockets),
-                What::ExactTiming => ground.has_exact_timing = true,
-                What::Healed => ground.healed = Some(place),
-                What::End { .. } => ground.end = Some(place),
+                EventKind::Broker { event: Event::Leading { .. }, .. } => faults.elections.push(record.at),
+                EventKind::Sockets(sockets) => faults.sockets = Some(sockets),
+                EventKind::ExactTiming => faults.has_exact_timing = true,
+                EventKind::Healed => faults.healed = Some(index),
+                EventKind::End { .. } => faults.end = Some(index),
                 _ => {}
             }
         }
-        ground.outages = outages(&ground, history);
-        ground.clock_errors = ClockErrors::new(&ground, history, scenario);
-        if ground.is_cluster() {
-            ground.disturbances = disturbances(&ground, history);
+        faults.outages = outages(&faults, history);
+        faults.clock_errors = ClockErrors::new(&faults, history, scenario);
+        if faults.is_cluster() {
+            faults.disturbances = disturbances(&faults, history);
         }
-        ground
+        faults
     }
 
     /// The node's report of the end of `conn`. `None` outside the simulator, where a report can be late.
-    pub(crate) fn reported_close(&self, conn: ConnId) -> Option<Close> {
+    pub(crate) fn reported_close(&self, conn: ConnId) -> Option<ConnectionClose> {
         self.gateway_closes.get(&conn).copied().filter(|_| self.has_exact_timing)
     }
 
@@ -247,13 +250,13 @@ impl<'a> FaultTimeline<'a> {
     }
 
     /// The times that a node went down without an orderly stop.
-    pub fn crashes(&self) -> impl Iterator<Item = &Down<'a>> {
-        self.downs.iter().filter(|down| *down.why != NodeDown::Stopped)
+    pub fn crashes(&self) -> impl Iterator<Item = &NodeOutage<'a>> {
+        self.downs.iter().filter(|down| *down.why != DownReason::Stopped)
     }
 
     /// Whether a node crashed or shut down between two records.
     pub fn went_down(&self, from: RecordIndex, until: RecordIndex) -> bool {
-        self.downs.iter().any(|down| (from..until).contains(&down.place))
+        self.downs.iter().any(|down| (from..until).contains(&down.index))
     }
 
     /// Whether the time from `from` to `until` was free of faults, node failures, link changes and elections.
@@ -293,7 +296,7 @@ impl<'a> FaultTimeline<'a> {
 
     /// Whether the session of a connection certainly belongs to the user named like its client identifier.
     /// Sessions have no owner below feature level 2, which a cluster reaches once all members have met.
-    pub(super) fn records_owner(&self, client: ClientNo, opened_at: Instant) -> bool {
+    pub(super) fn records_owner(&self, client: ClientIndex, opened_at: Instant) -> bool {
         let mut nodes = self.scenario.topology.nodes.iter();
         !self.scenario.is_stranger(client)
             && !nodes.any(|spec| self.starts_older(spec.node, Instant::ZERO))
@@ -301,7 +304,7 @@ impl<'a> FaultTimeline<'a> {
     }
 
     /// Whether a half-open link of `client` began or lasted between the two times.
-    pub fn half_open(&self, client: ClientNo, from: Instant, until: Instant) -> bool {
+    pub fn half_open(&self, client: ClientIndex, from: Instant, until: Instant) -> bool {
         self.windows.iter().any(|window| {
             *window.kind == FaultKind::HalfOpen { client } && window.from <= until && from <= window.until
         })
@@ -311,7 +314,7 @@ impl<'a> FaultTimeline<'a> {
     /// between `client` and `node`.
     pub fn delayed_until(
         &self,
-        client: ClientNo,
+        client: ClientIndex,
         node: NodeId,
         from: Instant,
         until: Instant,
@@ -488,27 +491,27 @@ impl<'a> FaultTimeline<'a> {
 }
 
 /// The intervals in which each node was down.
-fn outages(ground: &FaultTimeline<'_>, history: &History) -> Vec<(NodeId, Instant, Instant)> {
-    let outage = |down: &Down<'_>| {
-        let up = ground.ups.iter().find(|(place, node)| *place > down.place && *node == down.node);
-        (down.node, down.at, up.map_or(ground.last_at, |(place, _)| history.records[*place].at))
+fn outages(faults: &FaultTimeline<'_>, history: &History) -> Vec<(NodeId, Instant, Instant)> {
+    let outage = |down: &NodeOutage<'_>| {
+        let up = faults.ups.iter().find(|(index, node)| *index > down.index && *node == down.node);
+        (down.node, down.at, up.map_or(faults.last_at, |(index, _)| history.records[*index].at))
     };
-    ground.downs.iter().map(outage).collect()
+    faults.downs.iter().map(outage).collect()
 }
 
 /// The intervals and moments in which a cluster had a fault, a node or link that went down or up, or a leader
 /// change.
-fn disturbances(ground: &FaultTimeline<'_>, history: &History) -> Vec<(Instant, Instant)> {
-    let faults = ground.windows.iter().map(|window| (window.from, window.until));
-    let downs = ground.outages.iter().map(|(_, down, up)| (*down, *up));
-    let moments = history.records.iter().filter_map(|record| match record.what {
-        What::NodeUp { .. }
-        | What::PeerUp { .. }
-        | What::PeerDown { .. }
-        | What::Broker { event: Event::Leading { .. }, .. } => Some((record.at, record.at)),
+fn disturbances(faults: &FaultTimeline<'_>, history: &History) -> Vec<(Instant, Instant)> {
+    let windows = faults.windows.iter().map(|window| (window.from, window.until));
+    let downs = faults.outages.iter().map(|(_, down, up)| (*down, *up));
+    let moments = history.records.iter().filter_map(|record| match record.kind {
+        EventKind::NodeUp { .. }
+        | EventKind::PeerUp { .. }
+        | EventKind::PeerDown { .. }
+        | EventKind::Broker { event: Event::Leading { .. }, .. } => Some((record.at, record.at)),
         _ => None,
     });
-    faults.chain(downs).chain(moments).collect()
+    windows.chain(downs).chain(moments).collect()
 }
 
 /// For a fault that changes the membership, the time of the run's last replica move or election. The fault

@@ -8,14 +8,14 @@
 pub(crate) mod admin;
 pub(crate) mod availability;
 pub(crate) mod bridges;
-mod claims;
 mod connections;
 mod counted_drops;
 mod deletions;
 mod deliveries;
+pub(crate) mod expected_deliveries;
 mod fault_timeline;
+mod obligations;
 mod options;
-pub(crate) mod owed;
 mod publishes;
 pub(crate) mod requests;
 mod session_lifetimes;
@@ -27,16 +27,16 @@ mod tenure;
 mod writes;
 
 pub use connections::{Conn, TAKEN_OVER};
-pub use deliveries::{Copy, Delivery};
-pub(crate) use fault_timeline::Close;
-pub use fault_timeline::{Down, FaultTimeline, LATE_DETACH, SETTLING, Window};
+pub use deliveries::{Delivery, DeliveryKind};
+pub use expected_deliveries::{DeliveryStatus, ExpectedDelivery};
+pub(crate) use fault_timeline::ConnectionClose;
+pub use fault_timeline::{FaultTimeline, FaultWindow, LATE_DETACH, NodeOutage, SETTLING};
 pub(crate) use options::POLICY_DELAY;
-pub use owed::{Missing, Owed};
-pub use publishes::{Published, Sending};
-pub use session_lifetimes::{Began, Expectation, Gone, SessionLifetime};
-pub use subscriptions::{Grant, Sub};
+pub use publishes::{Publication, PublishAttempt};
+pub use session_lifetimes::{ExpectedSessionPresent, NoSessionReason, SessionLifetime, SessionStart};
+pub use subscriptions::{SubAckResult, SubscribedFilter};
 pub(crate) use tenure::{garbled_at, held_until};
-pub use writes::Write;
+pub use writes::RetainedWrite;
 
 use crate::case_counter::CaseCounter;
 use broker_core::FeatureLevel;
@@ -46,7 +46,7 @@ use broker_core::event::{DropReason, Event};
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::internal::message::is_node;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, History, Packet, Record, Tag, What};
+use sim::history::{ClientIndex, EventKind, History, MessageId, Packet, Record};
 use sim::scenario::Scenario;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -54,14 +54,14 @@ use std::ops::Range;
 /// An index into `History::records`, called a *place*. A lower place happened earlier.
 pub type RecordIndex = usize;
 
-/// An index into [`Model::lives`].
+/// An index into [`Model::lifetimes`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LifetimeId(pub usize);
 
 /// The broker's recorded reasons for dropping a message, by subscriber's client identifier and message. The
 /// identifier is `None` if the drop affects all subscribers: the broker routed the message to no session, or
 /// did not forward it to another node.
-pub type Drops<'a> = BTreeMap<(Option<&'a str>, Tag), Vec<(RecordIndex, DropReason)>>;
+pub type RecordedDrops<'a> = BTreeMap<(Option<&'a str>, MessageId), Vec<(RecordIndex, DropReason)>>;
 
 /// A history, with the data that is derived from it.
 #[derive(Debug)]
@@ -71,29 +71,29 @@ pub struct Model<'a> {
     /// The history of the run.
     pub history: &'a History,
     /// Faults, crashes, and how far clocks can be trusted.
-    pub ground: FaultTimeline<'a>,
+    pub faults: FaultTimeline<'a>,
     /// All connections.
     pub conns: BTreeMap<ConnId, Conn<'a>>,
     /// Connections by MQTT client identifier, in the order of their CONNECT.
     pub by_client_id: BTreeMap<&'a str, Vec<ConnId>>,
     /// The lifetimes of sessions, from creation to replacement, sorted by client identifier and then by time.
-    pub lives: Vec<SessionLifetime<'a>>,
+    pub lifetimes: Vec<SessionLifetime<'a>>,
     /// The session lifetime of each accepted connection.
-    pub life_of: BTreeMap<ConnId, LifetimeId>,
+    pub lifetime_of: BTreeMap<ConnId, LifetimeId>,
     /// The subscriptions of each session lifetime, in the order of their requests.
-    pub subs: Vec<Vec<Sub<'a>>>,
+    pub subs: Vec<Vec<SubscribedFilter<'a>>>,
     /// The messages by tag, including wills.
-    pub published: BTreeMap<Tag, Published<'a>>,
+    pub published: BTreeMap<MessageId, Publication<'a>>,
     /// The deliveries to each session lifetime, in order.
     pub deliveries: Vec<Vec<Delivery<'a>>>,
     /// The reasons the broker recorded for not delivering a message, by client identifier and
     /// message.
-    pub drops: Drops<'a>,
+    pub drops: RecordedDrops<'a>,
     /// The publishes that set or clear each topic's retained message, in the order of their first
     /// transmission.
-    pub writes: BTreeMap<&'a str, Vec<Write>>,
+    pub writes: BTreeMap<&'a str, Vec<RetainedWrite>>,
     /// The deliveries that the broker had to make, and whether each happened.
-    pub owed: Vec<Owed>,
+    pub expected: Vec<ExpectedDelivery>,
     /// The largest payload that anybody sent, in bytes.
     pub payload_bytes_max: u64,
     /// The cases that the running checker has judged or exempted.
@@ -103,26 +103,29 @@ pub struct Model<'a> {
 impl<'a> Model<'a> {
     /// Reads `history`, which is a run of `scenario`.
     pub fn new(scenario: &'a Scenario, history: &'a History) -> Self {
-        let ground = FaultTimeline::new(scenario, history);
-        let mut conns = connections::read(history, ground.is_cluster());
+        let faults = FaultTimeline::new(scenario, history);
+        let mut conns = connections::read(history, faults.is_cluster());
         let by_client_id = session_lifetimes::by_client_id(&conns);
-        connections::note_goodbyes(history, &ground, &mut conns, &by_client_id);
-        let lives = session_lifetimes::read(history, &ground, &conns, &by_client_id);
-        let life_of = lives.iter().flat_map(|life| life.conns.iter().map(|conn| (*conn, life.no))).collect();
+        connections::note_goodbyes(history, &faults, &mut conns, &by_client_id);
+        let lifetimes = session_lifetimes::read(history, &faults, &conns, &by_client_id);
+        let lifetime_of = lifetimes
+            .iter()
+            .flat_map(|lifetime| lifetime.conns.iter().map(|conn| (*conn, lifetime.no)))
+            .collect();
         let mut model = Model {
             scenario,
             history,
-            ground,
+            faults,
             conns,
             by_client_id,
-            lives,
-            life_of,
+            lifetimes,
+            lifetime_of,
             subs: Vec::new(),
             published: BTreeMap::new(),
             deliveries: Vec::new(),
             drops: drops(history),
             writes: writes::read(history),
-            owed: Vec::new(),
+            expected: Vec::new(),
             payload_bytes_max: payload_bytes_max(history),
             cases: CaseCounter::default(),
         };
@@ -130,10 +133,10 @@ impl<'a> Model<'a> {
         model.published = publishes::read(&model);
         model.deliveries = deliveries::read(&model);
         options::upgrade_qos0(&mut model);
-        model.owed = owed::read(&model);
+        model.expected = expected_deliveries::read(&model);
         counted_drops::attribute(&mut model);
         model.refuse_unauthorized_writes();
-        model.ground.admin.add_writes(&mut model.writes);
+        model.faults.admin.add_writes(&mut model.writes);
         model
     }
 
@@ -151,19 +154,20 @@ impl<'a> Model<'a> {
         self.writes = writes;
     }
 
-    /// The client identifier of the connection that sent a [`Write`]. `None` for the operator's writes.
+    /// The client identifier of the connection that sent a [`RetainedWrite`]. `None` for the operator's
+    /// writes.
     pub(crate) fn writer(&self, conn: ConnId) -> Option<&'a str> {
         self.conns.get(&conn)?.client_id()
     }
 
-    /// The record at `place`.
-    pub fn record(&self, place: RecordIndex) -> &'a Record {
-        &self.history.records[place]
+    /// The record at `index`.
+    pub fn record(&self, index: RecordIndex) -> &'a Record {
+        &self.history.records[index]
     }
 
-    /// When the record at `place` was made.
-    pub fn at(&self, place: RecordIndex) -> Instant {
-        self.history.records[place].at
+    /// When the record at `index` was made.
+    pub fn at(&self, index: RecordIndex) -> Instant {
+        self.history.records[index].at
     }
 
     /// The index of the first record at or after `at`.
@@ -174,56 +178,64 @@ impl<'a> Model<'a> {
     /// When a member first reported that its cluster has at least this feature level.
     pub(crate) fn level_reached_at(&self, wanted: FeatureLevel) -> Option<Instant> {
         let mut records = self.history.records.iter();
-        Some(records.find(|record| matches!(record.what, What::Cluster { level, .. } if level >= wanted))?.at)
+        Some(
+            records
+                .find(|record| matches!(record.kind, EventKind::Cluster { level, .. } if level >= wanted))?
+                .at,
+        )
     }
 
     /// The time from which all gateways and shards are certainly at this feature level.
     pub(crate) fn supported_from(&self, level: FeatureLevel) -> Option<Instant> {
-        if self.ground.is_cluster() {
-            return self.ground.caught_up_at(self.level_reached_at(level)?);
+        if self.faults.is_cluster() {
+            return self.faults.caught_up_at(self.level_reached_at(level)?);
         }
-        let mut starts = self.ground.ups.iter().map(|(place, node)| (self.at(*place), *node));
-        starts.find(|(at, node)| self.ground.program(*node, *at) >= level).map(|(at, _)| at)
+        let mut starts = self.faults.ups.iter().map(|(index, node)| (self.at(*index), *node));
+        starts.find(|(at, node)| self.faults.program(*node, *at) >= level).map(|(at, _)| at)
     }
 
-    /// The feature level that `node` last reported before the record `place`. A cluster starts at level 1,
+    /// The feature level that `node` last reported before the record `index`. A cluster starts at level 1,
     /// and stays there until its leader reaches all members.
-    pub(crate) fn reported_level(&self, node: NodeId, place: RecordIndex) -> Option<FeatureLevel> {
-        self.history.records[..place].iter().rev().find_map(|record| match record.what {
-            What::Cluster { node: reporter, level, .. } if reporter == node => Some(level),
+    pub(crate) fn reported_level(&self, node: NodeId, index: RecordIndex) -> Option<FeatureLevel> {
+        self.history.records[..index].iter().rev().find_map(|record| match record.kind {
+            EventKind::Cluster { node: reporter, level, .. } if reporter == node => Some(level),
             _ => None,
         })
     }
 
     /// The session lifetimes with their subscriptions and deliveries.
-    pub fn sessions(&self) -> impl Iterator<Item = (&SessionLifetime<'a>, &[Sub<'a>], &[Delivery<'a>])> {
-        self.lives.iter().map(|life| (life, &self.subs[life.no.0][..], &self.deliveries[life.no.0][..]))
+    pub fn sessions(
+        &self,
+    ) -> impl Iterator<Item = (&SessionLifetime<'a>, &[SubscribedFilter<'a>], &[Delivery<'a>])> {
+        self.lifetimes
+            .iter()
+            .map(|lifetime| (lifetime, &self.subs[lifetime.no.0][..], &self.deliveries[lifetime.no.0][..]))
     }
 
     /// The session lifetime with the index `no`.
-    pub fn life(&self, no: LifetimeId) -> &SessionLifetime<'a> {
-        &self.lives[no.0]
+    pub fn lifetime(&self, no: LifetimeId) -> &SessionLifetime<'a> {
+        &self.lifetimes[no.0]
     }
 
     /// The records of all connections of a session lifetime, in order.
-    pub(crate) fn places_of(&self, life: &SessionLifetime<'_>) -> Vec<RecordIndex> {
-        let mut places: Vec<RecordIndex> =
-            life.conns.iter().flat_map(|conn| self.conns[conn].places.iter().copied()).collect();
-        places.sort_unstable();
-        places
+    pub(crate) fn indexes_of(&self, lifetime: &SessionLifetime<'_>) -> Vec<RecordIndex> {
+        let mut indexes: Vec<RecordIndex> =
+            lifetime.conns.iter().flat_map(|conn| self.conns[conn].indexes.iter().copied()).collect();
+        indexes.sort_unstable();
+        indexes
     }
 
-    /// The last connection of a session lifetime that was accepted before `place`.
-    pub fn conn_before(&self, life: &SessionLifetime<'_>, place: RecordIndex) -> Option<&Conn<'a>> {
-        let conns = life.conns.iter().rev().map(|conn| &self.conns[conn]);
-        conns.into_iter().find(|conn| conn.accepted().is_some_and(|accepted| accepted < place))
+    /// The last connection of a session lifetime that was accepted before `index`.
+    pub fn conn_before(&self, lifetime: &SessionLifetime<'_>, index: RecordIndex) -> Option<&Conn<'a>> {
+        let conns = lifetime.conns.iter().rev().map(|conn| &self.conns[conn]);
+        conns.into_iter().find(|conn| conn.accepted().is_some_and(|accepted| accepted < index))
     }
 
     /// The required value of Session Present in the CONNACK of `conn`.
-    pub fn expectation(&self, conn: &Conn<'_>) -> Expectation {
+    pub fn expectation(&self, conn: &Conn<'_>) -> ExpectedSessionPresent {
         let list = conn.client_id().and_then(|client_id| self.by_client_id.get(client_id));
-        list.map_or(Expectation::Either, |list| {
-            session_lifetimes::expectation(self.history, &self.ground, &self.conns, list, conn)
+        list.map_or(ExpectedSessionPresent::Either, |list| {
+            session_lifetimes::expectation(self.history, &self.faults, &self.conns, list, conn)
         })
     }
 
@@ -238,7 +250,7 @@ impl<'a> Model<'a> {
     /// that permission meanwhile.
     pub fn allowed_between(
         &self,
-        client: ClientNo,
+        client: ClientIndex,
         action: Action,
         topic: &str,
         (from, until): (Instant, Instant),
@@ -249,9 +261,9 @@ impl<'a> Model<'a> {
     /// Like [`Model::allowed`], for a topic that is parsed already.
     pub(crate) fn may(&self, conn: &Conn<'_>, action: Action, topic: &TopicName) -> Option<bool> {
         let (_, sent_at, _) = conn.connect?;
-        let closed_at = conn.closed.map_or(self.ground.last_at, |(_, at, _)| at);
+        let closed_at = conn.closed.map_or(self.faults.last_at, |(_, at, _)| at);
         let until =
-            self.ground.gateway_closes.get(&conn.id).map_or(closed_at, |close| closed_at.max(close.at));
+            self.faults.gateway_closes.get(&conn.id).map_or(closed_at, |close| closed_at.max(close.at));
         self.allowed_on(conn.client, action, topic, (sent_at, until))
     }
 
@@ -259,14 +271,14 @@ impl<'a> Model<'a> {
     pub(crate) fn may_always_read(&self, client_id: &str, topic: &TopicName) -> bool {
         let mut clients =
             self.by_client_id.get(client_id).into_iter().flatten().map(|conn| self.conns[conn].client);
-        let run = (Instant::ZERO, self.ground.last_at);
+        let run = (Instant::ZERO, self.faults.last_at);
         self.scenario.acl.is_empty()
             || clients.all(|client| self.allowed_on(client, Action::Subscribe, topic, run) == Some(true))
     }
 
     fn allowed_on(
         &self,
-        client: ClientNo,
+        client: ClientIndex,
         action: Action,
         topic: &TopicName,
         (from, until): (Instant, Instant),
@@ -285,26 +297,31 @@ impl<'a> Model<'a> {
     }
 
     /// The recorded reasons why `tag` did not reach `client_id`.
-    pub fn reasons(&self, client_id: &'a str, tag: Tag) -> impl Iterator<Item = (RecordIndex, DropReason)> {
+    pub fn reasons(
+        &self,
+        client_id: &'a str,
+        tag: MessageId,
+    ) -> impl Iterator<Item = (RecordIndex, DropReason)> {
         let own = self.drops.get(&(Some(client_id), tag)).into_iter().flatten();
         own.chain(self.drops.get(&(None, tag)).into_iter().flatten()).copied()
     }
 
-    /// Whether the broker withheld `tag` from `life` within `places`, because the client lacked the permission.
+    /// Whether the broker withheld `tag` from `lifetime` within `indexes`, because the client lacked the
+    /// permission.
     pub(crate) fn was_withheld(
         &self,
-        life: &SessionLifetime<'_>,
-        tag: Tag,
-        places: Range<RecordIndex>,
+        lifetime: &SessionLifetime<'_>,
+        tag: MessageId,
+        indexes: Range<RecordIndex>,
     ) -> bool {
-        let mut drops = self.drops.get(&(Some(life.client_id), tag)).into_iter().flatten();
-        drops.any(|(place, reason)| *reason == DropReason::NotAuthorized && places.contains(place))
+        let mut drops = self.drops.get(&(Some(lifetime.client_id), tag)).into_iter().flatten();
+        drops.any(|(index, reason)| *reason == DropReason::NotAuthorized && indexes.contains(index))
     }
 
-    /// Whether `tag` has a recorded drop reason for `life`, other than the end of the session. That end
+    /// Whether `tag` has a recorded drop reason for `lifetime`, other than the end of the session. That end
     /// cannot explain why a message was missing earlier.
-    pub(crate) fn was_dropped_while_alive(&self, life: &SessionLifetime<'_>, tag: Tag) -> bool {
-        self.reasons(life.client_id, tag).any(|(_, reason)| match reason {
+    pub(crate) fn was_dropped_while_alive(&self, lifetime: &SessionLifetime<'_>, tag: MessageId) -> bool {
+        self.reasons(lifetime.client_id, tag).any(|(_, reason)| match reason {
             DropReason::RetainedFull => {
                 self.published.get(&tag).is_none_or(|it| !self.is_delivered_unretained(it))
             }
@@ -312,37 +329,37 @@ impl<'a> Model<'a> {
         })
     }
 
-    /// The client of the scenario that used `life` last.
-    pub fn client_of(&self, life: &SessionLifetime<'_>) -> ClientNo {
-        self.conns[life.conns.last().expect("a session lifetime has a connection")].client
+    /// The client of the scenario that used `lifetime` last.
+    pub fn client_of(&self, lifetime: &SessionLifetime<'_>) -> ClientIndex {
+        self.conns[lifetime.conns.last().expect("a session lifetime has a connection")].client
     }
 }
 
 fn payload_bytes_max(history: &History) -> u64 {
-    let sent = history.records.iter().filter_map(|record| match &record.what {
-        What::Sent { packet: Packet::Publish(publish), .. } => Some(publish.payload.len() as u64),
+    let sent = history.records.iter().filter_map(|record| match &record.kind {
+        EventKind::Sent { packet: Packet::Publish(publish), .. } => Some(publish.payload.len() as u64),
         _ => None,
     });
     sent.max().unwrap_or(0)
 }
 
-fn drops(history: &History) -> Drops<'_> {
-    let mut drops = Drops::new();
-    for (place, record) in history.records.iter().enumerate() {
+fn drops(history: &History) -> RecordedDrops<'_> {
+    let mut drops = RecordedDrops::new();
+    for (index, record) in history.records.iter().enumerate() {
         // Without a later grant, the client cannot tell a locked message from a dropped one.
-        if let What::Broker { event: Event::Locked { client_id, payload, .. }, .. } = &record.what
-            && let Some(tag) = Tag::parse(payload)
+        if let EventKind::Broker { event: Event::Locked { client_id, payload, .. }, .. } = &record.kind
+            && let Some(tag) = MessageId::parse(payload)
         {
-            drops.entry((Some(&**client_id), tag)).or_default().push((place, DropReason::NotAuthorized));
+            drops.entry((Some(&**client_id), tag)).or_default().push((index, DropReason::NotAuthorized));
         }
-        if let What::Broker { event: Event::Dropped { client_id, payload, reason, .. }, .. } = &record.what
-            && let Some(tag) = Tag::parse(payload)
+        if let EventKind::Broker { event: Event::Dropped { client_id, payload, reason, .. }, .. } = &record.kind
+            && let Some(tag) = MessageId::parse(payload)
             // QoS 0 may be lost in transit under the same conditions whether or not a node records it.
             && *reason != DropReason::InTransit
         {
             // A message that was dropped on its way to another node reaches none of that node's clients.
             let client_id = client_id.as_deref().filter(|client_id| !is_node(client_id));
-            drops.entry((client_id, tag)).or_default().push((place, *reason));
+            drops.entry((client_id, tag)).or_default().push((index, *reason));
         }
     }
     drops

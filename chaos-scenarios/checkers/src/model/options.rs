@@ -1,11 +1,11 @@
 //! The effects of the broker's options on the model.
 
-use super::{Conn, Model, Published, RecordIndex, Sub};
+use super::{Conn, Model, Publication, RecordIndex, SubscribedFilter};
 use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::internal::annotation::RECORDING_ID;
 use broker_core::time::Duration;
-use sim::history::{Qos, Tag};
+use sim::history::{MessageId, QoS};
 use sim::scenario::BrokerOption;
 use std::collections::BTreeSet;
 
@@ -18,38 +18,38 @@ const RECORDING: FeatureLevel = FeatureLevel::new(6);
 /// The time within which a leader proposes its backlog policy.
 pub(crate) const POLICY_DELAY: Duration = Duration::from_secs(1);
 
-impl Sub<'_> {
+impl SubscribedFilter<'_> {
     /// Whether the client has asked for a recording subscription.
     pub(crate) fn is_recording(&self) -> bool {
-        self.id == Some(RECORDING_ID) && self.options.qos > Qos::AtMostOnce && !self.is_shared()
+        self.id == Some(RECORDING_ID) && self.options.qos > QoS::AtMostOnce && !self.is_shared()
     }
 }
 
 impl Model<'_> {
-    /// Whether all nodes surely support recording subscriptions at `place`.
-    pub(crate) fn records_at(&self, place: RecordIndex) -> bool {
-        self.supported_from(RECORDING).is_some_and(|from| from <= self.at(place))
+    /// Whether all nodes surely support recording subscriptions at `index`.
+    pub(crate) fn records_at(&self, index: RecordIndex) -> bool {
+        self.supported_from(RECORDING).is_some_and(|from| from <= self.at(index))
     }
 
     /// Whether all nodes surely are at the feature level at which no publish is acknowledged and lost, at
-    /// `place`.
-    pub(crate) fn has_lossless_queues(&self, place: RecordIndex) -> bool {
+    /// `index`.
+    pub(crate) fn has_lossless_queues(&self, index: RecordIndex) -> bool {
         let level = FeatureLevel::LOSSLESS_QUEUES;
         // A leader logs the level's policy for full queues a moment after the cluster has reached the level.
-        let delay = if self.ground.is_cluster() { POLICY_DELAY } else { Duration::ZERO };
+        let delay = if self.faults.is_cluster() { POLICY_DELAY } else { Duration::ZERO };
         let is_new =
-            |(start, node): &(RecordIndex, NodeId)| self.ground.program(*node, self.at(*start)) >= level;
-        self.supported_from(level).is_some_and(|from| from + delay <= self.at(place))
-            && (self.ground.is_cluster() || self.ground.ups.iter().all(is_new))
+            |(start, node): &(RecordIndex, NodeId)| self.faults.program(*node, self.at(*start)) >= level;
+        self.supported_from(level).is_some_and(|from| from + delay <= self.at(index))
+            && (self.faults.is_cluster() || self.faults.ups.iter().all(is_new))
     }
 
     /// Whether `message` must be delivered even if the limits keep it out of the retained messages. Only a
     /// publisher that gets no acknowledgement can have been refused.
-    pub(crate) fn is_delivered_unretained(&self, message: &Published<'_>) -> bool {
+    pub(crate) fn is_delivered_unretained(&self, message: &Publication<'_>) -> bool {
         message.will_of.is_some()
             || (message.acknowledged.is_some()
                 && self.scenario.bridge_count() == 0
-                && self.has_lossless_queues(message.first().place))
+                && self.has_lossless_queues(message.first().index))
     }
 
     /// Whether the node of `conn` must refuse `topic` for a control character or a Unicode noncharacter.
@@ -77,7 +77,7 @@ impl Model<'_> {
 
     /// Whether the access rules denied the filter of `sub` from the CONNECT until a SUBACK granted it.
     #[doc(hidden)]
-    pub fn is_wide(&self, sub: &Sub<'_>) -> bool {
+    pub fn is_wide(&self, sub: &SubscribedFilter<'_>) -> bool {
         let Some((granted, _)) = sub.granted().filter(|_| !self.scenario.acl.is_empty()) else {
             return false;
         };
@@ -89,11 +89,11 @@ impl Model<'_> {
     }
 }
 
-impl Published<'_> {
+impl Publication<'_> {
     /// Whether the broker has raised the QoS of this PUBLISH from 0 to 1.
     #[doc(hidden)]
     pub fn is_upgraded(&self) -> bool {
-        self.qos == Qos::AtLeastOnce
+        self.qos == QoS::AtLeastOnce
             && self.first().id == 0
             && self.will_of.is_none()
             && self.may_be_upgraded()
@@ -110,19 +110,19 @@ pub(super) fn upgrade_qos0(model: &mut Model<'_>) {
     if !model.scenario.has_option(BrokerOption::UpgradeQos0) {
         return;
     }
-    let is_upgraded = |message: &&Published<'_>| {
-        let (sent, node) = (message.first().place, model.conns[&message.first().conn].node);
+    let is_upgraded = |message: &&Publication<'_>| {
+        let (sent, node) = (message.first().index, model.conns[&message.first().conn].node);
         let level = model
             .reported_level(node, sent)
-            .or_else(|| (!model.ground.is_cluster()).then(|| model.ground.program(node, model.at(sent))));
+            .or_else(|| (!model.faults.is_cluster()).then(|| model.faults.program(node, model.at(sent))));
         let mut copies = model.deliveries.iter().flatten().filter(|it| it.tag == Some(message.tag));
         model.scenario.site_of(node) == 0
             && (level >= Some(UPGRADES)
                 || model.level_reached_at(UPGRADES).is_some_and(|from| {
-                    copies.any(|it| it.publish.qos != Qos::AtMostOnce && from <= model.at(it.place))
+                    copies.any(|it| it.publish.qos != QoS::AtMostOnce && from <= model.at(it.index))
                 }))
     };
-    let selected = model.published.values().filter(|it| it.qos == Qos::AtMostOnce && it.may_be_upgraded());
-    let tags: BTreeSet<Tag> = selected.filter(is_upgraded).map(|it| it.tag).collect();
-    model.published.values_mut().filter(|it| tags.contains(&it.tag)).for_each(|it| it.qos = Qos::AtLeastOnce);
+    let selected = model.published.values().filter(|it| it.qos == QoS::AtMostOnce && it.may_be_upgraded());
+    let tags: BTreeSet<MessageId> = selected.filter(is_upgraded).map(|it| it.tag).collect();
+    model.published.values_mut().filter(|it| tags.contains(&it.tag)).for_each(|it| it.qos = QoS::AtLeastOnce);
 }

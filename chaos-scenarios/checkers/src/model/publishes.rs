@@ -5,7 +5,7 @@ use super::{Model, RecordIndex};
 use broker_core::TopicName;
 use broker_core::ids::ConnId;
 use broker_core::time::{Duration, Instant};
-use sim::history::{Ack, ClientNo, Packet, Publish, Qos, Tag, What};
+use sim::history::{Ack, ClientIndex, EventKind, MessageId, Packet, Publish, QoS};
 use std::collections::BTreeMap;
 
 /// The tolerance for scheduling jitter, and for brokers that count an expiry in whole seconds.
@@ -13,13 +13,13 @@ const EXPIRY_MARGIN: Duration = Duration::from_secs(2);
 
 /// One message.
 #[derive(Debug)]
-pub struct Published<'a> {
+pub struct Publication<'a> {
     /// The tag that identifies the message, and with which its payload begins.
-    pub tag: Tag,
+    pub tag: MessageId,
     /// The message's topic.
     pub topic: TopicName,
     /// The QoS with which the message was published, or to which the broker has upgraded it.
-    pub qos: Qos,
+    pub qos: QoS,
     /// The message's RETAIN flag.
     pub retain: bool,
     /// Message Expiry Interval in seconds.
@@ -30,7 +30,7 @@ pub struct Published<'a> {
     pub will_of: Option<ConnId>,
     /// The message's transmissions by its publisher, in order. There is at least one. For a will message, it
     /// is the CONNECT.
-    pub sent: Vec<Sending>,
+    pub sent: Vec<PublishAttempt>,
     /// The record of the first PUBACK or PUBREC with a reason below 0x80.
     pub acknowledged: Option<RecordIndex>,
     /// The record and the reason of a PUBACK or PUBREC with a reason of 0x80 or more.
@@ -38,14 +38,14 @@ pub struct Published<'a> {
     /// The record of the PUBACK or PUBCOMP that ended the exchange.
     pub completed: Option<RecordIndex>,
     /// The earlier message of the same client that had this packet identifier, if its QoS flow had completed.
-    pub reuses_id_of: Option<Tag>,
+    pub reuses_id_of: Option<MessageId>,
 }
 
 /// One transmission of a message.
 #[derive(Clone, Copy, Debug)]
-pub struct Sending {
+pub struct PublishAttempt {
     /// The record of the transmission.
-    pub place: RecordIndex,
+    pub index: RecordIndex,
     /// The connection on which the message was sent.
     pub conn: ConnId,
     /// The packet identifier of the PUBLISH; 0 with QoS 0.
@@ -54,9 +54,9 @@ pub struct Sending {
     pub dup: bool,
 }
 
-impl Published<'_> {
+impl Publication<'_> {
     /// The message's first transmission.
-    pub fn first(&self) -> &Sending {
+    pub fn first(&self) -> &PublishAttempt {
         self.sent.first().expect("a message gets its tag at its first transmission")
     }
 
@@ -70,17 +70,17 @@ impl Model<'_> {
     /// The greatest age that the broker may have measured for `message` by `at`. The age of a will message
     /// counts from its CONNECT. The clock error counts twice, because the broker converts the expiry time to
     /// the shard's clock and back.
-    pub(crate) fn greatest_age(&self, message: &Published<'_>, at: Instant) -> Duration {
-        let sent_at = self.at(message.first().place);
-        let error = match self.ground.has_single_session_store() && self.scenario.bridge_count() == 0 {
-            true => self.ground.clock_skew_between(sent_at, at),
-            false => self.ground.clock_slack(),
+    pub(crate) fn greatest_age(&self, message: &Publication<'_>, at: Instant) -> Duration {
+        let sent_at = self.at(message.first().index);
+        let error = match self.faults.has_single_session_store() && self.scenario.bridge_count() == 0 {
+            true => self.faults.clock_skew_between(sent_at, at),
+            false => self.faults.clock_slack(),
         };
-        at.saturating_since(sent_at) + self.ground.corrected_downtime(sent_at, at) + error * 2 + EXPIRY_MARGIN
+        at.saturating_since(sent_at) + self.faults.corrected_downtime(sent_at, at) + error * 2 + EXPIRY_MARGIN
     }
 
     /// Whether `message` may have expired by `at`.
-    pub(crate) fn may_have_expired(&self, message: &Published<'_>, at: Instant) -> bool {
+    pub(crate) fn may_have_expired(&self, message: &Publication<'_>, at: Instant) -> bool {
         message
             .expiry_s
             .is_some_and(|expiry_s| self.greatest_age(message, at).as_secs() >= u64::from(expiry_s))
@@ -88,56 +88,56 @@ impl Model<'_> {
 
     /// Whether the nodes are configured to queue `message` for QoS 0 deliveries. Their filter is `#`, which
     /// matches no topic that begins with `$`. \[MQTT-4.7.2-1\]
-    pub(crate) fn queues_qos0(&self, message: &Published<'_>) -> bool {
+    pub(crate) fn queues_qos0(&self, message: &Publication<'_>) -> bool {
         self.scenario.annotates_messages() && !message.topic.as_str().starts_with('$')
     }
 
     /// Whether all transmissions of `message` belong to the same session of its publisher. Only then could
     /// the broker tell a resend from a new message.
-    pub fn sent_in_one_life(&self, message: &Published<'_>) -> bool {
-        let mut lives = message.sent.iter().map(|sending| self.life_of.get(&sending.conn));
-        let first = lives.next().flatten();
-        message.sent.len() == 1 || (first.is_some() && lives.all(|life| life == first))
+    pub fn sent_in_one_session(&self, message: &Publication<'_>) -> bool {
+        let mut lifetimes = message.sent.iter().map(|sending| self.lifetime_of.get(&sending.conn));
+        let first = lifetimes.next().flatten();
+        message.sent.len() == 1 || (first.is_some() && lifetimes.all(|lifetime| lifetime == first))
     }
 }
 
-pub(super) fn read<'a>(model: &Model<'a>) -> BTreeMap<Tag, Published<'a>> {
+pub(super) fn read<'a>(model: &Model<'a>) -> BTreeMap<MessageId, Publication<'a>> {
     let mut reader =
-        Reader { model, messages: BTreeMap::new(), open: BTreeMap::new(), done: BTreeMap::new() };
-    for (place, record) in model.history.records.iter().enumerate() {
-        match &record.what {
-            What::Sent { client, conn, packet } => reader.sent(place, *client, *conn, packet),
-            What::Received { client, packet, .. } => reader.received(place, *client, packet),
+        PublishCollector { model, messages: BTreeMap::new(), open: BTreeMap::new(), done: BTreeMap::new() };
+    for (index, record) in model.history.records.iter().enumerate() {
+        match &record.kind {
+            EventKind::Sent { client, conn, packet } => reader.sent(index, *client, *conn, packet),
+            EventKind::Received { client, packet, .. } => reader.received(index, *client, packet),
             _ => {}
         }
     }
     reader.messages
 }
 
-struct Reader<'m, 'a> {
+struct PublishCollector<'m, 'a> {
     model: &'m Model<'a>,
-    messages: BTreeMap<Tag, Published<'a>>,
+    messages: BTreeMap<MessageId, Publication<'a>>,
     /// The message that a client's packet identifier stands for now.
-    open: BTreeMap<(ClientNo, u16), Tag>,
+    open: BTreeMap<(ClientIndex, u16), MessageId>,
     /// The message that a client's packet identifier stood for last, once its exchange was
     /// complete.
-    done: BTreeMap<(ClientNo, u16), Tag>,
+    done: BTreeMap<(ClientIndex, u16), MessageId>,
 }
 
-impl<'a> Reader<'_, 'a> {
-    fn sent(&mut self, place: RecordIndex, client: ClientNo, conn: ConnId, packet: &'a Packet) {
+impl<'a> PublishCollector<'_, 'a> {
+    fn sent(&mut self, index: RecordIndex, client: ClientIndex, conn: ConnId, packet: &'a Packet) {
         match packet {
-            Packet::Publish(publish) => self.publish(place, client, conn, publish),
+            Packet::Publish(publish) => self.publish(index, client, conn, publish),
             Packet::Connect(connect) => {
                 let Some(will) = &connect.will else { return };
-                let Some(tag) = Tag::parse(&will.payload) else { return };
+                let Some(tag) = MessageId::parse(&will.payload) else { return };
                 let Ok(topic) = TopicName::parse(will.topic.clone()) else { return };
-                let message = Published {
+                let message = Publication {
                     qos: will.qos,
                     retain: will.retain,
                     expiry_s: will.expiry_s,
                     will_of: Some(conn),
-                    sent: vec![Sending { place, conn, id: 0, dup: false }],
+                    sent: vec![PublishAttempt { index, conn, id: 0, dup: false }],
                     ..self.message(tag, topic, conn)
                 };
                 self.messages.insert(tag, message);
@@ -146,7 +146,7 @@ impl<'a> Reader<'_, 'a> {
         }
     }
 
-    fn publish(&mut self, place: RecordIndex, client: ClientNo, conn: ConnId, publish: &'a Publish) {
+    fn publish(&mut self, index: RecordIndex, client: ClientIndex, conn: ConnId, publish: &'a Publish) {
         let Some(tag) = publish.tag() else {
             // A message without a tag (an empty payload) also reuses the packet identifier, so later
             // acknowledgements no longer refer to the earlier message.
@@ -157,7 +157,7 @@ impl<'a> Reader<'_, 'a> {
         let Ok(topic) = TopicName::parse(publish.topic.clone()) else { return };
         let before = self.done.remove(&(client, publish.id));
         if !self.messages.contains_key(&tag) {
-            let message = Published {
+            let message = Publication {
                 qos: publish.qos,
                 retain: publish.retain,
                 expiry_s: publish.expiry_s,
@@ -167,17 +167,17 @@ impl<'a> Reader<'_, 'a> {
             self.messages.insert(tag, message);
         }
         let message = self.messages.get_mut(&tag).expect("inserted above");
-        message.sent.push(Sending { place, conn, id: publish.id, dup: publish.dup });
-        if publish.qos != Qos::AtMostOnce {
+        message.sent.push(PublishAttempt { index, conn, id: publish.id, dup: publish.dup });
+        if publish.qos != QoS::AtMostOnce {
             self.open.insert((client, publish.id), tag);
         }
     }
 
-    fn message(&self, tag: Tag, topic: TopicName, conn: ConnId) -> Published<'a> {
-        Published {
+    fn message(&self, tag: MessageId, topic: TopicName, conn: ConnId) -> Publication<'a> {
+        Publication {
             tag,
             topic,
-            qos: Qos::AtMostOnce,
+            qos: QoS::AtMostOnce,
             retain: false,
             expiry_s: None,
             client_id: self.model.conns.get(&conn).and_then(|conn| conn.client_id()),
@@ -190,31 +190,31 @@ impl<'a> Reader<'_, 'a> {
         }
     }
 
-    fn received(&mut self, place: RecordIndex, client: ClientNo, packet: &Packet) {
+    fn received(&mut self, index: RecordIndex, client: ClientIndex, packet: &Packet) {
         match packet {
-            Packet::PubAck(ack) => self.answered(place, client, *ack, true),
-            Packet::PubRec(ack) => self.answered(place, client, *ack, ack.is_error()),
+            Packet::PubAck(ack) => self.answered(index, client, *ack, true),
+            Packet::PubRec(ack) => self.answered(index, client, *ack, ack.is_error()),
             Packet::PubComp(ack) => {
                 if let Some(tag) = self.open.remove(&(client, ack.id)) {
                     self.done.insert((client, ack.id), tag);
                     let message = self.messages.get_mut(&tag).expect("every in-flight message was recorded");
-                    message.completed.get_or_insert(place);
+                    message.completed.get_or_insert(index);
                 }
             }
             _ => {}
         }
     }
 
-    fn answered(&mut self, place: RecordIndex, client: ClientNo, ack: Ack, ends: bool) {
+    fn answered(&mut self, index: RecordIndex, client: ClientIndex, ack: Ack, ends: bool) {
         let Some(tag) = self.open.get(&(client, ack.id)).copied() else { return };
         let message = self.messages.get_mut(&tag).expect("every in-flight message was recorded");
         if ack.is_error() {
-            message.refused.get_or_insert((place, ack.reason));
+            message.refused.get_or_insert((index, ack.reason));
         } else {
-            message.acknowledged.get_or_insert(place);
+            message.acknowledged.get_or_insert(index);
         }
         if ends {
-            message.completed.get_or_insert(place);
+            message.completed.get_or_insert(index);
             self.open.remove(&(client, ack.id));
             self.done.insert((client, ack.id), tag);
         }

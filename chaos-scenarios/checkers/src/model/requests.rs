@@ -1,7 +1,7 @@
 //! The requests on a connection, paired with their answers.
 
 use super::{Conn, Model, RecordIndex};
-use sim::history::{Packet, Qos, What};
+use sim::history::{EventKind, Packet, QoS};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -76,24 +76,26 @@ pub(crate) fn of(model: &Model<'_>, conn: &Conn<'_>) -> Vec<Request> {
     let mut requests: Vec<Request> = Vec::new();
     let mut pending: BTreeMap<RequestKind, usize> = BTreeMap::new();
     let mut delivered: BTreeSet<u16> = BTreeSet::new();
-    for &place in &conn.places {
-        match &model.record(place).what {
-            What::Sent { packet, .. } => match RequestKind::sent(packet) {
+    for &index in &conn.indexes {
+        match &model.record(index).kind {
+            EventKind::Sent { packet, .. } => match RequestKind::sent(packet) {
                 Some(RequestKind::Receipt(id)) if !delivered.remove(&id) => {}
                 Some(kind) => {
                     pending.entry(kind).or_insert_with(|| {
-                        requests.push(Request { kind, sent: place, answered: None });
+                        requests.push(Request { kind, sent: index, answered: None });
                         requests.len() - 1
                     });
                 }
                 None => {}
             },
-            What::Received { packet: Packet::Publish(publish), .. } if publish.qos == Qos::ExactlyOnce => {
+            EventKind::Received { packet: Packet::Publish(publish), .. }
+                if publish.qos == QoS::ExactlyOnce =>
+            {
                 delivered.insert(publish.id);
             }
-            What::Received { packet, .. } => {
-                if let Some(index) = RequestKind::answered_by(packet).and_then(|kind| pending.remove(&kind)) {
-                    requests[index].answered = Some(place);
+            EventKind::Received { packet, .. } => {
+                if let Some(nth) = RequestKind::answered_by(packet).and_then(|kind| pending.remove(&kind)) {
+                    requests[nth].answered = Some(index);
                 }
             }
             _ => {}

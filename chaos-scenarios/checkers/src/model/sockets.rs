@@ -6,7 +6,7 @@ use broker_core::time::Instant;
 
 /// The node's end of one connection.
 #[derive(Clone, Copy)]
-pub(crate) struct Socket<'a> {
+pub(crate) struct ServerSocket<'a> {
     /// `None` if no process accepted the connection.
     pub(crate) accepted_at: Option<Instant>,
     /// When the process read the client's close or a reset.
@@ -20,14 +20,14 @@ pub(crate) struct Socket<'a> {
 
 impl<'a> FaultTimeline<'a> {
     /// The node's end of `conn`. `None` outside the simulator.
-    pub(crate) fn socket(&self, conn: &Conn<'_>) -> Option<Socket<'a>> {
+    pub(crate) fn socket(&self, conn: &Conn<'_>) -> Option<ServerSocket<'a>> {
         let socket = self.sockets?.get(&conn.id)?;
         // A prefix of a history has the sockets of the whole run.
         let past = |at: Option<Instant>| at.filter(|at| *at <= self.last_at);
         let accepted_at = past(socket.accepted_at);
         let exit =
             accepted_at.and_then(|at| self.downs.iter().find(|it| it.node == conn.node && it.at >= at));
-        Some(Socket {
+        Some(ServerSocket {
             accepted_at,
             eof_at: past(socket.eof_at),
             closed_at: past(socket.closed_at),
@@ -37,7 +37,7 @@ impl<'a> FaultTimeline<'a> {
     }
 }
 
-impl Socket<'_> {
+impl ServerSocket<'_> {
     /// When the node read the CONNECT.
     pub(crate) fn first_read_at(&self) -> Option<Instant> {
         self.packets.first()?.1

@@ -5,7 +5,7 @@ use super::{Model, RecordIndex};
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
-use sim::history::What;
+use sim::history::EventKind;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -21,24 +21,24 @@ impl Model<'_> {
         until: RecordIndex,
     ) -> bool {
         let (mut known, mut omits_term, mut addressed) = (None, false, BTreeMap::new());
-        for (place, record) in self.history.records[..until].iter().enumerate() {
-            match &record.what {
-                What::Cluster { node, level, .. } if *node == gateway => {
+        for (index, record) in self.history.records[..until].iter().enumerate() {
+            match &record.kind {
+                EventKind::Cluster { node, level, .. } if *node == gateway => {
                     omits_term = *level <= FeatureLevel::OWNED_SESSIONS;
                 }
-                What::Broker { node, event: Event::LeaderKnown { shard: led, leader, term } }
+                EventKind::Broker { node, event: Event::LeaderKnown { shard: led, leader, term } }
                     if *node == gateway && *led == shard =>
                 {
                     known = Some((*leader, *term));
                 }
-                What::Broker { node, event: Event::Leading { shard: led, term } }
+                EventKind::Broker { node, event: Event::Leading { shard: led, term } }
                     if *led == shard && addressed.get(node).is_some_and(|earlier| earlier < term) =>
                 {
                     return true;
                 }
                 _ => {}
             }
-            if let Some((leader, term)) = known.filter(|_| omits_term && sent.contains(&place)) {
+            if let Some((leader, term)) = known.filter(|_| omits_term && sent.contains(&index)) {
                 addressed.entry(leader).or_insert(term);
             }
         }

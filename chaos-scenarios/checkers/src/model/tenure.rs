@@ -3,47 +3,47 @@
 use super::availability::LEASE_SURVIVES;
 use super::{Conn, Model};
 use broker_core::time::Instant;
-use sim::history::{Packet, What};
+use sim::history::{EventKind, Packet};
 use sim::scenario::FaultKind;
 
 /// The time until which `conn` certainly held its session.
 pub(crate) fn held_until(model: &Model<'_>, conn: &Conn<'_>) -> Instant {
-    let ground = &model.ground;
-    if !ground.has_exact_timing() || conn.accepted().is_none() {
+    let faults = &model.faults;
+    if !faults.has_exact_timing() || conn.accepted().is_none() {
         return conn.opened_at;
     }
     let ends = [
         conn.closed.map(|(_, at, _)| at),
-        conn.removed_at(ground),
+        conn.removed_at(faults),
         conn.left.map(|(index, _)| model.at(index)),
     ];
     // A gateway gives up its lease before a shard expires it, unless the gateway's clock falls behind.
     let ended_at = ends.into_iter().flatten().min().unwrap_or(conn.alive_at);
-    let faults = ground.windows.iter().filter(|window| match *window.kind {
+    let windows = faults.windows.iter().filter(|window| match *window.kind {
         FaultKind::Pause { node } => node == conn.node && ended_at <= window.until + LEASE_SURVIVES,
         FaultKind::ClockRate { node, ppm } => node == conn.node || ppm > 0,
         _ => false,
     });
-    let expiries = faults.map(|window| window.from.max(conn.alive_at));
+    let expiries = windows.map(|window| window.from.max(conn.alive_at));
     // A takeover or a deletion publishes the will while the old connection may still get responses. A CONNECT
     // that was abandoned earlier can only make the gateway close the connection.
     let same_client = conn.client_id().into_iter().flat_map(|client_id| &model.by_client_id[client_id]);
     let rivals = same_client.map(|id| &model.conns[id]).filter(|other| {
         other.id != conn.id
             && (other.unanswered() || other.accepted() > Some(conn.opened))
-            && !other.is_abandoned_before(conn, ground)
+            && !other.is_abandoned_before(conn, faults)
     });
     let is_abandoned = |other: &Conn<'_>| other.closed.is_some_and(|(closed, ..)| closed < conn.opened);
     let takeovers = rivals.map(|other| if is_abandoned(other) { conn.alive_at } else { other.opened_at });
-    let deletion = ground.possible_deletion(conn, ground.last_at).map(|request| request.submitted_at);
+    let deletion = faults.possible_deletion(conn, faults.last_at).map(|request| request.submitted_at);
     expiries.chain(takeovers).chain(deletion).fold(ended_at, Instant::min).max(conn.opened_at)
 }
 
 /// When the client first sent a malformed packet. The broker may then misread later packets as the remainder
 /// of the malformed one.
 pub(crate) fn garbled_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
-    let mut records = conn.places.iter().map(|place| model.record(*place));
+    let mut records = conn.indexes.iter().map(|index| model.record(*index));
     let garbage =
-        records.find(|record| matches!(record.what, What::Sent { packet: Packet::Garbage { .. }, .. }));
+        records.find(|record| matches!(record.kind, EventKind::Sent { packet: Packet::Garbage { .. }, .. }));
     garbage.map(|record| record.at)
 }

@@ -1,7 +1,9 @@
-use super::{Began, Copy, Expectation, Gone, Missing, Model, TAKEN_OVER};
+use super::{
+    DeliveryKind, DeliveryStatus, ExpectedSessionPresent, Model, NoSessionReason, SessionStart, TAKEN_OVER,
+};
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
 use broker_core::event::DropReason;
-use sim::history::{Ack, Closer, ConnAck, Connect, Disconnect, NodeDown, Packet, Publish};
+use sim::history::{Ack, ClosedBy, ConnAck, Connect, Disconnect, DownReason, Packet, Publish};
 use sim::scenario::FaultKind;
 
 fn model(builder: &HistoryBuilder) -> Model<'_> {
@@ -12,17 +14,21 @@ fn model(builder: &HistoryBuilder) -> Model<'_> {
 fn a_session_lives_on_over_connections_until_one_begins_anew() {
     let mut builder = HistoryBuilder::new();
     let alice = builder.durable("alice");
-    builder.closes(alice, Closer::Network);
+    builder.closes(alice, ClosedBy::Network);
     builder.join(alice);
-    builder.closes(alice, Closer::Network);
+    builder.closes(alice, ClosedBy::Network);
     let clean = Connect { clean_start: true, ..builder.connect_of(alice) };
     builder.join_as(alice, clean, false);
     builder.ends();
     let model = model(&builder);
-    let lives: Vec<_> = model.lives.iter().map(|life| (life.conns.len(), life.began, life.at_rest)).collect();
-    assert_eq!(lives, [(2, Began::Anew, false), (1, Began::Anew, true)]);
-    assert!(model.lives[0].may_end.is_some());
-    assert_eq!(model.lives[1].may_end, None);
+    let lifetimes: Vec<_> = model
+        .lifetimes
+        .iter()
+        .map(|lifetime| (lifetime.conns.len(), lifetime.began, lifetime.at_rest))
+        .collect();
+    assert_eq!(lifetimes, [(2, SessionStart::Anew, false), (1, SessionStart::Anew, true)]);
+    assert!(model.lifetimes[0].may_end.is_some());
+    assert_eq!(model.lifetimes[1].may_end, None);
 }
 
 #[test]
@@ -30,17 +36,17 @@ fn after_an_unanswered_clean_start_nobody_knows_whose_session_is_resumed() {
     let mut builder = HistoryBuilder::new();
     let alice = builder.durable("alice");
     builder.subscribes(alice, "t", QOS1);
-    builder.closes(alice, Closer::Network);
+    builder.closes(alice, ClosedBy::Network);
     let clean = Connect { clean_start: true, ..builder.connect_of(alice) };
     builder.call(alice, clean);
-    builder.closes(alice, Closer::Network);
+    builder.closes(alice, ClosedBy::Network);
     builder.join(alice);
     let model = model(&builder);
-    assert_eq!(model.lives[1].began, Began::Perhaps);
+    assert_eq!(model.lifetimes[1].began, SessionStart::Perhaps);
     // The inherited subscription may exist, but no delivery to it is required.
     assert!(model.subs[1].iter().all(|sub| sub.carried));
     let last = &model.conns[&builder.conn(alice)];
-    assert_eq!(model.expectation(last), Expectation::Either);
+    assert_eq!(model.expectation(last), ExpectedSessionPresent::Either);
 }
 
 #[test]
@@ -48,7 +54,7 @@ fn what_session_present_must_be_follows_from_what_came_before() {
     let mut builder = HistoryBuilder::new();
     let alice = builder.durable("alice");
     let first = builder.conn(alice);
-    builder.closes(alice, Closer::Network);
+    builder.closes(alice, ClosedBy::Network);
     let second = builder.join(alice);
     let third = {
         let clean = Connect { clean_start: true, ..builder.connect_of(alice) };
@@ -56,9 +62,9 @@ fn what_session_present_must_be_follows_from_what_came_before() {
     };
     let model = model(&builder);
     let expected = |conn| model.expectation(&model.conns[&conn]);
-    assert_eq!(expected(first), Expectation::Gone(Gone::NeverWas));
-    assert_eq!(expected(second), Expectation::Held { by: first });
-    assert_eq!(expected(third), Expectation::Gone(Gone::CleanStart));
+    assert_eq!(expected(first), ExpectedSessionPresent::Gone(NoSessionReason::NeverWas));
+    assert_eq!(expected(second), ExpectedSessionPresent::Held { by: first });
+    assert_eq!(expected(third), ExpectedSessionPresent::Gone(NoSessionReason::CleanStart));
 }
 
 #[test]
@@ -66,7 +72,7 @@ fn a_session_that_was_taken_over_is_there_and_one_whose_connection_was_only_sile
     let expected = |told: bool| {
         let mut builder = HistoryBuilder::new();
         let alice = builder.durable("alice");
-        builder.closes(alice, Closer::Network);
+        builder.closes(alice, ClosedBy::Network);
         let short = Connect { session_expiry_s: 2, ..builder.connect_of(alice) };
         let first = builder.join_as(alice, short.clone(), true);
         builder.wait_ms(10);
@@ -74,7 +80,7 @@ fn a_session_that_was_taken_over_is_there_and_one_whose_connection_was_only_sile
         if told {
             let taken_over = Disconnect { reason: TAKEN_OVER, session_expiry_s: None };
             builder.got_on(alice, first, Packet::Disconnect(taken_over));
-            builder.closes_conn(alice, first, Closer::Broker);
+            builder.closes_conn(alice, first, ClosedBy::Broker);
         }
         builder.wait_ms(3_000);
         builder.got(alice, Packet::ConnAck(ConnAck::bare(0)));
@@ -82,8 +88,8 @@ fn a_session_that_was_taken_over_is_there_and_one_whose_connection_was_only_sile
         (model.expectation(&model.conns[&second]), first)
     };
     let (told, first) = expected(true);
-    assert_eq!(told, Expectation::Held { by: first });
-    assert_eq!(expected(false).0, Expectation::Either);
+    assert_eq!(told, ExpectedSessionPresent::Held { by: first });
+    assert_eq!(expected(false).0, ExpectedSessionPresent::Either);
 }
 
 #[test]
@@ -91,18 +97,18 @@ fn a_dead_link_keeps_the_end_of_a_connection_from_the_broker() {
     let mut builder = HistoryBuilder::new();
     let alice = builder.durable("alice");
     let heard = builder.conn(alice);
-    builder.closes(alice, Closer::Client);
+    builder.closes(alice, ClosedBy::Client);
     builder.wait_ms(1_000);
     let unheard = builder.join(alice);
     builder.fault(FaultKind::HalfOpen { client: alice }, 50);
-    builder.closes(alice, Closer::Client);
+    builder.closes(alice, ClosedBy::Client);
     let before = model(&builder);
-    assert!(before.conns[&heard].settled_at(&before.ground).is_some());
-    assert_eq!(before.conns[&unheard].settled_at(&before.ground), None);
+    assert!(before.conns[&heard].settled_at(&before.faults).is_some());
+    assert_eq!(before.conns[&unheard].settled_at(&before.faults), None);
     // A node that goes down has no connections any more.
-    builder.goes_down(NodeDown::Killed, &[]);
+    builder.goes_down(DownReason::Killed, &[]);
     let after = model(&builder);
-    assert!(after.conns[&unheard].settled_at(&after.ground).is_some());
+    assert!(after.conns[&unheard].settled_at(&after.faults).is_some());
 }
 
 #[test]
@@ -110,7 +116,7 @@ fn a_message_has_its_sendings_and_its_answers() {
     let mut builder = HistoryBuilder::new();
     let alice = builder.durable("alice");
     let message = builder.publishes(alice, "t", QOS2, 3);
-    builder.closes(alice, Closer::Network);
+    builder.closes(alice, ClosedBy::Network);
     builder.join(alice);
     builder.republishes(alice, message);
     builder.acknowledged(alice, message);
@@ -120,7 +126,7 @@ fn a_message_has_its_sendings_and_its_answers() {
     let first = &model.published[&message];
     assert_eq!((first.sent.len(), first.was_resent(), first.reuses_id_of), (2, true, None));
     assert!(first.acknowledged < first.completed && first.acknowledged.is_some());
-    assert!(model.sent_in_one_life(first));
+    assert!(model.sent_in_one_session(first));
     let second = &model.published[&again];
     assert_eq!((second.reuses_id_of, second.acknowledged), (Some(message), None));
     assert_eq!(second.refused.map(|(_, reason)| reason), Some(0x97));
@@ -133,14 +139,17 @@ fn copies_are_told_from_resends() {
     builder.subscribes(bob, "t", QOS1);
     let message = builder.says(alice, "t", QOS1);
     let first = builder.hears(bob, message, 1);
-    builder.closes(bob, Closer::Network);
+    builder.closes(bob, ClosedBy::Network);
     builder.join(bob);
     let again = Publish { dup: true, ..builder.copy(message, 1) };
     builder.takes_as(bob, again);
     builder.takes(bob, message, 2);
     let model = model(&builder);
-    let copies: Vec<Copy> = model.deliveries.iter().flatten().map(|delivery| delivery.copy).collect();
-    assert_eq!(copies, [Copy::First, Copy::Resend { of: first }, Copy::Further { of: first }]);
+    let copies: Vec<DeliveryKind> = model.deliveries.iter().flatten().map(|delivery| delivery.copy).collect();
+    assert_eq!(
+        copies,
+        [DeliveryKind::First, DeliveryKind::Resend { of: first }, DeliveryKind::Further { of: first }]
+    );
 }
 
 #[test]
@@ -153,8 +162,8 @@ fn a_subscription_binds_from_its_answer_until_it_may_be_given_up() {
     let unreliable = builder.says(alice, "t", QOS0);
     builder.ends();
     let before = model(&builder);
-    let owed: Vec<_> = before.owed.iter().map(|owed| (owed.tag, owed.missing)).collect();
-    assert_eq!(owed, [(bound, Missing::Silently)]);
+    let expected: Vec<_> = before.expected.iter().map(|expected| (expected.tag, expected.missing)).collect();
+    assert_eq!(expected, [(bound, DeliveryStatus::Silently)]);
     assert!(before.published.contains_key(&early) && before.published.contains_key(&unreliable));
 
     let mut builder = HistoryBuilder::new();
@@ -163,7 +172,7 @@ fn a_subscription_binds_from_its_answer_until_it_may_be_given_up() {
     builder.says(alice, "t", QOS1);
     builder.unsubscribes(bob, "t");
     builder.ends();
-    assert!(model(&builder).owed.is_empty());
+    assert!(model(&builder).expected.is_empty());
 }
 
 #[test]
@@ -176,9 +185,13 @@ fn a_recorded_reason_excuses_the_session_it_names() {
     builder.drops(bob, message, DropReason::QueueFull);
     builder.ends();
     let model = model(&builder);
-    let excused = model.owed.iter().filter(|owed| matches!(owed.missing, Missing::Excused(..)));
+    let excused =
+        model.expected.iter().filter(|expected| matches!(expected.missing, DeliveryStatus::Excused(..)));
     assert_eq!(excused.count(), 1);
-    assert_eq!(model.owed.iter().filter(|owed| owed.missing == Missing::Silently).count(), 1);
+    assert_eq!(
+        model.expected.iter().filter(|expected| expected.missing == DeliveryStatus::Silently).count(),
+        1
+    );
 }
 
 #[test]

@@ -1,10 +1,10 @@
 //! Derives from a history what a client achieves at the broker, across all its connections and identifiers.
 
 use crate::history::{self, Conn, Event, Record};
-use crate::schedule::{Kind, Side};
+use crate::schedule::{FaultKind, Side};
 use broker_core::codec::Packet;
 use broker_core::codec::packet::{Connect, Publish};
-use sim::history::Closer;
+use sim::history::ClosedBy;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::num::NonZeroU16;
 use std::time::Duration;
@@ -13,16 +13,16 @@ use std::time::Duration;
 const TOPICS_MAX: usize = 256;
 
 #[derive(Default)]
-pub(crate) struct Activity {
+pub(crate) struct ClientActivity {
     /// The time of the first accepted connection or forwarded message.
     pub(super) started_at: Option<Duration>,
-    connections: BTreeMap<Conn, Connection>,
+    connections: BTreeMap<Conn, ConnectionActivity>,
     /// The most connections that were live at once.
     pub(super) connections_max: usize,
     /// The filters of each session. A session that is older than the run has no entry.
     sessions: HashMap<String, BTreeSet<String>>,
-    pub(super) topics: BTreeMap<String, Topic>,
-    pub(super) filters: BTreeMap<String, Filter>,
+    pub(super) topics: BTreeMap<String, TopicActivity>,
+    pub(super) filters: BTreeMap<String, FilterActivity>,
     /// The times at which the client acknowledged a delivery.
     pub(super) acknowledgements: Vec<Duration>,
     pub(super) will_topics: BTreeSet<String>,
@@ -35,21 +35,21 @@ pub(crate) struct Activity {
 }
 
 #[derive(Default)]
-pub(super) struct Topic {
+pub(super) struct TopicActivity {
     /// The times at which new messages reached the broker.
     pub(super) times: Vec<Duration>,
     pub(super) is_retained: bool,
 }
 
 #[derive(Default)]
-pub(super) struct Filter {
+pub(super) struct FilterActivity {
     pub(super) is_unsubscribed: bool,
     /// The end of the last connection that had this subscription.
     pub(super) held_until: Duration,
 }
 
 #[derive(Default)]
-struct Connection {
+struct ConnectionActivity {
     session: String,
     /// Whether the broker discards the session. MQTT 3.1 has no Session Present to show it.
     is_clean: bool,
@@ -66,13 +66,13 @@ struct Connection {
     will: Option<String>,
 }
 
-impl Connection {
+impl ConnectionActivity {
     fn is_live(&self) -> bool {
         self.accepted_at.is_some() && !self.is_silenced && self.displaced_by.is_none()
     }
 }
 
-impl Activity {
+impl ClientActivity {
     /// The number of working connections that are at least `age` old.
     pub(super) fn live_connections(&self, now: Duration, age: Duration) -> usize {
         let live = self.connections.values().filter(|it| it.is_live());
@@ -130,8 +130,8 @@ impl Activity {
                 connection.unanswered = None;
             }
             Event::Fault(fault) => {
-                connection.is_silenced |= matches!(fault.kind, Kind::HalfOpen | Kind::Ignore);
-                connection.is_clean |= fault.kind == Kind::LoseSession;
+                connection.is_silenced |= matches!(fault.kind, FaultKind::HalfOpen | FaultKind::Ignore);
+                connection.is_clean |= fault.kind == FaultKind::LoseSession;
             }
             Event::Sent { packet: Packet::ConnAck(connack), level, .. } if !connack.reason.is_error() => {
                 let is_new = if *level > 3 { !connack.session_present } else { connection.is_clean };
@@ -157,11 +157,11 @@ impl Activity {
         let will = connect.will.as_ref();
         self.will_topics.extend(will.map(|will| will.topic.as_str().to_owned()));
         let will = will.filter(|will| will.retain && will.properties.delay_s.unwrap_or(0) == 0);
-        let connection = Connection {
+        let connection = ConnectionActivity {
             session: history::session_key(conn, connect),
             is_clean: connect.clean_start,
             will: will.map(|will| will.topic.as_str().to_owned()),
-            ..Connection::default()
+            ..ConnectionActivity::default()
         };
         self.connections.insert(conn, connection);
     }
@@ -211,9 +211,9 @@ impl Activity {
         }
     }
 
-    fn on_close(&mut self, record: &Record, by: Closer) {
+    fn on_close(&mut self, record: &Record, by: ClosedBy) {
         let Some(connection) = self.connections.remove(&record.conn) else { return };
-        if by == Closer::Broker && !connection.is_silenced && !connection.has_disconnected {
+        if by == ClosedBy::Broker && !connection.is_silenced && !connection.has_disconnected {
             self.takeovers.extend(connection.displaced_by);
         }
         if connection.accepted_at.is_some() {

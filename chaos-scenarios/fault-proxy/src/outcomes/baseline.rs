@@ -1,6 +1,6 @@
 //! The work of a client without faults: its topics, rates, subscriptions and connections.
 
-use super::activity::Activity;
+use super::activity::ClientActivity;
 use crate::history::quote;
 use quorate_common::noun::counted;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,12 +19,12 @@ pub(crate) struct Baseline {
     pub(crate) duration: Duration,
     /// Whether the program ended successfully by itself.
     pub(crate) is_finite: bool,
-    pub(super) periodic: BTreeMap<String, Rate>,
+    pub(super) periodic: BTreeMap<String, EventIntervals>,
     /// All topics, also those that do not recur.
     pub(super) topics: BTreeSet<String>,
     pub(super) filters: BTreeSet<String>,
     /// The rate at which the client acknowledges deliveries.
-    pub(super) deliveries: Option<Rate>,
+    pub(super) deliveries: Option<EventIntervals>,
     /// The connections that stay open. A client that connects for each message has none.
     pub(super) connections: usize,
     pub(super) connections_max: usize,
@@ -32,25 +32,25 @@ pub(crate) struct Baseline {
 
 /// The intervals between recurring events.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Rate {
+pub(super) struct EventIntervals {
     pub(super) mean: Duration,
     /// The longest interval.
     pub(super) period: Duration,
 }
 
-impl Rate {
+impl EventIntervals {
     /// `None` unless the events at `times` still recur at `now`.
     fn of(times: &[Duration], now: Duration) -> Option<Self> {
         let period = times.windows(2).map(|pair| pair[1] - pair[0]).max()?;
         let (first, last) = (times[0], times[times.len() - 1]);
         let recurs = (times.len() > 2 || period >= PERIOD_LONG) && last - first >= SPAN_MIN;
         (recurs && now <= last + (period + SPAN_MIN) * 2)
-            .then(|| Rate { mean: (last - first) / (times.len() as u32 - 1), period })
+            .then(|| EventIntervals { mean: (last - first) / (times.len() as u32 - 1), period })
     }
 }
 
 impl Baseline {
-    pub(super) fn of(activity: &Activity, now: Duration) -> Self {
+    pub(super) fn of(activity: &ClientActivity, now: Duration) -> Self {
         let duration = now - activity.started_at.unwrap_or(now);
         let topics = activity.topics.iter();
         let connections = activity.live_connections(now, SPAN_MIN.max(duration / 2));
@@ -63,11 +63,11 @@ impl Baseline {
             duration,
             is_finite: matches!(activity.exit, Some((_, true))),
             periodic: topics
-                .filter_map(|(name, it)| Some((name.clone(), Rate::of(&it.times, now)?)))
+                .filter_map(|(name, it)| Some((name.clone(), EventIntervals::of(&it.times, now)?)))
                 .collect(),
             topics: activity.topics.keys().cloned().collect(),
             filters: filters.map(|(name, _)| name.clone()).collect(),
-            deliveries: Rate::of(&activity.acknowledgements, now),
+            deliveries: EventIntervals::of(&activity.acknowledgements, now),
             connections,
             connections_max: activity.connections_max,
         }

@@ -1,7 +1,7 @@
 //! Compares a client's activity since the last fault with its baseline.
 
-use super::activity::Activity;
-use super::baseline::{Baseline, PERIOD_LONG, Rate, SPAN_MIN, counterparts, list, seconds};
+use super::activity::ClientActivity;
+use super::baseline::{Baseline, EventIntervals, PERIOD_LONG, SPAN_MIN, counterparts, list, seconds};
 use crate::history::quote;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -14,15 +14,15 @@ const INTERVAL_RATIOS: RangeInclusive<f64> = 0.625..=3.0;
 /// A client that has published at most this multiple of its usual messages may be sending a backlog.
 const BACKLOG_RATIO: f64 = 1.2;
 
-pub(super) struct Comparison<'a> {
+pub(super) struct BaselineComparison<'a> {
     pub(super) baseline: &'a Baseline,
-    pub(super) activity: &'a Activity,
+    pub(super) activity: &'a ClientActivity,
     /// Only later activity counts.
     pub(super) since: Duration,
     pub(super) now: Duration,
 }
 
-impl Comparison<'_> {
+impl BaselineComparison<'_> {
     /// Whether each part of the work has occurred again, which ends an outage.
     pub(super) fn has_resumed(&self) -> bool {
         !self.lacks_connection(Duration::ZERO)
@@ -50,7 +50,7 @@ impl Comparison<'_> {
     }
 
     pub(super) fn missing_filters(&self) -> Option<String> {
-        let Comparison { baseline, activity, since, .. } = *self;
+        let BaselineComparison { baseline, activity, since, .. } = *self;
         let is_held = |name: &str| {
             activity.is_subscribed(name)
                 || counterparts(name, &baseline.filters, &activity.filters).iter().any(|(name, filter)| {
@@ -98,7 +98,7 @@ impl Comparison<'_> {
     }
 
     /// Whether some consecutive messages had the usual rate. The burst of a backlog does not count.
-    fn has_reached(&self, name: &str, rate: Rate) -> bool {
+    fn has_reached(&self, name: &str, rate: EventIntervals) -> bool {
         let times = self.times(name);
         let recent = self.recent(&times);
         let (Some(first), Some(last)) = (recent.first(), recent.last()) else { return false };
@@ -124,7 +124,7 @@ impl Comparison<'_> {
     /// The times of a topic's messages. If several topics of the baseline have the same counterparts, it
     /// gets its share of their messages.
     fn times(&self, name: &str) -> Vec<Duration> {
-        let Comparison { baseline, activity, .. } = *self;
+        let BaselineComparison { baseline, activity, .. } = *self;
         if let Some(topic) = activity.topics.get(name) {
             return topic.times.clone();
         }

@@ -17,12 +17,12 @@ mod tests;
 pub(crate) use baseline::Baseline;
 
 use crate::checks::{Check, Results};
-use crate::history::{Event, Record, Timing, quote};
+use crate::history::{Event, Record, Timeouts, quote};
 use crate::schedule::Side;
-use activity::Activity;
+use activity::ClientActivity;
 use broker_core::codec::Packet;
-use readings::Readings;
-use recovery::Recovery;
+use readings::ReadingChecker;
+use recovery::RecoveryChecker;
 use std::time::Duration;
 
 /// This many takeovers without a fault between them are not the end of an abandoned connection.
@@ -33,12 +33,12 @@ const TAKEOVER_WAIT: Duration = Duration::from_secs(6);
 const COMPARISON_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
-pub(crate) struct Outcomes {
+pub(crate) struct OutcomeChecker {
     timeout: Duration,
-    activity: Activity,
-    readings: Readings,
+    activity: ClientActivity,
+    readings: ReadingChecker,
     /// `None` in a run without a baseline.
-    recovery: Option<Recovery>,
+    recovery: Option<RecoveryChecker>,
     has_faults: bool,
     /// Whether the broker has announced a limit with which the client may be unable to work.
     is_restricted: bool,
@@ -47,12 +47,17 @@ pub(crate) struct Outcomes {
     next_comparison: Duration,
 }
 
-impl Outcomes {
+impl OutcomeChecker {
     /// `sequence` names the field with the sequence number in the client's payloads.
-    pub(crate) fn new(baseline: Option<Baseline>, sequence: Option<String>, timing: Timing) -> Self {
-        let recovery = baseline.map(|baseline| Recovery::new(baseline, timing.timeout));
+    pub(crate) fn new(baseline: Option<Baseline>, sequence: Option<String>, timing: Timeouts) -> Self {
+        let recovery = baseline.map(|baseline| RecoveryChecker::new(baseline, timing.timeout));
         let timeout = recovery.as_ref().map_or(timing.timeout, |it| it.timeout);
-        Outcomes { timeout, readings: Readings::new(sequence), recovery, ..Outcomes::default() }
+        OutcomeChecker {
+            timeout,
+            readings: ReadingChecker::new(sequence),
+            recovery,
+            ..OutcomeChecker::default()
+        }
     }
 
     /// The client's work until `now`.
@@ -62,8 +67,8 @@ impl Outcomes {
 
     /// Whether a run without faults should go on, because it is shorter than `duration_min`, or because a
     /// topic may still recur.
-    pub(crate) fn is_learning(&self, now: Duration, duration_min: Duration, timing: Timing) -> bool {
-        let Activity { started_at: Some(started_at), topics, will_topics, .. } = &self.activity else {
+    pub(crate) fn is_learning(&self, now: Duration, duration_min: Duration, timing: Timeouts) -> bool {
+        let ClientActivity { started_at: Some(started_at), topics, will_topics, .. } = &self.activity else {
             return false;
         };
         if now < *started_at + duration_min {
@@ -83,7 +88,7 @@ impl Outcomes {
         let takeovers = &self.activity.takeovers;
         let takeover = takeovers.last().filter(|_| takeovers.len() < TAKEOVERS_MIN);
         let deadlines = [
-            self.recovery.as_ref().and_then(Recovery::deadline),
+            self.recovery.as_ref().and_then(RecoveryChecker::deadline),
             self.gap_since.map(|since| since + self.timeout),
             takeover.map(|index| history[*index].at + TAKEOVER_WAIT),
         ];

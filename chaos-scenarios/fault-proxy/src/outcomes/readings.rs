@@ -1,9 +1,9 @@
 //! Follows a client's messages: the gaps in their sequence numbers, and their acknowledgements.
 
-use super::activity::Activity;
+use super::activity::ClientActivity;
 use super::baseline::list;
 use crate::history::{Event, Record, quote};
-use crate::schedule::{Kind, Side};
+use crate::schedule::{FaultKind, Side};
 use broker_core::codec::Packet;
 use broker_core::codec::packet::Publish;
 use broker_core::ids::PacketId;
@@ -12,10 +12,10 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
-pub(super) struct Readings {
+pub(super) struct ReadingChecker {
     /// The field with the sequence number.
     field: Option<String>,
-    topics: BTreeMap<String, Sequence>,
+    topics: BTreeMap<String, ReadingSequence>,
     /// The packet identifier and history index of each topic's last message, until it is acknowledged.
     unacknowledged: BTreeMap<String, (PacketId, usize)>,
     pub(super) has_acknowledgement: bool,
@@ -24,10 +24,10 @@ pub(super) struct Readings {
 }
 
 /// A violation, and its remedy.
-type Loss = (String, &'static str);
+type ReadingLoss = (String, &'static str);
 
 #[derive(Default)]
-struct Sequence {
+struct ReadingSequence {
     /// The lowest number that the client has sent.
     start: Option<u64>,
     /// The payload with that number, and its packet identifier until it is acknowledged.
@@ -39,9 +39,9 @@ struct Sequence {
     has_qos_0: bool,
 }
 
-impl Readings {
+impl ReadingChecker {
     pub(super) fn new(field: Option<String>) -> Self {
-        Readings { field, ..Readings::default() }
+        ReadingChecker { field, ..ReadingChecker::default() }
     }
 
     pub(super) fn has_numbers(&self) -> bool {
@@ -59,7 +59,7 @@ impl Readings {
     }
 
     /// Follows the last record of `history`.
-    pub(super) fn observe(&mut self, history: &[Record], activity: &Activity) {
+    pub(super) fn observe(&mut self, history: &[Record], activity: &ClientActivity) {
         let index = history.len() - 1;
         let record = &history[index];
         match &record.event {
@@ -69,7 +69,7 @@ impl Readings {
                 self.on_sent(topic, publish);
             }
             // The client must discard the messages of a lost session. [MQTT-3.2.2-5]
-            Event::Fault(fault) if fault.kind == Kind::LoseSession => {
+            Event::Fault(fault) if fault.kind == FaultKind::LoseSession => {
                 self.topics.values_mut().for_each(|it| it.arrived.append(&mut it.in_flight));
             }
             Event::Restarted => self.topics.values_mut().for_each(|it| it.first = None),
@@ -113,12 +113,12 @@ impl Readings {
         }
     }
 
-    pub(super) fn reset(&self) -> Option<Loss> {
+    pub(super) fn reset(&self) -> Option<ReadingLoss> {
         Some((self.reset.clone()?, "use one counter, which continues after a reconnect or a restart"))
     }
 
     /// Describes the missing numbers of the first topic that has any.
-    pub(super) fn gaps(&self) -> Option<Loss> {
+    pub(super) fn gaps(&self) -> Option<ReadingLoss> {
         let all: BTreeSet<u64> = self.topics.values().flat_map(|it| &it.arrived).copied().collect();
         // If no number occurs twice, the topics may share one counter.
         let is_shared = all.len() == self.topics.values().map(|it| it.arrived.len()).sum::<usize>();

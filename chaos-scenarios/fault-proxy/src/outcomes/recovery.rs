@@ -1,21 +1,21 @@
 //! Follows the faults of a run, and judges whether the client's work resumes after them.
 
-use super::activity::Activity;
+use super::activity::ClientActivity;
 use super::baseline::{Baseline, SPAN_MIN, seconds};
-use super::comparison::Comparison;
+use super::comparison::BaselineComparison;
 use super::remedies;
 use crate::checks::{Check, Results};
 use crate::history::{Event, Record};
-use crate::schedule::{Kind, OUTAGE};
+use crate::schedule::{FaultKind, OUTAGE};
 use broker_core::codec::Packet;
 use quorate_common::noun::counted;
-use sim::history::Closer;
+use sim::history::ClosedBy;
 use std::time::Duration;
 
 /// A one-shot program gets this many timeouts to exit, because it may wait for a timeout of its own.
 const ONE_SHOT_TIMEOUTS: u32 = 4;
 
-pub(super) struct Recovery {
+pub(super) struct RecoveryChecker {
     pub(super) baseline: Baseline,
     pub(super) timeout: Duration,
     /// The last fault, until the client has recovered from it.
@@ -36,10 +36,10 @@ struct Disruption {
     attempted_at: Option<Duration>,
 }
 
-impl Recovery {
+impl RecoveryChecker {
     pub(super) fn new(baseline: Baseline, timeout: Duration) -> Self {
         let timeout = baseline.timeout(timeout) * if baseline.is_one_shot() { ONE_SHOT_TIMEOUTS } else { 1 };
-        Recovery {
+        RecoveryChecker {
             baseline,
             timeout,
             pending: None,
@@ -55,7 +55,7 @@ impl Recovery {
     }
 
     /// Follows the record with `index`, which `activity` has not seen yet.
-    pub(super) fn observe(&mut self, index: usize, record: &Record, activity: &Activity) {
+    pub(super) fn observe(&mut self, index: usize, record: &Record, activity: &ClientActivity) {
         let ended_at = match &record.event {
             Event::Fault(fault) => {
                 if fault.kind.breaks_connection() {
@@ -65,13 +65,13 @@ impl Recovery {
                 let duration = if fault.kind.stops_listening() { OUTAGE } else { Duration::ZERO };
                 self.backoff = self.backoff.max(duration / 2);
                 // A killed program gets another timeout to start, as it did at the beginning of the run.
-                if fault.kind == Kind::Kill {
+                if fault.kind == FaultKind::Kill {
                     self.backoff = self.backoff.max(self.timeout / 2);
                 }
                 record.at + duration
             }
             Event::Closed(by)
-                if *by == Closer::Network || activity.silenced().any(|it| it == record.conn) =>
+                if *by == ClosedBy::Network || activity.silenced().any(|it| it == record.conn) =>
             {
                 record.at
             }
@@ -91,9 +91,10 @@ impl Recovery {
     }
 
     /// Notes the end of an outage, and a recovery.
-    pub(super) fn advance(&mut self, now: Duration, activity: &Activity, results: &mut Results) {
+    pub(super) fn advance(&mut self, now: Duration, activity: &ClientActivity, results: &mut Results) {
         let Some(pending) = self.pending.filter(|_| !self.baseline.is_one_shot()) else { return };
-        let comparison = Comparison { baseline: &self.baseline, activity, since: pending.ended_at, now };
+        let comparison =
+            BaselineComparison { baseline: &self.baseline, activity, since: pending.ended_at, now };
         if let Some(since) = self.outage_since.take_if(|_| comparison.has_resumed()) {
             results.outage_max = results.outage_max.max(Some(now - since));
         }
@@ -103,7 +104,7 @@ impl Recovery {
     }
 
     /// Judges a run whose program has not failed. The last record of `history` is its end.
-    pub(super) fn judge(&self, history: &[Record], activity: &Activity, results: &mut Results) {
+    pub(super) fn judge(&self, history: &[Record], activity: &ClientActivity, results: &mut Results) {
         let (end, baseline) = (history.len() - 1, &self.baseline);
         let now = history[end].at;
         let Some(pending) = self.pending else {
@@ -134,7 +135,7 @@ impl Recovery {
         let resumed_at = pending.attempted_at.unwrap_or(pending.ended_at);
         results.assumed_duration = Some(resumed_at.saturating_sub(started_at));
         // A client that only empties its queue has not resumed its work.
-        let lately = Comparison { baseline, activity, since: now - self.timeout / 2, now };
+        let lately = BaselineComparison { baseline, activity, since: now - self.timeout / 2, now };
         if let Some(failure) = describe_failure(&lately, pending.attempts) {
             let outage = seconds(now - self.outage_since.unwrap_or(pending.ended_at));
             let message = format!("{failure}; the outage lasted {outage}, until the run ended");
@@ -152,7 +153,7 @@ impl Recovery {
             );
         }
         self.pass(activity, results);
-        let comparison = Comparison { since: pending.ended_at, ..lately };
+        let comparison = BaselineComparison { since: pending.ended_at, ..lately };
         let extra = comparison.extra_connections().map(|change| (change, false));
         if let Some((change, is_slower)) = extra.or_else(|| comparison.changed_rate()) {
             // A longer baseline could only show less work, so it cannot explain more.
@@ -172,7 +173,7 @@ impl Recovery {
         }
     }
 
-    fn pass(&self, activity: &Activity, results: &mut Results) {
+    fn pass(&self, activity: &ClientActivity, results: &mut Results) {
         if !self.baseline.has_work() {
             return;
         }
@@ -187,7 +188,7 @@ impl Recovery {
 }
 
 /// The work that has not resumed, although the client has connected `attempts` times.
-fn describe_failure(comparison: &Comparison<'_>, attempts: u64) -> Option<String> {
+fn describe_failure(comparison: &BaselineComparison<'_>, attempts: u64) -> Option<String> {
     let filters = comparison.missing_filters().map(|filters| format!("no longer receives {filters}"));
     let parts = [
         comparison.lacks_connection(SPAN_MIN).then(|| match attempts {
@@ -202,7 +203,7 @@ fn describe_failure(comparison: &Comparison<'_>, attempts: u64) -> Option<String
 }
 
 /// The remedy for the first step of the recovery that is missing.
-fn remedy(comparison: &Comparison<'_>, history: &[Record], last: Disruption) -> &'static str {
+fn remedy(comparison: &BaselineComparison<'_>, history: &[Record], last: Disruption) -> &'static str {
     if comparison.lacks_connection(SPAN_MIN) {
         let attempt = history.iter().rposition(|it| matches!(it.event, Event::Opened { .. })).unwrap_or(0);
         let has_failed_attempt = history[attempt..].iter().all(|it| !it.is_accepted(history));

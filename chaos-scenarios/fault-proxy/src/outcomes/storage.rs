@@ -5,23 +5,23 @@ use super::remedies;
 use crate::checks::{Check, Results};
 use crate::history::{Event, Record};
 use crate::payload::{Payload, UNEXPECTED};
-use crate::schedule::{Kind, Side};
+use crate::schedule::{FaultKind, Side};
 use broker_core::codec::Packet;
 use quorate_common::noun::counted;
 use std::collections::{BTreeMap, HashMap};
 
 /// A numbered message that the broker has sent.
 #[derive(Clone, Copy)]
-struct Delivery {
+struct NumberedDelivery {
     /// The history index of its first PUBLISH, or of its acknowledgement.
     index: usize,
-    state: State,
+    state: DeliveryState,
     /// The number of times that the broker has sent it.
     copies: u64,
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum State {
+enum DeliveryState {
     /// The broker may send the message again, or the message had the unexpected payload.
     InFlight,
     Acknowledged,
@@ -29,9 +29,9 @@ enum State {
 }
 
 /// The description of each state of a missing message. `None` stands for an unsent message.
-const CAUSES: [(Option<State>, &str); 3] = [
-    (Some(State::Acknowledged), "acknowledged"),
-    (Some(State::SentWithQos0), "sent with QoS 0"),
+const CAUSES: [(Option<DeliveryState>, &str); 3] = [
+    (Some(DeliveryState::Acknowledged), "acknowledged"),
+    (Some(DeliveryState::SentWithQos0), "sent with QoS 0"),
     (None, "not queued while the client was offline"),
 ];
 
@@ -45,7 +45,10 @@ const SURPLUS_MIN: usize = 3;
 
 /// Whether the logger should have stored any message of a finished run. If not, its file may not exist.
 pub(crate) fn is_exercised(history: &[Record], payload: &Payload) -> bool {
-    deliveries(history, payload).iter().flat_map(BTreeMap::values).any(|it| it.state != State::InFlight)
+    deliveries(history, payload)
+        .iter()
+        .flat_map(BTreeMap::values)
+        .any(|it| it.state != DeliveryState::InFlight)
 }
 
 /// Judges a finished run. `listing` is the output of the user's command.
@@ -58,18 +61,22 @@ pub(crate) fn judge(history: &[Record], payload: &Payload, listing: &[u8], resul
     let mut topics = deliveries(history, payload);
     judge_duplicates(history, &topics, &stored, results);
     // A logger may also subscribe to topics that it never stores, such as commands.
-    let is_logged = |topic: &BTreeMap<u64, Delivery>| topic.keys().any(|number| stored.contains_key(number));
+    let is_logged =
+        |topic: &BTreeMap<u64, NumberedDelivery>| topic.keys().any(|number| stored.contains_key(number));
     let has_stored = topics.iter().any(is_logged);
     topics.retain(|topic| !has_stored || is_logged(topic));
-    let has_lost_queue =
-        history.iter().any(|it| matches!(it.event, Event::Fault(fault) if fault.kind == Kind::LoseSession));
+    let has_lost_queue = history
+        .iter()
+        .any(|it| matches!(it.event, Event::Fault(fault) if fault.kind == FaultKind::LoseSession));
 
-    let mut owed: Vec<(u64, Option<Delivery>)> = Vec::new();
+    let mut owed: Vec<(u64, Option<NumberedDelivery>)> = Vec::new();
     for topic in &topics {
-        let last = topic.iter().rfind(|(_, it)| it.state != State::InFlight);
+        let last = topic.iter().rfind(|(_, it)| it.state != DeliveryState::InFlight);
         let (Some(first), Some((last, _))) = (topic.keys().next(), last) else { continue };
         let messages = (*first..=*last).map(|number| (number, topic.get(&number).copied()));
-        owed.extend(messages.filter(|(_, it)| it.map_or(!has_lost_queue, |it| it.state != State::InFlight)));
+        owed.extend(
+            messages.filter(|(_, it)| it.map_or(!has_lost_queue, |it| it.state != DeliveryState::InFlight)),
+        );
     }
     if owed.is_empty() {
         return;
@@ -86,8 +93,8 @@ pub(crate) fn judge(history: &[Record], payload: &Payload, listing: &[u8], resul
     let is_lost_at_restart =
         earlier.len() >= SURPLUS_MIN && earlier.iter().all(|(number, _)| !stored.contains_key(number));
     let change = match state {
-        Some(State::Acknowledged) if is_lost_at_restart => LOST_AT_RESTART.to_owned(),
-        Some(State::Acknowledged) => ACKNOWLEDGED_EARLY.to_owned(),
+        Some(DeliveryState::Acknowledged) if is_lost_at_restart => LOST_AT_RESTART.to_owned(),
+        Some(DeliveryState::Acknowledged) => ACKNOWLEDGED_EARLY.to_owned(),
         _ => remedies::keep_session(history, remedies::subscribes_with_qos_0(history)),
     };
     let hint = if has_stored { "" } else { ". The command of --stored printed none of the numbers" };
@@ -101,7 +108,7 @@ pub(crate) fn judge(history: &[Record], payload: &Payload, listing: &[u8], resul
 /// Fails if the logger stored messages more often than it got them. `stored` counts the occurrences of each number.
 fn judge_duplicates(
     history: &[Record],
-    topics: &[BTreeMap<u64, Delivery>],
+    topics: &[BTreeMap<u64, NumberedDelivery>],
     stored: &HashMap<u64, u64>,
     results: &mut Results,
 ) {
@@ -127,29 +134,29 @@ fn judge_duplicates(
 }
 
 /// The deliveries of each topic, by their numbers.
-fn deliveries(history: &[Record], payload: &Payload) -> Vec<BTreeMap<u64, Delivery>> {
+fn deliveries(history: &[Record], payload: &Payload) -> Vec<BTreeMap<u64, NumberedDelivery>> {
     let end = history[history.len() - 1].at;
-    let (mut all, mut in_flight) = (BTreeMap::<u64, Delivery>::new(), HashMap::new());
+    let (mut all, mut in_flight) = (BTreeMap::<u64, NumberedDelivery>::new(), HashMap::new());
     for (index, record) in history.iter().enumerate() {
         if let Event::Sent { by: Side::Broker, packet: Packet::Publish(publish), .. } = &record.event
             && let Some(number) = payload.number_in(&publish.payload)
         {
             // Only time shows that a client has processed a message with QoS 0.
             let is_done = publish.id.is_none() && record.at + SPAN_MIN * 2 <= end;
-            let state = if is_done { State::SentWithQos0 } else { State::InFlight };
-            all.entry(number).or_insert(Delivery { index, state, copies: 0 }).copies += 1;
+            let state = if is_done { DeliveryState::SentWithQos0 } else { DeliveryState::InFlight };
+            all.entry(number).or_insert(NumberedDelivery { index, state, copies: 0 }).copies += 1;
             in_flight.extend(publish.id.map(|id| ((record.conn, id), number)));
         }
         if let Some(Packet::Publish(publish)) = record.packet()
             && let Some(number) =
                 publish.payload.strip_prefix(UNEXPECTED).and_then(|it| payload.number_in(it))
         {
-            all.insert(number, Delivery { index, state: State::InFlight, copies: 1 });
+            all.insert(number, NumberedDelivery { index, state: DeliveryState::InFlight, copies: 1 });
         }
         if let Some((index, Packet::PubAck(ack) | Packet::PubComp(ack))) = record.forwarded_to_broker(history)
             && let Some(number) = in_flight.remove(&(record.conn, ack.id))
         {
-            all.entry(number).and_modify(|it| (it.index, it.state) = (index, State::Acknowledged));
+            all.entry(number).and_modify(|it| (it.index, it.state) = (index, DeliveryState::Acknowledged));
         }
         // A QoS 2 exchange can continue on a later connection.
         if let Some((_, Packet::PubRel(ack))) = record.forwarded_to_client(history)
@@ -158,7 +165,7 @@ fn deliveries(history: &[Record], payload: &Payload) -> Vec<BTreeMap<u64, Delive
             in_flight.insert((record.conn, ack.id), number);
         }
     }
-    let mut topics: BTreeMap<u64, BTreeMap<u64, Delivery>> = BTreeMap::new();
+    let mut topics: BTreeMap<u64, BTreeMap<u64, NumberedDelivery>> = BTreeMap::new();
     for (number, delivery) in all {
         topics.entry(number / Payload::NUMBERS_PER_TOPIC).or_default().insert(number, delivery);
     }

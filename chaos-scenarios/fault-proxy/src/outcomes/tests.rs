@@ -4,17 +4,17 @@ use super::readings::sequence_number;
 use super::{remedies, storage};
 use crate::checks::{CATALOGUE, Check, Results};
 use crate::connection::encode;
-use crate::generate::Profile;
-use crate::history::{Conn, Event, Timing};
-use crate::monitor::Monitor;
+use crate::generate::TrafficProfile;
+use crate::history::{Conn, Event, Timeouts};
+use crate::monitor::RunMonitor;
 use crate::payload::Payload;
-use crate::plan::Plan;
+use crate::plan::RunPlan;
 use crate::proxy::Proxy;
 use crate::report;
-use crate::run::Run;
+use crate::run::FinishedRun;
 use crate::schedule::Side::{self, Broker, Client};
-use crate::schedule::{Fault, Kind, Step};
-use crate::summary::Summary;
+use crate::schedule::{Fault, FaultKind, Step};
+use crate::summary::TestSummary;
 use broker_core::TopicName;
 use broker_core::codec::packet::{Ack, ConnAck, Connect, Publish, Subscribe, SubscribeFilter, Will};
 use broker_core::codec::{Packet, PacketType, QoS, ReasonCode, Version};
@@ -22,12 +22,12 @@ use broker_core::ids::PacketId;
 use std::sync::Arc;
 use std::time::Duration;
 
-const TIMING: Timing = Timing::new(Duration::from_secs(5), None);
+const TIMING: Timeouts = Timeouts::new(Duration::from_secs(5), None);
 const ID: PacketId = PacketId::new(1).unwrap();
 
 struct Script {
     proxy: Proxy,
-    monitor: Monitor,
+    monitor: RunMonitor,
     conn: Conn,
     now: Duration,
     id: &'static str,
@@ -38,10 +38,10 @@ struct Script {
 impl Script {
     /// The first PINGREQ cuts the connection.
     fn new(baseline: Option<&Script>) -> Self {
-        let cuts = vec![Fault::new(Kind::CutAfter, Step(Client, PacketType::PingReq))];
+        let cuts = vec![Fault::new(FaultKind::CutAfter, Step(Client, PacketType::PingReq))];
         let baseline = baseline.map(|it| it.monitor.outcomes.baseline(it.now));
-        let plan = Plan { baseline, ..Plan::new(cuts, TIMING) };
-        let (proxy, monitor) = (Proxy::new(&plan.schedule, TIMING), Monitor::new(&plan, Some("1".into())));
+        let plan = RunPlan { baseline, ..RunPlan::new(cuts, TIMING) };
+        let (proxy, monitor) = (Proxy::new(&plan.schedule, TIMING), RunMonitor::new(&plan, Some("1".into())));
         Script { proxy, monitor, conn: 0, now: Duration::ZERO, id: "a", number: 0, is_session_present: false }
     }
 
@@ -138,7 +138,7 @@ impl Script {
     /// The text of the report on two such runs of a program that has printed `output`.
     fn report(mut self, output: &str) -> String {
         self.failures();
-        let run = Run {
+        let run = FinishedRun {
             work: self.monitor.outcomes.baseline(self.now),
             history: self.proxy.history,
             results: self.monitor.results,
@@ -146,7 +146,7 @@ impl Script {
             output: output.to_owned(),
             is_truncated: false,
         };
-        let (mut summary, folder) = (Summary::default(), tempfile::tempdir().unwrap());
+        let (mut summary, folder) = (TestSummary::default(), tempfile::tempdir().unwrap());
         let run = Arc::new(run);
         (0..2).for_each(|_| _ = summary.add(&[], &run));
         report::text(&report::store(&summary, folder.path()).unwrap(), folder.path())
@@ -299,7 +299,8 @@ fn a_logger_owes_the_acknowledged_and_the_skipped_messages() {
 fn a_logger_stores_no_more_rows_than_it_got_and_may_skip_the_unexpected_payload() {
     let (payload, mut script) = (Payload::new("n={seq}"), Script::new(None));
     let first = payload.reserve();
-    script.proxy = Proxy::new(&[Fault { kind: Kind::UnexpectedPayload, at: Step::DELIVERY, nth: 2 }], TIMING);
+    script.proxy =
+        Proxy::new(&[Fault { kind: FaultKind::UnexpectedPayload, at: Step::DELIVERY, nth: 2 }], TIMING);
     script.connect();
     for offset in [0, 1, 2, 3, 4, 4] {
         script
@@ -352,7 +353,7 @@ fn the_remedy_fits_the_recorded_packets() {
 
 #[test]
 fn no_fault_waits_for_the_subscriptions_of_the_start_to_recur() {
-    let profile = Profile::of(&Script::new(None).start().subscribe().work(500, 9).proxy.history);
+    let profile = TrafficProfile::of(&Script::new(None).start().subscribe().work(500, 9).proxy.history);
     let faults = (0..50).flat_map(|seed| profile.schedule(seed, true));
     assert_eq!(faults.filter(|it| it.at.1 == PacketType::Subscribe).map(|it| it.nth).max(), Some(1));
 }

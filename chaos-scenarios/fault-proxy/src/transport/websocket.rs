@@ -13,7 +13,7 @@ const REQUEST_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Default)]
 pub(super) struct WebSocket {
-    buffers: Buffers,
+    buffers: MemoryStream,
     /// `None` until the upgrade.
     context: Option<WebSocketContext>,
 }
@@ -53,7 +53,7 @@ impl WebSocket {
 
     /// Answers the HTTP request, if it is complete.
     fn upgrade(&mut self) -> Result<(), Box<dyn Error>> {
-        let Buffers { input, output } = &mut self.buffers;
+        let MemoryStream { input, output } = &mut self.buffers;
         let Some((length, request)) = Request::try_parse(input.make_contiguous())? else {
             return if input.len() > REQUEST_BYTES_MAX {
                 Err("the request is too long".into())
@@ -79,18 +79,18 @@ impl WebSocket {
 
 /// A non-blocking stream in memory.
 #[derive(Default)]
-struct Buffers {
+struct MemoryStream {
     input: VecDeque<u8>,
     output: Vec<u8>,
 }
 
-impl Read for Buffers {
+impl Read for MemoryStream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.input.is_empty() { Err(ErrorKind::WouldBlock.into()) } else { self.input.read(buffer) }
     }
 }
 
-impl Write for Buffers {
+impl Write for MemoryStream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.output.write(bytes)
     }

@@ -5,7 +5,7 @@ use broker_core::ids::ConnId;
 use broker_core::internal::inspect::StateView;
 use broker_core::time::{Duration, Instant, WallTime};
 use broker_core::{Broker, FeatureLevel, Input};
-use quorate_testbed::{Config, Observed, SINGLE, Shape, Testbed};
+use quorate_testbed::{ClusterSize, Config, SINGLE, Testbed, TestbedEvent};
 use sim::scenario::Architecture;
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ const POLL: Duration = Duration::from_millis(100);
 
 /// An event on a client's connection.
 #[derive(Clone, Debug)]
-pub(super) struct Observation {
+pub(super) struct ConnectionEvent {
     pub(super) at: Instant,
     pub(super) conn: ConnId,
     /// A packet and its size on the wire, or `None` if the broker closed the connection.
@@ -31,9 +31,9 @@ pub(super) fn config(architecture: Architecture, nodes: usize, shards_max: u16) 
     let (shape, federation) = match architecture {
         Architecture::Centralized => (SINGLE, None),
         Architecture::Ownership { shards, replicas } => {
-            (Shape::cluster(nodes as u32, shards.min(shards_max), replicas), None)
+            (ClusterSize::cluster(nodes as u32, shards.min(shards_max), replicas), None)
         }
-        Architecture::Federated(federation) => (Shape::cluster(nodes as u32, 1, 1), Some(federation)),
+        Architecture::Federated(federation) => (ClusterSize::cluster(nodes as u32, 1, 1), Some(federation)),
     };
     Config { federation, wall_at_zero: WallTime::from_millis(1_700_000_000_000), ..Config::minimal(shape) }
 }
@@ -62,13 +62,15 @@ pub(super) fn restart(testbed: &mut Testbed, nodes: &[u32]) {
 }
 
 /// Runs the nodes until they are idle, and returns the clients' observations since the last call.
-pub(super) fn observe(testbed: &mut Testbed) -> Vec<Observation> {
+pub(super) fn observe(testbed: &mut Testbed) -> Vec<ConnectionEvent> {
     testbed.settle();
     let transcript = testbed.transcript.as_mut().expect("the testbed keeps a transcript");
     let observations = transcript.drain(..).filter_map(|(at, observed)| match observed {
-        Observed::Packet(conn, packet, size) => Some(Observation { at, conn, packet: Some((packet, size)) }),
-        Observed::Closed(conn) => Some(Observation { at, conn, packet: None }),
-        Observed::Reading(..) | Observed::Authenticate(_) | Observed::Event(_) => None,
+        TestbedEvent::Packet(conn, packet, size) => {
+            Some(ConnectionEvent { at, conn, packet: Some((packet, size)) })
+        }
+        TestbedEvent::Closed(conn) => Some(ConnectionEvent { at, conn, packet: None }),
+        TestbedEvent::Reading(..) | TestbedEvent::Authenticate(_) | TestbedEvent::Event(_) => None,
     });
     observations.collect()
 }

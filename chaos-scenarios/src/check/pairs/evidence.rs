@@ -2,42 +2,42 @@
 
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::NodeId;
-use chaos_checkers::model::{Conn, Model, Published, Sub};
-use sim::history::{AdminEvent, ConnAck, Packet, Publish, Qos, What, Will};
+use chaos_checkers::model::{Conn, Model, Publication, SubscribedFilter};
+use sim::history::{AdminEvent, ConnAck, EventKind, Packet, Publish, QoS, Will};
 use sim::scenario::{BrokerOption, FaultKind};
 use std::collections::BTreeMap;
 
 /// A run, with the coverage points that it reached.
-pub(super) struct Evidence<'a> {
+pub(super) struct RunCoverage<'a> {
     pub(super) model: &'a Model<'a>,
-    situations: &'a BTreeMap<&'static str, u32>,
+    coverage_points: &'a BTreeMap<&'static str, u32>,
     events: Vec<&'a Event>,
     /// Each delivered message, with the connection that received it.
-    deliveries: Vec<(&'a Published<'a>, &'a Conn<'a>)>,
+    deliveries: Vec<(&'a Publication<'a>, &'a Conn<'a>)>,
 }
 
-impl<'a> Evidence<'a> {
-    pub(super) fn new(model: &'a Model<'a>, situations: &'a BTreeMap<&'static str, u32>) -> Self {
+impl<'a> RunCoverage<'a> {
+    pub(super) fn new(model: &'a Model<'a>, coverage_points: &'a BTreeMap<&'static str, u32>) -> Self {
         let nodes = model.scenario.topology.nodes.iter().map(|spec| spec.node);
         let cluster: Vec<NodeId> = nodes.filter(|node| model.scenario.site_of(*node) == 0).collect();
         let events = model.history.events().filter(|(_, node, _)| cluster.contains(node));
         let deliveries = model.deliveries.iter().flatten();
         let deliveries =
             deliveries.filter_map(|it| Some((model.published.get(&it.tag?)?, &model.conns[&it.conn])));
-        Evidence {
+        RunCoverage {
             model,
-            situations,
+            coverage_points,
             events: events.map(|(.., event)| event).collect(),
             deliveries: deliveries.collect(),
         }
     }
 
-    pub(super) fn reached(&self, situation: &str) -> bool {
-        self.situations.contains_key(situation)
+    pub(super) fn reached(&self, coverage_point: &str) -> bool {
+        self.coverage_points.contains_key(coverage_point)
     }
 
-    pub(super) fn record(&self, test: impl Fn(&What) -> bool) -> bool {
-        self.model.history.records.iter().any(|record| test(&record.what))
+    pub(super) fn record(&self, test: impl Fn(&EventKind) -> bool) -> bool {
+        self.model.history.records.iter().any(|record| test(&record.kind))
     }
 
     pub(super) fn event(&self, test: impl Fn(&Event) -> bool) -> bool {
@@ -45,7 +45,7 @@ impl<'a> Evidence<'a> {
     }
 
     pub(super) fn admin(&self, test: fn(&AdminEvent) -> bool) -> bool {
-        self.record(|what| matches!(what, What::Admin(event) if test(event)))
+        self.record(|kind| matches!(kind, EventKind::Admin(event) if test(event)))
     }
 
     /// Whether a node reported a limit whose name contains `name`.
@@ -69,7 +69,7 @@ impl<'a> Evidence<'a> {
     }
 
     pub(super) fn received(&self, test: fn(&Packet) -> bool) -> bool {
-        self.record(|what| matches!(what, What::Received { packet, .. } if test(packet)))
+        self.record(|kind| matches!(kind, EventKind::Received { packet, .. } if test(packet)))
     }
 
     pub(super) fn connack(&self, test: fn(&ConnAck) -> bool) -> bool {
@@ -80,17 +80,17 @@ impl<'a> Evidence<'a> {
         self.model.deliveries.iter().flatten().any(|delivery| test(delivery.publish))
     }
 
-    pub(super) fn delivered(&self, test: impl Fn(&Published<'_>, &Conn<'_>) -> bool) -> bool {
+    pub(super) fn delivered(&self, test: impl Fn(&Publication<'_>, &Conn<'_>) -> bool) -> bool {
         self.deliveries.iter().any(|(message, conn)| test(message, conn))
     }
 
     pub(super) fn delivered_will(&self, test: fn(&Will) -> bool) -> bool {
-        let will = |message: &Published<'_>| self.model.conns[&message.will_of?].connect?.2.will.as_ref();
+        let will = |message: &Publication<'_>| self.model.conns[&message.will_of?].connect?.2.will.as_ref();
         self.delivered(|message, _| will(message).is_some_and(test))
     }
 
     /// Whether a session received a PUBLISH for which all its subscriptions pass the `test`.
-    pub(super) fn delivered_for(&self, test: fn(&Sub<'_>, &Publish) -> bool) -> bool {
+    pub(super) fn delivered_for(&self, test: fn(&SubscribedFilter<'_>, &Publish) -> bool) -> bool {
         self.model.sessions().any(|(_, subs, deliveries)| {
             !subs.is_empty() && deliveries.iter().any(|it| subs.iter().all(|sub| test(sub, it.publish)))
         })
@@ -103,7 +103,7 @@ impl<'a> Evidence<'a> {
             && self.delivered(|message, conn| site(conn) != from && site(self.sender(message)) == from)
     }
 
-    fn sender(&self, message: &Published<'_>) -> &Conn<'_> {
+    fn sender(&self, message: &Publication<'_>) -> &Conn<'_> {
         &self.model.conns[&message.first().conn]
     }
 
@@ -111,7 +111,7 @@ impl<'a> Evidence<'a> {
     pub(super) fn pipelined(&self) -> bool {
         self.delivered(|message, _| {
             message.will_of.is_none()
-                && self.sender(message).accepted().is_none_or(|it| message.first().place < it)
+                && self.sender(message).accepted().is_none_or(|it| message.first().index < it)
         })
     }
 
@@ -128,12 +128,12 @@ impl<'a> Evidence<'a> {
     pub(super) fn queued_qos0(&self) -> bool {
         self.model.scenario.annotates_messages()
             && self
-                .delivered(|message, conn| message.qos == Qos::AtMostOnce && self.was_queued(message, conn))
+                .delivered(|message, conn| message.qos == QoS::AtMostOnce && self.was_queued(message, conn))
     }
 
     /// Whether `message` was published well before `conn` resumed its session.
-    pub(super) fn was_queued(&self, message: &Published<'_>, conn: &Conn<'_>) -> bool {
-        let age = conn.opened_at.saturating_since(self.model.at(message.first().place));
+    pub(super) fn was_queued(&self, message: &Publication<'_>, conn: &Conn<'_>) -> bool {
+        let age = conn.opened_at.saturating_since(self.model.at(message.first().index));
         conn.resumed() && !message.retain && message.will_of.is_none() && age.as_millis() > 500
     }
 
@@ -142,12 +142,12 @@ impl<'a> Evidence<'a> {
         let window = self.model.scenario.topology.nodes[0].limits.inflight_max;
         self.model.conns.values().any(|conn| {
             let mut open = 0_u16;
-            conn.places.iter().any(|place| {
-                match &self.model.record(*place).what {
-                    What::Received { packet: Packet::Publish(it), .. } if it.qos != Qos::AtMostOnce => {
+            conn.indexes.iter().any(|index| {
+                match &self.model.record(*index).kind {
+                    EventKind::Received { packet: Packet::Publish(it), .. } if it.qos != QoS::AtMostOnce => {
                         open += 1;
                     }
-                    What::Sent { packet: Packet::PubAck(_) | Packet::PubComp(_), .. } => {
+                    EventKind::Sent { packet: Packet::PubAck(_) | Packet::PubComp(_), .. } => {
                         open = open.saturating_sub(1);
                     }
                     _ => {}
@@ -160,8 +160,8 @@ impl<'a> Evidence<'a> {
     /// Whether a node's successive member lists, the older one first, pass the `test`.
     pub(super) fn members_changed(&self, test: fn(&[NodeId], &[NodeId]) -> bool) -> bool {
         let mut lists = BTreeMap::new();
-        self.model.history.records.iter().any(|record| match &record.what {
-            What::Cluster { node, members, .. } if !members.is_empty() => {
+        self.model.history.records.iter().any(|record| match &record.kind {
+            EventKind::Cluster { node, members, .. } if !members.is_empty() => {
                 lists.insert(node, members).is_some_and(|older| test(older, members))
             }
             _ => false,
@@ -172,16 +172,16 @@ impl<'a> Evidence<'a> {
     pub(super) fn lease_expired(&self) -> bool {
         self.model.history.events().any(|(at, _, event)| {
             let Event::GatewayDropped { node, .. } = event else { return false };
-            let starts = self.model.ground.ups.iter().filter(|(_, started)| started == node);
+            let starts = self.model.faults.ups.iter().filter(|(_, started)| started == node);
             starts
-                .map(|(place, _)| self.model.at(*place))
+                .map(|(index, _)| self.model.at(*index))
                 .all(|up| up > at || at.saturating_since(up).as_secs() >= 10)
         })
     }
 
     /// Whether a drained node sent a client elsewhere, or gave up a replica.
     pub(super) fn drained(&self) -> bool {
-        self.model.ground.windows.iter().any(|window| {
+        self.model.faults.windows.iter().any(|window| {
             let FaultKind::Drain { node: drained } = *window.kind else { return false };
             self.model.history.events().any(|(at, node, event)| {
                 let is_effect =
@@ -193,7 +193,7 @@ impl<'a> Evidence<'a> {
 
     /// Whether a replica was added or removed after a request for another replica count.
     pub(super) fn changed_replica_count(&self) -> bool {
-        let mut windows = self.model.ground.windows.iter();
+        let mut windows = self.model.faults.windows.iter();
         windows.find(|it| matches!(it.kind, FaultKind::SetReplicas { .. })).is_some_and(|window| {
             self.model.history.events().any(|(at, _, event)| {
                 at >= window.from
@@ -266,12 +266,12 @@ impl<'a> Evidence<'a> {
         let model = self.model;
         model.scenario.has_option(BrokerOption::DropOldest)
             && model.drops.iter().any(|((client_id, tag), drops)| {
-                let (place, reason) = drops[0];
+                let (index, reason) = drops[0];
                 let message = model.published.get(tag).filter(|it| !it.retain && it.sent.len() == 1);
                 let conns = client_id.and_then(|it| model.by_client_id.get(it));
                 reason == DropReason::QueueFull
                     && conns.is_some_and(|conns| conns.iter().all(|it| model.conns[it].expiry_s().0 > 0))
-                    && message.and_then(|it| it.acknowledged).is_some_and(|it| it < place)
+                    && message.and_then(|it| it.acknowledged).is_some_and(|it| it < index)
             })
     }
 }

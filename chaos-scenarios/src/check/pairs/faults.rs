@@ -1,8 +1,8 @@
 //! The classes of faults. A new kind of fault does not compile until it is listed here.
 
-use super::evidence::Evidence;
+use super::evidence::RunCoverage;
 use broker_core::event::Event;
-use sim::history::NodeDown;
+use sim::history::DownReason;
 use sim::scenario::FaultKind;
 
 const CRASH: &str = "fault: process exit";
@@ -36,28 +36,28 @@ pub(super) const CLASSES: [&str; 13] = [
 ];
 
 /// The class of each fault that happened in the run.
-pub(super) fn effective(run: &Evidence<'_>) -> impl Iterator<Item = &'static str> {
-    run.model.ground.windows.iter().filter_map(|window| class(run, window.kind))
+pub(super) fn effective(run: &RunCoverage<'_>) -> impl Iterator<Item = &'static str> {
+    run.model.faults.windows.iter().filter_map(|window| class(run, window.kind))
 }
 
 /// The class of an injected fault. `None` if it needed a disk call that never came, or if it is no failure.
-fn class(run: &Evidence<'_>, kind: &FaultKind) -> Option<&'static str> {
+fn class(run: &RunCoverage<'_>, kind: &FaultKind) -> Option<&'static str> {
     use FaultKind as F;
-    let went_down = |test: fn(&NodeDown) -> bool| run.model.ground.downs.iter().any(|down| test(down.why));
+    let went_down = |test: fn(&DownReason) -> bool| run.model.faults.downs.iter().any(|down| test(down.why));
     match kind {
         F::Kill { .. }
         | F::Stop { .. }
         | F::CrashLeader { power: false, .. }
         | F::CrashAtDiskOp { power: false, .. } => {
-            went_down(|why| matches!(why, NodeDown::Killed | NodeDown::Stopped)).then_some(CRASH)
+            went_down(|why| matches!(why, DownReason::Killed | DownReason::Stopped)).then_some(CRASH)
         }
         F::PowerLoss { .. } | F::CrashLeader { .. } | F::CrashAtDiskOp { .. } | F::CrashInRecovery { .. } => {
-            went_down(|why| *why == NodeDown::PowerLost).then_some(POWER_LOSS)
+            went_down(|why| *why == DownReason::PowerLost).then_some(POWER_LOSS)
         }
         F::Pause { .. } => Some(PAUSE),
         F::SlowSync { .. } => Some(SLOW_DISK),
         F::FailSync { .. } | F::FailWrite { .. } => {
-            went_down(|why| matches!(why, NodeDown::DiskFailed(_))).then_some(DISK_ERROR)
+            went_down(|why| matches!(why, DownReason::DiskFailed(_))).then_some(DISK_ERROR)
         }
         F::DiskFull { .. } | F::SmallDisk { .. } => run.reached("marker: disk-filled").then_some(FULL_DISK),
         F::SegmentRot { .. } => {

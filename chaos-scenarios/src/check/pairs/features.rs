@@ -2,42 +2,42 @@
 //!
 //! A test compares the options with the configuration reference, so a new option needs a row.
 
-use super::evidence::Evidence;
+use super::evidence::RunCoverage;
 use broker_core::event::{DropReason, Event};
 use broker_core::internal::annotation::ARRIVAL_PROPERTY;
-use chaos_checkers::situations::MIXED;
-use sim::history::{AdminEvent, BackupEvent, Packet, Qos, What};
+use chaos_checkers::coverage_points::MIXED;
+use sim::history::{AdminEvent, BackupEvent, EventKind, Packet, QoS};
 use sim::scenario::BrokerOption;
 
 /// A behaviour of the broker core that clients or operators can observe.
 #[derive(Debug)]
-pub struct Feature {
+pub struct BrokerFeature {
     /// The name in reports and result files.
     pub name: &'static str,
     /// The options that control the feature.
     pub options: &'static [&'static str],
-    pub(super) took_effect: fn(&Evidence<'_>) -> bool,
+    pub(super) took_effect: fn(&RunCoverage<'_>) -> bool,
 }
 
-impl Feature {
+impl BrokerFeature {
     const fn with(self, options: &'static [&'static str]) -> Self {
-        Feature { options, ..self }
+        BrokerFeature { options, ..self }
     }
 }
 
-const fn row(name: &'static str, took_effect: fn(&Evidence<'_>) -> bool) -> Feature {
-    Feature { name, options: &[], took_effect }
+const fn row(name: &'static str, took_effect: fn(&RunCoverage<'_>) -> bool) -> BrokerFeature {
+    BrokerFeature { name, options: &[], took_effect }
 }
 
 /// All features.
-pub const FEATURES: &[Feature] = &[
+pub const FEATURES: &[BrokerFeature] = &[
     // Messages and subscriptions.
     row("MQTT 3.1", |run| run.delivered(|_, conn| run.speaks_mqtt31(conn))),
     row("MQTT 3.1.1", |run| run.delivered(|_, conn| !conn.is_v5() && !run.speaks_mqtt31(conn))),
     row("MQTT 5.0", |run| run.delivered(|_, conn| conn.is_v5())),
-    row("QoS 0", |run| run.delivered_packet(|it| it.qos == Qos::AtMostOnce)),
-    row("QoS 1", |run| run.delivered_packet(|it| it.qos == Qos::AtLeastOnce)),
-    row("QoS 2", |run| run.delivered_packet(|it| it.qos == Qos::ExactlyOnce)),
+    row("QoS 0", |run| run.delivered_packet(|it| it.qos == QoS::AtMostOnce)),
+    row("QoS 1", |run| run.delivered_packet(|it| it.qos == QoS::AtLeastOnce)),
+    row("QoS 2", |run| run.delivered_packet(|it| it.qos == QoS::ExactlyOnce)),
     row("retained messages", |run| run.delivered_packet(|it| it.retain)),
     row("retained deletion", |run| run.reached("retained message cleared")),
     row("message expiry", |run| run.dropped(DropReason::Expired)),
@@ -154,7 +154,9 @@ pub const FEATURES: &[Feature] = &[
         run.admin(|it| matches!(it, AdminEvent::Listed { conns, .. } if !conns.is_empty()))
     }),
     row("balancing", |run| run.admin(|it| matches!(it, AdminEvent::Movable { .. }))),
-    row("backup and restore", |run| run.record(|it| matches!(it, What::Backup(BackupEvent::Restored(_))))),
+    row("backup and restore", |run| {
+        run.record(|it| matches!(it, EventKind::Backup(BackupEvent::Restored(_))))
+    }),
     row("outgoing bridges", |run| run.crossed_bridge(0)).with(&["bridge"]),
     row("incoming bridges", |run| run.crossed_bridge(1)),
     row("dead letters", |run| run.reached("marker: bridge-dead-letter-writing")),

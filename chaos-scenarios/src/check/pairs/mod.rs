@@ -8,12 +8,12 @@ mod evidence;
 mod faults;
 mod features;
 
-pub use features::{FEATURES, Feature};
+pub use features::{BrokerFeature, FEATURES};
 
 use super::first_site;
 use chaos_checkers::coverage::Coverage;
 use chaos_checkers::model::Model;
-use evidence::Evidence;
+use evidence::RunCoverage;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -26,15 +26,19 @@ const LISTED_MAX: usize = 40;
 /// The number of columns in each block of the matrix.
 const COLUMNS: usize = 16;
 
-/// Stores the features and fault classes that took effect in a run, which has reached `situations`. A run
-/// counts only if it has a replicated cluster that all checkers judge.
-pub(super) fn record(model: &Model<'_>, situations: &BTreeMap<&'static str, u32>, coverage: &mut Coverage) {
+/// Stores the features and fault classes that took effect in a run, which has reached `coverage_points`. A
+/// run counts only if it has a replicated cluster that all checkers judge.
+pub(super) fn record(
+    model: &Model<'_>,
+    coverage_points: &BTreeMap<&'static str, u32>,
+    coverage: &mut Coverage,
+) {
     let scenario = model.scenario;
     let is_judged = scenario.bridge_count() == 0 || first_site::incoming_roots(scenario).is_some();
     if !scenario.has_leaders() || !is_judged {
         return;
     }
-    let run = Evidence::new(model, situations);
+    let run = RunCoverage::new(model, coverage_points);
     let features = FEATURES.iter().filter(|feature| (feature.took_effect)(&run));
     let names = features.map(|feature| feature.name).chain(faults::effective(&run));
     coverage.effects = names.map(|name| (name.to_owned(), 1)).collect();

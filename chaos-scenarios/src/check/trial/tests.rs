@@ -1,7 +1,7 @@
 //! Tests the ranking of a run's causes, and its coverage.
 
-use super::{Ending, Trial, ViolatedInvariant};
-use crate::check::case::Case;
+use super::{TrialOutcome, TrialResult, ViolatedInvariant};
+use crate::check::case::SimCase;
 use crate::generate::families;
 use crate::generate::seeded_bugs::SeededBug;
 use broker_core::time::Instant;
@@ -14,11 +14,11 @@ fn number(name: &str) -> u8 {
 }
 
 /// A run that violates invariants, each given by its number, its message and the record that proves it.
-fn trial(violated: &[(u8, &str, usize)]) -> Trial {
+fn trial(violated: &[(u8, &str, usize)]) -> TrialResult {
     let broken = violated.iter().map(|&(number, what, proof)| ViolatedInvariant {
         number,
         name: "",
-        because: Violation {
+        violation: Violation {
             what: what.to_owned(),
             client: None,
             conn: None,
@@ -28,19 +28,20 @@ fn trial(violated: &[(u8, &str, usize)]) -> Trial {
         },
     });
     let family = families::find("swarm").expect("the family exists");
-    Trial { broken: broken.collect(), crash: None, ..Trial::broken_off(family, 0, String::new()) }
+    TrialResult { broken: broken.collect(), crash: None, ..TrialResult::broken_off(family, 0, String::new()) }
 }
 
 #[test]
 fn the_root_cause_comes_before_its_consequences() {
-    let [lost, order, resume, state] = ["AckOwned", "Order", "Resume", "ReplicasAgree"].map(number);
+    let [lost, order, resume, state] =
+        ["NoAcknowledgedLoss", "PublishOrder", "SessionResumed", "ReplicasAgree"].map(number);
     let mut trial =
         trial(&[(lost, "", 3), (order, "", 9), (resume, "", 7), (CONVERGES, "", 1), (state, "", 20)]);
     trial.crash = Some("a panic".to_owned());
-    let ranked: Vec<Option<u8>> = trial.causes().iter().map(|cause| cause.promise).collect();
+    let ranked: Vec<Option<u8>> = trial.causes().iter().map(|cause| cause.invariant).collect();
     assert_eq!(ranked, [Some(state), None, Some(resume), Some(order), Some(lost), Some(CONVERGES)]);
     assert_eq!(trial.finding().map(|finding| finding.number), Some(state));
-    assert_eq!(trial.ending(), Ending::Crash);
+    assert_eq!(trial.ending(), TrialOutcome::Crash);
 }
 
 #[test]
@@ -52,13 +53,13 @@ fn a_cause_keeps_the_field_and_omits_the_values() {
 
 #[test]
 fn a_leak_is_a_liveness_failure() {
-    assert_eq!(trial(&[(number("NoLeak"), "", 0)]).ending(), Ending::Liveness);
+    assert_eq!(trial(&[(number("NoLeak"), "", 0)]).ending(), TrialOutcome::Liveness);
 }
 
 #[test]
 fn a_run_tells_what_was_under_way_when_its_faults_began() {
-    let story = families::find("queued-at-crash").expect("the family exists");
-    let case = Case::of(story, 1, SeededBug::None);
+    let family = families::find("queued-at-crash").expect("the family exists");
+    let case = SimCase::of(family, 1, SeededBug::None);
     let outcome = case.perform(RunOptions::default());
     let coverage = Coverage::of(&case.scenario, &outcome.history);
     let under_way: Vec<&str> =
@@ -73,12 +74,13 @@ fn a_run_tells_what_was_under_way_when_its_faults_began() {
 
 #[test]
 fn a_message_that_is_missing_when_a_crash_aborts_the_run_is_not_reported_as_lost() {
-    let story = families::find("queued-at-crash").expect("the family exists");
-    let case = Case::of(story, 5, SeededBug::EarlyAcknowledgement);
+    let family = families::find("queued-at-crash").expect("the family exists");
+    let case = SimCase::of(family, 5, SeededBug::EarlyAcknowledgement);
     let mut outcome = case.perform(RunOptions::default());
-    let is_lost = |trial: &Trial| trial.broken.iter().any(|violated| violated.name == "AckOwned");
-    assert!(is_lost(&super::judge(story, &case.scenario, &outcome)));
+    let is_lost =
+        |trial: &TrialResult| trial.broken.iter().any(|violated| violated.name == "NoAcknowledgedLoss");
+    assert!(is_lost(&super::judge(family, &case.scenario, &outcome)));
     outcome.crash = Some("a panic".to_owned());
-    let aborted = super::judge(story, &case.scenario, &outcome);
-    assert!(!is_lost(&aborted) && aborted.ending() == Ending::Crash);
+    let aborted = super::judge(family, &case.scenario, &outcome);
+    assert!(!is_lost(&aborted) && aborted.ending() == TrialOutcome::Crash);
 }

@@ -3,8 +3,8 @@
 use crate::cli::print::{note, print, store};
 use crate::run::campaign::result_file::Provenance;
 use crate::study::experiment::Metric;
-use crate::study::experiment::plot::Scale;
-use crate::study::sweep::{Results, metric_named};
+use crate::study::experiment::plot::AxisScale;
+use crate::study::sweep::{SweepResults, metric_named};
 use clap::Args;
 use std::path::Path;
 
@@ -47,14 +47,14 @@ impl SweepOutputArgs {
 }
 
 /// Validated output options.
-pub(crate) struct Output<'a> {
+pub(crate) struct OutputOptions<'a> {
     args: &'a SweepOutputArgs,
     json: Option<&'a str>,
     markdown: Option<&'a str>,
     plots: Vec<(Metric, String)>,
 }
 
-impl<'a> Output<'a> {
+impl<'a> OutputOptions<'a> {
     pub(crate) fn new(
         args: &'a SweepOutputArgs,
         json: Option<&'a str>,
@@ -69,7 +69,7 @@ impl<'a> Output<'a> {
             plots.push((metric, file.to_owned()));
         }
         args.map.iter().try_for_each(|file| check_svg("--map", file))?;
-        let output = Output { args, json, markdown, plots };
+        let output = OutputOptions { args, json, markdown, plots };
         for (index, file) in output.files().enumerate() {
             check_writable(file)?;
             if output.files().take(index).any(|earlier| earlier == file) {
@@ -95,14 +95,14 @@ impl<'a> Output<'a> {
 
     /// Verifies and reports the result files of a sweep's parts.
     pub(crate) fn merge(&self, files: &[String], partial: bool) -> Result<u8, String> {
-        let (results, origin) = Results::merge(files, partial)?;
+        let (results, origin) = SweepResults::merge(files, partial)?;
         self.report(&results, origin.provenance.as_ref(), &origin.notes)
     }
 
     /// Prints the table and writes all files, even if one of them fails. Returns the exit status.
     pub(super) fn report(
         &self,
-        results: &Results,
+        results: &SweepResults,
         provenance: Option<&Provenance>,
         notes: &[String],
     ) -> Result<u8, String> {
@@ -116,7 +116,7 @@ impl<'a> Output<'a> {
             store(self.markdown, || Ok(format!("{}\n{legend}", table.markdown()))),
             print(&format!("{}\n{legend}", table.text())),
         ];
-        let scale = if self.args.log { Scale::Logarithmic } else { Scale::Linear };
+        let scale = if self.args.log { AxisScale::Logarithmic } else { AxisScale::Linear };
         outcomes.extend(
             self.plots.iter().map(|(metric, file)| store(Some(file), || results.plot(*metric, scale))),
         );
@@ -131,7 +131,7 @@ impl<'a> Output<'a> {
     }
 
     /// Writes the `--json` file. A regular file is replaced atomically, because `--batch` resumes from it.
-    pub(super) fn save(&self, results: &Results, provenance: &Provenance) -> Result<(), String> {
+    pub(super) fn save(&self, results: &SweepResults, provenance: &Provenance) -> Result<(), String> {
         let Some(file) = self.json else { return Ok(()) };
         if std::fs::symlink_metadata(file).is_ok_and(|metadata| !metadata.is_file()) {
             return store(self.json, || results.to_json(provenance));

@@ -4,14 +4,14 @@ use super::CompareArgs;
 use crate::cli::consent;
 use crate::cli::interrupt::{self, STOP_REQUESTED};
 use crate::run::engines::torture::report::plain_lines;
-use crate::study::experiment::{Metric, Sample, Traffic};
-use crate::study::real::Testbed;
-use crate::study::sweep::{Plan, Point};
+use crate::study::experiment::{Metric, RunSample, SiteTraffic};
+use crate::study::real::RealTestbed;
+use crate::study::sweep::{SweepPlan, SweepPoint};
 use std::fs::File;
 use std::sync::{Mutex, OnceLock};
 
 pub(super) struct RealRuns {
-    testbed: Mutex<Testbed>,
+    testbed: Mutex<RealTestbed>,
     measures_capacity: bool,
     /// The lock on the recipe of a running cluster.
     lock: Option<File>,
@@ -25,10 +25,11 @@ impl RealRuns {
     pub(super) fn prepare(
         on: &str,
         args: &CompareArgs,
-        plan: &Plan,
+        plan: &SweepPlan,
         tasks: &[(usize, u64)],
     ) -> Result<Self, String> {
-        let mut testbed = Testbed::open(on, args.quorate.as_deref()).map_err(|error| plain_lines(&error))?;
+        let mut testbed =
+            RealTestbed::open(on, args.quorate.as_deref()).map_err(|error| plain_lines(&error))?;
         for &(point, seed) in tasks {
             let named = |error: String| format!("{}: {error}", plan.points[point].name);
             let experiment = plan.points[point].experiment(seed);
@@ -38,7 +39,7 @@ impl RealRuns {
             }
         }
         let mut lock = None;
-        if let Testbed::Running(cluster) = &testbed {
+        if let RealTestbed::Running(cluster) = &testbed {
             lock = Some(consent::reserve(on)?);
             let failed = |error: String| format!("{}\nNo fault was injected.", plain_lines(&error));
             consent::ask(&cluster.preflight(&STOP_REQUESTED).map_err(failed)?, args.yes)?;
@@ -54,7 +55,7 @@ impl RealRuns {
     }
 
     /// Measures one seed. An error on a running cluster stops the sweep, because a fault may remain.
-    pub(super) fn measure(&self, point: &Point, seed: u64) -> Result<(Sample, Traffic), String> {
+    pub(super) fn measure(&self, point: &SweepPoint, seed: u64) -> Result<(RunSample, SiteTraffic), String> {
         self.run(point, seed).map_err(|error| plain_lines(&error)).inspect_err(|error| {
             if self.lock.is_some() {
                 self.fatal.get_or_init(|| error.clone());
@@ -72,7 +73,7 @@ impl RealRuns {
         }
     }
 
-    fn run(&self, point: &Point, seed: u64) -> Result<(Sample, Traffic), String> {
+    fn run(&self, point: &SweepPoint, seed: u64) -> Result<(RunSample, SiteTraffic), String> {
         let mut testbed = self.testbed.lock().expect("no run has panicked");
         let (mut sample, traffic) =
             point.measure(seed, |experiment| testbed.sample(experiment, &STOP_REQUESTED))?;

@@ -1,15 +1,15 @@
 //! `chaos compare FILE`: validates a sweep, and executes its runs or a part of them.
 
 use super::CompareArgs;
-use super::output::Output;
+use super::output::OutputOptions;
 #[cfg(not(madsim))]
 use super::real::RealRuns;
 use crate::cli::print::note;
 use crate::cli::{INTERRUPTED, VERSION, interrupt};
-use crate::run::campaign::manifest::{Manifest, Part, ScenarioFile, hash_file};
+use crate::run::campaign::manifest::{CampaignManifest, CampaignPart, ScenarioFile, hash_file};
 use crate::run::campaign::result_file::Provenance;
-use crate::study::experiment::{Metric, Sample, Traffic};
-use crate::study::sweep::{Axis, Plan, Point, Results, Run, Source};
+use crate::study::experiment::{Metric, RunSample, SiteTraffic};
+use crate::study::sweep::{Axis, RunSource, SweepPlan, SweepPoint, SweepResults, SweepRun};
 use quorate_common::duration;
 use sans_io_sim::search::in_order;
 use std::collections::BTreeSet;
@@ -26,23 +26,23 @@ const INTERVAL_MAX: Duration = Duration::from_secs(120);
 /// A sweep in progress.
 struct Sweep<'a> {
     args: &'a CompareArgs,
-    plan: &'a Plan,
-    output: &'a Output<'a>,
+    plan: &'a SweepPlan,
+    output: &'a OutputOptions<'a>,
     /// The point and the seed of each run of this part.
     tasks: Vec<(usize, u64)>,
-    results: Results,
+    results: SweepResults,
     /// `None` without `--json`, because hashing the executable takes time.
-    manifest: Option<Manifest>,
+    manifest: Option<CampaignManifest>,
 }
 
 pub(super) fn run(args: &CompareArgs) -> Result<u8, String> {
-    let output = Output::new(&args.output, args.json.as_deref(), args.markdown.as_deref())?;
+    let output = OutputOptions::new(&args.output, args.json.as_deref(), args.markdown.as_deref())?;
     if output.shows(Metric::CapacityPerS) && !args.capacity {
         return Err("capacity_per_s needs a saturated cluster; add --capacity".to_owned());
     }
     let parse = |text: &String| Axis::parse(text).map_err(|error| format!("--vary {text}: {error}"));
     let axes = varied(args).iter().map(parse).collect::<Result<Vec<_>, _>>()?;
-    let plan = Plan::read(&args.files, &axes, args.read_costs()?)?;
+    let plan = SweepPlan::read(&args.files, &axes, args.read_costs()?)?;
     if let Some(file) = output.files().find(|file| inputs(args, &plan).any(|input| is_same_file(input, file)))
     {
         return Err(format!("{file} is an input; write the results to another file"));
@@ -64,7 +64,7 @@ pub(super) fn run(args: &CompareArgs) -> Result<u8, String> {
     let mut sweep =
         Sweep { args, plan: &plan, output: &output, tasks, results: plan.empty_results(&commit()), manifest };
     sweep.resume()?;
-    let simulate = |point: &Point, seed: u64| {
+    let simulate = |point: &SweepPoint, seed: u64| {
         let (mut sample, traffic) = point.simulate(seed)?;
         if args.capacity {
             sample.insert(Metric::CapacityPerS, point.experiment(seed).saturated()?.run()?.capacity_per_s()?);
@@ -74,13 +74,13 @@ pub(super) fn run(args: &CompareArgs) -> Result<u8, String> {
     #[cfg(not(madsim))]
     if let Some(on) = &args.on {
         let real = RealRuns::prepare(on, args, &plan, &sweep.tasks)?;
-        sweep.execute(Source::Simulated, jobs, &simulate)?;
+        sweep.execute(RunSource::Simulated, jobs, &simulate)?;
         // Concurrent runs would disturb each other's latencies.
-        let executed = sweep.execute(Source::Real, 1, &|point, seed| real.measure(point, seed));
+        let executed = sweep.execute(RunSource::Real, 1, &|point, seed| real.measure(point, seed));
         return real.finish(executed.and_then(|()| sweep.finish()));
     }
     interrupt::install_handlers()?;
-    sweep.execute(Source::Simulated, jobs, &simulate)?;
+    sweep.execute(RunSource::Simulated, jobs, &simulate)?;
     sweep.finish()
 }
 
@@ -108,7 +108,7 @@ fn is_same_file(input: &Path, output: &str) -> bool {
         .is_ok_and(|input| Path::new(output).canonicalize().is_ok_and(|output| input == output))
 }
 
-fn inputs<'a>(args: &'a CompareArgs, plan: &'a Plan) -> impl Iterator<Item = &'a Path> {
+fn inputs<'a>(args: &'a CompareArgs, plan: &'a SweepPlan) -> impl Iterator<Item = &'a Path> {
     // A built-in recipe is no file.
     let recipe = args.on.as_deref().filter(|on| *on != "process").map(Path::new).filter(|it| it.is_file());
     args.files.iter().chain(&args.costs).map(PathBuf::as_path).chain(recipe).chain(plan.included_files())
@@ -120,7 +120,7 @@ fn seeds(args: &CompareArgs) -> u64 {
 
 /// Deals the seeds of each point to the parts in turn, which balances their work. A part runs in the order
 /// of the seeds, so that an interrupted sweep covers all points.
-fn tasks(args: &CompareArgs, plan: &Plan) -> Result<Vec<(usize, u64)>, String> {
+fn tasks(args: &CompareArgs, plan: &SweepPlan) -> Result<Vec<(usize, u64)>, String> {
     let (points, first) = (plan.points.len(), args.seed.unwrap_or(0));
     let seeds_max = RUNS_MAX / points as u64;
     if !(1..=seeds_max).contains(&seeds(args)) {
@@ -135,8 +135,8 @@ fn tasks(args: &CompareArgs, plan: &Plan) -> Result<Vec<(usize, u64)>, String> {
 }
 
 /// The build, the arguments and the input files, which all parts must share.
-fn manifest(args: &CompareArgs, plan: &Plan) -> std::io::Result<Manifest> {
-    let mut manifest = Manifest::of_this_build()?;
+fn manifest(args: &CompareArgs, plan: &SweepPlan) -> std::io::Result<CampaignManifest> {
+    let mut manifest = CampaignManifest::of_this_build()?;
     manifest.sweep.extend(args.files.iter().map(|file| file.display().to_string()));
     manifest.sweep.extend(args.capacity.then(|| "--capacity".to_owned()));
     manifest.sweep.extend(varied(args).into_iter().flat_map(|axis| ["--vary".to_owned(), axis]));
@@ -157,7 +157,7 @@ impl Sweep<'_> {
     fn resume(&mut self) -> Result<(), String> {
         let file = self.args.json.as_deref().filter(|file| self.args.batch && Path::new(file).is_file());
         let Some((file, manifest)) = file.zip(self.manifest.as_ref()) else { return Ok(()) };
-        let (results, earlier) = Results::load(file)?;
+        let (results, earlier) = SweepResults::load(file)?;
         let mut differences = earlier.manifest.parameter_differences(manifest);
         differences.extend(earlier.manifest.build_difference(manifest));
         if earlier.parts.iter().any(|part| (part.index, part.count) != self.args.shard.unwrap_or((1, 1))) {
@@ -177,26 +177,26 @@ impl Sweep<'_> {
     /// Executes the missing runs of `source`. A failed run is recorded, and the others continue.
     fn execute(
         &mut self,
-        source: Source,
+        source: RunSource,
         jobs: usize,
-        measure: &(impl Fn(&Point, u64) -> Result<(Sample, Traffic), String> + Sync),
+        measure: &(impl Fn(&SweepPoint, u64) -> Result<(RunSample, SiteTraffic), String> + Sync),
     ) -> Result<(), String> {
-        let known: BTreeSet<_> = self.results.runs.iter().map(Run::id).collect();
+        let known: BTreeSet<_> = self.results.runs.iter().map(SweepRun::id).collect();
         let ids = self.tasks.iter().map(|&(point, seed)| (point, seed, source));
         let (ids, points): (Vec<_>, _) = (ids.filter(|id| !known.contains(id)).collect(), &self.plan.points);
         let keeps_traffic = self.args.output.needs_links();
-        let perform = |&(point, seed, _): &(usize, u64, Source)| {
+        let perform = |&(point, seed, _): &(usize, u64, RunSource)| {
             let named = |error: String| format!("{}, seed {seed}: {error}", points[point].name);
             let (metrics, traffic) = match measure(&points[point], seed) {
                 Ok((metrics, traffic)) => (Ok(metrics), keeps_traffic.then_some(traffic)),
                 Err(error) => (Err(named(error)), None),
             };
-            Run::new((point, seed, source), metrics).with_traffic(traffic)
+            SweepRun::new((point, seed, source), metrics).with_traffic(traffic)
         };
         let bar = super::progress(ids.len() as u64);
         bar.tick();
         let (mut reported, mut interval, mut saved) = (Instant::now(), INTERVAL_FIRST, Ok(()));
-        let done = |run: &Run| {
+        let done = |run: &SweepRun| {
             if let Some(error) = &run.error {
                 // A signal aborts a real run, which must then be repeated.
                 if !interrupt::goes_on() {
@@ -225,7 +225,7 @@ impl Sweep<'_> {
     }
 
     fn finish(mut self) -> Result<u8, String> {
-        self.results.runs.sort_by_key(Run::id);
+        self.results.runs.sort_by_key(SweepRun::id);
         let (runs, planned) = (self.results.runs.len(), self.planned_runs());
         let early = (runs < planned).then(|| format!("stopped early: these are {runs} of {planned} runs"));
         let status = self.output.report(&self.results, self.provenance().as_ref(), early.as_slice())?;
@@ -244,7 +244,7 @@ impl Sweep<'_> {
         let (index, count) = self.args.shard.unwrap_or((1, 1));
         let interrupted = self.results.runs.len() < self.planned_runs();
         let resume_options = interrupted.then(|| "--batch".to_owned()).into_iter().collect();
-        let part = Part { index, count, interrupted, resume_options };
+        let part = CampaignPart { index, count, interrupted, resume_options };
         Some(Provenance { manifest: self.manifest.clone()?, parts: vec![part] })
     }
 }

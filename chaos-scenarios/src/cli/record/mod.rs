@@ -5,10 +5,10 @@ mod output;
 use super::print::{note, print};
 use super::{interrupt, progress};
 use crate::run::connection::{Dialer, read_password, tls_config};
-use crate::study::recording::{self, Observer, Recording, Target};
+use crate::study::recording::{self, RecordingObserver, RecordingTarget, TrafficRecording};
 use broker_core::auth::Password;
 use clap::{Args, value_parser};
-use output::Output;
+use output::OutputFile;
 use quorate_common::address::Address;
 use quorate_common::escape::shell_word;
 use quorate_common::secret;
@@ -66,14 +66,14 @@ pub(crate) struct RecordArgs {
 
 pub(crate) fn record(args: &RecordArgs) -> Result<u8, String> {
     let target = target(args)?;
-    let output = Output::check(&args.out, args.force)?;
+    let output = OutputFile::check(&args.out, args.force)?;
     interrupt::stop_on(&[SignalKind::interrupt(), SignalKind::terminate()], "chaos: ending the recording")?;
-    let observer = Observer {
+    let observer = RecordingObserver {
         bar: progress::bar(args.seconds),
         goes_on: interrupt::goes_on,
         note: |line| _ = note(line),
     };
-    let Recording { toml, summary } =
+    let TrafficRecording { toml, summary } =
         recording::record(&target, Duration::from_secs(args.seconds), observer)?;
     if let Err(error) = output.write(&toml) {
         print(&toml)?;
@@ -88,7 +88,7 @@ pub(crate) fn record(args: &RecordArgs) -> Result<u8, String> {
     Ok(0)
 }
 
-fn target(args: &RecordArgs) -> Result<Target, String> {
+fn target(args: &RecordArgs) -> Result<RecordingTarget, String> {
     let user = args.user.as_ref();
     let variable = user.and(std::env::var_os("QUORATE_PASSWORD")).map(|text| text.into_encoded_bytes());
     if user.map(String::len).max(variable.as_ref().map(Vec::len)) > Some(LOGIN_BYTES_MAX) {
@@ -107,7 +107,7 @@ fn target(args: &RecordArgs) -> Result<Target, String> {
             .or(variable.map(Password::new)),
     };
     let random = secret::new_secret().map_err(|error| format!("cannot make a client identifier: {error}"))?;
-    Ok(Target {
+    Ok(RecordingTarget {
         address: args.address.clone(),
         // Every broker accepts 23 letters and digits. [MQTT-3.1.3-5]
         client_id: format!("chaosrecord{}", &random[..12]),

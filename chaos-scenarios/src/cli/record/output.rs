@@ -5,15 +5,15 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
 
-pub(super) struct Output<'a> {
+pub(super) struct OutputFile<'a> {
     path: &'a Path,
     may_replace: bool,
 }
 
-impl<'a> Output<'a> {
+impl<'a> OutputFile<'a> {
     /// Verifies that the file can be written, and leaves no file behind.
     pub(super) fn check(path: &'a Path, may_replace: bool) -> Result<Self, String> {
-        let (output, shown) = (Output { path, may_replace }, path.display());
+        let (output, shown) = (OutputFile { path, may_replace }, path.display());
         let probe = match fs::symlink_metadata(path) {
             Err(_) => File::create_new(path).and_then(|_| fs::remove_file(path)),
             Ok(_) if !path.is_file() => {

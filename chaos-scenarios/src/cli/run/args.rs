@@ -3,7 +3,7 @@
 use crate::check::architectures;
 use crate::cli::args::{EngineArgs, JobsArg, SeededBugArg};
 use crate::cli::output::OutputArgs;
-use crate::cli::parsers::{Defaulted, DefaultedParser, parse_shard};
+use crate::cli::parsers::{MaybeDefault, MaybeDefaultParser, parse_shard};
 use clap::{Args, value_parser};
 
 #[derive(Args)]
@@ -29,8 +29,8 @@ pub(crate) struct RunArgs {
 
     /// The number of seeds
     #[arg(long, value_name = "N", default_value = "2000", help_heading = "Size")]
-    #[arg(value_parser = DefaultedParser(value_parser!(u64)))]
-    pub(super) seeds: Defaulted<u64>,
+    #[arg(value_parser = MaybeDefaultParser(value_parser!(u64)))]
+    pub(super) seeds: MaybeDefault<u64>,
     /// Start new runs for M minutes; needs an engine other than `des` [default of `process`: 5]
     #[arg(long, value_name = "M", conflicts_with = "seeds", help_heading = "Size")]
     pub(super) minutes: Option<u64>,

@@ -1,14 +1,14 @@
 //! `chaos torture` for a running cluster.
 
 use super::{TortureArgs, finish};
-use crate::check::trial::Ending;
+use crate::check::trial::TrialOutcome;
 use crate::cli::consent;
 use crate::cli::interrupt::{self, STOP_REQUESTED};
 use crate::cli::print::note;
 use crate::generate::families::ScenarioFamily;
-use crate::run::engines::torture::Attempt;
-use crate::run::engines::torture::attach::{Campaign, Cluster};
-use crate::run::engines::torture::report::{Run, Subject};
+use crate::run::engines::torture::RunAttempt;
+use crate::run::engines::torture::attach::{AttachedCampaign, Cluster};
+use crate::run::engines::torture::report::{BrokerUnderTest, ReportedRun};
 use std::io::{self, Write as _};
 use std::ops::Range;
 
@@ -22,7 +22,7 @@ pub(super) fn torture(
     if args.jobs.is_some_and(|jobs| jobs > 1) {
         return Err("a running cluster takes one run at a time; remove --jobs".to_owned());
     }
-    let mut campaign = Campaign::new(cluster, family, seeds)?;
+    let mut campaign = AttachedCampaign::new(cluster, family, seeds)?;
     let _lock = consent::reserve(file)?;
     let version =
         campaign.preflight(&STOP_REQUESTED).map_err(|error| format!("{error}\nNo fault was injected."))?;
@@ -34,7 +34,7 @@ pub(super) fn torture(
         );
     }
     let (name, about) = cluster.title();
-    let subject = Subject { file, name, about, version, has_all_baselines: false };
+    let subject = BrokerUnderTest { file, name, about, version, has_all_baselines: false };
     // A closed terminal must not hide the errors, which may list commands to run by hand.
     let status = if runs.is_empty() { Ok(0) } else { finish(args, &subject, &runs) };
     errors.extend(status.clone().err());
@@ -42,7 +42,7 @@ pub(super) fn torture(
 }
 
 /// Runs every seed until the first error or signal. A seed that fails is repeated without its faults.
-fn run_all(campaign: &mut Campaign<'_>) -> (Vec<Run>, Vec<String>) {
+fn run_all(campaign: &mut AttachedCampaign<'_>) -> (Vec<ReportedRun>, Vec<String>) {
     let (mut runs, planned) = (Vec::new(), campaign.runs.clone());
     for (number, (family, seed)) in (1..).zip(&planned) {
         for with_faults in [true, false] {
@@ -54,7 +54,7 @@ fn run_all(campaign: &mut Campaign<'_>) -> (Vec<Run>, Vec<String>) {
             let _ = write!(io::stderr(), "[{number}/{}] {} seed {seed}{how}: ", planned.len(), family.name);
             let result = campaign.run(family, *seed, with_faults, &STOP_REQUESTED);
             note(&result.attempt.as_ref().map_or("not judged".to_owned(), |it| summary(it, result.skipped)));
-            let holds = result.attempt.as_ref().is_some_and(|it| it.trial.ending() == Ending::Holds);
+            let holds = result.attempt.as_ref().is_some_and(|it| it.trial.ending() == TrialOutcome::Holds);
             runs.extend(result.attempt.map(|attempt| (*seed, with_faults, Ok(attempt))));
             if !result.errors.is_empty() {
                 return (runs, result.errors);
@@ -67,7 +67,7 @@ fn run_all(campaign: &mut Campaign<'_>) -> (Vec<Run>, Vec<String>) {
     (runs, Vec::new())
 }
 
-fn summary(attempt: &Attempt, skipped: usize) -> String {
+fn summary(attempt: &RunAttempt, skipped: usize) -> String {
     let trial = &attempt.trial;
     let mut parts = vec![format!("{} messages", trial.published)];
     parts.extend(trial.faults.iter().map(|(name, times)| format!("{times} {name}")));

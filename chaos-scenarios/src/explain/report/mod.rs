@@ -3,18 +3,18 @@
 mod causes;
 mod timeline;
 
-use super::account::Account;
 use super::established::established_at;
 use super::labels::label;
-use crate::check::trial::{Ending, Trial, ViolatedInvariant};
+use super::violation_trace::ViolationTrace;
+use crate::check::trial::{TrialOutcome, TrialResult, ViolatedInvariant};
 use crate::generate::scenario_file::fault_parameters;
 use broker_core::time::Instant;
 use chaos_checkers::model::Model;
 use chaos_checkers::{checkers, losses};
 use quorate_common::noun::counted;
-use sim::Outcome;
-use sim::history::What;
-use sim::scenario::{Architecture, FaultKind, Scenario, When};
+use sim::RunOutcome;
+use sim::history::EventKind;
+use sim::scenario::{Architecture, FaultKind, Scenario, Trigger};
 use std::fmt::Write as _;
 
 /// Maximum number of lines that a report shows of the scenario's schedule of connects, steps and faults.
@@ -22,13 +22,13 @@ const SCHEDULE_MAX: usize = 40;
 
 /// The contents of a report.
 #[derive(Clone, Copy, Debug)]
-pub struct Report<'a> {
+pub struct FailureReport<'a> {
     /// The scenario of the run.
     pub scenario: &'a Scenario,
     /// The outcome of the run. A timeline also needs its trace events.
-    pub outcome: &'a Outcome,
+    pub outcome: &'a RunOutcome,
     /// The verdict on the run.
-    pub trial: &'a Trial,
+    pub trial: &'a TrialResult,
     /// The sizes before and after shrinking, if the run was shrunk.
     pub reduced: Option<&'a str>,
     /// The command that replays the run.
@@ -37,12 +37,12 @@ pub struct Report<'a> {
     pub commit: Option<&'a str>,
 }
 
-impl Report<'_> {
+impl FailureReport<'_> {
     /// The report as text: the verdict, the scenario's schedule, the reason for the failure, the history
     /// records that led to it, and the command that replays the run. It also lists the steps inside the
     /// broker that `account` has traced, and the violations in `exempt`, which a known limitation excuses.
-    pub(crate) fn text(&self, account: Option<&Account>, exempt: &[ViolatedInvariant]) -> String {
-        let Report { scenario, outcome, trial, .. } = self;
+    pub(crate) fn text(&self, account: Option<&ViolationTrace>, exempt: &[ViolatedInvariant]) -> String {
+        let FailureReport { scenario, outcome, trial, .. } = self;
         let mut text = self.first_line();
         // Writing to a string cannot fail.
         if let Some(violated) = trial.finding() {
@@ -55,8 +55,8 @@ impl Report<'_> {
                 "exempt violations (known limitations of the architecture; --strict fails on them):\n",
             );
         }
-        for ViolatedInvariant { number, name, because } in exempt {
-            let _ = writeln!(text, "{number:>8} {name}: {}", because.statement());
+        for ViolatedInvariant { number, name, violation } in exempt {
+            let _ = writeln!(text, "{number:>8} {name}: {}", violation.statement());
         }
         if let Some(reduced) = self.reduced {
             let _ = writeln!(text, "reduced: {reduced}");
@@ -73,7 +73,7 @@ impl Report<'_> {
         );
         text.push_str(&losses::describe(&trial.coverage));
         text.push_str(&schedule(scenario));
-        if trial.ending() != Ending::Holds {
+        if trial.ending() != TrialOutcome::Holds {
             text.push('\n');
             text.push_str(&self.account());
         }
@@ -85,7 +85,7 @@ impl Report<'_> {
         }
         let others = trial.ranked().into_iter().skip(1).flatten();
         let (same, other): (Vec<_>, Vec<_>) =
-            others.partition(|violated| violated.because.what == self.because());
+            others.partition(|violated| violated.violation.what == self.reason());
         if !same.is_empty() {
             let names: Vec<String> =
                 same.iter().map(|violated| format!("{} {}", violated.number, violated.name)).collect();
@@ -95,7 +95,7 @@ impl Report<'_> {
             let _ = writeln!(
                 text,
                 "\ninvariant {} {} is also violated, because {}",
-                violated.number, violated.name, violated.because
+                violated.number, violated.name, violated.violation
             );
         }
         let _ = write!(text, "\nreplay: {}", self.replay);
@@ -110,10 +110,10 @@ impl Report<'_> {
     /// them.
     pub(crate) fn account(&self) -> String {
         let model = Model::new(self.scenario, &self.outcome.history);
-        let mut text = format!("because {}\n", self.because());
-        for (number, place) in causes::of(&model, self.trial).into_iter().enumerate() {
-            let record = model.record(place);
-            let what = describe_event(self.scenario, &record.what);
+        let mut text = format!("because {}\n", self.reason());
+        for (number, index) in causes::of(&model, self.trial).into_iter().enumerate() {
+            let record = model.record(index);
+            let what = describe_event(self.scenario, &record.kind);
             // Writing to a string cannot fail.
             let _ = writeln!(text, "{:>4}. {}  {what}", number + 1, seconds(record.at));
         }
@@ -129,7 +129,7 @@ impl Report<'_> {
     ///
     /// # Panics
     /// If the outcome has no events.
-    pub fn page(&self, account: Option<&Account>) -> String {
+    pub fn page(&self, account: Option<&ViolationTrace>) -> String {
         timeline::page(self, account)
     }
 
@@ -146,10 +146,10 @@ impl Report<'_> {
     /// The title of the run's HTML page. Omits the seed of a shrunk run, because shrinking may change the
     /// seed.
     fn title(&self) -> String {
-        let Trial { story, seed, .. } = self.trial;
+        let TrialResult { family, seed, .. } = self.trial;
         match self.reduced.is_some() || self.replay.ends_with(".json") {
-            true => format!("{story}, shrunk"),
-            false => format!("{story}, seed {seed}"),
+            true => format!("{family}, shrunk"),
+            false => format!("{family}, seed {seed}"),
         }
     }
 
@@ -160,7 +160,7 @@ impl Report<'_> {
             (_, Some(violated)) => format!("{} {} is broken", violated.number, violated.name),
             (None, None) => "all promises hold".to_owned(),
         };
-        format!("story {}, seed {}: {verdict}\n", self.trial.story, self.trial.seed)
+        format!("story {}, seed {}: {verdict}\n", self.trial.family, self.trial.seed)
     }
 
     /// The verdict in a few words, for the timeline.
@@ -173,17 +173,17 @@ impl Report<'_> {
     }
 
     /// The reason for the failure, in a sentence.
-    fn because(&self) -> String {
-        let violated = self.trial.finding().map(|violated| match violated.because.diagnosed_cause() {
-            Some(_) => violated.because.statement().to_owned(),
-            None => violated.because.what.clone(),
+    fn reason(&self) -> String {
+        let violated = self.trial.finding().map(|violated| match violated.violation.diagnosed_cause() {
+            Some(_) => violated.violation.statement().to_owned(),
+            None => violated.violation.what.clone(),
         });
         violated.or_else(|| self.trial.crash.clone()).unwrap_or_default()
     }
 }
 
 /// All records of a run, one per line.
-pub fn history(outcome: &Outcome) -> String {
+pub fn history(outcome: &RunOutcome) -> String {
     outcome.history.records.iter().map(|record| format!("{record}\n")).collect()
 }
 
@@ -201,19 +201,19 @@ fn topology(scenario: &Scenario) -> String {
 fn schedule(scenario: &Scenario) -> String {
     // A step that is triggered by an event has no fixed time, and is listed last.
     let mut lines: Vec<(Option<Instant>, String)> = Vec::new();
-    for (place, client) in scenario.clients.iter().enumerate() {
+    for (index, client) in scenario.clients.iter().enumerate() {
         let Some(at) = client.connect_at else { continue };
         let works = client.workload.as_ref().map_or("", |_| ", and runs a random workload");
         let node = client.nodes.first().map_or(String::new(), |node| format!(" to node {node}"));
-        lines.push((Some(at), format!("c{place} connects{node} as '{}'{works}", client.client_id)));
+        lines.push((Some(at), format!("c{index} connects{node} as '{}'{works}", client.client_id)));
     }
     for step in &scenario.steps {
         let (at, when) = match step.when {
-            When::At(at) => (Some(at), String::new()),
-            When::After { step, milestone, delay_ms } => {
+            Trigger::At(at) => (Some(at), String::new()),
+            Trigger::After { step, milestone, delay_ms } => {
                 (None, format!(", {delay_ms} ms after step {} was {milestone:?}", step.0))
             }
-            When::Received { client, count, delay_ms } => {
+            Trigger::Received { client, count, delay_ms } => {
                 (None, format!(", {delay_ms} ms after {client} received its message number {count}"))
             }
         };
@@ -266,15 +266,15 @@ fn seconds(at: Instant) -> String {
 }
 
 /// Describes a history event. The start and end of a fault include its kind and parameters.
-fn describe_event(scenario: &Scenario, what: &What) -> String {
-    let (fault, verb) = match what {
-        What::FaultStarted { fault } => (fault, "begins"),
-        What::FaultEnded { fault } => (fault, "ends"),
+fn describe_event(scenario: &Scenario, kind: &EventKind) -> String {
+    let (fault, verb) = match kind {
+        EventKind::FaultStarted { fault } => (fault, "begins"),
+        EventKind::FaultEnded { fault } => (fault, "ends"),
         other => return other.to_string(),
     };
     let known = scenario.faults.iter().find(|known| known.id == *fault);
     known.map_or_else(
-        || what.to_string(),
+        || kind.to_string(),
         |known| format!("fault {fault} {verb}: {}", describe_fault(scenario, &known.kind)),
     )
 }

@@ -9,15 +9,15 @@ mod reductions;
 mod script;
 mod simplify;
 
-use crate::check::case::Case;
-use crate::check::trial::{self, Cause, Trial};
+use crate::check::case::SimCase;
+use crate::check::trial::{self, FailureCause, TrialResult};
 use reductions::{ItemKind, compact, earlier, gaps, with_shards};
-use sans_io_sim::search::{Budget, Reducer, Tried};
+use sans_io_sim::search::{CaseReducer, ShrinkAttempt, ShrinkBudget};
 
 pub(crate) use reductions::with_nodes;
 use serde::Serialize;
 use sim::scenario::Scenario;
-use sim::{Outcome, RunOptions};
+use sim::{RunOptions, RunOutcome};
 use std::fmt;
 
 /// The budget of simulated events for shrinking one failure. It lasts about a minute on two slow cores.
@@ -32,7 +32,7 @@ const SEEDS: u64 = 8;
 
 /// The size of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct Size {
+pub struct RunSize {
     /// The number of broker nodes.
     pub nodes: usize,
     /// The number of clients that connect or have scripted steps.
@@ -47,55 +47,55 @@ pub struct Size {
 
 /// The result of reducing a run.
 #[derive(Clone, Debug)]
-pub struct Shrunk {
+pub struct ShrinkResult {
     /// The minimized test case, which still fails.
-    pub case: Case,
+    pub case: SimCase,
     /// The cause of the failure, which is the same in the original and in the minimized run.
-    pub cause: Cause,
+    pub cause: FailureCause,
     /// The size of the original run.
-    pub before: Size,
+    pub before: RunSize,
     /// The size of the minimized run.
-    pub after: Size,
+    pub after: RunSize,
     /// How many runs the reduction took.
     pub runs: usize,
 }
 
 /// Minimizes `case` on `jobs` threads. After each successful reduction, calls `on_progress` with the size and
 /// the number of runs so far. Returns `None` if the case does not fail.
-pub fn shrink(case: &Case, jobs: usize, on_progress: &dyn Fn(Size, usize)) -> Option<Shrunk> {
+pub fn shrink(case: &SimCase, jobs: usize, on_progress: &dyn Fn(RunSize, usize)) -> Option<ShrinkResult> {
     shrink_while(case, jobs, on_progress, &|| true)
 }
 
 /// Like [`shrink`], but stops once `should_continue` returns false, with the smallest case so far.
 pub(crate) fn shrink_while(
-    case: &Case,
+    case: &SimCase,
     jobs: usize,
-    on_progress: &dyn Fn(Size, usize),
+    on_progress: &dyn Fn(RunSize, usize),
     should_continue: &(dyn Fn() -> bool + Sync),
-) -> Option<Shrunk> {
+) -> Option<ShrinkResult> {
     let outcome = case.perform(RunOptions::default());
-    let judged = trial::judge(case.story, &case.scenario, &outcome);
+    let judged = trial::judge(case.family, &case.scenario, &outcome);
     let cause = judged.cause()?;
-    let before = Size::of(&case.scenario, &outcome);
-    let report_progress = |size: &Size, runs: usize| on_progress(*size, runs);
+    let before = RunSize::of(&case.scenario, &outcome);
+    let report_progress = |size: &RunSize, runs: usize| on_progress(*size, runs);
     let shrinker = |options: RunOptions| {
         let attempt = |scenario: &Scenario| attempt(case, &cause, scenario, options);
-        let budget = Budget { events: EVENTS_MAX, in_vain: EVENTS_WITHOUT_PROGRESS_MAX };
+        let budget = ShrinkBudget { events: EVENTS_MAX, in_vain: EVENTS_WITHOUT_PROGRESS_MAX };
         let events = outcome.stats.events.min(options.events_max);
         let mut reducer =
-            Reducer::new(case.scenario.clone(), before, events, budget, jobs, reseeded, &attempt);
+            CaseReducer::new(case.scenario.clone(), before, events, budget, jobs, reseeded, &attempt);
         (reducer.heard, reducer.goes_on) = (&report_progress, should_continue);
         let reducer = Shrinker { case, options, reducer }.shrink(&judged);
-        let Reducer { case: scenario, size: after, runs, .. } = reducer;
-        Shrunk { case: Case { scenario, ..case.clone() }, cause: cause.clone(), before, after, runs }
+        let CaseReducer { case: scenario, size: after, runs, .. } = reducer;
+        ShrinkResult { case: SimCase { scenario, ..case.clone() }, cause: cause.clone(), before, after, runs }
     };
     let default_options = RunOptions::default();
     if outcome.stats.events > default_options.events_max {
         let shrunk = shrinker(RunOptions { events_max: ENDLESS_EVENTS, ..default_options });
         let outcome = shrunk.case.perform(default_options);
         let small = &shrunk.case.scenario;
-        if trial::judge(case.story, small, &outcome).cause().as_ref() == Some(&cause) {
-            return Some(Shrunk { after: Size::of(small, &outcome), ..shrunk });
+        if trial::judge(case.family, small, &outcome).cause().as_ref() == Some(&cause) {
+            return Some(ShrinkResult { after: RunSize::of(small, &outcome), ..shrunk });
         }
     }
     Some(shrinker(default_options))
@@ -103,15 +103,15 @@ pub(crate) fn shrink_while(
 
 /// A run that is being reduced.
 struct Shrinker<'a> {
-    case: &'a Case,
+    case: &'a SimCase,
     /// The options of each attempt.
     options: RunOptions,
-    reducer: Reducer<'a, Scenario, Size>,
+    reducer: CaseReducer<'a, Scenario, RunSize>,
 }
 
 impl<'a> Shrinker<'a> {
     /// Minimizes the failing scenario. `judged` is the checkers' verdict on its original run.
-    fn shrink(mut self, judged: &Trial) -> Reducer<'a, Scenario, Size> {
+    fn shrink(mut self, judged: &TrialResult) -> CaseReducer<'a, Scenario, RunSize> {
         let original_seed = self.reducer.case.seed;
         self.heal_earlier(judged);
         self.reduce();
@@ -170,7 +170,7 @@ impl<'a> Shrinker<'a> {
 
     /// Shortens the phase with faults and workload, if possible so that it ends right after the violation
     /// appears.
-    fn heal_earlier(&mut self, judged: &Trial) {
+    fn heal_earlier(&mut self, judged: &TrialResult) {
         let seen_ms = judged.seen_at().as_millis() + 1;
         let safety_ms = self.reducer.case.phases.safety_ms;
         let mut ends: Vec<u64> = [1, 2, 4, 6].map(|eighths| safety_ms * eighths / 8).to_vec();
@@ -203,7 +203,7 @@ impl<'a> Shrinker<'a> {
         if self.reducer.is_over() {
             return;
         }
-        let outcome = sim::run(&self.reducer.case, &self.case.mistake, self.options);
+        let outcome = sim::run(&self.reducer.case, &self.case.seeded_bug, self.options);
         self.reducer.left.events = self.reducer.left.events.saturating_sub(outcome.stats.events);
         self.first_with(SEEDS, &[()], |scenario, ()| script::of(scenario, &outcome.history));
     }
@@ -225,7 +225,7 @@ impl<'a> Shrinker<'a> {
     fn simplify(&mut self) {
         let edits = simplify::edits(&self.reducer.case);
         let mut from = 0;
-        let edited = |scenario: &Scenario, edit: &simplify::Edit| {
+        let edited = |scenario: &Scenario, edit: &simplify::Simplification| {
             let mut scenario = scenario.clone();
             edit(&mut scenario);
             Some(scenario)
@@ -237,11 +237,16 @@ impl<'a> Shrinker<'a> {
 }
 
 /// Runs and checks a candidate scenario.
-fn attempt(case: &Case, cause: &Cause, scenario: &Scenario, options: RunOptions) -> Tried<Size> {
-    let outcome = sim::run(scenario, &case.mistake, options);
-    let judged = trial::judge(case.story, scenario, &outcome);
-    let fails = (judged.cause().as_ref() == Some(cause)).then(|| Size::of(scenario, &outcome));
-    Tried { events: outcome.stats.events, fails }
+fn attempt(
+    case: &SimCase,
+    cause: &FailureCause,
+    scenario: &Scenario,
+    options: RunOptions,
+) -> ShrinkAttempt<RunSize> {
+    let outcome = sim::run(scenario, &case.seeded_bug, options);
+    let judged = trial::judge(case.family, scenario, &outcome);
+    let fails = (judged.cause().as_ref() == Some(cause)).then(|| RunSize::of(scenario, &outcome));
+    ShrinkAttempt { events: outcome.stats.events, fails }
 }
 
 fn reseeded(scenario: Scenario, more: u64) -> Scenario {
@@ -252,10 +257,10 @@ fn to_json(scenario: &Scenario) -> String {
     serde_json::to_string(scenario).expect("a scenario serializes")
 }
 
-impl Size {
+impl RunSize {
     /// The size of a run of `scenario`.
-    pub fn of(scenario: &Scenario, outcome: &Outcome) -> Self {
-        Size {
+    pub fn of(scenario: &Scenario, outcome: &RunOutcome) -> Self {
+        RunSize {
             nodes: scenario.topology.nodes.len(),
             clients: ItemKind::Clients.count(scenario),
             faults: scenario.faults.len(),
@@ -265,11 +270,11 @@ impl Size {
     }
 }
 
-impl fmt::Display for Shrunk {
+impl fmt::Display for ShrinkResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Shrunk { before, after, .. } = self;
+        let ShrinkResult { before, after, .. } = self;
         let seconds = |ms: u64| format!("{:.1}", ms as f64 / 1_000.0);
-        let of = |size: &Size| {
+        let of = |size: &RunSize| {
             let counts = [size.faults, size.clients, size.nodes].map(|count| count.to_string());
             let [faults, clients, nodes] = counts;
             [faults, clients, nodes, size.published.to_string(), seconds(size.simulated_ms)]

@@ -2,8 +2,8 @@
 
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
-use sim::history::ClientNo;
-use sim::scenario::{Architecture, FaultKind, Scenario, When};
+use sim::history::ClientIndex;
+use sim::scenario::{Architecture, FaultKind, Scenario, Trigger};
 use std::ops::Range;
 
 /// The idle time that is kept when a gap in the schedule is shortened, in milliseconds.
@@ -45,7 +45,7 @@ impl ItemKind {
 }
 
 /// Makes a client idle. It keeps its index, so the other clients keep their numbers and random streams.
-fn deactivate_client(scenario: &mut Scenario, number: ClientNo) {
+fn deactivate_client(scenario: &mut Scenario, number: ClientIndex) {
     let spec = &mut scenario.clients[number.index()];
     (spec.connect_at, spec.workload, spec.will) = (None, None, None);
     scenario.steps.retain(|step| step.client != number);
@@ -54,19 +54,19 @@ fn deactivate_client(scenario: &mut Scenario, number: ClientNo) {
 
 /// Removes the clients that do nothing. The other clients get new numbers.
 pub(super) fn compact(scenario: &Scenario) -> Scenario {
-    let busy: Vec<ClientNo> = scenario.busy_clients().collect();
-    let new = |old: ClientNo| {
+    let busy: Vec<ClientIndex> = scenario.busy_clients().collect();
+    let new = |old: ClientIndex| {
         let index = busy.iter().position(|number| *number == old);
-        index.map(|index| ClientNo(u32::try_from(index).expect("a number became smaller")))
+        index.map(|index| ClientIndex(u32::try_from(index).expect("a number became smaller")))
     };
     let mut reduced = scenario.clone();
     reduced.clients = busy.iter().map(|number| scenario.clients[number.index()].clone()).collect();
     for step in &mut reduced.steps {
         step.client = new(step.client).unwrap_or_default();
-        if let When::Received { client, .. } = &mut step.when {
+        if let Trigger::Received { client, .. } = &mut step.when {
             // A step that waits for a removed client never ran. Use an invalid client number, so it still
             // never runs.
-            *client = new(*client).unwrap_or(ClientNo(u32::MAX));
+            *client = new(*client).unwrap_or(ClientIndex(u32::MAX));
         }
     }
     reduced.faults.retain(|fault| fault.kind.client().is_none_or(|client| new(client).is_some()));
@@ -131,31 +131,32 @@ pub(super) fn with_shards(scenario: &Scenario, count: u16) -> Option<Scenario> {
 
 /// An interval in which no step or fault begins or ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Gap {
+pub(super) struct IdleInterval {
     from: Instant,
     until: Instant,
 }
 
 /// The idle intervals of a scenario, in which no step or fault begins or ends, the longest first.
-pub(super) fn gaps(scenario: &Scenario) -> Vec<Gap> {
+pub(super) fn gaps(scenario: &Scenario) -> Vec<IdleInterval> {
     let mut moments = vec![Instant::ZERO, scenario.phases.heal_at()];
     let mut scenario = scenario.clone();
     for_each_instant(&mut scenario, |moment| moments.push(*moment));
     moments.sort_unstable();
-    let pairs = moments.windows(2).map(|pair| Gap { from: pair[0], until: pair[1] });
-    let mut gaps: Vec<Gap> = pairs.filter(|gap| gap.length() > Duration::from_millis(PAUSE_MS)).collect();
+    let pairs = moments.windows(2).map(|pair| IdleInterval { from: pair[0], until: pair[1] });
+    let mut gaps: Vec<IdleInterval> =
+        pairs.filter(|gap| gap.length() > Duration::from_millis(PAUSE_MS)).collect();
     gaps.sort_by_key(|gap| std::cmp::Reverse(gap.length()));
     gaps
 }
 
-impl Gap {
+impl IdleInterval {
     fn length(&self) -> Duration {
         self.until.saturating_since(self.from)
     }
 }
 
 /// Shortens the idle interval `gap` by `1 / part` of its length, by scheduling all later events earlier.
-pub(super) fn earlier(scenario: &Scenario, gap: &Gap, part: u32) -> Option<Scenario> {
+pub(super) fn earlier(scenario: &Scenario, gap: &IdleInterval, part: u32) -> Option<Scenario> {
     let pause = if part == 1 { Duration::from_millis(PAUSE_MS) } else { Duration::ZERO };
     let by = u64::try_from(((gap.length() - pause) / part).as_nanos()).ok()?;
     let sooner = |moment: Instant| Instant::from_nanos(moment.as_nanos() - by);
@@ -181,7 +182,7 @@ fn for_each_instant(scenario: &mut Scenario, mut each: impl FnMut(&mut Instant))
         }
     }
     for step in &mut scenario.steps {
-        if let When::At(at) = &mut step.when {
+        if let Trigger::At(at) = &mut step.when {
             each(at);
         }
     }

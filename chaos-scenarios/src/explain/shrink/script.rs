@@ -1,17 +1,17 @@
 //! Converts the clients' random workloads into explicit steps.
 
 use broker_core::internal::base::collect::CollectBTree as _;
-use sim::history::{ClientNo, Closer, Connect, Disconnect, History, Packet, Publish, Record, What};
-use sim::scenario::{Action, PublishSpec, Scenario, When};
+use sim::history::{ClientIndex, ClosedBy, Connect, Disconnect, EventKind, History, Packet, Publish, Record};
+use sim::scenario::{Action, PublishSpec, Scenario, Trigger};
 use std::collections::BTreeSet;
 
 /// Replaces each workload by the steps that it performed in `history`, a run of the scenario. Returns `None`
 /// if no client has a workload. Automatic behaviour (reconnects and retransmissions) and deliberate protocol
 /// violations are omitted.
 pub(super) fn of(scenario: &Scenario, history: &History) -> Option<Scenario> {
-    let with_workload: BTreeSet<ClientNo> = (0..scenario.clients.len())
+    let with_workload: BTreeSet<ClientIndex> = (0..scenario.clients.len())
         .filter(|index| scenario.clients[*index].workload.is_some())
-        .map(|index| ClientNo(index as u32))
+        .map(|index| ClientIndex(index as u32))
         .collect_btree();
     if with_workload.is_empty() {
         return None;
@@ -19,19 +19,19 @@ pub(super) fn of(scenario: &Scenario, history: &History) -> Option<Scenario> {
     let mut scripted = scenario.clone();
     // Drop the existing explicit steps of clients with a workload: they are recreated from the history below.
     scripted.steps.retain(|step| !with_workload.contains(&step.client));
-    let records = history.records.iter().take_while(|record| !matches!(record.what, What::Healed));
+    let records = history.records.iter().take_while(|record| !matches!(record.kind, EventKind::Healed));
     let records: Vec<&Record> = records.collect();
     for number in with_workload {
         scripted.clients[number.index()].workload = None;
         let mut actor = ClientState::default();
-        for record in records.iter().filter(|record| record.what.client() == Some(number)) {
-            if let Some(action) = actor.action_for(&record.what) {
-                scripted.step(When::At(record.at), number, action);
+        for record in records.iter().filter(|record| record.kind.client() == Some(number)) {
+            if let Some(action) = actor.action_for(&record.kind) {
+                scripted.step(Trigger::At(record.at), number, action);
             }
         }
     }
     scripted.steps.sort_by_key(|step| match step.when {
-        When::At(at) => Some(at),
+        Trigger::At(at) => Some(at),
         _ => None,
     });
     Some(scripted)
@@ -48,21 +48,21 @@ struct ClientState {
 }
 
 impl ClientState {
-    fn action_for(&mut self, what: &What) -> Option<Action> {
-        match what {
-            What::Opened { .. } => {
+    fn action_for(&mut self, kind: &EventKind) -> Option<Action> {
+        match kind {
+            EventKind::Opened { .. } => {
                 self.connections += 1;
                 self.open += 1;
                 None
             }
-            What::Closed { by, .. } => {
+            EventKind::Closed { by, .. } => {
                 self.open = self.open.saturating_sub(1);
                 let dropped =
-                    *by == Closer::Client && !std::mem::take(&mut self.sent_disconnect) && self.open == 0;
+                    *by == ClosedBy::Client && !std::mem::take(&mut self.sent_disconnect) && self.open == 0;
                 self.left |= dropped;
                 dropped.then_some(Action::Drop)
             }
-            What::Sent { packet, .. } => self.sent(packet),
+            EventKind::Sent { packet, .. } => self.sent(packet),
             _ => None,
         }
     }

@@ -1,24 +1,25 @@
 //! Edits that reset a scenario's parameters to simple values, in case the failure does not depend on them.
 
 use broker_core::time::Instant;
-use sim::history::{Qos, Subscription, Version};
-use sim::scenario::{Action, CleanStart, ClientSpec, Conduct, NodeSpec, PublishSpec, Roams, Scenario, Span};
+use sim::history::{QoS, Subscription, Version};
+use sim::scenario::{
+    Action, CleanStart, ClientBehaviour, ClientSpec, FailoverPolicy, NodeSpec, PublishSpec, RandomRange,
+    Scenario,
+};
 
 /// Simplifies a scenario in one respect.
-pub(super) type Edit = Box<dyn Fn(&mut Scenario) + Sync>;
+pub(super) type Simplification = Box<dyn Fn(&mut Scenario) + Sync>;
 
 /// All edits to try: first the global ones, then those for single clients, faults and steps.
-pub(super) fn edits(scenario: &Scenario) -> Vec<Edit> {
-    let mut edits: Vec<Edit> = vec![
+pub(super) fn edits(scenario: &Scenario) -> Vec<Simplification> {
+    let mut edits: Vec<Simplification> = vec![
         Box::new(|scenario| scenario.acl.clear()),
-        Box::new(|scenario| scenario.topology.latency_us = Span::exactly(500)),
-        Box::new(|scenario| scenario.topology.peers.latency_us = Span::exactly(500)),
+        Box::new(|scenario| scenario.topology.latency_us = RandomRange::exactly(500)),
+        Box::new(|scenario| scenario.topology.peers.latency_us = RandomRange::exactly(500)),
     ];
-    edits.extend(
-        node_edits().into_iter().map(|edit| -> Edit {
-            Box::new(move |scenario| scenario.topology.nodes.iter_mut().for_each(edit))
-        }),
-    );
+    edits.extend(node_edits().into_iter().map(|edit| -> Simplification {
+        Box::new(move |scenario| scenario.topology.nodes.iter_mut().for_each(edit))
+    }));
     for edit in client_edits() {
         edits.push(Box::new(move |scenario| scenario.clients.iter_mut().for_each(edit)));
     }
@@ -48,7 +49,7 @@ fn node_edits() -> Vec<fn(&mut NodeSpec)> {
     vec![
         |node| node.limits = NodeSpec::default().limits,
         |node| node.groups = NodeSpec::default().groups,
-        |node| (node.sync_us, node.auth_us) = (Span::exactly(1_000), Span::exactly(0)),
+        |node| (node.sync_us, node.auth_us) = (RandomRange::exactly(1_000), RandomRange::exactly(0)),
         |node| {
             let defaults = NodeSpec::default();
             (node.segment_bytes, node.snapshot_log_bytes) =
@@ -63,7 +64,7 @@ fn client_edits() -> Vec<fn(&mut ClientSpec)> {
     vec![
         |client| {
             let patience_ms = client.conduct.patience_ms;
-            client.conduct = Conduct { patience_ms, ..Conduct::default() };
+            client.conduct = ClientBehaviour { patience_ms, ..ClientBehaviour::default() };
         },
         |client| client.workload = None,
         |client| client.will = None,
@@ -73,7 +74,7 @@ fn client_edits() -> Vec<fn(&mut ClientSpec)> {
         |client| client.clean_start = CleanStart::Never,
         |client| client.session_expiry_s = 3_600,
         |client| client.version = Version::V5,
-        |client| client.roams = Roams::Stay,
+        |client| client.failover = FailoverPolicy::Stay,
         |client| client.nodes.truncate(1),
     ]
 }
@@ -93,9 +94,9 @@ fn action_edits() -> Vec<fn(&mut Action)> {
         },
         |action| {
             if let Action::Publish(publish) = action
-                && publish.qos == Qos::ExactlyOnce
+                && publish.qos == QoS::ExactlyOnce
             {
-                publish.qos = Qos::AtLeastOnce;
+                publish.qos = QoS::AtLeastOnce;
             }
         },
         |action| {

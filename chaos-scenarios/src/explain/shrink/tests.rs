@@ -1,16 +1,16 @@
-use super::{Shrunk, shrink, shrink_while, to_json};
-use crate::check::case::Case;
+use super::{ShrinkResult, shrink, shrink_while, to_json};
+use crate::check::case::SimCase;
 use crate::generate::families;
 use crate::generate::seeded_bugs::SeededBug;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-fn case(seed: u64, bug: SeededBug) -> Case {
-    Case::of(families::find("qos2-replay").expect("the scenario family exists"), seed, bug)
+fn case(seed: u64, bug: SeededBug) -> SimCase {
+    SimCase::of(families::find("qos2-replay").expect("the scenario family exists"), seed, bug)
 }
 
 /// A test case that fails because of the seeded bug that acknowledges publishes too early. It has few
 /// messages before the crash.
-fn failing() -> Case {
+fn failing() -> SimCase {
     let mut cases = (100..200).map(|seed| case(seed, SeededBug::EarlyAcknowledgement));
     cases.find(|case| case.trial().cause().is_some()).expect("one of these seeds catches the bug")
 }
@@ -18,7 +18,8 @@ fn failing() -> Case {
 #[test]
 fn shrunk_case_is_small_and_has_the_same_cause() {
     let case = failing();
-    let Shrunk { case: small, cause, before, after, .. } = shrink(&case, 2, &|_, _| {}).expect("it fails");
+    let ShrinkResult { case: small, cause, before, after, .. } =
+        shrink(&case, 2, &|_, _| {}).expect("it fails");
     assert_eq!(Some(&cause), case.trial().cause().as_ref());
     assert_eq!(small.trial().cause(), Some(cause));
     assert!(before.faults > after.faults && after.faults <= 2, "{before:?} to {after:?}");
@@ -42,9 +43,9 @@ fn case_round_trips_through_a_file() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (path, case) = (folder.path().join("run.json"), failing());
     case.store(&path).expect("the file is writable");
-    assert_eq!(Case::load(&path).expect("the file exists").trial(), case.trial());
+    assert_eq!(SimCase::load(&path).expect("the file exists").trial(), case.trial());
     std::fs::write(&path, "{").expect("the file is writable");
-    assert!(Case::load(&path).is_err());
+    assert!(SimCase::load(&path).is_err());
 }
 
 #[test]
@@ -52,7 +53,7 @@ fn interrupted_shrink_returns_the_smallest_case_so_far() {
     let case = failing();
     let runs = AtomicUsize::new(0);
     let should_continue = || runs.fetch_add(1, Ordering::Relaxed) < 30;
-    let Shrunk { case: smaller, cause, before, after, .. } =
+    let ShrinkResult { case: smaller, cause, before, after, .. } =
         shrink_while(&case, 1, &|_, _| {}, &should_continue).expect("it fails");
     assert_eq!(smaller.trial().cause(), Some(cause));
     assert!(after.published < before.published, "{before:?} to {after:?}");

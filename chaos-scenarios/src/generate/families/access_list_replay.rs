@@ -3,8 +3,8 @@
 use super::ScenarioFamily;
 use super::builder::{RELIABLE, ScenarioBuilder};
 use broker_core::time::Instant;
-use sim::history::Qos;
-use sim::scenario::{AccessAction, AccessList, AccessRule, FaultKind, Scenario, Weights};
+use sim::history::QoS;
+use sim::scenario::{AccessAction, AccessList, AccessRule, FaultKind, OpWeights, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "access-list-replay",
@@ -23,11 +23,11 @@ fn make(seed: u64) -> Scenario {
         publisher,
         (100, 3_500),
         (5, 40),
-        Weights { retain: 2, ..RELIABLE },
+        OpWeights { retain: 2, ..RELIABLE },
         &["open/a", "secret/a", "secret/b"],
     );
-    builder.will(publisher, "secret/will", Qos::AtLeastOnce, 0);
-    builder.subscribe(20, reader, "#", Qos::ExactlyOnce);
+    builder.will(publisher, "secret/will", QoS::AtLeastOnce, 0);
+    builder.subscribe(20, reader, "#", QoS::ExactlyOnce);
     let lost_ms = builder.ms(500, 2_000);
     let list = |from_ms, rules| AccessList { from: Instant::from_millis(from_ms), rules, otherwise: true };
     let deny = |client, action| AccessRule { client, allow: false, action, filter: "secret/#".to_owned() };
@@ -44,7 +44,7 @@ fn make(seed: u64) -> Scenario {
     let (gone, back) = (builder.ms(300, lost_ms), lost_ms + builder.ms(100, 1_500));
     builder.away(reader, gone, back);
     builder.connect(lost_ms + 500, late);
-    builder.subscribe(lost_ms + 600, late, "+/+", Qos::AtLeastOnce);
+    builder.subscribe(lost_ms + 600, late, "+/+", QoS::AtLeastOnce);
     if builder.rng.chance(1, 2) {
         let at_ms = builder.ms(500, 3_500);
         builder.crash(at_ms);

@@ -5,23 +5,23 @@
 
 use super::ScenarioFamily;
 use super::builder::{NOTHING, ScenarioBuilder};
-use sim::history::Qos;
-use sim::scenario::{CleanStart, FaultKind, Scenario, Weights};
+use sim::history::QoS;
+use sim::scenario::{CleanStart, FaultKind, OpWeights, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "another-user",
+    "foreign-user-takeover",
     "a client takes over or destroys the session of another user",
     "ours",
     make,
 );
 
 fn make(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::new("another-user", seed);
+    let mut builder = ScenarioBuilder::new("foreign-user-takeover", seed);
     let publisher = builder.durable("publisher");
-    let weights = Weights { publish_qos1: 1, publish_qos2: 1, ..NOTHING };
+    let weights = OpWeights { publish_qos1: 1, publish_qos2: 1, ..NOTHING };
     builder.work(publisher, (100, 4_800), (10, 80), weights, &["t/a", "t/b"]);
     let owner = builder.durable_v5("door");
-    builder.subscribe(20, owner, "t/#", Qos::ExactlyOnce);
+    builder.subscribe(20, owner, "t/#", QoS::ExactlyOnce);
     for _ in 0..2 {
         let (gone_ms, back_ms) = (builder.ms(2_200, 3_200), builder.ms(3_300, 4_500));
         builder.away(owner, gone_ms, back_ms);

@@ -1,13 +1,14 @@
 //! The builder for the scenarios of named families: a scenario under construction and its random stream.
 
+use super::former_names;
 use crate::generate::generator::{LIVENESS_MS, cluster};
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Disconnect, Qos, Subscription, Version};
+use sim::history::{ClientIndex, Disconnect, QoS, Subscription, Version};
 use sim::scenario::{
-    Action, Architecture, ClientSpec, Fault, FaultKind, Phases, PublishSpec, Roams, Scenario, Span, StepId,
-    Weights, When, WillSpec, Workload,
+    Action, Architecture, ClientSpec, FailoverPolicy, Fault, FaultKind, OpWeights, PhaseDurations,
+    PublishSpec, RandomRange, Scenario, StepId, Trigger, WillSpec, Workload,
 };
 
 /// The only node of a single-node scenario.
@@ -27,7 +28,7 @@ pub(super) struct ScenarioBuilder {
 impl ScenarioBuilder {
     /// An empty single-node scenario. `name` gives each family its own random stream.
     pub(super) fn new(name: &str, seed: u64) -> Self {
-        let mut rng = Rng::from_seed(seed).fork(name);
+        let mut rng = Rng::from_seed(seed).fork(former_names::random_stream(name));
         let mut scenario = Scenario::single_node(name, seed);
         // The files are small, so that runs often fill a file or take a snapshot.
         scenario.topology.nodes[0].segment_bytes = *rng.pick(&[4 << 10, 8 << 10, 32 << 10]);
@@ -62,14 +63,14 @@ impl ScenarioBuilder {
 
     /// Lets a client connect to `node` first. The client moves on to another node only when `node`
     /// refuses it.
-    pub(super) fn prefer_node(&mut self, client: ClientNo, node: NodeId) {
+    pub(super) fn prefer_node(&mut self, client: ClientIndex, node: NodeId) {
         let spec = self.spec(client);
         let index = spec.nodes.iter().position(|known| *known == node);
         spec.nodes.rotate_left(index.expect("the client knows all nodes"));
-        spec.roams = Roams::Stay;
+        spec.failover = FailoverPolicy::Stay;
     }
 
-    fn client(&mut self, mut spec: ClientSpec) -> ClientNo {
+    fn client(&mut self, mut spec: ClientSpec) -> ClientIndex {
         if !self.nodes.is_empty() {
             cluster::settle(&mut spec, &self.nodes, &mut self.rng);
         }
@@ -87,73 +88,73 @@ impl ScenarioBuilder {
     }
 
     /// QoS 1 or 2.
-    pub(super) fn reliable(&mut self) -> Qos {
-        if self.rng.chance(1, 2) { Qos::AtLeastOnce } else { Qos::ExactlyOnce }
+    pub(super) fn reliable(&mut self) -> QoS {
+        if self.rng.chance(1, 2) { QoS::AtLeastOnce } else { QoS::ExactlyOnce }
     }
 
     /// A random QoS.
-    pub(super) fn any_qos(&mut self) -> Qos {
-        *self.rng.pick(&[Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce])
+    pub(super) fn any_qos(&mut self) -> QoS {
+        *self.rng.pick(&[QoS::AtMostOnce, QoS::AtLeastOnce, QoS::ExactlyOnce])
     }
 
     /// Adds a client with a persistent session.
-    pub(super) fn durable(&mut self, client_id: &str) -> ClientNo {
+    pub(super) fn durable(&mut self, client_id: &str) -> ClientIndex {
         let version = self.version();
         self.client(ClientSpec::durable(client_id, version))
     }
 
     /// Adds an MQTT 5 client with a persistent session.
-    pub(super) fn durable_v5(&mut self, client_id: &str) -> ClientNo {
+    pub(super) fn durable_v5(&mut self, client_id: &str) -> ClientIndex {
         self.client(ClientSpec::durable(client_id, Version::V5))
     }
 
     /// Adds a client whose session ends with its connection.
-    pub(super) fn clean(&mut self, client_id: &str) -> ClientNo {
+    pub(super) fn clean(&mut self, client_id: &str) -> ClientIndex {
         let version = self.version();
         self.client(ClientSpec::clean(client_id, version))
     }
 
     /// Mutable access to a client's specification.
-    pub(super) fn spec(&mut self, client: ClientNo) -> &mut ClientSpec {
+    pub(super) fn spec(&mut self, client: ClientIndex) -> &mut ClientSpec {
         &mut self.scenario.clients[client.index()]
     }
 
     /// Gives a client this will message.
-    pub(super) fn will(&mut self, client: ClientNo, topic: &str, qos: Qos, delay_s: u32) {
+    pub(super) fn will(&mut self, client: ClientIndex, topic: &str, qos: QoS, delay_s: u32) {
         self.spec(client).will =
             Some(WillSpec { topic: topic.to_owned(), qos, retain: false, delay_s, expiry_s: None });
     }
 
-    pub(super) fn at(&mut self, at_ms: u64, client: ClientNo, action: Action) -> StepId {
-        self.scenario.step(When::At(Instant::from_millis(at_ms)), client, action)
+    pub(super) fn at(&mut self, at_ms: u64, client: ClientIndex, action: Action) -> StepId {
+        self.scenario.step(Trigger::At(Instant::from_millis(at_ms)), client, action)
     }
 
-    pub(super) fn subscribe(&mut self, at_ms: u64, client: ClientNo, filter: &str, qos: Qos) -> StepId {
+    pub(super) fn subscribe(&mut self, at_ms: u64, client: ClientIndex, filter: &str, qos: QoS) -> StepId {
         self.at(at_ms, client, subscribe_to(filter, qos))
     }
 
-    pub(super) fn publish(&mut self, at_ms: u64, client: ClientNo, topic: &str, qos: Qos) -> StepId {
+    pub(super) fn publish(&mut self, at_ms: u64, client: ClientIndex, topic: &str, qos: QoS) -> StepId {
         self.at(at_ms, client, Action::Publish(PublishSpec::new(topic, qos)))
     }
 
-    pub(super) fn connect(&mut self, at_ms: u64, client: ClientNo) -> StepId {
+    pub(super) fn connect(&mut self, at_ms: u64, client: ClientIndex) -> StepId {
         self.at(at_ms, client, Action::Connect { clean_start: None, node: None })
     }
 
     /// Lets a client connect to this node.
-    pub(super) fn connect_to(&mut self, at_ms: u64, client: ClientNo, node: NodeId) -> StepId {
+    pub(super) fn connect_to(&mut self, at_ms: u64, client: ClientIndex, node: NodeId) -> StepId {
         self.at(at_ms, client, Action::Connect { clean_start: None, node: Some(node) })
     }
 
     /// Disconnects a client, with or without a DISCONNECT packet.
-    pub(super) fn leave(&mut self, at_ms: u64, client: ClientNo) -> StepId {
+    pub(super) fn leave(&mut self, at_ms: u64, client: ClientIndex) -> StepId {
         let action =
             if self.rng.chance(1, 2) { Action::Drop } else { Action::Disconnect(Disconnect::default()) };
         self.at(at_ms, client, action)
     }
 
     /// Takes a client offline from `from_ms` to `until_ms`.
-    pub(super) fn away(&mut self, client: ClientNo, from_ms: u64, until_ms: u64) {
+    pub(super) fn away(&mut self, client: ClientIndex, from_ms: u64, until_ms: u64) {
         self.leave(from_ms, client);
         self.connect(until_ms, client);
     }
@@ -163,7 +164,7 @@ impl ScenarioBuilder {
     pub(super) fn read_shard_time(&mut self, topics: &[&str], from_ms: u64, until_ms: u64) {
         let writer = self.durable_v5("time-writer");
         for topic in topics {
-            let spec = PublishSpec::new(topic, Qos::AtLeastOnce);
+            let spec = PublishSpec::new(topic, QoS::AtLeastOnce);
             self.at(
                 from_ms,
                 writer,
@@ -176,7 +177,7 @@ impl ScenarioBuilder {
             let at_ms = until_ms + number * 250;
             self.connect(at_ms, reader);
             for topic in topics {
-                self.subscribe(at_ms + 10, reader, topic, Qos::AtLeastOnce);
+                self.subscribe(at_ms + 10, reader, topic, QoS::AtLeastOnce);
             }
         }
     }
@@ -209,7 +210,7 @@ impl ScenarioBuilder {
     pub(super) fn maybe_slow_disk(&mut self) {
         if self.rng.chance(1, 2) {
             for node in &mut self.scenario.topology.nodes {
-                node.sync_us = Span { min: 5_000, max: 60_000 };
+                node.sync_us = RandomRange { min: 5_000, max: 60_000 };
             }
         }
     }
@@ -218,31 +219,31 @@ impl ScenarioBuilder {
     /// publishes to `topics`.
     pub(super) fn work(
         &mut self,
-        client: ClientNo,
+        client: ClientIndex,
         span: (u64, u64),
         pause_ms: (u64, u64),
-        weights: Weights,
+        weights: OpWeights,
         topics: &[&str],
     ) {
         let workload = Workload {
             from: Instant::from_millis(span.0),
             until: Instant::from_millis(span.1),
-            pause_ms: Span { min: pause_ms.0, max: pause_ms.1 },
+            pause_ms: RandomRange { min: pause_ms.0, max: pause_ms.1 },
             weights,
             topics: topics.iter().map(|topic| (*topic).to_owned()).collect(),
             subscriptions: Vec::new(),
             initial: 0,
             subscription_ids: false,
-            payload_bytes: Span { min: 0, max: 200 },
+            payload_bytes: RandomRange { min: 0, max: 200 },
             expiry_percent: 0,
-            expiry_s: Span::default(),
+            expiry_s: RandomRange::default(),
         };
         self.spec(client).workload = Some(workload);
     }
 
     /// The finished scenario. `safety_ms` is the length of the phase with workloads and faults.
     pub(super) fn ends(mut self, safety_ms: u64) -> Scenario {
-        self.scenario.phases = Phases { safety_ms, liveness_ms: LIVENESS_MS, ..self.scenario.phases };
+        self.scenario.phases = PhaseDurations { safety_ms, liveness_ms: LIVENESS_MS, ..self.scenario.phases };
         let heal_at = self.scenario.phases.heal_at();
         for Fault { until, .. } in &mut self.scenario.faults {
             *until = (*until).min(heal_at);
@@ -255,18 +256,18 @@ impl ScenarioBuilder {
 }
 
 /// SUBSCRIBE to one filter.
-pub(super) fn subscribe_to(filter: &str, qos: Qos) -> Action {
+pub(super) fn subscribe_to(filter: &str, qos: QoS) -> Action {
     Action::Subscribe { filters: vec![Subscription::plain(filter, qos)], subscription_id: None }
 }
 
 /// Publishes of QoS 1 and 2, in equal parts.
-pub(super) const RELIABLE: Weights = Weights { publish_qos1: 1, publish_qos2: 1, ..NOTHING };
+pub(super) const RELIABLE: OpWeights = OpWeights { publish_qos1: 1, publish_qos2: 1, ..NOTHING };
 
 /// Publishes of QoS 2.
-pub(super) const EXACTLY_ONCE: Weights = Weights { publish_qos2: 1, ..NOTHING };
+pub(super) const EXACTLY_ONCE: OpWeights = OpWeights { publish_qos2: 1, ..NOTHING };
 
 /// Operation weights that are all zero.
-pub(super) const NOTHING: Weights = Weights {
+pub(super) const NOTHING: OpWeights = OpWeights {
     publish_qos0: 0,
     publish_qos1: 0,
     publish_qos2: 0,
@@ -280,5 +281,5 @@ pub(super) const NOTHING: Weights = Weights {
     takeover: 0,
     forget: 0,
     ping: 0,
-    misdeed: 0,
+    violation: 0,
 };

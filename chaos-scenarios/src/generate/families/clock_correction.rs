@@ -3,11 +3,11 @@
 
 use super::ScenarioFamily;
 use super::builder::ScenarioBuilder;
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "clock-set-right",
+    "clock-correction",
     "a correction of the wall clock makes sessions or messages expire early",
     "mosquitto#3238, mosquitto#3405, mosquitto#2205",
     make,
@@ -20,9 +20,9 @@ const MONTH_MS: i64 = 30 * 86_400_000;
 const LASTS_S: u32 = 60;
 
 fn make(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::new("clock-set-right", seed);
+    let mut builder = ScenarioBuilder::new("clock-correction", seed);
     let watcher = builder.durable("watcher");
-    builder.subscribe(20, watcher, "#", Qos::ExactlyOnce);
+    builder.subscribe(20, watcher, "#", QoS::ExactlyOnce);
     let publisher = builder.durable_v5("publisher");
     for topic in ["kept/a", "kept/b", "kept/c"] {
         let (at_ms, qos) = (builder.ms(100, 8_000), builder.reliable());
@@ -34,7 +34,7 @@ fn make(seed: u64) -> Scenario {
         builder.spec(client).session_expiry_s = LASTS_S;
         let qos = builder.reliable();
         builder.will(client, &format!("will/{name}"), qos, LASTS_S);
-        builder.subscribe(50, client, "kept/+", Qos::AtLeastOnce);
+        builder.subscribe(50, client, "kept/+", QoS::AtLeastOnce);
         // Some clients leave before the outage, and the outage disconnects the others.
         if builder.rng.chance(1, 2) {
             let (gone_ms, back_ms) = (builder.ms(500, 9_500), builder.ms(13_000, 14_000));
@@ -54,7 +54,7 @@ fn make(seed: u64) -> Scenario {
     };
     builder.fault(10_000, 12_000, outage);
     let late = builder.durable("late");
-    builder.subscribe(14_500, late, "kept/+", Qos::AtLeastOnce);
+    builder.subscribe(14_500, late, "kept/+", QoS::AtLeastOnce);
     builder.ends(16_000)
 }
 

@@ -3,11 +3,11 @@
 use super::ScenarioFamily;
 use super::builder::{NOTHING, RELIABLE, SETTLED_MS, ScenarioBuilder};
 use broker_core::ids::NodeId;
-use sim::history::{Disconnect, Qos};
-use sim::scenario::{Action, Scenario, Weights};
+use sim::history::{Disconnect, QoS};
+use sim::scenario::{Action, OpWeights, Scenario};
 
 pub(super) const SEND_AND_DISCONNECT: ScenarioFamily = ScenarioFamily::new(
-    "sends-and-leaves",
+    "publish-and-disconnect",
     "publishes that are pipelined between CONNECT and DISCONNECT are lost",
     "mosquitto's own test suite",
     send_and_disconnect,
@@ -15,7 +15,7 @@ pub(super) const SEND_AND_DISCONNECT: ScenarioFamily = ScenarioFamily::new(
 .of_one_version();
 
 pub(super) const EXPIRY: ScenarioFamily = ScenarioFamily::new(
-    "kept-for-so-long",
+    "disconnect-session-expiry",
     "the session expiry interval in DISCONNECT does not override the one in CONNECT",
     "ours",
     expiry,
@@ -23,7 +23,7 @@ pub(super) const EXPIRY: ScenarioFamily = ScenarioFamily::new(
 .of_one_version();
 
 pub(super) const FAULT_FREE: ScenarioFamily = ScenarioFamily::new(
-    "in-peace",
+    "no-faults",
     "an answer, a will or a CONNACK is delayed although there is no fault",
     "ours",
     fault_free,
@@ -31,8 +31,8 @@ pub(super) const FAULT_FREE: ScenarioFamily = ScenarioFamily::new(
 .of_one_version();
 
 fn send_and_disconnect(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::new("sends-and-leaves", seed);
-    for (name, qos) in [("reliable", Qos::ExactlyOnce), ("plain", Qos::AtMostOnce)] {
+    let mut builder = ScenarioBuilder::new("publish-and-disconnect", seed);
+    for (name, qos) in [("reliable", QoS::ExactlyOnce), ("plain", QoS::AtMostOnce)] {
         let reader = builder.durable(name);
         builder.subscribe(1_000, reader, "device/#", qos);
     }
@@ -64,13 +64,13 @@ fn send_and_disconnect(seed: u64) -> Scenario {
 }
 
 fn expiry(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::new("kept-for-so-long", seed);
+    let mut builder = ScenarioBuilder::new("disconnect-session-expiry", seed);
     let publisher = builder.durable("publisher");
     builder.work(publisher, (300, SETTLED_MS + 9_500), (50, 400), RELIABLE, &["t"]);
     for name in ["one", "two", "three", "four"] {
         let client = builder.durable_v5(name);
         builder.spec(client).session_expiry_s = *builder.rng.pick(&[1, 3_600, u32::MAX]);
-        builder.subscribe(50, client, "t", Qos::ExactlyOnce);
+        builder.subscribe(50, client, "t", QoS::ExactlyOnce);
         let session_expiry_s = Some(*builder.rng.pick(&[0, 1, 1, 3_600, u32::MAX]));
         let gone_ms = SETTLED_MS + builder.ms(0, 2_000);
         builder.at(gone_ms, client, Action::Disconnect(Disconnect { reason: 0, session_expiry_s }));
@@ -81,14 +81,14 @@ fn expiry(seed: u64) -> Scenario {
 }
 
 fn fault_free(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::new("in-peace", seed);
+    let mut builder = ScenarioBuilder::new("no-faults", seed);
     let watcher = builder.durable("watcher");
-    builder.subscribe(50, watcher, "will/#", Qos::ExactlyOnce);
+    builder.subscribe(50, watcher, "will/#", QoS::ExactlyOnce);
     for name in ["one", "two", "three", "four"] {
         let client = if builder.rng.chance(2, 3) { builder.durable(name) } else { builder.clean(name) };
         let (qos, delay_s) = (builder.reliable(), builder.ms(0, 3));
         builder.will(client, &format!("will/{name}"), qos, u32::try_from(delay_s).expect("a small number"));
-        builder.subscribe(50, client, &format!("{name}/#"), Qos::AtLeastOnce);
+        builder.subscribe(50, client, &format!("{name}/#"), QoS::AtLeastOnce);
         let mut at_ms = SETTLED_MS + builder.ms(0, 2_000);
         for _ in 0..3 {
             match builder.rng.below(3) {
@@ -102,7 +102,7 @@ fn fault_free(seed: u64) -> Scenario {
             at_ms += builder.ms(500, 2_000);
         }
         let weights =
-            Weights { publish_qos1: 1, publish_qos2: 1, subscribe: 1, unsubscribe: 1, ping: 1, ..NOTHING };
+            OpWeights { publish_qos1: 1, publish_qos2: 1, subscribe: 1, unsubscribe: 1, ping: 1, ..NOTHING };
         builder.work(
             client,
             (SETTLED_MS, SETTLED_MS + 14_000),

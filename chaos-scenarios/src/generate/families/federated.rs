@@ -5,8 +5,8 @@ use super::ScenarioFamily;
 use super::builder::ScenarioBuilder;
 use broker_core::ids::NodeId;
 use chaos_checkers::architectures;
-use sim::history::Qos;
-use sim::scenario::{Action, FaultKind, NodeSpec, PublishSpec, Scenario, Span};
+use sim::history::QoS;
+use sim::scenario::{Action, FaultKind, NodeSpec, PublishSpec, RandomRange, Scenario};
 
 /// Each family, with the name of its architecture.
 pub(super) const ALL: [(&str, ScenarioFamily); 4] =
@@ -45,11 +45,11 @@ fn one_message(seed: u64) -> Scenario {
     for node in [1, 2, 3] {
         let subscriber = builder.clean(&format!("subscriber-{node}"));
         builder.prefer_node(subscriber, NodeId(node));
-        builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+        builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
     }
     let publisher = builder.clean("publisher");
     builder.prefer_node(publisher, NodeId(1));
-    builder.publish(200, publisher, "t/a", Qos::ExactlyOnce);
+    builder.publish(200, publisher, "t/a", QoS::ExactlyOnce);
     let mut scenario = builder.ends(1_000);
     // Long enough for a forwarding loop to show, and short enough to draw the run as a timeline.
     scenario.phases.liveness_ms = 2_000;
@@ -65,10 +65,10 @@ fn two_sessions(seed: u64) -> Scenario {
         builder.prefer_node(device, node);
         builder.spec(device).connect_at = None;
         builder.connect(connect_ms, device);
-        builder.subscribe(connect_ms + 100, device, "t/#", Qos::AtLeastOnce);
+        builder.subscribe(connect_ms + 100, device, "t/#", QoS::AtLeastOnce);
     }
     // Nodes queue messages for unreachable peers, and deliver them when the partition heals.
-    for (name, node, qos) in [("here", cut_off, Qos::AtLeastOnce), ("there", others[1], Qos::AtMostOnce)] {
+    for (name, node, qos) in [("here", cut_off, QoS::AtLeastOnce), ("there", others[1], QoS::AtMostOnce)] {
         let publisher = builder.clean(name);
         builder.prefer_node(publisher, node);
         for at_ms in [5_000, 6_400, 7_000] {
@@ -82,7 +82,7 @@ fn restart(seed: u64) -> Scenario {
     let mut builder = three_nodes(RESTART.name, "routes", seed);
     let subscriber = builder.durable("subscriber");
     builder.prefer_node(subscriber, NodeId(1));
-    builder.subscribe(500, subscriber, "t/#", Qos::AtLeastOnce);
+    builder.subscribe(500, subscriber, "t/#", QoS::AtLeastOnce);
     // The subscriber always uses the same node, because its session exists only there.
     builder.spec(subscriber).nodes.truncate(1);
     let back_ms = builder.ms(2_100, 3_000);
@@ -90,7 +90,7 @@ fn restart(seed: u64) -> Scenario {
     // Publish long after the nodes have reconnected, so that the checkers accept no message loss.
     let publisher = builder.clean("publisher");
     builder.prefer_node(publisher, NodeId(2));
-    builder.publish(18_000, publisher, "t/a", Qos::AtLeastOnce);
+    builder.publish(18_000, publisher, "t/a", QoS::AtLeastOnce);
     builder.ends(19_000)
 }
 
@@ -100,12 +100,12 @@ fn large_payloads(seed: u64) -> Scenario {
     let (publisher, subscriber) = (builder.clean("publisher"), builder.clean("subscriber"));
     builder.prefer_node(publisher, NodeId(2));
     builder.prefer_node(subscriber, NodeId(3));
-    builder.subscribe(500, subscriber, "t/#", Qos::AtLeastOnce);
+    builder.subscribe(500, subscriber, "t/#", QoS::AtLeastOnce);
     // The tree edge between the clients' nodes exists only while the root is down.
     let back_ms = builder.ms(3_000, 3_500);
     builder.fault(1_000, back_ms, FaultKind::Kill { node: NodeId(1) });
     for at_ms in (2_900..5_000).step_by(100) {
-        let publish = PublishSpec { payload_bytes: Some(8_000), ..PublishSpec::new("t/a", Qos::AtLeastOnce) };
+        let publish = PublishSpec { payload_bytes: Some(8_000), ..PublishSpec::new("t/a", QoS::AtLeastOnce) };
         builder.at(at_ms, publisher, Action::Publish(publish));
     }
     builder.ends(6_000)
@@ -118,26 +118,26 @@ fn three_nodes(name: &str, architecture: &str, seed: u64) -> ScenarioBuilder {
     builder.nodes = [1, 2, 3].map(NodeId).to_vec();
     builder.scenario.topology.nodes =
         builder.nodes.iter().map(|node| NodeSpec { node: *node, ..template.clone() }).collect();
-    builder.scenario.topology.peers.latency_us = Span { min: 5_000, max: 10_000 };
+    builder.scenario.topology.peers.latency_us = RandomRange { min: 5_000, max: 10_000 };
     builder.scenario.architecture = architectures::find(architecture).expect("the architecture exists").kind;
     builder
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::check::case::Case;
+    use crate::check::case::SimCase;
     use crate::generate::families::find;
     use crate::generate::seeded_bugs::SeededBug;
     use sim::RunOptions;
-    use sim::history::{ClientNo, Packet, What};
+    use sim::history::{ClientIndex, EventKind, Packet};
     use std::collections::BTreeMap;
 
     /// The topics of the messages that each client received, one entry for each message.
-    fn received(name: &str, bug: SeededBug) -> BTreeMap<ClientNo, Vec<String>> {
-        let case = Case::of(find(name).expect("the scenario family exists"), 1, bug);
-        let mut received: BTreeMap<ClientNo, Vec<String>> = BTreeMap::new();
+    fn received(name: &str, bug: SeededBug) -> BTreeMap<ClientIndex, Vec<String>> {
+        let case = SimCase::of(find(name).expect("the scenario family exists"), 1, bug);
+        let mut received: BTreeMap<ClientIndex, Vec<String>> = BTreeMap::new();
         for record in case.perform(RunOptions::default()).history.records {
-            if let What::Received { client, packet: Packet::Publish(publish), .. } = record.what {
+            if let EventKind::Received { client, packet: Packet::Publish(publish), .. } = record.kind {
                 received.entry(client).or_default().push(publish.topic.to_string());
             }
         }
@@ -155,14 +155,15 @@ mod tests {
     #[test]
     fn both_sides_of_a_partition_serve_one_identifier() {
         let case =
-            Case::of(find("routes/two-sessions").expect("the scenario family exists"), 1, SeededBug::None);
+            SimCase::of(find("routes/two-sessions").expect("the scenario family exists"), 1, SeededBug::None);
         let records = case.perform(RunOptions::default()).history.records;
-        let when = |happens: fn(&What) -> bool| records.iter().position(|record| happens(&record.what));
-        const SECOND: ClientNo = ClientNo(1);
-        let accepted =
-            when(|what| matches!(what, What::Received { client: SECOND, packet: Packet::ConnAck(_), .. }));
-        let cut_off = when(|what| matches!(what, What::Closed { client: ClientNo(0), .. }));
-        let healed = when(|what| matches!(what, What::FaultEnded { .. }));
+        let when = |happens: fn(&EventKind) -> bool| records.iter().position(|record| happens(&record.kind));
+        const SECOND: ClientIndex = ClientIndex(1);
+        let accepted = when(|kind| {
+            matches!(kind, EventKind::Received { client: SECOND, packet: Packet::ConnAck(_), .. })
+        });
+        let cut_off = when(|kind| matches!(kind, EventKind::Closed { client: ClientIndex(0), .. }));
+        let healed = when(|kind| matches!(kind, EventKind::FaultEnded { .. }));
         assert!(
             accepted.is_some() && accepted < healed && healed < cut_off,
             "{accepted:?} {healed:?} {cut_off:?}"

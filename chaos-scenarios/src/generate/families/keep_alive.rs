@@ -2,8 +2,8 @@
 
 use super::ScenarioFamily;
 use super::builder::{NOTHING, ScenarioBuilder};
-use sim::history::Qos;
-use sim::scenario::{Direction, FaultKind, Scenario, Weights};
+use sim::history::QoS;
+use sim::scenario::{Direction, FaultKind, OpWeights, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "keep-alive",
@@ -15,19 +15,19 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("keep-alive", seed);
     let watcher = builder.durable("watcher");
-    builder.subscribe(20, watcher, "will/#", Qos::AtLeastOnce);
+    builder.subscribe(20, watcher, "will/#", QoS::AtLeastOnce);
     for name in ["one", "two", "three"] {
         let client = if builder.rng.chance(1, 2) { builder.durable(name) } else { builder.clean(name) };
         builder.spec(client).keep_alive_s = 1 + u16::try_from(builder.rng.below(2)).expect("below two");
         builder.spec(client).conduct.patience_ms = builder.ms(500, 6_000);
-        builder.will(client, &format!("will/{name}"), Qos::AtLeastOnce, 0);
+        builder.will(client, &format!("will/{name}"), QoS::AtLeastOnce, 0);
         // The client also sends requests. An answer after a silence shows that the broker kept the
         // connection.
         builder.work(
             client,
             (200, 7_500),
             (100, 900),
-            Weights { publish_qos1: 1, ping: 1, ..NOTHING },
+            OpWeights { publish_qos1: 1, ping: 1, ..NOTHING },
             &["t"],
         );
         if builder.rng.chance(3, 4) {

@@ -10,6 +10,7 @@ pub mod cluster;
 mod delivery;
 mod disconnects;
 mod federated;
+pub(crate) mod former_names;
 mod general;
 mod hostile_clients;
 mod keep_alive;
@@ -39,16 +40,16 @@ pub struct ScenarioFamily {
     /// The source of that failure: a public issue, or `ours`.
     pub source: &'static str,
     /// Creates the scenario for a seed.
-    make: Source,
+    make: ScenarioSource,
     /// The seeded bug that its campaigns enable by default.
-    pub(crate) mistake: SeededBug,
+    pub(crate) seeded_bug: SeededBug,
     /// Whether acknowledged data may be lost, through asynchronous writes or damage to the disk.
     may_lose_data: bool,
     /// The family runs in only one of this many rounds of a campaign. The number is above one for slow
     /// families.
     rarity: u64,
     /// The nodes that the family runs on.
-    placement: Placement,
+    placement: FamilyTopology,
     /// Whether some of its nodes may start with an older version.
     mixed: bool,
     /// The known limitations of the family's architecture.
@@ -58,21 +59,21 @@ pub struct ScenarioFamily {
 }
 
 /// A family of scenarios that is defined at run time.
-pub(crate) trait Template: Debug + Sync + RefUnwindSafe {
+pub(crate) trait ScenarioTemplate: Debug + Sync + RefUnwindSafe {
     /// The scenario for `seed`.
     fn scenario(&self, seed: u64) -> Scenario;
 }
 
 /// Creates the scenarios of a family.
 #[derive(Clone, Copy, Debug)]
-enum Source {
+enum ScenarioSource {
     BuiltIn(fn(u64) -> Scenario),
-    Template(&'static dyn Template),
+    Template(&'static dyn ScenarioTemplate),
 }
 
 /// The nodes that a family runs on.
 #[derive(Clone, Copy, Debug)]
-enum Placement {
+enum FamilyTopology {
     /// The nodes of the generated scenario.
     AsGenerated,
     /// A cluster, although the scenario is made for one node.
@@ -141,11 +142,11 @@ impl ScenarioFamily {
             name,
             about,
             source,
-            make: Source::BuiltIn(make),
-            mistake: SeededBug::None,
+            make: ScenarioSource::BuiltIn(make),
+            seeded_bug: SeededBug::None,
             may_lose_data: false,
             rarity: 1,
-            placement: Placement::AsGenerated,
+            placement: FamilyTopology::AsGenerated,
             mixed: true,
             shortcomings: &[],
             is_guided: false,
@@ -155,8 +156,8 @@ impl ScenarioFamily {
     /// A family whose scenarios come from a file.
     pub(crate) fn from_template(
         name: &'static str,
-        template: &'static dyn Template,
-        mistake: SeededBug,
+        template: &'static dyn ScenarioTemplate,
+        seeded_bug: SeededBug,
         shortcomings: &'static [Shortcoming],
         may_lose_data: bool,
     ) -> Self {
@@ -164,11 +165,11 @@ impl ScenarioFamily {
             name,
             about: "a scenario file",
             source: name,
-            make: Source::Template(template),
-            mistake,
+            make: ScenarioSource::Template(template),
+            seeded_bug,
             may_lose_data,
             rarity: 1,
-            placement: Placement::AsGenerated,
+            placement: FamilyTopology::AsGenerated,
             mixed: false,
             shortcomings,
             is_guided: false,
@@ -177,7 +178,7 @@ impl ScenarioFamily {
 
     /// Whether the family's scenarios come from a file.
     pub(crate) fn is_from_file(&self) -> bool {
-        matches!(self.make, Source::Template(_))
+        matches!(self.make, ScenarioSource::Template(_))
     }
 
     /// The same family, but acknowledged data may be lost in it.
@@ -226,13 +227,14 @@ impl ScenarioFamily {
     /// The same family on a cluster. Its name is allocated once in each process.
     fn in_cluster(&self) -> Self {
         let name = Box::leak(format!("cluster/{}", self.name).into_boxed_str());
-        ScenarioFamily { name, placement: Placement::Cluster, ..*self }
+        ScenarioFamily { name, placement: FamilyTopology::Cluster, ..*self }
     }
 
     /// The same family on another architecture.
     fn in_architecture(&self, architecture: &'static Architecture) -> Self {
         let name = Box::leak(format!("{}/{}", architecture.name, self.name).into_boxed_str());
-        let (placement, shortcomings) = (Placement::Architecture(architecture), architecture.shortcomings);
+        let (placement, shortcomings) =
+            (FamilyTopology::Architecture(architecture), architecture.shortcomings);
         ScenarioFamily { name, placement, shortcomings, ..*self }
     }
 
@@ -259,7 +261,7 @@ impl ScenarioFamily {
 
     /// The scenario of `seed`.
     pub fn scenario(&self, seed: u64) -> Scenario {
-        self.scenario_with(seed, self.mistake)
+        self.scenario_with(seed, self.seeded_bug)
     }
 
     /// The scenario of `seed` for brokers with the seeded `bug`, which affects the faults of a nemesis.
@@ -281,13 +283,13 @@ impl ScenarioFamily {
     /// The scenario of `seed`, without the faults of a nemesis.
     fn generate(&self, seed: u64) -> Scenario {
         let mut scenario = match self.make {
-            Source::BuiltIn(make) => make(seed),
-            Source::Template(template) => return template.scenario(seed),
+            ScenarioSource::BuiltIn(make) => make(seed),
+            ScenarioSource::Template(template) => return template.scenario(seed),
         };
         match self.placement {
-            Placement::AsGenerated => {}
-            Placement::Cluster => scenario = generator::cluster::in_cluster(scenario),
-            Placement::Architecture(architecture) => {
+            FamilyTopology::AsGenerated => {}
+            FamilyTopology::Cluster => scenario = generator::cluster::in_cluster(scenario),
+            FamilyTopology::Architecture(architecture) => {
                 scenario = generator::by_architecture::in_architecture(scenario, architecture.kind);
                 architecture.set_placement(&mut scenario);
             }

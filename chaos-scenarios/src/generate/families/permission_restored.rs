@@ -3,11 +3,11 @@
 use super::ScenarioFamily;
 use super::builder::{EXACTLY_ONCE, ScenarioBuilder};
 use broker_core::time::Instant;
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{AccessAction, AccessList, AccessRule, FaultKind, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "right-regained",
+    "permission-restored",
     "an accepted QoS 2 message is duplicated because its publisher briefly lost the permission to publish",
     "ours",
     make,
@@ -16,10 +16,10 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 .of_one_version();
 
 fn make(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::new("right-regained", seed);
+    let mut builder = ScenarioBuilder::new("permission-restored", seed);
     let publisher = builder.durable_v5("publisher");
     let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "#", Qos::ExactlyOnce);
+    builder.subscribe(20, subscriber, "#", QoS::ExactlyOnce);
     builder.work(publisher, (200, 4_000), (1, 30), EXACTLY_ONCE, &["t", "u"]);
     builder.spec(publisher).conduct.inflight_max = 8;
     let list = |from_ms, rules| AccessList { from: Instant::from_millis(from_ms), rules, otherwise: true };

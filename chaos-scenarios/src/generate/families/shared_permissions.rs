@@ -7,7 +7,7 @@ use broker_core::time::Instant;
 use sim::scenario::{AccessAction, AccessList, AccessRule, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "shared-rights",
+    "shared-permissions",
     "a message is dispatched to a group member that may not read it, although another member may",
     "ours",
     make,

@@ -2,8 +2,8 @@
 
 use super::ScenarioFamily;
 use super::builder::{NOTHING, ScenarioBuilder};
-use sim::history::Qos;
-use sim::scenario::{Scenario, Weights};
+use sim::history::QoS;
+use sim::scenario::{OpWeights, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "takeover-in-flight",
@@ -15,11 +15,11 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("takeover-in-flight", seed);
     let publisher = builder.durable("publisher");
-    builder.work(publisher, (200, 3_800), (2, 30), Weights { takeover: 1, ..many(20) }, &["t/a", "t/b"]);
+    builder.work(publisher, (200, 3_800), (2, 30), OpWeights { takeover: 1, ..many(20) }, &["t/a", "t/b"]);
     let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t/#", Qos::ExactlyOnce);
+    builder.subscribe(20, subscriber, "t/#", QoS::ExactlyOnce);
     builder.spec(subscriber).conduct.ack_ms.max = builder.ms(0, 60);
-    builder.work(subscriber, (300, 3_800), (20, 300), Weights { takeover: 1, ..NOTHING }, &[]);
+    builder.work(subscriber, (300, 3_800), (20, 300), OpWeights { takeover: 1, ..NOTHING }, &[]);
     if builder.rng.chance(1, 2) {
         // A second client with the same client identifier.
         let other = builder.durable("subscriber");
@@ -40,6 +40,6 @@ fn make(seed: u64) -> Scenario {
 }
 
 /// Publishes of QoS 1 and 2, `times` as often as anything else.
-fn many(times: u16) -> Weights {
-    Weights { publish_qos1: times, publish_qos2: times, ..NOTHING }
+fn many(times: u16) -> OpWeights {
+    OpWeights { publish_qos1: times, publish_qos2: times, ..NOTHING }
 }

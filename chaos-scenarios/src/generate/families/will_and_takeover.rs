@@ -3,8 +3,8 @@
 
 use super::ScenarioFamily;
 use super::builder::{NOTHING, ScenarioBuilder};
-use sim::history::Qos;
-use sim::scenario::{Scenario, Weights};
+use sim::history::QoS;
+use sim::scenario::{OpWeights, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "will-and-takeover",
@@ -16,7 +16,7 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("will-and-takeover", seed);
     let watcher = builder.durable_v5("watcher");
-    builder.subscribe(20, watcher, "will/#", Qos::AtLeastOnce);
+    builder.subscribe(20, watcher, "will/#", QoS::AtLeastOnce);
     for name in ["one", "two", "three", "four"] {
         let client = builder.durable(name);
         let delay_s = if builder.rng.chance(1, 2) {
@@ -27,7 +27,7 @@ fn make(seed: u64) -> Scenario {
         let qos = builder.reliable();
         builder.will(client, &format!("will/{name}"), qos, delay_s);
         let ops =
-            Weights { disconnect: 1, disconnect_with_will: 1, drop: 2, takeover: 2, ping: 4, ..NOTHING };
+            OpWeights { disconnect: 1, disconnect_with_will: 1, drop: 2, takeover: 2, ping: 4, ..NOTHING };
         builder.work(client, (300, 4_000), (50, 900), ops, &[]);
         builder.spec(client).conduct.backoff.max_ms = builder.ms(50, 3_000);
         builder.spec(client).conduct.backoff.first_ms = builder.ms(10, 2_500);

@@ -2,7 +2,7 @@
 
 use super::ScenarioFamily;
 use super::builder::ScenarioBuilder;
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::Scenario;
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -15,7 +15,7 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("will-at-node-death", seed);
     let watcher = builder.durable("watcher");
-    builder.subscribe(20, watcher, "will/+", Qos::ExactlyOnce);
+    builder.subscribe(20, watcher, "will/+", QoS::ExactlyOnce);
     for name in ["one", "two", "three"] {
         let client = if builder.rng.chance(1, 2) { builder.durable(name) } else { builder.clean(name) };
         let (qos, delay_s) = (builder.reliable(), u32::try_from(builder.rng.below(3)).expect("below three"));

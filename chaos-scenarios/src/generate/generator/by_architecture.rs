@@ -1,12 +1,12 @@
 //! Turns single-node scenarios into scenarios for any architecture.
 
-use super::cluster::faults::ClusterFamilies;
+use super::cluster::faults::ClusterFaultClasses;
 use super::cluster::{found, in_cluster, shift, spread};
 use broker_core::RoutingPolicy;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::limits::Limits;
-use sim::scenario::{Action, Architecture, BrokerOption, FaultKind, Roams, Scenario, Threshold};
+use sim::scenario::{Action, Architecture, BrokerOption, FailoverPolicy, FaultKind, Scenario, Threshold};
 use std::collections::BTreeMap;
 
 /// Turns a single-node scenario into one for nodes of this architecture. If nodes do not know each
@@ -55,10 +55,10 @@ pub(crate) fn in_architecture(mut scenario: Scenario, kind: Architecture) -> Sce
         let mut homes = BTreeMap::new();
         for client in &mut scenario.clients {
             let home = *homes.entry(client.client_id.clone()).or_insert_with(|| *rng.pick(&nodes));
-            (client.nodes, client.roams) = (vec![home], Roams::Stay);
+            (client.nodes, client.failover) = (vec![home], FailoverPolicy::Stay);
         }
     }
-    let families = ClusterFamilies::draw(&mut rng);
+    let families = ClusterFaultClasses::draw(&mut rng);
     let heal_ms = scenario.phases.safety_ms;
     for _ in 0..rng.below(4) {
         let from_ms = rng.below(heal_ms.saturating_sub(500).max(1));

@@ -3,16 +3,18 @@
 use super::SAFETY_MS;
 use broker_core::time::Instant;
 use proptest::prelude::{Just, Strategy, any, prop};
-use sim::history::{Qos, Subscription, Version};
-use sim::scenario::{Backoff, CleanStart, ClientSpec, Conduct, Span, Weights, WillSpec, Workload};
+use sim::history::{QoS, Subscription, Version};
+use sim::scenario::{
+    Backoff, CleanStart, ClientBehaviour, ClientSpec, OpWeights, RandomRange, WillSpec, Workload,
+};
 
 /// The workload settings that all base clients of a scenario share.
 #[derive(Clone, Debug)]
-pub(super) struct Profile {
-    weights: Weights,
+pub(super) struct WorkloadProfile {
+    weights: OpWeights,
     topics: Vec<String>,
-    pause_ms: Span,
-    payload_bytes: Span,
+    pause_ms: RandomRange,
+    payload_bytes: RandomRange,
     expiry_percent: u8,
     wills: bool,
     shared: bool,
@@ -24,7 +26,7 @@ const FILTERS: [&str; 8] = ["a/b", "a/+", "a/#", "#", "+/c", "b/c", "a/b", "b/+"
 const GROUPS: [&str; 3] = ["$share/g/a/+", "$share/g/#", "$share/h/a/b"];
 const TOPICS: [&str; 5] = ["a/b", "a/c", "b/c", "a", "will/x"];
 
-pub(super) fn profile() -> impl Strategy<Value = Profile> {
+pub(super) fn profile() -> impl Strategy<Value = WorkloadProfile> {
     let pause = prop::sample::select(vec![(1, 10), (5, 60), (20, 300)]);
     let payload = prop::sample::select(vec![(0, 20), (0, 200), (500, 4_000)]);
     let flags =
@@ -32,11 +34,11 @@ pub(super) fn profile() -> impl Strategy<Value = Profile> {
     (weights(), 1..=TOPICS.len(), pause, payload, flags).prop_map(
         |(weights, topics, pause, payload, flags)| {
             let (expires, wills, shared, same_id) = flags;
-            Profile {
+            WorkloadProfile {
                 weights,
                 topics: TOPICS[..topics].iter().map(|topic| (*topic).to_owned()).collect(),
-                pause_ms: Span { min: pause.0, max: pause.1 },
-                payload_bytes: Span { min: payload.0, max: payload.1 },
+                pause_ms: RandomRange { min: pause.0, max: pause.1 },
+                payload_bytes: RandomRange { min: payload.0, max: payload.1 },
                 expiry_percent: if expires { 60 } else { 0 },
                 wills,
                 shared,
@@ -47,7 +49,7 @@ pub(super) fn profile() -> impl Strategy<Value = Profile> {
 }
 
 /// Turns each kind of operation off, or on with a weight.
-fn weights() -> impl Strategy<Value = Weights> {
+fn weights() -> impl Strategy<Value = OpWeights> {
     let often = || optional_weight(3, 40);
     let seldom = || optional_weight(1, 3);
     let publishes = (often(), often(), often(), seldom(), seldom());
@@ -55,7 +57,7 @@ fn weights() -> impl Strategy<Value = Weights> {
     let reconnects = (seldom(), seldom(), seldom(), seldom(), seldom());
     (publishes, subscriptions, reconnects, seldom(), prop::bool::weighted(0.15)).prop_map(
         |(publishes, subscriptions, reconnects, ping, violations)| {
-            let weights = Weights {
+            let weights = OpWeights {
                 publish_qos0: publishes.0,
                 publish_qos1: publishes.1,
                 publish_qos2: publishes.2,
@@ -69,11 +71,11 @@ fn weights() -> impl Strategy<Value = Weights> {
                 takeover: reconnects.3,
                 forget: reconnects.4,
                 ping,
-                misdeed: u16::from(violations),
+                violation: u16::from(violations),
             };
             let silent = weights.publish_qos0 + weights.publish_qos1 + weights.publish_qos2 == 0;
             // A scenario without any publish would test nothing.
-            Weights { publish_qos1: if silent { 20 } else { weights.publish_qos1 }, ..weights }
+            OpWeights { publish_qos1: if silent { 20 } else { weights.publish_qos1 }, ..weights }
         },
     )
 }
@@ -83,7 +85,7 @@ fn optional_weight(low: u16, high: u16) -> impl Strategy<Value = u16> {
     (any::<bool>(), low..=high).prop_map(|(on, weight)| if on { weight } else { 0 })
 }
 
-pub(super) fn client(profile: &Profile, number: usize) -> impl Strategy<Value = ClientSpec> + use<> {
+pub(super) fn client(profile: &WorkloadProfile, number: usize) -> impl Strategy<Value = ClientSpec> + use<> {
     let profile = profile.clone();
     let same_id = profile.same_id;
     (identity(&profile, number), connect_options(), conduct(), workload(&profile)).prop_map(
@@ -109,7 +111,7 @@ fn connect_options() -> impl Strategy<Value = (bool, u16, bool, u16, bool, u16)>
     (prop::bool::weighted(0.3), 1..=8_u16, prop::bool::weighted(0.1), aliases, any::<bool>(), keep_alive)
 }
 
-fn identity(profile: &Profile, number: usize) -> impl Strategy<Value = ClientSpec> + use<> {
+fn identity(profile: &WorkloadProfile, number: usize) -> impl Strategy<Value = ClientSpec> + use<> {
     let (wills, same_id) = (profile.wills, profile.same_id);
     let version = prop::sample::select(vec![Version::V5, Version::V5, Version::V311]);
     let kind = prop::sample::select(vec![0_u8, 0, 0, 1, 2, 3]);
@@ -144,7 +146,7 @@ fn will() -> impl Strategy<Value = Option<WillSpec>> {
     })
 }
 
-fn conduct() -> impl Strategy<Value = Conduct> {
+fn conduct() -> impl Strategy<Value = ClientBehaviour> {
     let ack = prop::sample::select(vec![0, 0, 5, 200]);
     let percent = || prop::sample::select(vec![0_u8, 0, 0, 20]);
     let backoff = prop::sample::select(vec![(1, 20), (20, 500), (1_000, 3_000)]);
@@ -157,20 +159,20 @@ fn conduct() -> impl Strategy<Value = Conduct> {
             backoff,
             rising_ids,
             inflight_max,
-        )| Conduct {
-            ack_ms: Span { min: 0, max: ack_max_ms },
+        )| ClientBehaviour {
+            ack_ms: RandomRange { min: 0, max: ack_max_ms },
             answers_in_order,
             double_pubrel_percent,
             refuse_percent,
             backoff: Backoff { first_ms: backoff.0, max_ms: backoff.1 },
             rising_ids,
             inflight_max,
-            ..Conduct::default()
+            ..ClientBehaviour::default()
         },
     )
 }
 
-fn workload(profile: &Profile) -> impl Strategy<Value = Workload> + use<> {
+fn workload(profile: &WorkloadProfile) -> impl Strategy<Value = Workload> + use<> {
     let profile = profile.clone();
     let plain = prop::collection::vec((prop::sample::select(FILTERS.to_vec()), options()), 1..=4);
     let group = (prop::sample::select(GROUPS.to_vec()), qos());
@@ -194,7 +196,7 @@ fn workload(profile: &Profile) -> impl Strategy<Value = Workload> + use<> {
                 subscription_ids,
                 payload_bytes: profile.payload_bytes,
                 expiry_percent: profile.expiry_percent,
-                expiry_s: Span { min: 1, max: 5 },
+                expiry_s: RandomRange { min: 1, max: 5 },
             }
         },
     )
@@ -207,6 +209,6 @@ fn options() -> impl Strategy<Value = Subscription> {
     })
 }
 
-fn qos() -> impl Strategy<Value = Qos> {
-    prop::sample::select(vec![Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce])
+fn qos() -> impl Strategy<Value = QoS> {
+    prop::sample::select(vec![QoS::AtMostOnce, QoS::AtLeastOnce, QoS::ExactlyOnce])
 }

@@ -8,10 +8,11 @@ pub(crate) mod upgrades;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
-use faults::ClusterFamilies;
+use faults::ClusterFaultClasses;
 pub(crate) use faults::{blackout, outage, shuffled, split};
 use sim::scenario::{
-    Architecture, ClientSpec, Fault, FaultKind, LinkConfig, NodeSpec, Phases, Roams, Scenario, Span, When,
+    Architecture, ClientSpec, FailoverPolicy, Fault, FaultKind, LinkConfig, NodeSpec, PhaseDurations,
+    RandomRange, Scenario, Trigger,
 };
 
 /// How long the nodes of a cluster have to find each other and to elect leaders, in milliseconds.
@@ -30,7 +31,7 @@ pub(super) fn base_scenario(seed: u64) -> (Scenario, u64) {
     found(&mut scenario, &mut rng);
     spread(&mut scenario, &mut rng);
     let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|node| node.node).collect();
-    let families = ClusterFamilies::draw(&mut rng);
+    let families = ClusterFaultClasses::draw(&mut rng);
     let heal_ms = scenario.phases.safety_ms;
     let mut outage = rng.fork("longer than the lease");
     if outage.chance(1, 8) {
@@ -64,10 +65,10 @@ pub(super) fn light_scenario(seed: u64) -> Scenario {
     scenario.phases.liveness_ms =
         super::LIVENESS_MS + super::drain_ms(super::QUEUED_MAX / 5, scenario.topology.latency_us);
     stretch(&mut scenario);
-    let pause_ms = Span { min: 20, max: 300 * scenario.clients.len() as u64 };
+    let pause_ms = RandomRange { min: 20, max: 300 * scenario.clients.len() as u64 };
     for load in scenario.clients.iter_mut().filter_map(|client| client.workload.as_mut()) {
         (load.pause_ms, load.payload_bytes) =
-            (pause_ms, Span { min: 0, max: load.payload_bytes.max.min(200) });
+            (pause_ms, RandomRange { min: 0, max: load.payload_bytes.max.min(200) });
     }
     found(&mut scenario, &mut rng);
     scenario.topology.nodes.truncate(*rng.pick(&[3, 4, 4, 5]));
@@ -115,7 +116,7 @@ fn outage_beyond_lease(scenario: &mut Scenario, rng: &mut Rng, nodes: &[NodeId])
     let until = scenario.phases.heal_at();
     for load in scenario.clients.iter_mut().filter_map(|client| client.workload.as_mut()) {
         load.until = until;
-        load.pause_ms = Span { min: load.pause_ms.min * STRETCH, max: load.pause_ms.max * STRETCH };
+        load.pause_ms = RandomRange { min: load.pause_ms.min * STRETCH, max: load.pause_ms.max * STRETCH };
     }
 }
 
@@ -144,7 +145,7 @@ pub(crate) fn found(scenario: &mut Scenario, rng: &mut Rng) {
     });
     scenario.topology.nodes = nodes.collect();
     let (min, max) = *rng.pick(&[(50, 500), (50, 500), (500, 3_000), (1_000, 20_000)]);
-    scenario.topology.peers = LinkConfig { latency_us: Span { min, max }, ..LinkConfig::default() };
+    scenario.topology.peers = LinkConfig { latency_us: RandomRange { min, max }, ..LinkConfig::default() };
 }
 
 /// Assigns the cluster's nodes to every client, and a random node to every fault.
@@ -162,7 +163,12 @@ pub(crate) fn spread(scenario: &mut Scenario, rng: &mut Rng) {
 /// response timeout, since a CONNECT may have to wait for an election.
 pub(crate) fn settle(client: &mut ClientSpec, nodes: &[NodeId], rng: &mut Rng) {
     client.nodes = shuffled(rng, nodes);
-    client.roams = *rng.pick(&[Roams::Stay, Roams::Stay, Roams::Next, Roams::Random]);
+    client.failover = *rng.pick(&[
+        FailoverPolicy::Stay,
+        FailoverPolicy::Stay,
+        FailoverPolicy::Next,
+        FailoverPolicy::Random,
+    ]);
     // A timeout of zero marks a client that never waits for responses, and must stay zero.
     if client.conduct.patience_ms > 0 {
         client.conduct.patience_ms = rng.between(1_500, 5_000);
@@ -179,7 +185,7 @@ pub(crate) fn shift(scenario: &mut Scenario) {
         }
     }
     for step in &mut scenario.steps {
-        if let When::At(at) = &mut step.when {
+        if let Trigger::At(at) = &mut step.when {
             *at = *at + by;
         }
     }
@@ -189,7 +195,7 @@ pub(crate) fn shift(scenario: &mut Scenario) {
     for list in scenario.acl.iter_mut().filter(|list| list.from > Instant::ZERO) {
         list.from = list.from + by;
     }
-    scenario.phases = Phases { safety_ms: scenario.phases.safety_ms + START_MS, ..scenario.phases };
+    scenario.phases = PhaseDurations { safety_ms: scenario.phases.safety_ms + START_MS, ..scenario.phases };
 }
 
 /// Scales all times of the scenario up.
@@ -198,7 +204,8 @@ fn stretch(scenario: &mut Scenario) {
     for client in &mut scenario.clients {
         if let Some(load) = &mut client.workload {
             load.until = longer(load.until);
-            load.pause_ms = Span { min: load.pause_ms.min * STRETCH, max: load.pause_ms.max * STRETCH };
+            load.pause_ms =
+                RandomRange { min: load.pause_ms.min * STRETCH, max: load.pause_ms.max * STRETCH };
         }
     }
     for Fault { from, until, .. } in &mut scenario.faults {
@@ -212,7 +219,7 @@ fn stretch(scenario: &mut Scenario) {
 /// a few hundred, which find more bugs.
 fn throttle(scenario: &mut Scenario) {
     for load in scenario.clients.iter_mut().filter_map(|client| client.workload.as_mut()) {
-        load.pause_ms = Span { min: load.pause_ms.min.max(20), max: load.pause_ms.max.max(120) };
+        load.pause_ms = RandomRange { min: load.pause_ms.min.max(20), max: load.pause_ms.max.max(120) };
     }
 }
 

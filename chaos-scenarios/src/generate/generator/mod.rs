@@ -9,7 +9,7 @@ pub(crate) mod by_architecture;
 mod clients;
 pub(crate) mod cluster;
 mod faults;
-mod rights;
+mod permissions;
 pub(crate) mod sites;
 mod traits;
 
@@ -17,13 +17,13 @@ pub(crate) use traits::low_threshold_range;
 
 use broker_core::internal::base::rng::mix;
 use broker_core::limits::Limits;
-use clients::{Profile, client, profile};
+use clients::{WorkloadProfile, client, profile};
 use faults::{families, fault};
 use proptest::prelude::{Just, Strategy, any, prop};
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use sim::history::FaultId;
-use sim::scenario::{Fault, NodeSpec, Phases, Scenario, Span};
+use sim::scenario::{Fault, NodeSpec, PhaseDurations, RandomRange, Scenario};
 
 /// The length of the safety phase, in which workloads and faults run, in milliseconds.
 const SAFETY_MS: u64 = 5_000;
@@ -40,13 +40,13 @@ const REPLICATED_SYNC_DELAY_MS: u64 = 500;
 const QUEUED_MAX: u64 = 1_500;
 
 /// [`LIVENESS_MS`], extended for a network of this latency.
-fn liveness_ms(latency_us: Span) -> u64 {
+fn liveness_ms(latency_us: RandomRange) -> u64 {
     LIVENESS_MS + drain_ms(QUEUED_MAX, latency_us)
 }
 
 /// The longest time to deliver `messages`, in milliseconds. A client that takes one message at a time
 /// needs two round trips for each QoS 2 message.
-fn drain_ms(messages: u64, latency_us: Span) -> u64 {
+fn drain_ms(messages: u64, latency_us: RandomRange) -> u64 {
     let round_trip_us = 2 * latency_us.max;
     messages * 2 * round_trip_us / 1_000
 }
@@ -102,7 +102,7 @@ fn base_scenario(seed: u64) -> Scenario {
     let mut runner = TestRunner::new_with_rng(Config::default(), rng);
     let tree = swarm().new_tree(&mut runner).expect("the swarm rejects nothing");
     let mut scenario = Scenario { seed, ..tree.current() };
-    rights::restrict(&mut scenario);
+    permissions::restrict(&mut scenario);
     scenario
 }
 
@@ -117,7 +117,7 @@ pub(crate) fn swarm() -> impl Strategy<Value = Scenario> {
                     scenario.topology.nodes = vec![node];
                     scenario.topology.latency_us = latency_us;
                     scenario.clients = clients;
-                    scenario.phases = Phases {
+                    scenario.phases = PhaseDurations {
                         safety_ms: SAFETY_MS,
                         liveness_ms: liveness_ms(latency_us),
                         ..scenario.phases
@@ -136,15 +136,15 @@ pub(crate) fn swarm() -> impl Strategy<Value = Scenario> {
 }
 
 fn all_clients(
-    profile: &Profile,
+    profile: &WorkloadProfile,
     count: usize,
 ) -> impl Strategy<Value = Vec<sim::scenario::ClientSpec>> + use<> {
     (0..count).map(|number| client(profile, number)).collect::<Vec<_>>()
 }
 
-fn latency() -> impl Strategy<Value = Span> {
+fn latency() -> impl Strategy<Value = RandomRange> {
     prop::sample::select(vec![(50, 200), (100, 1_000), (1_000, 20_000), (100, 80_000)])
-        .prop_map(|(min, max)| Span { min, max })
+        .prop_map(|(min, max)| RandomRange { min, max })
 }
 
 fn node() -> impl Strategy<Value = NodeSpec> {
@@ -153,8 +153,12 @@ fn node() -> impl Strategy<Value = NodeSpec> {
     (sync, bytes.clone(), bytes, limits(), any::<bool>()).prop_map(
         |((min, max), segment_bytes, snapshot_log_bytes, limits, slow)| NodeSpec {
             limits,
-            sync_us: Span { min, max },
-            auth_us: if slow { Span { min: 0, max: 20_000 } } else { Span { min: 0, max: 200 } },
+            sync_us: RandomRange { min, max },
+            auth_us: if slow {
+                RandomRange { min: 0, max: 20_000 }
+            } else {
+                RandomRange { min: 0, max: 200 }
+            },
             segment_bytes,
             snapshot_log_bytes,
             ..NodeSpec::default()

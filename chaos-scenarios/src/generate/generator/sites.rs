@@ -1,16 +1,16 @@
 //! Applies the cluster swarm's faults and traits to two sites that a bridge connects.
 
-use super::cluster::faults::ClusterFamilies;
+use super::cluster::faults::ClusterFaultClasses;
 use super::cluster::{START_MS, STRETCH};
 use super::{base_scenario, traits};
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
-use sim::history::ClientNo;
+use sim::history::ClientIndex;
 use sim::scenario::Scenario;
 
 /// Adds the faults of one swarm scenario to each site, and then the traits. The network faults of clients hit
 /// the bridge, for which `link` stands. New members join the first site.
-pub(crate) fn add_swarm_faults(scenario: &mut Scenario, sites: [&[NodeId]; 2], link: ClientNo) {
+pub(crate) fn add_swarm_faults(scenario: &mut Scenario, sites: [&[NodeId]; 2], link: ClientIndex) {
     let mut rng = Rng::from_seed(scenario.seed).fork("faults of sites");
     let end_ms = scenario.phases.safety_ms;
     for nodes in sites {
@@ -19,7 +19,7 @@ pub(crate) fn add_swarm_faults(scenario: &mut Scenario, sites: [&[NodeId]; 2], l
             let [from_ms, until_ms] = [fault.from, fault.until].map(|at| START_MS + at.as_millis() * STRETCH);
             faults.push((from_ms, until_ms, fault.kind.at_node(*rng.pick(nodes)).at_client(link)));
         }
-        let families = ClusterFamilies::draw(&mut rng);
+        let families = ClusterFaultClasses::draw(&mut rng);
         for _ in 0..if nodes.len() > 1 { rng.below(3) } else { 0 } {
             let from_ms = rng.between(START_MS, end_ms - 1_000);
             faults.extend(families.fault(&mut rng, nodes, from_ms));

@@ -1,17 +1,17 @@
 //! The top level of a scenario file.
 
-use super::faults::{self, Targets, Timing};
-use super::fields::{Choice, Fields};
+use super::faults::{self, FaultTargets, FaultTiming};
+use super::fields::{EnumCodec, TableVisitor};
 use super::limits::{LIST_MAX, PHASE_MS_MAX};
 use super::numbers::{COUNT, MILLIS, NANOS};
-use super::values::{ClientRef, Flag, NodeRef, Optional, Text};
+use super::values::{BoolCodec, ClientRef, NodeRef, OptionalCodec, TextCodec};
 use super::{clients, load, steps, topology};
-use crate::generate::families::Template;
+use crate::generate::families::ScenarioTemplate;
 use crate::generate::generator::LIVENESS_MS;
 use crate::generate::seeded_bugs::SeededBug;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
-use sim::scenario::{AccessAction, AccessList, AccessRule, Scenario, Span};
+use sim::scenario::{AccessAction, AccessList, AccessRule, RandomRange, Scenario};
 
 /// The default of `duration`.
 const DURATION_MS: u64 = 10_000;
@@ -21,35 +21,35 @@ const ACCESS_ACTIONS: [(&str, AccessAction); 2] =
 
 /// The contents of a scenario file.
 #[derive(Clone, Debug)]
-pub(super) struct Document {
+pub(super) struct ScenarioDocument {
     pub(super) scenario: Scenario,
-    pub(super) mistake: SeededBug,
+    pub(super) seeded_bug: SeededBug,
     /// The time ranges of each `[[fault]]`, from which a seed draws its times. Empty if all times are fixed.
-    timings: Vec<Timing>,
+    timings: Vec<FaultTiming>,
 }
 
-impl Document {
-    pub(super) fn new(scenario: Scenario, mistake: SeededBug) -> Self {
-        Document { scenario, mistake, timings: Vec::new() }
+impl ScenarioDocument {
+    pub(super) fn new(scenario: Scenario, seeded_bug: SeededBug) -> Self {
+        ScenarioDocument { scenario, seeded_bug, timings: Vec::new() }
     }
 
     /// Reads or writes the whole file.
-    pub(super) fn visit(&mut self, fields: &mut Fields<'_>) {
+    pub(super) fn visit(&mut self, fields: &mut TableVisitor<'_>) {
         let scenario = &mut self.scenario;
-        fields.visit("name", &mut scenario.name, true, &Text::Name);
+        fields.visit("name", &mut scenario.name, true, &TextCodec::Name);
         fields.optional("seed", &mut scenario.seed, 0, &COUNT);
         let bugs = SeededBug::ALL.map(|bug| (bug.name(), bug));
-        // Older files use the key `mistake`.
+        // Older files use the key `seeded_bug`.
         let key = if fields.contains("mistake") { "mistake" } else { "seeded_bug" };
-        fields.optional(key, &mut self.mistake, SeededBug::None, &Choice(&bugs));
+        fields.optional(key, &mut self.seeded_bug, SeededBug::None, &EnumCodec(&bugs));
         let (nodes, architecture) = topology::visit_cluster(fields, scenario);
         let (phases, length) = (&mut scenario.phases, MILLIS.at_most(PHASE_MS_MAX));
         fields.optional("duration", &mut phases.safety_ms, DURATION_MS, &length);
         fields.optional("recovery_timeout", &mut phases.liveness_ms, LIVENESS_MS, &length.at_least(1));
-        fields.optional("wait_for_leaders", &mut phases.until_led, false, &Flag);
+        fields.optional("wait_for_leaders", &mut phases.until_led, false, &BoolCodec);
 
         let names = clients::visit(fields, scenario, &nodes);
-        let targets = Targets::new(NodeRef(&nodes), ClientRef(&names.clients), scenario.shards());
+        let targets = FaultTargets::new(NodeRef(&nodes), ClientRef(&names.clients), scenario.shards());
         steps::visit(fields, scenario, targets.nodes, targets.clients);
         self.timings = faults::visit(fields, scenario, targets, &names.groups);
         visit_access_lists(fields, &mut scenario.acl, targets.clients);
@@ -66,12 +66,12 @@ impl Document {
     }
 }
 
-impl Template for Document {
+impl ScenarioTemplate for ScenarioDocument {
     fn scenario(&self, seed: u64) -> Scenario {
         let mut scenario = Scenario { seed, ..self.scenario.clone() };
         let mut rng = Rng::from_seed(seed).fork("fault times");
         // Whole microseconds keep the times in reports and shrunk files readable.
-        let mut draw = |span: Span| span.min + rng.between(0, (span.max - span.min) / 1_000) * 1_000;
+        let mut draw = |span: RandomRange| span.min + rng.between(0, (span.max - span.min) / 1_000) * 1_000;
         let mut faults = scenario.faults.iter_mut();
         for timing in &self.timings {
             let start = draw(timing.start);
@@ -84,18 +84,18 @@ impl Template for Document {
     }
 }
 
-fn visit_access_lists(fields: &mut Fields<'_>, lists: &mut Vec<AccessList>, clients: ClientRef<'_>) {
+fn visit_access_lists(fields: &mut TableVisitor<'_>, lists: &mut Vec<AccessList>, clients: ClientRef<'_>) {
     let blank_list = AccessList { from: Instant::ZERO, rules: Vec::new(), otherwise: true };
     let blank_rule =
         AccessRule { client: None, allow: false, action: AccessAction::Publish, filter: String::new() };
     fields.array("acl", (lists, &blank_list), LIST_MAX, |fields, list| {
         fields.optional("from", &mut list.from, Instant::ZERO, &NANOS);
-        fields.optional("allow_by_default", &mut list.otherwise, true, &Flag);
+        fields.optional("allow_by_default", &mut list.otherwise, true, &BoolCodec);
         fields.array("rule", (&mut list.rules, &blank_rule), LIST_MAX, |fields, rule| {
-            fields.optional("client", &mut rule.client, None, &Optional(clients));
-            fields.required("allow", &mut rule.allow, &Flag);
-            fields.required("action", &mut rule.action, &Choice(&ACCESS_ACTIONS));
-            fields.required("filter", &mut rule.filter, &Text::Filter);
+            fields.optional("client", &mut rule.client, None, &OptionalCodec(clients));
+            fields.required("allow", &mut rule.allow, &BoolCodec);
+            fields.required("action", &mut rule.action, &EnumCodec(&ACCESS_ACTIONS));
+            fields.required("filter", &mut rule.filter, &TextCodec::Filter);
         });
     });
 }

@@ -1,17 +1,19 @@
 //! The `[[fault]]` tables.
 
-use super::fields::{Choice, Fields};
+use super::fields::{EnumCodec, TableVisitor};
 use super::limits::{FAULTS_MAX, LIST_MAX, NODES_MAX};
-use super::numbers::{BYTES, COUNT, MILLIS, NANOS, PERCENT, POSITIVE, Range};
-use super::values::{ClientRef, Flag, List, NodeRef, Optional, Pair, Text, are_distinct};
+use super::numbers::{BYTES, COUNT, MILLIS, NANOS, PERCENT, POSITIVE, RangeCodec};
+use super::values::{
+    BoolCodec, ClientRef, ListCodec, NodeRef, OptionalCodec, PairCodec, TextCodec, are_distinct,
+};
 use broker_core::extension;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use broker_core::{FeatureLevel, SHARDS_MAX};
-use sim::history::{ClientNo, FaultId, Qos, Version};
+use sim::history::{ClientIndex, FaultId, QoS, Version};
 use sim::scenario::{
-    AdminCommand, BridgeCommand, BrokerOption, BuggifyPoint, ClientSpec, Direction, Fault, FaultKind,
-    Scenario, Span, Threshold,
+    BridgeCommand, BrokerOption, BuggifyPoint, ClientSpec, Direction, Fault, FaultKind, OperatorCommand,
+    RandomRange, Scenario, Threshold,
 };
 use std::collections::BTreeSet;
 
@@ -47,42 +49,44 @@ const BROKER_OPTIONS: [(&str, BrokerOption); 11] = [
 
 /// The ranges from which each seed draws the start and the length of a fault, in nanoseconds.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Timing {
-    pub(super) start: Span,
+pub(super) struct FaultTiming {
+    pub(super) start: RandomRange,
     /// `None` if the fault ends at a fixed time.
-    pub(super) length: Option<Span>,
+    pub(super) length: Option<RandomRange>,
     /// The number of consecutive faults that share these times: one for each listed node or client.
     pub(super) faults: usize,
 }
 
 /// The parts of a scenario that a fault can refer to.
 #[derive(Clone, Copy)]
-pub(super) struct Targets<'a> {
+pub(super) struct FaultTargets<'a> {
     pub(super) nodes: NodeRef<'a>,
     pub(super) clients: ClientRef<'a>,
     pub(super) shards: usize,
     /// The element of a list in `node` that is being read.
     listed_node: Option<NodeId>,
     /// The client that is being read, if `client` names a table with a `count`.
-    member: Option<ClientNo>,
+    member: Option<ClientIndex>,
 }
 
-impl<'a> Targets<'a> {
+impl<'a> FaultTargets<'a> {
     pub(super) fn new(nodes: NodeRef<'a>, clients: ClientRef<'a>, shards: usize) -> Self {
-        Targets { nodes, clients, shards, listed_node: None, member: None }
+        FaultTargets { nodes, clients, shards, listed_node: None, member: None }
     }
 
     /// The targets of each fault that one table stands for. There is at least one.
-    fn expand(self, fields: &mut Fields<'_>, groups: &[(String, Vec<ClientNo>)]) -> Vec<Self> {
+    fn expand(self, fields: &mut TableVisitor<'_>, groups: &[(String, Vec<ClientIndex>)]) -> Vec<Self> {
         let mut expanded = Vec::new();
-        if let Some(nodes) =
-            fields.peek("node", |value| value.as_array().is_some_and(|it| !it.is_empty()), &List(self.nodes))
-        {
+        if let Some(nodes) = fields.peek(
+            "node",
+            |value| value.as_array().is_some_and(|it| !it.is_empty()),
+            &ListCodec(self.nodes),
+        ) {
             fields.ensure(are_distinct(&nodes), "node", || repeated_node("node"));
-            expanded.extend(nodes.into_iter().map(|node| Targets { listed_node: Some(node), ..self }));
-        } else if let Some(name) = fields.peek("client", |value| value.is_str(), &Text::Any) {
+            expanded.extend(nodes.into_iter().map(|node| FaultTargets { listed_node: Some(node), ..self }));
+        } else if let Some(name) = fields.peek("client", |value| value.is_str(), &TextCodec::Any) {
             let members = groups.iter().filter(|(group, _)| *group == name).flat_map(|(_, members)| members);
-            expanded.extend(members.map(|client| Targets { member: Some(*client), ..self }));
+            expanded.extend(members.map(|client| FaultTargets { member: Some(*client), ..self }));
         }
         if expanded.is_empty() { vec![self] } else { expanded }
     }
@@ -97,10 +101,10 @@ pub fn kinds() -> Vec<(&'static str, FaultKind)> {
 /// number in reports.
 pub(crate) fn parameters(scenario: &Scenario, kind: &FaultKind) -> Vec<(String, String)> {
     let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
-    let clients = (0..).map(ClientNo).zip(&scenario.clients);
+    let clients = (0..).map(ClientIndex).zip(&scenario.clients);
     let names: Vec<String> = clients.map(|(number, spec)| format!("{number} {}", spec.client_id)).collect();
-    let targets = Targets::new(NodeRef(&nodes), ClientRef(&names), scenario.shards());
-    Fields::all_entries(|fields| visit_kind(fields, &mut kind.clone(), targets))
+    let targets = FaultTargets::new(NodeRef(&nodes), ClientRef(&names), scenario.shards());
+    TableVisitor::all_entries(|fields| visit_kind(fields, &mut kind.clone(), targets))
 }
 
 /// The values of the key `option` of the fault `configure`.
@@ -110,11 +114,11 @@ pub fn broker_options() -> Vec<&'static str> {
 
 /// Visits all faults, and returns the timing of each table. `groups` are the client tables with a `count`.
 pub(super) fn visit(
-    fields: &mut Fields<'_>,
+    fields: &mut TableVisitor<'_>,
     scenario: &mut Scenario,
-    targets: Targets<'_>,
-    groups: &[(String, Vec<ClientNo>)],
-) -> Vec<Timing> {
+    targets: FaultTargets<'_>,
+    groups: &[(String, Vec<ClientIndex>)],
+) -> Vec<FaultTiming> {
     let (kinds, end) = (kinds(), scenario.phases.heal_at().as_nanos());
     let (has_leaders, has_links) = (scenario.has_leaders(), scenario.nodes_have_links());
     let (mut ids, mut next_id) = (BTreeSet::new(), FaultId(0));
@@ -134,7 +138,7 @@ pub(super) fn visit(
             visit_kind(fields, &mut fault.kind, targets);
             expanded.push(fault.kind.clone());
         }
-        let timing = Timing { faults: expanded.len(), ..visit_timing(fields, fault, end) };
+        let timing = FaultTiming { faults: expanded.len(), ..visit_timing(fields, fault, end) };
         fields.ensure(faults.len() + expanded.len() <= FAULTS_MAX, "kind", || {
             format!("counting each node and client, there are more than {FAULTS_MAX} faults; remove some")
         });
@@ -218,9 +222,14 @@ pub(super) fn is_removed(scenario: &Scenario, node: NodeId) -> bool {
     })
 }
 
-fn visit_timing(fields: &mut Fields<'_>, fault: &mut Fault, end_ns: u64) -> Timing {
-    let mut start = Span::exactly(fault.from.as_nanos());
-    fields.optional("at", &mut start, Span { min: end_ns / 4, max: end_ns / 4 * 3 }, &Range(NANOS));
+fn visit_timing(fields: &mut TableVisitor<'_>, fault: &mut Fault, end_ns: u64) -> FaultTiming {
+    let mut start = RandomRange::exactly(fault.from.as_nanos());
+    fields.optional(
+        "at",
+        &mut start,
+        RandomRange { min: end_ns / 4, max: end_ns / 4 * 3 },
+        &RangeCodec(NANOS),
+    );
     let has_fixed_end = fields.contains("until") || fault.until < fault.from;
     fields.visit("until", &mut fault.until, has_fixed_end, &NANOS);
     if has_fixed_end {
@@ -231,16 +240,16 @@ fn visit_timing(fields: &mut Fields<'_>, fault: &mut Fault, end_ns: u64) -> Timi
         if fault.until.as_nanos() < start.max {
             fields.warn(fields.diagnostic("until", "this fault can end before it begins".to_owned()));
         }
-        return Timing { start, length: None, faults: 1 };
+        return FaultTiming { start, length: None, faults: 1 };
     }
-    let mut length = Span::exactly(fault.until.as_nanos() - fault.from.as_nanos());
-    let default = Span::exactly(if fault.kind.is_instantaneous() { 0 } else { LENGTH_NS });
-    fields.optional("for", &mut length, default, &Range(NANOS));
-    Timing { start, length: Some(length), faults: 1 }
+    let mut length = RandomRange::exactly(fault.until.as_nanos() - fault.from.as_nanos());
+    let default = RandomRange::exactly(if fault.kind.is_instantaneous() { 0 } else { LENGTH_NS });
+    fields.optional("for", &mut length, default, &RangeCodec(NANOS));
+    FaultTiming { start, length: Some(length), faults: 1 }
 }
 
-pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets: Targets<'_>) {
-    let Targets { nodes, clients, .. } = targets;
+pub(super) fn visit_kind(fields: &mut TableVisitor<'_>, kind: &mut FaultKind, targets: FaultTargets<'_>) {
+    let FaultTargets { nodes, clients, .. } = targets;
     let repetitions = POSITIVE.at_most(LIST_MAX as i128);
     match kind {
         FaultKind::Kill { node }
@@ -260,13 +269,13 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
         | FaultKind::Drain { node } => visit_node(fields, node, targets),
         FaultKind::CrashLeader { shard, otherwise, power } => {
             visit_leader(fields, shard, otherwise, targets);
-            fields.optional("power_loss", power, false, &Flag);
+            fields.optional("power_loss", power, false, &BoolCodec);
         }
         FaultKind::IsolateLeader { shard, otherwise } => visit_leader(fields, shard, otherwise, targets),
         FaultKind::CrashAtDiskOp { node, ops, power } => {
             visit_node(fields, node, targets);
             fields.optional("disk_op", ops, 1, &POSITIVE);
-            fields.optional("power_loss", power, false, &Flag);
+            fields.optional("power_loss", power, false, &BoolCodec);
         }
         FaultKind::CrashInRecovery { node, ops, times } => {
             visit_node(fields, node, targets);
@@ -283,7 +292,7 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
         }
         FaultKind::MemoryPressure { node, exhausted } => {
             visit_node(fields, node, targets);
-            fields.optional("exhausted", exhausted, false, &Flag);
+            fields.optional("exhausted", exhausted, false, &BoolCodec);
         }
         FaultKind::RateLimit { node, publishes_per_s, bytes_per_s } => {
             visit_node(fields, node, targets);
@@ -303,15 +312,15 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
             fields.required("ppm", ppm, &COUNT.at_least(-499_999).at_most(1_000_000));
         }
         FaultKind::Partition { groups } => {
-            fields.required("groups", groups, &List(List(nodes)));
+            fields.required("groups", groups, &ListCodec(ListCodec(nodes)));
             fields.ensure(are_distinct(groups.iter().flatten()), "groups", || repeated_node("groups"));
         }
         FaultKind::Bridge { bridge, half } => {
             visit_node(fields, bridge, targets);
-            fields.required("half", half, &List(nodes));
+            fields.required("half", half, &ListCodec(nodes));
         }
         FaultKind::MajoritiesRing { order } => {
-            fields.optional("order", order, nodes.0.to_vec(), &List(nodes));
+            fields.optional("order", order, nodes.0.to_vec(), &ListCodec(nodes));
             fields.ensure(are_distinct(order.iter()), "order", || repeated_node("order"));
         }
         FaultKind::PeerBlock { from, to } => visit_direction(fields, from, to, nodes),
@@ -346,7 +355,7 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
         }
         FaultKind::Stall { client, direction } => {
             visit_client(fields, client, targets);
-            fields.optional("direction", direction, Direction::Both, &Choice(&DIRECTIONS));
+            fields.optional("direction", direction, Direction::Both, &EnumCodec(&DIRECTIONS));
         }
         FaultKind::SlowReader { client, bytes_per_10ms } => {
             visit_client(fields, client, targets);
@@ -361,26 +370,26 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
             fields.required("with", new, &nodes);
             fields
                 .ensure(old != new, "with", || "a node cannot replace itself; name another node".to_owned());
-            fields.optional("lost", lost, false, &Flag);
+            fields.optional("lost", lost, false, &BoolCodec);
         }
         FaultKind::Buggify { point, node, one_in } => {
             let points: Vec<_> = BuggifyPoint::ALL.iter().map(|point| (point.name(), *point)).collect();
-            fields.required("point", point, &Choice(&points));
-            fields.optional("node", node, None, &Optional(nodes));
+            fields.required("point", point, &EnumCodec(&points));
+            fields.optional("node", node, None, &OptionalCodec(nodes));
             fields.optional("one_in", one_in, 1, &POSITIVE);
         }
-        FaultKind::AnnotateMessages { defaults } => fields.optional("defaults", defaults, false, &Flag),
+        FaultKind::AnnotateMessages { defaults } => fields.optional("defaults", defaults, false, &BoolCodec),
         FaultKind::Configure { option } => {
             let policies = extension::all().iter().filter(|it| it.placement_policy().is_some());
             let mut options = BROKER_OPTIONS.to_vec();
             options.extend(policies.map(|it| (it.name(), BrokerOption::Placement(*it))));
-            // `Choice` writes the first name of a variant, and all placement policies share one variant.
+            // `EnumCodec` writes the first name of a variant, and all placement policies share one variant.
             options.sort_by_key(|(_, known)| *known != *option);
-            fields.required("option", option, &Choice(&options));
+            fields.required("option", option, &EnumCodec(&options));
         }
         FaultKind::LowThreshold { threshold, value } => {
             let names: Vec<_> = Threshold::ALL.iter().map(|known| (known.name(), *known)).collect();
-            fields.required("threshold", threshold, &Choice(&names));
+            fields.required("threshold", threshold, &EnumCodec(&names));
             fields.required("value", value, &POSITIVE.at_least(threshold.minimum().into()));
         }
         FaultKind::SetReplicas { replicas } => {
@@ -392,7 +401,7 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
         FaultKind::Salvage { nodes, shards, replicas, directories, power, damaged_bytes } => {
             visit_restore_target(fields, nodes, shards, replicas);
             fields.optional("directories", directories, 1, &POSITIVE.at_most(NODES_MAX as i128));
-            fields.optional("power_loss", power, false, &Flag);
+            fields.optional("power_loss", power, false, &BoolCodec);
             fields.optional("damaged_bytes", damaged_bytes, 0, &COUNT.at_most(u16::MAX.into()));
         }
         FaultKind::ChangeSettings { node, count, bytes } => {
@@ -407,28 +416,28 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
         FaultKind::BridgedSites { remote_nodes, client, both_dial } => {
             fields.optional("remote_nodes", remote_nodes, 1, &POSITIVE.at_most(NODES_MAX as i128));
             visit_client(fields, client, targets);
-            fields.optional("both_dial", both_dial, false, &Flag);
+            fields.optional("both_dial", both_dial, false, &BoolCodec);
         }
         FaultKind::BridgeRules { outgoing, incoming, remote_prefix, qos } => {
-            fields.optional("out", outgoing, Vec::new(), &List(Text::Filter));
-            fields.optional("in", incoming, Vec::new(), &List(Text::Filter));
-            fields.optional("remote_prefix", remote_prefix, String::new(), &Text::Topic);
+            fields.optional("out", outgoing, Vec::new(), &ListCodec(TextCodec::Filter));
+            fields.optional("in", incoming, Vec::new(), &ListCodec(TextCodec::Filter));
+            fields.optional("remote_prefix", remote_prefix, String::new(), &TextCodec::Topic);
             fields.ensure(remote_prefix.is_empty() || remote_prefix.ends_with('/'), "remote_prefix", || {
                 "the prefix must consist of whole topic levels; end it with \"/\"".to_owned()
             });
-            fields.optional("qos", qos, Qos::ExactlyOnce, &COUNT);
+            fields.optional("qos", qos, QoS::ExactlyOnce, &COUNT);
         }
         FaultKind::AdministerBridges { command } => {
-            fields.required("command", command, &Choice(&BRIDGE_COMMANDS));
+            fields.required("command", command, &EnumCodec(&BRIDGE_COMMANDS));
         }
         FaultKind::Upgrade { node, orderly } => {
             visit_node(fields, node, targets);
-            fields.optional("graceful", orderly, true, &Flag);
+            fields.optional("graceful", orderly, true, &BoolCodec);
         }
         FaultKind::UpgradeFrom { node, orderly, level } => {
             visit_node(fields, node, targets);
             fields.required("level", level, &POSITIVE.at_most(FeatureLevel::NEWEST.number().into()));
-            fields.optional("graceful", orderly, true, &Flag);
+            fields.optional("graceful", orderly, true, &BoolCodec);
             if let Some(message) = kind.level_warning() {
                 fields.warn(fields.diagnostic("level", message));
             }
@@ -436,40 +445,40 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
     }
 }
 
-fn visit_restore_target(fields: &mut Fields<'_>, nodes: &mut u8, shards: &mut u16, replicas: &mut u8) {
+fn visit_restore_target(fields: &mut TableVisitor<'_>, nodes: &mut u8, shards: &mut u16, replicas: &mut u8) {
     fields.optional("target_nodes", nodes, 3, &POSITIVE.at_most(NODES_MAX as i128));
     fields.optional("target_shards", shards, 4, &POSITIVE.at_most(SHARDS_MAX.into()));
     fields.optional("target_replicas", replicas, 3, &POSITIVE.at_most(NODES_MAX as i128));
 }
 
-fn visit_command(fields: &mut Fields<'_>, command: &mut AdminCommand, clients: ClientRef<'_>) {
-    let client = ClientNo(0);
+fn visit_command(fields: &mut TableVisitor<'_>, command: &mut OperatorCommand, clients: ClientRef<'_>) {
+    let client = ClientIndex(0);
     let commands = [
-        ("publish", AdminCommand::Publish { topic: String::new(), qos: Qos::AtLeastOnce, retain: false }),
-        ("delete-retained", AdminCommand::DeleteRetained(String::new())),
-        ("delete-session", AdminCommand::DeleteSession(client)),
-        ("delete-sessions-of", AdminCommand::DeleteSessionsOf(client)),
-        ("kick", AdminCommand::Kick(client)),
-        ("ban", AdminCommand::Ban(client)),
-        ("redirect", AdminCommand::Redirect(client)),
-        ("list", AdminCommand::List),
-        ("set-address", AdminCommand::SetAddress),
-        ("balance", AdminCommand::Balance),
+        ("publish", OperatorCommand::Publish { topic: String::new(), qos: QoS::AtLeastOnce, retain: false }),
+        ("delete-retained", OperatorCommand::DeleteRetained(String::new())),
+        ("delete-session", OperatorCommand::DeleteSession(client)),
+        ("delete-sessions-of", OperatorCommand::DeleteSessionsOf(client)),
+        ("kick", OperatorCommand::Kick(client)),
+        ("ban", OperatorCommand::Ban(client)),
+        ("redirect", OperatorCommand::Redirect(client)),
+        ("list", OperatorCommand::List),
+        ("set-address", OperatorCommand::SetAddress),
+        ("balance", OperatorCommand::Balance),
     ];
     fields.variant("command", command, &commands);
     match command {
-        AdminCommand::Publish { topic, qos, retain } => {
-            fields.required("topic", topic, &Text::Topic);
-            fields.optional("qos", qos, Qos::AtLeastOnce, &COUNT);
-            fields.optional("retain", retain, false, &Flag);
+        OperatorCommand::Publish { topic, qos, retain } => {
+            fields.required("topic", topic, &TextCodec::Topic);
+            fields.optional("qos", qos, QoS::AtLeastOnce, &COUNT);
+            fields.optional("retain", retain, false, &BoolCodec);
         }
-        AdminCommand::DeleteRetained(topic) => fields.required("topic", topic, &Text::Topic),
+        OperatorCommand::DeleteRetained(topic) => fields.required("topic", topic, &TextCodec::Topic),
         other => other.client_mut().into_iter().for_each(|it| fields.required("client", it, &clients)),
     }
 }
 
 /// Visits `node`, which is optional if the scenario has only one.
-fn visit_node(fields: &mut Fields<'_>, node: &mut NodeId, targets: Targets<'_>) {
+fn visit_node(fields: &mut TableVisitor<'_>, node: &mut NodeId, targets: FaultTargets<'_>) {
     match (targets.listed_node, targets.nodes.0) {
         (Some(listed), _) => {
             fields.allow("node");
@@ -480,13 +489,18 @@ fn visit_node(fields: &mut Fields<'_>, node: &mut NodeId, targets: Targets<'_>) 
     }
 }
 
-fn visit_client(fields: &mut Fields<'_>, client: &mut ClientNo, targets: Targets<'_>) {
+fn visit_client(fields: &mut TableVisitor<'_>, client: &mut ClientIndex, targets: FaultTargets<'_>) {
     let Some(member) = targets.member else { return fields.required("client", client, &targets.clients) };
     fields.allow("client");
     *client = member;
 }
 
-fn visit_leader(fields: &mut Fields<'_>, shard: &mut ShardId, fallback: &mut NodeId, targets: Targets<'_>) {
+fn visit_leader(
+    fields: &mut TableVisitor<'_>,
+    shard: &mut ShardId,
+    fallback: &mut NodeId,
+    targets: FaultTargets<'_>,
+) {
     fields.optional("shard", shard, ShardId(0), &COUNT);
     // Generated scenarios may name a shard that does not exist, so this is only a warning.
     if usize::from(shard.0) >= targets.shards {
@@ -501,15 +515,15 @@ fn visit_leader(fields: &mut Fields<'_>, shard: &mut ShardId, fallback: &mut Nod
     fields.optional("fallback_node", fallback, first, &targets.nodes);
 }
 
-fn visit_direction(fields: &mut Fields<'_>, from: &mut NodeId, to: &mut NodeId, nodes: NodeRef<'_>) {
+fn visit_direction(fields: &mut TableVisitor<'_>, from: &mut NodeId, to: &mut NodeId, nodes: NodeRef<'_>) {
     fields.required("from", from, &nodes);
     fields.required("to", to, &nodes);
     fields.ensure(from != to, "to", || "`from` and `to` are the same node; name two nodes".to_owned());
 }
 
-fn visit_link(fields: &mut Fields<'_>, a: &mut NodeId, b: &mut NodeId, nodes: NodeRef<'_>) {
+fn visit_link(fields: &mut TableVisitor<'_>, a: &mut NodeId, b: &mut NodeId, nodes: NodeRef<'_>) {
     let mut ends = (*a, *b);
-    fields.required("between", &mut ends, &Pair(nodes));
+    fields.required("between", &mut ends, &PairCodec(nodes));
     fields.ensure(ends.0 != ends.1, "between", || repeated_node("between"));
     (*a, *b) = ends;
 }

@@ -1,11 +1,11 @@
 //! Maps the keys of one TOML table to Rust fields, in either direction.
 //!
-//! Each part of the format is one function that visits its fields with a [`Fields`]. The same function
+//! Each part of the format is one function that visits its fields with a [`TableVisitor`]. The same function
 //! reads and writes, so both directions agree on keys and defaults. A default may depend on fields that
 //! were visited earlier.
 //!
 //! Reading continues after an error, and leaves the field at its default. One error is reported: the
-//! table's own most fundamental [`Problem`], or else the first error of a nested table.
+//! table's own most fundamental [`ErrorKind`], or else the first error of a nested table.
 
 use super::diagnostic::{Diagnostic, excerpt, nearest, suggestion};
 use std::collections::BTreeSet;
@@ -14,16 +14,16 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 /// A TOML value with its position.
-pub(super) type Item<'a> = Spanned<DeValue<'a>>;
+pub(super) type TomlItem<'a> = Spanned<DeValue<'a>>;
 
 /// Converts between a TOML value and a `T`.
-pub(super) trait Codec<T> {
-    fn decode(&self, item: &Item<'_>) -> Result<T, Diagnostic>;
+pub(super) trait TomlCodec<T> {
+    fn decode(&self, item: &TomlItem<'_>) -> Result<T, Diagnostic>;
     fn encode(&self, value: &T) -> String;
 }
 
 /// The error for a value of the wrong type.
-pub(super) fn wrong_type(item: &Item<'_>, expected: &str) -> Diagnostic {
+pub(super) fn wrong_type(item: &TomlItem<'_>, expected: &str) -> Diagnostic {
     let found = item.get_ref().type_str();
     let article = if found.starts_with(['a', 'i']) { "an" } else { "a" };
     Diagnostic::new(item.span().start, format!("expected {expected}, but found {article} {found}"))
@@ -31,7 +31,7 @@ pub(super) fn wrong_type(item: &Item<'_>, expected: &str) -> Diagnostic {
 
 /// Classes of errors. An error of an earlier class often causes errors of the later classes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Problem {
+enum ErrorKind {
     InvalidValue,
     UnknownKey,
     MissingKey,
@@ -41,7 +41,7 @@ enum Problem {
 
 /// A reader or writer of one table.
 #[derive(Default)]
-pub(super) struct Fields<'a> {
+pub(super) struct TableVisitor<'a> {
     is_reading: bool,
     writes_defaults: bool,
     /// The table being read; `None` if the file omits the table.
@@ -52,7 +52,7 @@ pub(super) struct Fields<'a> {
     path: String,
     /// The keys visited so far.
     keys: Vec<String>,
-    error: Option<(Problem, Diagnostic)>,
+    error: Option<(ErrorKind, Diagnostic)>,
     warnings: Vec<Diagnostic>,
     /// The written keys and values.
     entries: Vec<(String, String)>,
@@ -62,18 +62,18 @@ pub(super) struct Fields<'a> {
     nested_keys: BTreeSet<String>,
 }
 
-impl<'a> Fields<'a> {
+impl<'a> TableVisitor<'a> {
     pub(super) fn reader(table: &'a DeTable<'a>, offset: usize) -> Self {
-        Fields { is_reading: true, table: Some(table), offset, ..Fields::default() }
+        TableVisitor { is_reading: true, table: Some(table), offset, ..TableVisitor::default() }
     }
 
     pub(super) fn writer() -> Self {
-        Fields::default()
+        TableVisitor::default()
     }
 
     /// The keys that `visit` writes, and their values, including the defaults.
     pub(super) fn all_entries(visit: impl FnOnce(&mut Self)) -> Vec<(String, String)> {
-        let mut fields = Fields { writes_defaults: true, ..Fields::default() };
+        let mut fields = TableVisitor { writes_defaults: true, ..TableVisitor::default() };
         visit(&mut fields);
         fields.entries
     }
@@ -97,10 +97,10 @@ impl<'a> Fields<'a> {
         &mut self,
         key: &str,
         applies: fn(&DeValue<'_>) -> bool,
-        codec: &impl Codec<T>,
+        codec: &impl TomlCodec<T>,
     ) -> Option<T> {
         let decoded = codec.decode(self.item(key).filter(|item| applies(item.get_ref()))?);
-        decoded.map_err(|error| self.report(Problem::InvalidValue, error.for_key(key))).ok()
+        decoded.map_err(|error| self.report(ErrorKind::InvalidValue, error.for_key(key))).ok()
     }
 
     /// Visits a key that is omitted when it has its default.
@@ -109,7 +109,7 @@ impl<'a> Fields<'a> {
         key: &str,
         value: &mut T,
         default: T,
-        codec: &impl Codec<T>,
+        codec: &impl TomlCodec<T>,
     ) {
         if self.is_reading {
             *value = default;
@@ -121,18 +121,18 @@ impl<'a> Fields<'a> {
     }
 
     /// Visits a key without a default.
-    pub(super) fn required<T>(&mut self, key: &str, value: &mut T, codec: &impl Codec<T>) {
+    pub(super) fn required<T>(&mut self, key: &str, value: &mut T, codec: &impl TomlCodec<T>) {
         if self.is_reading && !self.contains(key) {
-            self.report(Problem::MissingKey, self.missing(key));
+            self.report(ErrorKind::MissingKey, self.missing(key));
         }
         self.visit(key, value, true, codec);
     }
 
     /// Reads `key` if the table contains it, and writes `key` if `is_written`.
-    pub(super) fn visit<T>(&mut self, key: &str, value: &mut T, is_written: bool, codec: &impl Codec<T>) {
+    pub(super) fn visit<T>(&mut self, key: &str, value: &mut T, is_written: bool, codec: &impl TomlCodec<T>) {
         match self.declare(key).map(|item| codec.decode(item)) {
             Some(Ok(decoded)) => *value = decoded,
-            Some(Err(error)) => self.report(Problem::InvalidValue, error.for_key(key)),
+            Some(Err(error)) => self.report(ErrorKind::InvalidValue, error.for_key(key)),
             None if is_written && !self.is_reading => {
                 self.entries.push((key.to_owned(), codec.encode(value)));
             }
@@ -148,20 +148,20 @@ impl<'a> Fields<'a> {
                 Some(other) => self.unknown(other.get_ref(), other.span().start, &[key]),
                 None => self.missing(key),
             };
-            self.report(Problem::InvalidValue, error);
+            self.report(ErrorKind::InvalidValue, error);
         }
-        self.visit(key, value, true, &Choice(variants));
+        self.visit(key, value, true, &EnumCodec(variants));
     }
 
     /// Visits a nested table, which is written as dotted keys.
-    pub(super) fn table(&mut self, key: &str, visit: impl FnOnce(&mut Fields<'a>)) {
+    pub(super) fn table(&mut self, key: &str, visit: impl FnOnce(&mut TableVisitor<'a>)) {
         let item = self.declare(key);
         let nested = self.visit_nested(key, item, visit);
         self.entries.extend(nested.entries.into_iter().map(|(name, value)| (format!("{key}.{name}"), value)));
     }
 
     /// Visits a nested table, which is written under a header.
-    pub(super) fn section(&mut self, key: &str, visit: impl FnOnce(&mut Fields<'a>)) {
+    pub(super) fn section(&mut self, key: &str, visit: impl FnOnce(&mut TableVisitor<'a>)) {
         let item = self.declare(key);
         let nested = self.visit_nested(key, item, visit);
         if !nested.entries.is_empty() {
@@ -176,7 +176,7 @@ impl<'a> Fields<'a> {
         key: &str,
         (values, blank): (&mut Vec<T>, &T),
         count_max: usize,
-        mut visit: impl FnMut(&mut Fields<'a>, &mut T),
+        mut visit: impl FnMut(&mut TableVisitor<'a>, &mut T),
     ) {
         let item = self.declare(key);
         if !self.is_reading {
@@ -189,7 +189,7 @@ impl<'a> Fields<'a> {
         let Some(item) = item else { return };
         let Some(items) = item.get_ref().as_array() else {
             let expected = format!("tables that each begin with [[{}]]", self.path_of(key));
-            return self.report(Problem::InvalidValue, wrong_type(item, &expected).for_key(key));
+            return self.report(ErrorKind::InvalidValue, wrong_type(item, &expected).for_key(key));
         };
         if let Some(excess) = items.get(count_max) {
             let message = format!(
@@ -197,7 +197,7 @@ impl<'a> Fields<'a> {
                 items.len(),
                 self.path_of(key)
             );
-            return self.report(Problem::InvalidValue, Diagnostic::new(excess.span().start, message));
+            return self.report(ErrorKind::InvalidValue, Diagnostic::new(excess.span().start, message));
         }
         for item in items.iter() {
             if self.error.is_some() {
@@ -212,7 +212,7 @@ impl<'a> Fields<'a> {
     /// Rejects the value of `key` unless `is_valid`.
     pub(super) fn ensure(&mut self, is_valid: bool, key: &str, message: impl FnOnce() -> String) {
         if self.is_reading && !is_valid {
-            self.report(Problem::Inconsistent, Diagnostic::new(self.offset_of(key), message()));
+            self.report(ErrorKind::Inconsistent, Diagnostic::new(self.offset_of(key), message()));
         }
     }
 
@@ -234,7 +234,7 @@ impl<'a> Fields<'a> {
             present.filter(|key| !keys.contains(&&**key.get_ref())).min_by_key(|key| key.span().start);
         if let Some(key) = unknown {
             let error = self.unknown(key.get_ref(), key.span().start, &keys);
-            self.report(Problem::UnknownKey, error);
+            self.report(ErrorKind::UnknownKey, error);
         }
         match self.error.take() {
             Some((_, error)) => Err(error),
@@ -264,24 +264,25 @@ impl<'a> Fields<'a> {
     fn visit_nested(
         &mut self,
         key: &str,
-        item: Option<&'a Item<'a>>,
-        visit: impl FnOnce(&mut Fields<'a>),
-    ) -> Fields<'a> {
+        item: Option<&'a TomlItem<'a>>,
+        visit: impl FnOnce(&mut TableVisitor<'a>),
+    ) -> TableVisitor<'a> {
         let table = item.and_then(|item| item.get_ref().as_table());
         if let (Some(item), None) = (item, table) {
             let others: Vec<&str> =
                 self.keys.iter().map(String::as_str).filter(|other| *other != key).collect();
             let hint = nearest(key, &others).map(|other| format!(" (did you mean `{other}`?)"));
             let error = wrong_type(item, &format!("a table{}", hint.unwrap_or_default()));
-            self.report(Problem::InvalidValue, error.for_key(key));
+            self.report(ErrorKind::InvalidValue, error.for_key(key));
         }
         let offset = item.map_or(self.offset, |item| item.span().start);
         let path = self.path_of(key);
-        let mut nested = Fields { is_reading: self.is_reading, table, offset, path, ..Fields::default() };
+        let mut nested =
+            TableVisitor { is_reading: self.is_reading, table, offset, path, ..TableVisitor::default() };
         visit(&mut nested);
         match nested.finish() {
             Ok(warnings) => self.warnings.extend(warnings),
-            Err(error) => self.report(Problem::Nested, error),
+            Err(error) => self.report(ErrorKind::Nested, error),
         }
         if cfg!(test) && !self.is_reading {
             self.nested_keys.extend(nested.keys.drain(..));
@@ -290,14 +291,14 @@ impl<'a> Fields<'a> {
         nested
     }
 
-    fn declare(&mut self, key: &str) -> Option<&'a Item<'a>> {
+    fn declare(&mut self, key: &str) -> Option<&'a TomlItem<'a>> {
         if !self.keys.iter().any(|known| known == key) {
             self.keys.push(key.to_owned());
         }
         self.item(key)
     }
 
-    fn item(&self, key: &str) -> Option<&'a Item<'a>> {
+    fn item(&self, key: &str) -> Option<&'a TomlItem<'a>> {
         self.table?.get(key)
     }
 
@@ -323,7 +324,7 @@ impl<'a> Fields<'a> {
         Diagnostic::new(offset, message)
     }
 
-    fn report(&mut self, problem: Problem, error: Diagnostic) {
+    fn report(&mut self, problem: ErrorKind, error: Diagnostic) {
         if self.error.as_ref().is_none_or(|(reported, _)| problem < *reported) {
             self.error = Some((problem, error));
         }
@@ -331,10 +332,10 @@ impl<'a> Fields<'a> {
 }
 
 /// The variants of an enum, by name.
-pub(super) struct Choice<'a, T>(pub(super) &'a [(&'a str, T)]);
+pub(super) struct EnumCodec<'a, T>(pub(super) &'a [(&'a str, T)]);
 
-impl<T: Clone> Codec<T> for Choice<'_, T> {
-    fn decode(&self, item: &Item<'_>) -> Result<T, Diagnostic> {
+impl<T: Clone> TomlCodec<T> for EnumCodec<'_, T> {
+    fn decode(&self, item: &TomlItem<'_>) -> Result<T, Diagnostic> {
         let expected = || wrong_type(item, &format!("a string such as \"{}\"", self.0[0].0));
         let text = item.get_ref().as_str().ok_or_else(expected)?;
         let found = self.0.iter().find(|(name, _)| *name == text);

@@ -1,7 +1,7 @@
 //! Expands a `[[client]]` table with a `count` into its clients.
 
 use super::diagnostic::excerpt;
-use super::fields::Fields;
+use super::fields::TableVisitor;
 use sim::scenario::ClientSpec;
 
 /// The placeholder for a client's number within its table, from 0.
@@ -26,7 +26,7 @@ pub(super) fn member(template: &ClientSpec, number: u32) -> ClientSpec {
 }
 
 /// Rejects placeholders other than `{n}`. Returns the length of all texts that each client copies.
-pub(super) fn check_placeholders(fields: &mut Fields<'_>, template: &ClientSpec, name: &str) -> u64 {
+pub(super) fn check_placeholders(fields: &mut TableVisitor<'_>, template: &ClientSpec, name: &str) -> u64 {
     let mut texts = vec![("client_id", &*template.client_id)];
     texts.extend(template.will.iter().map(|will| ("will", &*will.topic)));
     if let Some(workload) = &template.workload {

@@ -1,6 +1,6 @@
 //! Estimates the cost of a run, so that an oversized scenario is refused before it starts.
 
-use super::fields::Fields;
+use super::fields::TableVisitor;
 use super::limits::{EVENTS_MAX, TRAFFIC_BYTES_MAX};
 use broker_core::{TopicFilter, TopicName};
 use sim::scenario::{Action, Architecture, Scenario, Workload};
@@ -15,7 +15,7 @@ const EVENTS_PER_IDLE_SHARD_SECOND: u64 = 8;
 const FILTERS_SAMPLED: usize = 8;
 
 /// Rejects a scenario whose run would exceed the limits on events or traffic.
-pub(super) fn check(fields: &mut Fields<'_>, scenario: &Scenario) {
+pub(super) fn check(fields: &mut TableVisitor<'_>, scenario: &Scenario) {
     let workloads = || scenario.clients.iter().filter_map(|client| client.workload.as_ref());
     let filters: Vec<Vec<TopicFilter>> = workloads().map(sampled_filters).collect();
     let (mut events, mut bytes) = (0, 0);

@@ -7,14 +7,14 @@
 //!
 //! ```
 //! use chaos_scenarios::generate::scenario_file::ScenarioFile;
-//! use chaos_scenarios::check::trial::{self, Ending};
+//! use chaos_scenarios::check::trial::{self, TrialOutcome};
 //!
 //! let text = r#"
 //!     client = [{ name = "sensor", publish = "plant/a" }, { name = "display", subscribe = "plant/#" }]
 //!     fault = [{ kind = "power-loss", at = "2s..5s", for = "1.5s" }]
 //! "#;
-//! let family = ScenarioFile::parse("plant.toml".as_ref(), text)?.into_story();
-//! assert_eq!(trial::run(family, 7).ending(), Ending::Holds);
+//! let family = ScenarioFile::parse("plant.toml".as_ref(), text)?.into_family();
+//! assert_eq!(trial::run(family, 7).ending(), TrialOutcome::Holds);
 //! # Ok::<(), String>(())
 //! ```
 
@@ -39,13 +39,13 @@ pub use faults::{broker_options, kinds as fault_kinds};
 #[doc(inline)]
 pub use quorate_common::escape::shell_argument;
 
-use crate::generate::families::{ScenarioFamily, Template as _};
+use crate::generate::families::{ScenarioFamily, ScenarioTemplate as _};
 use crate::generate::seeded_bugs::SeededBug;
 use broker_core::Durability;
 use chaos_checkers::architectures;
 use diagnostic::{Diagnostic, excerpt};
-use document::Document;
-use fields::Fields;
+use document::ScenarioDocument;
+use fields::TableVisitor;
 use limits::FILE_BYTES_MAX;
 use quorate_common::text_file;
 use sim::scenario::{FaultKind, Scenario};
@@ -60,7 +60,7 @@ const WARNINGS_MAX: usize = 10;
 pub struct ScenarioFile {
     /// The path, quoted for a shell. Reports use it as the scenario's name in replay commands.
     argument: String,
-    document: Document,
+    document: ScenarioDocument,
     warnings: Vec<String>,
 }
 
@@ -96,8 +96,8 @@ impl ScenarioFile {
         })?;
         let name =
             path.file_stem().map_or_else(|| "scenario".to_owned(), |stem| excerpt(&stem.to_string_lossy()));
-        let mut document = Document::new(Scenario::single_node(&name, 0), SeededBug::None);
-        let mut fields = Fields::reader(table.get_ref(), 0);
+        let mut document = ScenarioDocument::new(Scenario::single_node(&name, 0), SeededBug::None);
+        let mut fields = TableVisitor::reader(table.get_ref(), 0);
         document.visit(&mut fields);
         fields.ensure(!table.get_ref().is_empty(), "client", || {
             "the file is empty; add a [[client]]".to_owned()
@@ -109,8 +109,8 @@ impl ScenarioFile {
     }
 
     /// Wraps a scenario that was loaded from a file of another format.
-    pub(crate) fn from_scenario(path: &Path, scenario: Scenario, mistake: SeededBug) -> Self {
-        let document = Document::new(scenario, mistake);
+    pub(crate) fn from_scenario(path: &Path, scenario: Scenario, seeded_bug: SeededBug) -> Self {
+        let document = ScenarioDocument::new(scenario, seeded_bug);
         ScenarioFile { argument: shell_argument(path), document, warnings: Vec::new() }
     }
 
@@ -120,8 +120,8 @@ impl ScenarioFile {
     }
 
     /// The seeded bug that the file enables.
-    pub fn mistake(&self) -> SeededBug {
-        self.document.mistake
+    pub fn seeded_bug(&self) -> SeededBug {
+        self.document.seeded_bug
     }
 
     /// The scenario for `seed`.
@@ -138,17 +138,17 @@ impl ScenarioFile {
     ///
     /// All invariants apply, except those that the architecture cannot keep. Invariants about
     /// acknowledged data may stay undecided if the file configures a way to lose such data.
-    pub fn into_story(self) -> &'static ScenarioFamily {
-        let Document { scenario, mistake, .. } = &self.document;
+    pub fn into_family(self) -> &'static ScenarioFamily {
+        let ScenarioDocument { scenario, seeded_bug, .. } = &self.document;
         let registered = scenario.extension().and_then(|extension| architectures::find(extension.name()));
         let shortcomings =
             registered.unwrap_or_else(|| topology::named_architecture(scenario.architecture)).shortcomings;
-        let (may_lose_data, mistake) = (may_lose_data(scenario), *mistake);
+        let (may_lose_data, seeded_bug) = (may_lose_data(scenario), *seeded_bug);
         let template = Box::leak(Box::new(self.document));
         Box::leak(Box::new(ScenarioFamily::from_template(
             self.argument.leak(),
             template,
-            mistake,
+            seeded_bug,
             shortcomings,
             may_lose_data,
         )))
@@ -159,9 +159,9 @@ impl ScenarioFile {
 ///
 /// # Errors
 /// If the text would not load back as the same scenario, for example because it exceeds a limit.
-pub(crate) fn to_toml(scenario: &Scenario, mistake: SeededBug) -> Result<String, String> {
-    let mut fields = Fields::writer();
-    Document::new(scenario.clone(), mistake).visit(&mut fields);
+pub(crate) fn to_toml(scenario: &Scenario, seeded_bug: SeededBug) -> Result<String, String> {
+    let mut fields = TableVisitor::writer();
+    ScenarioDocument::new(scenario.clone(), seeded_bug).visit(&mut fields);
     let text = fields.text();
     let loaded = ScenarioFile::parse(Path::new("run.toml"), &text)?.scenario(scenario.seed);
     // `Scenario` does not implement `PartialEq`.

@@ -1,14 +1,14 @@
 //! Integers, durations, sizes and ranges of them.
 
 use super::diagnostic::{Diagnostic, excerpt};
-use super::fields::{Codec, Item, wrong_type};
+use super::fields::{TomlCodec, TomlItem, wrong_type};
 use broker_core::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use quorate_common::duration::{self, DAY, MICROSECOND, MILLISECOND, SECOND};
 use quorate_common::quantity::{self, ParseError};
-use sim::history::{FaultId, Qos};
-use sim::scenario::{Span, StepId};
+use sim::history::{FaultId, QoS};
+use sim::scenario::{RandomRange, StepId};
 use toml::de::DeValue;
 
 /// The suffixes of sizes, in bytes.
@@ -26,19 +26,19 @@ const SIZE_UNITS: [(&str, i128); 8] = [
 /// The longest simulated time or delay, in nanoseconds.
 const TIME_MAX: i128 = DAY;
 
-pub(super) const COUNT: Number = Number { unit: Unit::Count, min: 0, max: u64::MAX as i128 };
-pub(super) const POSITIVE: Number = COUNT.at_least(1);
-pub(super) const PERCENT: Number = COUNT.at_most(100);
-pub(super) const BYTES: Number = Number { unit: Unit::Bytes, ..COUNT };
+pub(super) const COUNT: NumberCodec = NumberCodec { unit: Unit::Count, min: 0, max: u64::MAX as i128 };
+pub(super) const POSITIVE: NumberCodec = COUNT.at_least(1);
+pub(super) const PERCENT: NumberCodec = COUNT.at_most(100);
+pub(super) const BYTES: NumberCodec = NumberCodec { unit: Unit::Bytes, ..COUNT };
 /// Durations, named after the unit of the field that stores them.
-pub(super) const NANOS: Number = Number::time(1);
-pub(super) const MICROS: Number = Number::time(MICROSECOND);
-pub(super) const MILLIS: Number = Number::time(MILLISECOND);
+pub(super) const NANOS: NumberCodec = NumberCodec::time(1);
+pub(super) const MICROS: NumberCodec = NumberCodec::time(MICROSECOND);
+pub(super) const MILLIS: NumberCodec = NumberCodec::time(MILLISECOND);
 /// An MQTT interval in seconds, such as a session expiry, which may be longer than any run.
-pub(super) const SECONDS: Number = Number::time(SECOND).at_most(u32::MAX as i128);
+pub(super) const SECONDS: NumberCodec = NumberCodec::time(SECOND).at_most(u32::MAX as i128);
 
 /// A type that is stored as a whole number.
-pub(super) trait Integer: Sized {
+pub(super) trait TomlInteger: Sized {
     const MAX: i128;
     /// Converts a number that is within the type's range.
     fn from_number(number: i128) -> Self;
@@ -47,7 +47,7 @@ pub(super) trait Integer: Sized {
 
 macro_rules! integers {
     ($($type:ty: $inner:ty, $wrap:expr, $unwrap:expr;)*) => {$(
-        impl Integer for $type {
+        impl TomlInteger for $type {
             const MAX: i128 = <$inner>::MAX as i128;
 
             fn from_number(number: i128) -> Self {
@@ -78,11 +78,11 @@ macro_rules! primitive_integers {
 
 primitive_integers!(u8, u16, u32, u64, usize, i32, i64);
 
-impl Integer for Qos {
+impl TomlInteger for QoS {
     const MAX: i128 = 2;
 
     fn from_number(number: i128) -> Self {
-        [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce][number as usize]
+        [QoS::AtMostOnce, QoS::AtLeastOnce, QoS::ExactlyOnce][number as usize]
     }
 
     fn number(&self) -> i128 {
@@ -100,23 +100,23 @@ enum Unit {
 
 /// A bounded number with a unit.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Number {
+pub(super) struct NumberCodec {
     unit: Unit,
     min: i128,
     max: i128,
 }
 
-impl Number {
+impl NumberCodec {
     const fn time(resolution: i128) -> Self {
-        Number { unit: Unit::Time(resolution), min: 0, max: TIME_MAX / resolution }
+        NumberCodec { unit: Unit::Time(resolution), min: 0, max: TIME_MAX / resolution }
     }
 
     pub(super) const fn at_least(self, min: i128) -> Self {
-        Number { min, ..self }
+        NumberCodec { min, ..self }
     }
 
     pub(super) const fn at_most(self, max: i128) -> Self {
-        Number { max, ..self }
+        NumberCodec { max, ..self }
     }
 
     /// Formats a stored number as it appears in a file, without quotes.
@@ -162,8 +162,8 @@ impl Number {
     }
 }
 
-impl<T: Integer> Codec<T> for Number {
-    fn decode(&self, item: &Item<'_>) -> Result<T, Diagnostic> {
+impl<T: TomlInteger> TomlCodec<T> for NumberCodec {
+    fn decode(&self, item: &TomlItem<'_>) -> Result<T, Diagnostic> {
         let bounds = self.at_most(self.max.min(T::MAX));
         let number = match item.get_ref() {
             DeValue::String(text) => bounds.parse(text),
@@ -187,23 +187,23 @@ impl<T: Integer> Codec<T> for Number {
 }
 
 /// A number, or an inclusive range of numbers such as `"1ms..5ms"`.
-pub(super) struct Range(pub(super) Number);
+pub(super) struct RangeCodec(pub(super) NumberCodec);
 
-impl Codec<Span> for Range {
-    fn decode(&self, item: &Item<'_>) -> Result<Span, Diagnostic> {
+impl TomlCodec<RandomRange> for RangeCodec {
+    fn decode(&self, item: &TomlItem<'_>) -> Result<RandomRange, Diagnostic> {
         let Some((min, max)) = item.get_ref().as_str().and_then(|text| text.split_once("..")) else {
-            return self.0.decode(item).map(Span::exactly);
+            return self.0.decode(item).map(RandomRange::exactly);
         };
         let error = |message: String| Diagnostic::new(item.span().start, message);
         let bound = |text: &str| self.0.parse(text).map(u64::from_number).map_err(error);
-        let span = Span { min: bound(min)?, max: bound(max)? };
+        let span = RandomRange { min: bound(min)?, max: bound(max)? };
         if span.min > span.max {
             return Err(error("the range ends before it begins; write the lower bound first".to_owned()));
         }
         Ok(span)
     }
 
-    fn encode(&self, span: &Span) -> String {
+    fn encode(&self, span: &RandomRange) -> String {
         if span.min == span.max {
             return self.0.encode(&span.min);
         }

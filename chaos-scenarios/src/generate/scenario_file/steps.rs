@@ -1,26 +1,30 @@
 //! The `[[step]]` tables.
 
 use super::diagnostic::{Diagnostic, excerpt, suggestion};
-use super::fields::{Choice, Codec, Fields, Item};
+use super::fields::{EnumCodec, TableVisitor, TomlCodec, TomlItem};
 use super::limits::{PAYLOAD_BYTES_MAX, STEPS_MAX};
 use super::numbers::{BYTES, COUNT, MILLIS, NANOS, POSITIVE, SECONDS};
-use super::values::{ClientRef, Flag, List, NodeRef, Optional, Pair, SubscriptionWith, Text};
+use super::values::{
+    BoolCodec, ClientRef, ListCodec, NodeRef, OptionalCodec, PairCodec, SubscriptionCodec, TextCodec,
+};
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Disconnect, Qos, Version};
-use sim::scenario::{Action, Milestone, Misdeed, PublishSpec, Scenario, Step, StepId, When};
+use sim::history::{ClientIndex, Disconnect, QoS, Version};
+use sim::scenario::{
+    Action, ProtocolViolation, PublishSpec, Scenario, ScriptStep, StepId, StepProgress, Trigger,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
-const MILESTONES: [(&str, Milestone); 3] =
-    [("done", Milestone::Done), ("sent", Milestone::Sent), ("pubrec", Milestone::Received)];
+const MILESTONES: [(&str, StepProgress); 3] =
+    [("done", StepProgress::Done), ("sent", StepProgress::Sent), ("pubrec", StepProgress::Received)];
 
-pub(super) const VIOLATIONS: [(&str, Misdeed); 7] = [
-    ("bytes", Misdeed::Bytes(Vec::new())),
-    ("random-bytes", Misdeed::RandomBytes { count: 0 }),
-    ("half-packet", Misdeed::HalfPacket),
-    ("second-connect", Misdeed::SecondConnect),
-    ("too-many-in-flight", Misdeed::TooManyInFlight),
-    ("stray-acks", Misdeed::StrayAcks),
-    ("wildcard-topic", Misdeed::WildcardTopic),
+pub(super) const VIOLATIONS: [(&str, ProtocolViolation); 7] = [
+    ("bytes", ProtocolViolation::Bytes(Vec::new())),
+    ("random-bytes", ProtocolViolation::RandomBytes { count: 0 }),
+    ("half-packet", ProtocolViolation::HalfPacket),
+    ("second-connect", ProtocolViolation::SecondConnect),
+    ("too-many-in-flight", ProtocolViolation::TooManyInFlight),
+    ("stray-acks", ProtocolViolation::StrayAcks),
+    ("wildcard-topic", ProtocolViolation::WildcardTopic),
 ];
 
 /// The reason codes that a client may send in DISCONNECT. \[MQTT-3.14.2-1\]
@@ -29,23 +33,23 @@ const DISCONNECT_REASONS: [u8; 14] =
 /// The largest Variable Byte Integer of MQTT.
 const SUBSCRIPTION_ID_MAX: i128 = (1 << 28) - 1;
 /// The shrinker's placeholder for a removed client, in a step that waits for that client to get a message.
-const REMOVED_CLIENT: ClientNo = ClientNo(u32::MAX);
+const REMOVED_CLIENT: ClientIndex = ClientIndex(u32::MAX);
 
 pub(super) fn actions() -> [(&'static str, Action); 8] {
     [
         ("connect", Action::Connect { clean_start: None, node: None }),
-        ("publish", Action::Publish(PublishSpec::new("", Qos::AtLeastOnce))),
+        ("publish", Action::Publish(PublishSpec::new("", QoS::AtLeastOnce))),
         ("subscribe", Action::Subscribe { filters: Vec::new(), subscription_id: None }),
         ("unsubscribe", Action::Unsubscribe { filters: Vec::new() }),
         ("disconnect", Action::Disconnect(Disconnect::default())),
         ("drop", Action::Drop),
         ("ping", Action::Ping),
-        ("violate-protocol", Action::Misdeed(Misdeed::HalfPacket)),
+        ("violate-protocol", Action::Misdeed(ProtocolViolation::HalfPacket)),
     ]
 }
 
 pub(super) fn visit(
-    fields: &mut Fields<'_>,
+    fields: &mut TableVisitor<'_>,
     scenario: &mut Scenario,
     nodes: NodeRef<'_>,
     clients: ClientRef<'_>,
@@ -53,8 +57,12 @@ pub(super) fn visit(
     let (actions, end) = (actions(), scenario.phases.heal_at());
     let (mut names, mut ids, mut next_id) = (BTreeMap::new(), BTreeSet::new(), StepId(0));
     let (specs, mut dependencies) = (&scenario.clients, Vec::new());
-    let blank =
-        Step { id: next_id, when: When::At(Instant::ZERO), client: ClientNo(0), action: Action::Ping };
+    let blank = ScriptStep {
+        id: next_id,
+        when: Trigger::At(Instant::ZERO),
+        client: ClientIndex(0),
+        action: Action::Ping,
+    };
     fields.array("step", (&mut scenario.steps, &blank), STEPS_MAX, |fields, step| {
         fields.optional("id", &mut step.id, next_id, &COUNT.at_most(i32::MAX.into()));
         next_id = StepId(step.id.0.saturating_add(1));
@@ -64,15 +72,15 @@ pub(super) fn visit(
         fields.required("client", &mut step.client, &clients);
         visit_trigger(fields, step, &StepRef(&names), clients);
         match step.when {
-            When::At(at) if at >= end => {
+            Trigger::At(at) if at >= end => {
                 let message = "this step is not before the end of `duration`, so it never happens";
                 fields.warn(fields.diagnostic("at", message.to_owned()));
             }
-            When::After { step: earlier, .. } => {
+            Trigger::After { step: earlier, .. } => {
                 let message = format!("no other step has the id {}, so this step never happens", earlier.0);
                 dependencies.push((step.id, earlier, fields.diagnostic("after", message)));
             }
-            When::At(_) | When::Received { .. } => {}
+            Trigger::At(_) | Trigger::Received { .. } => {}
         }
         fields.variant("action", &mut step.action, &actions);
         visit_action(fields, &mut step.action, nodes);
@@ -86,7 +94,7 @@ pub(super) fn visit(
             });
         }
         let mut name = String::new();
-        fields.visit("name", &mut name, false, &Text::Name);
+        fields.visit("name", &mut name, false, &TextCodec::Name);
         fields.ensure(name.is_empty() || names.insert(name.clone(), step.id).is_none(), "name", || {
             format!("an earlier step has the name \"{}\"; rename this step", excerpt(&name))
         });
@@ -98,24 +106,29 @@ pub(super) fn visit(
     }
 }
 
-fn visit_trigger(fields: &mut Fields<'_>, step: &mut Step, steps: &StepRef<'_>, clients: ClientRef<'_>) {
+fn visit_trigger(
+    fields: &mut TableVisitor<'_>,
+    step: &mut ScriptStep,
+    steps: &StepRef<'_>,
+    clients: ClientRef<'_>,
+) {
     const TRIGGERS: [&str; 3] = ["at", "after", "after_messages"];
     if fields.contains("after") {
-        step.when = When::After { step: StepId(0), milestone: Milestone::Done, delay_ms: 0 };
+        step.when = Trigger::After { step: StepId(0), milestone: StepProgress::Done, delay_ms: 0 };
     } else if fields.contains("after_messages") {
-        step.when = When::Received { client: step.client, count: 1, delay_ms: 0 };
+        step.when = Trigger::Received { client: step.client, count: 1, delay_ms: 0 };
     }
     match &mut step.when {
-        When::At(at) => fields.required("at", at, &NANOS),
-        When::After { step, milestone, delay_ms } => {
+        Trigger::At(at) => fields.required("at", at, &NANOS),
+        Trigger::After { step, milestone, delay_ms } => {
             fields.required("after", step, steps);
-            fields.optional("milestone", milestone, Milestone::Done, &Choice(&MILESTONES));
+            fields.optional("milestone", milestone, StepProgress::Done, &EnumCodec(&MILESTONES));
             fields.optional("delay", delay_ms, 0, &MILLIS);
         }
-        When::Received { client, count, delay_ms } => {
+        Trigger::Received { client, count, delay_ms } => {
             fields.required("after_messages", count, &POSITIVE);
             let mut receiver = Some(*client);
-            fields.optional("receiver", &mut receiver, Some(step.client), &Optional(clients));
+            fields.optional("receiver", &mut receiver, Some(step.client), &OptionalCodec(clients));
             *client = receiver.unwrap_or(REMOVED_CLIENT);
             fields.optional("delay", delay_ms, 0, &MILLIS);
         }
@@ -127,37 +140,37 @@ fn visit_trigger(fields: &mut Fields<'_>, step: &mut Step, steps: &StepRef<'_>, 
     }
 }
 
-pub(super) fn visit_action(fields: &mut Fields<'_>, action: &mut Action, nodes: NodeRef<'_>) {
+pub(super) fn visit_action(fields: &mut TableVisitor<'_>, action: &mut Action, nodes: NodeRef<'_>) {
     let no_filters = || "`filters` is empty; list at least one topic filter".to_owned();
     match action {
         Action::Connect { clean_start, node } => {
-            fields.optional("node", node, None, &Optional(nodes));
-            fields.optional("clean_start", clean_start, None, &Optional(Flag));
+            fields.optional("node", node, None, &OptionalCodec(nodes));
+            fields.optional("clean_start", clean_start, None, &OptionalCodec(BoolCodec));
         }
         Action::Publish(publish) => {
-            fields.required("topic", &mut publish.topic, &Text::Topic);
-            fields.optional("qos", &mut publish.qos, Qos::AtLeastOnce, &COUNT);
-            fields.optional("retain", &mut publish.retain, false, &Flag);
-            let payload = Optional(BYTES.at_most(PAYLOAD_BYTES_MAX));
+            fields.required("topic", &mut publish.topic, &TextCodec::Topic);
+            fields.optional("qos", &mut publish.qos, QoS::AtLeastOnce, &COUNT);
+            fields.optional("retain", &mut publish.retain, false, &BoolCodec);
+            let payload = OptionalCodec(BYTES.at_most(PAYLOAD_BYTES_MAX));
             fields.optional("payload", &mut publish.payload_bytes, Some(0), &payload);
-            fields.optional("expiry", &mut publish.expiry_s, None, &Optional(SECONDS));
+            fields.optional("expiry", &mut publish.expiry_s, None, &OptionalCodec(SECONDS));
             fields.optional(
                 "user_properties",
                 &mut publish.user_properties,
                 Vec::new(),
-                &List(Pair(Text::Any)),
+                &ListCodec(PairCodec(TextCodec::Any)),
             );
         }
         Action::Subscribe { filters, subscription_id } => {
-            let mut qos = filters.first().map_or(Qos::AtLeastOnce, |first| first.qos);
-            fields.optional("qos", &mut qos, Qos::AtLeastOnce, &COUNT);
-            fields.required("filters", filters, &List(SubscriptionWith(qos)));
+            let mut qos = filters.first().map_or(QoS::AtLeastOnce, |first| first.qos);
+            fields.optional("qos", &mut qos, QoS::AtLeastOnce, &COUNT);
+            fields.required("filters", filters, &ListCodec(SubscriptionCodec(qos)));
             fields.ensure(!filters.is_empty(), "filters", no_filters);
-            let id = Optional(POSITIVE.at_most(SUBSCRIPTION_ID_MAX));
+            let id = OptionalCodec(POSITIVE.at_most(SUBSCRIPTION_ID_MAX));
             fields.optional("subscription_id", subscription_id, None, &id);
         }
         Action::Unsubscribe { filters } => {
-            fields.required("filters", filters, &List(Text::Filter));
+            fields.required("filters", filters, &ListCodec(TextCodec::Filter));
             fields.ensure(!filters.is_empty(), "filters", no_filters);
         }
         Action::Disconnect(Disconnect { reason, session_expiry_s }) => {
@@ -166,19 +179,19 @@ pub(super) fn visit_action(fields: &mut Fields<'_>, action: &mut Action, nodes: 
                 let reasons = DISCONNECT_REASONS.map(|reason| format!("0x{reason:02X}")).join(", ");
                 format!("a client cannot disconnect with reason 0x{reason:02X}; use one of: {reasons}")
             });
-            fields.optional("session_expiry", session_expiry_s, None, &Optional(SECONDS));
+            fields.optional("session_expiry", session_expiry_s, None, &OptionalCodec(SECONDS));
         }
         Action::Drop | Action::Ping => {}
-        Action::Misdeed(misdeed) => {
-            fields.variant("violation", misdeed, &VIOLATIONS);
-            match misdeed {
-                Misdeed::Bytes(bytes) => fields.required("bytes", bytes, &List(COUNT)),
-                Misdeed::RandomBytes { count } => fields.optional("count", count, 16, &POSITIVE),
-                Misdeed::HalfPacket
-                | Misdeed::SecondConnect
-                | Misdeed::TooManyInFlight
-                | Misdeed::StrayAcks
-                | Misdeed::WildcardTopic => {}
+        Action::Misdeed(violation) => {
+            fields.variant("violation", violation, &VIOLATIONS);
+            match violation {
+                ProtocolViolation::Bytes(bytes) => fields.required("bytes", bytes, &ListCodec(COUNT)),
+                ProtocolViolation::RandomBytes { count } => fields.optional("count", count, 16, &POSITIVE),
+                ProtocolViolation::HalfPacket
+                | ProtocolViolation::SecondConnect
+                | ProtocolViolation::TooManyInFlight
+                | ProtocolViolation::StrayAcks
+                | ProtocolViolation::WildcardTopic => {}
             }
         }
     }
@@ -187,8 +200,8 @@ pub(super) fn visit_action(fields: &mut Fields<'_>, action: &mut Action, nodes: 
 /// The name of an earlier step, or the id of any step.
 struct StepRef<'a>(&'a BTreeMap<String, StepId>);
 
-impl Codec<StepId> for StepRef<'_> {
-    fn decode(&self, item: &Item<'_>) -> Result<StepId, Diagnostic> {
+impl TomlCodec<StepId> for StepRef<'_> {
+    fn decode(&self, item: &TomlItem<'_>) -> Result<StepId, Diagnostic> {
         let Some(name) = item.get_ref().as_str() else { return COUNT.decode(item) };
         self.0.get(name).copied().ok_or_else(|| {
             let names: Vec<&str> = self.0.keys().map(String::as_str).collect();

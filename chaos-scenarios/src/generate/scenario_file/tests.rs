@@ -1,15 +1,15 @@
 //! Tests of reading, writing and documenting scenario files.
 
-use super::faults::{Targets, kinds, visit_kind};
-use super::values::{ClientRef, NodeRef, SubscriptionWith};
-use super::{Document, Fields, ScenarioFile, shell_argument, steps, to_toml};
-use crate::check::trial::{self, Ending};
+use super::faults::{FaultTargets, kinds, visit_kind};
+use super::values::{ClientRef, NodeRef, SubscriptionCodec};
+use super::{ScenarioDocument, ScenarioFile, TableVisitor, shell_argument, steps, to_toml};
+use crate::check::trial::{self, TrialOutcome};
 use crate::generate::families::{self, ScenarioFamily};
 use crate::generate::seeded_bugs::SeededBug;
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Qos, Subscription};
-use sim::scenario::{Action, Architecture, ClientSpec, FaultKind, Milestone, Scenario, StepId, When};
+use sim::history::{ClientIndex, QoS, Subscription};
+use sim::scenario::{Action, Architecture, ClientSpec, FaultKind, Scenario, StepId, StepProgress, Trigger};
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -24,7 +24,7 @@ fn parse(text: &str) -> Result<ScenarioFile, String> {
     ScenarioFile::parse(Path::new("a.toml"), text)
 }
 
-fn all_stories() -> impl Iterator<Item = &'static ScenarioFamily> {
+fn all_families() -> impl Iterator<Item = &'static ScenarioFamily> {
     families::ALL.iter().chain(families::cluster::all()).chain(families::by_architecture::all())
 }
 
@@ -35,21 +35,22 @@ fn json(scenario: &Scenario) -> String {
 #[test]
 fn scenarios_of_all_stories_load_back_unchanged_under_the_same_rules() {
     let mut failures = Vec::new();
-    for story in all_stories() {
-        for seed in 0..if story.name.ends_with("swarm") && !story.is_guided() { 20 } else { 2 } {
-            let scenario = story.scenario(seed);
+    for family in all_families() {
+        for seed in 0..if family.name.ends_with("swarm") && !family.is_guided() { 20 } else { 2 } {
+            let scenario = family.scenario(seed);
             let file = match to_toml(&scenario, SeededBug::None).and_then(|text| parse(&text)) {
                 Ok(file) => file,
                 Err(error) => {
-                    failures.push(format!("{} {seed}: {error}", story.name));
+                    failures.push(format!("{} {seed}: {error}", family.name));
                     continue;
                 }
             };
-            assert_eq!(json(&file.scenario(file.seed())), json(&scenario), "{} {seed}", story.name);
-            let loaded = file.into_story();
-            if (loaded.shortcomings(), loaded.leaves_open(1)) != (story.shortcomings(), story.leaves_open(1))
+            assert_eq!(json(&file.scenario(file.seed())), json(&scenario), "{} {seed}", family.name);
+            let loaded = file.into_family();
+            if (loaded.shortcomings(), loaded.leaves_open(1))
+                != (family.shortcomings(), family.leaves_open(1))
             {
-                failures.push(format!("{} {seed}: other invariants apply", story.name));
+                failures.push(format!("{} {seed}: other invariants apply", family.name));
             }
         }
     }
@@ -63,19 +64,26 @@ fn unusual_scenarios_load_back_unchanged() {
     for id in ["", "", "none", "twin", "twin", "twin-4", "line\nbreak"] {
         scenario.client(ClientSpec { nodes: vec![NodeId(7)], ..ClientSpec::durable(id, Default::default()) });
     }
-    let removed_step = When::After { step: StepId(99), milestone: Milestone::Received, delay_ms: 5 };
-    scenario.step(removed_step, ClientNo(4), Action::Ping);
+    let removed_step = Trigger::After { step: StepId(99), milestone: StepProgress::Received, delay_ms: 5 };
+    scenario.step(removed_step, ClientIndex(4), Action::Ping);
     scenario.step(
-        When::Received { client: ClientNo(u32::MAX), count: 2, delay_ms: 0 },
-        ClientNo(1),
+        Trigger::Received { client: ClientIndex(u32::MAX), count: 2, delay_ms: 0 },
+        ClientIndex(1),
         Action::Drop,
     );
     for (_, violation) in steps::VIOLATIONS.into_iter().skip(2) {
-        scenario.step(When::At(Instant::from_nanos(1_000_000_001)), ClientNo(2), Action::Misdeed(violation));
+        scenario.step(
+            Trigger::At(Instant::from_nanos(1_000_000_001)),
+            ClientIndex(2),
+            Action::Misdeed(violation),
+        );
     }
     scenario.fault(20, 10, FaultKind::WallJump { node: NodeId(2), by_ms: -1_500 });
     let file = parse(&to_toml(&scenario, SeededBug::PassedOn).unwrap()).unwrap();
-    assert_eq!((json(&file.scenario(file.seed())), file.mistake()), (json(&scenario), SeededBug::PassedOn));
+    assert_eq!(
+        (json(&file.scenario(file.seed())), file.seeded_bug()),
+        (json(&scenario), SeededBug::PassedOn)
+    );
 }
 
 #[test]
@@ -113,7 +121,7 @@ fn a_count_gives_each_client_its_own_name_topics_and_first_node() {
         format!("{}@{} {}", client.client_id, client.nodes[0].0, topics.join(" "))
     });
     assert_eq!(clients.collect::<Vec<_>>(), ["a-0@1 t/0 w/0", "a-1@2 t/1 w/1", "x0y@3 t/0", "x1y@1 t/1"]);
-    assert_eq!(scenario.steps[0].client, ClientNo(3));
+    assert_eq!(scenario.steps[0].client, ClientIndex(3));
     to_toml(&scenario, SeededBug::None).unwrap();
 }
 
@@ -124,7 +132,7 @@ fn a_fault_hits_all_listed_nodes_or_counted_clients_at_the_same_time() {
     let faults = parse(text).unwrap().scenario(5).faults;
     let kinds: Vec<_> = faults.iter().map(|fault| (fault.id.0, fault.kind.clone())).collect();
     let kill = |node| FaultKind::Kill { node: NodeId(node) };
-    let reset = |client| FaultKind::Reset { client: ClientNo(client) };
+    let reset = |client| FaultKind::Reset { client: ClientIndex(client) };
     assert_eq!(kinds, [(0, kill(3)), (1, kill(1)), (2, reset(1)), (3, reset(2))]);
     let times: Vec<_> = faults.iter().map(|fault| (fault.from, fault.until)).collect();
     assert!(times[0] == times[1] && times[1] != times[2] && times[2] == times[3], "{times:?}");
@@ -160,11 +168,11 @@ fn the_examples_hold_without_warnings() {
     for text in EXAMPLES {
         let file = parse(text).unwrap();
         assert_eq!(file.warnings(), [""; 0]);
-        let story = file.into_story();
-        assert!(story.shortcomings().is_empty() && !story.leaves_open(1));
+        let family = file.into_family();
+        assert!(family.shortcomings().is_empty() && !family.leaves_open(1));
         for seed in 0..3 {
-            let trial = trial::run(story, seed);
-            assert_eq!(trial.ending(), Ending::Holds, "{text}\n{seed}: {:?}", trial.causes());
+            let trial = trial::run(family, seed);
+            assert_eq!(trial.ending(), TrialOutcome::Holds, "{text}\n{seed}: {:?}", trial.causes());
             assert!(trial.published > 0 && !trial.faults.is_empty(), "{text}");
         }
     }
@@ -350,8 +358,8 @@ fn the_reference_page_lists_every_key_fault_and_action() {
     let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/scenario-files.md");
     let page = std::fs::read_to_string(page).unwrap();
     assert!(page.contains(EXAMPLES[0]), "the page's example differs from scenarios/power-loss.toml");
-    let keys_of = |visit: &mut dyn FnMut(&mut Fields<'_>)| {
-        let mut fields = Fields::writer();
+    let keys_of = |visit: &mut dyn FnMut(&mut TableVisitor<'_>)| {
+        let mut fields = TableVisitor::writer();
         visit(&mut fields);
         fields.visited_keys()
     };
@@ -364,7 +372,7 @@ fn the_reference_page_lists_every_key_fault_and_action() {
             missing.push(format!("a row for {name} with {keys:?}"));
         }
     };
-    let targets = Targets::new(NodeRef(&[NodeId(1)]), ClientRef(&[]), 1);
+    let targets = FaultTargets::new(NodeRef(&[NodeId(1)]), ClientRef(&[]), 1);
     for (name, mut kind) in kinds() {
         check_row(name, keys_of(&mut |fields| visit_kind(fields, &mut kind, targets)));
     }
@@ -374,14 +382,16 @@ fn the_reference_page_lists_every_key_fault_and_action() {
     }
 
     let mut keys = keys_of(&mut |fields| {
-        SubscriptionWith(Qos::AtMostOnce).visit(fields, &mut Subscription::plain("#", Qos::AtMostOnce));
+        SubscriptionCodec(QoS::AtMostOnce).visit(fields, &mut Subscription::plain("#", QoS::AtMostOnce));
     });
     for (name, mut action) in violations {
         keys.insert(name.to_owned());
         keys.extend(keys_of(&mut |fields| steps::visit_action(fields, &mut action, targets.nodes)));
     }
-    for story in all_stories() {
-        keys.extend(keys_of(&mut |fields| Document::new(story.scenario(0), SeededBug::None).visit(fields)));
+    for family in all_families() {
+        keys.extend(keys_of(&mut |fields| {
+            ScenarioDocument::new(family.scenario(0), SeededBug::None).visit(fields);
+        }));
     }
     // The configuration reference documents the broker's limits.
     let limits = serde_json::to_value(broker_core::limits::Limits::default()).unwrap();

@@ -1,18 +1,19 @@
 //! The keys that describe the nodes, their architecture and their network.
 
 use super::diagnostic::{Diagnostic, excerpt, suggestion};
-use super::fields::{Choice, Codec, Fields, Item};
+use super::fields::{EnumCodec, TableVisitor, TomlCodec, TomlItem};
 use super::limits::{NODES_MAX, SEGMENT_BYTES_MAX};
-use super::numbers::{BYTES, COUNT, MICROS, MILLIS, POSITIVE, Range};
-use super::values::{Flag, List, Optional, Text, are_distinct};
+use super::numbers::{BYTES, COUNT, MICROS, MILLIS, POSITIVE, RangeCodec};
+use super::values::{BoolCodec, ListCodec, OptionalCodec, TextCodec, are_distinct};
 use broker_core::ids::NodeId;
 use broker_core::limits::{GroupLimits, Limits};
-use broker_core::{Availability, Durability, Federation, Forward, RoutingPolicy, SHARDS_MAX};
+use broker_core::{Availability, Durability, Federation, ForwardPolicy, RoutingPolicy, SHARDS_MAX};
 use chaos_checkers::architectures;
 use sim::scenario::{Architecture, FaultKind, NodeSpec, Scenario, Topology};
 
 const DURABILITIES: [(&str, Durability); 2] = [("sync", Durability::Sync), ("async", Durability::Async)];
-const FORWARDING: [(&str, Forward); 2] = [("durable", Forward::Durable), ("memory", Forward::Memory)];
+const FORWARDING: [(&str, ForwardPolicy); 2] =
+    [("durable", ForwardPolicy::Durable), ("memory", ForwardPolicy::Memory)];
 const AVAILABILITIES: [(&str, Availability); 2] =
     [("serve", Availability::Serve), ("refuse", Availability::Refuse)];
 const ROUTING: [(&str, RoutingPolicy); 4] = [
@@ -36,21 +37,27 @@ pub(super) fn named_architecture(kind: Architecture) -> &'static architectures::
     let name = match kind {
         Architecture::Centralized => "centralized",
         Architecture::Ownership { .. } => "ownership",
-        Architecture::Federated(Federation { policy, forward, apart }) => match (policy, forward) {
-            (RoutingPolicy::Custom(extension), _) => extension.name(),
-            (RoutingPolicy::Tree, _) => "tree",
-            (RoutingPolicy::Routes, _) if apart.register == Availability::Refuse => "routes-refusing",
-            (RoutingPolicy::Routes, _) => "routes",
-            (RoutingPolicy::Flooding | RoutingPolicy::Bridges, Forward::Memory) => "flooding-memory",
-            (RoutingPolicy::Flooding | RoutingPolicy::Bridges, Forward::Durable) => "flooding",
-        },
+        Architecture::Federated(Federation { policy, forward, partition_policy }) => {
+            match (policy, forward) {
+                (RoutingPolicy::Custom(extension), _) => extension.name(),
+                (RoutingPolicy::Tree, _) => "tree",
+                (RoutingPolicy::Routes, _) if partition_policy.register == Availability::Refuse => {
+                    "routes-refusing"
+                }
+                (RoutingPolicy::Routes, _) => "routes",
+                (RoutingPolicy::Flooding | RoutingPolicy::Bridges, ForwardPolicy::Memory) => {
+                    "flooding-memory"
+                }
+                (RoutingPolicy::Flooding | RoutingPolicy::Bridges, ForwardPolicy::Durable) => "flooding",
+            }
+        }
     };
     architectures::find(name).expect("these architectures exist")
 }
 
 /// Visits `nodes` and the architecture, and returns both.
 pub(super) fn visit_cluster(
-    fields: &mut Fields<'_>,
+    fields: &mut TableVisitor<'_>,
     scenario: &mut Scenario,
 ) -> (Vec<NodeId>, &'static architectures::Architecture) {
     let mut nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
@@ -95,31 +102,36 @@ pub(super) fn visit_cluster(
     (nodes, architecture)
 }
 
-fn visit_federation(fields: &mut Fields<'_>, federation: &mut Federation, preset: Federation) {
+fn visit_federation(fields: &mut TableVisitor<'_>, federation: &mut Federation, preset: Federation) {
     if !matches!(preset.policy, RoutingPolicy::Custom(_)) {
-        fields.optional("routing", &mut federation.policy, preset.policy, &Choice(&ROUTING));
+        fields.optional("routing", &mut federation.policy, preset.policy, &EnumCodec(&ROUTING));
     }
-    fields.optional("forward", &mut federation.forward, preset.forward, &Choice(&FORWARDING));
-    let (policy, availability) = (&mut federation.apart, Choice(&AVAILABILITIES));
-    fields.optional("connect", &mut policy.register, preset.apart.register, &availability);
-    fields.optional("publish", &mut policy.publish, preset.apart.publish, &availability);
-    fields.optional("subscribe", &mut policy.subscribe, preset.apart.subscribe, &availability);
-    fields.optional("unsubscribe", &mut policy.unsubscribe, preset.apart.unsubscribe, &availability);
+    fields.optional("forward", &mut federation.forward, preset.forward, &EnumCodec(&FORWARDING));
+    let (policy, availability) = (&mut federation.partition_policy, EnumCodec(&AVAILABILITIES));
+    fields.optional("connect", &mut policy.register, preset.partition_policy.register, &availability);
+    fields.optional("publish", &mut policy.publish, preset.partition_policy.publish, &availability);
+    fields.optional("subscribe", &mut policy.subscribe, preset.partition_policy.subscribe, &availability);
+    fields.optional(
+        "unsubscribe",
+        &mut policy.unsubscribe,
+        preset.partition_policy.unsubscribe,
+        &availability,
+    );
 }
 
-pub(super) fn visit_network(fields: &mut Fields<'_>, topology: &mut Topology) {
+pub(super) fn visit_network(fields: &mut TableVisitor<'_>, topology: &mut Topology) {
     let default = Scenario::single_node("", 0).topology;
     fields.section("network", |fields| {
         let Topology { latency_us, peers, .. } = topology;
-        fields.optional("client_latency", latency_us, default.latency_us, &Range(MICROS));
-        fields.optional("peer_latency", &mut peers.latency_us, default.peers.latency_us, &Range(MICROS));
+        fields.optional("client_latency", latency_us, default.latency_us, &RangeCodec(MICROS));
+        fields.optional("peer_latency", &mut peers.latency_us, default.peers.latency_us, &RangeCodec(MICROS));
         let bandwidth = BYTES.at_least(1).at_most(1 << 30);
         fields.optional("peer_bytes_per_ms", &mut peers.bytes_per_ms, default.peers.bytes_per_ms, &bandwidth);
     });
 }
 
 /// Visits `[node]`, which applies to all nodes, and the `[node.N]` tables, which override it.
-pub(super) fn visit_nodes(fields: &mut Fields<'_>, scenario: &mut Scenario) {
+pub(super) fn visit_nodes(fields: &mut TableVisitor<'_>, scenario: &mut Scenario) {
     let Scenario { topology, faults, .. } = scenario;
     fields.section("node", |fields| {
         let mut common = topology.nodes.first().cloned().unwrap_or_default();
@@ -129,7 +141,7 @@ pub(super) fn visit_nodes(fields: &mut Fields<'_>, scenario: &mut Scenario) {
                 matches!(fault.kind, FaultKind::Join { node } | FaultKind::Replace { new: node, .. } if node == spec.node)
             });
             fields.section(&spec.node.0.to_string(), |fields| {
-                fields.optional("joins", &mut spec.joins, is_added, &Flag);
+                fields.optional("joins", &mut spec.joins, is_added, &BoolCodec);
                 visit_settings(fields, spec, &common);
             });
         }
@@ -139,17 +151,17 @@ pub(super) fn visit_nodes(fields: &mut Fields<'_>, scenario: &mut Scenario) {
     });
 }
 
-fn visit_settings(fields: &mut Fields<'_>, spec: &mut NodeSpec, default: &NodeSpec) {
+fn visit_settings(fields: &mut TableVisitor<'_>, spec: &mut NodeSpec, default: &NodeSpec) {
     let size = BYTES.at_least(1).at_most(SIZE_MAX);
     let segment = size.at_most(SEGMENT_BYTES_MAX);
-    fields.optional("durability", &mut spec.durability, default.durability, &Choice(&DURABILITIES));
-    fields.optional("sync_time", &mut spec.sync_us, default.sync_us, &Range(MICROS));
+    fields.optional("durability", &mut spec.durability, default.durability, &EnumCodec(&DURABILITIES));
+    fields.optional("sync_time", &mut spec.sync_us, default.sync_us, &RangeCodec(MICROS));
     fields.optional("sync_delay_max", &mut spec.lazy_sync_ms, default.lazy_sync_ms, &MILLIS);
-    fields.optional("auth_time", &mut spec.auth_us, default.auth_us, &Range(MICROS));
+    fields.optional("auth_time", &mut spec.auth_us, default.auth_us, &RangeCodec(MICROS));
     fields.optional("restart_delay", &mut spec.restart_ms, default.restart_ms, &MILLIS.at_least(1));
     fields.optional("segment_bytes", &mut spec.segment_bytes, default.segment_bytes, &segment);
     fields.optional("snapshot_log_bytes", &mut spec.snapshot_log_bytes, default.snapshot_log_bytes, &size);
-    let period = Optional(MILLIS.at_least(1));
+    let period = OptionalCodec(MILLIS.at_least(1));
     fields.optional("report_every", &mut spec.report_every_ms, default.report_every_ms, &period);
 
     let epoch_ms = NodeSpec::default().wall_ms;
@@ -163,7 +175,7 @@ fn visit_settings(fields: &mut Fields<'_>, spec: &mut NodeSpec, default: &NodeSp
 }
 
 /// The keys are those of `[limits]` in the broker's configuration.
-fn visit_limits(fields: &mut Fields<'_>, limits: &mut Limits, default: &Limits) {
+fn visit_limits(fields: &mut TableVisitor<'_>, limits: &mut Limits, default: &Limits) {
     macro_rules! visit {
         ($codec:expr => $($key:ident),*) => {
             $(fields.optional(stringify!($key), &mut limits.$key, default.$key, &$codec);)*
@@ -177,7 +189,7 @@ fn visit_limits(fields: &mut Fields<'_>, limits: &mut Limits, default: &Limits) 
     visit!(COUNT => session_expiry_max_s, keep_alive_max_s);
 }
 
-fn visit_raft(fields: &mut Fields<'_>, raft: &mut GroupLimits, default: &GroupLimits) {
+fn visit_raft(fields: &mut TableVisitor<'_>, raft: &mut GroupLimits, default: &GroupLimits) {
     let (count, size) = (COUNT.at_most(SIZE_MAX), BYTES.at_most(SIZE_MAX));
     let chunk = size.at_least(1);
     fields.optional("kept_entries_max", &mut raft.kept_entries_max, default.kept_entries_max, &count);
@@ -194,13 +206,13 @@ fn visit_raft(fields: &mut Fields<'_>, raft: &mut GroupLimits, default: &GroupLi
 /// The number of nodes, which are then numbered from 1, or a list of node numbers.
 struct NodeNumbers;
 
-impl Codec<Vec<NodeId>> for NodeNumbers {
-    fn decode(&self, item: &Item<'_>) -> Result<Vec<NodeId>, Diagnostic> {
+impl TomlCodec<Vec<NodeId>> for NodeNumbers {
+    fn decode(&self, item: &TomlItem<'_>) -> Result<Vec<NodeId>, Diagnostic> {
         if !item.get_ref().is_array() {
             let count: u32 = POSITIVE.at_most(NODES_MAX as i128).decode(item)?;
             return Ok((1..=count).map(NodeId).collect());
         }
-        let nodes: Vec<NodeId> = List(POSITIVE.at_most(NODE_ID_MAX)).decode(item)?;
+        let nodes: Vec<NodeId> = ListCodec(POSITIVE.at_most(NODE_ID_MAX)).decode(item)?;
         if !(1..=NODES_MAX).contains(&nodes.len()) || !are_distinct(&nodes) {
             return Err(Diagnostic::new(item.span().start, format!("list 1 to {NODES_MAX} different nodes")));
         }
@@ -209,15 +221,15 @@ impl Codec<Vec<NodeId>> for NodeNumbers {
 
     fn encode(&self, nodes: &Vec<NodeId>) -> String {
         let is_sequential = nodes.iter().zip(1..).all(|(node, number)| node.0 == number);
-        if is_sequential { nodes.len().to_string() } else { List(COUNT).encode(nodes) }
+        if is_sequential { nodes.len().to_string() } else { ListCodec(COUNT).encode(nodes) }
     }
 }
 
 struct ArchitectureName;
 
-impl Codec<&'static str> for ArchitectureName {
-    fn decode(&self, item: &Item<'_>) -> Result<&'static str, Diagnostic> {
-        let name = Text::Any.decode(item)?;
+impl TomlCodec<&'static str> for ArchitectureName {
+    fn decode(&self, item: &TomlItem<'_>) -> Result<&'static str, Diagnostic> {
+        let name = TextCodec::Any.decode(item)?;
         architectures::find(&name).map(|architecture| architecture.name).ok_or_else(|| {
             let names: Vec<&str> = architectures::all().iter().map(|known| known.name).collect();
             let advice = suggestion(&name, &names);

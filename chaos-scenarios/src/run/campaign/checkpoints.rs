@@ -4,9 +4,9 @@
 //! A checkpoint is reused only if the same build made exactly the same runs. Parameters that leave
 //! those runs unchanged may differ, so a campaign can be extended with more seeds.
 
-use super::manifest::{Manifest, SEEDED_BUG_KEY, hash_text};
-use super::{Summary, Task, result_file, run_while};
-use crate::check::trial::{Ending, Trial};
+use super::manifest::{CampaignManifest, SEEDED_BUG_KEY, hash_text};
+use super::{PlannedRun, Summary, result_file, run_while};
+use crate::check::trial::{TrialOutcome, TrialResult};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, Permissions};
 use std::io::{self, Write as _};
@@ -18,13 +18,13 @@ pub(crate) const PIECE_RUNS: usize = 1_000;
 
 /// The directory and the settings of a resumable campaign.
 #[derive(Debug)]
-pub(crate) struct Checkpoints<'a> {
+pub(crate) struct CheckpointStore<'a> {
     /// The directory. It is created if necessary.
     pub directory: &'a Path,
     /// The number of runs in each checkpoint. At least 1.
     pub piece_runs: usize,
     /// The identity of the campaign.
-    pub manifest: &'a Manifest,
+    pub manifest: &'a CampaignManifest,
     /// Whether a checkpoint is also saved if some of its runs failed.
     pub saves_failures: bool,
 }
@@ -33,18 +33,18 @@ pub(crate) struct Checkpoints<'a> {
 #[serde(bound(deserialize = "'de: 'static"))]
 struct Checkpoint {
     summary: Summary,
-    campaign: Origin,
+    campaign: CheckpointOrigin,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Origin {
+struct CheckpointOrigin {
     #[serde(flatten)]
-    manifest: Manifest,
+    manifest: CampaignManifest,
     /// A hash of the inputs of all runs in the checkpoint.
     runs: String,
 }
 
-impl Checkpoints<'_> {
+impl CheckpointStore<'_> {
     /// Makes the runs that have no checkpoint yet, and returns the summary of all runs. No new run
     /// begins once `keep_running` returns false. `on_resumed` gets the number of runs in each loaded checkpoint.
     ///
@@ -53,11 +53,11 @@ impl Checkpoints<'_> {
     /// another build or campaign. All checkpoints are verified before the first new run.
     pub(crate) fn run(
         &self,
-        tasks: &[Task],
+        tasks: &[PlannedRun],
         jobs: usize,
-        perform: impl Fn(&Task) -> Trial + Sync,
+        perform: impl Fn(&PlannedRun) -> TrialResult + Sync,
         keep_running: impl Fn() -> bool + Sync,
-        mut on_trial: impl FnMut(&Trial),
+        mut on_trial: impl FnMut(&TrialResult),
         mut on_resumed: impl FnMut(usize),
     ) -> io::Result<Summary> {
         fs::create_dir_all(self.directory)?;
@@ -77,7 +77,7 @@ impl Checkpoints<'_> {
             } else if keep_running() {
                 let summary = run_while(tasks, jobs, &perform, false, &keep_running, &mut on_trial);
                 if summary.seeds + summary.regressions == tasks.len() as u64
-                    && (self.saves_failures || summary.ending() == Ending::Holds)
+                    && (self.saves_failures || summary.ending() == TrialOutcome::Holds)
                 {
                     self.save(&path, tasks, &summary)?;
                 }
@@ -87,13 +87,13 @@ impl Checkpoints<'_> {
         Ok(total)
     }
 
-    fn path(&self, number: usize, tasks: &[Task]) -> PathBuf {
-        let scenario = tasks[0].story.name.replace('/', "-");
+    fn path(&self, number: usize, tasks: &[PlannedRun]) -> PathBuf {
+        let scenario = tasks[0].family.name.replace('/', "-");
         self.directory.join(format!("{number:05}-{scenario}-{}-{}.json", tasks[0].seed, tasks.len()))
     }
 
-    fn hash_runs(&self, tasks: &[Task]) -> String {
-        let line = |task: &Task| format!("{} {} {}\n", task.story.name, task.seed, task.regression);
+    fn hash_runs(&self, tasks: &[PlannedRun]) -> String {
+        let line = |task: &PlannedRun| format!("{} {} {}\n", task.family.name, task.seed, task.regression);
         let shared = [self.manifest.option(SEEDED_BUG_KEY), self.manifest.scenario_hash()];
         hash_text(
             &(tasks.iter().map(line).collect::<String>() + &shared.map(Option::unwrap_or_default).join("\n")),
@@ -101,7 +101,7 @@ impl Checkpoints<'_> {
     }
 
     /// Loads and verifies a checkpoint. An error continues a sentence that starts with the path.
-    fn load(&self, path: &Path, tasks: &[Task]) -> Result<Summary, String> {
+    fn load(&self, path: &Path, tasks: &[PlannedRun]) -> Result<Summary, String> {
         let checkpoint = result_file::read(path, "summary", "a checkpoint")
             .and_then(result_file::parse::<Checkpoint>)
             .map_err(|cause| format!("{cause}. Delete the file to repeat its runs"))?;
@@ -113,7 +113,7 @@ impl Checkpoints<'_> {
         }
     }
 
-    fn mismatch(&self, origin: &Origin, tasks: &[Task]) -> Option<String> {
+    fn mismatch(&self, origin: &CheckpointOrigin, tasks: &[PlannedRun]) -> Option<String> {
         if let Some(builds) = origin.manifest.build_difference(self.manifest) {
             return Some(format!("and this command have different builds ({builds})"));
         }
@@ -126,12 +126,12 @@ impl Checkpoints<'_> {
     }
 
     /// Writes a checkpoint atomically, so that neither a kill nor a power loss leaves half a file.
-    fn save(&self, path: &Path, tasks: &[Task], summary: &Summary) -> io::Result<()> {
+    fn save(&self, path: &Path, tasks: &[PlannedRun], summary: &Summary) -> io::Result<()> {
         #[derive(Serialize)]
         struct Body<'a> {
             summary: &'a Summary,
         }
-        let origin = Origin { manifest: self.manifest.clone(), runs: self.hash_runs(tasks) };
+        let origin = CheckpointOrigin { manifest: self.manifest.clone(), runs: self.hash_runs(tasks) };
         // As for any other file, the umask decides who may read it.
         let permissions = Permissions::from_mode(0o666);
         let mut file = tempfile::Builder::new().permissions(permissions).tempfile_in(self.directory)?;
@@ -151,7 +151,7 @@ mod tests {
     use std::collections::BTreeMap;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    fn tasks() -> Vec<Task> {
+    fn tasks() -> Vec<PlannedRun> {
         campaign::unknown(campaign::tasks(0, 7, families::find("pubcomp-without-delivery")))
     }
 
@@ -162,7 +162,7 @@ mod tests {
     /// Runs a campaign with three runs in each checkpoint. Returns the summary and the number of resumed
     /// runs.
     fn run(directory: &Path, keep_running: impl Fn() -> bool + Sync) -> io::Result<(Summary, usize)> {
-        let manifest = Manifest {
+        let manifest = CampaignManifest {
             build: "0".to_owned(),
             broker_build: None,
             options: BTreeMap::new(),
@@ -170,8 +170,8 @@ mod tests {
             sweep: Vec::new(),
         };
         let checkpoints =
-            Checkpoints { directory, piece_runs: 3, manifest: &manifest, saves_failures: false };
-        let perform = |task: &Task| trial::run(task.story, task.seed);
+            CheckpointStore { directory, piece_runs: 3, manifest: &manifest, saves_failures: false };
+        let perform = |task: &PlannedRun| trial::run(task.family, task.seed);
         let mut resumed = 0;
         let summary = checkpoints.run(&tasks(), 1, perform, keep_running, |_| {}, |runs| resumed += runs)?;
         Ok((summary, resumed))

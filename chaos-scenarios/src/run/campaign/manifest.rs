@@ -14,12 +14,13 @@ use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use xxhash_rust::xxh64::{Xxh64, xxh64};
 
-/// The key of `--seeded-bug` in [`Manifest::options`]. Released result files use the option's former name.
+/// The key of `--seeded-bug` in [`CampaignManifest::options`]. Released result files use the option's former
+/// name.
 pub(crate) const SEEDED_BUG_KEY: &str = "mistake";
 
 /// The build and the parameters, which all parts of a campaign share.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Manifest {
+pub struct CampaignManifest {
     /// The hash of the executable that made the runs.
     pub build: String,
     /// The hash of the `quorate` executable, for the engine `process`.
@@ -42,7 +43,7 @@ pub struct ScenarioFile {
     pub hash: String,
 }
 
-impl Manifest {
+impl CampaignManifest {
     /// A manifest for the running executable, without parameters.
     ///
     /// # Errors
@@ -51,7 +52,7 @@ impl Manifest {
         // This link still leads to the running executable after a rebuild has replaced the file.
         let link = PathBuf::from("/proc/self/exe");
         let build = hash_file(&if link.exists() { link } else { std::env::current_exe()? })?;
-        Ok(Manifest {
+        Ok(CampaignManifest {
             build,
             broker_build: None,
             options: BTreeMap::new(),
@@ -61,7 +62,7 @@ impl Manifest {
     }
 
     /// Describes how the executables differ from those of `other`, as `OURS and THEIRS`.
-    pub(crate) fn build_difference(&self, other: &Manifest) -> Option<String> {
+    pub(crate) fn build_difference(&self, other: &CampaignManifest) -> Option<String> {
         if self.build != other.build {
             return Some(format!("chaos {} and {}", self.build, other.build));
         }
@@ -70,7 +71,7 @@ impl Manifest {
     }
 
     /// Describes each parameter that differs from `other`, as `NAME: OURS and THEIRS`.
-    pub(crate) fn parameter_differences(&self, other: &Manifest) -> Vec<String> {
+    pub(crate) fn parameter_differences(&self, other: &CampaignManifest) -> Vec<String> {
         let names: BTreeSet<&String> = self.options.keys().chain(other.options.keys()).collect_btree();
         let sweeps = [self, other].map(|manifest| manifest.sweep.join(" "));
         let options = names
@@ -119,7 +120,7 @@ impl Manifest {
 
 /// One of `count` parts of a campaign: every `count`th run, starting with run number `index`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Part {
+pub struct CampaignPart {
     /// From 1 to `count`.
     pub index: usize,
     /// The number of parts.
@@ -130,7 +131,7 @@ pub struct Part {
     pub resume_options: Vec<String>,
 }
 
-impl fmt::Display for Part {
+impl fmt::Display for CampaignPart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.index, self.count)
     }
@@ -160,7 +161,7 @@ pub(super) fn hash_text(text: &str) -> String {
     format!("{:016x}", xxh64(text.as_bytes(), 0))
 }
 
-/// The flag of `chaos run` for a key of [`Manifest::options`].
+/// The flag of `chaos run` for a key of [`CampaignManifest::options`].
 fn flag(key: &str) -> String {
     format!("--{}", if key == SEEDED_BUG_KEY { "seeded-bug" } else { key })
 }

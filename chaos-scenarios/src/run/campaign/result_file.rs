@@ -4,7 +4,7 @@
 //! `checksum`. The checksum covers the JSON value, so white space and key order do not matter.
 
 use super::Summary;
-use super::manifest::{Manifest, Part, hash_text};
+use super::manifest::{CampaignManifest, CampaignPart, hash_text};
 use crate::input_file;
 use quorate_common::text_file;
 use serde::{Deserialize, Serialize};
@@ -18,9 +18,9 @@ const UTF8_BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
 pub struct Provenance {
     /// The campaign.
     #[serde(flatten)]
-    pub manifest: Manifest,
+    pub manifest: CampaignManifest,
     /// One part for `chaos run`, and all merged parts for `chaos merge`.
-    pub parts: Vec<Part>,
+    pub parts: Vec<CampaignPart>,
 }
 
 impl Provenance {
@@ -46,11 +46,11 @@ impl ResultFile {
     /// sentence that starts with the file's name.
     pub(crate) fn load(path: &Path) -> Result<Self, String> {
         #[derive(Deserialize)]
-        struct Header {
+        struct ResultHeader {
             campaign: Provenance,
         }
         let value = read(path, "stories", "a result of `chaos run --json`")?;
-        let (summary, Header { campaign }) = (parse(value)?, parse(value)?);
+        let (summary, ResultHeader { campaign }) = (parse(value)?, parse(value)?);
         if !campaign.has_valid_parts() {
             return Err("is damaged: it has no valid part number".to_owned());
         }
@@ -63,39 +63,40 @@ impl ResultFile {
     /// If a value has no JSON form.
     pub(crate) fn render(summary: &Summary, provenance: &Provenance) -> serde_json::Result<String> {
         #[derive(Serialize)]
-        struct Diagnosed<'a> {
-            story: &'a str,
+        struct DiagnosedFailure<'a> {
+            #[serde(rename = "story")]
+            family: &'a str,
             seed: u64,
             cause: &'a str,
         }
 
         #[derive(Serialize)]
-        struct Body<'a> {
+        struct ResultBody<'a> {
             #[serde(flatten)]
             summary: &'a Summary,
             #[serde(skip_serializing_if = "Vec::is_empty")]
-            diagnoses: Vec<Diagnosed<'a>>,
+            diagnoses: Vec<DiagnosedFailure<'a>>,
         }
 
         let diagnoses = summary.failures.iter().filter_map(|trial| {
-            let cause = trial.finding()?.because.diagnosed_cause()?;
-            Some(Diagnosed { story: trial.story, seed: trial.seed, cause })
+            let cause = trial.finding()?.violation.diagnosed_cause()?;
+            Some(DiagnosedFailure { family: trial.family, seed: trial.seed, cause })
         });
-        render(&Body { summary, diagnoses: diagnoses.collect() }, provenance)
+        render(&ResultBody { summary, diagnoses: diagnoses.collect() }, provenance)
     }
 }
 
 /// Serializes the fields of `body`, followed by `campaign` and the checksum.
 pub(crate) fn render(body: &impl Serialize, campaign: &impl Serialize) -> serde_json::Result<String> {
     #[derive(Serialize)]
-    struct Document<B, C> {
+    struct ResultDocument<B, C> {
         #[serde(flatten)]
         body: B,
         campaign: C,
         #[serde(skip_serializing_if = "Option::is_none")]
         checksum: Option<String>,
     }
-    let mut document = Document { body, campaign, checksum: None };
+    let mut document = ResultDocument { body, campaign, checksum: None };
     document.checksum = Some(checksum_of(&mut serde_json::to_value(&document)?));
     serde_json::to_string_pretty(&document)
 }

@@ -1,11 +1,11 @@
 //! The results of a campaign.
 
 use crate::check::pairs;
-use crate::check::trial::{Ending, Trial};
+use crate::check::trial::{TrialOutcome, TrialResult};
 use broker_core::internal::base::collect::CollectBTree as _;
 use chaos_checkers::coverage::Coverage;
-use chaos_checkers::latency::Distribution;
-use chaos_checkers::situations;
+use chaos_checkers::coverage_points;
+use chaos_checkers::latency::LatencyDistribution;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -34,20 +34,22 @@ pub struct Summary {
     /// How often each fault happened, by name.
     pub faults: BTreeMap<&'static str, u64>,
     /// For each family, the number of runs and the number of runs that failed.
-    pub stories: BTreeMap<&'static str, (u64, u64)>,
+    #[serde(rename = "stories")]
+    pub families: BTreeMap<&'static str, (u64, u64)>,
     /// For each invariant, the number of runs that violated it.
     pub broken: BTreeMap<&'static str, u64>,
     /// For each coverage point, the number of runs that reached it.
-    pub situations: BTreeMap<&'static str, u64>,
+    #[serde(rename = "situations")]
+    pub coverage_points: BTreeMap<&'static str, u64>,
     /// The packets and fault phases that the runs covered.
     pub coverage: Coverage,
     /// The failed runs, in the order of the tasks.
-    pub failures: Vec<Trial>,
+    pub failures: Vec<TrialResult>,
 }
 
 impl Summary {
     /// Counts a run, either as a requested seed or as a regression.
-    pub(super) fn count(&mut self, trial: Trial, regression: bool) {
+    pub(super) fn count(&mut self, trial: TrialResult, regression: bool) {
         match regression {
             true => self.regressions += 1,
             false => self.seeds += 1,
@@ -55,7 +57,7 @@ impl Summary {
         self.add(trial);
     }
 
-    fn add(&mut self, trial: Trial) {
+    fn add(&mut self, trial: TrialResult) {
         self.simulated_ms += trial.simulated_ms;
         self.messages += trial.messages;
         self.published += trial.published;
@@ -63,20 +65,20 @@ impl Summary {
         for (name, times) in &trial.faults {
             *self.faults.entry(name).or_default() += times;
         }
-        for name in trial.situations.keys() {
-            *self.situations.entry(name).or_default() += 1;
+        for name in trial.coverage_points.keys() {
+            *self.coverage_points.entry(name).or_default() += 1;
         }
         self.coverage.join(&trial.coverage);
         pairs::count(&trial.coverage, &mut self.coverage);
-        let story = self.stories.entry(trial.story).or_default();
-        story.0 += 1;
+        let family = self.families.entry(trial.family).or_default();
+        family.0 += 1;
         match trial.ending() {
-            Ending::Holds => return,
-            Ending::Violation => self.violations += 1,
-            Ending::Liveness => self.liveness_failures += 1,
-            Ending::Crash => self.crashes += 1,
+            TrialOutcome::Holds => return,
+            TrialOutcome::Violation => self.violations += 1,
+            TrialOutcome::Liveness => self.liveness_failures += 1,
+            TrialOutcome::Crash => self.crashes += 1,
         }
-        story.1 += 1;
+        family.1 += 1;
         for broken in &trial.broken {
             *self.broken.entry(broken.name).or_default() += 1;
         }
@@ -84,23 +86,24 @@ impl Summary {
     }
 
     /// The most severe outcome of all runs. A latency percentile above its bound is a liveness failure.
-    pub fn ending(&self) -> Ending {
-        let latency = self.latency_violation().map(|_| Ending::Liveness);
-        self.failures.iter().map(Trial::ending).chain(latency).min().unwrap_or(Ending::Holds)
+    pub fn ending(&self) -> TrialOutcome {
+        let latency = self.latency_violation().map(|_| TrialOutcome::Liveness);
+        self.failures.iter().map(TrialResult::ending).chain(latency).min().unwrap_or(TrialOutcome::Holds)
     }
 
     /// Describes the first latency percentile that exceeds its bound.
     #[doc(hidden)]
     pub fn latency_violation(&self) -> Option<String> {
-        Distribution::all(&self.coverage).iter().find_map(Distribution::violation)
+        LatencyDistribution::all(&self.coverage).iter().find_map(LatencyDistribution::violation)
     }
 
     /// The coverage points that too few runs reached, each with its minimum. The minimums are meant for a
     /// campaign of all families and a thousand seeds or more.
     #[doc(hidden)]
     pub fn below_minimum(&self) -> BTreeMap<&'static str, u64> {
-        let minimums = self.situations.keys().map(|name| (*name, situations::minimum_runs(name, self.seeds)));
-        minimums.filter(|(name, minimum)| self.situations[name] < *minimum).collect_btree()
+        let minimums =
+            self.coverage_points.keys().map(|name| (*name, coverage_points::minimum_runs(name, self.seeds)));
+        minimums.filter(|(name, minimum)| self.coverage_points[name] < *minimum).collect_btree()
     }
 
     /// The line that ends a campaign.
@@ -122,13 +125,14 @@ impl Summary {
         };
         let broken: Vec<&str> =
             first.ranked().iter().map(|cause| cause.map_or("crash", |cause| cause.name)).collect();
-        format!("{}; first: {} {}: {}", self.line(), first.story, first.seed, broken.join(", "))
+        format!("{}; first: {} {}: {}", self.line(), first.family, first.seed, broken.join(", "))
     }
 
     /// Adds the results of another part of the campaign. Returns whether they cover a new coverage point,
     /// packet or fault phase.
     pub fn join(&mut self, other: Summary) -> bool {
-        let reached = |summary: &Summary| summary.situations.values().filter(|count| **count > 0).count();
+        let reached =
+            |summary: &Summary| summary.coverage_points.values().filter(|count| **count > 0).count();
         let before = reached(self);
         self.seeds += other.seeds;
         self.regressions += other.regressions;
@@ -142,15 +146,15 @@ impl Summary {
         for (name, times) in other.faults {
             *self.faults.entry(name).or_default() += times;
         }
-        for (name, (runs, failed)) in other.stories {
-            let story = self.stories.entry(name).or_default();
-            *story = (story.0 + runs, story.1 + failed);
+        for (name, (runs, failed)) in other.families {
+            let family = self.families.entry(name).or_default();
+            *family = (family.0 + runs, family.1 + failed);
         }
         for (name, runs) in other.broken {
             *self.broken.entry(name).or_default() += runs;
         }
-        for (name, runs) in other.situations {
-            *self.situations.entry(name).or_default() += runs;
+        for (name, runs) in other.coverage_points {
+            *self.coverage_points.entry(name).or_default() += runs;
         }
         let is_new = self.coverage.join(&other.coverage);
         self.failures.extend(other.failures);
@@ -163,14 +167,14 @@ mod tests {
     use super::*;
     use crate::check::trial::ViolatedInvariant;
     use crate::generate::families;
-    use crate::run::campaign::{self, Task};
+    use crate::run::campaign::{self, PlannedRun};
     use chaos_checkers::checkers::Violation;
 
     #[test]
     fn the_last_line_names_the_first_failure() {
         let mut summary = Summary { seeds: 7, ..Summary::default() };
         assert_eq!(summary.line_until_failure(), "7 seeds, 0 violations, 0 liveness failures, 0 crashes");
-        let because = Violation {
+        let violation = Violation {
             what: "it did not come".to_owned(),
             client: None,
             conn: None,
@@ -178,9 +182,9 @@ mod tests {
             message: None,
             causes: Vec::new(),
         };
-        let broken = |number, name| ViolatedInvariant { number, name, because: because.clone() };
-        summary.add(Trial {
-            story: "cluster-swarm",
+        let broken = |number, name| ViolatedInvariant { number, name, violation: violation.clone() };
+        summary.add(TrialResult {
+            family: "cluster-swarm",
             seed: 6,
             trace: Default::default(),
             simulated_ms: 0,
@@ -188,25 +192,25 @@ mod tests {
             published: 0,
             connections: 0,
             faults: BTreeMap::new(),
-            broken: vec![broken(1, "AckOwned"), broken(15, "Order")],
+            broken: vec![broken(1, "NoAcknowledgedLoss"), broken(15, "PublishOrder")],
             crash: None,
-            situations: BTreeMap::new(),
+            coverage_points: BTreeMap::new(),
             coverage: Coverage::default(),
         });
         assert_eq!(
             summary.line_until_failure(),
-            "7 seeds, 1 violations, 0 liveness failures, 0 crashes; first: cluster-swarm 6: AckOwned, Order"
+            "7 seeds, 1 violations, 0 liveness failures, 0 crashes; first: cluster-swarm 6: NoAcknowledgedLoss, PublishOrder"
         );
         summary.failures[0].crash = Some("it fell".to_owned());
         summary.failures[0].broken.truncate(1);
-        assert!(summary.line_until_failure().ends_with("first: cluster-swarm 6: crash, AckOwned"));
+        assert!(summary.line_until_failure().ends_with("first: cluster-swarm 6: crash, NoAcknowledgedLoss"));
     }
 
     #[test]
     fn a_situation_needs_its_minimum_share_of_the_runs() {
         let reached =
             [("marker: will-sent", 19), ("marker: session-ended", 20), ("will sent", 1), ("other", 0)];
-        let summary = Summary { seeds: 2_000, situations: reached.into(), ..Summary::default() };
+        let summary = Summary { seeds: 2_000, coverage_points: reached.into(), ..Summary::default() };
         assert_eq!(
             summary.below_minimum(),
             [("marker: will-sent", 20), ("will sent", 2), ("other", 1)].into()
@@ -216,7 +220,7 @@ mod tests {
     #[test]
     fn a_summary_lists_the_unreached_markers_of_its_architecture() {
         let tasks = campaign::unknown(campaign::tasks(0, 1, families::find("lost-pubrel")));
-        let listed = campaign::run(&tasks, 1, |_| {}).situations;
+        let listed = campaign::run(&tasks, 1, |_| {}).coverage_points;
         let runs = |name| listed.get(name).copied();
         assert_eq!(runs("marker: qos2-publish-answered"), Some(1));
         assert_eq!(runs("buggify: early-snapshot"), Some(0));
@@ -228,7 +232,7 @@ mod tests {
         let tasks = campaign::unknown(campaign::tasks(0, 12, families::find("lost-pubrel")));
         let mut together = Summary::default();
         for part in 0..3 {
-            let tasks: Vec<Task> = tasks.iter().copied().skip(part).step_by(3).collect();
+            let tasks: Vec<PlannedRun> = tasks.iter().copied().skip(part).step_by(3).collect();
             let text =
                 serde_json::to_string(&campaign::run(&tasks, 1, |_| {})).expect("the file is writable");
             together.join(serde_json::from_str(text.leak()).expect("the text is a summary"));

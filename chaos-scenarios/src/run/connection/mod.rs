@@ -62,13 +62,13 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-/// A connection to a broker. Packets are queued, and written when [`Connection::receive`] has to wait.
+/// A connection to a broker. Packets are queued, and written when [`BrokerConnection::receive`] has to wait.
 #[derive(Debug)]
-pub struct Connection {
+pub struct BrokerConnection {
     client: MqttClient<Box<dyn Stream>>,
 }
 
-impl Connection {
+impl BrokerConnection {
     /// Dials, and queues `connect` with the dialer's login and a keep alive of one minute.
     ///
     /// # Errors
@@ -77,7 +77,7 @@ impl Connection {
         let mut client = MqttClient::new(dialer.dial(address).await?, connect.version);
         // Set no Maximum Packet Size: the broker would silently skip larger messages.
         client.queue(&dialer.with_login(Connect { keep_alive_s: KEEP_ALIVE_S, ..connect }));
-        Ok(Connection { client })
+        Ok(BrokerConnection { client })
     }
 
     /// The protocol version of the CONNECT.

@@ -5,7 +5,7 @@
 //! sides meet the next fault with the same placement.
 
 use super::controls::NODES;
-use super::ledger::{Ledger, SENSORS};
+use super::ledger::{ReadingLedger, SENSORS};
 use broker_core::codec::packet::{Connect, Publish};
 use broker_core::codec::{QoS, Version};
 use quorate_loadgen::{ClientEvent, ClientTiming, Endpoint, WorkloadClient};
@@ -35,9 +35,9 @@ const TIMING: ClientTiming = ClientTiming {
 const RETURN_DELAY: Duration = Duration::from_secs(2);
 
 /// The state that the clients of one side share with the side.
-pub(super) struct Lab {
-    pub(super) ledger: Ledger,
-    pub(super) clients: [Placement; LOGGER + 1],
+pub(super) struct SharedClientState {
+    pub(super) ledger: ReadingLedger,
+    pub(super) clients: [ClientPlacement; LOGGER + 1],
     /// For each node, whether it is up and has no fault.
     pub(super) is_healthy: [bool; NODES],
     pub(super) is_logger_off: bool,
@@ -48,21 +48,27 @@ pub(super) struct Lab {
 
 /// The node that a client uses, tries to use, or used last.
 #[derive(Clone, Copy, Serialize)]
-pub(super) struct Placement {
+pub(super) struct ClientPlacement {
     name: &'static str,
     node: usize,
     pub(super) is_connected: bool,
 }
 
-impl Lab {
+impl SharedClientState {
     pub(super) fn new() -> Self {
-        let clients = std::array::from_fn(|client| Placement {
+        let clients = std::array::from_fn(|client| ClientPlacement {
             name: SENSORS.get(client).unwrap_or(&"logger"),
             node: home_of(client),
             is_connected: false,
         });
         let (is_healthy, is_logger_off, has_probe_arrived) = Default::default();
-        Lab { ledger: Ledger::new(Instant::now()), clients, is_healthy, is_logger_off, has_probe_arrived }
+        SharedClientState {
+            ledger: ReadingLedger::new(Instant::now()),
+            clients,
+            is_healthy,
+            is_logger_off,
+            has_probe_arrived,
+        }
     }
 
     /// Whether messages of every sensor reach the logger.
@@ -124,7 +130,7 @@ fn home_of(client: usize) -> usize {
 }
 
 /// Runs the client with this index until its task is aborted. `addresses` are those of the nodes.
-pub(super) async fn run(lab: Rc<RefCell<Lab>>, client: usize, addresses: Vec<SocketAddr>) {
+pub(super) async fn run(lab: Rc<RefCell<SharedClientState>>, client: usize, addresses: Vec<SocketAddr>) {
     let (name, home) = (lab.borrow().clients[client].name, home_of(client));
     let connect =
         Connect { clean_start: client != LOGGER, keep_alive_s: 60, ..Connect::new(Version::V3, name) };

@@ -1,4 +1,4 @@
-//! The actions of the page, and the faults that result from them. Both sides share one [`Controls`].
+//! The actions of the page, and the faults that result from them. Both sides share one [`DemoControls`].
 
 use serde::Serialize;
 
@@ -8,7 +8,7 @@ pub(super) const NODES: usize = 3;
 /// The fault of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Fault {
+pub(super) enum NodeFault {
     /// The process was ended by SIGKILL. Its data remains.
     Killed,
     /// The process was killed and its data deleted. The node never returns.
@@ -21,9 +21,9 @@ pub(super) enum Fault {
 
 /// A button of the page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
-    Inject(Fault, usize),
-    /// Ends every fault except [`Fault::Lost`].
+pub(super) enum DemoAction {
+    Inject(NodeFault, usize),
+    /// Ends every fault except [`NodeFault::Lost`].
     Heal,
     LoggerOff,
     LoggerOn,
@@ -31,58 +31,62 @@ pub(super) enum Action {
     Reset,
 }
 
-impl Action {
-    pub(super) fn all() -> impl Iterator<Item = Action> {
-        let faults = [Fault::Killed, Fault::Lost, Fault::Paused, Fault::Partitioned];
-        let injections = (0..NODES).flat_map(move |node| faults.map(|fault| Action::Inject(fault, node)));
-        injections.chain([Action::Heal, Action::LoggerOff, Action::LoggerOn, Action::Reset])
+impl DemoAction {
+    pub(super) fn all() -> impl Iterator<Item = DemoAction> {
+        let faults = [NodeFault::Killed, NodeFault::Lost, NodeFault::Paused, NodeFault::Partitioned];
+        let injections = (0..NODES).flat_map(move |node| faults.map(|fault| DemoAction::Inject(fault, node)));
+        injections.chain([DemoAction::Heal, DemoAction::LoggerOff, DemoAction::LoggerOn, DemoAction::Reset])
     }
 
     /// The action's path below `/api/`.
     pub(super) fn path(self) -> String {
         match self {
-            Action::Inject(Fault::Killed, node) => format!("kill/{}", node + 1),
-            Action::Inject(Fault::Lost, node) => format!("lose/{}", node + 1),
-            Action::Inject(Fault::Paused, node) => format!("pause/{}", node + 1),
-            Action::Inject(Fault::Partitioned, node) => format!("partition/{}", node + 1),
-            Action::Heal => "heal".to_owned(),
-            Action::LoggerOff => "logger/off".to_owned(),
-            Action::LoggerOn => "logger/on".to_owned(),
-            Action::Reset => "reset".to_owned(),
+            DemoAction::Inject(NodeFault::Killed, node) => format!("kill/{}", node + 1),
+            DemoAction::Inject(NodeFault::Lost, node) => format!("lose/{}", node + 1),
+            DemoAction::Inject(NodeFault::Paused, node) => format!("pause/{}", node + 1),
+            DemoAction::Inject(NodeFault::Partitioned, node) => format!("partition/{}", node + 1),
+            DemoAction::Heal => "heal".to_owned(),
+            DemoAction::LoggerOff => "logger/off".to_owned(),
+            DemoAction::LoggerOn => "logger/on".to_owned(),
+            DemoAction::Reset => "reset".to_owned(),
         }
     }
 }
 
 /// The state that the actions so far have requested.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Controls {
-    pub(super) faults: [Option<Fault>; NODES],
+pub(super) struct DemoControls {
+    pub(super) faults: [Option<NodeFault>; NODES],
     pub(super) is_logger_off: bool,
 }
 
-impl Controls {
+impl DemoControls {
     /// The state after `action`.
     ///
     /// # Errors
     /// The reason why the action is impossible now.
-    pub(super) fn after(mut self, action: Action) -> Result<Self, &'static str> {
+    pub(super) fn after(mut self, action: DemoAction) -> Result<Self, &'static str> {
         match action {
-            Action::Inject(fault, node) => {
+            DemoAction::Inject(fault, node) => {
                 match (self.faults[node].replace(fault), fault) {
-                    (Some(Fault::Lost), _) => return Err("the node is lost for good; reset to start again"),
-                    (None, _) | (Some(_), Fault::Lost) => {}
-                    (Some(Fault::Paused | Fault::Partitioned), Fault::Killed) => {}
+                    (Some(NodeFault::Lost), _) => {
+                        return Err("the node is lost for good; reset to start again");
+                    }
+                    (None, _) | (Some(_), NodeFault::Lost) => {}
+                    (Some(NodeFault::Paused | NodeFault::Partitioned), NodeFault::Killed) => {}
                     (Some(_), _) => return Err("the node already has a fault; heal it first"),
                 }
                 // Without a node, the logger could never observe a loss.
-                if self.faults == [Some(Fault::Lost); NODES] {
+                if self.faults == [Some(NodeFault::Lost); NODES] {
                     return Err("the last node cannot be lost; reset to start again");
                 }
             }
-            Action::Heal => self.faults = self.faults.map(|fault| fault.filter(|it| *it == Fault::Lost)),
-            Action::LoggerOff => self.is_logger_off = true,
-            Action::LoggerOn => self.is_logger_off = false,
-            Action::Reset => self = Controls::default(),
+            DemoAction::Heal => {
+                self.faults = self.faults.map(|fault| fault.filter(|it| *it == NodeFault::Lost));
+            }
+            DemoAction::LoggerOff => self.is_logger_off = true,
+            DemoAction::LoggerOn => self.is_logger_off = false,
+            DemoAction::Reset => self = DemoControls::default(),
         }
         Ok(self)
     }
@@ -90,12 +94,12 @@ impl Controls {
 
 #[cfg(test)]
 mod tests {
-    use super::Action::{Heal, Inject, Reset};
-    use super::Fault::{Killed, Lost, Partitioned, Paused};
-    use super::{Action, Controls};
+    use super::DemoAction::{Heal, Inject, Reset};
+    use super::NodeFault::{Killed, Lost, Partitioned, Paused};
+    use super::{DemoAction, DemoControls};
 
-    fn after(actions: &[Action]) -> Result<Controls, &'static str> {
-        actions.iter().try_fold(Controls::default(), |controls, action| controls.after(*action))
+    fn after(actions: &[DemoAction]) -> Result<DemoControls, &'static str> {
+        actions.iter().try_fold(DemoControls::default(), |controls, action| controls.after(*action))
     }
 
     #[test]
@@ -103,7 +107,7 @@ mod tests {
         let healed = after(&[Inject(Paused, 0), Inject(Lost, 1), Inject(Partitioned, 2), Heal]);
         assert_eq!(healed.map(|controls| controls.faults), Ok([None, Some(Lost), None]));
         assert!(after(&[Inject(Lost, 1), Inject(Killed, 1)]).is_err());
-        assert_eq!(after(&[Inject(Lost, 1), Reset]), Ok(Controls::default()));
+        assert_eq!(after(&[Inject(Lost, 1), Reset]), Ok(DemoControls::default()));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Serves the page, `GET /api/state`, and a POST route for each action. A connection carries one request.
 
-use super::controls::Action;
-use super::state::Demo;
+use super::controls::DemoAction;
+use super::state::DemoState;
 use hyper::body::Incoming;
 use hyper::header::{
     ALLOW, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS,
@@ -11,7 +11,7 @@ use hyper::service::service_fn;
 use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use quorate_admin::dashboard;
-use quorate_node::transport::connection_slots::{ConnectionSlots, Protection};
+use quorate_node::transport::connection_slots::{ConnectionSlots, EvictionGuard};
 use quorate_node::transport::host_header::literal_host;
 use std::cell::RefCell;
 use std::future::ready;
@@ -46,7 +46,7 @@ const FILES: [(&str, &str, &str); 6] = [
 ];
 
 /// Serves the connections of `listener` until its task is aborted.
-pub(super) async fn serve(listener: TcpListener, demo: Rc<RefCell<Demo>>) {
+pub(super) async fn serve(listener: TcpListener, demo: Rc<RefCell<DemoState>>) {
     let mut slots = ConnectionSlots::new(CONNECTIONS_MAX);
     loop {
         slots.evict_excess().await;
@@ -54,14 +54,14 @@ pub(super) async fn serve(listener: TcpListener, demo: Rc<RefCell<Demo>>) {
             // An error concerns only its own connection, and the page reports a failed request.
             Ok((stream, _)) => {
                 let task = spawn_local(timeout(CONNECTION_LIFETIME_MAX, answer(stream, demo.clone())));
-                slots.insert(task.abort_handle(), None, Protection::default());
+                slots.insert(task.abort_handle(), None, EvictionGuard::default());
             }
             Err(_) => sleep(ACCEPT_BACKOFF).await,
         }
     }
 }
 
-async fn answer(mut stream: TcpStream, demo: Rc<RefCell<Demo>>) -> io::Result<()> {
+async fn answer(mut stream: TcpStream, demo: Rc<RefCell<DemoState>>) -> io::Result<()> {
     let service = service_fn(|request| ready(route(&request, &mut demo.borrow_mut())));
     let served = http1::Builder::new()
         .keep_alive(false)
@@ -74,14 +74,14 @@ async fn answer(mut stream: TcpStream, demo: Rc<RefCell<Demo>>) -> io::Result<()
     served.map_err(io::Error::other)
 }
 
-fn route(request: &Request<Incoming>, demo: &mut Demo) -> hyper::http::Result<Response<String>> {
+fn route(request: &Request<Incoming>, demo: &mut DemoState) -> hyper::http::Result<Response<String>> {
     let path = request.uri().path();
     if let Err(reason) = check_origin(request.headers(), path) {
         return text(StatusCode::FORBIDDEN, reason);
     }
     let own_file = FILES.iter().find(|(name, ..)| *name == path).map(|file| (file.1, file.2));
     let file = own_file.or_else(|| dashboard::asset(path).filter(|_| path.starts_with("/page/vendor/")));
-    let action = Action::all().find(|action| path.strip_prefix("/api/") == Some(&action.path()));
+    let action = DemoAction::all().find(|action| path.strip_prefix("/api/") == Some(&action.path()));
     match (request.method(), file, action) {
         (&Method::GET, Some((media_type, content)), _) => {
             respond(StatusCode::OK, media_type, content.to_owned())

@@ -8,7 +8,7 @@
 //!
 //! The outcome ledger decides which readings are missing. This module adds when to stop waiting for them.
 
-use quorate_ledger::{Arrival, Sequence};
+use quorate_ledger::{ArrivalOrder, SequenceTracker};
 use serde::Serialize;
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -24,7 +24,7 @@ pub(super) const WAITING_MAX: u64 = 20_000;
 
 /// The totals of all sensors. `acknowledged` is the sum of `delivered`, `waiting` and `lost`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(super) struct Counts {
+pub(super) struct ReadingCounts {
     pub(super) unacknowledged: u64,
     pub(super) acknowledged: u64,
     pub(super) delivered: u64,
@@ -35,29 +35,29 @@ pub(super) struct Counts {
 }
 
 /// The history of one side's readings.
-pub(super) struct Ledger {
-    sensors: [Readings; SENSORS.len()],
+pub(super) struct ReadingLedger {
+    sensors: [SensorReadings; SENSORS.len()],
     duplicated: u64,
     disturbed_at: Instant,
 }
 
 /// The readings of one sensor, numbered from 0.
 #[derive(Default)]
-struct Readings {
+struct SensorReadings {
     taken: u64,
     /// The readings below this number are acknowledged.
     acknowledged: u64,
     /// The readings that the logger has received.
-    received: Sequence,
+    received: SequenceTracker,
     /// The first reading that was taken [`SETTLE_TIME`] after the last disturbance.
     settled_from: Option<u64>,
     /// The gaps below this number are lost.
     judged_end: u64,
 }
 
-impl Ledger {
+impl ReadingLedger {
     pub(super) fn new(now: Instant) -> Self {
-        Ledger { sensors: Default::default(), duplicated: 0, disturbed_at: now }
+        ReadingLedger { sensors: Default::default(), duplicated: 0, disturbed_at: now }
     }
 
     /// Takes one reading at each sensor that has room for it.
@@ -96,13 +96,13 @@ impl Ledger {
             return;
         }
         match readings.received.receive(number) {
-            Arrival::Newest if readings.settled_from.is_some_and(|first| number >= first) => {
+            ArrivalOrder::Newest if readings.settled_from.is_some_and(|first| number >= first) => {
                 readings.judged_end = number + 1;
             }
-            Arrival::Newest => {}
+            ArrivalOrder::Newest => {}
             // A node is forwarding an old queue, so more missing readings may follow.
-            Arrival::Late => self.disturb(now),
-            Arrival::Duplicate => self.duplicated += 1,
+            ArrivalOrder::Late => self.disturb(now),
+            ArrivalOrder::Duplicate => self.duplicated += 1,
         }
     }
 
@@ -111,8 +111,8 @@ impl Ledger {
         self.sensors.iter().all(|it| it.settled_from.is_some_and(|first| it.judged_end > first))
     }
 
-    pub(super) fn counts(&self) -> Counts {
-        let mut counts = Counts { duplicated: self.duplicated, ..Counts::default() };
+    pub(super) fn counts(&self) -> ReadingCounts {
+        let mut counts = ReadingCounts { duplicated: self.duplicated, ..ReadingCounts::default() };
         for readings in &self.sensors {
             let missing = readings.received.missing_count(0..readings.acknowledged);
             let lost = readings.received.missing_count(0..readings.acknowledged.min(readings.judged_end));
@@ -128,10 +128,10 @@ impl Ledger {
 
 #[cfg(test)]
 mod tests {
-    use super::{Instant, Ledger, SENSORS, SETTLE_TIME, UNACKNOWLEDGED_MAX, WAITING_MAX};
+    use super::{Instant, ReadingLedger, SENSORS, SETTLE_TIME, UNACKNOWLEDGED_MAX, WAITING_MAX};
 
     /// Takes `count` readings at `now`, and acknowledges those of sensor 0.
-    fn publish(ledger: &mut Ledger, count: u64, now: Instant) {
+    fn publish(ledger: &mut ReadingLedger, count: u64, now: Instant) {
         for _ in 0..count {
             ledger.take_readings(now);
             ledger.unacknowledged(0).for_each(|_| ledger.acknowledge(0));
@@ -139,7 +139,7 @@ mod tests {
     }
 
     /// The delivered, waiting, lost and duplicated readings.
-    fn outcome(ledger: &Ledger) -> [u64; 4] {
+    fn outcome(ledger: &ReadingLedger) -> [u64; 4] {
         let counts = ledger.counts();
         assert_eq!(counts.acknowledged, counts.delivered + counts.waiting + counts.lost);
         [counts.delivered, counts.waiting, counts.lost, counts.duplicated]
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn time_alone_loses_no_reading() {
         let start = Instant::now();
-        let mut ledger = Ledger::new(start);
+        let mut ledger = ReadingLedger::new(start);
         publish(&mut ledger, 5, start + SETTLE_TIME * 1_000);
         assert_eq!(outcome(&ledger), [0, 5, 0, 0]);
     }
@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn a_gap_is_lost_only_behind_a_reading_from_an_undisturbed_cluster() {
         let start = Instant::now();
-        let (mut ledger, later) = (Ledger::new(start), start + SETTLE_TIME);
+        let (mut ledger, later) = (ReadingLedger::new(start), start + SETTLE_TIME);
         publish(&mut ledger, 4, later);
         ledger.disturb(later);
         ledger.deliver(0, 2, later);
@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn a_late_arrival_corrects_the_count_and_a_repetition_is_a_duplicate() {
         let start = Instant::now();
-        let (mut ledger, later) = (Ledger::new(start), start + SETTLE_TIME);
+        let (mut ledger, later) = (ReadingLedger::new(start), start + SETTLE_TIME);
         publish(&mut ledger, 4, later);
         (0..SENSORS.len()).for_each(|sensor| ledger.deliver(sensor, 3, later));
         assert_eq!((outcome(&ledger), ledger.is_settled()), ([1, 0, 3, 0], true));
@@ -185,7 +185,7 @@ mod tests {
     #[test]
     fn sensors_stop_at_the_limits() {
         let start = Instant::now();
-        let mut ledger = Ledger::new(start);
+        let mut ledger = ReadingLedger::new(start);
         publish(&mut ledger, WAITING_MAX + 10, start);
         assert_eq!(outcome(&ledger), [0, WAITING_MAX, 0, 0]);
         assert_eq!(ledger.unacknowledged(1), 0..UNACKNOWLEDGED_MAX);

@@ -19,7 +19,7 @@ mod state;
 use quorate_common::config::ArchitectureOption;
 use quorate_node::transport::{Net as _, TokioNet};
 use scratch_dir::ScratchDir;
-use state::Demo;
+use state::DemoState;
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
@@ -33,7 +33,7 @@ use tokio::task::spawn_local;
 
 /// A step of the start. Each is reported once.
 #[derive(Clone, Copy, Debug)]
-pub enum Progress {
+pub enum StartupProgress {
     /// The page is served at this address.
     Listening(SocketAddr),
     /// The sensors of both clusters have begun to take readings.
@@ -49,7 +49,7 @@ pub fn run(
     quorate: &Path,
     architectures: [ArchitectureOption; 2],
     port: u16,
-    report: &dyn Fn(Progress) -> Result<(), String>,
+    report: &dyn Fn(StartupProgress) -> Result<(), String>,
 ) -> Result<(), String> {
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default());
     let report = |progress| report(progress).map_err(io::Error::other);
@@ -62,7 +62,7 @@ async fn serve(
     quorate: &Path,
     [left, right]: [ArchitectureOption; 2],
     port: u16,
-    report: &dyn Fn(Progress) -> io::Result<()>,
+    report: &dyn Fn(StartupProgress) -> io::Result<()>,
 ) -> io::Result<()> {
     let mut signals =
         [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?, signal(SignalKind::hangup())?];
@@ -74,11 +74,11 @@ async fn serve(
     })?;
     let directory = ScratchDir::create()?;
     let sides = [
-        side::Side::new(left, quorate, &directory.path().join("left")).await?,
-        side::Side::new(right, quorate, &directory.path().join("right")).await?,
+        side::DemoCluster::new(left, quorate, &directory.path().join("left")).await?,
+        side::DemoCluster::new(right, quorate, &directory.path().join("right")).await?,
     ];
-    let demo = Rc::new(RefCell::new(Demo::new(sides)));
-    report(Progress::Listening(listener.local_addr()?))?;
+    let demo = Rc::new(RefCell::new(DemoState::new(sides)));
+    report(StartupProgress::Listening(listener.local_addr()?))?;
     let server = spawn_local(http::serve(listener, demo.clone()));
     let result = drive(&demo, &mut signals, report).await;
     server.abort();
@@ -88,9 +88,9 @@ async fn serve(
 
 /// Advances the demonstration until a signal arrives or an error occurs.
 async fn drive(
-    demo: &RefCell<Demo>,
+    demo: &RefCell<DemoState>,
     signals: &mut [Signal],
-    report: &dyn Fn(Progress) -> io::Result<()>,
+    report: &dyn Fn(StartupProgress) -> io::Result<()>,
 ) -> io::Result<()> {
     let mut has_reported = false;
     poll_fn(|context| {
@@ -100,7 +100,7 @@ async fn drive(
         let mut demo = demo.borrow_mut();
         demo.poll(context)?;
         if demo.is_running() && !std::mem::replace(&mut has_reported, true) {
-            report(Progress::Ready)?;
+            report(StartupProgress::Ready)?;
         }
         Poll::Pending
     })

@@ -1,18 +1,18 @@
 //! One side of the demonstration: the nodes of an architecture, the relays between them, and their clients.
 
-use super::clients::{self, LOGGER, Lab};
-use super::controls::{Controls, Fault, NODES};
+use super::clients::{self, LOGGER, SharedClientState};
+use super::controls::{DemoControls, NODES, NodeFault};
 use super::ledger::WAITING_MAX;
-use crate::run::engines::process::relay::Relays;
+use crate::run::engines::process::relay::LinkRelays;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use quorate_common::config::ArchitectureOption;
 use quorate_node::transport::{Net as _, TokioNet};
 use quorate_process::loopback::free_address;
-use quorate_process::{Cluster, Node, Signal, Stage, StatusLine, cluster_table, describe_exit};
+use quorate_process::{Cluster, Node, Signal, StartupStage, StatusLine, cluster_table, describe_exit};
 use serde::Serialize;
 use serde_json::{Value, json};
-use sim::conductor::LinkFaults;
+use sim::scenario_driver::LinkFaults;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;
@@ -26,21 +26,21 @@ use tokio::task::{JoinHandle, spawn_local};
 pub(super) const HISTORY_SPAN: Duration = Duration::from_secs(40);
 const ANY_PORT: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 0));
 
-pub(super) struct Side {
+pub(super) struct DemoCluster {
     architecture: ArchitectureOption,
     nodes: Cluster,
     states: [NodeState; NODES],
     /// The nodes' addresses for clients.
     addresses: Vec<SocketAddr>,
-    relays: Relays,
-    lab: Rc<RefCell<Lab>>,
+    relays: LinkRelays,
+    lab: Rc<RefCell<SharedClientState>>,
     client_tasks: Vec<JoinHandle<()>>,
     /// The time in milliseconds, the numbers of waiting, lost and unacknowledged readings, and
-    /// [`Side::lacks_quorum`]. The oldest sample is first.
+    /// [`DemoCluster::lacks_quorum`]. The oldest sample is first.
     history: VecDeque<(u64, u64, u64, u64, bool)>,
 }
 
-impl Side {
+impl DemoCluster {
     /// Opens the relays, and writes the nodes' configurations to `directory`. Starts no process.
     pub(super) async fn new(
         architecture: ArchitectureOption,
@@ -48,7 +48,7 @@ impl Side {
         directory: &Path,
     ) -> io::Result<Self> {
         let ids: Vec<NodeId> = (1..).map(NodeId).take(NODES).collect();
-        let relays = Relays::between(&ids, &Rng::from_seed(0));
+        let relays = LinkRelays::between(&ids, &Rng::from_seed(0));
         let free_addresses = || (0..NODES).map(|_| free_address()).collect::<io::Result<Vec<_>>>();
         let (addresses, peer_addresses) = (free_addresses()?, free_addresses()?);
         let mut nodes = Cluster::new(program, directory)?;
@@ -73,21 +73,21 @@ impl Side {
             let config = format!("{options}{table}architecture = {}", json!(architecture));
             nodes.add_node(Some(addresses[index]), &config)?;
         }
-        Ok(Side {
+        Ok(DemoCluster {
             architecture,
             nodes,
             states: Default::default(),
             addresses,
             relays,
-            lab: Rc::new(RefCell::new(Lab::new())),
+            lab: Rc::new(RefCell::new(SharedClientState::new())),
             client_tasks: Vec::new(),
             history: VecDeque::new(),
         })
     }
 
     /// Brings the processes, relays and clients in line with `controls`.
-    pub(super) fn apply(&mut self, controls: Controls) -> io::Result<()> {
-        let is_partitioned = |node: NodeId| controls.faults[index_of(node)] == Some(Fault::Partitioned);
+    pub(super) fn apply(&mut self, controls: DemoControls) -> io::Result<()> {
+        let is_partitioned = |node: NodeId| controls.faults[index_of(node)] == Some(NodeFault::Partitioned);
         self.relays.set(|from, to| {
             (LinkFaults { blocked: is_partitioned(from) || is_partitioned(to), ..LinkFaults::default() }, 0)
         });
@@ -97,10 +97,10 @@ impl Side {
         let mut is_ready = true;
         for (index, (state, fault)) in self.states.iter_mut().zip(controls.faults).enumerate() {
             let was_up = state.is_up;
-            is_ready &= state.apply(&mut self.nodes[index], fault)? == Stage::Ready;
+            is_ready &= state.apply(&mut self.nodes[index], fault)? == StartupStage::Ready;
             lab.is_healthy[index] = fault.is_none() && state.is_up;
             // A lost node can deliver nothing later, so it disturbs only at the moment of its loss.
-            is_disturbed |= if fault == Some(Fault::Lost) { was_up } else { !lab.is_healthy[index] };
+            is_disturbed |= if fault == Some(NodeFault::Lost) { was_up } else { !lab.is_healthy[index] };
         }
         if is_disturbed {
             lab.ledger.disturb(Instant::now());
@@ -122,7 +122,7 @@ impl Side {
     /// Deletes the data and the counts of a stopped side.
     pub(super) fn clear(&mut self) -> io::Result<()> {
         self.relays.traffic().for_each(|(from, to, _)| self.relays.reset(from, to));
-        self.lab = Rc::new(RefCell::new(Lab::new()));
+        self.lab = Rc::new(RefCell::new(SharedClientState::new()));
         self.history.clear();
         self.nodes.iter_mut().try_for_each(Node::wipe)
     }
@@ -190,7 +190,7 @@ struct NodeState {
 
 impl NodeState {
     /// Starts, signals or wipes `node` as `fault` requires, and records the result.
-    fn apply(&mut self, node: &mut Node, fault: Option<Fault>) -> io::Result<Stage> {
+    fn apply(&mut self, node: &mut Node, fault: Option<NodeFault>) -> io::Result<StartupStage> {
         if let Some(how) = node.exit_status()?.map(describe_exit) {
             let log = node.log()?;
             self.failure =
@@ -201,18 +201,18 @@ impl NodeState {
             node.kill()?;
         }
         match fault {
-            Some(Fault::Killed) => node.kill()?,
-            Some(Fault::Lost) => node.wipe()?,
-            Some(Fault::Paused) => node.signal(Signal::STOP)?,
-            None | Some(Fault::Partitioned) if node.pid().is_none() && self.failure.is_none() => {
+            Some(NodeFault::Killed) => node.kill()?,
+            Some(NodeFault::Lost) => node.wipe()?,
+            Some(NodeFault::Paused) => node.signal(Signal::STOP)?,
+            None | Some(NodeFault::Partitioned) if node.pid().is_none() && self.failure.is_none() => {
                 node.start()
                     .map_err(|error| io::Error::other(format!("{error}; name the broker with --quorate")))?;
             }
-            None | Some(Fault::Partitioned) => node.signal(Signal::CONT)?,
+            None | Some(NodeFault::Partitioned) => node.signal(Signal::CONT)?,
         }
         let stage = node.stage()?;
         self.pid = node.pid();
-        self.is_up = stage >= Stage::Listening;
+        self.is_up = stage >= StartupStage::Listening;
         Ok(stage)
     }
 }

@@ -6,9 +6,9 @@
 //!      └───────────────── all nodes have exited ──────────────────┘
 //! ```
 
-use super::controls::{Action, Controls};
+use super::controls::{DemoAction, DemoControls};
 use super::ledger::{SETTLE_TIME, WAITING_MAX};
-use super::side::{HISTORY_SPAN, Side};
+use super::side::{DemoCluster, HISTORY_SPAN};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::VecDeque;
@@ -25,16 +25,16 @@ const EVENTS_MAX: usize = 32;
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-enum Phase {
+enum DemoPhase {
     Starting,
     Running,
     Resetting,
 }
 
-pub(super) struct Demo {
-    sides: [Side; 2],
-    controls: Controls,
-    phase: Phase,
+pub(super) struct DemoState {
+    sides: [DemoCluster; 2],
+    controls: DemoControls,
+    phase: DemoPhase,
     phase_began: Instant,
     ticker: Interval,
     /// The time in milliseconds and the path of each recent action.
@@ -43,16 +43,24 @@ pub(super) struct Demo {
     error: Option<io::Error>,
 }
 
-impl Demo {
-    pub(super) fn new(sides: [Side; 2]) -> Self {
+impl DemoState {
+    pub(super) fn new(sides: [DemoCluster; 2]) -> Self {
         let mut ticker = interval(TICK);
         ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (controls, events, error) = Default::default();
-        Demo { sides, controls, phase: Phase::Starting, phase_began: Instant::now(), ticker, events, error }
+        DemoState {
+            sides,
+            controls,
+            phase: DemoPhase::Starting,
+            phase_began: Instant::now(),
+            ticker,
+            events,
+            error,
+        }
     }
 
     pub(super) fn is_running(&self) -> bool {
-        self.phase == Phase::Running
+        self.phase == DemoPhase::Running
     }
 
     /// Does the work that is due. The task of `context` is woken when there is more.
@@ -69,13 +77,13 @@ impl Demo {
 
     fn tick(&mut self) -> io::Result<()> {
         match self.phase {
-            Phase::Starting => {
+            DemoPhase::Starting => {
                 if let Some(failure) = self.failure() {
                     return Err(io::Error::other(format!("the demonstration cannot start: {failure}")));
                 }
                 self.apply_controls()?;
-                if self.sides.iter().all(Side::is_ready) {
-                    self.enter(Phase::Running);
+                if self.sides.iter().all(DemoCluster::is_ready) {
+                    self.enter(DemoPhase::Running);
                 } else if self.phase_began.elapsed() > START_TIMEOUT {
                     return Err(io::Error::other(format!(
                         "the clusters were not ready within {} s; check the load of this host",
@@ -83,16 +91,16 @@ impl Demo {
                     )));
                 }
             }
-            Phase::Running => {
+            DemoPhase::Running => {
                 self.apply_controls()?;
                 let now_ms = self.now_ms();
                 self.sides.iter_mut().for_each(|side| side.take_readings(now_ms));
             }
-            Phase::Resetting => {
+            DemoPhase::Resetting => {
                 self.stop()?;
-                self.sides.iter_mut().try_for_each(Side::clear)?;
+                self.sides.iter_mut().try_for_each(DemoCluster::clear)?;
                 self.events.clear();
-                self.enter(Phase::Starting);
+                self.enter(DemoPhase::Starting);
             }
         }
         Ok(())
@@ -101,23 +109,23 @@ impl Demo {
     /// Stops both sides, and waits until all processes have exited.
     pub(super) fn stop(&mut self) -> io::Result<()> {
         // A request in progress must not start a node again.
-        self.phase = Phase::Resetting;
-        self.sides.each_mut().map(Side::stop).into_iter().collect()
+        self.phase = DemoPhase::Resetting;
+        self.sides.each_mut().map(DemoCluster::stop).into_iter().collect()
     }
 
     /// Carries out an action.
     ///
     /// # Errors
     /// The reason why the action is impossible now.
-    pub(super) fn act(&mut self, action: Action) -> Result<(), &'static str> {
+    pub(super) fn act(&mut self, action: DemoAction) -> Result<(), &'static str> {
         self.controls = self.controls_after(action)?;
         match action {
-            Action::Reset => {
-                self.enter(Phase::Resetting);
+            DemoAction::Reset => {
+                self.enter(DemoPhase::Resetting);
                 return Ok(());
             }
-            Action::Heal => self.sides.iter_mut().for_each(Side::clear_failures),
-            Action::Inject(..) | Action::LoggerOff | Action::LoggerOn => {}
+            DemoAction::Heal => self.sides.iter_mut().for_each(DemoCluster::clear_failures),
+            DemoAction::Inject(..) | DemoAction::LoggerOff | DemoAction::LoggerOn => {}
         }
         self.events.push_front((self.now_ms(), action.path()));
         self.events.truncate(EVENTS_MAX);
@@ -127,12 +135,13 @@ impl Demo {
         })
     }
 
-    fn controls_after(&self, action: Action) -> Result<Controls, &'static str> {
+    fn controls_after(&self, action: DemoAction) -> Result<DemoControls, &'static str> {
         if !self.is_running() {
             return Err("the clusters are starting; try again when they are ready");
         }
         let controls = self.controls.after(action)?;
-        let restarts_nodes = action == Action::Reset || (action == Action::Heal && self.failure().is_some());
+        let restarts_nodes =
+            action == DemoAction::Reset || (action == DemoAction::Heal && self.failure().is_some());
         if controls != self.controls || restarts_nodes { Ok(controls) } else { Err("nothing would change") }
     }
 
@@ -141,10 +150,10 @@ impl Demo {
     }
 
     fn failure(&self) -> Option<String> {
-        self.sides.iter().find_map(Side::failure)
+        self.sides.iter().find_map(DemoCluster::failure)
     }
 
-    fn enter(&mut self, phase: Phase) {
+    fn enter(&mut self, phase: DemoPhase) {
         (self.phase, self.phase_began) = (phase, Instant::now());
     }
 
@@ -154,7 +163,7 @@ impl Demo {
 
     /// Everything that the page shows.
     pub(super) fn to_json(&self) -> Value {
-        let possible = Action::all().filter(|action| self.controls_after(*action).is_ok());
+        let possible = DemoAction::all().filter(|action| self.controls_after(*action).is_ok());
         json!({
             "phase": self.phase,
             "now_ms": self.now_ms(),
@@ -163,9 +172,9 @@ impl Demo {
             "waiting_max": WAITING_MAX,
             "faults": self.controls.faults,
             "is_logger_off": self.controls.is_logger_off,
-            "actions": possible.map(Action::path).collect::<Value>(),
+            "actions": possible.map(DemoAction::path).collect::<Value>(),
             "events": self.events,
-            "sides": self.sides.each_ref().map(Side::to_json),
+            "sides": self.sides.each_ref().map(DemoCluster::to_json),
         })
     }
 }

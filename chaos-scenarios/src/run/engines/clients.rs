@@ -1,13 +1,13 @@
 //! Carries the connections of simulated clients over the engine's network, and applies the
 //! scenario's faults to them.
 
-use super::run_context::{ConnectionState, ConnectionView, SharedRunContext, ToSend};
+use super::run_context::{ConnectionState, ConnectionView, PendingBytes, SharedRunContext};
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
 use quorate_node::transport::Net;
-use sim::conductor::Weather;
-use sim::history::{ClientNo, Closer};
+use sim::history::{ClientIndex, ClosedBy};
+use sim::scenario_driver::ClientLinkFaults;
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::io;
@@ -30,7 +30,7 @@ const READ_AFTER_FAILED_WRITE: Duration = Duration::from_millis(20);
 pub(super) async fn connect_client<N: Net + Clone + 'static>(
     run_context: SharedRunContext,
     net: N,
-    client: ClientNo,
+    client: ClientIndex,
     address_of: Rc<dyn Fn(NodeId) -> SocketAddr>,
     linger: Duration,
 ) {
@@ -63,7 +63,7 @@ pub(super) async fn run_connection<S: AsyncRead + AsyncWrite + Unpin>(
     };
     let by = match opened {
         None => None,
-        Some(None) => Some(Closer::Network),
+        Some(None) => Some(ClosedBy::Network),
         Some(Some(stream)) => {
             let mut task = ConnectionTask::new(&run_context, conn, stream);
             let by = (&mut task).await;
@@ -99,7 +99,7 @@ struct ConnectionTask<'a, S> {
     /// Bytes that have arrived but are still held back by latency.
     inbox: VecDeque<(Instant, Bytes)>,
     /// How the other side ended the connection.
-    end: Option<Closer>,
+    end: Option<ClosedBy>,
     /// When a write failed because the peer accepts no more bytes.
     write_failed_at: Option<Instant>,
     /// A slow reader does not read before this time.
@@ -113,25 +113,25 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<'a, S> {
     }
 
     /// Writes the bytes that are due. Returns an error if the peer accepts no more bytes.
-    fn send(&mut self, faults: &Weather, context: &mut Context<'_>) -> Result<Sent, ()> {
+    fn send(&mut self, faults: &ClientLinkFaults, context: &mut Context<'_>) -> Result<SendResult, ()> {
         let bytes_max = faults.fragment.map_or(usize::MAX, |max| max.max(1) as usize);
         loop {
             let bytes = match self.run_context.to_send(self.conn, faults.extra, bytes_max) {
-                ToSend::Nothing => {
+                PendingBytes::Nothing => {
                     let flushed = Pin::new(&mut self.stream).poll_flush(context);
                     return match flushed {
-                        Poll::Ready(Ok(())) => Ok(Sent::All),
+                        Poll::Ready(Ok(())) => Ok(SendResult::All),
                         Poll::Ready(Err(_)) => Err(()),
-                        Poll::Pending => Ok(Sent::Some(None)),
+                        Poll::Pending => Ok(SendResult::Some(None)),
                     };
                 }
-                ToSend::Later(at) => return Ok(Sent::Some(Some(at))),
-                ToSend::Now(bytes) => bytes,
+                PendingBytes::Later(at) => return Ok(SendResult::Some(Some(at))),
+                PendingBytes::Now(bytes) => bytes,
             };
             match Pin::new(&mut self.stream).poll_write(context, &bytes) {
                 Poll::Ready(Ok(count)) if count > 0 => self.run_context.sent(self.conn, count),
                 Poll::Ready(_) => return Err(()),
-                Poll::Pending => return Ok(Sent::Some(None)),
+                Poll::Pending => return Ok(SendResult::Some(None)),
             }
             if faults.fragment.is_some() {
                 // Flush after each fragment, so that every fragment leaves separately.
@@ -141,7 +141,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<'a, S> {
     }
 
     /// Reads the available bytes. Returns the time at which to read again, if no wake-up will come.
-    fn read(&mut self, faults: &Weather, context: &mut Context<'_>) -> Option<Instant> {
+    fn read(&mut self, faults: &ClientLinkFaults, context: &mut Context<'_>) -> Option<Instant> {
         let now = self.run_context.now();
         let mut buffer = [0; READ_BYTES];
         while self.end.is_none() {
@@ -155,15 +155,15 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<'a, S> {
             let mut read = ReadBuf::new(&mut buffer[..read_max]);
             match Pin::new(&mut self.stream).poll_read(context, &mut read) {
                 Poll::Pending => match self.write_failed_at.map(|at| at + READ_AFTER_FAILED_WRITE) {
-                    Some(deadline) if deadline <= now => self.end = Some(Closer::Network),
+                    Some(deadline) if deadline <= now => self.end = Some(ClosedBy::Network),
                     deadline => return deadline,
                 },
-                Poll::Ready(Ok(())) if read.filled().is_empty() => self.end = Some(Closer::Broker),
+                Poll::Ready(Ok(())) if read.filled().is_empty() => self.end = Some(ClosedBy::Broker),
                 Poll::Ready(Ok(())) => {
                     self.inbox.push_back((now + faults.extra, Bytes::copy_from_slice(read.filled())));
                     self.next_read_at = now + SLOW_READ_INTERVAL;
                 }
-                Poll::Ready(Err(_)) => self.end = Some(Closer::Network),
+                Poll::Ready(Err(_)) => self.end = Some(ClosedBy::Network),
             }
         }
         None
@@ -172,21 +172,21 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<'a, S> {
 
 /// The result of a write attempt.
 #[derive(PartialEq, Eq)]
-enum Sent {
+enum SendResult {
     All,
     /// Not all bytes were written. The rest follows when the network accepts it, or at the given time.
     Some(Option<Instant>),
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Future for ConnectionTask<'_, S> {
-    type Output = Option<Closer>;
+    type Output = Option<ClosedBy>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
         loop {
             let ConnectionView { state, faults } = this.run_context.watch(this.conn, None, context);
             match state {
-                ConnectionState::Broken => return Poll::Ready(Some(Closer::Network)),
+                ConnectionState::Broken => return Poll::Ready(Some(ClosedBy::Network)),
                 ConnectionState::HalfOpen => return Poll::Pending,
                 // A close travels the same way as the data, so a stall holds it up too.
                 ConnectionState::Closing { in_order: false } if faults.stalled_to_broker => {
@@ -195,7 +195,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for ConnectionTask<'_, S> {
                 ConnectionState::Closing { in_order: false } => return Poll::Ready(None),
                 ConnectionState::Open | ConnectionState::Closing { in_order: true } => {}
             }
-            let mut sent = Sent::Some(None);
+            let mut sent = SendResult::Some(None);
             if !faults.stalled_to_broker && this.write_failed_at.is_none() {
                 match this.send(&faults, context) {
                     Ok(progress) => sent = progress,
@@ -203,9 +203,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for ConnectionTask<'_, S> {
                     Err(()) => this.write_failed_at = Some(this.run_context.now()),
                 }
             }
-            let more_at = if let Sent::Some(at) = sent { at } else { None };
+            let more_at = if let SendResult::Some(at) = sent { at } else { None };
             if state != ConnectionState::Open {
-                let is_done = sent == Sent::All || this.write_failed_at.is_some();
+                let is_done = sent == SendResult::All || this.write_failed_at.is_some();
                 if is_done && Pin::new(&mut this.stream).poll_shutdown(context).is_ready() {
                     return Poll::Ready(None);
                 }

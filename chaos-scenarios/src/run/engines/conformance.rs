@@ -4,9 +4,10 @@
 use crate::generate::families::ScenarioFamily;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
-use sim::history::{ClientNo, History, Packet, Qos, Subscription, Tag, Version, What};
+use sim::history::{ClientIndex, EventKind, History, MessageId, Packet, QoS, Subscription, Version};
 use sim::scenario::{
-    Action, ClientSpec, FaultKind, Milestone, Phases, PublishSpec, Roams, Scenario, StepId, When, WillSpec,
+    Action, ClientSpec, FailoverPolicy, FaultKind, PhaseDurations, PublishSpec, Scenario, StepId,
+    StepProgress, Trigger, WillSpec,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,7 +51,7 @@ pub const SCRIPTS: [ScenarioFamily; 4] = [
 /// The node of a subscriber dies while messages are published. The session continues on another
 /// node.
 fn node_dies(seed: u64) -> Scenario {
-    let mut script = Script::begin("script/node-dies", seed);
+    let mut script = ConformanceScript::begin("script/node-dies", seed);
     let publisher = script.client("publisher", 2);
     let subscriber = script.client("subscriber", 1);
     script.subscribe(subscriber, "t/#");
@@ -61,7 +62,7 @@ fn node_dies(seed: u64) -> Scenario {
 
 /// The leader of a shard is cut off from the others for a while.
 fn leader_cut_off(seed: u64) -> Scenario {
-    let mut script = Script::begin("script/leader-cut-off", seed);
+    let mut script = ConformanceScript::begin("script/leader-cut-off", seed);
     let publisher = script.client("publisher", 2);
     let subscriber = script.client("subscriber", 3);
     script.subscribe(subscriber, "t/#");
@@ -73,14 +74,14 @@ fn leader_cut_off(seed: u64) -> Scenario {
 /// A client is cut off, and its will is published. A client that subscribes later receives the
 /// retained messages, but not the one that was cleared.
 fn wills_and_retained(seed: u64) -> Scenario {
-    let mut script = Script::begin("script/wills-and-retained", seed);
+    let mut script = ConformanceScript::begin("script/wills-and-retained", seed);
     let publisher = script.client("publisher", 1);
     let witness = script.client("witness", 2);
     let late = script.client("late", 3);
     let will_owner = script.client("mortal", 3);
     script.scenario.clients[will_owner.index()].will = Some(WillSpec {
         topic: "t/will".to_owned(),
-        qos: Qos::AtLeastOnce,
+        qos: QoS::AtLeastOnce,
         retain: false,
         delay_s: 0,
         expiry_s: None,
@@ -89,7 +90,7 @@ fn wills_and_retained(seed: u64) -> Scenario {
     for (topic, payload_bytes) in
         [("t/kept", Some(0)), ("t/cleared", Some(0)), ("t/kept", Some(0)), ("t/cleared", None)]
     {
-        let spec = PublishSpec { payload_bytes, ..PublishSpec::new(topic, Qos::AtLeastOnce).retained() };
+        let spec = PublishSpec { payload_bytes, ..PublishSpec::new(topic, QoS::AtLeastOnce).retained() };
         script.then(publisher, 50, Action::Publish(spec));
     }
     script.then(will_owner, 200, Action::Drop);
@@ -99,7 +100,7 @@ fn wills_and_retained(seed: u64) -> Scenario {
 
 /// A session is taken over on another node, again and again, while messages are in flight.
 fn session_moves(seed: u64) -> Scenario {
-    let mut script = Script::begin("script/session-moves", seed);
+    let mut script = ConformanceScript::begin("script/session-moves", seed);
     let publisher = script.client("publisher", 2);
     let subscriber = script.client("subscriber", 1);
     script.subscribe(subscriber, "t/#");
@@ -107,53 +108,53 @@ fn session_moves(seed: u64) -> Scenario {
     for turn in 0..6 {
         let at = Instant::from_millis(READY_MS + 1_500 + u64::from(turn) * 700);
         let node = Some(NodeId(1 + (turn + 1) % 3));
-        script.scenario.step(When::At(at), subscriber, Action::Connect { clean_start: Some(false), node });
+        script.scenario.step(Trigger::At(at), subscriber, Action::Connect { clean_start: Some(false), node });
     }
     script.end()
 }
 
 /// A scenario that is being built.
-struct Script {
+struct ConformanceScript {
     scenario: Scenario,
     last: Option<StepId>,
 }
 
-impl Script {
+impl ConformanceScript {
     fn begin(name: &str, seed: u64) -> Self {
-        Script { scenario: Scenario::cluster(name, seed, 3, 4, 3), last: None }
+        ConformanceScript { scenario: Scenario::cluster(name, seed, 3, 4, 3), last: None }
     }
 
-    fn client(&mut self, name: &str, node: u32) -> ClientNo {
+    fn client(&mut self, name: &str, node: u32) -> ClientIndex {
         let others = (1..=3).filter(|other| *other != node);
         self.scenario.client(ClientSpec {
             nodes: std::iter::once(node).chain(others).map(NodeId).collect(),
-            roams: Roams::Stay,
+            failover: FailoverPolicy::Stay,
             connect_at: Some(Instant::from_millis(READY_MS)),
             ..ClientSpec::durable(name, Version::V5)
         })
     }
 
     /// Adds a step that begins `delay_ms` after the previous step was answered.
-    fn then(&mut self, client: ClientNo, delay_ms: u64, action: Action) {
+    fn then(&mut self, client: ClientIndex, delay_ms: u64, action: Action) {
         let when = match self.last {
-            None => When::At(Instant::from_millis(READY_MS + 500)),
-            Some(step) => When::After { step, milestone: Milestone::Done, delay_ms },
+            None => Trigger::At(Instant::from_millis(READY_MS + 500)),
+            Some(step) => Trigger::After { step, milestone: StepProgress::Done, delay_ms },
         };
         self.last = Some(self.scenario.step(when, client, action));
     }
 
-    fn subscribe(&mut self, client: ClientNo, filter: &str) {
+    fn subscribe(&mut self, client: ClientIndex, filter: &str) {
         self.then(client, 0, subscription(filter));
     }
 
     /// Publishes `count` messages to two topics, with QoS 1 and 2 in turn. Sends one every
     /// `every_ms`, even if the previous one is not yet acknowledged.
-    fn publish_each(&mut self, client: ClientNo, every_ms: u64, count: u64) {
+    fn publish_each(&mut self, client: ClientIndex, every_ms: u64, count: u64) {
         for number in 0..count {
             let at = Instant::from_millis(READY_MS + 1_000 + number * every_ms);
-            let qos = if number.is_multiple_of(2) { Qos::AtLeastOnce } else { Qos::ExactlyOnce };
+            let qos = if number.is_multiple_of(2) { QoS::AtLeastOnce } else { QoS::ExactlyOnce };
             let topic = if number % 4 < 2 { "t/a" } else { "t/b" };
-            self.scenario.step(When::At(at), client, Action::Publish(PublishSpec::new(topic, qos)));
+            self.scenario.step(Trigger::At(at), client, Action::Publish(PublishSpec::new(topic, qos)));
         }
     }
 
@@ -163,13 +164,14 @@ impl Script {
     }
 
     fn end(mut self) -> Scenario {
-        self.scenario.phases = Phases { safety_ms: 17_000, liveness_ms: 30_000, ..self.scenario.phases };
+        self.scenario.phases =
+            PhaseDurations { safety_ms: 17_000, liveness_ms: 30_000, ..self.scenario.phases };
         self.scenario
     }
 }
 
 fn subscription(filter: &str) -> Action {
-    let filters = vec![Subscription::plain(filter, Qos::ExactlyOnce)];
+    let filters = vec![Subscription::plain(filter, QoS::ExactlyOnce)];
     Action::Subscribe { filters, subscription_id: None }
 }
 
@@ -178,21 +180,21 @@ fn subscription(filter: &str) -> Action {
 /// whether peer links went down during a fault. Retransmissions, times and packet identifiers are omitted,
 /// because they differ between engines.
 pub fn promised(history: &History) -> Vec<String> {
-    let mut received: BTreeMap<(ClientNo, String, Qos, bool), Vec<Tag>> = BTreeMap::new();
-    let mut known: BTreeSet<(ClientNo, Tag)> = BTreeSet::new();
-    let mut sessions: BTreeMap<ClientNo, bool> = BTreeMap::new();
-    let mut answered: BTreeMap<(ClientNo, Tag), u8> = BTreeMap::new();
+    let mut received: BTreeMap<(ClientIndex, String, QoS, bool), Vec<MessageId>> = BTreeMap::new();
+    let mut known: BTreeSet<(ClientIndex, MessageId)> = BTreeSet::new();
+    let mut sessions: BTreeMap<ClientIndex, bool> = BTreeMap::new();
+    let mut answered: BTreeMap<(ClientIndex, MessageId), u8> = BTreeMap::new();
     let mut granted = Vec::new();
-    let mut open: BTreeMap<(ClientNo, u16), Tag> = BTreeMap::new();
+    let mut open: BTreeMap<(ClientIndex, u16), MessageId> = BTreeMap::new();
     let (mut active, mut peer_link_lost) = (0, false);
     for record in &history.records {
-        match &record.what {
-            What::Sent { client, packet: Packet::Publish(publish), .. } => {
+        match &record.kind {
+            EventKind::Sent { client, packet: Packet::Publish(publish), .. } => {
                 if let Some(tag) = publish.tag() {
                     open.insert((*client, publish.id), tag);
                 }
             }
-            What::Received { client, packet, .. } => match packet {
+            EventKind::Received { client, packet, .. } => match packet {
                 Packet::ConnAck(answer) if answer.reason == 0 => {
                     sessions.insert(*client, answer.session_present);
                 }
@@ -210,9 +212,9 @@ pub fn promised(history: &History) -> Vec<String> {
                 }
                 _ => {}
             },
-            What::FaultStarted { .. } => active += 1,
-            What::FaultEnded { .. } => active -= 1,
-            What::PeerDown { .. } => peer_link_lost |= active > 0,
+            EventKind::FaultStarted { .. } => active += 1,
+            EventKind::FaultEnded { .. } => active -= 1,
+            EventKind::PeerDown { .. } => peer_link_lost |= active > 0,
             _ => {}
         }
     }
@@ -222,7 +224,7 @@ pub fn promised(history: &History) -> Vec<String> {
         answered.iter().map(|((client, tag), reason)| format!("{client} published {tag}: {reason:#04x}")),
     );
     lines.extend(received.iter().map(|((client, topic, qos, retain), tags)| {
-        let tags: Vec<String> = tags.iter().map(Tag::to_string).collect();
+        let tags: Vec<String> = tags.iter().map(MessageId::to_string).collect();
         format!("{client} received on {topic}, {qos:?}, retained {retain}: {}", tags.join(" "))
     }));
     lines.extend(sessions.iter().map(|(client, present)| format!("{client} resumed a session: {present}")));

@@ -3,12 +3,12 @@
 
 use broker_core::ids::NodeId;
 use broker_core::time::Duration;
-use sim::conductor::LinkFaults;
+use sim::scenario_driver::LinkFaults;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The default adds nothing.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Emulation {
+pub(super) struct EmulationSettings {
     /// The one-way delay between clients and nodes.
     pub(super) client_delay: Duration,
     /// The one-way delay between nodes.
@@ -20,29 +20,29 @@ pub(super) struct Emulation {
     pub(super) silent: BTreeSet<NodeId>,
 }
 
-impl Emulation {
+impl EmulationSettings {
     /// Emulates the mean latencies of `topology` in whole milliseconds, the resolution of the timers. The
     /// host's own network thus stands for a LAN.
     #[cfg(not(madsim))]
     pub(super) fn of(topology: &sim::scenario::Topology) -> Self {
-        use sim::scenario::{LinkConfig, Span};
-        let delay = |us: Span| Duration::from_millis(us.min.midpoint(us.max) / 1_000);
+        use sim::scenario::{LinkConfig, RandomRange};
+        let delay = |us: RandomRange| Duration::from_millis(us.min.midpoint(us.max) / 1_000);
         let bandwidth = topology.peers.bytes_per_ms;
-        Emulation {
+        EmulationSettings {
             client_delay: delay(topology.latency_us),
             peer_delay: delay(topology.peers.latency_us),
             peer_bytes_per_ms: (bandwidth < LinkConfig::default().bytes_per_ms).then_some(bandwidth),
-            ..Emulation::default()
+            ..EmulationSettings::default()
         }
     }
 
-    /// Like [`Emulation::of`], and also emulates the links between sites.
+    /// Like [`EmulationSettings::of`], and also emulates the links between sites.
     #[cfg(not(madsim))]
     pub(super) fn with_sites(topology: &sim::scenario::Topology, wan: &sim::measure::Wan) -> Self {
         let id = |index: usize| topology.nodes[index].node;
         let links =
             wan.node_links().map(|(from, to, link)| ((id(from), id(to)), (link.delay, link.bytes_per_ms)));
-        Emulation { site_links: links.collect(), ..Emulation::of(topology) }
+        EmulationSettings { site_links: links.collect(), ..EmulationSettings::of(topology) }
     }
 
     /// Adds the emulated effects to the `faults` of a link.

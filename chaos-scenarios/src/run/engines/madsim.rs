@@ -3,19 +3,19 @@
 
 use super::clients::connect_client;
 use super::run_context::{RunContext, SharedRunContext};
-use super::sim_node::{Addresses, SimNode};
+use super::sim_node::{ListenAddresses, SimNode};
 use super::socket_faults::SocketFaults;
-use super::supervisor::{Hosts, Supervisor};
+use super::supervisor::{HostControl, NodeSupervisor};
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use madsim::net::NetSim;
 use madsim::runtime::{Handle, NodeHandle, Runtime};
 use madsim::time::TimeHandle;
 use quorate_node::transport::madsim::MadsimNet;
-use sim::Outcome;
-use sim::conductor::LinkFaults;
-use sim::history::ClientNo;
+use sim::RunOutcome;
+use sim::history::ClientIndex;
 use sim::scenario::Scenario;
+use sim::scenario_driver::LinkFaults;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -31,28 +31,28 @@ const PEERS_PORT: u16 = 7001;
 
 /// State shared by the tasks of a run. They all run on one thread, but madsim requires `Send` task
 /// constructors, so the state is passed through a thread-local variable.
-struct Participants {
+struct SharedRunState {
     run_context: SharedRunContext,
     sim_nodes: BTreeMap<NodeId, Rc<SimNode>>,
-    addresses: Rc<BTreeMap<NodeId, Addresses>>,
+    addresses: Rc<BTreeMap<NodeId, ListenAddresses>>,
     socket_faults: Rc<SocketFaults>,
 }
 
 thread_local! {
-    static PARTICIPANTS: RefCell<Option<Participants>> = const { RefCell::new(None) };
+    static PARTICIPANTS: RefCell<Option<SharedRunState>> = const { RefCell::new(None) };
 }
 
 /// Runs a scenario.
-pub(super) fn run(scenario: &Scenario, events: bool) -> Outcome {
+pub(super) fn run(scenario: &Scenario, events: bool) -> RunOutcome {
     let mut config = madsim::Config::default();
     config.net.send_latency = LATENCY.0..LATENCY.1;
     let runtime = Runtime::with_seed_and_config(scenario.seed, config);
     let time = runtime.block_on(async { TimeHandle::current() });
     let run_context = RunContext::new(scenario.clone(), events, move || Instant::ZERO + time.elapsed());
-    let mut supervisor = Supervisor::new(scenario);
+    let mut supervisor = NodeSupervisor::new(scenario);
     let addresses = supervisor.sim_nodes().keys().map(|node| (*node, addresses_of(*node)));
     let socket_faults = SocketFaults::new(scenario.seed);
-    let participants = Participants {
+    let participants = SharedRunState {
         run_context: run_context.clone(),
         sim_nodes: supervisor.sim_nodes().clone(),
         addresses: Rc::new(addresses.collect()),
@@ -83,13 +83,13 @@ pub(super) fn run(scenario: &Scenario, events: bool) -> Outcome {
 
 async fn drive(
     run_context: &SharedRunContext,
-    supervisor: &mut Supervisor,
+    supervisor: &mut NodeSupervisor,
     socket_faults: Rc<SocketFaults>,
     hosts: &RefCell<Vec<NodeHandle>>,
 ) -> Option<String> {
     let handle = Handle::current();
     let nodes = supervisor.sim_nodes().keys().map(|node| (*node, host(&handle, *node)));
-    let mut network = Network { handle: handle.clone(), nodes: nodes.collect(), socket_faults };
+    let mut network = MadsimNetwork { handle: handle.clone(), nodes: nodes.collect(), socket_faults };
     hosts.borrow_mut().extend(network.nodes.values().cloned());
     hosts.borrow_mut().extend(run_context.clients().map(|client| client_host(&handle, client)));
     supervisor.started();
@@ -116,7 +116,7 @@ fn host(handle: &Handle, node: NodeId) -> NodeHandle {
 }
 
 /// Creates the host of a client.
-fn client_host(handle: &Handle, client: ClientNo) -> NodeHandle {
+fn client_host(handle: &Handle, client: ClientIndex) -> NodeHandle {
     let process = move || {
         PARTICIPANTS.with_borrow(|participants| {
             let participants = participants.as_ref().expect("a run is in progress");
@@ -128,9 +128,9 @@ fn client_host(handle: &Handle, client: ClientNo) -> NodeHandle {
     handle.create_node().name(client.to_string()).ip(ip(1, client.0)).init(process).build()
 }
 
-fn addresses_of(node: NodeId) -> Addresses {
+fn addresses_of(node: NodeId) -> ListenAddresses {
     let ip = node_ip(node);
-    Addresses { clients: (ip, CLIENTS_PORT).into(), peers: (ip, PEERS_PORT).into() }
+    ListenAddresses { clients: (ip, CLIENTS_PORT).into(), peers: (ip, PEERS_PORT).into() }
 }
 
 fn node_ip(node: NodeId) -> IpAddr {
@@ -143,13 +143,13 @@ fn ip(net: u8, number: u32) -> IpAddr {
 }
 
 /// Controls the hosts and the links between them.
-struct Network {
+struct MadsimNetwork {
     handle: Handle,
     nodes: BTreeMap<NodeId, NodeHandle>,
     socket_faults: Rc<SocketFaults>,
 }
 
-impl Hosts for Network {
+impl HostControl for MadsimNetwork {
     fn start(&mut self, node: NodeId) {
         self.handle.restart(self.nodes[&node].id());
     }

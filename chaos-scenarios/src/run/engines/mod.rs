@@ -32,10 +32,10 @@ pub mod torture;
 #[cfg(not(madsim))]
 mod turmoil;
 
-use crate::check::trial::Trial;
+use crate::check::trial::TrialResult;
 use crate::generate::families::ScenarioFamily;
 use sim::scenario::{FaultKind, Scenario};
-use sim::{Outcome, Production, RunOptions};
+use sim::{CoreFactory, RunOptions, RunOutcome};
 
 /// An environment that runs scenarios.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,9 +81,9 @@ impl Engine {
     }
 
     /// The command that replays a run.
-    pub(crate) fn replay(self, trial: &Trial) -> String {
+    pub(crate) fn replay(self, trial: &TrialResult) -> String {
         let option = if self == Engine::Des { String::new() } else { format!("--engine {} ", self.name()) };
-        format!("{} replay {option}{} {}", crate::program::name(), trial.story, trial.seed)
+        format!("{} replay {option}{} {}", crate::program::name(), trial.family, trial.seed)
     }
 
     /// Whether this engine supports the scenario that `family` generates for `seed`.
@@ -106,9 +106,9 @@ impl Engine {
     ///
     /// # Panics
     /// If the engine is not in this build, or has no `quorate` beside this program to run.
-    pub fn perform(self, scenario: &Scenario, events: bool) -> Outcome {
+    pub fn perform(self, scenario: &Scenario, events: bool) -> RunOutcome {
         match self {
-            Engine::Des => sim::run(scenario, &Production, RunOptions { events, ..RunOptions::default() }),
+            Engine::Des => sim::run(scenario, &CoreFactory, RunOptions { events, ..RunOptions::default() }),
             #[cfg(not(madsim))]
             Engine::Turmoil => {
                 panics::install_hook();
@@ -116,7 +116,7 @@ impl Engine {
             }
             #[cfg(not(madsim))]
             Engine::Process => {
-                let options = process::ProcessOptions::find(None, process::AbortOn::Nothing);
+                let options = process::ProcessOptions::find(None, process::AbortConditions::Nothing);
                 process::perform(scenario, events, &options.unwrap_or_else(|message| panic!("{message}")))
             }
             #[cfg(madsim)]

@@ -24,27 +24,27 @@ pub use files::check_file;
 pub(super) use files::{check_file_with, check_scenario};
 
 use super::clients::connect_client;
-use super::emulation::Emulation;
-use super::measurement::{Measured, Measurement};
+use super::emulation::EmulationSettings;
+use super::measurement::{MeasuredRun, MeasurementSetup};
 use super::run_context::{RunContext, SharedRunContext};
 use super::tls::{Certificates, EncryptedNet, is_encrypted};
 use crate::generate::families;
-use crate::run::campaign::Task;
+use crate::run::campaign::PlannedRun;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
-use measure::Quotas;
+use measure::CpuQuotas;
 use nodes::{ProcessNode, ProcessNodeState, ProcessNodes};
-use operator::Operator;
+use operator::MembershipOperator;
 use quorate_node::node::run::ShutdownSignal as _;
 use quorate_node::os::signals::StopSignals;
 use quorate_node::transport::{Net, TokioNet};
 use quorate_process::loopback::free_net;
 use quorate_process::{Cluster, WallClock};
-use relay::Relays;
-use sim::Outcome;
-use sim::conductor::Cue;
+use relay::LinkRelays;
+use sim::RunOutcome;
 use sim::scenario::{FaultKind, Scenario};
+use sim::scenario_driver::EngineCommand;
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -56,7 +56,7 @@ use std::{fs, io};
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::task::spawn_local;
 use tokio::time::{MissedTickBehavior, interval};
-use volume::Volume;
+use volume::DataVolume;
 
 /// How often the engine advances the scenario.
 const TICK: Duration = Duration::from_millis(2);
@@ -71,12 +71,12 @@ pub struct ProcessOptions {
     /// The `quorate` under test.
     pub quorate: PathBuf,
     /// The events that abort a run.
-    pub watch: AbortOn,
+    pub watch: AbortConditions,
 }
 
 /// The events that abort a run. An aborted run still cleans up its processes and files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AbortOn {
+pub enum AbortConditions {
     /// The run is never aborted.
     Nothing,
     /// SIGINT and SIGTERM. This process handles both from then on.
@@ -90,7 +90,7 @@ impl ProcessOptions {
     ///
     /// # Errors
     /// If there is none.
-    pub fn find(path: Option<&Path>, watch: AbortOn) -> Result<Self, String> {
+    pub fn find(path: Option<&Path>, watch: AbortConditions) -> Result<Self, String> {
         let beside = || std::env::current_exe().ok().and_then(|own| Some(own.parent()?.join("quorate")));
         let quorate = path.map(Path::to_owned).or_else(beside).unwrap_or_default();
         if quorate.is_file() {
@@ -116,7 +116,7 @@ pub fn left_out() -> Vec<&'static str> {
 
 /// The runs of a campaign. This engine completes only a few hundred seeds an hour, so every fourth seed goes
 /// to packet loss, consecutive restarts or small disks.
-pub fn tasks(from: u64, seeds: u64) -> Vec<Task> {
+pub fn tasks(from: u64, seeds: u64) -> Vec<PlannedRun> {
     let family = |seed: u64| match seed % 4 {
         0 => {
             families::find(FREQUENT[(seed / 4 % FREQUENT.len() as u64) as usize]).expect("a cluster scenario")
@@ -124,7 +124,7 @@ pub fn tasks(from: u64, seeds: u64) -> Vec<Task> {
         _ => families::cluster::turn(seed).for_other_engines(),
     };
     let seeds = from..from.saturating_add(seeds);
-    seeds.map(|seed| Task { story: family(seed), seed, regression: false }).collect()
+    seeds.map(|seed| PlannedRun { family: family(seed), seed, regression: false }).collect()
 }
 
 /// Adapts a scenario to this engine. Returns `None` if the engine does not support it.
@@ -134,7 +134,7 @@ pub(super) fn adapted(mut scenario: Scenario) -> Option<Scenario> {
 }
 
 /// Runs an adapted scenario. If `events` is set, the outcome includes the trace events.
-pub fn perform(scenario: &Scenario, events: bool, options: &ProcessOptions) -> Outcome {
+pub fn perform(scenario: &Scenario, events: bool, options: &ProcessOptions) -> RunOutcome {
     perform_with(scenario, events, options, None).0
 }
 
@@ -142,19 +142,19 @@ fn perform_with(
     scenario: &Scenario,
     events: bool,
     options: &ProcessOptions,
-    measurement: Option<Measurement<'_>>,
-) -> Measured {
+    measurement: Option<MeasurementSetup<'_>>,
+) -> MeasuredRun {
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default());
     let runtime = runtime.expect("the tokio runtime starts");
     // The clock of the run starts when the cluster serves.
     let begun: Rc<Cell<Option<std::time::Instant>>> = Rc::default();
-    let (clock, start) = (begun.clone(), Measurement::start_of(measurement));
+    let (clock, start) = (begun.clone(), MeasurementSetup::start_of(measurement));
     let now = move || clock.get().map_or(Instant::ZERO, |begun| start + begun.elapsed());
     let run_context = RunContext::new(scenario.clone(), events, now);
     if let Some(measurement) = measurement {
         run_context.measure(
             measurement.environment,
-            Emulation::with_sites(&scenario.topology, &measurement.environment.wan),
+            EmulationSettings::with_sites(&scenario.topology, &measurement.environment.wan),
         );
     }
     let crash = runtime.block_on(async {
@@ -172,15 +172,15 @@ fn perform_with(
 }
 
 /// The nodes, relays and other parts of a run, except the clients.
-struct Participants {
+struct RunComponents {
     processes: ProcessNodes,
-    relays: Relays,
-    operator: Rc<Operator>,
+    relays: LinkRelays,
+    operator: Rc<MembershipOperator>,
     /// The loopback network that holds all addresses of the run.
     net: Ipv4Addr,
     /// How clients connect, if everything is encrypted.
     encrypted: Option<EncryptedNet<TokioNet>>,
-    quotas: Quotas,
+    quotas: CpuQuotas,
 }
 
 /// Prepares the nodes and the relays between them.
@@ -188,12 +188,12 @@ async fn set_up(
     run_context: &SharedRunContext,
     scenario: &Scenario,
     options: &ProcessOptions,
-    measurement: Option<Measurement<'_>>,
+    measurement: Option<MeasurementSetup<'_>>,
     folder: &Path,
-) -> io::Result<Participants> {
+) -> io::Result<RunComponents> {
     let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
     let net = free_net(u8::try_from(nodes.len()).expect("fewer than 256 nodes"))?;
-    let relays = Relays::between(&nodes, &Rng::from_seed(scenario.seed).fork("packet loss"));
+    let relays = LinkRelays::between(&nodes, &Rng::from_seed(scenario.seed).fork("packet loss"));
     if measurement.is_some() {
         // The context must have no other owner when the run ends.
         let run_context = Rc::downgrade(run_context);
@@ -209,7 +209,7 @@ async fn set_up(
     let (mut process_nodes, mut founders) = (Vec::new(), Vec::new());
     for spec in &scenario.topology.nodes {
         let node = spec.node;
-        let mut volume = Volume::new(folder.join(node.to_string()))?;
+        let mut volume = DataVolume::new(folder.join(node.to_string()))?;
         let may_fail = scenario.faults.iter().any(|fault| fault.kind == FaultKind::DiskFull { node });
         let capacity = scenario.faults.iter().find_map(|fault| match fault.kind {
             FaultKind::SmallDisk { node: small, bytes } if small == node => Some(bytes),
@@ -243,17 +243,17 @@ async fn set_up(
             relays.open(node, to, listener, setup::members_address(net, to));
         }
     }
-    let operator = Rc::new(Operator::new(options.quorate.clone(), founders));
+    let operator = Rc::new(MembershipOperator::new(options.quorate.clone(), founders));
     let processes = ProcessNodes::new(run_context.clone(), cluster, process_nodes, scenario);
     // Clients never listen, so the peer port is irrelevant.
     let encrypted = certificates.map(|certificates| certificates.net(TokioNet, 0)).transpose()?;
-    Ok(Participants {
+    Ok(RunComponents {
         processes,
         relays,
         operator,
         net,
         encrypted,
-        quotas: Quotas::new(scenario, measurement)?,
+        quotas: CpuQuotas::new(scenario, measurement)?,
     })
 }
 
@@ -261,15 +261,15 @@ async fn set_up(
 async fn drive(
     run_context: &SharedRunContext,
     scenario: &Scenario,
-    Participants { processes, relays, operator, net, encrypted, quotas }: &mut Participants,
+    RunComponents { processes, relays, operator, net, encrypted, quotas }: &mut RunComponents,
     begun: &Cell<Option<std::time::Instant>>,
     start: Instant,
-    watch: AbortOn,
+    watch: AbortConditions,
 ) -> io::Result<Option<String>> {
     let mut signals = match watch {
-        AbortOn::Nothing => None,
-        AbortOn::Signals => Some(StopSignals::install()?),
-        AbortOn::SignalsAndInput => Some(StopSignals::install()?.with_stdin_eof()?),
+        AbortConditions::Nothing => None,
+        AbortConditions::Signals => Some(StopSignals::install()?),
+        AbortConditions::SignalsAndInput => Some(StopSignals::install()?.with_stdin_eof()?),
     };
     let operator_task = operator.clone();
     spawn_local(async move { operator_task.run().await });
@@ -304,29 +304,31 @@ async fn drive(
         } else if started.elapsed() > START_TIMEOUT {
             return Ok(Some(format!("the cluster did not serve within {} s", START_TIMEOUT.as_secs())));
         }
-        while let Some(cue) = run_context.next_cue() {
-            match cue {
-                Cue::ResetPeers(a, b) => relays.reset(a, b),
-                Cue::Begin(FaultKind::Join { node }) => {
+        while let Some(command) = run_context.next_command() {
+            match command {
+                EngineCommand::ResetPeers(a, b) => relays.reset(a, b),
+                EngineCommand::Begin(FaultKind::Join { node }) => {
                     operator.request(format!("join {node} {}", setup::members_address(*net, node)));
                 }
-                Cue::Begin(FaultKind::Leave { node }) => operator.request(format!("leave {node}")),
-                Cue::Begin(FaultKind::Drain { node }) => operator.request(format!("drain {node}")),
-                Cue::End(FaultKind::Drain { node }) => operator.request(format!("serve {node}")),
-                Cue::Begin(FaultKind::SetReplicas { replicas }) => {
+                EngineCommand::Begin(FaultKind::Leave { node }) => operator.request(format!("leave {node}")),
+                EngineCommand::Begin(FaultKind::Drain { node }) => operator.request(format!("drain {node}")),
+                EngineCommand::End(FaultKind::Drain { node }) => operator.request(format!("serve {node}")),
+                EngineCommand::Begin(FaultKind::SetReplicas { replicas }) => {
                     operator.request(format!("replicas {replicas}"));
                 }
-                Cue::Begin(FaultKind::PermanentFailure { node }) => processes.fail_permanently(node)?,
-                Cue::Begin(FaultKind::Replace { old, new, lost }) => {
+                EngineCommand::Begin(FaultKind::PermanentFailure { node }) => {
+                    processes.fail_permanently(node)?;
+                }
+                EngineCommand::Begin(FaultKind::Replace { old, new, lost }) => {
                     if lost {
                         processes.fail_permanently(old)?;
                     }
                     operator.request(format!("replace {old} {new} {}", setup::members_address(*net, new)));
                 }
-                cue => processes.apply_cue(&cue)?,
+                command => processes.apply_command(&command)?,
             }
         }
-        relays.set(|from, to| (run_context.peer_weather(from, to), run_context.packet_loss(from, to)));
+        relays.set(|from, to| (run_context.link_faults(from, to), run_context.packet_loss(from, to)));
         processes.tick()?;
         quotas.apply(run_context.now(), processes)?;
         if let Some(finding) = processes.finding.take() {
@@ -341,7 +343,7 @@ where
     N: Net + Clone + 'static,
 {
     let address_of: Rc<dyn Fn(NodeId) -> SocketAddr> = Rc::new(move |node| setup::clients_address(net, node));
-    for client in (0..).map(sim::history::ClientNo).take(scenario.clients.len()) {
+    for client in (0..).map(sim::history::ClientIndex).take(scenario.clients.len()) {
         spawn_local(connect_client(
             run_context.clone(),
             over.clone(),

@@ -1,13 +1,13 @@
 //! The state of a running scenario, shared by the engine and the client connections on one thread.
 
-use super::emulation::Emulation;
+use super::emulation::EmulationSettings;
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
-use sim::Outcome;
-use sim::conductor::{Conductor, Cue, LinkFaults, NodeFaults, Weather};
-use sim::history::{ClientNo, Closer, NodeDown, What};
+use sim::RunOutcome;
+use sim::history::{ClientIndex, ClosedBy, DownReason, EventKind};
 use sim::scenario::{FaultKind, Scenario};
+use sim::scenario_driver::{ClientLinkFaults, EngineCommand, LinkFaults, NodeFaults, ScenarioDriver};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -20,32 +20,32 @@ pub(super) type SharedRunContext = Rc<RunContext>;
 /// A running scenario.
 pub(super) struct RunContext {
     now: Box<dyn Fn() -> Instant>,
-    state: RefCell<State>,
+    state: RefCell<RunState>,
 }
 
-struct State {
-    conductor: Conductor,
-    cues: Vec<Cue>,
+struct RunState {
+    driver: ScenarioDriver,
+    commands: Vec<EngineCommand>,
     /// The clients' open and pending connections.
-    connections: BTreeMap<ConnId, Connection>,
+    connections: BTreeMap<ConnId, ClientConnection>,
     /// For each client, the connections that it has yet to open, and the waker of the task that
     /// opens them.
-    pending_connects: BTreeMap<ClientNo, (VecDeque<(ConnId, NodeId)>, Waker)>,
+    pending_connects: BTreeMap<ClientIndex, (VecDeque<(ConnId, NodeId)>, Waker)>,
     /// Fault actions that the engine has yet to apply to the nodes and their peer links.
-    engine_cues: VecDeque<Cue>,
+    engine_commands: VecDeque<EngineCommand>,
     /// How often each node went down.
     down_count: BTreeMap<NodeId, u64>,
     /// Changes each packet between its client and the network.
     rewrite: Box<dyn Fn(Bytes) -> Bytes>,
     /// Present in a measured run.
-    emulation: Option<Emulation>,
+    emulation: Option<EmulationSettings>,
 }
 
 /// A client connection, as its task sees it.
 #[derive(Debug)]
-struct Connection {
+struct ClientConnection {
     /// The client whose network faults apply. Between two sites, that is the placeholder of their uplink.
-    client: ClientNo,
+    client: ClientIndex,
     node: NodeId,
     /// Whether the connection was opened to a node without power, which therefore never learns of it.
     is_unanswered: bool,
@@ -77,7 +77,7 @@ pub(super) enum ConnectionState {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ConnectionView {
     pub(super) state: ConnectionState,
-    pub(super) faults: Weather,
+    pub(super) faults: ClientLinkFaults,
 }
 
 impl RunContext {
@@ -87,12 +87,12 @@ impl RunContext {
         events: bool,
         now: impl Fn() -> Instant + 'static,
     ) -> SharedRunContext {
-        let state = State {
-            conductor: Conductor::new(scenario, events),
-            cues: Vec::new(),
+        let state = RunState {
+            driver: ScenarioDriver::new(scenario, events),
+            commands: Vec::new(),
             connections: BTreeMap::new(),
             pending_connects: BTreeMap::new(),
-            engine_cues: VecDeque::new(),
+            engine_commands: VecDeque::new(),
             down_count: BTreeMap::new(),
             rewrite: Box::new(|packet| packet),
             emulation: None,
@@ -108,9 +108,13 @@ impl RunContext {
 
     /// Makes this a measured run.
     #[cfg(not(madsim))]
-    pub(super) fn measure(&self, environment: &sim::measure::Environment, emulation: Emulation) {
+    pub(super) fn measure(
+        &self,
+        environment: &sim::measure::MeasurementEnvironment,
+        emulation: EmulationSettings,
+    ) {
         let state = &mut *self.state.borrow_mut();
-        state.conductor.measure(environment);
+        state.driver.measure(environment);
         state.emulation = Some(emulation);
     }
 
@@ -119,21 +123,21 @@ impl RunContext {
     pub(super) fn finish_measured(
         run_context: SharedRunContext,
         crash: Option<String>,
-    ) -> super::measurement::Measured {
-        let measurements = run_context.state.borrow_mut().conductor.take_measurements();
+    ) -> super::measurement::MeasuredRun {
+        let measurements = run_context.state.borrow_mut().driver.take_measurements();
         (RunContext::finish(run_context, crash), measurements)
     }
 
     /// Counts a frame between two nodes, in a measured run.
     #[cfg(not(madsim))]
     pub(super) fn count_frame(&self, from: NodeId, to: NodeId, frame: &[u8]) {
-        self.state.borrow_mut().conductor.count_frame(self.now(), from, to, frame);
+        self.state.borrow_mut().driver.count_frame(self.now(), from, to, frame);
     }
 
     /// Whether these nodes have last reported to lead these shards.
     #[cfg(not(madsim))]
     pub(super) fn has_leaders(&self, leaders: &BTreeMap<broker_core::ids::ShardId, NodeId>) -> bool {
-        self.state.borrow().conductor.leaders() == leaders
+        self.state.borrow().driver.leaders() == leaders
     }
 
     /// The current time of the run.
@@ -145,78 +149,78 @@ impl RunContext {
     pub(super) fn advance(&self) -> bool {
         let now = self.now();
         let state = &mut *self.state.borrow_mut();
-        state.conductor.advance(now, &mut state.cues);
-        state.dispatch_cues(now);
+        state.driver.advance(now, &mut state.commands);
+        state.dispatch_commands(now);
         for connection in state.connections.values_mut() {
             if connection.wake_at.take_if(|at| *at <= now).is_some() {
                 connection.waker.wake_by_ref();
             }
         }
-        state.conductor.is_over()
+        state.driver.is_over()
     }
 
     /// All clients.
     #[cfg(madsim)]
-    pub(super) fn clients(&self) -> impl Iterator<Item = ClientNo> + use<> {
-        (0..).map(ClientNo).take(self.state.borrow().conductor.scenario().clients.len())
+    pub(super) fn clients(&self) -> impl Iterator<Item = ClientIndex> + use<> {
+        (0..).map(ClientIndex).take(self.state.borrow().driver.scenario().clients.len())
     }
 
     /// Takes the next fault action that the engine must apply.
-    pub(super) fn next_cue(&self) -> Option<Cue> {
-        self.state.borrow_mut().engine_cues.pop_front()
+    pub(super) fn next_command(&self) -> Option<EngineCommand> {
+        self.state.borrow_mut().engine_commands.pop_front()
     }
 
     /// Appends a node's event to the history.
-    pub(super) fn record(&self, what: What) {
+    pub(super) fn record(&self, kind: EventKind) {
         let now = self.now();
         let state = &mut *self.state.borrow_mut();
-        if state.conductor.is_over() {
+        if state.driver.is_over() {
             return;
         }
-        match &what {
-            What::NodeDown { node, .. } => *state.down_count.entry(*node).or_default() += 1,
-            What::NodeUp { node } => state.reset_stale_connections(*node),
+        match &kind {
+            EventKind::NodeDown { node, .. } => *state.down_count.entry(*node).or_default() += 1,
+            EventKind::NodeUp { node } => state.reset_stale_connections(*node),
             _ => {}
         }
-        state.conductor.record(now, what);
+        state.driver.record(now, kind);
     }
 
     /// Records that a node went down.
-    pub(super) fn node_down(&self, node: NodeId, why: NodeDown) {
-        self.record(What::NodeDown { node, why });
+    pub(super) fn node_down(&self, node: NodeId, why: DownReason) {
+        self.record(EventKind::NodeDown { node, why });
     }
 
     /// The current state of the network from one node to another.
-    pub(super) fn peer_weather(&self, from: NodeId, to: NodeId) -> LinkFaults {
+    pub(super) fn link_faults(&self, from: NodeId, to: NodeId) -> LinkFaults {
         let state = self.state.borrow();
-        let faults = state.conductor.peer_weather(from, to);
+        let faults = state.driver.link_faults(from, to);
         state.emulation.as_ref().map_or(faults, |emulation| emulation.link(from, to, faults))
     }
 
     /// The share of the packets from one node to another that is currently lost, in percent.
     #[cfg(not(madsim))]
     pub(super) fn packet_loss(&self, from: NodeId, to: NodeId) -> u8 {
-        self.state.borrow().conductor.packet_loss(from, to)
+        self.state.borrow().driver.packet_loss(from, to)
     }
 
     /// The faults that currently affect a node.
-    pub(super) fn ground(&self, node: NodeId) -> NodeFaults {
-        self.state.borrow().conductor.ground(node)
+    pub(super) fn node_faults(&self, node: NodeId) -> NodeFaults {
+        self.state.borrow().driver.node_faults(node)
     }
 
     /// Whether the disk of a node is currently full.
     pub(super) fn is_full(&self, node: NodeId) -> bool {
-        self.state.borrow().conductor.is_full(node)
+        self.state.borrow().driver.is_full(node)
     }
 
     /// Ends the run. No task may still hold the context.
-    pub(super) fn finish(run_context: SharedRunContext, crash: Option<String>) -> Outcome {
+    pub(super) fn finish(run_context: SharedRunContext, crash: Option<String>) -> RunOutcome {
         let run_context = Rc::into_inner(run_context).expect("all tasks are gone");
-        run_context.state.into_inner().conductor.finish(crash)
+        run_context.state.into_inner().driver.finish(crash)
     }
 
     /// Waits for the next connection that `client` must open. Returns the connection and its node.
-    pub(super) async fn next_connect(&self, client: ClientNo) -> (ConnId, NodeId) {
+    pub(super) async fn next_connect(&self, client: ClientIndex) -> (ConnId, NodeId) {
         poll_fn(|context| {
             let mut state = self.state.borrow_mut();
             let (pending_connects, waker) = state
@@ -245,20 +249,20 @@ impl RunContext {
         let connection = state.connections.get_mut(&conn).expect("a connection exists until its task ends");
         connection.waker.clone_from(context.waker());
         connection.wake_at = wake_at;
-        let mut faults = state.conductor.weather(connection.client);
+        let mut faults = state.driver.client_faults(connection.client);
         faults.extra += state.emulation.as_ref().map_or(Duration::ZERO, |it| it.client_delay);
         ConnectionView { state: connection.state, faults }
     }
 
     /// The next bytes that a connection must send, at most `bytes_max` of them. Latency holds all
     /// bytes back by `extra`.
-    pub(super) fn to_send(&self, conn: ConnId, extra: Duration, bytes_max: usize) -> ToSend {
+    pub(super) fn to_send(&self, conn: ConnId, extra: Duration, bytes_max: usize) -> PendingBytes {
         let now = self.now();
         let state = self.state.borrow();
         match state.connections[&conn].outbox.front() {
-            None => ToSend::Nothing,
-            Some((at, _)) if *at + extra > now => ToSend::Later(*at + extra),
-            Some((_, bytes)) => ToSend::Now(bytes.slice(..bytes.len().min(bytes_max))),
+            None => PendingBytes::Nothing,
+            Some((at, _)) if *at + extra > now => PendingBytes::Later(*at + extra),
+            Some((_, bytes)) => PendingBytes::Now(bytes.slice(..bytes.len().min(bytes_max))),
         }
     }
 
@@ -278,47 +282,47 @@ impl RunContext {
     pub(super) fn received(&self, conn: ConnId, bytes: &[u8]) {
         let now = self.now();
         let state = &mut *self.state.borrow_mut();
-        state.conductor.received(now, conn, bytes, &mut state.cues);
-        state.dispatch_cues(now);
+        state.driver.received(now, conn, bytes, &mut state.commands);
+        state.dispatch_commands(now);
     }
 
     /// Removes a connection whose task is ending. `by` is the closer that the network reported, or `None` if
     /// the client closed the connection; otherwise the client is notified.
-    pub(super) fn ended(&self, conn: ConnId, by: Option<Closer>) {
+    pub(super) fn ended(&self, conn: ConnId, by: Option<ClosedBy>) {
         let now = self.now();
         let state = &mut *self.state.borrow_mut();
         let connection = state.connections.remove(&conn).expect("a connection exists until its task ends");
         // Connections closed by the teardown after the run are not part of the history.
-        let Some(by) = by.filter(|_| !state.conductor.is_over()) else { return };
+        let Some(by) = by.filter(|_| !state.driver.is_over()) else { return };
         // When a process is killed, the operating system closes its connections in order. This is
         // not the broker's decision, so report the network as the closer.
         let node_went_down = state.down_count_of(connection.node) != connection.down_count;
-        let by = if node_went_down { Closer::Network } else { by };
-        state.conductor.ended(now, conn, by, &mut state.cues);
-        state.dispatch_cues(now);
+        let by = if node_went_down { ClosedBy::Network } else { by };
+        state.driver.ended(now, conn, by, &mut state.commands);
+        state.dispatch_commands(now);
     }
 }
 
 /// The next bytes in a connection's outbox.
-pub(super) enum ToSend {
+pub(super) enum PendingBytes {
     Nothing,
     Later(Instant),
     Now(Bytes),
 }
 
-impl State {
+impl RunState {
     /// Dispatches each pending action of the scenario to the connection, the client or the engine that it
     /// concerns.
-    fn dispatch_cues(&mut self, now: Instant) {
-        let mut cues = std::mem::take(&mut self.cues);
-        for cue in cues.drain(..) {
-            match cue {
-                Cue::Open { conn, client, node } => self.open(conn, client, node),
-                Cue::Write { conn, bytes } => {
+    fn dispatch_commands(&mut self, now: Instant) {
+        let mut commands = std::mem::take(&mut self.commands);
+        for command in commands.drain(..) {
+            match command {
+                EngineCommand::Open { conn, client, node } => self.open(conn, client, node),
+                EngineCommand::Write { conn, bytes } => {
                     let bytes = (self.rewrite)(bytes);
                     self.update(conn, |connection| connection.outbox.push_back((now, bytes)));
                 }
-                Cue::Close { conn, in_order } => {
+                EngineCommand::Close { conn, in_order } => {
                     // A half-open connection stays half-open: the peer does not see the close either.
                     self.update(conn, |connection| {
                         if connection.state != ConnectionState::HalfOpen {
@@ -326,13 +330,13 @@ impl State {
                         }
                     });
                 }
-                Cue::Begin(FaultKind::Reset { client }) => {
+                EngineCommand::Begin(FaultKind::Reset { client }) => {
                     self.set_state_of_client(client, ConnectionState::Broken);
                 }
-                Cue::Begin(FaultKind::HalfOpen { client }) => {
+                EngineCommand::Begin(FaultKind::HalfOpen { client }) => {
                     self.set_state_of_client(client, ConnectionState::HalfOpen);
                 }
-                Cue::Begin(kind) | Cue::End(kind) if kind.client().is_some() => {
+                EngineCommand::Begin(kind) | EngineCommand::End(kind) if kind.client().is_some() => {
                     for connection in self
                         .connections
                         .values()
@@ -341,31 +345,33 @@ impl State {
                         connection.waker.wake_by_ref();
                     }
                 }
-                Cue::Begin(
+                EngineCommand::Begin(
                     FaultKind::PowerLoss { node }
                     | FaultKind::PermanentFailure { node }
                     | FaultKind::Replace { old: node, lost: true, .. },
                 ) => {
                     self.power_off(node);
-                    self.engine_cues.push_back(cue);
+                    self.engine_commands.push_back(command);
                 }
-                Cue::End(FaultKind::PowerLoss { node }) => {
+                EngineCommand::End(FaultKind::PowerLoss { node }) => {
                     self.power_on(node);
-                    self.engine_cues.push_back(cue);
+                    self.engine_commands.push_back(command);
                 }
-                Cue::Heal => {
+                EngineCommand::Heal => {
                     let is_half_open =
-                        |connection: &&mut Connection| connection.state == ConnectionState::HalfOpen;
+                        |connection: &&mut ClientConnection| connection.state == ConnectionState::HalfOpen;
                     self.connections
                         .values_mut()
                         .filter(is_half_open)
                         .for_each(|connection| connection.set_state(ConnectionState::Broken));
-                    self.engine_cues.push_back(cue);
+                    self.engine_commands.push_back(command);
                 }
-                Cue::Begin(_) | Cue::End(_) | Cue::ResetPeers(..) => self.engine_cues.push_back(cue),
+                EngineCommand::Begin(_) | EngineCommand::End(_) | EngineCommand::ResetPeers(..) => {
+                    self.engine_commands.push_back(command);
+                }
             }
         }
-        self.cues = cues;
+        self.commands = commands;
     }
 
     /// In a measured run, makes the connections of `node` half-open.
@@ -402,10 +408,10 @@ impl State {
             .for_each(|connection| connection.set_state(ConnectionState::Broken));
     }
 
-    fn open(&mut self, conn: ConnId, client: ClientNo, node: NodeId) {
+    fn open(&mut self, conn: ConnId, client: ClientIndex, node: NodeId) {
         let is_unanswered = self.emulation.as_ref().is_some_and(|it| it.silent.contains(&node));
-        let connection = Connection {
-            client: self.conductor.path(client, node),
+        let connection = ClientConnection {
+            client: self.driver.path(client, node),
             node,
             is_unanswered,
             down_count: self.down_count_of(node),
@@ -422,22 +428,22 @@ impl State {
     }
 
     /// Changes a connection and wakes its task, unless the task has already ended.
-    fn update(&mut self, conn: ConnId, change: impl FnOnce(&mut Connection)) {
+    fn update(&mut self, conn: ConnId, change: impl FnOnce(&mut ClientConnection)) {
         if let Some(connection) = self.connections.get_mut(&conn) {
             change(connection);
             connection.waker.wake_by_ref();
         }
     }
 
-    fn set_state_of_client(&mut self, client: ClientNo, state: ConnectionState) {
-        let open = |connection: &&mut Connection| {
+    fn set_state_of_client(&mut self, client: ClientIndex, state: ConnectionState) {
+        let open = |connection: &&mut ClientConnection| {
             connection.client == client && connection.state == ConnectionState::Open
         };
         self.connections.values_mut().filter(open).for_each(|connection| connection.set_state(state));
     }
 }
 
-impl Connection {
+impl ClientConnection {
     fn set_state(&mut self, state: ConnectionState) {
         self.state = state;
         self.waker.wake_by_ref();
@@ -447,11 +453,11 @@ impl Connection {
 #[cfg(all(test, not(madsim)))]
 mod tests {
     use super::{
-        ConnId, ConnectionState, Context, Emulation, FaultKind, Instant, NodeId, Rc, RunContext, Scenario,
-        Waker,
+        ConnId, ConnectionState, Context, EmulationSettings, FaultKind, Instant, NodeId, Rc, RunContext,
+        Scenario, Waker,
     };
     use sim::history::Version;
-    use sim::measure::Environment;
+    use sim::measure::MeasurementEnvironment;
     use sim::scenario::ClientSpec;
     use std::cell::Cell;
 
@@ -463,12 +469,12 @@ mod tests {
         let now_ms = Rc::new(Cell::new(0));
         let clock = now_ms.clone();
         let run = RunContext::new(scenario, false, move || Instant::from_millis(clock.get()));
-        run.measure(&Environment::default(), Emulation::default());
+        run.measure(&MeasurementEnvironment::default(), EmulationSettings::default());
         let states = [50, 150, 250].map(|ms| {
             now_ms.set(ms);
             run.advance();
             let connection = run.watch(ConnId(1), None, &Context::from_waker(Waker::noop()));
-            (connection.state, run.peer_weather(NodeId(1), NodeId(2)).blocked)
+            (connection.state, run.link_faults(NodeId(1), NodeId(2)).blocked)
         });
         assert_eq!(
             states,

@@ -7,25 +7,25 @@ use broker_core::ids::NodeId;
 use broker_core::internal::architecture::ownership::FoundingKey;
 use broker_core::internal::backlog::BacklogOptions;
 use broker_core::time::{Duration, Instant, WallTime};
-use broker_core::wal::{DataId, Recovered, RecoveryReport, ScannedWal, Wal, WalError, WalOptions};
+use broker_core::wal::{DataDirId, Recovered, RecoveryReport, ScannedWal, Wal, WalError, WalOptions};
 use broker_core::{Broker, ClusterSetup, Input, Output, Setup};
 use quorate_common::secret::Secret;
-use quorate_node::auth::Anonymous;
-use quorate_node::node::Membership;
+use quorate_node::auth::AnonymousAuth;
+use quorate_node::node::MemberConfig;
 use quorate_node::node::run::{NodeHandles, RunError, ShutdownSignal, run_node};
 use quorate_node::node::{Authenticator, EventLoopLimits, Node, NodeParts};
 use quorate_node::peer::handshake::Identity;
-use quorate_node::storage::TimedStorage;
+use quorate_node::storage::SimulatedLatencyStorage;
 use quorate_node::storage::{DiskQueueLimits, StorageError};
 use quorate_node::transport::Net;
 use quorate_node::util::clock::Clock;
 use sans_io_sim::disk::CrashModel;
 use sans_io_sim::rng::RngStream;
 use sans_io_sim::world::SimHost;
-use sim::conductor::NodeFaults;
 use sim::disk::SimDisk;
-use sim::history::What;
+use sim::history::EventKind;
 use sim::scenario::{NodeSpec, Scenario};
+use sim::scenario_driver::NodeFaults;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -45,7 +45,7 @@ const PEER_QUEUE_BYTES_MAX: u64 = 64 << 20;
 
 /// Where a node listens.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Addresses {
+pub(super) struct ListenAddresses {
     /// The listener for clients.
     pub(super) clients: SocketAddr,
     /// The listener for other members.
@@ -125,7 +125,7 @@ impl SimNode {
         self: Rc<Self>,
         run_context: SharedRunContext,
         net: N,
-        addresses: Rc<BTreeMap<NodeId, Addresses>>,
+        addresses: Rc<BTreeMap<NodeId, ListenAddresses>>,
     ) where
         N: Net + Clone + 'static,
     {
@@ -142,7 +142,7 @@ impl SimNode {
         self: &Rc<Self>,
         run_context: &SharedRunContext,
         net: &N,
-        addresses: &BTreeMap<NodeId, Addresses>,
+        addresses: &BTreeMap<NodeId, ListenAddresses>,
     ) -> Result<(), NodeExit>
     where
         N: Net + Clone + 'static,
@@ -160,21 +160,21 @@ impl SimNode {
             port.connect(self.backlog, wal.recover_message_segments()?);
         }
         self.record_recovery(run_context, records, wal.report());
-        let life = broker.boot_epoch();
+        let boot_epoch = broker.boot_epoch();
         let bounds = DiskQueueLimits {
             queue_bytes_max: self.disk_queue_bytes_max,
             sync_delay_max: Duration::from_millis(self.spec.lazy_sync_ms),
         };
         let (sim_node, context) = (self.clone(), run_context.clone());
-        let sync_latency = move || sim_node.sync_latency(context.ground(node));
+        let sync_latency = move || sim_node.sync_latency(context.node_faults(node));
         let parts = NodeParts {
             broker: Box::new(RecordingBroker {
                 broker: Box::new(broker),
                 run_context: run_context.clone(),
                 sim_node: self.clone(),
             }),
-            storage: Box::new(TimedStorage::new(wal, bounds, sync_latency)),
-            authenticator: Authenticator::anonymous(Anonymous::new(Arc::from([]))),
+            storage: Box::new(SimulatedLatencyStorage::new(wal, bounds, sync_latency)),
+            authenticator: Authenticator::anonymous(AnonymousAuth::new(Arc::from([]))),
             clock,
             bounds: EventLoopLimits {
                 connections_max: self.spec.limits.connections_max,
@@ -188,8 +188,13 @@ impl SimNode {
         let peers = match &self.cluster {
             None => None,
             Some(cluster) => {
-                let membership = Membership {
-                    identity: Identity { cluster: "sim".to_owned(), node, life, secret: Secret::none() },
+                let membership = MemberConfig {
+                    identity: Identity {
+                        cluster: "sim".to_owned(),
+                        node,
+                        boot_epoch,
+                        secret: Secret::none(),
+                    },
                     addresses: addresses.iter().map(|(node, at)| (*node, at.peers)).collect(),
                     shards: cluster.shards,
                     queue_bytes_max: PEER_QUEUE_BYTES_MAX,
@@ -200,18 +205,18 @@ impl SimNode {
         };
         let handles =
             NodeHandles { node: Node::new(parts), listeners, peers, shutdown_timeout: SHUTDOWN_TIMEOUT };
-        run_context.record(What::NodeUp { node });
+        run_context.record(EventKind::NodeUp { node });
         run_node(net, handles, &mut StopFlag(self.clone())).await.map_err(NodeExit::from)
     }
 
     fn read_log(&self) -> Result<(ScannedWal<SimDisk>, Recovered), NodeExit> {
-        let data_id = DataId(self.host.borrow_mut().rng.next_u64());
+        let data_id = DataDirId(self.host.borrow_mut().rng.next_u64());
         let options = WalOptions { node: self.spec.node, data_id, segment_bytes: self.spec.segment_bytes };
         Wal::read(SimDisk::from(self.host.borrow().disk.clone()), options).map_err(NodeExit::from)
     }
 
     fn record_recovery(&self, run_context: &SharedRunContext, records: u64, report: &RecoveryReport) {
-        run_context.record(What::LogRead {
+        run_context.record(EventKind::LogRead {
             node: self.spec.node,
             records,
             torn_tail: report.torn.is_some(),
@@ -238,10 +243,10 @@ impl SimNode {
         }
     }
 
-    fn sync_latency(&self, ground: NodeFaults) -> Duration {
+    fn sync_latency(&self, node_faults: NodeFaults) -> Duration {
         let span = self.spec.sync_us;
         let drawn_us = self.host.borrow_mut().rng.stream().between(span.min, span.max.max(span.min));
-        Duration::from_micros(drawn_us) + ground.slow_sync
+        Duration::from_micros(drawn_us) + node_faults.slow_sync
     }
 }
 
@@ -288,8 +293,8 @@ impl Broker for RecordingBroker {
     fn handle(&mut self, now: Instant, input: Input) {
         let node = self.sim_node.spec.node;
         match input {
-            Input::PeerUp { peer } => self.run_context.record(What::PeerUp { node, peer }),
-            Input::PeerDown { peer } => self.run_context.record(What::PeerDown { node, peer }),
+            Input::PeerUp { peer } => self.run_context.record(EventKind::PeerUp { node, peer }),
+            Input::PeerDown { peer } => self.run_context.record(EventKind::PeerDown { node, peer }),
             _ => {}
         }
         self.broker.handle(now, input);
@@ -301,7 +306,7 @@ impl Broker for RecordingBroker {
         for output in &out[before..] {
             if let Output::Event(event) = output {
                 self.run_context
-                    .record(What::Broker { node: self.sim_node.spec.node, event: Event::clone(event) });
+                    .record(EventKind::Broker { node: self.sim_node.spec.node, event: Event::clone(event) });
             }
         }
     }
@@ -312,7 +317,7 @@ impl Broker for RecordingBroker {
     }
 
     sim::forward_broker!(
-        broker: deadline, set_room, snapshot_given_up, may_stop, directory, prove_user, proven_user,
+        broker: deadline, set_room, snapshot_given_up, may_stop, metadata, prove_user, proven_user,
         take_auth_requests, answer_auth, connected, set_permissions, set_memory, segment_port
     );
 }

@@ -2,10 +2,10 @@
 
 use super::Engine;
 use super::conformance::promised;
-use crate::check::trial::{self, Trial};
+use crate::check::trial::{self, TrialResult};
 use crate::generate::families::ScenarioFamily;
-use crate::run::campaign::Task;
-use sim::Outcome;
+use crate::run::campaign::PlannedRun;
+use sim::RunOutcome;
 use sim::scenario::Scenario;
 use std::ffi::OsStr;
 use std::os::unix::process::CommandExt as _;
@@ -19,7 +19,7 @@ pub(crate) const SUBCOMMAND: &str = "perform";
 #[derive(Clone, Debug)]
 pub struct RunReport {
     /// The verdict on the run.
-    pub trial: Trial,
+    pub trial: TrialResult,
     /// The client-visible behaviour: see [`promised`].
     pub promised: Vec<String>,
     /// The trace events, if requested.
@@ -28,7 +28,7 @@ pub struct RunReport {
 
 impl RunReport {
     /// Checks the outcome of a run of `family` and builds its report.
-    pub(crate) fn of(family: &ScenarioFamily, scenario: &Scenario, outcome: Outcome) -> Self {
+    pub(crate) fn of(family: &ScenarioFamily, scenario: &Scenario, outcome: RunOutcome) -> Self {
         RunReport {
             trial: trial::judge(family, scenario, &outcome),
             promised: promised(&outcome.history),
@@ -45,8 +45,8 @@ impl RunReport {
     }
 
     fn parse(text: String) -> serde_json::Result<Self> {
-        // `Trial` holds `&'static str`s that borrow from the text, so the text is leaked. That costs a few
-        // hundred bytes a run.
+        // `TrialResult` holds `&'static str`s that borrow from the text, so the text is leaked. That costs a
+        // few hundred bytes a run.
         let (trial, promised, lines) = serde_json::from_str(text.leak())?;
         Ok(RunReport { trial, promised, lines })
     }
@@ -96,10 +96,10 @@ pub(crate) fn run_with(
 }
 
 /// Executes a run in a subprocess. A failed subprocess yields an aborted trial.
-pub fn trial(program: &Path, engine: Engine, task: &Task, extra_args: &[&OsStr]) -> Trial {
-    match run_with(program, engine, task.story, task.seed, extra_args) {
+pub fn trial(program: &Path, engine: Engine, task: &PlannedRun, extra_args: &[&OsStr]) -> TrialResult {
+    match run_with(program, engine, task.family, task.seed, extra_args) {
         Ok(report) => report.trial,
-        Err(message) => Trial::broken_off(task.story, task.seed, message),
+        Err(message) => TrialResult::broken_off(task.family, task.seed, message),
     }
 }
 

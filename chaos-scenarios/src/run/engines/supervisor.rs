@@ -5,15 +5,15 @@ use super::sim_node::{NodeExit, SimNode};
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::time::{Duration, Instant};
-use sans_io_sim::fault::{Effects, Restart};
-use sim::conductor::{Cue, LinkFaults};
-use sim::history::{NodeDown, What};
+use sans_io_sim::fault::{FaultEffects, RestartPolicy};
+use sim::history::{DownReason, EventKind};
 use sim::scenario::{FaultKind, Scenario};
+use sim::scenario_driver::{EngineCommand, LinkFaults};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// The hosts that run the nodes' processes, and the network between them.
-pub(super) trait Hosts {
+pub(super) trait HostControl {
     /// Starts the process of a node.
     fn start(&mut self, node: NodeId);
     /// Removes a node's process with all its tasks. `silently` models a power loss: peers see no close.
@@ -25,7 +25,7 @@ pub(super) trait Hosts {
 }
 
 /// Keeps the nodes of a scenario running, except where its faults bring them down.
-pub(super) struct Supervisor {
+pub(super) struct NodeSupervisor {
     sim_nodes: BTreeMap<NodeId, Rc<SimNode>>,
     links: BTreeMap<(NodeId, NodeId), LinkFaults>,
     up: BTreeSet<NodeId>,
@@ -41,14 +41,14 @@ pub(super) struct Supervisor {
     crash: Option<String>,
 }
 
-impl Supervisor {
+impl NodeSupervisor {
     pub(super) fn new(scenario: &Scenario) -> Self {
         let specs = scenario.topology.nodes.iter();
         let sim_nodes: BTreeMap<_, _> =
             specs.map(|spec| (spec.node, SimNode::new(scenario, spec))).collect_btree();
         let pairs = sim_nodes.keys().flat_map(|from| sim_nodes.keys().map(|to| (*from, *to)));
         let links = pairs.filter(|(from, to)| from != to).map(|pair| (pair, LinkFaults::default()));
-        Supervisor {
+        NodeSupervisor {
             links: links.collect(),
             sim_nodes,
             up: BTreeSet::new(),
@@ -77,16 +77,16 @@ impl Supervisor {
     }
 
     /// Applies the fault actions, exits and restarts that are due. Returns true when the run is over.
-    pub(super) fn tick(&mut self, run_context: &SharedRunContext, hosts: &mut impl Hosts) -> bool {
+    pub(super) fn tick(&mut self, run_context: &SharedRunContext, hosts: &mut impl HostControl) -> bool {
         let is_over = run_context.advance();
-        while let Some(cue) = run_context.next_cue() {
-            self.apply_cue(run_context, hosts, cue);
+        while let Some(command) = run_context.next_command() {
+            self.apply_command(run_context, hosts, command);
         }
         for (node, sim_node) in self.sim_nodes.clone() {
             if let Some(exit) = sim_node.take_exit() {
                 self.ended(run_context, hosts, node, exit);
             }
-            let paused = run_context.ground(node).paused;
+            let paused = run_context.node_faults(node).paused;
             if paused != self.paused.contains(&node) {
                 if paused {
                     self.paused.insert(node)
@@ -97,7 +97,7 @@ impl Supervisor {
             }
         }
         for ((from, to), known) in &mut self.links {
-            let faults = run_context.peer_weather(*from, *to);
+            let faults = run_context.link_faults(*from, *to);
             if faults != *known {
                 *known = faults;
                 hosts.set_link_faults(*from, *to, faults);
@@ -110,13 +110,18 @@ impl Supervisor {
         is_over || self.crash.is_some()
     }
 
-    fn apply_cue(&mut self, run_context: &SharedRunContext, hosts: &mut impl Hosts, cue: Cue) {
-        match cue {
-            Cue::Begin(kind) => self.inject(run_context, hosts, &kind),
-            Cue::End(kind) => self.clear(run_context, hosts, &kind),
+    fn apply_command(
+        &mut self,
+        run_context: &SharedRunContext,
+        hosts: &mut impl HostControl,
+        command: EngineCommand,
+    ) {
+        match command {
+            EngineCommand::Begin(kind) => self.inject(run_context, hosts, &kind),
+            EngineCommand::End(kind) => self.clear(run_context, hosts, &kind),
             // No simulated network can reset links. A flapping link alternates between blocked and open.
-            Cue::ResetPeers(..) => {}
-            Cue::Heal => {
+            EngineCommand::ResetPeers(..) => {}
+            EngineCommand::Heal => {
                 for node in self.sim_nodes.keys().copied().collect::<Vec<_>>() {
                     self.start(hosts, node);
                 }
@@ -125,17 +130,17 @@ impl Supervisor {
         }
     }
 
-    fn inject(&mut self, run_context: &SharedRunContext, hosts: &mut impl Hosts, kind: &FaultKind) {
+    fn inject(&mut self, run_context: &SharedRunContext, hosts: &mut impl HostControl, kind: &FaultKind) {
         let Some(sim_node) = kind.node().and_then(|node| self.sim_nodes.get(&node)).cloned() else {
             return;
         };
         let node = sim_node.spec.node;
-        if let Some(Effects { down, blow, .. }) = kind.effects() {
+        if let Some(FaultEffects { down, action, .. }) = kind.effects() {
             if let Some(power) = down {
-                let why = if power { NodeDown::PowerLost } else { NodeDown::Killed };
+                let why = if power { DownReason::PowerLost } else { DownReason::Killed };
                 self.bring_down(run_context, hosts, node, why);
             }
-            sim_node.host.borrow_mut().inject(blow);
+            sim_node.host.borrow_mut().inject(action);
             sim_node.set_disk_full(run_context.is_full(node));
         } else if matches!(kind, FaultKind::Stop { .. }) && self.up.contains(&node) {
             self.stopped.insert(node);
@@ -145,15 +150,15 @@ impl Supervisor {
         }
     }
 
-    fn clear(&mut self, run_context: &SharedRunContext, hosts: &mut impl Hosts, kind: &FaultKind) {
+    fn clear(&mut self, run_context: &SharedRunContext, hosts: &mut impl HostControl, kind: &FaultKind) {
         let Some(sim_node) = kind.node().and_then(|node| self.sim_nodes.get(&node)).cloned() else {
             return;
         };
         let node = sim_node.spec.node;
-        if let Some(Effects { blow, back, .. }) = kind.effects() {
-            sim_node.host.borrow_mut().clear(blow);
+        if let Some(FaultEffects { action, back, .. }) = kind.effects() {
+            sim_node.host.borrow_mut().clear(action);
             sim_node.set_disk_full(run_context.is_full(node));
-            if back != Restart::Never {
+            if back != RestartPolicy::Never {
                 self.start(hosts, node);
             }
         } else if matches!(kind, FaultKind::Stop { .. }) {
@@ -166,7 +171,7 @@ impl Supervisor {
     fn ended(
         &mut self,
         run_context: &SharedRunContext,
-        hosts: &mut impl Hosts,
+        hosts: &mut impl HostControl,
         node: NodeId,
         exit: NodeExit,
     ) {
@@ -174,7 +179,7 @@ impl Supervisor {
         let is_crashed = sim_node.host.borrow().disk.is_crashed();
         match exit {
             NodeExit::Stopped => {
-                self.bring_down(run_context, hosts, node, NodeDown::Stopped);
+                self.bring_down(run_context, hosts, node, DownReason::Stopped);
                 // The stop may have taken longer than the fault lasted.
                 if !self.stopped.contains(&node) {
                     self.start(hosts, node);
@@ -182,22 +187,22 @@ impl Supervisor {
             }
             NodeExit::DiskFailed(_) if is_crashed => {
                 let (power, _) = sim_node.host.borrow_mut().take_crash();
-                let why = if power { NodeDown::PowerLost } else { NodeDown::Killed };
+                let why = if power { DownReason::PowerLost } else { DownReason::Killed };
                 self.bring_down(run_context, hosts, node, why);
             }
             NodeExit::DiskFailed(message) => {
-                self.bring_down(run_context, hosts, node, NodeDown::DiskFailed(message));
+                self.bring_down(run_context, hosts, node, DownReason::DiskFailed(message));
                 self.restart_later(run_context, node);
             }
             NodeExit::Refused(why) => {
                 self.up.remove(&node);
                 self.refused.insert(node);
                 hosts.tear_down(node, false);
-                run_context.record(What::NodeRefused { node, why });
+                run_context.record(EventKind::NodeRefused { node, why });
             }
             NodeExit::Bug(message) => {
                 self.crash = Some(message.clone());
-                self.bring_down(run_context, hosts, node, NodeDown::Panicked(message));
+                self.bring_down(run_context, hosts, node, DownReason::Panicked(message));
             }
         }
     }
@@ -210,9 +215,9 @@ impl Supervisor {
     fn bring_down(
         &mut self,
         run_context: &SharedRunContext,
-        hosts: &mut impl Hosts,
+        hosts: &mut impl HostControl,
         node: NodeId,
-        why: NodeDown,
+        why: DownReason,
     ) {
         self.restarts.remove(&node);
         self.stopping.remove(&node);
@@ -220,14 +225,14 @@ impl Supervisor {
             return;
         }
         let sim_node = &self.sim_nodes[&node];
-        hosts.tear_down(node, why == NodeDown::PowerLost);
+        hosts.tear_down(node, why == DownReason::PowerLost);
         // Discard an exit that raced with the teardown.
         sim_node.take_exit();
-        sim_node.host.borrow_mut().halt(why == NodeDown::PowerLost);
+        sim_node.host.borrow_mut().halt(why == DownReason::PowerLost);
         run_context.node_down(node, why);
     }
 
-    fn start(&mut self, hosts: &mut impl Hosts, node: NodeId) {
+    fn start(&mut self, hosts: &mut impl HostControl, node: NodeId) {
         self.restarts.remove(&node);
         if !self.refused.contains(&node) && self.up.insert(node) {
             hosts.start(node);

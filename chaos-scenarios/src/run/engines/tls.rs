@@ -5,7 +5,7 @@ use quorate_common::address::Address;
 use quorate_common::config::Config;
 use quorate_node::certs::{CertsArgs, DAYS, issue};
 use quorate_node::transport::Net;
-use quorate_node::transport::tls::Keys;
+use quorate_node::transport::tls::TlsKeys;
 use quorate_node::transport::{SecureListener, SecureNet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -54,7 +54,7 @@ impl<'a> Certificates<'a> {
         let cluster = Some(toml::from_str(text).map_err(io::Error::other)?);
         let mut config = Config { cluster, ..Config::default() };
         self.encrypt(&mut config)?;
-        let keys = Keys::load(&config).map_err(io::Error::other)?;
+        let keys = TlsKeys::load(&config).map_err(io::Error::other)?;
         Ok(EncryptedNet { net: SecureNet::new(net, keys), members_port })
     }
 }

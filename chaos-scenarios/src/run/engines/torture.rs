@@ -14,27 +14,27 @@ pub mod report;
 pub use recipe::Recipe;
 
 use super::clients::connect_client;
-use super::emulation::Emulation;
-use super::measurement::{Measured, Measurement};
+use super::emulation::EmulationSettings;
+use super::measurement::{MeasuredRun, MeasurementSetup};
 use super::run_context::{RunContext, SharedRunContext};
-use crate::check::trial::Trial;
-use crate::explain::report::Report;
+use crate::check::trial::TrialResult;
+use crate::explain::report::FailureReport;
 use crate::generate::families::{self, ScenarioFamily};
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use features::Feature;
-use host::Host;
+use host::BrokerHost;
 use namespace::{DEFAULT_PREFIX, Namespace};
-use portable::Capabilities;
+use portable::FaultCapabilities;
 use quorate_node::node::run::ShutdownSignal as _;
 use quorate_node::os::signals::StopSignals;
 use quorate_node::transport::TokioNet;
 use quorate_process::loopback::free_net;
-use recipe::Placeholders;
-use sim::Outcome;
-use sim::conductor::Cue;
-use sim::history::ClientNo;
+use recipe::RecipePlaceholders;
+use sim::RunOutcome;
+use sim::history::ClientIndex;
 use sim::scenario::{FaultKind, Scenario};
+use sim::scenario_driver::EngineCommand;
 use std::cell::Cell;
 use std::future::{Future as _, poll_fn};
 use std::io;
@@ -69,13 +69,13 @@ const FAMILIES: [&str; 7] = [
 ];
 
 /// The portable family for clusters whose recipe can block links.
-const PARTITION_FAMILY: &str = "split-views";
+const PARTITION_FAMILY: &str = "partial-partitions";
 /// The portable family for clusters whose recipe can pause nodes.
-const PAUSE_FAMILY: &str = "stand-still";
+const PAUSE_FAMILY: &str = "process-pause";
 
 /// The faults of a broker that is started for each run.
-const CAPABILITIES: Capabilities =
-    Capabilities { kill: true, pause: true, block: false, retire: true, moves_faults: false };
+const CAPABILITIES: FaultCapabilities =
+    FaultCapabilities { kill: true, pause: true, block: false, retire: true, moves_faults: false };
 
 /// The scenario family that `seed` selects.
 pub fn turn(recipe: &Recipe, seed: u64) -> &'static ScenarioFamily {
@@ -88,21 +88,22 @@ pub fn turn(recipe: &Recipe, seed: u64) -> &'static ScenarioFamily {
 
 /// A run and its result.
 #[derive(Debug)]
-pub struct Attempt {
+pub struct RunAttempt {
     /// The scenario that was run.
     pub scenario: Scenario,
     /// The history that the clients observed.
-    pub outcome: Outcome,
+    pub outcome: RunOutcome,
     /// The verdict, with the violated invariants.
-    pub trial: Trial,
+    pub trial: TrialResult,
 }
 
-impl Attempt {
+impl RunAttempt {
     /// Explains the most severe violation, if there is one.
     pub(crate) fn account(&self) -> Option<String> {
-        let trial = Trial { crash: None, ..self.trial.clone() };
-        let Attempt { scenario, outcome, .. } = self;
-        let report = Report { scenario, outcome, trial: &trial, reduced: None, replay: "", commit: None };
+        let trial = TrialResult { crash: None, ..self.trial.clone() };
+        let RunAttempt { scenario, outcome, .. } = self;
+        let report =
+            FailureReport { scenario, outcome, trial: &trial, reduced: None, replay: "", commit: None };
         trial.finding().map(|_| report.account())
     }
 }
@@ -112,12 +113,17 @@ impl Attempt {
 ///
 /// # Errors
 /// If the scenario does not apply to the broker, or the broker does not start.
-pub fn torture(recipe: &Recipe, family: &ScenarioFamily, seed: u64, faults: bool) -> Result<Attempt, String> {
+pub fn torture(
+    recipe: &Recipe,
+    family: &ScenarioFamily,
+    seed: u64,
+    faults: bool,
+) -> Result<RunAttempt, String> {
     let mut scenario = portable::scenario(recipe, CAPABILITIES, family, seed)?;
     scenario.faults.retain(|_| faults);
     let (mut outcome, _) = run(recipe, &mut scenario, None)?;
     let trial = portable::judge(recipe, family, &scenario, &mut outcome);
-    Ok(Attempt { scenario, outcome, trial })
+    Ok(RunAttempt { scenario, outcome, trial })
 }
 
 impl Recipe {
@@ -125,10 +131,10 @@ impl Recipe {
     pub(crate) fn adapt(
         &self,
         scenario: &Scenario,
-        measurement: Measurement<'_>,
+        measurement: MeasurementSetup<'_>,
     ) -> Result<Scenario, String> {
         let adapted = portable::experiment(self, CAPABILITIES, scenario, measurement.environment)?;
-        if Emulation::of(&scenario.topology) != Emulation::default() {
+        if EmulationSettings::of(&scenario.topology) != EmulationSettings::default() {
             return Err(
                 "a recipe cannot slow down the network; remove `[network]`, or use --on process".to_owned()
             );
@@ -140,8 +146,8 @@ impl Recipe {
     pub(crate) fn measure(
         &self,
         scenario: &Scenario,
-        measurement: Measurement<'_>,
-    ) -> Result<Measured, String> {
+        measurement: MeasurementSetup<'_>,
+    ) -> Result<MeasuredRun, String> {
         run(self, &mut self.adapt(scenario, measurement)?, Some(measurement))
     }
 }
@@ -149,8 +155,8 @@ impl Recipe {
 fn run(
     recipe: &Recipe,
     scenario: &mut Scenario,
-    measurement: Option<Measurement<'_>>,
-) -> Result<Measured, String> {
+    measurement: Option<MeasurementSetup<'_>>,
+) -> Result<MeasuredRun, String> {
     // A run ends when its clients are idle. A cluster that is still recovering would appear to lose messages.
     scenario.phases.safety_ms += recipe.settles_ms;
     // A broker that commands control may still have the sessions and retained messages of earlier runs.
@@ -163,15 +169,15 @@ fn run(
 fn perform(
     recipe: &Recipe,
     scenario: &Scenario,
-    measurement: Option<Measurement<'_>>,
-) -> io::Result<Measured> {
+    measurement: Option<MeasurementSetup<'_>>,
+) -> io::Result<MeasuredRun> {
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
     let begun: Rc<Cell<Option<std::time::Instant>>> = Rc::default();
-    let (clock, start) = (begun.clone(), Measurement::start_of(measurement));
+    let (clock, start) = (begun.clone(), MeasurementSetup::start_of(measurement));
     let now = move || clock.get().map_or(Instant::ZERO, |begun| start + begun.elapsed());
     let run_context = RunContext::new(scenario.clone(), false, now);
     if let Some(measurement) = measurement {
-        run_context.measure(measurement.environment, Emulation::default());
+        run_context.measure(measurement.environment, EmulationSettings::default());
     }
     if recipe.missing_features().any(|feature| feature == Feature::AnyLogin) {
         run_context.rewrite_packets(Box::new(features::anonymous));
@@ -195,7 +201,7 @@ async fn drive(
     let mut hosts = Vec::new();
     for node in 1..=recipe.nodes {
         let dir = folder.join(node.to_string());
-        hosts.push(Host::new(recipe, Placeholders { node, net, dir: &dir })?);
+        hosts.push(BrokerHost::new(recipe, RecipePlaceholders { node, net, dir: &dir })?);
     }
     let started = std::time::Instant::now();
     while !hosts.iter().all(|host| host.serves) {
@@ -216,25 +222,25 @@ async fn drive(
         }
     }
     begun.set(Some(std::time::Instant::now()));
-    for (client, spec) in (0..).map(ClientNo).zip(&scenario.clients) {
+    for (client, spec) in (0..).map(ClientIndex).zip(&scenario.clients) {
         let addresses: Vec<SocketAddr> = hosts.iter().map(|host| host.address(spec.version)).collect();
         let address_of: Rc<dyn Fn(NodeId) -> SocketAddr> =
             Rc::new(move |node| addresses[node.0 as usize - 1]);
         spawn_local(connect_client(run_context.clone(), TokioNet, client, address_of, Duration::ZERO));
     }
     while !run_context.advance() {
-        while let Some(cue) = run_context.next_cue() {
-            match cue {
-                Cue::Begin(FaultKind::Kill { node } | FaultKind::PowerLoss { node }) => {
+        while let Some(command) = run_context.next_command() {
+            match command {
+                EngineCommand::Begin(FaultKind::Kill { node } | FaultKind::PowerLoss { node }) => {
                     hosts[node.0 as usize - 1].kill(run_context)?;
                 }
-                Cue::End(FaultKind::Kill { node } | FaultKind::PowerLoss { node }) => {
+                EngineCommand::End(FaultKind::Kill { node } | FaultKind::PowerLoss { node }) => {
                     hosts[node.0 as usize - 1].start_at(run_context.now());
                 }
-                Cue::Begin(FaultKind::PermanentFailure { node }) => {
+                EngineCommand::Begin(FaultKind::PermanentFailure { node }) => {
                     hosts[node.0 as usize - 1].retire(run_context)?;
                 }
-                Cue::Heal => hosts.iter_mut().for_each(|host| host.start_at(run_context.now())),
+                EngineCommand::Heal => hosts.iter_mut().for_each(|host| host.start_at(run_context.now())),
                 _ => {}
             }
         }

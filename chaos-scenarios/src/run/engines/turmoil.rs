@@ -8,19 +8,19 @@ pub(super) mod net;
 
 use super::clients::connect_client;
 use super::run_context::{RunContext, SharedRunContext};
-use super::sim_node::{Addresses, SimNode};
+use super::sim_node::{ListenAddresses, SimNode};
 use super::socket_faults::SocketFaults;
-use super::supervisor::{Hosts, Supervisor};
+use super::supervisor::{HostControl, NodeSupervisor};
 use super::tls::{Certificates, is_encrypted};
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 use net::TurmoilNet;
 use quorate_node::transport::Net;
-use sim::Outcome;
-use sim::conductor::LinkFaults;
-use sim::history::ClientNo;
+use sim::RunOutcome;
+use sim::history::ClientIndex;
 use sim::scenario::Scenario;
+use sim::scenario_driver::LinkFaults;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -50,7 +50,7 @@ struct Network<'sim> {
     /// The state of the network from one node to another, where it was ever set.
     links: BTreeMap<(NodeId, NodeId), LinkFaults>,
     nodes: Vec<NodeId>,
-    clients: Vec<ClientNo>,
+    clients: Vec<ClientIndex>,
 }
 
 impl Network<'_> {
@@ -93,7 +93,7 @@ impl Network<'_> {
     }
 }
 
-impl Hosts for Network<'_> {
+impl HostControl for Network<'_> {
     fn start(&mut self, node: NodeId) {
         if self.powered_off.remove(&node) {
             self.apply_links_of(node);
@@ -123,7 +123,7 @@ impl Hosts for Network<'_> {
 }
 
 /// Runs a scenario.
-pub(super) fn run(scenario: &Scenario, events: bool) -> Outcome {
+pub(super) fn run(scenario: &Scenario, events: bool) -> RunOutcome {
     let mut builder = turmoil::Builder::new();
     builder
         .rng_seed(scenario.seed)
@@ -139,17 +139,17 @@ pub(super) fn run(scenario: &Scenario, events: bool) -> Outcome {
     let clock = reached.clone();
     let now = move || Instant::ZERO + turmoil::sim_elapsed().unwrap_or(clock.get()).max(clock.get());
     let run_context = RunContext::new(scenario.clone(), events, now);
-    let mut supervisor = Supervisor::new(scenario);
+    let mut supervisor = NodeSupervisor::new(scenario);
 
     let address = |node: &NodeId| sim.lookup(name(*node));
     let addresses = supervisor.sim_nodes().keys().map(|node| {
         let ip = address(node);
-        let own = Addresses { clients: (ip, CLIENTS_PORT).into(), peers: (ip, PEERS_PORT).into() };
+        let own = ListenAddresses { clients: (ip, CLIENTS_PORT).into(), peers: (ip, PEERS_PORT).into() };
         (*node, own)
     });
-    let addresses: Rc<BTreeMap<NodeId, Addresses>> = Rc::new(addresses.collect());
-    let clients = (0..).map(ClientNo).take(scenario.clients.len());
-    let participants = Participants {
+    let addresses: Rc<BTreeMap<NodeId, ListenAddresses>> = Rc::new(addresses.collect());
+    let clients = (0..).map(ClientIndex).take(scenario.clients.len());
+    let participants = SharedRunState {
         run_context: &run_context,
         sim_nodes: supervisor.sim_nodes(),
         addresses: &addresses,
@@ -187,20 +187,20 @@ pub(super) fn run(scenario: &Scenario, events: bool) -> Outcome {
 }
 
 /// The nodes of a run and their shared state.
-struct Participants<'a> {
+struct SharedRunState<'a> {
     run_context: &'a SharedRunContext,
     sim_nodes: &'a BTreeMap<NodeId, Rc<SimNode>>,
-    addresses: &'a Rc<BTreeMap<NodeId, Addresses>>,
+    addresses: &'a Rc<BTreeMap<NodeId, ListenAddresses>>,
     socket_faults: Rc<SocketFaults>,
 }
 
-impl Participants<'_> {
+impl SharedRunState<'_> {
     /// Adds a host for each node and each client. They communicate over `net`.
     fn add_hosts<N: Net + Clone + 'static>(
         &self,
         sim: &mut turmoil::Sim<'_>,
         net: &N,
-        clients: impl Iterator<Item = ClientNo>,
+        clients: impl Iterator<Item = ClientIndex>,
     ) {
         for sim_node in self.sim_nodes.values() {
             let (run_context, sim_node) = (self.run_context.clone(), sim_node.clone());

@@ -1,14 +1,14 @@
 //! Mutations that deny service to a client. The original run proves that the broker could serve that client.
 
-use super::edit::Edit;
+use super::edit::HistoryEdit;
 use super::messages::{SLOW_QUEUE, meets_full_durable_queue};
 use super::{Mutant, TOLERANCE, WRONG_CLOCKS, allowance, may_misjudge_outage, pick};
 use broker_core::event::Event;
 use broker_core::ids::ConnId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
-use chaos_checkers::model::{Conn, Model, Published, RecordIndex};
-use sim::history::{Ack, Closer, ConnAck, Disconnect, Packet, Qos, What};
+use chaos_checkers::model::{Conn, Model, Publication, RecordIndex};
+use sim::history::{Ack, ClosedBy, ConnAck, Disconnect, EventKind, Packet, QoS};
 use sim::scenario::FaultKind;
 
 /// The reason codes with which the broker refuses a valid CONNECT. MQTT 3.1.1 shows the last five as 0x88.
@@ -24,10 +24,10 @@ const SLOW: &str = "the broker could not serve the request at once";
 
 /// A returning client gets a new session.
 pub(super) fn lose_session(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
-    let pair = pick(rng, model.lives.iter().flat_map(|session| session.conns.windows(2)))?;
+    let pair = pick(rng, model.lifetimes.iter().flat_map(|session| session.conns.windows(2)))?;
     let (previous, conn) = (&model.conns[&pair[0]], &model.conns[&pair[1]]);
     let (index, at, connack) = conn.connack?;
-    let mut edit = Edit::default();
+    let mut edit = HistoryEdit::default();
     edit.replace(
         index,
         received(conn, Packet::ConnAck(ConnAck { session_present: false, ..connack.clone() })),
@@ -46,16 +46,16 @@ pub(super) fn refuse_connect(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant>
     let code = *rng.pick(&REFUSALS);
     let shown = if accepted.is_v5() { code } else { code.min(0x88) };
     let (client, conn) = (accepted.client, ConnId(model.conns.keys().next_back()?.0 + 1));
-    let mut edit = Edit::default();
+    let mut edit = HistoryEdit::default();
     for event in [
-        What::Opened { client, conn, node: accepted.node },
-        What::Sent { client, conn, packet: Packet::Connect(accepted.connect?.2.clone()) },
-        What::Broker {
+        EventKind::Opened { client, conn, node: accepted.node },
+        EventKind::Sent { client, conn, packet: Packet::Connect(accepted.connect?.2.clone()) },
+        EventKind::Broker {
             node: accepted.node,
             event: Event::Refused { conn, peer: String::new(), code, why: String::new() },
         },
-        What::Received { client, conn, packet: Packet::ConnAck(ConnAck::bare(shown)) },
-        What::Closed { client, conn, by: Closer::Broker },
+        EventKind::Received { client, conn, packet: Packet::ConnAck(ConnAck::bare(shown)) },
+        EventKind::Closed { client, conn, by: ClosedBy::Broker },
     ] {
         edit.insert(accepted.opened, event);
     }
@@ -74,21 +74,21 @@ pub(super) fn refuse_publish(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant>
     let message = pick(rng, messages.filter(|it| model.conns[&it.first().conn].is_v5()))?;
     let (index, conn) = (message.acknowledged?, &model.conns[&message.first().conn]);
     let nack = Ack { id: message.first().id, reason: *rng.pick(&NACKS) };
-    let packet = if message.qos == Qos::ExactlyOnce { Packet::PubRec(nack) } else { Packet::PubAck(nack) };
-    let mut edit = Edit::default();
+    let packet = if message.qos == QoS::ExactlyOnce { Packet::PubRec(nack) } else { Packet::PubAck(nack) };
+    let mut edit = HistoryEdit::default();
     edit.replace(index, received(conn, packet));
     for later in index + 1..=message.completed.unwrap_or(model.history.records.len() - 1) {
-        if let What::Sent { client, packet: Packet::PubRel(ack), .. }
-        | What::Received { client, packet: Packet::PubComp(ack), .. } = model.record(later).what
+        if let EventKind::Sent { client, packet: Packet::PubRel(ack), .. }
+        | EventKind::Received { client, packet: Packet::PubComp(ack), .. } = model.record(later).kind
             && (client, ack.id) == (conn.client, nack.id)
         {
             edit.remove(later);
         }
     }
-    for session in &model.lives {
+    for session in &model.lifetimes {
         edit.remove_deliveries(model, session, |delivery| delivery.tag == Some(message.tag));
     }
-    let allowance = allowance(&[(model.at(index) > model.at(message.first().place) + TOLERANCE, SLOW)])
+    let allowance = allowance(&[(model.at(index) > model.at(message.first().index) + TOLERANCE, SLOW)])
         .or_else(|| real_cause(model, conn, index, nack.reason))
         .or_else(|| (nack.reason == 0x97).then(|| exhausted_quota(model, message, index))?);
     Some(Mutant { edit, description: describe(model, conn, index, Some(nack.reason)), allowance })
@@ -97,25 +97,25 @@ pub(super) fn refuse_publish(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant>
 /// The broker closes a connection instead of sending a packet.
 pub(super) fn close(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
     let candidates = |conn: &Conn<'_>| -> Vec<RecordIndex> {
-        let early = conn.places.iter().take_while(|index| model.at(**index) + TOLERANCE < conn.alive_at);
-        let packets = early.filter(|index| matches!(model.record(**index).what, What::Received { .. }));
+        let early = conn.indexes.iter().take_while(|index| model.at(**index) + TOLERANCE < conn.alive_at);
+        let packets = early.filter(|index| matches!(model.record(**index).kind, EventKind::Received { .. }));
         // The first packet is the CONNACK.
         packets.skip(1).copied().collect()
     };
     let conn = pick(rng, model.conns.values().filter(|conn| !candidates(conn).is_empty()))?;
     let (index, code) = (*rng.pick(&candidates(conn)), *rng.pick(&DISCONNECTS));
-    let mut edit = Edit::default();
+    let mut edit = HistoryEdit::default();
     let client_id = conn.client_id().map(Into::into);
     let event = Event::Disconnected { conn: conn.id, client_id, code, why: String::new() };
-    edit.insert(index, What::Broker { node: conn.node, event });
+    edit.insert(index, EventKind::Broker { node: conn.node, event });
     if conn.is_v5() {
         edit.insert(
             index,
             received(conn, Packet::Disconnect(Disconnect { reason: code, session_expiry_s: None })),
         );
     }
-    edit.insert(index, What::Closed { client: conn.client, conn: conn.id, by: Closer::Broker });
-    conn.places.iter().filter(|later| **later >= index).for_each(|later| edit.remove(*later));
+    edit.insert(index, EventKind::Closed { client: conn.client, conn: conn.id, by: ClosedBy::Broker });
+    conn.indexes.iter().filter(|later| **later >= index).for_each(|later| edit.remove(*later));
     edit.change_socket(model, conn.id, |socket| {
         let at = model.at(index);
         socket.packets.retain(|(_, read_at)| read_at.is_some_and(|read_at| read_at <= at));
@@ -133,7 +133,7 @@ fn real_cause(model: &Model<'_>, conn: &Conn<'_>, index: RecordIndex, code: u8) 
     let at = model.at(index);
     let is_near = |from: Instant, until: Instant| from <= at && at <= until + TOLERANCE;
     let has_fault = |is_cause: &dyn Fn(&FaultKind) -> bool| {
-        model.ground.windows.iter().any(|window| is_cause(window.kind) && is_near(window.from, window.until))
+        model.faults.windows.iter().any(|window| is_cause(window.kind) && is_near(window.from, window.until))
     };
     let lacks_memory =
         has_fault(&|kind| matches!(kind, FaultKind::MemoryPressure { node, .. } if *node == conn.node));
@@ -160,8 +160,8 @@ fn real_cause(model: &Model<'_>, conn: &Conn<'_>, index: RecordIndex, code: u8) 
 
 /// The quota for which a correct broker could refuse `message`, within [`TOLERANCE`] of its acknowledgement in the
 /// record `index`.
-fn exhausted_quota(model: &Model<'_>, message: &Published<'_>, index: RecordIndex) -> Option<&'static str> {
-    let node = |message: &Published<'_>| model.conns[&message.first().conn].node;
+fn exhausted_quota(model: &Model<'_>, message: &Publication<'_>, index: RecordIndex) -> Option<&'static str> {
+    let node = |message: &Publication<'_>| model.conns[&message.first().conn].node;
     let is_near = |at: Instant| at <= model.at(index) + TOLERANCE && model.at(index) <= at + TOLERANCE;
     // The original run has passed, so each of its refusals had a cause.
     let is_refusing = model.published.values().any(|other| {
@@ -170,7 +170,7 @@ fn exhausted_quota(model: &Model<'_>, message: &Published<'_>, index: RecordInde
             && (message.retain || !other.retain)
     });
     let fills_disk = model.history.events().any(|(at, full, event)| {
-        matches!(event, Event::NoRoom)
+        matches!(event, Event::DiskFull)
             && is_near(at)
             && model.scenario.site_of(full) == model.scenario.site_of(node(message))
     });
@@ -182,8 +182,8 @@ fn exhausted_quota(model: &Model<'_>, message: &Published<'_>, index: RecordInde
     ])
 }
 
-fn received(conn: &Conn<'_>, packet: Packet) -> What {
-    What::Received { client: conn.client, conn: conn.id, packet }
+fn received(conn: &Conn<'_>, packet: Packet) -> EventKind {
+    EventKind::Received { client: conn.client, conn: conn.id, packet }
 }
 
 fn describe(model: &Model<'_>, conn: &Conn<'_>, index: RecordIndex, code: Option<u8>) -> String {

@@ -1,13 +1,15 @@
 //! Mutations that lose, repeat or reorder deliveries.
 
-use super::edit::Edit;
+use super::edit::HistoryEdit;
 use super::{Mutant, TOLERANCE, WRONG_CLOCKS, allowance, may_misjudge_outage, pick};
 use broker_core::TopicName;
 use broker_core::event::{DropReason, Event};
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
-use chaos_checkers::model::{Conn, Copy, Delivery, Model, Published, SessionLifetime, Sub};
-use sim::history::{Ack, Packet, Publish, Qos, What};
+use chaos_checkers::model::{
+    Conn, Delivery, DeliveryKind, Model, Publication, SessionLifetime, SubscribedFilter,
+};
+use sim::history::{Ack, EventKind, Packet, Publish, QoS};
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -30,7 +32,7 @@ pub(super) fn lose_with_reason(model: &Model<'_>, rng: &mut Rng) -> Option<Mutan
     let event = Event::Dropped { client_id: Some(arrival.session.client_id.into()), topic, payload, reason };
     let mut mutant = arrival.loss();
     let node = model.conns[&arrival.delivery.conn].node;
-    mutant.edit.insert(arrival.delivery.place, What::Broker { node, event });
+    mutant.edit.insert(arrival.delivery.index, EventKind::Broker { node, event });
     let mut drops = model
         .drops
         .iter()
@@ -40,7 +42,7 @@ pub(super) fn lose_with_reason(model: &Model<'_>, rng: &mut Rng) -> Option<Mutan
         && drops.any(|(index, real)| {
             let at = model.at(*index);
             *real == reason
-                && model.at(arrival.message.first().place) <= at + TOLERANCE
+                && model.at(arrival.message.first().index) <= at + TOLERANCE
                 && at <= arrival.at() + TOLERANCE
         });
     mutant.allowance = mutant.allowance.or(allowance(&[
@@ -52,7 +54,7 @@ pub(super) fn lose_with_reason(model: &Model<'_>, rng: &mut Rng) -> Option<Mutan
 }
 
 /// Whether a slower broker would find a durable subscriber's queue full when `message` arrives.
-pub(super) fn meets_full_durable_queue(model: &Model<'_>, message: &Published<'_>) -> bool {
+pub(super) fn meets_full_durable_queue(model: &Model<'_>, message: &Publication<'_>) -> bool {
     let site = |conn| model.scenario.site_of(model.conns[&conn].node);
     live_arrivals(model).any(|it| {
         it.message.tag == message.tag
@@ -67,12 +69,12 @@ pub(super) fn lose_will(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
     let will = pick(rng, live_arrivals(model).filter(|it| it.message.will_of.is_some()))?.message;
     let copies = || live_arrivals(model).filter(|it| it.message.tag == will.tag);
     let mut mutant = copies().min_by_key(|it| it.allowance_of_loss().is_some())?.loss();
-    for session in &model.lives {
+    for session in &model.lifetimes {
         mutant.edit.remove_deliveries(model, session, |delivery| delivery.tag == Some(will.tag));
     }
-    let first = copies().map(|it| it.delivery.place).min()?;
-    let report = (will.first().place..first).rfind(|index| {
-        matches!(&model.record(*index).what, What::Broker { event: Event::WillSent { client_id }, .. }
+    let first = copies().map(|it| it.delivery.index).min()?;
+    let report = (will.first().index..first).rfind(|index| {
+        matches!(&model.record(*index).kind, EventKind::Broker { event: Event::WillSent { client_id }, .. }
             if Some(&**client_id) == will.client_id)
     });
     report.into_iter().for_each(|index| mutant.edit.remove(index));
@@ -81,7 +83,7 @@ pub(super) fn lose_will(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
 }
 
 /// The reason why the broker need not have published `will`, which first arrived at the time `at`.
-fn allowance_of_unsent(model: &Model<'_>, will: &Published<'_>, at: Instant) -> Option<&'static str> {
+fn allowance_of_unsent(model: &Model<'_>, will: &Publication<'_>, at: Instant) -> Option<&'static str> {
     let conn = &model.conns[&will.will_of?];
     let is_delayed = conn.connect?.2.will.as_ref()?.delay_s > 0;
     let mut attempts = model.conns.values().filter(|it| it.client_id() == will.client_id);
@@ -100,13 +102,13 @@ fn allowance_of_unsent(model: &Model<'_>, will: &Published<'_>, at: Instant) -> 
 /// A new subscription does not get a retained message.
 pub(super) fn lose_retained(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
     let arrival = pick(rng, arrivals(model).filter(|it| it.delivery.retained && it.request().is_some()))?;
-    let Arrival { session, delivery, message, .. } = arrival;
-    let (request, mut edit) = (arrival.request()?, Edit::default());
+    let FirstDelivery { session, delivery, message, .. } = arrival;
+    let (request, mut edit) = (arrival.request()?, HistoryEdit::default());
     edit.remove_deliveries(model, session, |it| it.tag == delivery.tag && it.retained);
     let is_stored = message.acknowledged.is_some_and(|index| index < request.requested);
     let is_contested = model.writes.get(message.topic.as_str()).into_iter().flatten().any(|write| {
         write.tag != delivery.tag
-            && !write.surely_done(message.first().place)
+            && !write.surely_done(message.first().index)
             && model.at(write.first()) <= arrival.at() + TOLERANCE
     });
     let allowance = allowance(&[
@@ -119,18 +121,18 @@ pub(super) fn lose_retained(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> 
 
 /// A session receives a QoS 2 message in two separate exchanges.
 pub(super) fn repeat(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
-    let arrival = pick(rng, live_arrivals(model).filter(|it| it.delivery.publish.qos == Qos::ExactlyOnce))?;
-    let &Delivery { place, conn, client, publish, .. } = arrival.delivery;
+    let arrival = pick(rng, live_arrivals(model).filter(|it| it.delivery.publish.qos == QoS::ExactlyOnce))?;
+    let &Delivery { index, conn, client, publish, .. } = arrival.delivery;
     let used: BTreeSet<u16> =
         model.deliveries_of(arrival.session.no).iter().map(|it| it.publish.id).collect();
     let id = (1..=u16::MAX).rfind(|id| !used.contains(id))?;
     let copy = Packet::Publish(Publish { id, dup: false, ..publish.clone() });
-    let (ack, mut edit) = (Ack::ok(id), Edit::default());
+    let (ack, mut edit) = (Ack::ok(id), HistoryEdit::default());
     for (received, sent) in [(copy, Packet::PubRec(ack)), (Packet::PubRel(ack), Packet::PubComp(ack))] {
-        edit.insert(place, What::Received { client, conn, packet: received });
-        edit.insert(place, What::Sent { client, conn, packet: sent });
+        edit.insert(index, EventKind::Received { client, conn, packet: received });
+        edit.insert(index, EventKind::Sent { client, conn, packet: sent });
     }
-    let is_new_message = arrival.message.was_resent() && !model.sent_in_one_life(arrival.message);
+    let is_new_message = arrival.message.was_resent() && !model.sent_in_one_session(arrival.message);
     let allowance = allowance(&[(is_new_message, "the publisher sent the message in two sessions")]);
     Some(Mutant { edit, description: arrival.to_string(), allowance })
 }
@@ -139,18 +141,18 @@ pub(super) fn repeat(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
 pub(super) fn reorder(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
     let first = pick(rng, live_arrivals(model).filter(|it| it.message.will_of.is_none()))?;
     let second = first.successor()?;
-    let mut edit = Edit::default();
+    let mut edit = HistoryEdit::default();
     for (old, new) in [(first.delivery, second.delivery), (second.delivery, first.delivery)] {
         for copy in model.deliveries_of(first.session.no).iter().filter(|it| it.tag == old.tag) {
             let packet =
                 Packet::Publish(Publish { payload: new.publish.payload.clone(), ..copy.publish.clone() });
-            edit.replace(copy.place, What::Received { client: copy.client, conn: copy.conn, packet });
+            edit.replace(copy.index, EventKind::Received { client: copy.client, conn: copy.conn, packet });
         }
     }
     let is_ordered = first.message.first().conn == second.message.first().conn
-        || first.message.acknowledged.is_some_and(|index| index < second.message.first().place);
+        || first.message.acknowledged.is_some_and(|index| index < second.message.first().index);
     let allowance = allowance(&[
-        (second.subscriptions().any(Sub::is_shared), "a shared subscription has no order"),
+        (second.subscriptions().any(SubscribedFilter::is_shared), "a shared subscription has no order"),
         (
             first.message.was_resent() && first.allowance_of_loss().is_some(),
             "only a retransmission may have been routed",
@@ -162,51 +164,51 @@ pub(super) fn reorder(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
 
 /// The first delivery of a message to a session, with QoS 1 or 2.
 #[derive(Clone, Copy)]
-struct Arrival<'m, 'a> {
+struct FirstDelivery<'m, 'a> {
     model: &'m Model<'a>,
     session: &'m SessionLifetime<'a>,
     delivery: &'m Delivery<'a>,
-    message: &'m Published<'a>,
+    message: &'m Publication<'a>,
 }
 
-fn arrivals<'m, 'a>(model: &'m Model<'a>) -> impl Iterator<Item = Arrival<'m, 'a>> {
-    model.lives.iter().flat_map(|session| arrivals_at(model, session))
+fn arrivals<'m, 'a>(model: &'m Model<'a>) -> impl Iterator<Item = FirstDelivery<'m, 'a>> {
+    model.lifetimes.iter().flat_map(|session| arrivals_at(model, session))
 }
 
 fn arrivals_at<'m, 'a>(
     model: &'m Model<'a>,
     session: &'m SessionLifetime<'a>,
-) -> impl Iterator<Item = Arrival<'m, 'a>> {
+) -> impl Iterator<Item = FirstDelivery<'m, 'a>> {
     let deliveries = model.deliveries_of(session.no).iter();
-    deliveries.filter(|it| it.copy == Copy::First && it.publish.qos != Qos::AtMostOnce).filter_map(
+    deliveries.filter(|it| it.copy == DeliveryKind::First && it.publish.qos != QoS::AtMostOnce).filter_map(
         move |delivery| {
-            Some(Arrival { model, session, delivery, message: model.published.get(&delivery.tag?)? })
+            Some(FirstDelivery { model, session, delivery, message: model.published.get(&delivery.tag?)? })
         },
     )
 }
 
 /// The arrivals that are not retained messages.
-fn live_arrivals<'m, 'a>(model: &'m Model<'a>) -> impl Iterator<Item = Arrival<'m, 'a>> {
+fn live_arrivals<'m, 'a>(model: &'m Model<'a>) -> impl Iterator<Item = FirstDelivery<'m, 'a>> {
     arrivals(model).filter(|it| !it.delivery.retained)
 }
 
-impl<'m, 'a> Arrival<'m, 'a> {
+impl<'m, 'a> FirstDelivery<'m, 'a> {
     fn at(self) -> Instant {
-        self.model.at(self.delivery.place)
+        self.model.at(self.delivery.index)
     }
 
     /// The subscriptions that can have caused the delivery.
-    fn subscriptions(self) -> impl Iterator<Item = &'m Sub<'a>> {
+    fn subscriptions(self) -> impl Iterator<Item = &'m SubscribedFilter<'a>> {
         let topic = TopicName::parse(self.delivery.publish.topic.clone()).expect("the run has passed");
         let subs = self.model.subs_of(self.session.no).iter();
         subs.filter(move |it| {
-            it.perhaps(self.message.first().place, self.delivery.place) && it.matches(&topic)
+            it.perhaps(self.message.first().index, self.delivery.index) && it.matches(&topic)
         })
     }
 
     /// The last SUBSCRIBE that asked for the message as a retained one.
-    fn request(self) -> Option<&'m Sub<'a>> {
-        let later = self.subscriptions().filter(|it| it.requested > self.message.first().place);
+    fn request(self) -> Option<&'m SubscribedFilter<'a>> {
+        let later = self.subscriptions().filter(|it| it.requested > self.message.first().index);
         later.filter(|it| it.granted().is_some() && it.options.retain_handling != 2 && !it.is_shared()).last()
     }
 
@@ -214,7 +216,7 @@ impl<'m, 'a> Arrival<'m, 'a> {
     fn successor(self) -> Option<Self> {
         let stream = |it: &Self| (it.message.tag.publisher, it.message.qos, it.delivery.publish.qos);
         arrivals_at(self.model, self.session).find(|it| {
-            it.delivery.place > self.delivery.place
+            it.delivery.index > self.delivery.index
                 && it.message.tag > self.message.tag
                 && stream(it) == stream(&self)
                 && it.message.topic == self.message.topic
@@ -226,9 +228,9 @@ impl<'m, 'a> Arrival<'m, 'a> {
     /// Whether the session's queue would exceed a limit with this message, if every delivery were late by
     /// [`TOLERANCE`].
     fn is_behind_full_queue(self) -> bool {
-        let (model, sent) = (self.model, self.message.first().place);
+        let (model, sent) = (self.model, self.message.first().index);
         let queued = arrivals_at(model, self.session)
-            .filter(|it| it.message.first().place <= sent && model.at(sent) <= it.at() + TOLERANCE);
+            .filter(|it| it.message.first().index <= sent && model.at(sent) <= it.at() + TOLERANCE);
         let sizes: Vec<u64> = queued
             .map(|it| (it.delivery.publish.topic.len() + it.delivery.publish.payload.len()) as u64)
             .collect();
@@ -236,8 +238,8 @@ impl<'m, 'a> Arrival<'m, 'a> {
             let budget = model.scenario.backlog_options(spec);
             let overhead = u64::from(budget.policy.is_unlimited) * BUDGET_OVERHEAD_BYTES;
             // Under the disk budget, the limit falls with the square of the free part of the margin.
-            let free = model.history.records[..sent].iter().rev().find_map(|record| match record.what {
-                What::DiskSpace { node, bytes } if node == spec.node && overhead > 0 => Some(bytes),
+            let free = model.history.records[..sent].iter().rev().find_map(|record| match record.kind {
+                EventKind::DiskSpace { node, bytes } if node == spec.node && overhead > 0 => Some(bytes),
                 _ => None,
             });
             let share = free.map_or(1.0, |free| (free as f64 / budget.margin_bytes as f64).min(1.0));
@@ -249,9 +251,9 @@ impl<'m, 'a> Arrival<'m, 'a> {
 
     fn precedes_bridge(self) -> bool {
         let site = |conn| self.model.scenario.site_of(self.model.conns[&conn].node);
-        let earlier = self.model.history.records[..self.message.first().place].iter();
-        let bridges = earlier.filter_map(|record| match &record.what {
-            What::Broker { event: Event::BridgeConnected { bridge, .. }, .. } => Some(bridge),
+        let earlier = self.model.history.records[..self.message.first().index].iter();
+        let bridges = earlier.filter_map(|record| match &record.kind {
+            EventKind::Broker { event: Event::BridgeConnected { bridge, .. }, .. } => Some(bridge),
             _ => None,
         });
         site(self.message.first().conn) != site(self.delivery.conn)
@@ -260,8 +262,8 @@ impl<'m, 'a> Arrival<'m, 'a> {
 
     /// Whether the group of `sub` could have chosen another member, whose connection breaks at that time. If
     /// that member has QoS 0 or never returns, MQTT needs no second delivery. \[MQTT-4.8.2\]
-    fn may_be_lost_by_member(self, sub: &Sub<'_>) -> bool {
-        let (model, sent) = (self.model, self.message.first().place);
+    fn may_be_lost_by_member(self, sub: &SubscribedFilter<'_>) -> bool {
+        let (model, sent) = (self.model, self.message.first().index);
         let mut others = model.sessions().filter(|(it, ..)| sub.is_shared() && it.no != self.session.no);
         others.any(|(session, subs, _)| {
             let breaks = |conn| {
@@ -271,23 +273,23 @@ impl<'m, 'a> Arrival<'m, 'a> {
                     && model.at(sent) <= conn.kept_until + TOLERANCE
             };
             let mut memberships =
-                subs.iter().filter(|it| it.filter == sub.filter && it.perhaps(sent, self.delivery.place));
+                subs.iter().filter(|it| it.filter == sub.filter && it.perhaps(sent, self.delivery.index));
             memberships.any(|it| match it.options.qos {
-                Qos::AtMostOnce => session.conns.iter().any(breaks),
+                QoS::AtMostOnce => session.conns.iter().any(breaks),
                 _ => session.conns.last().is_some_and(breaks),
             })
         })
     }
 
     fn loss(self) -> Mutant {
-        let mut edit = Edit::default();
+        let mut edit = HistoryEdit::default();
         // Another member of a shared subscription may have received the message too.
-        let is_shared = self.subscriptions().any(Sub::is_shared);
+        let is_shared = self.subscriptions().any(SubscribedFilter::is_shared);
         for session in
-            self.model.lives.iter().filter(|it| is_shared || it.client_id == self.session.client_id)
+            self.model.lifetimes.iter().filter(|it| is_shared || it.client_id == self.session.client_id)
         {
             let mut subs = self.model.subs_of(session.no).iter();
-            if session.client_id == self.session.client_id || subs.any(Sub::is_shared) {
+            if session.client_id == self.session.client_id || subs.any(SubscribedFilter::is_shared) {
                 edit.remove_deliveries(self.model, session, |it| it.tag == self.delivery.tag);
             }
         }
@@ -295,7 +297,7 @@ impl<'m, 'a> Arrival<'m, 'a> {
     }
 
     fn allowance_of_loss(self) -> Option<&'static str> {
-        let Arrival { model, message, .. } = self;
+        let FirstDelivery { model, message, .. } = self;
         if message.acknowledged.is_none() && message.will_of.is_none() {
             return Some("the message was not acknowledged");
         }
@@ -317,26 +319,26 @@ impl<'m, 'a> Arrival<'m, 'a> {
                 let ended_at = conn.kept_until.min(self.at()).saturating_since(Instant::ZERO + TOLERANCE);
                 conn.alive_at.max(Instant::ZERO + ended_at)
             }
-            None => model.at(message.first().place),
+            None => model.at(message.first().index),
         };
         let earlier = self.subscriptions().filter(|sub| {
-            sub.granted().is_some_and(|(index, qos)| model.at(index) < published_at && qos != Qos::AtMostOnce)
+            sub.granted().is_some_and(|(index, qos)| model.at(index) < published_at && qos != QoS::AtMostOnce)
         });
         let allowances = earlier.map(|sub| self.allowance_of_delay(sub));
         allowances.min().unwrap_or(Some("the SUBACK did not precede the publish"))
     }
 
     /// The reason why a slightly slower broker would not have delivered the message for `sub`, if any.
-    fn allowance_of_delay(self, sub: &Sub<'_>) -> Option<&'static str> {
-        let Arrival { model, session, message, .. } = self;
+    fn allowance_of_delay(self, sub: &SubscribedFilter<'_>) -> Option<&'static str> {
+        let FirstDelivery { model, session, message, .. } = self;
         let receives_until = session.conns.iter().map(|conn| &model.conns[conn]).find_map(|conn| {
             let until = self.at().max(conn.opened_at) + TOLERANCE;
-            (until.min(model.ground.last_at) <= conn.kept_until).then_some(until)
+            (until.min(model.faults.last_at) <= conn.kept_until).then_some(until)
         });
         let Some(until) = receives_until.filter(|_| !sub.carried) else {
             return Some("the session can end before the delivery");
         };
-        let sent_at = model.at(message.first().place);
+        let sent_at = model.at(message.first().index);
         let expires_at = message.expiry_s.map(|seconds| sent_at + Duration::from_secs(seconds.into()));
         let mut drops = model.reasons(session.client_id, message.tag);
         allowance(&[
@@ -348,9 +350,9 @@ impl<'m, 'a> Arrival<'m, 'a> {
     }
 }
 
-impl fmt::Display for Arrival<'_, '_> {
+impl fmt::Display for FirstDelivery<'_, '_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Arrival { message, session, .. } = self;
+        let FirstDelivery { message, session, .. } = self;
         write!(f, "{} for '{}' at {} ms", message.tag, session.client_id, self.at().as_millis())
     }
 }

@@ -15,18 +15,18 @@ mod edit;
 mod messages;
 mod tally;
 
-pub use tally::Tally;
+pub use tally::MutantTally;
 
 use crate::check::first_site;
-use crate::check::trial::{self, Ending};
-use crate::run::campaign::Task;
+use crate::check::trial::{self, TrialOutcome};
+use crate::run::campaign::PlannedRun;
 use broker_core::FeatureLevel;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 use chaos_checkers::model::Model;
-use edit::Edit;
-use sans_io_sim::search::{Runner, Schedule, Target};
-use sim::history::What;
+use edit::HistoryEdit;
+use sans_io_sim::search::{SearchTarget, SeedRunner, SeedSchedule};
+use sim::history::EventKind;
 use sim::scenario::FaultKind;
 
 /// A mutant is allowed if a correct broker could produce it by acting this much earlier or later.
@@ -61,7 +61,7 @@ const MUTATIONS: [Mutation; 10] = [
 
 /// One defect in one history.
 struct Mutant {
-    edit: Edit,
+    edit: HistoryEdit,
     /// The defect, with the names and times that identify it in the original history.
     description: String,
     /// The reason why a correct broker may behave like this, if there is one.
@@ -70,39 +70,39 @@ struct Mutant {
 
 /// Runs `tasks` on `jobs` threads, and checks one mutant of each kind for each run. Calls `on_run` whenever a
 /// run is complete.
-pub fn run(tasks: &[Task], jobs: usize, on_run: &dyn Fn()) -> Tally {
-    let mut total = Tally::default();
-    let runner = Runner::new(jobs).stop_at_failure(false).on_progress(|_: &Tally| on_run());
-    runner.run(&Tasks(tasks), 0..tasks.len() as u64, |_, tally| total.merge(tally));
+pub fn run(tasks: &[PlannedRun], jobs: usize, on_run: &dyn Fn()) -> MutantTally {
+    let mut total = MutantTally::default();
+    let runner = SeedRunner::new(jobs).stop_at_failure(false).on_progress(|_: &MutantTally| on_run());
+    runner.run(&MutationTasks(tasks), 0..tasks.len() as u64, |_, tally| total.merge(tally));
     total
 }
 
 /// Adapts the tasks to the campaign runner, which passes a task's index as the seed.
-struct Tasks<'a>(&'a [Task]);
+struct MutationTasks<'a>(&'a [PlannedRun]);
 
-impl Target for Tasks<'_> {
-    type Report = Tally;
+impl SearchTarget for MutationTasks<'_> {
+    type Report = MutantTally;
     type Coverage = ();
     type Corpus = ();
 
-    fn run(&self, index: u64, (): &()) -> (Tally, ()) {
+    fn run(&self, index: u64, (): &()) -> (MutantTally, ()) {
         (mutate(&self.0[index as usize]), ())
     }
 
-    fn is_failure(&self, _: &Tally) -> bool {
+    fn is_failure(&self, _: &MutantTally) -> bool {
         false
     }
 
-    fn schedule(&self) -> Schedule {
-        Schedule::independent(self.0.len().max(1) as u64)
+    fn schedule(&self) -> SeedSchedule {
+        SeedSchedule::independent(self.0.len().max(1) as u64)
     }
 }
 
-fn mutate(task: &Task) -> Tally {
-    let mut tally = Tally::default();
-    let run = task.story.run(task.seed, task.story.mistake);
-    let trial = trial::judge(task.story, &run.scenario, &run.outcome);
-    if trial.ending() != Ending::Holds {
+fn mutate(task: &PlannedRun) -> MutantTally {
+    let mut tally = MutantTally::default();
+    let run = task.family.run(task.seed, task.family.seeded_bug);
+    let trial = trial::judge(task.family, &run.scenario, &run.outcome);
+    if trial.ending() != TrialOutcome::Holds {
         tally.add_failed_run(&trial);
         return tally;
     }
@@ -110,7 +110,7 @@ fn mutate(task: &Task) -> Tally {
     for mutation in &MUTATIONS {
         let mut rng = Rng::from_seed(task.seed).fork(mutation.name);
         let Some(mut mutant) = (mutation.draw)(&original, &mut rng) else { continue };
-        mutant.allowance = mutant.allowance.or(original.ground.forgetful());
+        mutant.allowance = mutant.allowance.or(original.faults.forgetful());
         let history = mutant.edit.apply(original.history);
         let is_rejected = first_site::violates_any(&Model::new(&run.scenario, &history), mutation.invariants);
         tally.add(task, mutation, &mutant, is_rejected);
@@ -134,14 +134,14 @@ fn allowance(reasons: &[(bool, &'static str)]) -> Option<&'static str> {
 fn may_misjudge_outage(model: &Model<'_>, at: Instant) -> bool {
     let nodes = &model.scenario.topology.nodes;
     let wrong = nodes.iter().filter(|spec| {
-        let mut faults = model.ground.windows.iter().filter(|window| window.from <= at);
+        let mut faults = model.faults.windows.iter().filter(|window| window.from <= at);
         faults.any(|it| matches!(it.kind, FaultKind::WallJump { node, by_ms: 1.. } if *node == spec.node))
-            && !model.ground.is_up_throughout(spec.node, Instant::ZERO, at)
+            && !model.faults.is_up_throughout(spec.node, Instant::ZERO, at)
     });
     let mut records = model.history.records.iter().take_while(|record| record.at <= at);
     let is_unchecked = records.any(|record| {
-        matches!(record.what, What::Cluster { node, level, .. } if level < FeatureLevel::new(5)
-            && !model.ground.is_up_throughout(node, Instant::ZERO, record.at)
+        matches!(record.kind, EventKind::Cluster { node, level, .. } if level < FeatureLevel::new(5)
+            && !model.faults.is_up_throughout(node, Instant::ZERO, record.at)
             && wrong.clone().any(|spec| spec.node == node))
     });
     is_unchecked || 2 * wrong.count() > nodes.len()

@@ -1,8 +1,8 @@
 //! The results of a mutation campaign.
 
 use super::{MUTATIONS, Mutant, Mutation};
-use crate::check::trial::Trial;
-use crate::run::campaign::Task;
+use crate::check::trial::TrialResult;
+use crate::run::campaign::PlannedRun;
 use crate::run::engines::Engine;
 use crate::run::report;
 use quorate_common::table::{Column, Table};
@@ -11,9 +11,9 @@ use std::fmt;
 
 /// The numbers of rejected and surviving mutants.
 #[derive(Debug, Default)]
-pub struct Tally {
+pub struct MutantTally {
     /// By mutation, and by the reason why the mutants are allowed.
-    counts: BTreeMap<(&'static str, Option<&'static str>), Count>,
+    counts: BTreeMap<(&'static str, Option<&'static str>), MutantCount>,
     /// The mutants that break a guarantee, but that no checker has rejected.
     survivors: Vec<String>,
     /// The runs that fail without a mutation.
@@ -21,14 +21,14 @@ pub struct Tally {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Count {
+struct MutantCount {
     mutants: u64,
     rejected: u64,
 }
 
-impl Count {
-    fn plus(self, other: Count) -> Count {
-        Count { mutants: self.mutants + other.mutants, rejected: self.rejected + other.rejected }
+impl MutantCount {
+    fn plus(self, other: MutantCount) -> MutantCount {
+        MutantCount { mutants: self.mutants + other.mutants, rejected: self.rejected + other.rejected }
     }
 
     fn percent(self) -> Option<f64> {
@@ -41,7 +41,7 @@ impl Count {
     }
 }
 
-impl Tally {
+impl MutantTally {
     /// The percentage of rejected mutants, among those that break a guarantee. `None` if there are none.
     pub fn rejected_percent(&self) -> Option<f64> {
         self.total().percent()
@@ -52,22 +52,22 @@ impl Tally {
         !self.failed_runs.is_empty()
     }
 
-    pub(super) fn add(&mut self, task: &Task, mutation: &Mutation, mutant: &Mutant, is_rejected: bool) {
+    pub(super) fn add(&mut self, task: &PlannedRun, mutation: &Mutation, mutant: &Mutant, is_rejected: bool) {
         let count = self.counts.entry((mutation.name, mutant.allowance)).or_default();
-        *count = count.plus(Count { mutants: 1, rejected: is_rejected.into() });
+        *count = count.plus(MutantCount { mutants: 1, rejected: is_rejected.into() });
         if !is_rejected && mutant.allowance.is_none() {
             self.survivors.push(format!(
                 "chaos replay {} {}: {}: {}",
-                task.story.name, task.seed, mutation.name, mutant.description
+                task.family.name, task.seed, mutation.name, mutant.description
             ));
         }
     }
 
-    pub(super) fn add_failed_run(&mut self, trial: &Trial) {
+    pub(super) fn add_failed_run(&mut self, trial: &TrialResult) {
         self.failed_runs.push(report::failure(Engine::Des, trial, ""));
     }
 
-    pub(super) fn merge(&mut self, other: Tally) {
+    pub(super) fn merge(&mut self, other: MutantTally) {
         for (key, added) in other.counts {
             let count = self.counts.entry(key).or_default();
             *count = count.plus(added);
@@ -76,12 +76,15 @@ impl Tally {
         self.failed_runs.extend(other.failed_runs);
     }
 
-    fn forbidden(&self, mutation: &Mutation) -> Count {
+    fn forbidden(&self, mutation: &Mutation) -> MutantCount {
         self.counts.get(&(mutation.name, None)).copied().unwrap_or_default()
     }
 
-    fn total(&self) -> Count {
-        MUTATIONS.iter().map(|mutation| self.forbidden(mutation)).fold(Count::default(), Count::plus)
+    fn total(&self) -> MutantCount {
+        MUTATIONS
+            .iter()
+            .map(|mutation| self.forbidden(mutation))
+            .fold(MutantCount::default(), MutantCount::plus)
     }
 }
 
@@ -90,7 +93,7 @@ fn table(heading: &str, rows: impl Iterator<Item = [String; 4]>) -> String {
     Table::new(&[Column::LEFT, Column::RIGHT], [header].into_iter().chain(rows)).text()
 }
 
-impl fmt::Display for Tally {
+impl fmt::Display for MutantTally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let lists = [
             ("survivors (--history shows the original run)", &self.survivors),

@@ -1,14 +1,16 @@
 //! The questions that a comparison answers, and the settings that answer each.
 
-use super::{BASELINE, Choice, Row, Setting};
-use crate::study::experiment::{Estimated, FaultClass, Metric, Question, Table, Variant, estimates};
+use super::{BASELINE, ComparisonCell, ComparisonRow, NodeSelection};
+use crate::study::experiment::{
+    EstimatedRow, FaultClass, Metric, MetricDescription, Table, Variant, estimates,
+};
 use quorate_common::noun::counted;
 
 /// The columns of a table.
-type Cases = Vec<(String, Setting)>;
+type TableColumns = Vec<(String, ComparisonCell)>;
 
 /// The tables, in the order of their output.
-const QUESTIONS: [(fn() -> Cases, Question); 13] = [
+const QUESTIONS: [(fn() -> TableColumns, MetricDescription); 13] = [
     (
         sizes,
         (
@@ -117,56 +119,62 @@ const QUESTIONS: [(fn() -> Cases, Question); 13] = [
     ),
 ];
 
-fn sizes() -> Cases {
-    let case = |nodes| (counted(u64::from(nodes), "node"), Setting { nodes, ..BASELINE });
+fn sizes() -> TableColumns {
+    let case = |nodes| (counted(u64::from(nodes), "node"), ComparisonCell { nodes, ..BASELINE });
     [1, 3, 5, 9, 27].map(case).into()
 }
 
-fn qos_levels() -> Cases {
-    let near = ("subscriber at the same node".to_owned(), Setting { near_percent: 100, ..BASELINE });
-    (0..=2).map(|qos| (format!("QoS {qos}"), Setting { qos, ..BASELINE })).chain([near]).collect()
+fn qos_levels() -> TableColumns {
+    let near = ("subscriber at the same node".to_owned(), ComparisonCell { near_percent: 100, ..BASELINE });
+    (0..=2).map(|qos| (format!("QoS {qos}"), ComparisonCell { qos, ..BASELINE })).chain([near]).collect()
 }
 
-fn distances() -> Cases {
-    [0, 25, 50].map(|delay_ms| (format!("{delay_ms} ms apart"), Setting { delay_ms, ..BASELINE })).into()
+fn distances() -> TableColumns {
+    [0, 25, 50]
+        .map(|delay_ms| (format!("{delay_ms} ms apart"), ComparisonCell { delay_ms, ..BASELINE }))
+        .into()
 }
 
-fn distances_and_localities() -> Cases {
-    let near = Setting { delay_ms: 50, near_percent: 100, ..BASELINE };
+fn distances_and_localities() -> TableColumns {
+    let near = ComparisonCell { delay_ms: 50, near_percent: 100, ..BASELINE };
     [distances(), vec![("50 ms apart, within a site".to_owned(), near)]].concat()
 }
 
-fn choices() -> Cases {
-    Choice::ALL.map(|choice| (choice.words().to_owned(), Setting { choice, delay_ms: 25, ..BASELINE })).into()
+fn choices() -> TableColumns {
+    NodeSelection::ALL
+        .map(|choice| (choice.words().to_owned(), ComparisonCell { choice, delay_ms: 25, ..BASELINE }))
+        .into()
 }
 
-fn faults() -> Cases {
-    let case = |trouble: FaultClass| (trouble.words().to_owned(), Setting { trouble, ..BASELINE });
+fn faults() -> TableColumns {
+    let case = |fault: FaultClass| (fault.words().to_owned(), ComparisonCell { fault, ..BASELINE });
     let two_of_five = (
         "two of five are lost".to_owned(),
-        Setting { trouble: FaultClass::TwoNodesLost, nodes: 5, ..BASELINE },
+        ComparisonCell { fault: FaultClass::TwoNodesLost, nodes: 5, ..BASELINE },
     );
     let of_nodes =
         FaultClass::ALL.into_iter().skip(1).chain([FaultClass::NodeLost, FaultClass::TwoNodesLost]);
     of_nodes.map(case).chain([two_of_five]).chain(site_cut()).collect()
 }
 
-fn site_cut() -> Cases {
-    let trouble = FaultClass::SiteCut;
-    vec![(trouble.words().to_owned(), Setting { trouble, delay_ms: 50, near_percent: 50, ..BASELINE })]
+fn site_cut() -> TableColumns {
+    let fault = FaultClass::SiteCut;
+    vec![(fault.words().to_owned(), ComparisonCell { fault, delay_ms: 50, near_percent: 50, ..BASELINE })]
 }
 
 /// The settings that the tables show.
-pub(crate) fn tabulated_settings() -> Vec<Setting> {
+pub(crate) fn tabulated_settings() -> Vec<ComparisonCell> {
     let cases = QUESTIONS.iter().flat_map(|(cases, _)| cases());
-    let mut settings: Vec<Setting> = cases
-        .flat_map(|(_, case)| Variant::all().map(move |variant| Setting { architecture: variant.0, ..case }))
+    let mut settings: Vec<ComparisonCell> = cases
+        .flat_map(|(_, case)| {
+            Variant::all().map(move |variant| ComparisonCell { architecture: variant.0, ..case })
+        })
         .collect();
     // Keep `bridged` only in the three-site setting with the nearest node: its clients cannot choose a
     // cluster, and the columns for cluster size count nodes, not sites.
     settings.retain(|setting| {
         Variant(setting.architecture) != Variant::BRIDGED
-            || (setting.nodes, setting.choice) == (3, Choice::Nearest)
+            || (setting.nodes, setting.choice) == (3, NodeSelection::Nearest)
     });
     settings.sort_unstable();
     settings.dedup();
@@ -174,10 +182,10 @@ pub(crate) fn tabulated_settings() -> Vec<Setting> {
 }
 
 /// All tables that `rows` can fill.
-pub fn tables(rows: &[Estimated<Row>]) -> Vec<Table> {
-    let find = |variant: Variant, case: &Setting| {
+pub fn tables(rows: &[EstimatedRow<ComparisonRow>]) -> Vec<Table> {
+    let find = |variant: Variant, case: &ComparisonCell| {
         let found =
-            rows.iter().find(|one| one.row.setting == Setting { architecture: variant.0, ..*case })?;
+            rows.iter().find(|one| one.row.setting == ComparisonCell { architecture: variant.0, ..*case })?;
         Some(if found.runs == 0 { estimates(&[found.row.figures.sample()]) } else { found.estimates.clone() })
     };
     QUESTIONS.iter().filter_map(|(cases, question)| Table::new(*question, &cases(), find)).collect()

@@ -1,18 +1,19 @@
 //! Measures one run of a setting, and combines the runs of several seeds.
 
-use super::scenario::{self, BEGIN_MS, END_MS, FAULT_END_MS, FAULT_START_MS, PAUSE_MS, Work};
-use super::{BASELINE, Setting};
+use super::scenario::{self, BEGIN_MS, END_MS, FAULT_END_MS, FAULT_START_MS, PAUSE_MS, PublisherWorkload};
+use super::{BASELINE, ComparisonCell};
 use crate::study::experiment::{
-    Costs, Experiment, FaultClass, Metric, Observation, Percentiles, Sample, Tally, percent, round,
+    CpuCosts, Experiment, FaultClass, IndexedHistory, Metric, Percentiles, RunSample, RunTally, percent,
+    round,
 };
 use broker_core::ids::NodeId;
 use serde::{Deserialize, Serialize};
-use sim::history::ClientNo;
+use sim::history::ClientIndex;
 
 /// The counts of one run.
 #[derive(Clone, Debug, Default)]
-pub struct Measured {
-    tally: Tally,
+pub struct RunCounts {
+    tally: RunTally,
     /// The publishes that would be acknowledged during the fault window without a fault, and those that were.
     /// Index 0 counts the clients of the faulty node, index 1 all others.
     expected: [u64; 2],
@@ -29,7 +30,7 @@ pub struct Measured {
 
 /// The figures of a setting.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Figures {
+pub struct CellMetrics {
     /// The number of runs.
     pub seeds: u64,
     /// Messages that were acknowledged. With QoS 0, messages that were sent.
@@ -61,23 +62,23 @@ pub struct Figures {
     pub missed_ms: Option<f64>,
 }
 
-impl Measured {
+impl RunCounts {
     /// Runs `setting` with `seed`.
-    pub(super) fn run(setting: Setting, costs_us: Costs, seed: u64) -> Result<Self, String> {
+    pub(super) fn run(setting: ComparisonCell, costs_us: CpuCosts, seed: u64) -> Result<Self, String> {
         let build = |work| scenario::build(setting, costs_us, seed, work);
-        let (experiment, pairs) = build(Work::Steady);
+        let (experiment, pairs) = build(PublisherWorkload::Steady);
         let observation = experiment.run()?;
         // The idle traffic between nodes is not a cost of publishing.
-        let idle = match setting.trouble {
-            FaultClass::None => build(Work::None).0.run()?.stats,
+        let idle = match setting.fault {
+            FaultClass::None => build(PublisherWorkload::None).0.run()?.stats,
             _ => observation.stats,
         };
-        let mut measured = Measured {
-            tally: Tally::of(&experiment, &observation),
+        let mut measured = RunCounts {
+            tally: RunTally::of(&experiment, &observation),
             frames: observation.stats.frames.saturating_sub(idle.frames),
             frame_bytes: observation.stats.frame_bytes.saturating_sub(idle.frame_bytes),
             imbalance: imbalance(&observation),
-            ..Measured::default()
+            ..RunCounts::default()
         };
         for [publisher, _] in &pairs {
             let messages = &observation.clients[publisher.index()].messages;
@@ -86,22 +87,23 @@ impl Measured {
             let mut times: Vec<u64> = arrivals.filter(|at| *at < END_MS).chain([BEGIN_MS, END_MS]).collect();
             times.sort_unstable();
             measured.silences.extend(times.windows(2).map(|pair| pair[1] - pair[0]).max());
-            let side = usize::from(!is_affected(setting.trouble, &experiment, &observation, *publisher));
+            let side = usize::from(!is_affected(setting.fault, &experiment, &observation, *publisher));
             let accepted = messages.iter().filter_map(|message| message.accepted);
             measured.expected[side] += (FAULT_END_MS - FAULT_START_MS) / PAUSE_MS;
             measured.served[side] +=
                 accepted.filter(|at| (FAULT_START_MS..FAULT_END_MS).contains(&at.as_millis())).count() as u64;
         }
-        if setting == (Setting { architecture: setting.architecture, delay_ms: setting.delay_ms, ..BASELINE })
+        if setting
+            == (ComparisonCell { architecture: setting.architecture, delay_ms: setting.delay_ms, ..BASELINE })
         {
-            measured.missed_ms = missed_ms(&build(Work::WhileSubscribing).0.run()?, &pairs);
+            measured.missed_ms = missed_ms(&build(PublisherWorkload::WhileSubscribing).0.run()?, &pairs);
         }
         Ok(measured)
     }
 
-    pub(super) fn sample(&self) -> Sample {
+    pub(super) fn sample(&self) -> RunSample {
         let mut sample = self.tally.sample();
-        sample.extend(Figures::of(std::slice::from_ref(self)).pair_metrics());
+        sample.extend(CellMetrics::of(std::slice::from_ref(self)).pair_metrics());
         for (metric, expected) in
             [Metric::ServedPercent, Metric::OthersServedPercent].iter().zip(self.expected)
         {
@@ -117,8 +119,8 @@ impl Measured {
 fn is_affected(
     fault: FaultClass,
     experiment: &Experiment,
-    observation: &Observation,
-    client: ClientNo,
+    observation: &IndexedHistory,
+    client: ClientIndex,
 ) -> bool {
     let (wan, node) = (&experiment.environment.wan, experiment.scenario.clients[client.index()].nodes[0]);
     match observation.stops.first() {
@@ -129,7 +131,7 @@ fn is_affected(
 }
 
 /// The longest time between the SUBACK of a subscriber and a later message that never reached it.
-fn missed_ms(observation: &Observation, pairs: &[[ClientNo; 2]]) -> Option<u64> {
+fn missed_ms(observation: &IndexedHistory, pairs: &[[ClientIndex; 2]]) -> Option<u64> {
     let missed = pairs.iter().filter_map(|[publisher, subscriber]| {
         let subscribed = observation.clients[subscriber.index()].subscribed?;
         let lost = observation.clients[publisher.index()]
@@ -142,7 +144,7 @@ fn missed_ms(observation: &Observation, pairs: &[[ClientNo; 2]]) -> Option<u64> 
     missed.max()
 }
 
-fn imbalance(observation: &Observation) -> f64 {
+fn imbalance(observation: &IndexedHistory) -> f64 {
     let mut packets = vec![0; observation.operations.len()];
     for ((node, _), count) in &observation.packets {
         packets[node.0 as usize - 1] += count;
@@ -151,23 +153,24 @@ fn imbalance(observation: &Observation) -> f64 {
     if sum == 0 { 1.0 } else { max as f64 * packets.len() as f64 / sum as f64 }
 }
 
-impl Figures {
+impl CellMetrics {
     /// Combines several runs.
-    pub(super) fn of(runs: &[Measured]) -> Self {
+    pub(super) fn of(runs: &[RunCounts]) -> Self {
         let seeds = runs.len() as u64;
-        let sum = |of: fn(&Measured) -> u64| runs.iter().map(of).sum::<u64>();
+        let sum = |of: fn(&RunCounts) -> u64| runs.iter().map(of).sum::<u64>();
         let published = sum(|run| run.tally.accepted);
         let each = |total: u64| round(total as f64 / published.max(1) as f64);
         let imbalance = runs.iter().map(|run| run.imbalance).sum::<f64>() / seeds.max(1) as f64;
-        Figures {
+        CellMetrics {
             seeds,
             published,
             lost: sum(|run| run.tally.lost()),
             doubled: sum(|run| run.tally.duplicated),
             late: sum(|run| run.tally.reordered),
             served_percent: [0, 1].map(|side| {
-                let of =
-                    |counts: fn(&Measured) -> [u64; 2]| runs.iter().map(|run| counts(run)[side]).sum::<u64>();
+                let of = |counts: fn(&RunCounts) -> [u64; 2]| {
+                    runs.iter().map(|run| counts(run)[side]).sum::<u64>()
+                };
                 round(of(|run| run.served) as f64 * 100.0 / of(|run| run.expected).max(1) as f64).min(100.0)
             }),
             latency_ms: Percentiles::of(
@@ -183,7 +186,7 @@ impl Figures {
     }
 
     /// The metrics that can be derived from these totals, for result rows that have no per-seed estimates.
-    pub(super) fn sample(&self) -> Sample {
+    pub(super) fn sample(&self) -> RunSample {
         let share = |count| percent(count, self.published.max(1)).map(round);
         let values = [
             Metric::LostPercent.with(share(self.lost)),
@@ -193,7 +196,7 @@ impl Figures {
         values.into_iter().flatten().chain(self.pair_metrics()).collect()
     }
 
-    fn pair_metrics(&self) -> Sample {
+    fn pair_metrics(&self) -> RunSample {
         let values = [
             Metric::ServedPercent.with(self.served_percent[0]),
             Metric::OthersServedPercent.with(self.served_percent[1]),

@@ -1,12 +1,12 @@
 //! Builds the experiment of a setting: pairs of a publisher and a subscriber, spread over sites.
 
-use super::{Choice, Setting};
+use super::{ComparisonCell, NodeSelection};
 use crate::study::experiment::{
-    Costs, Experiment, FaultClass, FaultTarget, Layout, READY_MS, Variant, periodic, qos,
+    CpuCosts, Experiment, FaultClass, FaultTarget, NodeLayout, READY_MS, Variant, periodic, qos,
 };
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Disconnect, Qos, Version};
-use sim::scenario::{Action, ClientSpec, Span};
+use sim::history::{ClientIndex, Disconnect, QoS, Version};
+use sim::scenario::{Action, ClientSpec, RandomRange};
 
 const PAIRS: u32 = 6;
 /// The times of a run. In this order: subscribers subscribe, publishers start, the fault starts, the fault
@@ -26,7 +26,7 @@ const PAYLOAD_BYTES: u32 = 100;
 
 /// The publishers' workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Work {
+pub(super) enum PublisherWorkload {
     /// No publishes.
     None,
     /// Each publishes five times a second.
@@ -37,13 +37,13 @@ pub(super) enum Work {
 
 /// Returns the experiment, and the publisher and subscriber of each pair.
 pub(super) fn build(
-    setting: Setting,
-    costs_us: Costs,
+    setting: ComparisonCell,
+    costs_us: CpuCosts,
     seed: u64,
-    work: Work,
-) -> (Experiment, Vec<[ClientNo; 2]>) {
+    work: PublisherWorkload,
+) -> (Experiment, Vec<[ClientIndex; 2]>) {
     let at = Instant::from_millis;
-    let layout = Layout::new(Variant(setting.architecture), setting.nodes, setting.delay_ms, costs_us);
+    let layout = NodeLayout::new(Variant(setting.architecture), setting.nodes, setting.delay_ms, costs_us);
     let mut experiment = Experiment::new(&layout, seed, END_MS, KEEP_ALIVE_S);
     let mut pairs = Vec::new();
     for pair in 0..PAIRS {
@@ -51,9 +51,9 @@ pub(super) fn build(
         let [publisher, subscriber] = [0, 1].map(|role| {
             let site = (pair + if is_near { 0 } else { role }) % setting.nodes;
             let nodes = experiment.assign_nodes(match setting.choice {
-                Choice::Nearest => site,
-                Choice::InTurn => (2 * pair + role) % setting.nodes,
-                Choice::First => 0,
+                NodeSelection::Nearest => site,
+                NodeSelection::InTurn => (2 * pair + role) % setting.nodes,
+                NodeSelection::First => 0,
             });
             // The seed varies the shards of sessions and topics, and so their leaders.
             let spec = ClientSpec::durable(&format!("client-{seed}-{pair}-{role}"), Version::V5);
@@ -66,17 +66,19 @@ pub(super) fn build(
         experiment.subscribe(at(SUBSCRIBED_MS), subscriber, topic.clone(), qos(setting.qos));
         let workload = |qos, pause_ms, time| Some(periodic(Some(topic), qos, PAYLOAD_BYTES, pause_ms, time));
         experiment.scenario.clients[publisher.index()].workload = match work {
-            Work::None => workload(Qos::AtMostOnce, Span::exactly(END_MS), at(BEGIN_MS)..at(END_MS)),
-            Work::Steady => workload(
+            PublisherWorkload::None => {
+                workload(QoS::AtMostOnce, RandomRange::exactly(END_MS), at(BEGIN_MS)..at(END_MS))
+            }
+            PublisherWorkload::Steady => workload(
                 qos(setting.qos),
-                Span { min: PAUSE_MS - 50, max: PAUSE_MS + 50 },
+                RandomRange { min: PAUSE_MS - 50, max: PAUSE_MS + 50 },
                 at(BEGIN_MS)..at(END_MS),
             ),
-            Work::WhileSubscribing => {
-                workload(Qos::AtMostOnce, Span::exactly(1), at(SUBSCRIBED_MS)..at(BEGIN_MS))
+            PublisherWorkload::WhileSubscribing => {
+                workload(QoS::AtMostOnce, RandomRange::exactly(1), at(SUBSCRIBED_MS)..at(BEGIN_MS))
             }
         };
-        if matches!(setting.trouble, FaultClass::NodeLost | FaultClass::TwoNodesLost) {
+        if matches!(setting.fault, FaultClass::NodeLost | FaultClass::TwoNodesLost) {
             let disconnect = Action::Disconnect(Disconnect { reason: 0, session_expiry_s: None });
             experiment.step(at(FAULT_START_MS - OFFLINE_MS), subscriber, disconnect);
             experiment.step(
@@ -87,6 +89,6 @@ pub(super) fn build(
         }
         pairs.push([publisher, subscriber]);
     }
-    experiment.inject(setting.trouble, &FaultTarget::first(&layout), FAULT_START_MS, FAULT_END_MS);
+    experiment.inject(setting.fault, &FaultTarget::first(&layout), FAULT_START_MS, FAULT_END_MS);
     (experiment, pairs)
 }

@@ -1,9 +1,9 @@
 //! The questions that a user has about a deployment.
 
-use super::{Comparison, Row};
-use crate::study::experiment::{Estimated, Metric, Question, Table, Variant, estimates};
+use super::{ComparisonResults, ResultRow};
+use crate::study::experiment::{EstimatedRow, Metric, MetricDescription, Table, Variant, estimates};
 
-const QUESTIONS: [Question; 12] = [
+const QUESTIONS: [MetricDescription; 12] = [
     (
         Metric::LostPercent,
         "How many acknowledged messages are lost?",
@@ -67,14 +67,14 @@ const QUESTIONS: [Question; 12] = [
     ),
 ];
 
-impl Comparison {
+impl ComparisonResults {
     /// All tables that the results can fill.
     pub(crate) fn tables(&self) -> Vec<Table> {
         tables(&self.0.iter().map(|entry| &entry.estimated).collect::<Vec<_>>())
     }
 }
 
-fn tables(rows: &[&Estimated<Row>]) -> Vec<Table> {
+fn tables(rows: &[&EstimatedRow<ResultRow>]) -> Vec<Table> {
     let mut cases: Vec<(String, String)> = Vec::new();
     for case in rows.iter().map(|one| one.row.case()) {
         if cases.iter().all(|(known, _)| *known != case) {
@@ -94,7 +94,7 @@ fn tables(rows: &[&Estimated<Row>]) -> Vec<Table> {
         }
         Some(measured)
     };
-    let table = |(metric, question, about): Question| {
+    let table = |(metric, question, about): MetricDescription| {
         // Results of older versions have no estimates, and count the losses of all QoS levels together.
         let is_combined = metric == Metric::LostPercent && rows.iter().any(|one| one.runs == 0);
         let about = if is_combined { "Percent of the owed deliveries, including QoS 0." } else { about };

@@ -1,7 +1,7 @@
 //! The deployment file format.
 
-use super::targets::Targets;
-use super::topics::Topic;
+use super::targets::ServiceTargets;
+use super::topics::TopicTemplate;
 use crate::input_file;
 use crate::study::deployment::geography;
 use crate::study::experiment::{ClientProfile, FaultClass};
@@ -32,25 +32,26 @@ pub struct Deployment {
     pub nodes: u32,
     /// How long a message takes from the site of one node to that of another, in milliseconds.
     #[serde(default)]
-    pub apart_ms: u64,
+    #[serde(rename = "apart_ms")]
+    pub site_latency_ms: u64,
     /// How long clients work, in simulated seconds.
     pub seconds: u64,
     /// The fault that is injected in the middle of the run, for a fifth of its duration.
     #[serde(default, rename = "fault", alias = "trouble")]
-    pub trouble: Option<FaultClass>,
+    pub fault: Option<FaultClass>,
     /// The client groups.
-    pub clients: Vec<Clients>,
+    pub clients: Vec<ClientGroup>,
     /// The client library of the groups that name none.
     #[serde(default)]
     profile: ClientProfile,
     #[serde(default)]
-    pub(crate) targets: Targets,
+    pub(crate) targets: ServiceTargets,
 }
 
 /// A group of clients with the same behaviour.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Clients {
+pub struct ClientGroup {
     /// The group's name, in one word.
     pub name: String,
     /// How many there are.
@@ -75,7 +76,7 @@ pub struct Clients {
     pub qos: u8,
     /// Whether their sessions outlive a connection.
     #[serde(default)]
-    pub session: Session,
+    pub session: SessionKind,
     /// The keep alive, in seconds.
     #[serde(default = "default_keep_alive_s")]
     pub keep_alive_s: u16,
@@ -90,7 +91,7 @@ pub struct Clients {
 /// Whether a session outlives a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Session {
+pub enum SessionKind {
     /// Persistent for subscribers, clean for other clients.
     #[default]
     Usual,
@@ -113,13 +114,13 @@ fn default_keep_alive_s() -> u16 {
     30
 }
 
-impl Clients {
+impl ClientGroup {
     /// Whether messages wait for a client that is away.
     pub(crate) fn keeps_session(&self) -> bool {
         match self.session {
-            Session::Usual => !self.subscribe.is_empty(),
-            Session::Kept => true,
-            Session::Clean => false,
+            SessionKind::Usual => !self.subscribe.is_empty(),
+            SessionKind::Kept => true,
+            SessionKind::Clean => false,
         }
     }
 }
@@ -172,7 +173,7 @@ impl Deployment {
     }
 
     /// The client library of `group`.
-    pub(super) fn profile_of(&self, group: &Clients) -> ClientProfile {
+    pub(super) fn profile_of(&self, group: &ClientGroup) -> ClientProfile {
         group.profile.unwrap_or(self.profile)
     }
 
@@ -197,7 +198,7 @@ impl Deployment {
 
     /// Whether the sites are distant, or can be cut off.
     pub(super) fn has_separate_sites(&self) -> bool {
-        self.apart_ms > 0 || self.trouble == Some(FaultClass::SiteCut)
+        self.site_latency_ms > 0 || self.fault == Some(FaultClass::SiteCut)
     }
 
     /// Whether a cluster at each site is an option that can be simulated.
@@ -214,8 +215,8 @@ impl Deployment {
         };
         within("nodes", self.nodes.into(), NODES_MAX.into())?;
         within("seconds", self.seconds, SECONDS_MAX)?;
-        if self.apart_ms > 10_000 {
-            return Err(format!("apart_ms = {} is more than 10000", self.apart_ms));
+        if self.site_latency_ms > 10_000 {
+            return Err(format!("apart_ms = {} is more than 10000", self.site_latency_ms));
         }
         if self.clients.is_empty() {
             return Err("there is no [[clients]] table".to_owned());
@@ -242,7 +243,7 @@ impl Deployment {
     }
 }
 
-impl Clients {
+impl ClientGroup {
     fn check(&self, seconds: u64) -> Result<(), String> {
         if self.count == 0 {
             return Err("count is 0".to_owned());
@@ -254,7 +255,7 @@ impl Clients {
             return Err(format!("bytes = {} is more than 1048576", self.bytes));
         }
         if let Some(topic) = &self.publish {
-            if TopicName::parse(Topic::parse(topic)?.of(self.count, NODES_MAX).into()).is_err() {
+            if TopicName::parse(TopicTemplate::parse(topic)?.of(self.count, NODES_MAX).into()).is_err() {
                 return Err(format!(
                     "publish = '{topic}' is not a valid topic: it must not be empty or contain + or #"
                 ));
@@ -269,7 +270,7 @@ impl Clients {
             return Err("publish is missing, and every_s or retain is set".to_owned());
         }
         for filter in &self.subscribe {
-            let longest = Topic::parse(filter)?.of(self.count, NODES_MAX);
+            let longest = TopicTemplate::parse(filter)?.of(self.count, NODES_MAX);
             TopicFilter::parse(&longest.as_str().into())
                 .map_err(|_| format!("subscribe contains the invalid topic filter '{filter}'"))?;
         }

@@ -1,8 +1,8 @@
 //! Estimates the memory of a run before it starts.
 
-use super::file::{Clients, Deployment};
-use crate::study::deployment::geography::{Arrangement, Itinerary};
-use crate::study::experiment::Layout;
+use super::file::{ClientGroup, Deployment};
+use crate::study::deployment::geography::{ClientOverrides, SitePlacement};
+use crate::study::experiment::NodeLayout;
 use broker_core::internal::topic::SubscriptionTrie;
 use broker_core::{TopicFilter, TopicName};
 use sim::scenario::Architecture;
@@ -32,8 +32,8 @@ pub(crate) fn limit_bytes() -> f64 {
 /// As soon as the estimate exceeds `limit`.
 pub(crate) fn run_bytes(
     deployment: &Deployment,
-    layout: &Layout,
-    arrangement: &Arrangement,
+    layout: &NodeLayout,
+    arrangement: &SitePlacement,
     limit: f64,
 ) -> Result<f64, String> {
     let (nodes, seconds) =
@@ -89,7 +89,7 @@ pub(crate) fn run_bytes(
 
 /// The number of clients that receive a message through each filter.
 fn receivers<'a>(
-    clients: impl Iterator<Item = (&'a Clients, &'a Itinerary)>,
+    clients: impl Iterator<Item = (&'a ClientGroup, &'a ClientOverrides)>,
     brokers: f64,
 ) -> Result<SubscriptionTrie<usize, f64>, String> {
     let mut subscribers: BTreeMap<String, f64> = BTreeMap::new();

@@ -1,19 +1,19 @@
 //! Plots the results of a deployment against its number of clients.
 
-use super::{Comparison, Row};
+use super::{ComparisonResults, ResultRow};
 use crate::study::experiment::page::short;
-use crate::study::experiment::plot::{Curve, Panel, Plot, Scale};
-use crate::study::experiment::{Estimated, Metric, Variant, estimates};
+use crate::study::experiment::plot::{AxisScale, Plot, PlotCurve, PlotPanel};
+use crate::study::experiment::{EstimatedRow, Metric, Variant, estimates};
 use std::collections::BTreeSet;
 
-const PANELS: [(Metric, &str, Scale); 4] = [
-    (Metric::PeakPacketsPerS, "peak packets per second, busiest node", Scale::Logarithmic),
-    (Metric::P99Ms, "p99 latency, ms", Scale::Logarithmic),
-    (Metric::FrameKbPerS, "inter-node traffic, kB/s", Scale::Logarithmic),
-    (Metric::UndeliveredPercent, "undelivered, QoS 1 and 2, %", Scale::Linear),
+const PANELS: [(Metric, &str, AxisScale); 4] = [
+    (Metric::PeakPacketsPerS, "peak packets per second, busiest node", AxisScale::Logarithmic),
+    (Metric::P99Ms, "p99 latency, ms", AxisScale::Logarithmic),
+    (Metric::FrameKbPerS, "inter-node traffic, kB/s", AxisScale::Logarithmic),
+    (Metric::UndeliveredPercent, "undelivered, QoS 1 and 2, %", AxisScale::Linear),
 ];
 
-impl Comparison {
+impl ComparisonResults {
     /// Renders the first deployment as SVG, with logarithmic axes and confidence intervals.
     ///
     /// # Errors
@@ -35,9 +35,9 @@ pub(crate) fn plotted_sizes<'a>(all: impl Iterator<Item = (&'a str, u64)>) -> Re
     Ok(sizes)
 }
 
-fn draw(rows: &[&Estimated<Row>]) -> Result<String, String> {
+fn draw(rows: &[&EstimatedRow<ResultRow>]) -> Result<String, String> {
     let sizes = plotted_sizes(rows.iter().map(|one| (one.row.deployment.as_str(), one.row.clients)))?;
-    let panel = |(metric, label, scale): (Metric, &str, Scale)| {
+    let panel = |(metric, label, scale): (Metric, &str, AxisScale)| {
         let mut panel = None;
         for one in rows.iter().filter(|one| one.row.deployment == rows[0].row.deployment) {
             let (name, totals) = (one.row.architecture.clone(), estimates(&[one.row.figures.sample()]));
@@ -45,14 +45,14 @@ fn draw(rows: &[&Estimated<Row>]) -> Result<String, String> {
             let Some(estimate) = known.get(&metric) else { continue };
             let colour = Variant::named(&name).map_or("gray", Variant::colour);
             let panel =
-                panel.get_or_insert_with(|| Panel::new(String::new(), label.to_owned(), metric, scale));
-            panel.add(Curve { name, colour, is_dashed: false }, one.row.clients as f64, *estimate);
+                panel.get_or_insert_with(|| PlotPanel::new(String::new(), label.to_owned(), metric, scale));
+            panel.add(PlotCurve { name, colour, is_dashed: false }, one.row.clients as f64, *estimate);
         }
         panel
     };
     let plot = Plot {
         x_label: "clients".to_owned(),
-        x_scale: Some(Scale::Logarithmic),
+        x_scale: Some(AxisScale::Logarithmic),
         ticks: sizes.into_iter().map(|size| (size as f64, short(size as f64))).collect(),
         panels: PANELS.into_iter().filter_map(panel).collect(),
     };

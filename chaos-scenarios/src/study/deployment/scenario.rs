@@ -1,11 +1,11 @@
 //! Builds the experiment of a deployment.
 
-use super::file::{Clients, Deployment};
-use crate::study::deployment::geography::{Arrangement, Itinerary};
-use crate::study::experiment::{ClientProfile, Experiment, FaultClass, Layout, READY_MS, periodic, qos};
+use super::file::{ClientGroup, Deployment};
+use crate::study::deployment::geography::{ClientOverrides, SitePlacement};
+use crate::study::experiment::{ClientProfile, Experiment, FaultClass, NodeLayout, READY_MS, periodic, qos};
 use broker_core::time::{Duration, Instant};
-use sim::history::{ClientNo, Disconnect, Subscription, Version};
-use sim::scenario::{Action, ClientSpec, PublishSpec, Span, Workload};
+use sim::history::{ClientIndex, Disconnect, Subscription, Version};
+use sim::scenario::{Action, ClientSpec, PublishSpec, RandomRange, Workload};
 
 /// The period over which the initial clients connect, in milliseconds.
 pub(crate) const ARRIVAL_MS: u64 = 2_000;
@@ -22,9 +22,9 @@ const MISSING_MESSAGES: f64 = 11.0 / 24.0;
 
 pub(super) fn build(
     deployment: &Deployment,
-    layout: &Layout,
+    layout: &NodeLayout,
     seed: u64,
-    Arrangement { map, target, groups, warm_up_ms }: Arrangement,
+    SitePlacement { map, target, groups, warm_up_ms }: SitePlacement,
 ) -> Experiment {
     let at = |percent: u64| READY_MS + warm_up_ms + deployment.seconds * percent * 10;
     // Bridges use the shortest keep alive of any client, so they detect a failure as quickly.
@@ -37,11 +37,11 @@ pub(super) fn build(
             add(&mut experiment, kind, deployment.profile_of(kind), number, itinerary);
         }
     }
-    if let Some(fault) = deployment.trouble {
+    if let Some(fault) = deployment.fault {
         experiment.inject(fault, &target, at(40), at(60));
         let has_survivor = experiment.scenario.phases.liveness_ms > 0;
         if matches!(fault, FaultClass::NodeLost | FaultClass::TwoNodesLost) && has_survivor {
-            let detection_ms = |kind: &Clients| match kind.keep_alive_s {
+            let detection_ms = |kind: &ClientGroup| match kind.keep_alive_s {
                 0 => DETECTION_MAX_MS,
                 seconds => DETECTION_MAX_MS.min(deployment.profile_of(kind).detection_ms(seconds)),
             };
@@ -68,10 +68,10 @@ fn await_failover(experiment: &mut Experiment, until_ms: u64) {
 /// Adds the client with this `number` in its group.
 fn add(
     experiment: &mut Experiment,
-    kind: &Clients,
+    kind: &ClientGroup,
     profile: ClientProfile,
     number: usize,
-    itinerary: &Itinerary,
+    itinerary: &ClientOverrides,
 ) {
     let (start_ms, end_ms, share) = (experiment.start_ms, experiment.end_ms, itinerary.rank);
     let topic = |text: &str| itinerary.topic(text);
@@ -120,8 +120,11 @@ fn add(
         experiment.step(Instant::from_millis(due_ms), client, Action::Publish(publish));
     }
     let pause = |times: f64| ((kind.every_s * 1_000.0 * times) as u64).max(1);
-    let pause_ms =
-        if published.is_none() { Span::exactly(IDLE_MS) } else { Span { min: pause(0.5), max: pause(1.5) } };
+    let pause_ms = if published.is_none() {
+        RandomRange::exactly(IDLE_MS)
+    } else {
+        RandomRange { min: pause(0.5), max: pause(1.5) }
+    };
     let subscriptions: Vec<Subscription> =
         kind.subscribe.iter().map(|filter| Subscription::plain(topic(filter), qos)).collect();
     experiment.scenario.clients[client.index()].workload = Some(Workload {
@@ -134,8 +137,8 @@ fn add(
 /// Adds the steps by which a client leaves and returns at its further `changes`, and moves while it is online.
 fn schedule_connections(
     experiment: &mut Experiment,
-    client: ClientNo,
-    itinerary: &Itinerary,
+    client: ClientIndex,
+    itinerary: &ClientOverrides,
     changes: &[f64],
     at: impl Fn(f64) -> Instant,
 ) {

@@ -1,6 +1,6 @@
 //! Formats each deployment as one table, with a row for each design, and its verdict.
 
-use super::comparison::{Comparison, Entry};
+use super::comparison::{ComparisonEntry, ComparisonResults};
 use crate::study::experiment::page::format_value;
 use crate::study::experiment::{Estimate, Metric, Table, estimates, significant};
 use quorate_common::svg::escape;
@@ -25,7 +25,7 @@ struct Summary {
     verdict: Option<String>,
 }
 
-impl Comparison {
+impl ComparisonResults {
     /// The results for a terminal.
     pub(crate) fn text(&self) -> String {
         self.format(Summary::text)
@@ -50,17 +50,17 @@ impl Comparison {
 }
 
 impl Summary {
-    fn new(entries: &[Entry]) -> Self {
+    fn new(entries: &[ComparisonEntry]) -> Self {
         let first = &entries[0];
         let mut header = vec!["design".to_owned(), "nodes".to_owned()];
         header.extend(COLUMNS.map(|(metric, name)| format!("{name}{}", metric.unit())));
         header.push("run".to_owned());
         let mut rows = vec![header];
-        for Entry { estimated, nodes, trouble, .. } in entries {
+        for ComparisonEntry { estimated, nodes, fault, .. } in entries {
             let totals = estimates(&[estimated.row.figures.sample()]);
             let known = if estimated.runs == 0 { &totals } else { &estimated.estimates };
             let run =
-                trouble.map_or("as described".to_owned(), |fault| format!("as described, {}", fault.name()));
+                fault.map_or("as described".to_owned(), |fault| format!("as described, {}", fault.name()));
             rows.push(row(&estimated.row.architecture, *nodes, &|metric| known.get(&metric).copied(), &run));
         }
         for candidate in &first.candidates {

@@ -6,7 +6,7 @@ use serde::Deserialize;
 /// The user's requirements. `docs/guide/site-model.md` defines each.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct Targets {
+pub(crate) struct ServiceTargets {
     pub(super) failures: Vec<FaultClass>,
     pub(super) loss_percent: f64,
     pub(super) qos0_loss_percent: f64,
@@ -14,9 +14,9 @@ pub(crate) struct Targets {
     pub(super) delay_s: f64,
 }
 
-impl Default for Targets {
+impl Default for ServiceTargets {
     fn default() -> Self {
-        Targets {
+        ServiceTargets {
             failures: vec![FaultClass::NodeLost],
             loss_percent: 0.0,
             qos0_loss_percent: 100.0,
@@ -26,7 +26,7 @@ impl Default for Targets {
     }
 }
 
-impl Targets {
+impl ServiceTargets {
     pub(super) fn check(&self, sites: u32) -> Result<(), String> {
         for (key, value) in
             [("loss_percent", self.loss_percent), ("qos0_loss_percent", self.qos0_loss_percent)]
@@ -46,11 +46,11 @@ impl Targets {
         Ok(())
     }
 
-    /// The distinct failures to survive, including `trouble`. A permanent failure comes first, because it
+    /// The distinct failures to survive, including `fault`. A permanent failure comes first, because it
     /// rules out the most designs.
-    pub(super) fn failures_with(&self, trouble: Option<FaultClass>) -> Vec<FaultClass> {
+    pub(super) fn failures_with(&self, fault: Option<FaultClass>) -> Vec<FaultClass> {
         let mut failures = Vec::new();
-        for failure in trouble.iter().chain(&self.failures) {
+        for failure in fault.iter().chain(&self.failures) {
             if *failure != FaultClass::None && !failures.contains(failure) {
                 let is_permanent = matches!(failure, FaultClass::NodeLost | FaultClass::TwoNodesLost);
                 failures.insert(if is_permanent { 0 } else { failures.len() }, *failure);

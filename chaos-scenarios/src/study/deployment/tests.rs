@@ -1,4 +1,6 @@
-use super::{Case, Comparison, Deployment, Request, Row, simulate, simulate_once};
+use super::{
+    ComparisonOptions, ComparisonResults, Deployment, DeploymentCase, ResultRow, simulate, simulate_once,
+};
 use crate::study::experiment::{Metric, Variant, calibrated_costs};
 use std::collections::BTreeMap;
 
@@ -30,13 +32,13 @@ fn with_late_sensors() -> String {
     SMALL.replace("every_s = 2", "every_s = 2\nconnected = [[2, 0], [2.5, 100]]")
 }
 
-fn run(text: &str, name: &str) -> Row {
+fn run(text: &str, name: &str) -> ResultRow {
     let deployment = Deployment::parse(text).expect("sound");
     simulate_once(&[deployment], &[name]).remove(0)
 }
 
 /// The comparison in a result file that has only `rows`.
-fn stored(rows: &[Row]) -> Comparison {
+fn stored(rows: &[ResultRow]) -> ComparisonResults {
     serde_json::from_str(&serde_json::to_string(rows).expect("rows serialize")).expect("the file is valid")
 }
 
@@ -51,7 +53,7 @@ fn a_file_with_the_former_keys_is_the_same_deployment() {
 #[test]
 fn every_message_reaches_all_subscribers() {
     for name in ["centralized", "ownership", "routes"] {
-        let Row { clients, figures, .. } = run(&with_late_sensors(), name);
+        let ResultRow { clients, figures, .. } = run(&with_late_sensors(), name);
         // Each of 30 sensors publishes about 9 messages. Both `store` clients get all, and the workers share
         // a third copy.
         assert_eq!(clients, 35);
@@ -81,7 +83,7 @@ fn clients_of_a_node_that_loses_power_find_another_one() {
     let faulty_node = SMALL
         .replace("seconds = 20", "seconds = 60\nfault = \"crash\"")
         .replace("every_s = 2", "every_s = 2\nkeep_alive_s = 2");
-    let Row { figures, .. } = run(&faulty_node, "ownership");
+    let ResultRow { figures, .. } = run(&faulty_node, "ownership");
     assert_eq!(figures.lost, 0, "{figures:?}");
     assert!(figures.away_ms.p50 > 0.0, "{figures:?}");
     assert_eq!(run(&faulty_node, "ownership").figures, figures, "the same seed gives the same figures");
@@ -151,7 +153,11 @@ fn charts_have_a_column_for_each_deployment() {
 
 fn means(text: &str, name: &str) -> BTreeMap<Metric, f64> {
     let deployment = Deployment::parse(text).expect("the file is valid");
-    let case = Case::new(&deployment, Variant::named(name).expect("the name is known"), calibrated_costs());
+    let case = DeploymentCase::new(
+        &deployment,
+        Variant::named(name).expect("the name is known"),
+        calibrated_costs(),
+    );
     let row = simulate(&[case], 0, 1, 1, &mut || {}).expect("the run ends").remove(0);
     row.estimates.into_iter().map(|(metric, estimate)| (metric, estimate.mean)).collect()
 }
@@ -203,7 +209,7 @@ fn a_site_that_is_cut_off_keeps_working_only_with_its_own_cluster() {
 fn a_deployment_that_exceeds_the_memory_is_refused_with_its_cause() {
     let estimate = |text: &str| {
         let deployment = Deployment::parse(text).expect("the file is valid");
-        Case::new(&deployment, Variant(0), calibrated_costs()).run_bytes(1e9)
+        DeploymentCase::new(&deployment, Variant(0), calibrated_costs()).run_bytes(1e9)
     };
     let large = SMALL.replace("count = 30", "count = 5000").replace("count = 2\n", "count = 5000\n");
     assert!(estimate(&large.replace("floor/#", "floor/+/{n}")).is_ok());
@@ -228,15 +234,20 @@ fn a_deployment_that_exceeds_the_memory_is_refused_with_its_cause() {
 #[test]
 fn result_files_are_compatible_with_the_released_rows() {
     let deployments = vec![Deployment::parse(&with("targets.failures = []")).expect("the file is valid")];
-    let request = Request { deployments, variants: vec![Variant(0)], jobs: 1, ..Request::default() };
+    let request = ComparisonOptions {
+        deployments,
+        variants: vec![Variant(0)],
+        jobs: 1,
+        ..ComparisonOptions::default()
+    };
     let json = request.run(&mut |_, _| {}).and_then(|comparison| comparison.to_json()).expect("the runs end");
-    let rows: Vec<Row> = serde_json::from_str(&json).expect("released programs read the file");
+    let rows: Vec<ResultRow> = serde_json::from_str(&json).expect("released programs read the file");
     assert_eq!(rows, [run(SMALL, "centralized")]);
     let with_former_key = json.replace(r#""fault":null"#, r#""trouble":"crash""#);
-    let stored: Comparison = serde_json::from_str(&with_former_key).expect("the file is valid");
+    let stored: ComparisonResults = serde_json::from_str(&with_former_key).expect("the file is valid");
     assert!(stored.to_json().expect("it serializes").contains(r#""fault":"crash""#));
     let [new, old] = [json, serde_json::to_string(&rows).expect("rows serialize")]
-        .map(|json| serde_json::from_str::<Comparison>(&json).expect("the file is valid"));
+        .map(|json| serde_json::from_str::<ComparisonResults>(&json).expect("the file is valid"));
     assert_eq!((new.verdicts().len(), old.verdicts().len(), old.tables().len()), (1, 0, 8));
     // Nothing has QoS 0, and the older format has no node count.
     let table = new.markdown();

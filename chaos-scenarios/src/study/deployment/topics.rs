@@ -4,10 +4,10 @@ use std::fmt::Write as _;
 
 /// A topic template with numeric placeholders.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Topic(Vec<Piece>);
+pub(crate) struct TopicTemplate(Vec<TemplatePart>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Piece {
+enum TemplatePart {
     Text(String),
     /// The client's number among those of its kind, from 0.
     Number,
@@ -19,7 +19,7 @@ enum Piece {
     Site,
 }
 
-impl Topic {
+impl TopicTemplate {
     /// Parses a topic template.
     ///
     /// # Errors
@@ -28,10 +28,10 @@ impl Topic {
         let mut pieces = Vec::new();
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('{') {
-            pieces.push(Piece::Text(before.to_owned()));
+            pieces.push(TemplatePart::Text(before.to_owned()));
             let piece = after
                 .split_once('}')
-                .and_then(|(placeholder, after)| Some((Piece::parse(placeholder)?, after)));
+                .and_then(|(placeholder, after)| Some((TemplatePart::parse(placeholder)?, after)));
             let Some((piece, after)) = piece else {
                 return Err(format!(
                     "'{text}' has an unknown placeholder; use {{n}}, {{site}}, {{n/10}} or {{n%10}} (with \
@@ -41,8 +41,8 @@ impl Topic {
             pieces.push(piece);
             rest = after;
         }
-        pieces.push(Piece::Text(rest.to_owned()));
-        Ok(Topic(pieces))
+        pieces.push(TemplatePart::Text(rest.to_owned()));
+        Ok(TopicTemplate(pieces))
     }
 
     /// The topic of the client with this number, at this site.
@@ -51,26 +51,26 @@ impl Topic {
         for piece in &self.0 {
             // Writing to a string cannot fail.
             let _ = match piece {
-                Piece::Text(piece) => text.write_str(piece),
-                Piece::Number => write!(text, "{number}"),
-                Piece::Quotient(by) => write!(text, "{}", number / by),
-                Piece::Remainder(by) => write!(text, "{}", number % by),
-                Piece::Site => write!(text, "{site}"),
+                TemplatePart::Text(piece) => text.write_str(piece),
+                TemplatePart::Number => write!(text, "{number}"),
+                TemplatePart::Quotient(by) => write!(text, "{}", number / by),
+                TemplatePart::Remainder(by) => write!(text, "{}", number % by),
+                TemplatePart::Site => write!(text, "{site}"),
             };
         }
         text
     }
 }
 
-impl Piece {
+impl TemplatePart {
     fn parse(placeholder: &str) -> Option<Self> {
         let by = |digits: &str| digits.parse().ok().filter(|by| *by > 0);
         match placeholder {
-            "n" => Some(Piece::Number),
-            "site" => Some(Piece::Site),
+            "n" => Some(TemplatePart::Number),
+            "site" => Some(TemplatePart::Site),
             _ => match placeholder.strip_prefix("n/") {
-                Some(digits) => by(digits).map(Piece::Quotient),
-                None => by(placeholder.strip_prefix("n%")?).map(Piece::Remainder),
+                Some(digits) => by(digits).map(TemplatePart::Quotient),
+                None => by(placeholder.strip_prefix("n%")?).map(TemplatePart::Remainder),
             },
         }
     }
@@ -78,15 +78,15 @@ impl Piece {
 
 #[cfg(test)]
 mod tests {
-    use super::Topic;
+    use super::TopicTemplate;
 
     #[test]
     fn each_client_has_its_own_topic() {
-        let topic = Topic::parse("site/{site}/floor/{n/50}/{n%50}/{n}").expect("sound");
+        let topic = TopicTemplate::parse("site/{site}/floor/{n/50}/{n%50}/{n}").expect("sound");
         assert_eq!(topic.of(120, 3), "site/3/floor/2/20/120");
-        assert_eq!(Topic::parse("plain").expect("sound").of(1, 1), "plain");
+        assert_eq!(TopicTemplate::parse("plain").expect("sound").of(1, 1), "plain");
         for wrong in ["{", "{m}", "{n/0}", "{n%}", "a{n"] {
-            assert!(Topic::parse(wrong).expect_err(wrong).contains("{n/10}"));
+            assert!(TopicTemplate::parse(wrong).expect_err(wrong).contains("{n/10}"));
         }
     }
 }

@@ -5,37 +5,41 @@ mod design;
 mod text;
 mod trial;
 
-pub(super) use trial::Effort;
+pub(super) use trial::SearchBudget;
 
 use super::file::Deployment;
-use crate::study::experiment::{Costs, Estimates, Metric, estimates};
-use design::{Design, Tuning};
+use crate::study::experiment::{CpuCosts, Metric, MetricEstimates, estimates};
+use design::{ClientTuning, Design};
 use serde::{Deserialize, Serialize};
-use trial::{Evaluator, Target, Trial};
+use trial::{DesignEvaluator, DesignTrial, ServiceTarget};
 
 /// A design that the search has simulated.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Candidate {
+pub(super) struct CandidateDesign {
     pub(super) design: String,
     pub(super) nodes: u32,
     pub(super) meets_targets: bool,
     /// The missed target and its condition, for display.
     pub(super) outcome: String,
     /// The figures of the run that missed a target, or else the worst of all runs. They have no margin.
-    pub(super) estimates: Estimates,
+    pub(super) estimates: MetricEstimates,
     /// Further runs whose figures the verdict quotes, each with its description.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) quoted_runs: Vec<(String, Estimates)>,
+    pub(super) quoted_runs: Vec<(String, MetricEstimates)>,
 }
 
 /// The text of the verdict, and the candidates in the order of the search.
-pub(super) fn verdict(model: &Deployment, costs_us: Costs, effort: Effort) -> (String, Vec<Candidate>) {
+pub(super) fn verdict(
+    model: &Deployment,
+    costs_us: CpuCosts,
+    effort: SearchBudget,
+) -> (String, Vec<CandidateDesign>) {
     let mut trials = Vec::new();
-    let text = Evaluator::new(model, effort).and_then(|evaluator| {
+    let text = DesignEvaluator::new(model, effort).and_then(|evaluator| {
         search(&evaluator, costs_us, &mut trials)?;
         Ok(text::verdict(&evaluator, &trials))
     });
-    let candidate = |trial: &Trial| Candidate {
+    let candidate = |trial: &DesignTrial| CandidateDesign {
         design: trial.design.label(),
         nodes: trial.design.layout.nodes(),
         meets_targets: trial.miss.is_none(),
@@ -48,7 +52,11 @@ pub(super) fn verdict(model: &Deployment, costs_us: Costs, effort: Effort) -> (S
 }
 
 /// Appends to `trials` until a design meets the targets, or none is left.
-fn search(evaluator: &Evaluator<'_>, costs_us: Costs, trials: &mut Vec<Trial>) -> Result<(), String> {
+fn search(
+    evaluator: &DesignEvaluator<'_>,
+    costs_us: CpuCosts,
+    trials: &mut Vec<DesignTrial>,
+) -> Result<(), String> {
     let mut abandoned = Vec::new();
     for design in Design::all(evaluator.deployment, &evaluator.failures, costs_us)? {
         if abandoned.contains(&design.variant) {
@@ -75,26 +83,29 @@ fn search(evaluator: &Evaluator<'_>, costs_us: Costs, trials: &mut Vec<Trial>) -
 }
 
 /// The next change to the clients that could remedy the miss of `trial`.
-fn retune(evaluator: &Evaluator<'_>, trial: &Trial) -> Option<Tuning> {
+fn retune(evaluator: &DesignEvaluator<'_>, trial: &DesignTrial) -> Option<ClientTuning> {
     let tuning = trial.design.tuning;
     let has = |metric| trial.last().sample.get(&metric).is_some_and(|value| *value > 0.0);
     let mut remedies = Vec::new();
     match trial.miss?.target {
-        Target::Loss => {
+        ServiceTarget::Loss => {
             if has(Metric::LostPercent) {
-                remedies.push(Tuning { durable_subscribers: true, ..tuning });
+                remedies.push(ClientTuning { durable_subscribers: true, ..tuning });
             }
             // Other settings can reduce the loss of an unreplicated queue, but not to zero.
             let lost_queue = has(Metric::LostPercent) && trial.design.replicas().is_none();
             if !lost_queue || evaluator.targets.loss_percent > 0.0 {
                 if has(Metric::UnacceptedPercent) {
-                    remedies.push(Tuning { durable_publishers: true, ..tuning });
+                    remedies.push(ClientTuning { durable_publishers: true, ..tuning });
                 }
                 remedies.extend(tuning.shorter_keep_alives());
             }
         }
-        Target::Qos0Loss | Target::Delay => remedies.extend(tuning.shorter_keep_alives()),
-        Target::Throughput | Target::SharedSubscriptions | Target::Latency | Target::LocalLatency => {}
+        ServiceTarget::Qos0Loss | ServiceTarget::Delay => remedies.extend(tuning.shorter_keep_alives()),
+        ServiceTarget::Throughput
+        | ServiceTarget::SharedSubscriptions
+        | ServiceTarget::Latency
+        | ServiceTarget::LocalLatency => {}
     }
     let current = tuning.apply(evaluator.deployment);
     remedies.into_iter().find(|remedy| remedy.apply(evaluator.deployment) != current)

@@ -3,14 +3,14 @@
 //! The simulator counts the operations per message of each workload, and the real nodes give the CPU time per
 //! message. The counts depend on batching, which depends on the costs, so the fit is iterated.
 
-use super::pairs::{Pairs, RealCase, RealNodes, Speed};
-use crate::study::experiment::{Costs, run_seeds, significant};
+use super::pairs::{CalibrationCase, CalibrationResults, PairWorkload, PublishPacing};
+use crate::study::experiment::{CpuCosts, run_seeds, significant};
 use quorate_common::table::{Column, Table};
 use serde::Serialize;
-use sim::measure::Operations;
+use sim::measure::PerOperation;
 
 /// The CPU costs from which the iterative fit starts, in microseconds.
-const INITIAL_COSTS: Operations = Operations {
+const INITIAL_COSTS: PerOperation = PerOperation {
     turns: 30.0,
     socket_calls: 10.0,
     packets: 0.5,
@@ -25,27 +25,27 @@ const SOLVER_SWEEPS: usize = 20_000;
 
 /// The measured and the modelled CPU time per message of a workload, on all nodes together.
 #[derive(Serialize)]
-pub(super) struct Residual {
+pub(super) struct CpuModelResidual {
     #[serde(flatten)]
-    pairs: Pairs,
+    pairs: PairWorkload,
     real_us: f64,
     model_us: f64,
-    operations: Operations,
+    operations: PerOperation,
 }
 
 /// Returns the costs in microseconds, and how well they fit.
 pub(super) fn fit(
-    real: &RealNodes,
+    real: &CalibrationResults,
     jobs: usize,
     done: &mut dyn FnMut(),
-) -> Result<(Costs, Vec<Residual>), String> {
-    let cases: Vec<&RealCase> = real.cases.iter().filter(|case| !case.is_validation).collect();
+) -> Result<(CpuCosts, Vec<CpuModelResidual>), String> {
+    let cases: Vec<&CalibrationCase> = real.cases.iter().filter(|case| !case.is_validation).collect();
     let mut residuals = |costs_us, seed| {
-        let run = |case: &&RealCase, seed| {
+        let run = |case: &&CalibrationCase, seed| {
             let (_, operations) = case.pairs.simulate(&real.host, costs_us, seed)?;
             let [real_us, model_us] =
                 [median_us(case), operations.cost_us(costs_us)].map(|us| significant(us, 3));
-            Ok(Residual {
+            Ok(CpuModelResidual {
                 pairs: case.pairs.clone(),
                 real_us,
                 model_us,
@@ -58,7 +58,7 @@ pub(super) fn fit(
     let mut costs_us = INITIAL_COSTS;
     for seed in 0..ITERATIONS {
         // Dividing each equation by its measurement minimizes relative errors.
-        let relative = |one: &Residual| one.operations.to_array().map(|count| count / one.real_us);
+        let relative = |one: &CpuModelResidual| one.operations.to_array().map(|count| count / one.real_us);
         let equations: Vec<_> = residuals(costs_us, seed)?.iter().map(relative).collect();
         costs_us = rounded(non_negative_least_squares(&equations));
     }
@@ -66,12 +66,12 @@ pub(super) fn fit(
 }
 
 /// A table of the measured and the modelled CPU time of each workload.
-pub(super) fn table(residuals: &[Residual]) -> String {
-    let row = |Residual { pairs, real_us, model_us, .. }: &Residual| {
+pub(super) fn table(residuals: &[CpuModelResidual]) -> String {
+    let row = |CpuModelResidual { pairs, real_us, model_us, .. }: &CpuModelResidual| {
         let sessions = if pairs.is_durable { "durable" } else { "clean" };
         let speed = match pairs.speed {
-            Speed::Window(window) => format!("{window} in flight"),
-            Speed::Rate(rate) => format!("{rate} a second"),
+            PublishPacing::Window(window) => format!("{window} in flight"),
+            PublishPacing::Rate(rate) => format!("{rate} a second"),
         };
         let workload = format!("{}, {sessions}, {speed}", pairs.architecture);
         let error = format!("{:+} %", (model_us * 100.0 / real_us).round() - 100.0);
@@ -83,15 +83,15 @@ pub(super) fn table(residuals: &[Residual]) -> String {
 }
 
 /// The median CPU time of a message. A ratio of totals would give the fastest round the most weight.
-fn median_us(case: &RealCase) -> f64 {
+fn median_us(case: &CalibrationCase) -> f64 {
     let rounds = case.cpu_percent.iter().zip(&case.per_second);
     let mut times_us: Vec<f64> = rounds.map(|(percent, rate)| percent * 1e4 / rate).collect();
     times_us.sort_by(f64::total_cmp);
     times_us[(times_us.len() - 1) / 2].midpoint(times_us[times_us.len() / 2])
 }
 
-fn rounded(values: [f64; Operations::KINDS]) -> Operations {
-    Operations::from_array(values.map(|value| significant(value, 3)))
+fn rounded(values: [f64; PerOperation::KINDS]) -> PerOperation {
+    PerOperation::from_array(values.map(|value| significant(value, 3)))
 }
 
 /// Minimizes the sum of `(row · x - 1)²` for `x ≥ 0`, by coordinate descent.

@@ -3,14 +3,14 @@
 //! The devices stand for a fleet that logged in long ago, so only their reconnects pay for handshakes and
 //! logins.
 
-use crate::study::deployment::{Case, Deployment, jobs_that_fit};
+use crate::study::deployment::{Deployment, DeploymentCase, jobs_that_fit};
 use crate::study::experiment::{
-    Estimated, Experiment, Metric, Observation, Percentiles, Sample, Tally, Variant, percent, run_seeds,
-    significant,
+    EstimatedRow, Experiment, IndexedHistory, Metric, Percentiles, RunSample, RunTally, Variant, percent,
+    run_seeds, significant,
 };
 use broker_core::time::{Duration, Instant};
 use serde_json::{Value, json};
-use sim::measure::{Operations, Security};
+use sim::measure::{PerOperation, SecurityCosts};
 
 /// The candidates, as architecture and size.
 const CANDIDATES: [(&str, u32); 4] = [("ownership", 5), ("ownership", 3), ("routes", 5), ("centralized", 1)];
@@ -21,19 +21,19 @@ const LATE: Duration = Duration::from_secs(1);
 
 pub(super) fn measure(
     campus: &Deployment,
-    (costs_us, security): (Operations, Security),
+    (costs_us, security): (PerOperation, SecurityCosts),
     seeds: u64,
     jobs: usize,
     done: &mut dyn FnMut(),
-) -> Result<Vec<Estimated<Value>>, String> {
+) -> Result<Vec<EstimatedRow<Value>>, String> {
     let sized = CANDIDATES.map(|(_, nodes)| {
         let mut model = campus.clone();
         model.nodes = nodes;
         model
     });
-    let case = |(model, (name, _))| Ok(Case::new(model, Variant::named(name)?, costs_us.into()));
+    let case = |(model, (name, _))| Ok(DeploymentCase::new(model, Variant::named(name)?, costs_us.into()));
     let cases: Vec<_> = sized.iter().zip(CANDIDATES).map(case).collect::<Result<_, String>>()?;
-    let run = |case: &Case<'_>, seed| simulate(case.experiment(seed), security);
+    let run = |case: &DeploymentCase<'_>, seed| simulate(case.experiment(seed), security);
     let samples = run_seeds(&cases, 0..seeds, jobs_that_fit(&cases, jobs)?, run, done)?;
     let cold_start_us = campus.size() as f64 * (security.handshake_us + security.first_login_us);
     let rows = CANDIDATES.into_iter().zip(samples).map(|((architecture, nodes), samples)| {
@@ -43,7 +43,7 @@ pub(super) fn measure(
             "architecture": architecture,
             "cold_start_cpu_minutes": significant(cold_start_us / 60e6, 3),
         });
-        let mut estimated = Estimated::new(fields, &samples);
+        let mut estimated = EstimatedRow::new(fields, &samples);
         let p99_ms = estimated.estimates.get(&Metric::P99Ms);
         estimated.row["p99_s"] = p99_ms.map(|ms| significant(ms.mean / 1e3, 3)).into();
         estimated
@@ -51,14 +51,14 @@ pub(super) fn measure(
     Ok(rows.collect())
 }
 
-fn simulate(mut experiment: Experiment, security: Security) -> Result<Sample, String> {
+fn simulate(mut experiment: Experiment, security: SecurityCosts) -> Result<RunSample, String> {
     let last_connect = experiment.scenario.clients.iter().filter_map(|client| client.connect_at).max();
     let settled = last_connect.unwrap_or(Instant::ZERO) + SETTLE;
-    experiment.environment.security = Some(Security { logins_charged_from: settled, ..security });
+    experiment.environment.security = Some(SecurityCosts { logins_charged_from: settled, ..security });
     let observation = experiment.run()?;
     let fault = observation.stops.first().map(|(at, _)| *at).filter(|at| settled + LATE < *at);
     let fault = fault.ok_or("campus.toml: a node must fail after all devices have connected")?;
-    let tally = Tally::of(&experiment, &observation);
+    let tally = RunTally::of(&experiment, &observation);
     let late = tally.latencies_us.iter().filter(|us| Duration::from_micros(**us) > LATE).count();
     let mut sample = tally.sample();
     // The tally's figure lacks TLS and logins.
@@ -70,7 +70,7 @@ fn simulate(mut experiment: Experiment, security: Security) -> Result<Sample, St
 }
 
 /// The latency of the readings from `settled` until shortly before the `fault`.
-fn healthy_latency(observation: &Observation, settled: Instant, fault: Instant) -> [(Metric, f64); 2] {
+fn healthy_latency(observation: &IndexedHistory, settled: Instant, fault: Instant) -> [(Metric, f64); 2] {
     let latencies_us = observation.clients.iter().flat_map(|log| &log.messages).filter_map(|message| {
         let produced = message.produced.filter(|at| settled <= *at && *at + LATE < fault)?;
         Some(message.arrivals.first()?.at.saturating_since(produced).as_micros() as u64)
@@ -80,7 +80,7 @@ fn healthy_latency(observation: &Observation, settled: Instant, fault: Instant) 
 }
 
 /// How long the clients that lost their connection took to notice it, and to connect for good.
-fn failover(observation: &Observation, fault: Instant, end: Instant) -> Sample {
+fn failover(observation: &IndexedHistory, fault: Instant, end: Instant) -> RunSample {
     let since_fault_ms = |at: Instant| at.saturating_since(fault).as_millis() as u64;
     let (mut detected_ms, mut recovered_ms) = (Vec::new(), Vec::new());
     for log in &observation.clients {

@@ -1,9 +1,9 @@
 //! Predicts the capacity of each architecture, its latency up to saturation, and the error against real nodes.
 
-use super::pairs::{Pairs, RealNodes, Speed};
-use crate::study::experiment::{Estimated, Metric, Sample, run_seeds};
+use super::pairs::{CalibrationResults, PairWorkload, PublishPacing};
+use crate::study::experiment::{EstimatedRow, Metric, RunSample, run_seeds};
 use serde::Serialize;
-use sim::measure::Operations;
+use sim::measure::PerOperation;
 
 const ARCHITECTURES: [&str; 5] = ["flooding", "routes", "tree", "single-log", "ownership"];
 const SIZES: [u32; 4] = [3, 6, 9, 15];
@@ -15,7 +15,7 @@ const CURVE_ARCHITECTURES: [&str; 4] = ["centralized", "routes", "single-log", "
 
 #[derive(Clone, Copy, Serialize)]
 #[serde(rename_all = "snake_case")]
-enum Source {
+enum CapacitySource {
     /// Real nodes in a closed loop.
     Real,
     /// The same workload, simulated.
@@ -25,28 +25,28 @@ enum Source {
 }
 
 #[derive(Serialize)]
-pub(super) struct Point {
-    source: Source,
+pub(super) struct CapacityPoint {
+    source: CapacitySource,
     #[serde(flatten)]
-    pairs: Pairs,
+    pairs: PairWorkload,
     /// The deviation of the predicted capacity from the measured one.
     #[serde(skip_serializing_if = "Option::is_none")]
     error_percent: Option<f64>,
 }
 
 pub(super) fn measure(
-    real: &RealNodes,
-    costs_us: Operations,
+    real: &CalibrationResults,
+    costs_us: PerOperation,
     seeds: u64,
     jobs: usize,
     done: &mut dyn FnMut(),
-) -> Result<Vec<Estimated<Point>>, String> {
-    let point = |source, pairs, samples: Vec<Sample>| {
-        Estimated::new(Point { source, pairs, error_percent: None }, &samples)
+) -> Result<Vec<EstimatedRow<CapacityPoint>>, String> {
+    let point = |source, pairs, samples: Vec<RunSample>| {
+        EstimatedRow::new(CapacityPoint { source, pairs, error_percent: None }, &samples)
     };
-    let capacity = |point: &Estimated<Point>| point.estimates[&Metric::DeliveredPerS].mean;
-    let mut simulate = |source, cases: Vec<Pairs>| {
-        let run = |pairs: &Pairs, seed| Ok(pairs.simulate(&real.host, costs_us, seed)?.0);
+    let capacity = |point: &EstimatedRow<CapacityPoint>| point.estimates[&Metric::DeliveredPerS].mean;
+    let mut simulate = |source, cases: Vec<PairWorkload>| {
+        let run = |pairs: &PairWorkload, seed| Ok(pairs.simulate(&real.host, costs_us, seed)?.0);
         let samples = run_seeds(&cases, 0..seeds, jobs, run, done)?;
         Ok::<Vec<_>, String>(
             cases.into_iter().zip(samples).map(|(pairs, samples)| point(source, pairs, samples)).collect(),
@@ -54,27 +54,29 @@ pub(super) fn measure(
     };
     let mut measured = Vec::new();
     for case in real.cases.iter().filter(|case| case.is_validation) {
-        let samples = case.per_second.iter().map(|rate| Sample::from([(Metric::DeliveredPerS, *rate)]));
-        measured.push(point(Source::Real, case.pairs.clone(), samples.collect()));
+        let samples = case.per_second.iter().map(|rate| RunSample::from([(Metric::DeliveredPerS, *rate)]));
+        measured.push(point(CapacitySource::Real, case.pairs.clone(), samples.collect()));
     }
     let clusters = SIZES.into_iter().flat_map(|nodes| ARCHITECTURES.map(|name| (name, nodes)));
-    let workload = |(name, nodes): (&str, u32)| Pairs {
+    let workload = |(name, nodes): (&str, u32)| PairWorkload {
         architecture: name.to_owned(),
         nodes,
         ..measured[0].row.pairs.clone()
     };
-    let mut predicted =
-        simulate(Source::Model, std::iter::once(("centralized", 1)).chain(clusters).map(workload).collect())?;
+    let mut predicted = simulate(
+        CapacitySource::Model,
+        std::iter::once(("centralized", 1)).chain(clusters).map(workload).collect(),
+    )?;
     let mut loads = Vec::new();
     for model in &mut predicted {
         let real = measured.iter().find(|real| real.row.pairs == model.row.pairs);
         model.row.error_percent = real.map(|real| (capacity(model) * 100.0 / capacity(real)).round() - 100.0);
-        let Pairs { architecture, nodes, .. } = &model.row.pairs;
+        let PairWorkload { architecture, nodes, .. } = &model.row.pairs;
         if !CURVE_SIZES.contains(nodes) || !CURVE_ARCHITECTURES.contains(&architecture.as_str()) {
             continue;
         }
-        let speeds = LOADS_PERCENT.map(|percent| Speed::Rate(capacity(model) as u32 * percent / 100));
-        loads.extend(speeds.map(|speed| Pairs { speed, ..model.row.pairs.clone() }));
+        let speeds = LOADS_PERCENT.map(|percent| PublishPacing::Rate(capacity(model) as u32 * percent / 100));
+        loads.extend(speeds.map(|speed| PairWorkload { speed, ..model.row.pairs.clone() }));
     }
-    Ok(measured.into_iter().chain(predicted).chain(simulate(Source::Curve, loads)?).collect())
+    Ok(measured.into_iter().chain(predicted).chain(simulate(CapacitySource::Curve, loads)?).collect())
 }

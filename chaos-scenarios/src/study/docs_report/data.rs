@@ -30,9 +30,9 @@ const REAL_CSV_FILES: [&str; 4] = ["validation", "real-profiles", "real-balancin
 const JSON_FILES: [&str; 7] = ["capacity", "campus", "security", "lab", "balance", "restore", "timeline"];
 
 /// The rows of each file.
-pub(super) struct Data(pub(super) BTreeMap<&'static str, Vec<Value>>);
+pub(super) struct StudyData(pub(super) BTreeMap<&'static str, Vec<Value>>);
 
-impl Data {
+impl StudyData {
     pub(super) fn read(root: &Path) -> Result<Self, String> {
         let mut files = BTreeMap::new();
         for name in JSON_FILES {
@@ -44,7 +44,7 @@ impl Data {
         }
         files.get_mut("scaling").into_iter().try_for_each(|rows| add_speedups(rows))?;
         files.insert("misuse", misuse(&read(&root.join("docs/reference/performance.md"))?));
-        Ok(Data(files))
+        Ok(StudyData(files))
     }
 
     /// Whether `text` begins with the name of a data file.
@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn a_number_selects_one_of_several_rows() {
         let rows = [3, 9].map(|nodes| serde_json::json!({ "architecture": "tree", "nodes": nodes }));
-        let data = super::Data([("capacity", rows.to_vec())].into());
+        let data = super::StudyData([("capacity", rows.to_vec())].into());
         assert_eq!(data.row("capacity tree#2"), Ok(&rows[1]));
         let numbers = ["min nodes", "max nodes", "rows"].map(|field| data.number("capacity", field));
         assert_eq!(numbers, [Ok(3.0), Ok(9.0), Ok(2.0)]);

@@ -1,9 +1,9 @@
 //! The definitions in `docs/report/figures.toml`, and the check of their claims.
 
-use super::data::{Data, estimate, format_number};
+use super::data::{StudyData, estimate, format_number};
 use crate::study::experiment::page::short;
 use crate::study::experiment::{Estimate, Variant};
-use quorate_common::chart::{self, Axis, Medium, Point, Series, Shape};
+use quorate_common::chart::{self, Axis, DisplayMedium, Point, Series, SeriesShape};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -13,17 +13,17 @@ const DASHES: [&str; 6] = ["3 4", "none", "12 5", "12 4 3 4", "6 3", "20 4"];
 /// A chart, whose panels share their series.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Figure {
+pub(super) struct ReportFigure {
     /// The label of each series, and the words that it appends to a panel's data query.
     series: Vec<(String, String)>,
-    panels: Vec<Panel>,
+    panels: Vec<FigurePanel>,
     /// Makes each series a curve over its rows. Otherwise it is one bar.
     curves: Option<CurveStyle>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Panel {
+struct FigurePanel {
     /// At most two lines.
     title: String,
     /// The data query that selects the panel's rows. Each series appends its own words.
@@ -66,9 +66,9 @@ struct Values<'a> {
     points: Vec<(f64, Estimate)>,
 }
 
-impl Figure {
+impl ReportFigure {
     /// Renders the figure as SVG, and appends the claims that the data does not support to `refuted`.
-    pub(super) fn render(&self, data: &Data, refuted: &mut Vec<String>) -> Result<String, String> {
+    pub(super) fn render(&self, data: &StudyData, refuted: &mut Vec<String>) -> Result<String, String> {
         let all = self.panels.iter().map(|panel| Ok((panel, self.values(panel, data)?)));
         let all: Vec<_> = all.collect::<Result<_, String>>()?;
         let mut drawn = Vec::new();
@@ -92,10 +92,10 @@ impl Figure {
                 None => panel.bars(values, axis, drawn.is_empty()),
             });
         }
-        Ok(chart::svg(&drawn, "", Medium::Slide))
+        Ok(chart::svg(&drawn, "", DisplayMedium::Slide))
     }
 
-    fn values(&self, panel: &Panel, data: &Data) -> Result<Vec<Values<'_>>, String> {
+    fn values(&self, panel: &FigurePanel, data: &StudyData) -> Result<Vec<Values<'_>>, String> {
         let point = |row: &&Value| {
             let x = self.curves.as_ref().map(|style| estimate(row, &style.x)).transpose()?;
             Ok((x.map_or(0.0, |x| x.mean), estimate(row, &panel.metric)?))
@@ -124,7 +124,7 @@ impl Figure {
     }
 }
 
-impl Panel {
+impl FigurePanel {
     fn curves(&self, values: &[Values<'_>], y: Axis, style: &CurveStyle) -> chart::Panel {
         let scaled = |value: f64| if style.logarithmic { value.log10() } else { value };
         let point = |(number, &(x, value)): (usize, &(f64, Estimate))| Point {
@@ -143,7 +143,7 @@ impl Panel {
             title,
             x,
             y,
-            shape: Shape::Lines,
+            shape: SeriesShape::Lines,
             series: series.collect(),
             event: style.event.clone(),
         }
@@ -169,7 +169,7 @@ impl Panel {
             title: self.title.clone(),
             x,
             y,
-            shape: Shape::Bars,
+            shape: SeriesShape::Bars,
             series: series.collect(),
             event: None,
         }

@@ -3,20 +3,22 @@
 //! No cost is fitted to the lab. Of the real run, the simulation uses only the workload, the length of each
 //! period, and the CPU time of the load generator. It omits the few devices that are powered off.
 
-use super::pairs::Host;
-use crate::study::experiment::{Experiment, Layout, READY_MS, Variant, significant};
+use super::pairs::HostLatencies;
+use crate::study::experiment::{Experiment, NodeLayout, READY_MS, Variant, significant};
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use sim::history::{ClientNo, Packet, Qos, Record, Version, What};
-use sim::measure::{Operations, Security};
-use sim::scenario::{Action, Backoff, ClientSpec, FaultKind, Phases, PublishSpec, Roams, WillSpec};
+use sim::history::{ClientIndex, EventKind, Packet, QoS, Record, Version};
+use sim::measure::{PerOperation, SecurityCosts};
+use sim::scenario::{
+    Action, Backoff, ClientSpec, FailoverPolicy, FaultKind, PhaseDurations, PublishSpec, WillSpec,
+};
 use std::collections::BTreeMap;
 
 const NODES: u32 = 3;
 const KILLED: NodeId = NodeId(1);
-const QOS: Qos = Qos::AtLeastOnce;
+const QOS: QoS = QoS::AtLeastOnce;
 /// The subscribers have logged in by then, and the devices begin.
 const LOGINS_FROM_MS: u64 = READY_MS + 5_000;
 /// Long enough that the scripted reconnect after the kill comes first.
@@ -27,14 +29,14 @@ const PAYLOAD_BYTES: u32 = 12;
 
 /// The output of `bench --lab --lab-json`.
 #[derive(Deserialize)]
-pub(super) struct RealLab {
+pub(super) struct LabMeasurements {
     devices: u32,
     rooms: u32,
     /// The time between two readings of a device.
     interval_ms: u64,
-    logins: Period,
-    steady: Period,
-    failover: Period,
+    logins: CpuPeriod,
+    steady: CpuPeriod,
+    failover: CpuPeriod,
     /// The CPU time of all reconnects in the load generator. Its single thread runs the handshakes one after
     /// the other, and reads the first CONNACK only after the last of them.
     client_cpu_ms: u64,
@@ -43,22 +45,26 @@ pub(super) struct RealLab {
 }
 
 #[derive(Deserialize)]
-struct Period {
+struct CpuPeriod {
     length_ms: u64,
     /// The CPU time of all running nodes.
     cpu_ms: u64,
 }
 
-impl Period {
+impl CpuPeriod {
     /// The length in the simulation, which counts CPU time by whole seconds.
     fn simulated_ms(&self) -> u64 {
         ((self.length_ms + 500) / 1_000).max(1) * 1_000
     }
 }
 
-impl RealLab {
+impl LabMeasurements {
     /// Returns a row with the real and the predicted value of each quantity.
-    pub(super) fn compare(&self, host: &Host, costs: (Operations, Security)) -> Result<Vec<Value>, String> {
+    pub(super) fn compare(
+        &self,
+        host: &HostLatencies,
+        costs: (PerOperation, SecurityCosts),
+    ) -> Result<Vec<Value>, String> {
         if self.devices == 0 || [self.interval_ms, self.steady.length_ms, self.steady.cpu_ms].contains(&0) {
             return Err("real-lab.json is incomplete; run ci/study".to_owned());
         }
@@ -66,7 +72,7 @@ impl RealLab {
         let kill_ms = steady_ms + self.steady.simulated_ms();
         let (experiment, moved) = self.build(host, costs, kill_ms)?;
         let (outcome, measurements) = experiment.simulate()?;
-        let cpu_s = |from_ms: u64, period: &Period| {
+        let cpu_s = |from_ms: u64, period: &CpuPeriod| {
             let [from, seconds] = [from_ms, period.simulated_ms()].map(|ms| (ms / 1_000) as usize);
             let times = measurements.cpu_time.iter().flat_map(|node| node.iter().skip(from).take(seconds));
             times.sum::<Duration>().as_secs_f64()
@@ -100,15 +106,15 @@ impl RealLab {
     /// Returns the experiment, and the devices of the killed node.
     fn build(
         &self,
-        host: &Host,
-        (costs_us, security): (Operations, Security),
+        host: &HostLatencies,
+        (costs_us, security): (PerOperation, SecurityCosts),
         kill_ms: u64,
-    ) -> Result<(Experiment, Vec<ClientNo>), String> {
+    ) -> Result<(Experiment, Vec<ClientIndex>), String> {
         let end_ms = kill_ms + self.failover.simulated_ms();
-        let layout = Layout::new(Variant::named("ownership")?, NODES, 0, host.costs(costs_us));
+        let layout = NodeLayout::new(Variant::named("ownership")?, NODES, 0, host.costs(costs_us));
         let mut experiment = Experiment::new(&layout, 0, end_ms, 0);
         experiment.environment.security = Some(security);
-        experiment.scenario.phases = Phases { safety_ms: end_ms, liveness_ms: 0, until_led: false };
+        experiment.scenario.phases = PhaseDurations { safety_ms: end_ms, liveness_ms: 0, until_led: false };
         experiment.scenario.fault(kill_ms, end_ms, FaultKind::Kill { node: KILLED });
         let mut subscriber = |role: &str, number: u32, is_durable: bool, filters: &[&str]| {
             let client =
@@ -135,7 +141,7 @@ impl RealLab {
     }
 
     /// Returns the device if it is at the killed node.
-    fn add_device(&self, experiment: &mut Experiment, number: u32, kill_ms: u64) -> Option<ClientNo> {
+    fn add_device(&self, experiment: &mut Experiment, number: u32, kill_ms: u64) -> Option<ClientIndex> {
         let spread = |total: u64| total * u64::from(number) / u64::from(self.devices);
         let topic = |name: &str| format!("lab/room-{}/device-{number}/{name}", spread(self.rooms.into()));
         let (login_ms, end_ms) = (LOGINS_FROM_MS + spread(self.logins.simulated_ms()), experiment.end_ms);
@@ -178,10 +184,10 @@ fn client_spec(role: &str, number: u32, is_durable: bool) -> ClientSpec {
     spec.nodes = (0..NODES).map(|attempt| NodeId((number + attempt * step) % NODES + 1)).collect();
     (spec.conduct.backoff, spec.conduct.patience_ms) = (BACKOFF, CONNECT_TIMEOUT_MS);
     let connect_at = Some(Instant::from_millis(READY_MS));
-    ClientSpec { connect_at, roams: Roams::Next, keep_alive_s: KEEP_ALIVE_S, ..spec }
+    ClientSpec { connect_at, failover: FailoverPolicy::Next, keep_alive_s: KEEP_ALIVE_S, ..spec }
 }
 
-fn add_client(experiment: &mut Experiment, spec: ClientSpec, reconnect_ms: u64) -> ClientNo {
+fn add_client(experiment: &mut Experiment, spec: ClientSpec, reconnect_ms: u64) -> ClientIndex {
     let node = spec.nodes[0];
     let client = experiment.client(node.0 - 1, spec);
     if node == KILLED {
@@ -197,18 +203,18 @@ fn reconnect_ms(kill_ms: u64) -> u64 {
 }
 
 /// The sorted times from the kill to the PUBACK of each moved device's first new reading.
-fn outages_ms(records: &[Record], moved: &[ClientNo], kill_ms: u64) -> Result<Vec<u64>, String> {
+fn outages_ms(records: &[Record], moved: &[ClientIndex], kill_ms: u64) -> Result<Vec<u64>, String> {
     let mut awaited = BTreeMap::new();
     awaited.extend(moved.iter().map(|client| (*client, None)));
     let mut outages_ms = Vec::new();
     for record in records.iter().filter(|record| record.at.as_millis() > reconnect_ms(kill_ms)) {
-        match &record.what {
-            What::Sent { client, packet: Packet::Publish(publish), .. }
+        match &record.kind {
+            EventKind::Sent { client, packet: Packet::Publish(publish), .. }
                 if !publish.dup && publish.topic.ends_with("reading") =>
             {
                 awaited.entry(*client).and_modify(|id: &mut Option<u16>| *id = id.or(Some(publish.id)));
             }
-            What::Received { client, packet: Packet::PubAck(ack), .. }
+            EventKind::Received { client, packet: Packet::PubAck(ack), .. }
                 if awaited.get(client) == Some(&Some(ack.id)) =>
             {
                 awaited.remove(client);

@@ -19,10 +19,10 @@ mod validation;
 pub use pages::render;
 
 use crate::study::compare;
-use crate::study::deployment::{Deployment, Request};
-use crate::study::experiment::{Costs, json_lines, read_costs};
+use crate::study::deployment::{ComparisonOptions, Deployment};
+use crate::study::experiment::{CpuCosts, json_lines, read_costs};
 use data::{EXPERIMENTS, REPORT, read_json, write};
-use sim::measure::{Operations, Security};
+use sim::measure::{PerOperation, SecurityCosts};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -41,27 +41,27 @@ const EXAMPLE_CLIENTS_MAX: u64 = 1_000;
 
 /// A step of the study. It reads the files of earlier steps.
 #[derive(Debug)]
-pub struct Part {
+pub struct StudyStep {
     /// The name for `--only`.
     pub name: &'static str,
-    run: fn(&mut Study<'_>) -> Result<(), String>,
+    run: fn(&mut StudyRunner<'_>) -> Result<(), String>,
 }
 
-impl Part {
+impl StudyStep {
     /// All parts, in order.
-    pub(crate) const ALL: [Part; 12] = [
-        Part { name: "calibration", run: |study| study.calibration() },
-        Part { name: "capacity", run: |study| study.capacity() },
-        Part { name: "balance", run: |study| study.balance() },
-        Part { name: "security", run: |study| study.security() },
-        Part { name: "lab", run: |study| study.lab() },
-        Part { name: "experiments", run: |study| study.experiments() },
-        Part { name: "timeline", run: |study| study.timeline() },
-        Part { name: "comparison", run: |study| study.comparison() },
-        Part { name: "restore", run: |study| study.restore() },
-        Part { name: "deployments", run: |study| study.deployments() },
-        Part { name: "campus", run: |study| study.campus() },
-        Part { name: "pages", run: |study| study.pages() },
+    pub(crate) const ALL: [StudyStep; 12] = [
+        StudyStep { name: "calibration", run: |study| study.calibration() },
+        StudyStep { name: "capacity", run: |study| study.capacity() },
+        StudyStep { name: "balance", run: |study| study.balance() },
+        StudyStep { name: "security", run: |study| study.security() },
+        StudyStep { name: "lab", run: |study| study.lab() },
+        StudyStep { name: "experiments", run: |study| study.experiments() },
+        StudyStep { name: "timeline", run: |study| study.timeline() },
+        StudyStep { name: "comparison", run: |study| study.comparison() },
+        StudyStep { name: "restore", run: |study| study.restore() },
+        StudyStep { name: "deployments", run: |study| study.deployments() },
+        StudyStep { name: "campus", run: |study| study.campus() },
+        StudyStep { name: "pages", run: |study| study.pages() },
     ];
 }
 
@@ -69,33 +69,33 @@ impl Part {
 ///
 /// # Errors
 /// If a file cannot be read or written, a simulation fails, or the data contradicts a claim of the report.
-pub fn run(part: &Part, root: &Path, jobs: usize, done: &mut dyn FnMut()) -> Result<(), String> {
+pub fn run(part: &StudyStep, root: &Path, jobs: usize, done: &mut dyn FnMut()) -> Result<(), String> {
     if !root.join(REPORT).is_dir() {
         return Err(format!(
             "there is no directory {REPORT}; run this command in the root of the repository"
         ));
     }
-    (part.run)(&mut Study { root, jobs, done })
+    (part.run)(&mut StudyRunner { root, jobs, done })
 }
 
 /// Fits the cost model to the output of `bench --calibrate`. Also returns a table of the residuals.
-pub(crate) fn fit(measurements: &str, jobs: usize) -> Result<(Costs, String), String> {
-    let real: pairs::RealNodes = serde_json::from_str(measurements)
+pub(crate) fn fit(measurements: &str, jobs: usize) -> Result<(CpuCosts, String), String> {
+    let real: pairs::CalibrationResults = serde_json::from_str(measurements)
         .map_err(|error| format!("the measurements are not those of `bench --calibrate`: {error}"))?;
     let (costs, residuals) = calibration::fit(&real.validated()?, jobs, &mut || {})?;
     Ok((costs, calibration::table(&residuals)))
 }
 
-struct Study<'a> {
+struct StudyRunner<'a> {
     root: &'a Path,
     jobs: usize,
     done: &'a mut dyn FnMut(),
 }
 
-impl Study<'_> {
+impl StudyRunner<'_> {
     fn calibration(&mut self) -> Result<(), String> {
         let (costs, residuals) = calibration::fit(&self.real_nodes()?, self.jobs, self.done)?;
-        write(&self.root.join(COSTS), &Costs::from(costs.cpu_us).to_json())?;
+        write(&self.root.join(COSTS), &CpuCosts::from(costs.cpu_us).to_json())?;
         self.store("costs", &costs.to_json())?;
         self.store("calibration", &json_lines(&residuals)?)
     }
@@ -117,7 +117,7 @@ impl Study<'_> {
     }
 
     fn lab(&mut self) -> Result<(), String> {
-        let lab: lab::RealLab = read_json(&data::path(self.root, "real-lab"))?;
+        let lab: lab::LabMeasurements = read_json(&data::path(self.root, "real-lab"))?;
         let rows = lab.compare(&self.real_nodes()?.host, self.secured_costs()?)?;
         (self.done)();
         self.store("lab", &json_lines(&rows)?)
@@ -185,12 +185,12 @@ impl Study<'_> {
             let model = self.deployment(name)?;
             model.with_clients(model.size().min(EXAMPLE_CLIENTS_MAX))
         };
-        let request = Request {
+        let request = ComparisonOptions {
             deployments: EXAMPLES.into_iter().map(scaled).collect::<Result<_, _>>()?,
             seeds: Some(LARGE_RUN_SEEDS),
             costs_us: Some(self.costs_us()?.into()),
             jobs: self.jobs,
-            ..Request::default()
+            ..ComparisonOptions::default()
         };
         let comparison = request.run(&mut |_, _| (self.done)())?;
         self.store("deployments", &comparison.to_json()?)
@@ -214,15 +214,15 @@ impl Study<'_> {
         }
     }
 
-    fn real_nodes(&self) -> Result<pairs::RealNodes, String> {
-        read_json::<pairs::RealNodes>(&data::path(self.root, "real-nodes"))?.validated()
+    fn real_nodes(&self) -> Result<pairs::CalibrationResults, String> {
+        read_json::<pairs::CalibrationResults>(&data::path(self.root, "real-nodes"))?.validated()
     }
 
-    fn costs_us(&self) -> Result<Operations, String> {
+    fn costs_us(&self) -> Result<PerOperation, String> {
         Ok(read_costs(&self.root.join(COSTS))?.cpu_us)
     }
 
-    fn secured_costs(&self) -> Result<(Operations, Security), String> {
+    fn secured_costs(&self) -> Result<(PerOperation, SecurityCosts), String> {
         Ok((self.costs_us()?, security::costs(&self.real_nodes()?.security)?))
     }
 

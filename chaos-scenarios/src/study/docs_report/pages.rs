@@ -7,11 +7,11 @@
 //! loses 8.8<!-- node-lost flooding: lost_percent --> %
 //! ```
 
-use super::data::{self, Data, REPORT, format_number, read, read_json};
-use super::figure::Figure;
+use super::data::{self, REPORT, StudyData, format_number, read, read_json};
+use super::figure::ReportFigure;
 use super::validation;
 use crate::study::compare;
-use crate::study::deployment::Comparison;
+use crate::study::deployment::ComparisonResults;
 use crate::study::experiment::Table;
 use quorate_common::table::{self, Column};
 use std::collections::BTreeMap;
@@ -30,9 +30,9 @@ const FAULT_TABLES: [usize; 2] = [6, 11];
 /// # Errors
 /// If a file is missing or malformed, or a query has no result.
 pub fn render(root: &Path) -> Result<(BTreeMap<PathBuf, String>, Vec<String>), String> {
-    let (dir, mut data) = (root.join(REPORT), Data::read(root)?);
+    let (dir, mut data) = (root.join(REPORT), StudyData::read(root)?);
     data.0.insert("errors", validation::errors(&data)?);
-    let figures: BTreeMap<String, Figure> = toml::from_str(&read(&dir.join("figures.toml"))?)
+    let figures: BTreeMap<String, ReportFigure> = toml::from_str(&read(&dir.join("figures.toml"))?)
         .map_err(|error| format!("figures.toml: {error}"))?;
     let (mut files, mut refuted, mut sections) = (BTreeMap::new(), Vec::new(), tables(root)?);
     sections.push(("held-out".to_owned(), validation::table(&data)?));
@@ -60,7 +60,7 @@ pub fn render(root: &Path) -> Result<(BTreeMap<PathBuf, String>, Vec<String>), S
 
 fn tables(root: &Path) -> Result<Vec<(String, String)>, String> {
     let comparison = compare::tables(&read_json::<Vec<_>>(&data::path(root, "comparison"))?);
-    let examples: Comparison = read_json(&data::path(root, "deployments"))?;
+    let examples: ComparisonResults = read_json(&data::path(root, "deployments"))?;
     let verdicts =
         examples.verdicts().into_iter().map(|(heading, text)| format!("**{heading}.**\n{text}\n\n"));
     let sections = [("comparison", fault_table(&comparison)?), ("verdicts", verdicts.collect())];
@@ -87,7 +87,7 @@ fn fault_table(tables: &[Table]) -> Result<String, String> {
     Ok(table::Table::new(&[Column::LEFT, Column::RIGHT], rows).markdown())
 }
 
-fn fill_numbers(text: &str, data: &Data) -> Result<String, String> {
+fn fill_numbers(text: &str, data: &StudyData) -> Result<String, String> {
     let mut pieces = text.split("<!-- ");
     let mut filled = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {

@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use std::io::Read as _;
 
 /// The values of each metric in the runs of one combination of parameters.
-type Values = BTreeMap<String, Vec<f64>>;
+type MetricValues = BTreeMap<String, Vec<f64>>;
 
 pub(super) fn parse(text: &str) -> Result<Vec<Value>, String> {
     let mut reader = csv::Reader::from_reader(text.as_bytes().take(text.len() as u64));
     let header = reader.headers().map_err(|error| error.to_string())?.clone();
     let seed =
         header.iter().position(|name| matches!(name, "seed" | "round")).ok_or("no column is `seed`")?;
-    let mut groups: Vec<(Map<String, Value>, Values)> = Vec::new();
+    let mut groups: Vec<(Map<String, Value>, MetricValues)> = Vec::new();
     for record in reader.records() {
         let record = record.map_err(|error| error.to_string())?;
         let (mut parameters, mut metrics) = (Map::new(), BTreeMap::new());
@@ -31,13 +31,13 @@ pub(super) fn parse(text: &str) -> Result<Vec<Value>, String> {
         metrics.extend(loss_in_seconds(&parameters, &metrics).into_iter().flatten());
         let group = groups.iter().position(|(known, _)| *known == parameters).unwrap_or(groups.len());
         if group == groups.len() {
-            groups.push((parameters, Values::new()));
+            groups.push((parameters, MetricValues::new()));
         }
         for (name, value) in metrics {
             groups[group].1.entry(name.to_owned()).or_default().push(value);
         }
     }
-    let row = |(mut row, values): (Map<String, Value>, Values)| {
+    let row = |(mut row, values): (Map<String, Value>, MetricValues)| {
         let estimates = values.into_iter().map(|(name, values)| (name, json!(Estimate::of(&values))));
         row.insert("estimates".to_owned(), estimates.collect());
         Value::Object(row)

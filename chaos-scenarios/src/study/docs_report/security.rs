@@ -1,9 +1,9 @@
 //! The CPU time of TLS and of logins on real nodes, and the model's costs that follow from it.
 
-use crate::study::experiment::{Estimate, Estimated, Metric, Sample, significant};
+use crate::study::experiment::{Estimate, EstimatedRow, Metric, RunSample, significant};
 use broker_core::time::Instant;
 use serde_json::{Value, json};
-use sim::measure::Security;
+use sim::measure::SecurityCosts;
 
 const OPERATIONS: [&str; 6] =
     ["connect", "tls-connect", "first-login", "cached-login", "message", "tls-message"];
@@ -11,21 +11,22 @@ const OPERATIONS: [&str; 6] =
 const SOCKET_CALLS_PER_MESSAGE: f64 = 2.0;
 
 /// Estimates each operation from the `rounds` of `bench --calibrate`.
-pub(super) fn rows(rounds: &[Value]) -> Result<Vec<Estimated<Value>>, String> {
+pub(super) fn rows(rounds: &[Value]) -> Result<Vec<EstimatedRow<Value>>, String> {
     let estimate = |operation| {
         let times_us = times_us(rounds, operation)?;
-        let samples: Vec<Sample> = times_us.iter().map(|us| Sample::from([(Metric::CpuUs, *us)])).collect();
+        let samples: Vec<RunSample> =
+            times_us.iter().map(|us| RunSample::from([(Metric::CpuUs, *us)])).collect();
         let cpu_ms = significant(Estimate::of(&times_us).mean / 1e3, 3);
-        Ok(Estimated::new(json!({ "operation": operation, "cpu_ms": cpu_ms }), &samples))
+        Ok(EstimatedRow::new(json!({ "operation": operation, "cpu_ms": cpu_ms }), &samples))
     };
     OPERATIONS.into_iter().map(estimate).collect()
 }
 
 /// The surplus of each secured operation over its plain counterpart. Noise cannot make it negative.
-pub(super) fn costs(rounds: &[Value]) -> Result<Security, String> {
+pub(super) fn costs(rounds: &[Value]) -> Result<SecurityCosts, String> {
     let mean = |operation| times_us(rounds, operation).map(|times| Estimate::of(&times).mean);
     let surplus = |secured, plain| Ok::<f64, String>((mean(secured)? - mean(plain)?).max(0.0));
-    Ok(Security {
+    Ok(SecurityCosts {
         handshake_us: surplus("tls-connect", "connect")?,
         socket_call_us: surplus("tls-message", "message")? / SOCKET_CALLS_PER_MESSAGE,
         first_login_us: surplus("first-login", "connect")?,
@@ -43,13 +44,13 @@ fn times_us(rounds: &[Value], operation: &str) -> Result<Vec<f64>, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Instant, Security, costs, json};
-    use crate::study::experiment::{Costs, Experiment, Layout, READY_MS, Variant};
+    use super::{Instant, SecurityCosts, costs, json};
+    use crate::study::experiment::{CpuCosts, Experiment, NodeLayout, READY_MS, Variant};
     use sim::history::Version;
     use sim::scenario::{ClientSpec, FaultKind};
     use std::time::Duration;
 
-    const COSTS: Security = Security {
+    const COSTS: SecurityCosts = SecurityCosts {
         handshake_us: 100.0,
         socket_call_us: 0.0,
         first_login_us: 30_000.0,
@@ -58,8 +59,9 @@ mod tests {
     };
 
     /// All clients connect at once to the first node, which is down from 3 s to 4 s. Only security costs time.
-    fn restart(architecture: &str, clients: u32, security: Security) -> Experiment {
-        let layout = Layout::new(Variant::named(architecture).expect("it exists"), 3, 0, Costs::default());
+    fn restart(architecture: &str, clients: u32, security: SecurityCosts) -> Experiment {
+        let layout =
+            NodeLayout::new(Variant::named(architecture).expect("it exists"), 3, 0, CpuCosts::default());
         let mut experiment = Experiment::new(&layout, 0, READY_MS + 6_000, 0);
         experiment.environment.security = Some(security);
         for client in 0..clients {
@@ -83,13 +85,14 @@ mod tests {
         assert_eq!(cpu_us("centralized", COSTS), 30_100 + 30_100);
         assert_eq!(cpu_us("routes", COSTS), 30_100 + 110);
         let logins_charged_from = Instant::from_millis(READY_MS + 1_000);
-        assert_eq!(cpu_us("routes", Security { logins_charged_from, ..COSTS }), 110);
+        assert_eq!(cpu_us("routes", SecurityCosts { logins_charged_from, ..COSTS }), 110);
     }
 
     #[test]
     fn connections_beyond_the_backlog_wait_for_a_retransmission() {
-        let observation =
-            restart("routes", 1_300, Security { first_login_us: 0.0, ..COSTS }).run().expect("the run ends");
+        let observation = restart("routes", 1_300, SecurityCosts { first_login_us: 0.0, ..COSTS })
+            .run()
+            .expect("the run ends");
         let connected_within = |ms| {
             let first = observation.clients.iter().filter_map(|log| log.connections.first());
             first.filter(|(opened, _)| opened.as_millis() < READY_MS + ms).count()

@@ -1,7 +1,7 @@
 //! Follows the deliveries of an experiment file second by second.
 
-use crate::study::experiment::{Costs, Estimate, Observation, run_seeds};
-use crate::study::sweep::{Axis, Plan, Point};
+use crate::study::experiment::{CpuCosts, Estimate, IndexedHistory, run_seeds};
+use crate::study::sweep::{Axis, SweepPlan, SweepPoint};
 use broker_core::time::Instant;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -11,17 +11,17 @@ const ARCHITECTURES: [&str; 3] = ["flooding", "routes", "ownership"];
 /// Returns a row for each architecture and second. Each message of `file` must have one subscriber.
 pub(super) fn measure(
     file: &Path,
-    costs: Costs,
+    costs: CpuCosts,
     seeds: u64,
     jobs: usize,
     done: &mut dyn FnMut(),
 ) -> Result<Vec<Value>, String> {
     let axis = Axis::parse(&format!("architecture={}", ARCHITECTURES.join(",")))?;
-    let plan = Plan::read(&[file.to_owned()], &[axis], costs)?;
+    let plan = SweepPlan::read(&[file.to_owned()], &[axis], costs)?;
     if plan.points.len() != ARCHITECTURES.len() {
         return Err(format!("{}: a timeline can vary only the architecture", file.display()));
     }
-    let run = |point: &Point, seed| {
+    let run = |point: &SweepPoint, seed| {
         let experiment = point.experiment(seed);
         let (observation, times_ms) =
             (experiment.run()?, (experiment.start_ms..=experiment.end_ms).step_by(1_000));
@@ -41,7 +41,7 @@ pub(super) fn measure(
 }
 
 /// The readings that were produced until `time`, and those that had arrived.
-fn totals(observation: &Observation, time: Instant) -> (f64, f64) {
+fn totals(observation: &IndexedHistory, time: Instant) -> (f64, f64) {
     let messages = observation.clients.iter().flat_map(|log| &log.messages);
     let produced = messages.filter(|message| message.produced.is_some_and(|at| at <= time));
     let arrived =

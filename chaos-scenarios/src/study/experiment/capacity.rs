@@ -2,14 +2,14 @@
 //! so that one host can saturate several real nodes.
 
 use super::layout::{Experiment, READY_MS};
-use super::observation::Observation;
+use super::observation::IndexedHistory;
 use broker_core::extension::RoutingOptions;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use sans_io_sim::Rng;
-use sim::history::{Qos, Version};
-use sim::measure::Environment;
-use sim::scenario::{Action, ClientSpec, FaultKind, Phases, PublishSpec};
+use sim::history::{QoS, Version};
+use sim::measure::MeasurementEnvironment;
+use sim::scenario::{Action, ClientSpec, FaultKind, PhaseDurations, PublishSpec};
 
 /// The CPU time of a node, and its period.
 const QUOTA: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(20));
@@ -38,7 +38,7 @@ impl Experiment {
         scenario.steps.clear();
         scenario.acl.clear();
         scenario.faults.retain(|fault| matches!(fault.kind, FaultKind::Configure { .. }));
-        scenario.phases = Phases { safety_ms: END_MS, liveness_ms: 0, until_led: false };
+        scenario.phases = PhaseDurations { safety_ms: END_MS, liveness_ms: 0, until_led: false };
         scenario.topology.nodes.retain(|spec| !spec.joins);
         // A closed loop over a distance would measure the round trip.
         for latency_us in [&mut scenario.topology.latency_us, &mut scenario.topology.peers.latency_us] {
@@ -56,7 +56,8 @@ impl Experiment {
             .parameters()
             .iter()
             .for_each(|(name, value)| routing.set_parameter(name, *value));
-        self.environment = Environment { cpu: Some(cpu), routing, ..Environment::default() };
+        self.environment =
+            MeasurementEnvironment { cpu: Some(cpu), routing, ..MeasurementEnvironment::default() };
         (self.start_ms, self.end_ms) = (READY_MS, END_MS);
         let salt = Rng::from_seed(self.scenario.seed).next_u64();
         for pair in 0..nodes.len() * PAIRS_PER_NODE {
@@ -83,14 +84,14 @@ impl Experiment {
         let publisher = add(ClientSpec::clean(&format!("p{name}"), Version::V311), pair);
         let subscriber = add(ClientSpec::durable(&format!("s{name}"), Version::V311), pair + distance);
         let publish =
-            PublishSpec { payload_bytes: Some(PAYLOAD_BYTES), ..PublishSpec::new(&topic, Qos::AtLeastOnce) };
-        self.subscribe(ready, subscriber, topic, Qos::AtLeastOnce);
+            PublishSpec { payload_bytes: Some(PAYLOAD_BYTES), ..PublishSpec::new(&topic, QoS::AtLeastOnce) };
+        self.subscribe(ready, subscriber, topic, QoS::AtLeastOnce);
         self.step(Instant::from_millis(BEGIN_MS), publisher, Action::Publish(publish.clone()));
         self.environment.closed_loop.insert(subscriber, (publisher, publish));
     }
 }
 
-impl Observation {
+impl IndexedHistory {
     /// The deliveries a second of an experiment that [`Experiment::saturated`] returned.
     pub(crate) fn capacity_per_s(&self) -> Result<f64, String> {
         // A pair whose first message precedes its subscription stays idle.
@@ -108,14 +109,14 @@ impl Observation {
 
 #[cfg(test)]
 mod tests {
-    use crate::study::experiment::{Experiment, FaultClass, FaultTarget, Layout, READY_MS, Variant};
-    use sim::measure::Operations;
+    use crate::study::experiment::{Experiment, FaultClass, FaultTarget, NodeLayout, READY_MS, Variant};
+    use sim::measure::PerOperation;
 
     /// Only packets cost time. A QoS 1 message takes four, so the quota allows 1,000 messages a second.
     #[test]
     fn capacity_ignores_distances_and_faults() {
-        let costs = Operations { packets: 25.0, ..Operations::default() }.into();
-        let layout = Layout::new(Variant::named("centralized").unwrap(), 3, 500, costs);
+        let costs = PerOperation { packets: 25.0, ..PerOperation::default() }.into();
+        let layout = NodeLayout::new(Variant::named("centralized").unwrap(), 3, 500, costs);
         let mut experiment = Experiment::new(&layout, 0, READY_MS + 9_000, 0);
         experiment.inject(FaultClass::NodeLost, &FaultTarget::first(&layout), READY_MS, READY_MS + 9_000);
         let capacity = experiment.saturated().unwrap().run().unwrap().capacity_per_s().unwrap();

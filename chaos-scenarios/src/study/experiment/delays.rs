@@ -4,13 +4,13 @@
 use super::estimate::Percentiles;
 use super::layout::Experiment;
 use super::metric::Metric;
-use super::observation::Observation;
+use super::observation::IndexedHistory;
 use broker_core::time::Instant;
-use sim::history::ClientNo;
-use sim::scenario::{Action, When};
+use sim::history::ClientIndex;
+use sim::scenario::{Action, Trigger};
 use std::ops::Range;
 
-impl Observation {
+impl IndexedHistory {
     /// The longest delay, and the number and the latency of the deliveries in the second half of the run.
     pub(crate) fn delays(&self, experiment: &Experiment) -> [Option<(Metric, f64)>; 4] {
         let (absences, wan) = (absences(experiment), &experiment.environment.wan);
@@ -28,7 +28,7 @@ impl Observation {
                     longest_us = longest_us.max(Some(latency_us));
                     if produced.as_millis() >= experiment.midpoint_ms() {
                         steady_us.push(latency_us);
-                        let is_local = wan.site_at(ClientNo(publisher as u32), produced)
+                        let is_local = wan.site_at(ClientIndex(publisher as u32), produced)
                             == wan.site_at(first.client, first.at);
                         local_us.extend(is_local.then_some(latency_us));
                     }
@@ -49,7 +49,7 @@ impl Observation {
 pub(super) fn absences(experiment: &Experiment) -> Vec<Vec<Range<Instant>>> {
     let mut absences = vec![Vec::new(); experiment.scenario.clients.len()];
     for step in &experiment.scenario.steps {
-        let When::At(at) = step.when else { continue };
+        let Trigger::At(at) = step.when else { continue };
         let periods = &mut absences[step.client.index()];
         if matches!(step.action, Action::Disconnect(_)) {
             periods.push(at..Instant::from_nanos(u64::MAX));

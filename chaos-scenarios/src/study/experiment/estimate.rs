@@ -1,6 +1,6 @@
 //! Percentiles within a run, and confidence intervals over runs.
 
-use super::metric::{Metric, Sample};
+use super::metric::{Metric, RunSample};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -31,11 +31,11 @@ pub(crate) struct Estimate {
     pub(crate) margin: Option<f64>,
 }
 
-pub(crate) type Estimates = BTreeMap<Metric, Estimate>;
+pub(crate) type MetricEstimates = BTreeMap<Metric, Estimate>;
 
 /// A row of results, with the estimates over its seeds.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Estimated<R> {
+pub struct EstimatedRow<R> {
     /// The setting and its figures.
     #[serde(flatten)]
     pub row: R,
@@ -43,12 +43,12 @@ pub struct Estimated<R> {
     #[serde(default)]
     pub(crate) runs: usize,
     #[serde(default)]
-    pub(crate) estimates: Estimates,
+    pub(crate) estimates: MetricEstimates,
 }
 
-impl<R> Estimated<R> {
-    pub(crate) fn new(row: R, samples: &[Sample]) -> Self {
-        Estimated { row, runs: samples.len(), estimates: estimates(samples) }
+impl<R> EstimatedRow<R> {
+    pub(crate) fn new(row: R, samples: &[RunSample]) -> Self {
+        EstimatedRow { row, runs: samples.len(), estimates: estimates(samples) }
     }
 }
 
@@ -76,7 +76,7 @@ impl Estimate {
 }
 
 /// Estimates each metric from the samples that have it.
-pub(crate) fn estimates(samples: &[Sample]) -> Estimates {
+pub(crate) fn estimates(samples: &[RunSample]) -> MetricEstimates {
     let mut values: BTreeMap<Metric, Vec<f64>> = BTreeMap::new();
     for (metric, value) in samples.iter().flatten() {
         values.entry(*metric).or_default().push(*value);

@@ -1,6 +1,6 @@
 //! The faults under which architectures are compared.
 
-use super::layout::{Experiment, Layout};
+use super::layout::{Experiment, NodeLayout};
 use broker_core::ids::{NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 use sim::scenario::{Architecture, FaultKind};
@@ -88,7 +88,7 @@ pub(crate) struct FaultTarget {
 
 impl FaultTarget {
     /// The first nodes, and the last site.
-    pub(crate) fn first(layout: &Layout) -> Self {
+    pub(crate) fn first(layout: &NodeLayout) -> Self {
         FaultTarget { nodes: (1..=layout.nodes()).map(NodeId).collect(), site: layout.sites as usize - 1 }
     }
 }

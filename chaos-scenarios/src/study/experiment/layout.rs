@@ -1,15 +1,15 @@
 //! Places nodes and clients at sites, with the settings of a production node.
 
-use super::costs::Costs;
+use super::costs::CpuCosts;
 use super::site_map::SiteMap;
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
 use chaos_checkers::architectures::{self, Architecture};
-use sim::history::{ClientNo, FaultId, Qos, Subscription, Version};
-use sim::measure::{CpuModel, Environment};
+use sim::history::{ClientIndex, FaultId, QoS, Subscription, Version};
+use sim::measure::{CpuModel, MeasurementEnvironment};
 use sim::scenario::{
-    self, Action, Backoff, ClientSpec, Fault, FaultKind, Phases, Scenario, Span, Step, StepId, Weights, When,
-    Workload,
+    self, Action, Backoff, ClientSpec, Fault, FaultKind, OpWeights, PhaseDurations, RandomRange, Scenario,
+    ScriptStep, StepId, Trigger, Workload,
 };
 
 /// By this time a new cluster has balanced its leaders.
@@ -71,7 +71,7 @@ impl Variant {
 
 /// The nodes of a run and their sites.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Layout {
+pub(crate) struct NodeLayout {
     pub(crate) variant: Variant,
     pub(crate) architecture: scenario::Architecture,
     pub(crate) is_bridged: bool,
@@ -79,29 +79,29 @@ pub(crate) struct Layout {
     pub(crate) cluster_nodes: u32,
     pub(crate) sites: u32,
     /// The one-way latency between any two sites.
-    pub(crate) apart_ms: u64,
-    pub(crate) costs_us: Costs,
+    pub(crate) site_latency_ms: u64,
+    pub(crate) costs_us: CpuCosts,
 }
 
-impl Layout {
+impl NodeLayout {
     /// The map of sites that are all alike.
     pub(crate) fn uniform_map(&self) -> SiteMap {
         let node_sites = (0..self.nodes()).map(|index| self.site_of(index)).collect();
         let sites = (0..self.sites as usize).map(|site| (site, (site + 1).to_string())).collect();
-        SiteMap { sites, node_sites, apart_ms: self.apart_ms, ..SiteMap::default() }
+        SiteMap { sites, node_sites, site_latency_ms: self.site_latency_ms, ..SiteMap::default() }
     }
 
     /// A layout with one node at each site, or with three for the `bridged` variant.
-    pub(crate) fn new(variant: Variant, sites: u32, apart_ms: u64, costs_us: Costs) -> Self {
+    pub(crate) fn new(variant: Variant, sites: u32, site_latency_ms: u64, costs_us: CpuCosts) -> Self {
         let is_bridged = variant == Variant::BRIDGED;
         let cluster_nodes = if is_bridged { 3 } else { sites };
-        Layout {
+        NodeLayout {
             variant,
             architecture: variant.architecture().kind,
             is_bridged,
             cluster_nodes,
             sites,
-            apart_ms,
+            site_latency_ms,
             costs_us,
         }
     }
@@ -125,7 +125,7 @@ impl Layout {
 /// The input of one measured run.
 pub(crate) struct Experiment {
     pub(crate) scenario: Scenario,
-    pub(crate) environment: Environment,
+    pub(crate) environment: MeasurementEnvironment,
     /// The end of the warm-up. Earlier readings are not measured.
     pub(crate) start_ms: u64,
     /// The end of the workload.
@@ -140,11 +140,12 @@ pub(crate) struct Experiment {
 
 impl Experiment {
     /// Nodes with one core each, and no clients yet.
-    pub(crate) fn new(layout: &Layout, seed: u64, end_ms: u64, bridge_keep_alive_s: u16) -> Self {
+    pub(crate) fn new(layout: &NodeLayout, seed: u64, end_ms: u64, bridge_keep_alive_s: u16) -> Self {
         let mut scenario = Scenario::cluster("compare", seed, layout.nodes(), 1, 3);
         scenario.architecture = layout.architecture;
         layout.variant.architecture().set_placement(&mut scenario);
-        scenario.phases = Phases { safety_ms: end_ms + 1_000, liveness_ms: LIVENESS_MS, until_led: false };
+        scenario.phases =
+            PhaseDurations { safety_ms: end_ms + 1_000, liveness_ms: LIVENESS_MS, until_led: false };
         layout.costs_us.configure(&mut scenario.topology);
         crate::generate::generator::use_production_timers(&mut scenario);
         for node in &mut scenario.topology.nodes {
@@ -158,7 +159,7 @@ impl Experiment {
         let counted = Instant::from_millis(READY_MS)..Instant::from_millis(end_ms);
         let cpu =
             CpuModel { costs_us: layout.costs_us.cpu_us, quota: None, charged_from: counted.start, counted };
-        let mut environment = Environment { cpu: Some(cpu), ..Environment::default() };
+        let mut environment = MeasurementEnvironment { cpu: Some(cpu), ..MeasurementEnvironment::default() };
         let map = layout.uniform_map();
         environment.wan.node_sites.clone_from(&map.node_sites);
         let assigned = vec![0; layout.sites as usize];
@@ -173,7 +174,7 @@ impl Experiment {
             assigned,
         };
         experiment.add_uplinks(layout, bridge_keep_alive_s);
-        if layout.apart_ms > 0 && !layout.is_bridged {
+        if layout.site_latency_ms > 0 && !layout.is_bridged {
             experiment.delay_links(layout);
         }
         experiment
@@ -181,15 +182,16 @@ impl Experiment {
 
     /// Measures a finished `scenario`, whose clients start after [`READY_MS`]. Each node is a site, and each
     /// client is at the site of its first node.
-    pub(crate) fn of_scenario(scenario: Scenario, apart_ms: u64, costs: Costs) -> Self {
+    pub(crate) fn of_scenario(scenario: Scenario, site_latency_ms: u64, costs: CpuCosts) -> Self {
         let (end_ms, nodes) = (scenario.phases.safety_ms, &scenario.topology.nodes);
-        let mut experiment = Experiment::new(&Layout::new(Variant(0), 1, 0, costs), scenario.seed, end_ms, 0);
+        let mut experiment =
+            Experiment::new(&NodeLayout::new(Variant(0), 1, 0, costs), scenario.seed, end_ms, 0);
         let site = |client: &ClientSpec| nodes.iter().position(|it| it.node == client.nodes[0]).unwrap_or(0);
         experiment.environment.wan.node_sites = (0..nodes.len()).collect();
         experiment.environment.wan.client_sites = scenario.clients.iter().map(site).collect();
         let sites = nodes.iter().map(|spec| spec.node.to_string()).enumerate().collect();
         let node_sites = experiment.environment.wan.node_sites.clone();
-        let map = SiteMap { sites, node_sites, apart_ms, ..SiteMap::default() };
+        let map = SiteMap { sites, node_sites, site_latency_ms, ..SiteMap::default() };
         Experiment { scenario, map, ..experiment }
     }
 
@@ -205,7 +207,7 @@ impl Experiment {
     }
 
     /// Adds a client at `site`.
-    pub(crate) fn client(&mut self, site: u32, spec: ClientSpec) -> ClientNo {
+    pub(crate) fn client(&mut self, site: u32, spec: ClientSpec) -> ClientIndex {
         self.environment.wan.client_sites.push(site as usize);
         self.scenario.client(spec)
     }
@@ -227,9 +229,9 @@ impl Experiment {
     }
 
     /// Like [`Scenario::step`], in constant time.
-    pub(crate) fn step(&mut self, at: Instant, client: ClientNo, action: Action) {
+    pub(crate) fn step(&mut self, at: Instant, client: ClientIndex, action: Action) {
         let id = StepId(u32::try_from(self.scenario.steps.len()).expect("the number of steps is limited"));
-        self.scenario.steps.push(Step { id, when: When::At(at), client, action });
+        self.scenario.steps.push(ScriptStep { id, when: Trigger::At(at), client, action });
     }
 
     /// Like [`Scenario::fault`], in constant time.
@@ -239,12 +241,12 @@ impl Experiment {
         self.scenario.faults.push(Fault { id, from, until, kind });
     }
 
-    pub(crate) fn subscribe(&mut self, at: Instant, client: ClientNo, filter: String, qos: Qos) {
+    pub(crate) fn subscribe(&mut self, at: Instant, client: ClientIndex, filter: String, qos: QoS) {
         let filters = vec![Subscription::plain(filter, qos)];
         self.step(at, client, Action::Subscribe { filters, subscription_id: None });
     }
 
-    fn add_uplinks(&mut self, layout: &Layout, keep_alive_s: u16) {
+    fn add_uplinks(&mut self, layout: &NodeLayout, keep_alive_s: u16) {
         for site in 1..layout.sites {
             let mut spec =
                 ClientSpec { connect_at: None, keep_alive_s, ..ClientSpec::clean("", Version::V5) };
@@ -255,7 +257,7 @@ impl Experiment {
             self.scenario.fault(
                 0,
                 self.scenario.phases.safety_ms,
-                FaultKind::Latency { client, extra_ms: layout.apart_ms },
+                FaultKind::Latency { client, extra_ms: layout.site_latency_ms },
             );
             if layout.is_bridged {
                 let remote_nodes = u8::try_from(layout.cluster_nodes).expect("a site has few nodes");
@@ -264,11 +266,11 @@ impl Experiment {
         }
     }
 
-    fn delay_links(&mut self, layout: &Layout) {
+    fn delay_links(&mut self, layout: &NodeLayout) {
         if layout.nodes() <= layout.sites {
             let latency_us = &mut self.scenario.topology.peers.latency_us;
-            latency_us.min += layout.apart_ms * 1_000;
-            latency_us.max += layout.apart_ms * 1_000;
+            latency_us.min += layout.site_latency_ms * 1_000;
+            latency_us.max += layout.site_latency_ms * 1_000;
             return;
         }
         for from in 0..layout.nodes() {
@@ -276,7 +278,7 @@ impl Experiment {
                 let kind = FaultKind::PeerLatency {
                     from: NodeId(from + 1),
                     to: NodeId(to + 1),
-                    extra_ms: layout.apart_ms,
+                    extra_ms: layout.site_latency_ms,
                 };
                 self.scenario.fault(0, self.scenario.phases.safety_ms, kind);
             }
@@ -285,20 +287,20 @@ impl Experiment {
 }
 
 /// The QoS with this number.
-pub(crate) fn qos(number: u8) -> Qos {
+pub(crate) fn qos(number: u8) -> QoS {
     match number {
-        0 => Qos::AtMostOnce,
-        1 => Qos::AtLeastOnce,
-        _ => Qos::ExactlyOnce,
+        0 => QoS::AtMostOnce,
+        1 => QoS::AtLeastOnce,
+        _ => QoS::ExactlyOnce,
     }
 }
 
 /// A workload that publishes to `topic`, if there is one.
 pub(crate) fn periodic(
     topic: Option<String>,
-    qos: Qos,
+    qos: QoS,
     payload_bytes: u32,
-    pause_ms: Span,
+    pause_ms: RandomRange,
     time: std::ops::Range<Instant>,
 ) -> Workload {
     let weight = |wanted| u16::from(qos == wanted);
@@ -306,18 +308,18 @@ pub(crate) fn periodic(
         from: time.start,
         until: time.end,
         pause_ms,
-        weights: Weights {
-            publish_qos0: weight(Qos::AtMostOnce),
-            publish_qos1: weight(Qos::AtLeastOnce),
-            publish_qos2: weight(Qos::ExactlyOnce),
-            ..Weights::default()
+        weights: OpWeights {
+            publish_qos0: weight(QoS::AtMostOnce),
+            publish_qos1: weight(QoS::AtLeastOnce),
+            publish_qos2: weight(QoS::ExactlyOnce),
+            ..OpWeights::default()
         },
         topics: topic.into_iter().collect(),
         subscriptions: Vec::new(),
         initial: 0,
         subscription_ids: false,
-        payload_bytes: Span::exactly(payload_bytes.into()),
+        payload_bytes: RandomRange::exactly(payload_bytes.into()),
         expiry_percent: 0,
-        expiry_s: Span::default(),
+        expiry_s: RandomRange::default(),
     }
 }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The values of one run. A metric that does not apply to the run is absent.
-pub(crate) type Sample = BTreeMap<Metric, f64>;
+pub(crate) type RunSample = BTreeMap<Metric, f64>;
 
 /// A *reading* is a message that an application produced. Latencies count from then, and cover only the
 /// readings that arrived.
@@ -163,7 +163,7 @@ impl Metric {
         if shares.contains(&self) { 100.0 } else { f64::INFINITY }
     }
 
-    /// Pairs this metric with `value`, if there is one, as an entry of a [`Sample`].
+    /// Pairs this metric with `value`, if there is one, as an entry of a [`RunSample`].
     pub(crate) fn with(self, value: impl Into<Option<f64>>) -> Option<(Metric, f64)> {
         value.into().map(|value| (self, value))
     }

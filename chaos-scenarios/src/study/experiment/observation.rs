@@ -4,9 +4,9 @@ use super::layout::Experiment;
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::Instant;
 use broker_core::{TopicFilter, TopicName};
-use sim::history::{ClientNo, Closer, Packet, Qos, Tag, What};
-use sim::measure::{LinkBytes, Measurements, Operations, Reading};
-use sim::{Outcome, RunOptions, Stats};
+use sim::history::{ClientIndex, ClosedBy, EventKind, MessageId, Packet, QoS};
+use sim::measure::{LinkBytes, Measurements, PerOperation, Reading};
+use sim::{RunOptions, RunOutcome, RunStats};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -20,16 +20,16 @@ pub(crate) struct Message {
     pub(crate) produced: Option<Instant>,
     /// The time of the acknowledgement or, with QoS 0, of the transmission.
     pub(crate) accepted: Option<Instant>,
-    pub(crate) qos: Qos,
+    pub(crate) qos: QoS,
     /// The index in its publisher's `topics`, once the message is sent.
     pub(super) topic: Option<usize>,
-    pub(crate) arrivals: Vec<Arrival>,
+    pub(crate) arrivals: Vec<MessageArrival>,
 }
 
 /// A PUBLISH that a subscriber received. The arrivals of a message are sorted by client and time.
 #[derive(Clone, Copy)]
-pub(crate) struct Arrival {
-    pub(crate) client: ClientNo,
+pub(crate) struct MessageArrival {
+    pub(crate) client: ClientIndex,
     pub(crate) at: Instant,
     pub(super) is_retained: bool,
     /// Whether this is a QoS 2 retransmission, which the client discards if it has the original.
@@ -44,7 +44,7 @@ pub(crate) struct ClientLog {
     pub(crate) messages: Vec<Message>,
     /// The times of the readings that the client discarded although it was online.
     pub(super) discarded: Vec<Instant>,
-    pub(super) filters: BTreeMap<String, (TopicFilter, Qos)>,
+    pub(super) filters: BTreeMap<String, (TopicFilter, QoS)>,
     /// The time of the first SUBACK.
     pub(crate) subscribed: Option<Instant>,
     /// The start and end of each accepted connection.
@@ -56,7 +56,7 @@ pub(crate) struct ClientLog {
 
 /// The indexed history of a run.
 #[derive(Default)]
-pub(crate) struct Observation {
+pub(crate) struct IndexedHistory {
     pub(crate) clients: Vec<ClientLog>,
     /// The messages that were discarded because the buffer of an online publisher was full: those with QoS 0,
     /// and the others.
@@ -66,13 +66,13 @@ pub(crate) struct Observation {
     pub(crate) packets: BTreeMap<(NodeId, u64), u64>,
     /// Each stop of a node, in order.
     pub(crate) stops: Vec<(Instant, NodeId)>,
-    pub(crate) stats: Stats,
-    pub(crate) operations: Vec<Operations>,
+    pub(crate) stats: RunStats,
+    pub(crate) operations: Vec<PerOperation>,
     /// The traffic from each site to each other site.
     pub(super) link_bytes: BTreeMap<(usize, usize), LinkBytes>,
     measured: Range<Instant>,
     nodes: BTreeMap<ConnId, NodeId>,
-    unacknowledged: BTreeMap<(ClientNo, u16), Tag>,
+    unacknowledged: BTreeMap<(ClientIndex, u16), MessageId>,
 }
 
 impl ClientLog {
@@ -100,7 +100,7 @@ impl ClientLog {
 impl Experiment {
     /// # Errors
     /// If a node panics or the run does not terminate.
-    pub(crate) fn simulate(&self) -> Result<(Outcome, Measurements), String> {
+    pub(crate) fn simulate(&self) -> Result<(RunOutcome, Measurements), String> {
         let scenario = &self.scenario;
         let actors = (scenario.clients.len() + scenario.topology.nodes.len()) as u64;
         let options =
@@ -113,26 +113,26 @@ impl Experiment {
     }
 
     /// Like [`Experiment::simulate`], and indexes the history.
-    pub(crate) fn run(&self) -> Result<Observation, String> {
+    pub(crate) fn run(&self) -> Result<IndexedHistory, String> {
         let (outcome, measurements) = self.simulate()?;
         Ok(self.observe(outcome, measurements))
     }
 
     /// Indexes the history of a simulated or a real run.
-    pub(crate) fn observe(&self, outcome: Outcome, measurements: Measurements) -> Observation {
+    pub(crate) fn observe(&self, outcome: RunOutcome, measurements: Measurements) -> IndexedHistory {
         let clients = self.scenario.clients.iter().map(|_| ClientLog::default()).collect();
         let (start, end) = (Instant::from_millis(self.start_ms), Instant::from_millis(self.end_ms));
-        let mut observation = Observation {
+        let mut observation = IndexedHistory {
             measured: start..end,
             link_bytes: measurements.traffic,
             clients,
             stats: outcome.stats,
             operations: measurements.operations,
-            ..Observation::default()
+            ..IndexedHistory::default()
         };
         measurements.readings.into_iter().for_each(|reading| observation.on_reading(reading));
         for record in outcome.history.records {
-            observation.on_record(record.at, &record.what);
+            observation.on_record(record.at, &record.kind);
         }
         for log in &mut observation.clients {
             observation.reconnect_ms.extend(log.reconnecting_since.map(|since| millis(since, end)));
@@ -145,11 +145,11 @@ impl Experiment {
     }
 }
 
-impl Observation {
+impl IndexedHistory {
     fn on_reading(&mut self, Reading { client, number, at, qos, is_online }: Reading) {
         let Some(number) = number else {
             let is_online = is_online && at >= self.measured.start;
-            self.overflowed[usize::from(qos != Qos::AtMostOnce)] += u64::from(is_online);
+            self.overflowed[usize::from(qos != QoS::AtMostOnce)] += u64::from(is_online);
             self.clients[client.index()].discarded.extend(is_online.then_some(at));
             return;
         };
@@ -160,33 +160,33 @@ impl Observation {
         messages.push(message(is_online.then_some(at)));
     }
 
-    fn on_record(&mut self, at: Instant, what: &What) {
-        if let What::Sent { conn, .. } | What::Received { conn, .. } = what
+    fn on_record(&mut self, at: Instant, kind: &EventKind) {
+        if let EventKind::Sent { conn, .. } | EventKind::Received { conn, .. } = kind
             && at >= self.measured.start
         {
             *self.packets.entry((self.nodes[conn], at.as_millis() / 1_000)).or_default() += 1;
         }
-        match what {
-            What::Opened { conn, node, .. } => {
+        match kind {
+            EventKind::Opened { conn, node, .. } => {
                 self.nodes.insert(*conn, *node);
             }
-            What::Closed { client, by, .. } => {
+            EventKind::Closed { client, by, .. } => {
                 let log = &mut self.clients[client.index()];
                 if let Some((_, closed)) = log.connections.last_mut() {
                     *closed = at.min(*closed);
                 }
-                if *by != Closer::Client && at < self.measured.end {
+                if *by != ClosedBy::Client && at < self.measured.end {
                     log.reconnecting_since.get_or_insert(at);
                 }
             }
-            What::Sent { client, packet, .. } => self.on_sent(*client, at, packet),
-            What::Received { client, packet, .. } => self.on_received(*client, at, packet),
-            What::NodeDown { node, .. } => self.stops.push((at, *node)),
+            EventKind::Sent { client, packet, .. } => self.on_sent(*client, at, packet),
+            EventKind::Received { client, packet, .. } => self.on_received(*client, at, packet),
+            EventKind::NodeDown { node, .. } => self.stops.push((at, *node)),
             _ => {}
         }
     }
 
-    fn on_sent(&mut self, client: ClientNo, at: Instant, packet: &Packet) {
+    fn on_sent(&mut self, client: ClientIndex, at: Instant, packet: &Packet) {
         let log = &mut self.clients[client.index()];
         match packet {
             Packet::Publish(publish) => {
@@ -195,7 +195,7 @@ impl Observation {
                 let Some(message) = self.message(tag) else { return };
                 message.topic = Some(topic);
                 message.produced.get_or_insert(at);
-                if publish.qos == Qos::AtMostOnce {
+                if publish.qos == QoS::AtMostOnce {
                     message.accepted = Some(at);
                 } else {
                     self.unacknowledged.insert((client, publish.id), tag);
@@ -211,14 +211,19 @@ impl Observation {
         }
     }
 
-    fn on_received(&mut self, client: ClientNo, at: Instant, packet: &Packet) {
+    fn on_received(&mut self, client: ClientIndex, at: Instant, packet: &Packet) {
         let log = &mut self.clients[client.index()];
         match packet {
             Packet::Publish(publish) => {
                 let Some(tag) = publish.tag() else { return };
-                let is_qos2_resend = publish.dup && publish.qos == Qos::ExactlyOnce;
+                let is_qos2_resend = publish.dup && publish.qos == QoS::ExactlyOnce;
                 let Some(message) = self.message(tag) else { return };
-                message.arrivals.push(Arrival { client, at, is_retained: publish.retain, is_qos2_resend });
+                message.arrivals.push(MessageArrival {
+                    client,
+                    at,
+                    is_retained: publish.retain,
+                    is_qos2_resend,
+                });
             }
             Packet::PubAck(ack) | Packet::PubRec(ack) if ack.reason < 0x80 => {
                 if let Some(tag) = self.unacknowledged.remove(&(client, ack.id))
@@ -240,7 +245,7 @@ impl Observation {
     }
 
     /// May be `None` for a message that is no reading, such as a will or an operator's publish.
-    fn message(&mut self, tag: Tag) -> Option<&mut Message> {
+    fn message(&mut self, tag: MessageId) -> Option<&mut Message> {
         self.clients.get_mut(tag.publisher.index())?.messages.get_mut(tag.number as usize)
     }
 }

@@ -5,17 +5,17 @@
 
 use super::delays::absences;
 use super::layout::Experiment;
-use super::metric::{Metric, Sample};
-use super::observation::{ClientLog, Observation};
+use super::metric::{Metric, RunSample};
+use super::observation::{ClientLog, IndexedHistory};
 use broker_core::internal::topic::SubscriptionTrie;
 use broker_core::time::Instant;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-impl Observation {
+impl IndexedHistory {
     /// A wait is left out if one of its clients was offline on schedule meanwhile, or if it precedes the
     /// subscription. If the subscription was not granted before publishing ended, all of its waits count.
-    pub(crate) fn outage(&self, experiment: &Experiment) -> Sample {
+    pub(crate) fn outage(&self, experiment: &Experiment) -> RunSample {
         // A receiver is one subscriber, or all members of a shared subscription.
         let mut receivers: BTreeMap<(&str, Option<usize>), Vec<usize>> = BTreeMap::new();
         let mut index = SubscriptionTrie::new();
@@ -49,8 +49,8 @@ impl Observation {
                 });
             }
         }
-        let Some(longest) = longest else { return Sample::new() };
-        Sample::from([
+        let Some(longest) = longest else { return RunSample::new() };
+        RunSample::from([
             (Metric::OutageMs, longest.as_secs_f64() * 1_000.0),
             (Metric::OngoingOutageMs, ongoing.map_or(0.0, |time| time.as_secs_f64() * 1_000.0)),
         ])

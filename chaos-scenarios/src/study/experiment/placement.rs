@@ -5,7 +5,7 @@
 
 use super::layout::Experiment;
 use sim::history::Subscription;
-use sim::scenario::{Action, AdminCommand, FaultKind};
+use sim::scenario::{Action, FaultKind, OperatorCommand};
 
 impl Experiment {
     /// Appends the seed to each client identifier, and to the first level of each topic and filter. The same
@@ -41,7 +41,8 @@ impl Experiment {
         }
         for fault in &mut scenario.faults {
             if let FaultKind::Admin { command, .. } = &mut fault.kind
-                && let AdminCommand::Publish { topic, .. } | AdminCommand::DeleteRetained(topic) = command
+                && let OperatorCommand::Publish { topic, .. } | OperatorCommand::DeleteRetained(topic) =
+                    command
             {
                 rename(topic);
             }

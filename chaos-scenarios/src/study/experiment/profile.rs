@@ -4,8 +4,8 @@
 
 use super::layout::Experiment;
 use serde::Deserialize;
-use sim::history::ClientNo;
-use sim::measure::Library;
+use sim::history::ClientIndex;
+use sim::measure::ClientLibrary;
 use sim::scenario::Backoff;
 
 /// A client library with its default settings.
@@ -39,14 +39,14 @@ impl ClientProfile {
         self.library().is_some_and(|library| library.pings_periodically)
     }
 
-    fn library(self) -> Option<Library> {
+    fn library(self) -> Option<ClientLibrary> {
         let (pings_periodically, ping_timeout_percent, buffers_qos, resends_without_session) = match self {
             ClientProfile::PahoPython => (true, 100, [false, true, true], true),
             ClientProfile::PahoC => (false, 150, [false; 3], false),
             ClientProfile::MqttJs => (false, 50, [true; 3], true),
             ClientProfile::Generic => return None,
         };
-        Some(Library { pings_periodically, ping_timeout_percent, buffers_qos, resends_without_session })
+        Some(ClientLibrary { pings_periodically, ping_timeout_percent, buffers_qos, resends_without_session })
     }
 
     fn connect_timeout_ms(self) -> u64 {
@@ -59,7 +59,7 @@ impl ClientProfile {
 
 impl Experiment {
     /// Makes `client` behave like the library of `profile`.
-    pub(crate) fn set_profile(&mut self, client: ClientNo, profile: ClientProfile) {
+    pub(crate) fn set_profile(&mut self, client: ClientIndex, profile: ClientProfile) {
         let (first_ms, max_ms, inflight_max) = match profile {
             ClientProfile::PahoPython => (1_000, 120_000, 20),
             ClientProfile::PahoC => (1_000, 60_000, u16::MAX),
@@ -79,23 +79,32 @@ impl Experiment {
 #[cfg(test)]
 mod tests {
     use super::{ClientProfile, Experiment};
-    use crate::study::experiment::{Costs, FaultClass, FaultTarget, Layout, READY_MS, Variant, periodic};
+    use crate::study::experiment::{
+        CpuCosts, FaultClass, FaultTarget, NodeLayout, READY_MS, Variant, periodic,
+    };
     use broker_core::time::Instant;
-    use sim::history::{Qos, Version};
-    use sim::scenario::{ClientSpec, Span};
+    use sim::history::{QoS, Version};
+    use sim::scenario::{ClientSpec, RandomRange};
 
     /// A clean sensor with a keep-alive of 10 s loses its node after 4 s. Returns the second of its next
     /// connection, and whether a node has acknowledged all its readings.
     fn failover(profile: ClientProfile) -> (u64, bool) {
         let at = |ms: u64| Instant::from_millis(READY_MS + ms);
-        let layout = Layout::new(Variant::named("flooding").expect("it exists"), 2, 0, Costs::default());
+        let layout =
+            NodeLayout::new(Variant::named("flooding").expect("it exists"), 2, 0, CpuCosts::default());
         let mut experiment = Experiment::new(&layout, 0, READY_MS + 35_000, 0);
         let topic = Some("lab/t".to_owned());
         let spec = ClientSpec {
             nodes: experiment.assign_nodes(0),
             connect_at: Some(at(0)),
             keep_alive_s: 10,
-            workload: Some(periodic(topic, Qos::AtLeastOnce, 16, Span::exactly(1_000), at(0)..at(35_000))),
+            workload: Some(periodic(
+                topic,
+                QoS::AtLeastOnce,
+                16,
+                RandomRange::exactly(1_000),
+                at(0)..at(35_000),
+            )),
             ..ClientSpec::clean("sensor", Version::V5)
         };
         let sensor = experiment.client(0, spec);

@@ -5,7 +5,7 @@ use super::site_map::{Link, SiteMap};
 use broker_core::time::Duration;
 use sans_io_sim::Rng;
 use sans_io_sim::fault::retransmission_delay;
-use sim::history::{ClientNo, Version};
+use sim::history::{ClientIndex, Version};
 use sim::measure::SiteLink;
 use sim::scenario::{Architecture, ClientSpec, Direction, FaultKind};
 
@@ -42,14 +42,14 @@ impl Experiment {
     }
 
     /// The placeholder client of the link between two sites, which is added if they share one with other sites.
-    pub(super) fn separate_path(&mut self, one: usize, other: usize) -> ClientNo {
+    pub(super) fn separate_path(&mut self, one: usize, other: usize) -> ClientIndex {
         let key = (one.min(other), one.max(other));
         if let Some(link) = self.environment.wan.links.get(&key) {
             return link.path;
         }
         let path = self.own_path(key.0, key.1);
         if key.0 > 0 {
-            let kind = FaultKind::Latency { client: path, extra_ms: self.map.apart_ms };
+            let kind = FaultKind::Latency { client: path, extra_ms: self.map.site_latency_ms };
             self.fault(0, self.scenario.phases.safety_ms, kind);
         }
         // The nodes already have the uniform delay.
@@ -58,7 +58,7 @@ impl Experiment {
     }
 
     /// A site's uplink leads to the first site, as its bridge does. Any other pair gets a new placeholder.
-    fn own_path(&mut self, lower: usize, higher: usize) -> ClientNo {
+    fn own_path(&mut self, lower: usize, higher: usize) -> ClientIndex {
         match lower {
             0 => self.environment.wan.uplinks[higher - 1],
             _ => self
@@ -67,7 +67,7 @@ impl Experiment {
     }
 
     /// Emulates packet loss for clients and bridges: their connections stall until a retransmission arrives.
-    fn stall_for_losses(&mut self, client: ClientNo, percent: u8) {
+    fn stall_for_losses(&mut self, client: ClientIndex, percent: u8) {
         let mut rng = Rng::from_seed(self.scenario.seed).fork(&format!("loss of {client}"));
         for direction in [Direction::ToBroker, Direction::ToClient].into_iter().filter(|_| percent > 0) {
             let mut at_ms = self.start_ms;

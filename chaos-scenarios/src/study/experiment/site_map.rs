@@ -23,7 +23,7 @@ impl Link {
     }
 }
 
-/// Sites are numbered as in the [`Layout`](super::Layout).
+/// Sites are numbered as in the [`NodeLayout`](super::NodeLayout).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SiteMap {
     /// Each site's position in the file, and its name.
@@ -32,7 +32,7 @@ pub(crate) struct SiteMap {
     /// The links of named sites, with the lower number first.
     pub(crate) links: BTreeMap<(usize, usize), Link>,
     /// The delay of all other links.
-    pub(super) apart_ms: u64,
+    pub(super) site_latency_ms: u64,
 }
 
 impl SiteMap {
@@ -55,7 +55,7 @@ impl SiteMap {
     }
 
     pub(super) fn link(&self, one: usize, other: usize) -> Link {
-        let delay_ms = if one == other { 0 } else { self.apart_ms };
+        let delay_ms = if one == other { 0 } else { self.site_latency_ms };
         self.links
             .get(&(one.min(other), one.max(other)))
             .copied()

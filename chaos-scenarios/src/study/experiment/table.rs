@@ -1,12 +1,12 @@
 //! One metric for each architecture and case.
 
-use super::estimate::{Estimate, Estimates};
+use super::estimate::{Estimate, MetricEstimates};
 use super::layout::Variant;
 use super::metric::Metric;
 
 /// One question, with a figure for each architecture and case.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Chart {
+pub(crate) struct MetricChart {
     /// The question.
     pub(crate) question: &'static str,
     /// The explanation of the figures.
@@ -19,7 +19,7 @@ pub(crate) struct Chart {
     pub(crate) figures: Vec<(&'static str, Vec<Option<f64>>)>,
 }
 
-/// A [`Chart`] with confidence intervals.
+/// A [`MetricChart`] with confidence intervals.
 #[derive(Clone, Debug)]
 pub struct Table {
     pub(super) question: &'static str,
@@ -32,14 +32,14 @@ pub struct Table {
 }
 
 /// A metric, its heading and its explanation.
-pub(crate) type Question = (Metric, &'static str, &'static str);
+pub(crate) type MetricDescription = (Metric, &'static str, &'static str);
 
 impl Table {
     /// Leaves out the variants and cases that have no value. Returns `None` if that leaves nothing.
     pub(crate) fn new<C>(
-        (metric, question, about): Question,
+        (metric, question, about): MetricDescription,
         cases: &[(String, C)],
-        estimates: impl Fn(Variant, &C) -> Option<Estimates>,
+        estimates: impl Fn(Variant, &C) -> Option<MetricEstimates>,
     ) -> Option<Self> {
         let cell = |variant, case| estimates(variant, case)?.remove(&metric);
         let cases: Vec<_> = cases
@@ -62,10 +62,10 @@ impl Table {
         })
     }
 
-    pub(crate) fn into_chart(self) -> Chart {
+    pub(crate) fn into_chart(self) -> MetricChart {
         let Table { question, about, unit, cases, rows, .. } = self;
         let means = |cells: Vec<Option<Estimate>>| cells.into_iter().map(|cell| Some(cell?.mean)).collect();
-        Chart {
+        MetricChart {
             question,
             about,
             unit,

@@ -2,12 +2,12 @@
 
 use super::estimate::Percentiles;
 use super::layout::Experiment;
-use super::metric::{Metric, Sample, percent};
-use super::observation::{Arrival, ClientLog, Message, Observation};
+use super::metric::{Metric, RunSample, percent};
+use super::observation::{ClientLog, IndexedHistory, Message, MessageArrival};
 use broker_core::TopicName;
 use broker_core::internal::topic::SubscriptionTrie;
 use broker_core::time::{Duration, Instant};
-use sim::history::{ClientNo, Qos};
+use sim::history::{ClientIndex, QoS};
 use std::collections::BTreeMap;
 
 /// A clean session may miss a message if its connection ends within this time after the publish.
@@ -16,18 +16,18 @@ const IN_FLIGHT: Duration = Duration::from_secs(1);
 /// The subscribers of one filter.
 struct Group {
     is_shared: bool,
-    members: BTreeMap<ClientNo, Qos>,
+    members: BTreeMap<ClientIndex, QoS>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Losses {
+struct LossCounts {
     readings: u64,
     unaccepted: u64,
     owed: u64,
     lost: u64,
 }
 
-impl Losses {
+impl LossCounts {
     fn undelivered_percent(self) -> Option<f64> {
         match (percent(self.unaccepted, self.readings), percent(self.lost, self.owed)) {
             (Some(unaccepted), Some(lost)) => {
@@ -40,14 +40,14 @@ impl Losses {
 
 /// The counts of one run. See [`Metric`] for their definitions.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct RunTally {
     pub(crate) accepted: u64,
     /// Deliveries, without duplicates.
     pub(crate) delivered: u64,
     /// The first copies that arrived during the measurement, whenever their messages were produced.
     pub(crate) arrived_in_time: u64,
-    acknowledged: Losses,
-    qos0: Losses,
+    acknowledged: LossCounts,
+    qos0: LossCounts,
     pub(crate) duplicated: u64,
     pub(crate) reordered: u64,
     pub(crate) latencies_us: Vec<u64>,
@@ -56,16 +56,16 @@ pub(crate) struct Tally {
     busiest_cpu_percent: Option<f64>,
 }
 
-struct Counter<'a> {
+struct TallyBuilder<'a> {
     experiment: &'a Experiment,
     clients: &'a [ClientLog],
-    tally: Tally,
+    tally: RunTally,
 }
 
-impl Tally {
-    pub(crate) fn of(experiment: &Experiment, observation: &Observation) -> Self {
+impl RunTally {
+    pub(crate) fn of(experiment: &Experiment, observation: &IndexedHistory) -> Self {
         let (mut groups, mut index) = (BTreeMap::new(), SubscriptionTrie::new());
-        for (client, log) in (0..).map(ClientNo).zip(&observation.clients) {
+        for (client, log) in (0..).map(ClientIndex).zip(&observation.clients) {
             for (text, (filter, qos)) in &log.filters {
                 let new = || Group { is_shared: filter.share().is_some(), members: BTreeMap::new() };
                 groups.entry(text.as_str()).or_insert_with(new).members.insert(client, *qos);
@@ -77,13 +77,13 @@ impl Tally {
                 observation.operations.iter().map(|node| node.cost_us(cpu.costs_us)).fold(0.0, f64::max);
             busiest_us * 100.0 / cpu.counted.end.saturating_since(cpu.counted.start).as_micros() as f64
         });
-        let [qos0, acknowledged] = observation.overflowed.map(|count| Losses {
+        let [qos0, acknowledged] = observation.overflowed.map(|count| LossCounts {
             readings: count,
             unaccepted: count,
-            ..Losses::default()
+            ..LossCounts::default()
         });
-        let tally = Tally { acknowledged, qos0, busiest_cpu_percent, ..Tally::default() };
-        let mut counter = Counter { experiment, clients: &observation.clients, tally };
+        let tally = RunTally { acknowledged, qos0, busiest_cpu_percent, ..RunTally::default() };
+        let mut counter = TallyBuilder { experiment, clients: &observation.clients, tally };
         for (publisher, log) in observation.clients.iter().enumerate() {
             let mut matching = vec![Vec::new(); log.topics.len()];
             for (topic, matching) in log.topics.iter().zip(&mut matching) {
@@ -115,11 +115,11 @@ impl Tally {
         percent(self.local_latencies_us.len() as u64, self.latencies_us.len() as u64)
     }
 
-    fn losses(&mut self, qos: Qos) -> &mut Losses {
-        if qos == Qos::AtMostOnce { &mut self.qos0 } else { &mut self.acknowledged }
+    fn losses(&mut self, qos: QoS) -> &mut LossCounts {
+        if qos == QoS::AtMostOnce { &mut self.qos0 } else { &mut self.acknowledged }
     }
 
-    pub(crate) fn sample(&self) -> Sample {
+    pub(crate) fn sample(&self) -> RunSample {
         let percentiles = |us: &[u64]| (!us.is_empty()).then(|| Percentiles::of(us.iter().copied(), 1_000.0));
         let (all, local, steady) = (
             percentiles(&self.latencies_us),
@@ -147,12 +147,12 @@ impl Tally {
     }
 }
 
-impl Counter<'_> {
+impl TallyBuilder<'_> {
     /// `groups` has the subscribers of each of the publisher's topics.
     fn count_publisher(&mut self, publisher: usize, groups: &[Vec<&Group>]) {
         let log = &self.clients[publisher];
         // For each subscriber and topic, the earliest arrival of a later message.
-        let mut later: BTreeMap<(ClientNo, usize), Instant> = BTreeMap::new();
+        let mut later: BTreeMap<(ClientIndex, usize), Instant> = BTreeMap::new();
         for message in log.messages.iter().rev() {
             if let Some(topic) = message.topic {
                 self.tally.arrived_in_time +=
@@ -167,7 +167,7 @@ impl Counter<'_> {
             let topic = &log.topics[topic_index];
             for copies in by_client(message) {
                 self.tally.delivered += 1;
-                let Arrival { client, at, is_retained, .. } = copies[0];
+                let MessageArrival { client, at, is_retained, .. } = copies[0];
                 // Each new subscription gets a retained copy, so that is neither a duplicate nor a late
                 // delivery.
                 if is_retained {
@@ -205,11 +205,16 @@ impl Counter<'_> {
         (timely().count() - groups.iter().filter(|group| group.is_shared).map(surplus).sum::<usize>()) as u64
     }
 
-    fn record_latency(&mut self, publisher: usize, produced: Instant, Arrival { client, at, .. }: Arrival) {
+    fn record_latency(
+        &mut self,
+        publisher: usize,
+        produced: Instant,
+        MessageArrival { client, at, .. }: MessageArrival,
+    ) {
         let (latency_us, wan) =
             (at.saturating_since(produced).as_micros() as u64, &self.experiment.environment.wan);
         self.tally.latencies_us.push(latency_us);
-        if wan.site_at(ClientNo(publisher as u32), produced) == wan.site_at(client, at) {
+        if wan.site_at(ClientIndex(publisher as u32), produced) == wan.site_at(client, at) {
             self.tally.local_latencies_us.push(latency_us);
         }
         if produced.as_millis() >= self.experiment.midpoint_ms()
@@ -252,14 +257,14 @@ impl Counter<'_> {
 
     /// How many copies `client` may receive: one for each matching shared subscription, and one for all its
     /// other subscriptions together.
-    fn copies_allowed(&self, client: ClientNo, topic: &TopicName) -> usize {
+    fn copies_allowed(&self, client: ClientIndex, topic: &TopicName) -> usize {
         let mut matching =
             self.clients[client.index()].filters.values().filter(|(filter, _)| filter.matches(topic));
         matching.clone().filter(|(filter, _)| filter.share().is_some()).count()
             + usize::from(matching.any(|(filter, _)| filter.share().is_none()))
     }
 
-    fn is_owed(&self, client: ClientNo, produced: Instant) -> bool {
+    fn is_owed(&self, client: ClientIndex, produced: Instant) -> bool {
         let log = &self.clients[client.index()];
         log.subscribed.is_some_and(|subscribed| subscribed < produced)
             && (self.experiment.scenario.clients[client.index()].keeps_session()
@@ -267,6 +272,6 @@ impl Counter<'_> {
     }
 }
 
-fn by_client(message: &Message) -> impl Iterator<Item = &[Arrival]> + Clone {
+fn by_client(message: &Message) -> impl Iterator<Item = &[MessageArrival]> + Clone {
     message.arrivals.chunk_by(|one, next| one.client == next.client)
 }

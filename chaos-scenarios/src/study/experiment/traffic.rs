@@ -1,14 +1,14 @@
 //! Evaluates the traffic between the sites of a run.
 
 use super::layout::Experiment;
-use super::metric::{Metric, Sample};
-use super::observation::Observation;
+use super::metric::{Metric, RunSample};
+use super::observation::IndexedHistory;
 use super::significant;
 use serde::{Deserialize, Serialize};
 
 /// The sites of one run in the order of the file, and the load from each to each other.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Traffic {
+pub(crate) struct SiteTraffic {
     pub(crate) sites: Vec<SiteNodes>,
     pub(crate) links: Vec<LinkLoad>,
 }
@@ -19,7 +19,7 @@ pub(crate) struct SiteNodes {
     pub(crate) nodes: Vec<u32>,
 }
 
-/// One direction of a link. Its ends are indices of [`Traffic::sites`].
+/// One direction of a link. Its ends are indices of [`SiteTraffic::sites`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct LinkLoad {
     pub(crate) from: usize,
@@ -29,20 +29,20 @@ pub(crate) struct LinkLoad {
     pub(crate) kb_per_s: [f64; 3],
 }
 
-impl Traffic {
+impl SiteTraffic {
     /// Whether a stored value can be drawn.
     pub(crate) fn is_valid(&self) -> bool {
         self.links.iter().all(|link| link.from.max(link.to) < self.sites.len())
     }
 }
 
-impl Observation {
+impl IndexedHistory {
     /// The totals over all links, and the load of each. Neither exists if there is only one site.
-    pub(crate) fn traffic(&self, experiment: &Experiment) -> (Sample, Traffic) {
+    pub(crate) fn traffic(&self, experiment: &Experiment) -> (RunSample, SiteTraffic) {
         let (map, ms) = (&experiment.map, (experiment.end_ms - experiment.start_ms).max(1) as f64);
         let mut sites: Vec<usize> = (0..map.sites.len()).collect();
         sites.sort_by_key(|site| map.sites[*site].0);
-        let (mut traffic, mut totals, mut busiest) = (Traffic::default(), [0.0; 3], None);
+        let (mut traffic, mut totals, mut busiest) = (SiteTraffic::default(), [0.0; 3], None);
         for (from, &from_site) in sites.iter().enumerate() {
             let nodes = experiment.scenario.topology.nodes.iter().zip(&map.node_sites);
             let nodes = nodes.filter(|(_, site)| **site == from_site).map(|(spec, _)| spec.node.0).collect();

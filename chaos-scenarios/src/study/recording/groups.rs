@@ -1,7 +1,7 @@
 //! Clusters streams into a few groups with the same QoS and RETAIN flag, and a similar topic, size and rate.
 
 use super::pattern;
-use super::traffic::{Counters, StreamKey, Traffic};
+use super::traffic::{RecordedTraffic, StreamCounters, StreamKey};
 use std::collections::BTreeMap;
 
 /// With more groups than this, the minor ones are clustered again, with less regard for their topics.
@@ -11,16 +11,17 @@ const MINOR_DIVISOR: u64 = 20;
 /// For each pass, the number of names at one topic level that remain distinct. The last pass ignores topics.
 const FAN_OUTS: [Option<usize>; 3] = [Some(8), Some(2), None];
 
-pub(super) type Group<'a> = Vec<(&'a StreamKey, &'a Counters)>;
+pub(super) type StreamGroup<'a> = Vec<(&'a StreamKey, &'a StreamCounters)>;
 
 /// The groups, with the busiest first.
-pub(super) fn cluster(traffic: &Traffic) -> Vec<Group<'_>> {
-    let messages = |group: &Group<'_>| group.iter().map(|(_, counters)| counters.messages).sum::<u64>();
-    let is_minor = |group: &Group<'_>| {
+pub(super) fn cluster(traffic: &RecordedTraffic) -> Vec<StreamGroup<'_>> {
+    let messages = |group: &StreamGroup<'_>| group.iter().map(|(_, counters)| counters.messages).sum::<u64>();
+    let is_minor = |group: &StreamGroup<'_>| {
         group.len() as u64 * MINOR_DIVISOR < traffic.streams.len() as u64
             && messages(group) * MINOR_DIVISOR < traffic.messages
     };
-    let (mut groups, mut rest): (Vec<Group<'_>>, Group<'_>) = (Vec::new(), traffic.streams.iter().collect());
+    let (mut groups, mut rest): (Vec<StreamGroup<'_>>, StreamGroup<'_>) =
+        (Vec::new(), traffic.streams.iter().collect());
     for fan_out in FAN_OUTS {
         let mut parts = Vec::new();
         let by_delivery = partition(std::mem::take(&mut rest), &|key| format!("{} {}", key.qos, key.retain));
@@ -41,8 +42,8 @@ pub(super) fn cluster(traffic: &Traffic) -> Vec<Group<'_>> {
     groups
 }
 
-fn partition<'a>(group: Group<'a>, class: &dyn Fn(&StreamKey) -> String) -> Vec<Group<'a>> {
-    let mut parts: BTreeMap<String, Group<'a>> = BTreeMap::new();
+fn partition<'a>(group: StreamGroup<'a>, class: &dyn Fn(&StreamKey) -> String) -> Vec<StreamGroup<'a>> {
+    let mut parts: BTreeMap<String, StreamGroup<'a>> = BTreeMap::new();
     for stream in group {
         parts.entry(class(stream.0)).or_default().push(stream);
     }
@@ -51,9 +52,10 @@ fn partition<'a>(group: Group<'a>, class: &dyn Fn(&StreamKey) -> String) -> Vec<
 
 /// Splits a group by the topic levels from `level` on. If a level has more than `fan_out` names, its rare
 /// names identify devices, and stay together.
-fn split_by_shape<'a>(group: Group<'a>, level: usize, fan_out: usize, into: &mut Vec<Group<'a>>) {
+fn split_by_shape<'a>(group: StreamGroup<'a>, level: usize, fan_out: usize, into: &mut Vec<StreamGroup<'a>>) {
     let name = |key: &StreamKey| pattern::shape(&key.topic, level);
-    let (ended, group): (Group<'a>, Group<'a>) = group.into_iter().partition(|(key, _)| name(key).is_none());
+    let (ended, group): (StreamGroup<'a>, StreamGroup<'a>) =
+        group.into_iter().partition(|(key, _)| name(key).is_none());
     if !ended.is_empty() {
         into.push(ended);
     }
@@ -74,11 +76,11 @@ fn split_by_shape<'a>(group: Group<'a>, level: usize, fan_out: usize, into: &mut
 /// Splits each group where the sorted values jump by half, or reach ten times the lowest value. Differences
 /// of up to `noise` are ignored. Fixed classes would cut through random counts with a common mean.
 fn split_by_value<'a>(
-    groups: Vec<Group<'a>>,
-    value: &dyn Fn(&Counters) -> u64,
+    groups: Vec<StreamGroup<'a>>,
+    value: &dyn Fn(&StreamCounters) -> u64,
     noise: u64,
-) -> Vec<Group<'a>> {
-    let mut parts: Vec<Group<'a>> = Vec::new();
+) -> Vec<StreamGroup<'a>> {
+    let mut parts: Vec<StreamGroup<'a>> = Vec::new();
     for mut group in groups {
         group.sort_by_key(|(_, counters)| value(counters));
         let mut range: Option<(u64, u64)> = None;

@@ -14,16 +14,16 @@ mod target;
 mod tests;
 mod traffic;
 
-pub use recorder::Observer;
-pub use target::Target;
+pub use recorder::RecordingObserver;
+pub use target::RecordingTarget;
 
 use broker_core::TopicFilter;
-use model::Model;
+use model::TrafficModel;
 use quorate_common::escape::plain;
 use std::time::Duration;
 
 /// The result of a recording.
-pub struct Recording {
+pub struct TrafficRecording {
     /// The text of the deployment file.
     pub toml: String,
     /// A table of the groups of topics, for the terminal.
@@ -34,7 +34,11 @@ pub struct Recording {
 ///
 /// # Errors
 /// If the first connection fails, or no message is published.
-pub fn record(target: &Target, duration: Duration, observer: Observer) -> Result<Recording, String> {
+pub fn record(
+    target: &RecordingTarget,
+    duration: Duration,
+    observer: RecordingObserver,
+) -> Result<TrafficRecording, String> {
     // Errors can quote the broker.
     let traffic = recorder::record(target, duration, observer).map_err(|error| plain(&error).into_owned())?;
     if traffic.messages == 0 {
@@ -44,8 +48,8 @@ pub fn record(target: &Target, duration: Duration, observer: Observer) -> Result
             traffic.seconds
         ));
     }
-    let model = Model::of(&traffic);
-    Ok(Recording { toml: model.to_toml(), summary: model.summary() })
+    let model = TrafficModel::of(&traffic);
+    Ok(TrafficRecording { toml: model.to_toml(), summary: model.summary() })
 }
 
 /// Parses the values of `--topic`.

@@ -1,9 +1,9 @@
 //! Turns a recording into a deployment file within the limits of that format, and into a summary.
 
-use super::groups::{self, Group};
+use super::groups::{self, StreamGroup};
 use super::pattern;
-use super::rate::{self, Timing};
-use super::traffic::{Counters, STREAMS_MAX, Traffic};
+use super::rate::{self, PublishPattern};
+use super::traffic::{RecordedTraffic, STREAMS_MAX, StreamCounters};
 use quorate_common::escape::plain;
 use quorate_common::noun::counted;
 use std::collections::BTreeSet;
@@ -28,7 +28,7 @@ const NAME_BYTES_MAX: usize = 20;
 const SUBSCRIBER: &str = "logger";
 
 /// A `[[clients]]` table of publishers.
-pub(super) struct Publishers {
+pub(super) struct PublisherGroup {
     name: String,
     count: u64,
     template: String,
@@ -36,20 +36,20 @@ pub(super) struct Publishers {
     bytes: u64,
     qos: u8,
     retain: bool,
-    pub(super) timing: Timing,
+    pub(super) timing: PublishPattern,
     /// The comment lines above the table.
     notes: Vec<String>,
 }
 
-pub(super) struct Model<'a> {
-    traffic: &'a Traffic,
-    pub(super) publishers: Vec<Publishers>,
+pub(super) struct TrafficModel<'a> {
+    traffic: &'a RecordedTraffic,
+    pub(super) publishers: Vec<PublisherGroup>,
     seconds: f64,
 }
 
-impl Publishers {
-    fn of_group(group: &Group<'_>, traffic: &Traffic) -> Self {
-        let (topics, streams): (Vec<&str>, Vec<&Counters>) =
+impl PublisherGroup {
+    fn of_group(group: &StreamGroup<'_>, traffic: &RecordedTraffic) -> Self {
+        let (topics, streams): (Vec<&str>, Vec<&StreamCounters>) =
             group.iter().map(|(key, counters)| (&*key.topic, *counters)).unzip();
         let messages: u64 = streams.iter().map(|stream| stream.messages).sum();
         let (every_s, timing) = rate::estimate(&streams, traffic);
@@ -57,14 +57,18 @@ impl Publishers {
         let observed = format!("{} on {}", counted(messages, "message"), counted(count, "topic"));
         let example = plain(topics.iter().min().unwrap_or(&""));
         let note = match timing {
-            Timing::Periodic => "The messages were periodic.",
-            Timing::Irregular => "The messages were irregular. The simulation does not reproduce bursts.",
-            Timing::Sparse => {
+            PublishPattern::Periodic => "The messages were periodic.",
+            PublishPattern::Irregular => {
+                "The messages were irregular. The simulation does not reproduce bursts."
+            }
+            PublishPattern::Sparse => {
                 "UNCERTAIN: too few messages or bursts for a rate within 10 %. Record for longer."
             }
-            Timing::SeenOnce => "UNCERTAIN: most topics were seen once, so count and every_s may be too low.",
+            PublishPattern::SeenOnce => {
+                "UNCERTAIN: most topics were seen once, so count and every_s may be too low."
+            }
         };
-        Publishers {
+        PublisherGroup {
             name: String::new(),
             count,
             template: pattern::template(&topics),
@@ -77,9 +81,9 @@ impl Publishers {
         }
     }
 
-    fn of_overflow((qos, retain): (u8, bool), counters: &Counters, seconds: f64) -> Self {
+    fn of_overflow((qos, retain): (u8, bool), counters: &StreamCounters, seconds: f64) -> Self {
         let count = counters.messages.min(OVERFLOW_CLIENTS_MAX);
-        Publishers {
+        PublisherGroup {
             name: String::new(),
             count,
             template: "overflow/{n}".to_owned(),
@@ -87,7 +91,7 @@ impl Publishers {
             bytes: counters.payload_bytes / counters.messages,
             qos,
             retain,
-            timing: Timing::Sparse,
+            timing: PublishPattern::Sparse,
             notes: vec![
                 format!(
                     "{} on topics beyond the limit of {STREAMS_MAX}",
@@ -137,13 +141,13 @@ impl Publishers {
     }
 }
 
-impl<'a> Model<'a> {
+impl<'a> TrafficModel<'a> {
     /// The model of a recording that has at least one message.
-    pub(super) fn of(traffic: &'a Traffic) -> Self {
-        let mut publishers: Vec<Publishers> =
-            groups::cluster(traffic).iter().map(|group| Publishers::of_group(group, traffic)).collect();
+    pub(super) fn of(traffic: &'a RecordedTraffic) -> Self {
+        let mut publishers: Vec<PublisherGroup> =
+            groups::cluster(traffic).iter().map(|group| PublisherGroup::of_group(group, traffic)).collect();
         for (delivery, counters) in &traffic.overflow {
-            publishers.push(Publishers::of_overflow(*delivery, counters, traffic.seconds));
+            publishers.push(PublisherGroup::of_overflow(*delivery, counters, traffic.seconds));
         }
         let mut names = BTreeSet::from([SUBSCRIBER.to_owned()]);
         for group in &mut publishers {
@@ -151,12 +155,12 @@ impl<'a> Model<'a> {
             group.choose_name(&mut names);
         }
         let seconds = simulated_seconds(&publishers);
-        Model { traffic, publishers, seconds }
+        TrafficModel { traffic, publishers, seconds }
     }
 
     /// The limitations of the whole recording, one sentence each.
     fn caveats(&self) -> Vec<String> {
-        let Traffic { lost_connections, hides_retain, qos_shortfall, overflow, .. } = self.traffic;
+        let RecordedTraffic { lost_connections, hides_retain, qos_shortfall, overflow, .. } = self.traffic;
         let mut caveats = Vec::new();
         if *lost_connections > 0 {
             let times = counted((*lost_connections).into(), "time");
@@ -196,7 +200,7 @@ impl<'a> Model<'a> {
                 + &fill_in(format!("keep_alive_s = {KEEP_ALIVE_S}"), "the clients' keep-alive")
         };
         for group in &self.publishers {
-            let Publishers { name, count, every_s, bytes, qos, retain, .. } = group;
+            let PublisherGroup { name, count, every_s, bytes, qos, retain, .. } = group;
             text += &format!("\n{}[[clients]]\nname = \"{name}\"\n", comments(&group.notes));
             text += &fill_in(format!("count = {count}"), "assumes one client for each topic");
             let template = toml::Value::from(group.template.as_str());
@@ -225,12 +229,12 @@ impl<'a> Model<'a> {
         text.extend(self.caveats().iter().map(|caveat| format!("{caveat}\n")));
         text += "\nclients  every_s  messages/s    bytes  QoS  timing                topic\n";
         for group in &self.publishers {
-            let Publishers { count, every_s, bytes, qos, template, .. } = group;
+            let PublisherGroup { count, every_s, bytes, qos, template, .. } = group;
             let timing = match group.timing {
-                Timing::Periodic => "periodic",
-                Timing::Irregular => "irregular",
-                Timing::Sparse => "uncertain",
-                Timing::SeenOnce => "uncertain: seen once",
+                PublishPattern::Periodic => "periodic",
+                PublishPattern::Irregular => "irregular",
+                PublishPattern::Sparse => "uncertain",
+                PublishPattern::SeenOnce => "uncertain: seen once",
             };
             let rate = rounded(group.messages_per_s());
             let retained = if group.retain { " (retained)" } else { "" };
@@ -242,11 +246,12 @@ impl<'a> Model<'a> {
 }
 
 /// The duration of a run: long enough for the slowest group with a known rate, if such a run is affordable.
-fn simulated_seconds(publishers: &[Publishers]) -> f64 {
-    let rate: f64 = publishers.iter().map(Publishers::messages_per_s).sum();
+fn simulated_seconds(publishers: &[PublisherGroup]) -> f64 {
+    let rate: f64 = publishers.iter().map(PublisherGroup::messages_per_s).sum();
     let pings_per_s = publishers.iter().map(|group| group.count as f64).sum::<f64>() / KEEP_ALIVE_S;
-    let is_relevant = |group: &&Publishers| {
-        matches!(group.timing, Timing::Periodic | Timing::Irregular) || group.messages_per_s() >= rate / 20.0
+    let is_relevant = |group: &&PublisherGroup| {
+        matches!(group.timing, PublishPattern::Periodic | PublishPattern::Irregular)
+            || group.messages_per_s() >= rate / 20.0
     };
     let slowest = publishers.iter().filter(is_relevant).map(|group| group.every_s).fold(0.0, f64::max);
     let wanted = (INTERVALS_WANTED * slowest).ceil().min(EXCHANGES_WANTED / (rate + pings_per_s));

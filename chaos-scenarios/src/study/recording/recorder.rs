@@ -3,9 +3,9 @@
 //! The recorded time of a connection runs from its SUBACK to its last packet. Frequent pings keep that packet
 //! recent, so an outage is left out of the rates even if it is detected late.
 
-use super::target::Target;
-use super::traffic::Traffic;
-use crate::run::connection::Connection;
+use super::target::RecordingTarget;
+use super::traffic::RecordedTraffic;
+use crate::run::connection::BrokerConnection;
 use broker_core::codec::{Packet, Version};
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate_common::escape::plain;
@@ -24,7 +24,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 const LINE_INTERVAL_MAX: Duration = Duration::from_secs(300);
 
 /// Shows the progress of a recording, and can end it early.
-pub struct Observer {
+pub struct RecordingObserver {
     /// A bar with one step for each second. If it is hidden, `note` receives the progress.
     pub bar: ProgressBar,
     /// Whether the recording may continue.
@@ -33,13 +33,13 @@ pub struct Observer {
     pub note: fn(&str),
 }
 
-struct Recorder<'a> {
-    target: &'a Target,
+struct TrafficRecorder<'a> {
+    target: &'a RecordingTarget,
     duration: Duration,
     /// The time of the first SUBACK, or of the first attempt to connect until then.
     started: Instant,
-    traffic: Traffic,
-    observer: Observer,
+    traffic: RecordedTraffic,
+    observer: RecordingObserver,
     /// The time of the next progress line, relative to `started`.
     next_line: Duration,
 }
@@ -48,14 +48,18 @@ struct Recorder<'a> {
 ///
 /// # Errors
 /// If the first connection fails. Later failures are reported and retried.
-pub(super) fn record(target: &Target, duration: Duration, observer: Observer) -> Result<Traffic, String> {
+pub(super) fn record(
+    target: &RecordingTarget,
+    duration: Duration,
+    observer: RecordingObserver,
+) -> Result<RecordedTraffic, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start the runtime: {error}"))?;
     observer
         .bar
         .set_style(ProgressStyle::with_template("{bar:30} {msg}").expect("the template is well formed"));
-    let (started, traffic) = (Instant::now(), Traffic::default());
-    let mut recorder = Recorder { target, duration, started, traffic, observer, next_line: INTERVAL };
+    let (started, traffic) = (Instant::now(), RecordedTraffic::default());
+    let mut recorder = TrafficRecorder { target, duration, started, traffic, observer, next_line: INTERVAL };
     let result = runtime.block_on(recorder.run());
     // Do not wait for a pending name lookup.
     runtime.shutdown_background();
@@ -63,7 +67,7 @@ pub(super) fn record(target: &Target, duration: Duration, observer: Observer) ->
     result.map(|()| recorder.traffic)
 }
 
-impl Recorder<'_> {
+impl TrafficRecorder<'_> {
     async fn run(&mut self) -> Result<(), String> {
         let address = &self.target.address;
         let mut connection = self.connect().await.map_err(|why| format!("cannot record {address}: {why}"))?;
@@ -100,7 +104,7 @@ impl Recorder<'_> {
         !(self.observer.goes_on)() || self.traffic.connections > 0 && self.started.elapsed() >= self.duration
     }
 
-    async fn connect(&mut self) -> Result<Connection, String> {
+    async fn connect(&mut self) -> Result<BrokerConnection, String> {
         let (mut opening, began) = (Box::pin(self.target.open()), Instant::now());
         while !self.is_over() {
             match timeout(TICK, &mut opening).await {
@@ -117,7 +121,7 @@ impl Recorder<'_> {
     }
 
     /// Counts messages until the recording is over or the connection is lost.
-    async fn listen(&mut self, connection: &mut Connection) -> Result<(), String> {
+    async fn listen(&mut self, connection: &mut BrokerConnection) -> Result<(), String> {
         let shows_retain = connection.version() == Version::V5;
         self.traffic.connections += 1;
         self.traffic.hides_retain |= !shows_retain;

@@ -1,13 +1,13 @@
 //! Opens the recorder's connection: a clean session without a will, which subscribes and never publishes.
 
-use crate::run::connection::{Connection, Dialer, Error};
+use crate::run::connection::{BrokerConnection, Dialer, Error};
 use broker_core::TopicFilter;
 use broker_core::codec::packet::{Connect, RetainHandling, SubscriptionOptions};
 use broker_core::codec::{Packet, QoS, ReasonCode, Version};
 use quorate_common::address::Address;
 
 /// The broker, the login and the subscriptions.
-pub struct Target {
+pub struct RecordingTarget {
     /// The broker's address.
     pub address: Address,
     /// The TLS settings and the credentials.
@@ -18,9 +18,9 @@ pub struct Target {
     pub filters: Vec<TopicFilter>,
 }
 
-impl Target {
+impl RecordingTarget {
     /// Connects with MQTT 5.0 or else 3.1.1, and subscribes. Also returns the lowest granted QoS.
-    pub(super) async fn open(&self) -> Result<(Connection, u8), String> {
+    pub(super) async fn open(&self) -> Result<(BrokerConnection, u8), String> {
         let mut result = self.log_in(Version::V5).await;
         // A 3.1.1 broker closes the connection, or sends a CONNACK that is malformed in 5.0.
         if let Err(Error::Closed(_) | Error::Malformed(_)) | Ok((_, ReasonCode::UnsupportedProtocolVersion)) =
@@ -51,16 +51,16 @@ impl Target {
         }
     }
 
-    async fn log_in(&self, version: Version) -> Result<(Connection, ReasonCode), Error> {
+    async fn log_in(&self, version: Version) -> Result<(BrokerConnection, ReasonCode), Error> {
         let connect = Connect::new(version, self.client_id.as_str());
-        let mut connection = Connection::open(&self.dialer, &self.address, connect).await?;
+        let mut connection = BrokerConnection::open(&self.dialer, &self.address, connect).await?;
         match connection.receive().await? {
             Packet::ConnAck(reply) => Ok((connection, reply.reason)),
             other => Err(Error::Malformed(format!("{:?} before CONNACK", other.packet_type()))),
         }
     }
 
-    async fn subscribe(&self, connection: &mut Connection) -> Result<u8, String> {
+    async fn subscribe(&self, connection: &mut BrokerConnection) -> Result<u8, String> {
         // With QoS 2 and Retain As Published, a delivery has the QoS and the RETAIN flag of its publisher.
         let mut options = SubscriptionOptions { qos: QoS::ExactlyOnce, ..SubscriptionOptions::default() };
         if connection.version() == Version::V5 {

@@ -1,20 +1,20 @@
 //! Tests of the model on synthetic recordings. Each reads the file back as `chaos compare` does.
 
 use super::filters;
-use super::model::Model;
-use super::rate::Timing;
-use super::traffic::{STREAMS_MAX, Traffic};
-use crate::study::deployment::{self, Clients, Deployment};
+use super::model::TrafficModel;
+use super::rate::PublishPattern;
+use super::traffic::{RecordedTraffic, STREAMS_MAX};
+use crate::study::deployment::{self, ClientGroup, Deployment};
 use xxhash_rust::xxh64::xxh64;
 
 /// Messages as time, topic, QoS and size.
 #[derive(Default)]
-struct Workload {
+struct TestWorkload {
     messages: Vec<(f64, String, u8, usize)>,
     draws: u64,
 }
 
-impl Workload {
+impl TestWorkload {
     /// A reproducible random number between 0 and 1.
     fn random(&mut self) -> f64 {
         self.draws += 1;
@@ -38,9 +38,9 @@ impl Workload {
     }
 
     /// Records with one connection for each window of time.
-    fn record(mut self, windows: &[(f64, f64)]) -> Traffic {
+    fn record(mut self, windows: &[(f64, f64)]) -> RecordedTraffic {
         self.messages.sort_by(|one, other| one.0.total_cmp(&other.0));
-        let mut traffic = Traffic::default();
+        let mut traffic = RecordedTraffic::default();
         for (from, until) in windows {
             let earlier = traffic.seconds;
             traffic.connections += 1;
@@ -60,36 +60,36 @@ fn poisson(mean_s: f64) -> impl Fn(u32, f64) -> f64 {
     move |_, random| -mean_s * random.ln()
 }
 
-fn parse(traffic: &Traffic) -> Deployment {
-    let text = Model::of(traffic).to_toml();
+fn parse(traffic: &RecordedTraffic) -> Deployment {
+    let text = TrafficModel::of(traffic).to_toml();
     Deployment::parse(&text).unwrap_or_else(|error| panic!("{error}\n{text}"))
 }
 
-fn publishers(traffic: &Traffic) -> Vec<Clients> {
+fn publishers(traffic: &RecordedTraffic) -> Vec<ClientGroup> {
     parse(traffic).clients.into_iter().filter(|group| group.publish.is_some()).collect()
 }
 
 /// Asserts the total rate in messages per second, and the timing of the busiest group.
 #[track_caller]
-fn assert_rate(traffic: &Traffic, expected: f64, tolerance: f64, timing: Timing) {
+fn assert_rate(traffic: &RecordedTraffic, expected: f64, tolerance: f64, timing: PublishPattern) {
     let rate: f64 = publishers(traffic).iter().map(|group| group.count as f64 / group.every_s).sum();
-    let model = Model::of(traffic);
+    let model = TrafficModel::of(traffic);
     assert!((rate / expected - 1.0).abs() <= tolerance, "expected {expected}/s:\n{}", model.summary());
     assert_eq!(model.publishers[0].timing, timing, "{}", model.summary());
 }
 
 /// A minute in which each topic has one message.
-fn seen_once(topics: impl IntoIterator<Item = String>) -> Traffic {
+fn seen_once(topics: impl IntoIterator<Item = String>) -> RecordedTraffic {
     let messages = topics.into_iter().map(|topic| (1.0, topic, 0, 10)).collect();
-    Workload { messages, draws: 0 }.record(MINUTE)
+    TestWorkload { messages, draws: 0 }.record(MINUTE)
 }
 
 #[test]
 fn periodic_devices_are_exact_in_a_short_window() {
     for (count, period) in [(1, 0.5), (1, 17.0), (20, 25.0), (200, 40.0), (200, 50.0)] {
         let pause = |_, random: f64| period * (0.99 + 0.02 * random);
-        let traffic = Workload::default().devices(count, "lab/*/t", 8, &pause).record(MINUTE);
-        assert_rate(&traffic, f64::from(count) / period, 0.01, Timing::Periodic);
+        let traffic = TestWorkload::default().devices(count, "lab/*/t", 8, &pause).record(MINUTE);
+        assert_rate(&traffic, f64::from(count) / period, 0.01, PublishPattern::Periodic);
         assert_eq!(publishers(&traffic).len(), 1);
     }
 }
@@ -97,51 +97,51 @@ fn periodic_devices_are_exact_in_a_short_window() {
 #[test]
 fn synchronised_devices_are_not_rounded_to_whole_messages() {
     let burst = |time| (0..50).map(move |device| (time, format!("lab/{device}"), 1, 8));
-    let workload = Workload { messages: [5.0, 45.0].into_iter().flat_map(burst).collect(), draws: 0 };
-    assert_rate(&workload.record(MINUTE), 50.0 / 40.0, 0.01, Timing::Periodic);
+    let workload = TestWorkload { messages: [5.0, 45.0].into_iter().flat_map(burst).collect(), draws: 0 };
+    assert_rate(&workload.record(MINUTE), 50.0 / 40.0, 0.01, PublishPattern::Periodic);
 }
 
 #[test]
 fn random_and_jittered_traffic_is_within_ten_percent() {
     // With 2,400 messages or more, 10 % is about five standard deviations of a Poisson count.
     for (count, mean) in [(1, 0.02), (100, 2.0), (1_000, 25.0)] {
-        let traffic = Workload::default().devices(count, "door/*", 8, &poisson(mean)).record(MINUTE);
-        assert_rate(&traffic, f64::from(count) / mean, 0.1, Timing::Irregular);
-        assert!(publishers(&traffic).len() <= 2, "{}", Model::of(&traffic).summary());
+        let traffic = TestWorkload::default().devices(count, "door/*", 8, &poisson(mean)).record(MINUTE);
+        assert_rate(&traffic, f64::from(count) / mean, 0.1, PublishPattern::Irregular);
+        assert!(publishers(&traffic).len() <= 2, "{}", TrafficModel::of(&traffic).summary());
     }
     let traffic =
-        Workload::default().devices(500, "a/*", 8, &|_, random| 30.0 * (0.5 + random)).record(MINUTE);
-    assert_rate(&traffic, 500.0 / 30.0, 0.1, Timing::Irregular);
+        TestWorkload::default().devices(500, "a/*", 8, &|_, random| 30.0 * (0.5 + random)).record(MINUTE);
+    assert_rate(&traffic, 500.0 / 30.0, 0.1, PublishPattern::Irregular);
 }
 
 #[test]
 fn bursts_count_with_their_pauses() {
     let bursts = |every_s: f64| move |index, _| if index % 10 == 9 { every_s - 0.09 } else { 0.01 };
-    let traffic = Workload::default().devices(200, "camera/*", 8, &bursts(23.0)).record(MINUTE);
-    assert_rate(&traffic, 200.0 * 10.0 / 23.0, 0.1, Timing::Irregular);
+    let traffic = TestWorkload::default().devices(200, "camera/*", 8, &bursts(23.0)).record(MINUTE);
+    assert_rate(&traffic, 200.0 * 10.0 / 23.0, 0.1, PublishPattern::Irregular);
     let messages = (0..1_200).map(|index| (f64::from(index) / 1_000.0, "dump".to_owned(), 1, 8)).collect();
-    assert_rate(&Workload { messages, draws: 0 }.record(MINUTE), 20.0, 0.01, Timing::Sparse);
+    assert_rate(&TestWorkload { messages, draws: 0 }.record(MINUTE), 20.0, 0.01, PublishPattern::Sparse);
 }
 
 #[test]
 fn slow_devices_keep_their_total_rate_and_are_uncertain() {
-    let traffic = Workload::default().devices(5_000, "meter/*", 8, &|_, _| 300.0).record(MINUTE);
-    assert_rate(&traffic, 5_000.0 / 300.0, 0.1, Timing::SeenOnce);
-    assert!(Model::of(&traffic).to_toml().contains("# UNCERTAIN: most topics were seen once"));
+    let traffic = TestWorkload::default().devices(5_000, "meter/*", 8, &|_, _| 300.0).record(MINUTE);
+    assert_rate(&traffic, 5_000.0 / 300.0, 0.1, PublishPattern::SeenOnce);
+    assert!(TrafficModel::of(&traffic).to_toml().contains("# UNCERTAIN: most topics were seen once"));
 }
 
 #[test]
 fn an_outage_is_left_out_of_the_rates() {
     let windows = [(0.0, 33.0), (200.0, 227.0)];
-    let periodic = Workload::default().devices(20, "a/*", 8, &|_, _| 7.0).record(&windows);
-    assert_rate(&periodic, 20.0 / 7.0, 0.01, Timing::Periodic);
-    let random = Workload::default().devices(100, "a/*", 8, &poisson(5.0)).record(&windows);
-    assert_rate(&random, 20.0, 0.1, Timing::Irregular);
+    let periodic = TestWorkload::default().devices(20, "a/*", 8, &|_, _| 7.0).record(&windows);
+    assert_rate(&periodic, 20.0 / 7.0, 0.01, PublishPattern::Periodic);
+    let random = TestWorkload::default().devices(100, "a/*", 8, &poisson(5.0)).record(&windows);
+    assert_rate(&random, 20.0, 0.1, PublishPattern::Irregular);
 }
 
 #[test]
 fn topics_are_grouped_by_shape_rate_size_and_qos() {
-    let mut workload = Workload::default()
+    let mut workload = TestWorkload::default()
         .devices(30, "lab/fast*/value", 8, &|_, _| 1.0)
         .devices(40, "lab/fast10*/value", 8, &|_, _| 10.0)
         .devices(5, "lab/fast20*/value", 5_000, &|_, _| 10.0);
@@ -179,7 +179,7 @@ fn unrelated_topics_give_few_groups() {
     let topic = |n| (0..2 + n % 5).map(|level| word(n / 7_u32.pow(level))).collect::<Vec<_>>().join("/");
     let traffic = seen_once((0..5_000).map(topic));
     let groups = publishers(&traffic);
-    assert!(groups.len() <= 20, "{}", Model::of(&traffic).summary());
+    assert!(groups.len() <= 20, "{}", TrafficModel::of(&traffic).summary());
     assert_eq!(groups.iter().map(|group| group.count).sum::<u64>(), traffic.streams.len() as u64);
 }
 
@@ -193,15 +193,15 @@ fn a_flood_of_topics_is_bounded_and_keeps_its_rate() {
 
 #[test]
 fn extreme_rates_and_sizes_fit_the_format() {
-    let mut fast = Traffic { connections: 1, ..Traffic::default() };
+    let mut fast = RecordedTraffic { connections: 1, ..RecordedTraffic::default() };
     for index in 1..=50_000 {
         fast.seconds = f64::from(index) / 50_000.0;
         fast.count("logger", 0, true, 5 << 20);
     }
-    assert_rate(&fast, 50_000.0, 0.01, Timing::Periodic);
+    assert_rate(&fast, 50_000.0, 0.01, PublishPattern::Periodic);
     let mut slow = seen_once((0..240).map(|n| format!("meter/{n}")));
     slow.seconds = 86_400.0;
-    assert_rate(&slow, 240.0 / 86_400.0, 0.1, Timing::SeenOnce);
+    assert_rate(&slow, 240.0 / 86_400.0, 0.1, PublishPattern::SeenOnce);
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn hostile_topics_stay_text() {
         for topics in [vec![topic.to_owned()], vec![format!("{topic}1{topic}"), format!("{topic}2{topic}")]] {
             let traffic = seen_once(topics);
             assert_eq!(parse(&traffic).clients.len(), 2, "{topic:?}");
-            let model = Model::of(&traffic);
+            let model = TrafficModel::of(&traffic);
             let text = model.to_toml() + &model.summary();
             assert!(
                 text.len() < 4_000 && text.chars().all(|c| matches!(c, '\n' | ' '..='~' | 'é')),
@@ -225,7 +225,7 @@ fn hostile_topics_stay_text() {
 
 #[test]
 fn the_simulation_publishes_at_the_recorded_rate() {
-    let traffic = Workload::default().devices(20, "lab/*", 8, &|_, _| 25.0).record(MINUTE);
+    let traffic = TestWorkload::default().devices(20, "lab/*", 8, &|_, _| 25.0).record(MINUTE);
     let model = parse(&traffic);
     let expected = model.seconds as f64 * 20.0 / 25.0;
     let rows = deployment::simulate_once(&[model], &["centralized"]);

@@ -18,7 +18,7 @@ pub(super) struct StreamKey {
 }
 
 #[derive(Default)]
-pub(super) struct Counters {
+pub(super) struct StreamCounters {
     pub(super) messages: u64,
     pub(super) payload_bytes: u64,
     /// The number of intervals between consecutive messages on the same connection.
@@ -30,10 +30,10 @@ pub(super) struct Counters {
 }
 
 #[derive(Default)]
-pub(super) struct Traffic {
-    pub(super) streams: BTreeMap<StreamKey, Counters>,
+pub(super) struct RecordedTraffic {
+    pub(super) streams: BTreeMap<StreamKey, StreamCounters>,
     /// The messages of streams beyond [`STREAMS_MAX`], by QoS and RETAIN flag.
-    pub(super) overflow: BTreeMap<(u8, bool), Counters>,
+    pub(super) overflow: BTreeMap<(u8, bool), StreamCounters>,
     pub(super) messages: u64,
     /// The recorded time so far, without the gaps between connections.
     pub(super) seconds: f64,
@@ -45,7 +45,7 @@ pub(super) struct Traffic {
     pub(super) qos_shortfall: u8,
 }
 
-impl Traffic {
+impl RecordedTraffic {
     /// Counts a message that arrived at the time `self.seconds`.
     pub(super) fn count(&mut self, topic: &str, qos: u8, retain: bool, payload_bytes: usize) {
         let key =
@@ -67,7 +67,7 @@ impl Traffic {
     }
 }
 
-impl fmt::Display for Traffic {
+impl fmt::Display for RecordedTraffic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let more = if self.overflow.is_empty() { "" } else { "more than " };
         write!(

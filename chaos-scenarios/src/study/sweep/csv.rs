@@ -1,11 +1,11 @@
 //! Writes a sweep as CSV, with a row for each run, or for each run and link.
 
 use super::metrics;
-use super::results::{Results, Run, distinct, millis};
+use super::results::{SweepResults, SweepRun, distinct, millis};
 use crate::study::experiment::Metric;
 use std::collections::BTreeSet;
 
-impl Results {
+impl SweepResults {
     /// An unmeasured metric is empty.
     pub(crate) fn csv(&self) -> Result<String, String> {
         let measured: BTreeSet<Metric> =
@@ -41,7 +41,7 @@ impl Results {
     fn write_csv<'a>(
         &self,
         headings: impl Iterator<Item = String>,
-        rows: impl Iterator<Item = (&'a Run, Vec<String>)>,
+        rows: impl Iterator<Item = (&'a SweepRun, Vec<String>)>,
     ) -> Result<String, String> {
         let (mut header, mut columns) = (Vec::new(), Vec::<Vec<String>>::new());
         for key in distinct(self.points.iter().flatten().map(|(key, _)| key)) {

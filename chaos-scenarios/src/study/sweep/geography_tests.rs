@@ -1,8 +1,8 @@
 //! Sweeps of site files with a geography.
 
 use super::tests::{measured, plan};
-use super::{Run, Source};
-use crate::study::experiment::{Metric, Sample, calibrated_costs};
+use super::{RunSource, SweepRun};
+use crate::study::experiment::{Metric, RunSample, calibrated_costs};
 use std::collections::BTreeMap;
 
 /// The site `far` is 40 ms from the others, which are 2 ms apart.
@@ -124,20 +124,21 @@ fn a_site_file_with_the_former_keys_gives_the_same_runs() {
     assert_eq!(outages("trouble = 'none'", &axes), former);
     assert_eq!(outages("fault = 'site-cut'\nfault_site = 'b'", &axes[2..]), former[1..]);
     let both = format!("fault = 'crash'\ntrouble = 'crash'\n{}", file());
-    let error = super::Plan::default().add("lab.toml".as_ref(), &both, &[], calibrated_costs()).unwrap_err();
+    let error =
+        super::SweepPlan::default().add("lab.toml".as_ref(), &both, &[], calibrated_costs()).unwrap_err();
     assert!(error.contains("are the same setting"), "{error}");
 }
 
 #[test]
 fn a_saturated_node_delivers_no_more_under_more_load() {
     let text = format!("nodes = 1\nseconds = 4\n{PAIRS}[vary]\nclients.sensor.every_s = [0.02, 0.005]");
-    let mut plan = super::Plan::default();
+    let mut plan = super::SweepPlan::default();
     plan.add("lab.toml".as_ref(), &text, &[], calibrated_costs().scaled(500.0)).expect("valid");
-    let samples: Vec<Sample> =
+    let samples: Vec<RunSample> =
         plan.points.iter().map(|point| point.simulate(0).expect("the run ends").0).collect();
     assert!(samples.iter().all(|sample| sample[&Metric::DeliveredPerS] < 300.0), "{samples:?}");
     let mut results = plan.empty_results("");
-    results.runs.push(Run::new((0, 0, Source::Simulated), Ok(samples[0].clone())));
+    results.runs.push(SweepRun::new((0, 0, RunSource::Simulated), Ok(samples[0].clone())));
     assert!(results.legend(&[]).contains("a node was saturated"));
 }
 
@@ -146,7 +147,7 @@ fn the_map_and_the_list_of_links_show_each_site() {
     let plan = plan(&file().replace("far", "R&D"), &["architecture=tree"]).expect("valid");
     let (mut results, (sample, traffic)) =
         (plan.empty_results(""), plan.points[0].simulate(0).expect("the run ends"));
-    results.runs.push(Run::new((0, 0, Source::Simulated), Ok(sample)));
+    results.runs.push(SweepRun::new((0, 0, RunSource::Simulated), Ok(sample)));
     assert!(results.map().expect_err("no run has traffic").contains("--map"));
     results.runs[0] = results.runs[0].clone().with_traffic(Some(traffic));
     let map = results.map().expect("a run has traffic");

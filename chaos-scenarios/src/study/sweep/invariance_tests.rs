@@ -1,7 +1,7 @@
 //! Changes to a site file that must not move a result: other names, another order of tables, and a longer run.
 
 use super::tests::plan;
-use crate::study::experiment::{Estimates, Metric, estimates};
+use crate::study::experiment::{Metric, MetricEstimates, estimates};
 use sans_io_sim::Rng;
 
 const FILES: u64 = 6;
@@ -18,7 +18,7 @@ const METRICS: [Metric; 7] = [
 
 /// A generated site file.
 #[derive(Clone)]
-struct File {
+struct SiteFile {
     settings: String,
     has_fault: bool,
     seconds: u64,
@@ -28,15 +28,15 @@ struct File {
     is_reversed: bool,
 }
 
-impl File {
+impl SiteFile {
     fn generate(index: u64) -> Self {
         let mut rng = Rng::from_seed(index);
         let architecture =
             ["routes", "centralized", "tree", "routes", "flooding", "single-log"][index as usize % 6];
         let has_fault = index % 2 == 1;
-        let trouble = if has_fault { *rng.pick(&["node-lost", "crash", "site-cut"]) } else { "none" };
-        File {
-            settings: format!("architecture = '{architecture}'\nfault = '{trouble}'\n"),
+        let fault = if has_fault { *rng.pick(&["node-lost", "crash", "site-cut"]) } else { "none" };
+        SiteFile {
+            settings: format!("architecture = '{architecture}'\nfault = '{fault}'\n"),
             has_fault,
             seconds: 6,
             names: ["a", "b", "c", "sensor", "logger", "lab"],
@@ -45,7 +45,7 @@ impl File {
         }
     }
 
-    fn estimates(&self) -> Estimates {
+    fn estimates(&self) -> MetricEstimates {
         let ([a, b, c, sensor, logger, level], [sensors, loggers]) = (self.names, self.counts);
         let mut links = [(a, b, 5), (a, c, 20), (b, c, 30)]
             .map(|(one, other, ms)| format!("{{ between = ['{one}', '{other}'], delay = '{ms}ms' }}"));
@@ -71,13 +71,13 @@ impl File {
 
 #[test]
 fn names_order_and_length_move_no_result_beyond_its_interval() {
-    for file in (0..FILES).map(File::generate) {
+    for file in (0..FILES).map(SiteFile::generate) {
         let mut variants = vec![
-            ("renamed", File { names: ["z", "y", "x", "device", "archive", "top"], ..file.clone() }),
-            ("reordered", File { is_reversed: true, ..file.clone() }),
+            ("renamed", SiteFile { names: ["z", "y", "x", "device", "archive", "top"], ..file.clone() }),
+            ("reordered", SiteFile { is_reversed: true, ..file.clone() }),
         ];
         // The time and the length of a fault are shares of the run, so a longer run has another fault.
-        variants.extend((!file.has_fault).then(|| ("longer", File { seconds: 18, ..file.clone() })));
+        variants.extend((!file.has_fault).then(|| ("longer", SiteFile { seconds: 18, ..file.clone() })));
         let original = file.estimates();
         for (change, variant) in variants {
             let changed = variant.estimates();

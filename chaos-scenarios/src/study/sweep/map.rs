@@ -1,7 +1,7 @@
 //! Draws the sites of each point of a sweep, with the load of the links between them.
 
-use super::results::{Results, Run, Source};
-use crate::study::experiment::Traffic;
+use super::results::{RunSource, SweepResults, SweepRun};
+use crate::study::experiment::SiteTraffic;
 use crate::study::experiment::page::short;
 use quorate_common::svg::{Svg, rounded};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,9 +27,9 @@ const CENTRED: &str = "text-anchor=\"middle\"";
 /// Keeps text legible on top of lines.
 const HALO: &str = "stroke=\"#fff\" stroke-width=\"4\" stroke-linejoin=\"round\" paint-order=\"stroke\"";
 
-type Position = (f64, f64);
+type MapPosition = (f64, f64);
 
-impl Results {
+impl SweepResults {
     /// A panel for each point and source, which shows its first seed. All panels share the scale of the lines.
     pub(crate) fn map(&self) -> Result<String, String> {
         let mut seen = BTreeSet::new();
@@ -65,17 +65,17 @@ impl Results {
         Ok(svg.finish())
     }
 
-    fn title(&self, run: &Run) -> String {
+    fn title(&self, run: &SweepRun) -> String {
         let others = self.axes.iter().filter(|key| *key != "architecture");
         let mut parts = vec![self.value(run.point, "architecture").to_owned()];
         parts.extend(others.map(|key| format!("{key} = {}", self.value(run.point, key))));
-        parts.extend((run.source == Source::Real).then(|| "real".to_owned()));
+        parts.extend((run.source == RunSource::Real).then(|| "real".to_owned()));
         parts.join(", ")
     }
 }
 
 /// The load of each pair of sites, by purpose.
-fn loads(traffic: &Traffic) -> BTreeMap<(usize, usize), [f64; 3]> {
+fn loads(traffic: &SiteTraffic) -> BTreeMap<(usize, usize), [f64; 3]> {
     let mut loads: BTreeMap<_, [f64; 3]> = BTreeMap::new();
     for link in &traffic.links {
         let load = loads.entry((link.from.min(link.to), link.from.max(link.to))).or_default();
@@ -88,11 +88,11 @@ fn total(load: [f64; 3]) -> f64 {
     load.iter().sum()
 }
 
-fn draw_panel(svg: &mut Svg, traffic: &Traffic, (left, top): Position, highest: f64) {
-    let scale = |(x, y): Position| {
+fn draw_panel(svg: &mut Svg, traffic: &SiteTraffic, (left, top): MapPosition, highest: f64) {
+    let scale = |(x, y): MapPosition| {
         (left + MARGIN + x * (WIDTH - 2.0 * MARGIN), top + MARGIN + 8.0 + y * (HEIGHT - 2.0 * MARGIN))
     };
-    let positions: Vec<Position> = lay_out(traffic).into_iter().map(scale).collect();
+    let positions: Vec<MapPosition> = lay_out(traffic).into_iter().map(scale).collect();
     let mut loads: Vec<_> = loads(traffic).into_iter().filter(|(_, load)| total(*load) > 0.0).collect();
     loads.sort_by(|one, other| total(one.1).total_cmp(&total(other.1)));
     for &((one, other), load) in &loads {
@@ -109,7 +109,7 @@ fn draw_panel(svg: &mut Svg, traffic: &Traffic, (left, top): Position, highest: 
             );
         }
     }
-    let mut labels = Labels { taken: positions.iter().map(|at| (*at, (18.0, 18.0))).collect() };
+    let mut labels = LabelPlacer { taken: positions.iter().map(|at| (*at, (18.0, 18.0))).collect() };
     let centre = (left + WIDTH / 2.0, top + HEIGHT / 2.0);
     for (site, &(x, y)) in traffic.sites.iter().zip(&positions) {
         let (label, fill) = match site.nodes[..] {
@@ -140,10 +140,10 @@ fn draw_panel(svg: &mut Svg, traffic: &Traffic, (left, top): Position, highest: 
 }
 
 /// The ends and the control point of the curve between two sites. It is straight unless a third site is in its way.
-fn arc(positions: &[Position], one: usize, other: usize) -> [Position; 3] {
+fn arc(positions: &[MapPosition], one: usize, other: usize) -> [MapPosition; 3] {
     let (from, to) = (positions[one], positions[other]);
     let (dx, dy) = (to.0 - from.0, to.1 - from.1);
-    let is_in_the_way = |(x, y): &Position| {
+    let is_in_the_way = |(x, y): &MapPosition| {
         let share = ((x - from.0) * dx + (y - from.1) * dy) / (dx * dx + dy * dy);
         let nearest = between(from, to, share);
         (0.02..0.98).contains(&share) && (x - nearest.0).hypot(y - nearest.1) < CLEARANCE
@@ -153,18 +153,18 @@ fn arc(positions: &[Position], one: usize, other: usize) -> [Position; 3] {
     [from, (middle.0 + dy * bend, middle.1 - dx * bend), to]
 }
 
-fn between(from: Position, to: Position, share: f64) -> Position {
+fn between(from: MapPosition, to: MapPosition, share: f64) -> MapPosition {
     (from.0 + (to.0 - from.0) * share, from.1 + (to.1 - from.1) * share)
 }
 
 /// Keeps the labels of a panel off each other, and off the sites.
-struct Labels {
+struct LabelPlacer {
     /// The centre and the size of each occupied rectangle.
-    taken: Vec<(Position, (f64, f64))>,
+    taken: Vec<(MapPosition, (f64, f64))>,
 }
 
-impl Labels {
-    fn free_position(&self, text: &str, candidates: [Position; 5]) -> Option<Position> {
+impl LabelPlacer {
+    fn free_position(&self, text: &str, candidates: [MapPosition; 5]) -> Option<MapPosition> {
         let (width, height) = text_size(text);
         candidates.into_iter().find(|(x, y)| {
             self.taken.iter().all(|(at, size)| {
@@ -173,7 +173,7 @@ impl Labels {
         })
     }
 
-    fn draw(&mut self, svg: &mut Svg, (x, y): Position, text: &str) {
+    fn draw(&mut self, svg: &mut Svg, (x, y): MapPosition, text: &str) {
         self.taken.push(((x, y), text_size(text)));
         svg.text(rounded(x), rounded(y + 4.0), &format!("{CENTRED} {HALO} font-size=\"12\""), text);
     }
@@ -185,11 +185,11 @@ fn text_size(text: &str) -> (f64, f64) {
 }
 
 /// Positions from 0 to 1 whose distances grow with the delays, by stress majorization from a circle.
-fn lay_out(traffic: &Traffic) -> Vec<Position> {
+fn lay_out(traffic: &SiteTraffic) -> Vec<MapPosition> {
     let count = traffic.sites.len();
     let longest = traffic.links.iter().map(|link| link.delay_ms).max().unwrap_or(0).max(1) as f64;
     let angle = |site: usize| TAU * site as f64 / count as f64;
-    let mut positions: Vec<Position> =
+    let mut positions: Vec<MapPosition> =
         (0..count).map(|site| (angle(site).sin(), -angle(site).cos())).collect();
     for _ in 0..LAYOUT_ROUNDS {
         let mut next = vec![(0.0, 0.0); count];
@@ -204,7 +204,7 @@ fn lay_out(traffic: &Traffic) -> Vec<Position> {
         }
         positions = next;
     }
-    let bounds = |of: fn(&Position) -> f64| {
+    let bounds = |of: fn(&MapPosition) -> f64| {
         let values = || positions.iter().map(of);
         (values().fold(f64::INFINITY, f64::min), values().fold(f64::NEG_INFINITY, f64::max))
     };

@@ -2,7 +2,7 @@
 //! values and each seed. `docs/guide/experiments.md` describes it.
 //!
 //! Each combination is an edited copy of the file, which the file's own parser validates. It becomes a
-//! [`Point`], which builds one [`Experiment`](crate::study::experiment::Experiment) for each seed.
+//! [`SweepPoint`], which builds one [`Experiment`](crate::study::experiment::Experiment) for each seed.
 
 mod axis;
 mod csv;
@@ -25,6 +25,6 @@ mod tests;
 
 pub(crate) use axis::Axis;
 pub(crate) use metrics::metric_named;
-pub(crate) use plan::Plan;
-pub(crate) use point::Point;
-pub(crate) use results::{Results, Run, Source};
+pub(crate) use plan::SweepPlan;
+pub(crate) use point::SweepPoint;
+pub(crate) use results::{RunSource, SweepResults, SweepRun};

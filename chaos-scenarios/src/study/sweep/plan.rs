@@ -1,11 +1,11 @@
 //! Expands files and axes into points, all of which are validated before the first run.
 
 use super::axis::Axis;
-use super::point::{Point, is_site};
-use super::results::Results;
+use super::point::{SweepPoint, is_site};
+use super::results::SweepResults;
 use super::settings::has_key;
 use crate::input_file;
-use crate::study::experiment::{Costs, Variant};
+use crate::study::experiment::{CpuCosts, Variant};
 use quorate_common::toml_depth;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -16,15 +16,15 @@ const POINTS_MAX: usize = 10_000;
 
 /// The points of a sweep. The last axis changes fastest.
 #[derive(Default)]
-pub(crate) struct Plan {
+pub(crate) struct SweepPlan {
     axes: Vec<String>,
-    pub(crate) points: Vec<Point>,
+    pub(crate) points: Vec<SweepPoint>,
 }
 
-impl Plan {
+impl SweepPlan {
     /// Reads the files. An axis of `axes` replaces that of a file's `[vary]` table with the same key.
-    pub(crate) fn read(paths: &[PathBuf], axes: &[Axis], costs: Costs) -> Result<Self, String> {
-        let (mut plan, mut stems) = (Plan::default(), BTreeSet::new());
+    pub(crate) fn read(paths: &[PathBuf], axes: &[Axis], costs: CpuCosts) -> Result<Self, String> {
+        let (mut plan, mut stems) = (SweepPlan::default(), BTreeSet::new());
         plan.axes.extend((paths.len() > 1).then(|| "file".to_owned()));
         for path in paths {
             if !stems.insert(path.file_stem()) {
@@ -45,7 +45,13 @@ impl Plan {
         Ok(plan)
     }
 
-    pub(super) fn add(&mut self, path: &Path, text: &str, axes: &[Axis], costs: Costs) -> Result<(), String> {
+    pub(super) fn add(
+        &mut self,
+        path: &Path,
+        text: &str,
+        axes: &[Axis],
+        costs: CpuCosts,
+    ) -> Result<(), String> {
         let in_file = |error: String| format!("{}: {}", path.display(), error.trim_end());
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let mut file = toml_depth::parse_table(text).map_err(|error| in_file(error.to_string()))?;
@@ -63,7 +69,7 @@ impl Plan {
                 stride /= axis.values.len();
                 values.push((axis.key.as_str(), &axis.values[index / stride % axis.values.len()]));
             }
-            self.points.push(Point::new(path, file.clone(), &values, costs)?);
+            self.points.push(SweepPoint::new(path, file.clone(), &values, costs)?);
         }
         for Axis { key, .. } in axes {
             if !self.axes.contains(&key) {
@@ -75,7 +81,7 @@ impl Plan {
 
     /// The files that the given ones refer to.
     pub(crate) fn included_files(&self) -> BTreeSet<&Path> {
-        self.points.iter().filter_map(Point::link_file).collect()
+        self.points.iter().filter_map(SweepPoint::link_file).collect()
     }
 
     pub(crate) fn warnings(&self) -> BTreeSet<&String> {
@@ -83,9 +89,9 @@ impl Plan {
     }
 
     /// Results without runs.
-    pub(crate) fn empty_results(&self, commit: &str) -> Results {
+    pub(crate) fn empty_results(&self, commit: &str) -> SweepResults {
         let points = self.points.iter().map(|point| point.parameters.clone()).collect();
-        Results { commit: commit.to_owned(), axes: self.axes.clone(), points, runs: Vec::new() }
+        SweepResults { commit: commit.to_owned(), axes: self.axes.clone(), points, runs: Vec::new() }
     }
 }
 

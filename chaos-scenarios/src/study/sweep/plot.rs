@@ -1,8 +1,8 @@
 //! Assigns the axes of a sweep to the x axis, the curves and the panels of a plot.
 
 use super::metrics;
-use super::results::{Results, Source, distinct, millis};
-use crate::study::experiment::plot::{Curve, Panel, Plot, Scale};
+use super::results::{RunSource, SweepResults, distinct, millis};
+use crate::study::experiment::plot::{AxisScale, Plot, PlotCurve, PlotPanel};
 use crate::study::experiment::{Metric, Variant};
 
 /// The palette of Okabe and Ito, which remains distinct with colour blindness, and two darker colours.
@@ -11,10 +11,10 @@ const COLOURS: [&str; 9] =
 /// The x axis is logarithmic if its values span this factor.
 const LOGARITHMIC_SPAN: f64 = 20.0;
 
-impl Results {
+impl SweepResults {
     /// Plots `metric` against the first varied key. The architecture, or else the second key, selects the
     /// curve. All other keys select the panel.
-    pub(crate) fn plot(&self, metric: Metric, scale: Scale) -> Result<String, String> {
+    pub(crate) fn plot(&self, metric: Metric, scale: AxisScale) -> Result<String, String> {
         let values = |key: &str| distinct((0..self.points.len()).map(|point| self.value(point, key)));
         let mut keys: Vec<&str> =
             self.axes.iter().map(String::as_str).filter(|key| values(key).len() > 1).collect();
@@ -27,7 +27,7 @@ impl Results {
         let (x_values, curve_values) = (values(x_key), curve_key.map(values).unwrap_or_default());
         let (x_scale, ticks) = x_axis(&x_values);
 
-        let mut panels: Vec<Panel> = Vec::new();
+        let mut panels: Vec<PlotPanel> = Vec::new();
         for ((point, source), (_, estimates)) in self.estimates() {
             let Some(estimate) = estimates.get(&metric) else { continue };
             let setting = |key: &str| {
@@ -41,22 +41,22 @@ impl Results {
                     .expect("all values are listed")
             };
             let (mut name, colour) = match curve_key {
-                None => (source.name().to_owned(), COLOURS[usize::from(source == Source::Real)]),
+                None => (source.name().to_owned(), COLOURS[usize::from(source == RunSource::Real)]),
                 Some(key @ "architecture") => {
                     let name = self.value(point, key);
                     (name.to_owned(), Variant::named(name).map_or("gray", Variant::colour))
                 }
                 Some(key) => (setting(key), COLOURS[index_in(&curve_values, key) % COLOURS.len()]),
             };
-            if source == Source::Real && curve_key.is_some() {
+            if source == RunSource::Real && curve_key.is_some() {
                 name += ", real";
             }
             let title = keys.iter().copied().map(setting).collect::<Vec<_>>().join(", ");
             let index = panels.iter().position(|panel| panel.title == title).unwrap_or(panels.len());
             if index == panels.len() {
-                panels.push(Panel::new(title, metrics::heading(metric), metric, scale));
+                panels.push(PlotPanel::new(title, metrics::heading(metric), metric, scale));
             }
-            let curve = Curve { name, colour, is_dashed: source == Source::Real };
+            let curve = PlotCurve { name, colour, is_dashed: source == RunSource::Real };
             panels[index].add(curve, ticks[index_in(&x_values, x_key)].0, *estimate);
         }
         if panels.is_empty() {
@@ -68,7 +68,7 @@ impl Results {
 }
 
 /// The scale, and the position and label of each value.
-fn x_axis(values: &[&str]) -> (Option<Scale>, Vec<(f64, String)>) {
+fn x_axis(values: &[&str]) -> (Option<AxisScale>, Vec<(f64, String)>) {
     let number =
         |value: &&str| value.parse().ok().filter(|it: &f64| it.is_finite()).or_else(|| millis(value));
     let labels = values.iter().map(|value| (*value).to_owned());
@@ -78,7 +78,7 @@ fn x_axis(values: &[&str]) -> (Option<Scale>, Vec<(f64, String)>) {
     let min = numbers.iter().copied().fold(f64::INFINITY, f64::min);
     let is_wide = min > 0.0 && numbers.iter().any(|number| *number >= min * LOGARITHMIC_SPAN);
     (
-        Some(if is_wide { Scale::Logarithmic } else { Scale::Linear }),
+        Some(if is_wide { AxisScale::Logarithmic } else { AxisScale::Linear }),
         numbers.into_iter().zip(labels).collect(),
     )
 }

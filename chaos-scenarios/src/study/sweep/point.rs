@@ -1,14 +1,14 @@
 //! One combination of values: a validated file, from which each seed builds an experiment.
 
 use super::axis::label;
-use super::results::Parameters;
+use super::results::PointParameters;
 use super::settings::{self, Settings};
 use super::{keys, scenario};
 use crate::generate::scenario_file::ScenarioFile;
 use crate::generate::seeded_bugs::SeededBug;
-use crate::study::deployment::geography::{self, Geography};
-use crate::study::deployment::{self, Case, Deployment};
-use crate::study::experiment::{Costs, Experiment, Metric, Sample, Traffic, Variant};
+use crate::study::deployment::geography::{self, SiteTopology};
+use crate::study::deployment::{self, Deployment, DeploymentCase};
+use crate::study::experiment::{CpuCosts, Experiment, Metric, RunSample, SiteTraffic, Variant};
 use sim::scenario::Architecture;
 use std::ops::Range;
 use std::path::Path;
@@ -25,21 +25,21 @@ const LOSS_METRICS: [Metric; 6] = [
     Metric::UndeliveredQos0Percent,
 ];
 
-enum Model {
-    Site(Box<Deployment>, Geography),
+enum SweepInput {
+    Site(Box<Deployment>, SiteTopology),
     /// The file, and its [clients without nodes](scenario::unplaced_clients).
     Scenario(Box<ScenarioFile>, Vec<Range<usize>>),
 }
 
 /// A file with one value for each varied key.
-pub(crate) struct Point {
+pub(crate) struct SweepPoint {
     /// The file and the varied values, for messages.
     pub(crate) name: String,
-    pub(super) parameters: Parameters,
+    pub(super) parameters: PointParameters,
     pub(super) settings: Settings,
     pub(super) warnings: Vec<String>,
-    model: Model,
-    costs: Costs,
+    model: SweepInput,
+    costs: CpuCosts,
     measures_loss: bool,
 }
 
@@ -48,13 +48,13 @@ pub(super) fn is_site(file: &Table) -> bool {
     !file.contains_key("client") && (file.contains_key("clients") || file.contains_key("seconds"))
 }
 
-impl Point {
+impl SweepPoint {
     /// Applies `values` to `file`, which was read from `path`, and validates the result.
     pub(super) fn new(
         path: &Path,
         mut file: Table,
         values: &[(&str, &Value)],
-        costs: Costs,
+        costs: CpuCosts,
     ) -> Result<Self, String> {
         let mut name = path.display().to_string();
         let stem = path.file_stem().unwrap_or_default().to_string_lossy();
@@ -65,7 +65,7 @@ impl Point {
         }
         let (model, settings) = parse(path, &mut file, values).map_err(|error| format!("{name}: {error}"))?;
         let (mut warnings, mut measures_loss) = (Vec::new(), true);
-        if let Model::Scenario(file, _) = &model {
+        if let SweepInput::Scenario(file, _) = &model {
             warnings.extend(file.warnings().iter().map(|warning| without_position(warning)));
             if let Some(why) = scenario::why_loss_is_undefined(&file.scenario(0)) {
                 warnings.push(format!("loss is not measured, because {why}"));
@@ -74,7 +74,7 @@ impl Point {
         }
         let warnings = warnings.iter().map(|warning| format!("{}: {warning}", path.display())).collect();
         let costs = scenario::costs_for(&file, costs);
-        let mut point = Point { name, parameters, settings, warnings, model, costs, measures_loss };
+        let mut point = SweepPoint { name, parameters, settings, warnings, model, costs, measures_loss };
         point.jobs_that_fit(1)?;
         for (key, value) in point.all_parameters(&file) {
             if point.parameters.iter().all(|(known, _)| *known != key) {
@@ -86,8 +86,8 @@ impl Point {
 
     pub(crate) fn experiment(&self, seed: u64) -> Experiment {
         let mut experiment = match &self.model {
-            Model::Site(site, geography) => self.case(site, geography).experiment(seed),
-            Model::Scenario(file, unplaced) => {
+            SweepInput::Site(site, geography) => self.case(site, geography).experiment(seed),
+            SweepInput::Scenario(file, unplaced) => {
                 scenario::build(file.scenario(seed), unplaced, self.delay_ms(), self.costs)
             }
         };
@@ -99,21 +99,21 @@ impl Point {
     pub(crate) fn measure(
         &self,
         seed: u64,
-        run: impl FnOnce(&Experiment) -> Result<(Sample, Traffic), String>,
-    ) -> Result<(Sample, Traffic), String> {
+        run: impl FnOnce(&Experiment) -> Result<(RunSample, SiteTraffic), String>,
+    ) -> Result<(RunSample, SiteTraffic), String> {
         let (mut sample, traffic) = run(&self.experiment(seed))?;
         sample.retain(|metric, _| self.measures_loss || !LOSS_METRICS.contains(metric));
         Ok((sample, traffic))
     }
 
-    pub(crate) fn simulate(&self, seed: u64) -> Result<(Sample, Traffic), String> {
+    pub(crate) fn simulate(&self, seed: u64) -> Result<(RunSample, SiteTraffic), String> {
         self.measure(seed, |experiment| Ok(deployment::sample(experiment, &experiment.run()?)))
     }
 
     /// Limits `jobs` to the number of runs that fit in memory together.
     pub(crate) fn jobs_that_fit(&self, jobs: usize) -> Result<usize, String> {
         // The parser of scenario files limits their size.
-        let Model::Site(site, geography) = &self.model else { return Ok(jobs) };
+        let SweepInput::Site(site, geography) = &self.model else { return Ok(jobs) };
         let mut named = Deployment::clone(site);
         named.name.clone_from(&self.name);
         deployment::jobs_that_fit(&[self.case(&named, geography)], jobs)
@@ -121,25 +121,25 @@ impl Point {
 
     /// The CSV file that has the links between the sites.
     pub(super) fn link_file(&self) -> Option<&Path> {
-        if let Model::Site(_, geography) = &self.model { geography.link_file.as_deref() } else { None }
+        if let SweepInput::Site(_, geography) = &self.model { geography.link_file.as_deref() } else { None }
     }
 
-    fn case<'a>(&self, site: &'a Deployment, geography: &'a Geography) -> Case<'a> {
-        let mut case = Case::new(site, self.settings.variant, self.costs).with_geography(geography);
+    fn case<'a>(&self, site: &'a Deployment, geography: &'a SiteTopology) -> DeploymentCase<'a> {
+        let mut case = DeploymentCase::new(site, self.settings.variant, self.costs).with_geography(geography);
         self.settings.set_shape(&mut case.layout.architecture);
         case
     }
 
     fn delay_ms(&self) -> u64 {
         match &self.model {
-            Model::Site(site, geography) if !geography.is_named() => site.apart_ms,
+            SweepInput::Site(site, geography) if !geography.is_named() => site.site_latency_ms,
             _ => self.settings.delay_ms.unwrap_or(0),
         }
     }
 
     /// The settings that are in effect, followed by the other keys of `file`.
-    fn all_parameters(&self, file: &Table) -> Parameters {
-        let (scenario, mut all) = (self.experiment(0).scenario, Parameters::new());
+    fn all_parameters(&self, file: &Table) -> PointParameters {
+        let (scenario, mut all) = (self.experiment(0).scenario, PointParameters::new());
         let mut add = |key: &str, value: String| all.push((key.to_owned(), value));
         let machines = if scenario.nodes_have_links() { scenario.topology.nodes.len() } else { 1 };
         add("architecture", self.settings.variant.name().to_owned());
@@ -156,7 +156,7 @@ impl Point {
         for (name, value) in &self.settings.parameters {
             add(&format!("parameters.{name}"), value.to_string());
         }
-        if let Model::Site(site, geography) = &self.model {
+        if let SweepInput::Site(site, geography) = &self.model {
             if geography.is_named() {
                 add("sites", site.nodes.to_string());
             }
@@ -171,7 +171,7 @@ impl Point {
     }
 }
 
-fn parse(path: &Path, file: &mut Table, values: &[(&str, &Value)]) -> Result<(Model, Settings), String> {
+fn parse(path: &Path, file: &mut Table, values: &[(&str, &Value)]) -> Result<(SweepInput, Settings), String> {
     let (is_site, mut clients) = (is_site(file), None);
     for &(key, value) in values {
         match key.split('.').next().unwrap_or_default() {
@@ -204,12 +204,18 @@ fn parse(path: &Path, file: &mut Table, values: &[(&str, &Value)]) -> Result<(Mo
     Ok((model.map_err(explain)?, settings))
 }
 
-fn parse_site(path: &Path, file: &Table, settings: &Settings, clients: Option<u64>) -> Result<Model, String> {
+fn parse_site(
+    path: &Path,
+    file: &Table,
+    settings: &Settings,
+    clients: Option<u64>,
+) -> Result<SweepInput, String> {
     let mut file = file.clone();
     file.entry("about").or_insert_with(|| "".into());
     let scale =
         |site: Deployment| clients.map_or_else(|| Ok(site.clone()), |clients| site.with_clients(clients));
-    let (site, geography) = Geography::parse(file, path.parent().unwrap_or(path), settings.delay_ms, scale)?;
+    let (site, geography) =
+        SiteTopology::parse(file, path.parent().unwrap_or(path), settings.delay_ms, scale)?;
     if settings.variant == Variant::BRIDGED {
         if !site.can_be_bridged() {
             return Err("`bridged` needs 2 to 33 sites; change nodes".to_owned());
@@ -218,10 +224,10 @@ fn parse_site(path: &Path, file: &Table, settings: &Settings, clients: Option<u6
             return Err(format!("`bridged` has a cluster at each site, and {name:?} has `nodes = 0`"));
         }
     }
-    Ok(Model::Site(Box::new(site), geography))
+    Ok(SweepInput::Site(Box::new(site), geography))
 }
 
-fn parse_scenario(file: &Table, settings: &Settings) -> Result<Model, String> {
+fn parse_scenario(file: &Table, settings: &Settings) -> Result<SweepInput, String> {
     if settings.variant == Variant::BRIDGED {
         return Err("`bridged` needs a site file".to_owned());
     }
@@ -233,13 +239,13 @@ fn parse_scenario(file: &Table, settings: &Settings) -> Result<Model, String> {
     let unplaced = || scenario::unplaced_clients(&file);
     let file = ScenarioFile::parse(Path::new("compare"), &file.to_string())
         .map_err(|error| without_position(&error))?;
-    if file.mistake() != SeededBug::None {
+    if file.seeded_bug() != SeededBug::None {
         return Err("an experiment measures the unchanged broker; remove `seeded_bug`".to_owned());
     }
     if file.scenario(0).clients.is_empty() {
         return Err("there is nothing to measure; add a [[client]]".to_owned());
     }
-    Ok(Model::Scenario(Box::new(file), unplaced()))
+    Ok(SweepInput::Scenario(Box::new(file), unplaced()))
 }
 
 /// Removes the line numbers from a diagnostic, because they refer to the edited copy of the file.

@@ -2,92 +2,95 @@
 
 use crate::run::campaign::result_file::{self, Provenance};
 use crate::run::merge;
-use crate::run::report::Origin;
-use crate::study::experiment::{Estimates, Sample, Traffic, estimates, significant};
+use crate::run::report::RunOrigin;
+use crate::study::experiment::{MetricEstimates, RunSample, SiteTraffic, estimates, significant};
 use quorate_common::duration::{MILLISECOND, parse_exact};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
 
 /// The keys and values of a point.
-pub(super) type Parameters = Vec<(String, String)>;
+pub(super) type PointParameters = Vec<(String, String)>;
 
 /// Where a run took place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Source {
+pub(crate) enum RunSource {
     Simulated,
     Real,
 }
 
-impl Source {
+impl RunSource {
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Source::Simulated => "simulated",
-            Source::Real => "real",
+            RunSource::Simulated => "simulated",
+            RunSource::Real => "real",
         }
     }
 }
 
 /// One seed of one point.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Run {
+pub(crate) struct SweepRun {
     pub(super) point: usize,
     pub(super) seed: u64,
-    pub(super) source: Source,
-    pub(super) metrics: Sample,
+    pub(super) source: RunSource,
+    pub(super) metrics: RunSample,
     /// The load of each link, if it was asked for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) traffic: Option<Traffic>,
+    pub(super) traffic: Option<SiteTraffic>,
     /// Why the run has no metrics.
     pub(crate) error: Option<String>,
 }
 
-impl Run {
-    pub(crate) fn new((point, seed, source): (usize, u64, Source), result: Result<Sample, String>) -> Self {
-        let (mut metrics, error) = result.map_or_else(|error| (Sample::new(), Some(error)), |it| (it, None));
+impl SweepRun {
+    pub(crate) fn new(
+        (point, seed, source): (usize, u64, RunSource),
+        result: Result<RunSample, String>,
+    ) -> Self {
+        let (mut metrics, error) =
+            result.map_or_else(|error| (RunSample::new(), Some(error)), |it| (it, None));
         // Short numbers survive JSON exactly, so merged parts give the same output as a single command.
         metrics.retain(|_, value| value.is_finite());
         metrics.values_mut().for_each(|value| *value = significant(*value, 7));
-        Run { point, seed, source, metrics, traffic: None, error }
+        SweepRun { point, seed, source, metrics, traffic: None, error }
     }
 
-    pub(crate) fn with_traffic(self, traffic: Option<Traffic>) -> Self {
-        Run { traffic: traffic.filter(|traffic| !traffic.links.is_empty()), ..self }
+    pub(crate) fn with_traffic(self, traffic: Option<SiteTraffic>) -> Self {
+        SweepRun { traffic: traffic.filter(|traffic| !traffic.links.is_empty()), ..self }
     }
 
-    pub(crate) fn id(&self) -> (usize, u64, Source) {
+    pub(crate) fn id(&self) -> (usize, u64, RunSource) {
         (self.point, self.seed, self.source)
     }
 }
 
 /// The points of a sweep, and the runs so far.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Results {
+pub(crate) struct SweepResults {
     pub(super) commit: String,
     /// The varied keys.
     pub(super) axes: Vec<String>,
-    pub(super) points: Vec<Parameters>,
-    pub(crate) runs: Vec<Run>,
+    pub(super) points: Vec<PointParameters>,
+    pub(crate) runs: Vec<SweepRun>,
 }
 
-impl Results {
+impl SweepResults {
     /// Whether `file` is a valid result file of a sweep.
     pub(crate) fn is_stored_in(file: &str) -> bool {
-        Results::load(file).is_ok()
+        SweepResults::load(file).is_ok()
     }
 
     pub(crate) fn load(file: &str) -> Result<(Self, Provenance), String> {
         let load = || -> Result<_, String> {
             let value =
                 result_file::read(Path::new(file), "points", "a result of `chaos compare FILE --json`")?;
-            let results: Results = result_file::parse(value)?;
+            let results: SweepResults = result_file::parse(value)?;
             let provenance: Provenance = result_file::parse(&value["campaign"])?;
             let is_valid = provenance.has_valid_parts()
-                && results
-                    .runs
-                    .iter()
-                    .all(|run| run.point < results.points.len() && run.traffic.iter().all(Traffic::is_valid));
+                && results.runs.iter().all(|run| {
+                    run.point < results.points.len() && run.traffic.iter().all(SiteTraffic::is_valid)
+                });
             is_valid.then_some((results, provenance)).ok_or_else(|| "is damaged".to_owned())
         };
         load().map_err(|cause| format!("{file} {cause}"))
@@ -98,11 +101,11 @@ impl Results {
     }
 
     /// Verifies that `files` are the parts of one sweep, and combines them. `partial` allows missing runs.
-    pub(crate) fn merge(files: &[String], partial: bool) -> Result<(Self, Origin), String> {
-        let parts = files.iter().map(|file| Results::load(file)).collect::<Result<Vec<_>, _>>()?;
+    pub(crate) fn merge(files: &[String], partial: bool) -> Result<(Self, RunOrigin), String> {
+        let parts = files.iter().map(|file| SweepResults::load(file)).collect::<Result<Vec<_>, _>>()?;
         let mut total = parts.first().ok_or("there is no file to merge")?.0.clone();
         total.runs = parts.iter().flat_map(|(results, _)| results.runs.iter().cloned()).collect();
-        total.runs.sort_by_key(Run::id);
+        total.runs.sort_by_key(SweepRun::id);
         let named: Vec<_> = files.iter().zip(&parts).map(|(file, part)| (file.as_str(), &part.1)).collect();
         let origin = merge::verify(partial, &named, total.failures())?;
         Ok((total, origin))
@@ -113,7 +116,7 @@ impl Results {
     }
 
     /// The runs that have the load of their links.
-    pub(super) fn runs_with_traffic(&self) -> Result<Vec<(&Run, &Traffic)>, String> {
+    pub(super) fn runs_with_traffic(&self) -> Result<Vec<(&SweepRun, &SiteTraffic)>, String> {
         let runs: Vec<_> = self.runs.iter().filter_map(|run| Some((run, run.traffic.as_ref()?))).collect();
         let missing =
             "no run has the load of its links; that needs two sites, and --links or --map during the runs";
@@ -126,8 +129,8 @@ impl Results {
     }
 
     /// The number of successful runs and their estimates, for each point and source that has any.
-    pub(super) fn estimates(&self) -> BTreeMap<(usize, Source), (usize, Estimates)> {
-        let mut samples: BTreeMap<_, Vec<Sample>> = BTreeMap::new();
+    pub(super) fn estimates(&self) -> BTreeMap<(usize, RunSource), (usize, MetricEstimates)> {
+        let mut samples: BTreeMap<_, Vec<RunSample>> = BTreeMap::new();
         for run in self.runs.iter().filter(|run| run.error.is_none()) {
             samples.entry((run.point, run.source)).or_default().push(run.metrics.clone());
         }

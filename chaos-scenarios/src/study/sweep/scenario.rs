@@ -1,10 +1,10 @@
 //! Turns the scenario of a scenario file into an experiment.
 
-use crate::study::deployment::geography::Spread;
-use crate::study::experiment::{Costs, Experiment, READY_MS};
+use crate::study::deployment::geography::SeededSampler;
+use crate::study::experiment::{CpuCosts, Experiment, READY_MS};
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
-use sim::scenario::{Action, CleanStart, Scenario, When};
+use sim::scenario::{Action, CleanStart, Scenario, Trigger};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use toml::{Table, Value};
@@ -14,7 +14,7 @@ pub(super) fn build(
     mut scenario: Scenario,
     unplaced: &[Range<usize>],
     delay_ms: u64,
-    costs: Costs,
+    costs: CpuCosts,
 ) -> Experiment {
     unplaced.iter().for_each(|clients| spread_clients(&mut scenario, clients.clone()));
     add_warm_up(&mut scenario);
@@ -46,7 +46,7 @@ fn spread_clients(scenario: &mut Scenario, clients: Range<usize>) {
     let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
     let founders: Vec<usize> =
         (0..nodes.len()).filter(|index| !scenario.topology.nodes[*index].joins).collect();
-    let spread = Spread { seed: scenario.seed, purpose: &scenario.clients[clients.start].client_id };
+    let spread = SeededSampler { seed: scenario.seed, purpose: &scenario.clients[clients.start].client_id };
     for (index, first) in clients.clone().zip(spread.evenly(clients.len(), &founders, None)) {
         let id = &scenario.clients[index].client_id;
         if id.is_empty() || scenario.clients.iter().filter(|other| other.client_id == *id).count() == 1 {
@@ -68,7 +68,7 @@ fn add_warm_up(scenario: &mut Scenario) {
         }
     }
     for step in &mut scenario.steps {
-        if let When::At(at) = &mut step.when {
+        if let Trigger::At(at) = &mut step.when {
             postpone(at);
         }
     }
@@ -80,11 +80,11 @@ fn add_warm_up(scenario: &mut Scenario) {
 }
 
 /// `costs` without the disk or the network, if `file` describes its own.
-pub(super) fn costs_for(file: &Table, costs: Costs) -> Costs {
+pub(super) fn costs_for(file: &Table, costs: CpuCosts) -> CpuCosts {
     let mut keys = file.get("node").and_then(Value::as_table).into_iter().flatten();
     let has_disk = keys.any(|(key, value)| key == "sync_time" || value.get("sync_time").is_some());
     let network_us = costs.network_us.filter(|_| !file.contains_key("network"));
-    Costs { sync_us: costs.sync_us.filter(|_| !has_disk), network_us, ..costs }
+    CpuCosts { sync_us: costs.sync_us.filter(|_| !has_disk), network_us, ..costs }
 }
 
 /// Why a missing delivery need not be a loss in `scenario`. The loss metrics assume that a client is owed

@@ -1,7 +1,7 @@
 //! Summarizes a sweep as a table of means with confidence intervals.
 
 use super::metrics::{self, GEOGRAPHY, MAIN};
-use super::results::{Results, Run, Source, distinct};
+use super::results::{RunSource, SweepResults, SweepRun, distinct};
 use crate::study::experiment::page::format_value;
 use crate::study::experiment::{Estimate, Metric};
 use quorate_common::table::{Column, Table};
@@ -9,7 +9,7 @@ use quorate_common::table::{Column, Table};
 /// From this load on, a queue does not drain.
 const SATURATED_PERCENT: f64 = 95.0;
 
-impl Results {
+impl SweepResults {
     /// A row for each point. With real runs, a row for each point and metric, with both sources side by side.
     /// Without `chosen` metrics, it shows the main ones that were measured.
     pub(crate) fn table(&self, chosen: &[Metric]) -> Table {
@@ -30,17 +30,17 @@ impl Results {
             let estimate = |source, metric: Metric| estimates.get(&(point, source))?.1.get(&metric).copied();
             let cell = |source, metric: Metric| format_value(estimate(source, metric), "", metric.ceiling());
             if !has_real_runs {
-                let cells = shown.iter().map(|metric| cell(Source::Simulated, *metric));
-                rows.push(values.chain(cells).chain([runs(Source::Simulated).to_string()]).collect());
+                let cells = shown.iter().map(|metric| cell(RunSource::Simulated, *metric));
+                rows.push(values.chain(cells).chain([runs(RunSource::Simulated).to_string()]).collect());
                 continue;
             }
             for &metric in &shown {
                 let cells = [
                     metrics::name(metric),
-                    cell(Source::Simulated, metric),
-                    cell(Source::Real, metric),
-                    relative_error(estimate(Source::Simulated, metric), estimate(Source::Real, metric)),
-                    format!("{}, {}", runs(Source::Simulated), runs(Source::Real)),
+                    cell(RunSource::Simulated, metric),
+                    cell(RunSource::Real, metric),
+                    relative_error(estimate(RunSource::Simulated, metric), estimate(RunSource::Real, metric)),
+                    format!("{}, {}", runs(RunSource::Simulated), runs(RunSource::Real)),
                 ];
                 rows.push(values.clone().chain(cells).collect());
             }
@@ -74,7 +74,7 @@ impl Results {
             },
         );
         let is_saturated =
-            |run: &Run, metric| run.metrics.get(&metric).is_some_and(|it| *it >= SATURATED_PERCENT);
+            |run: &SweepRun, metric| run.metrics.get(&metric).is_some_and(|it| *it >= SATURATED_PERCENT);
         text += &self.warning(
             "a node was saturated. Its latencies may grow with the length of the run, unlike delivered_per_s",
             |run| is_saturated(run, Metric::BusiestCpuPercent),
@@ -94,7 +94,7 @@ impl Results {
             |run| run.metrics.get(&Metric::OngoingOutageMs).is_some_and(|ms| *ms > 0.0),
         );
         for metric in self.shown_metrics(chosen) {
-            let has_mean = |run: &Run| estimates[&(run.point, run.source)].1.contains_key(&metric);
+            let has_mean = |run: &SweepRun| estimates[&(run.point, run.source)].1.contains_key(&metric);
             text += &self.warning(
                 &format!(
                     "{} could not be measured, so its mean covers only the other runs",
@@ -123,7 +123,7 @@ impl Results {
     }
 
     /// States `problem`, and lists the points of the affected runs. It is empty if there are none.
-    fn warning(&self, problem: &str, is_affected: impl Fn(&Run) -> bool) -> String {
+    fn warning(&self, problem: &str, is_affected: impl Fn(&SweepRun) -> bool) -> String {
         let points: Vec<usize> =
             self.runs.iter().filter(|run| is_affected(run)).map(|run| run.point).collect();
         if points.is_empty() {
@@ -141,7 +141,7 @@ impl Results {
     }
 
     fn has_real_runs(&self) -> bool {
-        self.runs.iter().any(|run| run.source == Source::Real)
+        self.runs.iter().any(|run| run.source == RunSource::Real)
     }
 }
 

@@ -1,6 +1,6 @@
-use super::{Axis, Plan, Run, Source};
-use crate::study::experiment::plot::Scale;
-use crate::study::experiment::{Metric, Sample, calibrated_costs};
+use super::{Axis, RunSource, SweepPlan, SweepRun};
+use crate::study::experiment::plot::AxisScale;
+use crate::study::experiment::{Metric, RunSample, calibrated_costs};
 use sim::scenario::Architecture;
 
 const SITE: &str = "nodes = 3\nseconds = 6\n\
@@ -12,9 +12,9 @@ const SCENARIO: &str = "nodes = 3\nduration = '8s'\n\
                         nodes = 3\nwill.topic = 'lab/will'\n";
 const POWER_LOSS: &str = "[[fault]]\nkind = 'power-loss'\nnode = 1\nat = '1s'\nfor = '6s'\n";
 
-pub(super) fn plan(text: &str, axes: &[&str]) -> Result<Plan, String> {
+pub(super) fn plan(text: &str, axes: &[&str]) -> Result<SweepPlan, String> {
     let axes = axes.iter().copied().map(Axis::parse).collect::<Result<Vec<_>, _>>()?;
-    let mut plan = Plan::default();
+    let mut plan = SweepPlan::default();
     plan.add("lab.toml".as_ref(), text, &axes, calibrated_costs())?;
     Ok(plan)
 }
@@ -68,7 +68,9 @@ fn misleading_figures_come_with_a_warning() {
     let run = |text: &str, axis: &str| {
         let plan = plan(text, &[axis]).expect("valid");
         let mut results = plan.empty_results("");
-        results.runs.push(Run::new((0, 1, Source::Simulated), plan.points[0].simulate(1).map(|it| it.0)));
+        results
+            .runs
+            .push(SweepRun::new((0, 1, RunSource::Simulated), plan.points[0].simulate(1).map(|it| it.0)));
         (results.legend(&[]), results.runs.remove(0).metrics)
     };
     assert!(!run(SITE, "loss=0").0.contains("Warning"));
@@ -82,9 +84,9 @@ fn misleading_figures_come_with_a_warning() {
 #[test]
 fn a_mean_of_only_some_runs_comes_with_a_warning() {
     let mut results = plan(SITE, &["loss=0,40"]).expect("valid").empty_results("");
-    let (with, without) = (Sample::from([(Metric::LostPercent, 0.0)]), Sample::new());
+    let (with, without) = (RunSample::from([(Metric::LostPercent, 0.0)]), RunSample::new());
     for (point, seed, sample) in [(0, 0, &without), (1, 0, &with), (1, 1, &without)] {
-        results.runs.push(Run::new((point, seed, Source::Simulated), Ok(sample.clone())));
+        results.runs.push(SweepRun::new((point, seed, RunSource::Simulated), Ok(sample.clone())));
     }
     let legend = results.legend(&[Metric::LostPercent]);
     assert!(legend.contains("in 1 of 3 runs, lost_percent could not be measured"), "{legend}");
@@ -148,11 +150,11 @@ fn a_deeply_nested_key_is_refused() {
 fn all_outputs_show_real_runs_beside_simulated_ones() {
     let mut results = plan(SITE, &["delay=0ms,1.5s"]).expect("valid").empty_results("abc");
     for (seed, source, ms) in
-        [(0, Source::Simulated, 59.0), (1, Source::Simulated, 61.0), (0, Source::Real, 50.0)]
+        [(0, RunSource::Simulated, 59.0), (1, RunSource::Simulated, 61.0), (0, RunSource::Real, 50.0)]
     {
-        results.runs.push(Run::new((1, seed, source), Ok(Sample::from([(Metric::P99Ms, ms)]))));
+        results.runs.push(SweepRun::new((1, seed, source), Ok(RunSample::from([(Metric::P99Ms, ms)]))));
     }
-    results.runs.push(Run::new((1, 1, Source::Real), Err("no, never".to_owned())));
+    results.runs.push(SweepRun::new((1, 1, RunSource::Real), Err("no, never".to_owned())));
     let table = results.table(&[]).markdown();
     assert!(table.contains("| 1.5s | p99_ms | 60±13 | 50 | +20 % | 2, 1 |"), "{table}");
     assert!(results.legend(&[]).contains("1 of 4 runs failed"));
@@ -163,9 +165,9 @@ fn all_outputs_show_real_runs_beside_simulated_ones() {
         assert!(csv.contains(part), "{part}: {csv}");
     }
     // The axis spans 0 to 80 ms, from y = 276 to y = 36.
-    let svg = results.plot(Metric::P99Ms, Scale::Linear).expect("it was measured");
+    let svg = results.plot(Metric::P99Ms, AxisScale::Linear).expect("it was measured");
     assert!(svg.contains(" 135.0V57.0") && svg.contains(">real<"), "{svg}");
-    assert!(results.plot(Metric::P50Ms, Scale::Linear).is_err());
+    assert!(results.plot(Metric::P50Ms, AxisScale::Linear).is_err());
 }
 
 #[test]

@@ -23,7 +23,7 @@ Prints the Markdown tables for docs/reference/performance.md.
 const PAGE: &str = "docs/reference/performance.md";
 
 /// A traffic pattern of the `load` example.
-struct Shape {
+struct TrafficPattern {
     argument: &'static str,
     /// The name of the traffic pattern in the table of [`PAGE`].
     label: &'static str,
@@ -32,26 +32,28 @@ struct Shape {
     rounds: u32,
 }
 
-const PAIRS: Shape = Shape { argument: "point", label: "50 pairs", rounds: 20 };
-const ONE_BY_ONE: Shape = Shape { argument: "single", label: "one by one", rounds: 20 };
-const FAN_IN: Shape = Shape { argument: "fan-in", label: "fan-in 50:1", rounds: 20 };
-const FAN_OUT: Shape = Shape { argument: "fan-out", label: "fan-out 1:50", rounds: 20 };
+const PAIRS: TrafficPattern = TrafficPattern { argument: "point", label: "50 pairs", rounds: 20 };
+const ONE_BY_ONE: TrafficPattern = TrafficPattern { argument: "single", label: "one by one", rounds: 20 };
+const FAN_IN: TrafficPattern = TrafficPattern { argument: "fan-in", label: "fan-in 50:1", rounds: 20 };
+const FAN_OUT: TrafficPattern = TrafficPattern { argument: "fan-out", label: "fan-out 1:50", rounds: 20 };
 /// Traffic with a durable session. It has few rounds, because messages that go through the Raft log take
 /// several times as long under valgrind.
-const DURABLE: Shape = Shape { argument: "kept", label: "50 pairs and a durable session", rounds: 5 };
-const DURABLE_PAIRS: Shape = Shape { argument: "durable-point", label: "durable, 50 pairs", rounds: 5 };
-const DURABLE_ONE_BY_ONE: Shape =
-    Shape { argument: "durable-single", label: "durable, one by one", rounds: 10 };
-const DURABLE_FAN_OUT: Shape =
-    Shape { argument: "durable-fan-out", label: "durable, fan-out 1:50", rounds: 10 };
+const DURABLE: TrafficPattern =
+    TrafficPattern { argument: "kept", label: "50 pairs and a durable session", rounds: 5 };
+const DURABLE_PAIRS: TrafficPattern =
+    TrafficPattern { argument: "durable-point", label: "durable, 50 pairs", rounds: 5 };
+const DURABLE_ONE_BY_ONE: TrafficPattern =
+    TrafficPattern { argument: "durable-single", label: "durable, one by one", rounds: 10 };
+const DURABLE_FAN_OUT: TrafficPattern =
+    TrafficPattern { argument: "durable-fan-out", label: "durable, fan-out 1:50", rounds: 10 };
 
-struct Case {
+struct LoadCase {
     nodes: u8,
-    shape: Shape,
+    shape: TrafficPattern,
     qos: u8,
 }
 
-impl Case {
+impl LoadCase {
     /// The most instructions and allocations that a message may take, whatever [`PAGE`] says.
     fn budget(&self) -> Option<[f64; 2]> {
         (self.nodes == 3 && self.shape.argument == DURABLE_PAIRS.argument).then_some([45_000.0, 20.0])
@@ -63,25 +65,25 @@ impl Case {
     }
 }
 
-const CASES: [Case; 18] = [
-    Case { nodes: 1, shape: PAIRS, qos: 0 },
-    Case { nodes: 1, shape: PAIRS, qos: 1 },
-    Case { nodes: 1, shape: ONE_BY_ONE, qos: 1 },
-    Case { nodes: 1, shape: FAN_IN, qos: 0 },
-    Case { nodes: 1, shape: FAN_IN, qos: 1 },
-    Case { nodes: 1, shape: FAN_OUT, qos: 0 },
-    Case { nodes: 1, shape: FAN_OUT, qos: 1 },
-    Case { nodes: 3, shape: PAIRS, qos: 0 },
-    Case { nodes: 3, shape: PAIRS, qos: 1 },
-    Case { nodes: 3, shape: ONE_BY_ONE, qos: 1 },
-    Case { nodes: 3, shape: FAN_OUT, qos: 1 },
-    Case { nodes: 3, shape: DURABLE, qos: 1 },
-    Case { nodes: 1, shape: DURABLE_PAIRS, qos: 1 },
-    Case { nodes: 1, shape: DURABLE_ONE_BY_ONE, qos: 1 },
-    Case { nodes: 1, shape: DURABLE_FAN_OUT, qos: 1 },
-    Case { nodes: 3, shape: DURABLE_PAIRS, qos: 1 },
-    Case { nodes: 3, shape: DURABLE_ONE_BY_ONE, qos: 1 },
-    Case { nodes: 3, shape: DURABLE_FAN_OUT, qos: 1 },
+const CASES: [LoadCase; 18] = [
+    LoadCase { nodes: 1, shape: PAIRS, qos: 0 },
+    LoadCase { nodes: 1, shape: PAIRS, qos: 1 },
+    LoadCase { nodes: 1, shape: ONE_BY_ONE, qos: 1 },
+    LoadCase { nodes: 1, shape: FAN_IN, qos: 0 },
+    LoadCase { nodes: 1, shape: FAN_IN, qos: 1 },
+    LoadCase { nodes: 1, shape: FAN_OUT, qos: 0 },
+    LoadCase { nodes: 1, shape: FAN_OUT, qos: 1 },
+    LoadCase { nodes: 3, shape: PAIRS, qos: 0 },
+    LoadCase { nodes: 3, shape: PAIRS, qos: 1 },
+    LoadCase { nodes: 3, shape: ONE_BY_ONE, qos: 1 },
+    LoadCase { nodes: 3, shape: FAN_OUT, qos: 1 },
+    LoadCase { nodes: 3, shape: DURABLE, qos: 1 },
+    LoadCase { nodes: 1, shape: DURABLE_PAIRS, qos: 1 },
+    LoadCase { nodes: 1, shape: DURABLE_ONE_BY_ONE, qos: 1 },
+    LoadCase { nodes: 1, shape: DURABLE_FAN_OUT, qos: 1 },
+    LoadCase { nodes: 3, shape: DURABLE_PAIRS, qos: 1 },
+    LoadCase { nodes: 3, shape: DURABLE_ONE_BY_ONE, qos: 1 },
+    LoadCase { nodes: 3, shape: DURABLE_FAN_OUT, qos: 1 },
 ];
 
 /// The architectures in which the instructions of every function must grow linearly with the load.
@@ -97,7 +99,7 @@ const FSYNC_BUDGETS: [(&str, f64); 3] = [
 const FSYNCS_MIN: f64 = 1.5;
 
 /// Messages, frames, frame bytes, syncs, written bytes, instructions and allocations.
-type Counters = [f64; 7];
+type CostCounters = [f64; 7];
 
 pub(super) fn run(args: &[String]) -> Result<()> {
     if let Some(arg) = args.iter().find(|arg| *arg != "--check") {
@@ -113,12 +115,12 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     if check {
         check_fsyncs(fsyncs)?;
     }
-    let runs: Vec<(&Case, u32)> =
+    let runs: Vec<(&LoadCase, u32)> =
         CASES.iter().flat_map(|case| [(case, case.shape.rounds), (case, 3 * case.shape.rounds)]).collect();
     let totals = process::parallel_map(&runs, |&(case, rounds)| {
         measure(&load, case, rounds, !check || case.budget().is_some())
     })?;
-    let costs: Vec<Counters> = totals.chunks(2).map(|pair| per_message(pair[0], pair[1])).collect();
+    let costs: Vec<CostCounters> = totals.chunks(2).map(|pair| per_message(pair[0], pair[1])).collect();
     if check {
         return compare_with_page(&costs).and_then(|()| check_budgets(&costs)).and_then(|()| check_growth());
     }
@@ -154,7 +156,7 @@ fn check_fsyncs(fsyncs: [f64; 3]) -> Result<()> {
     Ok(())
 }
 
-fn check_budgets(costs: &[Counters]) -> Result<()> {
+fn check_budgets(costs: &[CostCounters]) -> Result<()> {
     for (case, [.., instructions, allocations]) in CASES.iter().zip(costs) {
         if let Some([instructions_max, allocations_max]) = case.budget()
             && (*instructions > instructions_max || *allocations > allocations_max)
@@ -175,7 +177,7 @@ fn check_growth() -> Result<()> {
     process::parallel_map(&LINEAR, check).map(drop)
 }
 
-fn measure(load: &Path, case: &Case, rounds: u32, count_allocations: bool) -> Result<Counters> {
+fn measure(load: &Path, case: &LoadCase, rounds: u32, count_allocations: bool) -> Result<CostCounters> {
     let workload =
         [case.shape.argument.to_owned(), case.qos.to_string(), rounds.to_string(), case.nodes.to_string()];
     let valgrind = |options: [&str; 2], label: &str| -> Result<(String, f64)> {
@@ -201,11 +203,11 @@ fn measure(load: &Path, case: &Case, rounds: u32, count_allocations: bool) -> Re
 
 /// The cost per message: the difference between a long and a short run, divided by the difference in their
 /// message counts. This cancels out the cost of start-up and connecting.
-fn per_message(short: Counters, long: Counters) -> Counters {
+fn per_message(short: CostCounters, long: CostCounters) -> CostCounters {
     std::array::from_fn(|index| (long[index] - short[index]) / (long[0] - short[0]))
 }
 
-fn table(costs: &[Counters]) -> String {
+fn table(costs: &[CostCounters]) -> String {
     let mut out = "| nodes | | instructions | allocations | frames | bytes sent | syncs | bytes written |\n\
                    | --- | --- | ---: | ---: | ---: | ---: | ---: | ---: |\n"
         .to_owned();
@@ -226,7 +228,7 @@ fn with_separators(number: u64) -> String {
     }
 }
 
-fn compare_with_page(costs: &[Counters]) -> Result<()> {
+fn compare_with_page(costs: &[CostCounters]) -> Result<()> {
     let page = files::read(PAGE)?;
     let mut within_limit = true;
     for (case, [.., instructions, _]) in CASES.iter().zip(costs) {
@@ -245,7 +247,7 @@ fn compare_with_page(costs: &[Counters]) -> Result<()> {
     )))
 }
 
-fn recorded_instructions(page: &str, case: &Case) -> Result<f64> {
+fn recorded_instructions(page: &str, case: &LoadCase) -> Result<f64> {
     let key = case.key();
     let row = page.lines().map(markdown::cells).find(|cells| cells.starts_with(&key));
     row.and_then(|cells| number(cells.get(2)?)).ok_or_else(|| {

@@ -3,8 +3,8 @@
 use crate::campaign::Summary;
 use crate::error::{Error, Result};
 use crate::process::{self, CommandExt};
-use crate::sandbox::Sandbox;
-use crate::search::Stage;
+use crate::sandbox::BuildSandbox;
+use crate::search::SearchStage;
 use crate::{args, cargo, files, markdown};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -51,15 +51,16 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     let [seeds] = args::positional(args)?;
     let seeds: u64 = seeds.map_or(Ok(1000), |seeds| args::number("SEEDS", seeds))?;
     let (profdata, cov) = (llvm_tool("llvm-profdata")?, llvm_tool("llvm-cov")?);
-    let sandbox = Sandbox::with_rustc_wrapper("coverage", RUSTC_WRAPPER)?;
+    let sandbox = BuildSandbox::with_rustc_wrapper("coverage", RUSTC_WRAPPER)?;
     sandbox.reset()?;
     let chaos = sandbox.build(cargo::chaos())?;
 
     let (profiles, merged) = (sandbox.file("profiles"), sandbox.file("merged.profdata"));
     files::remove_dir(&profiles)?;
-    let mut stages = vec![Stage::new(&["--cluster"], 0..seeds), Stage::new(&[], 0..seeds)];
-    stages
-        .extend(OTHER_ARCHITECTURES.map(|name| Stage::new(&["--architecture", name], 0..seeds.div_ceil(10))));
+    let mut stages = vec![SearchStage::new(&["--cluster"], 0..seeds), SearchStage::new(&[], 0..seeds)];
+    stages.extend(
+        OTHER_ARCHITECTURES.map(|name| SearchStage::new(&["--architecture", name], 0..seeds.div_ceil(10))),
+    );
     // LLVM's coverage counters are not atomic, so each campaign runs on one thread.
     let summaries = process::parallel_map(&stages, |stage| {
         let mut campaign = Command::new(&chaos);

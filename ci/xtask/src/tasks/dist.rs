@@ -20,15 +20,15 @@ version, for the archive too.
 DEBFULLNAME and DEBEMAIL set the package's maintainer. File times are SOURCE_DATE_EPOCH
 (default: the time of the commit), so the same binary gives the same checksums.";
 
-const ARCHITECTURES: [Architecture; 2] =
-    [Architecture { debian: "amd64", cpu: "x86_64" }, Architecture { debian: "arm64", cpu: "aarch64" }];
+const ARCHITECTURES: [CpuArchitecture; 2] =
+    [CpuArchitecture { debian: "amd64", cpu: "x86_64" }, CpuArchitecture { debian: "arm64", cpu: "aarch64" }];
 
 pub(super) fn run(args: &[String]) -> Result<()> {
     let architectures = select(args)?;
     if env::consts::OS != "linux" {
         return Err(Error::Usage("packages can only be built on Linux".to_owned()));
     }
-    architectures.iter().try_for_each(Architecture::check_tools)?;
+    architectures.iter().try_for_each(CpuArchitecture::check_tools)?;
     let epoch = env::var("SOURCE_DATE_EPOCH").ok().or_else(|| git(&["log", "-1", "--format=%ct"]));
     if git(&["status", "--porcelain", "--untracked-files=no"]).is_some_and(|changes| !changes.is_empty()) {
         eprintln!("warning: there are uncommitted changes, which `quorate --version` does not show");
@@ -46,7 +46,7 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     files::write(dist.join("SHA256SUMS"), checksums)
 }
 
-fn select(args: &[String]) -> Result<Vec<Architecture>> {
+fn select(args: &[String]) -> Result<Vec<CpuArchitecture>> {
     if args.is_empty() {
         return Ok(ARCHITECTURES.to_vec());
     }
@@ -61,13 +61,13 @@ fn git(args: &[&str]) -> Option<String> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Architecture {
+struct CpuArchitecture {
     debian: &'static str,
     /// The name of the CPU architecture, as Rust, GCC and QEMU spell it.
     cpu: &'static str,
 }
 
-impl Architecture {
+impl CpuArchitecture {
     fn is_host(&self) -> bool {
         self.cpu == env::consts::ARCH
     }
@@ -79,7 +79,7 @@ impl Architecture {
     /// Checks that the packaging tools are installed. The error lists the commands that install the missing
     /// tools.
     fn check_tools(&self) -> Result<()> {
-        let Architecture { debian, cpu } = self;
+        let CpuArchitecture { debian, cpu } = self;
         let mut fixes = Vec::new();
         if !["dpkg-deb", "objdump", "strip"].iter().all(is_installed) {
             fixes.push("apt install dpkg binutils".to_owned());
@@ -110,7 +110,7 @@ impl Architecture {
 
     /// Builds the binary, and writes its package and archive to `dist`.
     fn package(&self, dist: &Path, epoch: &str) -> Result<()> {
-        let Architecture { debian, cpu } = self;
+        let CpuArchitecture { debian, cpu } = self;
         println!("building quorate for {debian}");
         let mut build = Command::new("real-runtime/deploy/debian/build");
         build.env("DEB_HOST_ARCH", debian).env("SOURCE_DATE_EPOCH", epoch);

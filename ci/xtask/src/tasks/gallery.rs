@@ -2,7 +2,7 @@
 
 use crate::error::{Error, Result};
 use crate::process::CommandExt;
-use crate::sandbox::Sandbox;
+use crate::sandbox::BuildSandbox;
 use crate::seeded_bug::SeededBug;
 use crate::{args, campaign, cargo, files, markdown};
 use std::path::Path;
@@ -26,7 +26,7 @@ const ENTRIES: [(&str, &str); 2] =
 
 pub(super) fn run(args: &[String]) -> Result<()> {
     let [] = args::positional(args)?;
-    let sandbox = Sandbox::open("mistakes")?;
+    let sandbox = BuildSandbox::open("seeded-bugs")?;
     let mut table: String = markdown::section(PAGE, SECTION)?.split_inclusive('\n').take(2).collect();
     for (entry, name) in ENTRIES {
         table += &(regenerate(&sandbox, entry, &SeededBug::load(name)?)? + "\n");
@@ -35,7 +35,7 @@ pub(super) fn run(args: &[String]) -> Result<()> {
 }
 
 /// Regenerates the directory of one example failure, and returns its row in the gallery's table.
-fn regenerate(sandbox: &Sandbox, entry: &str, bug: &SeededBug) -> Result<String> {
+fn regenerate(sandbox: &BuildSandbox, entry: &str, bug: &SeededBug) -> Result<String> {
     sandbox.plant(bug)?;
     let chaos = sandbox.build(cargo::chaos())?;
     let summary = campaign::until_failure(&chaos, &bug.kind.campaign_options(), &sandbox.file(&bug.name))?;

@@ -8,11 +8,11 @@ mod fixtures;
 mod fuzz;
 mod gallery;
 mod measure;
-mod mistakes;
-mod mistakes_runtime;
 mod misuse;
 mod mutants;
 mod regressions;
+mod seeded_bugs;
+mod seeded_bugs_runtime;
 mod study;
 mod torture;
 mod upgrade;
@@ -20,7 +20,7 @@ mod upgrade;
 use crate::error::Result;
 
 /// A subcommand of `cargo xtask`.
-pub(crate) struct Task {
+pub(crate) struct Subcommand {
     pub(crate) name: &'static str,
     /// The text of `--help`. Its first line is the summary in the list of tasks.
     pub(crate) help: &'static str,
@@ -28,21 +28,25 @@ pub(crate) struct Task {
     pub(crate) run: fn(&[String]) -> Result<()>,
 }
 
-pub(crate) const ALL: &[Task] = &[
-    Task { name: "count", help: count::HELP, run: count::run },
-    Task { name: "coverage", help: coverage::HELP, run: coverage::run },
-    Task { name: "determinism", help: determinism::HELP, run: determinism::run },
-    Task { name: "dist", help: dist::HELP, run: dist::run },
-    Task { name: "fixtures", help: fixtures::HELP, run: fixtures::run },
-    Task { name: "fuzz", help: fuzz::HELP, run: fuzz::run },
-    Task { name: "gallery", help: gallery::HELP, run: gallery::run },
+pub(crate) const ALL: &[Subcommand] = &[
+    Subcommand { name: "count", help: count::HELP, run: count::run },
+    Subcommand { name: "coverage", help: coverage::HELP, run: coverage::run },
+    Subcommand { name: "determinism", help: determinism::HELP, run: determinism::run },
+    Subcommand { name: "dist", help: dist::HELP, run: dist::run },
+    Subcommand { name: "fixtures", help: fixtures::HELP, run: fixtures::run },
+    Subcommand { name: "fuzz", help: fuzz::HELP, run: fuzz::run },
+    Subcommand { name: "gallery", help: gallery::HELP, run: gallery::run },
     measure::TASK,
-    Task { name: "mistakes", help: mistakes::HELP, run: mistakes::run },
-    Task { name: "mistakes-runtime", help: mistakes_runtime::HELP, run: mistakes_runtime::run },
-    Task { name: "misuse", help: misuse::HELP, run: misuse::run },
-    Task { name: "mutants", help: mutants::HELP, run: mutants::run },
-    Task { name: "regressions", help: regressions::HELP, run: regressions::run },
-    Task { name: "study", help: study::HELP, run: study::run },
-    Task { name: "torture", help: torture::HELP, run: torture::run },
-    Task { name: "upgrade", help: upgrade::HELP, run: upgrade::run },
+    Subcommand { name: "seeded-bugs", help: seeded_bugs::HELP, run: seeded_bugs::run },
+    Subcommand {
+        name: "seeded-bugs-runtime",
+        help: seeded_bugs_runtime::HELP,
+        run: seeded_bugs_runtime::run,
+    },
+    Subcommand { name: "misuse", help: misuse::HELP, run: misuse::run },
+    Subcommand { name: "mutants", help: mutants::HELP, run: mutants::run },
+    Subcommand { name: "regressions", help: regressions::HELP, run: regressions::run },
+    Subcommand { name: "study", help: study::HELP, run: study::run },
+    Subcommand { name: "torture", help: torture::HELP, run: torture::run },
+    Subcommand { name: "upgrade", help: upgrade::HELP, run: upgrade::run },
 ];

@@ -2,10 +2,10 @@
 //! new ones.
 
 use crate::args::{self, Args};
-use crate::campaign::{Failure, Summary};
+use crate::campaign::{FailedSeed, Summary};
 use crate::error::{Error, Result};
-use crate::regression::{CHECK_SEEDS, DIR, Regression};
-use crate::search::{Stage, Subject};
+use crate::regression::{CHECK_SEEDS, DIR, RegressionFile};
+use crate::search::{BuggyProgram, SearchStage};
 use crate::seeded_bug::SeededBug;
 use crate::shared_build::SharedBuild;
 use crate::{cpu_time, files, process};
@@ -22,11 +22,11 @@ Usage: ci/regressions [--renew] [--cpu-seconds N] [NAME...]
 
 A file in chaos-scenarios/regressions names its bug in a line `# Seeded bug: BUG`. One of 3000
 seeds of the file must fail with that bug and hold without it. Otherwise the file is stale. The
-build is that of ci/mistakes.
+build is that of ci/seeded-bugs.
 
   NAME                a part of a file's name (default: all files)
   --renew             record the stale files again
-  --record BUG        find a run that fails with chaos-scenarios/mistakes/BUG.patch, shrink the
+  --record BUG        find a run that fails with chaos-scenarios/seeded-bugs/BUG.patch, shrink the
                       run, and write it to chaos-scenarios/regressions/BUG.toml
   --scenario FAMILY   search this scenario family before the whole campaign
   --cpu-seconds N     the CPU time for each search and each reduction while recording (default: 120)";
@@ -48,7 +48,7 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     match bug {
         Some(bug) if !renew && name_parts.is_empty() => {
             let bugs = [SeededBug::load(&bug)?];
-            let regression = Regression { path: Regression::path_of(&bug), bug, seed: 0, family };
+            let regression = RegressionFile { path: RegressionFile::path_of(&bug), bug, seed: 0, family };
             let build = SharedBuild::new(&bugs, false)?;
             match record(&regression, &build, &subject(&build, &bugs[0])?, &bugs[0], budget)? {
                 true => Ok(()),
@@ -62,11 +62,11 @@ pub(super) fn run(args: &[String]) -> Result<()> {
 
 /// Loads the regression scenarios that match `name_parts` and name a seeded bug. Scenarios without a seeded
 /// bug are run only by `cargo test`.
-fn select(name_parts: &[String]) -> Result<Vec<Regression>> {
+fn select(name_parts: &[String]) -> Result<Vec<RegressionFile>> {
     let mut selected = Vec::new();
     for path in files::list(DIR)? {
         if args::selects(name_parts, &path.file_name().unwrap_or_default().to_string_lossy()) {
-            selected.extend(Regression::parse(&path, &files::read(&path)?));
+            selected.extend(RegressionFile::parse(&path, &files::read(&path)?));
         }
     }
     if selected.is_empty() {
@@ -80,7 +80,7 @@ fn select(name_parts: &[String]) -> Result<Vec<Regression>> {
 
 /// Checks that each regression scenario fails with its seeded bug enabled. If `renewal_budget` is given,
 /// scenarios that no longer fail are recorded again.
-fn check(regressions: &[Regression], renewal_budget: Option<Duration>) -> Result<()> {
+fn check(regressions: &[RegressionFile], renewal_budget: Option<Duration>) -> Result<()> {
     let bugs =
         regressions.iter().map(|regression| SeededBug::load(&regression.bug)).collect::<Result<Vec<_>>>()?;
     let build = SharedBuild::new(&bugs, false)?;
@@ -105,15 +105,15 @@ fn check(regressions: &[Regression], renewal_budget: Option<Duration>) -> Result
     Ok(())
 }
 
-fn subject(build: &SharedBuild, bug: &SeededBug) -> Result<Subject> {
+fn subject(build: &SharedBuild, bug: &SeededBug) -> Result<BuggyProgram> {
     build.subject(bug)?.map_err(|error| Error::Check(format!("{}: {error}", bug.name)))
 }
 
-fn log(regression: &Regression, build: &SharedBuild) -> PathBuf {
+fn log(regression: &RegressionFile, build: &SharedBuild) -> PathBuf {
     build.sandbox.file(&format!("regression-{}", regression.name()))
 }
 
-fn exposes(regression: &Regression, build: &SharedBuild, subject: &Subject) -> Result<bool> {
+fn exposes(regression: &RegressionFile, build: &SharedBuild, subject: &BuggyProgram) -> Result<bool> {
     let result = subject.search(vec![regression.stage()], None, &log(regression, build))?;
     let verdict = result.failure.as_ref().map_or("stale", |failure| &failure.violated);
     println!("{:<55} {} seeds: {verdict}{}", regression.name(), result.seeds, result.warning_lines());
@@ -123,23 +123,24 @@ fn exposes(regression: &Regression, build: &SharedBuild, subject: &Subject) -> R
 /// Finds a run that fails with the seeded bug, shrinks it and saves it as a regression scenario. Returns
 /// false if no shrunk scenario fails reliably.
 fn record(
-    regression: &Regression,
+    regression: &RegressionFile,
     build: &SharedBuild,
-    subject: &Subject,
+    subject: &BuggyProgram,
     bug: &SeededBug,
     budget: Duration,
 ) -> Result<bool> {
     let (log, seeds) = (log(regression, build), bug.kind.campaign_seeds());
     let mut from = 0;
     for _ in 0..ATTEMPTS {
-        let family = regression.family.iter().map(|family| Stage::of_family(family, from..from + seeds));
-        let stages = family.chain([Stage::new(&bug.kind.campaign_options(), from..from + seeds)]);
+        let family =
+            regression.family.iter().map(|family| SearchStage::of_family(family, from..from + seeds));
+        let stages = family.chain([SearchStage::new(&bug.kind.campaign_options(), from..from + seeds)]);
         let Some(failure) = subject.search(stages.collect(), Some(budget), &log)?.failure else { break };
         from = failure.seed + 1;
         let run = failure.run();
         match reduce(subject, &failure, budget, &log)? {
             Ok(scenario) => {
-                files::write(&regression.path, format!("{}{scenario}", Regression::header(bug)))?;
+                files::write(&regression.path, format!("{}{scenario}", RegressionFile::header(bug)))?;
                 println!("{}: recorded from {run}", regression.path.display());
                 return Ok(true);
             }
@@ -152,8 +153,8 @@ fn record(
 /// Shrinks a failing run, and returns the text of its scenario file. The inner error says why the result is
 /// unsuitable.
 fn reduce(
-    subject: &Subject,
-    failure: &Failure,
+    subject: &BuggyProgram,
+    failure: &FailedSeed,
     budget: Duration,
     log: &Path,
 ) -> Result<std::result::Result<String, String>> {
@@ -174,7 +175,7 @@ fn reduce(
     // Measure the failure rate on distant seeds, because shrinking has tried only those near the failing
     // seed.
     let from = failure.seed + CHECK_SEEDS;
-    let arguments = Stage::new(&[&path.to_string_lossy()], from..from + RATE_SEEDS).arguments();
+    let arguments = SearchStage::new(&[&path.to_string_lossy()], from..from + RATE_SEEDS).arguments();
     let failures = |mut chaos: Command| -> Result<u64> {
         let (run, _) = cpu_time::run(chaos.args(&arguments), Some(budget), log)?;
         let failures = Summary::count_failures(run.last_line());

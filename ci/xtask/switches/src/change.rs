@@ -1,13 +1,13 @@
 //! A mutant from the JSON output of cargo-mutants.
 
-use crate::places;
+use crate::ranges;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// How a mutant or seeded bug can be built. This program prints the variants' names.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Fate {
+pub(crate) enum BuildStrategy {
     /// The mutant or seeded bug shares one binary with the others, and is enabled at run time.
     Switched,
     /// The mutant or seeded bug does not compile.
@@ -17,7 +17,7 @@ pub(crate) enum Fate {
 }
 
 /// A mutant: `replacement` replaces the bytes `range` of `file`.
-pub(crate) struct Change {
+pub(crate) struct SourceChange {
     pub(crate) name: String,
     pub(crate) file: String,
     pub(crate) genre: String,
@@ -25,10 +25,10 @@ pub(crate) struct Change {
     returns: Option<String>,
     pub(crate) range: Range<usize>,
     pub(crate) replacement: String,
-    pub(crate) fate: Fate,
+    pub(crate) fate: BuildStrategy,
 }
 
-impl Change {
+impl SourceChange {
     /// Parses one mutant from the JSON of cargo-mutants. `sources` maps each file's path to its text.
     pub(crate) fn read(change: &Value, sources: &BTreeMap<String, String>) -> Result<Self, String> {
         let file = text(change, "/file")?;
@@ -40,18 +40,18 @@ impl Change {
                     .and_then(|number| usize::try_from(number).ok())
                     .ok_or(format!("no {pointer} in {change}"))
             };
-            Ok(places::offset(&sources[file], number("line")?, number("column")?))
+            Ok(ranges::offset(&sources[file], number("line")?, number("column")?))
         };
         let genre = text(change, "/genre")?;
         let returns = change.pointer("/function/return_type").and_then(Value::as_str);
-        Ok(Change {
+        Ok(SourceChange {
             name: text(change, "/name")?.to_owned(),
             file: file.to_owned(),
             returns: returns.map(str::to_owned),
             genre: genre.to_owned(),
             range: offset("start")?..offset("end")?,
             replacement: text(change, "/replacement")?.to_owned(),
-            fate: if returns.is_none() { Fate::Alone } else { Fate::Switched },
+            fate: if returns.is_none() { BuildStrategy::Alone } else { BuildStrategy::Switched },
         })
     }
 

@@ -1,6 +1,6 @@
 //! Attributes compile errors to the mutants or seeded bugs that caused them, in sources that contain many.
 
-use crate::change::{Fate, text};
+use crate::change::{BuildStrategy, text};
 use crate::render::change_at;
 use serde_json::Value;
 use std::error::Error;
@@ -9,8 +9,8 @@ use std::path::Path;
 use std::process::Command;
 
 /// Type-checks `tree`, and returns the numbers of the mutants or seeded bugs that do not compile, each with
-/// its new [`Fate`]. `compiler` is a command line that prints cargo's JSON diagnostics.
-pub(crate) fn refused(compiler: &[&str], tree: &Path) -> Result<Vec<(usize, Fate)>, Box<dyn Error>> {
+/// its new [`BuildStrategy`]. `compiler` is a command line that prints cargo's JSON diagnostics.
+pub(crate) fn refused(compiler: &[&str], tree: &Path) -> Result<Vec<(usize, BuildStrategy)>, Box<dyn Error>> {
     let (program, args) = compiler.split_first().ok_or("the command CHECK is missing")?;
     let check = Command::new(program).args(args).current_dir(tree).output()?;
     let mut refused = Vec::new();
@@ -37,9 +37,9 @@ pub(crate) fn refused(compiler: &[&str], tree: &Path) -> Result<Vec<(usize, Fate
             // E0015: the run-time check that enables a mutant or seeded bug is not allowed in a const
             // context.
             Some(number) if message.pointer("/message/code/code") == Some(&Value::from("E0015")) => {
-                refused.push((number, Fate::Alone));
+                refused.push((number, BuildStrategy::Alone));
             }
-            Some(number) => refused.push((number, Fate::Refused)),
+            Some(number) => refused.push((number, BuildStrategy::Refused)),
             None => others += text(&message, "/message/rendered")?,
         }
     }

@@ -1,5 +1,5 @@
 //! Compiles many mutants or seeded bugs into one copy of the core, each behind a run-time switch, so that a
-//! thousand of them need one build. The tasks `mutants` and `mistakes` run this program.
+//! thousand of them need one build. The tasks `mutants` and `seeded-bugs` run this program.
 //!
 //! ```text
 //! switches mutants TREE LIST CHECK...       adds the mutants in LIST, the output of `cargo mutants --list --json`
@@ -13,12 +13,12 @@
 //! standard error when it first reaches a switch.
 //!
 //! Standard output has one line for each change, with three tab-separated columns: its number, its
-//! [`change::Fate`] and its name.
+//! [`change::BuildStrategy`] and its name.
 
 mod change;
 mod compiler;
 mod mutants;
-mod places;
+mod ranges;
 mod render;
 mod seeded_bugs;
 

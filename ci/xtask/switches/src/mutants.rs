@@ -1,9 +1,9 @@
 //! Compiles the mutants that cargo-mutants lists into one source tree, each behind a run-time switch.
 
-use crate::change::{Change, Fate, text};
+use crate::change::{BuildStrategy, SourceChange, text};
 use crate::compiler;
-use crate::places::Places;
-use crate::render::{Site, add_switch, render};
+use crate::ranges::SwitchRanges;
+use crate::render::{Insertion, add_switch, render};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -11,16 +11,16 @@ use std::fs;
 use std::path::Path;
 
 /// The text of each mutated file, by its path in the tree.
-type Sources = BTreeMap<String, String>;
+type SourceFiles = BTreeMap<String, String>;
 
-fn load(tree: &Path, list: &Path) -> Result<(Vec<Change>, Sources), Box<dyn Error>> {
+fn load(tree: &Path, list: &Path) -> Result<(Vec<SourceChange>, SourceFiles), Box<dyn Error>> {
     let list: Vec<Value> = serde_json::from_str(&fs::read_to_string(list)?)?;
     let mut sources = BTreeMap::new();
     for change in &list {
         let file = text(change, "/file")?;
         sources.insert(file.to_owned(), fs::read_to_string(tree.join(file))?);
     }
-    let changes = list.iter().map(|change| Change::read(change, &sources)).collect::<Result<_, _>>()?;
+    let changes = list.iter().map(|change| SourceChange::read(change, &sources)).collect::<Result<_, _>>()?;
     Ok((changes, sources))
 }
 
@@ -38,7 +38,7 @@ pub(crate) fn add_switched(tree: &Path, list: &Path, compiler: &[&str]) -> Resul
     let (mut changes, sources) = load(tree, list)?;
     let mut places = BTreeMap::new();
     for (file, source) in &sources {
-        places.insert(file.clone(), Places::of(source)?);
+        places.insert(file.clone(), SwitchRanges::of(source)?);
     }
 
     add_switch(tree)?;
@@ -57,7 +57,7 @@ pub(crate) fn add_switched(tree: &Path, list: &Path, compiler: &[&str]) -> Resul
             let change = &mut changes[number - 1];
             // A function that returns `impl Trait` is rewritten to box its result. The boxing may be what
             // fails to compile, so retry the mutant in a separate build.
-            change.fate = if change.hidden_type().is_some() { Fate::Alone } else { fate };
+            change.fate = if change.hidden_type().is_some() { BuildStrategy::Alone } else { fate };
         }
     }
     for (index, change) in changes.iter().enumerate() {
@@ -67,30 +67,36 @@ pub(crate) fn add_switched(tree: &Path, list: &Path, compiler: &[&str]) -> Resul
 }
 
 /// The code insertions that put each mutant of `file` behind a run-time switch.
-fn sites(changes: &mut [Change], file: &str, source: &str, places: &Places) -> Vec<Site> {
+fn sites(changes: &mut [SourceChange], file: &str, source: &str, places: &SwitchRanges) -> Vec<Insertion> {
     let mut sites = Vec::new();
     for (index, change) in changes.iter_mut().enumerate() {
-        if change.file != file || change.fate != Fate::Switched {
+        if change.file != file || change.fate != BuildStrategy::Switched {
             continue;
         }
         let number = index + 1;
         let site = match change.genre.as_str() {
             "FnValue" => Some(match change.hidden_type() {
-                Some(items) => Site::return_other(number, change.range.clone(), &change.replacement, items),
-                None => Site::return_early(number, change.range.start, &change.replacement),
+                Some(items) => {
+                    Insertion::return_other(number, change.range.clone(), &change.replacement, items)
+                }
+                None => Insertion::return_early(number, change.range.start, &change.replacement),
             }),
-            "MatchArm" => places.arm(&change.range).map(|arm| Site::skip_arm(number, arm)),
-            "MatchArmGuard" => {
-                Some(Site::instead(number, source, change.range.clone(), &change.range, &change.replacement))
-            }
+            "MatchArm" => places.arm(&change.range).map(|arm| Insertion::skip_arm(number, arm)),
+            "MatchArmGuard" => Some(Insertion::instead(
+                number,
+                source,
+                change.range.clone(),
+                &change.range,
+                &change.replacement,
+            )),
             _ => places
                 .expression(&change.range)
-                .map(|around| Site::instead(number, source, around, &change.range, &change.replacement)),
+                .map(|around| Insertion::instead(number, source, around, &change.range, &change.replacement)),
         };
         match site {
             Some(site) => sites.push(site),
             // A `let` chain allows no operator other than `&&`.
-            None => change.fate = Fate::Refused,
+            None => change.fate = BuildStrategy::Refused,
         }
     }
     sites

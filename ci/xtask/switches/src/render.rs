@@ -1,6 +1,6 @@
 //! Rewrites a source file so that it contains mutants or seeded bugs, each behind a run-time `if` (a switch).
 
-use crate::places::ArmPlace;
+use crate::ranges::MatchArmRange;
 use std::iter::Peekable;
 use std::ops::Range;
 use std::path::Path;
@@ -52,37 +52,39 @@ pub(crate) fn add_switch(tree: &Path) -> io::Result<()> {
 
 /// The code to insert before and after a byte range of a source file, to add one mutant or seeded bug that
 /// can be enabled at run time.
-pub(crate) struct Site {
+pub(crate) struct Insertion {
     range: Range<usize>,
     before: String,
     after: &'static str,
 }
 
-impl Site {
+impl Insertion {
     /// Makes the function whose body begins at `start` return `value` when mutant or seeded bug `number` is
     /// enabled.
     pub(crate) fn return_early(number: usize, start: usize, value: &str) -> Self {
         let before =
             format!("/*<{number}*/if crate::change::on({number}) {{ return {value}; }}/*{number}>*/\n");
-        Site { range: start..start, before, after: "" }
+        Insertion { range: start..start, before, after: "" }
     }
 
-    /// Like [`Site::return_early`], for a function that returns `impl Trait`, where `items` is the trait. The
-    /// original and the mutated result are both boxed, so that they have the same type.
+    /// Like [`Insertion::return_early`], for a function that returns `impl Trait`, where `items` is the
+    /// trait. The original and the mutated result are both boxed, so that they have the same type.
     pub(crate) fn return_other(number: usize, body: Range<usize>, value: &str, items: &str) -> Self {
         let boxed = format!("let items: Box<dyn {items} + '_> = Box::new");
         let before = format!(
             "/*<{number}*/if crate::change::on({number}) {{ {boxed}({value}); return items; }}/*{number}>*/\n{boxed}({{ "
         );
-        Site { range: body, before, after: " }); items" }
+        Insertion { range: body, before, after: " }); items" }
     }
 
     /// Disables a match arm when mutant `number` is enabled.
-    pub(crate) fn skip_arm(number: usize, arm: &ArmPlace) -> Self {
+    pub(crate) fn skip_arm(number: usize, arm: &MatchArmRange) -> Self {
         let off = format!("/*<{number}*/!crate::change::on({number})/*{number}>*/");
         match &arm.guard {
-            Some(guard) => Site { range: guard.clone(), before: format!("{off} && ("), after: ")" },
-            None => Site { range: arm.pattern_end..arm.pattern_end, before: format!(" if {off}"), after: "" },
+            Some(guard) => Insertion { range: guard.clone(), before: format!("{off} && ("), after: ")" },
+            None => {
+                Insertion { range: arm.pattern_end..arm.pattern_end, before: format!(" if {off}"), after: "" }
+            }
         }
     }
 
@@ -99,13 +101,13 @@ impl Site {
         let before = format!(
             "(/*<{number}*/if crate::change::on({number}) {{ {head}{replacement}{tail} }}/*{number}>*/ else {{ "
         );
-        Site { range: around, before, after: " })" }
+        Insertion { range: around, before, after: " })" }
     }
 }
 
 /// Inserts the run-time switches for mutants or seeded bugs into `source`. At most one is enabled at a time,
 /// so nested switches are inserted only into the branch with the original code.
-pub(crate) fn render(source: &str, mut sites: Vec<Site>) -> String {
+pub(crate) fn render(source: &str, mut sites: Vec<Insertion>) -> String {
     // Sort enclosing ranges before nested ranges, and empty ranges before others that start at the same
     // offset.
     sites.sort_by_key(|site| (site.range.start, !site.range.is_empty(), usize::MAX - site.range.end));
@@ -114,7 +116,7 @@ pub(crate) fn render(source: &str, mut sites: Vec<Site>) -> String {
     text
 }
 
-fn write(source: &str, range: Range<usize>, sites: &mut Peekable<IntoIter<Site>>, text: &mut String) {
+fn write(source: &str, range: Range<usize>, sites: &mut Peekable<IntoIter<Insertion>>, text: &mut String) {
     let mut at = range.start;
     while let Some(site) = sites.next_if(|site| site.range.end <= range.end) {
         text.push_str(&source[at..site.range.start]);
@@ -136,14 +138,14 @@ pub(crate) fn change_at(text: &str, offset: usize) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Site, change_at, render};
+    use super::{Insertion, change_at, render};
 
     #[test]
     fn switches_nest() {
         let source = "f(a + (b - c))";
         let sites = vec![
-            Site::instead(2, source, 7..12, &(9..10), "+"),
-            Site::instead(1, source, 2..13, &(4..5), "*"),
+            Insertion::instead(2, source, 7..12, &(9..10), "+"),
+            Insertion::instead(1, source, 2..13, &(4..5), "*"),
         ];
         let text = render(source, sites);
         let expected = "f((/*<1*/if crate::change::on(1) { a * (b - c) }/*1>*/ else { \

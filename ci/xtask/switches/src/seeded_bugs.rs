@@ -2,9 +2,9 @@
 //! behind the switch. A bug that changes anything other than function bodies in the core needs a build of its
 //! own.
 
-use crate::change::Fate;
+use crate::change::BuildStrategy;
 use crate::compiler;
-use crate::render::{Site, add_switch, render};
+use crate::render::{Insertion, add_switch, render};
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::ops::Range;
@@ -16,12 +16,12 @@ use syn::visit::Visit;
 struct SeededBug {
     name: String,
     /// The changed function bodies. `None` if the bug needs a build of its own.
-    bodies: Option<Vec<(PathBuf, Body)>>,
+    bodies: Option<Vec<(PathBuf, PatchedFunction)>>,
 }
 
 /// The changed body of a function.
 #[derive(Debug, PartialEq)]
-struct Body {
+struct PatchedFunction {
     /// The offset of the first statement of the original body.
     start: usize,
     /// The changed body, including its braces.
@@ -68,42 +68,44 @@ pub(crate) fn add_switched(tree: &Path, folder: &Path, compiler: &[&str]) -> Res
         refused.into_iter().for_each(|(number, _)| bugs[number - 1].bodies = None);
     }
     for (number, bug) in (1..).zip(&bugs) {
-        let fate = if bug.bodies.is_some() { Fate::Switched } else { Fate::Alone };
+        let fate = if bug.bodies.is_some() { BuildStrategy::Switched } else { BuildStrategy::Alone };
         println!("{number}\t{fate:?}\t{}", bug.name);
     }
     Ok(())
 }
 
-fn sites(bugs: &[SeededBug], file: &Path) -> Vec<Site> {
+fn sites(bugs: &[SeededBug], file: &Path) -> Vec<Insertion> {
     let mut sites = Vec::new();
     for (number, bug) in (1..).zip(bugs) {
         let here = bug.bodies.iter().flatten().filter(|(of, _)| of == file);
-        sites.extend(here.map(|(_, body)| Site::return_early(number, body.start, &body.text)));
+        sites.extend(here.map(|(_, body)| Insertion::return_early(number, body.start, &body.text)));
     }
     sites
 }
 
 /// The function bodies in `changed` that differ from those in `source`. `None` if the files also differ
 /// outside function bodies.
-fn changed_bodies(source: &str, changed: &str) -> syn::Result<Option<Vec<Body>>> {
-    let (old, new) = (Bodies::of(source)?, Bodies::of(changed)?);
+fn changed_bodies(source: &str, changed: &str) -> syn::Result<Option<Vec<PatchedFunction>>> {
+    let (old, new) = (FunctionBodies::of(source)?, FunctionBodies::of(changed)?);
     if old.around(source) != new.around(changed) {
         return Ok(None);
     }
     let pairs = old.0.into_iter().zip(new.0);
     let differing = pairs.filter(|(old, new)| source[old.clone()] != changed[new.clone()]);
     Ok(Some(
-        differing.map(|(old, new)| Body { start: old.start + 1, text: changed[new].to_owned() }).collect(),
+        differing
+            .map(|(old, new)| PatchedFunction { start: old.start + 1, text: changed[new].to_owned() })
+            .collect(),
     ))
 }
 
 /// The outermost blocks of a file, as offsets in bytes.
 #[derive(Default)]
-struct Bodies(Vec<Range<usize>>);
+struct FunctionBodies(Vec<Range<usize>>);
 
-impl Bodies {
+impl FunctionBodies {
     fn of(source: &str) -> syn::Result<Self> {
-        let mut bodies = Bodies::default();
+        let mut bodies = FunctionBodies::default();
         bodies.visit_file(&syn::parse_file(source)?);
         Ok(bodies)
     }
@@ -116,7 +118,7 @@ impl Bodies {
     }
 }
 
-impl Visit<'_> for Bodies {
+impl Visit<'_> for FunctionBodies {
     fn visit_block(&mut self, block: &Block) {
         self.0.push(block.brace_token.span.join().byte_range());
     }
@@ -140,19 +142,22 @@ fn files(folder: &Path) -> io::Result<Vec<PathBuf>> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Body, changed_bodies};
+    use super::{PatchedFunction, changed_bodies};
 
     const SOURCE: &str =
         "const MAX: u8 = 3;\nfn a() -> u8 { 1 }\nimpl B { fn b(&self) { if c() { d(); } } }\n";
 
-    fn after(from: &str, to: &str) -> Option<Vec<Body>> {
+    fn after(from: &str, to: &str) -> Option<Vec<PatchedFunction>> {
         changed_bodies(SOURCE, &SOURCE.replace(from, to)).expect("both test sources parse")
     }
 
     #[test]
     fn a_changed_function_body_is_copied_whole() {
         let start = SOURCE.find(" if c()").expect("the test source contains the substring");
-        assert_eq!(after("d();", "e();"), Some(vec![Body { start, text: "{ if c() { e(); } }".to_owned() }]));
+        assert_eq!(
+            after("d();", "e();"),
+            Some(vec![PatchedFunction { start, text: "{ if c() { e(); } }".to_owned() }])
+        );
     }
 
     #[test]

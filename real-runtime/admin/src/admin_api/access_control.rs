@@ -83,13 +83,13 @@ impl fmt::Display for Peer {
     }
 }
 
-/// The token checker ([`Guard`]) of a running node, which a reload replaces.
-pub type SharedGuard = Rc<RefCell<Guard>>;
+/// The token checker ([`TokenChecker`]) of a running node, which a reload replaces.
+pub type SharedTokenChecker = Rc<RefCell<TokenChecker>>;
 
 /// Determines the [`Role`] of a request from its bearer token. If no monitoring token is
 /// configured, a request whose `Host` header is an IP address or `localhost` may read.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Guard {
+pub struct TokenChecker {
     monitor_file: Option<PathBuf>,
     admin_file: Option<PathBuf>,
     /// The SHA-256 hash of the monitoring token.
@@ -98,22 +98,22 @@ pub struct Guard {
     admin: Option<[u8; 32]>,
 }
 
-impl Guard {
+impl TokenChecker {
     /// Reads the configured tokens.
     ///
     /// # Errors
     /// If a token file is unreadable, a token is invalid, or both tokens are equal.
     pub fn read(config: &Config) -> Result<Self, TokenError> {
         let monitor = config.monitoring.as_ref().and_then(|monitoring| monitoring.token_file.as_deref());
-        Guard::new(monitor, config.admin.token_file.as_deref())
+        TokenChecker::new(monitor, config.admin.token_file.as_deref())
     }
 
     /// Reads the same token files again.
     ///
     /// # Errors
-    /// As for [`Guard::read`].
+    /// As for [`TokenChecker::read`].
     pub fn reread(&self) -> Result<Self, TokenError> {
-        Guard::new(self.monitor_file.as_deref(), self.admin_file.as_deref())
+        TokenChecker::new(self.monitor_file.as_deref(), self.admin_file.as_deref())
     }
 
     fn new(monitor_file: Option<&Path>, admin_file: Option<&Path>) -> Result<Self, TokenError> {
@@ -121,7 +121,7 @@ impl Guard {
         let admin = admin_file.map(read_token).transpose()?;
         match admin_file {
             Some(path) if admin == monitor => Err(TokenError::SameAsMonitoring(path.to_owned())),
-            _ => Ok(Guard {
+            _ => Ok(TokenChecker {
                 monitor_file: monitor_file.map(Path::to_owned),
                 admin_file: admin_file.map(Path::to_owned),
                 monitor,
@@ -217,7 +217,7 @@ fn hash(token: &str) -> [u8; 32] {
 
 #[cfg(test)]
 mod tests {
-    use super::{AUTHORIZATION, Guard, HOST, HeaderMap, Peer, Role, is_cross_origin};
+    use super::{AUTHORIZATION, HOST, HeaderMap, Peer, Role, TokenChecker, is_cross_origin};
     use hyper::header::HeaderValue;
     use std::fs;
     use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -234,7 +234,7 @@ mod tests {
 
     #[test]
     fn without_token_only_literal_hosts_are_admitted() {
-        let guard = Guard::new(None, None).expect("no file is read");
+        let guard = TokenChecker::new(None, None).expect("no file is read");
         for host in ["127.0.0.1:9883", "[::1]:9883", "localhost", "LOCALHOST:1"] {
             assert!(guard.role(&with(HOST, host), PEER).is_ok(), "{host}");
         }
@@ -253,7 +253,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let path = dir.path().join("token");
         fs::write(&path, "\u{FEFF}0123456789abcdef\r\n# of the lab\r\n").expect("writable");
-        let guard = Guard::new(Some(&path), None).expect("long enough");
+        let guard = TokenChecker::new(Some(&path), None).expect("long enough");
         for right in ["Bearer 0123456789abcdef", "bearer 0123456789abcdef", "BEARER  0123456789abcdef"] {
             assert!(guard.role(&with(AUTHORIZATION, right), PEER).is_ok(), "{right}");
         }
@@ -262,7 +262,13 @@ mod tests {
         }
         assert!(guard.role(&HeaderMap::new(), PEER).is_err());
         fs::write(&path, "short\n").expect("writable");
-        assert!(Guard::new(Some(&path), None).err().expect("too short").to_string().contains("openssl rand"));
+        assert!(
+            TokenChecker::new(Some(&path), None)
+                .err()
+                .expect("too short")
+                .to_string()
+                .contains("openssl rand")
+        );
     }
 
     #[test]
@@ -271,12 +277,12 @@ mod tests {
         let (monitor, admin) = (dir.path().join("monitor"), dir.path().join("admin"));
         fs::write(&monitor, "0123456789abcdef").expect("writable");
         fs::write(&admin, "fedcba9876543210").expect("writable");
-        let guard = Guard::new(Some(&monitor), Some(&admin)).expect("valid tokens");
+        let guard = TokenChecker::new(Some(&monitor), Some(&admin)).expect("valid tokens");
         let role = |token| guard.role(&with(AUTHORIZATION, &format!("Bearer {token}")), PEER).ok();
         assert_eq!(role("0123456789abcdef"), Some(Role::Monitor));
         assert_eq!(role("fedcba9876543210"), Some(Role::Admin));
         assert_eq!(guard.role(&HeaderMap::new(), Peer::Socket { uid: None }).ok(), Some(Role::Admin));
-        let error = Guard::new(Some(&admin), Some(&admin)).err().expect("equal tokens");
+        let error = TokenChecker::new(Some(&admin), Some(&admin)).err().expect("equal tokens");
         assert!(error.to_string().contains("read-only"), "{error}");
     }
 

@@ -34,18 +34,18 @@ const HTTPS_PORT: u16 = 443;
 
 /// An HTTP client for one node.
 #[derive(Clone, Debug)]
-pub struct Client {
+pub struct HttpClient {
     /// The host name or IP address, without IPv6 brackets.
     host: String,
     port: u16,
     /// The prefix of every request path, such as a reverse proxy's base path. No trailing slash.
     prefix: String,
     token: Option<HeaderValue>,
-    transport: Transport,
+    transport: HttpTransport,
 }
 
 #[derive(Clone, Debug)]
-enum Transport {
+enum HttpTransport {
     Tcp,
     /// HTTP over TLS. Without a CA file, the system's root certificates are trusted.
     Tls {
@@ -57,7 +57,7 @@ enum Transport {
 
 /// An open connection that can be reused for further requests.
 #[derive(Debug)]
-pub struct Connection {
+pub struct HttpConnection {
     sender: http1::SendRequest<Full<Bytes>>,
     opened: Instant,
     used: Instant,
@@ -65,7 +65,7 @@ pub struct Connection {
 
 /// The status and body of an HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Response {
+pub struct HttpResponse {
     pub status: StatusCode,
     pub body: Bytes,
 }
@@ -132,7 +132,7 @@ pub enum HttpError {
     TooLarge,
 }
 
-impl Client {
+impl HttpClient {
     /// Creates a client for the node at `url`, such as `http://127.0.0.1:9883`. `http://` is
     /// optional.
     ///
@@ -143,8 +143,8 @@ impl Client {
         let full = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
         let parsed: Uri = full.parse().map_err(|error| invalid(UrlError::Malformed(error)))?;
         let (transport, default_port) = match parsed.scheme_str() {
-            Some("http") => (Transport::Tcp, HTTP_PORT),
-            Some("https") => (Transport::Tls { ca_file: None }, HTTPS_PORT),
+            Some("http") => (HttpTransport::Tcp, HTTP_PORT),
+            Some("https") => (HttpTransport::Tls { ca_file: None }, HTTPS_PORT),
             _ => return Err(invalid(UrlError::UnsupportedScheme)),
         };
         let authority = parsed.authority().ok_or_else(|| invalid(UrlError::MissingHost))?;
@@ -152,7 +152,7 @@ impl Client {
             return Err(invalid(UrlError::HasUser));
         }
         let host = authority.host().trim_start_matches('[').trim_end_matches(']');
-        Ok(Client {
+        Ok(HttpClient {
             host: host.to_owned(),
             port: authority.port_u16().unwrap_or(default_port),
             prefix: parsed.path().trim_end_matches('/').to_owned(),
@@ -175,7 +175,7 @@ impl Client {
         };
         let mut token = token.map_err(|_| invalid(TokenFileError::InvalidCharacters))?;
         token.set_sensitive(true);
-        Ok(Client { token: Some(token), ..self })
+        Ok(HttpClient { token: Some(token), ..self })
     }
 
     /// Logs in as an MQTT user instead, which only the archive's routes accept.
@@ -184,18 +184,18 @@ impl Client {
             HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))));
         let mut login = login.expect("Base64 is valid in a header");
         login.set_sensitive(true);
-        Client { token: Some(login), ..self }
+        HttpClient { token: Some(login), ..self }
     }
 
     /// Sends the same token as `other`.
-    pub fn with_token_of(self, other: &Client) -> Self {
-        Client { token: other.token.clone(), ..self }
+    pub fn with_token_of(self, other: &HttpClient) -> Self {
+        HttpClient { token: other.token.clone(), ..self }
     }
 
     /// Creates a client for the admin socket in the data directory `data`.
     pub fn for_socket(data: &Path) -> Self {
-        let transport = Transport::Socket(data.to_owned());
-        Client {
+        let transport = HttpTransport::Socket(data.to_owned());
+        HttpClient {
             host: "localhost".to_owned(),
             port: HTTP_PORT,
             prefix: String::new(),
@@ -206,7 +206,7 @@ impl Client {
 
     /// Trusts only the CAs in the file at `path`, instead of the system's. Has no effect without TLS.
     pub fn with_ca_file(mut self, path: &Path) -> Self {
-        if let Transport::Tls { ca_file } = &mut self.transport {
+        if let HttpTransport::Tls { ca_file } = &mut self.transport {
             *ca_file = Some(path.to_owned());
         }
         self
@@ -214,14 +214,14 @@ impl Client {
 
     /// The data directory whose admin socket this client uses.
     pub fn socket_dir(&self) -> Option<&Path> {
-        if let Transport::Socket(data) = &self.transport { Some(data) } else { None }
+        if let HttpTransport::Socket(data) = &self.transport { Some(data) } else { None }
     }
 
     /// The node's address, as `HOST:PORT` or as the path of its socket.
     pub fn address(&self) -> String {
         match &self.transport {
-            Transport::Socket(data) => socket::path(data).display().to_string(),
-            Transport::Tcp | Transport::Tls { .. } => self.authority(),
+            HttpTransport::Socket(data) => socket::path(data).display().to_string(),
+            HttpTransport::Tcp | HttpTransport::Tls { .. } => self.authority(),
         }
     }
 
@@ -236,7 +236,7 @@ impl Client {
     ///
     /// # Errors
     /// If the request fails, or does not complete within `timeout`.
-    pub async fn get(&self, path: &str, timeout: Duration) -> Result<Response, ClientError> {
+    pub async fn get(&self, path: &str, timeout: Duration) -> Result<HttpResponse, ClientError> {
         self.send(&mut None, Method::GET, path, None, timeout).await
     }
 
@@ -247,12 +247,12 @@ impl Client {
     /// If the request fails, or does not complete within `timeout`.
     pub async fn send(
         &self,
-        connection: &mut Option<Connection>,
+        connection: &mut Option<HttpConnection>,
         method: Method,
         path: &str,
         body: Option<(&'static str, Bytes)>,
         timeout: Duration,
-    ) -> Result<Response, ClientError> {
+    ) -> Result<HttpResponse, ClientError> {
         match tokio::time::timeout(timeout, self.exchange(connection, method, path, body)).await {
             Ok(result) => result.map_err(|cause| ClientError::Request { address: self.address(), cause }),
             Err(_) => Err(ClientError::Timeout { address: self.address(), timeout }),
@@ -269,7 +269,7 @@ impl Client {
         path: &str,
         timeout: Duration,
         on_line: &mut dyn FnMut(&[u8]) -> bool,
-    ) -> Result<Response, ClientError> {
+    ) -> Result<HttpResponse, ClientError> {
         let (mut line, mut is_too_large) = (Vec::new(), false);
         let on_frame = &mut |frame: Frame<Bytes>| {
             frame.into_data().unwrap_or_default().into_iter().all(|byte| {
@@ -299,7 +299,7 @@ impl Client {
         path: &str,
         (timeout, pause_max): (Duration, Option<Duration>),
         on_frame: &mut dyn FnMut(Frame<Bytes>) -> bool,
-    ) -> Result<Response, ClientError> {
+    ) -> Result<HttpResponse, ClientError> {
         let failed = |cause| ClientError::Request { address: self.address(), cause };
         let late = |timeout| move |_| ClientError::Timeout { address: self.address(), timeout };
         let started = tokio::time::timeout(timeout, self.start(&mut None, Method::GET, path, None)).await;
@@ -320,32 +320,32 @@ impl Client {
                 .map_err(|error| failed(HttpError::Protocol(error)))?
                 .is_some_and(&mut *on_frame)
             {
-                return Ok(Response { status: response.status(), body: Bytes::new() });
+                return Ok(HttpResponse { status: response.status(), body: Bytes::new() });
             }
         }
     }
 
     async fn exchange(
         &self,
-        idle: &mut Option<Connection>,
+        idle: &mut Option<HttpConnection>,
         method: Method,
         path: &str,
         body: Option<(&'static str, Bytes)>,
-    ) -> Result<Response, HttpError> {
+    ) -> Result<HttpResponse, HttpError> {
         let (connection, response) = self.start(idle, method, path, body).await?;
         let response = read_body(response).await?;
-        *idle = Some(Connection { used: Instant::now(), ..connection });
+        *idle = Some(HttpConnection { used: Instant::now(), ..connection });
         Ok(response)
     }
 
     /// Sends a request, and waits for the head of the response.
     async fn start(
         &self,
-        idle: &mut Option<Connection>,
+        idle: &mut Option<HttpConnection>,
         method: Method,
         path: &str,
         body: Option<(&'static str, Bytes)>,
-    ) -> Result<(Connection, hyper::Response<Incoming>), HttpError> {
+    ) -> Result<(HttpConnection, hyper::Response<Incoming>), HttpError> {
         let uri = format!("{}{path}", self.prefix);
         let mut request =
             Request::builder().method(method).uri(uri).header(HOST, self.authority()).header(TE, "trailers");
@@ -357,7 +357,7 @@ impl Client {
         }
         let body = Full::new(body.map(|(_, content)| content).unwrap_or_default());
         let request = request.body(body).map_err(HttpError::InvalidRequest)?;
-        let mut reusable = idle.take().filter(Connection::is_fresh);
+        let mut reusable = idle.take().filter(HttpConnection::is_fresh);
         if let Some(connection) = &mut reusable
             && connection.sender.ready().await.is_err()
         {
@@ -371,34 +371,34 @@ impl Client {
         Ok((connection, response))
     }
 
-    async fn connect(&self) -> Result<Connection, HttpError> {
+    async fn connect(&self) -> Result<HttpConnection, HttpError> {
         let tcp = async || {
             let stream = TcpStream::connect((&*self.host, self.port)).await?;
             stream.set_nodelay(true).map(|()| stream)
         };
         match &self.transport {
-            Transport::Tcp => Connection::open(tcp().await).await,
-            Transport::Socket(data) => Connection::open(socket::connect(data).await).await,
-            Transport::Tls { ca_file } => {
+            HttpTransport::Tcp => HttpConnection::open(tcp().await).await,
+            HttpTransport::Socket(data) => HttpConnection::open(socket::connect(data).await).await,
+            HttpTransport::Tls { ca_file } => {
                 let connector = ca_file.as_deref().map_or_else(trust::with_system_roots, trust::with_ca_file);
                 let connector = connector.map_err(|error| HttpError::Trust(Box::new(error)))?;
                 let name = ServerName::try_from(self.host.clone())
                     .map_err(|error| HttpError::Tls(io::Error::other(error)))?;
                 let stream = connector.connect(name, tcp().await.map_err(HttpError::Connect)?).await;
-                Connection::open(Ok(stream.map_err(HttpError::Tls)?)).await
+                HttpConnection::open(Ok(stream.map_err(HttpError::Tls)?)).await
             }
         }
     }
 }
 
-impl Connection {
+impl HttpConnection {
     async fn open(stream: io::Result<impl Stream + Send>) -> Result<Self, HttpError> {
         let stream = TokioIo::new(stream.map_err(HttpError::Connect)?);
         let (sender, driver) = http1::handshake(stream).await.map_err(HttpError::Protocol)?;
         // The connection's task ends when `sender` is dropped. Its result can be ignored, because a
         // connection error also fails the request in progress.
         tokio::spawn(driver);
-        Ok(Connection { sender, opened: Instant::now(), used: Instant::now() })
+        Ok(HttpConnection { sender, opened: Instant::now(), used: Instant::now() })
     }
 
     /// Whether the server will keep the connection open long enough for another request.
@@ -415,7 +415,7 @@ impl Connection {
 pub async fn send_once(
     stream: impl Stream,
     request: Request<Bytes>,
-) -> Result<(HeaderMap, Response), HttpError> {
+) -> Result<(HeaderMap, HttpResponse), HttpError> {
     let (mut sender, driver) = http1::handshake(TokioIo::new(stream)).await.map_err(HttpError::Protocol)?;
     let exchange = async move {
         let response = sender.send_request(request.map(Full::new)).await.map_err(HttpError::Protocol)?;
@@ -425,7 +425,7 @@ pub async fn send_once(
     join(driver, exchange).await.1
 }
 
-async fn read_body(response: hyper::Response<Incoming>) -> Result<Response, HttpError> {
+async fn read_body(response: hyper::Response<Incoming>) -> Result<HttpResponse, HttpError> {
     let status = response.status();
     if response.body().size_hint().lower() > RESPONSE_BYTES_MAX as u64 {
         return Err(HttpError::TooLarge);
@@ -435,7 +435,7 @@ async fn read_body(response: hyper::Response<Incoming>) -> Result<Response, Http
         true => HttpError::TooLarge,
         false => HttpError::Body(error),
     })?;
-    Ok(Response { status, body: body.to_bytes() })
+    Ok(HttpResponse { status, body: body.to_bytes() })
 }
 
 /// The message of `error` without the suffix "(os error N)".
@@ -457,7 +457,7 @@ fn with_sources(error: &hyper::Error) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::Client;
+    use super::HttpClient;
     use std::fs;
 
     #[test]
@@ -470,11 +470,11 @@ mod tests {
             ("lab-1", "lab-1:80", ""),
             ("http://proxy/quorate/", "proxy:80", "/quorate"),
         ] {
-            let client = Client::new(url).expect(url);
+            let client = HttpClient::new(url).expect(url);
             assert_eq!((client.address().as_str(), client.prefix.as_str()), (address, prefix), "{url}");
         }
         for url in ["", "mqtt://127.0.0.1:9883", "http://", "http://me@host:1", "a b", "::1"] {
-            let message = Client::new(url).expect_err(url).to_string();
+            let message = HttpClient::new(url).expect_err(url).to_string();
             assert!(message.contains("write it like http://127.0.0.1:9883"), "{message}");
         }
     }
@@ -483,7 +483,7 @@ mod tests {
     fn token_is_read_from_first_line_of_file() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("token");
-        let client = || Client::new("h:1").expect("a URL");
+        let client = || HttpClient::new("h:1").expect("a URL");
         for (text, message) in
             [("\na", "its first line is empty"), ("a\u{1b}b", "not allowed in an HTTP header")]
         {

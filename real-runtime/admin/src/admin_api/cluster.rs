@@ -1,12 +1,12 @@
 //! Queries all reachable members, so that any node can serve the API for the whole cluster.
 
-use super::member_responses::Responses;
+use super::member_responses::MemberResponses;
 use super::merge;
 use super::overview::{self, MemberLink};
 use crate::admin_client::{AdminError, OperatorClient};
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
-use broker_core::membership::Directory;
+use broker_core::membership::ClusterMetadata;
 use futures_util::future::join_all;
 use quorate_common::address::Address;
 use quorate_common::admin_types::v1::members::MemberAddress;
@@ -49,14 +49,14 @@ pub(crate) enum QueryError {
 }
 
 /// The responses of the members to a read-only RPC.
-pub(super) struct Gathered<T> {
-    pub(super) responses: Responses<T>,
+pub(super) struct GatheredResponses<T> {
+    pub(super) responses: MemberResponses<T>,
     /// Whether every member has responded, so that the responses cover all client connections.
     pub(super) has_all_members: bool,
 }
 
 /// Serves cluster-wide API requests from this node.
-pub(crate) struct Cluster<N: Net> {
+pub(crate) struct ClusterApi<N: Net> {
     node: SharedNode<N::Stream>,
     own: NodeId,
     /// The `[cluster]` options, and an admin client from which the client for each member is derived. `None`
@@ -66,7 +66,7 @@ pub(crate) struct Cluster<N: Net> {
     connections: RefCell<BTreeMap<NodeId, OperatorClient<N>>>,
 }
 
-impl<N: Net + Clone + 'static> Cluster<N> {
+impl<N: Net + Clone + 'static> ClusterApi<N> {
     pub(super) fn new(
         node: SharedNode<N::Stream>,
         net: &N,
@@ -76,7 +76,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         let own = cluster.map_or(STANDALONE, |cluster| NodeId(cluster.node));
         let membership =
             cluster.map(|cluster| (cluster.clone(), OperatorClient::new(net.clone(), cluster, secret)));
-        Cluster { node, own, membership, connections: RefCell::default() }
+        ClusterApi { node, own, membership, connections: RefCell::default() }
     }
 
     /// The local node.
@@ -94,14 +94,14 @@ impl<N: Net + Clone + 'static> Cluster<N> {
     pub(crate) async fn call_all<C: MemberCall>(
         &self,
         request: &C,
-    ) -> Responses<Result<C::Response, String>> {
+    ) -> MemberResponses<Result<C::Response, String>> {
         self.call_all_within(request, CALL_TIMEOUT).await
     }
 
     /// Like [`Self::call_all`], for a call that only reads. Omits members that fail or are slow.
-    pub(super) async fn read_all<C: MemberCall>(&self, request: &C) -> Gathered<C::Response> {
+    pub(super) async fn read_all<C: MemberCall>(&self, request: &C) -> GatheredResponses<C::Response> {
         let results = self.call_all_json(C::NAME, &to_json(request).to_string(), READ_TIMEOUT).await;
-        let mut responses = Responses::new();
+        let mut responses = MemberResponses::new();
         for (node, body) in &results {
             if let Ok(body) = body
                 && let Ok(response) = decode_response(body)
@@ -109,7 +109,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
                 responses.insert(*node, response);
             }
         }
-        Gathered { has_all_members: responses.len() == results.len(), responses }
+        GatheredResponses { has_all_members: responses.len() == results.len(), responses }
     }
 
     /// Runs a call that only reads on one other member.
@@ -167,8 +167,8 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         &self,
         request: &C,
         time_limit: Duration,
-    ) -> Responses<Result<C::Response, String>> {
-        let mut responses = Responses::new();
+    ) -> MemberResponses<Result<C::Response, String>> {
+        let mut responses = MemberResponses::new();
         for (node, body) in self.call_all_json(C::NAME, &to_json(request).to_string(), time_limit).await {
             responses.insert(node, body.and_then(|body| decode_response(&body)));
         }
@@ -259,7 +259,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
             architecture: Some(
                 cluster.map_or("centralized", |cluster| cluster.architecture.name()).to_owned(),
             ),
-            nodes: overview::nodes(&links, &health, node.directory(), &responses),
+            nodes: overview::nodes(&links, &health, node.metadata(), &responses),
             shards: overview::shards(&health, &responses),
             health: overview::summary(&health, &responses),
             alerts: merge::alerts(&responses),
@@ -302,16 +302,16 @@ impl<N: Net + Clone + 'static> Cluster<N> {
     fn member_links(&self) -> BTreeMap<NodeId, MemberLink> {
         let node = self.node.borrow();
         let lost = node.lost_members();
-        let directory = node.directory().map(Directory::members).filter(|members| !members.is_empty());
+        let metadata = node.metadata().map(ClusterMetadata::members).filter(|members| !members.is_empty());
         let configured = self.membership.as_ref().map(|(cluster, _)| cluster.member_addresses());
-        let configured = configured.map(|configured| match node.directory() {
-            Some(directory) => quorate_node::peer::address_overrides(&configured, directory),
+        let configured = configured.map(|configured| match node.metadata() {
+            Some(metadata) => quorate_node::peer::address_overrides(&configured, metadata),
             None => configured,
         });
         let configured = configured.into_iter().flatten().map(|(node, address)| (node, address.to_string()));
         let configured: BTreeMap<NodeId, String> = configured.collect_btree();
-        let addresses: BTreeMap<NodeId, String> = match directory {
-            // A configured address overrides the cluster directory's, as it does when dialling,
+        let addresses: BTreeMap<NodeId, String> = match metadata {
+            // A configured address overrides the cluster metadata's, as it does when dialling,
             // because an operator may have corrected it in the configuration.
             Some(members) => members
                 .iter()
@@ -338,9 +338,9 @@ impl<N: Net + Clone + 'static> Cluster<N> {
     pub(super) async fn query_all<T: DeserializeOwned + 'static>(
         &self,
         path: impl Fn(NodeId) -> String,
-    ) -> Result<Responses<T>, QueryError> {
+    ) -> Result<MemberResponses<T>, QueryError> {
         let own = Node::inspect_after_barrier(&self.node, &ApiRequest::parse(&path(self.own))?).await?;
-        let mut responses = Responses::new();
+        let mut responses = MemberResponses::new();
         // Decode this node's response from JSON text too, so that only one deserializer is compiled per `T`.
         responses.insert(self.own, serde_json::from_slice(own.to_string().as_bytes())?);
         for (node, body) in self.query_others(&path).await {

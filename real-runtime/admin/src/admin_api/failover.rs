@@ -1,11 +1,11 @@
 //! Chooses a working node among several that serve the same API.
 
-use super::client::{Client, ClientError};
+use super::client::{ClientError, HttpClient};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// The usual time limit for [`Nodes::choose`].
+/// The usual time limit for [`FailoverClient::choose`].
 pub const CHOICE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The head start of the first node, so that a healthy cluster gets only one probe.
 const HEAD_START: Duration = Duration::from_millis(250);
@@ -14,18 +14,18 @@ const READY_GRACE: Duration = Duration::from_secs(1);
 
 /// The clients for one or more nodes of a cluster.
 #[derive(Clone, Debug)]
-pub struct Nodes(Vec<Client>);
+pub struct FailoverClient(Vec<HttpClient>);
 
-impl Nodes {
+impl FailoverClient {
     /// # Panics
     /// If `clients` is empty.
-    pub fn new(clients: Vec<Client>) -> Self {
+    pub fn new(clients: Vec<HttpClient>) -> Self {
         assert!(!clients.is_empty(), "there must be a node to choose");
-        Nodes(clients)
+        FailoverClient(clients)
     }
 
     /// The preferred node.
-    pub fn first(&self) -> &Client {
+    pub fn first(&self) -> &HttpClient {
         &self.0[0]
     }
 
@@ -35,7 +35,7 @@ impl Nodes {
     ///
     /// # Errors
     /// If no node responds within `timeout`.
-    pub async fn choose(&self, timeout: Duration) -> Result<Client, ClientError> {
+    pub async fn choose(&self, timeout: Duration) -> Result<HttpClient, ClientError> {
         if let [only] = &self.0[..] {
             return Ok(only.clone());
         }

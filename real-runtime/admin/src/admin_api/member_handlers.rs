@@ -1,6 +1,6 @@
 //! Registers the handlers with which a node answers the calls of other members.
 
-use broker_core::internal::admin::browse::Browser;
+use broker_core::internal::admin::browse::NodeBrowser;
 use quorate_node::node::Node;
 use quorate_node::node::member_calls::{MemberCall, ShardRead};
 use quorate_node::production::ProductionNode;
@@ -18,7 +18,7 @@ pub(crate) fn register<C: MemberCall>(
 
 pub(super) fn register_read<C: MemberCall>(
     node: &ProductionNode,
-    read: impl Fn(C, &Browser<'_>) -> Result<C::Response, String> + 'static,
+    read: impl Fn(C, &NodeBrowser<'_>) -> Result<C::Response, String> + 'static,
 ) {
     register(node, async move |call, node| {
         let node = node.borrow();
@@ -28,7 +28,7 @@ pub(super) fn register_read<C: MemberCall>(
 
 pub(super) fn register_shard_read<R: ShardRead>(
     node: &ProductionNode,
-    read: impl Fn(R, &Browser<'_>) -> Result<R::Output, String> + 'static,
+    read: impl Fn(R, &NodeBrowser<'_>) -> Result<R::Output, String> + 'static,
 ) {
     register(node, async move |call: R, node| {
         Node::await_read_barrier(&node).await;

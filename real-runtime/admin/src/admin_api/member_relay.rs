@@ -1,8 +1,8 @@
 //! The client of the routes that relay admin requests to a member, for operators without the cluster secret.
 
-use super::client::{Client, Response};
-use super::failover::{CHOICE_TIMEOUT, Nodes};
-use crate::admin_client::{AdminError, Relay};
+use super::client::{HttpClient, HttpResponse};
+use super::failover::{CHOICE_TIMEOUT, FailoverClient};
+use crate::admin_client::{AdminError, AdminRelay};
 use broker_core::ids::NodeId;
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
@@ -24,12 +24,12 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// Sends admin requests through one node, and chooses again if that node fails.
 #[derive(Debug)]
 pub struct HttpRelay {
-    nodes: Nodes,
-    chosen: RefCell<Option<Client>>,
+    nodes: FailoverClient,
+    chosen: RefCell<Option<HttpClient>>,
 }
 
 impl HttpRelay {
-    pub fn new(nodes: Nodes) -> Self {
+    pub fn new(nodes: FailoverClient) -> Self {
         HttpRelay { nodes, chosen: RefCell::default() }
     }
 
@@ -67,7 +67,7 @@ impl HttpRelay {
             (format!("/api/v1/members{route}"), body.map(|body| ("application/octet-stream", body)));
         let result = client.send(&mut None, method, &path, body, REQUEST_TIMEOUT).await;
         self.chosen.replace(result.is_ok().then(|| client.clone()));
-        let Response { status, body } = result.map_err(io::Error::other)?;
+        let HttpResponse { status, body } = result.map_err(io::Error::other)?;
         if status.is_success() {
             return Ok(body);
         }
@@ -85,7 +85,7 @@ impl HttpRelay {
     }
 }
 
-impl Relay for HttpRelay {
+impl AdminRelay for HttpRelay {
     fn request<'a>(
         &'a self,
         node: NodeId,
@@ -100,7 +100,9 @@ impl Relay for HttpRelay {
                     let body = encode(request).slice(HEADER_BYTES..);
                     return self.send(&format!("/change?node={node}"), Some(body)).await;
                 }
-                AdminRequest::Papers | AdminRequest::Call { .. } => return Err(AdminError::NotUnderstood),
+                AdminRequest::JoinBundle | AdminRequest::Call { .. } => {
+                    return Err(AdminError::NotUnderstood);
+                }
             };
             self.send(&format!("/view?node={node}&part={part}"), None).await
         })

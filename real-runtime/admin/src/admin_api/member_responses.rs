@@ -4,11 +4,11 @@ use broker_core::ids::NodeId;
 
 /// One response for each member, sorted by node ID. This is a `Vec` to save compile time: a `BTreeMap` would
 /// be monomorphized for each of the many response types.
-pub(crate) struct Responses<T>(Vec<(NodeId, T)>);
+pub(crate) struct MemberResponses<T>(Vec<(NodeId, T)>);
 
-impl<T> Responses<T> {
+impl<T> MemberResponses<T> {
     pub(super) fn new() -> Self {
-        Responses(Vec::new())
+        MemberResponses(Vec::new())
     }
 
     /// Adds the response of `node`, which must not have an entry yet.
@@ -42,7 +42,7 @@ impl<T> Responses<T> {
     }
 }
 
-impl<T> IntoIterator for Responses<T> {
+impl<T> IntoIterator for MemberResponses<T> {
     type Item = (NodeId, T);
     type IntoIter = std::vec::IntoIter<(NodeId, T)>;
 
@@ -51,9 +51,9 @@ impl<T> IntoIterator for Responses<T> {
     }
 }
 
-impl<T> FromIterator<(NodeId, T)> for Responses<T> {
+impl<T> FromIterator<(NodeId, T)> for MemberResponses<T> {
     fn from_iter<I: IntoIterator<Item = (NodeId, T)>>(items: I) -> Self {
-        let mut responses = Responses::new();
+        let mut responses = MemberResponses::new();
         for (node, response) in items {
             responses.insert(node, response);
         }
@@ -63,11 +63,11 @@ impl<T> FromIterator<(NodeId, T)> for Responses<T> {
 
 #[cfg(test)]
 mod tests {
-    use super::{NodeId, Responses};
+    use super::{MemberResponses, NodeId};
 
     #[test]
     fn responses_are_ordered_by_node_and_not_by_arrival() {
-        let responses: Responses<u32> = [2, 3, 1].into_iter().map(|id| (NodeId(id), id * 10)).collect();
+        let responses: MemberResponses<u32> = [2, 3, 1].into_iter().map(|id| (NodeId(id), id * 10)).collect();
         assert_eq!((responses.get(&NodeId(3)), responses.get(&NodeId(4))), (Some(&30), None));
         assert_eq!(responses.into_values().collect::<Vec<_>>(), [10, 20, 30]);
     }

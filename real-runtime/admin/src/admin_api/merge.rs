@@ -1,22 +1,22 @@
 //! Merges the responses of several nodes into one cluster-wide response.
 
-use super::member_responses::Responses;
+use super::member_responses::MemberResponses;
 use broker_core::ids::NodeId;
-use quorate_common::admin_types::Verbatim;
-use quorate_common::admin_types::cluster::{Clients, Events, FromNode, Session, Sessions, Topics};
+use quorate_common::admin_types::VerbatimJson;
+use quorate_common::admin_types::cluster::{Clients, Events, Session, Sessions, Topics, WithNodeId};
 use quorate_common::admin_types::node::{self, Alert, Client, NodeStatus, Page, SessionPart, Subscription};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// Merges the active alerts of all nodes. Of duplicate alerts, the one that started first is kept.
-pub(super) fn alerts(responses: &Responses<NodeStatus>) -> Vec<FromNode<Alert>> {
-    let mut alerts: BTreeMap<(&str, &str), FromNode<Alert>> = BTreeMap::new();
+pub(super) fn alerts(responses: &MemberResponses<NodeStatus>) -> Vec<WithNodeId<Alert>> {
+    let mut alerts: BTreeMap<(&str, &str), WithNodeId<Alert>> = BTreeMap::new();
     for (node, status) in responses.iter() {
         for alert in &status.alerts {
             // The affected node is part of the key, so alerts about different nodes stay separate.
             let key = (alert.alert.as_str(), alert.about.as_str());
             if alerts.get(&key).is_none_or(|earliest| alert.since_ms < earliest.since_ms) {
-                alerts.insert(key, FromNode { item: alert.clone(), node: node.0 });
+                alerts.insert(key, WithNodeId { item: alert.clone(), node: node.0 });
             }
         }
     }
@@ -25,7 +25,11 @@ pub(super) fn alerts(responses: &Responses<NodeStatus>) -> Vec<FromNode<Alert>> 
 
 /// Merges the connected clients of all nodes, sorted by the numeric field `sort` (descending), then
 /// by client identifier.
-pub(super) fn clients(responses: Responses<Page<Verbatim<Client>>>, sort: &str, limit: usize) -> Clients {
+pub(super) fn clients(
+    responses: MemberResponses<Page<VerbatimJson<Client>>>,
+    sort: &str,
+    limit: usize,
+) -> Clients {
     let total = responses.values().map(|page| page.total).sum();
     let mut clients: Vec<_> =
         responses.into_iter().flat_map(|(node, page)| from_node(node, page.rows)).collect();
@@ -35,7 +39,11 @@ pub(super) fn clients(responses: Responses<Page<Verbatim<Client>>>, sort: &str, 
 }
 
 /// Merges sessions, summing each session's queues over all shard leaders. Longest queues first.
-pub(super) fn sessions(responses: Responses<Page<SessionPart>>, limit: usize, is_complete: bool) -> Sessions {
+pub(super) fn sessions(
+    responses: MemberResponses<Page<SessionPart>>,
+    limit: usize,
+    is_complete: bool,
+) -> Sessions {
     let mut total: u64 = responses.values().map(|page| page.total).sum();
     let mut merged: BTreeMap<String, SessionPart> = BTreeMap::new();
     for part in responses.into_values().flat_map(|page| page.rows) {
@@ -60,7 +68,7 @@ pub(super) fn sessions(responses: Responses<Page<SessionPart>>, limit: usize, is
 
 /// Merges retained messages, sorted by topic, and topic filters, sorted by subscriber count
 /// (descending).
-pub(super) fn topics(responses: Responses<node::Topics>, limit: usize, is_complete: bool) -> Topics {
+pub(super) fn topics(responses: MemberResponses<node::Topics>, limit: usize, is_complete: bool) -> Topics {
     let retained_total = responses.values().map(|topics| topics.retained.total).sum();
     let mut subscriptions_total: u64 = responses.values().map(|topics| topics.subscriptions.total).sum();
     let mut retained = Vec::new();
@@ -83,7 +91,7 @@ pub(super) fn topics(responses: Responses<node::Topics>, limit: usize, is_comple
 }
 
 /// Merges the events of all nodes in time order, and includes each node's last sequence number.
-pub(super) fn events(responses: Responses<node::Events>) -> Events {
+pub(super) fn events(responses: MemberResponses<node::Events>) -> Events {
     let mut merged = Events::default();
     for (node, response) in responses {
         merged.last.insert(node.0, response.last);
@@ -94,18 +102,18 @@ pub(super) fn events(responses: Responses<node::Events>) -> Events {
 }
 
 /// Marks each of `items` as coming from `node`.
-pub(super) fn from_node<T>(node: NodeId, items: Vec<Verbatim<T>>) -> impl Iterator<Item = FromNode<T>> {
-    items.into_iter().map(move |item| FromNode { item, node: node.0 })
+pub(super) fn from_node<T>(node: NodeId, items: Vec<VerbatimJson<T>>) -> impl Iterator<Item = WithNodeId<T>> {
+    items.into_iter().map(move |item| WithNodeId { item, node: node.0 })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{NodeId, Responses, alerts, clients, events, sessions, topics};
+    use super::{MemberResponses, NodeId, alerts, clients, events, sessions, topics};
     use quorate_common::admin_types::to_json;
     use serde::de::DeserializeOwned;
     use serde_json::{Value, json};
 
-    fn responses<T: DeserializeOwned>(bodies: [Value; 2]) -> Responses<T> {
+    fn responses<T: DeserializeOwned>(bodies: [Value; 2]) -> MemberResponses<T> {
         let bodies = bodies.map(|body| serde_json::from_value(body).expect("a valid response"));
         [NodeId(1), NodeId(2)].into_iter().zip(bodies).collect()
     }

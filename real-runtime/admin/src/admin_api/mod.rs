@@ -34,7 +34,7 @@ mod v1;
 
 pub use access::calls::ReloadFiles;
 pub use access::password_tags::PasswordTagSync;
-pub use access_control::{Guard, SharedGuard};
+pub use access_control::{SharedTokenChecker, TokenChecker};
 pub use activity::file::ActivityFile;
 pub use archive::await_initial_filters;
 pub use archive_state::copy::ArchiveFile;

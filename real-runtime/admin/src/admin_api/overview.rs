@@ -1,9 +1,9 @@
 //! Renders the cluster's [`Health`] as the nodes and shards of `/api/cluster`. A number that no
 //! node has reported is `null`.
 
-use super::member_responses::Responses;
+use super::member_responses::MemberResponses;
 use broker_core::ids::NodeId;
-use broker_core::membership::{Directory, MemberState};
+use broker_core::membership::{ClusterMetadata, MemberState};
 use broker_core::view::health::{GroupHealth, GroupState, Health};
 use quorate_common::admin_types::cluster::{HealthSummary, Node, Replica, Shard};
 use quorate_common::admin_types::node::{NodeStatus, ShardStats};
@@ -21,7 +21,7 @@ pub(super) struct MemberLink {
 }
 
 /// Merges all nodes' observations of cluster health.
-pub(super) fn merged_health(own: Health, responses: &Responses<NodeStatus>) -> Health {
+pub(super) fn merged_health(own: Health, responses: &MemberResponses<NodeStatus>) -> Health {
     let others = responses.iter().filter(|(node, _)| **node != own.node);
     let others: Vec<Health> = others.filter_map(|(_, response)| response.health.clone()).collect();
     Health::merge(&[vec![own], others].concat())
@@ -29,7 +29,7 @@ pub(super) fn merged_health(own: Health, responses: &Responses<NodeStatus>) -> H
 
 /// Whether `responses` cover all sessions and messages of the cluster. That needs a response from every
 /// shard's leader or, in an architecture without quorums, from every member.
-pub(super) fn is_complete<T>(health: &Health, responses: &Responses<T>) -> bool {
+pub(super) fn is_complete<T>(health: &Health, responses: &MemberResponses<T>) -> bool {
     match health.has_quorums() {
         true => {
             health.shards().all(|shard| shard.leader.is_some_and(|leader| responses.contains_key(&leader)))
@@ -39,7 +39,7 @@ pub(super) fn is_complete<T>(health: &Health, responses: &Responses<T>) -> bool 
 }
 
 /// The cluster-wide health summary.
-pub(super) fn summary(health: &Health, responses: &Responses<NodeStatus>) -> HealthSummary {
+pub(super) fn summary(health: &Health, responses: &MemberResponses<NodeStatus>) -> HealthSummary {
     HealthSummary {
         has_quorums: Some(health.has_quorums()),
         tolerated_failures: health.tolerance(),
@@ -55,11 +55,11 @@ pub(super) fn summary(health: &Health, responses: &Responses<NodeStatus>) -> Hea
 pub(super) fn nodes(
     links: &BTreeMap<NodeId, MemberLink>,
     health: &Health,
-    directory: Option<&Directory>,
-    responses: &Responses<NodeStatus>,
+    metadata: Option<&ClusterMetadata>,
+    responses: &MemberResponses<NodeStatus>,
 ) -> Vec<Node> {
     let row = |(node, link): (&NodeId, &MemberLink)| {
-        let member = directory.and_then(|directory| directory.members().get(node));
+        let member = metadata.and_then(|metadata| metadata.members().get(node));
         let member_state = match member.map_or(MemberState::Serving, |member| member.standing) {
             MemberState::Serving => "serves",
             MemberState::Draining => "drained",
@@ -85,14 +85,14 @@ pub(super) fn nodes(
 }
 
 /// One row per shard. In architectures without quorums, each node counts as one shard.
-pub(super) fn shards(health: &Health, responses: &Responses<NodeStatus>) -> Vec<Shard> {
+pub(super) fn shards(health: &Health, responses: &MemberResponses<NodeStatus>) -> Vec<Shard> {
     match health.has_quorums() {
         true => health.shards().map(|shard| replicated_shard(shard, responses)).collect(),
         false => health.members.iter().map(|node| node_as_shard(*node, health, responses)).collect(),
     }
 }
 
-fn replicated_shard(shard: &GroupHealth, responses: &Responses<NodeStatus>) -> Shard {
+fn replicated_shard(shard: &GroupHealth, responses: &MemberResponses<NodeStatus>) -> Shard {
     let stats = shard.leader.and_then(|leader| reported_stats(responses, leader, shard.group.0.into()));
     let replicas = match stats.and_then(|stats| stats.behind.as_ref()) {
         Some(lags) => lags
@@ -112,7 +112,7 @@ fn replicated_shard(shard: &GroupHealth, responses: &Responses<NodeStatus>) -> S
     }
 }
 
-fn node_as_shard(node: NodeId, health: &Health, responses: &Responses<NodeStatus>) -> Shard {
+fn node_as_shard(node: NodeId, health: &Health, responses: &MemberResponses<NodeStatus>) -> Shard {
     let is_up = health.reachable.contains(&node);
     Shard {
         shard: node.0,
@@ -126,7 +126,11 @@ fn node_as_shard(node: NodeId, health: &Health, responses: &Responses<NodeStatus
 }
 
 /// The statistics of the shard at `index`, if `leader` has responded and still leads that shard.
-fn reported_stats(responses: &Responses<NodeStatus>, leader: NodeId, index: usize) -> Option<&ShardStats> {
+fn reported_stats(
+    responses: &MemberResponses<NodeStatus>,
+    leader: NodeId,
+    index: usize,
+) -> Option<&ShardStats> {
     responses.get(&leader)?.shards.get(index)?.stats.as_ref()
 }
 
@@ -143,7 +147,7 @@ fn with_stats(stats: Option<&ShardStats>) -> Shard {
 
 #[cfg(test)]
 mod tests {
-    use super::{Health, NodeId, NodeStatus, Responses, merged_health, shards, summary};
+    use super::{Health, MemberResponses, NodeId, NodeStatus, merged_health, shards, summary};
     use quorate_common::admin_types::to_json;
     use serde_json::{Value, json};
 
@@ -158,14 +162,14 @@ mod tests {
         serde_json::from_value(status).expect("a valid status")
     }
 
-    fn merged(responses: &Responses<NodeStatus>) -> Health {
+    fn merged(responses: &MemberResponses<NodeStatus>) -> Health {
         let own = responses.get(&NodeId(1)).expect("node 1 responds").health.clone().expect("an observation");
         merged_health(own, responses)
     }
 
     #[test]
     fn a_shard_shows_the_numbers_of_its_latest_leader() {
-        let responses = Responses::from_iter([
+        let responses = MemberResponses::from_iter([
             (NodeId(1), response(&observation(1, "led", Some(1), 4), 4)),
             (NodeId(2), response(&observation(2, "led", Some(2), 5), 5)),
         ]);
@@ -186,7 +190,7 @@ mod tests {
             [("no_quorum", None, false), ("no_leader", None, true), ("led", Some(2), true)]
         {
             let responses =
-                Responses::from_iter([(NodeId(1), response(&observation(1, state, leader, 4), 4))]);
+                MemberResponses::from_iter([(NodeId(1), response(&observation(1, state, leader, 4), 4))]);
             let health = merged(&responses);
             let shard = to_json(&shards(&health, &responses)[0]);
             assert_eq!(
@@ -201,7 +205,7 @@ mod tests {
     #[test]
     fn nodes_without_quorums_have_no_tolerance_and_a_missing_one_has_no_numbers() {
         let health = Health::unreplicated(NodeId(1), [(NodeId(2), false)]);
-        let responses = Responses::from_iter([(NodeId(1), response(&json!(health), 4))]);
+        let responses = MemberResponses::from_iter([(NodeId(1), response(&json!(health), 4))]);
         let queued: Vec<Value> =
             shards(&health, &responses).iter().map(|shard| json!(shard.messages)).collect();
         assert_eq!(queued, [json!(4), Value::Null]);

@@ -1,10 +1,10 @@
 //! Decides whose payloads a response may contain. Live and retained messages follow the rule of the archive.
 
 use super::access_control::Peer;
-use super::state::Server;
+use super::state::ApiServer;
 use broker_core::TopicName;
 use broker_core::auth::{Action, Permissions};
-use quorate_common::admin_types::Verbatim;
+use quorate_common::admin_types::VerbatimJson;
 use quorate_common::admin_types::v1::Role;
 use quorate_common::admin_types::v1::devices::TopicValue;
 use quorate_common::admin_types::v1::messages::MessageDetails;
@@ -15,7 +15,7 @@ pub(super) struct PayloadAccess(Option<Permissions>);
 impl PayloadAccess {
     /// The admin role reads all topics. Any other caller reads those of an anonymous MQTT client, if all
     /// listeners admit one.
-    pub(super) fn of(server: &Server, role: Role, peer: Peer) -> Self {
+    pub(super) fn of(server: &ApiServer, role: Role, peer: Peer) -> Self {
         PayloadAccess(match role {
             Role::Admin => Some(Permissions::all()),
             Role::Monitor => server
@@ -48,7 +48,7 @@ impl PayloadAccess {
     }
 
     /// Redacts a member's retained message or traced packet, which has the fields `topic` and `text`.
-    pub(super) fn redact_relayed<T>(&self, object: &mut Verbatim<T>) {
+    pub(super) fn redact_relayed<T>(&self, object: &mut VerbatimJson<T>) {
         if !object.text("topic").is_some_and(|topic| self.allows(topic)) {
             object.clear("text");
         }

@@ -12,7 +12,7 @@ use std::pin::Pin;
 
 /// A response body. It is not `Send`, because it stays on the node's thread. An error aborts the
 /// connection, so that the client cannot take the response for complete.
-pub(super) type Body = Pin<Box<dyn HttpBody<Data = Bytes, Error = io::Error>>>;
+pub(super) type ApiBody = Pin<Box<dyn HttpBody<Data = Bytes, Error = io::Error>>>;
 
 /// The dashboard's Content Security Policy: no external resources, inline scripts or `eval`, and no
 /// markup from strings.
@@ -20,15 +20,15 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
                       frame-ancestors 'none'; base-uri 'none'; form-action 'none'; \
                       require-trusted-types-for 'script'";
 
-pub(super) fn text(status: StatusCode, line: &str) -> Response<Body> {
+pub(super) fn text(status: StatusCode, line: &str) -> Response<ApiBody> {
     respond(status, "text/plain; charset=utf-8", format!("{line}\n").into())
 }
 
-pub(super) fn respond(status: StatusCode, media_type: &'static str, content: Bytes) -> Response<Body> {
+pub(super) fn respond(status: StatusCode, media_type: &'static str, content: Bytes) -> Response<ApiBody> {
     with_headers(status, media_type, Box::pin(Full::new(content).map_err(|never| match never {})))
 }
 
-pub(super) fn with_headers(status: StatusCode, media_type: &'static str, body: Body) -> Response<Body> {
+pub(super) fn with_headers(status: StatusCode, media_type: &'static str, body: ApiBody) -> Response<ApiBody> {
     let mut response = Response::new(body);
     *response.status_mut() = status;
     let headers: [(http::HeaderName, &'static str); 5] = [

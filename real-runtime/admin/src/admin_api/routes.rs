@@ -3,8 +3,8 @@
 use super::access_control::{CROSS_ORIGIN, Peer, is_cross_origin};
 use super::cluster::QueryError;
 use super::payload_access::PayloadAccess;
-use super::response::{Body, respond, text, with_headers};
-use super::state::Server;
+use super::response::{ApiBody, respond, text, with_headers};
+use super::state::ApiServer;
 use super::trace_stream;
 use crate::dashboard;
 use crate::metrics::{self, AlertMetrics, PasswordCacheMetrics};
@@ -16,15 +16,15 @@ use hyper::header::WWW_AUTHENTICATE;
 use hyper::http::{HeaderValue, Method, Response, StatusCode};
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::Role;
-use quorate_node::node::inspect::request::Query;
+use quorate_node::node::inspect::request::QueryParams;
 use quorate_node::observability::alert_tracker::AlertHost as _;
 use quorate_node::transport::tls::{Expiry, ExpiryKind};
 use std::rc::Rc;
 use std::time::SystemTime;
 
-impl Server {
+impl ApiServer {
     /// Dispatches a request to its route.
-    pub(super) async fn route(self: &Rc<Self>, request: &Request<Incoming>, peer: Peer) -> Response<Body> {
+    pub(super) async fn route(self: &Rc<Self>, request: &Request<Incoming>, peer: Peer) -> Response<ApiBody> {
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             return text(StatusCode::METHOD_NOT_ALLOWED, "this route is read-only; use GET");
         }
@@ -51,7 +51,7 @@ impl Server {
         };
         let response = match path {
             "/metrics" => Ok(self.metrics()),
-            "/api/trace" => trace_stream::start(self.clone(), role, peer, &Query::parse(query))
+            "/api/trace" => trace_stream::start(self.clone(), role, peer, &QueryParams::parse(query))
                 .map(|body| with_headers(StatusCode::OK, "application/x-ndjson", body)),
             _ if path.starts_with("/api") => self.route_json(path, query, role, peer).await,
             _ => Ok(text(StatusCode::NOT_FOUND, "not found; the dashboard is at /")),
@@ -66,8 +66,8 @@ impl Server {
         query: &str,
         role: Role,
         peer: Peer,
-    ) -> Result<Response<Body>, QueryError> {
-        let parameters = Query::parse(query);
+    ) -> Result<Response<ApiBody>, QueryError> {
+        let parameters = QueryParams::parse(query);
         let limit = parameters.list_query()?.limit;
         let parameter = |name| parameters.get(name).unwrap_or_default();
         let json = match path {
@@ -86,14 +86,14 @@ impl Server {
         Ok(respond(StatusCode::OK, "application/json", json.to_string().into()))
     }
 
-    fn ready(&self) -> Response<Body> {
+    fn ready(&self) -> Response<ApiBody> {
         match self.cluster.node().borrow().health().why_unready() {
             None => text(StatusCode::OK, "ready"),
             Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, &reason),
         }
     }
 
-    fn metrics(&self) -> Response<Body> {
+    fn metrics(&self) -> Response<ApiBody> {
         let mut node = self.cluster.node().borrow_mut();
         let alerts = node.alert_tracker().active().map(|alert| alert.alert).collect_btree();
         let alert_metrics = AlertMetrics { alerts, certificates: self.certificates() };

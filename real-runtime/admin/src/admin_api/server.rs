@@ -1,17 +1,17 @@
 //! The HTTP server of a node: startup, the accept loop and connection limits.
 
 use super::access::password_tags::PasswordTagSync;
-use super::access_control::{Peer, SharedGuard};
+use super::access_control::{Peer, SharedTokenChecker};
 use super::activity::anti_entropy::AntiEntropy;
 use super::activity::file::ActivityFile;
-use super::archive_state::Archive;
+use super::archive_state::ArchiveState;
 use super::archive_state::copy::ArchiveFile;
-use super::cluster::Cluster;
-use super::response::Body;
+use super::cluster::ClusterApi;
+use super::response::ApiBody;
 use super::socket::{self, SocketFile};
-use super::state::Server;
+use super::state::ApiServer;
 use super::trace_stream;
-use super::v1::{self, Router};
+use super::v1::{self, ApiRouter};
 use bytes::Bytes;
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use hyper::server::conn::http1;
@@ -22,7 +22,7 @@ use quorate_common::config::Config;
 use quorate_common::secret::Secret;
 use quorate_node::production::{ProductionNet, ProductionNode};
 use quorate_node::simulation;
-use quorate_node::transport::connection_slots::{ConnectionSlots, Protection};
+use quorate_node::transport::connection_slots::{ConnectionSlots, EvictionGuard};
 use quorate_node::transport::{Listener, Stream};
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -60,19 +60,19 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
     net: &ProductionNet,
     config: &Config,
     secret: Secret,
-    guard: SharedGuard,
+    guard: SharedTokenChecker,
     listeners: Vec<L>,
 ) -> (Option<SocketFile>, Rc<PasswordTagSync>, Rc<ActivityFile>, ArchiveFile) {
     let activity_file = ActivityFile::start(node, &config.data);
     node.borrow_mut().set_data_dir(config.data.clone());
-    let cluster = Cluster::new(node.clone(), net, config.cluster.as_ref(), secret.clone());
+    let cluster = ClusterApi::new(node.clone(), net, config.cluster.as_ref(), secret.clone());
     v1::start_member(node, cluster.own_id().0);
     let (keys, config) = (net.keys().clone(), config.clone());
-    let server = Rc::new(Server {
+    let server = Rc::new(ApiServer {
         cluster,
         activity: AntiEntropy::default(),
         activity_file: activity_file.clone(),
-        archive: Archive::new(&config),
+        archive: ArchiveState::new(&config),
         admission: net.admission().clone(),
         device_summary: None.into(),
         guard,
@@ -85,7 +85,7 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
     let archive_file = super::archive::start(&server);
     let replicating = server.clone();
     spawn_local(async move { replicating.activity.run(&replicating.cluster).await });
-    let router = Rc::new(Router::new(server.clone()));
+    let router = Rc::new(ApiRouter::new(server.clone()));
     for mut listener in listeners {
         let accept =
             async move || listener.accept().await.map(|(stream, from)| (stream, Peer::Network(from)));
@@ -99,7 +99,7 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
     (serve_socket(server, router), password_tags, activity_file, archive_file)
 }
 
-fn serve_socket(server: Rc<Server>, router: Rc<Router>) -> Option<SocketFile> {
+fn serve_socket(server: Rc<ApiServer>, router: Rc<ApiRouter>) -> Option<SocketFile> {
     if simulation::is_active() {
         return None;
     }
@@ -125,8 +125,8 @@ fn serve_socket(server: Rc<Server>, router: Rc<Router>) -> Option<SocketFile> {
 async fn serve<S: Stream>(
     mut accept: impl AsyncFnMut() -> io::Result<(S, Peer)>,
     connections_max: usize,
-    server: Rc<Server>,
-    router: Rc<Router>,
+    server: Rc<ApiServer>,
+    router: Rc<ApiRouter>,
 ) {
     let mut slots = ConnectionSlots::new(connections_max);
     loop {
@@ -144,7 +144,7 @@ async fn serve<S: Stream>(
             Peer::Network(from) => Some(from.ip()),
             Peer::Socket { .. } => None,
         };
-        let protection = Protection::default();
+        let protection = EvictionGuard::default();
         let task =
             spawn_local(serve_connection(stream, peer, protection.clone(), server.clone(), router.clone()));
         slots.insert(task.abort_handle(), address, protection);
@@ -154,9 +154,9 @@ async fn serve<S: Stream>(
 async fn serve_connection<S: Stream>(
     stream: S,
     peer: Peer,
-    protection: Protection,
-    server: Rc<Server>,
-    router: Rc<Router>,
+    protection: EvictionGuard,
+    server: Rc<ApiServer>,
+    router: Rc<ApiRouter>,
 ) {
     let has_progressed = Rc::new(Cell::new(true));
     let service =
@@ -195,25 +195,24 @@ async fn serve_connection<S: Stream>(
 async fn respond(
     request: Request<Incoming>,
     peer: Peer,
-    (protection, has_progressed): (&Protection, &Rc<Cell<bool>>),
-    server: &Rc<Server>,
-    router: &Rc<Router>,
-) -> Result<Response<Body>, Infallible> {
+    (protection, has_progressed): (&EvictionGuard, &Rc<Cell<bool>>),
+    server: &Rc<ApiServer>,
+    router: &Rc<ApiRouter>,
+) -> Result<Response<ApiBody>, Infallible> {
     let guard = server.guard.borrow().role(request.headers(), peer).is_ok().then(|| protection.guard());
-    let response = match Router::serves(request.uri().path()) {
+    let response = match ApiRouter::serves(request.uri().path()) {
         true => router.clone().dispatch(request, peer).await,
         false => server.route(&request, peer).await,
     };
     // An MQTT user has no role, but has logged in if the archive answers.
-    let guard =
-        guard.or_else(|| response.extensions().get::<v1::Authenticated>().map(|_| protection.guard()));
+    let guard = guard.or_else(|| response.extensions().get::<v1::AuthMarker>().map(|_| protection.guard()));
     let has_progressed = has_progressed.clone();
-    Ok(response.map(|body| -> Body { Box::pin(ObservedBody { body, has_progressed, _guard: guard }) }))
+    Ok(response.map(|body| -> ApiBody { Box::pin(ObservedBody { body, has_progressed, _guard: guard }) }))
 }
 
 /// A response body that records its progress, and keeps `G` alive.
 struct ObservedBody<G> {
-    body: Body,
+    body: ApiBody,
     has_progressed: Rc<Cell<bool>>,
     _guard: G,
 }

@@ -3,8 +3,8 @@
 //! The members respond at different times, so during a change of leader a shard can be in no
 //! response, or in two. Each response therefore names its shards.
 
-use super::cluster::{Cluster, Gathered};
-use super::member_responses::Responses;
+use super::cluster::{ClusterApi, GatheredResponses};
+use super::member_responses::MemberResponses;
 use broker_core::ids::ShardId;
 use quorate_node::node::member_calls::ShardRead;
 use quorate_node::transport::Net;
@@ -17,14 +17,14 @@ const BACKOFF_MS: [u64; 5] = [50, 100, 200, 400, 800];
 
 /// The members' responses to a [`ShardRead`], a query that each member runs on the shards that it leads.
 pub(super) struct ShardOutputs<T> {
-    pub(super) responses: Responses<T>,
+    pub(super) responses: MemberResponses<T>,
     /// Whether every member has responded, so that the responses cover all client connections.
     pub(super) has_all_members: bool,
     /// Whether the responses cover each session and message exactly once.
     pub(super) has_all_shards: bool,
 }
 
-impl<N: Net + Clone + 'static> Cluster<N> {
+impl<N: Net + Clone + 'static> ClusterApi<N> {
     /// Runs `request` on all members. Retries if all of them respond, but a leader is changing.
     pub(super) async fn read_shards<R: ShardRead>(&self, request: &R) -> ShardOutputs<R::Output> {
         let shards: Vec<_> = self.node().borrow().health().shards().map(|shard| shard.group).collect();
@@ -36,11 +36,11 @@ impl<N: Net + Clone + 'static> Cluster<N> {
 /// `shards` is sorted, and empty in an architecture without Raft.
 async fn read_with_retries<T>(
     shards: &[ShardId],
-    mut read: impl AsyncFnMut() -> Gathered<(Vec<ShardId>, T)>,
+    mut read: impl AsyncFnMut() -> GatheredResponses<(Vec<ShardId>, T)>,
 ) -> ShardOutputs<T> {
     let mut delays = BACKOFF_MS.into_iter().map(Duration::from_millis);
     loop {
-        let Gathered { responses, has_all_members } = read().await;
+        let GatheredResponses { responses, has_all_members } = read().await;
         let mut covered: Vec<_> = responses.values().flat_map(|(led, _)| led).copied().collect();
         covered.sort_unstable();
         let has_all_shards = if shards.is_empty() { has_all_members } else { covered == shards };
@@ -54,7 +54,7 @@ async fn read_with_retries<T>(
 
 #[cfg(test)]
 mod tests {
-    use super::{BACKOFF_MS, Gathered, ShardId, read_with_retries};
+    use super::{BACKOFF_MS, GatheredResponses, ShardId, read_with_retries};
     use broker_core::ids::NodeId;
     use tokio::runtime::Builder;
 
@@ -66,7 +66,7 @@ mod tests {
         let read = async || {
             let led = attempts.next().expect("no further retry");
             let led = led.map(|shards| (shards.iter().copied().map(ShardId).collect(), ()));
-            Gathered { responses: (1..).map(NodeId).zip(led).collect(), has_all_members }
+            GatheredResponses { responses: (1..).map(NodeId).zip(led).collect(), has_all_members }
         };
         let runtime =
             Builder::new_current_thread().enable_time().start_paused(true).build().expect("a runtime");

@@ -48,7 +48,7 @@ pub(super) fn bind(data: &Path) -> io::Result<(UnixListener, SocketFile)> {
     // default mode at first, but connecting fails until `listen` is called.
     #[cfg(target_os = "linux")]
     rustix::fs::fchmod(&socket, rustix::fs::Mode::from_raw_mode(MODE.into()))?;
-    socket.bind(&SockAddr::unix(&ShortPath::new(data)?.path)?)?;
+    socket.bind(&SockAddr::unix(&ShortSocketPath::new(data)?.path)?)?;
     let file = SocketFile(path);
     fs::set_permissions(&file.0, Permissions::from_mode(MODE.into()))?;
     socket.listen(BACKLOG)?;
@@ -58,31 +58,31 @@ pub(super) fn bind(data: &Path) -> io::Result<(UnixListener, SocketFile)> {
 
 /// Connects to the socket in `data`.
 pub(super) async fn connect(data: &Path) -> io::Result<UnixStream> {
-    UnixStream::connect(&ShortPath::new(data)?.path).await
+    UnixStream::connect(&ShortSocketPath::new(data)?.path).await
 }
 
 /// Checks that a node listens on the socket in `data`, and that this process may connect.
 pub fn probe(data: &Path) -> io::Result<()> {
-    std_net::UnixStream::connect(&ShortPath::new(data)?.path).map(drop)
+    std_net::UnixStream::connect(&ShortSocketPath::new(data)?.path).map(drop)
 }
 
 /// A path to the socket that fits into a socket address, which has room for about 100 bytes.
-struct ShortPath {
+struct ShortSocketPath {
     path: PathBuf,
     /// On Linux, the open data directory. If the socket's path is too long, a short path through this
     /// descriptor is used instead.
     _directory: Option<File>,
 }
 
-impl ShortPath {
+impl ShortSocketPath {
     fn new(data: &Path) -> io::Result<Self> {
         let direct = path(data);
         if SockAddr::unix(&direct).is_ok() || !cfg!(target_os = "linux") {
-            return Ok(ShortPath { path: direct, _directory: None });
+            return Ok(ShortSocketPath { path: direct, _directory: None });
         }
         let directory = File::open(data)?;
         let path = format!("/proc/self/fd/{}/{NAME}", directory.as_raw_fd()).into();
-        Ok(ShortPath { path, _directory: Some(directory) })
+        Ok(ShortSocketPath { path, _directory: Some(directory) })
     }
 }
 

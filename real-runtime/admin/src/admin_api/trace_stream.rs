@@ -4,8 +4,8 @@ use super::access_control::Peer;
 use super::cluster::QueryError;
 use super::merge::from_node;
 use super::payload_access::PayloadAccess;
-use super::response::Body;
-use super::state::Server;
+use super::response::ApiBody;
+use super::state::ApiServer;
 use broker_core::ids::NodeId;
 use bytes::Bytes;
 use futures_util::stream;
@@ -14,8 +14,8 @@ use hyper::body::Frame;
 use quorate_common::admin_types::cluster::TraceLine;
 use quorate_common::admin_types::node::TracePage;
 use quorate_common::admin_types::v1::Role;
-use quorate_common::admin_types::{Verbatim, to_json};
-use quorate_node::node::inspect::request::{ApiRequest, Query};
+use quorate_common::admin_types::{VerbatimJson, to_json};
+use quorate_node::node::inspect::request::{ApiRequest, QueryParams};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub(super) const TRACE_DURATION_MAX: Duration = Duration::from_secs(600);
 
 /// The state of one streaming trace response.
 struct TraceReader {
-    server: Rc<Server>,
+    server: Rc<ApiServer>,
     role: Role,
     peer: Peer,
     /// The query string that selects the traced client or topic.
@@ -42,7 +42,12 @@ struct TraceReader {
 ///
 /// # Errors
 /// If the query does not name exactly one client or one valid topic filter.
-pub(super) fn start(server: Rc<Server>, role: Role, peer: Peer, query: &Query) -> Result<Body, QueryError> {
+pub(super) fn start(
+    server: Rc<ApiServer>,
+    role: Role,
+    peer: Peer,
+    query: &QueryParams,
+) -> Result<ApiBody, QueryError> {
     let pair = |name: &str| query.get(name).map(|value| (name.to_owned(), value.to_owned()));
     let pairs: Vec<(String, String)> = ["client", "topic"].into_iter().filter_map(pair).collect();
     let filter = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
@@ -91,7 +96,7 @@ impl TraceReader {
 
     /// Encodes the traced packets in `page` as JSON lines, and records the sequence number of the
     /// last one, so that the next poll of `node` continues after it.
-    fn lines(&mut self, node: NodeId, mut page: TracePage<Verbatim<()>>) -> String {
+    fn lines(&mut self, node: NodeId, mut page: TracePage<VerbatimJson<()>>) -> String {
         // The access rules can change during a trace.
         let access = PayloadAccess::of(&self.server, self.role, self.peer);
         page.packets.iter_mut().for_each(|packet| access.redact_relayed(packet));

@@ -1,8 +1,8 @@
 //! The destinations of alert notifications.
 
 use super::email::{EmailError, Mailer};
-use super::notification::{Origin, SendError};
-use super::webhook::{Format, Webhook, WebhookError};
+use super::notification::{AlertSender, SendError};
+use super::webhook::{Webhook, WebhookError, WebhookFormat};
 use quorate_common::admin_types::node::Alert;
 use quorate_common::config::Config;
 use quorate_common::config::definitions::{DestinationKind, DestinationOptions};
@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 pub(super) struct Destination {
     pub(super) name: String,
     channel: Arc<Channel>,
-    origin: Origin,
+    origin: AlertSender,
 }
 
 enum Channel {
@@ -40,7 +40,7 @@ pub fn check_destinations(
     config: &Config,
     destinations: &[DestinationOptions],
 ) -> Result<(), DestinationError> {
-    let origin = Origin::new(config);
+    let origin = AlertSender::new(config);
     destinations.iter().try_for_each(|options| Destination::new("", options, &origin).map(drop))
 }
 
@@ -49,7 +49,7 @@ impl Destination {
     pub(super) fn new(
         name: &str,
         options: &DestinationOptions,
-        origin: &Origin,
+        origin: &AlertSender,
     ) -> Result<Self, DestinationError> {
         let channel = match options {
             DestinationOptions::Webhook(kind, url) => Channel::Webhook(Webhook::new(format(*kind), url)?),
@@ -64,7 +64,7 @@ impl Destination {
 
     /// Whether the destination resolves an active alert unless the alert is resent.
     pub(super) fn expires_alerts(&self) -> bool {
-        matches!(&*self.channel, Channel::Webhook(webhook) if webhook.format == Format::Alertmanager)
+        matches!(&*self.channel, Channel::Webhook(webhook) if webhook.format == WebhookFormat::Alertmanager)
     }
 
     /// The recipients, whose deliveries fail independently: the e-mail addresses, or a single `None` for a
@@ -92,14 +92,14 @@ impl Destination {
     }
 }
 
-fn format(kind: DestinationKind) -> Format {
+fn format(kind: DestinationKind) -> WebhookFormat {
     match kind {
-        DestinationKind::Webhook => Format::Generic,
-        DestinationKind::Slack => Format::Slack,
-        DestinationKind::Discord => Format::Discord,
-        DestinationKind::Teams => Format::Teams,
-        DestinationKind::Ntfy => Format::Ntfy,
-        DestinationKind::Alertmanager => Format::Alertmanager,
+        DestinationKind::Webhook => WebhookFormat::Generic,
+        DestinationKind::Slack => WebhookFormat::Slack,
+        DestinationKind::Discord => WebhookFormat::Discord,
+        DestinationKind::Teams => WebhookFormat::Teams,
+        DestinationKind::Ntfy => WebhookFormat::Ntfy,
+        DestinationKind::Alertmanager => WebhookFormat::Alertmanager,
         DestinationKind::Email => unreachable!("e-mail has no URL"),
     }
 }

@@ -4,7 +4,7 @@
 //! only a separate transaction attributes either refusal to one address.
 
 use super::encoded_words;
-use super::notification::{Origin, SendError};
+use super::notification::{AlertSender, SendError};
 use lettre::address::Envelope;
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
@@ -15,7 +15,7 @@ use lettre::transport::smtp::{self, SmtpTransport};
 use lettre::{Message, Transport as _};
 use quorate_common::address::Host;
 use quorate_common::admin_types::node::Alert;
-use quorate_common::config::{self, EmailOptions, Encryption};
+use quorate_common::config::{self, EmailOptions, SmtpEncryption};
 use quorate_common::escape::plain;
 use quorate_node::transport::tls::{TlsConfigError, provider, trust, unsupported};
 use rustls::pki_types::CertificateDer;
@@ -52,7 +52,7 @@ pub enum EmailError {
 
 impl Mailer {
     /// Checks the addresses and files in `options`. Opens no connection.
-    pub(super) fn new(options: &EmailOptions, origin: &Origin) -> Result<Self, EmailError> {
+    pub(super) fn new(options: &EmailOptions, origin: &AlertSender) -> Result<Self, EmailError> {
         let mailbox = |key, text: &String| {
             text.parse::<Mailbox>().map_err(|_| EmailError::Address { key, text: text.clone() })
         };
@@ -79,7 +79,7 @@ impl Mailer {
     pub(super) fn send(
         &self,
         alert: &Alert,
-        origin: &Origin,
+        origin: &AlertSender,
         only: Option<&str>,
     ) -> Result<(), SendError<String>> {
         let temporary = |cause| SendError::Temporary { cause, retry_after: Duration::ZERO };
@@ -117,7 +117,7 @@ impl Mailer {
         Err(if is_permanent { SendError::Permanent(cause) } else { temporary(cause) })
     }
 
-    fn message(&self, alert: &Alert, origin: &Origin) -> Result<Message, EmailError> {
+    fn message(&self, alert: &Alert, origin: &AlertSender) -> Result<Message, EmailError> {
         // RFC 3834: asks recipients not to send vacation replies.
         let automatic =
             HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned());
@@ -137,13 +137,13 @@ impl Mailer {
     }
 
     /// Reads the files on each call, so that a new password or CA needs no restart.
-    fn transport(&self, origin: &Origin) -> Result<SmtpTransport, EmailError> {
+    fn transport(&self, origin: &AlertSender) -> Result<SmtpTransport, EmailError> {
         let EmailOptions { server, encryption, user, password_file, .. } = &self.options;
         let host = server.host().to_string();
         let tls = match encryption {
-            Encryption::StartTls => Tls::Required(self.tls_parameters(&host)?),
-            Encryption::Tls => Tls::Wrapper(self.tls_parameters(&host)?),
-            Encryption::None => Tls::None,
+            SmtpEncryption::StartTls => Tls::Required(self.tls_parameters(&host)?),
+            SmtpEncryption::Tls => Tls::Wrapper(self.tls_parameters(&host)?),
+            SmtpEncryption::None => Tls::None,
         };
         let mut builder =
             SmtpTransport::builder_dangerous(host).port(server.port()).tls(tls).timeout(Some(IO_TIMEOUT));

@@ -8,17 +8,17 @@ use std::time::Duration;
 
 /// The node that sends notifications.
 #[derive(Clone, Debug)]
-pub(super) struct Origin {
+pub(super) struct AlertSender {
     /// The cluster's name and this node's ID. `None` for a standalone node.
     pub(super) member: Option<(String, u32)>,
     /// The host name, if the operating system provides one.
     pub(super) host: Option<String>,
 }
 
-impl Origin {
+impl AlertSender {
     pub(super) fn new(config: &Config) -> Self {
         let member = config.cluster.as_ref().map(|cluster| (cluster.name.clone(), cluster.node));
-        Origin { member, host: host_name().ok() }
+        AlertSender { member, host: host_name().ok() }
     }
 
     /// A one-line summary of `alert`. It can name a client's topic, but is short and has no control
@@ -33,7 +33,7 @@ impl Origin {
     }
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for AlertSender {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.member {
             Some((cluster, node)) => write!(f, "quorate {cluster}, node {node}"),

@@ -1,45 +1,45 @@
-//! Maintains one delivery queue (`Notifier`) per alert destination, as destinations are added, changed or
-//! removed.
+//! Maintains one delivery queue (`AlertNotifier`) per alert destination, as destinations are added, changed
+//! or removed.
 
-use super::delivery::Notifier;
+use super::delivery::AlertNotifier;
 use super::destination::Destination;
-use super::notification::Origin;
-use super::relay::Relay;
+use super::notification::AlertSender;
+use super::relay::RelayedAlerts;
 use broker_core::ids::NodeId;
 use quorate_common::admin_types::node::{Alert, AlertState};
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::access::SettingSource;
 use quorate_common::config::definitions::DestinationOptions;
 use quorate_common::escape::plain;
-use quorate_node::access::definitions::Effective;
+use quorate_node::access::definitions::EffectiveDefinition;
 use quorate_node::observability::alert_routing::{DeliveryQueue, MemberAlerts};
 use quorate_node::util::tasks::spawn_blocking;
 use sha2::{Digest as _, Sha256};
 use std::rc::Rc;
 
-pub(super) struct Notifiers {
-    origin: Origin,
-    entries: Vec<Entry>,
+pub(super) struct AlertNotifiers {
+    origin: AlertSender,
+    entries: Vec<NotifierEntry>,
     /// The active silence alerts that this node has sent or taken over. Another member can resolve them.
     silent: Vec<Alert>,
 }
 
-struct Entry {
-    destination: Effective<DestinationOptions>,
+struct NotifierEntry {
+    destination: EffectiveDefinition<DestinationOptions>,
     /// The destination's delivery queue. `None` if the destination is unusable.
-    notifier: Option<Rc<Notifier>>,
-    relay: Relay,
+    notifier: Option<Rc<AlertNotifier>>,
+    relay: RelayedAlerts,
 }
 
-impl DeliveryQueue for Notifier {
+impl DeliveryQueue for AlertNotifier {
     fn contains(&self, alert: &Alert) -> bool {
         self.is_queued(alert)
     }
 }
 
-impl Notifiers {
-    pub(super) fn new(origin: Origin) -> Self {
-        Notifiers { origin, entries: Vec::new(), silent: Vec::new() }
+impl AlertNotifiers {
+    pub(super) fn new(origin: AlertSender) -> Self {
+        AlertNotifiers { origin, entries: Vec::new(), silent: Vec::new() }
     }
 
     /// Updates the notifiers to match `destinations`. A new or changed destination is notified of the
@@ -47,7 +47,7 @@ impl Notifiers {
     /// unusable destinations.
     pub(super) async fn update(
         &mut self,
-        destinations: Vec<Effective<DestinationOptions>>,
+        destinations: Vec<EffectiveDefinition<DestinationOptions>>,
         active: &[Alert],
     ) {
         for alert in active.iter().filter(|alert| alert.alert == "topic_silent") {
@@ -57,11 +57,12 @@ impl Notifiers {
         }
         let mut former = std::mem::take(&mut self.entries);
         for destination in destinations {
-            let Effective { name, options, .. } = &destination;
-            let is_same =
-                |old: &mut Entry| (&old.destination.name, &old.destination.options) == (name, options);
+            let EffectiveDefinition { name, options, .. } = &destination;
+            let is_same = |old: &mut NotifierEntry| {
+                (&old.destination.name, &old.destination.options) == (name, options)
+            };
             let (notifier, relay) = match former.extract_if(.., is_same).next() {
-                Some(Entry { notifier: Some(notifier), relay, .. }) => (Some(notifier), relay),
+                Some(NotifierEntry { notifier: Some(notifier), relay, .. }) => (Some(notifier), relay),
                 old => {
                     let notifier = self.open(&destination).await;
                     match &notifier {
@@ -72,10 +73,10 @@ impl Notifiers {
                         ),
                         Err(_) => {}
                     }
-                    (notifier.ok(), Relay::default())
+                    (notifier.ok(), RelayedAlerts::default())
                 }
             };
-            self.entries.push(Entry { destination, notifier, relay });
+            self.entries.push(NotifierEntry { destination, notifier, relay });
         }
         former.iter().filter_map(|old| old.notifier.as_ref()).for_each(|notifier| notifier.discard_queue());
     }
@@ -83,12 +84,12 @@ impl Notifiers {
     /// Sets up an alert destination on the blocking pool, because that may load files and root certificates.
     async fn open(
         &self,
-        Effective { name, options, .. }: &Effective<DestinationOptions>,
-    ) -> Result<Rc<Notifier>, String> {
+        EffectiveDefinition { name, options, .. }: &EffectiveDefinition<DestinationOptions>,
+    ) -> Result<Rc<AlertNotifier>, String> {
         let (name, options, origin) = (name.clone(), options.clone()?, self.origin.clone());
         let opened = spawn_blocking(move || Destination::new(&name, &options, &origin)).await;
         let destination = opened.map_err(|error| error.to_string())?;
-        destination.map(Notifier::new).map_err(|error| error.to_string())
+        destination.map(AlertNotifier::new).map_err(|error| error.to_string())
     }
 
     /// The names of the usable destinations.
@@ -123,7 +124,7 @@ impl Notifiers {
         members: &[(NodeId, Option<MemberAlerts>)],
     ) {
         for alert in self.silent.extract_if(.., |alert| !active.iter().any(|other| other.is_same(alert))) {
-            for Entry { destination, notifier, .. } in &self.entries {
+            for NotifierEntry { destination, notifier, .. } in &self.entries {
                 let Some(notifier) = notifier else { continue };
                 let mut responding = members.iter().filter_map(|(_, member)| member.as_ref());
                 if notifier.is_queued(&alert)
@@ -169,7 +170,7 @@ impl Notifiers {
 
     /// The active alerts that this node relays, and all undelivered notifications.
     pub(super) fn relayed_and_queued(&self) -> impl Iterator<Item = Alert> {
-        self.entries.iter().flat_map(|Entry { notifier, relay, .. }| {
+        self.entries.iter().flat_map(|NotifierEntry { notifier, relay, .. }| {
             relay.active().cloned().chain(notifier.iter().flat_map(|notifier| notifier.queued()))
         })
     }
@@ -177,7 +178,7 @@ impl Notifiers {
     /// Relays the alerts of other `members` to the destinations that this node's configuration file has and
     /// theirs lack.
     pub(super) fn relay(&mut self, own: NodeId, members: &[(NodeId, Option<MemberAlerts>)]) {
-        for Entry { destination, notifier, relay } in &mut self.entries {
+        for NotifierEntry { destination, notifier, relay } in &mut self.entries {
             let Some(notifier) = notifier else { continue };
             if destination.source == SettingSource::File || !relay.is_empty() {
                 relay.update(own, &destination.name, members).iter().for_each(|alert| notifier.notify(alert));
@@ -187,7 +188,7 @@ impl Notifiers {
 
     /// Resends the `active` alerts and the relayed ones to the destinations that would let them expire.
     pub(super) fn refresh(&self, active: &[Alert]) {
-        for Entry { notifier, relay, .. } in &self.entries {
+        for NotifierEntry { notifier, relay, .. } in &self.entries {
             let Some(notifier) = notifier else { continue };
             active.iter().chain(relay.active()).for_each(|alert| notifier.refresh(alert));
         }

@@ -8,7 +8,7 @@
 
 use super::history_file::{HistoryFile, HistoryLock};
 use super::inherited::InheritedAlerts;
-use super::notifiers::Notifiers;
+use super::notifiers::AlertNotifiers;
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
 use broker_core::view::health::Health;
@@ -16,30 +16,30 @@ use quorate_common::admin_types::node::{Alert, AlertState};
 use quorate_common::admin_types::to_json;
 use quorate_node::observability::alert_history::HISTORY_BYTES_MAX;
 use quorate_node::observability::alert_routing::{AlertRouting, MemberAlerts};
-use quorate_node::observability::alert_tracker::{AlertTracker, Prior};
+use quorate_node::observability::alert_tracker::{AlertTracker, PriorNotification};
 use quorate_node::util::clock;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 
 /// A line of the file.
 #[derive(Clone, Serialize, Deserialize)]
-struct Record {
+struct OpenAlertRecord {
     alert: Alert,
     /// `None` if a destination may lack the alert.
-    delivery: Option<Delivery>,
+    delivery: Option<DeliveryStatus>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-struct Delivery {
+struct DeliveryStatus {
     /// A Unix time at which all notifications had arrived.
     time_ms: u64,
-    /// See [`Notifiers::digest`].
+    /// See [`AlertNotifiers::digest`].
     destinations: String,
     /// The notified stage. `None` if a resolution may follow, because it can be sent before it is saved.
     stage: Option<u64>,
 }
 
-impl Record {
+impl OpenAlertRecord {
     /// Whether `member` has resolved the alert after its delivery. `now_ms` is this node's Unix time.
     fn is_resolved_by(&self, member: &MemberAlerts, now_ms: u64) -> bool {
         let Some(delivery) = &self.delivery else { return false };
@@ -56,11 +56,11 @@ pub(super) struct OpenAlerts {
     /// The newest content of the file.
     text: String,
     version: u64,
-    open: Vec<Record>,
+    open: Vec<OpenAlertRecord>,
     /// The records of the previous process, until their alerts are notified.
-    previous: Vec<Record>,
+    previous: Vec<OpenAlertRecord>,
     /// The alerts that another member has resolved, so that this node's history still shows them as active.
-    closed: Vec<Record>,
+    closed: Vec<OpenAlertRecord>,
     /// The open alerts of the previous process. Their resolutions go only to the destinations.
     pub(super) inherited: InheritedAlerts,
 }
@@ -83,17 +83,17 @@ impl OpenAlerts {
 
     /// Drops the inherited alerts that another member has resolved at all of this node's destinations.
     pub(super) fn drop_resolved(&mut self, routing: &AlertRouting, from_history: &mut InheritedAlerts) {
-        let is_resolved = |record: &mut Record| {
+        let is_resolved = |record: &mut OpenAlertRecord| {
             routing.members.iter().filter_map(|(_, member)| member.as_ref()).any(|member| {
                 member.destinations.is_superset(&routing.in_use)
                     && record.is_resolved_by(member, clock::wall().as_millis())
             })
         };
-        for Record { alert, .. } in self.previous.extract_if(.., is_resolved) {
+        for OpenAlertRecord { alert, .. } in self.previous.extract_if(.., is_resolved) {
             self.inherited.remove(&alert);
             from_history.remove(&alert);
             self.open.retain(|record| !record.alert.is_same(&alert));
-            self.closed.push(Record { alert: alert.resolved(), delivery: None });
+            self.closed.push(OpenAlertRecord { alert: alert.resolved(), delivery: None });
         }
     }
 
@@ -102,8 +102,8 @@ impl OpenAlerts {
         &self,
         routing: &AlertRouting,
         health: &Health,
-        notifiers: &Notifiers,
-    ) -> Vec<(Alert, Prior)> {
+        notifiers: &AlertNotifiers,
+    ) -> Vec<(Alert, PriorNotification)> {
         let others = || {
             health.reachable.iter().copied().chain(health.unreachable()).filter(|node| *node != health.node)
         };
@@ -113,12 +113,12 @@ impl OpenAlerts {
         let mut priors = Vec::new();
         for node in others().filter(|node| health.reachable.contains(node)) {
             let reported = polled(node).into_iter().flat_map(|member| &member.reported);
-            priors.extend(reported.map(|alert| (alert.clone(), Prior::ReportedBy(node))));
+            priors.extend(reported.map(|alert| (alert.clone(), PriorNotification::ReportedBy(node))));
         }
-        for Record { alert, delivery } in &self.previous {
+        for OpenAlertRecord { alert, delivery } in &self.previous {
             let Some(delivery) = delivery.as_ref().filter(|it| it.destinations == notifiers.digest()) else {
                 // A member that has taken the alert over does not make up for the missing notification.
-                priors.insert(0, (alert.clone(), Prior::Uncertain));
+                priors.insert(0, (alert.clone(), PriorNotification::Uncertain));
                 continue;
             };
             // A member never reports that it is down itself.
@@ -128,8 +128,9 @@ impl OpenAlerts {
                         member.observed.iter().any(|other| is_same_occurrence(other, alert))
                     })
             });
-            let prior =
-                delivery.stage.map_or(Prior::Uncertain, |stage| Prior::Delivered { stage, is_confirmed });
+            let prior = delivery.stage.map_or(PriorNotification::Uncertain, |stage| {
+                PriorNotification::Delivered { stage, is_confirmed }
+            });
             priors.push((alert.clone(), prior));
         }
         priors
@@ -140,7 +141,7 @@ impl OpenAlerts {
         &mut self,
         own: NodeId,
         tracker: &AlertTracker,
-        notifiers: &Notifiers,
+        notifiers: &AlertNotifiers,
         from_history: &InheritedAlerts,
         lock: &HistoryLock,
     ) {
@@ -150,7 +151,7 @@ impl OpenAlerts {
         let mut open = Vec::new();
         for alert in tracker.reported_by(own).filter(|_| has_destination) {
             let saved = find(&self.open, &alert);
-            let delivery = notifiers.has_delivered(&alert).then(|| Delivery {
+            let delivery = notifiers.has_delivered(&alert).then(|| DeliveryStatus {
                 time_ms: saved
                     .and_then(|record| record.delivery.as_ref())
                     .map_or_else(|| clock::wall().as_millis(), |delivery| delivery.time_ms),
@@ -164,7 +165,9 @@ impl OpenAlerts {
         for alert in handed_over.chain(notifiers.relayed_and_queued()).chain(self.inherited.alerts()) {
             if find(&open, &alert).is_none() {
                 let delivery = find(&self.previous, &alert).and_then(|record| record.delivery.clone());
-                open.push(self.record(alert, delivery.map(|delivery| Delivery { stage: None, ..delivery })));
+                open.push(
+                    self.record(alert, delivery.map(|delivery| DeliveryStatus { stage: None, ..delivery })),
+                );
             }
         }
         self.closed.retain(|record| find(&open, &record.alert).is_none());
@@ -175,15 +178,15 @@ impl OpenAlerts {
     }
 
     /// Keeps the saved text of `alert`, so that a changing number in it causes no writes.
-    fn record(&self, alert: Alert, delivery: Option<Delivery>) -> Record {
+    fn record(&self, alert: Alert, delivery: Option<DeliveryStatus>) -> OpenAlertRecord {
         let saved = find(&self.open, &alert).map_or(&alert, |record| &record.alert);
         let text = saved.text.trim_start_matches("resolved: ").to_owned();
-        Record { alert: Alert { state: AlertState::Active, text, ..alert }, delivery }
+        OpenAlertRecord { alert: Alert { state: AlertState::Active, text, ..alert }, delivery }
     }
 }
 
 /// One line of JSON for each record that fits into the file.
-fn encode<'r>(records: impl Iterator<Item = &'r Record>) -> String {
+fn encode<'r>(records: impl Iterator<Item = &'r OpenAlertRecord>) -> String {
     let mut text = String::new();
     for line in records.map(|record| format!("{}\n", to_json(record))) {
         if text.len() + line.len() <= HISTORY_BYTES_MAX {
@@ -194,14 +197,15 @@ fn encode<'r>(records: impl Iterator<Item = &'r Record>) -> String {
 }
 
 /// Returns the intact records, and the number of damaged lines.
-fn decode(bytes: &[u8]) -> (Vec<Record>, usize) {
+fn decode(bytes: &[u8]) -> (Vec<OpenAlertRecord>, usize) {
     let lines = || bytes.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-    let records: Vec<Record> = lines().filter_map(|line| serde_json::from_slice(line).ok()).collect();
+    let records: Vec<OpenAlertRecord> =
+        lines().filter_map(|line| serde_json::from_slice(line).ok()).collect();
     let damaged = lines().count() - records.len();
     (records, damaged)
 }
 
-fn find<'r>(records: &'r [Record], alert: &Alert) -> Option<&'r Record> {
+fn find<'r>(records: &'r [OpenAlertRecord], alert: &Alert) -> Option<&'r OpenAlertRecord> {
     records.iter().find(|record| record.alert.is_same(alert))
 }
 
@@ -215,14 +219,14 @@ fn is_same_occurrence(one: &Alert, other: &Alert) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{Alert, Delivery, MemberAlerts, Record, decode, encode};
+    use super::{Alert, DeliveryStatus, MemberAlerts, OpenAlertRecord, decode, encode};
     use std::time::Duration;
 
     #[test]
     fn only_a_later_resolution_of_the_same_occurrence_ends_a_saved_alert() {
         let alert = |since_ms| Alert { since_ms, ..Alert::default() };
-        let delivery = Some(Delivery { time_ms: 10_000, destinations: String::new(), stage: None });
-        let text = encode([Record { alert: alert(7), delivery }].iter()) + "damaged";
+        let delivery = Some(DeliveryStatus { time_ms: 10_000, destinations: String::new(), stage: None });
+        let text = encode([OpenAlertRecord { alert: alert(7), delivery }].iter()) + "damaged";
         let (records, damaged) = decode(text.as_bytes());
         assert_eq!((records.len(), damaged), (1, 1));
         let ends = [(7, 5), (7, 25), (6, 5)].map(|(since_ms, age_s)| {

@@ -7,14 +7,14 @@ use quorate_node::observability::alert_routing::MemberAlerts;
 
 /// The alerts that this node has relayed to one destination.
 #[derive(Default)]
-pub(super) struct Relay {
+pub(super) struct RelayedAlerts {
     /// The active alerts, each with its reporter and its stage.
     active: Vec<(NodeId, Alert, u64)>,
     /// The resolutions of the last update. They can have overtaken a newer alert that another member has relayed.
     resolved: Vec<Alert>,
 }
 
-impl Relay {
+impl RelayedAlerts {
     pub(super) fn is_empty(&self) -> bool {
         self.active.is_empty()
     }
@@ -67,12 +67,12 @@ impl Relay {
 
 #[cfg(test)]
 mod tests {
-    use super::{Alert, MemberAlerts, NodeId, Relay};
+    use super::{Alert, MemberAlerts, NodeId, RelayedAlerts};
     use quorate_common::admin_types::node::AlertState;
 
     #[test]
     fn each_reminder_is_relayed_once() {
-        let mut relay = Relay::default();
+        let mut relay = RelayedAlerts::default();
         let relayed = [0, 0, 1, 1, 0, 1].map(|stage| {
             let stages = vec![(String::new(), String::new(), stage)];
             let reporter =
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn a_former_relay_corrects_a_resolution_that_may_have_overtaken_the_next_alert() {
-        let mut relay = Relay::default();
+        let mut relay = RelayedAlerts::default();
         let sent = [(true, false), (false, true), (true, true)].map(|(is_reported, is_node_2_up)| {
             let reported = Vec::from_iter(is_reported.then(Alert::default));
             let reporter = MemberAlerts { reported, ..MemberAlerts::default() };
@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn one_member_relays_an_alert_until_its_reporter_resolves_it_or_has_the_destination() {
-        let mut relays = [Relay::default(), Relay::default()];
+        let mut relays = [RelayedAlerts::default(), RelayedAlerts::default()];
         // Node 1 lacks the alert destination. `reports` says for each member whether it reports the alert, or
         // is `None` if the member is down.
         let mut poll = |reports: [Option<bool>; 3]| {

@@ -10,8 +10,8 @@ use broker_core::view::NodeView;
 use broker_core::view::health::{DropCause, GroupHealth, Health};
 use quorate_common::config::AlertOptions;
 use quorate_common::escape::plain;
-use quorate_node::observability::alert_routing::TableDifference;
-use quorate_node::observability::alert_tracker::{Condition, Scope};
+use quorate_node::observability::alert_routing::ConfigDifference;
+use quorate_node::observability::alert_tracker::{AlertScope, Condition};
 use quorate_node::os::host_stats::HostStats;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +39,7 @@ pub(super) struct RuleInput {
     pub(super) damaged_segments: usize,
     /// The files and security settings in which the members differ.
     pub(super) member_differences: Vec<String>,
-    pub(super) table_differences: Vec<TableDifference>,
+    pub(super) table_differences: Vec<ConfigDifference>,
     pub(super) bridges: Vec<BridgeStatus>,
     /// Messages that bridges have dropped in the last minute.
     pub(super) bridge_drops: u64,
@@ -80,16 +80,16 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
     let broken: BTreeSet<NodeId> = health.problems.iter().map(|problem| problem.node).collect_btree();
     for node in &broken {
         let problems: Vec<String> = health.problems_of(*node).map(ToString::to_string).collect();
-        add("node_problem", format!("node {node}"), problems.join(". "), Duration::ZERO, Scope::Node);
+        add("node_problem", format!("node {node}"), problems.join(". "), Duration::ZERO, AlertScope::Node);
     }
     // A node that has not joined yet, or has left, does not report outages.
     if health.is_member() {
         for node in health.unreachable().filter(|node| !broken.contains(node) && !broken.contains(&own)) {
             let text = format!("node {node} is unreachable; check its host and its network");
-            add("node_down", format!("node {node}"), text, OUTAGE_ALERT_DELAY, Scope::Cluster);
+            add("node_down", format!("node {node}"), text, OUTAGE_ALERT_DELAY, AlertScope::Cluster);
         }
         if let Some(text) = leaderless_groups(health) {
-            add("no_quorum", String::new(), text, OUTAGE_ALERT_DELAY, Scope::Cluster);
+            add("no_quorum", String::new(), text, OUTAGE_ALERT_DELAY, AlertScope::Cluster);
         }
     }
     // Each cause has its own alert, so that one cannot hide another.
@@ -97,7 +97,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
         let (cause, text) = describe_drops(drops);
         let alert = if drops.cause == DropCause::Refused { "publishes_refused" } else { "messages_dropped" };
         let about = cause.map_or_else(here, |cause| format!("node {own}, {cause}"));
-        add(alert, about, text, Duration::ZERO, Scope::Node);
+        add(alert, about, text, Duration::ZERO, AlertScope::Node);
     }
     let stuck: BTreeSet<&str> = input.stuck_sessions.iter().map(String::as_str).collect_btree();
     for client in stuck.into_iter().take(CLIENT_ALERTS_MAX) {
@@ -106,7 +106,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             "{about} keeps closing its connection on the same message, which blocks its queue; \
              `quorate sessions show` prints the message, and `quorate sessions skip` moves it aside"
         );
-        add("session_stuck", about, text, Duration::ZERO, Scope::Movable);
+        add("session_stuck", about, text, Duration::ZERO, AlertScope::Movable);
     }
     let absent: BTreeSet<&str> = input.absent_recorders.iter().map(String::as_str).collect_btree();
     for client in absent.into_iter().take(CLIENT_ALERTS_MAX) {
@@ -116,7 +116,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
              with `quorate sessions delete`",
             quoted(client)
         );
-        add("recorder_absent", about, text, RECORDER_ALERT_DELAY, Scope::Movable);
+        add("recorder_absent", about, text, RECORDER_ALERT_DELAY, AlertScope::Movable);
     }
     let locked: BTreeSet<&str> = input.locked_queues.iter().map(String::as_str).collect_btree();
     for about in locked.into_iter().take(CLIENT_ALERTS_MAX).map(queue_owner) {
@@ -124,7 +124,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             "{about} has lost access to messages in its queue, which are kept but not delivered; restore the access \
              rule or the password, or discard them with `quorate sessions delete`"
         );
-        add("queue_locked", about, text, Duration::ZERO, Scope::Movable);
+        add("queue_locked", about, text, Duration::ZERO, AlertScope::Movable);
     }
     let shards = &input.view.shards;
     let led = || shards.iter().filter_map(|shard| shard.held.as_ref());
@@ -141,10 +141,10 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
         let text = format!(
             "node {node} is {entries} log entries behind the leader; check the speed of its disk and its network"
         );
-        add("replica_behind", format!("node {node}"), text, LAG_ALERT_DELAY, Scope::Movable);
+        add("replica_behind", format!("node {node}"), text, LAG_ALERT_DELAY, AlertScope::Movable);
     }
     if let Some(text) = nearly_spent_budget(health, options) {
-        add("queue_nearly_full", here(), text, Duration::ZERO, Scope::Node);
+        add("queue_nearly_full", here(), text, Duration::ZERO, AlertScope::Node);
     } else if let Some(queue) =
         led().filter_map(|stats| stats.fullest.as_ref()).max_by_key(|queue| queue.percent)
         && queue.percent > options.queue_percent_max
@@ -159,14 +159,14 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
                 quoted(&queue.client)
             ),
         };
-        add("queue_nearly_full", here(), text, Duration::ZERO, Scope::Node);
+        add("queue_nearly_full", here(), text, Duration::ZERO, AlertScope::Node);
     }
     if let (Some(free), Some(total @ 1..)) = (input.host.disk_free_bytes, input.host.disk_total_bytes) {
         let percent = free.saturating_mul(100) / total;
         if percent < u64::from(options.disk_free_percent_min) || health.full_disks.contains(&own) {
             let text =
                 format!("only {percent} % of the data disk is free ({} MiB); free some space", free >> 20);
-            add("disk_nearly_full", here(), text, Duration::ZERO, Scope::Node);
+            add("disk_nearly_full", here(), text, Duration::ZERO, AlertScope::Node);
         }
     }
     if !input.damaged_snapshots.is_empty() {
@@ -175,7 +175,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
              check the disk and take a backup with `quorate backup`",
             input.damaged_snapshots.join(", ")
         );
-        add("snapshot_damaged", here(), text, Duration::ZERO, Scope::Node);
+        add("snapshot_damaged", here(), text, Duration::ZERO, AlertScope::Node);
     }
     if input.damaged_segments > 0 {
         let text = format!(
@@ -183,12 +183,12 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
              names the files; check the disk, and see docs/guide/backlog.md",
             input.damaged_segments
         );
-        add("segment_damaged", here(), text, Duration::ZERO, Scope::Node);
+        add("segment_damaged", here(), text, Duration::ZERO, AlertScope::Node);
     } else if health.incomplete_copies.contains(&own) {
         // A replica that has just received a snapshot may briefly refer to obsolete files.
         let text = "files of queued messages are missing, and have yet to be fetched from another member; check \
                     the disk, and see docs/guide/backlog.md";
-        add("segment_damaged", here(), text.to_owned(), OUTAGE_ALERT_DELAY, Scope::Node);
+        add("segment_damaged", here(), text.to_owned(), OUTAGE_ALERT_DELAY, AlertScope::Node);
     }
     for BridgeStatus { name, state, address, .. } in &input.bridges {
         // The error itself may quote the remote broker, whose text must not reach a chat service.
@@ -210,7 +210,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             format!("bridge {name}"),
             format!("the bridge {name} {problem}"),
             OUTAGE_ALERT_DELAY,
-            Scope::Movable,
+            AlertScope::Movable,
         );
     }
     for BridgeStatus { name, dead_letters, warnings, .. } in &input.bridges {
@@ -219,12 +219,18 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
                 "the bridge {name} has dead letters, which are messages that it could not forward; see \
                  `quorate bridges dead-letters {name}`, and resend or discard them"
             );
-            add("bridge_dead_letters", format!("bridge {name}"), text, Duration::ZERO, Scope::Movable);
+            add("bridge_dead_letters", format!("bridge {name}"), text, Duration::ZERO, AlertScope::Movable);
         }
         if !warnings.is_empty() {
             let text =
                 format!("the bridge {name} forwards with weaker guarantees: {}", warnings.join(". Also, "));
-            add("bridge_guarantees_weakened", format!("bridge {name}"), text, Duration::ZERO, Scope::Movable);
+            add(
+                "bridge_guarantees_weakened",
+                format!("bridge {name}"),
+                text,
+                Duration::ZERO,
+                AlertScope::Movable,
+            );
         }
     }
     if input.bridge_drops > 0 {
@@ -232,7 +238,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             "bridges could not forward {} messages in the last minute; see `bridge_dropped` in the log",
             input.bridge_drops
         );
-        add("bridge_messages_dropped", here(), text, Duration::ZERO, Scope::Node);
+        add("bridge_messages_dropped", here(), text, Duration::ZERO, AlertScope::Node);
     }
     if !input.member_differences.is_empty() {
         let text = format!(
@@ -240,10 +246,10 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
              `quorate config reload`",
             input.member_differences.join(" and in ")
         );
-        add("settings_differ", String::new(), text, DIFFERENCE_ALERT_DELAY, Scope::Comparison);
+        add("settings_differ", String::new(), text, DIFFERENCE_ALERT_DELAY, AlertScope::Comparison);
     }
-    for TableDifference { about, text } in &input.table_differences {
-        add("settings_differ", about.clone(), text.clone(), DIFFERENCE_ALERT_DELAY, Scope::Comparison);
+    for ConfigDifference { about, text } in &input.table_differences {
+        add("settings_differ", about.clone(), text.clone(), DIFFERENCE_ALERT_DELAY, AlertScope::Comparison);
     }
     if input.quota_refusals > 0 {
         let text = format!(
@@ -252,14 +258,14 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
              run `quorate sessions delete --offline-for TIME` or `quorate retained delete FILTER`",
             input.quota_refusals
         );
-        add("clients_refused", here(), text, Duration::ZERO, Scope::Node);
+        add("clients_refused", here(), text, Duration::ZERO, AlertScope::Node);
     }
     if input.failed_logins > u64::from(options.failed_logins_a_minute_max) {
         let text = format!(
             "{} connections were refused for bad credentials or missing authorization in the last minute; see the log for their addresses",
             input.failed_logins
         );
-        add("failed_logins", here(), text, Duration::ZERO, Scope::Node);
+        add("failed_logins", here(), text, Duration::ZERO, AlertScope::Node);
     }
     conditions
 }

@@ -1,6 +1,6 @@
 //! Turns silent topics into alerts. The core tracks and replicates their state.
 
-use super::notifiers::Notifiers;
+use super::notifiers::AlertNotifiers;
 use super::rules::quoted;
 use broker_core::TopicName;
 use broker_core::ids::ShardId;
@@ -56,7 +56,7 @@ impl RetainedScan {
 /// it has resent, and the condition for the topics beyond the limit of alerts.
 pub(super) fn update(
     node: &mut dyn AlertHost,
-    notifiers: &mut Notifiers,
+    notifiers: &mut AlertNotifiers,
     uptime: Duration,
 ) -> (Vec<Alert>, Vec<Alert>, Option<Condition>) {
     let known_ms = node.alert_routing().silence_known_ms;

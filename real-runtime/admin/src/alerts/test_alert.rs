@@ -1,12 +1,12 @@
 //! Sends a test alert, for `quorate alerts test` and its API route.
 
 use super::destination::{Destination, DestinationError, check_destinations};
-use super::notification::{Origin, SendError};
+use super::notification::{AlertSender, SendError};
 use broker_core::internal::admin::Settings;
 use quorate_common::admin_types::node::{Alert, AlertState};
 use quorate_common::config::Config;
 use quorate_common::config::definitions::DestinationOptions;
-use quorate_node::access::definitions::{self, Effective};
+use quorate_node::access::definitions::{self, EffectiveDefinition};
 use quorate_node::util::clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -40,7 +40,7 @@ pub async fn send_test_alert(config: &Config) -> Result<AlertTestReport, Destina
 /// Sends a test alert to all `destinations` concurrently, without retries.
 pub(crate) async fn test_destinations(
     config: &Config,
-    destinations: Vec<Effective<DestinationOptions>>,
+    destinations: Vec<EffectiveDefinition<DestinationOptions>>,
 ) -> AlertTestReport {
     let alert = Alert {
         alert: "test".to_owned(),
@@ -49,8 +49,8 @@ pub(crate) async fn test_destinations(
         text: "this is a test alert; no action is needed".to_owned(),
         since_ms: clock::wall().as_millis(),
     };
-    let origin = Origin::new(config);
-    let start = |Effective { name, options, .. }| {
+    let origin = AlertSender::new(config);
+    let start = |EffectiveDefinition { name, options, .. }| {
         let destination = options.and_then(|options| {
             Destination::new(&name, &options, &origin).map_err(|error| error.to_string())
         });

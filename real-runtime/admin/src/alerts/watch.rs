@@ -2,10 +2,10 @@
 
 use super::destination::{DestinationError, check_destinations};
 use super::history_file::{HistoryFile, HistoryLock};
-use super::host::{self, BackupWatch, BridgeCertificateWatch, HostInput};
+use super::host::{self, BackupWatch, BridgeCertificateWatch, HostObservations};
 use super::inherited::InheritedAlerts;
-use super::notification::Origin;
-use super::notifiers::Notifiers;
+use super::notification::AlertSender;
+use super::notifiers::AlertNotifiers;
 use super::open_alerts::OpenAlerts;
 use super::rules::{RecentDrops, RuleInput, evaluate};
 use super::silence::{self, RetainedScan};
@@ -18,9 +18,9 @@ use quorate_common::admin_types::node::{Alert, AlertState};
 use quorate_common::admin_types::to_json;
 use quorate_common::config::Config;
 use quorate_common::config::definitions::DestinationOptions;
-use quorate_node::observability::alert_tracker::{AlertHost, Condition, Scope};
+use quorate_node::observability::alert_tracker::{AlertHost, AlertScope, Condition};
 use quorate_node::os::host_stats::HostStats;
-use quorate_node::transport::tls::Keys;
+use quorate_node::transport::tls::TlsKeys;
 use quorate_node::util::clock;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -34,7 +34,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// How long after startup the recovery from a damaged snapshot stays an active alert.
 const SNAPSHOT_ALERT_DURATION: Duration = Duration::from_secs(60 * 60);
 
-type Shared<H> = Rc<RefCell<H>>;
+type SharedHost<H> = Rc<RefCell<H>>;
 
 /// Returns an async function that monitors a node for alerts and never returns. Its second argument
 /// lists the damaged snapshots that startup has skipped.
@@ -43,13 +43,13 @@ type Shared<H> = Rc<RefCell<H>>;
 /// If a configured destination is unusable.
 pub fn watch<H: AlertHost>(
     config: &Config,
-    keys: Keys,
+    keys: TlsKeys,
     history_lock: HistoryLock,
-) -> Result<impl AsyncFnOnce(Shared<H>, Vec<String>) + use<H>, DestinationError> {
+) -> Result<impl AsyncFnOnce(SharedHost<H>, Vec<String>) + use<H>, DestinationError> {
     let own = config.cluster.as_ref().map_or(NodeId(1), |cluster| NodeId(cluster.node));
     let (options, data) = (config.alerts.clone(), config.data.clone());
     check_destinations(config, &DestinationOptions::in_file(config))?;
-    let mut notifiers = Notifiers::new(Origin::new(config));
+    let mut notifiers = AlertNotifiers::new(AlertSender::new(config));
     let mut backups = BackupWatch::new(config.backup.clone());
     let mut bridge_certificates = BridgeCertificateWatch::default();
     Ok(async move |node: Rc<RefCell<H>>, mut damaged_snapshots: Vec<String>| {
@@ -158,11 +158,11 @@ pub fn watch<H: AlertHost>(
 fn observe_host(
     node: &mut dyn AlertHost,
     own: NodeId,
-    keys: &Keys,
+    keys: &TlsKeys,
     slow_syncs: &mut RecentCount,
-) -> HostInput {
+) -> HostObservations {
     let ((syncs, damaged_log), state) = (node.storage_state(), node.host_state().clone());
-    let input = HostInput {
+    let input = HostObservations {
         now: SystemTime::now(),
         expiries: keys.expiries(),
         lost_addresses: host::lost_addresses(&state),
@@ -185,7 +185,7 @@ fn keep_moved_alerts(node: &mut dyn AlertHost, health: &Health) {
         others.filter_map(|(_, alerts)| alerts.as_ref()).flat_map(|alerts| alerts.holding.clone()).collect();
     let may_hold = |Condition { alert, about, scope, .. }: &Condition| {
         // A comparison of all members is conclusive.
-        if *scope == Scope::Comparison && health.unreachable().next().is_none() {
+        if *scope == AlertScope::Comparison && health.unreachable().next().is_none() {
             return false;
         }
         health.shards_without_leader() > 0

@@ -1,7 +1,7 @@
 //! The dashboard's static files. They are embedded in the binary and load no external resources.
 
 /// A file's name, media type and content.
-type File = (&'static str, &'static str, &'static str);
+type StaticAsset = (&'static str, &'static str, &'static str);
 
 const HTML: &str = "text/html; charset=utf-8";
 const STYLE: &str = "text/css; charset=utf-8";
@@ -12,7 +12,7 @@ macro_rules! files {
     ($($name:literal: $media_type:ident,)*) => { &[$(($name, $media_type, include_str!(concat!("assets/", $name))),)*] };
 }
 
-const FILES: &[File] = files! {
+const FILES: &[StaticAsset] = files! {
     "index.html": HTML,
     "alerts.js": SCRIPT,
     "api.js": SCRIPT,

@@ -1,6 +1,6 @@
 //! Announces the client listeners by multicast DNS, so that devices can find the ready nodes.
 
-use super::mdns::{Responder, daemon};
+use super::mdns::{MdnsResponder, daemon};
 use mdns_sd::{IfKind, ServiceInfo};
 use quorate_common::config::ClusterOptions;
 use quorate_node::node::SharedNode;
@@ -58,7 +58,7 @@ async fn follow_readiness<S: Stream>(
     address: SocketAddr,
     service: &ServiceInfo,
 ) -> mdns_sd::Result<()> {
-    let responder = Responder(daemon(address.ip())?);
+    let responder = MdnsResponder(daemon(address.ip())?);
     if address.is_ipv4() {
         responder.0.disable_interface(IfKind::IPv6)?;
     }

@@ -4,7 +4,7 @@
 //! name in the `cluster` property. Announcing and browsing use only the network interface of
 //! `cluster.listen`.
 
-use super::Candidate;
+use super::CandidateMember;
 use mdns_sd::{IfKind, Receiver, ServiceDaemon, ServiceEvent, ServiceInfo};
 use quorate_common::address::Address;
 use quorate_common::config::ClusterOptions;
@@ -23,17 +23,17 @@ const FOUND_MAX: usize = 64;
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Announces this member by multicast DNS until dropped.
-pub struct Announcement {
-    _responder: Responder,
+pub struct MdnsAnnouncement {
+    _responder: MdnsResponder,
 }
 
-impl Announcement {
+impl MdnsAnnouncement {
     /// Announces that this member listens on `listen`.
     ///
     /// # Errors
     /// If the mDNS daemon cannot be started or the service cannot be registered.
     pub fn start(cluster: &ClusterOptions, listen: SocketAddr) -> mdns_sd::Result<Self> {
-        let responder = Responder(daemon(listen.ip())?);
+        let responder = MdnsResponder(daemon(listen.ip())?);
         let name = format!("quorate-{}", cluster.node);
         let host = format!("{name}-{:08x}.local.", getrandom::u32().unwrap_or_default());
         let instance = format!("{} {}", &cluster.name[..cluster.name.len().min(48)], cluster.node);
@@ -46,14 +46,14 @@ impl Announcement {
             }
         };
         responder.0.register(service)?;
-        Ok(Announcement { _responder: responder })
+        Ok(MdnsAnnouncement { _responder: responder })
     }
 }
 
 /// An mDNS daemon that announces services. Dropping it sends their goodbye packets. \[RFC 6762, 10.1\]
-pub(super) struct Responder(pub(super) ServiceDaemon);
+pub(super) struct MdnsResponder(pub(super) ServiceDaemon);
 
-impl Drop for Responder {
+impl Drop for MdnsResponder {
     fn drop(&mut self) {
         // Wait for the daemon's thread, because the process is about to exit. If it fails, other hosts
         // keep the records until they expire.
@@ -64,15 +64,15 @@ impl Drop for Responder {
 }
 
 /// Collects the mDNS announcements of members.
-pub(super) struct Browser {
+pub(super) struct MdnsBrowser {
     daemon: ServiceDaemon,
     events: Receiver<ServiceEvent>,
     cluster: String,
     /// The addresses of each announced service, keyed by its full name.
-    found: BTreeMap<String, Vec<Candidate>>,
+    found: BTreeMap<String, Vec<CandidateMember>>,
 }
 
-impl Browser {
+impl MdnsBrowser {
     /// Starts browsing for members of `cluster`.
     pub(super) fn start(cluster: &ClusterOptions) -> mdns_sd::Result<Self> {
         let listen = cluster.listen_address();
@@ -83,11 +83,11 @@ impl Browser {
         };
         let daemon = daemon(interface_ip)?;
         let events = daemon.browse(SERVICE)?;
-        Ok(Browser { daemon, events, cluster: cluster.handshake_name(), found: BTreeMap::new() })
+        Ok(MdnsBrowser { daemon, events, cluster: cluster.handshake_name(), found: BTreeMap::new() })
     }
 
     /// Processes pending mDNS events and returns all candidate addresses discovered so far.
-    pub(super) fn found(&mut self) -> Vec<Candidate> {
+    pub(super) fn found(&mut self) -> Vec<CandidateMember> {
         for event in self.events.try_iter() {
             match event {
                 ServiceEvent::ServiceResolved(service)
@@ -110,7 +110,7 @@ impl Browser {
     }
 }
 
-impl Drop for Browser {
+impl Drop for MdnsBrowser {
     fn drop(&mut self) {
         let _ = self.daemon.shutdown();
     }
@@ -131,8 +131,8 @@ pub(super) fn daemon(interface_ip: IpAddr) -> mdns_sd::Result<ServiceDaemon> {
     Ok(daemon)
 }
 
-impl fmt::Debug for Announcement {
+impl fmt::Debug for MdnsAnnouncement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Announcement")
+        f.write_str("MdnsAnnouncement")
     }
 }

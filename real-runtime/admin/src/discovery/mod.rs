@@ -8,15 +8,15 @@ mod listeners;
 mod mdns;
 
 pub use listeners::announce_listener;
-pub use mdns::Announcement;
+pub use mdns::MdnsAnnouncement;
 
 use crate::admin_client::{AdminError, request_from_any_node};
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
-use broker_core::membership::Directory;
-use mdns::Browser;
+use broker_core::membership::ClusterMetadata;
+use mdns::MdnsBrowser;
 use quorate_common::address::Address;
-use quorate_common::config::{ClusterOptions, Discovery};
+use quorate_common::config::{ClusterOptions, DiscoveryMethod};
 use quorate_common::secret::Secret;
 use quorate_node::node::SharedNode;
 use quorate_node::peer::admin_protocol::{AdminRequest, AdminResponse};
@@ -47,11 +47,11 @@ enum DiscoveryError {
 
 /// Periodically passes the members' addresses to `node`, until it has been added to the cluster.
 pub async fn discover<N: Net>(net: N, cluster: ClusterOptions, secret: Secret, node: SharedNode<N::Stream>) {
-    let identity = Identity { cluster: cluster.handshake_name(), node: OPERATOR, life: 0, secret };
+    let identity = Identity { cluster: cluster.handshake_name(), node: OPERATOR, boot_epoch: 0, secret };
     let mut browser = match &cluster.discover {
-        Discovery::Listed => return,
-        Discovery::Dns(_) => None,
-        Discovery::Multicast => match Browser::start(&cluster) {
+        DiscoveryMethod::Listed => return,
+        DiscoveryMethod::Dns(_) => None,
+        DiscoveryMethod::Multicast => match MdnsBrowser::start(&cluster) {
             Ok(browser) => Some(browser),
             Err(error) => {
                 tracing::error!(name: "cannot_discover", target: "peers", %error, "cannot start mDNS discovery; list some members in `cluster.members`");
@@ -68,7 +68,7 @@ pub async fn discover<N: Net>(net: N, cluster: ClusterOptions, secret: Secret, n
     let mut was_found = None;
     while !node.borrow().knows_members() {
         let found = match (&cluster.discover, &mut browser) {
-            (Discovery::Dns(name), _) => resolve(&net, name).await,
+            (DiscoveryMethod::Dns(name), _) => resolve(&net, name).await,
             (_, Some(browser)) => Ok(browser.found()),
             _ => return,
         };
@@ -77,16 +77,16 @@ pub async fn discover<N: Net>(net: N, cluster: ClusterOptions, secret: Secret, n
             Err(error) => Err(error),
         };
         match fetched {
-            Ok(directory) => {
+            Ok(metadata) => {
                 if was_found.replace(true) != Some(true) {
-                    let members = directory.members().len();
+                    let members = metadata.members().len();
                     tracing::info!(
                         name: "cluster_found", target: "peers",
                         members,
                         "found the cluster; waiting to be added with `quorate members join`"
                     );
                 }
-                node.borrow_mut().dial_discovered(addresses(&directory));
+                node.borrow_mut().dial_discovered(addresses(&metadata));
                 sleep(REFRESH_INTERVAL).await;
             }
             Err(error) => {
@@ -102,24 +102,24 @@ pub async fn discover<N: Net>(net: N, cluster: ClusterOptions, secret: Secret, n
 
 /// A candidate member: its address, possibly with a host name, and a socket address that it
 /// resolves to.
-type Candidate = (Address, SocketAddr);
+type CandidateMember = (Address, SocketAddr);
 
-async fn resolve<N: Net>(net: &N, name: &Address) -> Result<Vec<Candidate>, DiscoveryError> {
+async fn resolve<N: Net>(net: &N, name: &Address) -> Result<Vec<CandidateMember>, DiscoveryError> {
     let resolved = net.look_up(name).await.map_err(DiscoveryError::Resolve)?;
     Ok(resolved.into_iter().map(|socket_addr| (name.clone(), socket_addr)).collect())
 }
 
-/// Returns the cluster directory from the first candidate that responds and is a member. The
+/// Returns the cluster metadata from the first candidate that responds and is a member. The
 /// candidates may include this node.
 async fn fetch_directory<N: Net>(
     net: &N,
     identity: &Identity,
-    candidates: Vec<Candidate>,
-) -> Result<Directory, DiscoveryError> {
+    candidates: Vec<CandidateMember>,
+) -> Result<ClusterMetadata, DiscoveryError> {
     let mut last_error = DiscoveryError::NoCandidates;
     for (address, socket_addr) in candidates {
         match request_from_any_node(net, identity, &address, socket_addr, &AdminRequest::Members).await {
-            Ok(AdminResponse::Members(directory)) => return Ok(*directory),
+            Ok(AdminResponse::Members(metadata)) => return Ok(*metadata),
             Ok(_) => last_error = DiscoveryError::NoDirectory(socket_addr),
             Err(error) => last_error = DiscoveryError::Request(socket_addr, error),
         }
@@ -127,7 +127,7 @@ async fn fetch_directory<N: Net>(
     Err(last_error)
 }
 
-fn addresses(directory: &Directory) -> BTreeMap<NodeId, Address> {
-    let members = directory.members().iter();
+fn addresses(metadata: &ClusterMetadata) -> BTreeMap<NodeId, Address> {
+    let members = metadata.members().iter();
     members.filter_map(|(node, member)| Some((*node, member.address.parse().ok()?))).collect_btree()
 }

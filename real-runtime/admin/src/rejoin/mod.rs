@@ -10,9 +10,9 @@ mod survey;
 mod tests;
 
 use broker_core::ids::NodeId;
-use broker_core::membership::{Change, Member};
+use broker_core::membership::{Member, MemberChange};
 use futures_util::future::{Either, select};
-use plan::{Obstacle, Plan};
+use plan::{RejoinBlocker, RejoinPlan};
 use quorate_common::config::{ClusterOptions, REJOIN_ID_STEP};
 use quorate_common::secret::Secret;
 use quorate_node::os::systemd;
@@ -20,7 +20,7 @@ use quorate_node::production::{ProductionNet, ProductionNode};
 use quorate_node::transport::Net;
 use std::pin::pin;
 use std::time::Duration;
-use survey::{DataStatus, GetDataStatus, Surveyor};
+use survey::{ClusterProber, DataStatus, GetDataStatus};
 use tokio::time::sleep;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -34,7 +34,7 @@ pub async fn obtain_node_id(
     cluster: &ClusterOptions,
     secret: Secret,
 ) -> NodeId {
-    let surveyor = Surveyor::new(net, cluster, secret.clone());
+    let surveyor = ClusterProber::new(net, cluster, secret.clone());
     let deciding = async {
         let mut reported = None;
         loop {
@@ -59,17 +59,17 @@ pub async fn obtain_node_id(
     }
 }
 
-async fn attempt(surveyor: &Surveyor) -> Result<NodeId, Obstacle> {
+async fn attempt(surveyor: &ClusterProber) -> Result<NodeId, RejoinBlocker> {
     let survey = surveyor.survey().await;
-    let Plan::Replace { old, address } = survey.plan(0)? else { return Ok(survey.own) };
-    // A stale directory could lack an earlier successor, whose ID this node would then reuse. So commit a
+    let RejoinPlan::Replace { old, address } = survey.plan(0)? else { return Ok(survey.own) };
+    // A stale metadata could lack an earlier successor, whose ID this node would then reuse. So commit a
     // change without effect, the admission of an existing member, and plan again with at least its version.
-    let barrier = Change::Join { node: old, member: Member::plain(old, address) };
+    let barrier = MemberChange::Join { node: old, member: Member::plain(old, address) };
     let version = surveyor.commit(&survey, barrier).await?;
     let survey = surveyor.survey().await;
-    let Plan::Replace { old, address } = survey.plan(version)? else { return Ok(survey.own) };
+    let RejoinPlan::Replace { old, address } = survey.plan(version)? else { return Ok(survey.own) };
     let new = NodeId(old.0.saturating_add(REJOIN_ID_STEP));
-    surveyor.commit(&survey, Change::Replace { old, new, address }).await?;
+    surveyor.commit(&survey, MemberChange::Replace { old, new, address }).await?;
     tracing::warn!(
         name: "member_rejoins", target: "peers",
         "the data of node {old} is lost, so this node takes its place as node {new}"
@@ -84,10 +84,10 @@ pub fn answer_surveys(node: &ProductionNode) {
     });
 }
 
-/// Passes the current members to the joining `node`, until it has the directory. The IDs in its configuration
+/// Passes the current members to the joining `node`, until it has the metadata. The IDs in its configuration
 /// are obsolete if those members have rejoined.
 pub async fn find_members(net: ProductionNet, cluster: ClusterOptions, secret: Secret, node: ProductionNode) {
-    let surveyor = Surveyor::new(net, &cluster, secret);
+    let surveyor = ClusterProber::new(net, &cluster, secret);
     while !node.borrow().knows_members() {
         let addresses = surveyor.survey().await.member_addresses();
         node.borrow_mut().dial_discovered(addresses);

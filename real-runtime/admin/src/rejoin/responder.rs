@@ -22,7 +22,7 @@ pub(super) async fn run(
     secret: Secret,
 ) -> Infallible {
     let identity =
-        Identity { cluster: cluster.handshake_name(), node: NodeId(cluster.node), life: 0, secret };
+        Identity { cluster: cluster.handshake_name(), node: NodeId(cluster.node), boot_epoch: 0, secret };
     let mut connections = JoinSet::new();
     loop {
         // A dialler reports the failure of its connection, and retries.

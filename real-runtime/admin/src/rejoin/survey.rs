@@ -1,9 +1,9 @@
 //! The requests of an empty node. They go to addresses, because the node IDs behind them may have changed.
 
-use super::plan::{Answer, Obstacle, Survey};
+use super::plan::{ClusterSurvey, ProbedNodeState, RejoinBlocker};
 use crate::admin_client::{AdminError, OperatorClient};
 use broker_core::ids::NodeId;
-use broker_core::membership::Change;
+use broker_core::membership::MemberChange;
 use futures_util::future::join_all;
 use quorate_common::address::Address;
 use quorate_common::config::ClusterOptions;
@@ -25,7 +25,7 @@ impl MemberCall for GetDataStatus {
     type Response = DataStatus;
 }
 
-/// See [`Answer`].
+/// See [`ProbedNodeState`].
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum DataStatus {
@@ -33,28 +33,29 @@ pub(super) enum DataStatus {
     Started { introduced: Vec<NodeId> },
 }
 
-pub(super) struct Surveyor {
+pub(super) struct ClusterProber {
     client: OperatorClient<ProductionNet>,
     own: NodeId,
     listed: BTreeMap<NodeId, Address>,
 }
 
-impl Surveyor {
+impl ClusterProber {
     pub(super) fn new(net: ProductionNet, cluster: &ClusterOptions, secret: Secret) -> Self {
         let client = OperatorClient::new(net, cluster, secret);
-        Surveyor { client, own: NodeId(cluster.node), listed: cluster.member_addresses() }
+        ClusterProber { client, own: NodeId(cluster.node), listed: cluster.member_addresses() }
     }
 
     /// Asks the configured addresses, and then those of all members that the answers name.
-    pub(super) async fn survey(&self) -> Survey {
-        let mut survey = Survey { own: self.own, listed: self.listed.clone(), answers: BTreeMap::new() };
+    pub(super) async fn survey(&self) -> ClusterSurvey {
+        let mut survey =
+            ClusterSurvey { own: self.own, listed: self.listed.clone(), answers: BTreeMap::new() };
         let mut unasked: Vec<Address> = self.listed.values().cloned().collect();
         while !unasked.is_empty() {
             let answers = join_all(unasked.iter().map(|address| self.ask(address))).await;
             for (address, answer) in unasked.into_iter().zip(answers) {
                 let answer = answer.unwrap_or_else(|error| match error {
-                    AdminError::NotMember => Answer::Missing("it has not joined yet".to_owned()),
-                    error => Answer::Missing(error.to_string()),
+                    AdminError::NotMember => ProbedNodeState::Missing("it has not joined yet".to_owned()),
+                    error => ProbedNodeState::Missing(error.to_string()),
                 });
                 survey.answers.insert(address, answer);
             }
@@ -64,32 +65,36 @@ impl Surveyor {
         survey
     }
 
-    /// Submits `change` to the running nodes of `survey` in turn. Returns the version of the directory that
+    /// Submits `change` to the running nodes of `survey` in turn. Returns the version of the metadata that
     /// contains the change.
-    pub(super) async fn commit(&self, survey: &Survey, change: Change) -> Result<u64, Obstacle> {
-        let (request, mut obstacle) = (AdminRequest::Change(change), Obstacle::NoMajority);
+    pub(super) async fn commit(
+        &self,
+        survey: &ClusterSurvey,
+        change: MemberChange,
+    ) -> Result<u64, RejoinBlocker> {
+        let (request, mut obstacle) = (AdminRequest::Change(change), RejoinBlocker::NoMajority);
         let mut started: Vec<_> = survey.started().collect();
-        started.sort_by_key(|(_, directory)| Reverse(directory.version()));
+        started.sort_by_key(|(_, metadata)| Reverse(metadata.version()));
         for (address, _) in started {
             let mut client = self.client.for_one(ANY_NODE, address.clone());
             obstacle = match client.request_from(ANY_NODE, address, &request).await {
                 Ok(AdminResponse::Changed(result)) => {
-                    return result.map_err(|refusal| Obstacle::NotCommitted(refusal.to_string()));
+                    return result.map_err(|refusal| RejoinBlocker::NotCommitted(refusal.to_string()));
                 }
-                Ok(_) => Obstacle::NotCommitted("the meta group did not decide in time".to_owned()),
-                Err(error) => Obstacle::NotCommitted(format!("{address}: {error}")),
+                Ok(_) => RejoinBlocker::NotCommitted("the meta group did not decide in time".to_owned()),
+                Err(error) => RejoinBlocker::NotCommitted(format!("{address}: {error}")),
             };
         }
         Err(obstacle)
     }
 
-    async fn ask(&self, address: &Address) -> Result<Answer, AdminError> {
+    async fn ask(&self, address: &Address) -> Result<ProbedNodeState, AdminError> {
         let mut client = self.client.for_one(ANY_NODE, address.clone());
         let json = serde_json::to_string(&GetDataStatus).expect("the request is representable as JSON");
         let call = AdminRequest::Call { name: GetDataStatus::NAME.to_owned(), json };
         let introduced = match client.request_from(ANY_NODE, address, &call).await {
             Ok(AdminResponse::Seen(Ok(json))) => match serde_json::from_slice(json.as_bytes()) {
-                Ok(DataStatus::Empty { node }) => return Ok(Answer::Empty(node)),
+                Ok(DataStatus::Empty { node }) => return Ok(ProbedNodeState::Empty(node)),
                 Ok(DataStatus::Started { introduced }) => Some(introduced),
                 Err(_) => return Err(AdminError::NotUnderstood),
             },
@@ -97,9 +102,9 @@ impl Surveyor {
             Err(error) => return Err(error),
         };
         let response = client.request_from(ANY_NODE, address, &AdminRequest::Members).await?;
-        let AdminResponse::Members(directory) = response else { return Err(AdminError::NotUnderstood) };
+        let AdminResponse::Members(metadata) = response else { return Err(AdminError::NotUnderstood) };
         // A member that does not know the call may have met every member.
-        let introduced = introduced.unwrap_or_else(|| directory.members().keys().copied().collect());
-        Ok(Answer::Started { directory, introduced })
+        let introduced = introduced.unwrap_or_else(|| metadata.members().keys().copied().collect());
+        Ok(ProbedNodeState::Started { metadata, introduced })
     }
 }

@@ -387,7 +387,8 @@ pub struct ArchivedTopics {
 
 /// The result of an import.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Imported {
+#[schemars(rename = "Imported")]
+pub struct ImportResult {
     /// The readings that were new.
     pub added: u64,
     /// The readings that the archive already had.
@@ -400,7 +401,7 @@ pub struct Imported {
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ImportedPage {
     /// The counts of the copy that has lacked the fewest readings.
-    pub counts: Imported,
+    pub counts: ImportResult,
     /// The holders that have stored the readings.
     pub nodes: Vec<u32>,
 }
@@ -417,8 +418,8 @@ pub struct ImportCoverageRequest {
     pub is_foreign: bool,
 }
 
-impl std::ops::AddAssign for Imported {
-    fn add_assign(&mut self, other: Imported) {
+impl std::ops::AddAssign for ImportResult {
+    fn add_assign(&mut self, other: ImportResult) {
         self.added += other.added;
         self.known += other.known;
         self.excluded += other.excluded;

@@ -1,8 +1,8 @@
 //! The cluster-wide responses of the routes below `/api`.
 
-use super::Verbatim;
-use super::node::{Alert, Client, LogEvent, Report, RetainedMessage, SessionHome, Subscription};
-use broker_core::view::health::{GroupState, Problem, Tolerance};
+use super::VerbatimJson;
+use super::node::{Alert, Client, HomeSessionDetails, LogEvent, NodeReport, RetainedMessage, Subscription};
+use broker_core::view::health::{FailureTolerance, GroupState, HealthProblem};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -13,14 +13,14 @@ use std::ops::Deref;
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(bound(serialize = "", deserialize = "T: DeserializeOwned + Default"))]
 #[schemars(rename = "Node{T}", bound = "T: JsonSchema")]
-pub struct FromNode<T> {
+pub struct WithNodeId<T> {
     #[serde(flatten)]
-    pub item: Verbatim<T>,
+    pub item: VerbatimJson<T>,
     #[serde(default)]
     pub node: u32,
 }
 
-impl<T> Deref for FromNode<T> {
+impl<T> Deref for WithNodeId<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -42,7 +42,7 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     pub shards: Vec<Shard>,
     pub health: HealthSummary,
-    pub alerts: Vec<FromNode<Alert>>,
+    pub alerts: Vec<WithNodeId<Alert>>,
 }
 
 impl Cluster {
@@ -60,13 +60,13 @@ pub struct HealthSummary {
     /// The number of node failures that leave every quorum intact: with all voters healthy (`configured`),
     /// and in addition to the current failures (`now`).
     #[schemars(with = "Option<BTreeMap<String, u64>>")]
-    pub tolerated_failures: Option<Tolerance>,
+    pub tolerated_failures: Option<FailureTolerance>,
     /// The state of the Raft group for cluster metadata: `led`, `no_leader`, `no_quorum` or `unknown`.
     #[schemars(with = "Option<String>")]
     pub meta_group: Option<GroupState>,
     /// The nodes that cannot serve, as objects with `node`, `kind` and `text`.
     #[schemars(with = "Vec<BTreeMap<String, serde_json::Value>>")]
-    pub problems: Vec<Problem>,
+    pub problems: Vec<HealthProblem>,
     pub missing_links: Vec<(u32, u32)>,
     /// The nodes whose disks are full.
     pub full_disks: Vec<u32>,
@@ -94,7 +94,7 @@ pub struct Node {
     #[serde(rename = "silent_s")]
     pub down_s: Option<u64>,
     /// The node's own statistics. `None` if the node did not respond.
-    pub report: Option<Verbatim<Report>>,
+    pub report: Option<VerbatimJson<NodeReport>>,
 }
 
 impl Node {
@@ -139,7 +139,7 @@ pub struct Replica {
 pub struct Clients {
     /// The number of clients that match the search, including those beyond the row limit.
     pub total: u64,
-    pub clients: Vec<FromNode<Client>>,
+    pub clients: Vec<WithNodeId<Client>>,
 }
 
 /// The response of `/api/sessions`.
@@ -163,14 +163,14 @@ pub struct Session {
     /// The session's details from its home shard, the shard that stores the session itself. All
     /// fields are `None` if the leader of that shard did not respond.
     #[serde(flatten)]
-    pub home: SessionHome,
+    pub home: HomeSessionDetails,
 }
 
 /// The response of `/api/topics`.
 #[derive(Debug, Serialize)]
 pub struct Topics {
     pub retained_total: u64,
-    pub retained: Vec<Verbatim<RetainedMessage>>,
+    pub retained: Vec<VerbatimJson<RetainedMessage>>,
     pub subscriptions_total: u64,
     pub subscriptions: Vec<Subscription>,
     /// False if some shards did not respond. The totals are then lower bounds.
@@ -180,7 +180,7 @@ pub struct Topics {
 /// The response of `/api/events`.
 #[derive(Debug, Default, Serialize, JsonSchema)]
 pub struct Events {
-    pub events: Vec<FromNode<LogEvent>>,
+    pub events: Vec<WithNodeId<LogEvent>>,
     /// The sequence number of each node's newest log line.
     pub last: BTreeMap<u32, Option<u64>>,
 }
@@ -190,7 +190,7 @@ pub struct Events {
 #[serde(untagged)]
 pub enum TraceLine {
     /// A traced MQTT packet, as JSON relayed from the node that recorded it.
-    Packet(FromNode<()>),
+    Packet(WithNodeId<()>),
     /// The node dropped `left_out` packets from its trace buffer.
     Dropped { node: u32, left_out: u64 },
     /// The trace has failed. This is the last line.

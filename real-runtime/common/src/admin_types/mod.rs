@@ -4,7 +4,7 @@
 //! [`cluster`].
 //!
 //! The sender of a response may run another version. So every field has a default, unknown fields
-//! are accepted, and objects that the server only relays are wrapped in [`Verbatim`].
+//! are accepted, and objects that the server only relays are wrapped in [`VerbatimJson`].
 
 pub mod archive;
 pub mod cluster;
@@ -28,12 +28,12 @@ pub fn to_json(response: &impl Serialize) -> Value {
 ///
 /// An object that does not match `T` passes through too, and reads as `T::default()`.
 #[derive(Clone, Debug, Default)]
-pub struct Verbatim<T> {
+pub struct VerbatimJson<T> {
     fields: Map<String, Value>,
     parsed: T,
 }
 
-impl<T> Verbatim<T> {
+impl<T> VerbatimJson<T> {
     /// The value of the field `name`, if the object has such a field and it is an unsigned integer.
     pub fn number(&self, name: &str) -> Option<u64> {
         self.fields.get(name)?.as_u64()
@@ -52,14 +52,14 @@ impl<T> Verbatim<T> {
     }
 }
 
-impl<T: Serialize> From<T> for Verbatim<T> {
+impl<T: Serialize> From<T> for VerbatimJson<T> {
     fn from(parsed: T) -> Self {
         let Value::Object(fields) = to_json(&parsed) else { unreachable!("only structs are wrapped") };
-        Verbatim { fields, parsed }
+        VerbatimJson { fields, parsed }
     }
 }
 
-impl<T> Deref for Verbatim<T> {
+impl<T> Deref for VerbatimJson<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -67,13 +67,13 @@ impl<T> Deref for Verbatim<T> {
     }
 }
 
-impl<T> Serialize for Verbatim<T> {
+impl<T> Serialize for VerbatimJson<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.fields.serialize(serializer)
     }
 }
 
-impl<T: JsonSchema> JsonSchema for Verbatim<T> {
+impl<T: JsonSchema> JsonSchema for VerbatimJson<T> {
     fn schema_name() -> Cow<'static, str> {
         T::schema_name()
     }
@@ -87,11 +87,11 @@ impl<T: JsonSchema> JsonSchema for Verbatim<T> {
     }
 }
 
-impl<'de, T: DeserializeOwned + Default> Deserialize<'de> for Verbatim<T> {
+impl<'de, T: DeserializeOwned + Default> Deserialize<'de> for VerbatimJson<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let fields = Map::deserialize(deserializer)?;
         let parsed = T::deserialize(&fields).unwrap_or_default();
-        Ok(Verbatim { fields, parsed })
+        Ok(VerbatimJson { fields, parsed })
     }
 }
 

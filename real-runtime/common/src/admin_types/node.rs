@@ -1,7 +1,7 @@
 //! The admin API responses of a single node, before they are merged into cluster-wide responses.
 
 use super::archive::CopyStatus;
-use super::{Verbatim, none_if_invalid};
+use super::{VerbatimJson, none_if_invalid};
 use broker_core::view::TracedPacket;
 use broker_core::view::health::Health;
 use broker_core::view::{self, ClientView, LATENCY_BOUNDS_US, ListPage};
@@ -14,19 +14,20 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeStatus<S = ShardReport> {
-    pub report: Option<Verbatim<Report>>,
+    pub report: Option<VerbatimJson<NodeReport>>,
     pub shards: Vec<S>,
     /// The node's observation of cluster health.
     #[serde(deserialize_with = "none_if_invalid")]
     pub health: Option<Health>,
-    pub alerts: Vec<Verbatim<Alert>>,
+    pub alerts: Vec<VerbatimJson<Alert>>,
 }
 
 /// The statistics of a node. The counts of sessions and stored messages cover only the shards that
 /// the node leads.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-pub struct Report {
+#[schemars(rename = "Report")]
+pub struct NodeReport {
     pub time_ms: u64,
     pub version: String,
     /// The Git commit of the program. Absent for a build without Git.
@@ -87,8 +88,8 @@ pub struct Counters {
     pub refused: u64,
 }
 
-impl From<&view::Counters> for Counters {
-    fn from(counters: &view::Counters) -> Self {
+impl From<&view::NodeCounters> for Counters {
+    fn from(counters: &view::NodeCounters) -> Self {
         Counters {
             messages_received: counters.messages_received,
             messages_sent: counters.messages_sent,
@@ -129,8 +130,8 @@ pub struct Histogram {
     pub sum_us: u64,
 }
 
-impl From<&view::Latency> for Histogram {
-    fn from(latency: &view::Latency) -> Self {
+impl From<&view::LatencyHistogram> for Histogram {
+    fn from(latency: &view::LatencyHistogram) -> Self {
         Histogram {
             bounds_us: LATENCY_BOUNDS_US.to_vec(),
             counts: latency.counts.to_vec(),
@@ -260,7 +261,7 @@ pub struct SessionPart {
     pub client: String,
     /// The session's details from its home shard, the shard that stores the session itself. `None`
     /// if another node leads that shard.
-    pub home: Option<SessionHome>,
+    pub home: Option<HomeSessionDetails>,
     /// The number of queued messages.
     pub messages: u64,
     /// The total size of the queued messages.
@@ -271,7 +272,7 @@ pub struct SessionPart {
 /// itself.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct SessionHome {
+pub struct HomeSessionDetails {
     pub shard: Option<u16>,
     pub user: Option<String>,
     /// The node that the client is connected to; `None` if the client is offline.
@@ -285,7 +286,7 @@ pub struct SessionHome {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Topics {
-    pub retained: Page<Verbatim<RetainedMessage>>,
+    pub retained: Page<VerbatimJson<RetainedMessage>>,
     pub subscriptions: Page<Subscription>,
 }
 
@@ -310,7 +311,7 @@ pub struct Subscription {
 impl From<view::TopicsView> for Topics {
     fn from(topics: view::TopicsView) -> Self {
         let retained = topics.retained.map(|message| {
-            Verbatim::from(RetainedMessage {
+            VerbatimJson::from(RetainedMessage {
                 topic: message.topic.to_string(),
                 bytes: message.bytes,
                 text: message.text,
@@ -328,7 +329,7 @@ impl From<view::TopicsView> for Topics {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Events {
-    pub events: Vec<Verbatim<LogEvent>>,
+    pub events: Vec<VerbatimJson<LogEvent>>,
     /// The sequence number of the node's newest log line.
     pub last: Option<u64>,
 }

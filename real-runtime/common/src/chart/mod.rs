@@ -4,10 +4,10 @@ mod axis;
 mod panel;
 
 pub use axis::Axis;
-pub use panel::{Panel, Point, Series, Shape};
+pub use panel::{Panel, Point, Series, SeriesShape};
 
 use crate::svg::{Svg, rounded};
-use panel::{Area, MUTED_STYLE};
+use panel::{MUTED_STYLE, PlotArea};
 
 /// The lengths in this module are in SVG units.
 const SLIDE_SIZE: (f64, f64) = (1_000.0, 440.0);
@@ -19,7 +19,7 @@ const LEGEND_ENTRY_WIDTH: f64 = 52.0;
 
 /// Where a chart is displayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Medium {
+pub enum DisplayMedium {
     /// A file with a white background, which grows with its grid of panels.
     File,
     /// A file with one row of panels, in the proportions of a slide without its heading and caption.
@@ -28,9 +28,9 @@ pub enum Medium {
     Html,
 }
 
-impl Medium {
+impl DisplayMedium {
     fn font_size(self) -> u32 {
-        if self == Medium::Slide { 16 } else { 13 }
+        if self == DisplayMedium::Slide { 16 } else { 13 }
     }
 
     /// An upper estimate of the width of `text`.
@@ -40,9 +40,9 @@ impl Medium {
 }
 
 /// Renders `panels` above one legend for all of them, and above `caption`, which may be empty.
-pub fn svg(panels: &[Panel], caption: &str, medium: Medium) -> String {
+pub fn svg(panels: &[Panel], caption: &str, medium: DisplayMedium) -> String {
     let columns = match (medium, panels.len()) {
-        (Medium::Slide, count) => count.max(1),
+        (DisplayMedium::Slide, count) => count.max(1),
         (_, 4) => 2,
         (_, count) => count.clamp(1, 3),
     };
@@ -56,18 +56,19 @@ pub fn svg(panels: &[Panel], caption: &str, medium: Medium) -> String {
         (largest(&Panel::top_margin), largest(&Panel::right_margin), largest(&Panel::bottom_margin));
     let margins = lefts.iter().sum::<f64>() + right * columns as f64;
     let width = match medium {
-        Medium::File => largest(&|panel| panel.width_min(medium)),
-        Medium::Slide => (SLIDE_SIZE.0 - margins) / columns as f64,
-        Medium::Html => HTML_PLOT_WIDTH,
+        DisplayMedium::File => largest(&|panel| panel.width_min(medium)),
+        DisplayMedium::Slide => (SLIDE_SIZE.0 - margins) / columns as f64,
+        DisplayMedium::Html => HTML_PLOT_WIDTH,
     };
     let total_width = margins + width * columns as f64;
     let legend = legend_rows(panels, total_width, medium);
     let footer = ROW_HEIGHT * (legend.len() + usize::from(!caption.is_empty())) as f64 + 4.0;
-    let height = if medium == Medium::Slide { SLIDE_SIZE.1 - top - bottom - footer } else { PLOT_HEIGHT };
+    let height =
+        if medium == DisplayMedium::Slide { SLIDE_SIZE.1 - top - bottom - footer } else { PLOT_HEIGHT };
     let row_height = top + height + bottom;
     let grid_height = panels.len().div_ceil(columns) as f64 * row_height;
 
-    let mut svg = if medium == Medium::Html {
+    let mut svg = if medium == DisplayMedium::Html {
         let titles =
             Vec::from_iter(panels.iter().map(|panel| format!("{} by {}", panel.title, panel.x.label)));
         Svg::inline(total_width, grid_height + footer, medium.font_size(), &titles.join("; "))
@@ -77,7 +78,7 @@ pub fn svg(panels: &[Panel], caption: &str, medium: Medium) -> String {
     for (index, panel) in panels.iter().enumerate() {
         let (column, row) = (index % columns, (index / columns) as f64);
         let left = lefts[..=column].iter().sum::<f64>() + column as f64 * (width + right);
-        panel.draw(&mut svg, Area { left, top: row * row_height + top, width, height }, top, medium);
+        panel.draw(&mut svg, PlotArea { left, top: row * row_height + top, width, height }, top, medium);
     }
     let mut y = grid_height + ROW_HEIGHT / 2.0;
     for (row_width, row) in legend {
@@ -97,9 +98,11 @@ pub fn svg(panels: &[Panel], caption: &str, medium: Medium) -> String {
 }
 
 /// The width and the entries of each row of the legend. Bars have no entry, because their axis names them.
-fn legend_rows(panels: &[Panel], width_max: f64, medium: Medium) -> Vec<(f64, Vec<&Series>)> {
+fn legend_rows(panels: &[Panel], width_max: f64, medium: DisplayMedium) -> Vec<(f64, Vec<&Series>)> {
     let mut rows: Vec<(f64, Vec<&Series>)> = Vec::new();
-    for series in panels.iter().filter(|panel| panel.shape != Shape::Bars).flat_map(|panel| &panel.series) {
+    for series in
+        panels.iter().filter(|panel| panel.shape != SeriesShape::Bars).flat_map(|panel| &panel.series)
+    {
         if rows.iter().flat_map(|(_, row)| row).any(|known| known.name == series.name) {
             continue;
         }
@@ -117,7 +120,7 @@ fn legend_rows(panels: &[Panel], width_max: f64, medium: Medium) -> Vec<(f64, Ve
 
 #[cfg(test)]
 mod tests {
-    use super::{Axis, Medium, Panel, Point, Series, Shape, svg};
+    use super::{Axis, DisplayMedium, Panel, Point, Series, SeriesShape, svg};
     use crate::svg::escape;
 
     #[test]
@@ -130,9 +133,15 @@ mod tests {
         let name = "<b>&\"'";
         let series =
             vec![line(name, &[(0.0, 0.0), (10.0, 10.0)]), line(name, &[(5.0, 99.0)]), line("b", &[])];
-        let panel =
-            Panel { title: name.to_owned(), x: axis(), y: axis(), shape: Shape::Lines, series, event: None };
-        let svg = svg(&[panel], "", Medium::Html);
+        let panel = Panel {
+            title: name.to_owned(),
+            x: axis(),
+            y: axis(),
+            shape: SeriesShape::Lines,
+            series,
+            event: None,
+        };
+        let svg = svg(&[panel], "", DisplayMedium::Html);
         assert!(svg.contains("points=\"54.0,276.0 754.0,36.0\""), "{svg}");
         // A point outside the range of an axis is clamped.
         assert!(svg.contains("points=\"404.0,36.0\""), "{svg}");

@@ -1,6 +1,6 @@
 //! One pair of axes with its data, and how it is drawn.
 
-use super::{Axis, Medium, ROW_HEIGHT};
+use super::{Axis, DisplayMedium, ROW_HEIGHT};
 use crate::svg::{Svg, TEXT_COLOUR, rounded, stroke};
 
 /// These two styles are translucent, so that they also suit a dark page.
@@ -18,7 +18,7 @@ pub struct Panel {
     pub title: String,
     pub x: Axis,
     pub y: Axis,
-    pub shape: Shape,
+    pub shape: SeriesShape,
     /// The data, in drawing order.
     pub series: Vec<Series>,
     /// The position and the label of a vertical line.
@@ -27,7 +27,7 @@ pub struct Panel {
 
 /// How a panel shows its points.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shape {
+pub enum SeriesShape {
     Lines,
     /// Unconnected markers, for categories on the x axis.
     Markers,
@@ -61,7 +61,7 @@ pub struct Point {
 
 /// The position and the size of a plot area.
 #[derive(Clone, Copy)]
-pub(super) struct Area {
+pub(super) struct PlotArea {
     pub(super) left: f64,
     pub(super) top: f64,
     pub(super) width: f64,
@@ -81,15 +81,15 @@ impl Series {
     }
 
     /// Draws the sample for the legend.
-    pub(super) fn draw_sample(&self, svg: &mut Svg, x: f64, y: f64, medium: Medium) {
+    pub(super) fn draw_sample(&self, svg: &mut Svg, x: f64, y: f64, medium: DisplayMedium) {
         svg.path(&format!("M{x:.1} {y:.1}h30"), &self.line_style(medium));
         if self.points.iter().any(|point| point.interval.is_some()) {
             svg.circle(x + 15.0, y, 3.5, &self.fill_style());
         }
     }
 
-    fn line_style(&self, medium: Medium) -> String {
-        let width = if medium == Medium::Slide { 2.5 } else { 1.8 };
+    fn line_style(&self, medium: DisplayMedium) -> String {
+        let width = if medium == DisplayMedium::Slide { 2.5 } else { 1.8 };
         format!("{} stroke-width=\"{width}\" stroke-dasharray=\"{}\"", stroke(self.colour), self.dashes)
     }
 
@@ -100,13 +100,13 @@ impl Series {
 }
 
 impl Panel {
-    pub(super) fn left_margin(&self, medium: Medium) -> f64 {
+    pub(super) fn left_margin(&self, medium: DisplayMedium) -> f64 {
         let label = if self.y.label.is_empty() { 0.0 } else { ROW_HEIGHT };
         (16.0 + label + widest_tick(&self.y, medium)).ceil()
     }
 
     pub(super) fn right_margin(&self) -> f64 {
-        if self.shape == Shape::Bars { 80.0 } else { 22.0 }
+        if self.shape == SeriesShape::Bars { 80.0 } else { 22.0 }
     }
 
     pub(super) fn top_margin(&self) -> f64 {
@@ -118,13 +118,13 @@ impl Panel {
     }
 
     /// The width of a plot area that fits the title and the names of all categories.
-    pub(super) fn width_min(&self, medium: Medium) -> f64 {
-        let categories = if self.shape == Shape::Markers { self.x.ticks.len() as f64 } else { 0.0 };
+    pub(super) fn width_min(&self, medium: DisplayMedium) -> f64 {
+        let categories = if self.shape == SeriesShape::Markers { self.x.ticks.len() as f64 } else { 0.0 };
         WIDTH_MIN.max(categories * (widest_tick(&self.x, medium) + 8.0)).max(medium.text_width(&self.title))
     }
 
     /// Draws the panel. Its title starts `top_margin` above `area`.
-    pub(super) fn draw(&self, svg: &mut Svg, area: Area, top_margin: f64, medium: Medium) {
+    pub(super) fn draw(&self, svg: &mut Svg, area: PlotArea, top_margin: f64, medium: DisplayMedium) {
         for (row, (line, style)) in (1..).zip(self.title.lines().zip(["font-weight=\"600\"", MUTED_STYLE])) {
             svg.text(rounded(area.left), area.top - top_margin + ROW_HEIGHT * f64::from(row), style, line);
         }
@@ -137,24 +137,26 @@ impl Panel {
         // Categories have no exact position, so their markers can be further apart.
         let spread = area.width / (self.x.ticks.len() * (self.series.len() + 2)) as f64;
         let dodge = match (self.shape, medium) {
-            (Shape::Markers, _) => spread.min(3.0 * DODGE),
-            (_, Medium::File) => DODGE,
-            (_, Medium::Slide | Medium::Html) => 0.0,
+            (SeriesShape::Markers, _) => spread.min(3.0 * DODGE),
+            (_, DisplayMedium::File) => DODGE,
+            (_, DisplayMedium::Slide | DisplayMedium::Html) => 0.0,
         };
         for (index, series) in self.series.iter().enumerate() {
             let left = area.left + (index as f64 - (self.series.len() - 1) as f64 / 2.0) * dodge;
             match self.shape {
-                Shape::Bars => self.draw_bars(svg, area, series),
-                Shape::Lines | Shape::Markers => self.draw_points(svg, Area { left, ..area }, series, medium),
+                SeriesShape::Bars => self.draw_bars(svg, area, series),
+                SeriesShape::Lines | SeriesShape::Markers => {
+                    self.draw_points(svg, PlotArea { left, ..area }, series, medium);
+                }
             }
         }
     }
 
-    fn draw_axes(&self, svg: &mut Svg, area: Area, medium: Medium) {
-        let Area { left, top, width, height } = area;
+    fn draw_axes(&self, svg: &mut Svg, area: PlotArea, medium: DisplayMedium) {
+        let PlotArea { left, top, width, height } = area;
         let tick_style = format!("font-size=\"13\" {MUTED_STYLE}");
         for (value, label) in &self.y.ticks {
-            let (y, is_category) = (self.y_at(area, *value), self.shape == Shape::Bars);
+            let (y, is_category) = (self.y_at(area, *value), self.shape == SeriesShape::Bars);
             if !is_category {
                 svg.path(&format!("M{left:.1} {y:.1}h{width:.1}"), GRID_STYLE);
             }
@@ -164,7 +166,7 @@ impl Panel {
         let mut labelled_until = f64::NEG_INFINITY;
         for (value, label) in &self.x.ticks {
             // Ticks have the font size of a file in every medium.
-            let (x, half) = (self.x_at(area, *value), Medium::File.text_width(label) / 2.0);
+            let (x, half) = (self.x_at(area, *value), DisplayMedium::File.text_width(label) / 2.0);
             svg.path(&format!("M{x:.1} {top}v{height}"), GRID_STYLE);
             if x - half > labelled_until {
                 svg.text(rounded(x), top + height + 18.0, &format!("{CENTRED} {tick_style}"), label);
@@ -180,9 +182,9 @@ impl Panel {
         }
     }
 
-    fn draw_points(&self, svg: &mut Svg, area: Area, series: &Series, medium: Medium) {
+    fn draw_points(&self, svg: &mut Svg, area: PlotArea, series: &Series, medium: DisplayMedium) {
         let place = |point: &Point| (self.x_at(area, point.x), self.y_at(area, point.y));
-        if self.shape == Shape::Lines {
+        if self.shape == SeriesShape::Lines {
             svg.polyline(&Vec::from_iter(series.points.iter().map(place)), &series.line_style(medium));
         }
         for point in &series.points {
@@ -199,7 +201,7 @@ impl Panel {
         }
     }
 
-    fn draw_bars(&self, svg: &mut Svg, area: Area, series: &Series) {
+    fn draw_bars(&self, svg: &mut Svg, area: PlotArea, series: &Series) {
         let thickness = (0.7 * area.height / self.series.len() as f64).min(44.0);
         for point in &series.points {
             let (low, high) = point.interval.unwrap_or((point.x, point.x));
@@ -211,15 +213,15 @@ impl Panel {
         }
     }
 
-    fn x_at(&self, area: Area, value: f64) -> f64 {
+    fn x_at(&self, area: PlotArea, value: f64) -> f64 {
         area.left + self.x.position(value) * area.width
     }
 
-    fn y_at(&self, area: Area, value: f64) -> f64 {
+    fn y_at(&self, area: PlotArea, value: f64) -> f64 {
         area.top + (1.0 - self.y.position(value)) * area.height
     }
 }
 
-fn widest_tick(axis: &Axis, medium: Medium) -> f64 {
+fn widest_tick(axis: &Axis, medium: DisplayMedium) -> f64 {
     axis.ticks.iter().map(|(_, label)| medium.text_width(label)).fold(0.0, f64::max)
 }

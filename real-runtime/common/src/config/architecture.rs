@@ -1,7 +1,7 @@
 //! The `cluster.architecture` option: how work and state are distributed among the members.
 
 use broker_core::extension::{self, Extension};
-use broker_core::{Federation, Forward, PartitionPolicy, RoutingPolicy};
+use broker_core::{Federation, ForwardPolicy, PartitionPolicy, RoutingPolicy};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::sync::LazyLock;
@@ -63,7 +63,7 @@ impl ArchitectureOption {
 
     /// The core's settings for forwarding publishes between nodes. `None` if the architecture is
     /// not federated.
-    pub fn federation(self, forward: Forward, apart: PartitionPolicy) -> Option<Federation> {
+    pub fn federation(self, forward: ForwardPolicy, partition_policy: PartitionPolicy) -> Option<Federation> {
         let policy = match self {
             ArchitectureOption::Flooding => RoutingPolicy::Flooding,
             ArchitectureOption::Routes => RoutingPolicy::Routes,
@@ -76,7 +76,7 @@ impl ArchitectureOption {
             | ArchitectureOption::SingleLog
             | ArchitectureOption::Custom(_) => return None,
         };
-        Some(Federation { policy, forward, apart })
+        Some(Federation { policy, forward, partition_policy })
     }
 }
 

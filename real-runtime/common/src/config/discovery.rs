@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 /// The value of `cluster.discover`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Discovery {
+pub enum DiscoveryMethod {
     /// No discovery: only the entries of `cluster.members` are used.
     #[default]
     Listed,
@@ -18,31 +18,31 @@ pub enum Discovery {
     Multicast,
 }
 
-/// The error returned when parsing a `Discovery` fails.
+/// The error returned when parsing a `DiscoveryMethod` fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ParseDiscoveryError;
 
-impl FromStr for Discovery {
+impl FromStr for DiscoveryMethod {
     type Err = ParseDiscoveryError;
 
     fn from_str(text: &str) -> Result<Self, ParseDiscoveryError> {
         match text.split_once(':') {
             Some(("dns", address)) => {
-                address.parse().map(Discovery::Dns).map_err(|ParseAddressError| ParseDiscoveryError)
+                address.parse().map(DiscoveryMethod::Dns).map_err(|ParseAddressError| ParseDiscoveryError)
             }
-            None if text == "mdns" => Ok(Discovery::Multicast),
-            None if text.is_empty() => Ok(Discovery::Listed),
+            None if text == "mdns" => Ok(DiscoveryMethod::Multicast),
+            None if text.is_empty() => Ok(DiscoveryMethod::Listed),
             _ => Err(ParseDiscoveryError),
         }
     }
 }
 
-impl fmt::Display for Discovery {
+impl fmt::Display for DiscoveryMethod {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Discovery::Listed => Ok(()),
-            Discovery::Dns(address) => write!(f, "dns:{address}"),
-            Discovery::Multicast => f.write_str("mdns"),
+            DiscoveryMethod::Listed => Ok(()),
+            DiscoveryMethod::Dns(address) => write!(f, "dns:{address}"),
+            DiscoveryMethod::Multicast => f.write_str("mdns"),
         }
     }
 }
@@ -55,13 +55,13 @@ impl fmt::Display for ParseDiscoveryError {
 
 impl std::error::Error for ParseDiscoveryError {}
 
-impl Serialize for Discovery {
+impl Serialize for DiscoveryMethod {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         to.collect_str(self)
     }
 }
 
-impl<'de> Deserialize<'de> for Discovery {
+impl<'de> Deserialize<'de> for DiscoveryMethod {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let text = String::deserialize(from)?;
         text.parse().map_err(|error| D::Error::custom(format_args!("{text:?} is {error}")))
@@ -70,15 +70,15 @@ impl<'de> Deserialize<'de> for Discovery {
 
 #[cfg(test)]
 mod tests {
-    use super::Discovery;
+    use super::DiscoveryMethod;
 
     #[test]
     fn discovery_values_round_trip() {
         for text in ["", "mdns", "dns:quorate.lab:7001", "dns:[::1]:7001"] {
-            assert_eq!(text.parse::<Discovery>().expect(text).to_string(), text);
+            assert_eq!(text.parse::<DiscoveryMethod>().expect(text).to_string(), text);
         }
         for text in ["dns", "dns:", "dns:quorate.lab", "mdns:lab", "quorate.lab:7001"] {
-            assert!(text.parse::<Discovery>().is_err(), "{text}");
+            assert!(text.parse::<DiscoveryMethod>().is_err(), "{text}");
         }
     }
 }

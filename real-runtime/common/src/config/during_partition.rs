@@ -37,14 +37,14 @@ mod tests {
     use serde::Deserialize;
 
     #[derive(Debug, Deserialize)]
-    struct Section {
+    struct PartitionSection {
         #[serde(default, deserialize_with = "deserialize_policy")]
         during_partition: PartitionPolicy,
     }
 
     fn read(value: &str) -> Result<PartitionPolicy, String> {
         let section = toml::from_str(&format!("during_partition = {value}"));
-        section.map(|section: Section| section.during_partition).map_err(|error| error.to_string())
+        section.map(|section: PartitionSection| section.during_partition).map_err(|error| error.to_string())
     }
 
     #[test]

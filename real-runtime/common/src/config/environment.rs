@@ -28,10 +28,10 @@ section! {
 }
 
 /// Returns the value of an environment variable.
-pub(super) type Variables = fn(&str) -> Result<String, VarError>;
+pub(super) type VariableLookup = fn(&str) -> Result<String, VarError>;
 
 /// Returns the default or the example of an option, given its section and its name.
-pub(super) type Examples<'a> = &'a dyn Fn(&str, &str) -> Option<Value>;
+pub(super) type ExampleLookup<'a> = &'a dyn Fn(&str, &str) -> Option<Value>;
 
 /// A string that cannot be expanded.
 #[derive(Debug)]
@@ -44,9 +44,9 @@ pub(super) struct ExpansionError {
 
 /// The expanded strings of a file, by their byte offset.
 #[derive(Default)]
-pub(super) struct Expansions(BTreeMap<usize, Expansion>);
+pub(super) struct VariableExpansions(BTreeMap<usize, VariableExpansion>);
 
-struct Expansion {
+struct VariableExpansion {
     span: Range<usize>,
     /// The string as it is written in the file.
     template: String,
@@ -62,7 +62,7 @@ pub(super) fn is_enabled(file: &DeTable<'_>) -> bool {
 }
 
 /// A variable that is not set, although a string in `value` refers to it.
-pub(super) fn unset_variable(value: &DeValue<'_>, variables: Variables) -> Option<String> {
+pub(super) fn unset_variable(value: &DeValue<'_>, variables: VariableLookup) -> Option<String> {
     match value {
         DeValue::Table(table) => table.iter().find_map(|(_, item)| unset_variable(item.get_ref(), variables)),
         DeValue::Array(items) => items.iter().find_map(|item| unset_variable(item.get_ref(), variables)),
@@ -75,14 +75,14 @@ pub(super) fn unset_variable(value: &DeValue<'_>, variables: Variables) -> Optio
     }
 }
 
-impl Expansions {
+impl VariableExpansions {
     /// Expands the strings in `value`, which is the top-level option or section `name`.
     pub(super) fn add(
         &mut self,
         name: &str,
         value: &Spanned<DeValue<'_>>,
-        variables: Variables,
-        examples: Examples<'_>,
+        variables: VariableLookup,
+        examples: ExampleLookup<'_>,
     ) -> Result<(), ExpansionError> {
         let mut pending = vec![(Some(("", name)), value)];
         while let Some((option, value)) = pending.pop() {
@@ -100,7 +100,10 @@ impl Expansions {
                     let value =
                         expand(template, variables).map_err(|reason| ExpansionError { offset, reason })?;
                     let example = option.and_then(|(section, name)| examples(section, name));
-                    self.0.insert(offset, Expansion { span, template: template.to_string(), value, example });
+                    self.0.insert(
+                        offset,
+                        VariableExpansion { span, template: template.to_string(), value, example },
+                    );
                 }
                 _ => {}
             }
@@ -125,7 +128,9 @@ impl Expansions {
     /// Replaces the quoted value in an error `message` about the string at `offset` with the string as it is
     /// written, because the variable may hold a secret that was meant for another option.
     pub(super) fn redact(&self, offset: usize, message: &str) -> String {
-        let Some(Expansion { template, value, .. }) = self.0.get(&offset) else { return message.to_owned() };
+        let Some(VariableExpansion { template, value, .. }) = self.0.get(&offset) else {
+            return message.to_owned();
+        };
         let values = [value.as_str()].into_iter().chain(list_items(value));
         let quoted = values.flat_map(|value| [format!("{value:?}"), format!("`{value}`")]);
         quoted.fold(message.to_owned(), |message, quoted| message.replace(&quoted, &format!("{template:?}")))
@@ -139,7 +144,7 @@ impl Expansions {
     }
 }
 
-impl Expansion {
+impl VariableExpansion {
     /// Converts the expanded string to the option's type. If that fails, it stays a string, which
     /// deserialization rejects.
     fn typed(&self) -> DeValue<'_> {
@@ -165,7 +170,7 @@ fn list_items(list: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Replaces `${NAME}`, `${NAME:-DEFAULT}` and `$$`. Any other `$` stays, as in `$SYS/#`.
-fn expand(template: &str, variables: Variables) -> Result<String, String> {
+fn expand(template: &str, variables: VariableLookup) -> Result<String, String> {
     let (mut out, mut rest) = (String::new(), template);
     while let Some((before, after)) = rest.split_once('$') {
         out += before;
@@ -182,7 +187,7 @@ fn expand(template: &str, variables: Variables) -> Result<String, String> {
 }
 
 /// The value of `reference`, the text between the braces. A default also replaces an empty value.
-fn look_up(reference: &str, variables: Variables) -> Result<String, String> {
+fn look_up(reference: &str, variables: VariableLookup) -> Result<String, String> {
     let (name, default) =
         reference.split_once(":-").map_or((reference, None), |(name, default)| (name, Some(default)));
     let is_name = name.starts_with(|first: char| !first.is_ascii_digit())

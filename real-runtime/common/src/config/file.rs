@@ -1,6 +1,6 @@
 //! Reads the configuration file. Every error names the file, the line, the key and the remedy.
 
-use super::environment::{self, ExpansionError, Expansions, Variables};
+use super::environment::{self, ExpansionError, VariableExpansions, VariableLookup};
 use super::host_names::{HostNames, InvalidValue};
 use super::hostname_node_id::HostnameNodeId;
 use super::invalid_option::InvalidOption;
@@ -19,20 +19,20 @@ const TYPO_DISTANCE_MAX: usize = 3;
 
 /// The text of a configuration file, kept so that errors can name the line.
 #[derive(Debug)]
-pub struct Source {
+pub struct ConfigSource {
     path: PathBuf,
     text: String,
-    /// Whether [`Source::parse`] consults the file system to resolve relative paths.
+    /// Whether [`ConfigSource::parse`] consults the file system to resolve relative paths.
     resolves_paths: bool,
     /// Whether a section or top-level option is omitted if its environment variables cannot be expanded.
     is_optional: fn(&str) -> bool,
-    variables: Variables,
+    variables: VariableLookup,
 }
 
 /// Maximum size of a configuration file, in bytes.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-impl Source {
+impl ConfigSource {
     /// Reads the file at `path`.
     ///
     /// # Errors
@@ -45,33 +45,33 @@ impl Source {
                 path.display()
             ))
         })?;
-        Ok(Source { resolves_paths: true, ..Source::from_text(path, text) })
+        Ok(ConfigSource { resolves_paths: true, ..ConfigSource::from_text(path, text) })
     }
 
     /// Wraps in-memory `text`, using `path` in error messages. Relative paths are not resolved.
     #[doc(hidden)]
     pub fn from_text(path: &Path, text: String) -> Self {
-        let variables: Variables = |name| std::env::var(name);
-        Source { path: path.to_owned(), text, resolves_paths: false, is_optional: |_| false, variables }
+        let variables: VariableLookup = |name| std::env::var(name);
+        ConfigSource { path: path.to_owned(), text, resolves_paths: false, is_optional: |_| false, variables }
     }
 
     /// Disables path resolution, so that parsing leaves relative paths as they are written.
     #[doc(hidden)]
     pub fn without_resolving_paths(self) -> Self {
-        Source { resolves_paths: false, ..self }
+        ConfigSource { resolves_paths: false, ..self }
     }
 
     /// Prepares the file for a command that only contacts the node. Such a command need not have the
     /// environment variables of the node's bridges and alert destinations.
     #[doc(hidden)]
     pub fn for_admin_command(self) -> Self {
-        Source { is_optional: |name| ["alerts", "bridge", "email", "webhooks"].contains(&name), ..self }
+        ConfigSource { is_optional: |name| ["alerts", "bridge", "email", "webhooks"].contains(&name), ..self }
     }
 
     /// Prepares the file for a command that needs only the admin socket, which is in the data directory.
     #[doc(hidden)]
     pub fn for_admin_socket(self) -> Self {
-        Source { is_optional: |name| name != "data", ..self }
+        ConfigSource { is_optional: |name| name != "data", ..self }
     }
 
     /// Parses the file without validating it. Relative paths are resolved against the working
@@ -158,8 +158,8 @@ impl Source {
     }
 
     /// Expands environment variables in `file`, if enabled. Drops optional sections whose expansion fails.
-    fn expand(&self, file: &mut DeTable<'_>) -> Result<Expansions, Failure> {
-        let mut expansions = Expansions::default();
+    fn expand(&self, file: &mut DeTable<'_>) -> Result<VariableExpansions, Failure> {
+        let mut expansions = VariableExpansions::default();
         if !environment::is_enabled(file) {
             return Ok(expansions);
         }
@@ -307,12 +307,12 @@ fn suggestion(section: &str, name: &str) -> Option<(&'static str, &'static str)>
 
 #[cfg(test)]
 mod tests {
-    use super::{Config, InvalidOption, Source};
+    use super::{Config, ConfigSource, InvalidOption};
     use std::env::VarError;
     use std::path::Path;
 
-    fn source(text: &str) -> Source {
-        Source::from_text(Path::new("q.toml"), text.to_owned())
+    fn source(text: &str) -> ConfigSource {
+        ConfigSource::from_text(Path::new("q.toml"), text.to_owned())
     }
 
     fn rejection(text: &str) -> String {
@@ -373,7 +373,7 @@ mod tests {
     }
 
     /// A file that enables expansion in its first line, in an environment with a few variables.
-    fn expanding(text: &str) -> Source {
+    fn expanding(text: &str) -> ConfigSource {
         let variables = |name: &str| match name {
             "ONE" => Ok("1".to_owned()),
             "YES" => Ok("true".to_owned()),
@@ -383,7 +383,7 @@ mod tests {
             "BYTES" => Err(VarError::NotUnicode("hunter2".into())),
             _ => Err(VarError::NotPresent),
         };
-        Source { variables, ..source(&format!("environment.expand = true\n{text}")) }
+        ConfigSource { variables, ..source(&format!("environment.expand = true\n{text}")) }
     }
 
     #[test]

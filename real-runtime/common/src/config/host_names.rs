@@ -40,7 +40,7 @@ pub(super) struct InvalidValue {
     pub(super) reason: String,
 }
 
-type Value<'i> = Spanned<DeValue<'i>>;
+type SpannedValue<'i> = Spanned<DeValue<'i>>;
 
 impl HostNames {
     /// Extracts the host names from `table`. Non-string values are left for deserialization to
@@ -86,7 +86,7 @@ impl HostNames {
 }
 
 /// If `value` has a host name, returns that address and substitutes `0.0.0.0` with the same port.
-fn replace(key: &'static str, value: &mut Value<'_>) -> Result<Option<Address>, InvalidValue> {
+fn replace(key: &'static str, value: &mut SpannedValue<'_>) -> Result<Option<Address>, InvalidValue> {
     let name = named_address_in(key, value)?;
     if let Some(name) = &name {
         *value.get_mut() = DeValue::String(Cow::Owned(format!("0.0.0.0:{}", name.port())));
@@ -95,7 +95,7 @@ fn replace(key: &'static str, value: &mut Value<'_>) -> Result<Option<Address>, 
 }
 
 /// The address in `value`, if it has a host name instead of an IP address.
-fn named_address_in(key: &'static str, value: &Value<'_>) -> Result<Option<Address>, InvalidValue> {
+fn named_address_in(key: &'static str, value: &SpannedValue<'_>) -> Result<Option<Address>, InvalidValue> {
     let Some(text) = value.get_ref().as_str() else { return Ok(None) };
     match text.parse() {
         Ok(Address::Number(_)) => Ok(None),
@@ -108,11 +108,13 @@ fn named_address_in(key: &'static str, value: &Value<'_>) -> Result<Option<Addre
 
 #[cfg(test)]
 mod tests {
-    use crate::config::{Config, Source};
+    use crate::config::{Config, ConfigSource};
     use std::path::Path;
 
     fn read(text: &str) -> Result<Config, String> {
-        Source::from_text(Path::new("q.toml"), text.to_owned()).parse().map_err(|error| error.to_string())
+        ConfigSource::from_text(Path::new("q.toml"), text.to_owned())
+            .parse()
+            .map_err(|error| error.to_string())
     }
 
     #[test]

@@ -63,12 +63,12 @@ fn conflicts(one: &Address, other: &Address) -> bool {
 #[cfg(test)]
 mod tests {
     use super::{Config, check};
-    use crate::config::Source;
+    use crate::config::ConfigSource;
     use std::path::Path;
 
     fn rejection(text: &str) -> Option<(String, String)> {
         let config: Config =
-            Source::from_text(Path::new("q.toml"), text.to_owned()).parse().expect("well-formed");
+            ConfigSource::from_text(Path::new("q.toml"), text.to_owned()).parse().expect("well-formed");
         check(&config).err().map(|error| (error.key, error.sentence))
     }
 

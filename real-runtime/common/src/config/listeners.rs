@@ -4,8 +4,8 @@
 //! node-wide options. [`Listeners`] expands them and appends the `[[listener]]` tables.
 
 use super::Config;
-use super::sections::listener::{Authentication, ListenerOptions, LoginPolicy, Protocol};
-use super::sections::proxy::Network;
+use super::sections::listener::{AuthMethod, ListenerOptions, ListenerProtocol, LoginPolicy};
+use super::sections::proxy::IpNetwork;
 use super::sections::tls::TlsOptions;
 use crate::address::Address;
 use std::path::PathBuf;
@@ -23,7 +23,7 @@ pub enum ListenerSource {
 #[derive(Clone, Debug)]
 pub struct ListenerConfig {
     pub source: ListenerSource,
-    pub protocol: Protocol,
+    pub protocol: ListenerProtocol,
     pub addresses: Vec<Address>,
     /// Whether `addresses` are the default loopback addresses, of which the host may lack one.
     pub has_default_addresses: bool,
@@ -33,7 +33,7 @@ pub struct ListenerConfig {
     /// Whether the issuer of a client certificate needs a current CRL.
     pub requires_crl: bool,
     /// The peers that send a PROXY header.
-    pub proxies: Vec<Network>,
+    pub proxies: Vec<IpNetwork>,
     /// The `connections_max` of a `[[listener]]` table. 0 if there is no such limit.
     pub connections_max: u32,
 }
@@ -61,7 +61,8 @@ impl Listeners {
     }
 
     fn with_tables(config: &Config, tables: &[ListenerOptions]) -> Self {
-        let protocols = [Protocol::Mqtt, Protocol::Mqtts, Protocol::Ws, Protocol::Wss];
+        let protocols =
+            [ListenerProtocol::Mqtt, ListenerProtocol::Mqtts, ListenerProtocol::Ws, ListenerProtocol::Wss];
         let shorthand = protocols.map(|protocol| ListenerConfig::from_shorthand(config, protocol));
         let tables =
             (1..).zip(tables).map(|(number, table)| ListenerConfig::from_table(config, number, table));
@@ -96,24 +97,24 @@ impl Listeners {
 }
 
 impl ListenerConfig {
-    fn from_shorthand(config: &Config, protocol: Protocol) -> Self {
+    fn from_shorthand(config: &Config, protocol: ListenerProtocol) -> Self {
         let tls = config.tls.as_ref().filter(|_| protocol.is_encrypted());
         let (addresses, has_default_addresses) = match protocol {
-            Protocol::Mqtt => {
+            ListenerProtocol::Mqtt => {
                 let addresses = config.plaintext_addresses();
                 let is_default = addresses == Config::default().plaintext_addresses();
                 (addresses, is_default)
             }
-            Protocol::Mqtts => {
+            ListenerProtocol::Mqtts => {
                 tls.map(|tls| (tls.listen.clone(), tls.has_default_listen())).unwrap_or_default()
             }
-            Protocol::Ws => (config.websocket.listen.clone(), false),
-            Protocol::Wss => (config.websocket.listen_tls.clone(), false),
+            ListenerProtocol::Ws => (config.websocket.listen.clone(), false),
+            ListenerProtocol::Wss => (config.websocket.listen_tls.clone(), false),
         };
         let authentication = match tls.is_some_and(|tls| tls.client_ca.is_some()) {
-            false => Authentication::Password,
-            true if config.needs_certificates() => Authentication::Certificate,
-            true => Authentication::CertificateOrPassword,
+            false => AuthMethod::Password,
+            true if config.needs_certificates() => AuthMethod::Certificate,
+            true => AuthMethod::CertificateOrPassword,
         };
         ListenerConfig {
             source: ListenerSource::Shorthand,
@@ -153,10 +154,10 @@ impl ListenerConfig {
     pub(crate) fn key(&self) -> String {
         match (self.source, self.protocol) {
             (ListenerSource::Table(number), _) => format!("listener.{number}.listen"),
-            (ListenerSource::Shorthand, Protocol::Mqtt) => "listen".to_owned(),
-            (ListenerSource::Shorthand, Protocol::Mqtts) => "tls.listen".to_owned(),
-            (ListenerSource::Shorthand, Protocol::Ws) => "websocket.listen".to_owned(),
-            (ListenerSource::Shorthand, Protocol::Wss) => "websocket.listen_tls".to_owned(),
+            (ListenerSource::Shorthand, ListenerProtocol::Mqtt) => "listen".to_owned(),
+            (ListenerSource::Shorthand, ListenerProtocol::Mqtts) => "tls.listen".to_owned(),
+            (ListenerSource::Shorthand, ListenerProtocol::Ws) => "websocket.listen".to_owned(),
+            (ListenerSource::Shorthand, ListenerProtocol::Wss) => "websocket.listen_tls".to_owned(),
         }
     }
 

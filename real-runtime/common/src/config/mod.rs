@@ -2,7 +2,7 @@
 //!
 //! [`Config`] has a field for every option. Each option is declared once, with its description and
 //! its default; `quorate config` and `docs/reference/configuration.md` are generated from these
-//! declarations. [`Source`] reads the file, and its errors give file, line, key and remedy.
+//! declarations. [`ConfigSource`] reads the file, and its errors give file, line, key and remedy.
 //! [`Config::check`] rejects contradictory or unsafe values.
 
 mod acl;
@@ -33,8 +33,8 @@ pub use acl::{
 pub use acl::{AclAccess, AclAction, AclRule};
 pub use architecture::ArchitectureOption;
 pub use credentials::Credentials;
-pub use discovery::{Discovery, ParseDiscoveryError};
-pub use file::Source;
+pub use discovery::{DiscoveryMethod, ParseDiscoveryError};
+pub use file::ConfigSource;
 pub use host_names::MemberNames;
 pub use hostname_node_id::host_name;
 pub use invalid_option::InvalidOption;
@@ -47,13 +47,13 @@ pub use sections::backup::BackupSection;
 pub use sections::bridge::{BridgeOptions, bridge_configs, is_valid_name};
 pub use sections::cluster::{ClusterOptions, MemberOption};
 pub(crate) use sections::limits::deserialize as deserialize_limits;
-pub use sections::listener::{Authentication, ListenerOptions, LoginPolicy, Protocol};
+pub use sections::listener::{AuthMethod, ListenerOptions, ListenerProtocol, LoginPolicy};
 pub use sections::log::{AreaLevels, LOG_AREAS, LogFormat, LogLevel, LogOptions};
 pub use sections::monitoring::{MONITORING_PORT, MonitoringOptions};
 pub use sections::net::NetOptions;
-pub use sections::notifications::{EmailOptions, Encryption};
+pub use sections::notifications::{EmailOptions, SmtpEncryption};
 pub use sections::protection::{AdmissionLimits, ProtectionOptions};
-pub use sections::proxy::{Network, ParseNetworkError, ProxyOptions};
+pub use sections::proxy::{IpNetwork, ParseNetworkError, ProxyOptions};
 pub use sections::recovery::{REJOIN_ID_STEP, configured_id};
 pub use sections::storage::StorageOptions;
 pub use sections::tls::TlsOptions;
@@ -61,7 +61,7 @@ pub use sections::websocket::WebSocketOptions;
 
 use crate::address::Address;
 use broker_core::Durability;
-use broker_core::auth::ClientIds;
+use broker_core::auth::ClientIdPolicy;
 use broker_core::limits::Limits;
 use environment::EnvironmentOptions;
 use schema::section;
@@ -297,11 +297,11 @@ impl Config {
     }
 
     /// The policy for client identifiers.
-    pub fn client_ids(&self) -> ClientIds {
+    pub fn client_ids(&self) -> ClientIdPolicy {
         match &self.client_id_prefixes[..] {
-            _ if self.user_name_as_client_id => ClientIds::UserName,
-            [] => ClientIds::Any,
-            prefixes => ClientIds::Prefixed(prefixes.to_vec()),
+            _ if self.user_name_as_client_id => ClientIdPolicy::UserName,
+            [] => ClientIdPolicy::Any,
+            prefixes => ClientIdPolicy::Prefixed(prefixes.to_vec()),
         }
     }
 }

@@ -3,7 +3,7 @@
 use crate::config::ClusterOptions;
 use crate::error::Failure;
 use crate::noun::counted;
-use broker_core::membership::Directory;
+use broker_core::membership::ClusterMetadata;
 
 /// The default replica count of a large cluster, and also the number of nodes from which a cluster
 /// counts as large. More replicas would slow down every write.
@@ -45,9 +45,9 @@ pub fn choose(nodes: usize, requested: Option<u8>) -> Result<u8, Failure> {
 }
 
 /// Warns if `cluster.replicas` was edited in the expectation that this changes the cluster.
-pub fn warn_if_ignored(configured: u8, directory: &Directory) {
-    let (_, current) = directory.shape();
-    if configured != current && configured != directory.founding_replicas() {
+pub fn warn_if_ignored(configured: u8, metadata: &ClusterMetadata) {
+    let (_, current) = metadata.shape();
+    if configured != current && configured != metadata.founding_replicas() {
         tracing::warn!(
             name: "replicas_option_ignored", target: "peers",
             "`cluster.replicas = {configured}` applies only when a cluster is founded, and the last replica count \

@@ -6,20 +6,20 @@
 
 /// A type that holds one section of the file.
 pub(super) trait HasSection {
-    const SECTION: Section;
+    const SECTION: SectionDoc;
 }
 
 impl<T: HasSection> HasSection for Option<T> {
-    const SECTION: Section = T::SECTION;
+    const SECTION: SectionDoc = T::SECTION;
 }
 
 impl<T: HasSection> HasSection for Vec<T> {
-    const SECTION: Section = Section { is_repeated: true, ..T::SECTION };
+    const SECTION: SectionDoc = SectionDoc { is_repeated: true, ..T::SECTION };
 }
 
 /// The documentation of one section.
 #[derive(Debug)]
-pub(super) struct Section {
+pub(super) struct SectionDoc {
     /// The name of the TOML table. Empty for the top level of the file.
     pub(super) name: &'static str,
     /// The lines of the struct's doc comment.
@@ -126,7 +126,7 @@ macro_rules! section {
 
         $(impl $name {
             /// The named sections, in the order of their fields.
-            const SECTIONS: &[$crate::config::schema::Section] =
+            const SECTIONS: &[$crate::config::schema::SectionDoc] =
                 &[$(<$child_type as $crate::config::schema::HasSection>::SECTION),+];
 
             /// Serializes every named section, including those that `Serialize` omits.
@@ -139,9 +139,9 @@ macro_rules! section {
         })?
 
         impl $crate::config::schema::HasSection for $name {
-            const SECTION: $crate::config::schema::Section = {
-                use $crate::config::schema::{OptionDoc, Section, ShownValue};
-                Section {
+            const SECTION: $crate::config::schema::SectionDoc = {
+                use $crate::config::schema::{OptionDoc, SectionDoc, ShownValue};
+                SectionDoc {
                     name: $section,
                     doc: &[$($intro),+],
                     options: &[$(OptionDoc {
@@ -174,7 +174,7 @@ macro_rules! section {
     (@default $name:ident { $($field:ident,)+ }) => {};
 }
 
-/// The [`Section`] for a struct of another crate. Does not compile unless it lists exactly the
+/// The [`SectionDoc`] for a struct of another crate. Does not compile unless it lists exactly the
 /// fields of that struct.
 macro_rules! external_section {
     (
@@ -183,9 +183,9 @@ macro_rules! external_section {
         $(#[doc = $intro:literal])+
         $name:ident { $($(#[doc = $doc:literal])+ $field:ident,)+ }
     ) => {{
-        use $crate::config::schema::{OptionDoc, Section, ShownValue};
+        use $crate::config::schema::{OptionDoc, SectionDoc, ShownValue};
         const _: fn($name) = |$name { $($field: _),+ }| ();
-        Section {
+        SectionDoc {
             name: $section,
             doc: &[$($intro),+],
             options: &[$(OptionDoc { name: stringify!($field), doc: &[$($doc),+], shown: ShownValue::Default }),+],

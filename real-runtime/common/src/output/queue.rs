@@ -20,19 +20,19 @@ const WAIT_DIVISOR: u32 = 50;
 
 /// The sending end of a queue. Its thread runs until the process exits.
 pub struct LineQueue {
-    shared: Arc<Shared>,
+    shared: Arc<SharedLineQueue>,
     writer: ThreadId,
 }
 
-struct Shared {
+struct SharedLineQueue {
     sink: Box<dyn Fn(&str) + Send + Sync>,
-    state: Mutex<State>,
+    state: Mutex<QueueState>,
     line_queued: Condvar,
     line_written: Condvar,
 }
 
 #[derive(Default)]
-struct State {
+struct QueueState {
     lines: VecDeque<String>,
     bytes: usize,
     /// The sequence number of the newest line.
@@ -54,7 +54,7 @@ impl LineQueue {
     /// If the thread cannot be started.
     pub fn start(name: &str, sink: Box<dyn Fn(&str) + Send + Sync>, on_dropped: fn(u64)) -> io::Result<Self> {
         let (state, line_queued, line_written) = Default::default();
-        let shared = Arc::new(Shared { sink, state, line_queued, line_written });
+        let shared = Arc::new(SharedLineQueue { sink, state, line_queued, line_written });
         let for_writer = shared.clone();
         let writer =
             thread::Builder::new().name(name.to_owned()).spawn(move || for_writer.run(on_dropped))?;
@@ -98,7 +98,7 @@ impl LineQueue {
     }
 }
 
-impl Shared {
+impl SharedLineQueue {
     fn run(&self, on_dropped: fn(u64)) {
         let mut reported = 0;
         let mut state = self.lock();
@@ -123,21 +123,21 @@ impl Shared {
     /// Waits for the lines queued so far. Also returns whether `timeout` has expired.
     fn await_written<'a>(
         &self,
-        state: MutexGuard<'a, State>,
+        state: MutexGuard<'a, QueueState>,
         timeout: Duration,
-    ) -> (MutexGuard<'a, State>, bool) {
+    ) -> (MutexGuard<'a, QueueState>, bool) {
         let target = state.pushed;
         let waited = self.line_written.wait_timeout_while(state, timeout, |state| state.completed < target);
         let (state, result) = waited.unwrap_or_else(PoisonError::into_inner);
         (state, result.timed_out())
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, QueueState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
+impl QueueState {
     fn push(&mut self, line: &str) {
         if self.bytes + line.len() > QUEUED_BYTES_MAX {
             // Free half of the queue, or a slow reader would see a "lines dropped" report before every line.
@@ -166,7 +166,7 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, Instant, LineQueue, Mutex, QUEUED_BYTES_MAX, State, WAIT_MAX};
+    use super::{Duration, Instant, LineQueue, Mutex, QUEUED_BYTES_MAX, QueueState, WAIT_MAX};
     use std::sync::OnceLock;
     use std::sync::mpsc::channel;
 
@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn slow_sink_takes_two_percent_of_the_callers_time() {
-        let (mut state, start, mut total) = (State::default(), Instant::now(), Duration::ZERO);
+        let (mut state, start, mut total) = (QueueState::default(), Instant::now(), Duration::ZERO);
         for step in 0..=1_000 {
             let now = start + step * Duration::from_millis(100);
             let waited = state.wait_budget(now);

@@ -1,7 +1,7 @@
 //! The `connect` workload: clients that repeatedly connect and disconnect.
 
 use crate::client::BenchClient;
-use crate::run::Run;
+use crate::run::BenchRun;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -10,7 +10,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Repeatedly connects and disconnects as client `index`, until the benchmark run ends. Each
 /// connection consumes one send credit, which sets the pace.
-pub(crate) async fn storm(run: &Run, index: u32) {
+pub(crate) async fn storm(run: &BenchRun, index: u32) {
     for attempt in 0.. {
         let Some(sequence) = run.next_sequence(index).await else { return };
         let due = run.due(index, sequence);

@@ -7,7 +7,7 @@ mod subscriber;
 
 use crate::client::BenchClient;
 use crate::plan::Workload;
-use crate::run::Run;
+use crate::run::BenchRun;
 use std::io;
 use std::rc::Rc;
 use subscriber::Subscriber;
@@ -29,7 +29,7 @@ pub(crate) struct ClientTasks {
 
 impl ClientTasks {
     /// Connects all clients, subscribers first, and spawns their tasks.
-    pub(crate) async fn connect(run: &Rc<Run>) -> io::Result<Self> {
+    pub(crate) async fn connect(run: &Rc<BenchRun>) -> io::Result<Self> {
         let mut clients = ClientTasks::default();
         let plan = &run.plan;
         if plan.workload.only_connects() {
@@ -93,7 +93,7 @@ impl ClientTasks {
 }
 
 /// Deletes the run's persistent sessions, by connecting to every node with a clean session.
-pub(crate) async fn delete_sessions(run: &Rc<Run>) -> io::Result<()> {
+pub(crate) async fn delete_sessions(run: &Rc<BenchRun>) -> io::Result<()> {
     if !run.plan.is_durable {
         return Ok(());
     }
@@ -126,9 +126,9 @@ pub(crate) async fn delete_sessions(run: &Rc<Run>) -> io::Result<()> {
 /// Runs `task` for each index below `count` in concurrent batches, and returns the results in
 /// order.
 async fn run_batched<T: 'static>(
-    run: &Rc<Run>,
+    run: &Rc<BenchRun>,
     count: u32,
-    task: impl AsyncFn(Rc<Run>, u32) -> io::Result<T> + Copy + 'static,
+    task: impl AsyncFn(Rc<BenchRun>, u32) -> io::Result<T> + Copy + 'static,
 ) -> io::Result<Vec<T>> {
     let mut results = Vec::with_capacity(count as usize);
     for begin in (0..count).step_by(CONNECT_BATCH as usize) {

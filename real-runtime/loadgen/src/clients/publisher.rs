@@ -2,8 +2,8 @@
 
 use crate::client::BenchClient;
 use crate::plan::Workload;
-use crate::run::{Run, Stage};
-use crate::stamp::Stamp;
+use crate::run::{BenchRun, RunPhase};
+use crate::stamp::PayloadHeader;
 use broker_core::TopicName;
 use broker_core::codec::packet::{Ack, Publish, Will, WillProperties};
 use broker_core::codec::{Packet, QoS, ReasonCode};
@@ -20,7 +20,7 @@ const UNACKNOWLEDGED_MAX: usize = 1_000;
 const WRITE_BATCH_BYTES: usize = 64 << 10;
 
 struct Publisher<'a> {
-    run: &'a Run,
+    run: &'a BenchRun,
     topic: ByteString,
     client: BenchClient,
     last_id: u16,
@@ -29,7 +29,7 @@ struct Publisher<'a> {
 }
 
 /// Connects publisher `index`. The topics of its will and its subscription match no subscriber's filter.
-pub(crate) async fn connect(run: &Run, index: u32) -> io::Result<BenchClient> {
+pub(crate) async fn connect(run: &BenchRun, index: u32) -> io::Result<BenchClient> {
     let (endpoint, id) = (run.publisher_endpoint(index, 0), run.publisher_id(index));
     if run.plan.workload != Workload::WakeDurable {
         return BenchClient::connect(endpoint, id, true).await;
@@ -49,21 +49,21 @@ pub(crate) async fn connect(run: &Run, index: u32) -> io::Result<BenchClient> {
 }
 
 /// Publishes until the run ends and everything is acknowledged.
-pub(crate) async fn publish(run: &Run, index: u32, client: BenchClient) -> io::Result<()> {
+pub(crate) async fn publish(run: &BenchRun, index: u32, client: BenchClient) -> io::Result<()> {
     let mut publisher = Publisher::new(run, index, client);
     let credit = &run.credits[index as usize];
     let mut packets = Vec::new();
     loop {
         if credit.take_probe_request() && publisher.can_queue() {
-            publisher.queue(Stamp::probe(index));
+            publisher.queue(PayloadHeader::probe(index));
         }
-        let is_draining = run.stage() >= Stage::Draining;
+        let is_draining = run.stage() >= RunPhase::Draining;
         while !is_draining
             && publisher.can_queue()
             && let Some(sequence) = credit.next()
         {
             let due = run.due(index, sequence);
-            publisher.queue(Stamp { publisher: index, sequence, due });
+            publisher.queue(PayloadHeader { publisher: index, sequence, due });
         }
         if publisher.client.queued_bytes() > 0 {
             publisher.client.send().await?;
@@ -81,12 +81,16 @@ pub(crate) async fn publish(run: &Run, index: u32, client: BenchClient) -> io::R
 }
 
 /// Sends the probes through `client`, and then each message on a new connection, until the run ends.
-pub(crate) async fn publish_in_wake_cycles(run: &Run, index: u32, client: BenchClient) -> io::Result<()> {
+pub(crate) async fn publish_in_wake_cycles(
+    run: &BenchRun,
+    index: u32,
+    client: BenchClient,
+) -> io::Result<()> {
     let mut publisher = Publisher::new(run, index, client);
     let credit = &run.credits[index as usize];
-    while run.stage() == Stage::Probing {
+    while run.stage() == RunPhase::Probing {
         if credit.take_probe_request() {
-            publisher.publish_one(Stamp::probe(index)).await?;
+            publisher.publish_one(PayloadHeader::probe(index)).await?;
         } else {
             credit.changed().await;
         }
@@ -96,20 +100,20 @@ pub(crate) async fn publish_in_wake_cycles(run: &Run, index: u32, client: BenchC
         // Taken before connecting, so that the latency includes the login.
         let due = run.due(index, sequence);
         let mut publisher = Publisher::new(run, index, connect(run, index).await?);
-        publisher.publish_one(Stamp { publisher: index, sequence, due }).await?;
+        publisher.publish_one(PayloadHeader { publisher: index, sequence, due }).await?;
         publisher.client.disconnect().await?;
     }
     Ok(())
 }
 
 impl<'a> Publisher<'a> {
-    fn new(run: &'a Run, index: u32, client: BenchClient) -> Self {
+    fn new(run: &'a BenchRun, index: u32, client: BenchClient) -> Self {
         let topic = ByteString::from(run.topic(index));
         Publisher { run, topic, client, last_id: 0, unacknowledged: HashMap::new() }
     }
 
     /// Sends one message, and waits until it is acknowledged.
-    async fn publish_one(&mut self, stamp: Stamp) -> io::Result<()> {
+    async fn publish_one(&mut self, stamp: PayloadHeader) -> io::Result<()> {
         self.queue(stamp);
         let mut packets = Vec::new();
         loop {
@@ -128,7 +132,7 @@ impl<'a> Publisher<'a> {
         self.unacknowledged.len() < UNACKNOWLEDGED_MAX && self.client.queued_bytes() < WRITE_BATCH_BYTES
     }
 
-    fn queue(&mut self, stamp: Stamp) {
+    fn queue(&mut self, stamp: PayloadHeader) {
         let plan = &self.run.plan;
         let mut publish = Publish::new(self.topic.clone(), stamp.payload(plan.size));
         publish.qos = plan.qos;

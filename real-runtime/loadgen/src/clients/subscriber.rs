@@ -2,9 +2,9 @@
 
 use crate::client::BenchClient;
 use crate::plan::Workload;
-use crate::run::arrivals::Arrival;
-use crate::run::{Run, Stage};
-use crate::stamp::Stamp;
+use crate::run::arrivals::ArrivalOrder;
+use crate::run::{BenchRun, RunPhase};
+use crate::stamp::PayloadHeader;
 use broker_core::codec::packet::Publish;
 use futures_util::future::{Either, select};
 use quorate_node::mqtt_client;
@@ -21,7 +21,7 @@ const ONLINE_TIME: Duration = Duration::from_secs(2);
 const OFFLINE_TIME: Duration = Duration::from_millis(500);
 
 pub(crate) struct Subscriber<'a> {
-    run: &'a Run,
+    run: &'a BenchRun,
     index: u32,
     /// The highest sequence number received from each publisher.
     newest: HashMap<u32, u64>,
@@ -31,7 +31,7 @@ pub(crate) struct Subscriber<'a> {
 }
 
 impl<'a> Subscriber<'a> {
-    pub(crate) fn new(run: &'a Run, index: u32) -> Self {
+    pub(crate) fn new(run: &'a BenchRun, index: u32) -> Self {
         Subscriber {
             run,
             index,
@@ -43,7 +43,7 @@ impl<'a> Subscriber<'a> {
 
     /// Receives messages until the run is over, then disconnects.
     pub(crate) async fn receive_until_finished(mut self, mut client: BenchClient) -> io::Result<()> {
-        self.receive_until(&mut client, self.run.until(Stage::Finished)).await?;
+        self.receive_until(&mut client, self.run.until(RunPhase::Finished)).await?;
         client.disconnect().await
     }
 
@@ -51,14 +51,14 @@ impl<'a> Subscriber<'a> {
     /// session. The subscribers' disconnects are staggered.
     pub(crate) async fn run_with_reconnects(mut self, mut client: BenchClient) -> io::Result<()> {
         let run = self.run;
-        self.receive_until(&mut client, run.until(Stage::Publishing)).await?;
+        self.receive_until(&mut client, run.until(RunPhase::Publishing)).await?;
         let mut online = ONLINE_TIME * (self.index + 1) / run.plan.subscribers;
         for attempt in 1.. {
             let end = async {
-                select(pin!(sleep(online)), pin!(run.until(Stage::Draining))).await;
+                select(pin!(sleep(online)), pin!(run.until(RunPhase::Draining))).await;
             };
             self.receive_until(&mut client, end).await?;
-            if run.stage() != Stage::Publishing {
+            if run.stage() != RunPhase::Publishing {
                 break;
             }
             client.disconnect().await?;
@@ -107,8 +107,8 @@ impl<'a> Subscriber<'a> {
 
     fn record(&mut self, publish: &Publish, now: u64) -> io::Result<()> {
         let run = self.run;
-        let stamp = Stamp::of(&publish.payload).filter(|stamp| stamp.publisher < run.plan.publishers);
-        let Some(Stamp { publisher, sequence, due }) = stamp else {
+        let stamp = PayloadHeader::of(&publish.payload).filter(|stamp| stamp.publisher < run.plan.publishers);
+        let Some(PayloadHeader { publisher, sequence, due }) = stamp else {
             return Err(io::Error::other(format!(
                 "received a message on {} that this run did not publish",
                 publish.topic
@@ -123,14 +123,14 @@ impl<'a> Subscriber<'a> {
                 new.insert(Default::default())
             }
         };
-        if stamp.is_some_and(Stamp::is_probe) {
+        if stamp.is_some_and(PayloadHeader::is_probe) {
             return Ok(());
         }
         let mut stats = run.stats.borrow_mut();
         let arrival = arrivals.record(sequence);
         let newest = self.newest.entry(publisher).or_default();
         match arrival {
-            Arrival::Duplicate => {
+            ArrivalOrder::Duplicate => {
                 stats.duplicates += 1;
                 return Ok(());
             }
@@ -143,7 +143,7 @@ impl<'a> Subscriber<'a> {
         // be in flight to another member.
         let settled = match arrival {
             _ if is_shared => 1,
-            Arrival::Next(advanced) => advanced,
+            ArrivalOrder::Next(advanced) => advanced,
             _ => 0,
         };
         run.settle(publisher, settled);

@@ -2,9 +2,9 @@
 
 use super::table::{self, grouped};
 use crate::plan::Workload;
-use crate::results::Comparison;
+use crate::results::BrokerComparison;
 use crate::run::stats::histogram;
-use quorate_common::chart::{Axis, Medium, Panel, Point, Series, Shape, svg};
+use quorate_common::chart::{Axis, DisplayMedium, Panel, Point, Series, SeriesShape, svg};
 use quorate_common::svg::escape;
 
 /// The highest percentile in the latency chart, as a number of nines (4 is 99.99%).
@@ -34,7 +34,7 @@ svg { width: 100%; margin-top: 1rem; overflow: visible; }
 ";
 
 /// A page with a table and two charts for each workload.
-pub(crate) fn html(comparisons: &[Comparison]) -> String {
+pub(crate) fn html(comparisons: &[BrokerComparison]) -> String {
     let mut out = format!(
         "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n<meta name=\"viewport\" \
          content=\"width=device-width\">\n<title>quorate bench</title>\n<style>\n{STYLE}</style>\n<h1>quorate \
@@ -43,13 +43,13 @@ pub(crate) fn html(comparisons: &[Comparison]) -> String {
     for comparison in comparisons {
         out += &format!("<h2>{}</h2>\n", escape(&comparison.plan.to_string()));
         out += &rows(comparison);
-        out += &svg(&[latencies(comparison)], "", Medium::Html);
-        out += &svg(&[throughput(comparison)], "", Medium::Html);
+        out += &svg(&[latencies(comparison)], "", DisplayMedium::Html);
+        out += &svg(&[throughput(comparison)], "", DisplayMedium::Html);
     }
     out
 }
 
-fn rows(comparison: &Comparison) -> String {
+fn rows(comparison: &BrokerComparison) -> String {
     let mut out = "<table>\n".to_owned();
     for (number, line) in table::lines(comparison).into_iter().enumerate() {
         let kind = if number == 0 { "th" } else { "td" };
@@ -64,7 +64,7 @@ fn rows(comparison: &Comparison) -> String {
 }
 
 /// The chart of latency by percentile. Both axes are logarithmic.
-fn latencies(comparison: &Comparison) -> Panel {
+fn latencies(comparison: &BrokerComparison) -> Panel {
     let lines = comparison.brokers.iter().enumerate().map(|(broker, (name, rounds))| {
         let mut merged = histogram();
         for results in rounds {
@@ -82,7 +82,7 @@ fn latencies(comparison: &Comparison) -> Panel {
     let names = ["0 %", "90 %", "99 %", "99.9 %", "99.99 %"];
     let ticks = (0..).zip(names).map(|(nines, name)| (f64::from(nines), name.to_owned())).collect();
     let x = Axis { label: "percentile".to_owned(), min: 0.0, max: f64::from(NINES), ticks };
-    Panel { title: "latency".to_owned(), x, y, shape: Shape::Lines, series: lines, event: None }
+    Panel { title: "latency".to_owned(), x, y, shape: SeriesShape::Lines, series: lines, event: None }
 }
 
 /// A data series in the style of the broker with the index `broker`.
@@ -101,7 +101,7 @@ fn latency_label(power: i32) -> String {
     format!("{} {unit}", 10_f64.powi(power - unit_power))
 }
 
-fn throughput(comparison: &Comparison) -> Panel {
+fn throughput(comparison: &BrokerComparison) -> Panel {
     let lines = comparison.brokers.iter().enumerate().flat_map(|(broker, (name, rounds))| {
         rounds.iter().map(move |results| {
             // Extend the first interval back to time 0.
@@ -122,7 +122,7 @@ fn throughput(comparison: &Comparison) -> Panel {
             ((at * 10.0).round() / 10.0).to_string()
         }),
         y: Axis::from_zero("", max, |at| grouped(at as u64)),
-        shape: Shape::Lines,
+        shape: SeriesShape::Lines,
         series: lines,
         event: None,
     }

@@ -1,7 +1,7 @@
 //! Renders benchmark results as JSON, for scripts.
 
-use crate::plan::Speed;
-use crate::results::Comparison;
+use crate::plan::PublishRate;
+use crate::results::BrokerComparison;
 use crate::results::RunResults;
 use serde::Serialize;
 
@@ -25,17 +25,17 @@ struct BrokerReport<'a> {
 }
 
 /// Renders a JSON array of workloads, each with the results per broker and round.
-pub(crate) fn text(comparisons: &[Comparison]) -> serde_json::Result<String> {
+pub(crate) fn text(comparisons: &[BrokerComparison]) -> serde_json::Result<String> {
     let reports: Vec<WorkloadReport<'_>> = comparisons.iter().map(WorkloadReport::from).collect();
     serde_json::to_string_pretty(&reports).map(|text| text + "\n")
 }
 
-impl<'a> From<&'a Comparison> for WorkloadReport<'a> {
-    fn from(comparison: &'a Comparison) -> Self {
+impl<'a> From<&'a BrokerComparison> for WorkloadReport<'a> {
+    fn from(comparison: &'a BrokerComparison) -> Self {
         let plan = &comparison.plan;
         let (rate, window) = match plan.speed {
-            Speed::Rate(rate) => (Some(rate), None),
-            Speed::Window(window) => (None, Some(window)),
+            PublishRate::Rate(rate) => (Some(rate), None),
+            PublishRate::Window(window) => (None, Some(window)),
         };
         let brokers = comparison.brokers.iter();
         WorkloadReport {

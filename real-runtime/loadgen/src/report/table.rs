@@ -1,7 +1,7 @@
 //! Renders benchmark results as text tables.
 
-use crate::plan::{Speed, Workload};
-use crate::results::Comparison;
+use crate::plan::{PublishRate, Workload};
+use crate::results::BrokerComparison;
 use crate::results::{Percentiles, RunResults};
 use quorate_common::table::{Column, Table};
 
@@ -9,17 +9,17 @@ use quorate_common::table::{Column, Table};
 const BUSY_PERCENT: f64 = 80.0;
 
 /// A table row: its title, and one cell per broker.
-pub(crate) struct Row {
+pub(crate) struct TableRow {
     pub(crate) title: &'static str,
     pub(crate) cells: Vec<String>,
 }
 
 /// A table for each workload.
-pub(crate) fn text(comparisons: &[Comparison]) -> String {
+pub(crate) fn text(comparisons: &[BrokerComparison]) -> String {
     comparisons.iter().map(table).collect::<Vec<_>>().join("\n")
 }
 
-fn table(comparison: &Comparison) -> String {
+fn table(comparison: &BrokerComparison) -> String {
     let mut out = format!("{}\n\n", comparison.plan);
     let rows =
         lines(comparison).into_iter().map(|row| std::iter::once(row.title.to_owned()).chain(row.cells));
@@ -31,9 +31,9 @@ fn table(comparison: &Comparison) -> String {
 }
 
 /// The table rows: a header with the broker names, then one row per metric.
-pub(crate) fn lines(comparison: &Comparison) -> Vec<Row> {
+pub(crate) fn lines(comparison: &BrokerComparison) -> Vec<TableRow> {
     let connects = comparison.plan.workload.only_connects();
-    let line = |title: &'static str, cell: &dyn Fn(&[RunResults]) -> String| Row {
+    let line = |title: &'static str, cell: &dyn Fn(&[RunResults]) -> String| TableRow {
         title,
         cells: comparison.brokers.iter().map(|(_, rounds)| cell(rounds)).collect(),
     };
@@ -46,7 +46,7 @@ pub(crate) fn lines(comparison: &Comparison) -> Vec<Row> {
     let rate = if connects { "connections per second" } else { "messages per second" };
     let names = comparison.brokers.iter().map(|(name, _)| name.clone()).collect();
     let mut lines = vec![
-        Row { title: "", cells: names },
+        TableRow { title: "", cells: names },
         line(rate, &|rounds| {
             median_and_range(rounds, |results| Some(results.per_second), &|rate| grouped(rate as u64))
         }),
@@ -76,7 +76,7 @@ pub(crate) fn lines(comparison: &Comparison) -> Vec<Row> {
         lines.push(count("duplicated", |results| results.duplicates));
         lines.push(count("reordered", |results| results.reordered));
     }
-    if matches!(comparison.plan.speed, Speed::Rate(_)) {
+    if matches!(comparison.plan.speed, PublishRate::Rate(_)) {
         lines.push(count("not sent in time", |results| results.unsent));
     }
     if comparison.plan.workload == Workload::Persistent {
@@ -99,14 +99,14 @@ pub(crate) fn lines(comparison: &Comparison) -> Vec<Row> {
 }
 
 /// Caveats that affect how the results should be interpreted.
-pub(crate) fn notes(comparison: &Comparison) -> Vec<String> {
+pub(crate) fn notes(comparison: &BrokerComparison) -> Vec<String> {
     let of = |(name, rounds): &(String, Vec<RunResults>)| {
         notes_of(comparison, rounds).into_iter().map(|note| format!("{name}: {note}")).collect::<Vec<_>>()
     };
     comparison.brokers.iter().flat_map(of).collect()
 }
 
-fn notes_of(comparison: &Comparison, rounds: &[RunResults]) -> Vec<String> {
+fn notes_of(comparison: &BrokerComparison, rounds: &[RunResults]) -> Vec<String> {
     let mut notes = Vec::new();
     let planned_s = comparison.plan.time.as_secs_f64();
     let short = rounds.iter().map(|results| results.seconds).find(|seconds| *seconds < planned_s);
@@ -117,7 +117,7 @@ fn notes_of(comparison: &Comparison, rounds: &[RunResults]) -> Vec<String> {
             "the load generator used {busy:.0} % of its core, so the broker may be faster than measured"
         ));
     }
-    if let Speed::Rate(rate) = comparison.plan.speed
+    if let PublishRate::Rate(rate) = comparison.plan.speed
         && rounds.iter().any(|results| results.unsent > 0)
     {
         notes.push(format!(

@@ -7,7 +7,7 @@ const GAPS_MAX: usize = 1_000;
 
 /// The sequence numbers that one subscriber, or one shared subscription group, has received.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Arrivals {
+pub(crate) struct SequenceTracker {
     /// The highest received sequence number plus one.
     next: u64,
     /// The missing ranges below `next`, as a map from start (inclusive) to end (exclusive).
@@ -19,7 +19,7 @@ pub(crate) struct Arrivals {
 
 /// How a message relates to the messages received before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Arrival {
+pub(crate) enum ArrivalOrder {
     /// The message has the highest sequence number so far. Holds the number of skipped sequence
     /// numbers plus one.
     Next(u64),
@@ -29,9 +29,9 @@ pub(crate) enum Arrival {
     Duplicate,
 }
 
-impl Arrivals {
+impl SequenceTracker {
     /// Records a received sequence number.
-    pub(crate) fn record(&mut self, sequence: u64) -> Arrival {
+    pub(crate) fn record(&mut self, sequence: u64) -> ArrivalOrder {
         if sequence >= self.next {
             let advanced = sequence + 1 - self.next;
             if advanced > 1 {
@@ -43,7 +43,7 @@ impl Arrivals {
                 }
             }
             self.next = sequence + 1;
-            return Arrival::Next(advanced);
+            return ArrivalOrder::Next(advanced);
         }
         match self.gaps.range(..=sequence).next_back() {
             Some((&begin, &end)) if sequence < end => {
@@ -54,9 +54,9 @@ impl Arrivals {
                 if sequence + 1 < end {
                     self.gaps.insert(sequence + 1, end);
                 }
-                Arrival::Late
+                ArrivalOrder::Late
             }
-            _ => Arrival::Duplicate,
+            _ => ArrivalOrder::Duplicate,
         }
     }
 
@@ -69,10 +69,10 @@ impl Arrivals {
 
 #[cfg(test)]
 mod tests {
-    use super::{Arrival, Arrivals, GAPS_MAX};
+    use super::{ArrivalOrder, GAPS_MAX, SequenceTracker};
 
-    fn record(numbers: &[u64]) -> (Arrivals, Vec<Arrival>) {
-        let mut arrivals = Arrivals::default();
+    fn record(numbers: &[u64]) -> (SequenceTracker, Vec<ArrivalOrder>) {
+        let mut arrivals = SequenceTracker::default();
         let outcomes = numbers.iter().map(|number| arrivals.record(*number)).collect();
         (arrivals, outcomes)
     }
@@ -80,19 +80,22 @@ mod tests {
     #[test]
     fn in_order_messages_leave_no_gaps() {
         let (arrivals, outcomes) = record(&[0, 1, 2]);
-        assert_eq!(outcomes, [Arrival::Next(1); 3]);
+        assert_eq!(outcomes, [ArrivalOrder::Next(1); 3]);
         assert_eq!((arrivals.lost(3), arrivals.lost(5)), (0, 2));
     }
 
     #[test]
     fn gap_counts_as_lost_until_filled_in_any_order() {
         let (arrivals, outcomes) = record(&[0, 6, 3, 1, 5, 3, 6]);
-        let (late, duplicate) = (Arrival::Late, Arrival::Duplicate);
-        assert_eq!(outcomes, [Arrival::Next(1), Arrival::Next(6), late, late, late, duplicate, duplicate]);
+        let (late, duplicate) = (ArrivalOrder::Late, ArrivalOrder::Duplicate);
+        assert_eq!(
+            outcomes,
+            [ArrivalOrder::Next(1), ArrivalOrder::Next(6), late, late, late, duplicate, duplicate]
+        );
         // Sequence numbers 2 and 4 have not arrived.
         assert_eq!(arrivals.lost(7), 2);
         let (arrivals, _) = record(&[0, 6, 3, 1, 5, 4, 2]);
-        assert_eq!(arrivals, Arrivals { next: 7, ..Arrivals::default() });
+        assert_eq!(arrivals, SequenceTracker { next: 7, ..SequenceTracker::default() });
     }
 
     #[test]

@@ -5,9 +5,9 @@ pub(crate) mod send_credit;
 pub(crate) mod stats;
 
 use crate::endpoint::Endpoint;
-use crate::plan::{Plan, Speed, Workload};
+use crate::plan::{LoadPlan, PublishRate, Workload};
 use crate::schedule_timer::nanos;
-use arrivals::Arrivals;
+use arrivals::SequenceTracker;
 use send_credit::SendCredit;
 use stats::RunStats;
 use std::cell::{Cell, RefCell};
@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 /// The phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Stage {
+pub(crate) enum RunPhase {
     /// Probe messages verify that every publisher reaches its subscribers.
     Probing,
     /// The warm-up and the measurement.
@@ -34,12 +34,12 @@ pub(crate) enum Stage {
 
 /// The sequence numbers that a subscriber or shared subscription group has received, by publisher.
 /// A publisher has no entry until its first message arrives.
-pub(crate) type Received = Rc<RefCell<HashMap<u32, Arrivals>>>;
+pub(crate) type ReceivedSequences = Rc<RefCell<HashMap<u32, SequenceTracker>>>;
 
 /// The state shared by all clients during one benchmark run against a broker or cluster.
 #[derive(Debug)]
-pub(crate) struct Run {
-    pub(crate) plan: Plan,
+pub(crate) struct BenchRun {
+    pub(crate) plan: LoadPlan,
     /// The endpoints: one per cluster node, or one for a single broker.
     pub(crate) endpoints: Vec<Endpoint>,
     /// The prefix of this run's topics.
@@ -55,22 +55,22 @@ pub(crate) struct Run {
     pub(crate) credits: Vec<SendCredit>,
     /// The sequence numbers that each subscriber has received. The members of a shared subscription
     /// share a single entry.
-    pub(crate) received: Vec<Received>,
+    pub(crate) received: Vec<ReceivedSequences>,
     /// The number of publisher-subscriber pairs that have not had a delivery yet.
     pub(crate) unconfirmed_streams: Cell<u64>,
     pub(crate) stats: RefCell<RunStats>,
-    stage: watch::Sender<Stage>,
+    stage: watch::Sender<RunPhase>,
 }
 
-impl Run {
+impl BenchRun {
     /// Creates a run whose topics are under `prefix` and end in a random level, to keep runs apart.
     ///
     /// # Errors
     /// If the OS random number generator fails.
-    pub(crate) fn new(plan: &Plan, endpoints: Vec<Endpoint>, prefix: &str) -> io::Result<Self> {
+    pub(crate) fn new(plan: &LoadPlan, endpoints: Vec<Endpoint>, prefix: &str) -> io::Result<Self> {
         let number = getrandom::u32().map_err(io::Error::other)?;
         let groups = if plan.workload == Workload::Shared { 1 } else { plan.subscribers };
-        Ok(Run {
+        Ok(BenchRun {
             plan: plan.clone(),
             endpoints,
             prefix: prefix.to_owned(),
@@ -79,10 +79,10 @@ impl Run {
             started: Instant::now(),
             publishing_since: Cell::new(0),
             credits: (0..plan.publishers).map(|_| SendCredit::default()).collect(),
-            received: (0..groups).map(|_| Received::default()).collect(),
+            received: (0..groups).map(|_| ReceivedSequences::default()).collect(),
             unconfirmed_streams: Cell::new(plan.streams()),
             stats: RefCell::default(),
-            stage: watch::Sender::new(Stage::Probing),
+            stage: watch::Sender::new(RunPhase::Probing),
         })
     }
 
@@ -93,11 +93,11 @@ impl Run {
 
     /// Enters the `Publishing` stage, and schedules the measurement window to follow the warm-up.
     pub(crate) fn start_publishing(&self) {
-        let (now, Plan { warm_up, time, .. }) = (self.now(), &self.plan);
+        let (now, LoadPlan { warm_up, time, .. }) = (self.now(), &self.plan);
         self.publishing_since.set(now);
         let begin = now + nanos(*warm_up);
         self.stats.borrow_mut().window = begin..begin + nanos(*time);
-        self.enter(Stage::Publishing);
+        self.enter(RunPhase::Publishing);
     }
 
     /// The scheduled send time of the run's first message.
@@ -113,18 +113,18 @@ impl Run {
         }
     }
 
-    pub(crate) fn stage(&self) -> Stage {
+    pub(crate) fn stage(&self) -> RunPhase {
         *self.stage.borrow()
     }
 
     /// Enters `stage` and wakes the tasks that wait for it.
-    pub(crate) fn enter(&self, stage: Stage) {
+    pub(crate) fn enter(&self, stage: RunPhase) {
         self.stage.send_replace(stage);
         self.credits.iter().for_each(SendCredit::wake);
     }
 
     /// Waits until the run is in `stage`, or beyond it.
-    pub(crate) async fn until(&self, stage: Stage) {
+    pub(crate) async fn until(&self, stage: RunPhase) {
         let mut stages = self.stage.subscribe();
         // This cannot fail, because `self` owns the sender.
         let _ = stages.wait_for(|now| *now >= stage).await;
@@ -134,7 +134,7 @@ impl Run {
     /// publishing has ended.
     pub(crate) async fn next_sequence(&self, index: u32) -> Option<u64> {
         let credit = &self.credits[index as usize];
-        while self.stage() < Stage::Draining {
+        while self.stage() < RunPhase::Draining {
             match credit.next() {
                 Some(sequence) => return Some(sequence),
                 None => credit.changed().await,
@@ -214,8 +214,8 @@ impl Run {
     /// Grants publisher `index` send credit for `copies` deliveries that arrived or are presumed
     /// lost. Applies only in a closed loop, where deliveries set the pace instead of a fixed rate.
     pub(crate) fn settle(&self, index: u32, copies: u64) {
-        if matches!(self.plan.speed, Speed::Window(_))
-            && self.stage() == Stage::Publishing
+        if matches!(self.plan.speed, PublishRate::Window(_))
+            && self.stage() == RunPhase::Publishing
             && let Some(credit) = self.credits.get(index as usize)
         {
             credit.settle(copies, self.plan.copies());

@@ -35,12 +35,12 @@ pub(crate) struct RunStats {
     pub(crate) failure: Option<String>,
     /// The latencies in the current interval of the window.
     current: Histogram<u64>,
-    pub(crate) intervals: Vec<Interval>,
+    pub(crate) intervals: Vec<IntervalStats>,
 }
 
 /// The results for one interval of the measurement window.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub(crate) struct Interval {
+pub(crate) struct IntervalStats {
     /// The end of the interval, in seconds since the start of the window.
     pub(crate) at_s: f64,
     /// Deliveries per second.
@@ -101,7 +101,7 @@ impl RunStats {
 
     /// Closes the current interval, which lasted `length` and ends at `now`.
     pub(crate) fn close_interval(&mut self, now: u64, length: Duration) {
-        self.intervals.push(Interval {
+        self.intervals.push(IntervalStats {
             at_s: Duration::from_nanos(now.saturating_sub(self.window.start)).as_secs_f64(),
             per_second: self.current.len() as f64 / length.as_secs_f64(),
             p50_us: self.current.value_at_quantile(0.5),

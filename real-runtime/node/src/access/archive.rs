@@ -1,6 +1,6 @@
 //! The replicated policy of the archive.
 
-use super::Entry;
+use super::SettingUpdate;
 use super::stored::{decode, encode};
 use broker_core::ids::NodeId;
 use broker_core::internal::admin::Settings;
@@ -20,7 +20,7 @@ pub fn policy_in(entries: &[(String, Bytes)]) -> Option<ArchivePolicy> {
     decode(KEY, &entries.iter().find(|(key, _)| key == KEY)?.1)
 }
 
-pub fn entry(policy: &ArchivePolicy) -> Entry {
+pub fn entry(policy: &ArchivePolicy) -> SettingUpdate {
     (KEY.to_owned(), Some(encode(policy)))
 }
 
@@ -30,13 +30,13 @@ pub fn is_stopped(settings: &Settings, node: NodeId) -> bool {
 }
 
 /// The entry that sets [`is_stopped`].
-pub fn stopped_entry(node: NodeId, is_stopped: bool) -> Entry {
+pub fn stopped_entry(node: NodeId, is_stopped: bool) -> SettingUpdate {
     (format!("{ARCHIVE_STOPPED_PREFIX}{node}"), is_stopped.then(|| encode(&true)))
 }
 
 /// The entry that restores a backup's policy. A target that has an archive keeps its data set, and gains the
 /// backup's filters, retentions and deletions.
-pub(super) fn restored(settings: &Settings, backup: &Bytes) -> Option<Entry> {
+pub(super) fn restored(settings: &Settings, backup: &Bytes) -> Option<SettingUpdate> {
     let backup: ArchivePolicy = decode(KEY, backup)?;
     let Some(mut policy) = policy(settings).filter(|own| own.id != backup.id) else {
         return settings.get(KEY).is_none().then(|| entry(&backup));

@@ -1,9 +1,9 @@
 //! Bans by client identifier, user name or IP network.
 
-use super::Entry;
+use super::SettingUpdate;
 use super::stored::{decode, encode};
 use broker_core::internal::admin::Settings;
-use quorate_common::config::Network;
+use quorate_common::config::IpNetwork;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,10 +12,10 @@ pub(crate) const PREFIX: &str = "ban/";
 
 /// The clients that a ban applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Target {
+pub enum BannedClients {
     Client(String),
     User(String),
-    Address(Network),
+    Address(IpNetwork),
 }
 
 /// The stored details of a ban.
@@ -26,21 +26,21 @@ pub struct Ban {
     pub reason: Option<String>,
 }
 
-impl Target {
+impl BannedClients {
     /// The key of this target's ban.
     pub(crate) fn key(&self) -> String {
         match self {
-            Target::Client(client) => format!("{PREFIX}client/{client}"),
-            Target::User(user) => format!("{PREFIX}user/{user}"),
-            Target::Address(network) => format!("{PREFIX}address/{network}"),
+            BannedClients::Client(client) => format!("{PREFIX}client/{client}"),
+            BannedClients::User(user) => format!("{PREFIX}user/{user}"),
+            BannedClients::Address(network) => format!("{PREFIX}address/{network}"),
         }
     }
 
     fn from_key(key: &str) -> Option<Self> {
         match key.strip_prefix(PREFIX)?.split_once('/')? {
-            ("client", client) => Some(Target::Client(client.to_owned())),
-            ("user", user) => Some(Target::User(user.to_owned())),
-            ("address", network) => network.parse().ok().map(Target::Address),
+            ("client", client) => Some(BannedClients::Client(client.to_owned())),
+            ("user", user) => Some(BannedClients::User(user.to_owned())),
+            ("address", network) => network.parse().ok().map(BannedClients::Address),
             _ => None,
         }
     }
@@ -53,14 +53,19 @@ impl Ban {
 }
 
 /// All stored bans, including expired ones.
-pub fn all(settings: &Settings) -> impl Iterator<Item = (Target, Ban)> {
-    settings
-        .with_prefix(PREFIX)
-        .filter_map(|(key, value)| Some((Target::from_key(key)?, decode(key, value).unwrap_or_default())))
+pub fn all(settings: &Settings) -> impl Iterator<Item = (BannedClients, Ban)> {
+    settings.with_prefix(PREFIX).filter_map(|(key, value)| {
+        Some((BannedClients::from_key(key)?, decode(key, value).unwrap_or_default()))
+    })
 }
 
 /// The entries that set or remove the ban of `target`, and remove all expired bans.
-pub fn set(settings: &Settings, target: &Target, ban: Option<&Ban>, now_ms: u64) -> Vec<Entry> {
+pub fn set(
+    settings: &Settings,
+    target: &BannedClients,
+    ban: Option<&Ban>,
+    now_ms: u64,
+) -> Vec<SettingUpdate> {
     let expired = all(settings).filter(|(other, ban)| other != target && !ban.is_active(now_ms));
     expired.map(|(other, _)| (other.key(), None)).chain([(target.key(), ban.map(encode))]).collect()
 }
@@ -70,7 +75,7 @@ pub fn set(settings: &Settings, target: &Target, ban: Option<&Ban>, now_ms: u64)
 pub struct BanIndex {
     clients: BTreeMap<String, Ban>,
     users: BTreeMap<String, Ban>,
-    networks: Vec<(Network, Ban)>,
+    networks: Vec<(IpNetwork, Ban)>,
 }
 
 impl BanIndex {
@@ -78,9 +83,9 @@ impl BanIndex {
         let mut index = BanIndex::default();
         for (target, ban) in all(settings) {
             match target {
-                Target::Client(client) => drop(index.clients.insert(client, ban)),
-                Target::User(user) => drop(index.users.insert(user, ban)),
-                Target::Address(network) => index.networks.push((network, ban)),
+                BannedClients::Client(client) => drop(index.clients.insert(client, ban)),
+                BannedClients::User(user) => drop(index.users.insert(user, ban)),
+                BannedClients::Address(network) => index.networks.push((network, ban)),
             }
         }
         index

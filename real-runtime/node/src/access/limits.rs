@@ -1,7 +1,7 @@
 //! The `[protection]` options that can change at run time. A replicated value overrides the
 //! configuration file of every member.
 
-use super::Entry;
+use super::SettingUpdate;
 use super::stored::{decode, encode};
 use broker_core::internal::admin::Settings;
 use quorate_common::config::ProtectionOptions;
@@ -40,7 +40,7 @@ impl Limit {
     }
 
     /// The entry that sets or removes the replicated value.
-    pub fn set(self, value: Option<u32>) -> Entry {
+    pub fn set(self, value: Option<u32>) -> SettingUpdate {
         (self.key(), value.as_ref().map(encode))
     }
 

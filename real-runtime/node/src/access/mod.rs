@@ -15,7 +15,7 @@ mod stored;
 pub mod transfer;
 pub mod users;
 
-pub use stored::Entry;
+pub use stored::SettingUpdate;
 
 use crate::auth::Passwords;
 use quorate_common::config::AclRule;

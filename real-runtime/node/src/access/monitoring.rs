@@ -1,6 +1,6 @@
 //! The replicated silence rules, and the switch for the presence topics.
 
-use super::Entry;
+use super::SettingUpdate;
 use super::stored::{decode, encode};
 use broker_core::TopicFilter;
 use broker_core::internal::activity::SilenceRule;
@@ -34,7 +34,7 @@ pub fn decode_rule(key: &str, value: &[u8]) -> Option<SilenceRule> {
 }
 
 /// The entry that sets or removes the rule for `filter`.
-pub fn silence_entry(filter: &TopicFilter, rule: Option<&SilenceRule>) -> Entry {
+pub fn silence_entry(filter: &TopicFilter, rule: Option<&SilenceRule>) -> SettingUpdate {
     let stored = rule.map(|rule| StoredSilenceRule {
         after_s: rule.after_ms / 1_000,
         since_ms: rule.since_ms,
@@ -47,6 +47,6 @@ pub fn has_presence_topics(settings: &Settings) -> bool {
     settings.get(PRESENCE_KEY).is_some()
 }
 
-pub fn presence_entry(is_enabled: bool) -> Entry {
+pub fn presence_entry(is_enabled: bool) -> SettingUpdate {
     (PRESENCE_KEY.to_owned(), is_enabled.then(|| encode(&true)))
 }

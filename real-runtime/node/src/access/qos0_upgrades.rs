@@ -1,6 +1,6 @@
 //! The replicated topic filters that extend `messages.upgrade_qos0`.
 
-use super::Entry;
+use super::SettingUpdate;
 use super::stored::encode;
 use broker_core::TopicFilter;
 use broker_core::internal::admin::Settings;
@@ -13,6 +13,6 @@ pub fn filters(settings: &Settings) -> Vec<TopicFilter> {
 }
 
 /// The entry that adds or removes `filter`.
-pub fn entry(filter: &TopicFilter, is_upgraded: bool) -> Entry {
+pub fn entry(filter: &TopicFilter, is_upgraded: bool) -> SettingUpdate {
     (format!("{PREFIX}{}", filter.as_str()), is_upgraded.then(|| encode(&true)))
 }

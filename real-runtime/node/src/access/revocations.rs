@@ -1,7 +1,7 @@
 //! Replicated certificate revocations. A revocation names the certificate's public key, so it also
 //! covers renewals, which keep the key.
 
-use super::Entry;
+use super::SettingUpdate;
 use super::stored::{decode, encode};
 use broker_core::internal::admin::Settings;
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ pub fn all(settings: &Settings) -> impl Iterator<Item = (&str, Revocation)> {
 }
 
 /// The entry that sets or removes the revocation of a key.
-pub fn set(fingerprint: &str, revocation: Option<&Revocation>) -> Entry {
+pub fn set(fingerprint: &str, revocation: Option<&Revocation>) -> SettingUpdate {
     (key(fingerprint), revocation.map(encode))
 }
 

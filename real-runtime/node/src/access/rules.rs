@@ -1,7 +1,7 @@
 //! Replicated access rules, which are evaluated before the rules in a node's configuration file.
 
 use super::stored::{decode, encode};
-use super::{Entry, FileAccess};
+use super::{FileAccess, SettingUpdate};
 use broker_core::internal::admin::Settings;
 use quorate_common::config::{AclAccess, AclAction, AclRule};
 use serde::{Deserialize, Serialize};
@@ -45,7 +45,7 @@ impl RuleList {
     }
 
     /// The settings entry that stores this list.
-    pub fn entry(&self) -> Entry {
+    pub fn entry(&self) -> SettingUpdate {
         (KEY.to_owned(), Some(encode(self)))
     }
 }

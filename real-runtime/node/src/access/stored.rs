@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 const VERSION: u8 = 1;
 
 /// A key and its new value. `None` removes the key.
-pub type Entry = (String, Option<Bytes>);
+pub type SettingUpdate = (String, Option<Bytes>);
 
 pub(super) fn encode(value: &impl Serialize) -> Bytes {
     let mut bytes = vec![VERSION];

@@ -1,8 +1,8 @@
 //! Tests how replicated settings combine with files, and their transfer through a backup.
 
-use super::bans::{self, Ban, BanIndex, Target};
+use super::bans::{self, Ban, BanIndex, BannedClients};
 use super::rules::{self, RuleList};
-use super::{Entry, FileAccess, monitoring, transfer, users};
+use super::{FileAccess, SettingUpdate, monitoring, transfer, users};
 use crate::auth::Passwords;
 use broker_core::auth::Action;
 use broker_core::internal::activity::SilenceRule;
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use quorate_common::config::{self, AclAccess, AclAction, AclRule};
 use std::sync::Arc;
 
-fn apply(settings: &mut Settings, entries: Vec<Entry>) {
+fn apply(settings: &mut Settings, entries: Vec<SettingUpdate>) {
     settings.apply(&SettingsChange { expected_revision: None, entries }).expect("within the size limit");
 }
 
@@ -36,7 +36,7 @@ fn import(
     files: &FileAccess,
     settings: &Settings,
     entries: Vec<(String, Bytes)>,
-) -> (Vec<Entry>, Vec<String>) {
+) -> (Vec<SettingUpdate>, Vec<String>) {
     transfer::import(files, settings, &users::effective(files, settings).unwrap_or_default(), entries)
 }
 
@@ -111,10 +111,11 @@ fn values_of_a_newer_version_grant_no_access() {
 
 #[test]
 fn stored_format_is_stable() {
-    let text = |(key, value): &Entry| format!("{key} {}", value.clone().unwrap_or_default().escape_ascii());
+    let text =
+        |(key, value): &SettingUpdate| format!("{key} {}", value.clone().unwrap_or_default().escape_ascii());
     let (settings, mut list) = (Settings::default(), RuleList::default());
     list.insert(0, allow("a"));
-    let ban = bans::set(&settings, &Target::User("a".into()), Some(&Ban::default()), 0);
+    let ban = bans::set(&settings, &BannedClients::User("a".into()), Some(&Ban::default()), 0);
     let entries =
         [&users::set("a", "h")[..2], &users::remove(&settings, "a"), &ban, &[list.entry()]].concat();
     let lines: Vec<String> = entries.iter().map(|entry| text(entry).replace("\\\"", "'")).collect();
@@ -132,7 +133,7 @@ fn stored_format_is_stable() {
 #[test]
 fn network_ban_matches_until_it_expires_and_is_then_pruned() {
     let mut settings = Settings::default();
-    let network = Target::Address("10.1.0.0/16".parse().expect("a network"));
+    let network = BannedClients::Address("10.1.0.0/16".parse().expect("a network"));
     let entries = bans::set(&settings, &network, Some(&Ban { until_ms: Some(100), reason: None }), 0);
     apply(&mut settings, entries);
     let index = BanIndex::read(&settings);
@@ -140,11 +141,11 @@ fn network_ban_matches_until_it_expires_and_is_then_pruned() {
         index.matches("c", None, "10.1.2.3:4", 99) && index.matches("c", None, "[::ffff:10.1.2.3]:4", 99)
     );
     assert!(!index.matches("c", None, "10.2.0.1:4", 99) && !index.matches("c", None, "10.1.2.3:4", 100));
-    let entries = bans::set(&settings, &Target::Client("a/b".into()), Some(&Ban::default()), 100);
+    let entries = bans::set(&settings, &BannedClients::Client("a/b".into()), Some(&Ban::default()), 100);
     apply(&mut settings, entries);
     assert_eq!(
         bans::all(&settings).map(|(target, _)| target).collect::<Vec<_>>(),
-        [Target::Client("a/b".into())]
+        [BannedClients::Client("a/b".into())]
     );
 }
 

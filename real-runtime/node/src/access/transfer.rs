@@ -2,8 +2,8 @@
 
 use super::rules::{self, RuleList};
 use super::stored::{decode, encode};
-use super::users::{self, User, counted_name_list, name_list};
-use super::{Entry, FileAccess, archive, bans, definitions, limits, revocations};
+use super::users::{self, StoredUser, counted_name_list, name_list};
+use super::{FileAccess, SettingUpdate, archive, bans, definitions, limits, revocations};
 use crate::auth::Passwords;
 use broker_core::internal::admin::Settings;
 use broker_core::internal::base::ids::ARCHIVE_STOPPED_PREFIX;
@@ -50,7 +50,7 @@ pub fn count(entries: &[(String, Bytes)]) -> AccessCounts {
 /// The names and password hashes among the exported `entries`.
 pub fn users_in(entries: &[(String, Bytes)]) -> Vec<(&str, String)> {
     let users = entries.iter().filter_map(|(key, value)| {
-        Some((key.strip_prefix(users::PREFIX)?, decode::<User>(key, value)?.hash()?.to_owned()))
+        Some((key.strip_prefix(users::PREFIX)?, decode::<StoredUser>(key, value)?.hash()?.to_owned()))
     });
     users.collect()
 }
@@ -66,7 +66,8 @@ pub fn export(files: &FileAccess, settings: &Settings) -> Vec<(String, Bytes)> {
     let mut entries = BTreeMap::new();
     if let Some(passwords) = &files.passwords {
         entries.insert(users::PASSWORDS_REQUIRED.to_owned(), encode(&true));
-        let entry = |(name, hash): (&str, &str)| (users::key(name), encode(&User::Hash(hash.to_owned())));
+        let entry =
+            |(name, hash): (&str, &str)| (users::key(name), encode(&StoredUser::Hash(hash.to_owned())));
         entries.extend(passwords.entries().map(entry));
     }
     // Omit the purge markers of removed users, or a restore would delete sessions while still loading them.
@@ -95,8 +96,8 @@ pub fn import(
     settings: &Settings,
     own: &Passwords,
     entries: Vec<(String, Bytes)>,
-) -> (Vec<Entry>, Vec<String>) {
-    let (mut changed, mut notes): (Vec<Entry>, _) = (Vec::new(), Vec::new());
+) -> (Vec<SettingUpdate>, Vec<String>) {
+    let (mut changed, mut notes): (Vec<SettingUpdate>, _) = (Vec::new(), Vec::new());
     let (mut overridden, mut removed) = (Vec::new(), Vec::new());
     let mut replaced = BTreeSet::new();
     for (key, value) in entries.into_iter().filter(|(key, _)| key != ORIGIN_KEY) {
@@ -109,9 +110,10 @@ pub fn import(
             continue;
         }
         if let Some(name) = key.strip_prefix(users::PREFIX) {
-            let user = decode::<User>(&key, &value).unwrap_or(User::Removed);
+            let user = decode::<StoredUser>(&key, &value).unwrap_or(StoredUser::Removed);
             // Keep a user who exists in the target cluster, although the backup marks the user as removed.
-            if user == User::Removed && matches!(users::get(settings, name), Some(User::Hash(_))) {
+            if user == StoredUser::Removed && matches!(users::get(settings, name), Some(StoredUser::Hash(_)))
+            {
                 continue;
             }
             if own.contains_user(name) {
@@ -121,7 +123,7 @@ pub fn import(
                 overridden.push(name.to_owned());
             }
             changed.push(users::end_purge(name));
-            if user != User::Removed && users::get(settings, name) == Some(User::Removed) {
+            if user != StoredUser::Removed && users::get(settings, name) == Some(StoredUser::Removed) {
                 removed.push(name.to_owned());
                 continue;
             }
@@ -168,7 +170,7 @@ fn import_rules(
     settings: &Settings,
     backup: &RuleList,
     notes: &mut Vec<String>,
-) -> Option<Entry> {
+) -> Option<SettingUpdate> {
     let all: Vec<AclRule> = backup.rules.iter().map(|stored| stored.rule.clone()).collect();
     // Skip backup rules that this node's file already has. The file's rules are evaluated last, so only a
     // suffix can be skipped without reordering.

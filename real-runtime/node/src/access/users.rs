@@ -1,7 +1,7 @@
 //! Replicated users, which override the entries of the same name in a node's password file.
 
 use super::stored::{decode, encode};
-use super::{Entry, FileAccess};
+use super::{FileAccess, SettingUpdate};
 use crate::auth::Passwords;
 use broker_core::internal::admin::Settings;
 use serde::{Deserialize, Serialize};
@@ -20,19 +20,19 @@ const NAMES_SHOWN_MAX: usize = 10;
 /// The stored state of a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum User {
+pub enum StoredUser {
     /// The password hash, in a format of the password file.
     Hash(String),
     /// A tombstone, which hides the user's entry in every member's password file.
     Removed,
 }
 
-impl User {
+impl StoredUser {
     /// The password hash. `None` for a tombstone.
     pub fn hash(&self) -> Option<&str> {
         match self {
-            User::Hash(hash) => Some(hash),
-            User::Removed => None,
+            StoredUser::Hash(hash) => Some(hash),
+            StoredUser::Removed => None,
         }
     }
 }
@@ -42,21 +42,21 @@ pub(super) fn key(name: &str) -> String {
 }
 
 /// The replicated state of the user `name`.
-pub fn get(settings: &Settings, name: &str) -> Option<User> {
+pub fn get(settings: &Settings, name: &str) -> Option<StoredUser> {
     let key = key(name);
-    Some(decode(&key, settings.get(&key)?).unwrap_or(User::Removed))
+    Some(decode(&key, settings.get(&key)?).unwrap_or(StoredUser::Removed))
 }
 
 /// All replicated users and tombstones.
-pub fn all(settings: &Settings) -> impl Iterator<Item = (&str, User)> {
+pub fn all(settings: &Settings) -> impl Iterator<Item = (&str, StoredUser)> {
     settings
         .with_prefix(PREFIX)
-        .map(|(key, value)| (&key[PREFIX.len()..], decode(key, value).unwrap_or(User::Removed)))
+        .map(|(key, value)| (&key[PREFIX.len()..], decode(key, value).unwrap_or(StoredUser::Removed)))
 }
 
 /// Whether `name` can log in with a password at a node with these `files`.
 pub fn exists(files: &FileAccess, settings: &Settings, name: &str) -> bool {
-    get(settings, name).map_or_else(|| files.hash_of(name).is_some(), |user| user != User::Removed)
+    get(settings, name).map_or_else(|| files.hash_of(name).is_some(), |user| user != StoredUser::Removed)
 }
 
 /// Whether a node with these `files` checks passwords.
@@ -74,16 +74,16 @@ pub(crate) fn effective(files: &FileAccess, settings: &Settings) -> Option<Arc<P
         return Some(file);
     }
     Some(Arc::new(file.overlaid(all(settings).map(|(name, user)| match user {
-        User::Hash(hash) => (name, Some(hash)),
-        User::Removed => (name, None),
+        StoredUser::Hash(hash) => (name, Some(hash)),
+        StoredUser::Removed => (name, None),
     }))))
 }
 
 /// The hash of `name` at a node with these `files`.
 pub(crate) fn hash_of(files: &FileAccess, settings: &Settings, name: &str) -> Option<String> {
     match get(settings, name) {
-        Some(User::Hash(hash)) => Some(hash),
-        Some(User::Removed) => None,
+        Some(StoredUser::Hash(hash)) => Some(hash),
+        Some(StoredUser::Removed) => None,
         None => files.hash_of(name).map(str::to_owned),
     }
 }
@@ -126,21 +126,21 @@ pub(super) fn counted_name_list<'n>(
 }
 
 /// The entries that add a user or change a password.
-pub fn set(name: &str, hash: &str) -> Vec<Entry> {
+pub fn set(name: &str, hash: &str) -> Vec<SettingUpdate> {
     vec![
-        (key(name), Some(encode(&User::Hash(hash.to_owned())))),
+        (key(name), Some(encode(&StoredUser::Hash(hash.to_owned())))),
         (PASSWORDS_REQUIRED.to_owned(), Some(encode(&true))),
         end_purge(name),
     ]
 }
 
 /// The entries that remove a user, and record that the user's sessions must be deleted.
-pub fn remove(settings: &Settings, name: &str) -> Vec<Entry> {
-    vec![(key(name), Some(encode(&User::Removed))), claim_purge(settings, name)]
+pub fn remove(settings: &Settings, name: &str) -> Vec<SettingUpdate> {
+    vec![(key(name), Some(encode(&StoredUser::Removed))), claim_purge(settings, name)]
 }
 
 /// The entries that remove the override of `name`, so that the password files apply.
-pub fn unset(name: &str) -> Vec<Entry> {
+pub fn unset(name: &str) -> Vec<SettingUpdate> {
     vec![(key(name), None), end_purge(name)]
 }
 
@@ -153,11 +153,11 @@ pub fn purges(settings: &Settings) -> impl Iterator<Item = (&str, u64)> {
 }
 
 /// The entry with which a node announces that it is deleting the sessions of `name`.
-pub fn claim_purge(settings: &Settings, name: &str) -> Entry {
+pub fn claim_purge(settings: &Settings, name: &str) -> SettingUpdate {
     (format!("{PURGE_PREFIX}{name}"), Some(encode(&settings.revision())))
 }
 
 /// The entry that records that the sessions of `name` are deleted.
-pub fn end_purge(name: &str) -> Entry {
+pub fn end_purge(name: &str) -> SettingUpdate {
     (format!("{PURGE_PREFIX}{name}"), None)
 }

@@ -8,15 +8,15 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// buffers in each thread's arena. The surplus is never touched, so it costs only address space.
 const CAPACITY_BLOCKS_MIN: usize = (33 << 20) / Block::SIZE;
 
-static POOL: Mutex<Pool> = Mutex::new(Pool { in_use: 0, spare: Vec::new() });
+static POOL: Mutex<BufferPool> = Mutex::new(BufferPool { in_use: 0, spare: Vec::new() });
 
-struct Pool {
+struct BufferPool {
     in_use: usize,
     spare: Vec<Vec<Block>>,
 }
 
 /// A buffer that returns to the pool when dropped.
-struct Lease(Vec<Block>);
+struct PooledBuffer(Vec<Block>);
 
 /// Hashes `password` into `output`.
 pub(super) fn hash_into(
@@ -26,7 +26,7 @@ pub(super) fn hash_into(
     output: &mut [u8],
 ) -> Result<(), Error> {
     let count = argon2.params().block_count();
-    let Lease(blocks) = &mut Lease::take();
+    let PooledBuffer(blocks) = &mut PooledBuffer::take();
     if blocks.len() < count {
         // Allocate fallibly: the hash's parameters may demand more memory than is available.
         blocks
@@ -37,15 +37,15 @@ pub(super) fn hash_into(
     argon2.hash_password_into_with_memory(password, salt, output, &mut blocks[..count])
 }
 
-impl Lease {
+impl PooledBuffer {
     fn take() -> Self {
         let mut pool = pool();
         pool.in_use += 1;
-        Lease(pool.spare.pop().unwrap_or_default())
+        PooledBuffer(pool.spare.pop().unwrap_or_default())
     }
 }
 
-impl Drop for Lease {
+impl Drop for PooledBuffer {
     fn drop(&mut self) {
         let mut pool = pool();
         pool.in_use -= 1;
@@ -56,6 +56,6 @@ impl Drop for Lease {
     }
 }
 
-fn pool() -> MutexGuard<'static, Pool> {
+fn pool() -> MutexGuard<'static, BufferPool> {
     POOL.lock().unwrap_or_else(PoisonError::into_inner)
 }

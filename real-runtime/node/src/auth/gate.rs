@@ -12,14 +12,14 @@ use std::sync::{Arc, LazyLock};
 
 /// Accepts clients without checking a password.
 #[derive(Clone, Debug)]
-pub struct Anonymous {
+pub struct AnonymousAuth {
     acl: Arc<[AclRule]>,
     are_names_reserved: bool,
 }
 
 /// Authenticates clients by user name and password.
 #[derive(Clone, Debug)]
-pub struct PasswordGate {
+pub struct PasswordAuth {
     acl: Arc<[AclRule]>,
     passwords: Arc<Passwords>,
     /// Cache of successful checks against `passwords`.
@@ -27,16 +27,16 @@ pub struct PasswordGate {
     allows_anonymous: bool,
 }
 
-impl Anonymous {
+impl AnonymousAuth {
     /// Creates a provider that authorizes clients with `acl`.
     pub fn new(acl: Arc<[AclRule]>) -> Self {
-        Anonymous { acl, are_names_reserved: false }
+        AnonymousAuth { acl, are_names_reserved: false }
     }
 
     /// Reserves user names for clients that authenticate with a certificate. Any other client that
     /// sends a user name is refused.
     pub fn reserve_user_names(self) -> Self {
-        Anonymous { are_names_reserved: true, ..self }
+        AnonymousAuth { are_names_reserved: true, ..self }
     }
 
     pub(crate) fn acl(&self) -> &Arc<[AclRule]> {
@@ -69,12 +69,12 @@ impl Anonymous {
     }
 }
 
-impl PasswordGate {
+impl PasswordAuth {
     /// Creates a provider that authorizes clients with `acl`. If `allows_anonymous` is set, it also
     /// accepts clients without a user name.
     pub fn new(acl: Arc<[AclRule]>, passwords: Arc<Passwords>, allows_anonymous: bool) -> Self {
         let cache = Arc::new(PasswordCache::new(passwords.clone()));
-        PasswordGate { acl, passwords, cache, allows_anonymous }
+        PasswordAuth { acl, passwords, cache, allows_anonymous }
     }
 
     /// Replaces the passwords and clears the cache. Checks in progress finish with the old
@@ -176,7 +176,7 @@ impl PasswordGate {
     }
 }
 
-impl AuthProvider for Anonymous {
+impl AuthProvider for AnonymousAuth {
     fn authenticate(&mut self, credentials: &Credentials) -> Decision {
         if self.are_names_reserved && credentials.user_name.is_some() {
             return Decision::BadUserNameOrPassword;
@@ -186,7 +186,7 @@ impl AuthProvider for Anonymous {
     }
 }
 
-impl AuthProvider for PasswordGate {
+impl AuthProvider for PasswordAuth {
     fn authenticate(&mut self, credentials: &Credentials) -> Decision {
         match (&credentials.user_name, &credentials.password) {
             (None, _) if self.allows_anonymous => {
@@ -223,7 +223,9 @@ pub(crate) fn decision(permissions: Option<Arc<Permissions>>) -> Decision {
 
 #[cfg(test)]
 mod tests {
-    use super::{AclRule, Anonymous, Arc, AuthProvider as _, Credentials, Decision, PasswordGate, Passwords};
+    use super::{
+        AclRule, AnonymousAuth, Arc, AuthProvider as _, Credentials, Decision, PasswordAuth, Passwords,
+    };
     use broker_core::TopicName;
     use broker_core::auth::{Action, Password};
     use bytestring::ByteString;
@@ -247,15 +249,15 @@ mod tests {
     #[test]
     fn password_gate_accepts_only_the_correct_password() {
         let passwords = one_user();
-        let mut gate = PasswordGate::new(Arc::from([]), passwords.clone(), false);
+        let mut gate = PasswordAuth::new(Arc::from([]), passwords.clone(), false);
         let decide =
-            |gate: &mut PasswordGate, user, password| gate.authenticate(&credentials(user, password));
+            |gate: &mut PasswordAuth, user, password| gate.authenticate(&credentials(user, password));
         assert!(matches!(decide(&mut gate, Some("alice"), Some("one")), Decision::Allowed(_)));
         assert!(matches!(decide(&mut gate, Some("alice"), Some("two")), Decision::BadUserNameOrPassword));
         assert!(matches!(decide(&mut gate, Some("alice"), None), Decision::BadUserNameOrPassword));
         assert!(matches!(decide(&mut gate, Some("bob"), Some("one")), Decision::BadUserNameOrPassword));
         assert!(matches!(decide(&mut gate, None, None), Decision::NotAuthorized));
-        let mut open = PasswordGate::new(Arc::from([]), passwords, true);
+        let mut open = PasswordAuth::new(Arc::from([]), passwords, true);
         assert!(matches!(decide(&mut open, None, None), Decision::Allowed(_)));
         assert!(matches!(decide(&mut open, Some("bob"), Some("x")), Decision::BadUserNameOrPassword));
     }
@@ -263,7 +265,7 @@ mod tests {
     #[test]
     fn verified_password_is_cached_until_reload() {
         let passwords = one_user();
-        let mut gate = PasswordGate::new(Arc::from([]), passwords.clone(), false);
+        let mut gate = PasswordAuth::new(Arc::from([]), passwords.clone(), false);
         let (right, wrong) =
             (credentials(Some("alice"), Some("one")), credentials(Some("alice"), Some("two")));
         assert!(gate.is_slow(&right));
@@ -281,7 +283,7 @@ mod tests {
     #[test]
     fn check_in_progress_cannot_cache_a_replaced_password() {
         let passwords = one_user();
-        let mut gate = PasswordGate::new(Arc::from([]), passwords.clone(), false);
+        let mut gate = PasswordAuth::new(Arc::from([]), passwords.clone(), false);
         let (mut in_progress, old) = (gate.clone(), credentials(Some("alice"), Some("one")));
         let hash = Passwords::hash(b"two", true).expect("a hash");
         assert_eq!(
@@ -299,7 +301,7 @@ mod tests {
         let acl: Arc<[AclRule]> = Arc::from(config.acl);
         let topic = TopicName::parse(ByteString::from_static("a")).expect("valid");
         let Decision::Allowed(unverified) =
-            Anonymous::new(acl).authenticate(&credentials(Some("alice"), None))
+            AnonymousAuth::new(acl).authenticate(&credentials(Some("alice"), None))
         else {
             panic!("anonymous clients are accepted");
         };

@@ -2,7 +2,7 @@
 //! passwd`, and the formats written by `mosquitto_passwd`. Generated passwords use its salted SHA-512.
 
 use super::argon2_memory::hash_into;
-use super::scram::{METHOD, Verifier};
+use super::scram::{METHOD, ScramVerifier};
 use crate::simulation;
 use argon2::password_hash::phc::{Output, ParamsString, PasswordHash, Salt};
 use argon2::{Algorithm, Argon2, Params, Version};
@@ -37,7 +37,7 @@ pub(super) enum StoredHash {
     /// `$7$ROUNDS$SALT$HASH`: PBKDF2 with HMAC-SHA-512.
     Pbkdf2 { rounds: u32, salt: Vec<u8>, hash: Vec<u8> },
     /// A SCRAM-SHA-256 verifier, written by `quorate passwd --scram`.
-    Scram(Verifier),
+    Scram(ScramVerifier),
 }
 
 impl StoredHash {
@@ -58,9 +58,9 @@ impl StoredHash {
                     .ok_or("the number of rounds in the password hash is not between 1 and 10000000")?;
                 Ok(StoredHash::Pbkdf2 { rounds, salt: bytes(salt)?, hash: sha512(hash)? })
             }
-            [METHOD, ..] => {
-                Verifier::parse(text).map(StoredHash::Scram).ok_or("the SCRAM-SHA-256 verifier is malformed")
-            }
+            [METHOD, ..] => ScramVerifier::parse(text)
+                .map(StoredHash::Scram)
+                .ok_or("the SCRAM-SHA-256 verifier is malformed"),
             _ => Self::argon2(text),
         }
     }

@@ -16,7 +16,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use subtle::ConstantTimeEq as _;
 
-/// The size limit of one exported [`TagPage`], which bounds the work of one event-loop turn.
+/// The size limit of one exported [`PasswordTagPage`], which bounds the work of one event-loop turn.
 const PAGE_BYTES: usize = 32 << 10;
 
 type Digest = [u8; PROOF_BYTES];
@@ -27,11 +27,11 @@ pub struct PasswordCache {
     /// A random number that distinguishes this cache's sequence numbers from those before a restart.
     epoch: u64,
     /// Shared with earlier versions of this cache, which password checks in progress may still use.
-    entries: Arc<Mutex<Entries>>,
+    entries: Arc<Mutex<CacheEntries>>,
 }
 
 #[derive(Default)]
-struct Entries {
+struct CacheEntries {
     /// The current users and their password hashes. Every cached HMAC tag was computed from one of them.
     passwords: Arc<Passwords>,
     /// The HMAC tag of each user's verified password, with its sequence number.
@@ -43,22 +43,22 @@ struct Entries {
 
 /// A cursor for fetching another member's password cache in pages. The default is the start.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub struct TagCursor {
+pub struct PasswordTagCursor {
     epoch: u64,
     sequence: u64,
 }
 
 /// One page of a password cache. Members of different versions exchange it, so its layout is fixed.
 #[derive(Default, Serialize, Deserialize)]
-pub struct TagPage {
-    tags: Vec<SharedTag>,
+pub struct PasswordTagPage {
+    tags: Vec<SharedPasswordTag>,
     /// The cursor for fetching the next page.
-    pub next: TagCursor,
+    pub next: PasswordTagCursor,
     pub has_more: bool,
 }
 
 #[derive(Serialize, Deserialize)]
-struct SharedTag {
+struct SharedPasswordTag {
     user: String,
     /// Identifies the stored hash without revealing it.
     fingerprint: Digest,
@@ -67,7 +67,8 @@ struct SharedTag {
 
 impl PasswordCache {
     pub(super) fn new(passwords: Arc<Passwords>) -> Self {
-        let entries = Arc::new(Mutex::new(Entries { passwords: passwords.clone(), ..Entries::default() }));
+        let entries =
+            Arc::new(Mutex::new(CacheEntries { passwords: passwords.clone(), ..CacheEntries::default() }));
         // If the RNG fails, the epoch is 0. Other members then merely miss some entries after a restart.
         PasswordCache { passwords, epoch: getrandom::u64().unwrap_or_default(), entries }
     }
@@ -105,19 +106,23 @@ impl PasswordCache {
     }
 
     /// The next page of cache entries after `cursor`, including imported ones. `None` if there are none.
-    pub fn export(&self, cursor: TagCursor) -> Option<TagPage> {
+    pub fn export(&self, cursor: PasswordTagCursor) -> Option<PasswordTagPage> {
         let entries = self.entries();
         let after = if cursor.epoch == self.epoch { cursor.sequence } else { 0 };
-        let (mut page, mut bytes) = (TagPage::default(), 0);
+        let (mut page, mut bytes) = (PasswordTagPage::default(), 0);
         for (sequence, user) in entries.order.range(after.saturating_add(1)..) {
             if bytes >= PAGE_BYTES {
                 page.has_more = true;
                 break;
             }
             bytes += user.len() + 2 * PROOF_BYTES;
-            page.next = TagCursor { epoch: self.epoch, sequence: *sequence };
+            page.next = PasswordTagCursor { epoch: self.epoch, sequence: *sequence };
             if let Some(fingerprint) = entries.fingerprint(user) {
-                page.tags.push(SharedTag { user: user.to_string(), fingerprint, tag: entries.tags[user].0 });
+                page.tags.push(SharedPasswordTag {
+                    user: user.to_string(),
+                    fingerprint,
+                    tag: entries.tags[user].0,
+                });
             }
         }
         (bytes > 0).then_some(page)
@@ -125,9 +130,9 @@ impl PasswordCache {
 
     /// Caches the entries of another member's `page`, for users who are not cached yet and have the same
     /// stored hash here. Returns false if a hash differs, so a retry after a user change may add more.
-    pub fn import(&self, page: &TagPage) -> bool {
+    pub fn import(&self, page: &PasswordTagPage) -> bool {
         let (mut entries, mut all_match) = (self.entries(), true);
-        for SharedTag { user, fingerprint, tag } in &page.tags {
+        for SharedPasswordTag { user, fingerprint, tag } in &page.tags {
             if entries.fingerprint(user) != Some(*fingerprint) {
                 all_match = false;
             } else if !entries.tags.contains_key(&**user) {
@@ -142,12 +147,12 @@ impl PasswordCache {
         Secret::from_bytes("quorate password tag").prove(&[stored.as_bytes(), user.as_bytes(), password])
     }
 
-    fn entries(&self) -> MutexGuard<'_, Entries> {
+    fn entries(&self) -> MutexGuard<'_, CacheEntries> {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Entries {
+impl CacheEntries {
     fn insert(&mut self, user: &str, tag: Digest) {
         if let Some((known, _)) = self.tags.get_mut(user) {
             *known = tag;
@@ -173,7 +178,7 @@ impl fmt::Debug for PasswordCache {
 
 #[cfg(test)]
 mod tests {
-    use super::{Arc, PasswordCache, Passwords, TagCursor};
+    use super::{Arc, PasswordCache, PasswordTagCursor, Passwords};
 
     fn passwords(users: &[&str], hash: &str) -> Arc<Passwords> {
         Arc::new(Passwords::default().overlaid(users.iter().map(|user| (*user, Some(hash.to_owned())))))
@@ -198,11 +203,11 @@ mod tests {
     #[test]
     fn stale_member_cannot_restore_a_changed_or_removed_password() {
         let stale = warm(&["alice", "bob"]);
-        let mut page = stale.export(TagCursor::default()).expect("two tags");
+        let mut page = stale.export(PasswordTagCursor::default()).expect("two tags");
         let current = stale.updated(passwords(&["alice"], "new"), &["alice".into(), "bob".into()].into());
         assert!(!current.import(&page));
         stale.add("alice", b"one");
-        assert!(current.users() == 0 && current.export(TagCursor::default()).is_none());
+        assert!(current.users() == 0 && current.export(PasswordTagCursor::default()).is_none());
         page.tags[0].fingerprint = current.entries().fingerprint("alice").expect("a user");
         current.import(&page);
         assert!(!current.has("alice", b"one"), "the tag itself is bound to the stored hash");
@@ -213,7 +218,7 @@ mod tests {
         let names: Vec<String> = (0..1_000).map(|number| format!("device-{number}")).collect();
         let users: Vec<&str> = names.iter().map(String::as_str).collect();
         let (from, to) = (warm(&users), PasswordCache::new(passwords(&users, "hash")));
-        let (mut cursor, mut has_more) = (TagCursor::default(), Vec::new());
+        let (mut cursor, mut has_more) = (PasswordTagCursor::default(), Vec::new());
         while let Some(page) = from.export(cursor) {
             assert!(to.import(&page));
             cursor = page.next;
@@ -221,7 +226,7 @@ mod tests {
         }
         assert_eq!(has_more, [true, true, false]);
         assert!(users.iter().all(|user| to.has(user, b"one")));
-        from.import(&to.export(TagCursor::default()).expect("imported tags are passed on"));
+        from.import(&to.export(PasswordTagCursor::default()).expect("imported tags are passed on"));
         assert!(from.export(cursor).is_none());
         assert!(warm(&["alice"]).export(cursor).is_some(), "a restart invalidates the cursor");
     }

@@ -7,7 +7,7 @@
 use super::generated::is_generated;
 use super::hashes::{SHA512_PREFIX, StoredHash, new_argon2, new_sha512};
 use super::password_line;
-use super::scram::{Exchange, METHOD, ScramError, Verifier};
+use super::scram::{Exchange, METHOD, ScramError, ScramVerifier};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_core::internal::base::shared_map::SyncMap;
@@ -152,7 +152,8 @@ impl Passwords {
         if !for_scram {
             return hash(password);
         }
-        let verifier = Verifier::new(password).map_err(|error| PasswordFileError::Hash(error.to_string()))?;
+        let verifier =
+            ScramVerifier::new(password).map_err(|error| PasswordFileError::Hash(error.to_string()))?;
         Ok(verifier.to_string())
     }
 
@@ -185,7 +186,7 @@ impl Passwords {
         let find = |user: &str| self.hash_of(user).and_then(verifier);
         let neighbour = |user: &str| {
             let next = self.verifiers.iter_from(|other| (**other).cmp(user)).next();
-            next.or_else(|| self.verifiers.first()).and_then(|(_, hash)| Verifier::parse(hash))
+            next.or_else(|| self.verifiers.first()).and_then(|(_, hash)| ScramVerifier::parse(hash))
         };
         Exchange::begin(message, &STANDARD.encode(nonce), self.scram_secret().as_bytes(), neighbour, find)
     }

@@ -30,7 +30,7 @@ const KEY_BYTES: usize = 32;
 /// Maximum length of a client message.
 const MESSAGE_BYTES_MAX: usize = 4_096;
 
-type Key = [u8; KEY_BYTES];
+type ScramKey = [u8; KEY_BYTES];
 
 /// The reason why a SCRAM exchange failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,11 +106,11 @@ impl std::error::Error for ScramError {}
 
 /// The credentials that the server stores in place of a password.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Verifier {
+pub(super) struct ScramVerifier {
     iterations: u32,
     salt: Vec<u8>,
-    stored_key: Key,
-    server_key: Key,
+    stored_key: ScramKey,
+    server_key: ScramKey,
 }
 
 /// A SCRAM exchange that is waiting for the client's proof.
@@ -119,7 +119,7 @@ pub struct Exchange {
     user: String,
     /// The user's stored SCRAM credentials. `None` if the user is unknown or has none, which the
     /// client learns only at the end of the exchange.
-    verifier: Option<Verifier>,
+    verifier: Option<ScramVerifier>,
     /// The signed transcript so far: the start of the `AuthMessage` of RFC 5802.
     transcript: String,
     nonce: String,
@@ -127,7 +127,7 @@ pub struct Exchange {
     header: String,
 }
 
-impl Verifier {
+impl ScramVerifier {
     /// Derives a verifier from `password` with a random salt.
     pub(super) fn new(password: &[u8]) -> Result<Self, getrandom::Error> {
         let mut salt = vec![0; SALT_BYTES];
@@ -137,10 +137,10 @@ impl Verifier {
     }
 
     fn with(password: &[u8], salt: Vec<u8>, iterations: u32) -> Self {
-        let mut salted = Key::default();
+        let mut salted = ScramKey::default();
         pbkdf2_hmac::<Sha256>(password, &salt, iterations, &mut salted);
         let stored_key = Sha256::digest(sign(&salted, b"Client Key")).into();
-        Verifier { iterations, salt, stored_key, server_key: sign(&salted, b"Server Key") }
+        ScramVerifier { iterations, salt, stored_key, server_key: sign(&salted, b"Server Key") }
     }
 
     /// Parses `SCRAM-SHA-256$ITERATIONS:SALT$STORED:SERVER`, the format that PostgreSQL uses.
@@ -150,7 +150,7 @@ impl Verifier {
         let mut bytes = || STANDARD.decode(parts.next()?).ok();
         let (salt, stored, server) = (bytes()?, bytes()?, bytes()?);
         let (stored_key, server_key) = (stored.try_into().ok()?, server.try_into().ok()?);
-        parts.next().is_none().then_some(Verifier { iterations, salt, stored_key, server_key })
+        parts.next().is_none().then_some(ScramVerifier { iterations, salt, stored_key, server_key })
     }
 
     /// Whether the plaintext `password` matches this verifier.
@@ -159,7 +159,7 @@ impl Verifier {
     }
 }
 
-impl fmt::Display for Verifier {
+impl fmt::Display for ScramVerifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = |bytes: &[u8]| STANDARD.encode(bytes);
         let (salt, stored, server) = (text(&self.salt), text(&self.stored_key), text(&self.server_key));
@@ -167,7 +167,7 @@ impl fmt::Display for Verifier {
     }
 }
 
-impl fmt::Debug for Verifier {
+impl fmt::Debug for ScramVerifier {
     /// Formats the verifier without its keys and salt, to keep them out of logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Verifier").field("iterations", &self.iterations).finish_non_exhaustive()
@@ -182,10 +182,10 @@ impl Exchange {
         message: &[u8],
         own_nonce: &str,
         secret: &[u8],
-        neighbour: impl FnOnce(&str) -> Option<Verifier>,
-        find: impl FnOnce(&str) -> Option<Verifier>,
+        neighbour: impl FnOnce(&str) -> Option<ScramVerifier>,
+        find: impl FnOnce(&str) -> Option<ScramVerifier>,
     ) -> Result<(Self, Bytes), ScramError> {
-        let ClientFirst { header, bare, user, nonce } = ClientFirst::parse(text(message)?)?;
+        let ClientFirstMessage { header, bare, user, nonce } = ClientFirstMessage::parse(text(message)?)?;
         let verifier = find(&user);
         // Give unknown users a stable fake salt, to prevent user enumeration.
         let usual = neighbour(&user).map_or(ITERATIONS, |real| real.iterations);
@@ -218,7 +218,7 @@ impl Exchange {
             return Err(ScramError::NonceMismatch);
         }
         attributes.try_for_each(check_extension)?;
-        let proof: Key = STANDARD
+        let proof: ScramKey = STANDARD
             .decode(proof)
             .ok()
             .and_then(|proof| proof.try_into().ok())
@@ -239,7 +239,7 @@ impl Exchange {
 }
 
 /// The `client-first-message` of RFC 5802, section 7.
-struct ClientFirst<'a> {
+struct ClientFirstMessage<'a> {
     /// The GS2 header, including its last comma.
     header: &'a str,
     /// The message without the header.
@@ -248,7 +248,7 @@ struct ClientFirst<'a> {
     nonce: &'a str,
 }
 
-impl<'a> ClientFirst<'a> {
+impl<'a> ClientFirstMessage<'a> {
     fn parse(text: &'a str) -> Result<Self, ScramError> {
         let (binding, rest) = text.split_once(',').ok_or(ScramError::UnsupportedHeader)?;
         let (identity, bare) = rest.split_once(',').ok_or(ScramError::UnsupportedHeader)?;
@@ -273,7 +273,7 @@ impl<'a> ClientFirst<'a> {
         {
             return Err(ScramError::OtherIdentity);
         }
-        Ok(ClientFirst { header: &text[..text.len() - bare.len()], bare, user, nonce })
+        Ok(ClientFirstMessage { header: &text[..text.len() - bare.len()], bare, user, nonce })
     }
 }
 
@@ -302,22 +302,22 @@ fn text(message: &[u8]) -> Result<&str, ScramError> {
         .ok_or(ScramError::InvalidMessage)
 }
 
-fn sign(key: &[u8], message: &[u8]) -> Key {
+fn sign(key: &[u8], message: &[u8]) -> ScramKey {
     let mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC accepts keys of any length");
     mac.chain_update(message).finalize().into_bytes().into()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Exchange, Key, STANDARD, ScramError, Sha256, Verifier, pbkdf2_hmac, sign};
+    use super::{Exchange, STANDARD, ScramError, ScramKey, ScramVerifier, Sha256, pbkdf2_hmac, sign};
     use base64::Engine as _;
 
     const OWN_NONCE: &str = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
     const FIRST: &[u8] = b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO";
 
-    fn verifier() -> Verifier {
+    fn verifier() -> ScramVerifier {
         let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").expect("base64");
-        Verifier::with(b"pencil", salt, 4_096)
+        ScramVerifier::with(b"pencil", salt, 4_096)
     }
 
     #[test]
@@ -335,16 +335,16 @@ mod tests {
 
     /// Runs an exchange with the right password. `last` is the final message without the proof.
     fn log_in(header: &str, bare: &str, last: &str) -> Result<String, ScramError> {
-        let stored = Verifier::with(b"pencil", b"salt".to_vec(), 1);
+        let stored = ScramVerifier::with(b"pencil", b"salt".to_vec(), 1);
         let first = format!("{header}{bare}");
         let (exchange, challenge) =
             Exchange::begin(first.as_bytes(), "S", b"", |_| None, |_| Some(stored.clone()))?;
         let last = last.replace("HEADER", &STANDARD.encode(header));
         let transcript = [bare.as_bytes(), &challenge, last.as_bytes()].join(&b',');
-        let mut salted = Key::default();
+        let mut salted = ScramKey::default();
         pbkdf2_hmac::<Sha256>(b"pencil", b"salt", 1, &mut salted);
         let (key, signature) = (sign(&salted, b"Client Key"), sign(&stored.stored_key, &transcript));
-        let proof: Key = std::array::from_fn(|at| key[at] ^ signature[at]);
+        let proof: ScramKey = std::array::from_fn(|at| key[at] ^ signature[at]);
         let last = format!("{last},p={}", STANDARD.encode(proof));
         exchange.verify_proof(last.as_bytes()).map(|(user, _)| user)
     }
@@ -388,11 +388,11 @@ mod tests {
 
     #[test]
     fn verifier_round_trips() {
-        let (kept, new) = (verifier(), Verifier::new(b"pencil").expect("random numbers"));
-        assert_eq!(Verifier::parse(&kept.to_string()), Some(kept.clone()));
+        let (kept, new) = (verifier(), ScramVerifier::new(b"pencil").expect("random numbers"));
+        assert_eq!(ScramVerifier::parse(&kept.to_string()), Some(kept.clone()));
         assert!(new != kept && new.matches(b"pencil") && !new.matches(b"pen"));
         for wrong in ["SCRAM-SHA-256$0:QQ==$QQ==:QQ==", "SCRAM-SHA-256$4096:QQ==", "SCRAM-SHA-1$1:a$b:c"] {
-            assert_eq!(Verifier::parse(wrong), None, "{wrong}");
+            assert_eq!(ScramVerifier::parse(wrong), None, "{wrong}");
         }
     }
 

@@ -58,7 +58,7 @@ pub struct CertsArgs {
 ///
 /// # Errors
 /// If a certificate was not issued by the CA in the directory. Nothing is revoked in that case.
-pub fn revoke(args: &CertsArgs, progress: &Progress) -> Result<(), Failure> {
+pub fn revoke(args: &CertsArgs, progress: &ProgressCallback) -> Result<(), Failure> {
     let folder = &args.folder;
     if let Some(several) = args.names.iter().find(|names| names.contains(',')) {
         return Err(Failure::usage(format!(
@@ -76,7 +76,11 @@ pub fn revoke(args: &CertsArgs, progress: &Progress) -> Result<(), Failure> {
 ///
 /// # Errors
 /// As [`revoke()`] and [`issue`].
-pub fn replace_keys(args: &CertsArgs, key_type: Option<KeyType>, progress: &Progress) -> Result<(), Failure> {
+pub fn replace_keys(
+    args: &CertsArgs,
+    key_type: Option<KeyType>,
+    progress: &ProgressCallback,
+) -> Result<(), Failure> {
     let mut issued = Vec::new();
     for names in parse_names(args)? {
         issued.extend(read(&args.folder, names.first, "crt")?.map(|_| names.first));
@@ -87,7 +91,7 @@ pub fn replace_keys(args: &CertsArgs, key_type: Option<KeyType>, progress: &Prog
     issue_all(args, true, key_type, progress)
 }
 
-fn revoke_names(folder: &Path, names: &[&str], progress: &Progress) -> Result<(), Failure> {
+fn revoke_names(folder: &Path, names: &[&str], progress: &ProgressCallback) -> Result<(), Failure> {
     let Some((certificate, key)) = read(folder, CA_NAME, "crt")?.zip(read(folder, CA_NAME, "key")?) else {
         return Err(Failure::run(format!(
             "{} lacks {CA_NAME}.crt or {CA_NAME}.key; specify the directory in which the certificates \
@@ -103,15 +107,15 @@ fn revoke_names(folder: &Path, names: &[&str], progress: &Progress) -> Result<()
     ))
 }
 
-fn parse_names(args: &CertsArgs) -> Result<Vec<Names<'_>>, Failure> {
-    args.names.iter().map(|names| Names::parse(names)).collect()
+fn parse_names(args: &CertsArgs) -> Result<Vec<CertificateNames<'_>>, Failure> {
+    args.names.iter().map(|names| CertificateNames::parse(names)).collect()
 }
 
 /// Issues the certificates requested in `args`, creating the CA first if necessary.
 ///
 /// # Errors
 /// If a name is not valid in a certificate, a file cannot be read or written, or `progress` fails.
-pub fn issue(args: &CertsArgs, progress: &Progress) -> Result<(), Failure> {
+pub fn issue(args: &CertsArgs, progress: &ProgressCallback) -> Result<(), Failure> {
     issue_all(args, false, None, progress)
 }
 
@@ -121,7 +125,7 @@ pub fn issue_all(
     args: &CertsArgs,
     new_keys: bool,
     key_type: Option<KeyType>,
-    progress: &Progress,
+    progress: &ProgressCallback,
 ) -> Result<(), Failure> {
     let names = parse_names(args)?;
     let folder = &args.folder;
@@ -173,10 +177,10 @@ pub fn issue_all(
 }
 
 /// Callback that receives a progress message for each created certificate or replaced key.
-pub type Progress = dyn Fn(&str) -> Result<(), Failure>;
+pub type ProgressCallback = dyn Fn(&str) -> Result<(), Failure>;
 
 /// The names of one certificate.
-struct Names<'a> {
+struct CertificateNames<'a> {
     /// The common name, also used as the file stem.
     first: &'a str,
     /// The subject alternative names (host names and IP addresses), including `first`.
@@ -184,14 +188,14 @@ struct Names<'a> {
 }
 
 /// The CA that signs certificates.
-struct Authority {
+struct SigningCa {
     issuer: Issuer<'static, KeyPair>,
     /// For an intermediate CA, its certificate in PEM, which is appended to each issued certificate
     /// to complete the chain. Empty for a root CA.
     intermediate_pem: String,
 }
 
-impl<'a> Names<'a> {
+impl<'a> CertificateNames<'a> {
     fn parse(text: &'a str) -> Result<Self, Failure> {
         let all: Vec<_> = text.split(',').map(str::trim).collect();
         let first = all[0];
@@ -212,7 +216,7 @@ impl<'a> Names<'a> {
             .iter()
             .find(|name| !is_plain(name) && !is_wildcard(name) && name.parse::<IpAddr>().is_err())
         {
-            None => Ok(Names { first, all: all.into_iter().map(str::to_owned).collect() }),
+            None => Ok(CertificateNames { first, all: all.into_iter().map(str::to_owned).collect() }),
             Some(invalid) => Err(Failure::usage(format!(
                 "{invalid:?} is neither a host name nor an IP address; correct the argument"
             ))),
@@ -259,7 +263,7 @@ fn names_in(text: &str) -> Vec<String> {
 }
 
 /// Loads the CA from `folder`, or creates one if there is none.
-fn authority(folder: &Path, key_type: KeyType, progress: &Progress) -> Result<Authority, Failure> {
+fn authority(folder: &Path, key_type: KeyType, progress: &ProgressCallback) -> Result<SigningCa, Failure> {
     let (certificate, key) = (read(folder, CA_NAME, "crt")?, read(folder, CA_NAME, "key")?);
     match (certificate, key) {
         (Some(certificate), Some(key)) => load_authority(folder, &certificate, &key),
@@ -278,7 +282,7 @@ fn authority(folder: &Path, key_type: KeyType, progress: &Progress) -> Result<Au
     }
 }
 
-fn load_authority(folder: &Path, certificate: &str, key: &str) -> Result<Authority, Failure> {
+fn load_authority(folder: &Path, certificate: &str, key: &str) -> Result<SigningCa, Failure> {
     let ca_failure = |why: &dyn Display| {
         Failure::run(format!(
             "cannot use the CA in {}: {why}; restore its files, or choose another directory for a new CA",
@@ -298,7 +302,7 @@ fn load_authority(folder: &Path, certificate: &str, key: &str) -> Result<Authori
     let intermediate_pem =
         if parsed.issuer() == parsed.subject() { String::new() } else { revoke::without_crls(certificate) };
     let issuer = Issuer::from_ca_cert_pem(certificate, key).map_err(|error| ca_failure(&error))?;
-    Ok(Authority { issuer, intermediate_pem })
+    Ok(SigningCa { issuer, intermediate_pem })
 }
 
 fn has_certificates(folder: &Path) -> bool {
@@ -307,7 +311,11 @@ fn has_certificates(folder: &Path) -> bool {
     fs::read_dir(folder).map_or(true, |files| files.flatten().any(|file| is_certificate(&file.path())))
 }
 
-fn new_authority(folder: &Path, key_type: KeyType, progress: &Progress) -> Result<Authority, Failure> {
+fn new_authority(
+    folder: &Path,
+    key_type: KeyType,
+    progress: &ProgressCallback,
+) -> Result<SigningCa, Failure> {
     let failed = |error: rcgen::Error| signing_failure(CA_NAME, &error);
     let key = read_key(folder, CA_NAME)?.map_or_else(|| new_key(folder, CA_NAME, key_type), Ok)?;
     let days = u32::try_from(DAYS_MAX).expect("DAYS_MAX fits in u32");
@@ -327,7 +335,7 @@ fn new_authority(folder: &Path, key_type: KeyType, progress: &Progress) -> Resul
         CA_NAME,
         "the CA; anyone with its key can issue certificates, so keep the key private",
     ))?;
-    Ok(Authority { issuer: Issuer::new(params, key), intermediate_pem: String::new() })
+    Ok(SigningCa { issuer: Issuer::new(params, key), intermediate_pem: String::new() })
 }
 
 /// Makes the certificate valid from yesterday until `days` days from now. The start is backdated to

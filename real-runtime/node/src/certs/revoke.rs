@@ -4,7 +4,7 @@
 //! file, and `quorate prepare` and `quorate invite` distribute it, so no node receives the CA
 //! without its revocations.
 
-use super::{Authority, CA_NAME, CERTIFICATE_MODE, DAY, DAYS_MAX, read, write};
+use super::{CA_NAME, CERTIFICATE_MODE, DAY, DAYS_MAX, SigningCa, read, write};
 use crate::transport::tls::crl::{Crl, Revocations, key_serial};
 use crate::transport::tls::signatures;
 use quorate_common::error::Failure;
@@ -28,7 +28,7 @@ const CRL_END: &str = "-----END X509 CRL-----";
 
 /// Adds the certificates of `names` and their keys to the CRL. Writes nothing unless the CA issued
 /// all of them.
-pub(super) fn revoke(folder: &Path, authority: &Authority, names: &[&str]) -> Result<(), Failure> {
+pub(super) fn revoke(folder: &Path, authority: &SigningCa, names: &[&str]) -> Result<(), Failure> {
     let ca = CaFile::read(folder)?;
     let ca_certificate = parse(&ca.certificate, folder, CA_NAME)?;
     let now = date_time_ymd(1970, 1, 1)

@@ -23,7 +23,7 @@ pub(super) async fn accept_clients<L>(
 {
     // Wait for the bridges to subscribe. A standalone node could otherwise acknowledge messages that a new
     // bridge does not queue.
-    if node.borrow().directory().is_none() {
+    if node.borrow().metadata().is_none() {
         Node::await_bridge_subscriptions(&node).await;
     }
     // The presence events report 0 for a listener without a port.

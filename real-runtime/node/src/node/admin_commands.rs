@@ -2,7 +2,9 @@
 
 use super::{Node, SharedNode};
 use crate::transport::Stream;
-use broker_core::internal::admin::{self, Admin, AdminError, Command, Outcome, RequestId, Settings};
+use broker_core::internal::admin::{
+    self, AdminApi, AdminCommand, AdminError, AdminOutcome, RequestId, Settings,
+};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::rc::Rc;
@@ -21,7 +23,7 @@ const READ_BARRIER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The commands whose outcomes are awaited.
 #[derive(Debug, Default)]
-pub(super) struct Commands {
+pub(super) struct PendingCommands {
     pending: BTreeMap<RequestId, PendingCommand>,
     /// Whether any command was ever submitted. Until then, turns skip polling for outcomes.
     is_used: bool,
@@ -37,7 +39,7 @@ pub(super) struct Commands {
 
 #[derive(Debug)]
 struct PendingCommand {
-    outcome: Option<Result<Outcome, AdminError>>,
+    outcome: Option<Result<AdminOutcome, AdminError>>,
     waker: Waker,
 }
 
@@ -96,7 +98,10 @@ impl<S: Stream> Node<S> {
     /// # Errors
     /// If the command is refused, or its outcome is unknown after [`COMMAND_TIMEOUT`].
     #[doc(hidden)]
-    pub async fn execute_command(shared: &SharedNode<S>, command: Command) -> Result<Outcome, AdminError> {
+    pub async fn execute_command(
+        shared: &SharedNode<S>,
+        command: AdminCommand,
+    ) -> Result<AdminOutcome, AdminError> {
         Self::await_level_raise(shared).await;
         let guard = PendingGuard { node: shared, request: shared.borrow_mut().submit(command)? };
         let outcome = poll_fn(|context| {
@@ -104,7 +109,7 @@ impl<S: Stream> Node<S> {
             let pending = commands.pending.get_mut(&guard.request).expect("only the guard removes the entry");
             pending.waker.clone_from(context.waker());
             let is_final = |outcome: &mut _| match outcome {
-                Ok(Outcome::Settings { revision }) => commands.revision >= Some(*revision),
+                Ok(AdminOutcome::Settings { revision }) => commands.revision >= Some(*revision),
                 _ => true,
             };
             pending.outcome.take_if(is_final).map_or(Poll::Pending, Poll::Ready)
@@ -137,7 +142,7 @@ impl<S: Stream> Node<S> {
     /// read shows the last acknowledgements and disconnects.
     #[doc(hidden)]
     pub async fn await_read_barrier(shared: &SharedNode<S>) {
-        let barrier = admin::of_mut(&mut *shared.borrow_mut().broker).and_then(Admin::start_read_barrier);
+        let barrier = admin::of_mut(&mut *shared.borrow_mut().broker).and_then(AdminApi::start_read_barrier);
         let Some(barrier) = barrier else { return };
         shared.borrow_mut().schedule_turn();
         let reached = poll_fn(|context| {
@@ -152,7 +157,7 @@ impl<S: Stream> Node<S> {
         let _ = timeout(READ_BARRIER_TIMEOUT, reached).await;
     }
 
-    fn submit(&mut self, command: Command) -> Result<RequestId, AdminError> {
+    fn submit(&mut self, command: AdminCommand) -> Result<RequestId, AdminError> {
         if self.stopping {
             return Err(AdminError::Unavailable);
         }

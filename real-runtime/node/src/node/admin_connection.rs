@@ -13,7 +13,7 @@ use crate::peer::handshake::INVITED;
 use crate::transport::Stream;
 use broker_core::Input;
 use broker_core::ids::NodeId;
-use broker_core::membership::{Change, Refusal};
+use broker_core::membership::{MemberChange, Refusal};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -92,7 +92,7 @@ impl<S: Stream> Node<S> {
         let join_bundle = self.admin.join_bundle.as_ref().map(|read| read(has_replicated_rules));
         let (outcome, response) = match join_bundle {
             Some(Ok(join_bundle)) => {
-                ("sent the cluster secret".to_owned(), AdminResponse::Papers(join_bundle))
+                ("sent the cluster secret".to_owned(), AdminResponse::JoinBundle(join_bundle))
             }
             Some(Err(error)) => (error.to_string(), AdminResponse::NotUnderstood),
             None => (
@@ -106,7 +106,7 @@ impl<S: Stream> Node<S> {
         response
     }
 
-    fn request_change(&mut self, change: Change) -> u64 {
+    fn request_change(&mut self, change: MemberChange) -> u64 {
         self.admin.last_request += 1;
         let request = self.admin.last_request;
         self.admin.pending.insert(request, PendingChange { result: None, waker: Waker::noop().clone() });
@@ -127,7 +127,7 @@ pub(super) async fn serve_admin<S: Stream>(
         while let Some(frame) = with_timeout(read_frame(&mut stream)).await? {
             let admin_request = decode(&frame);
             let response = match admin_request.clone() {
-                Some(AdminRequest::Papers) if peer == INVITED => shared.borrow_mut().serve_invited(from),
+                Some(AdminRequest::JoinBundle) if peer == INVITED => shared.borrow_mut().serve_invited(from),
                 // An invited node may only fetch the secret, with which it can reconnect as an
                 // admin.
                 Some(_) if peer == INVITED => AdminResponse::NotUnderstood,
@@ -162,16 +162,16 @@ async fn handle_request<S: Stream>(
     match admin_request {
         AdminRequest::Members => {
             let node = shared.borrow();
-            let directory = node.broker.directory().cloned();
-            directory
-                .map_or(AdminResponse::NotUnderstood, |directory| AdminResponse::Members(Box::new(directory)))
+            let metadata = node.broker.metadata().cloned();
+            metadata
+                .map_or(AdminResponse::NotUnderstood, |metadata| AdminResponse::Members(Box::new(metadata)))
         }
         AdminRequest::Links => AdminResponse::Links(shared.borrow().lost_members()),
         AdminRequest::Look(path) if path == DIRECTORY_PATH => {
             let encoded = shared
                 .borrow()
-                .directory()
-                .map(|directory| json!(directory.without_settings().encode()[..]).to_string());
+                .metadata()
+                .map(|metadata| json!(metadata.without_settings().encode()[..]).to_string());
             encoded.map_or(AdminResponse::NotUnderstood, |json| AdminResponse::Seen(Ok(json)))
         }
         AdminRequest::Look(path) => {
@@ -202,7 +202,7 @@ async fn handle_request<S: Stream>(
             );
             decision.map_or(AdminResponse::Undecided, AdminResponse::Changed)
         }
-        AdminRequest::Change(_) | AdminRequest::Papers => AdminResponse::NotUnderstood,
+        AdminRequest::Change(_) | AdminRequest::JoinBundle => AdminResponse::NotUnderstood,
     }
 }
 

@@ -4,8 +4,8 @@ use super::{Node, SharedNode};
 use crate::transport::Stream;
 use broker_core::codec::packet::Ack;
 use broker_core::codec::{self, Framer, PACKET_BYTES_MAX, Packet, ReasonCode, Version};
-use broker_core::ids::{ConnId, Incarnation, NodeId, PacketId, ShardId};
-use broker_core::internal::archive::{ArchiveDelivery, ArchivePort};
+use broker_core::ids::{ConnId, NodeId, PacketId, SessionId, ShardId};
+use broker_core::internal::archive::{ArchiveDelivery, ArchiveHandle};
 use broker_core::{Input, TopicFilter};
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ pub(super) struct ArchiveInbox {
 
 /// The events since the last poll. The packets precede the deliveries.
 #[derive(Debug, Default)]
-pub struct Received {
+pub struct ReceivedEvents {
     pub packets: Vec<Packet>,
     pub deliveries: Vec<ArchiveDelivery>,
     pub is_closed: bool,
@@ -43,7 +43,7 @@ impl<S: Stream> ArchiveConnection<S> {
         assert!(node.archive.is_none(), "the previous connection has been dropped");
         node.last_conn = node.last_conn.next();
         let conn = node.last_conn;
-        ArchivePort::of(&mut *node.broker)?.open(node.clock.now(), conn).then_some(())?;
+        ArchiveHandle::of(&mut *node.broker)?.open(node.clock.now(), conn).then_some(())?;
         let (bytes, deliveries, waker) = (Vec::new(), Vec::new(), Waker::noop().clone());
         node.archive = Some(ArchiveInbox { conn, bytes, deliveries, is_closed: false, waker });
         node.schedule_turn();
@@ -51,11 +51,11 @@ impl<S: Stream> ArchiveConnection<S> {
     }
 
     /// The session, from the CONNACK on.
-    pub fn session(&self) -> Option<Incarnation> {
-        ArchivePort::of(&mut *self.node.borrow_mut().broker)?.session(self.conn)
+    pub fn session(&self) -> Option<SessionId> {
+        ArchiveHandle::of(&mut *self.node.borrow_mut().broker)?.session(self.conn)
     }
 
-    pub fn poll(&mut self, context: &Context<'_>) -> Poll<Received> {
+    pub fn poll(&mut self, context: &Context<'_>) -> Poll<ReceivedEvents> {
         let mut node = self.node.borrow_mut();
         let inbox = node.archive.as_mut().expect("only the connection removes its inbox");
         if inbox.bytes.is_empty() && inbox.deliveries.is_empty() && !inbox.is_closed {
@@ -63,7 +63,7 @@ impl<S: Stream> ArchiveConnection<S> {
             return Poll::Pending;
         }
         let deliveries = std::mem::take(&mut inbox.deliveries);
-        let mut received = Received { packets: Vec::new(), deliveries, is_closed: inbox.is_closed };
+        let mut received = ReceivedEvents { packets: Vec::new(), deliveries, is_closed: inbox.is_closed };
         for bytes in std::mem::take(&mut inbox.bytes) {
             node.on_sent(self.conn, bytes.len());
             self.framer.push(bytes);
@@ -82,7 +82,7 @@ impl<S: Stream> ArchiveConnection<S> {
 
     /// Acknowledges the deliveries `ids`, whose messages have a total size of `bytes`.
     pub fn acknowledge(&self, ids: Vec<PacketId>, bytes: u64) {
-        if let Some(port) = ArchivePort::of(&mut *self.node.borrow_mut().broker) {
+        if let Some(port) = ArchiveHandle::of(&mut *self.node.borrow_mut().broker) {
             port.release(self.conn, bytes);
         }
         self.send(ids.into_iter().map(|id| Packet::PubAck(Ack::new(id, ReasonCode::Success))));
@@ -104,13 +104,13 @@ impl<S: Stream> Node<S> {
     /// The shards in which any of `filters` can match.
     #[doc(hidden)]
     pub fn shards_of(&mut self, filters: &[TopicFilter]) -> Vec<ShardId> {
-        ArchivePort::of(&mut *self.broker).map(|port| port.shards_of(filters)).unwrap_or_default()
+        ArchiveHandle::of(&mut *self.broker).map(|port| port.shards_of(filters)).unwrap_or_default()
     }
 
-    /// See [`ArchivePort::queues`].
+    /// See [`ArchiveHandle::queues`].
     #[doc(hidden)]
     pub fn archive_queues(&mut self) -> BTreeMap<NodeId, (u64, u64)> {
-        ArchivePort::of(&mut *self.broker).map(ArchivePort::queues).unwrap_or_default()
+        ArchiveHandle::of(&mut *self.broker).map(ArchiveHandle::queues).unwrap_or_default()
     }
 
     /// The space that the log has for new messages.
@@ -130,7 +130,7 @@ impl<S: Stream> Node<S> {
 
     pub(super) fn collect_archive_deliveries(&mut self) {
         if let Some(inbox) = &mut self.archive
-            && let Some(port) = ArchivePort::of(&mut *self.broker)
+            && let Some(port) = ArchiveHandle::of(&mut *self.broker)
         {
             inbox.deliveries.append(&mut port.take_deliveries());
             if !inbox.deliveries.is_empty() {

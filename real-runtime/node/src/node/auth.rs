@@ -3,15 +3,17 @@
 
 use super::{Node, SharedNode};
 use crate::access::FileAccess;
-use crate::auth::{Anonymous, Exchange, PasswordCache, PasswordGate, Passwords, decision, permissions_under};
+use crate::auth::{
+    AnonymousAuth, Exchange, PasswordAuth, PasswordCache, Passwords, decision, permissions_under,
+};
 use crate::transport::Stream;
 use crate::util::tasks::spawn_blocking;
-use broker_core::auth::{AuthAnswer, AuthProvider as _, AuthRequest, Credentials, Decision, Permissions};
+use broker_core::auth::{AuthProvider as _, AuthRequest, AuthResponse, Credentials, Decision, Permissions};
 use broker_core::ids::ConnId;
 use broker_core::internal::admin;
 use broker_core::internal::base::collect::CollectBTree as _;
 use bytestring::ByteString;
-use quorate_common::config::{AclRule, Authentication, Config, Listeners, LoginPolicy};
+use quorate_common::config::{AclRule, AuthMethod, Config, Listeners, LoginPolicy};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -22,7 +24,7 @@ pub struct Authenticator {
     /// The users and rules of the node's own files.
     pub(super) files: FileAccess,
     /// Authenticates against the merged files and replicated settings.
-    gate: Gate,
+    gate: AuthBackend,
     limits: AuthLimits,
     /// The node-wide `allow_anonymous`, which `gate` enforces.
     allows_anonymous: bool,
@@ -34,7 +36,7 @@ pub struct Authenticator {
     /// Number of logins that missed the password cache.
     cache_misses: u64,
     /// Clients waiting for a password check.
-    waiting: VecDeque<(Waiter, Credentials)>,
+    waiting: VecDeque<(AuthWaiter, Credentials)>,
     /// The number of HTTP requests with a wrong password or a ban.
     pub(super) refused_readers: u64,
     /// SCRAM exchanges in progress.
@@ -56,21 +58,21 @@ pub struct AuthLimits {
 }
 
 #[derive(Debug)]
-enum Gate {
-    Anonymous(Anonymous),
-    Passwords(PasswordGate),
+enum AuthBackend {
+    Anonymous(AnonymousAuth),
+    Passwords(PasswordAuth),
 }
 
 /// The recipient of the result of a password check.
 #[derive(Debug)]
-enum Waiter {
+enum AuthWaiter {
     Client(ConnId),
     /// An HTTP request, which learns whether the password is correct.
     Reader(oneshot::Sender<bool>),
 }
 
 /// The result of the fast path of authentication.
-enum FastPath {
+enum FastPathResult {
     Decided(Decision),
     /// The password must be hashed on a blocking thread.
     NeedsCheck,
@@ -87,20 +89,20 @@ impl AuthLimits {
 
 impl Authenticator {
     /// Lets clients connect without a password.
-    pub fn anonymous(gate: Anonymous) -> Self {
+    pub fn anonymous(gate: AnonymousAuth) -> Self {
         // The limits on password checks take effect only once users are added to the replicated settings.
-        Self::with(Gate::Anonymous(gate), AuthLimits::of(&Config::default()))
+        Self::with(AuthBackend::Anonymous(gate), AuthLimits::of(&Config::default()))
     }
 
     /// Checks passwords with `gate`.
-    pub fn passwords(gate: PasswordGate, limits: AuthLimits) -> Self {
-        Self::with(Gate::Passwords(gate), limits)
+    pub fn passwords(gate: PasswordAuth, limits: AuthLimits) -> Self {
+        Self::with(AuthBackend::Passwords(gate), limits)
     }
 
-    fn with(gate: Gate, limits: AuthLimits) -> Self {
+    fn with(gate: AuthBackend, limits: AuthLimits) -> Self {
         let files = match &gate {
-            Gate::Anonymous(gate) => FileAccess { passwords: None, acl: gate.acl().clone() },
-            Gate::Passwords(gate) => {
+            AuthBackend::Anonymous(gate) => FileAccess { passwords: None, acl: gate.acl().clone() },
+            AuthBackend::Passwords(gate) => {
                 FileAccess { passwords: Some(gate.passwords().clone()), acl: gate.acl().clone() }
             }
         };
@@ -137,12 +139,12 @@ impl Authenticator {
         self.listeners.admit_anonymous(true)
     }
 
-    fn is_overridden_by(&self, conn: ConnId, authentication: Authentication) -> bool {
+    fn is_overridden_by(&self, conn: ConnId, authentication: AuthMethod) -> bool {
         self.overrides.get(&conn).is_some_and(|login| login.authentication == authentication)
     }
 
     pub(super) fn checks_passwords(&self) -> bool {
-        matches!(self.gate, Gate::Passwords(_))
+        matches!(self.gate, AuthBackend::Passwords(_))
     }
 
     /// Puts the rules into effect, and returns whether they have changed.
@@ -160,12 +162,15 @@ impl Authenticator {
         candidates: Option<&[&str]>,
     ) -> BTreeSet<String> {
         let gate = match &mut self.gate {
-            Gate::Passwords(gate) => gate,
-            Gate::Anonymous(gate) => {
+            AuthBackend::Passwords(gate) => gate,
+            AuthBackend::Anonymous(gate) => {
                 // Invalidate all users: a connected client may have used a name without a password.
                 let names = passwords.entries().map(|(name, _)| name.to_owned()).collect_btree();
-                self.gate =
-                    Gate::Passwords(PasswordGate::new(gate.acl().clone(), passwords, self.allows_anonymous));
+                self.gate = AuthBackend::Passwords(PasswordAuth::new(
+                    gate.acl().clone(),
+                    passwords,
+                    self.allows_anonymous,
+                ));
                 return names;
             }
         };
@@ -180,14 +185,14 @@ impl Authenticator {
 
     /// The users of the password file and of the replicated settings. `None` if passwords are not checked.
     pub(super) fn users(&self) -> Option<&Arc<Passwords>> {
-        let Gate::Passwords(gate) = &self.gate else { return None };
+        let AuthBackend::Passwords(gate) = &self.gate else { return None };
         Some(gate.passwords())
     }
 
     pub(super) fn acl(&self) -> &Arc<[AclRule]> {
         match &self.gate {
-            Gate::Anonymous(gate) => gate.acl(),
-            Gate::Passwords(gate) => gate.acl(),
+            AuthBackend::Anonymous(gate) => gate.acl(),
+            AuthBackend::Passwords(gate) => gate.acl(),
         }
     }
 
@@ -198,16 +203,16 @@ impl Authenticator {
 
     pub(super) fn has_rules(&self) -> bool {
         match &self.gate {
-            Gate::Anonymous(gate) => gate.has_rules(),
-            Gate::Passwords(gate) => gate.has_rules(),
+            AuthBackend::Anonymous(gate) => gate.has_rules(),
+            AuthBackend::Passwords(gate) => gate.has_rules(),
         }
     }
 
     /// Replaces the access rules.
     fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
         match &mut self.gate {
-            Gate::Anonymous(gate) => gate.replace_acl(acl),
-            Gate::Passwords(gate) => gate.replace_acl(acl),
+            AuthBackend::Anonymous(gate) => gate.replace_acl(acl),
+            AuthBackend::Passwords(gate) => gate.replace_acl(acl),
         }
     }
 
@@ -226,8 +231,8 @@ impl Authenticator {
             return is_admitted.then(|| permissions_under(self.acl(), client_id, None))?;
         }
         match &self.gate {
-            Gate::Anonymous(gate) => gate.permissions(client_id, user, certified_user),
-            Gate::Passwords(gate) => gate.permissions(client_id, user, certified_user),
+            AuthBackend::Anonymous(gate) => gate.permissions(client_id, user, certified_user),
+            AuthBackend::Passwords(gate) => gate.permissions(client_id, user, certified_user),
         }
     }
 
@@ -255,9 +260,9 @@ impl Authenticator {
         conn: ConnId,
         credentials: &Credentials,
         certified_user: Option<&str>,
-    ) -> FastPath {
+    ) -> FastPathResult {
         if certified_user.is_some() || credentials.user_name.is_none() {
-            return FastPath::Decided(decision(self.permissions(
+            return FastPathResult::Decided(decision(self.permissions(
                 conn,
                 &credentials.client_id,
                 None,
@@ -266,12 +271,12 @@ impl Authenticator {
         }
         let is_queue_full = self.is_queue_full();
         match &mut self.gate {
-            Gate::Anonymous(gate) => FastPath::Decided(gate.authenticate(credentials)),
-            Gate::Passwords(gate) if !gate.is_slow(credentials) => {
-                FastPath::Decided(gate.authenticate(credentials))
+            AuthBackend::Anonymous(gate) => FastPathResult::Decided(gate.authenticate(credentials)),
+            AuthBackend::Passwords(gate) if !gate.is_slow(credentials) => {
+                FastPathResult::Decided(gate.authenticate(credentials))
             }
-            Gate::Passwords(_) if is_queue_full => FastPath::QueueFull,
-            Gate::Passwords(_) => FastPath::NeedsCheck,
+            AuthBackend::Passwords(_) if is_queue_full => FastPathResult::QueueFull,
+            AuthBackend::Passwords(_) => FastPathResult::NeedsCheck,
         }
     }
 
@@ -284,33 +289,35 @@ impl Authenticator {
     }
 
     /// Processes one step of a client's SCRAM exchange.
-    pub(super) fn step_scram(&mut self, request: &AuthRequest) -> AuthAnswer {
-        if self.is_overridden_by(request.conn, Authentication::None) {
-            return AuthAnswer::Refused("SCRAM is not available with `authentication = \"none\"`".to_owned());
+    pub(super) fn step_scram(&mut self, request: &AuthRequest) -> AuthResponse {
+        if self.is_overridden_by(request.conn, AuthMethod::None) {
+            return AuthResponse::Refused(
+                "SCRAM is not available with `authentication = \"none\"`".to_owned(),
+            );
         }
-        let Gate::Passwords(gate) = &self.gate else {
-            return AuthAnswer::Refused("SCRAM needs users with passwords, and there are none".to_owned());
+        let AuthBackend::Passwords(gate) = &self.gate else {
+            return AuthResponse::Refused("SCRAM needs users with passwords, and there are none".to_owned());
         };
         if request.is_first {
             return match gate.start_scram(&request.data) {
                 Ok((exchange, answer)) => {
                     self.exchanges.insert(request.conn, exchange);
-                    AuthAnswer::Continue(answer)
+                    AuthResponse::Continue(answer)
                 }
-                Err(error) => AuthAnswer::Refused(error.to_string()),
+                Err(error) => AuthResponse::Refused(error.to_string()),
             };
         }
         let Some(exchange) = self.exchanges.remove(&request.conn) else {
-            return AuthAnswer::Refused(
+            return AuthResponse::Refused(
                 "the client continued a SCRAM exchange that it had not started".to_owned(),
             );
         };
         match exchange.verify_proof(&request.data) {
             Ok((user, data)) => {
                 self.scram_verified.insert(request.conn, user.clone());
-                AuthAnswer::Proven { user: user.into(), data }
+                AuthResponse::Proven { user: user.into(), data }
             }
-            Err(error) => AuthAnswer::Refused(error.to_string()),
+            Err(error) => AuthResponse::Refused(error.to_string()),
         }
     }
 
@@ -338,8 +345,8 @@ impl Authenticator {
 
     /// Dequeues the longest-waiting client that is still connected, if the concurrency limit allows
     /// another check.
-    fn next_check(&mut self) -> Option<(Waiter, Credentials, PasswordGate)> {
-        let Gate::Passwords(gate) = &self.gate else { return None };
+    fn next_check(&mut self) -> Option<(AuthWaiter, Credentials, PasswordAuth)> {
+        let AuthBackend::Passwords(gate) = &self.gate else { return None };
         if self.running >= self.limits.at_once_max {
             return None;
         }
@@ -351,7 +358,7 @@ impl<S: Stream> Node<S> {
     /// The cache of verified passwords, which each change of users replaces. `None` without passwords.
     #[doc(hidden)]
     pub fn password_cache(&self) -> Option<Arc<PasswordCache>> {
-        let Gate::Passwords(gate) = &self.authenticator.gate else { return None };
+        let AuthBackend::Passwords(gate) = &self.authenticator.gate else { return None };
         Some(gate.cache().clone())
     }
 
@@ -365,14 +372,12 @@ impl<S: Stream> Node<S> {
     pub(super) fn set_policy_of_last_client(&mut self, login: LoginPolicy) {
         let conn = self.last_conn;
         let differs_from_gate = match login.authentication {
-            Authentication::None => {
+            AuthMethod::None => {
                 admin::of_mut(&mut *self.broker).into_iter().for_each(|admin| admin.ignore_credentials(conn));
                 true
             }
-            Authentication::CertificateAndPassword => true,
-            Authentication::Password
-            | Authentication::Certificate
-            | Authentication::CertificateOrPassword => {
+            AuthMethod::CertificateAndPassword => true,
+            AuthMethod::Password | AuthMethod::Certificate | AuthMethod::CertificateOrPassword => {
                 login.allows_anonymous != self.authenticator.allows_anonymous
             }
         };
@@ -384,8 +389,7 @@ impl<S: Stream> Node<S> {
     /// The user name of a client that authenticated by certificate alone. `None` if the listener also
     /// requires a password, so that changes of that password affect the client.
     pub(super) fn certified_user(&self, conn: ConnId) -> Option<&str> {
-        let needs_password =
-            self.authenticator.is_overridden_by(conn, Authentication::CertificateAndPassword);
+        let needs_password = self.authenticator.is_overridden_by(conn, AuthMethod::CertificateAndPassword);
         self.broker.proven_user(conn).filter(|_| !needs_password)
     }
 }
@@ -401,7 +405,7 @@ pub(super) fn authenticate<S: Stream>(shared: &SharedNode<S>, conn: ConnId, cred
     let authenticator = &mut node.authenticator;
     let answer = match authenticator.scram_verified.remove(&conn).is_some() {
         // SCRAM has already verified the user, so only the permissions need to be looked up.
-        true => FastPath::Decided(decision(authenticator.permissions(
+        true => FastPathResult::Decided(decision(authenticator.permissions(
             conn,
             &credentials.client_id,
             credentials.user_name.as_deref(),
@@ -410,14 +414,14 @@ pub(super) fn authenticate<S: Stream>(shared: &SharedNode<S>, conn: ConnId, cred
         false => authenticator.try_decide(conn, &credentials, certified_user.as_deref()),
     };
     match answer {
-        FastPath::Decided(decision) => node.authenticated(conn, decision),
-        FastPath::QueueFull => {
+        FastPathResult::Decided(decision) => node.authenticated(conn, decision),
+        FastPathResult::QueueFull => {
             node.limit_reached("auth.checks_waiting_max", &credentials.peer);
             node.authenticated(conn, Decision::Unavailable);
         }
-        FastPath::NeedsCheck => {
+        FastPathResult::NeedsCheck => {
             node.authenticator.cache_misses += 1;
-            node.authenticator.waiting.push_back((Waiter::Client(conn), credentials));
+            node.authenticator.waiting.push_back((AuthWaiter::Client(conn), credentials));
             drop(node);
             check_next(shared);
         }
@@ -433,14 +437,14 @@ pub(super) async fn verify_password<S: Stream>(
     let (sender, result) = oneshot::channel();
     {
         let authenticator = &mut shared.borrow_mut().authenticator;
-        let Gate::Passwords(gate) = &mut authenticator.gate else { return Some(false) };
+        let AuthBackend::Passwords(gate) = &mut authenticator.gate else { return Some(false) };
         if !gate.is_slow(&credentials) {
             return Some(matches!(gate.authenticate(&credentials), Decision::Allowed(_)));
         }
         if authenticator.is_queue_full() {
             return None;
         }
-        authenticator.waiting.push_back((Waiter::Reader(sender), credentials));
+        authenticator.waiting.push_back((AuthWaiter::Reader(sender), credentials));
     }
     check_next(shared);
     result.await.ok()
@@ -455,8 +459,8 @@ fn check_next<S: Stream>(shared: &SharedNode<S>) {
         // Skip clients that have disconnected. A waiting client is idle and may be parked, so look
         // it up with `Node::client`, which also finds parked sockets.
         let is_waiting = match &check.0 {
-            Waiter::Client(conn) => node.client(*conn).is_some(),
-            Waiter::Reader(sender) => !sender.is_closed(),
+            AuthWaiter::Client(conn) => node.client(*conn).is_some(),
+            AuthWaiter::Reader(sender) => !sender.is_closed(),
         };
         if is_waiting {
             break check;
@@ -481,7 +485,7 @@ fn check_next<S: Stream>(shared: &SharedNode<S>) {
             // Users, access rules and bans may have changed during the password check.
             let is_current = node.authenticator.hash_of(user.as_deref()) == checked_hash.as_deref();
             match waiter {
-                Waiter::Client(conn) => {
+                AuthWaiter::Client(conn) => {
                     let answer = match answer {
                         Decision::Allowed(_) if !is_current => Decision::BadUserNameOrPassword,
                         Decision::Allowed(_) => {
@@ -494,7 +498,7 @@ fn check_next<S: Stream>(shared: &SharedNode<S>) {
                     }
                 }
                 // The request may have ended meanwhile.
-                Waiter::Reader(sender) => {
+                AuthWaiter::Reader(sender) => {
                     _ = sender.send(is_current && matches!(answer, Decision::Allowed(_)));
                 }
             }

@@ -1,14 +1,14 @@
 //! The configuration of the node's bridges, and their sockets, each with a task of its own.
 
-use super::outbox::Outbox;
+use super::outbox::WriteBuffer;
 use super::read_budget::ReadBudget;
 use super::{Node, SharedNode};
-use crate::access::definitions::{self, BRIDGE_PREFIX, Effective};
+use crate::access::definitions::{self, BRIDGE_PREFIX, EffectiveDefinition};
 use crate::transport::tls::bridge::describe_error;
 use crate::transport::{Stream, bridge_dialer};
 use broker_core::ids::NodeId;
 use broker_core::internal::bridge::{
-    self, BridgeEntry, BridgePort, BridgeStatus, MemberReport, SocketCommand, SocketEvent, SocketId,
+    self, BridgeEntry, BridgeHandle, BridgeStatus, MemberReport, SocketCommand, SocketEvent, SocketId,
 };
 use broker_core::limits::Limits;
 use bytes::Bytes;
@@ -38,23 +38,23 @@ pub(super) struct BridgeSockets {
     /// The bridges in effect, by the keys under which the core knows them.
     options: BTreeMap<usize, Arc<BridgeOptions>>,
     last_key: usize,
-    sockets: BTreeMap<SocketId, Socket>,
+    sockets: BTreeMap<SocketId, BridgeSocket>,
     /// Whether a socket waits for the end of storage backpressure.
     is_stalled: bool,
 }
 
-struct Socket {
+struct BridgeSocket {
     task: AbortHandle,
     waker: Waker,
-    outbox: Outbox,
+    outbox: WriteBuffer,
     is_reading: bool,
 }
 
 impl<S: Stream> Node<S> {
-    /// See [`BridgePort::site_id`].
+    /// See [`BridgeHandle::site_id`].
     #[doc(hidden)]
     pub fn site_id(&mut self) -> Option<u64> {
-        BridgePort::of(&mut *self.broker)?.site_id()
+        BridgeHandle::of(&mut *self.broker)?.site_id()
     }
 
     /// Sets the `[[bridge]]` tables of the configuration file, and runs them with the replicated bridges.
@@ -84,14 +84,14 @@ impl<S: Stream> Node<S> {
     /// Reports this node's state of the bridges in `names`, for another member that polls it.
     #[doc(hidden)]
     pub fn report_bridges(&mut self, names: &[String]) -> Vec<MemberReport> {
-        let port = BridgePort::of(&mut *self.broker);
+        let port = BridgeHandle::of(&mut *self.broker);
         names.iter().map(|name| port.as_ref().map(|port| port.report(name)).unwrap_or_default()).collect()
     }
 
     /// Passes the members' reports on the bridge `name` to the core, which decides whether to take it over.
     #[doc(hidden)]
     pub fn on_bridge_poll(&mut self, name: &str, reports: Vec<(NodeId, MemberReport)>) {
-        if let Some(mut port) = BridgePort::of(&mut *self.broker) {
+        if let Some(mut port) = BridgeHandle::of(&mut *self.broker) {
             port.on_poll(name, reports);
         }
     }
@@ -117,7 +117,7 @@ impl<S: Stream> Node<S> {
         let (former, mut entries) = (std::mem::take(&mut bridges.options), Vec::new());
         let effective = definitions::bridges(&bridges.file, &settings);
         let all: Vec<_> = effective.iter().filter_map(|bridge| bridge.options.clone().ok()).collect();
-        for Effective { name, options, .. } in effective {
+        for EffectiveDefinition { name, options, .. } in effective {
             let converted = options.and_then(|table| {
                 let table = table.with_distinct_status_topic(&all, &limits);
                 let configs = bridge_configs(std::slice::from_ref(&table), &limits);
@@ -139,7 +139,7 @@ impl<S: Stream> Node<S> {
             entries.push(BridgeEntry { key, config, may_differ: table.stored.is_none() });
             bridges.options.insert(key, Arc::new(table));
         }
-        if let Some(mut port) = BridgePort::of(&mut *self.broker) {
+        if let Some(mut port) = BridgeHandle::of(&mut *self.broker) {
             port.reconfigure(entries);
         }
         self.schedule_turn();
@@ -156,7 +156,7 @@ impl<S: Stream> Node<S> {
     pub async fn await_bridge_subscriptions(node: &SharedNode<S>) {
         let deadline = Instant::now() + SUBSCRIPTION_TIMEOUT;
         while Instant::now() < deadline
-            && BridgePort::of(&mut *node.borrow_mut().broker).is_some_and(|port| !port.are_subscribed())
+            && BridgeHandle::of(&mut *node.borrow_mut().broker).is_some_and(|port| !port.are_subscribed())
         {
             sleep(SUBSCRIPTION_POLL_INTERVAL).await;
         }
@@ -167,7 +167,7 @@ impl<S: Stream> Node<S> {
         if self.bridges.options.is_empty() && self.bridges.sockets.is_empty() {
             return;
         }
-        let Some((port, node)) = BridgePort::of(&mut *self.broker).zip(self.weak_self.upgrade()) else {
+        let Some((port, node)) = BridgeHandle::of(&mut *self.broker).zip(self.weak_self.upgrade()) else {
             return;
         };
         let BridgeSockets { options, sockets, .. } = &mut self.bridges;
@@ -178,10 +178,10 @@ impl<S: Stream> Node<S> {
                         spawn_local(run(node.clone(), id, options[&bridge].clone(), address)).abort_handle();
                     sockets.insert(
                         id,
-                        Socket {
+                        BridgeSocket {
                             task,
                             waker: Waker::noop().clone(),
-                            outbox: Outbox::default(),
+                            outbox: WriteBuffer::default(),
                             is_reading: true,
                         },
                     );
@@ -211,7 +211,7 @@ impl<S: Stream> Node<S> {
     }
 
     fn on_bridge_event(&mut self, id: SocketId, event: SocketEvent) {
-        BridgePort::of(&mut *self.broker).expect("the socket came from this port").push(id, event);
+        BridgeHandle::of(&mut *self.broker).expect("the socket came from this port").push(id, event);
         self.schedule_turn();
     }
 

@@ -12,7 +12,7 @@
 //! A client sends nothing after DISCONNECT, so its task skips `Draining` and ends once the outbox
 //! is flushed.
 
-use super::outbox::Outbox;
+use super::outbox::WriteBuffer;
 use super::read_budget::ReadBudget;
 use super::{Node, SharedNode};
 use crate::transport::{OffloadPool, Stream};
@@ -36,7 +36,7 @@ pub(super) const USES_BEFORE_OFFLOAD: u8 = 8;
 
 /// A connection's activity since the last idle check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Activity {
+pub(super) enum ConnectionActivity {
     /// The connection is new and has had no idle check yet.
     New,
     /// Bytes were received or sent.
@@ -49,14 +49,14 @@ pub(super) enum Activity {
 #[derive(Debug)]
 pub(super) struct ClientConnection<S> {
     conn: ConnId,
-    io: RefCell<Io<S>>,
+    io: RefCell<ClientIo<S>>,
 }
 
 #[derive(Debug)]
-struct Io<S> {
+struct ClientIo<S> {
     stream: S,
-    outbox: Outbox,
-    phase: Phase,
+    outbox: WriteBuffer,
+    phase: ConnectionPhase,
     read_budget: ReadBudget,
     /// Whether the core allows reading (flow control).
     reading: bool,
@@ -67,7 +67,7 @@ struct Io<S> {
     /// Whether the client has sent DISCONNECT, so that no more bytes are expected.
     has_sent_disconnect: bool,
     /// Activity since the last idle check.
-    activity: Activity,
+    activity: ConnectionActivity,
     /// Number of reads and writes on this connection, saturating at [`USES_BEFORE_OFFLOAD`].
     uses: u8,
     /// Whether the task should park the socket at its next poll.
@@ -78,7 +78,7 @@ struct Io<S> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+enum ConnectionPhase {
     /// The connection is open in both directions, and the core has not closed it.
     Open,
     /// The client has closed its sending side.
@@ -93,11 +93,11 @@ enum Phase {
     WriteFailed,
 }
 
-impl<S> Io<S> {
+impl<S> ClientIo<S> {
     /// Records activity for the idle check.
     fn record_activity(&mut self) {
-        if self.activity == Activity::Idle {
-            self.activity = Activity::Active;
+        if self.activity == ConnectionActivity::Idle {
+            self.activity = ConnectionActivity::Active;
         }
     }
 
@@ -114,16 +114,16 @@ impl<S> Io<S> {
 
 impl<S: Stream> ClientConnection<S> {
     pub(super) fn new(conn: ConnId, stream: S) -> Self {
-        let io = Io {
+        let io = ClientIo {
             stream,
-            outbox: Outbox::default(),
-            phase: Phase::Open,
+            outbox: WriteBuffer::default(),
+            phase: ConnectionPhase::Open,
             read_budget: ReadBudget::FULL,
             reading: true,
             is_to_flush: false,
             stalled: false,
             has_sent_disconnect: false,
-            activity: Activity::New,
+            activity: ConnectionActivity::New,
             uses: 0,
             should_park: false,
             waker: Waker::noop().clone(),
@@ -149,10 +149,10 @@ impl<S: Stream> ClientConnection<S> {
 
     /// Returns and resets the activity since the last idle check. If there was none, asks the
     /// connection's task to hand its socket to the store of idle sockets (parking).
-    pub(super) fn take_activity(&self) -> Activity {
+    pub(super) fn take_activity(&self) -> ConnectionActivity {
         let mut io = self.io.borrow_mut();
-        let activity = std::mem::replace(&mut io.activity, Activity::Idle);
-        if activity == Activity::Idle {
+        let activity = std::mem::replace(&mut io.activity, ConnectionActivity::Idle);
+        if activity == ConnectionActivity::Idle {
             io.should_park = true;
             io.waker.wake_by_ref();
         }
@@ -163,7 +163,7 @@ impl<S: Stream> ClientConnection<S> {
     pub(super) fn is_idle(&self) -> bool {
         let io = self.io.borrow();
         let has_work = !io.reading || io.is_to_flush || io.stalled || !io.outbox.is_empty();
-        io.activity == Activity::Idle && io.phase == Phase::Open && !has_work
+        io.activity == ConnectionActivity::Idle && io.phase == ConnectionPhase::Open && !has_work
     }
 
     /// Consumes the connection and returns its socket.
@@ -195,7 +195,7 @@ impl<S: Stream> ClientConnection<S> {
     /// Starts closing the connection at the core's request.
     pub(super) fn close(&self) {
         let mut io = self.io.borrow_mut();
-        io.phase = Phase::Closing;
+        io.phase = ConnectionPhase::Closing;
         io.waker.wake_by_ref();
     }
 
@@ -209,26 +209,26 @@ impl<S: Stream> ClientConnection<S> {
         // socket becomes writable, and sends the rest.
         let mut context = Context::from_waker(&io.waker);
         let mut sent = 0;
-        if io.phase != Phase::WriteFailed
+        if io.phase != ConnectionPhase::WriteFailed
             && let Poll::Ready(Err(_)) = io.outbox.poll_send(&mut io.stream, &mut context, &mut sent)
         {
-            if io.phase == Phase::Open {
-                io.phase = Phase::WriteFailed;
+            if io.phase == ConnectionPhase::Open {
+                io.phase = ConnectionPhase::WriteFailed;
             }
-            // Wake the connection's task to handle the write error. In `Phase::Closing`, the task
+            // Wake the connection's task to handle the write error. In `ConnectionPhase::Closing`, the task
             // retries the write and sees the error itself.
             io.waker.wake_by_ref();
         }
         // QoS 0 subscribers rarely send anything, so writes must trigger offloading too.
-        if io.phase == Phase::Open && io.outbox.is_empty() && io.offer(threads) {
+        if io.phase == ConnectionPhase::Open && io.outbox.is_empty() && io.offer(threads) {
             // The socket was replaced by a proxy for an I/O thread. Wake the connection's task so
             // that it polls the new stream.
             io.waker.wake_by_ref();
         }
         match io.phase {
-            Phase::Open => sent,
-            Phase::WriteFailed => sent + io.outbox.discard(),
-            Phase::HalfClosed | Phase::Closing | Phase::Draining => 0,
+            ConnectionPhase::Open => sent,
+            ConnectionPhase::WriteFailed => sent + io.outbox.discard(),
+            ConnectionPhase::HalfClosed | ConnectionPhase::Closing | ConnectionPhase::Draining => 0,
         }
     }
 }
@@ -249,7 +249,7 @@ impl<S: Stream> ClientTask<S> {
     }
 
     fn poll_open(
-        io: &mut Io<S>,
+        io: &mut ClientIo<S>,
         client: &Rc<ClientConnection<S>>,
         node: &SharedNode<S>,
         context: &mut Context<'_>,
@@ -263,7 +263,7 @@ impl<S: Stream> ClientTask<S> {
                 node.on_sent(conn, sent);
             }
             if let Poll::Ready(Err(_)) = sending {
-                io.phase = Phase::WriteFailed;
+                io.phase = ConnectionPhase::WriteFailed;
                 node.on_sent(conn, io.outbox.discard());
             }
         }
@@ -286,7 +286,7 @@ impl<S: Stream> ClientTask<S> {
                 // The client may have half-closed the connection and still expect responses. The
                 // core closes the connection once it has produced them.
                 Ok(_) => {
-                    io.phase = Phase::HalfClosed;
+                    io.phase = ConnectionPhase::HalfClosed;
                     node.on_eof(conn);
                     return Poll::Pending;
                 }
@@ -306,7 +306,7 @@ impl<S: Stream> ClientTask<S> {
 
     /// Whether reading is allowed now. If not, the task is woken when the core resumes reading, the
     /// socket becomes writable, or storage catches up.
-    fn may_read(io: &mut Io<S>, client: &Rc<ClientConnection<S>>, node: &mut Node<S>) -> bool {
+    fn may_read(io: &mut ClientIo<S>, client: &Rc<ClientConnection<S>>, node: &mut Node<S>) -> bool {
         if !io.reading || io.outbox.len() > node.outbox_bytes_max {
             return false;
         }
@@ -319,8 +319,8 @@ impl<S: Stream> ClientTask<S> {
         true
     }
 
-    fn poll_closing(io: &mut Io<S>, node: &SharedNode<S>, context: &mut Context<'_>) -> Poll<()> {
-        if io.phase == Phase::Closing {
+    fn poll_closing(io: &mut ClientIo<S>, node: &SharedNode<S>, context: &mut Context<'_>) -> Poll<()> {
+        if io.phase == ConnectionPhase::Closing {
             let mut sent = 0;
             if ready!(io.outbox.poll_send(&mut io.stream, context, &mut sent)).is_err() {
                 return Poll::Ready(());
@@ -331,7 +331,7 @@ impl<S: Stream> ClientTask<S> {
             if io.has_sent_disconnect {
                 return Poll::Ready(());
             }
-            io.phase = Phase::Draining;
+            io.phase = ConnectionPhase::Draining;
         }
         for _ in 0..READS_PER_POLL {
             match ready!(node.borrow_mut().read_buffer.poll_read(&mut io.stream, ReadBudget::FULL, context)) {
@@ -361,14 +361,16 @@ impl<S: Stream> Future for ClientTask<S> {
             io.waker.clone_from(context.waker());
         }
         match io.phase {
-            Phase::Open | Phase::WriteFailed => Self::poll_open(io, client, &task.node, context),
-            Phase::HalfClosed => {
+            ConnectionPhase::Open | ConnectionPhase::WriteFailed => {
+                Self::poll_open(io, client, &task.node, context)
+            }
+            ConnectionPhase::HalfClosed => {
                 // Keep sending the output that is still queued for this half-closed connection. A
                 // write error is ignored here.
                 let _ = io.outbox.poll_send(&mut io.stream, context, &mut 0);
                 Poll::Pending
             }
-            Phase::Closing | Phase::Draining => {
+            ConnectionPhase::Closing | ConnectionPhase::Draining => {
                 if Self::poll_closing(io, &task.node, context).is_ready() {
                     return Poll::Ready(());
                 }

@@ -14,7 +14,7 @@
 //! To avoid repeatedly parking a client that sends occasionally, the idle threshold is much longer
 //! once a client has been active after its CONNECT.
 
-use super::client::{Activity, ClientConnection, ClientTask};
+use super::client::{ClientConnection, ClientTask, ConnectionActivity};
 use super::{Node, SharedNode};
 use crate::transport::{IdleSockets, ParkOutcome, Stream};
 use crate::util::deadline_timer::DeadlineTimer;
@@ -113,14 +113,14 @@ impl<S: Stream> Node<S> {
         while due(new, NEW_IDLE_CHECK_INTERVAL).is_some_and(|at| at <= now) {
             let Some(conn) = new.pop_front().map(|(conn, _)| conn) else { break };
             match clients.get(&conn).map(|client| client.take_activity()) {
-                Some(Activity::New) => new.push_back((conn, now)),
-                Some(Activity::Active) => established.push_back((conn, now)),
-                Some(Activity::Idle) | None => {}
+                Some(ConnectionActivity::New) => new.push_back((conn, now)),
+                Some(ConnectionActivity::Active) => established.push_back((conn, now)),
+                Some(ConnectionActivity::Idle) | None => {}
             }
         }
         while due(established, IDLE_CHECK_INTERVAL).is_some_and(|at| at <= now) {
             let Some(conn) = established.pop_front().map(|(conn, _)| conn) else { break };
-            if clients.get(&conn).is_some_and(|client| client.take_activity() != Activity::Idle) {
+            if clients.get(&conn).is_some_and(|client| client.take_activity() != ConnectionActivity::Idle) {
                 established.push_back((conn, now));
             }
         }

@@ -18,10 +18,10 @@ const CONNECT_TIMED_OUT: &str = "timed out waiting for CONNECT";
 impl<S: Stream> Node<S> {
     /// Appends the cause to an event that reports a failed login or a denied request.
     pub(super) fn add_cause(&mut self, event: &mut Event) {
-        let Event::ClientTrouble { who, trouble, code, why, .. } = event else { return };
+        let Event::ClientIncident { who, incident, code, why, .. } = event else { return };
         let user = who.user.as_deref().filter(|user| !user.is_empty());
         let in_names = || explain_names(self.authenticator.acl(), who.client_id.as_deref()?, user);
-        let cause = match trouble {
+        let cause = match incident {
             IncidentKind::Refused if why == BAD_CREDENTIALS => Some(self.password_cause(user).to_owned()),
             IncidentKind::Refused if why == NOT_AUTHORIZED => match in_names() {
                 Some(problem) if problem.refuses_client => Some(problem.to_string()),
@@ -61,7 +61,7 @@ impl<S: Stream> Node<S> {
 
     /// Records a refusal that precedes the client identifier, such as for TLS on a plaintext port.
     pub(super) fn record_invalid_connect(&mut self, event: &Event) {
-        let Event::ClientTrouble { who, trouble: IncidentKind::Refused, code, why, .. } = event else {
+        let Event::ClientIncident { who, incident: IncidentKind::Refused, code, why, .. } = event else {
             return;
         };
         // A health check may stay connected without sending anything.
@@ -89,10 +89,10 @@ impl<S: Stream> Node<S> {
             return;
         }
         let Some(peer) = admin::of(&*self.broker).and_then(|admin| admin.peer_address(conn)) else { return };
-        let event = Event::ClientTrouble {
+        let event = Event::ClientIncident {
             conn,
             who: Box::new(ClientIdentity { peer: peer.to_owned(), client_id: None, user: None }),
-            trouble: IncidentKind::CutOff,
+            incident: IncidentKind::CutOff,
             code: ReasonCode::ProtocolError.code(),
             why: error.to_string(),
         };

@@ -35,11 +35,11 @@ impl<R: ShardRead> MemberCall for R {
 }
 
 type PendingResponse = Pin<Box<dyn Future<Output = Result<String, String>>>>;
-type Handler = Rc<dyn Fn(String) -> PendingResponse>;
+type CallHandler = Rc<dyn Fn(String) -> PendingResponse>;
 
 /// The handlers of a node's member calls. Clones share the same handlers.
 #[derive(Clone, Default)]
-pub struct MemberCalls(Rc<RefCell<BTreeMap<&'static str, Handler>>>);
+pub struct MemberCalls(Rc<RefCell<BTreeMap<&'static str, CallHandler>>>);
 
 /// Removes all handlers when it is dropped. Many refer to their node, which would otherwise never be freed.
 pub struct HandlersGuard(pub MemberCalls);
@@ -79,9 +79,9 @@ mod tests {
     use serde::{Deserialize, Serialize};
 
     #[derive(Serialize, Deserialize)]
-    struct Halve(u32);
+    struct HalveCall(u32);
 
-    impl MemberCall for Halve {
+    impl MemberCall for HalveCall {
         const NAME: &'static str = "halve";
         type Response = u32;
     }
@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn calls_are_dispatched_by_name() {
         let calls = MemberCalls::default();
-        calls.register(async |Halve(n)| if n % 2 == 0 { Ok(n / 2) } else { Err("odd".to_owned()) });
+        calls.register(async |HalveCall(n)| if n % 2 == 0 { Ok(n / 2) } else { Err("odd".to_owned()) });
         let run = |name, json| calls.run(name, json).now_or_never().expect("the handler does not wait");
         assert_eq!(run("halve", "8"), Ok("4".to_owned()));
         assert_eq!(run("halve", "7"), Err("odd".to_owned()));

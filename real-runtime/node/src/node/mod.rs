@@ -45,10 +45,10 @@ pub use admin_connection::JoinBundleSource;
 pub use auth::{AuthLimits, Authenticator};
 pub use idle_socket_parking::ParkingTask;
 pub use parts::{EventLoopLimits, NodeParts};
-pub use peers::Membership;
+pub use peers::MemberConfig;
 pub use turn::TurnTask;
 
-use crate::observability::audit::Audit;
+use crate::observability::audit::AuditLog;
 use crate::observability::log::EventLog;
 use crate::storage::{Storage, StorageError};
 use crate::transport::{RejectedConnection, Stream};
@@ -59,7 +59,7 @@ use broker_core::auth::{Credentials, Decision};
 use broker_core::event::Event;
 use broker_core::ids::ConnId;
 use broker_core::internal::latency_budget::LoopPacer;
-use broker_core::membership::Directory;
+use broker_core::membership::ClusterMetadata;
 use broker_core::time::Instant;
 use broker_core::wal::DiskSpace;
 use broker_core::{Broker, Input, MemoryPressure, Output};
@@ -67,7 +67,7 @@ use bytes::Bytes;
 use client::ClientConnection;
 use idle_socket_parking::ParkingState;
 use inspect::InspectState;
-use peers::Peers;
+use peers::PeerConnections;
 use read_buffer::ReadBuffer;
 use serde_json::json;
 use std::cell::RefCell;
@@ -98,7 +98,7 @@ pub struct Node<S> {
     access: settings::AccessState,
     clock: Clock,
     events: EventLog,
-    audit: Audit,
+    audit: AuditLog,
     connections_max: usize,
     outbox_bytes_max: usize,
     close_timeout: Duration,
@@ -122,19 +122,19 @@ pub struct Node<S> {
     outputs: Vec<Output>,
     /// Connections with output to flush at the end of the current turn.
     to_flush: Vec<Rc<ClientConnection<S>>>,
-    peers: Peers<S>,
+    peers: PeerConnections<S>,
     bridges: bridges::BridgeSockets,
     /// Set while the archive has its connection.
     archive: Option<archive_connection::ArchiveInbox>,
     admin: AdminState,
-    commands: admin_commands::Commands,
+    commands: admin_commands::PendingCommands,
     offload_pool: Option<Box<dyn OffloadPool<S>>>,
     parking: ParkingState<S>,
     /// Authentication requests of the current turn, which the turn task starts afterwards.
     pending_auth: Vec<(ConnId, Credentials)>,
     inspect_state: InspectState,
     /// Set if the [segment files](segment_monitor) are monitored.
-    segment_comparisons: Option<segment_monitor::Requests>,
+    segment_comparisons: Option<segment_monitor::ComparisonTrigger>,
 }
 
 impl<S: Stream> Node<S> {
@@ -150,7 +150,7 @@ impl<S: Stream> Node<S> {
             access: settings::AccessState::default(),
             clock,
             events: EventLog::default(),
-            audit: Audit::default(),
+            audit: AuditLog::default(),
             connections_max: (bounds.connections_max as usize).saturating_add(REFUSAL_SLOTS),
             outbox_bytes_max: bounds.outbox_bytes_max as usize,
             close_timeout: bounds.close_timeout,
@@ -166,11 +166,11 @@ impl<S: Stream> Node<S> {
             idle: false,
             outputs: Vec::new(),
             to_flush: Vec::new(),
-            peers: Peers::default(),
+            peers: PeerConnections::default(),
             bridges: bridges::BridgeSockets::default(),
             archive: None,
             admin: AdminState::default(),
-            commands: admin_commands::Commands::default(),
+            commands: admin_commands::PendingCommands::default(),
             offload_pool: None,
             parking: ParkingState::default(),
             pending_auth: Vec::new(),
@@ -260,14 +260,14 @@ impl<S: Stream> Node<S> {
     }
 
     /// Sets the audit log.
-    pub fn set_audit(&mut self, audit: Audit) {
+    pub fn set_audit(&mut self, audit: AuditLog) {
         self.audit = audit;
     }
 
-    /// The cluster directory (members and shard placement), as far as the core knows it.
+    /// The cluster metadata (members and shard placement), as far as the core knows it.
     #[doc(hidden)]
-    pub fn directory(&self) -> Option<&Directory> {
-        self.broker.directory()
+    pub fn metadata(&self) -> Option<&ClusterMetadata> {
+        self.broker.metadata()
     }
 
     /// Number of open client connections.

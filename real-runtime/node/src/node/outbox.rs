@@ -14,14 +14,14 @@ const SLICES_MAX: usize = 256;
 /// core does, by counting the bytes that are reported to it as sent. For a cluster member,
 /// `queue_bytes_max` is the limit.
 #[derive(Debug, Default)]
-pub(super) struct Outbox {
+pub(super) struct WriteBuffer {
     chunks: VecDeque<Bytes>,
     len: usize,
     /// Whether the stream may still buffer bytes that it has accepted, as a TLS stream does.
     unflushed: bool,
 }
 
-impl Outbox {
+impl WriteBuffer {
     /// Appends `chunk`.
     pub(super) fn push(&mut self, chunk: Bytes) {
         if !chunk.is_empty() {
@@ -95,7 +95,7 @@ impl Outbox {
 
 #[cfg(test)]
 mod tests {
-    use super::{AsyncWrite, Bytes, Context, IoSlice, Outbox, Pin, Poll, io};
+    use super::{AsyncWrite, Bytes, Context, IoSlice, Pin, Poll, WriteBuffer, io};
     use std::task::Waker;
 
     /// A writer that accepts up to `capacity` bytes in each of the first `calls` calls, then
@@ -142,7 +142,7 @@ mod tests {
     #[test]
     fn partial_writes_preserve_order() {
         for capacity in 1..12 {
-            let mut outbox = Outbox::default();
+            let mut outbox = WriteBuffer::default();
             for chunk in ["ab", "", "cde", "f"] {
                 outbox.push(Bytes::from_static(chunk.as_bytes()));
             }
@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn outbox_is_not_empty_until_flushed() {
-        let mut outbox = Outbox::default();
+        let mut outbox = WriteBuffer::default();
         outbox.push(Bytes::from_static(b"x"));
         let (mut stream, mut sent) = (SlowFlushWriter::default(), 0);
         let mut context = Context::from_waker(Waker::noop());
@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn long_queue_is_split_over_vectored_writes() {
-        let mut outbox = Outbox::default();
+        let mut outbox = WriteBuffer::default();
         for _ in 0..1000 {
             outbox.push(Bytes::from_static(b"x"));
         }

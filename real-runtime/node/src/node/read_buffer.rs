@@ -24,7 +24,7 @@ pub(super) struct ReadBuffer {
 
 /// The result of one read.
 #[derive(Debug)]
-pub(super) struct Read {
+pub(super) struct ReadResult {
     /// The bytes that were read. Empty at the end of the stream.
     pub(super) bytes: Bytes,
     /// Whether the read returned the maximum size, so that more bytes may be available.
@@ -38,7 +38,7 @@ impl ReadBuffer {
         stream: &mut S,
         read_budget: ReadBudget,
         context: &mut Context<'_>,
-    ) -> Poll<io::Result<Read>> {
+    ) -> Poll<io::Result<ReadResult>> {
         if self.buffer.capacity() < SPARE_CAPACITY_MIN {
             self.buffer.reserve(READ_BYTES);
         }
@@ -52,7 +52,7 @@ impl ReadBuffer {
         } else {
             self.buffer.split().freeze()
         };
-        Poll::Ready(Ok(Read { bytes, filled: count == limit }))
+        Poll::Ready(Ok(ReadResult { bytes, filled: count == limit }))
     }
 }
 

@@ -3,8 +3,8 @@
 use super::auth::verify_password;
 use super::{Node, SharedNode};
 use crate::transport::Stream;
-use broker_core::auth::{ClientIds, Credentials, Password, Permissions};
-use quorate_common::config::{Authentication, ListenerConfig, reader_permissions};
+use broker_core::auth::{ClientIdPolicy, Credentials, Password, Permissions};
+use quorate_common::config::{AuthMethod, ListenerConfig, reader_permissions};
 use serde_json::json;
 use std::net::SocketAddr;
 
@@ -38,7 +38,7 @@ impl<S: Stream> Node<S> {
         shared: &SharedNode<S>,
         login: Option<(&str, &[u8])>,
         peer: SocketAddr,
-        client_ids: &ClientIds,
+        client_ids: &ClientIdPolicy,
     ) -> Result<Permissions, ReaderRefusal> {
         // Without passwords, a user name is ignored.
         let login = login.filter(|_| shared.borrow().authenticator.checks_passwords());
@@ -65,7 +65,7 @@ impl<S: Stream> Node<S> {
 
     /// Like [`Node::authenticate_reader`] without a login. A refusal gives `None`, and is no failed login.
     #[doc(hidden)]
-    pub fn anonymous_reader(&mut self, peer: SocketAddr, client_ids: &ClientIds) -> Option<Permissions> {
+    pub fn anonymous_reader(&mut self, peer: SocketAddr, client_ids: &ClientIdPolicy) -> Option<Permissions> {
         let forced_id = forced_id(client_ids, None)?;
         self.admit_reader(&forced_id, None, peer).ok()?;
         reader_permissions(self.authenticator.acl(), &forced_id, None).ok()
@@ -106,7 +106,7 @@ impl<S: Stream> Node<S> {
             }
         } else if !reachable
             .iter()
-            .any(|it| !it.requires_certificate && it.authentication != Authentication::None)
+            .any(|it| !it.requires_certificate && it.authentication != AuthMethod::None)
         {
             return Err(ReaderRefusal::NoPasswordListener);
         }
@@ -135,11 +135,11 @@ impl<S: Stream> Node<S> {
 }
 
 /// The start of the client identifiers that `user` must have. `None` if the policy allows that client none.
-fn forced_id(client_ids: &ClientIds, user: Option<&str>) -> Option<String> {
+fn forced_id(client_ids: &ClientIdPolicy, user: Option<&str>) -> Option<String> {
     match client_ids {
-        ClientIds::Any => Some(String::new()),
-        ClientIds::UserName => user.map(str::to_owned),
-        ClientIds::Prefixed(prefixes) => prefixes.iter().find_map(|prefix| match user {
+        ClientIdPolicy::Any => Some(String::new()),
+        ClientIdPolicy::UserName => user.map(str::to_owned),
+        ClientIdPolicy::Prefixed(prefixes) => prefixes.iter().find_map(|prefix| match user {
             Some(user) => Some(prefix.replace("%u", user)),
             None => (!prefix.contains("%u")).then(|| prefix.clone()),
         }),

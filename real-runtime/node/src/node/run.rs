@@ -3,7 +3,7 @@
 pub use crate::os::shutdown::ShutdownSignal;
 
 use crate::node::accept_loop::accept_clients;
-use crate::node::{Membership, Node, SharedNode, TurnTask};
+use crate::node::{MemberConfig, Node, SharedNode, TurnTask};
 use crate::storage::StorageError;
 use crate::transport::{Net, Stream};
 use crate::util::tasks::unconstrained;
@@ -22,7 +22,7 @@ pub struct NodeHandles<N: Net> {
     /// The listeners for clients.
     pub listeners: Vec<N::Listener>,
     /// The listener for peers and the cluster settings of the node. `None` for a standalone node.
-    pub peers: Option<(N::Listener, Membership)>,
+    pub peers: Option<(N::Listener, MemberConfig)>,
     /// Time limit for a graceful shutdown.
     pub shutdown_timeout: Duration,
 }

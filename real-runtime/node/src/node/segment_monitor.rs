@@ -26,10 +26,10 @@ const COMPARISON_TIMEOUT: Duration = Duration::from_millis(500);
 const REQUESTS_MAX: usize = 256;
 
 /// Requests a comparison. The message is dropped when the core has the result.
-pub(super) type Requests = mpsc::Sender<oneshot::Sender<()>>;
+pub(super) type ComparisonTrigger = mpsc::Sender<oneshot::Sender<()>>;
 
 /// The length and modification time of each file. `None` if they cannot be read.
-type Listing = BTreeMap<SegmentFile, Option<(u64, SystemTime)>>;
+type FileListing = BTreeMap<SegmentFile, Option<(u64, SystemTime)>>;
 
 /// Checks all segment files of `node`, which may have been damaged while it was stopped, and then monitors
 /// them in the directory `data`.
@@ -56,7 +56,7 @@ async fn watch<S: Stream>(
     data: PathBuf,
     mut requests: mpsc::Receiver<oneshot::Sender<()>>,
 ) {
-    let mut listing = Listing::new();
+    let mut listing = FileListing::new();
     let mut pause = Duration::ZERO;
     loop {
         let mut waiting = Vec::new();
@@ -81,8 +81,8 @@ async fn watch<S: Stream>(
 }
 
 /// Lists `files`, and also returns those that have changed since the `previous` listing.
-fn compare(data: &Path, files: &[SegmentFile], previous: &Listing) -> (Listing, Vec<SegmentFile>) {
-    let mut listing = Listing::new();
+fn compare(data: &Path, files: &[SegmentFile], previous: &FileListing) -> (FileListing, Vec<SegmentFile>) {
+    let mut listing = FileListing::new();
     let mut changed = Vec::new();
     for &file in files {
         let found = fs::metadata(data.join(file.name())).and_then(|it| Ok((it.len(), it.modified()?))).ok();

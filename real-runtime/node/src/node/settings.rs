@@ -2,14 +2,14 @@
 
 use super::{Node, SharedNode};
 use crate::access::bans::{self, BanIndex};
-use crate::access::{Entry, FileAccess, limits, qos0_upgrades, revocations, rules, users};
+use crate::access::{FileAccess, SettingUpdate, limits, qos0_upgrades, revocations, rules, users};
 use crate::auth::{Passwords, SCRAM};
 use crate::transport::Stream;
 use crate::util::tasks::spawn_blocking;
-use broker_core::Connected;
+use broker_core::ClientPrincipal;
 use broker_core::ids::ConnId;
 use broker_core::internal::admin::SETTINGS_BYTES_MAX;
-use broker_core::internal::admin::{self, AdminError, Command, Settings, SettingsChange};
+use broker_core::internal::admin::{self, AdminCommand, AdminError, Settings, SettingsChange};
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::view::ListQuery;
 use quorate_common::config::{AclRule, AdmissionLimits, Config, Listeners, ProtectionOptions};
@@ -41,7 +41,7 @@ pub(crate) type TransportHook = Box<dyn Fn(AdmissionLimits, BTreeSet<String>)>;
 /// The origin of a change to users or rules. A new password closes the user's connections only if it comes
 /// from the replicated settings.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Origin {
+enum ChangeOrigin {
     Files,
     Settings,
 }
@@ -97,7 +97,7 @@ impl<S: Stream> Node<S> {
         }
         self.access.file_digests.take();
         self.access.applied = None;
-        self.apply_access(Origin::Files);
+        self.apply_access(ChangeOrigin::Files);
     }
 
     /// Replaces the `[protection]` options, of which the [run-time limits](limits) take effect.
@@ -172,7 +172,7 @@ impl<S: Stream> Node<S> {
     #[doc(hidden)]
     pub async fn update_settings<T, E: From<AdminError>>(
         shared: &SharedNode<S>,
-        plan: impl Fn(&FileAccess, &Settings) -> Result<(Vec<Entry>, T), E>,
+        plan: impl Fn(&FileAccess, &Settings) -> Result<(Vec<SettingUpdate>, T), E>,
     ) -> Result<T, E> {
         for attempt in 1..=ATTEMPTS_MAX {
             let settings = shared.borrow().settings();
@@ -198,9 +198,9 @@ impl<S: Stream> Node<S> {
         mut settings: Settings,
         change: SettingsChange,
     ) -> Result<(), AdminError> {
-        let size = |(key, value): &Entry| key.len() + value.as_ref().map_or(0, |value| value.len());
+        let size = |(key, value): &SettingUpdate| key.len() + value.as_ref().map_or(0, |value| value.len());
         if change.entries.iter().map(size).sum::<usize>() <= SETTINGS_BYTES_MAX {
-            return Self::execute_command(shared, Command::ChangeSettings(change)).await.map(drop);
+            return Self::execute_command(shared, AdminCommand::ChangeSettings(change)).await.map(drop);
         }
         // Try the whole change on a copy of the settings first, so that a refused change commits no entry.
         let checked = spawn_blocking(move || settings.apply(&change).map(|_| change));
@@ -214,7 +214,7 @@ impl<S: Stream> Node<S> {
                 entries.push(entry);
             }
             let batch = SettingsChange { expected_revision, entries };
-            Self::execute_command(shared, Command::ChangeSettings(batch)).await?;
+            Self::execute_command(shared, AdminCommand::ChangeSettings(batch)).await?;
             expected_revision = expected_revision.map(|revision| revision + 1);
         }
         Ok(())
@@ -255,7 +255,7 @@ impl<S: Stream> Node<S> {
 
     /// Called in the first event-loop turn, and whenever the replicated settings have changed.
     pub(super) fn on_settings_changed(&mut self) {
-        self.apply_access(Origin::Settings);
+        self.apply_access(ChangeOrigin::Settings);
         self.apply_monitoring_settings();
         self.apply_qos0_upgrades();
         self.apply_replicated_bridges();
@@ -271,7 +271,7 @@ impl<S: Stream> Node<S> {
     }
 
     /// Updates the state that depends on the changed keys.
-    fn apply_access(&mut self, origin: Origin) {
+    fn apply_access(&mut self, origin: ChangeOrigin) {
         let settings = self.settings();
         let earlier = self.access.applied.replace(settings.clone());
         let changed = earlier.as_ref().map(|earlier| settings.changed_keys(earlier));
@@ -350,13 +350,13 @@ impl<S: Stream> Node<S> {
     /// Rechecks authenticated clients, including those awaiting CONNACK, against the current bans, users and
     /// rules: all if `affects_all`, otherwise those of `changed_users`. If the replicated settings changed,
     /// clients that logged in with a password of `changed_users` are disconnected.
-    fn recheck_clients(&mut self, changed_users: &BTreeSet<String>, origin: Origin, affects_all: bool) {
-        for Connected { conn, client_id, user } in self.broker.connected() {
+    fn recheck_clients(&mut self, changed_users: &BTreeSet<String>, origin: ChangeOrigin, affects_all: bool) {
+        for ClientPrincipal { conn, client_id, user } in self.broker.connected() {
             let has_changed = user.as_deref().is_some_and(|user| changed_users.contains(user));
             if !(has_changed || affects_all) || self.refuse_if_banned(conn, &client_id, user.as_deref()) {
                 continue;
             }
-            if has_changed && origin == Origin::Settings && self.certified_user(conn).is_none() {
+            if has_changed && origin == ChangeOrigin::Settings && self.certified_user(conn).is_none() {
                 self.broker.set_permissions(conn, None);
                 self.schedule_turn();
             } else {

@@ -13,14 +13,14 @@ pub struct Condition {
     pub text: String,
     /// How long the condition must hold before the alert fires.
     pub delay: Duration,
-    pub scope: Scope,
+    pub scope: AlertScope,
     /// An active alert is notified again when this number rises, because the condition has become worse.
     pub stage: u64,
 }
 
 /// The members that observe a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub enum AlertScope {
     /// Only this node.
     Node,
     /// All members, so only one of them reports it.
@@ -31,16 +31,16 @@ pub enum Scope {
     Comparison,
 }
 
-impl Scope {
+impl AlertScope {
     /// Whether the condition can clear at one member while it holds at another.
     pub(super) fn may_hold_elsewhere(self) -> bool {
-        matches!(self, Scope::Movable | Scope::Comparison)
+        matches!(self, AlertScope::Movable | AlertScope::Comparison)
     }
 }
 
 impl Condition {
     /// A condition of this node, whose alert fires at once.
     pub fn new(alert: &'static str, about: String, text: String) -> Self {
-        Condition { alert, about, text, delay: Duration::ZERO, scope: Scope::Node, stage: 0 }
+        Condition { alert, about, text, delay: Duration::ZERO, scope: AlertScope::Node, stage: 0 }
     }
 }

@@ -31,7 +31,7 @@ pub struct AlertRouting {
     /// Each member's alert state at the latest poll, ordered by node ID. `None` if it did not respond.
     pub members: Vec<(NodeId, Option<MemberAlerts>)>,
     /// The bridges and alert destinations in which the members' configuration files differ.
-    pub differences: Vec<TableDifference>,
+    pub differences: Vec<ConfigDifference>,
     /// The members whose clocks differ from the others', each with its lead in seconds.
     pub clock_offsets: Vec<(NodeId, i64)>,
     /// Set if this node reports silent topics: the Unix time up to which it knows the other members'
@@ -78,7 +78,7 @@ impl MemberAlerts {
 
 /// A bridge or a destination that some members' files lack, or define differently.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TableDifference {
+pub struct ConfigDifference {
     /// The kind and name of the bridge or alert destination, such as "bridge central".
     pub about: String,
     /// The problem and its remedy.

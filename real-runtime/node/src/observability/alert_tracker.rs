@@ -1,18 +1,18 @@
 //! Tracks active alerts, and decides which state changes this node reports.
 
-pub use super::alert_condition::{Condition, Scope};
+pub use super::alert_condition::{AlertScope, Condition};
 
 use super::alert_history::AlertHistory;
 use super::alert_routing::AlertRouting;
 use super::host_state::HostState;
-use crate::access::definitions::Effective;
+use crate::access::definitions::EffectiveDefinition;
 use broker_core::ids::NodeId;
-use broker_core::internal::activity::Silence;
+use broker_core::internal::activity::SilenceDetector;
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::internal::bridge::BridgeStatus;
 use broker_core::time::{Duration, Instant};
 use broker_core::view::health::Health;
-use broker_core::view::{Latency, NodeView};
+use broker_core::view::{LatencyHistogram, NodeView};
 use broker_core::{TopicFilter, TopicName};
 use quorate_common::admin_types::node::{Alert, AlertState};
 use quorate_common::config::BridgeOptions;
@@ -23,8 +23,8 @@ use std::sync::Arc;
 /// How long a condition must be absent before its alert is resolved. This prevents repeated
 /// notifications for a flapping condition.
 const RESOLVE_DELAY: Duration = Duration::from_secs(10);
-/// The same for a [movable](Scope::Movable) condition in a cluster. It covers an evaluation at the member that
-/// has taken the condition over, and this node's next poll of that member.
+/// The same for a [movable](AlertScope::Movable) condition in a cluster. It covers an evaluation at the
+/// member that has taken the condition over, and this node's next poll of that member.
 const MOVABLE_RESOLVE_DELAY: Duration = Duration::from_secs(15);
 /// The time in which a reporter finds a difference that this node has found, and this node learns of the
 /// alert.
@@ -61,7 +61,7 @@ pub trait AlertHost {
     fn refused_readers(&self) -> u64;
 
     /// The durations of the log's syncs, and its damaged files with their damage.
-    fn storage_state(&self) -> (Latency, BTreeMap<String, String>);
+    fn storage_state(&self) -> (LatencyHistogram, BTreeMap<String, String>);
     fn host_state(&mut self) -> &mut HostState;
     /// The topics that match `filter` and have a retained message in a shard that this node leads.
     fn retained_topics(&self, filter: &TopicFilter) -> Vec<TopicName>;
@@ -73,20 +73,20 @@ pub trait AlertHost {
     /// The current time on the core's clock.
     fn now(&self) -> Instant;
     /// The watched topics, if the node records activity.
-    fn silence(&mut self) -> Option<&mut Silence>;
+    fn silence(&mut self) -> Option<&mut SilenceDetector>;
     /// The alerts raised on this node.
     fn alert_tracker(&mut self) -> &mut AlertTracker;
     fn alert_history(&mut self) -> &mut AlertHistory;
     fn alert_routing(&mut self) -> &mut AlertRouting;
     /// The replicated destinations, and those of the node's file that they do not override.
-    fn alert_destinations(&self) -> Vec<Effective<DestinationOptions>>;
+    fn alert_destinations(&self) -> Vec<EffectiveDefinition<DestinationOptions>>;
     /// Publishes a message that originates from the node itself.
     fn announce(&mut self, topic: &str, text: String);
 }
 
 /// How another process has notified an alert that has not fired in this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Prior {
+pub enum PriorNotification {
     /// Another member reports the alert.
     ReportedBy(NodeId),
     /// This node's previous process has delivered the alert at `stage`. It `is_confirmed` if no other member
@@ -100,7 +100,7 @@ pub enum Prior {
 #[derive(Debug, Default)]
 pub struct AlertTracker {
     /// The conditions that hold or have recently cleared, by alert name and affected node.
-    entries: BTreeMap<(&'static str, String), Entry>,
+    entries: BTreeMap<(&'static str, String), TrackedAlert>,
     /// The active alerts whose state the members replicate.
     replicated: Vec<Alert>,
     reports_replicated: bool,
@@ -108,11 +108,11 @@ pub struct AlertTracker {
     replicated_sent: Vec<(Alert, Option<Instant>)>,
     /// The latest resolutions that this node has sent, with their times, oldest first.
     resolutions: Vec<(Alert, Instant)>,
-    priors: Vec<(Alert, Prior)>,
+    priors: Vec<(Alert, PriorNotification)>,
 }
 
 #[derive(Debug)]
-struct Entry {
+struct TrackedAlert {
     condition: Condition,
     since: Instant,
     since_ms: u64,
@@ -127,7 +127,7 @@ struct Entry {
     /// The earliest time of the next reminder.
     remind_from: Instant,
     /// Set while this node relies on another process's notification, in place of its own.
-    relies_on: Option<Prior>,
+    relies_on: Option<PriorNotification>,
     /// Whether another member still had the notification in a queue when it last reported the alert.
     is_queued_elsewhere: bool,
 }
@@ -167,7 +167,7 @@ impl AlertTracker {
     }
 
     /// Sets the alerts that [`AlertTracker::update`] continues when they fire. The first match counts.
-    pub fn set_priors(&mut self, priors: Vec<(Alert, Prior)>) {
+    pub fn set_priors(&mut self, priors: Vec<(Alert, PriorNotification)>) {
         self.priors = priors;
     }
 
@@ -189,7 +189,7 @@ impl AlertTracker {
     /// Postpones the resolution of each such condition that has cleared here, but `may_hold_elsewhere`.
     /// Call this before [`AlertTracker::update`].
     pub fn keep_moved(&mut self, may_hold_elsewhere: &dyn Fn(&Condition) -> bool, now: Instant) {
-        for Entry { condition, cleared_at, .. } in self.entries.values_mut() {
+        for TrackedAlert { condition, cleared_at, .. } in self.entries.values_mut() {
             if cleared_at.is_some() && condition.scope.may_hold_elsewhere() && may_hold_elsewhere(condition) {
                 *cleared_at = Some(now);
             }
@@ -223,7 +223,7 @@ impl AlertTracker {
             self.entries.values_mut().filter(|entry| entry.reporter.is_some() && entry.sent_at.is_none())
         {
             let (alert, Condition { scope, delay, .. }) = (entry.alert(AlertState::Active), &entry.condition);
-            let is_overdue = *scope == Scope::Comparison && now >= entry.since + *delay + REPORT_TIME;
+            let is_overdue = *scope == AlertScope::Comparison && now >= entry.since + *delay + REPORT_TIME;
             // Of two reporters, each would otherwise leave a repetition to the other.
             entry.sent_at = (entry.reporter != Some(own)
                 && reported.iter().any(|other| other.is_same(&alert)))
@@ -312,7 +312,7 @@ impl AlertTracker {
         }
         for condition in conditions {
             let key = (condition.alert, condition.about.clone());
-            let entry = self.entries.entry(key).or_insert_with(|| Entry {
+            let entry = self.entries.entry(key).or_insert_with(|| TrackedAlert {
                 condition: condition.clone(),
                 since: now,
                 since_ms: now_ms,
@@ -328,8 +328,11 @@ impl AlertTracker {
             let Condition { delay, scope, stage, .. } = entry.condition;
             entry.notified_stage = entry.notified_stage.min(stage);
             if entry.reporter.is_none() && now.saturating_since(entry.since) >= delay {
-                entry.reporter =
-                    Some(if matches!(scope, Scope::Cluster | Scope::Comparison) { lowest } else { own });
+                entry.reporter = Some(if matches!(scope, AlertScope::Cluster | AlertScope::Comparison) {
+                    lowest
+                } else {
+                    own
+                });
                 if entry.continue_prior(&self.priors, own, now) {
                     continue;
                 }
@@ -349,7 +352,7 @@ impl AlertTracker {
                 |reporter| if up.contains(&reporter) || reporter == own { reporter } else { lowest };
             entry.reporter = entry.reporter.map(surviving_reporter);
             let Some(cleared_at) = entry.cleared_at else { return true };
-            let may_move = entry.condition.scope == Scope::Movable && up.len() > 1;
+            let may_move = entry.condition.scope == AlertScope::Movable && up.len() > 1;
             let delay = if may_move { MOVABLE_RESOLVE_DELAY } else { RESOLVE_DELAY };
             if entry.reporter.is_some() && now.saturating_since(cleared_at) < delay {
                 return true;
@@ -363,21 +366,22 @@ impl AlertTracker {
     }
 }
 
-impl Entry {
+impl TrackedAlert {
     fn is_for(&self, alert: &Alert) -> bool {
         self.condition.alert == alert.alert && self.condition.about == alert.about
     }
 
     /// Continues another process's alert as this one fires. Returns whether no notification is needed.
-    fn continue_prior(&mut self, priors: &[(Alert, Prior)], own: NodeId, now: Instant) -> bool {
-        let is_local = self.condition.scope == Scope::Node;
+    fn continue_prior(&mut self, priors: &[(Alert, PriorNotification)], own: NodeId, now: Instant) -> bool {
+        let is_local = self.condition.scope == AlertScope::Node;
         let mut matching = priors.iter().filter(|(alert, _)| self.is_for(alert));
-        let found = matching.find(|(_, prior)| !is_local || !matches!(prior, Prior::ReportedBy(_)));
+        let found =
+            matching.find(|(_, prior)| !is_local || !matches!(prior, PriorNotification::ReportedBy(_)));
         let Some((alert, prior)) = found else { return false };
         self.since_ms = alert.since_ms;
         self.reporter = match *prior {
-            Prior::ReportedBy(member) if self.reporter == Some(own) => Some(member),
-            Prior::Delivered { stage, is_confirmed }
+            PriorNotification::ReportedBy(member) if self.reporter == Some(own) => Some(member),
+            PriorNotification::Delivered { stage, is_confirmed }
                 if (is_local || is_confirmed) && stage >= self.condition.stage =>
             {
                 Some(own)
@@ -395,7 +399,9 @@ impl Entry {
             Some(alert) if self.reporter.is_some_and(|reporter| reporter != own) => {
                 self.since_ms = alert.since_ms;
             }
-            None if self.cleared_at.is_none() && matches!(self.relies_on, Some(Prior::ReportedBy(_))) => {
+            None if self.cleared_at.is_none()
+                && matches!(self.relies_on, Some(PriorNotification::ReportedBy(_))) =>
+            {
                 (self.reporter, self.sent_at, self.relies_on) = (Some(own), None, None);
             }
             _ => {}
@@ -414,7 +420,9 @@ impl Entry {
 
 #[cfg(test)]
 mod tests {
-    use super::{Alert, AlertState, AlertTracker, Condition, Duration, Instant, NodeId, Prior, Scope};
+    use super::{
+        Alert, AlertScope, AlertState, AlertTracker, Condition, Duration, Instant, NodeId, PriorNotification,
+    };
 
     #[test]
     fn a_replicated_alert_is_sent_again_if_the_end_of_an_earlier_one_follows_it() {
@@ -433,7 +441,7 @@ mod tests {
     fn down(node: u32) -> Condition {
         let about = format!("node {node}");
         let condition = Condition::new("node_down", about.clone(), about);
-        Condition { delay: Duration::from_secs(10), scope: Scope::Cluster, ..condition }
+        Condition { delay: Duration::from_secs(10), scope: AlertScope::Cluster, ..condition }
     }
 
     /// Evaluates on node 1 of two, and returns the states that it notifies.
@@ -458,7 +466,7 @@ mod tests {
     fn a_condition_that_has_moved_to_another_member_is_not_resolved() {
         let mut tracker = AlertTracker::default();
         let condition =
-            Condition { scope: Scope::Movable, ..Condition::new("a", String::new(), String::new()) };
+            Condition { scope: AlertScope::Movable, ..Condition::new("a", String::new(), String::new()) };
         assert_eq!(evaluate(&mut tracker, 0, Some(condition)), [AlertState::Active]);
         assert_eq!(tracker.holding().len(), 1);
         // This node learns only after 10 s that the other member has the condition.
@@ -497,11 +505,11 @@ mod tests {
                 !tracker.adopt_unsent(&reported, own, now).is_empty()
             }))
         };
-        assert_eq!(adoptions(Scope::Cluster, 15, false), [15]);
-        assert_eq!(adoptions(Scope::Comparison, 60, false), [30]);
+        assert_eq!(adoptions(AlertScope::Cluster, 15, false), [15]);
+        assert_eq!(adoptions(AlertScope::Comparison, 60, false), [30]);
         assert!(
-            adoptions(Scope::Cluster, 15, true).is_empty()
-                && adoptions(Scope::Comparison, 60, true).is_empty()
+            adoptions(AlertScope::Cluster, 15, true).is_empty()
+                && adoptions(AlertScope::Comparison, 60, true).is_empty()
         );
     }
 
@@ -538,14 +546,14 @@ mod tests {
 
     #[test]
     fn a_continued_alert_keeps_its_start_and_fires_only_if_a_destination_may_lack_it() {
-        let delivered = |stage, is_confirmed| Prior::Delivered { stage, is_confirmed };
+        let delivered = |stage, is_confirmed| PriorNotification::Delivered { stage, is_confirmed };
         for (scope, prior, expected) in [
-            (Scope::Node, delivered(1, false), (0, 1)),
-            (Scope::Node, delivered(0, true), (1, 1)),
-            (Scope::Node, Prior::Uncertain, (1, 1)),
-            (Scope::Cluster, delivered(1, true), (0, 1)),
-            (Scope::Cluster, delivered(1, false), (1, 1)),
-            (Scope::Cluster, Prior::ReportedBy(NodeId(2)), (0, 0)),
+            (AlertScope::Node, delivered(1, false), (0, 1)),
+            (AlertScope::Node, delivered(0, true), (1, 1)),
+            (AlertScope::Node, PriorNotification::Uncertain, (1, 1)),
+            (AlertScope::Cluster, delivered(1, true), (0, 1)),
+            (AlertScope::Cluster, delivered(1, false), (1, 1)),
+            (AlertScope::Cluster, PriorNotification::ReportedBy(NodeId(2)), (0, 0)),
         ] {
             let mut tracker = AlertTracker::default();
             tracker.set_priors(vec![(earlier(), prior)]);
@@ -560,7 +568,7 @@ mod tests {
     #[test]
     fn an_alert_is_left_to_another_member_only_while_that_member_reports_it() {
         let (mut tracker, now) = (AlertTracker::default(), Instant::from_millis(10_000));
-        tracker.set_priors(vec![(earlier(), Prior::ReportedBy(NodeId(2)))]);
+        tracker.set_priors(vec![(earlier(), PriorNotification::ReportedBy(NodeId(2)))]);
         evaluate(&mut tracker, 0, Some(down(3)));
         evaluate(&mut tracker, 10, Some(down(3)));
         let polls = [vec![earlier()], vec![], vec![]];

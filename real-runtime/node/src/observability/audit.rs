@@ -32,7 +32,7 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Handle to the audit log. The default value is disabled and writes nothing.
 #[derive(Debug, Default)]
-pub struct Audit {
+pub struct AuditLog {
     lines: Option<SyncSender<String>>,
     writer: Option<JoinHandle<()>>,
     /// Number of lines dropped since the last one that was queued.
@@ -41,17 +41,17 @@ pub struct Audit {
     pending_connects: BTreeMap<ConnId, (String, Option<String>)>,
 }
 
-impl Audit {
+impl AuditLog {
     /// Opens the file at `path` for appending and starts the writer thread.
     ///
     /// # Errors
     /// If the file cannot be opened.
     pub fn start(path: &Path) -> io::Result<Self> {
-        let writer = Writer::open(path)?;
+        let writer = AuditWriter::open(path)?;
         let (lines, queue) = sync_channel(QUEUED_MAX);
         let writer =
             thread::Builder::new().name("audit".to_owned()).spawn(move || writer.write_all(&queue))?;
-        let mut audit = Audit { lines: Some(lines), writer: Some(writer), ..Audit::default() };
+        let mut audit = AuditLog { lines: Some(lines), writer: Some(writer), ..AuditLog::default() };
         audit.record(
             "started",
             json!({ "version": env!("CARGO_PKG_VERSION"), "process": std::process::id() }),
@@ -111,8 +111,8 @@ impl Audit {
                     json!({ "connection": conn.0, "client": client_id.as_deref(), "code": code, "why": why });
                 self.record("disconnected", details);
             }
-            Event::ClientTrouble { conn, who, trouble, code, why } => {
-                let event = match trouble {
+            Event::ClientIncident { conn, who, incident, code, why } => {
+                let event = match incident {
                     IncidentKind::Refused => "refused",
                     IncidentKind::Denied => "denied",
                     // A forced disconnect is recorded once, for the `Disconnected` event that
@@ -150,17 +150,17 @@ impl Audit {
 }
 
 /// The open audit file, owned by the writer thread.
-struct Writer {
+struct AuditWriter {
     path: PathBuf,
     file: BufWriter<File>,
     inode: u64,
 }
 
-impl Writer {
+impl AuditWriter {
     fn open(path: &Path) -> io::Result<Self> {
         let file = OpenOptions::new().append(true).create(true).mode(0o640).open(path)?;
         let inode = file.metadata()?.ino();
-        Ok(Writer { path: path.to_owned(), file: BufWriter::new(file), inode })
+        Ok(AuditWriter { path: path.to_owned(), file: BufWriter::new(file), inode })
     }
 
     fn write_all(mut self, lines: &Receiver<String>) {
@@ -191,15 +191,15 @@ impl Writer {
     /// Reopens the path if the file was renamed or removed, for example by `logrotate`.
     fn reopen_if_rotated(&mut self) {
         let is_same_file = fs::metadata(&self.path).is_ok_and(|file| file.ino() == self.inode);
-        if !is_same_file && let Ok(new) = Writer::open(&self.path) {
+        if !is_same_file && let Ok(new) = AuditWriter::open(&self.path) {
             *self = new;
         }
     }
 }
 
-impl fmt::Debug for Writer {
+impl fmt::Debug for AuditWriter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Writer").field("path", &self.path).finish_non_exhaustive()
+        f.debug_struct("AuditWriter").field("path", &self.path).finish_non_exhaustive()
     }
 }
 
@@ -211,7 +211,7 @@ pub fn time(at: SystemTime) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Audit, Duration, SystemTime, time};
+    use super::{AuditLog, Duration, SystemTime, time};
     use serde_json::{Value, json};
     use std::fs;
 
@@ -230,7 +230,7 @@ mod tests {
     fn control_characters_are_escaped_without_changing_the_value() {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let path = dir.path().join("audit.log");
-        let mut audit = Audit::start(&path).expect("writable");
+        let mut audit = AuditLog::start(&path).expect("writable");
         let client = "ü\u{7f}\u{85}\u{9b}2J\\\u{202e}\u{2066}\u{61c}\u{2028}\u{e0041}";
         audit.record("connected", json!({ "client": client }));
         audit.finish();
@@ -245,7 +245,7 @@ mod tests {
     fn blocked_file_does_not_prevent_exit() {
         use std::os::fd::AsRawFd as _;
         let (_reader, pipe) = std::io::pipe().expect("a pipe");
-        let mut audit = Audit::start(format!("/dev/fd/{}", pipe.as_raw_fd()).as_ref()).expect("writable");
+        let mut audit = AuditLog::start(format!("/dev/fd/{}", pipe.as_raw_fd()).as_ref()).expect("writable");
         audit.record("changed", json!({ "what": "x".repeat(1 << 20) }));
         audit.finish();
     }
@@ -254,7 +254,7 @@ mod tests {
     fn renamed_file_is_recreated() {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let path = dir.path().join("audit.log");
-        let mut audit = Audit::start(&path).expect("writable");
+        let mut audit = AuditLog::start(&path).expect("writable");
         let wait_for = |text: &str| {
             while !fs::read_to_string(&path).is_ok_and(|contents| contents.contains(text)) {
                 std::thread::yield_now();

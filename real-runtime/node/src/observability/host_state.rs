@@ -2,7 +2,7 @@
 
 use super::alert_condition::Condition;
 use broker_core::MemoryPressure;
-use broker_core::view::health::Problem;
+use broker_core::view::health::HealthProblem;
 use quorate_common::admin_types::archive::CopyStatus;
 use std::net::SocketAddr;
 
@@ -17,7 +17,7 @@ pub struct HostState {
     /// Why the current certificate files cannot be loaded. The node then uses the previous ones.
     pub certificate_error: Option<String>,
     /// The faults of the host that keep the node from serving. They are part of its health.
-    pub problems: Vec<Problem>,
+    pub problems: Vec<HealthProblem>,
     /// Why the node, which still runs, could not return after a restart.
     pub restart_obstacle: Option<String>,
     /// The node's copy of the archive, if it is a holder.

@@ -1,6 +1,6 @@
 //! `quorate serve` as a child process, whose output and exit an event loop can poll.
 
-use quorate_process::{Process, Signal, describe_exit, serve};
+use quorate_process::{ChildProcess, Signal, describe_exit, serve};
 use std::future::Future as _;
 use std::io;
 use std::path::Path;
@@ -12,12 +12,12 @@ use tokio::process::{ChildStderr, ChildStdout};
 use tokio::sync::oneshot;
 
 /// A running node. Dropping this value kills the process.
-pub struct Child {
-    process: Process,
+pub struct ChildNode {
+    process: ChildProcess,
     events: ChildEvents,
 }
 
-/// The output and the exit of a [`Process`] with piped output.
+/// The output and the exit of a [`ChildProcess`] with piped output.
 pub struct ChildEvents {
     stdout: Option<Lines<BufReader<ChildStdout>>>,
     stderr: Option<Lines<BufReader<ChildStderr>>>,
@@ -36,14 +36,14 @@ pub enum ChildEvent {
     Ended(String),
 }
 
-impl Child {
+impl ChildNode {
     /// Runs `serve` of the `quorate` binary at `program` with the configuration file `config`.
     ///
     /// # Errors
     /// If the process cannot be spawned.
     pub fn start(program: &Path, config: &Path) -> io::Result<Self> {
-        let mut process = Process::spawn(&mut serve(Command::new(program), config))?;
-        Ok(Child { events: ChildEvents::of(&mut process)?, process })
+        let mut process = ChildProcess::spawn(&mut serve(Command::new(program), config))?;
+        Ok(ChildNode { events: ChildEvents::of(&mut process)?, process })
     }
 
     /// The process ID.
@@ -78,7 +78,7 @@ impl ChildEvents {
     ///
     /// # Errors
     /// If the runtime cannot register them.
-    pub fn of(process: &mut Process) -> io::Result<Self> {
+    pub fn of(process: &mut ChildProcess) -> io::Result<Self> {
         let stdout = process.take_stdout().map(ChildStdout::from_std).transpose()?;
         let stderr = process.take_stderr().map(ChildStderr::from_std).transpose()?;
         Ok(ChildEvents {
@@ -90,7 +90,7 @@ impl ChildEvents {
 
     /// Polls for the next output line or the exit of `process`. Must not be called again after
     /// [`ChildEvent::Ended`].
-    pub fn poll(&mut self, process: &mut Process, context: &mut Context<'_>) -> Poll<ChildEvent> {
+    pub fn poll(&mut self, process: &mut ChildProcess, context: &mut Context<'_>) -> Poll<ChildEvent> {
         if let Poll::Ready(line) = poll_line(&mut self.stdout, context) {
             return Poll::Ready(ChildEvent::Said(line));
         }
@@ -108,7 +108,7 @@ impl ChildEvents {
 
     fn poll_exit(
         &mut self,
-        process: &mut Process,
+        process: &mut ChildProcess,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<ExitStatus>> {
         loop {

@@ -3,7 +3,7 @@
 
 use crate::os::shutdown::ShutdownSignal;
 use crate::os::systemd;
-use crate::os::systemd::Reload;
+use crate::os::systemd::ReloadGuard;
 use std::io;
 use std::os::fd::AsFd as _;
 use std::pin::Pin;
@@ -18,7 +18,7 @@ pub struct ReloadSignal {
     signal: Signal,
     /// A guard that reports the reload for the last SIGHUP to systemd as in progress, until `next`
     /// is called again.
-    reload: Option<Reload>,
+    reload: Option<ReloadGuard>,
 }
 
 impl ReloadSignal {
@@ -35,7 +35,7 @@ impl ReloadSignal {
     pub async fn next(&mut self) -> Option<()> {
         self.reload = None;
         self.signal.recv().await?;
-        self.reload = Some(Reload::begin());
+        self.reload = Some(ReloadGuard::begin());
         Some(())
     }
 }

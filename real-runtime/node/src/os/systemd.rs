@@ -52,9 +52,9 @@ pub async fn run_watchdog() {
 /// Guard for a reload in progress. Dropping the last guard reports to systemd that reloading is
 /// complete.
 #[derive(Debug)]
-pub struct Reload(());
+pub struct ReloadGuard(());
 
-impl Reload {
+impl ReloadGuard {
     /// Starts a reload, and notifies systemd unless another reload is already in progress.
     pub(crate) fn begin() -> Self {
         if RELOADS.fetch_add(1, Ordering::Relaxed) == 0 {
@@ -68,11 +68,11 @@ impl Reload {
                 ),
             }
         }
-        Reload(())
+        ReloadGuard(())
     }
 }
 
-impl Drop for Reload {
+impl Drop for ReloadGuard {
     fn drop(&mut self) {
         if RELOADS.fetch_sub(1, Ordering::Relaxed) == 1 {
             send_state(&[NotifyState::Ready]);

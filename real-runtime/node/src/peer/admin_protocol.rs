@@ -9,7 +9,7 @@
 
 use super::frames::put_header;
 use broker_core::ids::NodeId;
-use broker_core::membership::{Change, Directory, Refusal};
+use broker_core::membership::{ClusterMetadata, MemberChange, Refusal};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use quorate_common::address::Address;
 use serde::de::DeserializeOwned;
@@ -20,23 +20,23 @@ use std::fmt;
 /// The version of the admin protocol.
 const VERSION: u16 = 1;
 
-/// The path of an [`AdminRequest::Look`] for the encoded directory, as a JSON array of bytes.
+/// The path of an [`AdminRequest::Look`] for the encoded metadata, as a JSON array of bytes.
 pub const DIRECTORY_PATH: &str = "/directory";
 
 /// An admin request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AdminRequest {
-    /// Get the cluster directory: the members and the shard placement.
+    /// Get the cluster metadata: the members and the shard placement.
     Members,
     /// Change the membership.
-    Change(Change),
+    Change(MemberChange),
     /// List the members with which the queried node has no link.
     Links,
     /// Query the admin API by path, such as `/clients?search=lab`.
     Look(String),
     /// Get the secrets and settings for joining. Only an invited node may send this request, and it
     /// may send no other.
-    Papers,
+    JoinBundle,
     /// Run a member call, an operation that one node asks of every member. The response is
     /// [`AdminResponse::Seen`].
     Call {
@@ -50,9 +50,9 @@ pub enum AdminRequest {
 /// A member's response to an admin request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AdminResponse {
-    /// The cluster directory (members and shard placement), as far as this member knows it.
-    Members(Box<Directory>),
-    /// The outcome of a membership change: the version of the cluster directory that includes the
+    /// The cluster metadata (members and shard placement), as far as this member knows it.
+    Members(Box<ClusterMetadata>),
+    /// The outcome of a membership change: the version of the cluster metadata that includes the
     /// change, or the reason why it was refused.
     Changed(Result<u64, Refusal>),
     /// The membership change timed out. It may still take effect later.
@@ -65,7 +65,7 @@ pub enum AdminResponse {
     /// The admin API's JSON response, or an error message.
     Seen(Result<String, String>),
     /// The secrets and settings for joining.
-    Papers(JoinBundle),
+    JoinBundle(JoinBundle),
 }
 
 /// The secrets and settings that a joining node needs beyond its invitation token.
@@ -107,20 +107,24 @@ pub fn decode<T: DeserializeOwned>(frame: &[u8]) -> Option<T> {
 }
 
 /// Whether `change` is valid: a new member needs a well-formed address and a non-zero node ID.
-pub(crate) fn is_valid_change(change: &Change) -> bool {
+pub(crate) fn is_valid_change(change: &MemberChange) -> bool {
     let can_be = |node: &NodeId, address: &str| node.0 != 0 && address.parse::<Address>().is_ok();
     match change {
-        Change::Join { node, member } => can_be(node, &member.address) && member.seat == *node,
-        Change::Replace { new, address, .. } => can_be(new, address),
-        Change::Address { node, address } => can_be(node, address),
-        Change::Drain(_) | Change::Serve(_) | Change::Leave(_) | Change::Replicas(_) => true,
+        MemberChange::Join { node, member } => can_be(node, &member.address) && member.seat == *node,
+        MemberChange::Replace { new, address, .. } => can_be(new, address),
+        MemberChange::Address { node, address } => can_be(node, address),
+        MemberChange::Drain(_)
+        | MemberChange::Serve(_)
+        | MemberChange::Leave(_)
+        | MemberChange::Replicas(_) => true,
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::{
-        AdminRequest, AdminResponse, Bytes, Change, Directory, NodeId, decode, encode, is_valid_change,
+        AdminRequest, AdminResponse, Bytes, ClusterMetadata, MemberChange, NodeId, decode, encode,
+        is_valid_change,
     };
     use crate::peer::frames::HEADER_BYTES;
     use broker_core::membership::Member;
@@ -133,9 +137,9 @@ mod tests {
     #[test]
     fn messages_round_trip_and_other_versions_are_rejected() {
         let member = Member::plain(NodeId(1), "127.0.0.1:7001");
-        let directory = Directory::bootstrap(16, 3, BTreeMap::from([(NodeId(1), member)]));
+        let metadata = ClusterMetadata::bootstrap(16, 3, BTreeMap::from([(NodeId(1), member)]));
         for answer in [
-            AdminResponse::Members(Box::new(directory)),
+            AdminResponse::Members(Box::new(metadata)),
             AdminResponse::Changed(Ok(7)),
             AdminResponse::Undecided,
         ] {
@@ -165,14 +169,14 @@ mod tests {
 
     #[test]
     fn join_with_invalid_address_or_node_id_zero_is_rejected() {
-        let join = |node: u32, address: &str| Change::Join {
+        let join = |node: u32, address: &str| MemberChange::Join {
             node: NodeId(node),
             member: Member::plain(NodeId(node), address),
         };
         assert!(is_valid_change(&join(4, "[::1]:7004")));
         assert!(is_valid_change(&join(4, "broker-4.lab:7001")));
         assert!(!is_valid_change(&join(0, "[::1]:7004")) && !is_valid_change(&join(4, "somewhere")));
-        let replace = |new, address: &str| Change::Replace {
+        let replace = |new, address: &str| MemberChange::Replace {
             old: NodeId(1),
             new: NodeId(new),
             address: address.to_owned(),

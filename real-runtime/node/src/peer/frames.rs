@@ -59,12 +59,12 @@ pub(crate) fn put_header(bytes: usize, out: &mut BytesMut) -> Result<(), FrameTo
 
 /// Splits received bytes into frames.
 #[derive(Debug, Default)]
-pub struct Splitter {
+pub struct FrameSplitter {
     /// The beginning of an incomplete frame, its header included.
     partial: BytesMut,
 }
 
-impl Splitter {
+impl FrameSplitter {
     /// Whether no partial frame is buffered.
     pub fn is_empty(&self) -> bool {
         self.partial.is_empty()
@@ -169,8 +169,8 @@ fn checked(bytes: usize) -> Result<usize, FrameTooLong> {
 #[cfg(test)]
 mod tests {
     use super::{
-        Bytes, BytesMut, FRAME_BYTES_MAX, FrameTooLong, HEADER_BYTES, KEEP_ALIVE, KEPT_BYTES_MAX,
-        RESERVED_MAX, Splitter, put_header,
+        Bytes, BytesMut, FRAME_BYTES_MAX, FrameSplitter, FrameTooLong, HEADER_BYTES, KEEP_ALIVE,
+        KEPT_BYTES_MAX, RESERVED_MAX, put_header,
     };
 
     fn framed(frames: &[&[u8]]) -> Bytes {
@@ -188,7 +188,7 @@ mod tests {
         let frames: [&[u8]; 5] = [b"a", b"bcd", &big, b"e", b"fg"];
         let stream = [&framed(&frames)[..], &KEEP_ALIVE].concat();
         for step in [1, 2, 3, 4, 5, 7, 100, 999, stream.len()] {
-            let mut splitter = Splitter::default();
+            let mut splitter = FrameSplitter::default();
             let mut out = Vec::new();
             for piece in stream.chunks(step) {
                 splitter.push(Bytes::copy_from_slice(piece), |frame| out.push(frame)).expect("short frames");
@@ -201,7 +201,7 @@ mod tests {
     #[test]
     fn large_frame_buffer_is_released() {
         let size = 10 * KEPT_BYTES_MAX;
-        let (mut splitter, mut bytes) = (Splitter::default(), framed(&[&vec![1; size]]));
+        let (mut splitter, mut bytes) = (FrameSplitter::default(), framed(&[&vec![1; size]]));
         splitter
             .push(bytes.split_to(size / 2), |_| panic!("the frame is incomplete"))
             .expect("the frame is within the limit");
@@ -213,12 +213,12 @@ mod tests {
     #[test]
     fn oversized_frame_is_rejected_before_allocation() {
         let claim = |bytes: usize| u32::try_from(bytes).expect("32 bits").to_le_bytes();
-        let mut splitter = Splitter::default();
+        let mut splitter = FrameSplitter::default();
         let most = Bytes::copy_from_slice(&claim(FRAME_BYTES_MAX));
         assert_eq!(splitter.push(most, |_| panic!("the frame is incomplete")), Ok(()));
         assert!(splitter.partial.capacity() <= 2 * RESERVED_MAX, "{}", splitter.partial.capacity());
         for pieces in [1, 2, 4] {
-            let mut splitter = Splitter::default();
+            let mut splitter = FrameSplitter::default();
             let header = claim(FRAME_BYTES_MAX + 1);
             let refused = header
                 .chunks(HEADER_BYTES / pieces)

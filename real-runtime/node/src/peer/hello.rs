@@ -32,7 +32,7 @@ pub type Nonce = [u8; 32];
 
 /// The header of a handshake message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Header {
+pub(super) struct HandshakeHeader {
     pub(super) version: u16,
     pub(super) kind: u8,
     pub(super) body_bytes: usize,
@@ -78,7 +78,7 @@ const PROOF: u8 = 3;
 const WELCOME: u8 = 4;
 const REFUSED: u8 = 255;
 
-impl Header {
+impl HandshakeHeader {
     /// The header in `bytes`, or `None` if the sender does not speak this protocol.
     pub(super) fn decode(mut bytes: &[u8]) -> Option<Self> {
         if bytes.len() < HEADER_BYTES || !bytes.starts_with(&MAGIC) {
@@ -87,7 +87,7 @@ impl Header {
         bytes.advance(MAGIC.len());
         let (version, kind, body_bytes) =
             (bytes.get_u16_le(), bytes.get_u8(), usize::from(bytes.get_u16_le()));
-        (body_bytes <= BODY_BYTES_MAX).then_some(Header { version, kind, body_bytes })
+        (body_bytes <= BODY_BYTES_MAX).then_some(HandshakeHeader { version, kind, body_bytes })
     }
 
     /// Whether this node can decode the message body: either the sender uses the same protocol
@@ -112,7 +112,7 @@ impl Message {
     }
 
     /// Decodes the message with this header and body. `None` if it is malformed.
-    pub(super) fn decode(header: &Header, mut body: &[u8]) -> Option<Self> {
+    pub(super) fn decode(header: &HandshakeHeader, mut body: &[u8]) -> Option<Self> {
         let message = match header.kind {
             HELLO => Message::Hello(Hello::decode(&mut body)?),
             CHALLENGE => Message::Challenge(Challenge {
@@ -189,7 +189,9 @@ fn take<const N: usize>(body: &mut &[u8]) -> Option<[u8; N]> {
 
 #[cfg(test)]
 mod tests {
-    use super::{BODY_BYTES_MAX, Challenge, HEADER_BYTES, Header, Hello, Message, NodeId, Refusal, VERSION};
+    use super::{
+        BODY_BYTES_MAX, Challenge, HEADER_BYTES, HandshakeHeader, Hello, Message, NodeId, Refusal, VERSION,
+    };
 
     fn messages() -> [Message; 5] {
         [
@@ -208,7 +210,7 @@ mod tests {
     }
 
     fn decode(bytes: &[u8]) -> Option<Message> {
-        let header = Header::decode(bytes)?;
+        let header = HandshakeHeader::decode(bytes)?;
         let body = &bytes[HEADER_BYTES..];
         (body.len() == header.body_bytes).then(|| Message::decode(&header, body))?
     }
@@ -231,7 +233,7 @@ mod tests {
     fn truncated_or_padded_messages_are_rejected() {
         for message in messages() {
             let bytes = message.encode();
-            let header = Header::decode(&bytes).expect("the input is valid");
+            let header = HandshakeHeader::decode(&bytes).expect("the input is valid");
             let body = &bytes[HEADER_BYTES..];
             for cut in 0..body.len() {
                 assert_eq!(Message::decode(&header, &body[..cut]), None, "{message:?} cut at {cut}");
@@ -239,7 +241,7 @@ mod tests {
             let longer = [body, &[0]].concat();
             let is_refused = matches!(message, Message::Refused(_));
             assert_eq!(Message::decode(&header, &longer).is_some(), is_refused, "{message:?}");
-            assert!((0..HEADER_BYTES).all(|cut| Header::decode(&bytes[..cut]).is_none()));
+            assert!((0..HEADER_BYTES).all(|cut| HandshakeHeader::decode(&bytes[..cut]).is_none()));
         }
     }
 
@@ -249,21 +251,21 @@ mod tests {
         for place in 0..8 {
             let mut other = ours.clone();
             other[place] ^= 1;
-            assert_eq!(Header::decode(&other), None);
+            assert_eq!(HandshakeHeader::decode(&other), None);
         }
         let mut long = ours;
         let most = u16::try_from(BODY_BYTES_MAX).expect("a small number");
         long[11..13].copy_from_slice(&most.to_le_bytes());
-        assert!(Header::decode(&long).is_some());
+        assert!(HandshakeHeader::decode(&long).is_some());
         long[11..13].copy_from_slice(&(most + 1).to_le_bytes());
-        assert_eq!(Header::decode(&long), None);
+        assert_eq!(HandshakeHeader::decode(&long), None);
     }
 
     #[test]
     fn a_refusal_is_understood_in_every_version() {
         let mut bytes = Message::Refused(Some(Refusal::UnknownVersion)).encode();
         bytes[8..10].copy_from_slice(&(VERSION + 1).to_le_bytes());
-        let header = Header::decode(&bytes).expect("the header is the same in all versions");
+        let header = HandshakeHeader::decode(&bytes).expect("the header is the same in all versions");
         assert!(header.is_known());
         let body = [bytes[HEADER_BYTES], 1, 2, 3];
         assert_eq!(Message::decode(&header, &body), Some(Message::Refused(Some(Refusal::UnknownVersion))));

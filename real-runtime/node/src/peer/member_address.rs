@@ -1,19 +1,19 @@
-//! Chooses between a member's address in the configuration and its address in the directory.
+//! Chooses between a member's address in the configuration and its address in the metadata.
 
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
-use broker_core::membership::Directory;
+use broker_core::membership::ClusterMetadata;
 use quorate_common::address::Address;
 use std::collections::BTreeMap;
 
-/// The `configured` addresses that override those in `directory`: all except the addresses that
+/// The `configured` addresses that override those in `metadata`: all except the addresses that
 /// `quorate members address` has superseded.
 pub fn address_overrides(
     configured: &BTreeMap<NodeId, Address>,
-    directory: &Directory,
+    metadata: &ClusterMetadata,
 ) -> BTreeMap<NodeId, Address> {
     let is_superseded = |node: NodeId, address: &Address| {
-        directory
+        metadata
             .former_addresses(node)
             .any(|former| former.parse::<Address>().is_ok_and(|former| former == *address))
     };

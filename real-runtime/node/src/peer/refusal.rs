@@ -17,7 +17,7 @@ pub enum Refusal {
     NotMember,
     /// The other side is an outdated process: a higher boot epoch (restart counter) has already
     /// been seen from its node ID.
-    OlderLife,
+    OlderBootEpoch,
     /// The other side does not know the secret.
     WrongSecret,
     /// The invitation has expired.
@@ -31,7 +31,7 @@ const CODES: [(Refusal, u8); 8] = [
     (Refusal::OtherNode, 3),
     (Refusal::SameNode, 4),
     (Refusal::NotMember, 5),
-    (Refusal::OlderLife, 6),
+    (Refusal::OlderBootEpoch, 6),
     (Refusal::WrongSecret, 7),
     (Refusal::Expired, 8),
 ];
@@ -62,7 +62,7 @@ impl fmt::Display for Refusal {
             Refusal::NotMember => {
                 "the dialling node is not in the member list of the accepting node; add it with `quorate members join`"
             }
-            Refusal::OlderLife => {
+            Refusal::OlderBootEpoch => {
                 "a newer boot epoch of the same node has already connected; run only one process with this node ID, on its latest data directory"
             }
             Refusal::Expired => "the invitation has expired; create a new one with `quorate invite`",

@@ -1,6 +1,6 @@
 use bytes::Bytes;
 
-/// Golden encodings that every version must be able to read. The file must never change.
+/// Golden encodings that every version must be able to read. Their bytes must never change.
 const GOLDEN: &str = include_str!("../../../../broker-core/tests/formats/9b8caab.txt");
 
 /// Checks that the golden encodings of type `kind` in `GOLDEN` round-trip to identical bytes.

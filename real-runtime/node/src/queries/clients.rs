@@ -1,16 +1,16 @@
 //! Lists and disconnects the clients of one member.
 
 use super::page::{Pager, PartialPage};
-use super::search::Search;
+use super::search::SearchTerm;
 use crate::node::member_calls::MemberCall;
 use crate::production::ProductionNode;
 use broker_core::ids::ConnId;
 use broker_core::internal::activity::DeviceRecord;
-use broker_core::internal::admin::browse::Browser;
+use broker_core::internal::admin::browse::NodeBrowser;
 use broker_core::view::ClientView;
 use quorate_common::admin_types::node::Client;
 use quorate_common::admin_types::v1::clients::{ClientSelector, ClientSort, Connection};
-use quorate_common::config::Network;
+use quorate_common::config::IpNetwork;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
@@ -33,13 +33,13 @@ pub fn sort_key(sort: ClientSort, connection: &Connection) -> ClientKey {
 }
 
 /// Parses the address of a selector. The error is a sentence for the operator.
-pub fn network(selector: &ClientSelector) -> Result<Option<Network>, String> {
+pub fn network(selector: &ClientSelector) -> Result<Option<IpNetwork>, String> {
     let parse = |text: &str| text.parse().map_err(|error| format!("`address` is {error}"));
     selector.address.as_deref().map(parse).transpose()
 }
 
 fn select(
-    browser: &Browser<'_>,
+    browser: &NodeBrowser<'_>,
     selector: &ClientSelector,
 ) -> Result<impl Iterator<Item = (ConnId, ClientView)>, String> {
     let network = network(selector)?;
@@ -55,7 +55,7 @@ fn select(
 /// Lists this member's candidates for one page of the cluster-wide client list.
 #[derive(Serialize, Deserialize)]
 pub struct ListClients {
-    pub search: Search,
+    pub search: SearchTerm,
     pub selector: ClientSelector,
     pub sort: ClientSort,
     pub pager: Pager<ClientKey>,
@@ -79,7 +79,7 @@ impl ListClients {
         Ok(page)
     }
 
-    fn page(self, browser: &Browser<'_>, node: u32) -> Result<PartialPage<Connection>, String> {
+    fn page(self, browser: &NodeBrowser<'_>, node: u32) -> Result<PartialPage<Connection>, String> {
         let search = self.search.into_matcher();
         let found = select(browser, &self.selector)?.filter(|(_, view)| {
             search.includes([&*view.client, view.user.as_deref().unwrap_or_default(), &view.address])
@@ -96,14 +96,14 @@ impl ListClients {
 
 /// Closes the selected connections, and returns their number.
 #[derive(Serialize, Deserialize)]
-pub struct Kick(pub ClientSelector);
+pub struct KickClients(pub ClientSelector);
 
-impl MemberCall for Kick {
+impl MemberCall for KickClients {
     const NAME: &'static str = "clients.kick";
     type Response = u64;
 }
 
-impl Kick {
+impl KickClients {
     pub fn run(self, node: &ProductionNode) -> Result<u64, String> {
         let mut node = node.borrow_mut();
         let browser = node.browse().map_err(|error| error.to_string())?;

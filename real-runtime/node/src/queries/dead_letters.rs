@@ -1,12 +1,12 @@
 //! Lists, resends and discards the dead letters in the shards that one member leads.
 
 use super::page::{Pager, PartialPage};
-use super::payload::Reveal;
+use super::payload::Visibility;
 use crate::node::Node;
 use crate::node::member_calls::{MemberCall, ShardRead};
 use crate::production::ProductionNode;
-use broker_core::internal::admin::browse::Browser;
-use broker_core::internal::admin::{Command, Outcome};
+use broker_core::internal::admin::browse::NodeBrowser;
+use broker_core::internal::admin::{AdminCommand, AdminOutcome};
 use broker_core::internal::bridge::DeadLetter as StoredDeadLetter;
 use futures_util::future::join_all;
 use quorate_common::admin_types::v1::bridges::{DeadLetter, DeadLetterSelection, DeadLettersRemoved};
@@ -19,7 +19,7 @@ const REMOVED_MAX: usize = 250;
 #[derive(Serialize, Deserialize)]
 pub struct ListDeadLetters {
     pub bridge: String,
-    pub reveal: Reveal,
+    pub reveal: Visibility,
     pub pager: Pager<u64>,
 }
 
@@ -29,7 +29,7 @@ impl ShardRead for ListDeadLetters {
 }
 
 impl ListDeadLetters {
-    pub fn run(self, browser: &Browser<'_>) -> PartialPage<DeadLetter> {
+    pub fn run(self, browser: &NodeBrowser<'_>) -> PartialPage<DeadLetter> {
         self.pager.partial(browser.dead_letters(&self.bridge), |stored| stored.id).map(|stored| DeadLetter {
             id: stored.id,
             message: self.reveal.apply(&stored.message),
@@ -81,13 +81,14 @@ impl RemoveDeadLetters {
             async |command| Node::execute_command(node, command).await.map_err(|error| error.to_string());
         let (bridge, id) = (self.selection.bridge.clone(), stored.id);
         if self.resends {
-            let command = Command::ResendDeadLetter { bridge: bridge.clone(), message: Box::new(stored) };
-            if execute(command).await? != (Outcome::Published { matched: true }) {
+            let command =
+                AdminCommand::ResendDeadLetter { bridge: bridge.clone(), message: Box::new(stored) };
+            if execute(command).await? != (AdminOutcome::Published { matched: true }) {
                 return Err(
                     "the bridge's queue is full or missing; see `quorate bridges`, and try again".to_owned()
                 );
             }
         }
-        execute(Command::DiscardDeadLetter { bridge, id }).await.map(drop)
+        execute(AdminCommand::DiscardDeadLetter { bridge, id }).await.map(drop)
     }
 }

@@ -7,15 +7,15 @@ use serde::{Deserialize, Serialize};
 
 /// A substring to find in names, ignoring case. An empty one matches everything.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Search(String);
+pub struct SearchTerm(String);
 
-impl Search {
+impl SearchTerm {
     pub fn parse(search: Option<String>) -> Result<Self, InvalidQuery> {
         match search.unwrap_or_default() {
             search if search.len() > SEARCH_BYTES_MAX => {
                 Err(InvalidQuery(RequestError::SearchTooLong.to_string()))
             }
-            search => Ok(Search(search)),
+            search => Ok(SearchTerm(search)),
         }
     }
 

@@ -1,9 +1,9 @@
 //! Reads the sessions and queues in the shards that one member leads.
 
 use super::page::{Pager, PartialPage};
-use super::payload::Reveal;
-use super::search::Search;
-use super::stuck::{self, Stuck};
+use super::payload::Visibility;
+use super::search::SearchTerm;
+use super::stuck::{self, StuckMessageInfo};
 use crate::node::Node;
 use crate::node::inspect::gateway_node;
 use crate::node::member_calls::MemberCall;
@@ -12,8 +12,8 @@ use crate::production::ProductionNode;
 use crate::util::clock;
 use broker_core::TopicFilter;
 use broker_core::codec::packet::SubscriptionOptions;
-use broker_core::internal::admin::browse::{Browser, GroupEntry, SessionEntry};
-use broker_core::internal::admin::{Command, Outcome};
+use broker_core::internal::admin::browse::{GroupEntry, NodeBrowser, SessionEntry};
+use broker_core::internal::admin::{AdminCommand, AdminOutcome};
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::view::ListPage;
 use quorate_common::admin_types::v1::clients::{Connection, ConnectionDetails};
@@ -37,7 +37,7 @@ pub type SessionKey = (u64, String, u32);
 #[serde(rename_all = "snake_case")]
 pub enum QueueSizes {
     /// The longest queues of the sessions that match.
-    Longest(Search),
+    Longest(SearchTerm),
     /// The queues of these sessions.
     Of(BTreeSet<String>),
 }
@@ -48,10 +48,10 @@ impl ShardRead for QueueSizes {
 }
 
 impl QueueSizes {
-    pub fn run(self, browser: &Browser<'_>) -> BTreeMap<String, (u64, u64)> {
+    pub fn run(self, browser: &NodeBrowser<'_>) -> BTreeMap<String, (u64, u64)> {
         let (search, clients) = match self {
             QueueSizes::Longest(search) => (search.into_matcher(), None),
-            QueueSizes::Of(clients) => (Search::default().into_matcher(), Some(clients)),
+            QueueSizes::Of(clients) => (SearchTerm::default().into_matcher(), Some(clients)),
         };
         let mut sizes: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
         for queue in browser.queues().filter(|queue| search.includes([queue.client])) {
@@ -69,7 +69,7 @@ impl QueueSizes {
 /// Lists this member's candidates for one page of the cluster-wide session list, without queue sizes.
 #[derive(Serialize, Deserialize)]
 pub struct ListSessions {
-    pub search: Search,
+    pub search: SearchTerm,
     pub user: Option<String>,
     /// The cluster-wide queue lengths to sort by, keyed by client identifier. Absent sessions count as empty.
     pub lengths: BTreeMap<String, u64>,
@@ -82,30 +82,30 @@ impl ShardRead for ListSessions {
 }
 
 impl ListSessions {
-    pub fn run(self, browser: &Browser<'_>, node: u32) -> PartialPage<(SessionKey, SessionSummary)> {
+    pub fn run(self, browser: &NodeBrowser<'_>, node: u32) -> PartialPage<(SessionKey, SessionSummary)> {
         let search = self.search.into_matcher();
         let found = browser.sessions().filter(|session| {
             search.includes([session.client])
                 && self.user.as_deref().is_none_or(|user| session.user == Some(user))
         });
         let groups = browser.groups().filter(|group| self.user.is_none() && search.includes([&*group.name]));
-        let key = |row: &Row<'_>| {
+        let key = |row: &SessionRow<'_>| {
             let name = match row {
-                Row::Session(session) => session.client,
-                Row::Group(group) => &*group.name,
+                SessionRow::Session(session) => session.client,
+                SessionRow::Group(group) => &*group.name,
             };
             (!self.lengths.get(name).copied().unwrap_or(0), name.to_owned(), node)
         };
-        let rows = found.map(Row::Session).chain(groups.map(Row::Group));
+        let rows = found.map(SessionRow::Session).chain(groups.map(SessionRow::Group));
         self.pager.partial(rows, key).map(|row| match &row {
-            Row::Session(session) => (key(&row), summary(*session, node)),
-            Row::Group(group) => (key(&row), group_summary(group)),
+            SessionRow::Session(session) => (key(&row), summary(*session, node)),
+            SessionRow::Group(group) => (key(&row), group_summary(group)),
         })
     }
 }
 
 /// An item of the session list.
-enum Row<'n> {
+enum SessionRow<'n> {
     Session(SessionEntry<'n>),
     Group(GroupEntry<'n>),
 }
@@ -120,7 +120,7 @@ impl ShardRead for FindGroups {
 }
 
 impl FindGroups {
-    pub fn run(self, browser: &Browser<'_>) -> Vec<SessionSummary> {
+    pub fn run(self, browser: &NodeBrowser<'_>) -> Vec<SessionSummary> {
         browser
             .groups()
             .filter(|group| self.0.contains(&group.name))
@@ -140,7 +140,7 @@ impl MemberCall for CountLocalSubscriptions {
 }
 
 impl CountLocalSubscriptions {
-    pub fn run(self, browser: &Browser<'_>) -> BTreeMap<String, u64> {
+    pub fn run(self, browser: &NodeBrowser<'_>) -> BTreeMap<String, u64> {
         let counts = self.0.into_iter().filter_map(|client| {
             let count = browser.client(&client)?.subscriptions.len() as u64;
             Some((client, count))
@@ -151,34 +151,34 @@ impl CountLocalSubscriptions {
 
 /// Finds everything that the member knows about one client identifier.
 #[derive(Serialize, Deserialize)]
-pub struct Lookup {
+pub struct LookupClient {
     pub client: String,
     /// How to report queued messages. `None` skips the scan for them.
-    pub queued: Option<Reveal>,
+    pub queued: Option<Visibility>,
 }
 
-/// The response to [`Lookup`]. Connection, session and queues can be on different members.
+/// The response to [`LookupClient`]. Connection, session and queues can be on different members.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Found {
+pub struct ClientLookupResult {
     /// The connection, with the subscriptions that no shard stores.
     pub connection: Option<ConnectionDetails>,
     pub session: Option<SessionSummary>,
     /// The subscriptions that the session's shard stores.
     pub filters: Vec<SubscriptionDetails>,
     pub queued: Vec<MessageDetails>,
-    pub stuck: Option<Stuck>,
+    pub stuck: Option<StuckMessageInfo>,
     pub messages: u64,
     pub bytes: u64,
 }
 
-impl ShardRead for Lookup {
+impl ShardRead for LookupClient {
     const NAME: &'static str = "sessions.lookup";
-    type Output = Found;
+    type Output = ClientLookupResult;
 }
 
-impl Lookup {
-    pub fn run(self, browser: &Browser<'_>, node: u32) -> Found {
+impl LookupClient {
+    pub fn run(self, browser: &NodeBrowser<'_>, node: u32) -> ClientLookupResult {
         let connection = browser.client(&self.client).map(|entry| ConnectionDetails {
             device: None,
             connection: Connection { node, client: entry.view.into(), published: None, denied: None },
@@ -187,7 +187,7 @@ impl Lookup {
             filters: subscriptions(&entry.subscriptions),
             is_complete: true,
         });
-        let mut found = Found { connection, ..Found::default() };
+        let mut found = ClientLookupResult { connection, ..ClientLookupResult::default() };
         if let Some((session, filters)) = browser.session(&self.client) {
             (found.session, found.filters) = (Some(summary(session, node)), subscriptions(&filters));
         } else if self.client.starts_with("$share/") {
@@ -220,15 +220,16 @@ impl MemberCall for DeleteSession {
 
 impl DeleteSession {
     pub async fn run(self, node: ProductionNode) -> Result<u64, String> {
-        let outcome = Node::execute_command(&node, Command::DeleteSession { client_id: self.0.into() }).await;
+        let outcome =
+            Node::execute_command(&node, AdminCommand::DeleteSession { client_id: self.0.into() }).await;
         outcome.map(|outcome| deleted_sessions(&outcome)).map_err(|error| error.to_string())
     }
 }
 
-pub fn deleted_sessions(outcome: &Outcome) -> u64 {
+pub fn deleted_sessions(outcome: &AdminOutcome) -> u64 {
     match outcome {
-        Outcome::Deleted { sessions } => *sessions,
-        _ => unreachable!("deleting a session results in `Outcome::Deleted`"),
+        AdminOutcome::Deleted { sessions } => *sessions,
+        _ => unreachable!("deleting a session results in `AdminOutcome::Deleted`"),
     }
 }
 

@@ -1,12 +1,12 @@
 //! Finds and skips the message on which a session is stuck, in the shards that one member leads.
 
-use super::payload::Reveal;
+use super::payload::Visibility;
 use crate::node::Node;
 use crate::node::member_calls::MemberCall;
 use crate::production::ProductionNode;
 use crate::util::clock;
-use broker_core::internal::admin::browse::{Browser, QueuedId};
-use broker_core::internal::admin::{Command, Message};
+use broker_core::internal::admin::browse::{NodeBrowser, QueuedMessageId};
+use broker_core::internal::admin::{AdminCommand, Message};
 use broker_core::internal::bridge::DeadLetter;
 use quorate_common::admin_types::v1::sessions::StuckMessage;
 use serde::{Deserialize, Serialize};
@@ -19,24 +19,24 @@ const READ_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A message on which a session is stuck.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Stuck {
-    pub id: QueuedId,
+pub struct StuckMessageInfo {
+    pub id: QueuedMessageId,
     pub details: StuckMessage,
 }
 
 /// The message at which the most connections of `client` have ended.
-pub(super) fn find(browser: &Browser<'_>, client: &str, reveal: Reveal) -> Option<Stuck> {
+pub(super) fn find(browser: &NodeBrowser<'_>, client: &str, reveal: Visibility) -> Option<StuckMessageInfo> {
     let candidates = browser.stuck_messages().filter(|stuck| stuck.client == client && stuck.is_blocking());
     let stuck = candidates.max_by_key(|stuck| stuck.closes)?;
     let message = stuck.message.map(|message| reveal.apply(message));
-    Some(Stuck { id: stuck.id, details: StuckMessage { closes: stuck.closes, message } })
+    Some(StuckMessageInfo { id: stuck.id, details: StuckMessage { closes: stuck.closes, message } })
 }
 
 /// Removes a message from a session's queue, if this member leads its shard and the session is stuck on it.
 #[derive(Serialize, Deserialize)]
 pub struct SkipMessage {
     pub client: String,
-    pub id: QueuedId,
+    pub id: QueuedMessageId,
     /// The ID under which to keep a dead letter, if any.
     pub dead_letter: Option<u64>,
 }
@@ -49,7 +49,7 @@ impl MemberCall for SkipMessage {
 
 impl SkipMessage {
     /// Skips the message at `id`, and keeps a dead letter unless `discards` is set.
-    pub fn new(client: String, id: QueuedId, discards: bool) -> Self {
+    pub fn new(client: String, id: QueuedMessageId, discards: bool) -> Self {
         SkipMessage { client, id, dead_letter: (!discards).then(|| clock::wall().as_millis() * 1_000) }
     }
 
@@ -60,12 +60,12 @@ impl SkipMessage {
         if let Some(id) = self.dead_letter {
             let reason = "the client has closed its connection on this message".to_owned();
             let message = Box::new(DeadLetter { id, reason, message });
-            let command = Command::StoreDeadLetter { client_id: self.client.into(), message };
+            let command = AdminCommand::StoreDeadLetter { client_id: self.client.into(), message };
             Node::execute_command(&node, command).await.map_err(|error| {
                 format!("cannot store the dead letter: {error}; to keep none, use `discard`")
             })?;
         }
-        Node::execute_command(&node, Command::SkipMessage(self.id))
+        Node::execute_command(&node, AdminCommand::SkipMessage(self.id))
             .await
             .map_err(|error| error.to_string())?;
         Ok(Some(topic))

@@ -2,9 +2,9 @@
 
 use super::page::Pager;
 use super::payload::{PREVIEW_BYTES, as_text};
-use super::search::Search;
+use super::search::SearchTerm;
 use crate::node::member_calls::MemberCall;
-use broker_core::internal::activity::{TopicRecord, Topics, VALUE_BYTES_MAX};
+use broker_core::internal::activity::{TopicActivity, TopicRecord, VALUE_BYTES_MAX};
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::devices::{TopicNode, TopicValue};
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Serialize, Deserialize)]
 pub struct ListTopicLevel {
     pub parent: Option<String>,
-    pub search: Search,
+    pub search: SearchTerm,
     pub pager: Pager<String>,
 }
 
@@ -34,7 +34,7 @@ impl MemberCall for ReadTopicValue {
 }
 
 impl ListTopicLevel {
-    pub fn run<'t>(self, topics: &'t Topics, now_ms: u64) -> Vec<TopicNode> {
+    pub fn run<'t>(self, topics: &'t TopicActivity, now_ms: u64) -> Vec<TopicNode> {
         let prefix = self.parent.map_or(String::new(), |parent| parent + "/");
         let matcher = self.search.into_matcher();
         let group = |topic: &'t str| {
@@ -75,7 +75,7 @@ impl ListTopicLevel {
 }
 
 impl ReadTopicValue {
-    pub fn run(&self, topics: &Topics, now_ms: u64) -> Option<TopicValue> {
+    pub fn run(&self, topics: &TopicActivity, now_ms: u64) -> Option<TopicValue> {
         let bytes_max = if self.is_preview { PREVIEW_BYTES } else { VALUE_BYTES_MAX };
         Some(value(topics.get(&self.topic)?, bytes_max, now_ms))
     }

@@ -1,12 +1,12 @@
 //! Reads the retained messages and topic filters of one member.
 
 use super::page::{Pager, PartialPage};
-use super::payload::Reveal;
-use super::search::Search;
+use super::payload::Visibility;
+use super::search::SearchTerm;
 use crate::node::member_calls::ShardRead;
 use broker_core::TopicFilter;
 use broker_core::internal::admin::Message;
-use broker_core::internal::admin::browse::Browser;
+use broker_core::internal::admin::browse::NodeBrowser;
 use broker_core::view::ListPage;
 use quorate_common::admin_types::v1::messages::MessageDetails;
 use serde::{Deserialize, Serialize};
@@ -34,8 +34,8 @@ pub fn parse_filter(text: &str) -> Result<TopicFilter, String> {
 #[derive(Serialize, Deserialize)]
 pub struct ListRetained {
     pub filter: Option<String>,
-    pub search: Search,
-    pub reveal: Reveal,
+    pub search: SearchTerm,
+    pub reveal: Visibility,
     pub pager: Pager<(bool, String)>,
 }
 
@@ -45,7 +45,7 @@ impl ShardRead for ListRetained {
 }
 
 impl ListRetained {
-    pub fn run(self, browser: &Browser<'_>) -> Result<PartialPage<MessageDetails>, String> {
+    pub fn run(self, browser: &NodeBrowser<'_>) -> Result<PartialPage<MessageDetails>, String> {
         let filter = self.filter.as_deref().map(parse_filter).transpose()?;
         let search = self.search.into_matcher();
         let hides_system = filter.is_none() && search.search.is_empty();
@@ -63,7 +63,7 @@ impl ListRetained {
 
 /// Counts the subscribers of the member's most used topic filters.
 #[derive(Serialize, Deserialize)]
-pub struct CountFilters(pub Search);
+pub struct CountFilters(pub SearchTerm);
 
 impl ShardRead for CountFilters {
     const NAME: &'static str = "subscriptions.count";
@@ -71,7 +71,7 @@ impl ShardRead for CountFilters {
 }
 
 impl CountFilters {
-    pub fn run(self, browser: &Browser<'_>) -> PartialPage<(String, u64)> {
+    pub fn run(self, browser: &NodeBrowser<'_>) -> PartialPage<(String, u64)> {
         let search = self.0.into_matcher();
         let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
         for filter in browser.filters().map(TopicFilter::as_str).filter(|filter| search.includes([*filter])) {

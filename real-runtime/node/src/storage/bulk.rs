@@ -13,7 +13,7 @@ pub(super) const SLICE_BYTES_MAX: usize = 16 * SLICE_BYTES;
 
 /// A kind of bulk work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bulk {
+pub(super) enum BulkWorkKind {
     /// Zeroing the next segment of the log, or the reserve file.
     Preallocation,
     /// Writing, reading and deleting message segments.
@@ -22,16 +22,20 @@ pub(super) enum Bulk {
     Scrub,
 }
 
-const KINDS: usize = Bulk::ALL.len();
+const KINDS: usize = BulkWorkKind::ALL.len();
 
-impl Bulk {
-    pub(super) const ALL: [Bulk; 4] =
-        [Bulk::Preallocation, Bulk::MessageSegments, Bulk::Snapshot, Bulk::Scrub];
+impl BulkWorkKind {
+    pub(super) const ALL: [BulkWorkKind; 4] = [
+        BulkWorkKind::Preallocation,
+        BulkWorkKind::MessageSegments,
+        BulkWorkKind::Snapshot,
+        BulkWorkKind::Scrub,
+    ];
 }
 
 /// Selects the next slice.
 #[derive(Debug, Default)]
-pub(super) struct BulkSchedule {
+pub(super) struct BulkWorkScheduler {
     /// For each kind, the bytes logged while it has waited for its next slice.
     logged_bytes: [usize; KINDS],
     /// The index of the kind whose turn is next.
@@ -39,15 +43,16 @@ pub(super) struct BulkSchedule {
     has_priority: bool,
 }
 
-impl BulkSchedule {
+impl BulkWorkScheduler {
     pub(super) fn on_commit(&mut self, bytes: u64) {
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
         self.logged_bytes = self.logged_bytes.map(|logged| logged.saturating_add(bytes));
         self.has_priority = true;
     }
 
-    /// The kind that gets the next slice. `is_pending` tells for each of [`Bulk::ALL`] whether it has work.
-    pub(super) fn select(&mut self, is_pending: [bool; KINDS]) -> Option<Bulk> {
+    /// The kind that gets the next slice. `is_pending` tells for each of [`BulkWorkKind::ALL`] whether it has
+    /// work.
+    pub(super) fn select(&mut self, is_pending: [bool; KINDS]) -> Option<BulkWorkKind> {
         for (logged, is_pending) in self.logged_bytes.iter_mut().zip(is_pending) {
             if !is_pending {
                 *logged = 0;
@@ -55,7 +60,7 @@ impl BulkSchedule {
         }
         let next = (self.turn..KINDS).chain(0..self.turn).find(|index| is_pending[*index]);
         self.has_priority &= next.is_some();
-        next.map(|index| Bulk::ALL[index])
+        next.map(|index| BulkWorkKind::ALL[index])
     }
 
     /// Whether the selected slice precedes a waiting commit, because the last task was a commit.
@@ -64,7 +69,7 @@ impl BulkSchedule {
     }
 
     /// Starts a slice of `kind`, and returns its size in bytes.
-    pub(super) fn start(&mut self, kind: Bulk) -> usize {
+    pub(super) fn start(&mut self, kind: BulkWorkKind) -> usize {
         self.turn = (kind as usize + 1) % KINDS;
         self.has_priority = false;
         let logged = std::mem::take(&mut self.logged_bytes[kind as usize]);

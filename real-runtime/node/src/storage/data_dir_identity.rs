@@ -26,7 +26,7 @@ const VERSION: u16 = 2;
 
 /// The version field of the identity file, which can be parsed in every format version.
 #[derive(Deserialize)]
-struct Versioned {
+struct VersionField {
     #[serde(default = "first_version")]
     version: u16,
 }
@@ -235,7 +235,7 @@ fn parse(text: &str) -> io::Result<DataDirIdentity> {
     let one_line = |error: toml::de::Error| {
         io::Error::other(error.message().split_whitespace().collect::<Vec<_>>().join(" "))
     };
-    let Versioned { version } = toml::from_str(text).map_err(one_line)?;
+    let VersionField { version } = toml::from_str(text).map_err(one_line)?;
     if version > VERSION {
         return Err(io::Error::other(format!(
             "the file has format version {version}, but this binary reads up to version {VERSION}; run the newer binary, or"

@@ -20,15 +20,15 @@ pub(super) const SPARE_PREFIX: &str = "spare-";
 /// The disk thread adds a file after creating it, and removes it before deleting or renaming it. Any thread
 /// can compare the inventory with the directory.
 #[derive(Debug)]
-pub(crate) struct Inventory {
+pub(crate) struct FileInventory {
     dir: PathBuf,
     lengths: Mutex<BTreeMap<String, u64>>,
 }
 
-impl Inventory {
+impl FileInventory {
     /// Expects the files `names` in `dir` to keep their current lengths.
     pub(super) fn new(dir: &Path, names: &[String]) -> io::Result<Self> {
-        let inventory = Inventory { dir: dir.to_owned(), lengths: Mutex::default() };
+        let inventory = FileInventory { dir: dir.to_owned(), lengths: Mutex::default() };
         for name in names.iter().filter(|name| is_tracked(name)) {
             inventory.insert(name, fs::metadata(dir.join(name))?.len());
         }

@@ -11,7 +11,7 @@ const LONG: Duration = Duration::from_secs(10);
 
 /// An in-memory disk that counts syncs, and can block or fail them.
 #[derive(Clone, Default)]
-pub(crate) struct Memory {
+pub(crate) struct MockDisk {
     files: Arc<Mutex<BTreeMap<String, Vec<u8>>>>,
     pub(super) syncs: Arc<AtomicUsize>,
     pub(super) broken: Arc<AtomicBool>,
@@ -54,14 +54,14 @@ impl SyncGate {
     }
 }
 
-impl Memory {
+impl MockDisk {
     fn error(name: &str) -> DiskError {
         let reason = "injected fault".to_owned();
         DiskError { call: "sync", file: name.to_owned(), kind: DiskErrorKind::Other, reason }
     }
 }
 
-impl Disk for Memory {
+impl Disk for MockDisk {
     fn list(&mut self) -> Result<Vec<String>, DiskError> {
         Ok(self.files.lock().expect("the lock is not poisoned").keys().cloned().collect())
     }
@@ -99,7 +99,7 @@ impl Disk for Memory {
     fn sync(&mut self, name: &str) -> Result<(), DiskError> {
         self.sync_gate.pass();
         self.syncs.fetch_add(1, Ordering::SeqCst);
-        if self.broken.load(Ordering::SeqCst) { Err(Memory::error(name)) } else { Ok(()) }
+        if self.broken.load(Ordering::SeqCst) { Err(MockDisk::error(name)) } else { Ok(()) }
     }
 
     fn rename(&mut self, from: &str, to: &str) -> Result<(), DiskError> {

@@ -13,12 +13,12 @@ mod thread;
 mod timed;
 
 pub use thread::{DiskQueue, DiskQueueLimits, DiskThread};
-pub use timed::TimedStorage;
+pub use timed::SimulatedLatencyStorage;
 
 use broker_core::ids::{Lsn, WriteId};
-use broker_core::internal::backlog::SegmentPort;
-use broker_core::view::Latency;
-use broker_core::wal::{DiskSpace, Record, Snapshot, WalError};
+use broker_core::internal::backlog::SegmentIoQueues;
+use broker_core::view::LatencyHistogram;
+use broker_core::wal::{DiskSpace, Snapshot, WalError, WalRecord};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::task::Context;
@@ -30,7 +30,7 @@ const IDENTITY_FILE: &str = "member.toml";
 pub trait Storage {
     /// Appends `records` to the log. They are synced immediately if `urgent`, otherwise after a
     /// bounded delay.
-    fn persist(&mut self, write: WriteId, records: Vec<Record>, urgent: bool);
+    fn persist(&mut self, write: WriteId, records: Vec<WalRecord>, urgent: bool);
 
     /// Stores `snapshot`.
     fn snapshot(&mut self, snapshot: Snapshot);
@@ -40,7 +40,7 @@ pub trait Storage {
     ///
     /// # Errors
     /// If the disk has failed. Unreported writes must then never be acknowledged.
-    fn poll(&mut self, context: &mut Context<'_>) -> Result<Completions, StorageError>;
+    fn poll(&mut self, context: &mut Context<'_>) -> Result<WriteCompletions, StorageError>;
 
     /// The backpressure signal: whether the write queue is so long that the node should stop
     /// reading from clients and members.
@@ -53,8 +53,8 @@ pub trait Storage {
     }
 
     /// Histogram of fsync latency.
-    fn synced(&self) -> Latency {
-        Latency::default()
+    fn synced(&self) -> LatencyHistogram {
+        LatencyHistogram::default()
     }
 
     /// The last LSN covered by a snapshot that was abandoned for lack of disk space, if that has
@@ -66,7 +66,7 @@ pub trait Storage {
     /// Takes the I/O requests for message segment files from `port`, and adds the completions of earlier
     /// requests. A new completion wakes the task that has called [`Storage::poll`].
     #[doc(hidden)]
-    fn exchange_segments(&mut self, port: &mut SegmentPort) {
+    fn exchange_segments(&mut self, port: &mut SegmentIoQueues) {
         let _ = port;
     }
 
@@ -97,14 +97,14 @@ pub fn describe_damage(files: &BTreeMap<String, String>) -> Option<String> {
 
 /// The writes and snapshots that have become durable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Completions {
+pub struct WriteCompletions {
     /// The latest durable write. All earlier writes are durable too.
     pub persisted: Option<WriteId>,
     /// The stored snapshots, each identified by the last LSN that it covers.
     pub snapshots: Vec<Lsn>,
 }
 
-impl Completions {
+impl WriteCompletions {
     /// Whether there is nothing to report.
     pub fn is_empty(&self) -> bool {
         self.persisted.is_none() && self.snapshots.is_empty()

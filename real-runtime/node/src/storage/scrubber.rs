@@ -1,12 +1,13 @@
 //! Paces the scrubbing of the log on the disk thread, logs its findings, and starts their repair.
 //!
-//! Between the steps, the directory is compared with its [`Inventory`]. A difference starts a new pass at once.
+//! Between the steps, the directory is compared with its [`FileInventory`]. A difference starts a new pass at
+//! once.
 
 use super::IDENTITY_FILE;
 use super::data_dir_identity::IdentityCopy;
-use super::inventory::{Inventory, SPARE_PREFIX};
+use super::inventory::{FileInventory, SPARE_PREFIX};
 use broker_core::wal::disk::{Disk, DiskErrorKind};
-use broker_core::wal::{SLICE_BYTES, Scrub, Wal, WalError};
+use broker_core::wal::{SLICE_BYTES, ScrubState, Wal, WalError};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -27,14 +28,14 @@ const VERIFICATION_DELAY: Duration = Duration::from_secs(10);
 
 /// The schedule and the findings of the scrub.
 #[derive(Debug)]
-pub(super) struct Scrubber {
+pub(super) struct WalScrubber {
     /// `None` unless the log is in a real directory.
-    inventory: Option<Arc<Inventory>>,
+    inventory: Option<Arc<FileInventory>>,
     /// The files that differed from the inventory at `compared_at`.
     mismatches: BTreeMap<String, String>,
     compared_at: Instant,
     identity: Option<IdentityCopy>,
-    scrub: Scrub,
+    scrub: ScrubState,
     /// The latest damage by file name. It is reported until a whole pass has found the log intact.
     findings: BTreeMap<String, String>,
     is_pass_clean: bool,
@@ -43,15 +44,15 @@ pub(super) struct Scrubber {
     due_at: Instant,
 }
 
-impl Scrubber {
+impl WalScrubber {
     /// Waits before the first pass, because recovery has just read the log.
-    pub(super) fn new(inventory: Option<Arc<Inventory>>) -> Self {
-        Scrubber {
-            identity: inventory.as_deref().map(Inventory::dir).and_then(IdentityCopy::read),
+    pub(super) fn new(inventory: Option<Arc<FileInventory>>) -> Self {
+        WalScrubber {
+            identity: inventory.as_deref().map(FileInventory::dir).and_then(IdentityCopy::read),
             inventory,
             mismatches: BTreeMap::new(),
             compared_at: Instant::now(),
-            scrub: Scrub::default(),
+            scrub: ScrubState::default(),
             findings: BTreeMap::new(),
             is_pass_clean: true,
             steps: 0,
@@ -72,11 +73,11 @@ impl Scrubber {
     pub(super) fn step<D: Disk>(&mut self, wal: &mut Wal<D>) -> Result<bool, WalError> {
         let mut must_rewrite = self.compare_inventory();
         if must_rewrite {
-            (self.scrub, self.steps) = (Scrub::default(), 0);
+            (self.scrub, self.steps) = (ScrubState::default(), 0);
         } else if Instant::now() < self.due_at {
             return Ok(false);
         }
-        let (known, dir) = (self.scrub.damaged().clone(), self.inventory.as_deref().map(Inventory::dir));
+        let (known, dir) = (self.scrub.damaged().clone(), self.inventory.as_deref().map(FileInventory::dir));
         let mut before_read = |name: &str| dir.into_iter().for_each(|dir| evict(&dir.join(name)));
         let (mut read, mut has_more) = (0, true);
         while has_more && read < SLICE_BYTES {
@@ -111,7 +112,7 @@ impl Scrubber {
 
     /// Updates the mismatches, and returns true if one of them is new.
     fn compare_inventory(&mut self) -> bool {
-        let found = self.inventory.as_deref().map(Inventory::damaged_files).unwrap_or_default();
+        let found = self.inventory.as_deref().map(FileInventory::damaged_files).unwrap_or_default();
         let mut has_new = false;
         for (file, damage) in found.iter().filter(|(file, _)| !self.mismatches.contains_key(*file)) {
             has_new = true;

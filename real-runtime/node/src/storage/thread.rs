@@ -12,15 +12,15 @@
 //! and [scrubs](super::scrubber) the log. An idle log is marked as durable. Writes that do not fit on the disk
 //! stay queued in order, and the thread checks for free space every second. The rest of the node keeps running.
 
-use super::bulk::{Bulk, BulkSchedule, SLICE_BYTES_MAX};
-use super::inventory::Inventory;
-use super::scrubber::Scrubber;
-use super::{Completions, Storage, StorageError, last_segment};
+use super::bulk::{BulkWorkKind, BulkWorkScheduler, SLICE_BYTES_MAX};
+use super::inventory::FileInventory;
+use super::scrubber::WalScrubber;
+use super::{Storage, StorageError, WriteCompletions, last_segment};
 use broker_core::ids::{Lsn, WriteId};
-use broker_core::internal::backlog::{SegmentCompletion, SegmentPort, SegmentRequest};
-use broker_core::view::Latency;
+use broker_core::internal::backlog::{SegmentCompletion, SegmentIoQueues, SegmentRequest};
+use broker_core::view::LatencyHistogram;
 use broker_core::wal::disk::Disk;
-use broker_core::wal::{Backlog, DiskSpace, Record, SegmentQueue, Snapshot, SnapshotJob, Wal};
+use broker_core::wal::{DiskSpace, PendingWrites, SegmentQueue, Snapshot, SnapshotJob, Wal, WalRecord};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::path::Path;
@@ -52,29 +52,29 @@ pub struct DiskQueueLimits {
 /// The event loop's handle to the disk write queue.
 #[derive(Debug)]
 pub struct DiskQueue {
-    shared: Arc<Shared>,
+    shared: Arc<SharedDiskState>,
 }
 
 /// The handle to the disk thread. Call `close` at shutdown.
 #[derive(Debug)]
 pub struct DiskThread {
-    shared: Arc<Shared>,
+    shared: Arc<SharedDiskState>,
     handle: JoinHandle<()>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct SharedDiskState {
     limits: DiskQueueLimits,
     state: Mutex<ThreadState>,
     work: Condvar,
     /// See [`Storage::take_snapshot_request`]. Every turn reads it, so it is outside the lock.
     needs_snapshot: AtomicBool,
-    inventory: Option<Arc<Inventory>>,
+    inventory: Option<Arc<FileInventory>>,
 }
 
 #[derive(Debug)]
 struct ThreadState {
-    writes: Backlog,
+    writes: PendingWrites,
     snapshots: VecDeque<Snapshot>,
     segment_requests: Vec<SegmentRequest>,
     segment_completions: Vec<SegmentCompletion>,
@@ -92,8 +92,8 @@ struct ThreadState {
     closing: bool,
     /// Whether the thread is waiting on the condition variable and must be notified of new work.
     is_waiting: bool,
-    completions: Completions,
-    synced: Latency,
+    completions: WriteCompletions,
+    synced: LatencyHistogram,
     /// See [`Storage::damaged_files`].
     damaged_files: BTreeMap<String, String>,
     failed: Option<StorageError>,
@@ -103,10 +103,10 @@ struct ThreadState {
 }
 
 /// The disk thread's next task.
-enum Work {
-    Write(Backlog),
+enum DiskTask {
+    Write(PendingWrites),
     /// A slice of at most this many bytes.
-    Bulk(Bulk, usize),
+    Bulk(BulkWorkKind, usize),
     /// Check whether disk space has become available.
     CheckDiskSpace,
     IdleMaintenance,
@@ -131,11 +131,11 @@ impl DiskThread {
     pub(crate) fn start_in<D: Disk + Send + 'static>(
         mut wal: Wal<D>,
         limits: DiskQueueLimits,
-        inventory: Option<Arc<Inventory>>,
+        inventory: Option<Arc<FileInventory>>,
     ) -> io::Result<(DiskQueue, DiskThread)> {
         wal.enable_sliced_preallocation();
         let state = ThreadState {
-            writes: Backlog::default(),
+            writes: PendingWrites::default(),
             snapshots: VecDeque::new(),
             segment_requests: Vec::new(),
             segment_completions: Vec::new(),
@@ -147,14 +147,14 @@ impl DiskThread {
             full: false,
             closing: false,
             is_waiting: false,
-            completions: Completions::default(),
-            synced: Latency::default(),
+            completions: WriteCompletions::default(),
+            synced: LatencyHistogram::default(),
             damaged_files: BTreeMap::new(),
             failed: None,
             waker: Waker::noop().clone(),
             wakes_on_sync: true,
         };
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(SharedDiskState {
             limits,
             state: Mutex::new(state),
             work: Condvar::new(),
@@ -163,20 +163,20 @@ impl DiskThread {
         });
         let exit_guard = ExitGuard(shared.clone());
         let handle = thread::Builder::new().name("disk".to_owned()).spawn(move || {
-            let writer = Writer {
+            let writer = DiskWriter {
                 wal,
                 shared: &exit_guard.0,
-                waiting: Backlog::default(),
-                bulk: BulkSchedule::default(),
+                waiting: PendingWrites::default(),
+                bulk: BulkWorkScheduler::default(),
                 segments: SegmentQueue::default(),
                 snapshot: None,
                 maintenance_at: Some(Instant::now() + IDLE_AFTER),
                 attest_at: None,
                 space_check_at: None,
                 space_checked_at: Instant::now(),
-                scrubber: Scrubber::new(inventory.clone()),
+                scrubber: WalScrubber::new(inventory.clone()),
             };
-            let result = writer.run(inventory.as_deref().map(Inventory::dir));
+            let result = writer.run(inventory.as_deref().map(FileInventory::dir));
             if let Err(error) = result {
                 exit_guard.0.lock().failed = Some(error);
             }
@@ -202,7 +202,7 @@ impl DiskThread {
 }
 
 impl Storage for DiskQueue {
-    fn persist(&mut self, write: WriteId, records: Vec<Record>, urgent: bool) {
+    fn persist(&mut self, write: WriteId, records: Vec<WalRecord>, urgent: bool) {
         let limits = self.shared.limits;
         let mut state = self.shared.lock();
         let before = state.writes.bytes();
@@ -236,7 +236,7 @@ impl Storage for DiskQueue {
         }
     }
 
-    fn poll(&mut self, context: &mut Context<'_>) -> Result<Completions, StorageError> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Result<WriteCompletions, StorageError> {
         let mut state = self.shared.lock();
         if !state.waker.will_wake(context.waker()) {
             state.waker.clone_from(context.waker());
@@ -247,7 +247,7 @@ impl Storage for DiskQueue {
         }
     }
 
-    fn exchange_segments(&mut self, port: &mut SegmentPort) {
+    fn exchange_segments(&mut self, port: &mut SegmentIoQueues) {
         let mut state = self.shared.lock();
         port.completions.append(&mut state.segment_completions);
         if !port.requests.is_empty() {
@@ -265,12 +265,13 @@ impl Storage for DiskQueue {
         state.disk_space.less(state.bytes)
     }
 
-    fn synced(&self) -> Latency {
+    fn synced(&self) -> LatencyHistogram {
         self.shared.lock().synced.clone()
     }
 
     fn damaged_files(&self) -> BTreeMap<String, String> {
-        let mut files = self.shared.inventory.as_deref().map(Inventory::damaged_files).unwrap_or_default();
+        let mut files =
+            self.shared.inventory.as_deref().map(FileInventory::damaged_files).unwrap_or_default();
         files.extend(self.shared.lock().damaged_files.clone());
         files
     }
@@ -285,7 +286,7 @@ impl Storage for DiskQueue {
     }
 }
 
-impl Shared {
+impl SharedDiskState {
     /// Locks the shared state, ignoring poisoning. A panic of the disk thread leaves the state
     /// intact, because the lock is never held across a call to the disk.
     fn lock(&self) -> MutexGuard<'_, ThreadState> {
@@ -328,7 +329,7 @@ fn wake(state: MutexGuard<'_, ThreadState>) {
 
 /// A guard that wakes the event loop when the disk thread exits, and reports a panic as a storage
 /// error.
-struct ExitGuard(Arc<Shared>);
+struct ExitGuard(Arc<SharedDiskState>);
 
 impl Drop for ExitGuard {
     fn drop(&mut self) {
@@ -346,12 +347,12 @@ enum SnapshotProgress {
     Writing(SnapshotJob),
 }
 
-struct Writer<'a, D> {
+struct DiskWriter<'a, D> {
     wal: Wal<D>,
-    shared: &'a Shared,
+    shared: &'a SharedDiskState,
     /// Writes that are waiting for disk space.
-    waiting: Backlog,
-    bulk: BulkSchedule,
+    waiting: PendingWrites,
+    bulk: BulkWorkScheduler,
     segments: SegmentQueue,
     snapshot: Option<SnapshotProgress>,
     /// When to run idle maintenance, unless another write comes first.
@@ -362,10 +363,10 @@ struct Writer<'a, D> {
     space_check_at: Option<Instant>,
     /// When the free disk space was last checked after a write.
     space_checked_at: Instant,
-    scrubber: Scrubber,
+    scrubber: WalScrubber,
 }
 
-impl<D: Disk> Writer<'_, D> {
+impl<D: Disk> DiskWriter<'_, D> {
     fn run(mut self, dir: Option<&Path>) -> Result<(), StorageError> {
         let mut marked = None;
         loop {
@@ -376,36 +377,36 @@ impl<D: Disk> Writer<'_, D> {
                 last_segment::mark(dir, active);
             }
             match self.next() {
-                Work::Write(writes) => {
+                DiskTask::Write(writes) => {
                     self.bulk.on_commit(writes.bytes());
                     self.waiting.extend(writes);
                     self.write()?;
                     self.maintenance_at = Some(Instant::now() + IDLE_AFTER);
                 }
-                Work::Bulk(kind, bytes_max) => {
+                DiskTask::Bulk(kind, bytes_max) => {
                     match kind {
-                        Bulk::Preallocation => self.wal.preallocate_slice(bytes_max)?,
-                        Bulk::MessageSegments => self.serve_segments(bytes_max)?,
-                        Bulk::Snapshot => self.continue_snapshot(bytes_max)?,
-                        Bulk::Scrub => self.scrub()?,
+                        BulkWorkKind::Preallocation => self.wal.preallocate_slice(bytes_max)?,
+                        BulkWorkKind::MessageSegments => self.serve_segments(bytes_max)?,
+                        BulkWorkKind::Snapshot => self.continue_snapshot(bytes_max)?,
+                        BulkWorkKind::Scrub => self.scrub()?,
                     }
                     self.schedule_space_check();
                 }
-                Work::CheckDiskSpace => {
+                DiskTask::CheckDiskSpace => {
                     self.space_check_at = None;
                     self.wal.prepare()?;
                     self.write()?;
                 }
-                Work::Attest => {
+                DiskTask::Attest => {
                     self.attest_at = None;
                     self.wal.attest()?;
                 }
-                Work::IdleMaintenance => {
+                DiskTask::IdleMaintenance => {
                     self.maintenance_at = None;
                     self.wal.prepare()?;
                     self.write()?;
                 }
-                Work::End => {
+                DiskTask::End => {
                     if !self.waiting.is_empty() {
                         let bytes = self.waiting.bytes();
                         tracing::warn!(
@@ -421,38 +422,39 @@ impl<D: Disk> Writer<'_, D> {
     }
 
     /// Blocks until there is work, and returns it.
-    fn next(&mut self) -> Work {
+    fn next(&mut self) -> DiskTask {
         let shared = self.shared;
         let mut state = shared.lock();
         loop {
             let now = Instant::now();
             let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
             if is_due(self.space_check_at) && !state.closing {
-                return Work::CheckDiskSpace;
+                return DiskTask::CheckDiskSpace;
             }
             self.accept_bulk_work(&mut state);
-            let bulk = self.bulk.select(Bulk::ALL.map(|kind| self.is_pending(kind, now, state.closing)));
+            let bulk =
+                self.bulk.select(BulkWorkKind::ALL.map(|kind| self.is_pending(kind, now, state.closing)));
             let must_write = state.urgent || is_due(state.due) || (state.closing && !state.writes.is_empty());
             if must_write && !self.bulk.has_priority() {
                 state.urgent = false;
                 state.due = None;
-                return Work::Write(std::mem::take(&mut state.writes));
+                return DiskTask::Write(std::mem::take(&mut state.writes));
             }
             let maintenance_at = self.maintenance_at.filter(|_| state.due.is_none());
             if !must_write && !state.closing {
                 if is_due(self.attest_at) {
-                    return Work::Attest;
+                    return DiskTask::Attest;
                 }
                 if is_due(maintenance_at) {
-                    return Work::IdleMaintenance;
+                    return DiskTask::IdleMaintenance;
                 }
             }
             if let Some(kind) = bulk {
                 let bytes_max = self.bulk.start(kind);
-                return Work::Bulk(kind, if state.closing { SLICE_BYTES_MAX } else { bytes_max });
+                return DiskTask::Bulk(kind, if state.closing { SLICE_BYTES_MAX } else { bytes_max });
             }
             if state.closing {
-                return Work::End;
+                return DiskTask::End;
             }
             state.is_waiting = true;
             let deadlines = [state.due, maintenance_at, self.space_check_at, self.attest_at];
@@ -479,16 +481,16 @@ impl<D: Disk> Writer<'_, D> {
     }
 
     /// Whether there is bulk work of this kind. A shutdown finishes only the files that the core has requested.
-    fn is_pending(&self, kind: Bulk, now: Instant, is_closing: bool) -> bool {
+    fn is_pending(&self, kind: BulkWorkKind, now: Instant, is_closing: bool) -> bool {
         match kind {
-            Bulk::Preallocation => !is_closing && self.wal.needs_preallocation(),
-            Bulk::MessageSegments => !self.segments.is_empty(),
-            Bulk::Snapshot => match self.snapshot {
+            BulkWorkKind::Preallocation => !is_closing && self.wal.needs_preallocation(),
+            BulkWorkKind::MessageSegments => !self.segments.is_empty(),
+            BulkWorkKind::Snapshot => match self.snapshot {
                 Some(SnapshotProgress::Accepted(_)) => !is_closing,
                 Some(SnapshotProgress::Writing(_)) => true,
                 None => false,
             },
-            Bulk::Scrub => !is_closing && self.scrubber.due_at() <= now,
+            BulkWorkKind::Scrub => !is_closing && self.scrubber.due_at() <= now,
         }
     }
 

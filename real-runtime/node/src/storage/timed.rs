@@ -6,27 +6,27 @@
 //! takes effect at the end of its simulated duration.
 
 use super::thread::{DISK_SPACE_CHECK_INTERVAL, IDLE_AFTER, LAZY_SHARE};
-use super::{Completions, DiskQueueLimits, Storage, StorageError};
+use super::{DiskQueueLimits, Storage, StorageError, WriteCompletions};
 use crate::util::deadline_timer::DeadlineTimer;
 use broker_core::ids::{Lsn, WriteId};
-use broker_core::internal::backlog::SegmentPort;
+use broker_core::internal::backlog::SegmentIoQueues;
 use broker_core::wal::disk::Disk;
-use broker_core::wal::{Backlog, DiskSpace, Record, Snapshot, SnapshotJob, Wal, WalError};
+use broker_core::wal::{DiskSpace, PendingWrites, Snapshot, SnapshotJob, Wal, WalError, WalRecord};
 use std::collections::VecDeque;
 use std::task::{Context, Waker};
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// A write-ahead log with simulated fsync latency.
-pub struct TimedStorage<D> {
+pub struct SimulatedLatencyStorage<D> {
     wal: Wal<D>,
     /// Writes that are waiting for the current sync to finish, or for disk space.
-    backlog: Backlog,
+    backlog: PendingWrites,
     limits: DiskQueueLimits,
     sync_latency: Box<dyn FnMut() -> Duration>,
     timer: DeadlineTimer,
     /// The operation in progress, and when it completes.
-    in_progress: Option<(TimedWork, Instant)>,
+    in_progress: Option<(DelayedDiskWork, Instant)>,
     /// The latest appended write that no sync covers yet.
     waiting: Option<WriteId>,
     /// Whether the appended but unsynced writes must be synced immediately.
@@ -44,18 +44,18 @@ pub struct TimedStorage<D> {
     /// When to check the free disk space again. Set while space is low.
     space_check_at: Option<Instant>,
     abandoned_snapshot: Option<Lsn>,
-    completions: Completions,
+    completions: WriteCompletions,
     failed: Option<WalError>,
     waker: Waker,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum TimedWork {
+enum DelayedDiskWork {
     Sync { last: WriteId, bytes: u64 },
     SnapshotPart,
 }
 
-impl<D: Disk> TimedStorage<D> {
+impl<D: Disk> SimulatedLatencyStorage<D> {
     /// Creates a storage that writes to `wal`. `sync_latency` returns the simulated duration of the
     /// next sync, or of writing the next part of a snapshot.
     pub fn new(
@@ -63,9 +63,9 @@ impl<D: Disk> TimedStorage<D> {
         limits: DiskQueueLimits,
         sync_latency: impl FnMut() -> Duration + 'static,
     ) -> Self {
-        TimedStorage {
+        SimulatedLatencyStorage {
             wal,
-            backlog: Backlog::default(),
+            backlog: PendingWrites::default(),
             limits,
             sync_latency: Box::new(sync_latency),
             timer: DeadlineTimer::new(),
@@ -80,7 +80,7 @@ impl<D: Disk> TimedStorage<D> {
             maintenance_at: None,
             space_check_at: None,
             abandoned_snapshot: None,
-            completions: Completions::default(),
+            completions: WriteCompletions::default(),
             failed: None,
             waker: Waker::noop().clone(),
         }
@@ -119,7 +119,7 @@ impl<D: Disk> TimedStorage<D> {
     }
 
     /// The operation to start now, if any.
-    fn next(&mut self, now: Instant) -> Result<Option<TimedWork>, WalError> {
+    fn next(&mut self, now: Instant) -> Result<Option<DelayedDiskWork>, WalError> {
         // Sync before a snapshot begins, because the records that the snapshot covers must be on
         // disk.
         let is_first = self.job.is_none() && !self.snapshots.is_empty();
@@ -127,7 +127,7 @@ impl<D: Disk> TimedStorage<D> {
             && let Some(last) = self.waiting.take()
         {
             (self.urgent, self.due) = (false, None);
-            return Ok(Some(TimedWork::Sync { last, bytes: self.bytes - self.backlog.bytes() }));
+            return Ok(Some(DelayedDiskWork::Sync { last, bytes: self.bytes - self.backlog.bytes() }));
         }
         if self.job.is_none()
             && let Some(snapshot) = self.snapshots.pop_front()
@@ -142,19 +142,19 @@ impl<D: Disk> TimedStorage<D> {
                 self.abandoned_snapshot = Some(upto);
             }
         }
-        Ok(self.job.is_some().then_some(TimedWork::SnapshotPart))
+        Ok(self.job.is_some().then_some(DelayedDiskWork::SnapshotPart))
     }
 
-    fn finish(&mut self, work: TimedWork) -> Result<(), WalError> {
+    fn finish(&mut self, work: DelayedDiskWork) -> Result<(), WalError> {
         match work {
-            TimedWork::Sync { last, bytes } => {
+            DelayedDiskWork::Sync { last, bytes } => {
                 self.wal.sync()?;
                 self.completions.persisted = Some(last);
                 self.bytes -= bytes;
                 self.full &= self.bytes > self.limits.queue_bytes_max / 2;
                 self.append()?;
             }
-            TimedWork::SnapshotPart => {
+            DelayedDiskWork::SnapshotPart => {
                 if let Some((mut job, upto)) = self.job.take() {
                     let stepped = self.wal.step_snapshot(&mut job);
                     match self.unless_disk_full(stepped, upto)? {
@@ -173,7 +173,7 @@ impl<D: Disk> TimedStorage<D> {
     fn append(&mut self) -> Result<(), WalError> {
         // Append nothing while a sync is in progress. The simulated sync takes effect when it ends,
         // so it would also make these writes durable, which a real fsync does not guarantee.
-        if matches!(self.in_progress, Some((TimedWork::Sync { .. }, _))) {
+        if matches!(self.in_progress, Some((DelayedDiskWork::Sync { .. }, _))) {
             return Ok(());
         }
         if let Some(last) = self.backlog.append_to(&mut self.wal)? {
@@ -202,8 +202,8 @@ impl<D: Disk> TimedStorage<D> {
     }
 }
 
-impl<D: Disk> Storage for TimedStorage<D> {
-    fn persist(&mut self, write: WriteId, records: Vec<Record>, urgent: bool) {
+impl<D: Disk> Storage for SimulatedLatencyStorage<D> {
+    fn persist(&mut self, write: WriteId, records: Vec<WalRecord>, urgent: bool) {
         let before = self.backlog.bytes();
         self.backlog.push(write, records);
         self.bytes += self.backlog.bytes() - before;
@@ -220,7 +220,7 @@ impl<D: Disk> Storage for TimedStorage<D> {
         self.waker.wake_by_ref();
     }
 
-    fn poll(&mut self, context: &mut Context<'_>) -> Result<Completions, StorageError> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Result<WriteCompletions, StorageError> {
         self.waker.clone_from(context.waker());
         if self.failed.is_none() {
             self.failed = self.advance(context).err();
@@ -232,7 +232,7 @@ impl<D: Disk> Storage for TimedStorage<D> {
     }
 
     /// Executes the I/O requests for message segment files at once, in no simulated time.
-    fn exchange_segments(&mut self, port: &mut SegmentPort) {
+    fn exchange_segments(&mut self, port: &mut SegmentIoQueues) {
         for request in port.requests.drain(..) {
             match self.wal.execute(request) {
                 Ok(completion) => port.completions.extend(completion),

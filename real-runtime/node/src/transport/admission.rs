@@ -19,7 +19,7 @@ const EVICTION_THRESHOLD_MIN: usize = 1_024;
 
 /// Counts client connections and enforces the limits. Clones share their counters.
 #[derive(Clone, Debug, Default)]
-pub struct Admission {
+pub struct ConnectionLimiter {
     limits: Rc<Cell<AdmissionLimits>>,
     addresses: Rc<RefCell<AddressTable>>,
     /// Number of open connections that count towards `listener_max`.
@@ -63,15 +63,15 @@ pub enum AdmissionError {
 
 /// A permit for one connection, released on drop.
 #[derive(Debug)]
-pub struct Permit {
-    admission: Admission,
+pub struct ConnectionPermit {
+    admission: ConnectionLimiter,
     address: IpAddr,
 }
 
-impl Admission {
+impl ConnectionLimiter {
     /// Creates an instance with the given per-address limits and no listener limit.
     pub fn new(limits: AdmissionLimits) -> Self {
-        Admission { limits: Rc::new(Cell::new(limits)), ..Admission::default() }
+        ConnectionLimiter { limits: Rc::new(Cell::new(limits)), ..ConnectionLimiter::default() }
     }
 
     /// Replaces the per-address limits of this instance and its clones.
@@ -83,12 +83,12 @@ impl Admission {
     /// Returns a handle for a group of listeners that may have `connections_max` connections in
     /// total (0 means unlimited). The per-address counters stay shared with `self`.
     pub(crate) fn for_listeners(&self, connections_max: u32) -> Self {
-        Admission { listener: Rc::default(), listener_max: connections_max, ..self.clone() }
+        ConnectionLimiter { listener: Rc::default(), listener_max: connections_max, ..self.clone() }
     }
 
-    /// Like [`Admission::for_listeners`], for the addresses of one `[[listener]]` table.
+    /// Like [`ConnectionLimiter::for_listeners`], for the addresses of one `[[listener]]` table.
     pub(crate) fn for_table(&self, connections_max: u32) -> Self {
-        Admission { is_table: true, ..self.for_listeners(connections_max) }
+        ConnectionLimiter { is_table: true, ..self.for_listeners(connections_max) }
     }
 
     /// The limit on the connections of this group of listeners, if there is one.
@@ -115,7 +115,7 @@ impl Admission {
     ///
     /// # Errors
     /// If a limit is reached.
-    pub fn try_acquire(&self, peer: SocketAddr) -> Result<Permit, AdmissionError> {
+    pub fn try_acquire(&self, peer: SocketAddr) -> Result<ConnectionPermit, AdmissionError> {
         let AdmissionLimits { per_address_max, per_second_max } = self.limits.get();
         let mut listener = self.listener.borrow_mut();
         if self.listener_max > 0 && *listener >= self.listener_max {
@@ -141,7 +141,7 @@ impl Admission {
         known.open += 1;
         *listener += 1;
         drop(listener);
-        Ok(Permit { admission: self.clone(), address })
+        Ok(ConnectionPermit { admission: self.clone(), address })
     }
 }
 
@@ -155,7 +155,7 @@ impl AddressTable {
     }
 }
 
-impl Drop for Permit {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         *self.admission.listener.borrow_mut() -= 1;
         let mut addresses = self.admission.addresses.borrow_mut();
@@ -176,7 +176,7 @@ pub(super) fn address_key(address: IpAddr) -> IpAddr {
 
 #[cfg(test)]
 mod tests {
-    use super::{Admission, AdmissionLimits, Duration, EVICTION_THRESHOLD_MIN, SocketAddr};
+    use super::{AdmissionLimits, ConnectionLimiter, Duration, EVICTION_THRESHOLD_MIN, SocketAddr};
     use tokio::runtime::Builder;
 
     /// Runs `test` with tokio's clock paused.
@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn connections_per_address_are_limited_and_permits_are_released() {
         paused(async {
-            let admission = Admission::new(AdmissionLimits { per_address_max: 2, per_second_max: 0 });
+            let admission = ConnectionLimiter::new(AdmissionLimits { per_address_max: 2, per_second_max: 0 });
             let first = admission.try_acquire(from("192.0.2.1:1")).expect("the first");
             let _second = admission.try_acquire(from("[::ffff:192.0.2.1]:2")).expect("the second");
             assert!(
@@ -213,7 +213,7 @@ mod tests {
     #[test]
     fn connect_rate_per_address_is_limited() {
         paused(async {
-            let admission = Admission::new(AdmissionLimits { per_address_max: 0, per_second_max: 5 });
+            let admission = ConnectionLimiter::new(AdmissionLimits { per_address_max: 0, per_second_max: 5 });
             let connect = || admission.try_acquire(from("192.0.2.1:1")).is_ok();
             assert_eq!((0..20).filter(|_| connect()).count(), 5);
             tokio::time::advance(Duration::from_millis(400)).await;
@@ -226,7 +226,7 @@ mod tests {
     #[test]
     fn listeners_have_their_own_limit_and_idle_addresses_are_evicted() {
         paused(async {
-            let admission = Admission::new(AdmissionLimits::default());
+            let admission = ConnectionLimiter::new(AdmissionLimits::default());
             let tls = admission.for_listeners(1);
             let only = tls.try_acquire(from("192.0.2.1:1")).expect("the first");
             assert!(

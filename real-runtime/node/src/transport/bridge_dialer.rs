@@ -14,12 +14,12 @@ use tokio_rustls::TlsConnector;
 const PASSWORD_BYTES_MAX: u64 = 65_535;
 
 /// The contents of a bridge's files.
-pub struct Credentials {
+pub struct BridgeCredentials {
     password: Option<Password>,
     tls: Option<TlsConnector>,
 }
 
-impl Credentials {
+impl BridgeCredentials {
     /// # Errors
     /// If a file is unusable.
     pub fn read(options: &BridgeOptions) -> Result<Self, String> {
@@ -29,7 +29,7 @@ impl Credentials {
             .transpose()
             .map_err(|error| error.to_string())?;
         let password = options.password_file.as_deref().map(|path| read_password(options, path));
-        Ok(Credentials { password: password.transpose()?, tls })
+        Ok(BridgeCredentials { password: password.transpose()?, tls })
     }
 }
 
@@ -45,8 +45,9 @@ pub(crate) async fn dial(
         .and_then(|name| name.parse::<Host>().ok())
         .map(|host| host.at(address.port()));
     let uses_tls = options.uses_tls_at(address);
-    let credentials =
-        spawn_blocking(move || Credentials::read(&options)).await.map_err(|error| error.to_string())??;
+    let credentials = spawn_blocking(move || BridgeCredentials::read(&options))
+        .await
+        .map_err(|error| error.to_string())??;
     let resolved =
         TokioNet.look_up(address).await.map_err(|error| format!("cannot resolve the address: {error}"))?;
     let stream = connect_to_any(&TokioNet, address, &resolved)

@@ -18,20 +18,20 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 #[derive(Debug)]
 pub struct ConnectionSlots {
     capacity: usize,
-    slots: Vec<Slot>,
+    slots: Vec<ConnectionSlot>,
 }
 
 #[derive(Debug)]
-struct Slot {
+struct ConnectionSlot {
     task: AbortHandle,
     address: Option<IpAddr>,
     accepted_at: Instant,
-    protection: Protection,
+    protection: EvictionGuard,
 }
 
 /// Protects a connection from eviction while a guard exists. At most half of the slots are protected.
 #[derive(Clone, Debug, Default)]
-pub struct Protection(Rc<GuardCount>);
+pub struct EvictionGuard(Rc<GuardCount>);
 
 #[derive(Debug, Default)]
 struct GuardCount {
@@ -39,7 +39,7 @@ struct GuardCount {
     token: Rc<()>,
 }
 
-impl Protection {
+impl EvictionGuard {
     /// Protects the connection until the result is dropped.
     pub fn guard(&self) -> Rc<()> {
         self.0.token.clone()
@@ -57,9 +57,9 @@ impl ConnectionSlots {
 
     /// Adds a connection, which must close when `task` is aborted. Call [`Self::evict_excess`] before
     /// accepting another.
-    pub fn insert(&mut self, task: AbortHandle, address: Option<IpAddr>, protection: Protection) {
+    pub fn insert(&mut self, task: AbortHandle, address: Option<IpAddr>, protection: EvictionGuard) {
         let address = address.map(address_key);
-        self.slots.push(Slot { task, address, accepted_at: Instant::now(), protection });
+        self.slots.push(ConnectionSlot { task, address, accepted_at: Instant::now(), protection });
     }
 
     /// Returns once the connections are within the capacity. Cancel safe.
@@ -105,7 +105,7 @@ impl ConnectionSlots {
 
 #[cfg(test)]
 mod tests {
-    use super::{ConnectionSlots, GRACE, Instant, Protection, yield_now};
+    use super::{ConnectionSlots, EvictionGuard, GRACE, Instant, yield_now};
     use std::future::pending;
     use tokio::runtime::Builder;
 
@@ -116,7 +116,7 @@ mod tests {
         runtime.expect("a runtime").block_on(async {
             let (mut slots, mut tasks, start) = (ConnectionSlots::new(4), Vec::new(), Instant::now());
             for letter in connections.bytes() {
-                let (task, protection) = (tokio::spawn(pending::<()>()), Protection::default());
+                let (task, protection) = (tokio::spawn(pending::<()>()), EvictionGuard::default());
                 let guard = letter.is_ascii_uppercase().then(|| protection.guard());
                 slots.insert(task.abort_handle(), Some([10, 0, 0, letter].into()), protection);
                 tasks.push((char::from(letter), task, guard));

@@ -6,7 +6,7 @@
 //! listener evicts only peers that have not completed their first message, and otherwise leaves new
 //! connections in the listen backlog.
 
-use super::connection_slots::{ConnectionSlots, Protection};
+use super::connection_slots::{ConnectionSlots, EvictionGuard};
 use super::read_quota::ReadQuota;
 use super::unanswered_handshakes::{AnsweredFlag, UnansweredHandshakes};
 use super::{Listener, RejectedConnection};
@@ -96,7 +96,7 @@ enum HandshakeFailure<E> {
     Evicted,
 }
 
-enum Next<S, T> {
+enum PoolEvent<S, T> {
     Accepted(io::Result<(S, SocketAddr)>),
     Completed(Result<HandshakeResult<T>, JoinError>),
 }
@@ -136,11 +136,11 @@ impl<L: Listener, T: 'static> HandshakePool<L, T> {
     {
         loop {
             match self.poll_next().await {
-                Next::Completed(Ok(done)) => return done,
+                PoolEvent::Completed(Ok(done)) => return done,
                 // The handshake was evicted.
-                Next::Completed(Err(error)) if error.is_cancelled() => {}
-                Next::Completed(Err(error)) => return Err(io::Error::other(error)),
-                Next::Accepted(accepted) => {
+                PoolEvent::Completed(Err(error)) if error.is_cancelled() => {}
+                PoolEvent::Completed(Err(error)) => return Err(io::Error::other(error)),
+                PoolEvent::Accepted(accepted) => {
                     let (stream, peer) = accepted?;
                     let (candidate, eviction) = self.unanswered.insert();
                     let slot =
@@ -166,14 +166,14 @@ impl<L: Listener, T: 'static> HandshakePool<L, T> {
                         })
                     });
                     if let Some(slots) = &mut self.slots {
-                        slots.insert(task, Some(peer.ip()), Protection::default());
+                        slots.insert(task, Some(peer.ip()), EvictionGuard::default());
                     }
                 }
             }
         }
     }
 
-    async fn poll_next(&mut self) -> Next<L::Stream, T> {
+    async fn poll_next(&mut self) -> PoolEvent<L::Stream, T> {
         let HandshakePool { listener, running, limits, slots, unanswered, .. } = self;
         // One connection beyond the limit is accepted, so that nobody is evicted unless another peer waits.
         let is_full = running.len() > limits.concurrent_max;
@@ -189,9 +189,9 @@ impl<L: Listener, T: 'static> HandshakePool<L, T> {
         });
         poll_fn(|context| {
             if let Poll::Ready(Some(done)) = running.poll_join_next(context) {
-                return Poll::Ready(Next::Completed(done));
+                return Poll::Ready(PoolEvent::Completed(done));
             }
-            accepting.as_mut().poll(context).map(Next::Accepted)
+            accepting.as_mut().poll(context).map(PoolEvent::Accepted)
         })
         .await
     }
@@ -226,9 +226,9 @@ mod tests {
     impl super::HandshakeError for io::Error {}
 
     /// A listen backlog whose connections come from descending ports, down to 0.
-    struct Backlog(u16);
+    struct MockListener(u16);
 
-    impl Listener for Backlog {
+    impl Listener for MockListener {
         type Stream = Empty;
 
         fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -250,7 +250,7 @@ mod tests {
             .build_local(LocalOptions::default());
         let handshake_timeout = Duration::from_secs(10);
         let limits = HandshakeLimits { concurrent_max: HANDSHAKES_MAX, handshake_timeout, evicts: true };
-        let mut pool = HandshakePool::new(Backlog(1_024), limits);
+        let mut pool = HandshakePool::new(MockListener(1_024), limits);
         let handshake = |peer: SocketAddr| async move {
             match peer.port() {
                 0 => Ok::<_, io::Error>(((), peer)),
@@ -275,7 +275,7 @@ mod tests {
         {
             let handshake_timeout = Duration::from_secs(10);
             let limits = HandshakeLimits { concurrent_max, handshake_timeout, evicts: false };
-            let mut pool = HandshakePool::new(Backlog(CONNECTIONS), limits);
+            let mut pool = HandshakePool::new(MockListener(CONNECTIONS), limits);
             let handshake = |peer: SocketAddr, slot: HandshakeSlot| async move {
                 if !peer.port().is_multiple_of(4) {
                     pending::<()>().await;

@@ -2,16 +2,16 @@
 //! header, the TLS handshake and the WebSocket upgrade are complete. Each of these steps is
 //! optional.
 
-use super::admission::{Admission, Permit};
+use super::admission::{ConnectionLimiter, ConnectionPermit};
 use super::handshake_pool::{HandshakeError, HandshakeLimits, HandshakePool, HandshakeResult, HandshakeSlot};
 use super::io_threads::SharedIoThreads;
-use super::proxy_protocol::listener::{Forwarded, ProxyListener};
-use super::rebinding::Rebinding;
+use super::proxy_protocol::listener::{ForwardedConnection, ProxyListener};
+use super::rebinding::RebindingListener;
 use super::stream::SecureStream;
-use super::tls::{AcceptError, Handshake, Keys, PeerKind};
+use super::tls::{AcceptError, PeerKind, ServerHandshake, TlsKeys};
 use super::websocket::{ConnectionSecurity, UpgradeError, WebSocketLimits, WebSocketTransport};
 use super::{Listener, RejectedConnection, Stream};
-use crate::simulation::Acceptor;
+use crate::simulation::SimListener;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
@@ -25,17 +25,17 @@ where
     L::Stream: Stream,
 {
     /// A plaintext listener and its connection limits, which are `None` on the cluster port.
-    Plain(ProxyListener<L>, Option<Admission>),
+    Plain(ProxyListener<L>, Option<ConnectionLimiter>),
     /// TLS.
-    Tls(Handshakes<L>),
+    Tls(TlsListener<L>),
     /// WebSocket, over plaintext or TLS.
-    Web(Box<WebSockets<L>>),
+    Web(Box<WebSocketListener<L>>),
     /// Another listener, which follows the address of its host name.
     #[doc(hidden)]
-    Named(Box<Rebinding<Self>>),
+    Named(Box<RebindingListener<Self>>),
     /// A listener of a simulated host.
     #[doc(hidden)]
-    Simulated(Box<SecureListener<Box<dyn Acceptor>>>),
+    Simulated(Box<SecureListener<Box<dyn SimListener>>>),
 }
 
 impl<L> Listener for SecureListener<L>
@@ -58,7 +58,7 @@ where
     async fn accept(&mut self) -> io::Result<(Self::Stream, SocketAddr)> {
         match self {
             SecureListener::Plain(listener, admission) => {
-                let (Forwarded { stream, user }, peer) = listener.accept_forwarded().await?;
+                let (ForwardedConnection { stream, user }, peer) = listener.accept_forwarded().await?;
                 let stream = SecureStream::Plain(stream, admit(admission.as_ref(), peer)?);
                 Ok(match user {
                     Some(user) => (SecureStream::Certified(Box::new(stream), user), peer),
@@ -120,7 +120,7 @@ where
     }
 
     /// The certificates, if this listener uses TLS.
-    fn keys(&self) -> Option<&Keys> {
+    fn keys(&self) -> Option<&TlsKeys> {
         match self {
             SecureListener::Plain(..) => None,
             SecureListener::Tls(handshakes) => Some(handshakes.keys()),
@@ -132,52 +132,52 @@ where
 }
 
 /// A listener that performs TLS handshakes.
-pub struct Handshakes<L>
+pub struct TlsListener<L>
 where
     L: Listener + 'static,
     L::Stream: Stream,
 {
     pool: HandshakePool<ProxyListener<L>, SecureStream<L::Stream>>,
-    keys: Keys,
+    keys: TlsKeys,
     peer_kind: PeerKind,
     /// Admission control, which also counts connections that are still in their handshake.
-    admission: Option<Admission>,
+    admission: Option<ConnectionLimiter>,
     io_threads: SharedIoThreads,
 }
 
-impl<L> Handshakes<L>
+impl<L> TlsListener<L>
 where
     L: Listener + 'static,
     L::Stream: Stream,
 {
     pub(super) fn new(
         listener: ProxyListener<L>,
-        keys: Keys,
+        keys: TlsKeys,
         peer_kind: PeerKind,
         limits: HandshakeLimits,
-        admission: Option<Admission>,
+        admission: Option<ConnectionLimiter>,
         io_threads: SharedIoThreads,
     ) -> Self {
-        Handshakes { pool: HandshakePool::new(listener, limits), keys, peer_kind, admission, io_threads }
+        TlsListener { pool: HandshakePool::new(listener, limits), keys, peer_kind, admission, io_threads }
     }
 
     pub(super) fn local_addr(&self) -> io::Result<SocketAddr> {
         self.pool.local_addr()
     }
 
-    pub(super) fn keys(&self) -> &Keys {
+    pub(super) fn keys(&self) -> &TlsKeys {
         &self.keys
     }
 
     /// The next connection whose handshake is done.
     pub(super) async fn next(&mut self) -> HandshakeResult<SecureStream<L::Stream>> {
-        let Handshakes { pool, keys, peer_kind, admission, io_threads } = self;
+        let TlsListener { pool, keys, peer_kind, admission, io_threads } = self;
         let peer_kind = *peer_kind;
         let begin = |stream: L::Stream, peer: SocketAddr, slot: HandshakeSlot| {
             let permit = admit(admission.as_ref(), peer)?;
             let (keys, io_thread) = (keys.clone(), io_threads.next_for_handshake());
             Ok(async move {
-                let handshake = Handshake::new(&keys, peer_kind, slot);
+                let handshake = ServerHandshake::new(&keys, peer_kind, slot);
                 let offloaded = match io_thread {
                     Some(io_thread) => L::into_socket(stream).map(|socket| (io_thread, socket)),
                     None => Err(stream),
@@ -204,7 +204,7 @@ where
 }
 
 /// A listener that performs WebSocket upgrades.
-pub struct WebSockets<L>
+pub struct WebSocketListener<L>
 where
     L: Listener + 'static,
     L::Stream: Stream,
@@ -214,7 +214,7 @@ where
     requires_authentication: bool,
 }
 
-impl<L> WebSockets<L>
+impl<L> WebSocketListener<L>
 where
     L: Listener + 'static,
     L::Stream: Stream,
@@ -224,7 +224,7 @@ where
         limits: HandshakeLimits,
         websocket_limits: &WebSocketLimits,
     ) -> Self {
-        WebSockets {
+        WebSocketListener {
             pool: HandshakePool::new(listener, limits),
             websocket_limits: Rc::new(websocket_limits.clone()),
             requires_authentication: false,
@@ -242,7 +242,7 @@ where
 
     /// The next connection that has completed its WebSocket upgrade.
     pub(super) async fn next(&mut self) -> HandshakeResult<SecureStream<L::Stream>> {
-        let WebSockets { pool, websocket_limits, requires_authentication } = self;
+        let WebSocketListener { pool, websocket_limits, requires_authentication } = self;
         let begin = |stream: SecureStream<L::Stream>, peer, slot: HandshakeSlot| {
             let security = ConnectionSecurity {
                 requires_authentication: *requires_authentication,
@@ -272,29 +272,29 @@ impl HandshakeError for UpgradeError {
     }
 }
 
-impl<L> fmt::Debug for Handshakes<L>
+impl<L> fmt::Debug for TlsListener<L>
 where
     L: Listener + 'static,
     L::Stream: Stream,
 {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Handshakes").field("running", &self.pool.in_progress()).finish_non_exhaustive()
+        f.debug_struct("TlsListener").field("running", &self.pool.in_progress()).finish_non_exhaustive()
     }
 }
 
-impl<L> fmt::Debug for WebSockets<L>
+impl<L> fmt::Debug for WebSocketListener<L>
 where
     L: Listener + 'static,
     L::Stream: Stream,
 {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WebSockets").field("running", &self.pool.in_progress()).finish_non_exhaustive()
+        f.debug_struct("WebSocketListener").field("running", &self.pool.in_progress()).finish_non_exhaustive()
     }
 }
 
 /// Applies admission control to a new connection. Returns its permit, or `None` if no limits are
 /// configured.
-fn admit(admission: Option<&Admission>, peer: SocketAddr) -> io::Result<Option<Permit>> {
+fn admit(admission: Option<&ConnectionLimiter>, peer: SocketAddr) -> io::Result<Option<ConnectionPermit>> {
     let Some(admission) = admission.filter(|admission| admission.has_limits()) else { return Ok(None) };
     admission.try_acquire(peer).map(Some).map_err(|error| {
         let why = format!("{error} (the limit is {})", admission.limit_of(error));

@@ -17,34 +17,34 @@ pub struct MadsimNet;
 /// A simulated connection. It is never half closed: a shutdown closes both directions. The peer can
 /// still read the bytes written before.
 #[derive(Debug)]
-pub struct Connection(Option<TcpStream>);
+pub struct MadsimStream(Option<TcpStream>);
 
 impl Net for MadsimNet {
-    type Stream = Connection;
+    type Stream = MadsimStream;
     type Listener = TcpListener;
 
     async fn bind(&self, address: SocketAddr) -> io::Result<TcpListener> {
         TcpListener::bind(address).await
     }
 
-    async fn connect(&self, address: SocketAddr) -> io::Result<Connection> {
-        TcpStream::connect(address).await.map(|stream| Connection(Some(stream)))
+    async fn connect(&self, address: SocketAddr) -> io::Result<MadsimStream> {
+        TcpStream::connect(address).await.map(|stream| MadsimStream(Some(stream)))
     }
 }
 
 impl Listener for TcpListener {
-    type Stream = Connection;
+    type Stream = MadsimStream;
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
         TcpListener::local_addr(self)
     }
 
-    async fn accept(&mut self) -> io::Result<(Connection, SocketAddr)> {
-        TcpListener::accept(self).await.map(|(stream, peer)| (Connection(Some(stream)), peer))
+    async fn accept(&mut self) -> io::Result<(MadsimStream, SocketAddr)> {
+        TcpListener::accept(self).await.map(|(stream, peer)| (MadsimStream(Some(stream)), peer))
     }
 }
 
-impl AsyncRead for Connection {
+impl AsyncRead for MadsimStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -57,7 +57,7 @@ impl AsyncRead for Connection {
     }
 }
 
-impl AsyncWrite for Connection {
+impl AsyncWrite for MadsimStream {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(context, &[IoSlice::new(bytes)])
     }

@@ -30,7 +30,7 @@ pub use offload::OffloadPool;
 pub use tcp::TokioNet;
 pub use {
     handshake_pool::{HANDSHAKES_MAX, client_handshakes_max},
-    listener::{Handshakes, SecureListener, WebSockets},
+    listener::{SecureListener, TlsListener, WebSocketListener},
     proxy_protocol::listener::ProxyListener,
     secure_net::SecureNet,
     stream::SecureStream,

@@ -27,22 +27,22 @@ impl Default for ReadQuota {
 
 /// A stream whose reads count against a [`ReadQuota`] until its handshake ends.
 #[derive(Debug)]
-pub(crate) struct Metered<S> {
+pub(crate) struct MeteredStream<S> {
     pub(crate) stream: S,
     /// Boxed, because an established connection keeps the field.
-    meter: Option<Box<Meter>>,
+    meter: Option<Box<ReadMeter>>,
 }
 
 #[derive(Debug)]
-struct Meter {
+struct ReadMeter {
     quota: ReadQuota,
     received_bytes: usize,
     permit: Option<OwnedSemaphorePermit>,
 }
 
-impl<S> Metered<S> {
+impl<S> MeteredStream<S> {
     pub(crate) fn new(stream: S, quota: ReadQuota) -> Self {
-        Metered { stream, meter: Some(Box::new(Meter { quota, received_bytes: 0, permit: None })) }
+        MeteredStream { stream, meter: Some(Box::new(ReadMeter { quota, received_bytes: 0, permit: None })) }
     }
 
     /// Stops counting, and releases the permit.
@@ -51,7 +51,7 @@ impl<S> Metered<S> {
     }
 }
 
-impl Meter {
+impl ReadMeter {
     fn count(&mut self, bytes: usize) -> io::Result<()> {
         self.received_bytes = self.received_bytes.saturating_add(bytes);
         if self.received_bytes > ORDINARY_BYTES_MAX && self.permit.is_none() {
@@ -66,14 +66,14 @@ impl Meter {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Metered<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for MeteredStream<S> {
     #[inline]
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Metered { stream, meter } = self.get_mut();
+        let MeteredStream { stream, meter } = self.get_mut();
         let Some(meter) = meter else { return Pin::new(stream).poll_read(context, buffer) };
         let before = buffer.filled().len();
         ready!(Pin::new(stream).poll_read(context, buffer))?;
@@ -82,7 +82,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Metered<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Metered<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for MeteredStream<S> {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.get_mut().stream).poll_write(context, bytes)
     }
@@ -110,7 +110,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Metered<S> {
 
 #[cfg(test)]
 mod tests {
-    use super::{LARGE_HANDSHAKES_MAX, Metered, ORDINARY_BYTES_MAX, ReadQuota};
+    use super::{LARGE_HANDSHAKES_MAX, MeteredStream, ORDINARY_BYTES_MAX, ReadQuota};
     use tokio::io::{AsyncReadExt as _, repeat};
     use tokio::runtime::Builder;
 
@@ -119,7 +119,7 @@ mod tests {
         let (quota, runtime) =
             (ReadQuota::default(), Builder::new_current_thread().build().expect("a runtime"));
         let receive = |bytes: usize| {
-            let mut stream = Metered::new(repeat(0), quota.clone());
+            let mut stream = MeteredStream::new(repeat(0), quota.clone());
             runtime.block_on(stream.read_exact(&mut vec![0; bytes])).ok()?;
             Some(stream)
         };

@@ -11,21 +11,21 @@ use tokio::time::sleep;
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Tries to bind a replacement for the listener at the given, lost address.
-pub type Rebind<L> = Rc<dyn Fn(SocketAddr) -> LocalBoxFuture<'static, Option<L>>>;
+pub type RebindFn<L> = Rc<dyn Fn(SocketAddr) -> LocalBoxFuture<'static, Option<L>>>;
 
 /// Wraps a listener, and replaces it while it waits for connections.
-pub struct Rebinding<L> {
+pub struct RebindingListener<L> {
     pub(super) current: L,
     /// Gets the old and the new address after each move.
     pub(super) on_move: Option<Box<dyn Fn(SocketAddr, SocketAddr)>>,
-    rebind: Rebind<L>,
+    rebind: RebindFn<L>,
     /// The wait for a replacement. It is kept between calls, which makes accepting cancel safe.
     replacement: Option<LocalBoxFuture<'static, L>>,
 }
 
-impl<L: Listener + 'static> Rebinding<L> {
-    pub fn new(current: L, rebind: Rebind<L>) -> Self {
-        Rebinding { current, on_move: None, rebind, replacement: None }
+impl<L: Listener + 'static> RebindingListener<L> {
+    pub fn new(current: L, rebind: RebindFn<L>) -> Self {
+        RebindingListener { current, on_move: None, rebind, replacement: None }
     }
 
     /// The next connection, at whichever address is current.
@@ -50,7 +50,7 @@ impl<L: Listener + 'static> Rebinding<L> {
     }
 }
 
-async fn await_replacement<L>(bound: SocketAddr, rebind: Rebind<L>) -> L {
+async fn await_replacement<L>(bound: SocketAddr, rebind: RebindFn<L>) -> L {
     loop {
         sleep(CHECK_INTERVAL).await;
         if is_lost(bound)
@@ -69,8 +69,8 @@ pub fn is_lost(mut address: SocketAddr) -> bool {
         && UdpSocket::bind(address).is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable)
 }
 
-impl<L> fmt::Debug for Rebinding<L> {
+impl<L> fmt::Debug for RebindingListener<L> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Rebinding").finish_non_exhaustive()
+        f.debug_struct("RebindingListener").finish_non_exhaustive()
     }
 }

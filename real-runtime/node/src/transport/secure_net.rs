@@ -13,18 +13,18 @@
 //! handshake ([`ProxyListener`]).
 
 use super::Net;
-use super::admission::Admission;
+use super::admission::ConnectionLimiter;
 use super::handshake_pool::{HANDSHAKES_MAX, HandshakeLimits};
 use super::io_threads::SharedIoThreads;
-use super::listener::{Handshakes, SecureListener, WebSockets};
+use super::listener::{SecureListener, TlsListener, WebSocketListener};
 use super::proxy_protocol::listener::ProxyListener;
 use super::simulated::SimulatedNet;
 use super::stream::SecureStream;
-use super::tls::{self, Keys, PeerKind};
+use super::tls::{self, PeerKind, TlsKeys};
 use super::websocket::WebSocketLimits;
 use crate::simulation;
 use quorate_common::address::Address;
-use quorate_common::config::{ListenerConfig, ListenerSource, LoginPolicy, Network};
+use quorate_common::config::{IpNetwork, ListenerConfig, ListenerSource, LoginPolicy};
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -41,15 +41,15 @@ const HANDSHAKE_SHARE: usize = 8;
 #[derive(Clone, Debug)]
 pub struct SecureNet<N> {
     net: N,
-    keys: Keys,
+    keys: TlsKeys,
     handshakes_max: usize,
     /// Replaces `handshakes_max` on the listeners for clients.
     client_handshakes_max: Option<usize>,
     evicts_handshakes: bool,
     /// Admission control for plaintext clients and for TLS clients.
-    admissions: (Admission, Admission),
+    admissions: (ConnectionLimiter, ConnectionLimiter),
     /// The networks of trusted proxies in front of the client listeners.
-    proxies: Rc<[Network]>,
+    proxies: Rc<[IpNetwork]>,
     /// The policy for the client certificates that the proxies report. The default ignores them.
     proxy_login: LoginPolicy,
     /// Selects the certificates of TLS listeners for clients.
@@ -62,7 +62,7 @@ pub struct SecureNet<N> {
 
 impl<N: Net> SecureNet<N> {
     /// Wraps `net`, using the certificates in `keys`.
-    pub fn new(net: N, keys: Keys) -> Self {
+    pub fn new(net: N, keys: TlsKeys) -> Self {
         SecureNet {
             net,
             keys,
@@ -92,12 +92,12 @@ impl<N: Net> SecureNet<N> {
 
     /// Applies `admission` to client listeners, and limits the total number of TLS client
     /// connections. 0 means no limit.
-    pub fn with_admission(self, admission: &Admission, tls_connections_max: u32) -> Self {
+    pub fn with_admission(self, admission: &ConnectionLimiter, tls_connections_max: u32) -> Self {
         SecureNet { admissions: (admission.clone(), admission.for_listeners(tls_connections_max)), ..self }
     }
 
     /// Expects a PROXY protocol header on client connections from these networks.
-    pub(crate) fn with_proxies(self, proxies: &[Network]) -> Self {
+    pub(crate) fn with_proxies(self, proxies: &[IpNetwork]) -> Self {
         SecureNet { proxies: proxies.into(), ..self }
     }
 
@@ -134,7 +134,7 @@ impl<N: Net> SecureNet<N> {
 
     /// The admission control of the client listeners.
     #[doc(hidden)]
-    pub fn admission(&self) -> &Admission {
+    pub fn admission(&self) -> &ConnectionLimiter {
         &self.admissions.0
     }
 
@@ -144,7 +144,7 @@ impl<N: Net> SecureNet<N> {
     }
 
     /// The certificates.
-    pub fn keys(&self) -> &Keys {
+    pub fn keys(&self) -> &TlsKeys {
         &self.keys
     }
 
@@ -183,7 +183,7 @@ impl<N: Net> SecureNet<N> {
             false => self.bind_plaintext(address, handshake_timeout).await?,
         };
         let admission = if is_encrypted { &self.admissions.1 } else { &self.admissions.0 };
-        Ok(SecureListener::Web(Box::new(WebSockets::new(
+        Ok(SecureListener::Web(Box::new(WebSocketListener::new(
             listener,
             self.client_limits(handshake_timeout, admission),
             websocket_limits,
@@ -248,7 +248,7 @@ impl<N: Net> SecureNet<N> {
     ) -> io::Result<ProxyListener<N::Listener>> {
         let listener = self.net.bind(address).await?;
         // Admission control needs the client's address, so it follows the PROXY header.
-        let limits = self.client_limits(handshake_timeout, &Admission::default());
+        let limits = self.client_limits(handshake_timeout, &ConnectionLimiter::default());
         Ok(ProxyListener::new(listener, limits, &self.proxies, self.proxy_login))
     }
 
@@ -261,7 +261,7 @@ impl<N: Net> SecureNet<N> {
     }
 
     /// The limits for handshakes of clients that `admission` has counted.
-    fn client_limits(&self, handshake_timeout: Duration, admission: &Admission) -> HandshakeLimits {
+    fn client_limits(&self, handshake_timeout: Duration, admission: &ConnectionLimiter) -> HandshakeLimits {
         let share =
             admission.listener_max().map_or(usize::MAX, |limit| HANDSHAKES_MAX.max(limit / HANDSHAKE_SHARE));
         let concurrent_max = self.client_handshakes_max.unwrap_or(self.handshakes_max).min(share);
@@ -279,7 +279,7 @@ impl<N: Net> SecureNet<N> {
             Some(admission) => (self.client_limits(handshake_timeout, admission), self.io_threads.clone()),
             None => (self.limits(handshake_timeout), SharedIoThreads::default()),
         };
-        SecureListener::Tls(Handshakes::new(
+        SecureListener::Tls(TlsListener::new(
             listener,
             self.keys.clone(),
             peer_kind,

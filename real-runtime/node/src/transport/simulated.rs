@@ -1,16 +1,16 @@
 //! The network of a [simulated host](crate::simulation).
 
 use super::{Listener, Net};
-use crate::simulation::{Acceptor, Host, Socket};
+use crate::simulation::{SimListener, SimSocket, VirtualHost};
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-pub(super) struct SimulatedNet(pub(super) Rc<dyn Host>);
+pub(super) struct SimulatedNet(pub(super) Rc<dyn VirtualHost>);
 
 impl Net for SimulatedNet {
-    type Stream = Box<dyn Socket>;
-    type Listener = Box<dyn Acceptor>;
+    type Stream = Box<dyn SimSocket>;
+    type Listener = Box<dyn SimListener>;
 
     async fn bind(&self, address: SocketAddr) -> io::Result<Self::Listener> {
         self.0.bind(address).await
@@ -21,8 +21,8 @@ impl Net for SimulatedNet {
     }
 }
 
-impl Listener for Box<dyn Acceptor> {
-    type Stream = Box<dyn Socket>;
+impl Listener for Box<dyn SimListener> {
+    type Stream = Box<dyn SimSocket>;
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
         self.address()

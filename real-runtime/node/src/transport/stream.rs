@@ -1,10 +1,10 @@
 //! The stream type that covers all transports.
 
-use crate::simulation::Socket;
+use crate::simulation::SimSocket;
 use crate::transport::Stream;
-use crate::transport::admission::Permit;
+use crate::transport::admission::ConnectionPermit;
 use crate::transport::offload::proxy::SocketProxy;
-use crate::transport::tls::{Accepted, PeerCertificate, PeerIdentity};
+use crate::transport::tls::{AcceptedConnection, PeerCertificate, PeerIdentity};
 use crate::transport::websocket::WebSocketTransport;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -17,20 +17,20 @@ use tokio_rustls::client;
 #[derive(Debug)]
 pub enum SecureStream<S> {
     /// Plaintext, with the connection's admission permit.
-    Plain(S, Option<Permit>),
+    Plain(S, Option<ConnectionPermit>),
     /// TLS, accepted by this node.
-    Accepted(Box<Accepted<S>>),
+    Accepted(Box<AcceptedConnection<S>>),
     /// WebSocket, over plaintext or TLS.
     Web(Box<WebSocketTransport<SecureStream<S>>>),
     /// TLS, dialled by this node.
     Dialled(Box<client::TlsStream<S>>),
     /// A proxy for a plaintext or TLS socket that is offloaded to an I/O thread.
-    Distant(OffloadedSocket, Option<Permit>),
+    Distant(OffloadedSocket, Option<ConnectionPermit>),
     /// Plaintext from a proxy that terminates TLS, with the user in the client's certificate.
     Certified(Box<SecureStream<S>>, Box<str>),
     /// A connection of a simulated host.
     #[doc(hidden)]
-    Simulated(Box<SecureStream<Box<dyn Socket>>>),
+    Simulated(Box<SecureStream<Box<dyn SimSocket>>>),
 }
 
 /// The proxy stream for a TCP or TLS socket that is offloaded to an I/O thread.

@@ -11,18 +11,18 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
 /// The acceptance time of each handshake, its flag and the means to evict it, by sequence number.
-type Candidates = Rc<RefCell<BTreeMap<u64, (Instant, AnsweredFlag, oneshot::Sender<()>)>>>;
+type EvictionCandidates = Rc<RefCell<BTreeMap<u64, (Instant, AnsweredFlag, oneshot::Sender<()>)>>>;
 
 /// The unanswered handshakes of one listener.
 #[derive(Default)]
 pub(super) struct UnansweredHandshakes {
-    candidates: Candidates,
+    candidates: EvictionCandidates,
     next_number: u64,
 }
 
 /// A handshake's entry in [`UnansweredHandshakes`].
-pub(crate) struct Candidate {
-    candidates: Candidates,
+pub(crate) struct EvictionCandidate {
+    candidates: EvictionCandidates,
     number: u64,
     pub(crate) answered: AnsweredFlag,
 }
@@ -43,7 +43,7 @@ impl AnsweredFlag {
 
 impl UnansweredHandshakes {
     /// Adds a handshake. The future completes if the handshake is evicted.
-    pub(super) fn insert(&mut self) -> (Candidate, impl Future<Output = ()> + use<>) {
+    pub(super) fn insert(&mut self) -> (EvictionCandidate, impl Future<Output = ()> + use<>) {
         let (number, (evict, evicted)) = (self.next_number, oneshot::channel());
         self.next_number += 1;
         let answered = AnsweredFlag::default();
@@ -53,7 +53,7 @@ impl UnansweredHandshakes {
                 pending::<()>().await;
             }
         };
-        (Candidate { candidates: self.candidates.clone(), number, answered }, eviction)
+        (EvictionCandidate { candidates: self.candidates.clone(), number, answered }, eviction)
     }
 
     /// Evicts the oldest handshake as soon as it is `grace` old, if there is one. Cancel safe.
@@ -73,7 +73,7 @@ impl UnansweredHandshakes {
     }
 }
 
-impl Candidate {
+impl EvictionCandidate {
     /// Removes the entry, because the handshake has ended or is evicted by other means.
     pub(crate) fn withdraw(&self) {
         self.candidates.borrow_mut().remove(&self.number);

@@ -36,24 +36,24 @@ pub struct DiskUsage {
 }
 
 #[derive(Debug)]
-pub(super) struct Device {
+pub(super) struct BlockDevice {
     /// The persisted blocks.
     image: File,
     model: DiskModel,
-    state: Mutex<State>,
+    state: Mutex<DeviceState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct DeviceState {
     /// The offset and the data of each block that was written since the last flush, oldest first.
     cache: Vec<(u64, Vec<u8>)>,
     is_off: bool,
     usage: DiskUsage,
 }
 
-impl Device {
+impl BlockDevice {
     pub(super) fn new(image: File, model: DiskModel) -> Self {
-        Device { image, model, state: Mutex::default() }
+        BlockDevice { image, model, state: Mutex::default() }
     }
 
     pub(super) fn read(&self, offset: u64, length: usize) -> io::Result<Vec<u8>> {
@@ -109,26 +109,27 @@ impl Device {
     }
 
     /// Waits without the lock, so that the power can fail before the request takes effect.
-    fn occupy(&self, time: Duration) -> MutexGuard<'_, State> {
+    fn occupy(&self, time: Duration) -> MutexGuard<'_, DeviceState> {
         if !self.state().is_off {
             thread::sleep(time);
         }
         self.state()
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, DeviceState> {
         self.state.lock().expect("the mutex is not poisoned")
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{BLOCK_BYTES, Device, DiskModel};
+    use super::{BLOCK_BYTES, BlockDevice, DiskModel};
 
     #[test]
     fn power_cut_keeps_only_flushed_and_surviving_blocks() {
         let image = tempfile::tempfile().unwrap();
-        let [before, after] = [(); 2].map(|()| Device::new(image.try_clone().unwrap(), DiskModel::SD_CARD));
+        let [before, after] =
+            [(); 2].map(|()| BlockDevice::new(image.try_clone().unwrap(), DiskModel::SD_CARD));
         let blocks = |values: &[u8]| Vec::from_iter(values.iter().flat_map(|value| [*value; BLOCK_BYTES]));
         before.write(0, &blocks(&[1, 1, 1]));
         before.flush().unwrap();

@@ -1,8 +1,8 @@
-//! Serves a [`Device`] as a FUSE file system whose root is a regular file. The messages are those of
+//! Serves a [`BlockDevice`] as a FUSE file system whose root is a regular file. The messages are those of
 //! `<linux/fuse.h>`, version 7.31.
 
 use super::CAPACITY_BYTES;
-use super::device::Device;
+use super::device::BlockDevice;
 use rustix::io::Errno;
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
@@ -28,7 +28,7 @@ const WRITE_IN_BYTES: usize = 40;
 const WRITE_BYTES_MAX: u32 = 128 << 10;
 
 /// Answers the requests on `channel` one by one, until the file system is unmounted.
-pub(super) fn serve(mut channel: File, device: &Device) -> io::Result<()> {
+pub(super) fn serve(mut channel: File, device: &BlockDevice) -> io::Result<()> {
     let mut buffer = vec![0; IN_HEADER_BYTES + WRITE_IN_BYTES + WRITE_BYTES_MAX as usize];
     loop {
         let answered = channel.read(&mut buffer).and_then(|length| {
@@ -46,7 +46,7 @@ pub(super) fn serve(mut channel: File, device: &Device) -> io::Result<()> {
 }
 
 /// Executes a request, and returns its reply if it has one.
-fn answer(request: &[u8], device: &Device) -> io::Result<Option<Vec<u8>>> {
+fn answer(request: &[u8], device: &BlockDevice) -> io::Result<Option<Vec<u8>>> {
     let (header, body) = request.split_at(IN_HEADER_BYTES);
     // `fuse_read_in` and `fuse_write_in` begin alike.
     let offset = || u64::from_ne_bytes(field(body, 8));

@@ -16,8 +16,8 @@ mod fuse;
 
 pub use device::{DiskModel, DiskUsage};
 
-use crate::process::{Process, failed, succeed};
-use device::Device;
+use crate::process::{ChildProcess, failed, succeed};
+use device::BlockDevice;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::process::CommandExt as _;
@@ -34,16 +34,16 @@ const DEVICE_FILE: &str = "disk.dev";
 
 /// A mounted disk. Dropping it unmounts it.
 #[derive(Debug)]
-pub(crate) struct Disk {
+pub(crate) struct MountedDisk {
     dir: PathBuf,
     mount_point: PathBuf,
     model: DiskModel,
-    device: Arc<Device>,
+    device: Arc<BlockDevice>,
     /// Unmounts the file system when its standard input ends, which also happens if this process is killed.
-    unmounter: Process,
+    unmounter: ChildProcess,
 }
 
-impl Disk {
+impl MountedDisk {
     /// Creates an empty file system in a file in `dir`, and mounts it on the new directory `mount_point`.
     pub(crate) fn create(dir: &Path, mount_point: &Path, model: DiskModel) -> io::Result<Self> {
         fs::create_dir(mount_point)?;
@@ -51,7 +51,7 @@ impl Disk {
         File::create_new(dir.join(IMAGE_FILE))?.set_len(CAPACITY_BYTES)?;
         let options = "-q -b 4096 -E lazy_itable_init=1,lazy_journal_init=1,nodiscard";
         succeed(command("mkfs.ext4", options).arg(dir.join(IMAGE_FILE)))?;
-        Disk::mount(dir, mount_point, model)
+        MountedDisk::mount(dir, mount_point, model)
     }
 
     fn mount(dir: &Path, mount_point: &Path, model: DiskModel) -> io::Result<Self> {
@@ -59,7 +59,7 @@ impl Disk {
             let file = File::options().read(true).write(true).open(path);
             file.map_err(|error| failed(&format!("open {}", path.display()), error))
         };
-        let device = Arc::new(Device::new(open(&dir.join(IMAGE_FILE))?, model));
+        let device = Arc::new(BlockDevice::new(open(&dir.join(IMAGE_FILE))?, model));
         let channel = open("/dev/fuse".as_ref())?;
         let file = dir.join(DEVICE_FILE);
         let options = "--internal-only --no-canonicalize --types fuse \
@@ -79,11 +79,11 @@ impl Disk {
         mounted.and(succeed(command("umount", "--lazy").arg(&file)))?;
         let mut unmount = command("sh", "-c");
         unmount.arg("read -r _; exec umount --lazy \"$0\"").arg(mount_point);
-        let unmounter = Process::spawn(unmount.stdin(Stdio::piped()).process_group(0))?;
-        Ok(Disk { dir: dir.to_owned(), mount_point: mount_point.to_owned(), model, device, unmounter })
+        let unmounter = ChildProcess::spawn(unmount.stdin(Stdio::piped()).process_group(0))?;
+        Ok(MountedDisk { dir: dir.to_owned(), mount_point: mount_point.to_owned(), model, device, unmounter })
     }
 
-    /// See [`Device::power_off`].
+    /// See [`BlockDevice::power_off`].
     pub(crate) fn power_off(&self, survives: &mut dyn FnMut() -> bool) -> io::Result<()> {
         self.device.power_off(survives)
     }
@@ -91,7 +91,7 @@ impl Disk {
     /// Discards the page cache, and mounts the persisted blocks. No process may be using the disk.
     pub(crate) fn power_on(&mut self) -> io::Result<()> {
         self.unmount()?;
-        *self = Disk::mount(&self.dir, &self.mount_point, self.model)?;
+        *self = MountedDisk::mount(&self.dir, &self.mount_point, self.model)?;
         Ok(())
     }
 
@@ -108,7 +108,7 @@ impl Disk {
     }
 }
 
-impl Drop for Disk {
+impl Drop for MountedDisk {
     fn drop(&mut self) {
         if let Err(error) = self.unmount() {
             eprintln!("{error}");

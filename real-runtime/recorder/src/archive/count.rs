@@ -1,14 +1,14 @@
 //! Counts the rows that a change of the policy would delete.
 
 use super::error::ArchiveError;
-use super::exclusions::Exclusions;
-use super::view::View;
+use super::exclusions::RowExclusions;
+use super::view::ArchiveReader;
 use quorate_common::admin_types::archive::{ArchivePolicy, ReadingCount};
 
 /// The number of rows between two checks of the time limit.
 const CHECK_ROWS: u64 = 4_096;
 
-impl View {
+impl ArchiveReader {
     /// Counts the rows that `after` excludes and `before` keeps. Returns a lower bound once the count `is_late`.
     ///
     /// # Errors
@@ -18,7 +18,7 @@ impl View {
         [before, after]: [&ArchivePolicy; 2],
         is_late: &dyn Fn() -> bool,
     ) -> Result<ReadingCount, ArchiveError> {
-        let (before, after) = (Exclusions::new(before, &[]), Exclusions::new(after, &[]));
+        let (before, after) = (RowExclusions::new(before, &[]), RowExclusions::new(after, &[]));
         let mut count = ReadingCount::default();
         let mut topics = self.connection.prepare("SELECT id, name FROM topics")?;
         let mut times = self.connection.prepare(

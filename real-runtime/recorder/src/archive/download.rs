@@ -2,11 +2,11 @@
 
 use super::error::ArchiveError;
 use super::row::{RowPage, RowRange};
-use super::store::{Durability, Store};
-use super::view::View;
+use super::store::{Store, SyncMode};
+use super::view::ArchiveReader;
 use std::path::Path;
 
-impl View {
+impl ArchiveReader {
     /// Writes the selected rows and the gaps of `range` to a new file.
     ///
     /// # Errors
@@ -18,7 +18,7 @@ impl View {
         is_selected: &dyn Fn(&str) -> bool,
         (bytes_max, is_wanted): (u64, &dyn Fn() -> bool),
     ) -> Result<(), ArchiveError> {
-        let mut copy = Store::open(path, Durability::Temporary)?;
+        let mut copy = Store::open(path, SyncMode::Temporary)?;
         copy.set_budget(bytes_max);
         copy.gaps = self.gaps()?;
         copy.gaps.retain(|gap| gap.overlap_ms(range.since_ms, range.until_ms) > 0);

@@ -9,20 +9,20 @@ use std::ops::Range;
 pub const PLAUSIBLE_FROM_MS: i64 = 978_307_200_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Exclusions {
-    retention: Retention,
+pub(super) struct RowExclusions {
+    retention: RetentionRules,
     /// A second retention, whose readings do not expire either.
-    spared: Option<Retention>,
+    spared: Option<RetentionRules>,
     deletions: Vec<(TopicFilter, Range<i64>)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Retention {
+struct RetentionRules {
     rules: Vec<(TopicFilter, RetentionRule)>,
     now_ms: i64,
 }
 
-impl Exclusions {
+impl RowExclusions {
     /// The retention of `policy`, and its deletions except those whose hashes are `finished`.
     pub(super) fn new(policy: &ArchivePolicy, finished: &[u64]) -> Self {
         let deletions = policy
@@ -30,12 +30,12 @@ impl Exclusions {
             .iter()
             .filter(|it| !finished.contains(&hash(it)))
             .filter_map(|it| Some((parse(&it.filter)?, it.since_ms..it.until_ms)));
-        Exclusions { retention: Retention::new(policy), spared: None, deletions: deletions.collect() }
+        RowExclusions { retention: RetentionRules::new(policy), spared: None, deletions: deletions.collect() }
     }
 
     /// Lets a reading expire only if it has also expired under `policy`.
     pub(super) fn spare(&mut self, policy: &ArchivePolicy) {
-        self.spared = Some(Retention::new(policy));
+        self.spared = Some(RetentionRules::new(policy));
     }
 
     pub(super) fn has_deletions(&self) -> bool {
@@ -56,10 +56,10 @@ impl Exclusions {
     }
 }
 
-impl Retention {
+impl RetentionRules {
     fn new(policy: &ArchivePolicy) -> Self {
         let rules = policy.retentions().filter_map(|rule| Some((parse(&rule.filter)?, rule)));
-        Retention { rules: rules.collect(), now_ms: policy.retention_ms }
+        RetentionRules { rules: rules.collect(), now_ms: policy.retention_ms }
     }
 
     fn expired(&self, topic: &TopicName) -> Vec<Range<i64>> {

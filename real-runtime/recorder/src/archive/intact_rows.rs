@@ -3,7 +3,7 @@
 use super::gaps;
 use super::inventory::HOUR_MS;
 use super::row::{Row, RowPage};
-use super::view::{self, OnDamage, View, read_staged};
+use super::view::{self, ArchiveReader, CorruptRowPolicy, read_staged};
 use bytestring::ByteString;
 use quorate_common::admin_types::archive::{ArchiveGap, GapReason, LATEST_MS};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,7 @@ const TOPICS: [&str; 2] = [
     "SELECT id, name FROM topics INDEXED BY sqlite_autoindex_topics_1",
 ];
 
-impl View {
+impl ArchiveReader {
     /// Passes each intact row to `store`, in pages, until that returns false. Returns the periods of the other rows.
     pub(crate) fn read_intact<E>(
         &self,
@@ -68,7 +68,7 @@ impl View {
     /// The intact rows that follow the key `after`, and the key from which the scan continues.
     fn intact_page(&self, topic: (i64, &ByteString), after: (i64, i64)) -> (Vec<Row>, Option<(i64, i64)>) {
         let (mut rows, mut bytes) = (Vec::new(), 0);
-        let result = self.scan_with(OnDamage::SkipRow, topic, after, i64::MAX, &mut |row| {
+        let result = self.scan_with(CorruptRowPolicy::SkipRow, topic, after, i64::MAX, &mut |row| {
             bytes += row.bytes();
             rows.push(row);
             if bytes < RowPage::BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
@@ -85,7 +85,7 @@ impl View {
     fn end_of_damage(&self, topic: (i64, &ByteString), mut failed_ms: i64) -> Option<i64> {
         let succeeds = |time_ms| {
             let first_row = &mut |_| ControlFlow::Break(());
-            self.scan_with(OnDamage::SkipRow, topic, (time_ms, i64::MIN), i64::MAX, first_row).is_ok()
+            self.scan_with(CorruptRowPolicy::SkipRow, topic, (time_ms, i64::MIN), i64::MAX, first_row).is_ok()
         };
         let mut later = (0..62).filter_map(|exponent| failed_ms.checked_add(1 << exponent));
         let mut succeeded_ms = later.find(|time_ms| succeeds(*time_ms))?;

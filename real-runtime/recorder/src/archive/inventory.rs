@@ -20,7 +20,7 @@ impl Digest {
 
 /// The content of a copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Inventory {
+pub struct ArchiveInventory {
     /// The digest of each hour since 1970 that has rows.
     pub hours: BTreeMap<i64, Digest>,
     /// Outside these periods, the copy has every reading. The last one has no end, unless the copy has just
@@ -32,7 +32,7 @@ pub struct Inventory {
     pub deletions: Option<u64>,
 }
 
-impl Inventory {
+impl ArchiveInventory {
     /// The digest of all hours.
     pub fn total(&self) -> Digest {
         let mut total = Digest::default();

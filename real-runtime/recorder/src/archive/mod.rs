@@ -1,7 +1,7 @@
 //! The file of one copy of the archive. See `docs/internals/archive.md`.
 //!
-//! A [`Store`] writes the file, and any number of [`View`]s read it. Both block, and know nothing of the cluster.
-//! The same format serves as a node's copy, as its backup, and as a download.
+//! A [`Store`] writes the file, and any number of [`ArchiveReader`]s read it. Both block, and know nothing of
+//! the cluster. The same format serves as a node's copy, as its backup, and as a download.
 
 mod count;
 mod download;
@@ -25,14 +25,14 @@ mod view;
 pub use error::ArchiveError;
 pub use exclusions::PLAUSIBLE_FROM_MS;
 pub use gaps::cause;
-pub use inventory::{Digest, HOUR_MS, Inventory};
+pub use inventory::{ArchiveInventory, Digest, HOUR_MS};
 pub use queue::QueueEvent;
 pub(crate) use row::checksum;
 pub use row::{Row, RowCursor, RowPage, RowRange};
 pub use salvage::{damaged_path, open_or_salvage, set_aside};
 pub use sample::add_sample;
-pub use store::{Durability, Store, Summary};
-pub use view::View;
+pub use store::{Store, Summary, SyncMode};
+pub use view::ArchiveReader;
 
 /// The name of the file of the data set `id`. The ID can come from a backup, so only its letters and digits count.
 pub fn file_name(id: &str) -> String {

@@ -4,7 +4,7 @@ use super::error::ArchiveError;
 use super::row::Row;
 use super::state::QueueState;
 use super::store::Store;
-use crate::record::Gap;
+use crate::record::GapRow;
 use broker_core::internal::annotation::GAP_TOPIC;
 use broker_core::internal::archive::{ArchiveDelivery, BARRIER_TOPIC};
 use quorate_common::admin_types::archive::{ArchiveFilter, GapReason};
@@ -122,7 +122,7 @@ impl Store {
         match message.topic.as_str() {
             BARRIER_TOPIC => Ok(()),
             GAP_TOPIC => {
-                let (gap, _) = Gap::of_notice(&message.payload, (synced_ms, now_ms));
+                let (gap, _) = GapRow::of_notice(&message.payload, (synced_ms, now_ms));
                 let reason = if self.is_over_budget() { GapReason::DiskBudget } else { GapReason::QueueFull };
                 self.add_gap(gap.from_ms, gap.to_ms, reason);
                 Ok(())

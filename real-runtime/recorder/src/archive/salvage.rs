@@ -3,8 +3,8 @@
 //! The damaged file is first renamed, so that an interrupted salvage continues at the next start.
 
 use super::error::ArchiveError;
-use super::store::{Durability, Store};
-use super::view::{self, View};
+use super::store::{Store, SyncMode};
+use super::view::{self, ArchiveReader};
 use crate::sqlite_files::with_suffix;
 use rusqlite::Connection;
 use std::path::{Path, PathBuf};
@@ -30,7 +30,7 @@ pub fn set_aside(path: &Path) -> Result<(), ArchiveError> {
 /// If the file is newer, or a file cannot be written.
 pub fn open_or_salvage(
     path: &Path,
-    durability: Durability,
+    durability: SyncMode,
     budget: &dyn Fn(u64) -> u64,
     now_ms: i64,
 ) -> Result<Store, ArchiveError> {
@@ -48,7 +48,7 @@ pub fn open_or_salvage(
 }
 
 fn salvage(source: &Path, store: &mut Store, now_ms: i64) -> Result<(), ArchiveError> {
-    let old = View { connection: Connection::open(source)? };
+    let old = ArchiveReader { connection: Connection::open(source)? };
     // SQLite then reads a truncated file, and skips the damaged parts of the schema.
     old.connection.execute_batch("PRAGMA writable_schema = ON").or_else(ignore_damage)?;
     let lost = old.read_intact(&mut |rows| match store.insert(&rows, false) {

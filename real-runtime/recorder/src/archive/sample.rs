@@ -2,7 +2,7 @@
 
 use super::error::ArchiveError;
 use super::row::Row;
-use super::store::{Durability, Store};
+use super::store::{Store, SyncMode};
 use std::path::Path;
 
 const SENSORS: i64 = 100;
@@ -16,7 +16,7 @@ const STEP_READINGS: i64 = 1_000;
 /// # Errors
 /// If the file cannot be written.
 pub fn add_sample(path: &Path, rows: u32, until_ms: i64) -> Result<(), ArchiveError> {
-    let mut store = Store::open(path, Durability::Temporary)?;
+    let mut store = Store::open(path, SyncMode::Temporary)?;
     let count = (i64::from(rows) / SENSORS).max(1);
     for first in (0..count).step_by(STEP_READINGS as usize) {
         let mut batch = Vec::new();

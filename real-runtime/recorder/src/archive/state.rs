@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 /// The content of the table `state`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct State {
+pub(super) struct ArchiveState {
     /// The ID of the data set, unless the file has only a selection.
     pub(super) data_set: Option<String>,
     /// The time before the last barrier, or 0.

@@ -1,17 +1,17 @@
 //! The writing connection: its transactions, and the insertion of rows.
 
 use super::error::ArchiveError;
-use super::exclusions::{self, Exclusions};
+use super::exclusions::{self, RowExclusions};
 use super::gaps;
-use super::inventory::{Digest, HOUR_MS, Inventory};
+use super::inventory::{ArchiveInventory, Digest, HOUR_MS};
 use super::row::Row;
 use super::schema;
-use super::state::State;
+use super::state::ArchiveState;
 use super::view::{self, read_staged};
 use crate::record::is_text;
 use crate::sqlite_files::with_suffix;
 use bytestring::ByteString;
-use quorate_common::admin_types::archive::{ArchiveGap, ArchivePolicy, GapReason, Imported, LATEST_MS};
+use quorate_common::admin_types::archive::{ArchiveGap, ArchivePolicy, GapReason, ImportResult, LATEST_MS};
 use rusqlite::{Connection, OptionalExtension as _};
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
@@ -37,7 +37,7 @@ static OPENED: AtomicU64 = AtomicU64::new(0);
 
 /// How a [`Store`] shares and syncs its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Durability {
+pub enum SyncMode {
     /// A node's copy: each commit is synced, and views can read meanwhile.
     Live,
     /// The same without syncs, for a simulation.
@@ -75,7 +75,7 @@ pub struct Summary {
     pub subscribed_ms: BTreeMap<String, i64>,
 }
 
-struct Topic {
+struct TopicEntry {
     id: Option<i64>,
     excluded: Vec<Range<i64>>,
 }
@@ -88,13 +88,13 @@ pub struct Store {
     /// The inodes of the file and of its log.
     inodes: [Option<u64>; 2],
     pub(super) policy: ArchivePolicy,
-    pub(super) exclusions: Exclusions,
-    topics: HashMap<ByteString, Topic>,
-    pub(super) state: State,
+    pub(super) exclusions: RowExclusions,
+    topics: HashMap<ByteString, TopicEntry>,
+    pub(super) state: ArchiveState,
     pub(super) gaps: Vec<ArchiveGap>,
     pub(super) gap_version: u64,
     /// The state and the gaps in the file.
-    saved: (State, Vec<ArchiveGap>),
+    saved: (ArchiveState, Vec<ArchiveGap>),
     pub(super) hours: BTreeMap<i64, Digest>,
     /// The changes of `hours` in the current transaction.
     pub(super) changed_hours: BTreeMap<i64, Digest>,
@@ -114,17 +114,17 @@ impl Store {
     ///
     /// # Errors
     /// If it is damaged, newer, or not writable.
-    pub fn open(path: &Path, durability: Durability) -> Result<Self, ArchiveError> {
+    pub fn open(path: &Path, durability: SyncMode) -> Result<Self, ArchiveError> {
         match fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error.into()),
             _ => {}
         }
         let connection = Connection::open(path)?;
         let (journal, synchronous, locking) = match durability {
-            Durability::Live => ("WAL", "FULL", "NORMAL"),
-            Durability::Simulated => ("WAL", "OFF", "NORMAL"),
-            Durability::Backup => ("DELETE", "FULL", "EXCLUSIVE"),
-            Durability::Temporary => ("OFF", "OFF", "EXCLUSIVE"),
+            SyncMode::Live => ("WAL", "FULL", "NORMAL"),
+            SyncMode::Simulated => ("WAL", "OFF", "NORMAL"),
+            SyncMode::Backup => ("DELETE", "FULL", "EXCLUSIVE"),
+            SyncMode::Temporary => ("OFF", "OFF", "EXCLUSIVE"),
         };
         let has_tables = schema::check(&connection)?;
         connection.execute_batch(&format!("PRAGMA synchronous = {synchronous}; {SETTINGS}"))?;
@@ -142,7 +142,7 @@ impl Store {
             inodes: inodes(path),
             path: path.to_owned(),
             policy: ArchivePolicy::default(),
-            exclusions: Exclusions::default(),
+            exclusions: RowExclusions::default(),
             topics: HashMap::new(),
             state: saved.0.clone(),
             gaps: saved.1.clone(),
@@ -169,7 +169,7 @@ impl Store {
         if self.policy == *policy {
             return Ok(());
         }
-        let exclusions = Exclusions::new(policy, &self.state.deleted);
+        let exclusions = RowExclusions::new(policy, &self.state.deleted);
         if exclusions != self.exclusions || self.policy.id.is_empty() {
             (self.exclusions, self.purge_from) = (exclusions, Some(0));
             self.topics.clear();
@@ -187,13 +187,13 @@ impl Store {
     pub fn finish_deletions(&mut self, policy: &ArchivePolicy) -> Result<(), ArchiveError> {
         if policy.deletions == self.policy.deletions && self.purge_from.is_none() {
             self.state.deleted = policy.deletions.iter().map(exclusions::hash).collect();
-            self.exclusions = Exclusions::new(&self.policy, &self.state.deleted);
+            self.exclusions = RowExclusions::new(&self.policy, &self.state.deleted);
             self.topics.clear();
         }
         self.write(|_| Ok(()))
     }
 
-    /// See [`Inventory::deletions`].
+    /// See [`ArchiveInventory::deletions`].
     pub fn deletions(&self) -> Option<u64> {
         let hashes = self.policy.deletions.iter().map(exclusions::hash);
         (!self.exclusions.has_deletions()).then(|| hashes.fold(0, u64::wrapping_add))
@@ -272,10 +272,10 @@ impl Store {
 
     /// The merged rows and the gaps. Unless the copy `has_passed_barrier`, it vouches only for the time before
     /// its last one.
-    pub fn inventory(&self, has_passed_barrier: bool) -> Inventory {
+    pub fn inventory(&self, has_passed_barrier: bool) -> ArchiveInventory {
         let (mut gaps, synced_ms) = (self.gaps.clone(), self.state.synced_ms);
         gaps.extend((!has_passed_barrier).then(|| gaps::open(synced_ms, LATEST_MS, GapReason::NoCopy)));
-        Inventory { hours: self.hours.clone(), gaps, synced_ms, deletions: self.deletions() }
+        ArchiveInventory { hours: self.hours.clone(), gaps, synced_ms, deletions: self.deletions() }
     }
 
     /// Adds the rows that the file lacks, in one transaction. If they `are_foreign`, from an import, finished
@@ -283,13 +283,13 @@ impl Store {
     ///
     /// # Errors
     /// If the budget is spent, or the file cannot be written.
-    pub fn insert(&mut self, rows: &[Row], are_foreign: bool) -> Result<Imported, ArchiveError> {
+    pub fn insert(&mut self, rows: &[Row], are_foreign: bool) -> Result<ImportResult, ArchiveError> {
         if self.is_over_budget() && !rows.is_empty() {
             return Err(ArchiveError::OverBudget);
         }
         self.merge()?;
         self.write(|store| {
-            let (mut result, all) = (Imported::default(), Exclusions::new(&store.policy, &[]));
+            let (mut result, all) = (ImportResult::default(), RowExclusions::new(&store.policy, &[]));
             let mut deleted = (ByteString::new(), Vec::new());
             for row in rows {
                 if are_foreign && deleted.0 != row.topic {
@@ -342,7 +342,7 @@ impl Store {
     ///
     /// # Errors
     /// If the file cannot be written.
-    pub fn follow(&mut self, source: &Inventory) -> Result<(), ArchiveError> {
+    pub fn follow(&mut self, source: &ArchiveInventory) -> Result<(), ArchiveError> {
         self.gaps = self.inventory(false).gaps;
         self.state.synced_ms = source.synced_ms;
         // The source's gaps are this file's, even if the cluster may yet fill them.
@@ -415,8 +415,10 @@ impl Store {
                 self.topics.clear();
             }
             // A slice would keep its whole buffer alive.
-            self.topics
-                .insert((*row.topic).into(), Topic { id: None, excluded: self.exclusions.of(&row.topic) });
+            self.topics.insert(
+                (*row.topic).into(),
+                TopicEntry { id: None, excluded: self.exclusions.of(&row.topic) },
+            );
         }
         let topic = self.topics.get_mut(&row.topic).expect("the topic was just cached");
         if topic.excluded.iter().any(|range| range.contains(&row.arrived_ms)) {

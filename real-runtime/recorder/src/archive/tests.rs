@@ -1,10 +1,11 @@
 use super::{
-    ArchiveError, Durability, HOUR_MS, QueueEvent, Row, RowRange, Store, View, open_or_salvage, set_aside,
+    ArchiveError, ArchiveReader, HOUR_MS, QueueEvent, Row, RowRange, Store, SyncMode, open_or_salvage,
+    set_aside,
 };
 use crate::{ImportSource, ImportedFile};
 use broker_core::TopicName;
 use broker_core::codec::QoS;
-use broker_core::ids::{Offset, PacketId, Position, ShardId};
+use broker_core::ids::{Offset, PacketId, QueuePos, ShardId};
 use broker_core::internal::admin::Message;
 use broker_core::internal::archive::ArchiveDelivery;
 use quorate_common::admin_types::archive::{ArchiveFilter, ArchivePolicy, Deletion, GapReason};
@@ -28,7 +29,7 @@ fn policy() -> ArchivePolicy {
 
 /// Opens a copy that has subscribed with `session` at `now_ms`, and has passed a barrier.
 fn attach(path: &Path, session: u64, now_ms: i64) -> Store {
-    let mut store = Store::open(path, Durability::Simulated).unwrap();
+    let mut store = Store::open(path, SyncMode::Simulated).unwrap();
     store.set_policy(&policy()).unwrap();
     let attached = QueueEvent::Attached { session, is_present: true };
     store
@@ -65,7 +66,7 @@ fn delivery(position: u64) -> QueueEvent {
     QueueEvent::Delivery(Box::new(ArchiveDelivery {
         id,
         shard: ShardId(0),
-        position: Position(position),
+        position: QueuePos(position),
         offset,
         message,
     }))
@@ -73,7 +74,7 @@ fn delivery(position: u64) -> QueueEvent {
 
 /// All merged rows, in the order of their IDs.
 fn read(path: &Path) -> Vec<Row> {
-    let (view, mut range, mut rows) = (View::open(path).unwrap(), RowRange::ALL, Vec::new());
+    let (view, mut range, mut rows) = (ArchiveReader::open(path).unwrap(), RowRange::ALL, Vec::new());
     loop {
         let page = view.page(&range, &|_| true).unwrap();
         rows.extend(page.rows);
@@ -92,7 +93,7 @@ fn gaps(store: &Store) -> Vec<(i64, i64, GapReason)> {
 }
 
 fn scrub(path: &Path) -> Result<(), ArchiveError> {
-    let (view, mut hour) = (View::open(path)?, 0);
+    let (view, mut hour) = (ArchiveReader::open(path)?, 0);
     while let Some(next) = view.scrub_step(hour)? {
         hour = next;
     }
@@ -217,7 +218,7 @@ fn a_shorter_retention_is_counted_exactly_and_spares_the_rows_that_a_second_poli
     let inner = ArchiveFilter { keep_s: Some(1), overrides_wider: true, ..ArchiveFilter::default() };
     after.filters.push(ArchiveFilter { filter: "lab/2".to_owned(), ..inner });
     let count = |policies, is_late: bool| {
-        let count = View::open(&path).unwrap().count_excluded(policies, &|| is_late).unwrap();
+        let count = ArchiveReader::open(&path).unwrap().count_excluded(policies, &|| is_late).unwrap();
         (count.readings, count.topics, count.is_lower_bound)
     };
     assert_eq!(count([&before, &after], false), (5_000, 1, false));
@@ -264,7 +265,7 @@ fn damage_to_any_page_costs_no_row_without_a_gap() {
             assert!(matches!(error, ArchiveError::Damaged(_)), "page {page}: {error}");
             set_aside(&path).unwrap();
         }
-        let store = open_or_salvage(&path, Durability::Simulated, &|_| u64::MAX, NOW_MS).unwrap();
+        let store = open_or_salvage(&path, SyncMode::Simulated, &|_| u64::MAX, NOW_MS).unwrap();
         let (kept, gaps) = (read(&path), store.inventory(false).gaps);
         assert!(kept.iter().all(|row| *row == all[row.id as usize]), "page {page}: a row has changed");
         for row in all.iter().filter(|row| !kept.contains(row)) {
@@ -303,7 +304,7 @@ fn staged_rows_do_not_hide_the_loss_of_a_merged_row() {
     drop(store);
 
     set_aside(&path).unwrap();
-    let store = open_or_salvage(&path, Durability::Simulated, &|_| u64::MAX, NOW_MS).unwrap();
+    let store = open_or_salvage(&path, SyncMode::Simulated, &|_| u64::MAX, NOW_MS).unwrap();
     let lost_ms = all[4].arrived_ms;
     let covers =
         |gap: &(i64, i64, GapReason)| gap.2 == GapReason::Damaged && (gap.0..=gap.1).contains(&lost_ms);
@@ -317,6 +318,6 @@ fn a_newer_file_is_refused_and_kept() {
     let path = dir.path().join("copy.db");
     attach(&path, 1, START_MS).connection.pragma_update(None, "user_version", 2).unwrap();
     let before = fs::read(&path).unwrap();
-    let error = open_or_salvage(&path, Durability::Simulated, &|_| u64::MAX, NOW_MS).err().unwrap();
+    let error = open_or_salvage(&path, SyncMode::Simulated, &|_| u64::MAX, NOW_MS).err().unwrap();
     assert!(error.to_string().contains("upgrade Quorate") && fs::read(&path).unwrap() == before, "{error}");
 }

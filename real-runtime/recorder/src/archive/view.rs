@@ -4,7 +4,7 @@ use super::error::ArchiveError;
 use super::inventory::{Digest, HOUR_MS};
 use super::row::{Row, RowCursor, RowPage, RowRange};
 use super::schema::{self, COLUMNS};
-use super::state::State;
+use super::state::ArchiveState;
 use bytestring::ByteString;
 use quorate_common::admin_types::archive::{ArchiveGap, ArchivedTopics, GapReason, LATEST_MS};
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _};
@@ -28,24 +28,24 @@ const ROWS: &str = "
 
 /// A scan's handling of a row that does not match its checksum.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum OnDamage {
+pub(super) enum CorruptRowPolicy {
     Fail,
     SkipRow,
 }
 
 /// A reader of an archive's file. It does not see staged rows.
-pub struct View {
+pub struct ArchiveReader {
     pub(crate) connection: Connection,
 }
 
-impl View {
+impl ArchiveReader {
     /// # Errors
     /// If the file is missing, or is not an archive of this version.
     pub fn open(path: &Path) -> Result<Self, ArchiveError> {
         let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         let connection = Connection::open_with_flags(path, flags)?;
         match schema::check(&connection)? {
-            true => Ok(View { connection }),
+            true => Ok(ArchiveReader { connection }),
             false => Err(ArchiveError::Damaged("it is empty".to_owned())),
         }
     }
@@ -93,12 +93,12 @@ impl View {
         until_ms: i64,
         visit: &mut dyn FnMut(Row) -> ControlFlow<()>,
     ) -> Result<(), ArchiveError> {
-        self.scan_with(OnDamage::Fail, topic, after, until_ms, visit)
+        self.scan_with(CorruptRowPolicy::Fail, topic, after, until_ms, visit)
     }
 
     pub(super) fn scan_with(
         &self,
-        on_damage: OnDamage,
+        on_damage: CorruptRowPolicy,
         (topic_id, topic): (i64, &ByteString),
         after: (i64, i64),
         until_ms: i64,
@@ -113,7 +113,7 @@ impl View {
                 std::thread::yield_now();
             }
             let row = match Row::read(topic, columns) {
-                Err(_) if on_damage == OnDamage::SkipRow => continue,
+                Err(_) if on_damage == CorruptRowPolicy::SkipRow => continue,
                 row => row?,
             };
             // A damaged tree could otherwise repeat the same page for ever.
@@ -212,7 +212,7 @@ impl View {
     }
 }
 
-pub(super) fn state(connection: &Connection) -> Result<State, ArchiveError> {
+pub(super) fn state(connection: &Connection) -> Result<ArchiveState, ArchiveError> {
     let json =
         connection.query_row("SELECT json FROM state", [], |row| row.get::<_, String>(0)).optional()?;
     serde_json::from_slice(json.as_deref().unwrap_or("{}").as_bytes())

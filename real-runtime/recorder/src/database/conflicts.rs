@@ -20,7 +20,7 @@ const SUSPECTS: &str = r#"
     FROM own, pragma_table_xinfo(own.name) AS info WHERE own.type = 'table' AND info.hidden > 1"#;
 
 #[derive(Clone)]
-pub(super) struct Object {
+pub(super) struct SchemaObject {
     /// The statement that drops the object.
     pub(super) removal: String,
     /// The statement that has created the object, or its table.
@@ -31,12 +31,12 @@ pub(super) struct Object {
 pub(super) fn find<T>(
     connection: &Connection,
     change: &mut impl FnMut(&Connection) -> Result<T, DatabaseError>,
-) -> Result<Option<Vec<Object>>, DatabaseError> {
-    let suspects: Vec<Object> = connection
+) -> Result<Option<Vec<SchemaObject>>, DatabaseError> {
+    let suspects: Vec<SchemaObject> = connection
         .prepare(SUSPECTS)?
-        .query_map([], |row| Ok(Object { removal: row.get(0)?, definition: row.get(1)? }))?
+        .query_map([], |row| Ok(SchemaObject { removal: row.get(0)?, definition: row.get(1)? }))?
         .collect::<Result<_, _>>()?;
-    let mut succeeds_without = |objects: &[Object]| {
+    let mut succeeds_without = |objects: &[SchemaObject]| {
         // Each trial is rolled back.
         let transaction = Transaction::new_unchecked(connection, TransactionBehavior::Immediate)?;
         match repair(&transaction, objects).and_then(|()| change(&transaction)) {
@@ -59,7 +59,7 @@ pub(super) fn find<T>(
 }
 
 /// Creates the missing tables of the recorder, and drops `objects`.
-pub(super) fn repair(connection: &Connection, objects: &[Object]) -> Result<(), DatabaseError> {
+pub(super) fn repair(connection: &Connection, objects: &[SchemaObject]) -> Result<(), DatabaseError> {
     schema::complete(connection)?;
     Ok(objects.iter().try_for_each(|object| connection.execute_batch(&object.removal))?)
 }

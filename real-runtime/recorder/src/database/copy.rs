@@ -2,8 +2,8 @@
 
 use super::error::DatabaseError;
 use super::files::{WAL, sibling};
-use super::schema::{self, Content};
-use super::store::Store;
+use super::schema::{self, DatabaseContent};
+use super::store::DatabaseStore;
 use super::{check_has_log, stamp, state, wal};
 use crate::status;
 use quorate_common::error::Failure;
@@ -27,7 +27,7 @@ const ATTEMPTS: usize = 3;
 /// # Errors
 /// If `target` exists, or a file is unusable. The database is unchanged.
 pub fn copy_database(path: &Path, target: &Path) -> Result<u64, Failure> {
-    let draft = Draft::create(path, target)?;
+    let draft = TemporaryCopy::create(path, target)?;
     let copy = (|| {
         let connection = draft.fill(path)?;
         Ok(state::number(&connection, "SELECT count(*) FROM readings")?.unsigned_abs())
@@ -43,12 +43,12 @@ pub fn copy_database(path: &Path, target: &Path) -> Result<u64, Failure> {
 /// # Errors
 /// If `target` exists, or a file is unusable.
 pub fn rotate_database(path: &Path, target: &Path) -> Result<u64, Failure> {
-    let draft = Draft::create(path, target)?;
+    let draft = TemporaryCopy::create(path, target)?;
     // Two rotations at once would move the same readings. The recorder holds the lock file, so lock the directory.
     let _turn = directory_of(path)
         .and_then(|it| it.lock().map(|()| it))
         .map_err(|it| DatabaseError::from(it).at(path))?;
-    let store = match Store::open(path) {
+    let store = match DatabaseStore::open(path) {
         Err(DatabaseError::InUse) => None,
         result => Some(result.map_err(|error| error.at(path))?),
     };
@@ -59,7 +59,7 @@ pub fn rotate_database(path: &Path, target: &Path) -> Result<u64, Failure> {
         };
         // Staged readings stay in the database.
         connection.execute("DELETE FROM recorder_staging", [])?;
-        Archived::read(&connection)
+        RotatedRows::read(&connection)
     })();
     let archived = copy.map_err(|error| copy_failure(path, target, &error))?;
     draft.publish()?;
@@ -82,14 +82,15 @@ fn copy_failure(path: &Path, target: &Path, error: &DatabaseError) -> Failure {
 }
 
 /// A copy under a temporary name, which is removed unless it is published.
-struct Draft<'a> {
+struct TemporaryCopy<'a> {
     path: PathBuf,
     target: &'a Path,
 }
 
-impl<'a> Draft<'a> {
+impl<'a> TemporaryCopy<'a> {
     fn create(source: &Path, target: &'a Path) -> Result<Self, Failure> {
-        let draft = Draft { path: sibling(target, &format!(".{}.partial", std::process::id())), target };
+        let draft =
+            TemporaryCopy { path: sibling(target, &format!(".{}.partial", std::process::id())), target };
         draft.check_target()?;
         let create = || {
             let mode = fs::metadata(source)?.mode() & 0o666 | 0o600;
@@ -138,7 +139,7 @@ impl<'a> Draft<'a> {
     }
 
     fn fill_from(&self, source: &Connection) -> Result<Connection, DatabaseError> {
-        if schema::check(source)? == Content::Empty {
+        if schema::check(source)? == DatabaseContent::Empty {
             return Err(DatabaseError::Fatal("the database is empty".to_owned()));
         }
         File::options().write(true).open(&self.path)?.set_len(0)?;
@@ -164,7 +165,7 @@ impl<'a> Draft<'a> {
     }
 }
 
-impl Drop for Draft<'_> {
+impl Drop for TemporaryCopy<'_> {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_file(&self.path)
             && self.path.exists()
@@ -175,16 +176,16 @@ impl Drop for Draft<'_> {
 }
 
 /// The rows that a rotation has copied.
-struct Archived {
+struct RotatedRows {
     readings: u64,
     last_id: i64,
     last_gap_id: i64,
     until_ms: Option<i64>,
 }
 
-impl Archived {
+impl RotatedRows {
     fn read(archive: &Connection) -> Result<Self, DatabaseError> {
-        Ok(Archived {
+        Ok(RotatedRows {
             readings: state::number(archive, "SELECT count(*) FROM messages")?.unsigned_abs(),
             last_id: state::number(archive, "SELECT max(id) FROM messages")?,
             last_gap_id: state::number(archive, "SELECT max(id) FROM gaps")?,
@@ -204,7 +205,7 @@ impl Archived {
         Ok(connection.execute(delete, [self.last_id, STEP_ROWS])? as i64 == STEP_ROWS)
     }
 
-    fn delete_from_store(&self, store: &Store) -> Result<(), DatabaseError> {
+    fn delete_from_store(&self, store: &DatabaseStore) -> Result<(), DatabaseError> {
         while store.write(|connection| self.delete_step(connection))? {
             store.checkpoint()?;
         }

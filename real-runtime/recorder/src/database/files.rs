@@ -24,7 +24,7 @@ pub(super) const SUFFIXES: [&str; 4] = ["", WAL, INDEX, LOCK];
 const WAL_RESERVE_BYTES: u64 = 2 << 20;
 
 /// Must outlive the SQLite connection: closing any descriptor of a file releases the process's POSIX locks.
-pub(super) struct Files {
+pub(super) struct DatabaseFiles {
     pub(super) path: PathBuf,
     pub(super) main: File,
     pub(super) identity: u64,
@@ -32,11 +32,11 @@ pub(super) struct Files {
     allocated_bytes: Cell<u64>,
 }
 
-impl Files {
+impl DatabaseFiles {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let main = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
         let metadata = main.metadata()?;
-        Ok(Files {
+        Ok(DatabaseFiles {
             path: path.canonicalize()?,
             main,
             identity: identity(&metadata),
@@ -103,16 +103,16 @@ impl Files {
 }
 
 /// The log, its index and the lock file of an open database.
-pub(super) struct Companions {
+pub(super) struct SidecarFiles {
     /// SQLite has no locks on this file.
     wal: File,
     inodes: Vec<(&'static str, u64)>,
 }
 
-impl Companions {
+impl SidecarFiles {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let inode = |suffix| Ok((suffix, fs::metadata(sibling(path, suffix))?.ino()));
-        Ok(Companions {
+        Ok(SidecarFiles {
             wal: File::options().write(true).open(sibling(path, WAL))?,
             inodes: [WAL, INDEX, LOCK].into_iter().map(inode).collect::<io::Result<_>>()?,
         })

@@ -3,7 +3,7 @@
 //! Such a row was part of a backlog, or a wrong clock has dated it. The recorder cannot tell which, so
 //! retention counts its age from its storage.
 
-use crate::record::Now;
+use crate::record::ClockReading;
 use serde::{Deserialize, Serialize};
 
 /// Clocks that differ by more than this disagree.
@@ -13,16 +13,16 @@ const SPANS_MAX: usize = 32;
 
 /// Rows that were stored at most `late_ms` after their arrival time, and no later than `stored_ms`.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-struct Span {
+struct LateRowSpan {
     first_id: i64,
     last_id: i64,
     late_ms: i64,
     stored_ms: i64,
 }
 
-impl Span {
-    fn join(self, other: Span) -> Span {
-        Span {
+impl LateRowSpan {
+    fn join(self, other: LateRowSpan) -> LateRowSpan {
+        LateRowSpan {
             first_id: self.first_id.min(other.first_id),
             last_id: self.last_id.max(other.last_id),
             late_ms: self.late_ms.max(other.late_ms),
@@ -32,15 +32,15 @@ impl Span {
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct LateRows(Vec<Span>);
+pub(super) struct LateRows(Vec<LateRowSpan>);
 
 impl LateRows {
     /// Adds the rows from `first_id` to `last_id` if they are late, and returns whether they are.
-    pub(super) fn add(&mut self, (first_id, last_id): (i64, i64), late_ms: i64, now: Now) -> bool {
+    pub(super) fn add(&mut self, (first_id, last_id): (i64, i64), late_ms: i64, now: ClockReading) -> bool {
         if late_ms <= TOLERANCE_MS || first_id > last_id {
             return false;
         }
-        let span = Span { first_id, last_id, late_ms, stored_ms: now.wall_ms };
+        let span = LateRowSpan { first_id, last_id, late_ms, stored_ms: now.wall_ms };
         match self.0.last_mut() {
             Some(last) if last.last_id + 1 == first_id && (last.late_ms - late_ms).abs() <= TOLERANCE_MS => {
                 *last = last.join(span);

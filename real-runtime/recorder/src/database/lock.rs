@@ -4,7 +4,7 @@
 
 use super::error::DatabaseError;
 use super::files::{LOCK, allocate, identity, sibling};
-use super::stamp::Position;
+use super::stamp::CommitId;
 use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
 use std::cell::OnceCell;
@@ -20,10 +20,10 @@ const RESERVED_BYTES: u64 = 64 << 10;
 
 /// The last commit. It is stored outside the database, so it survives a restore of that file.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct Watermark {
+pub(super) struct CommitWatermark {
     /// A hash of the recorder's name.
     pub(super) name: u64,
-    pub(super) position: Position,
+    pub(super) position: CommitId,
     /// The time of the last reading in the main file, while later commits are only in the log.
     pub(super) in_log_since_ms: Option<i64>,
     /// The [`identity`] of the lock file. A copy of that file can be as old as a copy of the database.
@@ -32,7 +32,7 @@ pub(super) struct Watermark {
     pub(super) is_reserved: bool,
 }
 
-pub(super) struct Lock {
+pub(super) struct DatabaseLock {
     pub(super) file: File,
     pub(super) identity: u64,
     /// Whether another program has rewritten the file in place, as a restore of the whole folder does.
@@ -40,7 +40,7 @@ pub(super) struct Lock {
     is_reserved: OnceCell<bool>,
 }
 
-impl Lock {
+impl DatabaseLock {
     /// Locks the database at `path` until the result is dropped.
     pub(super) fn acquire(path: &Path) -> Result<Self, DatabaseError> {
         let mut options = File::options();
@@ -52,7 +52,7 @@ impl Lock {
                 let was_reserved =
                     read_watermark(path)?.is_some_and(|(it, is_original)| is_original && it.is_reserved);
                 let was_overwritten = was_reserved && !has_reserved_space(&file)?;
-                Ok(Lock {
+                Ok(DatabaseLock {
                     identity: identity(&file.metadata()?),
                     was_overwritten,
                     is_reserved: OnceCell::new(),
@@ -74,7 +74,7 @@ impl Lock {
     }
 
     /// Replaces the watermark. An outdated one raises no false alarm, so a full disk need not stop retention.
-    pub(super) fn save(&self, watermark: &Watermark, must_sync: bool) -> Result<(), DatabaseError> {
+    pub(super) fn save(&self, watermark: &CommitWatermark, must_sync: bool) -> Result<(), DatabaseError> {
         let text = serde_json::to_string(watermark).expect("a watermark consists of numbers");
         let written = self.file.write_all_at(format!("{text:WATERMARK_BYTES$}").as_bytes(), 0);
         let synced = written.and_then(|()| if must_sync { self.file.sync_data() } else { Ok(()) });
@@ -90,7 +90,7 @@ fn has_reserved_space(file: &File) -> io::Result<bool> {
 }
 
 /// The watermark beside the database at `path`, and whether its lock file is the original one.
-pub(super) fn read_watermark(path: &Path) -> io::Result<Option<(Watermark, bool)>> {
+pub(super) fn read_watermark(path: &Path) -> io::Result<Option<(CommitWatermark, bool)>> {
     let file = match File::open(sibling(path, LOCK)) {
         Ok(file) => file,
         Err(error) => {
@@ -103,5 +103,5 @@ pub(super) fn read_watermark(path: &Path) -> io::Result<Option<(Watermark, bool)
     file.read_at(&mut bytes, 0)?;
     let own = identity(&file.metadata()?);
     // The lock file of an older recorder is empty.
-    Ok(serde_json::from_slice::<Watermark>(&bytes).ok().map(|it| (it, it.lock_file == own)))
+    Ok(serde_json::from_slice::<CommitWatermark>(&bytes).ok().map(|it| (it, it.lock_file == own)))
 }

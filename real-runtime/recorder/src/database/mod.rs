@@ -4,8 +4,8 @@
 //! rewrite a page of the index. So large batches are committed to a staging table without an index, and
 //! merged into `messages` many at a time.
 //!
-//! This module knows nothing of the MQTT connection: it stores [`Record`]s. `docs/reference/recorder.md`
-//! describes how it copes with files that are copied, moved or restored.
+//! This module knows nothing of the MQTT connection: it stores [`DatabaseChange`]s.
+//! `docs/reference/recorder.md` describes how it copes with files that are copied, moved or restored.
 
 mod checkpoint;
 mod conflicts;
@@ -31,18 +31,18 @@ pub use files::give_to_owner;
 pub(crate) use recovery::check_has_log;
 pub(crate) use retention::STEP_ROWS;
 
-use crate::record::{Now, Reading, Record};
-use crate::redelivery::{Delivery, IDENTIFIERS};
+use crate::record::{ClockReading, DatabaseChange, ReadingRow};
+use crate::redelivery::{DeliveryKey, IDENTIFIERS};
 use crate::session::StoredSession;
-use crate::status::Warnings;
+use crate::status::WarningLimiter;
 use late_rows::{LateRows, TOLERANCE_MS};
-use retention::Retention;
+use retention::RetentionState;
 use rusqlite::{Connection, OpenFlags};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use store::Store;
+use store::DatabaseStore;
 use topics::TopicCache;
 
 /// The delay before a failed write is repeated.
@@ -54,7 +54,7 @@ const STAGING_FREE_BYTES_MIN: u64 = 128 << 20;
 /// A merge is due at this size of the staged readings.
 const STAGED_BYTES_MAX: usize = 8 << 20;
 /// The log of deliveries is compacted at this size.
-const DELIVERY_BYTES_MAX: usize = 4 * IDENTIFIERS * Delivery::ENCODED_BYTES;
+const DELIVERY_BYTES_MAX: usize = 4 * IDENTIFIERS * DeliveryKey::ENCODED_BYTES;
 /// The columns are named, because a user may add others.
 const COLUMNS: &str = "topic_id, arrived_ms, qos, retain, is_text, properties, payload";
 /// Includes the rows that a user has inserted.
@@ -64,13 +64,13 @@ const HIGHEST_ID: &str = "SELECT max(coalesce((SELECT max(id) FROM messages), 0)
 /// A database that this process has locked for recording.
 pub struct Database {
     path: PathBuf,
-    store: Store,
+    store: DatabaseStore,
     topics: TopicCache,
     last_id: i64,
     /// `None` if no readings are staged.
     staged_bytes: Option<usize>,
     delivery_bytes: usize,
-    retention: Option<Retention>,
+    retention: Option<RetentionState>,
     late_rows: LateRows,
     /// The difference between the system clock and the running time, and the last `id` before it applied.
     clock_offset: Option<(i64, i64)>,
@@ -86,7 +86,7 @@ impl Database {
     }
 
     fn try_open(path: &Path) -> Result<Self, DatabaseError> {
-        let store = Store::open(path)?;
+        let store = DatabaseStore::open(path)?;
         let last_staged = store.number("SELECT max(id) FROM recorder_staging")?;
         let last_deleted = state::get(&store.connection, state::LAST_ID)?.unwrap_or(0);
         Ok(Database {
@@ -153,14 +153,18 @@ impl Database {
     }
 
     /// Stores all of `batch` durably, or nothing. Returns the number of readings.
-    pub(crate) fn commit(&mut self, batch: &[Record], now: Now) -> Result<u64, DatabaseError> {
+    pub(crate) fn commit(
+        &mut self,
+        batch: &[DatabaseChange],
+        now: ClockReading,
+    ) -> Result<u64, DatabaseError> {
         self.watch_clock(now)?;
         // A small batch must not overtake staged readings.
         let is_staged = self.has_staged()
             || batch.len() >= STAGING_RECORDS_MIN && self.store.files.free_bytes()? >= STAGING_FREE_BYTES_MIN;
         let table = if is_staged { "recorder_staging" } else { "messages" };
         let insert = format!("INSERT INTO {table} (id, {COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?)");
-        let readings = || batch.iter().filter_map(Record::as_reading);
+        let readings = || batch.iter().filter_map(DatabaseChange::as_reading);
         let mut deliveries = Vec::new();
         readings().filter_map(|reading| reading.delivery).for_each(|it| it.encode(&mut deliveries));
         let late_ms = readings().map(|it| now.wall_ms.saturating_sub(it.arrived_ms)).max().unwrap_or(0);
@@ -171,8 +175,8 @@ impl Database {
             let (mut insert, mut id) = (connection.prepare_cached(&insert)?, first_id - 1);
             for record in batch {
                 match record {
-                    Record::Reading(reading) => {
-                        let Reading { topic, arrived_ms, payload, qos, retain, properties, .. } = reading;
+                    DatabaseChange::Reading(reading) => {
+                        let ReadingRow { topic, arrived_ms, payload, qos, retain, properties, .. } = reading;
                         let (topic, is_text) = (self.topics.id(connection, topic)?, reading.is_text());
                         id += 1;
                         let payload = &payload[..];
@@ -180,13 +184,15 @@ impl Database {
                             id, topic, arrived_ms, *qos as u8, retain, is_text, properties, payload,
                         ))?;
                     }
-                    Record::Gap(gap) => state::insert_gap(connection, *gap)?,
-                    Record::Subscribed { since_ms, at_ms } => {
+                    DatabaseChange::Gap(gap) => state::insert_gap(connection, *gap)?,
+                    DatabaseChange::Subscribed { since_ms, at_ms } => {
                         state::set(connection, state::SUBSCRIBED_MS, &json!(since_ms))?;
                         state::accept_filters(connection, *at_ms)?;
                     }
-                    Record::Unsubscribed => state::set(connection, state::OBSOLETE_FILTERS, &json!([]))?,
-                    Record::SessionVersion(version) => {
+                    DatabaseChange::Unsubscribed => {
+                        state::set(connection, state::OBSOLETE_FILTERS, &json!([]))?;
+                    }
+                    DatabaseChange::SessionVersion(version) => {
                         state::set(connection, state::SESSION_VERSION, &json!(version))?;
                     }
                 }
@@ -204,7 +210,7 @@ impl Database {
         self.late_rows = late_rows;
         self.delivery_bytes += deliveries.len();
         if is_staged {
-            *self.staged_bytes.get_or_insert(0) += readings().map(Reading::bytes).sum::<usize>();
+            *self.staged_bytes.get_or_insert(0) += readings().map(ReadingRow::bytes).sum::<usize>();
         }
         if let Some((retention, reading)) = self.retention.as_mut().zip(readings().next_back()) {
             retention.on_reading(reading.arrived_ms, now);
@@ -214,7 +220,7 @@ impl Database {
 
     /// Notices a forward jump of the system clock. The rows before it are younger than they seem, which
     /// matters if the broker has the same clock.
-    fn watch_clock(&mut self, now: Now) -> Result<(), DatabaseError> {
+    fn watch_clock(&mut self, now: ClockReading) -> Result<(), DatabaseError> {
         let offset_ms = now.wall_ms - now.running_ms();
         let (previous_ms, mut before_id) = self.clock_offset.unwrap_or((offset_ms, self.last_id));
         if offset_ms - previous_ms > TOLERANCE_MS {
@@ -284,12 +290,12 @@ impl Database {
     }
 
     pub(crate) fn set_retention(&mut self, keep: Duration, wall_ms: i64) -> Result<(), DatabaseError> {
-        self.retention = Some(Retention::new(&self.store, keep, wall_ms)?);
+        self.retention = Some(RetentionState::new(&self.store, keep, wall_ms)?);
         Ok(())
     }
 
     /// Deletes some expired readings, and returns whether more are due.
-    pub(crate) fn expire(&mut self, now: Now) -> Result<bool, DatabaseError> {
+    pub(crate) fn expire(&mut self, now: ClockReading) -> Result<bool, DatabaseError> {
         self.watch_clock(now)?;
         let Some(retention) = &mut self.retention else { return Ok(false) };
         retention.step(&self.store, self.last_id, &mut self.late_rows, now)
@@ -301,7 +307,7 @@ impl Database {
     }
 
     pub(crate) fn is_retention_delayed(&self) -> bool {
-        self.retention.as_ref().is_some_and(Retention::is_delayed)
+        self.retention.as_ref().is_some_and(RetentionState::is_delayed)
     }
 
     pub(crate) fn reclaim_wal(&self) -> Result<(), DatabaseError> {
@@ -340,7 +346,7 @@ pub fn last_message_id(path: &Path) -> Result<i64, DatabaseError> {
 }
 
 fn wait_for<T>(path: &Path, attempt: impl Fn() -> Result<T, DatabaseError>) -> Result<T, DatabaseError> {
-    let mut warnings = Warnings::default();
+    let mut warnings = WarningLimiter::default();
     loop {
         match attempt() {
             Err(error) if error.is_transient() => warnings.warn(error.waiting_message(path)),

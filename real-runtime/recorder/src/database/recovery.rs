@@ -4,12 +4,12 @@
 //! original file of a finished run is known to be complete. In doubt, a gap is recorded.
 
 use super::error::DatabaseError;
-use super::files::{Files, LOCK, WAL, sibling};
-use super::lock::{Lock, read_watermark};
-use super::stamp::{Position, Stamp};
+use super::files::{DatabaseFiles, LOCK, WAL, sibling};
+use super::lock::{DatabaseLock, read_watermark};
+use super::stamp::{CommitId, CommitStamp};
 use super::state;
-use super::wal::{self, Match};
-use crate::record::{Gap, wall_ms};
+use super::wal::{self, StampMatch};
+use crate::record::{GapRow, wall_ms};
 use rusqlite::{Connection, ErrorCode};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -17,18 +17,18 @@ use std::path::Path;
 use xxhash_rust::xxh64::xxh64;
 
 /// The state in which a run finds its database.
-pub(super) struct Recovery {
-    pub(super) position: Position,
+pub(super) struct RecoveryState {
+    pub(super) position: CommitId,
     /// Whether the file may lack commits, so that it needs a new history.
     pub(super) is_restored: bool,
     /// Whether the last run used another path.
     pub(super) has_moved: bool,
     /// The period whose readings the file may lack.
-    pub(super) gap: Option<Gap>,
+    pub(super) gap: Option<GapRow>,
 }
 
 /// Checks the file together with its log, if the file has changed since the log was written.
-pub(super) fn check_log_fits(connection: &Connection, files: &Files) -> Result<(), DatabaseError> {
+pub(super) fn check_log_fits(connection: &Connection, files: &DatabaseFiles) -> Result<(), DatabaseError> {
     if wal::has_frames(&files.path)? && was_touched(files)? && !is_intact(connection)? {
         return Err(wal::foreign(&files.path));
     }
@@ -38,21 +38,22 @@ pub(super) fn check_log_fits(connection: &Connection, files: &Files) -> Result<(
 /// `name` is `None` for a new database. `had_frames` says whether the log was in use when the run began.
 pub(super) fn examine(
     connection: &Connection,
-    files: &Files,
-    lock: &Lock,
+    files: &DatabaseFiles,
+    lock: &DatabaseLock,
     name: Option<&str>,
     had_frames: bool,
-) -> Result<Recovery, DatabaseError> {
+) -> Result<RecoveryState, DatabaseError> {
     let mut recovery =
-        Recovery { position: Position::default(), is_restored: false, has_moved: false, gap: None };
-    let gap_since = |from_ms: i64| Gap { from_ms, to_ms: wall_ms().max(from_ms), reason: Gap::RESTORED };
+        RecoveryState { position: CommitId::default(), is_restored: false, has_moved: false, gap: None };
+    let gap_since =
+        |from_ms: i64| GapRow { from_ms, to_ms: wall_ms().max(from_ms), reason: GapRow::RESTORED };
     let mut watermarks = Vec::from_iter(read_watermark(&files.path)?);
     let Some(name) = name else {
         // The previous database at this path has not received its last readings from the log.
         recovery.gap = watermarks.pop().and_then(|(it, _)| it.in_log_since_ms).map(gap_since);
         return Ok(recovery);
     };
-    let stamp = Stamp::read(connection)?;
+    let stamp = CommitStamp::read(connection)?;
     if let Some(stamp) = &stamp {
         recovery.position = stamp.position;
         recovery.has_moved = stamp.path != files.path.to_string_lossy();
@@ -91,13 +92,13 @@ pub(super) fn hash(name: &str) -> u64 {
 
 /// Fails if the database at the canonical `path` was moved, and its log is still at its previous path.
 pub(crate) fn check_has_log(connection: &Connection, path: &Path) -> Result<(), DatabaseError> {
-    let Some(stamp) = Stamp::read(connection)? else { return Ok(()) };
+    let Some(stamp) = CommitStamp::read(connection)? else { return Ok(()) };
     let previous = Path::new(&stamp.path);
     if !previous.exists()
         && read_watermark(previous)?.is_some_and(|(watermark, _)| watermark.position != stamp.position)
         && !wal::has_frames(path)?
         && wal::has_frames(previous)?
-        && wal::search(previous, stamp.position)? == Match::Continues
+        && wal::search(previous, stamp.position)? == StampMatch::Continues
     {
         return Err(DatabaseError::Fatal(format!(
             "the file was moved without its log, which can hold readings; close all programs that use the \
@@ -110,7 +111,7 @@ pub(crate) fn check_has_log(connection: &Connection, path: &Path) -> Result<(), 
 }
 
 /// Whether the main file has changed since the recorder's last commit or checkpoint.
-fn was_touched(files: &Files) -> Result<bool, DatabaseError> {
+fn was_touched(files: &DatabaseFiles) -> Result<bool, DatabaseError> {
     let (main, lock) = (files.main.metadata()?, fs::metadata(sibling(&files.path, LOCK))?);
     Ok(lock.len() == 0 || (main.ctime(), main.ctime_nsec()) > (lock.mtime(), lock.mtime_nsec()))
 }

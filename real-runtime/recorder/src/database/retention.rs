@@ -5,8 +5,8 @@
 use super::error::DatabaseError;
 use super::late_rows::{LateRows, TOLERANCE_MS};
 use super::state;
-use super::store::Store;
-use crate::record::Now;
+use super::store::DatabaseStore;
+use crate::record::ClockReading;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::time::Duration;
@@ -19,25 +19,25 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A clock that follows a jump of the system clock only after a day. Downtime looks like a jump too.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-struct Clock {
+struct RetentionClock {
     time_ms: i64,
     /// For how long the system clock has disagreed.
     disagreed_ms: i64,
 }
 
-impl Clock {
+impl RetentionClock {
     fn advance(&mut self, elapsed_ms: i64, wall_ms: i64) {
         self.time_ms += elapsed_ms;
         self.disagreed_ms += elapsed_ms;
         if (wall_ms - self.time_ms).abs() <= TOLERANCE_MS || self.disagreed_ms >= CONFIRMATION_MS {
-            *self = Clock { time_ms: wall_ms, disagreed_ms: 0 };
+            *self = RetentionClock { time_ms: wall_ms, disagreed_ms: 0 };
         }
     }
 }
 
-pub(super) struct Retention {
+pub(super) struct RetentionState {
     keep_ms: i64,
-    clock: Clock,
+    clock: RetentionClock,
     /// The broker's time at the start of the run, as the latest reading implies it.
     broker_start_ms: i64,
     advanced_at: Duration,
@@ -48,13 +48,13 @@ pub(super) struct Retention {
     pub(super) deleted: u64,
 }
 
-impl Retention {
-    pub(super) fn new(store: &Store, keep: Duration, wall_ms: i64) -> Result<Self, DatabaseError> {
+impl RetentionState {
+    pub(super) fn new(store: &DatabaseStore, keep: Duration, wall_ms: i64) -> Result<Self, DatabaseError> {
         let time_ms = state::last_arrival_ms(&store.connection)?.unwrap_or(wall_ms);
         let clock = state::get(&store.connection, state::RETENTION_CLOCK)?;
-        Ok(Retention {
+        Ok(RetentionState {
             keep_ms: keep.as_millis() as i64,
-            clock: clock.unwrap_or(Clock { time_ms, disagreed_ms: 0 }),
+            clock: clock.unwrap_or(RetentionClock { time_ms, disagreed_ms: 0 }),
             broker_start_ms: time_ms,
             advanced_at: Duration::ZERO,
             saved_at: None,
@@ -63,7 +63,7 @@ impl Retention {
         })
     }
 
-    pub(super) fn on_reading(&mut self, arrived_ms: i64, now: Now) {
+    pub(super) fn on_reading(&mut self, arrived_ms: i64, now: ClockReading) {
         self.broker_start_ms = arrived_ms.saturating_sub(now.running_ms());
     }
 
@@ -78,10 +78,10 @@ impl Retention {
     /// its predecessors.
     pub(super) fn step(
         &mut self,
-        store: &Store,
+        store: &DatabaseStore,
         last_id: i64,
         late_rows: &mut LateRows,
-        now: Now,
+        now: ClockReading,
     ) -> Result<bool, DatabaseError> {
         self.clock.advance(now.running_ms() - self.advanced_at.as_millis() as i64, now.wall_ms);
         self.advanced_at = now.running;

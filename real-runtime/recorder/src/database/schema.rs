@@ -60,7 +60,7 @@ CREATE TABLE IF NOT EXISTS recorder_staging (
 
 /// The content of a file that this version can use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Content {
+pub(crate) enum DatabaseContent {
     /// No tables yet.
     Empty,
     /// The tables of this version.
@@ -81,7 +81,7 @@ pub(crate) enum SchemaError {
 }
 
 /// Identifies the file without changing it.
-pub(crate) fn check(connection: &Connection) -> Result<Content, SchemaError> {
+pub(crate) fn check(connection: &Connection) -> Result<DatabaseContent, SchemaError> {
     let header = connection.query_row(
         "SELECT application_id, user_version, (SELECT count(*) FROM sqlite_schema)
          FROM pragma_application_id, pragma_user_version",
@@ -89,8 +89,8 @@ pub(crate) fn check(connection: &Connection) -> Result<Content, SchemaError> {
         |row| Ok((row.get::<_, i32>(0)?, row.get::<_, i32>(1)?, row.get::<_, i64>(2)?)),
     );
     match header {
-        Ok((0, 0, 0)) => Ok(Content::Empty),
-        Ok((APPLICATION_ID, VERSION, _)) => Ok(Content::Current),
+        Ok((0, 0, 0)) => Ok(DatabaseContent::Empty),
+        Ok((APPLICATION_ID, VERSION, _)) => Ok(DatabaseContent::Current),
         Ok((archive::APPLICATION_ID, archive::VERSION, _)) => Err(SchemaError::Archive),
         Ok((APPLICATION_ID | archive::APPLICATION_ID, version, _)) if version > VERSION => {
             Err(SchemaError::Newer(version))

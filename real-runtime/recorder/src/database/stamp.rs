@@ -4,7 +4,7 @@
 //! from the original. Stamps make both visible: see [`super::wal`] and [`super::recovery`].
 
 use super::error::DatabaseError;
-use super::schema::{self, Content, SchemaError};
+use super::schema::{self, DatabaseContent, SchemaError};
 use super::state;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use rusqlite::config::DbConfig;
@@ -19,15 +19,15 @@ pub(super) const PREFIX: &str = r#"{"previous_position":{"history":"#;
 
 /// Identifies a commit. The default is the position of a database without a stamp.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Position {
+pub(super) struct CommitId {
     /// A random number, which changes when the recording continues in a copy.
     pub(super) history: u64,
     pub(super) commit: u64,
 }
 
-impl Position {
+impl CommitId {
     /// Whether the state at this position includes the commit `other`.
-    pub(super) fn includes(self, other: Position) -> bool {
+    pub(super) fn includes(self, other: CommitId) -> bool {
         self.history == other.history && self.commit >= other.commit
     }
 
@@ -38,9 +38,9 @@ impl Position {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Stamp {
-    pub(super) previous_position: Position,
-    pub(super) position: Position,
+pub(super) struct CommitStamp {
+    pub(super) previous_position: CommitId,
+    pub(super) position: CommitId,
     /// The [identity](super::files::identity) of the main file.
     pub(super) file: u64,
     /// Whether this was the last commit of a run.
@@ -49,7 +49,7 @@ pub(super) struct Stamp {
     pub(super) path: String,
 }
 
-impl Stamp {
+impl CommitStamp {
     pub(super) fn read(connection: &Connection) -> Result<Option<Self>, DatabaseError> {
         state::get(connection, KEY)
     }
@@ -67,15 +67,15 @@ pub(super) fn open_immutable(path: &Path) -> rusqlite::Result<Connection> {
 }
 
 /// The position of the main file without its log. `None` if an unfinished checkpoint has made it unreadable.
-pub(super) fn position_in_file(path: &Path) -> Result<Option<Position>, DatabaseError> {
+pub(super) fn position_in_file(path: &Path) -> Result<Option<CommitId>, DatabaseError> {
     let connection = open_immutable(path)?;
     // This tolerates a header that counts pages which an interrupted checkpoint has not written.
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_WRITABLE_SCHEMA, true)?;
     match schema::check(&connection) {
-        Ok(Content::Empty) => Ok(Some(Position::default())),
-        Ok(Content::Current) => {
-            Ok(Stamp::read(&connection).ok().map(|stamp| stamp.map(|it| it.position).unwrap_or_default()))
-        }
+        Ok(DatabaseContent::Empty) => Ok(Some(CommitId::default())),
+        Ok(DatabaseContent::Current) => Ok(CommitStamp::read(&connection)
+            .ok()
+            .map(|stamp| stamp.map(|it| it.position).unwrap_or_default())),
         Err(SchemaError::Sqlite(_)) => Ok(None),
         Err(error) => Err(error.into()),
     }

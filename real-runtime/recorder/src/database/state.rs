@@ -1,8 +1,8 @@
 //! The recorder's own state: JSON values by key, and the log of deliveries.
 
 use super::error::DatabaseError;
-use crate::record::Gap;
-use crate::redelivery::Deliveries;
+use crate::record::GapRow;
+use crate::redelivery::RedeliveryFilter;
 use crate::session::StoredSession;
 use rusqlite::{Connection, OptionalExtension as _};
 use serde::de::DeserializeOwned;
@@ -56,11 +56,11 @@ pub(super) fn number(connection: &Connection, query: &str) -> rusqlite::Result<i
 
 /// Adds a row to `gaps`. A full queue and a refused filter are reported repeatedly, so such a gap extends the last
 /// row if that is for the same reason and at most a minute away.
-pub(super) fn insert_gap(connection: &Connection, gap: Gap) -> Result<(), DatabaseError> {
+pub(super) fn insert_gap(connection: &Connection, gap: GapRow) -> Result<(), DatabaseError> {
     let extend = "UPDATE gaps SET from_ms = min(from_ms, ?1), to_ms = max(to_ms, ?2)
                   WHERE id = (SELECT max(id) FROM gaps) AND reason = ?3
                       AND from_ms <= ?2 + 60000 AND ?1 <= to_ms + 60000";
-    if [Gap::QUEUE_FULL, Gap::NOT_AUTHORIZED].contains(&gap.reason)
+    if [GapRow::QUEUE_FULL, GapRow::NOT_AUTHORIZED].contains(&gap.reason)
         && connection.execute(extend, (gap.from_ms, gap.to_ms, gap.reason))? > 0
     {
         return Ok(());
@@ -80,7 +80,7 @@ pub(super) fn accept_filters(connection: &Connection, now_ms: i64) -> Result<(),
         let returns = |old: &str| filters.difference(&previous).any(|new| may_overlap(old, new));
         let since = removed.iter().filter(|(old, _)| returns(old)).map(|(_, at_ms)| *at_ms);
         let from_ms = since.fold(now_ms, i64::min);
-        insert_gap(connection, Gap { from_ms, to_ms: now_ms, reason: Gap::FILTER_CHANGED })?;
+        insert_gap(connection, GapRow { from_ms, to_ms: now_ms, reason: GapRow::FILTER_CHANGED })?;
         removed.retain(|old, _| !filters.contains(old));
         removed.extend(previous.difference(&filters).map(|old| (old.clone(), now_ms)));
         set(connection, REMOVED_FILTERS, &json!(removed))?;
@@ -179,8 +179,8 @@ pub(super) fn compact_deliveries(connection: &Connection) -> Result<usize, Datab
     Ok(snapshot.len())
 }
 
-fn deliveries(connection: &Connection) -> rusqlite::Result<Deliveries> {
-    let mut deliveries = Deliveries::new();
+fn deliveries(connection: &Connection) -> rusqlite::Result<RedeliveryFilter> {
+    let mut deliveries = RedeliveryFilter::new();
     let mut query = connection.prepare("SELECT deliveries FROM recorder_deliveries ORDER BY id")?;
     for log in query.query_map([], |row| row.get::<_, Vec<u8>>(0))? {
         deliveries.replay(&log?);

@@ -5,13 +5,13 @@
 use super::checkpoint::Checkpointer;
 use super::conflicts;
 use super::error::DatabaseError;
-use super::files::{self, Companions, Files};
-use super::lock::{Lock, Watermark};
+use super::files::{self, DatabaseFiles, SidecarFiles};
+use super::lock::{CommitWatermark, DatabaseLock};
 use super::recovery;
-use super::schema::{self, Content};
-use super::stamp::{self, Position, Stamp};
+use super::schema::{self, DatabaseContent};
+use super::stamp::{self, CommitId, CommitStamp};
 use super::{state, wal};
-use crate::record::Gap;
+use crate::record::GapRow;
 use crate::status;
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, Transaction, TransactionBehavior};
@@ -33,12 +33,12 @@ const SETTINGS: &str = "
     PRAGMA ignore_check_constraints = ON;
 ";
 
-pub(super) struct Store {
+pub(super) struct DatabaseStore {
     // The fields are dropped in this order.
     pub(super) connection: Connection,
-    pub(super) files: Files,
-    lock: Lock,
-    companions: Companions,
+    pub(super) files: DatabaseFiles,
+    lock: DatabaseLock,
+    companions: SidecarFiles,
     checkpointer: Checkpointer,
     pub(super) name: String,
     /// Whether the last run used another path.
@@ -46,12 +46,12 @@ pub(super) struct Store {
     /// The history of this run's commits.
     history: u64,
     /// The position of the last commit, which is an earlier run's until `has_committed`.
-    position: Cell<Position>,
+    position: Cell<CommitId>,
     has_committed: Cell<bool>,
     /// The gap that the first commit records.
-    gap: Option<Gap>,
+    gap: Option<GapRow>,
     /// The position of the main file after the last checkpoint.
-    checkpointed: Cell<Option<Position>>,
+    checkpointed: Cell<Option<CommitId>>,
     /// The time of the last reading then.
     checkpointed_ms: Cell<Option<i64>>,
     /// SQLite's `data_version` at the last commit. It changes when another program commits.
@@ -61,13 +61,13 @@ pub(super) struct Store {
     wal_bytes: Cell<u64>,
 }
 
-impl Store {
+impl DatabaseStore {
     pub(super) fn open(path: &Path) -> Result<Self, DatabaseError> {
         wal::check_not_orphaned(path)?;
-        let files = Files::open(path)?;
+        let files = DatabaseFiles::open(path)?;
         // Refuse a foreign file before creating a lock file beside it.
         stamp::position_in_file(&files.path)?;
-        let lock = Lock::acquire(&files.path)?;
+        let lock = DatabaseLock::acquire(&files.path)?;
         wal::check_owner(&files.path, &files.main)?;
         files::give_to_owner(&files.path, &files::SUFFIXES)?;
         let had_frames = wal::has_frames(&files.path)?;
@@ -86,17 +86,17 @@ impl Store {
         // A copy by `VACUUM INTO` is not in WAL mode.
         connection.pragma_update(None, "journal_mode", "WAL")?;
         match content {
-            Content::Empty => schema::create(&connection)?,
-            Content::Current => schema::complete(&connection)?,
+            DatabaseContent::Empty => schema::create(&connection)?,
+            DatabaseContent::Current => schema::complete(&connection)?,
         }
         let name: Option<String> = state::get(&connection, state::NAME)?;
         let found = recovery::examine(&connection, &files, &lock, name.as_deref(), had_frames)?;
-        let companions = Companions::open(&files.path)?;
+        let companions = SidecarFiles::open(&files.path)?;
         companions.reserve_wal()?;
 
         let random = || connection.query_row("SELECT random()", [], |row| row.get(0).map(i64::cast_unsigned));
-        let is_new_history = found.is_restored || found.position == Position::default();
-        let store = Store {
+        let is_new_history = found.is_restored || found.position == CommitId::default();
+        let store = DatabaseStore {
             // Every broker accepts a client identifier of up to 23 bytes.
             name: name.clone().unwrap_or(format!("recorder-{:012x}", random()? >> 16)),
             history: if is_new_history { random()? } else { found.position.history },
@@ -146,7 +146,7 @@ impl Store {
             return Err(DatabaseError::Rejected(cause));
         };
         let result = self.write(|it| conflicts::repair(it, &culprits).and_then(|()| change(it)))?;
-        for conflicts::Object { removal, definition } in culprits {
+        for conflicts::SchemaObject { removal, definition } in culprits {
             let definition = Vec::from_iter(definition.split_whitespace()).join(" ");
             status::warn(&format!(
                 "a reading was rejected ({cause}), so the recorder has run {removal}; the definition was: \
@@ -166,7 +166,8 @@ impl Store {
         let (previous_position, data_version) = (self.position.get(), self.number("PRAGMA data_version")?);
         // sqlite3's `.restore` replaces the content in an ordinary transaction.
         if data_version != self.data_version.get() {
-            if Stamp::read(&transaction)?.map(|it| it.position).unwrap_or_default() != previous_position {
+            if CommitStamp::read(&transaction)?.map(|it| it.position).unwrap_or_default() != previous_position
+            {
                 return Err(replaced());
             }
             schema::complete(&transaction)?;
@@ -177,9 +178,9 @@ impl Store {
         }
         gap.map(|gap| state::insert_gap(&transaction, gap)).transpose()?;
         let result = change(&transaction)?;
-        let position = Position { history: self.history, commit: previous_position.commit + 1 };
+        let position = CommitId { history: self.history, commit: previous_position.commit + 1 };
         let (file, path) = (self.files.identity, self.files.path.to_string_lossy().into_owned());
-        Stamp { previous_position, position, file, is_final, path }.write(&transaction)?;
+        CommitStamp { previous_position, position, file, is_final, path }.write(&transaction)?;
         self.files.allocate((self.number("PRAGMA page_count")? * self.number("PRAGMA page_size")?) as u64)?;
         transaction.commit()?;
 
@@ -199,7 +200,7 @@ impl Store {
     }
 
     fn save_watermark(&self, must_sync: bool) -> Result<(), DatabaseError> {
-        let watermark = Watermark {
+        let watermark = CommitWatermark {
             name: recovery::hash(&self.name),
             position: self.position.get(),
             in_log_since_ms: self.checkpointed_ms.get().filter(|_| !self.is_checkpointed()),

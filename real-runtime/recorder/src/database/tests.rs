@@ -5,8 +5,8 @@ mod files;
 mod user_changes;
 
 use super::{Database, DatabaseError, state};
-use crate::record::{Gap, Now, Reading, Record};
-use crate::redelivery::Delivery;
+use crate::record::{ClockReading, DatabaseChange, GapRow, ReadingRow};
+use crate::redelivery::DeliveryKey;
 use broker_core::codec::packet::Publish;
 use broker_core::ids::PacketId;
 use rusqlite::Connection;
@@ -29,8 +29,8 @@ fn reopen(database: Database) -> Database {
     Database::open(&path).expect("the lock is free")
 }
 
-fn reading(topic: &str, day: i64) -> Reading {
-    Reading::new(Publish::new(topic, vec![b'x'; 1_000]), false, day * DAY_MS)
+fn reading(topic: &str, day: i64) -> ReadingRow {
+    ReadingRow::new(Publish::new(topic, vec![b'x'; 1_000]), false, day * DAY_MS)
 }
 
 fn commit(database: &mut Database, days: impl IntoIterator<Item = i64>) -> Result<u64, DatabaseError> {
@@ -40,14 +40,16 @@ fn commit(database: &mut Database, days: impl IntoIterator<Item = i64>) -> Resul
 fn commit_at(
     database: &mut Database,
     days: impl IntoIterator<Item = i64>,
-    now: Now,
+    now: ClockReading,
 ) -> Result<u64, DatabaseError> {
-    database
-        .commit(&days.into_iter().map(|day| Record::Reading(reading("lab", day))).collect::<Vec<_>>(), now)
+    database.commit(
+        &days.into_iter().map(|day| DatabaseChange::Reading(reading("lab", day))).collect::<Vec<_>>(),
+        now,
+    )
 }
 
-fn at(running: Duration, day: i64) -> Now {
-    Now { running, wall_ms: day * DAY_MS }
+fn at(running: Duration, day: i64) -> ClockReading {
+    ClockReading { running, wall_ms: day * DAY_MS }
 }
 
 /// The first day and the reason of each gap.
@@ -69,10 +71,10 @@ fn days(database: &Database) -> Vec<i64> {
 #[test]
 fn staged_readings_and_deliveries_survive_a_crash() {
     let (_dir, mut database) = create();
-    let delivery = Delivery::new(PacketId::new(258).unwrap(), 3, &[b""]);
+    let delivery = DeliveryKey::new(PacketId::new(258).unwrap(), 3, &[b""]);
     commit(&mut database, 0..100).unwrap();
-    let last = Reading { delivery: Some(delivery), ..reading("lab", 100) };
-    database.commit(&[Record::Reading(last)], at(Duration::ZERO, 0)).unwrap();
+    let last = ReadingRow { delivery: Some(delivery), ..reading("lab", 100) };
+    database.commit(&[DatabaseChange::Reading(last)], at(Duration::ZERO, 0)).unwrap();
     database.store.write(state::compact_deliveries).unwrap();
     let mut database = reopen(database);
     commit(&mut database, [101]).unwrap();
@@ -148,8 +150,12 @@ fn a_briefly_wrong_clock_deletes_no_recent_reading() {
 #[test]
 fn a_gap_is_committed_with_its_batch_or_not_at_all() {
     let (_dir, mut database) = create();
-    let mut batch = vec![Record::Gap(Gap { from_ms: DAY_MS, to_ms: 2 * DAY_MS, reason: Gap::SESSION_LOST })];
-    batch.extend((0..30).map(|day| Record::Reading(reading("lab", day))));
+    let mut batch = vec![DatabaseChange::Gap(GapRow {
+        from_ms: DAY_MS,
+        to_ms: 2 * DAY_MS,
+        reason: GapRow::SESSION_LOST,
+    })];
+    batch.extend((0..30).map(|day| DatabaseChange::Reading(reading("lab", day))));
     database.store.number("PRAGMA max_page_count = 1").unwrap();
     assert!(database.commit(&batch, at(Duration::ZERO, 0)).is_err());
     database.store.number("PRAGMA max_page_count = 1000").unwrap();
@@ -162,7 +168,7 @@ fn a_change_of_the_filters_leaves_a_gap_until_the_topics_return() {
     let (_dir, mut database) = create();
     for (day, filter) in [(1, "lab/#"), (2, "lab/#"), (3, "shed/#"), (4, "roof/#"), (5, "lab/+/celsius")] {
         database.begin_session(&[filter.to_owned()].into(), None).unwrap();
-        let accepted = Record::Subscribed { since_ms: 0, at_ms: day * DAY_MS };
+        let accepted = DatabaseChange::Subscribed { since_ms: 0, at_ms: day * DAY_MS };
         database.commit(&[accepted], at(Duration::ZERO, 0)).unwrap();
     }
     assert_eq!(gaps(&database), ["3 filter_changed", "4 filter_changed", "3 filter_changed"]);
@@ -172,7 +178,7 @@ fn a_change_of_the_filters_leaves_a_gap_until_the_topics_return() {
 fn a_reading_does_not_keep_its_read_buffer() {
     let buffer = bytes::Bytes::from(vec![b'x'; 65_536]);
     let topic = bytestring::ByteString::try_from(buffer.slice(..3)).unwrap();
-    let reading = Reading::new(Publish::new(topic, buffer.slice(3..8)), false, 0);
+    let reading = ReadingRow::new(Publish::new(topic, buffer.slice(3..8)), false, 0);
     assert!(buffer.is_unique());
     assert_eq!(reading.bytes(), 8);
 }

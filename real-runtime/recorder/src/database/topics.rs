@@ -14,7 +14,7 @@ const INSERT: &str = "
     )";
 
 #[derive(Clone, Copy)]
-struct Entry {
+struct CachedTopic {
     id: i64,
     /// The `data_version` at which the row was seen.
     version: i64,
@@ -22,9 +22,9 @@ struct Entry {
 
 #[derive(Default)]
 pub(super) struct TopicCache {
-    committed: HashMap<Box<str>, Entry>,
+    committed: HashMap<Box<str>, CachedTopic>,
     /// The entries of the current transaction, which may be rolled back.
-    pending: HashMap<Box<str>, Entry>,
+    pending: HashMap<Box<str>, CachedTopic>,
     bytes: usize,
     highest_id: i64,
     /// SQLite's `data_version`, which changes when another program commits.
@@ -62,7 +62,7 @@ impl TopicCache {
             Some(id) => id,
             None => connection.prepare_cached(INSERT)?.insert((self.highest_id, name))?,
         };
-        self.pending.insert(name.into(), Entry { id, version: self.version });
+        self.pending.insert(name.into(), CachedTopic { id, version: self.version });
         Ok(id)
     }
 
@@ -72,7 +72,7 @@ impl TopicCache {
             self.bytes = 0;
         }
         for (name, entry) in self.pending.drain() {
-            let bytes = name.len() + size_of::<(Box<str>, Entry)>();
+            let bytes = name.len() + size_of::<(Box<str>, CachedTopic)>();
             self.highest_id = self.highest_id.max(entry.id);
             if self.committed.insert(name, entry).is_none() {
                 self.bytes += bytes;

@@ -11,71 +11,76 @@
 //! | `"21.5 °C"`, `"01/02/2027"` | text, with a warning |
 
 use super::cell::{Cell, is_non_finite};
-use super::findings::Finding;
+use super::findings::ExportWarning;
 use super::numeric_text::{NumericText, is_long_integer};
-use super::table::{Format, Layout};
+use super::table::{TableFormat, TableLayout};
 use super::{spreadsheet, time};
 
 /// The treatment of one value.
-pub(super) struct Conversion {
+pub(super) struct ValueConversion {
     pub(super) replacement: Option<Cell<'static>>,
-    pub(super) finding: Option<Finding>,
+    pub(super) finding: Option<ExportWarning>,
     /// Whether the export's reader gets a number. `None` if the value stands for a missing reading, or if the
     /// finding covers it.
     pub(super) is_number: Option<bool>,
 }
 
-impl Conversion {
+impl ValueConversion {
     /// `column` is the name of a field if `is_field`, and otherwise `payload`.
-    pub(super) fn of(cell: &Cell<'_>, column: &str, is_field: bool, layout: &Layout) -> Self {
+    pub(super) fn of(cell: &Cell<'_>, column: &str, is_field: bool, layout: &TableLayout) -> Self {
         match cell {
             Cell::Number(number) if layout.is_for_spreadsheet() && is_long_integer(number) => {
-                Conversion { finding: Some(Finding::LongInteger), ..Conversion::unchanged(Some(true)) }
+                ValueConversion {
+                    finding: Some(ExportWarning::LongInteger),
+                    ..ValueConversion::unchanged(Some(true))
+                }
             }
-            Cell::Number(_) => Conversion::unchanged(Some(true)),
+            Cell::Number(_) => ValueConversion::unchanged(Some(true)),
             Cell::Text(text)
                 if is_non_finite(text) || layout.text_columns.iter().any(|name| name == column) =>
             {
-                Conversion::unchanged(None)
+                ValueConversion::unchanged(None)
             }
-            Cell::Text(text) => Conversion::of_text(text, is_field, layout),
-            _ => Conversion::unchanged(Some(false)),
+            Cell::Text(text) => ValueConversion::of_text(text, is_field, layout),
+            _ => ValueConversion::unchanged(Some(false)),
         }
     }
 
-    fn of_text(text: &str, is_field: bool, layout: &Layout) -> Self {
-        let is_csv = matches!(layout.format, Format::Csv { .. });
+    fn of_text(text: &str, is_field: bool, layout: &TableLayout) -> Self {
+        let is_csv = matches!(layout.format, TableFormat::Csv { .. });
         // Raw CSV has no types, so its reader takes any digits for a number.
         if layout.is_raw && is_csv && text.trim().parse::<f64>().is_ok() {
-            return Conversion::unchanged(Some(true));
+            return ValueConversion::unchanged(Some(true));
         }
         if layout.is_raw && !is_field {
-            return Conversion::unchanged(Some(false));
+            return ValueConversion::unchanged(Some(false));
         }
-        let number = |number: String, finding| Conversion {
+        let number = |number: String, finding| ValueConversion {
             replacement: Some(Cell::Number(number.into())),
             finding,
             is_number: Some(true),
         };
         match NumericText::parse(text) {
             Some(NumericText::Number(value)) if layout.is_for_excel() => {
-                number(value, Some(Finding::ConvertedNumber))
+                number(value, Some(ExportWarning::ConvertedNumber))
             }
             Some(NumericText::Number(_)) if is_csv && !layout.is_raw => {
-                Conversion::noted(Finding::NumberAsText)
+                ValueConversion::noted(ExportWarning::NumberAsText)
             }
             Some(NumericText::Comma(value)) if layout.reads_decimal_commas => number(value, None),
-            Some(NumericText::Comma(_)) => Conversion::noted(Finding::Comma),
+            Some(NumericText::Comma(_)) => ValueConversion::noted(ExportWarning::Comma),
             Some(NumericText::WithUnit) if layout.is_for_excel() => {
-                Conversion::noted(Finding::NumberWithUnit)
+                ValueConversion::noted(ExportWarning::NumberWithUnit)
             }
-            Some(NumericText::Padded) if layout.is_for_excel() => Conversion::noted(Finding::PaddedInteger),
-            _ if layout.is_for_excel() && is_field => Conversion::of_date(text, layout),
-            _ => Conversion::unchanged(Some(false)),
+            Some(NumericText::Padded) if layout.is_for_excel() => {
+                ValueConversion::noted(ExportWarning::PaddedInteger)
+            }
+            _ if layout.is_for_excel() && is_field => ValueConversion::of_date(text, layout),
+            _ => ValueConversion::unchanged(Some(false)),
         }
     }
 
-    fn of_date(text: &str, layout: &Layout) -> Self {
+    fn of_date(text: &str, layout: &TableLayout) -> Self {
         let date = time::parse_local(text, &layout.zone).map(time::format_local);
         let is_year = |digits: &str| digits.len() == 4 && digits.starts_with("20");
         // A year alone is no evidence, because versions such as 2027.1.0 have one too.
@@ -83,16 +88,16 @@ impl Conversion {
             && text.split(|character: char| !character.is_ascii_digit()).any(is_year)
             && spreadsheet::resembles_number_or_date(text);
         if date.is_none() && resembles_date {
-            return Conversion::noted(Finding::DateAsText);
+            return ValueConversion::noted(ExportWarning::DateAsText);
         }
-        Conversion { replacement: date.map(Cell::Date), ..Conversion::unchanged(Some(false)) }
+        ValueConversion { replacement: date.map(Cell::Date), ..ValueConversion::unchanged(Some(false)) }
     }
 
     fn unchanged(is_number: Option<bool>) -> Self {
-        Conversion { replacement: None, finding: None, is_number }
+        ValueConversion { replacement: None, finding: None, is_number }
     }
 
-    fn noted(finding: Finding) -> Self {
-        Conversion { finding: Some(finding), ..Conversion::unchanged(None) }
+    fn noted(finding: ExportWarning) -> Self {
+        ValueConversion { finding: Some(finding), ..ValueConversion::unchanged(None) }
     }
 }

@@ -13,12 +13,12 @@ use std::path::Path;
 const SUFFIXES: [&str; 6] = ["", "-wal", "-shm", "-journal", "-lock", ".login"];
 
 /// A file, or standard output.
-pub(super) struct Destination<'a>(Option<&'a Path>);
+pub(super) struct ExportDestination<'a>(Option<&'a Path>);
 
-impl<'a> Destination<'a> {
+impl<'a> ExportDestination<'a> {
     /// Call this before opening the database, because closing a file releases the process's locks on it.
     pub(super) fn check(path: Option<&'a Path>, database: &Path) -> Result<Self, Failure> {
-        let destination = Destination(path);
+        let destination = ExportDestination(path);
         let metadata = path.map_or_else(|| stdout()?.metadata(), fs::metadata);
         if metadata.is_ok_and(|output| is_part_of(&output, database)) || path.is_some_and(names_a_database) {
             return Err(Failure::usage(format!(
@@ -36,7 +36,7 @@ impl<'a> Destination<'a> {
     }
 }
 
-impl fmt::Display for Destination<'_> {
+impl fmt::Display for ExportDestination<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Some(path) => write!(f, "{}", path.display()),

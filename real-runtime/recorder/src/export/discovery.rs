@@ -13,28 +13,28 @@ const BYTES_MAX: usize = 1 << 20;
 
 /// The priority of a message's fields. The highest rank is evicted first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Rank {
+struct FieldRank {
     /// The number of fields in the message, plus the number of times that its topic has added fields.
     cost: usize,
     sequence: u64,
 }
 
-pub(super) struct Discovery {
+pub(super) struct ColumnDiscovery {
     has_elements: bool,
     /// Each name, with the lowest rank of the messages that have it.
-    names: BTreeMap<String, Rank>,
+    names: BTreeMap<String, FieldRank>,
     bytes: usize,
     /// The last evicted rank. Messages from this rank on are ignored.
-    cutoff: Option<Rank>,
+    cutoff: Option<FieldRank>,
     /// How often each topic has added fields.
     additions: Vec<usize>,
     sequence: u64,
     is_complete: bool,
 }
 
-impl Discovery {
+impl ColumnDiscovery {
     pub(super) fn new(topics: usize, has_elements: bool) -> Self {
-        Discovery {
+        ColumnDiscovery {
             has_elements,
             names: BTreeMap::new(),
             bytes: 0,
@@ -61,7 +61,7 @@ impl Discovery {
         let bytes: usize = names.iter().map(String::len).sum();
         let size = names.len().max(bytes / (BYTES_MAX / FIELDS_MAX));
         self.sequence += 1;
-        let rank = Rank { cost: size + self.additions[topic_index], sequence: self.sequence };
+        let rank = FieldRank { cost: size + self.additions[topic_index], sequence: self.sequence };
         if self.cutoff.is_some_and(|cutoff| rank >= cutoff) {
             return;
         }

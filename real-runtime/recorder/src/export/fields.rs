@@ -13,7 +13,7 @@ use std::ops::Bound;
 
 /// The JSON fields that become columns.
 #[derive(Clone, Debug)]
-pub enum Fields {
+pub enum FieldSelection {
     /// These fields, in this order.
     Named(Vec<String>),
     /// All fields of the exported objects, sorted by name. The messages are read twice.
@@ -29,7 +29,7 @@ pub(super) struct FieldColumns {
 }
 
 /// The fields of one payload.
-pub(super) struct Extracted<'a> {
+pub(super) struct ExtractedFields<'a> {
     /// A cell for each column.
     pub(super) cells: Vec<Cell<'a>>,
     /// The name of a field that has several different values.
@@ -62,7 +62,7 @@ impl FieldColumns {
     }
 
     /// Looks up the columns in each JSON form of a payload.
-    pub(super) fn extract<'a>(&mut self, forms: impl Iterator<Item = &'a str>) -> Extracted<'a> {
+    pub(super) fn extract<'a>(&mut self, forms: impl Iterator<Item = &'a str>) -> ExtractedFields<'a> {
         let mut cells = vec![Cell::Missing; self.names.len()];
         let mut conflict = None;
         for json in forms.filter(|_| !self.names.is_empty()) {
@@ -82,7 +82,7 @@ impl FieldColumns {
                 descends
             });
         }
-        Extracted { cells, conflict }
+        ExtractedFields { cells, conflict }
     }
 }
 
@@ -94,20 +94,20 @@ fn has_name_below(names: &BTreeMap<String, usize>, parent: &str) -> bool {
 
 /// A value within an object or an array.
 #[derive(Clone, Copy)]
-pub(super) struct Child<'a> {
+pub(super) struct JsonChild<'a> {
     pub(super) json: &'a str,
     /// Whether the same key occurs earlier in the object, with another value.
     has_conflict: bool,
 }
 
 /// Calls `visit` with the name and value of each child of `json`, and descends where it returns true.
-pub(super) fn walk<'a>(json: &'a str, visit: &mut dyn FnMut(&str, Child<'a>) -> bool) {
+pub(super) fn walk<'a>(json: &'a str, visit: &mut dyn FnMut(&str, JsonChild<'a>) -> bool) {
     walk_below(json, &mut String::new(), visit);
 }
 
-fn walk_below<'a>(json: &'a str, path: &mut String, visit: &mut dyn FnMut(&str, Child<'a>) -> bool) {
+fn walk_below<'a>(json: &'a str, path: &mut String, visit: &mut dyn FnMut(&str, JsonChild<'a>) -> bool) {
     let prefix_len = path.len();
-    let mut visit_child = |key: &str, child: Child<'a>| {
+    let mut visit_child = |key: &str, child: JsonChild<'a>| {
         path.truncate(prefix_len);
         path.push_str(key);
         if visit(path, child) {
@@ -115,26 +115,26 @@ fn walk_below<'a>(json: &'a str, path: &mut String, visit: &mut dyn FnMut(&str, 
             walk_below(child.json, path, visit);
         }
     };
-    if let Ok(Object(members)) = serde_json::from_str(json) {
+    if let Ok(JsonObject(members)) = serde_json::from_str(json) {
         members.into_iter().for_each(|(key, child)| visit_child(&key, child));
     } else if let Ok(array) = serde_json::from_str::<Vec<&RawValue>>(json) {
         for (index, value) in array.into_iter().enumerate() {
-            visit_child(&index.to_string(), Child { json: value.get(), has_conflict: false });
+            visit_child(&index.to_string(), JsonChild { json: value.get(), has_conflict: false });
         }
     }
 }
 
 /// The members of a JSON object. Unlike a plain map, this notices repeated keys.
 #[derive(Default)]
-struct Object<'a>(BTreeMap<Cow<'a, str>, Child<'a>>);
+struct JsonObject<'a>(BTreeMap<Cow<'a, str>, JsonChild<'a>>);
 
-impl<'a> Deserialize<'a> for Object<'a> {
+impl<'a> Deserialize<'a> for JsonObject<'a> {
     fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(Object::default())
+        deserializer.deserialize_map(JsonObject::default())
     }
 }
 
-impl<'a> Visitor<'a> for Object<'a> {
+impl<'a> Visitor<'a> for JsonObject<'a> {
     type Value = Self;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -145,7 +145,7 @@ impl<'a> Visitor<'a> for Object<'a> {
         while let Some((key, value)) = map.next_entry::<&RawValue, &RawValue>()? {
             // A key with an unpaired surrogate keeps its escapes, like such a value.
             let key = serde_json::from_str(key.get()).map_or(Cow::Borrowed(key.get()), Cow::Owned);
-            let child = self.0.entry(key).or_insert(Child { json: value.get(), has_conflict: false });
+            let child = self.0.entry(key).or_insert(JsonChild { json: value.get(), has_conflict: false });
             child.has_conflict |= child.json != value.get();
             child.json = value.get();
         }

@@ -1,7 +1,7 @@
 //! Counts the values that were repaired or that could mislead, and keeps the first example of each kind.
 
 use super::discovery::FIELDS_MAX;
-use super::scan::{Message, Selection};
+use super::scan::{Message, MessageSelection};
 use super::time;
 use jiff::tz::TimeZone;
 use quorate_common::escape::plain;
@@ -17,7 +17,7 @@ pub(super) const CELL_LEN_MAX: usize = 32_767;
 
 /// The warnings appear in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Finding {
+pub(super) enum ExportWarning {
     Repaired,
     Normalized,
     Binary,
@@ -43,117 +43,119 @@ pub(super) enum Finding {
     ExcessRow,
 }
 
-impl Finding {
+impl ExportWarning {
     /// The problem, and its remedy.
     fn describe(self, count: u64) -> (String, &'static str) {
         const EXACT_BYTES: &str = "payload_base64 has the exact bytes";
         const EXACT_TEXT: &str = "the column payload has the original text";
         let (problem, unit, remedy) = match self {
-            Finding::Repaired => (
+            ExportWarning::Repaired => (
                 "a byte order mark, trailing NUL bytes or Latin-1 text had to be repaired",
                 "payloads",
                 EXACT_BYTES,
             ),
-            Finding::Normalized => {
+            ExportWarning::Normalized => {
                 ("white space, a plus sign or leading zeros were normalized", "payloads", EXACT_BYTES)
             }
-            Finding::Binary => (
+            ExportWarning::Binary => (
                 "the column payload is empty",
                 "rows, because the payload is not UTF-8 or has a control character such as NUL",
                 EXACT_BYTES,
             ),
-            Finding::UnrepairedInRaw => (
+            ExportWarning::UnrepairedInRaw => (
                 "the column payload is empty",
                 "rows, because the payload ends with NUL bytes or has Latin-1 text",
                 "payload_base64 has the exact bytes, and an export without --raw has the text",
             ),
-            Finding::LenientJson => ("invalid JSON was corrected to read the fields", "payloads", EXACT_TEXT),
-            Finding::JsonAsString => (
+            ExportWarning::LenientJson => {
+                ("invalid JSON was corrected to read the fields", "payloads", EXACT_TEXT)
+            }
+            ExportWarning::JsonAsString => (
                 "invalid JSON was written as a string",
                 "payloads",
                 "--all-fields reads its fields if they are unambiguous",
             ),
-            Finding::UnreadableJson => (
+            ExportWarning::UnreadableJson => (
                 "the fields are empty",
                 "rows, because the payload's JSON is incomplete, ambiguous or nested too deeply",
                 "statistics of the fields omit these rows",
             ),
-            Finding::WithoutFields => (
+            ExportWarning::WithoutFields => (
                 "the fields are empty",
                 "rows, because the payload is not a JSON object or array like others of its topic",
                 "statistics of the fields omit these rows",
             ),
-            Finding::ConflictingValues => (
+            ExportWarning::ConflictingValues => (
                 "a JSON field has several values",
                 "payloads",
                 "its column has only one of them, and the column payload has all",
             ),
-            Finding::Array => (
+            ExportWarning::Array => (
                 "the elements of a JSON array or a SenML pack have no columns of their own",
                 "rows",
                 "--expand-arrays adds them",
             ),
-            Finding::RepeatedMeasurement => (
+            ExportWarning::RepeatedMeasurement => (
                 "a SenML name has several records",
                 "payloads",
                 "the first is in the column NAME, and the others are in NAME.1, NAME.2 and so on",
             ),
-            Finding::OmittedFields => {
+            ExportWarning::OmittedFields => {
                 let problem = format!(
                     "there are too many JSON fields for the limit of {FIELDS_MAX} columns, so some have no \
                      column in {count} of the rows"
                 );
                 return (problem, "exclude such topics with --except, or choose fields with --fields");
             }
-            Finding::ConvertedNumber => (
+            ExportWarning::ConvertedNumber => (
                 "text was written as a number",
                 "cells",
                 "if a column has identifiers or versions such as 1.10, name it in --keep-text",
             ),
-            Finding::NumberAsText => (
+            ExportWarning::NumberAsText => (
                 "a number was sent as text and has an apostrophe",
                 "cells",
                 "--excel writes it as a number, and --raw omits the apostrophe",
             ),
-            Finding::Comma => (
+            ExportWarning::Comma => (
                 "digits with a comma stay text",
                 "cells",
                 "if the comma is a decimal separator, add --read-decimal-commas",
             ),
-            Finding::NumberWithUnit => {
+            ExportWarning::NumberWithUnit => {
                 ("a number with a unit stays text", "cells", "a spreadsheet omits text from its statistics")
             }
-            Finding::PaddedInteger => (
+            ExportWarning::PaddedInteger => (
                 "an integer with leading zeros stays text",
                 "cells",
                 "a spreadsheet omits text from its statistics; if a column has identifiers, name it in --keep-text",
             ),
-            Finding::DateAsText => (
+            ExportWarning::DateAsText => (
                 "a date stays text",
                 "cells",
                 "only valid dates in ISO 8601 are converted, such as 2027-01-31T08:00:00",
             ),
-            Finding::MixedPayloads => (
+            ExportWarning::MixedPayloads => (
                 "the payload is not a number",
                 "rows whose topic also has numbers",
                 "statistics of the column payload may omit these rows",
             ),
-            Finding::LongInteger => (
+            ExportWarning::LongInteger => (
                 "an integer has more than 15 digits",
                 "cells",
                 "a spreadsheet rounds it, unless you import its column as text",
             ),
-            Finding::RepeatedTime => (
+            ExportWarning::RepeatedTime => (
                 "the local time is ambiguous",
                 "rows, because the clocks were set back",
                 "--time-zone with an offset such as +01:00 avoids this",
             ),
-            Finding::LongCell => (
+            ExportWarning::LongCell => (
                 "the text exceeds Excel's limit of 32,767 characters",
                 "cells",
                 "Excel cannot load it whole, so exclude its topic with --except",
             ),
-            Finding::ExcessRow => {
+            ExportWarning::ExcessRow => {
                 let problem =
                     format!("a spreadsheet holds at most 1,048,576 rows, and will not load the last {count}");
                 return (problem, "split the export with --since and --until, or select fewer topics");
@@ -164,7 +166,7 @@ impl Finding {
 }
 
 #[derive(Clone)]
-struct Example {
+struct WarningExample {
     arrived_ms: i64,
     topic_index: usize,
     /// The start of the value, which is safe to print.
@@ -172,15 +174,15 @@ struct Example {
 }
 
 #[derive(Clone, Default)]
-struct Tally {
+struct WarningTally {
     count: u64,
-    first: Option<Example>,
+    first: Option<WarningExample>,
 }
 
-impl Tally {
+impl WarningTally {
     fn add(&mut self, message: &Message<'_>, value: &[u8]) {
         self.count += 1;
-        self.first.get_or_insert_with(|| Example {
+        self.first.get_or_insert_with(|| WarningExample {
             arrived_ms: message.arrived_ms,
             topic_index: message.topic_index,
             value: excerpt(value).into(),
@@ -190,12 +192,12 @@ impl Tally {
 
 /// The values of a column or a topic. Unexpected values matter only if there are also expected ones.
 #[derive(Clone, Default)]
-pub(super) struct Series {
+pub(super) struct ValueSeries {
     has_expected: bool,
-    unexpected: Tally,
+    unexpected: WarningTally,
 }
 
-impl Series {
+impl ValueSeries {
     pub(super) fn add(&mut self, is_expected: bool, message: &Message<'_>, value: &[u8]) {
         if is_expected {
             self.has_expected = true;
@@ -204,39 +206,45 @@ impl Series {
         }
     }
 
-    fn exceptions(&self) -> Option<&Tally> {
+    fn exceptions(&self) -> Option<&WarningTally> {
         (self.has_expected && self.unexpected.count > 0).then_some(&self.unexpected)
     }
 }
 
-pub(super) struct Findings {
-    tallies: BTreeMap<Finding, Tally>,
+pub(super) struct ExportWarnings {
+    tallies: BTreeMap<ExportWarning, WarningTally>,
     /// The columns in which each finding occurs.
-    columns: BTreeMap<Finding, BTreeSet<String>>,
+    columns: BTreeMap<ExportWarning, BTreeSet<String>>,
     /// For each field, whether its values are numbers.
-    pub(super) numeric_fields: Vec<Series>,
+    pub(super) numeric_fields: Vec<ValueSeries>,
     /// For each topic, whether its payloads are numbers.
-    pub(super) numeric_payloads: Vec<Series>,
+    pub(super) numeric_payloads: Vec<ValueSeries>,
     /// For each topic, whether its payloads are JSON objects or arrays.
-    pub(super) json_payloads: Vec<Series>,
+    pub(super) json_payloads: Vec<ValueSeries>,
 }
 
-impl Findings {
+impl ExportWarnings {
     pub(super) fn new(topics: usize, fields: usize) -> Self {
-        Findings {
+        ExportWarnings {
             tallies: BTreeMap::new(),
             columns: BTreeMap::new(),
-            numeric_fields: vec![Series::default(); fields],
-            numeric_payloads: vec![Series::default(); topics],
-            json_payloads: vec![Series::default(); topics],
+            numeric_fields: vec![ValueSeries::default(); fields],
+            numeric_payloads: vec![ValueSeries::default(); topics],
+            json_payloads: vec![ValueSeries::default(); topics],
         }
     }
 
-    pub(super) fn add(&mut self, finding: Finding, message: &Message<'_>, value: &[u8]) {
+    pub(super) fn add(&mut self, finding: ExportWarning, message: &Message<'_>, value: &[u8]) {
         self.tallies.entry(finding).or_default().add(message, value);
     }
 
-    pub(super) fn add_cell(&mut self, finding: Finding, message: &Message<'_>, column: &str, value: &str) {
+    pub(super) fn add_cell(
+        &mut self,
+        finding: ExportWarning,
+        message: &Message<'_>,
+        column: &str,
+        value: &str,
+    ) {
         self.add(finding, message, value.as_bytes());
         let columns = self.columns.entry(finding).or_default();
         if !columns.contains(column) {
@@ -244,21 +252,26 @@ impl Findings {
         }
     }
 
-    pub(super) fn warnings(&self, fields: &[String], selection: &Selection, zone: &TimeZone) -> Vec<String> {
-        let Findings { tallies, columns, numeric_fields, numeric_payloads, json_payloads } = self;
+    pub(super) fn warnings(
+        &self,
+        fields: &[String],
+        selection: &MessageSelection,
+        zone: &TimeZone,
+    ) -> Vec<String> {
+        let ExportWarnings { tallies, columns, numeric_fields, numeric_payloads, json_payloads } = self;
         let mut tallies = tallies.clone();
         for (finding, topics) in
-            [(Finding::MixedPayloads, numeric_payloads), (Finding::WithoutFields, json_payloads)]
+            [(ExportWarning::MixedPayloads, numeric_payloads), (ExportWarning::WithoutFields, json_payloads)]
         {
-            for tally in topics.iter().filter_map(Series::exceptions) {
+            for tally in topics.iter().filter_map(ValueSeries::exceptions) {
                 let total = tallies.entry(finding).or_default();
                 total.count += tally.count;
                 total.first =
                     total.first.take().into_iter().chain(tally.first.clone()).min_by_key(|it| it.arrived_ms);
             }
         }
-        let example = |tally: &Tally| {
-            let Example { arrived_ms, topic_index, value } =
+        let example = |tally: &WarningTally| {
+            let WarningExample { arrived_ms, topic_index, value } =
                 tally.first.as_ref().expect("the count is positive");
             let (topic, time) = (&selection.topics[*topic_index].name, time::describe(*arrived_ms, zone));
             format!("first `{value}` on the topic {topic:?} at {time}")

@@ -32,9 +32,13 @@ fn parse_container(text: &str) -> Option<String> {
     if !text.starts_with(['{', '[']) {
         return None;
     }
-    let mut parser =
-        Parser { rest: text, json: String::new(), has_decimal_comma: false, has_adjacent_numbers: false };
-    parser.value(0, Context::Element)?;
+    let mut parser = LenientJsonParser {
+        rest: text,
+        json: String::new(),
+        has_decimal_comma: false,
+        has_adjacent_numbers: false,
+    };
+    parser.value(0, ParseContext::Element)?;
     // If the sender writes decimal commas, `[1,5]` may be one number or two.
     let is_ambiguous = parser.has_decimal_comma && parser.has_adjacent_numbers;
     let is_valid = parser.rest.is_empty() && matches!(Cell::from_payload(&parser.json), Cell::Json(_));
@@ -42,12 +46,12 @@ fn parse_container(text: &str) -> Option<String> {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Context {
+enum ParseContext {
     Element,
     Member { has_quoted_key: bool },
 }
 
-struct Parser<'a> {
+struct LenientJsonParser<'a> {
     rest: &'a str,
     json: String,
     has_decimal_comma: bool,
@@ -55,12 +59,12 @@ struct Parser<'a> {
     has_adjacent_numbers: bool,
 }
 
-impl<'a> Parser<'a> {
-    fn value(&mut self, depth: usize, context: Context) -> Option<()> {
+impl<'a> LenientJsonParser<'a> {
+    fn value(&mut self, depth: usize, context: ParseContext) -> Option<()> {
         if self.eat('{') {
             self.container(depth, ['{', '}'], Self::member)
         } else if self.eat('[') {
-            self.container(depth, ['[', ']'], |parser, depth| parser.value(depth, Context::Element))
+            self.container(depth, ['[', ']'], |parser, depth| parser.value(depth, ParseContext::Element))
         } else if self.rest.starts_with(['"', '\'']) {
             self.string()
         } else {
@@ -105,7 +109,7 @@ impl<'a> Parser<'a> {
         }
         self.eat(':').then_some(())?;
         self.json.push(':');
-        self.value(depth, Context::Member { has_quoted_key })
+        self.value(depth, ParseContext::Member { has_quoted_key })
     }
 
     /// Copies a string. Its escapes are validated with the result.
@@ -129,10 +133,10 @@ impl<'a> Parser<'a> {
         Some(())
     }
 
-    fn unquoted_value(&mut self, context: Context) -> Option<()> {
+    fn unquoted_value(&mut self, context: ParseContext) -> Option<()> {
         let word = self.take_while(|character| !character.is_whitespace() && !",{}[]\"'".contains(character));
         let json = match context {
-            Context::Element => {
+            ParseContext::Element => {
                 let precedes_digit = self.rest.strip_prefix(',').is_some_and(starts_with_digit);
                 self.has_adjacent_numbers |= precedes_digit && cell::lenient_number(word).is_some();
                 // The second element of `[21,05]` is more likely a fraction.
@@ -142,8 +146,8 @@ impl<'a> Parser<'a> {
                 scalar(word)?
             }
             // In `{a:1;b:2}`, the colon belongs to another member.
-            Context::Member { has_quoted_key: false } if word.contains(':') => return None,
-            Context::Member { .. } => {
+            ParseContext::Member { has_quoted_key: false } if word.contains(':') => return None,
+            ParseContext::Member { .. } => {
                 self.decimal_comma(word).or_else(|| scalar(word)).unwrap_or_else(|| cell::quote(word))
             }
         };

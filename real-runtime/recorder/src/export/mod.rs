@@ -34,26 +34,26 @@ mod tests;
 mod time;
 mod warnings;
 
-pub use fields::Fields;
+pub use fields::FieldSelection;
 pub use plot::plot;
-pub use request::Request;
+pub use request::ExportRequest;
 pub use sample::create_sample;
-pub use table::{Format, Layout};
+pub use table::{TableFormat, TableLayout};
 pub use time::{
     TimeRange, ambiguous_age_warning, describe_utc, parse_zone, portable_zone, resolve_local_day,
 };
 pub use warnings::describe_gap;
 
 use crate::archive::Row;
-use destination::Destination;
-use discovery::Discovery;
+use destination::ExportDestination;
+use discovery::ColumnDiscovery;
 use error::ExportError;
 use fields::FieldColumns;
-use payload::Decoder;
+use payload::PayloadDecoder;
 use quorate_common::error::Failure;
-use reader::Reader;
+use reader::DbReader;
 use row::RowBuilder;
-use scan::Selection;
+use scan::MessageSelection;
 use std::io::{self, Write};
 use std::path::Path;
 use table::TableWriter;
@@ -62,10 +62,10 @@ use table::TableWriter;
 ///
 /// # Errors
 /// If the database cannot be read, or the output cannot be written. A closed pipe is not an error.
-pub fn run(request: &Request, output: Option<&Path>) -> Result<Vec<String>, Failure> {
-    let destination = Destination::check(output, &request.database)?;
+pub fn run(request: &ExportRequest, output: Option<&Path>) -> Result<Vec<String>, Failure> {
+    let destination = ExportDestination::check(output, &request.database)?;
     // An existing output file is replaced only after the database has proved readable.
-    let result = Export::prepare(request).and_then(|mut export| {
+    let result = PreparedExport::prepare(request).and_then(|mut export| {
         let (mut output, is_terminal) = destination.open().map_err(ExportError::Create)?;
         let mut warnings = export.write(&mut output, is_terminal)?;
         warnings.extend(warnings::staged(&export.reader)?);
@@ -82,13 +82,13 @@ pub fn run(request: &Request, output: Option<&Path>) -> Result<Vec<String>, Fail
 /// # Errors
 /// If the file cannot be read, or the output cannot be written.
 pub fn run_in_node(
-    request: &Request,
+    request: &ExportRequest,
     is_visible: &dyn Fn(&str) -> bool,
     output: &mut dyn Write,
     is_terminal: bool,
 ) -> Result<Vec<String>, Failure> {
-    let export =
-        Reader::open_own(&request.database).and_then(|it| Export::with_reader(request, it, is_visible));
+    let export = DbReader::open_own(&request.database)
+        .and_then(|it| PreparedExport::with_reader(request, it, is_visible));
     let result = export.and_then(|mut export| export.write(output, is_terminal));
     result.map_err(ExportError::into_node_failure)
 }
@@ -99,12 +99,17 @@ pub fn run_in_node(
 /// # Errors
 /// If the file cannot be read.
 pub fn selection_warnings(
-    request: &Request,
+    request: &ExportRequest,
     is_visible: &dyn Fn(&str) -> bool,
 ) -> Result<Vec<String>, Failure> {
-    let warnings = Reader::open_own(&request.database).and_then(|reader| {
-        let selection =
-            Selection::find(&reader, &request.filters, &request.exceptions, request.range, is_visible)?;
+    let warnings = DbReader::open_own(&request.database).and_then(|reader| {
+        let selection = MessageSelection::find(
+            &reader,
+            &request.filters,
+            &request.exceptions,
+            request.range,
+            is_visible,
+        )?;
         warnings::of_selection(&reader, &selection, &request.layout.zone)
     });
     warnings.map_err(ExportError::into_node_failure)
@@ -115,12 +120,12 @@ pub fn selection_warnings(
 /// # Errors
 /// In that case.
 pub fn check_output(output: Option<&Path>) -> Result<(), Failure> {
-    Destination::check(output, Path::new("")).map(drop)
+    ExportDestination::check(output, Path::new("")).map(drop)
 }
 
 /// Whether the file at `path` is an archive, or else a recorder's database.
 pub(crate) fn is_archive(path: &Path) -> Result<bool, Failure> {
-    Reader::open(path).map(|reader| reader.is_archive).map_err(|error| error.into_import_failure(path))
+    DbReader::open(path).map(|reader| reader.is_archive).map_err(|error| error.into_import_failure(path))
 }
 
 /// Passes all messages of a recorder's database to `visit`, topic by topic and without their `id`. Returns warnings.
@@ -129,8 +134,8 @@ pub(crate) fn scan_file(
     visit: &mut dyn FnMut(Row) -> Result<(), Failure>,
 ) -> Result<Vec<String>, Failure> {
     let mut scan = || {
-        let (reader, range) = (Reader::open(path)?, TimeRange { since_ms: i64::MIN, until_ms: i64::MAX });
-        let selection = Selection::find(&reader, &[], &[], range, &|_| true)?;
+        let (reader, range) = (DbReader::open(path)?, TimeRange { since_ms: i64::MIN, until_ms: i64::MAX });
+        let selection = MessageSelection::find(&reader, &[], &[], range, &|_| true)?;
         for (index, topic) in selection.topics.iter().enumerate() {
             let topic = bytestring::ByteString::from(&*topic.name);
             selection.scan_topics(&reader, index..index + 1, &mut |message| {
@@ -147,31 +152,37 @@ pub(crate) fn scan_file(
 }
 
 /// An export whose topics and columns are known.
-struct Export<'a> {
-    request: &'a Request,
-    reader: Reader,
-    selection: Selection,
+struct PreparedExport<'a> {
+    request: &'a ExportRequest,
+    reader: DbReader,
+    selection: MessageSelection,
     rows: RowBuilder<'a>,
 }
 
-impl<'a> Export<'a> {
-    fn prepare(request: &'a Request) -> Result<Self, ExportError> {
-        Self::with_reader(request, Reader::open(&request.database)?, &|_| true)
+impl<'a> PreparedExport<'a> {
+    fn prepare(request: &'a ExportRequest) -> Result<Self, ExportError> {
+        Self::with_reader(request, DbReader::open(&request.database)?, &|_| true)
     }
 
     fn with_reader(
-        request: &'a Request,
-        reader: Reader,
+        request: &'a ExportRequest,
+        reader: DbReader,
         is_visible: &dyn Fn(&str) -> bool,
     ) -> Result<Self, ExportError> {
-        let selection =
-            Selection::find(&reader, &request.filters, &request.exceptions, request.range, is_visible)?;
+        let selection = MessageSelection::find(
+            &reader,
+            &request.filters,
+            &request.exceptions,
+            request.range,
+            is_visible,
+        )?;
         let topics = selection.topics.len();
         let (has_omitted_fields, columns) = match &request.fields {
-            Fields::Named(names) => (false, FieldColumns::named(names)),
-            Fields::All | Fields::AllWithElements => {
-                let mut discovery = Discovery::new(topics, matches!(request.fields, Fields::AllWithElements));
-                let mut decoder = Decoder::new(&reader, &selection);
+            FieldSelection::Named(names) => (false, FieldColumns::named(names)),
+            FieldSelection::All | FieldSelection::AllWithElements => {
+                let mut discovery =
+                    ColumnDiscovery::new(topics, matches!(request.fields, FieldSelection::AllWithElements));
+                let mut decoder = PayloadDecoder::new(&reader, &selection);
                 selection.scan(&reader, &mut |message| {
                     if let Some(json) = payload::json(&decoder.decode(message)?.cell()) {
                         discovery.add(message.topic_index, &json);
@@ -182,14 +193,14 @@ impl<'a> Export<'a> {
             }
         };
         let rows = RowBuilder::new(&request.layout, &request.fields, columns, has_omitted_fields, topics);
-        Ok(Export { request, reader, selection, rows })
+        Ok(PreparedExport { request, reader, selection, rows })
     }
 
     fn write(&mut self, output: &mut dyn Write, is_terminal: bool) -> Result<Vec<String>, ExportError> {
-        let Export { request, reader, selection, rows } = self;
+        let PreparedExport { request, reader, selection, rows } = self;
         let zone = &request.layout.zone;
         let mut table = TableWriter::start(output, &request.layout, rows.columns.names(), is_terminal)?;
-        let mut decoder = Decoder::new(reader, selection);
+        let mut decoder = PayloadDecoder::new(reader, selection);
         let outcome = selection
             .scan(reader, &mut |message| rows.write(message, &decoder.decode(message)?, &mut table))?;
         table.finish()?;

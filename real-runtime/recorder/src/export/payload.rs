@@ -14,20 +14,20 @@
 use super::cell::{Cell, is_control};
 use super::error::ExportError;
 use super::lenient_json;
-use super::reader::Reader;
-use super::scan::{Message, Selection};
+use super::reader::DbReader;
+use super::scan::{Message, MessageSelection};
 use std::borrow::Cow;
 
 const BYTE_ORDER_MARK: &str = "\u{feff}";
 
-pub(super) struct Payload<'a> {
+pub(super) struct DecodedPayload<'a> {
     /// The exact text, unless the payload is binary.
     pub(super) text: Option<&'a str>,
     /// The text without a byte order mark or trailing NUL bytes, and with Latin-1 characters converted.
     pub(super) repaired: Option<String>,
 }
 
-impl Payload<'_> {
+impl DecodedPayload<'_> {
     pub(super) fn cell(&self) -> Cell<'_> {
         self.repaired.as_deref().or(self.text).map_or(Cell::Missing, Cell::from_payload)
     }
@@ -52,19 +52,19 @@ pub(super) fn resembles_json(payload: &[u8]) -> bool {
         || text.starts_with('[') && (text.contains(',') || has_only_numbers)
 }
 
-pub(super) struct Decoder<'a> {
-    reader: &'a Reader,
-    selection: &'a Selection,
+pub(super) struct PayloadDecoder<'a> {
+    reader: &'a DbReader,
+    selection: &'a MessageSelection,
     /// Whether each topic carries C strings. A topic is examined when a payload first resembles one.
     has_c_strings: Vec<Option<bool>>,
 }
 
-impl<'a> Decoder<'a> {
-    pub(super) fn new(reader: &'a Reader, selection: &'a Selection) -> Self {
-        Decoder { reader, selection, has_c_strings: vec![None; selection.topics.len()] }
+impl<'a> PayloadDecoder<'a> {
+    pub(super) fn new(reader: &'a DbReader, selection: &'a MessageSelection) -> Self {
+        PayloadDecoder { reader, selection, has_c_strings: vec![None; selection.topics.len()] }
     }
 
-    pub(super) fn decode<'m>(&mut self, message: &'m Message<'_>) -> Result<Payload<'m>, ExportError> {
+    pub(super) fn decode<'m>(&mut self, message: &'m Message<'_>) -> Result<DecodedPayload<'m>, ExportError> {
         let text = as_text(&message.payload);
         let repaired = match text {
             Some(text) => text.strip_prefix(BYTE_ORDER_MARK).map(str::to_owned),
@@ -75,7 +75,7 @@ impl<'a> Decoder<'a> {
                 (repaired, _) => repaired,
             },
         };
-        Ok(Payload { text, repaired })
+        Ok(DecodedPayload { text, repaired })
     }
 
     /// Whether more payloads of a topic look like C strings than like binary readings.

@@ -4,7 +4,7 @@ use super::cell::Cell;
 use super::fields::{FieldColumns, walk};
 use super::time::TimeRange;
 use super::{payload, senml};
-use crate::archive::{ArchiveError, View};
+use crate::archive::{ArchiveError, ArchiveReader};
 use quorate_common::admin_types::archive::{Plot, PlotPoint, PlotQuery};
 use rusqlite::OptionalExtension as _;
 use std::borrow::Cow;
@@ -24,7 +24,7 @@ const UNIT_CHARS_MAX: usize = 12;
 /// # Errors
 /// If the file is unreadable or damaged.
 pub fn plot(
-    view: &View,
+    view: &ArchiveReader,
     query: &PlotQuery,
     range: TimeRange,
     is_wanted: &dyn Fn() -> bool,

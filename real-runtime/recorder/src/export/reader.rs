@@ -9,7 +9,7 @@
 
 use super::error::ExportError;
 use crate::database::check_has_log;
-use crate::database::schema::{self, Content, SchemaError};
+use crate::database::schema::{self, DatabaseContent, SchemaError};
 use crate::sqlite_files::with_suffix;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use rusqlite::config::DbConfig;
@@ -33,26 +33,26 @@ type FileState = (u64, SystemTime);
 
 /// The files of a database that no program has open in WAL mode.
 #[derive(PartialEq, Eq)]
-struct IdleState {
+struct ClosedDatabaseState {
     database: FileState,
     /// The WAL, unless it is missing or empty.
     wal: Option<FileState>,
 }
 
-pub(super) struct Reader {
+pub(super) struct DbReader {
     path: PathBuf,
     inode: u64,
-    access: RefCell<Access>,
+    access: RefCell<ReadAccess>,
     pub(super) is_archive: bool,
 }
 
-struct Access {
+struct ReadAccess {
     connection: Connection,
     /// Set if the connection takes no locks.
-    idle_state: Option<IdleState>,
+    idle_state: Option<ClosedDatabaseState>,
 }
 
-impl Reader {
+impl DbReader {
     /// Opens the database, and checks its schema.
     pub(super) fn open(path: &Path) -> Result<Self, ExportError> {
         let path = fs::canonicalize(path).map_err(ExportError::Open)?;
@@ -60,8 +60,13 @@ impl Reader {
         if !metadata.is_file() {
             return Err(ExportError::Open(io::Error::other("it is not a regular file")));
         }
-        Reader { access: Access::connect(&path)?.into(), inode: metadata.ino(), path, is_archive: false }
-            .identify()
+        DbReader {
+            access: ReadAccess::connect(&path)?.into(),
+            inode: metadata.ino(),
+            path,
+            is_archive: false,
+        }
+        .identify()
     }
 
     /// Opens a file that this process is writing. Only SQLite may open that, because closing any descriptor would
@@ -69,15 +74,15 @@ impl Reader {
     pub(super) fn open_own(path: &Path) -> Result<Self, ExportError> {
         let inode = fs::metadata(path).map_err(ExportError::Open)?.ino();
         let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-        let access = Access { connection: Connection::open_with_flags(path, flags)?, idle_state: None };
-        Reader { access: access.into(), inode, path: path.to_owned(), is_archive: false }.identify()
+        let access = ReadAccess { connection: Connection::open_with_flags(path, flags)?, idle_state: None };
+        DbReader { access: access.into(), inode, path: path.to_owned(), is_archive: false }.identify()
     }
 
     fn identify(self) -> Result<Self, ExportError> {
         match self.read(|connection| Ok(schema::check(connection)))? {
-            Ok(Content::Empty) => Err(ExportError::Empty),
-            Ok(Content::Current) => Ok(self),
-            Err(SchemaError::Archive) => Ok(Reader { is_archive: true, ..self }),
+            Ok(DatabaseContent::Empty) => Err(ExportError::Empty),
+            Ok(DatabaseContent::Current) => Ok(self),
+            Err(SchemaError::Archive) => Ok(DbReader { is_archive: true, ..self }),
             Err(error) => Err(ExportError::Database(error)),
         }
     }
@@ -109,12 +114,12 @@ impl Reader {
             {
                 return Ok(result?);
             }
-            *access = Access::connect(&self.path)?;
+            *access = ReadAccess::connect(&self.path)?;
         }
     }
 }
 
-impl Access {
+impl ReadAccess {
     fn connect(path: &Path) -> Result<Self, ExportError> {
         // This also reports why the file cannot be opened, which SQLite does not.
         let has_rollback_journal = has_rollback_journal(path).map_err(ExportError::Open)?;
@@ -137,7 +142,7 @@ impl Access {
             connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
             connection.execute_batch("PRAGMA locking_mode = EXCLUSIVE")?;
         }
-        Ok(Access { connection, idle_state })
+        Ok(ReadAccess { connection, idle_state })
     }
 }
 
@@ -147,7 +152,7 @@ fn has_rollback_journal(path: &Path) -> io::Result<bool> {
     Ok(version == [READ_VERSION_ROLLBACK])
 }
 
-fn idle_state(path: &Path) -> io::Result<Option<IdleState>> {
+fn idle_state(path: &Path) -> io::Result<Option<ClosedDatabaseState>> {
     let state = |metadata: Metadata| metadata.modified().map(|time| (metadata.len(), time));
     // The order matters: a writer changes the database before it removes its journal.
     let wal = match fs::metadata(with_suffix(path, "-wal")) {
@@ -157,5 +162,8 @@ fn idle_state(path: &Path) -> io::Result<Option<IdleState>> {
     if wal.is_some() && with_suffix(path, "-shm").exists() || with_suffix(path, "-journal").exists() {
         return Ok(None);
     }
-    Ok(Some(IdleState { database: state(fs::metadata(path)?)?, wal: wal.filter(|(len, _)| *len > 0) }))
+    Ok(Some(ClosedDatabaseState {
+        database: state(fs::metadata(path)?)?,
+        wal: wal.filter(|(len, _)| *len > 0),
+    }))
 }

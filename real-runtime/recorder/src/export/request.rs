@@ -1,7 +1,7 @@
 //! The validated options of an export, from the command line or from a URL.
 
-use super::fields::Fields;
-use super::table::{Format, Layout};
+use super::fields::FieldSelection;
+use super::table::{TableFormat, TableLayout};
 use super::time::{TimeRange, parse_zone};
 use broker_core::{TopicFilter, TopicName};
 use quorate_common::admin_types::archive::{ExportFormat, ExportQuery};
@@ -11,7 +11,7 @@ use std::time::SystemTime;
 
 /// The messages to export, and their presentation.
 #[derive(Clone, Debug)]
-pub struct Request {
+pub struct ExportRequest {
     /// The recorder's database, or an archive's file.
     pub database: PathBuf,
     /// A topic must match one of these filters. An empty list selects every topic.
@@ -21,12 +21,12 @@ pub struct Request {
     /// The arrival times to export.
     pub range: TimeRange,
     /// The JSON fields that become columns.
-    pub fields: Fields,
+    pub fields: FieldSelection,
     /// The presentation of the rows.
-    pub layout: Layout,
+    pub layout: TableLayout,
 }
 
-impl Request {
+impl ExportRequest {
     /// Validates `query`. Its ages count back from `now`.
     ///
     /// # Errors
@@ -37,20 +37,20 @@ impl Request {
         let names =
             |lists: &[String]| lists.iter().flat_map(|list| list.split(',')).map(str::to_owned).collect();
         let fields = match (query.expand_arrays, query.all_fields) {
-            (false, false) => Fields::Named(names(&query.fields)),
+            (false, false) => FieldSelection::Named(names(&query.fields)),
             _ if !query.fields.is_empty() => {
                 return Err(Failure::usage("name some fields, or ask for all of them"));
             }
-            (true, _) => Fields::AllWithElements,
-            (false, true) => Fields::All,
+            (true, _) => FieldSelection::AllWithElements,
+            (false, true) => FieldSelection::All,
         };
-        Ok(Request {
+        Ok(ExportRequest {
             database,
             filters: parse_filters(&selection.filter)?,
             exceptions: parse_filters(&selection.except)?,
             range: TimeRange::parse(selection.since.as_deref(), selection.until.as_deref(), &zone, now)?,
             fields,
-            layout: Layout {
+            layout: TableLayout {
                 format: format(query)?,
                 zone,
                 has_properties: query.properties,
@@ -76,17 +76,19 @@ fn parse_filters(texts: &[String]) -> Result<Vec<TopicFilter>, Failure> {
         .collect()
 }
 
-fn format(query: &ExportQuery) -> Result<Format, Failure> {
+fn format(query: &ExportQuery) -> Result<TableFormat, Failure> {
     let is_for_spreadsheet = query.excel || query.semicolon;
     match query.format {
         _ if is_for_spreadsheet && query.raw => {
             Err(Failure::usage("--raw is unsafe in a spreadsheet; omit it"))
         }
-        ExportFormat::Csv => Ok(Format::Csv { is_for_excel: query.excel, has_semicolons: query.semicolon }),
+        ExportFormat::Csv => {
+            Ok(TableFormat::Csv { is_for_excel: query.excel, has_semicolons: query.semicolon })
+        }
         _ if is_for_spreadsheet => {
             Err(Failure::usage("--excel and --semicolon apply only to CSV; omit them for JSON"))
         }
-        ExportFormat::Json => Ok(Format::JsonArray),
-        ExportFormat::Jsonl => Ok(Format::JsonLines),
+        ExportFormat::Json => Ok(TableFormat::JsonArray),
+        ExportFormat::Jsonl => Ok(TableFormat::JsonLines),
     }
 }

@@ -1,56 +1,57 @@
 //! Turns each message into the cells of a row, and notes every value that could mislead.
 
 use super::cell::Cell;
-use super::conversion::Conversion;
+use super::conversion::ValueConversion;
 use super::error::ExportError;
-use super::fields::{Extracted, FieldColumns, Fields};
-use super::findings::{CELL_LEN_MAX, Finding, Findings, SHEET_ROWS_MAX};
-use super::payload::{self, Payload};
+use super::fields::{ExtractedFields, FieldColumns, FieldSelection};
+use super::findings::{CELL_LEN_MAX, ExportWarning, ExportWarnings, SHEET_ROWS_MAX};
+use super::payload::{self, DecodedPayload};
 use super::scan::Message;
-use super::table::{Format, Layout, TableWriter};
+use super::table::{TableFormat, TableLayout, TableWriter};
 use super::{discovery, senml, time};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use std::borrow::Cow;
 
 pub(super) struct RowBuilder<'a> {
-    layout: &'a Layout,
-    fields: &'a Fields,
+    layout: &'a TableLayout,
+    fields: &'a FieldSelection,
     pub(super) columns: FieldColumns,
     /// Whether the discovery has found more fields than there are columns.
     has_omitted_fields: bool,
-    pub(super) findings: Findings,
+    pub(super) findings: ExportWarnings,
     /// The rows so far, including the header.
     pub(super) rows: u64,
 }
 
 impl<'a> RowBuilder<'a> {
     pub(super) fn new(
-        layout: &'a Layout,
-        fields: &'a Fields,
+        layout: &'a TableLayout,
+        fields: &'a FieldSelection,
         columns: FieldColumns,
         has_omitted_fields: bool,
         topics: usize,
     ) -> Self {
-        let findings = Findings::new(topics, columns.names().len());
+        let findings = ExportWarnings::new(topics, columns.names().len());
         RowBuilder { layout, fields, columns, has_omitted_fields, findings, rows: 1 }
     }
 
     pub(super) fn write(
         &mut self,
         message: &Message<'_>,
-        payload: &Payload<'_>,
+        payload: &DecodedPayload<'_>,
         table: &mut TableWriter<'_>,
     ) -> Result<(), ExportError> {
         let cell = payload.cell();
-        let has_fields = !matches!(self.fields, Fields::Named(names) if names.is_empty());
+        let has_fields = !matches!(self.fields, FieldSelection::Named(names) if names.is_empty());
         let json = if has_fields { self.read_json(message, &cell) } else { None };
-        let pack = json.as_deref().filter(|_| !matches!(self.fields, Fields::All)).and_then(senml::resolve);
-        let Extracted { cells, conflict } =
+        let pack =
+            json.as_deref().filter(|_| !matches!(self.fields, FieldSelection::All)).and_then(senml::resolve);
+        let ExtractedFields { cells, conflict } =
             self.columns.extract(json.as_deref().into_iter().chain(pack.as_ref().map(|pack| &*pack.json)));
         if let Some(name) = conflict {
             self.findings.add_cell(
-                Finding::ConflictingValues,
+                ExportWarning::ConflictingValues,
                 message,
                 &name,
                 json.as_deref().unwrap_or_default(),
@@ -59,12 +60,12 @@ impl<'a> RowBuilder<'a> {
         if let Some(json) = &json {
             self.check_columns(message, json, &cells, pack.as_ref());
         }
-        let is_typed_json = !self.layout.is_raw && !matches!(self.layout.format, Format::Csv { .. });
+        let is_typed_json = !self.layout.is_raw && !matches!(self.layout.format, TableFormat::Csv { .. });
         if is_typed_json
             && !has_fields
             && matches!(&cell, Cell::Text(text) if payload::resembles_json(text.as_bytes()))
         {
-            self.findings.add(Finding::JsonAsString, message, &message.payload);
+            self.findings.add(ExportWarning::JsonAsString, message, &message.payload);
         }
 
         let mut row = vec![self.time(message)?, Cell::Text(message.topic.into())];
@@ -79,14 +80,14 @@ impl<'a> RowBuilder<'a> {
         }
         self.rows += 1;
         if self.layout.is_for_spreadsheet() && self.rows > SHEET_ROWS_MAX {
-            self.findings.add(Finding::ExcessRow, message, &message.payload);
+            self.findings.add(ExportWarning::ExcessRow, message, &message.payload);
         }
         let mut check_length = |text: &str| {
             if self.layout.is_for_spreadsheet()
                 && text.len() > CELL_LEN_MAX
                 && text.encode_utf16().count() > CELL_LEN_MAX
             {
-                self.findings.add(Finding::LongCell, message, text.as_bytes());
+                self.findings.add(ExportWarning::LongCell, message, text.as_bytes());
             }
         };
         table.write_row(&row, &mut check_length).map_err(ExportError::Write)
@@ -100,7 +101,7 @@ impl<'a> RowBuilder<'a> {
         let local = time::to_local(ms, zone).ok_or(ExportError::InvalidTime(ms))?;
         let date = time::format_local(local);
         if zone.to_ambiguous_timestamp(local).is_ambiguous() {
-            self.findings.add(Finding::RepeatedTime, message, date.as_bytes());
+            self.findings.add(ExportWarning::RepeatedTime, message, date.as_bytes());
         }
         Ok(Cell::Date(date))
     }
@@ -109,10 +110,10 @@ impl<'a> RowBuilder<'a> {
         let json = payload::json(cell);
         let bytes = cell.text().map_or(&*message.payload, str::as_bytes);
         if matches!(json, Some(Cow::Owned(_))) {
-            self.findings.add(Finding::LenientJson, message, bytes);
+            self.findings.add(ExportWarning::LenientJson, message, bytes);
         }
         if json.is_none() && payload::resembles_json(bytes) {
-            self.findings.add(Finding::UnreadableJson, message, bytes);
+            self.findings.add(ExportWarning::UnreadableJson, message, bytes);
         } else if !bytes.is_empty() {
             self.findings.json_payloads[message.topic_index].add(json.is_some(), message, bytes);
         }
@@ -125,27 +126,27 @@ impl<'a> RowBuilder<'a> {
         message: &Message<'_>,
         json: &str,
         cells: &[Cell<'_>],
-        pack: Option<&senml::Pack>,
+        pack: Option<&senml::SenmlPack>,
     ) {
-        let has_elements = matches!(self.fields, Fields::AllWithElements);
+        let has_elements = matches!(self.fields, FieldSelection::AllWithElements);
         if self.has_omitted_fields {
             let names = discovery::field_names(json, has_elements);
             if !names.is_some_and(|names| names.iter().all(|name| self.columns.contains(name))) {
-                self.findings.add(Finding::OmittedFields, message, json.as_bytes());
+                self.findings.add(ExportWarning::OmittedFields, message, json.as_bytes());
             }
         }
-        if matches!(self.fields, Fields::All) {
+        if matches!(self.fields, FieldSelection::All) {
             let values = cells.iter().filter(|cell| matches!(cell, Cell::Json(_))).filter_map(Cell::text);
             let is_filled_array =
                 |json: &&str| json.strip_prefix('[').is_some_and(|rest| rest.trim_start() != "]");
             if let Some(array) = [json].into_iter().chain(values).find(is_filled_array) {
-                self.findings.add(Finding::Array, message, array.as_bytes());
+                self.findings.add(ExportWarning::Array, message, array.as_bytes());
             }
         }
         let repeated =
             pack.and_then(|pack| pack.repeated_names.iter().find(|name| self.columns.contains(name)));
         if let Some(name) = repeated {
-            self.findings.add(Finding::RepeatedMeasurement, message, name.as_bytes());
+            self.findings.add(ExportWarning::RepeatedMeasurement, message, name.as_bytes());
         }
     }
 
@@ -153,17 +154,17 @@ impl<'a> RowBuilder<'a> {
     fn payload_cells<'c>(
         &mut self,
         message: &Message<'_>,
-        payload: &'c Payload<'_>,
+        payload: &'c DecodedPayload<'_>,
         cell: Cell<'c>,
     ) -> [Cell<'c>; 2] {
         let encoded = || Cell::Text(STANDARD.encode(&message.payload).into());
         let is_repaired = payload.repaired.is_some();
         let finding = match payload.text {
-            None if !is_repaired => Some(Finding::Binary),
-            None if self.layout.is_raw => Some(Finding::UnrepairedInRaw),
+            None if !is_repaired => Some(ExportWarning::Binary),
+            None if self.layout.is_raw => Some(ExportWarning::UnrepairedInRaw),
             _ if self.layout.is_raw => None,
-            _ if is_repaired => Some(Finding::Repaired),
-            text => text.is_some_and(|text| cell.may_misrepresent(text)).then_some(Finding::Normalized),
+            _ if is_repaired => Some(ExportWarning::Repaired),
+            text => text.is_some_and(|text| cell.may_misrepresent(text)).then_some(ExportWarning::Normalized),
         };
         if let Some(finding) = finding {
             self.findings.add(finding, message, &message.payload);
@@ -185,7 +186,7 @@ impl<'a> RowBuilder<'a> {
     fn value<'c>(&mut self, message: &Message<'_>, field: Option<usize>, cell: Cell<'c>) -> Cell<'c> {
         let Some(text) = cell.text().filter(|text| !text.is_empty() || field.is_some()) else { return cell };
         let column = field.map_or("payload", |index| &self.columns.names()[index]);
-        let conversion = Conversion::of(&cell, column, field.is_some(), self.layout);
+        let conversion = ValueConversion::of(&cell, column, field.is_some(), self.layout);
         if let Some(finding) = conversion.finding {
             self.findings.add_cell(finding, message, column, text);
         }

@@ -5,7 +5,7 @@
 //! which lets the recorder commit and checkpoint however slowly the output is consumed.
 
 use super::error::ExportError;
-use super::reader::Reader;
+use super::reader::DbReader;
 use super::time::TimeRange;
 use crate::archive::checksum;
 use broker_core::{TopicFilter, TopicName};
@@ -44,7 +44,7 @@ const STAGED_MESSAGE: &str = "
 
 /// The position of a message in the export.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Key {
+struct SortKey {
     arrived_ms: i64,
     id: i64,
 }
@@ -60,19 +60,19 @@ pub(super) struct Message<'a> {
     pub(super) payload: Vec<u8>,
 }
 
-pub(super) struct Topic {
+pub(super) struct SelectedTopic {
     pub(super) id: i64,
     pub(super) name: String,
     /// The topic's first indexed message in the time range.
-    first: Option<Key>,
+    first: Option<SortKey>,
     /// The topic's messages in the recorder's staging table, which has no index but a bounded size.
-    staged: Vec<Key>,
+    staged: Vec<SortKey>,
 }
 
 /// The messages of an export.
-pub(super) struct Selection {
+pub(super) struct MessageSelection {
     /// The topics that match a filter, and no exception.
-    pub(super) topics: Vec<Topic>,
+    pub(super) topics: Vec<SelectedTopic>,
     /// The filters that match no topic.
     pub(super) unmatched: Vec<TopicFilter>,
     /// The exceptions that exclude no topic.
@@ -85,15 +85,15 @@ pub(super) struct Selection {
 }
 
 #[derive(Clone, Copy, Default)]
-pub(super) struct Outcome {
+pub(super) struct ScanOutcome {
     pub(super) has_messages: bool,
     /// Whether a selected message was deleted before the scan reached it.
     pub(super) has_deletions: bool,
 }
 
-impl Selection {
+impl MessageSelection {
     pub(super) fn find(
-        reader: &Reader,
+        reader: &DbReader,
         filters: &[TopicFilter],
         exceptions: &[TopicFilter],
         range: TimeRange,
@@ -124,7 +124,7 @@ impl Selection {
                 unmatched.retain(|filter| !matches(filter));
                 unused_exceptions.retain(|filter| !matches(filter));
                 if !exceptions.iter().any(matches) {
-                    topics.push(Topic {
+                    topics.push(SelectedTopic {
                         id,
                         name,
                         first: None,
@@ -137,8 +137,8 @@ impl Selection {
         let end_ms =
             newest_ms.map_or(range.until_ms, |newest_ms| range.until_ms.min(newest_ms.saturating_add(1)));
         let selection =
-            Selection { topics: Vec::new(), unmatched, unused_exceptions, range, end_ms, last_id };
-        let start = Key { arrived_ms: range.since_ms, id: i64::MIN };
+            MessageSelection { topics: Vec::new(), unmatched, unused_exceptions, range, end_ms, last_id };
+        let start = SortKey { arrived_ms: range.since_ms, id: i64::MIN };
         for chunk in topics.chunks_mut(ROWS_MAX) {
             let pages: Vec<_> = reader.read(|connection| {
                 chunk.iter().map(|topic| selection.keys(connection, topic.id, start, 1)).collect()
@@ -147,27 +147,27 @@ impl Selection {
                 topic.first = page.front().copied();
             }
         }
-        Ok(Selection { topics, ..selection })
+        Ok(MessageSelection { topics, ..selection })
     }
 
     /// Calls `visit` for each message, outside any transaction.
     pub(super) fn scan(
         &self,
-        reader: &Reader,
+        reader: &DbReader,
         visit: &mut dyn FnMut(&Message<'_>) -> Result<(), ExportError>,
-    ) -> Result<Outcome, ExportError> {
+    ) -> Result<ScanOutcome, ExportError> {
         self.scan_topics(reader, 0..self.topics.len(), visit)
     }
 
-    /// Like [`Selection::scan`], for the topics with these indexes.
+    /// Like [`MessageSelection::scan`], for the topics with these indexes.
     pub(super) fn scan_topics(
         &self,
-        reader: &Reader,
+        reader: &DbReader,
         topics: Range<usize>,
         visit: &mut dyn FnMut(&Message<'_>) -> Result<(), ExportError>,
-    ) -> Result<Outcome, ExportError> {
+    ) -> Result<ScanOutcome, ExportError> {
         let (mut merge, mut pending, mut outcome) =
-            (Merge::new(self, topics), Vec::new(), Outcome::default());
+            (TopicMerge::new(self, topics), Vec::new(), ScanOutcome::default());
         loop {
             while pending.len() < ROWS_MAX
                 && let Some(next) = merge.pop(reader)?
@@ -191,19 +191,19 @@ impl Selection {
         &self,
         connection: &Connection,
         topic_id: i64,
-        after: Key,
+        after: SortKey,
         count: usize,
-    ) -> rusqlite::Result<VecDeque<Key>> {
+    ) -> rusqlite::Result<VecDeque<SortKey>> {
         let parameters = [topic_id, after.arrived_ms, after.id, self.end_ms, self.last_id];
         let mut statement = connection.prepare_cached(KEYS)?;
-        let keys =
-            statement.query_map(parameters, |row| Ok(Key { arrived_ms: row.get(0)?, id: row.get(1)? }))?;
+        let keys = statement
+            .query_map(parameters, |row| Ok(SortKey { arrived_ms: row.get(0)?, id: row.get(1)? }))?;
         keys.take(count).collect()
     }
 }
 
 /// The first and the last arrival time of the indexed messages of `topics`.
-pub(super) fn period(reader: &Reader, topics: &[Topic]) -> Result<Option<(i64, i64)>, ExportError> {
+pub(super) fn period(reader: &DbReader, topics: &[SelectedTopic]) -> Result<Option<(i64, i64)>, ExportError> {
     let (mut first, mut last) = (i64::MAX, i64::MIN);
     for topics in topics.chunks(ROWS_MAX) {
         let periods: Vec<(Option<i64>, Option<i64>)> = reader.read(|connection| {
@@ -223,32 +223,32 @@ pub(super) fn period(reader: &Reader, topics: &[Topic]) -> Result<Option<(i64, i
 }
 
 /// The keys of the staged messages in `range`, by topic.
-fn staged_keys(connection: &Connection, range: TimeRange) -> rusqlite::Result<BTreeMap<i64, Vec<Key>>> {
+fn staged_keys(connection: &Connection, range: TimeRange) -> rusqlite::Result<BTreeMap<i64, Vec<SortKey>>> {
     let mut statement = connection.prepare(
         "SELECT topic_id, arrived_ms, id FROM recorder_staging WHERE arrived_ms >= ? AND arrived_ms < ?",
     )?;
     let mut rows = statement.query([range.since_ms, range.until_ms])?;
-    let mut keys = BTreeMap::<i64, Vec<Key>>::new();
+    let mut keys = BTreeMap::<i64, Vec<SortKey>>::new();
     while let Some(row) = rows.next()? {
-        keys.entry(row.get(0)?).or_default().push(Key { arrived_ms: row.get(1)?, id: row.get(2)? });
+        keys.entry(row.get(0)?).or_default().push(SortKey { arrived_ms: row.get(1)?, id: row.get(2)? });
     }
     Ok(keys)
 }
 
 /// Merges the keys of the selected topics.
-struct Merge<'a> {
-    selection: &'a Selection,
+struct TopicMerge<'a> {
+    selection: &'a MessageSelection,
     /// The staged keys and the next indexed key of each topic, with the topic's index.
-    heads: BinaryHeap<Reverse<(Key, usize)>>,
+    heads: BinaryHeap<Reverse<(SortKey, usize)>>,
     /// The index of the first merged topic.
     first_index: usize,
     /// The keys that follow each merged topic's head.
-    pages: Vec<VecDeque<Key>>,
+    pages: Vec<VecDeque<SortKey>>,
     page_len: usize,
 }
 
-impl<'a> Merge<'a> {
-    fn new(selection: &'a Selection, indexes: Range<usize>) -> Self {
+impl<'a> TopicMerge<'a> {
+    fn new(selection: &'a MessageSelection, indexes: Range<usize>) -> Self {
         let topics = indexes.clone().map(|index| (index, &selection.topics[index]));
         let mut heads: BinaryHeap<_> =
             topics.clone().filter_map(|(index, topic)| Some(Reverse((topic.first?, index)))).collect();
@@ -257,10 +257,10 @@ impl<'a> Merge<'a> {
             topics.flat_map(|(index, topic)| topic.staged.iter().map(move |key| Reverse((*key, index)))),
         );
         let pages = vec![VecDeque::new(); indexes.len()];
-        Merge { selection, heads, first_index: indexes.start, pages, page_len }
+        TopicMerge { selection, heads, first_index: indexes.start, pages, page_len }
     }
 
-    fn pop(&mut self, reader: &Reader) -> Result<Option<(Key, usize)>, ExportError> {
+    fn pop(&mut self, reader: &DbReader) -> Result<Option<(SortKey, usize)>, ExportError> {
         let Some(Reverse((key, index))) = self.heads.pop() else { return Ok(None) };
         let (topic, page) = (&self.selection.topics[index], &mut self.pages[index - self.first_index]);
         if key.id > self.selection.last_id {
@@ -285,8 +285,8 @@ impl<'a> Merge<'a> {
 /// does not match its checksum.
 fn read_batch<'a>(
     connection: &Connection,
-    topics: &'a [Topic],
-    keys: &[(Key, usize)],
+    topics: &'a [SelectedTopic],
+    keys: &[(SortKey, usize)],
     is_archive: bool,
 ) -> rusqlite::Result<Option<Vec<Option<Message<'a>>>>> {
     let mut statement = connection.prepare_cached(if is_archive { ARCHIVED_MESSAGE } else { MESSAGE })?;

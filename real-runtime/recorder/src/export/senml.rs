@@ -28,9 +28,9 @@ const VERSION: u32 = 10;
 /// Each record repeats the base name and the base unit, so a pack can grow quadratically as it is resolved.
 const RESOLVED_BYTES_MAX: usize = 16 << 20;
 
-type Record<'a> = BTreeMap<String, &'a RawValue>;
+type SenmlRecord<'a> = BTreeMap<String, &'a RawValue>;
 
-pub(super) struct Pack {
+pub(super) struct SenmlPack {
     /// An object with the keys `NAME`, `NAME.unit`, `NAME.time` and `NAME.sum`.
     pub(super) json: String,
     /// The names with several records. The later records are called `NAME.1`, `NAME.2` and so on.
@@ -38,12 +38,12 @@ pub(super) struct Pack {
 }
 
 /// Returns `None` unless `json` is a pack that this module understands completely.
-pub(super) fn resolve(json: &str) -> Option<Pack> {
+pub(super) fn resolve(json: &str) -> Option<SenmlPack> {
     if !json.starts_with('[') {
         return None;
     }
-    let records: Vec<Record<'_>> = serde_json::from_str(json).ok()?;
-    let mut base = Record::new();
+    let records: Vec<SenmlRecord<'_>> = serde_json::from_str(json).ok()?;
+    let mut base = SenmlRecord::new();
     let mut counts = BTreeMap::<String, usize>::new();
     let mut json = String::new();
     for mut record in records {
@@ -74,11 +74,11 @@ pub(super) fn resolve(json: &str) -> Option<Pack> {
         }
     }
     let repeated_names = counts.into_iter().filter(|(_, count)| *count > 1).map(|(name, _)| name).collect();
-    (!json.is_empty()).then(|| Pack { json: json + "}", repeated_names })
+    (!json.is_empty()).then(|| SenmlPack { json: json + "}", repeated_names })
 }
 
 /// Returns the suffix of each field's name, and its value as JSON.
-fn resolve_record(mut record: Record<'_>, base: &Record<'_>) -> Option<Vec<(String, String)>> {
+fn resolve_record(mut record: SenmlRecord<'_>, base: &SenmlRecord<'_>) -> Option<Vec<(String, String)>> {
     let values = record.keys().filter(|label| VALUE_LABELS.contains(&label.as_str())).count();
     if values > 1 || values == 0 && !record.contains_key("s") {
         return None;

@@ -16,7 +16,7 @@ const PROPERTY_COLUMNS: &[&str] = &["qos", "retain", "properties"];
 
 /// The file format of an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
+pub enum TableFormat {
     /// A header, and a record for each message.
     Csv {
         /// Whether the file begins with a byte order mark, times are dates, and quoted numbers are numbers.
@@ -32,9 +32,9 @@ pub enum Format {
 
 /// The presentation of the rows.
 #[derive(Clone, Debug)]
-pub struct Layout {
+pub struct TableLayout {
     /// The file format.
-    pub format: Format,
+    pub format: TableFormat,
     /// The zone of the column `time`.
     pub zone: TimeZone,
     /// Whether to add the columns `qos`, `retain` and `properties`.
@@ -47,23 +47,23 @@ pub struct Layout {
     pub text_columns: Vec<String>,
 }
 
-impl Layout {
+impl TableLayout {
     pub(super) fn is_for_excel(&self) -> bool {
-        matches!(self.format, Format::Csv { is_for_excel: true, .. })
+        matches!(self.format, TableFormat::Csv { is_for_excel: true, .. })
     }
 
     pub(super) fn is_for_spreadsheet(&self) -> bool {
-        self.is_for_excel() || matches!(self.format, Format::Csv { has_semicolons: true, .. })
+        self.is_for_excel() || matches!(self.format, TableFormat::Csv { has_semicolons: true, .. })
     }
 }
 
 pub(super) struct TableWriter<'a> {
-    layout: &'a Layout,
-    encoder: Encoder<'a>,
+    layout: &'a TableLayout,
+    encoder: RowEncoder<'a>,
     is_terminal: bool,
 }
 
-enum Encoder<'a> {
+enum RowEncoder<'a> {
     Csv { writer: Box<csv::Writer<&'a mut dyn Write>>, has_decimal_comma: bool },
     Json { writer: BufWriter<&'a mut dyn Write>, quoted_names: Vec<String>, has_rows: bool },
 }
@@ -72,15 +72,15 @@ impl<'a> TableWriter<'a> {
     /// Writes the header, if the format has one.
     pub(super) fn start(
         output: &'a mut dyn Write,
-        layout: &'a Layout,
+        layout: &'a TableLayout,
         fields: &[String],
         is_terminal: bool,
     ) -> Result<Self, ExportError> {
         let names = column_names(fields, layout.has_properties);
-        let Format::Csv { is_for_excel, has_semicolons } = layout.format else {
+        let TableFormat::Csv { is_for_excel, has_semicolons } = layout.format else {
             let writer = BufWriter::with_capacity(BUFFER_BYTES, output);
             let quoted_names = names.iter().map(|name| quote(name)).collect();
-            let encoder = Encoder::Json { writer, quoted_names, has_rows: false };
+            let encoder = RowEncoder::Json { writer, quoted_names, has_rows: false };
             return Ok(TableWriter { layout, encoder, is_terminal });
         };
         if is_for_excel {
@@ -92,7 +92,7 @@ impl<'a> TableWriter<'a> {
             .comment(Some(b';'))
             .buffer_capacity(BUFFER_BYTES)
             .from_writer(output);
-        let encoder = Encoder::Csv { writer: Box::new(writer), has_decimal_comma: has_semicolons };
+        let encoder = RowEncoder::Csv { writer: Box::new(writer), has_decimal_comma: has_semicolons };
         let mut table = TableWriter { layout, encoder, is_terminal };
         let header: Vec<_> = names.into_iter().map(|name| Cell::Text(name.into())).collect();
         table.write_row(&header, &mut |_| {}).map_err(ExportError::Write)?;
@@ -101,12 +101,12 @@ impl<'a> TableWriter<'a> {
 
     pub(super) fn finish(self) -> Result<(), ExportError> {
         let result = match self.encoder {
-            Encoder::Csv { mut writer, .. } => writer.flush(),
-            Encoder::Json { mut writer, has_rows, .. } if self.layout.format == Format::JsonArray => {
+            RowEncoder::Csv { mut writer, .. } => writer.flush(),
+            RowEncoder::Json { mut writer, has_rows, .. } if self.layout.format == TableFormat::JsonArray => {
                 let end = if has_rows { b"\n]\n" } else { b"[]\n" };
                 writer.write_all(end).and_then(|()| writer.flush())
             }
-            Encoder::Json { mut writer, .. } => writer.flush(),
+            RowEncoder::Json { mut writer, .. } => writer.flush(),
         };
         result.map_err(ExportError::Write)
     }
@@ -114,7 +114,7 @@ impl<'a> TableWriter<'a> {
     /// Calls `inspect` with the final text of each CSV cell.
     pub(super) fn write_row(&mut self, row: &[Cell<'_>], inspect: &mut dyn FnMut(&str)) -> io::Result<()> {
         match &mut self.encoder {
-            Encoder::Csv { writer, has_decimal_comma } => {
+            RowEncoder::Csv { writer, has_decimal_comma } => {
                 for cell in row {
                     let text = csv_text(cell, self.layout.is_raw, *has_decimal_comma);
                     let text = if self.is_terminal { plain(&text) } else { Cow::Borrowed(&*text) };
@@ -123,15 +123,15 @@ impl<'a> TableWriter<'a> {
                 }
                 writer.write_record(None::<&[u8]>).map_err(io_error)
             }
-            Encoder::Json { writer, quoted_names, has_rows } => {
+            RowEncoder::Json { writer, quoted_names, has_rows } => {
                 let mut line = String::new();
                 for (name, cell) in quoted_names.iter().zip(row) {
                     line.extend([if line.is_empty() { "{" } else { "," }, name, ":", &json_text(cell)]);
                 }
                 let (before, after) = match self.layout.format {
-                    Format::JsonArray if *has_rows => (",\n", ""),
-                    Format::JsonArray => ("[\n", ""),
-                    Format::JsonLines | Format::Csv { .. } => ("", "\n"),
+                    TableFormat::JsonArray if *has_rows => (",\n", ""),
+                    TableFormat::JsonArray => ("[\n", ""),
+                    TableFormat::JsonLines | TableFormat::Csv { .. } => ("", "\n"),
                 };
                 *has_rows = true;
                 write!(writer, "{before}{}}}{after}", escape_json(&line))

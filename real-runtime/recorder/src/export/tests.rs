@@ -7,7 +7,9 @@ mod files;
 mod formats;
 mod selection;
 
-use super::{Export, Fields, Format, Layout, Request, TimeRange, create_sample};
+use super::{
+    ExportRequest, FieldSelection, PreparedExport, TableFormat, TableLayout, TimeRange, create_sample,
+};
 use broker_core::TopicFilter;
 use jiff::tz::TimeZone;
 use rusqlite::{Connection, params};
@@ -16,7 +18,7 @@ use tempfile::TempDir;
 
 struct Fixture {
     dir: TempDir,
-    request: Request,
+    request: ExportRequest,
 }
 
 impl Fixture {
@@ -25,8 +27,8 @@ impl Fixture {
         let dir = tempfile::tempdir().unwrap();
         let database = dir.path().join("readings ?#%41.db");
         create_sample(&database, rows).unwrap();
-        let format = Format::Csv { is_for_excel: false, has_semicolons: false };
-        let layout = Layout {
+        let format = TableFormat::Csv { is_for_excel: false, has_semicolons: false };
+        let layout = TableLayout {
             format,
             zone: TimeZone::UTC,
             has_properties: false,
@@ -37,12 +39,12 @@ impl Fixture {
         let range = TimeRange { since_ms: i64::MIN, until_ms: i64::MAX };
         Fixture {
             dir,
-            request: Request {
+            request: ExportRequest {
                 database,
                 filters: Vec::new(),
                 exceptions: Vec::new(),
                 range,
-                fields: Fields::Named(Vec::new()),
+                fields: FieldSelection::Named(Vec::new()),
                 layout,
             },
         }
@@ -57,7 +59,7 @@ impl Fixture {
     /// A request for all fields of `payloads`.
     fn with_fields(payloads: &[impl AsRef<[u8]>]) -> Self {
         let mut fixture = Fixture::with_payloads(payloads);
-        fixture.request.fields = Fields::All;
+        fixture.request.fields = FieldSelection::All;
         fixture
     }
 
@@ -91,7 +93,7 @@ impl Fixture {
     /// The output and the warnings.
     fn export(&self) -> (String, String) {
         let mut output = Vec::new();
-        let warnings = Export::prepare(&self.request).unwrap().write(&mut output, false).unwrap();
+        let warnings = PreparedExport::prepare(&self.request).unwrap().write(&mut output, false).unwrap();
         (String::from_utf8(output).unwrap(), warnings.join("\n"))
     }
 

@@ -2,8 +2,8 @@
 
 use super::error::ExportError;
 use super::fields::FieldColumns;
-use super::reader::Reader;
-use super::scan::{Outcome, Selection, period};
+use super::reader::DbReader;
+use super::scan::{MessageSelection, ScanOutcome, period};
 use super::time::{TimeRange, describe};
 use crate::archive;
 use jiff::tz::TimeZone;
@@ -13,9 +13,9 @@ use quorate_common::escape::plain;
 use rusqlite::{Connection, OptionalExtension as _};
 
 pub(super) fn collect(
-    reader: &Reader,
-    selection: &Selection,
-    outcome: Outcome,
+    reader: &DbReader,
+    selection: &MessageSelection,
+    outcome: ScanOutcome,
     columns: &FieldColumns,
     zone: &TimeZone,
 ) -> Result<Vec<String>, ExportError> {
@@ -37,8 +37,8 @@ pub(super) fn collect(
 
 /// The warnings that do not depend on the format.
 pub(super) fn of_selection(
-    reader: &Reader,
-    selection: &Selection,
+    reader: &DbReader,
+    selection: &MessageSelection,
     zone: &TimeZone,
 ) -> Result<Vec<String>, ExportError> {
     let mut warnings = gaps(reader, selection.range, zone)?;
@@ -54,7 +54,7 @@ pub(super) fn of_selection(
 }
 
 /// The warning for a node's own file, whose latest messages only the node can export.
-pub(super) fn staged(reader: &Reader) -> Result<Option<String>, ExportError> {
+pub(super) fn staged(reader: &DbReader) -> Result<Option<String>, ExportError> {
     let has_staged =
         reader.is_archive && reader.read(|it| it.prepare("SELECT 1 FROM staging")?.exists([]))?;
     Ok(has_staged
@@ -67,7 +67,7 @@ fn describe_unmatched(filter: &str) -> String {
 }
 
 /// Describes each of the recorder's gaps that overlaps `range`. A wrong clock can reverse a gap's times.
-pub(super) fn gaps(reader: &Reader, range: TimeRange, zone: &TimeZone) -> Result<Vec<String>, ExportError> {
+pub(super) fn gaps(reader: &DbReader, range: TimeRange, zone: &TimeZone) -> Result<Vec<String>, ExportError> {
     reader.read(|connection| read_gaps(connection, reader.is_archive, range, zone))
 }
 
@@ -113,7 +113,11 @@ fn cause(reason: &str) -> &'static str {
     }
 }
 
-fn explain_empty(reader: &Reader, selection: &Selection, zone: &TimeZone) -> Result<String, ExportError> {
+fn explain_empty(
+    reader: &DbReader,
+    selection: &MessageSelection,
+    zone: &TimeZone,
+) -> Result<String, ExportError> {
     if let Some((first, last)) = period(reader, &selection.topics)? {
         let (first, last) = (describe(first, zone), describe(last, zone));
         return Ok(format!(

@@ -1,6 +1,6 @@
 //! Holds each acknowledgement until its record, and all earlier ones, are committed.
 
-use crate::record::Record;
+use crate::record::DatabaseChange;
 use broker_core::codec::packet::Ack;
 use broker_core::codec::{Packet, QoS, ReasonCode};
 use broker_core::ids::PacketId;
@@ -13,27 +13,27 @@ const BATCH_BYTES: usize = 1 << 20;
 /// The approximate memory of an entry, apart from its message.
 const ENTRY_BYTES: usize = 256;
 
-struct Entry {
+struct PendingRecord {
     /// `None` for a message that is only acknowledged, and while the writer has the record.
-    record: Option<Record>,
+    record: Option<DatabaseChange>,
     ack: Option<(QoS, PacketId)>,
     bytes: usize,
 }
 
 #[derive(Default)]
 pub(super) struct CommitQueue {
-    entries: VecDeque<Entry>,
+    entries: VecDeque<PendingRecord>,
     /// The number of entries at the front that are being committed.
     committing: usize,
     bytes: usize,
 }
 
 impl CommitQueue {
-    pub(super) fn push(&mut self, record: Option<Record>, ack: Option<(QoS, PacketId)>) {
-        let bytes =
-            ENTRY_BYTES + if let Some(Record::Reading(reading)) = &record { reading.bytes() } else { 0 };
+    pub(super) fn push(&mut self, record: Option<DatabaseChange>, ack: Option<(QoS, PacketId)>) {
+        let bytes = ENTRY_BYTES
+            + if let Some(DatabaseChange::Reading(reading)) = &record { reading.bytes() } else { 0 };
         self.bytes += bytes;
-        self.entries.push_back(Entry { record, ack, bytes });
+        self.entries.push_back(PendingRecord { record, ack, bytes });
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -49,7 +49,7 @@ impl CommitQueue {
     }
 
     /// Starts the next commit, unless one is in progress.
-    pub(super) fn take_batch(&mut self) -> Option<Vec<Record>> {
+    pub(super) fn take_batch(&mut self) -> Option<Vec<DatabaseChange>> {
         if self.committing > 0 || self.entries.is_empty() {
             return None;
         }

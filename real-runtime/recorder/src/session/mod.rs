@@ -7,8 +7,8 @@ mod commit_queue;
 #[cfg(test)]
 mod tests;
 
-use crate::record::{Gap, Reading, Record};
-use crate::redelivery::Deliveries;
+use crate::record::{DatabaseChange, GapRow, ReadingRow};
+use crate::redelivery::RedeliveryFilter;
 use broker_core::codec::packet::{
     Ack, ConnAck, Connect, Publish, RetainHandling, SubAck, SubscriptionOptions, Unsubscribe,
 };
@@ -42,7 +42,7 @@ pub(crate) struct StoredSession {
     pub(crate) recorded_until_ms: Option<i64>,
     /// The newest protocol version with which the session can have subscribed, if that is known.
     pub(crate) version: Option<Version>,
-    pub(crate) deliveries: Deliveries,
+    pub(crate) deliveries: RedeliveryFilter,
 }
 
 impl StoredSession {
@@ -54,7 +54,7 @@ impl StoredSession {
 
 /// An event that the user should know of.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Notice {
+pub(crate) enum UserNotice {
     /// All subscriptions are in effect, and the old ones are removed.
     Recording,
     NoArrivalTimes(Version),
@@ -83,7 +83,7 @@ pub(crate) enum Notice {
 
 /// The reason to close the connection.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Close {
+pub(crate) enum CloseReason {
     #[error("the broker refused the connection ({0})")]
     Refused(ReasonCode),
     #[error("the broker closed the connection ({0})")]
@@ -96,7 +96,7 @@ pub(crate) enum Close {
     Unexpected(&'static str),
 }
 
-struct Connection {
+struct ConnectionState {
     version: Version,
     accepted_at: Option<Duration>,
     /// Whether the broker is Quorate.
@@ -112,10 +112,10 @@ struct Connection {
 }
 
 /// The protocol state. Each `now` is a monotonic time since any fixed start.
-pub(crate) struct Session {
+pub(crate) struct RecorderSession {
     /// Includes the effects of the queued records.
     stored: StoredSession,
-    connection: Option<Connection>,
+    connection: Option<ConnectionState>,
     queue: CommitQueue,
     /// The number of queued entries up to the record of a change of the filters.
     entries_to_filter_change: usize,
@@ -123,12 +123,12 @@ pub(crate) struct Session {
     /// The start of the gap, while the access rules deny a filter that was recorded before.
     denied_since_ms: Option<i64>,
     pub(crate) outgoing: Vec<Packet>,
-    pub(crate) notices: Vec<Notice>,
+    pub(crate) notices: Vec<UserNotice>,
 }
 
-impl Session {
+impl RecorderSession {
     pub(crate) fn new(stored: StoredSession) -> Self {
-        Session {
+        RecorderSession {
             stored,
             connection: None,
             queue: CommitQueue::default(),
@@ -158,7 +158,7 @@ impl Session {
         self.connection.as_ref()?.accepted_at
     }
 
-    pub(crate) fn take_batch(&mut self) -> Option<Vec<Record>> {
+    pub(crate) fn take_batch(&mut self) -> Option<Vec<DatabaseChange>> {
         self.queue.take_batch()
     }
 
@@ -177,7 +177,7 @@ impl Session {
 
     /// Returns the CONNECT, to which the driver adds the credentials.
     pub(crate) fn on_connected(&mut self, now: Duration, version: Version) -> Connect {
-        self.connection = Some(Connection {
+        self.connection = Some(ConnectionState {
             version,
             accepted_at: None,
             has_arrival_times: false,
@@ -212,14 +212,14 @@ impl Session {
         }
     }
 
-    pub(crate) fn on_tick(&mut self, now: Duration) -> Result<(), Close> {
+    pub(crate) fn on_tick(&mut self, now: Duration) -> Result<(), CloseReason> {
         let Some(connection) = &mut self.connection else { return Ok(()) };
         if self.queue.is_full() {
             // The driver does not read, so the silence is not the node's.
             connection.received_at = now;
         }
         if now >= connection.received_at + RESPONSE_TIMEOUT {
-            return Err(Close::Timeout);
+            return Err(CloseReason::Timeout);
         }
         if connection.accepted_at.is_some() && now >= connection.pinged_at + connection.ping_interval {
             connection.pinged_at = now;
@@ -239,7 +239,12 @@ impl Session {
         Ok(())
     }
 
-    pub(crate) fn on_packet(&mut self, now: Duration, wall_ms: i64, packet: Packet) -> Result<(), Close> {
+    pub(crate) fn on_packet(
+        &mut self,
+        now: Duration,
+        wall_ms: i64,
+        packet: Packet,
+    ) -> Result<(), CloseReason> {
         match (self.accepted_at().is_some(), packet) {
             (false, Packet::ConnAck(ack)) => return self.on_connack(now, wall_ms, &ack),
             (true, Packet::Publish(publish)) => self.on_publish(wall_ms, publish),
@@ -250,9 +255,9 @@ impl Session {
                 // After a refusal, the next connection tries again.
                 if !ack.reasons.iter().any(|reason| reason.is_error()) {
                     self.stored.obsolete_filters.clear();
-                    self.queue.push(Some(Record::Unsubscribed), None);
+                    self.queue.push(Some(DatabaseChange::Unsubscribed), None);
                 }
-                self.notices.push(Notice::Recording);
+                self.notices.push(UserNotice::Recording);
             }
             // Only a session that another program has created can have QoS 2.
             (true, Packet::PubRel(ack)) => {
@@ -261,22 +266,22 @@ impl Session {
             (true, Packet::PingResp) => {}
             (_, Packet::Disconnect(disconnect)) => {
                 return Err(match disconnect.reason {
-                    ReasonCode::SessionTakenOver => Close::TakenOver,
-                    reason => Close::Disconnected(reason),
+                    ReasonCode::SessionTakenOver => CloseReason::TakenOver,
+                    reason => CloseReason::Disconnected(reason),
                 });
             }
-            (_, other) => return Err(Close::Unexpected(other.packet_type().name())),
+            (_, other) => return Err(CloseReason::Unexpected(other.packet_type().name())),
         }
         Ok(())
     }
 
-    fn connection(&mut self) -> &mut Connection {
+    fn connection(&mut self) -> &mut ConnectionState {
         self.connection.as_mut().expect("packets arrive only on a connection")
     }
 
-    fn on_connack(&mut self, now: Duration, wall_ms: i64, ack: &ConnAck) -> Result<(), Close> {
+    fn on_connack(&mut self, now: Duration, wall_ms: i64, ack: &ConnAck) -> Result<(), CloseReason> {
         if ack.reason.is_error() {
-            return Err(Close::Refused(ack.reason));
+            return Err(CloseReason::Refused(ack.reason));
         }
         let connection = self.connection();
         // Subscribe even if the session is present: a restore may have brought back its older filters.
@@ -285,22 +290,22 @@ impl Session {
             connection.ping_interval = PING_INTERVAL.min(Duration::from_secs(seconds.into()) / 2);
         }
         connection.has_arrival_times = ack.properties.user.iter().any(|(name, _)| name == ARRIVAL_PROPERTY);
-        if let Connection { has_arrival_times: false, version, .. } = *connection {
-            self.notices.push(Notice::NoArrivalTimes(version));
+        if let ConnectionState { has_arrival_times: false, version, .. } = *connection {
+            self.notices.push(UserNotice::NoArrivalTimes(version));
         }
         if let Some(seconds) = ack.properties.session_expiry_s.filter(|seconds| *seconds < NEVER_EXPIRES_S) {
-            self.notices.push(Notice::ExpiryCapped { seconds });
+            self.notices.push(UserNotice::ExpiryCapped { seconds });
         }
         let version = self.connection().version;
         if (version == Version::V5 || !ack.session_present)
             && self.stored.version.replace(version) != Some(version)
         {
-            self.queue.push(Some(Record::SessionVersion(version)), None);
+            self.queue.push(Some(DatabaseChange::SessionVersion(version)), None);
         }
         if let Some(from_ms) = self.stored.recorded_until_ms.filter(|_| !ack.session_present) {
-            self.notices.push(Notice::SessionLost { from_ms });
-            let gap = Gap { from_ms, to_ms: wall_ms, reason: Gap::SESSION_LOST };
-            self.queue.push(Some(Record::Gap(gap)), None);
+            self.notices.push(UserNotice::SessionLost { from_ms });
+            let gap = GapRow { from_ms, to_ms: wall_ms, reason: GapRow::SESSION_LOST };
+            self.queue.push(Some(DatabaseChange::Gap(gap)), None);
         }
         self.on_tick(now)
     }
@@ -308,9 +313,9 @@ impl Session {
     fn on_suback(&mut self, now: Duration, wall_ms: i64, ack: &SubAck) {
         for (filter, &reason) in self.stored.filters.iter().cloned().zip(&ack.reasons) {
             if reason.is_error() {
-                self.notices.push(Notice::Refused { filter, reason });
+                self.notices.push(UserNotice::Refused { filter, reason });
             } else if reason == ReasonCode::GRANTED_QOS_0 {
-                self.notices.push(Notice::Downgraded { filter });
+                self.notices.push(UserNotice::Downgraded { filter });
             }
         }
         self.record_denial(wall_ms, ack.reasons.contains(&ReasonCode::NotAuthorized));
@@ -320,11 +325,11 @@ impl Session {
         }
         if std::mem::take(&mut self.stored.has_new_filters) || self.stored.recorded_until_ms.is_none() {
             let since_ms = *self.stored.recorded_until_ms.get_or_insert(wall_ms);
-            self.queue.push(Some(Record::Subscribed { since_ms, at_ms: wall_ms }), None);
+            self.queue.push(Some(DatabaseChange::Subscribed { since_ms, at_ms: wall_ms }), None);
             self.entries_to_filter_change = self.queue.len();
         }
         if self.stored.obsolete_filters.is_empty() {
-            self.notices.push(Notice::Recording);
+            self.notices.push(UserNotice::Recording);
         } else {
             self.connection().must_unsubscribe = true;
             self.unsubscribe_if_due();
@@ -338,8 +343,8 @@ impl Session {
             self.denied_since_ms.get_or_insert(resumed_from_ms);
         }
         if let Some(from_ms) = self.denied_since_ms {
-            let gap = Gap { from_ms, to_ms: wall_ms, reason: Gap::NOT_AUTHORIZED };
-            self.queue.push(Some(Record::Gap(gap)), None);
+            let gap = GapRow { from_ms, to_ms: wall_ms, reason: GapRow::NOT_AUTHORIZED };
+            self.queue.push(Some(DatabaseChange::Gap(gap)), None);
         }
         self.denied_since_ms.take_if(|_| !is_denied);
     }
@@ -363,11 +368,11 @@ impl Session {
         let (ack, dup) = (publish.id.map(|id| (publish.qos, id)), publish.dup);
         if has_arrival_times && publish.topic == GAP_TOPIC {
             let unknown = (self.connection().resumed_from_ms, wall_ms);
-            let (gap, dropped) = Gap::of_notice(&publish.payload, unknown);
-            self.notices.push(Notice::QueueFull { dropped });
-            return self.queue.push(Some(Record::Gap(gap)), ack);
+            let (gap, dropped) = GapRow::of_notice(&publish.payload, unknown);
+            self.notices.push(UserNotice::QueueFull { dropped });
+            return self.queue.push(Some(DatabaseChange::Gap(gap)), ack);
         }
-        let reading = Reading::new(publish, has_arrival_times, wall_ms);
+        let reading = ReadingRow::new(publish, has_arrival_times, wall_ms);
         // MQTT 3.1.1 cannot decline the retained copies, but sets the flag only on them. [MQTT-3.3.1-9]
         // A subscription by MQTT 5.0 keeps the flag of live readings, even on a later connection by 3.1.1.
         let is_copy = self.stored.version == Some(Version::V3) && reading.retain;
@@ -381,9 +386,9 @@ impl Session {
             self.stored.deliveries.insert(delivery);
         }
         if ack.is_none() && !std::mem::replace(&mut self.has_received_qos0, true) {
-            self.notices.push(Notice::Qos0 { topic: reading.topic.to_string() });
+            self.notices.push(UserNotice::Qos0 { topic: reading.topic.to_string() });
         }
         self.stored.recorded_until_ms = Some(reading.arrived_ms);
-        self.queue.push(Some(Record::Reading(reading)), ack);
+        self.queue.push(Some(DatabaseChange::Reading(reading)), ack);
     }
 }

@@ -1,8 +1,8 @@
 //! Runs the session against a model of Quorate's queues and of the database.
 
-use super::{Close, Notice, RESPONSE_TIMEOUT, SUBSCRIBE_RETRY, Session, StoredSession};
-use crate::record::{Gap, Record};
-use crate::redelivery::Deliveries;
+use super::{CloseReason, RESPONSE_TIMEOUT, RecorderSession, SUBSCRIBE_RETRY, StoredSession, UserNotice};
+use crate::record::{DatabaseChange, GapRow};
+use crate::redelivery::RedeliveryFilter;
 use broker_core::codec::packet::{AckProperties, ConnAck, Publish, SubAck};
 use broker_core::codec::{Packet, QoS, ReasonCode, Version};
 use broker_core::ids::PacketId;
@@ -16,7 +16,7 @@ const NOW: Duration = Duration::ZERO;
 const RANGE: usize = 1_008;
 const SPAN: usize = RANGE / 2;
 
-fn stored(deliveries: Deliveries) -> StoredSession {
+fn stored(deliveries: RedeliveryFilter) -> StoredSession {
     StoredSession {
         client_id: "recorder".to_owned(),
         filters: ["#".to_owned()].into(),
@@ -28,7 +28,7 @@ fn stored(deliveries: Deliveries) -> StoredSession {
     }
 }
 
-fn connect(session: &mut Session, version: Version, is_quorate: bool) {
+fn connect(session: &mut RecorderSession, version: Version, is_quorate: bool) {
     let mut ack = ConnAck::new(true, ReasonCode::Success);
     ack.properties.user.extend(is_quorate.then(|| (ARRIVAL_PROPERTY.into(), "1".into())));
     session.on_connected(NOW, version);
@@ -36,8 +36,8 @@ fn connect(session: &mut Session, version: Version, is_quorate: bool) {
     assert!(matches!(session.outgoing.pop(), Some(Packet::Subscribe(_))));
 }
 
-fn connected(version: Version, is_quorate: bool) -> Session {
-    let mut session = Session::new(stored(Deliveries::new()));
+fn connected(version: Version, is_quorate: bool) -> RecorderSession {
+    let mut session = RecorderSession::new(stored(RedeliveryFilter::new()));
     connect(&mut session, version, is_quorate);
     session
 }
@@ -54,7 +54,7 @@ fn message(shard: usize, position: usize, arrived_ms: usize) -> Publish {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Step {
+enum ModelStep {
     Deliver {
         shard: usize,
         count: usize,
@@ -76,7 +76,7 @@ enum Step {
 
 /// Positions in a shard's queue.
 #[derive(Clone, Copy, Default)]
-struct Shard {
+struct ModelShard {
     saved: usize,
     acknowledged: usize,
     sent: usize,
@@ -84,18 +84,18 @@ struct Shard {
     in_database: usize,
 }
 
-struct Model {
-    session: Session,
-    shards: [Shard; 2],
+struct BrokerModel {
+    session: RecorderSession,
+    shards: [ModelShard; 2],
     messages_per_ms: usize,
-    batch: Option<Vec<Record>>,
+    batch: Option<Vec<DatabaseChange>>,
     delivery_log: Vec<u8>,
 }
 
-impl Model {
-    fn apply(&mut self, step: Step) {
+impl BrokerModel {
+    fn apply(&mut self, step: ModelStep) {
         match step {
-            Step::Deliver { shard: index, count } => {
+            ModelStep::Deliver { shard: index, count } => {
                 let shard = &mut self.shards[index];
                 for position in shard.sent..(shard.sent + count).min(shard.saved + SPAN) {
                     let mut publish = message(index, position, position / self.messages_per_ms);
@@ -103,13 +103,13 @@ impl Model {
                     self.session.on_packet(NOW, 0, Packet::Publish(publish)).expect("valid");
                 }
             }
-            Step::Submit => {
+            ModelStep::Submit => {
                 if let Some(batch) = self.session.take_batch() {
                     assert!(self.batch.replace(batch).is_none(), "two commits are in progress");
                 }
             }
-            Step::Commit => self.commit(),
-            Step::Acknowledge(count) => {
+            ModelStep::Commit => self.commit(),
+            ModelStep::Acknowledge(count) => {
                 let outgoing = &mut self.session.outgoing;
                 for packet in outgoing.drain(..count.min(outgoing.len())) {
                     let Packet::PubAck(ack) = packet else { panic!("unexpected {packet:?}") };
@@ -123,8 +123,10 @@ impl Model {
                     );
                 }
             }
-            Step::SaveProgress => self.shards.iter_mut().for_each(|shard| shard.saved = shard.acknowledged),
-            Step::Failover => {
+            ModelStep::SaveProgress => {
+                self.shards.iter_mut().for_each(|shard| shard.saved = shard.acknowledged);
+            }
+            ModelStep::Failover => {
                 for shard in &mut self.shards {
                     (shard.acknowledged, shard.sent, shard.possibly_sent) =
                         (shard.saved, shard.saved, shard.saved + SPAN);
@@ -132,15 +134,15 @@ impl Model {
                 self.session.on_disconnected();
                 connect(&mut self.session, Version::V5, true);
             }
-            Step::Crash { after_commit } => {
+            ModelStep::Crash { after_commit } => {
                 if after_commit {
                     self.commit();
                 }
-                let mut deliveries = Deliveries::new();
+                let mut deliveries = RedeliveryFilter::new();
                 deliveries.replay(&self.delivery_log);
                 (self.delivery_log, self.batch) = (deliveries.snapshot(), None);
-                self.session = Session::new(stored(deliveries));
-                self.apply(Step::Failover);
+                self.session = RecorderSession::new(stored(deliveries));
+                self.apply(ModelStep::Failover);
             }
         }
     }
@@ -148,7 +150,7 @@ impl Model {
     fn commit(&mut self) {
         let Some(batch) = self.batch.take() else { return };
         for record in batch {
-            let Record::Reading(reading) = record else { panic!("unexpected {record:?}") };
+            let DatabaseChange::Reading(reading) = record else { panic!("unexpected {record:?}") };
             let shard = &mut self.shards[reading.topic.parse::<usize>().expect("a shard")];
             let next = format!("{{\"message_expiry_s\":{}}}", shard.in_database);
             assert_eq!(reading.properties, Some(next), "a reading is lost or repeated");
@@ -160,26 +162,26 @@ impl Model {
 
     /// Runs without faults for one span.
     fn drain(&mut self) {
-        (0..2).for_each(|shard| self.apply(Step::Deliver { shard, count: SPAN }));
+        (0..2).for_each(|shard| self.apply(ModelStep::Deliver { shard, count: SPAN }));
         while !self.session.is_all_committed() {
-            self.apply(Step::Submit);
+            self.apply(ModelStep::Submit);
             self.commit();
         }
-        self.apply(Step::Acknowledge(usize::MAX));
-        self.apply(Step::SaveProgress);
+        self.apply(ModelStep::Acknowledge(usize::MAX));
+        self.apply(ModelStep::SaveProgress);
         assert!(self.shards.iter().all(|shard| shard.saved == shard.sent && shard.in_database == shard.sent));
     }
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = ModelStep> {
     prop_oneof![
-        4 => (0..2_usize, 1..SPAN).prop_map(|(shard, count)| Step::Deliver { shard, count }),
-        3 => Just(Step::Submit),
-        3 => Just(Step::Commit),
-        3 => (1..RANGE).prop_map(Step::Acknowledge),
-        2 => Just(Step::SaveProgress),
-        1 => Just(Step::Failover),
-        1 => any::<bool>().prop_map(|after_commit| Step::Crash { after_commit }),
+        4 => (0..2_usize, 1..SPAN).prop_map(|(shard, count)| ModelStep::Deliver { shard, count }),
+        3 => Just(ModelStep::Submit),
+        3 => Just(ModelStep::Commit),
+        3 => (1..RANGE).prop_map(ModelStep::Acknowledge),
+        2 => Just(ModelStep::SaveProgress),
+        1 => Just(ModelStep::Failover),
+        1 => any::<bool>().prop_map(|after_commit| ModelStep::Crash { after_commit }),
     ]
 }
 
@@ -192,7 +194,7 @@ proptest! {
         messages_per_ms in prop_oneof![1..50_usize, Just(usize::MAX)],
     ) {
         let (session, shards) = (connected(Version::V5, true), Default::default());
-        let mut model = Model { session, shards, messages_per_ms, batch: None, delivery_log: Vec::new() };
+        let mut model = BrokerModel { session, shards, messages_per_ms, batch: None, delivery_log: Vec::new() };
         for steps in phases {
             steps.into_iter().for_each(|step| model.apply(step));
             model.drain();
@@ -203,12 +205,12 @@ proptest! {
 #[test]
 fn an_unconfirmed_arrival_time_is_an_ordinary_property() {
     let mut session = connected(Version::V5, false);
-    assert_eq!(session.notices, [Notice::NoArrivalTimes(Version::V5)]);
+    assert_eq!(session.notices, [UserNotice::NoArrivalTimes(Version::V5)]);
     for dup in [false, true] {
         session.on_packet(NOW, 99, Packet::Publish(Publish { dup, ..message(0, 0, 1) })).expect("valid");
     }
     let batch = session.take_batch().expect("a batch");
-    let [_, Record::Reading(repeat)] = &batch[..] else { panic!("{batch:?}") };
+    let [_, DatabaseChange::Reading(repeat)] = &batch[..] else { panic!("{batch:?}") };
     assert_eq!(repeat.arrived_ms, 99);
     assert!(repeat.properties.as_ref().is_some_and(|json| json.contains(ARRIVAL_PROPERTY)));
 }
@@ -226,7 +228,8 @@ fn the_retain_flag_marks_a_copy_only_in_a_session_of_mqtt_3() {
         // The first record is the new version.
         (Some(V3), false, V5, 2),
     ] {
-        let mut session = Session::new(StoredSession { version: known, ..stored(Deliveries::new()) });
+        let mut session =
+            RecorderSession::new(StoredSession { version: known, ..stored(RedeliveryFilter::new()) });
         if is_v5_refused {
             session.on_v5_refused();
         }
@@ -248,7 +251,7 @@ fn a_full_session_pings_and_does_not_time_out() {
     assert_eq!(session.on_tick(RESPONSE_TIMEOUT), Ok(()));
     assert_eq!(session.outgoing, [Packet::PingReq]);
     session.on_committed();
-    assert_eq!(session.on_tick(2 * RESPONSE_TIMEOUT), Err(Close::Timeout));
+    assert_eq!(session.on_tick(2 * RESPONSE_TIMEOUT), Err(CloseReason::Timeout));
 }
 
 #[test]
@@ -261,35 +264,36 @@ fn old_filters_stay_until_the_new_ones_are_accepted() {
     session.on_tick(SUBSCRIBE_RETRY).expect("in time");
     session.on_packet(SUBSCRIBE_RETRY, 0, suback(ReasonCode::GRANTED_QOS_0)).expect("valid");
     assert!(matches!(session.outgoing[..], [Packet::PingReq, Packet::Subscribe(_), Packet::Unsubscribe(_)]));
-    assert!(matches!(session.notices[..], [Notice::Refused { .. }, Notice::Downgraded { .. }]));
+    assert!(matches!(session.notices[..], [UserNotice::Refused { .. }, UserNotice::Downgraded { .. }]));
 }
 
 #[test]
 fn old_filters_stay_until_the_change_is_committed() {
-    let mut session = Session::new(StoredSession { has_new_filters: true, ..stored(Deliveries::new()) });
+    let mut session =
+        RecorderSession::new(StoredSession { has_new_filters: true, ..stored(RedeliveryFilter::new()) });
     connect(&mut session, Version::V5, true);
     let (id, reasons) = (PacketId::new(1).expect("not 0"), vec![ReasonCode::GRANTED_QOS_0]);
     let suback = SubAck { id, properties: AckProperties::default(), reasons };
     session.on_packet(NOW, 0, Packet::SubAck(suback)).expect("valid");
     assert!(session.outgoing.is_empty());
-    assert!(matches!(session.take_batch().as_deref(), Some([Record::Subscribed { .. }])));
+    assert!(matches!(session.take_batch().as_deref(), Some([DatabaseChange::Subscribed { .. }])));
     session.on_committed();
     assert!(matches!(session.outgoing[..], [Packet::Unsubscribe(_)]));
 }
 
 #[test]
 fn a_capped_expiry_and_a_lost_session_are_reported() {
-    let mut session = Session::new(stored(Deliveries::new()));
+    let mut session = RecorderSession::new(stored(RedeliveryFilter::new()));
     let mut ack = ConnAck::new(false, ReasonCode::Success);
     ack.properties.session_expiry_s = Some(60);
     session.on_connected(NOW, Version::V5);
     session.on_packet(NOW, 9, Packet::ConnAck(ack)).expect("accepted");
     assert_eq!(
         session.notices[1..],
-        [Notice::ExpiryCapped { seconds: 60 }, Notice::SessionLost { from_ms: 5 }]
+        [UserNotice::ExpiryCapped { seconds: 60 }, UserNotice::SessionLost { from_ms: 5 }]
     );
-    let lost = Gap { from_ms: 5, to_ms: 9, reason: Gap::SESSION_LOST };
-    assert!(matches!(session.take_batch().as_deref(), Some([Record::Gap(gap)]) if *gap == lost));
+    let lost = GapRow { from_ms: 5, to_ms: 9, reason: GapRow::SESSION_LOST };
+    assert!(matches!(session.take_batch().as_deref(), Some([DatabaseChange::Gap(gap)]) if *gap == lost));
 }
 
 #[test]
@@ -304,7 +308,7 @@ fn a_denied_filter_has_a_gap_until_it_is_accepted_again() {
             .expect("valid");
     }
     for record in session.take_batch().expect("a batch") {
-        let Record::Gap(Gap { from_ms, to_ms, reason: Gap::NOT_AUTHORIZED }) = record else {
+        let DatabaseChange::Gap(GapRow { from_ms, to_ms, reason: GapRow::NOT_AUTHORIZED }) = record else {
             panic!("{record:?}")
         };
         gaps.push((from_ms, to_ms));

@@ -28,7 +28,7 @@ const LOCAL: &[&str] = &[
     "tls.key",
     "websocket.listen",
     "websocket.listen_tls",
-    // Not inherited as a section, because its webhook is sent in `Settings::tables`.
+    // Not inherited as a section, because its webhook is sent in `InheritedSettings::tables`.
     "alerts",
     "log",
     "net",
@@ -46,9 +46,9 @@ const LOCAL: &[&str] = &[
     "cluster",
     "monitoring",
     "password_file",
-    // Not inherited as a section, because its token is sent in `Settings::admin_token`.
+    // Not inherited as a section, because its token is sent in `InheritedSettings::admin_token`.
     "admin",
-    // These are sent in `Settings::listeners` and `Settings::tables`.
+    // These are sent in `InheritedSettings::listeners` and `InheritedSettings::tables`.
     "listener",
     "bridge",
     "webhooks",
@@ -64,7 +64,7 @@ const CLUSTER_CA: &str = "cluster.ca";
 
 /// The options and files that a new member inherits.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Settings {
+pub struct InheritedSettings {
     /// The options that differ from their defaults, except those that name an input file.
     options: Table,
     /// The contents of each input file, keyed by the option that names it.
@@ -80,7 +80,7 @@ pub struct Settings {
     pub tables: InheritedTables,
 }
 
-impl Settings {
+impl InheritedSettings {
     /// Encodes the settings of `config` for `JoinBundle::rules`. `read` returns the contents of a
     /// file.
     ///
@@ -108,7 +108,8 @@ impl Settings {
 
         let listeners = InheritedListeners::collect(&config, &config.listener, read)?;
         let tables = InheritedTables::collect(&config)?;
-        let json = serde_json::to_string(&Settings { options, files, admin_token, listeners, tables });
+        let json =
+            serde_json::to_string(&InheritedSettings { options, files, admin_token, listeners, tables });
         Ok(format!("{JSON_PREFIX}{}", json.map_err(BundleError::Json)?))
     }
 

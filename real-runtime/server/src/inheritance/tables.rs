@@ -82,7 +82,7 @@ impl InheritedTables {
 #[cfg(test)]
 mod tests {
     use super::{BTreeMap, InheritedTables, Table};
-    use quorate_common::config::Source;
+    use quorate_common::config::ConfigSource;
     use std::path::Path;
 
     #[test]
@@ -97,7 +97,7 @@ mod tests {
                  user = 'a'\npassword_file = '{email}'"
             )
         };
-        let parse = |text| Source::from_text(Path::new("q.toml"), text).checked().expect("valid");
+        let parse = |text| ConfigSource::from_text(Path::new("q.toml"), text).checked().expect("valid");
         let config = parse(text([secret.path().to_str().expect("UTF-8"); 2]));
         let sent = serde_json::to_string(&InheritedTables::collect(&config).expect("readable"));
         let received: InheritedTables = serde_json::from_str(&sent.expect("JSON")).expect("JSON");

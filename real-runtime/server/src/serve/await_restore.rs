@@ -4,7 +4,7 @@
 //! their new sessions.
 
 use broker_core::ids::ShardId;
-use broker_core::internal::admin::{AdminError, Command, Outcome};
+use broker_core::internal::admin::{AdminCommand, AdminError, AdminOutcome};
 use broker_core::internal::backup::{BackupRequest, BackupResponse};
 use broker_core::internal::shard::admin::restore::RestoreOp;
 use quorate_common::config::Config;
@@ -50,9 +50,9 @@ pub(super) fn start<S: Stream>(node: SharedNode<S>) {
 /// Whether a restore has finished. Querying shard 0 is enough: no shard finishes before all have loaded their
 /// data, and each refuses clients until it finishes.
 async fn is_restored<S: Stream>(node: &SharedNode<S>) -> Result<bool, AdminError> {
-    let query = Command::Backup(BackupRequest::Restore(ShardId(0), RestoreOp::Query));
+    let query = AdminCommand::Backup(BackupRequest::Restore(ShardId(0), RestoreOp::Query));
     match Node::execute_command(node, query).await? {
-        Outcome::Backup(BackupResponse::Restore(status)) => {
+        AdminOutcome::Backup(BackupResponse::Restore(status)) => {
             Ok(status.progress.is_some_and(|progress| progress.is_finished))
         }
         _ => Err(AdminError::Undecided),

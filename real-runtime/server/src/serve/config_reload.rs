@@ -4,11 +4,11 @@
 use super::reload::{
     AccessFiles, Trigger, apply_access_files, apply_certificates, apply_log_options, log_nothing_to_reload,
 };
-use super::renewal::{self, Renewals};
-use super::table_reload::{self, AppliedTables};
+use super::renewal::{self, CertificateWatcher};
+use super::table_reload::{self, AppliedConfigTables};
 use super::{ServeArgs, load_config, protected_data};
 use broker_core::internal::base::collect::CollectBTree as _;
-use quorate_admin::admin_api::{ReloadFiles, SharedGuard};
+use quorate_admin::admin_api::{ReloadFiles, SharedTokenChecker};
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::access::{NodeReload, OptionChange, ReloadEffect};
 use quorate_common::config::{Config, Listeners, LogOptions};
@@ -17,7 +17,7 @@ use quorate_node::access::limits::Limit;
 use quorate_node::node::SharedNode;
 use quorate_node::os::signals::ReloadSignal;
 use quorate_node::transport::Stream;
-use quorate_node::transport::tls::Keys;
+use quorate_node::transport::tls::TlsKeys;
 use quorate_node::util::tasks::spawn_blocking;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,18 +61,18 @@ impl OptionValues {
     }
 }
 
-struct Reloader<S> {
+struct ConfigReloader<S> {
     args: ServeArgs,
     /// The configuration with which the node started.
     config: Arc<Config>,
     listeners: Listeners,
     node: SharedNode<S>,
-    keys: Keys,
-    guard: SharedGuard,
+    keys: TlsKeys,
+    guard: SharedTokenChecker,
     /// The options in effect. The lock serializes reloads.
     loaded: Mutex<(OptionValues, LogOptions)>,
     /// The lock serializes the reloads of certificates.
-    renewals: Mutex<Renewals>,
+    renewals: Mutex<CertificateWatcher>,
 }
 
 /// Reloads on every `signal` and on every [`ReloadFiles`] call. `values` are the options at startup.
@@ -81,10 +81,10 @@ pub(super) fn start<S: Stream>(
     (args, config, values): (&ServeArgs, &Config, OptionValues),
     listeners: &Listeners,
     node: &SharedNode<S>,
-    keys: &Keys,
-    guard: SharedGuard,
+    keys: &TlsKeys,
+    guard: SharedTokenChecker,
 ) {
-    let reloader = Rc::new(Reloader {
+    let reloader = Rc::new(ConfigReloader {
         args: args.clone(),
         config: Arc::new(config.clone()),
         listeners: listeners.clone(),
@@ -92,7 +92,7 @@ pub(super) fn start<S: Stream>(
         keys: keys.clone(),
         guard,
         loaded: Mutex::new((values, config.log.clone())),
-        renewals: Mutex::new(Renewals::new(config, listeners)),
+        renewals: Mutex::new(CertificateWatcher::new(config, listeners)),
     });
     if listeners.with_tls().next().is_some() {
         spawn_local(reloader.clone().reload_renewed_certificates());
@@ -113,7 +113,7 @@ pub(super) fn start<S: Stream>(
     });
 }
 
-impl<S: Stream> Reloader<S> {
+impl<S: Stream> ConfigReloader<S> {
     async fn reload(&self) -> NodeReload {
         let mut loaded = self.loaded.lock().await;
         let (values, log) = &mut *loaded;
@@ -177,15 +177,19 @@ impl<S: Stream> Reloader<S> {
         loop {
             sleep(renewal::POLL_INTERVAL).await;
             let mut renewals = self.renewals.lock().await;
-            if on_blocking_pool(&mut renewals, Renewals::has_changed).await {
+            if on_blocking_pool(&mut renewals, CertificateWatcher::has_changed).await {
                 // The failure is logged, and there is no caller to report it to.
                 self.reload_certificates(&mut renewals, Trigger::FileChange).await.ok();
             }
         }
     }
 
-    async fn reload_certificates(&self, renewals: &mut Renewals, trigger: Trigger) -> Result<(), Failure> {
-        on_blocking_pool(renewals, Renewals::before_load).await;
+    async fn reload_certificates(
+        &self,
+        renewals: &mut CertificateWatcher,
+        trigger: Trigger,
+    ) -> Result<(), Failure> {
+        on_blocking_pool(renewals, CertificateWatcher::before_load).await;
         let result =
             apply_certificates(self.config.clone(), self.listeners.clone(), &self.keys, trigger).await;
         self.node.borrow_mut().host_state().certificate_error =
@@ -237,7 +241,7 @@ impl<S: Stream> Reloader<S> {
         config: &Config,
         values: &mut OptionValues,
         log: &LogOptions,
-        tables: AppliedTables,
+        tables: AppliedConfigTables,
     ) -> Vec<OptionChange> {
         let mut node = self.node.borrow_mut();
         node.replace_protection(config.protection.clone());
@@ -273,7 +277,10 @@ impl<S: Stream> Reloader<S> {
 }
 
 /// Runs `look`, which reads the metadata of files, on the blocking pool.
-async fn on_blocking_pool<T: Send + 'static>(renewals: &mut Renewals, look: fn(&mut Renewals) -> T) -> T {
+async fn on_blocking_pool<T: Send + 'static>(
+    renewals: &mut CertificateWatcher,
+    look: fn(&mut CertificateWatcher) -> T,
+) -> T {
     let mut copy = renewals.clone();
     let looked = spawn_blocking(move || (look(&mut copy), copy)).await;
     let (result, updated) = looked.expect("reading metadata does not panic");

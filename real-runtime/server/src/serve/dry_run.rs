@@ -1,10 +1,10 @@
 //! Runs the startup sequence up to its first disk write, and reports the findings.
 
-use super::probe_net::ProbeNet;
+use super::probe_net::DryRunNet;
 use super::runtime;
-use super::startup::{Mode, Prepared, prepare};
+use super::startup::{PreparedStartup, StartupMode, prepare};
 use broker_core::ids::NodeId;
-use broker_core::membership::Directory;
+use broker_core::membership::ClusterMetadata;
 use quorate_admin::admin_client::OperatorClient;
 use quorate_common::config::Config;
 use quorate_common::error::Failure;
@@ -19,7 +19,7 @@ use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
-/// Timeout for fetching the cluster directory from a running member.
+/// Timeout for fetching the cluster metadata from a running member.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The result of a successful dry run.
@@ -32,7 +32,7 @@ pub struct DryRunReport {
     /// Whether startup would wait for an address that the host does not have.
     pub lacks_address: bool,
     /// The members and their replicas, if this node knows them.
-    pub directory: Option<Directory>,
+    pub metadata: Option<ClusterMetadata>,
     /// The warnings that startup would log.
     pub warnings: Vec<String>,
 }
@@ -43,7 +43,7 @@ pub struct DryRunReport {
 /// The failure that would abort startup, or the first error that it would log.
 pub fn dry_run(config: &Config) -> Result<DryRunReport, Failure> {
     let (sender, logged) = channel();
-    let subscriber = tracing_subscriber::registry().with(Collector(sender));
+    let subscriber = tracing_subscriber::registry().with(WarningCollector(sender));
     let runtime = runtime(config)?;
     let report = tracing::subscriber::with_default(subscriber, || runtime.block_on(run_startup(config)));
     // Do not wait for a running DNS lookup, whose result is no longer needed.
@@ -69,34 +69,35 @@ async fn run_startup(config: &Config) -> Result<DryRunReport, Failure> {
         Some(Err(error)) => return Err(Failure::run(error.to_string())),
     };
     let prepared =
-        prepare(ProbeNet::new(is_running), config, HANDSHAKES_MAX, Mode::Check { is_running }).await?;
-    let directory = match &prepared.data {
-        Some(data) => data.directory().cloned(),
+        prepare(DryRunNet::new(is_running), config, HANDSHAKES_MAX, StartupMode::Check { is_running })
+            .await?;
+    let metadata = match &prepared.data {
+        Some(data) => data.metadata().cloned(),
         None => fetch_directory(config, &prepared).await,
     };
     Ok(DryRunReport {
         users: prepared.passwords.as_ref().map(Passwords::users),
         is_running,
         lacks_address: prepared.listeners.is_none(),
-        directory: directory.filter(|directory| directory.version() > 0),
+        metadata: metadata.filter(|metadata| metadata.version() > 0),
         warnings: Vec::new(),
     })
 }
 
-/// Fetches the cluster directory from the running member that holds the data directory. `None` if
+/// Fetches the cluster metadata from the running member that holds the data directory. `None` if
 /// it does not answer, for example because the configuration has a new secret or address.
-async fn fetch_directory(config: &Config, prepared: &Prepared<ProbeNet>) -> Option<Directory> {
+async fn fetch_directory(config: &Config, prepared: &PreparedStartup<DryRunNet>) -> Option<ClusterMetadata> {
     let cluster = config.cluster.as_ref().filter(|cluster| cluster.federation().is_none())?;
     let node = NodeId(cluster.node);
     let address = cluster.member_addresses().remove(&node).unwrap_or_else(|| cluster.listen_address());
     let client = OperatorClient::new(prepared.net.clone(), cluster, prepared.secret.clone());
-    timeout(RESPONSE_TIMEOUT, client.for_one(node, address).directory()).await.ok()?.ok()
+    timeout(RESPONSE_TIMEOUT, client.for_one(node, address).metadata()).await.ok()?.ok()
 }
 
 /// A tracing layer that collects warnings and errors instead of logging them.
-struct Collector(Sender<(Level, String)>);
+struct WarningCollector(Sender<(Level, String)>);
 
-impl<S: Subscriber> Layer<S> for Collector {
+impl<S: Subscriber> Layer<S> for WarningCollector {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let level = *event.metadata().level();
         if level > Level::WARN {

@@ -2,8 +2,8 @@
 
 use crate::inheritance::error::BundleError;
 use crate::inheritance::revocations;
-use crate::inheritance::settings::Settings;
-use quorate_common::config::{Config, Listeners, Source, TlsFiles};
+use crate::inheritance::settings::InheritedSettings;
+use quorate_common::config::{Config, ConfigSource, Listeners, TlsFiles};
 use quorate_common::text_file;
 use quorate_node::node::JoinBundleSource;
 use quorate_node::peer::admin_protocol::JoinBundle;
@@ -28,7 +28,7 @@ pub(super) fn source(config: &Config, config_path: Option<&Path>) -> Option<Join
         let mut config = started_with.clone();
         if let Some(path) = &config_path {
             let current =
-                Source::read(path).and_then(|source| source.parse()).map_err(BundleError::Config)?;
+                ConfigSource::read(path).and_then(|source| source.parse()).map_err(BundleError::Config)?;
             (config.acl, config.alerts.webhook) = (current.acl, current.alerts.webhook);
             (config.bridge, config.webhooks, config.email) =
                 (current.bridge, current.webhooks, current.email);
@@ -49,7 +49,7 @@ pub(super) fn source(config: &Config, config_path: Option<&Path>) -> Option<Join
         Ok(JoinBundle {
             secret: read(&secret_file)?,
             passwords: config.password_file.as_deref().map(read).transpose()?,
-            rules: Settings::encode(
+            rules: InheritedSettings::encode(
                 &config,
                 config.admin.token_file.as_deref().map(read).transpose()?,
                 with_revocations,

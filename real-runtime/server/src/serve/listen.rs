@@ -3,12 +3,12 @@
 
 use quorate_common::address::Address;
 use quorate_common::config::{
-    Config, ListenerConfig, ListenerSource, Listeners, LoginPolicy, MonitoringOptions, Protocol,
+    Config, ListenerConfig, ListenerProtocol, ListenerSource, Listeners, LoginPolicy, MonitoringOptions,
 };
 use quorate_common::error::Failure;
 use quorate_node::node::run::ShutdownSignal;
 use quorate_node::os::systemd;
-use quorate_node::transport::rebinding::{Rebind, Rebinding};
+use quorate_node::transport::rebinding::{RebindFn, RebindingListener};
 use quorate_node::transport::{Listener, Net, Stream};
 use quorate_node::transport::{SecureListener, SecureNet, WebSocketLimits};
 use std::future::poll_fn;
@@ -183,16 +183,16 @@ async fn bind_clients<N: Net + Clone + 'static>(
     // user is no login, because a browser presents it for any page.
     let requires_login = !listener.login.admits_anonymous(config.password_file.is_some());
     let bind_one = async move |net: &SecureNet<N>, addr| match protocol {
-        Protocol::Mqtt => net.bind(addr).await,
-        Protocol::Mqtts => net.bind_for_clients(addr, handshake_timeout).await,
-        Protocol::Ws | Protocol::Wss => {
+        ListenerProtocol::Mqtt => net.bind(addr).await,
+        ListenerProtocol::Mqtts => net.bind_for_clients(addr, handshake_timeout).await,
+        ListenerProtocol::Ws | ListenerProtocol::Wss => {
             let binding =
                 net.bind_for_websockets(addr, protocol.is_encrypted(), &websocket_limits, handshake_timeout);
             Ok(binding.await?.with_authentication_required(requires_login))
         }
     };
     let option = match (listener.source, protocol) {
-        (ListenerSource::Shorthand, Protocol::Mqtt) => "--listen or `listen`".to_owned(),
+        (ListenerSource::Shorthand, ListenerProtocol::Mqtt) => "--listen or `listen`".to_owned(),
         _ => listener.option_name(),
     };
     match listener.has_default_addresses {
@@ -262,7 +262,9 @@ async fn bind<N: Net + Clone + 'static>(
                 let rebind = rebind(net, address, &bind_one);
                 listeners.extend(bound.into_iter().map(|listener| match address.is_loopback() {
                     true => listener,
-                    false => SecureListener::Named(Box::new(Rebinding::new(listener, rebind.clone()))),
+                    false => {
+                        SecureListener::Named(Box::new(RebindingListener::new(listener, rebind.clone())))
+                    }
                 }));
             }
         }
@@ -276,7 +278,7 @@ fn rebind<N: Net + Clone + 'static>(
     net: &N,
     name: &Address,
     bind_one: &Rc<impl AsyncFn(&N, SocketAddr) -> io::Result<N::Listener> + 'static>,
-) -> Rebind<N::Listener> {
+) -> RebindFn<N::Listener> {
     let captured = (net.clone(), name.clone(), bind_one.clone());
     Rc::new(move |lost| {
         let (net, name, bind_one) = captured.clone();
@@ -344,7 +346,7 @@ pub(super) fn local_address(listener: &impl Listener) -> Result<SocketAddr, Fail
 mod tests {
     use super::{Address, Config, Listeners, Net, SecureNet, ShutdownSignal, bind_all};
     use quorate_node::transport::TokioNet;
-    use quorate_node::transport::tls::Keys;
+    use quorate_node::transport::tls::TlsKeys;
     use std::future::pending;
     use std::io;
     use std::net::SocketAddr;
@@ -385,7 +387,7 @@ mod tests {
     fn shutdown_interrupts_a_pending_dns_lookup() {
         let name = "broker.lab:1883".parse().expect("a name");
         let config = Config { listen: Vec::new(), listen_names: vec![name], ..Config::default() };
-        let net = SecureNet::new(HangingResolver, Keys::load(&config).expect("no TLS is configured"));
+        let net = SecureNet::new(HangingResolver, TlsKeys::load(&config).expect("no TLS is configured"));
         let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
         let bound =
             runtime.block_on(bind_all(&net, &config, &Listeners::new(&config), &mut ImmediateShutdown));

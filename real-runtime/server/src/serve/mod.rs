@@ -28,23 +28,25 @@ use broker_core::ids::NodeId;
 use config_reload::OptionValues;
 use futures_util::future::LocalBoxFuture;
 use listen::BoundListeners;
-use open::{Opened, open, random_u64};
+use open::{OpenedNode, open, random_u64};
 use quorate_admin::admin_api;
-use quorate_admin::discovery::{Announcement, announce_listener, discover};
+use quorate_admin::discovery::{MdnsAnnouncement, announce_listener, discover};
 use quorate_admin::rejoin::{answer_surveys, find_members};
 use quorate_common::address::Address;
 use quorate_common::config::definitions::DestinationOptions;
-use quorate_common::config::{ClusterOptions, Config, DurabilityOption, ListenerConfig, Listeners, Source};
+use quorate_common::config::{
+    ClusterOptions, Config, ConfigSource, DurabilityOption, ListenerConfig, Listeners,
+};
 use quorate_common::error::Failure;
 use quorate_common::secret::Secret;
 use quorate_node::access::users;
 use quorate_node::node::member_calls::HandlersGuard;
 use quorate_node::node::run::{NodeHandles, RunError, ShutdownSignal};
 use quorate_node::node::{
-    JoinBundleSource, Membership, Node, SharedNode, memory_monitor, pacing, segment_monitor,
+    JoinBundleSource, MemberConfig, Node, SharedNode, memory_monitor, pacing, segment_monitor,
 };
 use quorate_node::observability::alert_tracker::AlertHost as _;
-use quorate_node::observability::audit::Audit;
+use quorate_node::observability::audit::AuditLog;
 use quorate_node::observability::log;
 use quorate_node::os::fd_budget::FdBudget;
 use quorate_node::os::limits;
@@ -55,10 +57,10 @@ use quorate_node::production::{self, ProductionNode};
 use quorate_node::simulation;
 use quorate_node::storage::data_dir_identity::adopt_rejoined_id;
 use quorate_node::storage::{DiskThread, StorageError};
-use quorate_node::transport::tls::Keys;
+use quorate_node::transport::tls::TlsKeys;
 use quorate_node::transport::{HANDSHAKES_MAX, client_handshakes_max};
 use quorate_node::transport::{Stream, TokioNet};
-use startup::{Mode, Prepared};
+use startup::{PreparedStartup, StartupMode};
 use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -142,7 +144,7 @@ async fn start(
         in_file.cluster.clone_from(&config.cluster);
     }
     let options = OptionValues::of(&in_file);
-    let prepared = startup::prepare(TokioNet, &config, handshakes, Mode::Serve(signals)).await?;
+    let prepared = startup::prepare(TokioNet, &config, handshakes, StartupMode::Serve(signals)).await?;
     serve(prepared, &config, (args, options), bundle_source, refused, signals).await
 }
 
@@ -216,7 +218,7 @@ fn listener_count(addresses: &[Address]) -> usize {
 
 /// Loads the configuration file that `args` names, and applies the command-line overrides.
 fn load_config(args: &ServeArgs) -> Result<Config, Failure> {
-    let source = args.config.as_deref().map(Source::read).transpose()?;
+    let source = args.config.as_deref().map(ConfigSource::read).transpose()?;
     let mut config = match &source {
         Some(source) => source.parse()?,
         None => Default::default(),
@@ -271,14 +273,14 @@ fn secret(config: &Config) -> Result<Secret, Failure> {
 /// Takes ownership of the data directory and runs the node. Any step that can fail because of the
 /// configuration belongs in [`startup::prepare`], where `quorate check` runs it too.
 async fn serve(
-    prepared: Prepared<TokioNet>,
+    prepared: PreparedStartup<TokioNet>,
     config: &Config,
     (args, options): (&ServeArgs, OptionValues),
     bundle_source: Option<JoinBundleSource>,
     refused: Option<u32>,
     signals: &mut dyn ShutdownSignal,
 ) -> Result<(), Failure> {
-    let Prepared { net, secret, passwords, monitoring, watch_alerts, history_lock, listeners, data } =
+    let PreparedStartup { net, secret, passwords, monitoring, watch_alerts, history_lock, listeners, data } =
         prepared;
     let (Some(BoundListeners { mut clients, monitoring: monitoring_listeners, mut members }), Some(data)) =
         (listeners, data)
@@ -288,7 +290,7 @@ async fn serve(
     let net = &net;
     let damaged_snapshots = data.damaged_snapshots();
     let configured = Listeners::new(config);
-    let Opened { node, disk, boot_epoch } = open(config, &configured, data, passwords)?;
+    let OpenedNode { node, disk, boot_epoch } = open(config, &configured, data, passwords)?;
     protected_data::record(config, protected_data::restricts_access(config))?;
     // A real process frees its sockets and files faster by exiting.
     let _handlers = simulation::is_active().then(|| HandlersGuard(node.borrow().member_calls()));
@@ -316,7 +318,7 @@ async fn serve(
         admin_api::start(&node, net, config, secret.clone(), guard.clone(), monitoring_listeners);
     watch_alerts(node.clone(), damaged_snapshots);
     if let Some(path) = &config.audit_file {
-        let audit = Audit::start(path).map_err(|error| writable::audit_failure(path, &error))?;
+        let audit = AuditLog::start(path).map_err(|error| writable::audit_failure(path, &error))?;
         node.borrow_mut().set_audit(audit);
     }
     refused.into_iter().for_each(|count| node.borrow_mut().limit_refusal_slots(count));
@@ -413,8 +415,8 @@ fn reload_on_sighup<S: Stream>(
     (args, config, options): (&ServeArgs, &Config, OptionValues),
     listeners: &Listeners,
     node: &SharedNode<S>,
-    keys: &Keys,
-    guard: admin_api::SharedGuard,
+    keys: &TlsKeys,
+    guard: admin_api::SharedTokenChecker,
 ) -> Result<(), Failure> {
     let signal = (!simulation::is_active()).then(ReloadSignal::install).transpose();
     let signal = signal.map_err(|error| signals_failure(&error))?;
@@ -423,18 +425,18 @@ fn reload_on_sighup<S: Stream>(
 }
 
 /// Announces this member on the local network, if configured.
-fn announce(cluster: &ClusterOptions, address: SocketAddr) -> Option<Announcement> {
-    let announced = cluster.announce.then(|| Announcement::start(cluster, address))?;
+fn announce(cluster: &ClusterOptions, address: SocketAddr) -> Option<MdnsAnnouncement> {
+    let announced = cluster.announce.then(|| MdnsAnnouncement::start(cluster, address))?;
     let warn = |error: &_| tracing::warn!(name: "cannot_announce", target: "peers", %error, "cannot announce this member on the local network");
     announced.inspect_err(warn).ok()
 }
 
-fn membership(cluster: &ClusterOptions, secret: Secret, boot_epoch: u64) -> Result<Membership, Failure> {
+fn membership(cluster: &ClusterOptions, secret: Secret, boot_epoch: u64) -> Result<MemberConfig, Failure> {
     let addresses = cluster.addresses();
     let identity =
-        Identity { cluster: cluster.handshake_name(), node: NodeId(cluster.node), life: boot_epoch, secret };
+        Identity { cluster: cluster.handshake_name(), node: NodeId(cluster.node), boot_epoch, secret };
     let (shards, queue_bytes_max) = (cluster.effective_shards(), cluster.queue_bytes_max);
-    Ok(Membership { identity, addresses, shards, queue_bytes_max, seed: random_u64()? })
+    Ok(MemberConfig { identity, addresses, shards, queue_bytes_max, seed: random_u64()? })
 }
 
 /// Prints "cluster ready" once this member knows a leader for every shard or, without shards, has

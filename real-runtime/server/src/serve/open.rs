@@ -3,15 +3,15 @@
 use broker_core::ids::NodeId;
 use broker_core::internal::activity::{Diagnostics, TABLE_BYTES_MAX};
 use broker_core::internal::backlog::BacklogOptions;
-use broker_core::internal::bridge::BridgePort;
-use broker_core::membership::Directory;
+use broker_core::internal::bridge::BridgeHandle;
+use broker_core::membership::ClusterMetadata;
 use broker_core::view::health::replacement_advice;
 use broker_core::wal::disk::Disk as _;
-use broker_core::wal::{DataId, ScannedWal, UnreadableSnapshot, WalOptions};
+use broker_core::wal::{DataDirId, ScannedWal, UnreadableSnapshot, WalOptions};
 use broker_core::{Broker as _, Setup, broker};
 use quorate_common::config::{AclRule, ClusterOptions, Config, Listeners};
 use quorate_common::error::Failure;
-use quorate_node::auth::{Anonymous, PasswordGate, Passwords, SCRAM};
+use quorate_node::auth::{AnonymousAuth, PasswordAuth, Passwords, SCRAM};
 use quorate_node::node::memory_monitor;
 use quorate_node::node::{AuthLimits, Authenticator, EventLoopLimits, Node, NodeParts, SharedNode};
 use quorate_node::production;
@@ -31,7 +31,7 @@ use std::time::Duration;
 const STANDALONE_NODE: NodeId = NodeId(1);
 
 /// A node whose data directory is open and whose disk thread is running.
-pub(super) struct Opened<S> {
+pub(super) struct OpenedNode<S> {
     pub(super) node: SharedNode<S>,
     /// `None` on a simulated host.
     pub(super) disk: Option<DiskThread>,
@@ -41,14 +41,14 @@ pub(super) struct Opened<S> {
 }
 
 /// A data directory whose identity has been checked against the configuration.
-pub(super) struct Identified {
+pub(super) struct VerifiedDataDir {
     disk: FileDisk,
     identity: PendingIdentity,
 }
 
 /// The broker core with the state recovered from the write-ahead log. Nothing on disk has changed
 /// yet, so after a failed start the previous version can still use the data.
-pub(super) struct Loaded {
+pub(super) struct LoadedBroker {
     broker: broker::Node,
     scanned: ScannedWal<FileDisk>,
     identity: PendingIdentity,
@@ -56,34 +56,34 @@ pub(super) struct Loaded {
     backlog: BacklogOptions,
 }
 
-impl Loaded {
+impl LoadedBroker {
     /// The file names of the damaged snapshots that recovery has skipped.
     pub(super) fn damaged_snapshots(&self) -> Vec<String> {
         self.scanned.unreadable_snapshots().iter().map(|snapshot| snapshot.file.clone()).collect()
     }
 
     /// The members of the cluster and their replicas, if this node is a member.
-    pub(super) fn directory(&self) -> Option<&Directory> {
-        self.broker.directory()
+    pub(super) fn metadata(&self) -> Option<&ClusterMetadata> {
+        self.broker.metadata()
     }
 }
 
 /// Checks the identity of the data directory, and rejects another node's data.
-pub(super) fn identify(config: &Config, mut disk: FileDisk) -> Result<Identified, Failure> {
+pub(super) fn identify(config: &Config, mut disk: FileDisk) -> Result<VerifiedDataDir, Failure> {
     let identity = data_dir_identity::verify(&mut disk, config.cluster.as_ref())?;
-    Ok(Identified { disk, identity })
+    Ok(VerifiedDataDir { disk, identity })
 }
 
 /// Reads and replays the log without writing to disk.
-pub(super) fn load(config: &Config, identified: Identified) -> Result<Loaded, Failure> {
-    let Identified { disk, identity } = identified;
+pub(super) fn load(config: &Config, identified: VerifiedDataDir) -> Result<LoadedBroker, Failure> {
+    let VerifiedDataDir { disk, identity } = identified;
     let node = config.cluster.as_ref().map_or(STANDALONE_NODE, |cluster| NodeId(cluster.node));
     let cannot_use = |error: &dyn Display, is_damage: bool| match is_damage {
         true => data_failure(config, &format_args!("{error}; {}", damage_advice(config))),
         false => data_failure(config, error),
     };
     let options =
-        WalOptions { node, data_id: DataId(random_u64()?), segment_bytes: config.storage.segment_bytes };
+        WalOptions { node, data_id: DataDirId(random_u64()?), segment_bytes: config.storage.segment_bytes };
     let (mut scanned, recovered) =
         production::read_wal(disk, options).map_err(|error| cannot_use(&error, error.is_damage()))?;
     // A member with replicas is checked by its peers, like one that starts from an older copy.
@@ -124,21 +124,21 @@ pub(super) fn load(config: &Config, identified: Identified) -> Result<Loaded, Fa
     broker.configure_routing(config.routing.options());
     broker.set_sync_delay(sync_delay_max(config));
     broker.refuse_control_characters(config.validation.refuse_control_characters);
-    if let (Some(cluster), Some(directory)) = (&config.cluster, broker_core::Broker::directory(&broker)) {
-        quorate_common::config::replica_count::warn_if_ignored(cluster.replicas, directory);
-        config.sharding.warn_if_ignored(directory);
+    if let (Some(cluster), Some(metadata)) = (&config.cluster, broker_core::Broker::metadata(&broker)) {
+        quorate_common::config::replica_count::warn_if_ignored(cluster.replicas, metadata);
+        config.sharding.warn_if_ignored(metadata);
     }
-    Ok(Loaded { broker, scanned, identity, clock, backlog })
+    Ok(LoadedBroker { broker, scanned, identity, clock, backlog })
 }
 
 /// Takes ownership of the data directory, starts the disk thread, and builds the node.
 pub(super) fn open<S: Stream>(
     config: &Config,
     listeners: &Listeners,
-    loaded: Loaded,
+    loaded: LoadedBroker,
     passwords: Option<Passwords>,
-) -> Result<Opened<S>, Failure> {
-    let Loaded { mut broker, mut scanned, identity, clock, backlog } = loaded;
+) -> Result<OpenedNode<S>, Failure> {
+    let LoadedBroker { mut broker, mut scanned, identity, clock, backlog } = loaded;
     broker.allow_anonymous(listeners.admit_anonymous(passwords.is_some()));
     broker.bind_client_ids(config.client_ids());
     broker.accept_wide_subscriptions(config.wide_subscriptions);
@@ -153,7 +153,7 @@ pub(super) fn open<S: Stream>(
     }
     identity.write(scanned.disk_mut())?;
     let mut wal = scanned.repair().map_err(|error| data_failure(config, &error))?;
-    BridgePort::of(&mut broker).expect("a node has a port").configure(Vec::new(), wal.data_id());
+    BridgeHandle::of(&mut broker).expect("a node has a port").configure(Vec::new(), wal.data_id());
     if let Some(port) = broker.segment_port() {
         port.connect(backlog, wal.recover_message_segments().map_err(|error| data_failure(config, &error))?);
     }
@@ -180,7 +180,7 @@ pub(super) fn open<S: Stream>(
             close_timeout: Duration::from_millis(u64::from(config.net.close_timeout_ms)),
         },
     };
-    Ok(Opened { node: Node::new(parts), disk, boot_epoch })
+    Ok(OpenedNode { node: Node::new(parts), disk, boot_epoch })
 }
 
 /// How long a write that nobody waits for may stay unsynced. A single node has the shorter default, which
@@ -231,11 +231,11 @@ fn authenticator(config: &Config, listeners: &Listeners, passwords: Option<Passw
     let acl: Arc<[AclRule]> = Arc::from(config.acl.as_slice());
     match passwords {
         None if listeners.have_certificate_users() => {
-            Authenticator::anonymous(Anonymous::new(acl).reserve_user_names())
+            Authenticator::anonymous(AnonymousAuth::new(acl).reserve_user_names())
         }
-        None => Authenticator::anonymous(Anonymous::new(acl)),
+        None => Authenticator::anonymous(AnonymousAuth::new(acl)),
         Some(passwords) => Authenticator::passwords(
-            PasswordGate::new(acl, Arc::new(passwords), config.allow_anonymous),
+            PasswordAuth::new(acl, Arc::new(passwords), config.allow_anonymous),
             AuthLimits {
                 at_once_max: u32::from(config.auth.checks_at_once_max),
                 waiting_max: config.auth.checks_waiting_max,

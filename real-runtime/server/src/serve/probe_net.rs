@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 
 /// A `Net` for dry runs, which tests each address by binding it and releasing it at once.
 #[derive(Clone)]
-pub(super) struct ProbeNet {
+pub(super) struct DryRunNet {
     /// Whether a node is running on this data directory. If so, bind errors for addresses in use or
     /// privileged ports are ignored.
     is_running: bool,
@@ -25,19 +25,19 @@ pub(super) struct ProbeNet {
 }
 
 /// An address whose test bind succeeded.
-pub(super) struct Probed(SocketAddr);
+pub(super) struct DryRunListener(SocketAddr);
 
-impl ProbeNet {
+impl DryRunNet {
     pub(super) fn new(is_running: bool) -> Self {
-        ProbeNet { is_running, bound: Rc::default() }
+        DryRunNet { is_running, bound: Rc::default() }
     }
 }
 
-impl Net for ProbeNet {
+impl Net for DryRunNet {
     type Stream = TcpStream;
-    type Listener = Probed;
+    type Listener = DryRunListener;
 
-    async fn bind(&self, address: SocketAddr) -> io::Result<Probed> {
+    async fn bind(&self, address: SocketAddr) -> io::Result<DryRunListener> {
         if self.bound.borrow().iter().any(|other| overlap(address, *other)) {
             return Err(ErrorKind::AddrInUse.into());
         }
@@ -53,7 +53,7 @@ impl Net for ProbeNet {
             bound => bound?,
         }
         self.bound.borrow_mut().push(address);
-        Ok(Probed(address))
+        Ok(DryRunListener(address))
     }
 
     async fn connect(&self, address: SocketAddr) -> io::Result<TcpStream> {
@@ -65,7 +65,7 @@ impl Net for ProbeNet {
     }
 }
 
-impl Listener for Probed {
+impl Listener for DryRunListener {
     type Stream = TcpStream;
 
     fn local_addr(&self) -> io::Result<SocketAddr> {

@@ -4,7 +4,7 @@
 //! data to any client. An empty file in the data directory records that its last configuration had such options.
 //! A member needs no such file, because its data never opens without its `[cluster]` section.
 
-use quorate_common::config::{Config, Listeners, Source};
+use quorate_common::config::{Config, ConfigSource, Listeners};
 use quorate_common::error::Failure;
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -21,7 +21,7 @@ const USUAL_FILE: &str = "quorate.toml";
 /// If the last configuration has restricted the access to the data, or `./quorate.toml` does.
 pub(super) fn check_unconfigured(data: &Path) -> Result<(), Failure> {
     // The marker is missing if an earlier version has written the data.
-    let file = match Source::read(Path::new(USUAL_FILE)).and_then(|source| source.parse()) {
+    let file = match ConfigSource::read(Path::new(USUAL_FILE)).and_then(|source| source.parse()) {
         Ok(config) if restricts_access(&config) && is_same_directory(&config.data, data) => USUAL_FILE,
         _ if data.join(MARKER).exists() => "FILE",
         _ => return Ok(()),

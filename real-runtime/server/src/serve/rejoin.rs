@@ -6,7 +6,7 @@ use quorate_common::config::Config;
 use quorate_common::error::Failure;
 use quorate_node::storage::data_dir_identity;
 use quorate_node::storage::file_disk::FileDisk;
-use quorate_node::transport::tls::Keys;
+use quorate_node::transport::tls::TlsKeys;
 use quorate_node::transport::{SecureNet, TokioNet};
 
 /// If the data directory is empty, waits until the node can start safely. If that takes a new node ID,
@@ -21,7 +21,7 @@ pub(super) async fn run(config: &Config) -> Result<(), Failure> {
         return Ok(());
     }
     writable::check(config)?;
-    let (net, secret) = (SecureNet::new(TokioNet, Keys::load(config)?), cluster.secret()?);
+    let (net, secret) = (SecureNet::new(TokioNet, TlsKeys::load(config)?), cluster.secret()?);
     let listener = listen::bind_cluster_port(&net, config).await?.expect("a member has a cluster port");
     let node = obtain_node_id(net, listener, cluster, secret).await;
     if node.0 == cluster.node {

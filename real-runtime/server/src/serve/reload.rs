@@ -1,7 +1,7 @@
 //! Reloads users, access rules, certificates and logging options on SIGHUP, without interrupting
 //! service.
 
-use quorate_common::config::{AclRule, Config, Listeners, LogOptions, Source};
+use quorate_common::config::{AclRule, Config, ConfigSource, Listeners, LogOptions};
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use quorate_node::access::rules::RuleList;
@@ -11,7 +11,7 @@ use quorate_node::node::SharedNode;
 use quorate_node::observability::log;
 use quorate_node::os::signals::ReloadSignal;
 use quorate_node::transport::Stream;
-use quorate_node::transport::tls::{KeyFiles, Keys};
+use quorate_node::transport::tls::{LoadedTlsConfigs, TlsKeys};
 use quorate_node::util::tasks::spawn_blocking;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -149,17 +149,19 @@ pub(super) enum Trigger {
 pub(super) async fn apply_certificates(
     config: Arc<Config>,
     listeners: Listeners,
-    keys: &Keys,
+    keys: &TlsKeys,
     trigger: Trigger,
 ) -> Result<(), Failure> {
     let current = keys.files();
     let load = move || match trigger {
-        Trigger::Operator => KeyFiles::load_for(&config, &listeners),
-        Trigger::FileChange => KeyFiles::load_keeping(&config, &listeners, current.revocation_record()),
+        Trigger::Operator => LoadedTlsConfigs::load_for(&config, &listeners),
+        Trigger::FileChange => {
+            LoadedTlsConfigs::load_keeping(&config, &listeners, current.revocation_record())
+        }
     };
     let read = spawn_blocking(load).await;
     let read = read.map_err(|error| Failure::run(format!("the task that reads the files failed: {error}")));
-    let check = |files: KeyFiles| match keys.crl_lost_in(&files) {
+    let check = |files: LoadedTlsConfigs| match keys.crl_lost_in(&files) {
         Some(path) if trigger == Trigger::FileChange => Err(Failure::run(format!(
             "the revocation list (CRL) in {} is missing or older than before; restore the list, or readmit \
              the certificates that it has revoked with `quorate config reload`",
@@ -191,7 +193,7 @@ pub(super) async fn apply_certificates(
 /// Reloads the `[log]` section of the configuration at `path`, and logs the result. If the file is unusable,
 /// nothing changes. `current` holds the options in effect.
 pub(super) async fn apply_log_options(path: PathBuf, current: &mut LogOptions) -> Result<(), Failure> {
-    let read = spawn_blocking(move || Source::read(&path)?.parse()).await;
+    let read = spawn_blocking(move || ConfigSource::read(&path)?.parse()).await;
     let read = read
         .unwrap_or_else(|error| Err(Failure::run(format!("the task that reads the file failed: {error}"))));
     let Config { log: options, .. } = read.inspect_err(|why| {
@@ -224,7 +226,7 @@ pub(crate) async fn log_nothing_to_reload(mut signal: ReloadSignal) {
 /// Reads the access rules from the configuration file. Other options are not validated, because the
 /// command line may have overridden them.
 fn access_rules(path: &Path) -> Result<Vec<AclRule>, Failure> {
-    let source = Source::read(path)?;
+    let source = ConfigSource::read(path)?;
     let config = source.parse()?;
     config.check_acl().map_err(|error| source.failure(&error))?;
     Ok(config.acl)

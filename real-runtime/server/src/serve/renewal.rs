@@ -12,19 +12,19 @@ use std::time::Duration;
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The identity, length and status change time of each file, after following links. `None` for a missing file.
-type Versions = Vec<Option<(u64, u64, i64, i64)>>;
+type FileVersions = Vec<Option<(u64, u64, i64, i64)>>;
 
 /// The certificates, keys, CAs and CRLs of a node.
 #[derive(Clone, Debug)]
-pub(super) struct Renewals {
+pub(super) struct CertificateWatcher {
     paths: Vec<PathBuf>,
     /// The versions at the last attempt to load the files.
-    loaded: Versions,
+    loaded: FileVersions,
     /// The versions at the last look.
-    seen: Versions,
+    seen: FileVersions,
 }
 
-impl Renewals {
+impl CertificateWatcher {
     pub(super) fn new(config: &Config, listeners: &Listeners) -> Self {
         let mut paths = BTreeSet::new();
         let member_ca = config.cluster.as_ref().and_then(|cluster| cluster.ca.as_ref());
@@ -34,11 +34,11 @@ impl Renewals {
                 tls.client_ca.iter().chain(member_ca).flat_map(|ca| [ca.clone(), ca.with_extension("crl")]),
             );
         }
-        Renewals::of(paths.into_iter().collect())
+        CertificateWatcher::of(paths.into_iter().collect())
     }
 
     fn of(paths: Vec<PathBuf>) -> Self {
-        let mut renewals = Renewals { paths, loaded: Vec::new(), seen: Vec::new() };
+        let mut renewals = CertificateWatcher { paths, loaded: Vec::new(), seen: Vec::new() };
         renewals.before_load();
         renewals
     }
@@ -62,7 +62,7 @@ impl Renewals {
 
 #[cfg(test)]
 mod tests {
-    use super::{Renewals, fs};
+    use super::{CertificateWatcher, fs};
     use std::os::unix::fs::symlink;
 
     #[test]
@@ -71,7 +71,7 @@ mod tests {
         let [old, new, link, crl] = ["old", "new", "live", "ca.crl"].map(|name| dir.path().join(name));
         [&old, &new].into_iter().for_each(|path| fs::write(path, "pem").expect("writable"));
         symlink(&old, &link).expect("writable");
-        let mut renewals = Renewals::of(vec![link.clone(), crl.clone()]);
+        let mut renewals = CertificateWatcher::of(vec![link.clone(), crl.clone()]);
         assert!(!renewals.has_changed());
         fs::remove_file(&link).and_then(|()| symlink(&new, &link)).expect("writable");
         assert!(!renewals.has_changed());

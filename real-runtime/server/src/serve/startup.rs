@@ -5,7 +5,7 @@
 //! [`prepare`]. That way `check` finds the failure too, and a failed start leaves no trace.
 
 use super::listen::{self, BoundListeners};
-use super::open::{self, Loaded};
+use super::open::{self, LoadedBroker};
 use super::{member_certificate, secret, writable};
 use quorate_admin::admin_api;
 use quorate_admin::alerts;
@@ -17,14 +17,14 @@ use quorate_node::node::SharedNode;
 use quorate_node::os::shutdown::ShutdownSignal;
 use quorate_node::storage::file_disk::FileDisk;
 use quorate_node::transport::Net;
-use quorate_node::transport::admission::Admission;
+use quorate_node::transport::admission::ConnectionLimiter;
 use quorate_node::transport::bridge_dialer;
-use quorate_node::transport::tls::{KeyFiles, Keys, RevocationRecord};
+use quorate_node::transport::tls::{LoadedTlsConfigs, RevocationRecord, TlsKeys};
 use quorate_node::transport::{SecureNet, SecureStream};
 use tokio::task::spawn_local;
 
 /// Whether startup runs for `quorate serve` or for `quorate check`.
-pub(super) enum Mode<'a> {
+pub(super) enum StartupMode<'a> {
     /// `quorate serve`: waits until the host has all listen addresses or a stop signal arrives, and
     /// locks the data directory.
     Serve(&'a mut dyn ShutdownSignal),
@@ -40,17 +40,17 @@ pub(super) type NodeTask<S> = Box<dyn FnOnce(SharedNode<SecureStream<S>>, Vec<St
 
 /// The result of the read-only phase of startup: the secrets, listeners and recovered state that a
 /// node needs in order to run.
-pub(super) struct Prepared<N: Net> {
+pub(super) struct PreparedStartup<N: Net> {
     pub(super) net: SecureNet<N>,
     pub(super) secret: Secret,
     pub(super) passwords: Option<Passwords>,
-    pub(super) monitoring: admin_api::Guard,
+    pub(super) monitoring: admin_api::TokenChecker,
     pub(super) watch_alerts: NodeTask<N::Stream>,
     pub(super) history_lock: alerts::HistoryLock,
     /// The listeners. `None` if the host lacks a configured address.
     pub(super) listeners: Option<BoundListeners<N::Listener>>,
     /// The recovered state. `None` if a signal interrupted startup or a node is already running.
-    pub(super) data: Option<Loaded>,
+    pub(super) data: Option<LoadedBroker>,
 }
 
 /// Reads the files that `config` names, binds its addresses on `net`, and replays the log. Each
@@ -62,49 +62,58 @@ pub(super) async fn prepare<N: Net + Clone + 'static>(
     net: N,
     config: &Config,
     handshakes: usize,
-    mut mode: Mode<'_>,
-) -> Result<Prepared<N>, Failure> {
+    mut mode: StartupMode<'_>,
+) -> Result<PreparedStartup<N>, Failure> {
     super::await_restore::check(config)?;
     let passwords = passwords(config)?;
     let secret = secret(config)?;
     for bridge in &config.bridge {
-        bridge_dialer::Credentials::read(bridge)
+        bridge_dialer::BridgeCredentials::read(bridge)
             .map_err(|why| Failure::run(format!("bridge {}: {why}", bridge.name)))?;
     }
     let clients = Listeners::new(config);
     let earlier = clients.with_tls().next().map(|_| RevocationRecord::load(&config.data));
-    let keys = Keys::new(KeyFiles::load_keeping(config, &clients, earlier.unwrap_or_default())?);
+    let keys = TlsKeys::new(LoadedTlsConfigs::load_keeping(config, &clients, earlier.unwrap_or_default())?);
     // Not fatal: the clock may not be set yet, and SIGHUP can load a new certificate.
     if let Err(why) = member_certificate::verify(config) {
         tracing::error!(name: "member_certificate_unusable", target: "tls", "{why}");
     }
-    let monitoring = admin_api::Guard::read(config).map_err(|error| Failure::run(error.to_string()))?;
+    let monitoring =
+        admin_api::TokenChecker::read(config).map_err(|error| Failure::run(error.to_string()))?;
     let history_lock = alerts::HistoryLock::default();
     let watch = alerts::watch(config, keys.clone(), history_lock.clone())
         .map_err(|error| Failure::run(error.to_string()))?;
     let watch_alerts: NodeTask<N::Stream> =
         Box::new(move |node, damaged| drop(spawn_local(watch(node, damaged))));
-    let admission = Admission::new(config.protection.admission());
+    let admission = ConnectionLimiter::new(config.protection.admission());
     let net = SecureNet::new(net, keys)
         .with_handshakes(handshakes)
         .with_client_handshakes(handshakes)
         .with_admission(&admission, config.tls.as_ref().map_or(0, |tls| tls.connections_max));
     // Bind the addresses first, so that a port in use is reported before a long log is read.
     let listeners = match &mut mode {
-        Mode::Serve(signals) => listen::bind_all(&net, config, &clients, *signals).await?,
-        Mode::Check { .. } => listen::bind_once(&net, config, &clients).await?,
+        StartupMode::Serve(signals) => listen::bind_all(&net, config, &clients, *signals).await?,
+        StartupMode::Check { .. } => listen::bind_once(&net, config, &clients).await?,
     };
-    let mut prepared =
-        Prepared { net, secret, passwords, monitoring, watch_alerts, history_lock, listeners, data: None };
+    let mut prepared = PreparedStartup {
+        net,
+        secret,
+        passwords,
+        monitoring,
+        watch_alerts,
+        history_lock,
+        listeners,
+        data: None,
+    };
     let disk = match mode {
-        Mode::Serve(_) if prepared.listeners.is_none() => return Ok(prepared),
-        Mode::Serve(_) => FileDisk::open_lazily(&config.data),
-        Mode::Check { .. } => FileDisk::open_unlocked(&config.data),
+        StartupMode::Serve(_) if prepared.listeners.is_none() => return Ok(prepared),
+        StartupMode::Serve(_) => FileDisk::open_lazily(&config.data),
+        StartupMode::Check { .. } => FileDisk::open_unlocked(&config.data),
     };
     let disk = disk.map_err(|error| Failure::run(error.to_string()))?;
     writable::check(config)?;
     let identified = open::identify(config, disk)?;
-    if !matches!(mode, Mode::Check { is_running: true }) {
+    if !matches!(mode, StartupMode::Check { is_running: true }) {
         prepared.data = Some(open::load(config, identified)?);
     }
     Ok(prepared)

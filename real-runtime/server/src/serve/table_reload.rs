@@ -8,19 +8,19 @@ use quorate_node::access::definitions::{BRIDGE_PREFIX, DESTINATION_PREFIX, is_re
 use quorate_node::node::{Node, SharedNode};
 use quorate_node::observability::alert_tracker::AlertHost as _;
 use quorate_node::transport::Stream;
-use quorate_node::transport::bridge_dialer::Credentials;
+use quorate_node::transport::bridge_dialer::BridgeCredentials;
 use quorate_node::util::tasks::spawn_blocking;
 use serde_json::json;
 use std::sync::Arc;
 
 /// Whether a reload has applied the configuration file's bridges, and its alert destinations.
 #[derive(Clone, Copy)]
-pub(super) struct AppliedTables {
+pub(super) struct AppliedConfigTables {
     bridges: bool,
     destinations: bool,
 }
 
-impl AppliedTables {
+impl AppliedConfigTables {
     /// Whether `option` was applied. `None` if it configures neither a bridge nor an alert destination.
     pub(super) fn includes(self, option: &str) -> Option<bool> {
         match option.split('.').next() {
@@ -38,7 +38,7 @@ pub(super) async fn apply<S: Stream>(
     started: &Arc<Config>,
     new: &Config,
     report: &mut NodeReload,
-) -> AppliedTables {
+) -> AppliedConfigTables {
     let (bridges, destinations) = (&new.bridge, DestinationOptions::in_file(new));
     let checked = (started.clone(), bridges.clone(), destinations.clone());
     // The checks read files, and the disk may be slow.
@@ -51,7 +51,7 @@ pub(super) async fn apply<S: Stream>(
     });
     let failed = |error| [(); 2].map(|()| Err(format!("the task that reads the files failed: {error}")));
     let checks = checks.await.unwrap_or_else(failed);
-    let applied = AppliedTables { bridges: checks[0].is_ok(), destinations: checks[1].is_ok() };
+    let applied = AppliedConfigTables { bridges: checks[0].is_ok(), destinations: checks[1].is_ok() };
     for (kind, check) in ["bridges", "alert destinations"].into_iter().zip(checks) {
         if let Err(why) = check {
             tracing::error!(
@@ -80,7 +80,7 @@ fn check_bridges(config: &Config, bridges: &[BridgeOptions]) -> Result<(), Strin
     // Check against the limits from startup, because changed `[limits]` take effect only after a restart.
     bridge_configs(bridges, &config.limits).map_err(|error| error.sentence)?;
     bridges.iter().try_for_each(|bridge| {
-        Credentials::read(bridge).map(drop).map_err(|why| format!("bridge {}: {why}", bridge.name))
+        BridgeCredentials::read(bridge).map(drop).map_err(|why| format!("bridge {}: {why}", bridge.name))
     })
 }
 

@@ -2,22 +2,22 @@
 //! to one node and subscribers to another.
 
 use super::brokers::Brokers;
-use super::fixed_load::{Case, prepare_load};
+use super::fixed_load::{LoadCase, prepare_load};
 use super::{MIB, Options, failed};
 use broker_core::codec::QoS;
 use quorate_common::config::ArchitectureOption;
 use quorate_common::error::Failure;
-use quorate_loadgen::meter::Meter;
+use quorate_loadgen::meter::ResourceMeter;
 use quorate_loadgen::proc_stats::{host_description, resident};
 use quorate_loadgen::report::markdown::{header, median_and_range, row};
 
 use tokio::runtime::LocalRuntime;
 
-const CASES: [Case; 4] = [
-    Case::pairs(QoS::AtMostOnce),
-    Case::pairs(QoS::AtLeastOnce),
-    Case::DURABLE_PAIRS,
-    Case::fan_out(QoS::AtLeastOnce),
+const CASES: [LoadCase; 4] = [
+    LoadCase::pairs(QoS::AtMostOnce),
+    LoadCase::pairs(QoS::AtLeastOnce),
+    LoadCase::DURABLE_PAIRS,
+    LoadCase::fan_out(QoS::AtLeastOnce),
 ];
 
 /// The resource usage of one architecture, with one sample per round.
@@ -53,10 +53,10 @@ pub(super) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, F
 
 /// Returns the CPU time of all nodes per delivery in microseconds, and the memory of the largest
 /// node.
-async fn measure(nodes: &Brokers, case: Case, deliveries: u64) -> Result<(f64, f64), Failure> {
+async fn measure(nodes: &Brokers, case: LoadCase, deliveries: u64) -> Result<(f64, f64), Failure> {
     let load = prepare_load(nodes, case).await.map_err(|error| failed("connect the clients", error))?;
     let processes = nodes.pids();
-    let meter = Meter::start(&processes)?;
+    let meter = ResourceMeter::start(&processes)?;
     let delivered = load.run(deliveries).await.map_err(|error| failed("deliver all messages", error))?;
     Ok((meter.cpu_us_per_message(delivered)?, nodes.largest(resident)? as f64))
 }

@@ -11,7 +11,7 @@ use broker_core::codec::packet::{Connect, Publish};
 use broker_core::codec::{Packet, QoS, Version};
 use quorate_common::error::Failure;
 use quorate_loadgen::client::{encoded, subscribe_packet};
-use quorate_loadgen::meter::Meter;
+use quorate_loadgen::meter::ResourceMeter;
 use quorate_loadgen::proc_stats::host_description;
 use quorate_loadgen::report::markdown::{header, median_and_range, row};
 use std::io::{self, Read as _, Write as _};
@@ -67,7 +67,7 @@ fn measure(node: &Brokers) -> Result<[f64; 4], Failure> {
         topics.collect::<io::Result<Vec<_>>>().map_err(|error| failed("connect the clients", error))?;
     deliver(&mut topics, WARM_UP)?;
     let processes = [node.pid()];
-    let (started, meter) = (Instant::now(), Meter::start(&processes)?);
+    let (started, meter) = (Instant::now(), ResourceMeter::start(&processes)?);
     let delivered = deliver(&mut topics, MEASUREMENT_TIME)? as u64;
     let per_second = delivered as f64 / started.elapsed().as_secs_f64();
     let (broker, own_cpu_percent) = meter.stop(delivered)?;

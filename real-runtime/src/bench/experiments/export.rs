@@ -5,7 +5,7 @@ use super::{MIB, Options, failed};
 use quorate_common::error::Failure;
 use quorate_loadgen::proc_stats;
 use quorate_loadgen::report::markdown::{header, median_and_range, row};
-use quorate_process::Process;
+use quorate_process::ChildProcess;
 use quorate_recorder::export::create_sample;
 use std::io::{self, BufRead as _, BufReader};
 use std::path::Path;
@@ -60,7 +60,7 @@ fn export(database: &Path, arguments: &str, rows: u32) -> Result<Option<u64>, Fa
     let failure = |error: io::Error| failed("run the export", error);
     let mut command = Command::new(quorate()?);
     command.arg("export").arg(database).args(arguments.split(' ')).stdout(Stdio::piped());
-    let mut process = Process::spawn(&mut command).map_err(failure)?;
+    let mut process = ChildProcess::spawn(&mut command).map_err(failure)?;
     let mut output = BufReader::with_capacity(64 << 10, process.take_stdout().expect("stdout is piped"));
     let (mut lines, mut peak) = (0, None);
     while output.skip_until(b'\n').map_err(failure)? > 0 {

@@ -35,53 +35,53 @@ const RUN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A workload with its client counts and QoS: one row or column of a result table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Case {
+pub(super) struct LoadCase {
     workload: Workload,
     publishers: u64,
     subscribers: u64,
     qos: QoS,
 }
 
-impl Case {
+impl LoadCase {
     /// Publisher-subscriber pairs whose subscribers have persistent sessions, and stay connected.
-    pub(super) const DURABLE_PAIRS: Case =
-        Case { workload: Workload::Persistent, ..Case::pairs(QoS::AtLeastOnce) };
+    pub(super) const DURABLE_PAIRS: LoadCase =
+        LoadCase { workload: Workload::Persistent, ..LoadCase::pairs(QoS::AtLeastOnce) };
 
-    pub(super) const ALL: [Case; 9] = [
-        Case::fan_in(QoS::AtMostOnce),
-        Case::fan_in(QoS::AtLeastOnce),
-        Case::fan_out(QoS::AtMostOnce),
-        Case::fan_out(QoS::AtLeastOnce),
-        Case::pairs(QoS::AtMostOnce),
-        Case::pairs(QoS::AtLeastOnce),
-        Case::DURABLE_PAIRS,
-        Case::one_by_one(QoS::AtMostOnce),
-        Case::one_by_one(QoS::AtLeastOnce),
+    pub(super) const ALL: [LoadCase; 9] = [
+        LoadCase::fan_in(QoS::AtMostOnce),
+        LoadCase::fan_in(QoS::AtLeastOnce),
+        LoadCase::fan_out(QoS::AtMostOnce),
+        LoadCase::fan_out(QoS::AtLeastOnce),
+        LoadCase::pairs(QoS::AtMostOnce),
+        LoadCase::pairs(QoS::AtLeastOnce),
+        LoadCase::DURABLE_PAIRS,
+        LoadCase::one_by_one(QoS::AtMostOnce),
+        LoadCase::one_by_one(QoS::AtLeastOnce),
     ];
 
     pub(super) const fn fan_in(qos: QoS) -> Self {
-        Case { workload: Workload::FanIn, publishers: 50, subscribers: 1, qos }
+        LoadCase { workload: Workload::FanIn, publishers: 50, subscribers: 1, qos }
     }
 
     pub(super) const fn fan_out(qos: QoS) -> Self {
-        Case { workload: Workload::FanOut, publishers: 1, subscribers: 50, qos }
+        LoadCase { workload: Workload::FanOut, publishers: 1, subscribers: 50, qos }
     }
 
     pub(super) const fn pairs(qos: QoS) -> Self {
-        Case { workload: Workload::Pairs, publishers: 25, subscribers: 25, qos }
+        LoadCase { workload: Workload::Pairs, publishers: 25, subscribers: 25, qos }
     }
 
     /// One publisher and one subscriber, with a single message in flight.
     const fn one_by_one(qos: QoS) -> Self {
-        Case { workload: Workload::Pairs, publishers: 1, subscribers: 1, qos }
+        LoadCase { workload: Workload::Pairs, publishers: 1, subscribers: 1, qos }
     }
 
     pub(super) fn is_one_by_one(self) -> bool {
-        self == Case::one_by_one(self.qos)
+        self == LoadCase::one_by_one(self.qos)
     }
 
     pub(super) fn name(self) -> String {
-        let Case { publishers, subscribers, .. } = self;
+        let LoadCase { publishers, subscribers, .. } = self;
         let pattern = match self.workload {
             _ if self.is_one_by_one() => "one by one".to_owned(),
             Workload::Pairs => format!("{publishers} pairs"),
@@ -107,8 +107,8 @@ impl Case {
 }
 
 /// A benchmark workload that is ready to run: its clients are connected and subscribed.
-pub(super) struct Load {
-    case: Case,
+pub(super) struct FixedLoad {
+    case: LoadCase,
     payload: Bytes,
     publishers: Vec<BenchClient>,
     subscribers: Vec<BenchClient>,
@@ -116,19 +116,19 @@ pub(super) struct Load {
 
 /// The delivery counters shared by the tasks of one workload.
 #[derive(Default)]
-struct Counters {
+struct DeliveryCounters {
     sent: Cell<u64>,
     received: Cell<u64>,
     wakers: RefCell<Vec<Waker>>,
 }
 
-impl Counters {
+impl DeliveryCounters {
     fn receive(&self, deliveries: u64) {
         self.received.set(self.received.get() + deliveries);
         self.wakers.borrow_mut().drain(..).for_each(Waker::wake);
     }
 
-    async fn until(&self, reached: impl Fn(&Counters) -> bool) {
+    async fn until(&self, reached: impl Fn(&DeliveryCounters) -> bool) {
         poll_fn(|context| {
             if reached(self) {
                 return Poll::Ready(());
@@ -140,16 +140,16 @@ impl Counters {
     }
 }
 
-impl Load {
+impl FixedLoad {
     /// Connects the publishers and subscribers of `case` to their endpoints, which may be the
     /// same.
     pub(super) async fn prepare(
         publisher_endpoint: &Endpoint,
         subscriber_endpoint: &Endpoint,
-        case: Case,
+        case: LoadCase,
     ) -> io::Result<Self> {
         let payload = Bytes::from_static(&[b'x'; PAYLOAD_BYTES]);
-        let mut load = Load { case, payload, publishers: Vec::new(), subscribers: Vec::new() };
+        let mut load = FixedLoad { case, payload, publishers: Vec::new(), subscribers: Vec::new() };
         for index in 0..case.subscribers {
             let clean = case.workload != Workload::Persistent;
             let mut client = BenchClient::connect(subscriber_endpoint, format!("sub-{index}"), clean).await?;
@@ -170,7 +170,7 @@ impl Load {
 
     /// Sets the payload of the messages.
     pub(super) fn with_payload(self, payload: Bytes) -> Self {
-        Load { payload, ..self }
+        FixedLoad { payload, ..self }
     }
 
     /// Publishes until about `deliveries` messages are delivered, rounded to whole batches. Returns
@@ -180,7 +180,7 @@ impl Load {
         let messages = deliveries / case.deliveries_per_message() / case.publishers;
         let messages = messages.div_ceil(case.batch()) * case.batch();
         let expected = messages * case.publishers * case.deliveries_per_message();
-        let counters = Rc::new(Counters::default());
+        let counters = Rc::new(DeliveryCounters::default());
         let subscriber_tasks: Vec<JoinHandle<io::Result<()>>> = self
             .subscribers
             .into_iter()
@@ -214,7 +214,7 @@ impl Load {
     }
 }
 
-async fn subscribe(mut client: BenchClient, counters: Rc<Counters>) -> io::Result<()> {
+async fn subscribe(mut client: BenchClient, counters: Rc<DeliveryCounters>) -> io::Result<()> {
     let mut packets = Vec::new();
     loop {
         client.receive(&mut packets).await?;
@@ -230,11 +230,11 @@ async fn subscribe(mut client: BenchClient, counters: Rc<Counters>) -> io::Resul
 
 async fn publish(
     mut client: BenchClient,
-    case: Case,
+    case: LoadCase,
     index: u64,
     payload: Bytes,
     messages: u64,
-    counters: Rc<Counters>,
+    counters: Rc<DeliveryCounters>,
 ) -> io::Result<BenchClient> {
     let topic = ByteString::from(format!("bench/{index}"));
     let deliveries = case.batch() * case.deliveries_per_message();
@@ -276,12 +276,12 @@ async fn publish(
 
 /// Connects the publishers of `case` to the first node and its subscribers to the last, and waits
 /// until the subscriptions are in effect.
-pub(super) async fn prepare_load(nodes: &Brokers, case: Case) -> io::Result<Load> {
+pub(super) async fn prepare_load(nodes: &Brokers, case: LoadCase) -> io::Result<FixedLoad> {
     let first = nodes.endpoint();
     let last = &nodes.endpoints[nodes.len() - 1];
     drop(connect_when_ready(first).await?);
     drop(connect_when_ready(last).await?);
-    let load = Load::prepare(first, last, case).await?;
+    let load = FixedLoad::prepare(first, last, case).await?;
     wait_for_propagation(first, last).await?;
     Ok(load)
 }

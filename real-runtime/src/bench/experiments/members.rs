@@ -2,7 +2,7 @@
 //! one subscriber with a clean session, and no retained messages or persistent sessions.
 
 use super::brokers::{Brokers, disk_usage};
-use super::fixed_load::{Case, prepare_load};
+use super::fixed_load::{LoadCase, prepare_load};
 use super::{MIB, Options, failed};
 use broker_core::codec::QoS;
 use quorate_common::error::Failure;
@@ -20,7 +20,7 @@ use tokio::runtime::LocalRuntime;
 
 /// The payload is larger than in the other benchmarks, so that the logs grow faster.
 const PAYLOAD_BYTES: usize = 2_000;
-const CASE: Case = Case::fan_in(QoS::AtLeastOnce);
+const CASE: LoadCase = LoadCase::fan_in(QoS::AtLeastOnce);
 /// The sampling interval for disk usage. It is short, because space freed by a snapshot soon fills
 /// again.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

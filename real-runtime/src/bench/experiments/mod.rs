@@ -24,7 +24,7 @@ mod year;
 use crate::args::{Args, YearLength};
 use quorate_common::error::Failure;
 use quorate_common::secret::new_secret;
-use quorate_loadgen::progress::Progress;
+use quorate_loadgen::progress::ProgressDisplay;
 use quorate_loadgen::report::markdown;
 use quorate_loadgen::{local_runtime, raise_file_limit};
 use quorate_node::auth::Passwords;
@@ -110,7 +110,8 @@ pub(crate) fn run(args: &Args) -> Result<(), Failure> {
 
 /// Runs `work`, and fails if a stop signal arrives first.
 async fn until_interrupted<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let mut progress = Progress::new().map_err(|error| failed("install the signal handlers", error))?;
+    let mut progress =
+        ProgressDisplay::new().map_err(|error| failed("install the signal handlers", error))?;
     progress.unless_stopped(work).await.ok_or_else(|| Failure::run("interrupted"))?
 }
 

@@ -10,7 +10,7 @@ use broker_core::codec::QoS;
 use broker_core::codec::packet::Publish;
 use futures_util::future::join_all;
 use hyper::Method;
-use quorate_admin::admin_api::client::Client;
+use quorate_admin::admin_api::client::HttpClient;
 use quorate_common::error::Failure;
 use quorate_loadgen::proc_stats::host_description;
 use quorate_loadgen::report::markdown::{header, median_and_range, row};
@@ -33,7 +33,7 @@ const TITLES: [&str; 4] =
     ["devices that published", "resumed sessions", "time to PUBACK, s", "failed attempts"];
 
 /// The result of one device in one phase.
-struct Outcome {
+struct DeviceOutcome {
     /// Keeps the connection open until the end of the phase.
     _client: WorkloadClient,
     /// Whether the session was resumed, and the time of the PUBACK.
@@ -81,7 +81,7 @@ async fn add_users(nodes: &Brokers, devices: usize) -> io::Result<Password> {
     let hash = entry.trim_end().trim_start_matches("sample:");
     let users: Vec<_> = (0..devices).map(|device| json!({ "name": name_of(device), "hash": hash })).collect();
     let body = Some(("application/json", json!({ "users": users }).to_string().into()));
-    let admin = Client::for_socket(&nodes[0].data_dir());
+    let admin = HttpClient::for_socket(&nodes[0].data_dir());
     let response = admin.send(&mut None, Method::POST, "/api/v1/users/import", body, SETUP_TIMEOUT).await;
     match response.map_err(io::Error::other)? {
         response if response.status.is_success() => Ok(Password::new(password.to_owned())),
@@ -94,14 +94,19 @@ fn name_of(device: usize) -> String {
 }
 
 /// Connects all devices at once. Each retries at its own node until it has published.
-async fn run_devices(nodes: &Brokers, devices: usize, password: &Password, started: Instant) -> Vec<Outcome> {
+async fn run_devices(
+    nodes: &Brokers,
+    devices: usize,
+    password: &Password,
+    started: Instant,
+) -> Vec<DeviceOutcome> {
     let run_device = |device: usize| async move {
         let (name, mut errors) = (name_of(device), Vec::new());
         let mut connect = nodes.endpoint().connect_packet(name.clone(), false);
         (connect.user_name, connect.password) = (Some(name.as_str().into()), Some(password.clone()));
         let mut client = WorkloadClient::new(connect, nodes.endpoints.clone(), device % nodes.len(), TIMING);
         let is_resumed = timeout(PHASE_TIME, publish(&mut client, &name, &mut errors)).await.ok();
-        Outcome {
+        DeviceOutcome {
             _client: client,
             published: is_resumed.map(|is_resumed| (is_resumed, started.elapsed())),
             errors,
@@ -131,7 +136,7 @@ async fn publish(client: &mut WorkloadClient, name: &str, errors: &mut Vec<Conne
 }
 
 /// Appends the row of a phase to `out`, and closes the connections. Returns whether all devices published.
-fn report(phase: &str, outcomes: Vec<Outcome>, out: &mut String) -> bool {
+fn report(phase: &str, outcomes: Vec<DeviceOutcome>, out: &mut String) -> bool {
     let devices = outcomes.len();
     let failures: usize = outcomes.iter().map(|outcome| outcome.errors.len()).sum();
     let worst = outcomes.iter().max_by_key(|outcome| outcome.errors.len());

@@ -2,21 +2,21 @@
 
 use super::failed;
 use quorate_common::error::Failure;
-use quorate_process::{Process, Signal};
+use quorate_process::{ChildProcess, Signal};
 use std::fs;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// A running `strace -c` that counts the system calls of a process.
-pub(super) struct Trace {
-    strace: Process,
+pub(super) struct SyscallCounter {
+    strace: ChildProcess,
     output: tempfile::NamedTempFile,
 }
 
-impl Trace {
+impl SyscallCounter {
     /// Attaches to all threads of `process`. Returns `None` if strace is not installed or may not
     /// attach.
-    pub(super) fn attach(process: u32) -> Result<Option<Trace>, Failure> {
+    pub(super) fn attach(process: u32) -> Result<Option<SyscallCounter>, Failure> {
         let output =
             tempfile::NamedTempFile::new().map_err(|error| failed("create a temporary file", error))?;
         let mut command = Command::new("strace");
@@ -26,7 +26,7 @@ impl Trace {
             .args(["-p", &process.to_string()])
             .stdin(Stdio::null())
             .stderr(Stdio::null());
-        let Ok(mut strace) = Process::spawn(&mut command) else { return Ok(None) };
+        let Ok(mut strace) = ChildProcess::spawn(&mut command) else { return Ok(None) };
         let started = Instant::now();
         while !is_traced(process) {
             if strace.try_wait().is_ok_and(|ended| ended.is_some())
@@ -36,7 +36,7 @@ impl Trace {
             }
             std::thread::sleep(Duration::from_millis(10));
         }
-        Ok(Some(Trace { strace, output }))
+        Ok(Some(SyscallCounter { strace, output }))
     }
 
     /// Detaches, and returns the number of system calls.

@@ -5,7 +5,7 @@
 use super::api::{AdminOptions, with_query};
 use super::definitions::destinations;
 use super::listing::{ListLimit, or_dash, print_list};
-use super::render::Format;
+use super::render::OutputFormat;
 use crate::commands::node_selector::{ConnectionOptions, config_alone};
 use crate::commands::runtime;
 use broker_core::time::WallTime;
@@ -14,22 +14,22 @@ use quorate_admin::alerts::send_test_alert;
 use quorate_common::admin_types::node::AlertState;
 use quorate_common::admin_types::v1::monitoring::AlertRecord;
 use quorate_common::calendar::utc_string;
-use quorate_common::config::Source;
+use quorate_common::config::ConfigSource;
 use quorate_common::error::Failure;
 
 /// List past alerts, and manage and test their destinations
 #[derive(Args)]
 #[command(arg_required_else_help = false)]
-pub(crate) struct Options {
+pub(crate) struct AlertsOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
     #[command(subcommand)]
-    action: Action,
+    action: AlertsCommand,
 }
 
 #[derive(Subcommand)]
-enum Action {
-    Destinations(Box<destinations::Options>),
+enum AlertsCommand {
+    Destinations(Box<destinations::DestinationsOptions>),
     /// List when alerts have fired and were resolved, newest first
     History {
         /// List only the alerts that contain this text
@@ -38,7 +38,7 @@ enum Action {
         #[command(flatten)]
         limit: ListLimit,
         #[command(flatten)]
-        format: Format,
+        format: OutputFormat,
     },
     /// Send a test alert to each destination, and report each result
     #[command(
@@ -52,22 +52,24 @@ enum Action {
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(Options { connection, action }: &Options) -> Result<(), Failure> {
+pub(in crate::commands) fn execute(
+    AlertsOptions { connection, action }: &AlertsOptions,
+) -> Result<(), Failure> {
     let admin = |format| AdminOptions { connection: connection.clone(), format };
     match action {
-        Action::Destinations(options) => destinations::execute(options),
-        Action::History { search, limit, format } => {
+        AlertsCommand::Destinations(options) => destinations::execute(options),
+        AlertsCommand::History { search, limit, format } => {
             let header = ["time", "reporter", "state", "alert", "about", "text"];
             let path = with_query("/alerts/history", &[("search", search)]);
             print_list(&admin(*format), &path, *limit, header, history_row)
         }
-        Action::Test { json } => test(&admin(Format { json: *json })),
+        AlertsCommand::Test { json } => test(&admin(OutputFormat { json: *json })),
     }
 }
 
 fn test(admin: &AdminOptions) -> Result<(), Failure> {
     let Some(path) = config_alone(&admin.connection) else { return destinations::test(admin) };
-    let config = Source::read(path)?.checked()?;
+    let config = ConfigSource::read(path)?.checked()?;
     let report = runtime::current_thread()?
         .block_on(send_test_alert(&config))
         .map_err(|error| Failure::run(error.to_string()))?;

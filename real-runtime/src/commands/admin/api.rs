@@ -1,13 +1,13 @@
 //! The blocking client of `/api/v1` that all admin commands share.
 
-use crate::commands::admin::render::Format;
+use crate::commands::admin::render::OutputFormat;
 use crate::commands::node_selector::{self, ConnectionOptions};
 use crate::commands::runtime;
 use bytes::Bytes;
 use clap::Args;
 use hyper::{Method, StatusCode};
-use quorate_admin::admin_api::client::{Client, ClientError, Connection, Response};
-use quorate_admin::admin_api::failover::{CHOICE_TIMEOUT, Nodes};
+use quorate_admin::admin_api::client::{ClientError, HttpClient, HttpConnection, HttpResponse};
+use quorate_admin::admin_api::failover::{CHOICE_TIMEOUT, FailoverClient};
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::{ErrorBody, List, Role};
 use quorate_common::error::Failure;
@@ -35,24 +35,24 @@ pub(crate) struct AdminOptions {
     #[command(flatten)]
     pub(crate) connection: ConnectionOptions,
     #[command(flatten)]
-    pub(crate) format: Format,
+    pub(crate) format: OutputFormat,
 }
 
 impl AdminOptions {
-    pub(crate) fn connect(&self) -> Result<Api, Failure> {
-        Api::connect(&self.connection)
+    pub(crate) fn connect(&self) -> Result<ApiClient, Failure> {
+        ApiClient::connect(&self.connection)
     }
 }
 
 /// A client that keeps its connection open between requests. Paths are relative to `/api/v1`, as in
 /// `/clients`. An error response becomes a [`Failure`] with the node's message.
-pub(crate) struct Api {
-    client: Client,
-    connection: Option<Connection>,
+pub(crate) struct ApiClient {
+    client: HttpClient,
+    connection: Option<HttpConnection>,
     runtime: Runtime,
 }
 
-impl Api {
+impl ApiClient {
     /// Creates a client for a node that the `options` select. All requests go to that node, so
     /// that a backup never mixes the data of two federated nodes.
     pub(crate) fn connect(options: &ConnectionOptions) -> Result<Self, Failure> {
@@ -63,20 +63,20 @@ impl Api {
     #[cfg(not(madsim))]
     pub(crate) fn log_in(options: &ConnectionOptions, user: &str, password: &str) -> Result<Self, Failure> {
         let api = Self::choose(&node_selector::find(&options.without_token()?, Role::Monitor)?)?;
-        Ok(Api { client: api.client.with_login(user, password), ..api })
+        Ok(ApiClient { client: api.client.with_login(user, password), ..api })
     }
 
-    fn choose(nodes: &Nodes) -> Result<Self, Failure> {
+    fn choose(nodes: &FailoverClient) -> Result<Self, Failure> {
         let (runtime, probing) = (runtime::current_thread()?, runtime::current_thread()?);
         let chosen = probing.block_on(nodes.choose(CHOICE_TIMEOUT));
         // Do not wait for the DNS lookups of the other nodes.
         probing.shutdown_background();
-        Ok(Api { client: chosen.map_err(|error| no_response(&error))?, connection: None, runtime })
+        Ok(ApiClient { client: chosen.map_err(|error| no_response(&error))?, connection: None, runtime })
     }
 
     /// Creates another client for the same node, with a connection of its own.
     pub(crate) fn try_clone(&self) -> Result<Self, Failure> {
-        Ok(Api { client: self.client.clone(), connection: None, runtime: runtime::current_thread()? })
+        Ok(ApiClient { client: self.client.clone(), connection: None, runtime: runtime::current_thread()? })
     }
 
     /// The node's data directory, if the requests go to its admin socket.
@@ -149,7 +149,7 @@ impl Api {
         method: Method,
         path: &str,
         body: Option<(&'static str, Bytes)>,
-    ) -> Result<Response, Failure> {
+    ) -> Result<HttpResponse, Failure> {
         let path = format!("/api/v1{path}");
         let request = self.client.send(&mut self.connection, method, &path, body, REQUEST_TIMEOUT);
         self.runtime.block_on(request).map_err(|error| no_response(&error))
@@ -178,14 +178,14 @@ impl Api {
         path: &str,
         timeout: Duration,
         on_frame: &mut dyn FnMut(hyper::body::Frame<Bytes>) -> bool,
-    ) -> Result<Response, Failure> {
+    ) -> Result<HttpResponse, Failure> {
         let path = format!("/api/v1{path}");
         let request = self.client.stream(&path, (timeout, Some(timeout)), on_frame);
         self.runtime.block_on(request).map_err(|error| no_response(&error))
     }
 
     /// The body of a successful response, or else the node's error.
-    pub(crate) fn success_body(&self, Response { status, body }: Response) -> Result<Bytes, Failure> {
+    pub(crate) fn success_body(&self, HttpResponse { status, body }: HttpResponse) -> Result<Bytes, Failure> {
         if status.is_success() {
             return Ok(body);
         }
@@ -216,7 +216,7 @@ impl Api {
     }
 
     /// The JSON of a successful response, or else the node's error.
-    pub(crate) fn decode<R: DeserializeOwned>(&self, response: Response) -> Result<R, Failure> {
+    pub(crate) fn decode<R: DeserializeOwned>(&self, response: HttpResponse) -> Result<R, Failure> {
         serde_json::from_slice(&self.success_body(response)?).map_err(|error| {
             Failure::run(format!(
                 "cannot decode the response of {}: {}; use the `quorate` binary of the node's version",

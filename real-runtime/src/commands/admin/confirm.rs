@@ -1,7 +1,7 @@
 //! Asks before a destructive command runs.
 //!
 //! A command that deletes data counts its selection, and fails with [`nothing_matches`] if that is empty. It then
-//! passes the count to [`Confirmation::ask_to_delete`], and finally prints how much it has deleted.
+//! passes the count to [`ConfirmFlag::ask_to_delete`], and finally prints how much it has deleted.
 
 use clap::Args;
 use quorate_common::error::Failure;
@@ -13,7 +13,7 @@ const ANSWER_BYTES_MAX: u64 = 4 << 10;
 
 /// The `--yes` switch.
 #[derive(Args, Clone, Copy)]
-pub(crate) struct Confirmation {
+pub(crate) struct ConfirmFlag {
     /// Do not ask for confirmation
     #[arg(short, long)]
     pub(crate) yes: bool,
@@ -29,7 +29,7 @@ pub(crate) fn announce_deletion(losses: &str) {
     write_stderr(&format!("deleting {}\n", plain(losses)));
 }
 
-impl Confirmation {
+impl ConfirmFlag {
     /// Asks whether to delete `losses`, a phrase such as `3 retained messages`. With `--yes`, announces them instead.
     ///
     /// # Errors

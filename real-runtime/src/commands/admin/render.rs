@@ -10,7 +10,7 @@ use serde::Serialize;
 
 /// The `--json` switch. It is global, so a command with subcommands declares it once.
 #[derive(Args, Clone, Copy)]
-pub(crate) struct Format {
+pub(crate) struct OutputFormat {
     /// Print the result as one line of JSON
     #[arg(long, global = true)]
     pub(crate) json: bool,
@@ -18,7 +18,7 @@ pub(crate) struct Format {
 
 /// Prints `result` as JSON if `--json` is given, and otherwise the lines that `text` returns.
 pub(crate) fn print_result<T: Serialize>(
-    format: Format,
+    format: OutputFormat,
     result: &T,
     text: impl FnOnce(&T) -> String,
 ) -> Result<(), Failure> {
@@ -28,7 +28,7 @@ pub(crate) fn print_result<T: Serialize>(
 /// Prints `text` if a check has passed, and returns the check's failure otherwise. With `--json`, prints
 /// the outcome under `key` in both cases, and the `reason` of a failure.
 pub(crate) fn print_verdict(
-    format: Format,
+    format: OutputFormat,
     key: &str,
     text: &str,
     check: Result<(), Failure>,
@@ -42,7 +42,7 @@ pub(crate) fn print_verdict(
 
 /// The output of [`print_result`].
 pub(crate) fn render_result<T: Serialize>(
-    format: Format,
+    format: OutputFormat,
     result: &T,
     text: impl FnOnce(&T) -> String,
 ) -> String {

@@ -1,10 +1,10 @@
 //! `quorate archive delete` and `undelete`.
 
 use super::describe_count;
-use super::other_places::{self, Place};
+use super::other_places::{self, ReadingLocation};
 use crate::commands::admin::access::shared::{notes, print_change};
-use crate::commands::admin::api::{AdminOptions, Api, with_query};
-use crate::commands::admin::confirm::{Confirmation, nothing_matches};
+use crate::commands::admin::api::{AdminOptions, ApiClient, with_query};
+use crate::commands::admin::confirm::{ConfirmFlag, nothing_matches};
 use crate::commands::admin::render::print_result;
 use clap::Args;
 use quorate_common::admin_types::archive::{Deletion, DeletionName, ReadingsDeleted};
@@ -21,7 +21,7 @@ const PATH: &str = "/archive/deletions";
 const PREVIEW: &str = "/archive/deletions?dry_run=true";
 
 #[derive(Args)]
-pub(super) struct Options {
+pub(super) struct DeletionOptions {
     /// The topics, such as 'lab/test/#'
     filter: String,
     /// Start at this time: an age such as 1d, yesterday, 2027-01-31 or 2027-01-31T08:00 [default: the first reading]
@@ -35,17 +35,17 @@ pub(super) struct Options {
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
     time_zone: Option<String>,
     #[command(flatten)]
-    confirmation: Confirmation,
+    confirmation: ConfirmFlag,
 }
 
 #[derive(Serialize)]
-struct Report {
+struct DeletionReport {
     #[serde(flatten)]
     result: ReadingsDeleted,
-    other_places: Vec<Place>,
+    other_places: Vec<ReadingLocation>,
 }
 
-pub(super) fn delete(admin: &AdminOptions, options: &Options) -> Result<(), Failure> {
+pub(super) fn delete(admin: &AdminOptions, options: &DeletionOptions) -> Result<(), Failure> {
     let (deletion, mut api) = (deletion(options)?, admin.connect()?);
     let preview: ReadingsDeleted = api.post(PREVIEW, &deletion)?;
     if preview.deleted.is_zero() {
@@ -60,14 +60,18 @@ pub(super) fn delete(admin: &AdminOptions, options: &Options) -> Result<(), Fail
     let result = api.post(PATH, &deletion)?;
     let mut other_places = other_places::in_cluster(&mut api, &deletion);
     other_places.extend(other_places::outside_cluster());
-    print_result(admin.format, &Report { result, other_places }, |Report { result, other_places }| {
-        let (readings, places) = (describe_count(result.deleted), other_places::describe(other_places));
-        format!("deleted {readings} from the archive\n{places}{}", notes(&result.warnings))
-    })
+    print_result(
+        admin.format,
+        &DeletionReport { result, other_places },
+        |DeletionReport { result, other_places }| {
+            let (readings, places) = (describe_count(result.deleted), other_places::describe(other_places));
+            format!("deleted {readings} from the archive\n{places}{}", notes(&result.warnings))
+        },
+    )
 }
 
 /// The failure for a `deletion` without readings. It suggests a wildcard if that would select some.
-fn no_reading(api: &mut Api, deletion: &Deletion) -> Result<Failure, Failure> {
+fn no_reading(api: &mut ApiClient, deletion: &Deletion) -> Result<Failure, Failure> {
     let mut selection = format!("archived reading matches {}", describe_selection(deletion));
     if !deletion.filter.ends_with('#') {
         let filter = format!("{}/#", deletion.filter.trim_end_matches('/'));
@@ -88,8 +92,8 @@ pub(super) fn undelete(admin: &AdminOptions, name: &DeletionName) -> Result<(), 
     print_change(admin.format, &changed, &summary)
 }
 
-fn deletion(options: &Options) -> Result<Deletion, Failure> {
-    let Options { filter, since, until, time_zone, confirmation: _ } = options;
+fn deletion(options: &DeletionOptions) -> Result<Deletion, Failure> {
+    let DeletionOptions { filter, since, until, time_zone, confirmation: _ } = options;
     for (flag, text) in [("--since", since), ("--until", until)] {
         if let Some(ambiguity) = text.as_ref().and_then(|text| ambiguous_age_warning(flag, text)) {
             return Err(Failure::usage(ambiguity));

@@ -3,7 +3,7 @@
 use super::describe_count;
 use crate::commands::admin::access::shared::{notes, print_change};
 use crate::commands::admin::api::{AdminOptions, with_query};
-use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::confirm::ConfirmFlag;
 use crate::commands::admin::render::print_result;
 use quorate_common::admin_types::archive::{ArchiveFilterName, ArchiveStatus, FilterAdded, NewArchiveFilter};
 use quorate_common::error::Failure;
@@ -15,7 +15,7 @@ use quorate_recorder::export::describe_utc;
 pub(super) fn add(
     admin: &AdminOptions,
     new: &NewArchiveFilter,
-    confirmation: Confirmation,
+    confirmation: ConfirmFlag,
 ) -> Result<(), Failure> {
     let (mut api, mut announced) = (admin.connect()?, 0);
     if let Some(keep_s) = new.keep_s {

@@ -1,6 +1,6 @@
 //! Finds the places outside the archive that still have deleted readings, and the commands that clear them.
 
-use crate::commands::admin::api::{Api, with_query};
+use crate::commands::admin::api::{ApiClient, with_query};
 use quorate_common::admin_types::archive::Deletion;
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::bridges::{Bridge, DeadLetter};
@@ -20,7 +20,7 @@ const QUEUES_MAX: usize = 500;
 
 /// A place that has, or may have, some of the readings.
 #[derive(Serialize)]
-pub(super) struct Place {
+pub(super) struct ReadingLocation {
     description: String,
     /// The command that clears the place. Null if Quorate has none.
     command: Option<String>,
@@ -28,13 +28,13 @@ pub(super) struct Place {
     pub(super) is_seen: bool,
 }
 
-impl Place {
+impl ReadingLocation {
     fn new(description: String, subcommand: &str, argument: &str) -> Self {
-        Place { description, command: Some(command(subcommand, argument)), is_seen: true }
+        ReadingLocation { description, command: Some(command(subcommand, argument)), is_seen: true }
     }
 
     fn guess(description: impl Into<String>) -> Self {
-        Place { description: description.into(), command: None, is_seen: false }
+        ReadingLocation { description: description.into(), command: None, is_seen: false }
     }
 }
 
@@ -44,14 +44,14 @@ fn command(subcommand: &str, argument: &str) -> String {
 }
 
 /// One line for each place, and one for its command. Guesses follow under their own heading.
-pub(super) fn describe(places: &[Place]) -> String {
+pub(super) fn describe(places: &[ReadingLocation]) -> String {
     let mut text = String::new();
     for (is_seen, heading) in
         [(true, "such readings remain in:\n"), (false, "none was seen, but some may be in:\n")]
     {
         let mut places = places.iter().filter(|place| place.is_seen == is_seen).peekable();
         text.extend(places.peek().map(|_| heading));
-        for Place { description, command, .. } in places {
+        for ReadingLocation { description, command, .. } in places {
             text += &format!("- {}\n", plain(description));
             text.extend(command.iter().map(|command| format!("    {}\n", plain(command))));
         }
@@ -60,42 +60,45 @@ pub(super) fn describe(places: &[Place]) -> String {
 }
 
 /// The places that the cluster cannot inspect.
-pub(super) fn outside_cluster() -> [Place; 2] {
+pub(super) fn outside_cluster() -> [ReadingLocation; 2] {
     [
-        Place {
+        ReadingLocation {
             description: "earlier backups, until their rotation; this replaces all backups in a directory"
                 .to_owned(),
             command: Some("quorate backup --keep 1 DIRECTORY/".to_owned()),
             is_seen: false,
         },
-        Place::guess("any export, recorder's database or bridged broker that has received them"),
+        ReadingLocation::guess("any export, recorder's database or bridged broker that has received them"),
     ]
 }
 
 /// The retained messages, queues and dead letters with readings of `deletion`. A failed search is listed as a place.
-pub(super) fn in_cluster(api: &mut Api, deletion: &Deletion) -> Vec<Place> {
-    let mut search = Search { api, deletion, places: Vec::new(), is_complete: true };
+pub(super) fn in_cluster(api: &mut ApiClient, deletion: &Deletion) -> Vec<ReadingLocation> {
+    let mut search = LocationSearch { api, deletion, places: Vec::new(), is_complete: true };
     let results = [search.retained(), search.queues(), search.dead_letters()];
     let silent_node = (!search.is_complete).then(|| "a node did not respond".to_owned());
     let cause = results.into_iter().find_map(Result::err).map(|error| error.to_string()).or(silent_node);
     let unknown = cause.map(|cause| format!("other retained messages, queues or dead letters ({cause})"));
-    search.places.into_iter().chain(unknown.map(Place::guess)).collect()
+    search.places.into_iter().chain(unknown.map(ReadingLocation::guess)).collect()
 }
 
-struct Search<'s> {
-    api: &'s mut Api,
+struct LocationSearch<'s> {
+    api: &'s mut ApiClient,
     deletion: &'s Deletion,
-    places: Vec<Place>,
+    places: Vec<ReadingLocation>,
     is_complete: bool,
 }
 
-impl Search<'_> {
+impl LocationSearch<'_> {
     fn retained(&mut self) -> Result<(), Failure> {
         let filter = &self.deletion.filter;
         let list = self.list(&with_query("/retained", &[("filter", filter)]), Some(RETAINED_MAX))?;
         if let Some((share, is_seen)) = self.share(&list.items, list.total, true) {
             let description = format!("{share} of {} in {filter}", counted(list.total, "retained message"));
-            self.places.push(Place { is_seen, ..Place::new(description, "retained delete", filter) });
+            self.places.push(ReadingLocation {
+                is_seen,
+                ..ReadingLocation::new(description, "retained delete", filter)
+            });
         }
         Ok(())
     }
@@ -109,7 +112,7 @@ impl Search<'_> {
         }
         if queues.next().is_some() {
             let description = format!("other queues; only the {QUEUES_MAX} longest were checked");
-            self.places.push(Place::guess(description));
+            self.places.push(ReadingLocation::guess(description));
         }
         Ok(())
     }
@@ -125,12 +128,12 @@ impl Search<'_> {
             (Some(group), _) => {
                 let commands =
                     Vec::from_iter(group.clients.iter().map(|member| command("sessions delete", member)));
-                Place { description, command: Some(commands.join("; ")), is_seen }
+                ReadingLocation { description, command: Some(commands.join("; ")), is_seen }
             }
-            (None, Some(bridge)) => Place::new(description, "bridges remove", bridge),
-            (None, None) => Place::new(description, "sessions delete", client),
+            (None, Some(bridge)) => ReadingLocation::new(description, "bridges remove", bridge),
+            (None, None) => ReadingLocation::new(description, "sessions delete", client),
         };
-        self.places.push(Place { is_seen, ..place });
+        self.places.push(ReadingLocation { is_seen, ..place });
     }
 
     fn dead_letters(&mut self) -> Result<(), Failure> {
@@ -149,14 +152,14 @@ impl Search<'_> {
             let (count, total) = self.count_dead_letters(route, (key, &owner))?;
             if count > 0 {
                 let description = format!("{count} of {} of \"{owner}\"", counted(total, "dead letter"));
-                self.places.push(Place::new(description, subcommand, &owner));
+                self.places.push(ReadingLocation::new(description, subcommand, &owner));
             }
             unassigned = unassigned.saturating_sub(count);
             if unassigned == 0 {
                 return Ok(());
             }
         }
-        self.places.push(Place {
+        self.places.push(ReadingLocation {
             description: format!("{} of a removed bridge or session", counted(unassigned, "dead letter")),
             command: Some("quorate bridges discard NAME; quorate sessions discard CLIENT".to_owned()),
             is_seen: true,

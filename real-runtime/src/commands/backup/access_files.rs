@@ -2,7 +2,7 @@
 //! out as files.
 
 use broker_core::internal::backup::SettingsEntries;
-use quorate_common::config::{AclRule, Source};
+use quorate_common::config::{AclRule, ConfigSource};
 use quorate_common::error::Failure;
 use quorate_node::access::{FileAccess, transfer};
 use quorate_node::auth::Passwords;
@@ -14,14 +14,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 #[derive(Serialize)]
-struct Rules {
+struct ExportedAcl {
     acl: Vec<AclRule>,
 }
 
 /// Reads the password file and access rules of the configuration at `path`, if there is one.
 pub(super) fn read(path: Option<&Path>) -> Result<FileAccess, Failure> {
     let Some(path) = path else { return Ok(FileAccess::default()) };
-    let config = Source::read(path)?.for_admin_command().parse()?;
+    let config = ConfigSource::read(path)?.for_admin_command().parse()?;
     let passwords = config.password_file.as_deref().map(Passwords::read).transpose();
     let passwords = passwords.map_err(|error| Failure::run(error.to_string()))?;
     Ok(FileAccess { passwords: passwords.map(Arc::new), acl: config.acl.into() })
@@ -34,7 +34,7 @@ pub(super) fn extract(settings: &SettingsEntries, dir: &Path) -> Result<(), Fail
     let acl = transfer::rules_in(settings);
     let rules = match acl.is_empty() {
         true => String::new(),
-        false => toml::to_string(&Rules { acl }).expect("rules are representable as TOML"),
+        false => toml::to_string(&ExportedAcl { acl }).expect("rules are representable as TOML"),
     };
     let files = [("passwords", passwords), ("acl.toml", rules)];
     let writing = || -> io::Result<()> {

@@ -1,6 +1,6 @@
 //! Keeps one copy of the archive beside the backups of a directory, and fetches only the hours that have changed.
 
-use super::connection::{Connection, undecodable};
+use super::connection::{BackupConnection, undecodable};
 use super::disk_reserve;
 use super::progress::ProgressLine;
 use broker_core::ids::NodeId;
@@ -10,7 +10,9 @@ use quorate_common::noun::counted;
 use quorate_common::output::write_stderr;
 use quorate_common::quantity::format_bytes;
 use quorate_node::util::clock;
-use quorate_recorder::archive::{self, ArchiveError, Digest, Durability, Inventory, RowPage, Store, View};
+use quorate_recorder::archive::{
+    self, ArchiveError, ArchiveInventory, ArchiveReader, Digest, RowPage, Store, SyncMode,
+};
 use quorate_recorder::export::describe_utc;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -25,7 +27,7 @@ pub(super) fn path_beside(backup: &Path, policy: &ArchivePolicy) -> PathBuf {
 pub(super) fn open(path: &Path, policy: &ArchivePolicy, notes: &mut Vec<String>) -> Result<Store, Failure> {
     let failed = |error| failure(path, &error);
     // Opening the file rolls back an interrupted update.
-    match Store::open(path, Durability::Backup).map(drop).and_then(|()| scrub(path)) {
+    match Store::open(path, SyncMode::Backup).map(drop).and_then(|()| scrub(path)) {
         Err(error @ ArchiveError::Damaged(_)) => {
             archive::set_aside(path).map_err(failed)?;
             let kept = archive::damaged_path(path);
@@ -38,7 +40,7 @@ pub(super) fn open(path: &Path, policy: &ArchivePolicy, notes: &mut Vec<String>)
         result => result.map_err(failed)?,
     }
     let (budget, now_ms) = (|bytes| budget(path, bytes), clock::wall().as_millis() as i64);
-    let mut store = archive::open_or_salvage(path, Durability::Backup, &budget, now_ms).map_err(failed)?;
+    let mut store = archive::open_or_salvage(path, SyncMode::Backup, &budget, now_ms).map_err(failed)?;
     store.set_policy(&ArchivePolicy { id: policy.id.clone(), ..ArchivePolicy::default() }).map_err(failed)?;
     Ok(store)
 }
@@ -50,7 +52,7 @@ fn budget(path: &Path, bytes: u64) -> u64 {
 
 /// Brings the copy at `path` up to date, and returns notes.
 pub(super) fn update(
-    connection: &mut Connection,
+    connection: &mut BackupConnection,
     path: &Path,
     policy: &ArchivePolicy,
 ) -> Result<Vec<String>, Failure> {
@@ -69,11 +71,11 @@ pub(super) fn update(
 }
 
 /// Fetches the hours that differ.
-fn fetch(connection: &mut Connection, store: &mut Store, path: &Path) -> Result<(), Failure> {
+fn fetch(connection: &mut BackupConnection, store: &mut Store, path: &Path) -> Result<(), Failure> {
     let failed = |error| failure(path, &error);
     let undecodable = || Failure::run(undecodable().to_string());
     let response = connection.post("/archive/inventory", None)?;
-    let (node, inventory): (NodeId, Inventory) =
+    let (node, inventory): (NodeId, ArchiveInventory) =
         postcard::from_bytes(&response).map_err(|_| undecodable())?;
     let (own, mut bytes) = (store.inventory(true), 0);
     // A copy that cannot be completed must not take the space that the node's own archive could use.
@@ -109,7 +111,11 @@ fn fetch(connection: &mut Connection, store: &mut Store, path: &Path) -> Result<
 }
 
 /// The size of the readings that `own` lacks of `source`, from the mean size in the cluster's copies.
-fn estimate_growth(connection: &mut Connection, own: &Inventory, source: &Inventory) -> Result<u64, Failure> {
+fn estimate_growth(
+    connection: &mut BackupConnection,
+    own: &ArchiveInventory,
+    source: &ArchiveInventory,
+) -> Result<u64, Failure> {
     let lacking = |(hour, digest): (&i64, &Digest)| digest.0 - own.hours.get(hour).map_or(0, |own| own.0);
     let missing: u64 = source.hours.iter().map(|hour| u64::try_from(lacking(hour)).unwrap_or(0)).sum();
     let copies = connection.api.get::<ArchiveStatus>("/archive")?.copies;
@@ -125,7 +131,7 @@ pub(super) fn sync_name(path: &Path) -> Result<(), Failure> {
 
 /// Returns notes on the content of the copy at `path`.
 pub(super) fn describe(path: &Path) -> Result<Vec<String>, Failure> {
-    let store = Store::open(path, Durability::Backup).map_err(|error| failure(path, &error))?;
+    let store = Store::open(path, SyncMode::Backup).map_err(|error| failure(path, &error))?;
     let summary = store.summary(clock::wall().as_millis() as i64);
     let mut notes =
         vec![format!("{} has the archive, with {}.", path.display(), counted(summary.readings, "reading"))];
@@ -136,12 +142,14 @@ pub(super) fn describe(path: &Path) -> Result<Vec<String>, Failure> {
 
 /// Whether the rows that `copied` lacks of `earlier` have since been deleted from the archive.
 fn were_deleted(
-    connection: &mut Connection,
+    connection: &mut BackupConnection,
     copied: &BTreeMap<i64, Digest>,
-    earlier: &Inventory,
+    earlier: &ArchiveInventory,
 ) -> Result<bool, Failure> {
     let response = connection.post("/archive/inventory", None)?;
-    let Ok((_, current)) = postcard::from_bytes::<(NodeId, Inventory)>(&response) else { return Ok(false) };
+    let Ok((_, current)) = postcard::from_bytes::<(NodeId, ArchiveInventory)>(&response) else {
+        return Ok(false);
+    };
     let count = |hours: &BTreeMap<i64, Digest>, hour| hours.get(hour).map_or(0, |it| it.0);
     Ok(earlier
         .hours
@@ -165,7 +173,7 @@ pub(super) fn prune(
         ));
     }
     let purge = || {
-        let mut store = Store::open(path, Durability::Backup)?;
+        let mut store = Store::open(path, SyncMode::Backup)?;
         let before = store.summary(0).readings;
         store.set_policy(&policy)?;
         store.spare(current);
@@ -185,7 +193,7 @@ pub(super) fn verify(path: &Path) -> Result<String, Failure> {
             "{name} is missing; put it beside the backup, or add --no-archive to verify only the rest"
         )));
     }
-    let synced = scrub(path).and_then(|()| View::open(path)?.synced_ms());
+    let synced = scrub(path).and_then(|()| ArchiveReader::open(path)?.synced_ms());
     let synced_ms = synced
         .map_err(|error| failure(path, &error))?
         .ok_or_else(|| Failure::run(format!("{name} was never completed; repeat the backup")))?;
@@ -193,7 +201,7 @@ pub(super) fn verify(path: &Path) -> Result<String, Failure> {
 }
 
 fn scrub(path: &Path) -> Result<(), ArchiveError> {
-    let (view, mut progress, mut hour) = (View::open(path)?, ProgressLine::new(), 0);
+    let (view, mut progress, mut hour) = (ArchiveReader::open(path)?, ProgressLine::new(), 0);
     while let Some(next) = view.scrub_step(hour)? {
         progress.show("verifying the archive", 0, None);
         hour = next;

@@ -1,8 +1,10 @@
 //! Sends the readings of an SQLite file to the cluster's archive.
 
-use super::connection::{Connection, undecodable};
-use crate::commands::admin::api::Api;
-use quorate_common::admin_types::archive::{ArchiveStatus, ImportCoverageRequest, Imported, ImportedPage};
+use super::connection::{BackupConnection, undecodable};
+use crate::commands::admin::api::ApiClient;
+use quorate_common::admin_types::archive::{
+    ArchiveStatus, ImportCoverageRequest, ImportResult, ImportedPage,
+};
 use quorate_common::error::Failure;
 use quorate_common::noun::counted;
 use quorate_recorder::archive::RowPage;
@@ -14,13 +16,13 @@ use std::path::Path;
 #[derive(Default, Serialize)]
 pub(in crate::commands) struct ImportReport {
     #[serde(flatten)]
-    counts: Imported,
+    counts: ImportResult,
     pub(in crate::commands) warnings: Vec<String>,
 }
 
 impl ImportReport {
     pub(in crate::commands) fn describe(&self) -> String {
-        let Imported { added, known, excluded } = self.counts;
+        let ImportResult { added, known, excluded } = self.counts;
         let mut text = format!("added {} to the archive", counted(added, "reading"));
         text.extend((known > 0).then(|| format!("; it already had {known}")));
         text.extend(
@@ -31,12 +33,12 @@ impl ImportReport {
 }
 
 /// Imports the file at `path`. It can be repeated after any failure.
-pub(in crate::commands) fn run(mut api: Api, path: &Path) -> Result<ImportReport, Failure> {
+pub(in crate::commands) fn run(mut api: ApiClient, path: &Path) -> Result<ImportReport, Failure> {
     let source = ImportSource::open(path)?;
     let Some(policy) = api.get::<ArchiveStatus>("/archive")?.policy else {
         return Err(Failure::run("the cluster has no archive; start one with `quorate archive add FILTER`"));
     };
-    let (mut connection, mut report) = (Connection::new(api), ImportReport::default());
+    let (mut connection, mut report) = (BackupConnection::new(api), ImportReport::default());
     let (mut nodes, mut bytes) = (None::<Vec<u32>>, 0);
     let unfinished =
         |error| Failure::run(format!("the import did not finish: {error}; repeating it adds only the rest"));

@@ -2,11 +2,11 @@
 
 use super::archive_copy::{failure, open, sync_name};
 use quorate_common::admin_types::archive::ArchivePolicy;
-use quorate_common::config::{ArchiveSection, Source};
+use quorate_common::config::{ArchiveSection, ConfigSource};
 use quorate_common::error::Failure;
 use quorate_node::util::clock;
 use quorate_recorder::ImportSource;
-use quorate_recorder::archive::{self, ArchiveError, Durability, Inventory};
+use quorate_recorder::archive::{self, ArchiveError, ArchiveInventory, SyncMode};
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ pub(super) fn copy(
     policy: &ArchivePolicy,
 ) -> Result<Vec<String>, Failure> {
     let section = match config {
-        Some(config) => Source::read(config)?.for_admin_command().parse()?.archive,
+        Some(config) => ConfigSource::read(config)?.for_admin_command().parse()?.archive,
         None => ArchiveSection::default(),
     };
     let name = archive::file_name(&policy.id);
@@ -67,14 +67,14 @@ fn add(source: &Path, path: &Path, policy: &ArchivePolicy) -> Result<Vec<String>
 }
 
 /// Turns `source` and its log into the single file `target`. Opening `source` itself would change it.
-fn duplicate_file(source: &Path, target: &Path) -> Result<Inventory, ArchiveError> {
+fn duplicate_file(source: &Path, target: &Path) -> Result<ArchiveInventory, ArchiveError> {
     fs::copy(source, target)?;
     match fs::copy(source.with_extension("db-wal"), target.with_extension("db-wal")) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
         _ => {}
     }
     let now_ms = clock::wall().as_millis() as i64;
-    let mut store = archive::open_or_salvage(target, Durability::Backup, &|_| u64::MAX, now_ms)?;
+    let mut store = archive::open_or_salvage(target, SyncMode::Backup, &|_| u64::MAX, now_ms)?;
     store.merge()?;
     let inventory = store.inventory(true);
     drop(store);

@@ -1,11 +1,11 @@
 //! Connects the core's backup and restore to a node's HTTP API.
 
 use super::progress::ProgressLine;
-use crate::commands::admin::api::Api;
+use crate::commands::admin::api::ApiClient;
 use crate::commands::runtime;
 use broker_core::internal::admin::AdminError;
 use broker_core::internal::backup::{
-    BackupRequest, BackupResponse, CallError, Cluster, Progress, SettingsEntries,
+    BackupCluster, BackupProgress, BackupRequest, BackupResponse, CallError, SettingsEntries,
 };
 use broker_core::time::WallTime;
 use bytes::Bytes;
@@ -22,9 +22,9 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) const SCHEDULED_RETRY_TIMEOUT: Duration = Duration::from_secs(600);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// Implements the core's [`Cluster`] trait for backups with blocking HTTP requests to one node.
-pub(super) struct Connection {
-    pub(super) api: Api,
+/// Implements the core's [`BackupCluster`] trait for backups with blocking HTTP requests to one node.
+pub(super) struct BackupConnection {
+    pub(super) api: ApiClient,
     /// The warnings that the restored cluster returned about the imported users and rules.
     pub(super) notes: Vec<String>,
     pub(super) retry_timeout: Duration,
@@ -33,9 +33,9 @@ pub(super) struct Connection {
     pub(super) progress: ProgressLine,
 }
 
-impl Connection {
-    pub(super) fn new(api: Api) -> Self {
-        Connection {
+impl BackupConnection {
+    pub(super) fn new(api: ApiClient) -> Self {
+        BackupConnection {
             api,
             notes: Vec::new(),
             retry_timeout: RETRY_TIMEOUT,
@@ -76,7 +76,7 @@ pub(super) fn undecodable() -> CallError {
     CallError::Fatal("cannot decode the response; use the `quorate` binary of the node's version".to_owned())
 }
 
-impl Cluster for Connection {
+impl BackupCluster for BackupConnection {
     async fn call(&mut self, request: BackupRequest) -> Result<BackupResponse, CallError> {
         let path = if matches!(request, BackupRequest::Restore(..)) { "/restore" } else { "/backup" };
         let body = postcard::to_allocvec(&request).expect("encoding into memory does not fail");
@@ -117,7 +117,7 @@ impl Cluster for Connection {
         clock::wall()
     }
 
-    fn on_progress(&mut self, Progress { step, bytes, percent }: Progress) {
+    fn on_progress(&mut self, BackupProgress { step, bytes, percent }: BackupProgress) {
         self.progress.show(step, bytes, Some(percent));
     }
 }

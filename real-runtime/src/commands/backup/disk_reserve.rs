@@ -31,23 +31,23 @@ fn bytes_max(disk: &HostStats, bytes: u64, copies: u64) -> u64 {
 /// A backup file that refuses to grow into the reserve, if it shares its free space with the node's data.
 ///
 /// The node's next snapshot can be as large as the backup, so the reserve grows with the file.
-pub(super) struct ReservingFile<'a> {
+pub(super) struct SpaceCheckedFile<'a> {
     file: &'a File,
     /// The node's data directory, if it shares its free space with `file`.
     data: Option<&'a Path>,
     offset: u64,
 }
 
-impl<'a> ReservingFile<'a> {
+impl<'a> SpaceCheckedFile<'a> {
     /// `data` is the data directory of the node, if that node runs on this host.
     pub(super) fn new(file: &'a File, data: Option<&'a Path>) -> io::Result<Self> {
         let metadata = file.metadata()?;
         let data = data.filter(|data| metadata.is_file() && shares_space(file, &metadata, data));
-        Ok(ReservingFile { file, data, offset: 0 })
+        Ok(SpaceCheckedFile { file, data, offset: 0 })
     }
 }
 
-impl Write for ReservingFile<'_> {
+impl Write for SpaceCheckedFile<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let limit = self.data.map(|data| bytes_max(&HostStats::sample_disk(data), self.offset, 2));
         if limit.is_some_and(|limit| self.offset + bytes.len() as u64 > limit) {
@@ -67,7 +67,7 @@ impl Write for ReservingFile<'_> {
     }
 }
 
-impl Seek for ReservingFile<'_> {
+impl Seek for SpaceCheckedFile<'_> {
     fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
         self.offset = self.file.seek(position)?;
         Ok(self.offset)

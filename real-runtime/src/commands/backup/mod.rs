@@ -14,19 +14,21 @@ mod rotation;
 mod shared_space;
 mod stream;
 
-use super::admin::api::Api;
-use super::admin::render::Format;
+use super::admin::api::ApiClient;
+use super::admin::render::OutputFormat;
 use super::node_selector::ConnectionOptions;
 use super::output::print_line;
 use super::runtime;
-use broker_core::internal::backup::{self, BackupError, Cluster as _, Salvage, SettingsEntries, Summary};
+use broker_core::internal::backup::{
+    self, BackupCluster as _, BackupError, SalvagedData, SettingsEntries, Summary,
+};
 use clap::{Args, value_parser};
-use connection::{Connection, SCHEDULED_RETRY_TIMEOUT};
-use disk_reserve::ReservingFile;
+use connection::{BackupConnection, SCHEDULED_RETRY_TIMEOUT};
+use disk_reserve::SpaceCheckedFile;
 use progress::ProgressLine;
 use quorate_common::calendar::utc_string;
 use quorate_common::error::Failure;
-use quorate_common::sliced_writer::SlicedWriter;
+use quorate_common::sliced_writer::PeriodicSyncWriter;
 use quorate_common::{mosquitto_conf, text_file};
 use quorate_node::access::{FileAccess, archive, transfer};
 use quorate_node::storage::file_disk::{FileDisk, sync_ancestors};
@@ -36,22 +38,22 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, BufWriter, IsTerminal as _, Seek, Write};
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
-use stream::Stream;
+use stream::RewindableWriter;
 
 /// The file name that stands for standard output or standard input.
 const STANDARD_STREAM: &str = "-";
 
 /// The target of a backup, which discards a part by seeking back.
-trait Output: Write + Seek {}
+trait BackupOutput: Write + Seek {}
 
-impl<T: Write + Seek> Output for T {}
+impl<T: Write + Seek> BackupOutput for T {}
 
 /// Back up a running node or cluster, or the data directories of stopped nodes
 ///
 /// The readings of the archive go to a second file, archive-ID.db, which all backups in a directory share. If only
 /// that file fails, the backup is kept, and the exit status is 3.
 #[derive(Args)]
-pub(crate) struct Options {
+pub(crate) struct BackupOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
     /// The backup file, DIR/ for a new file that is named after the time, or - for a pipe
@@ -80,11 +82,11 @@ pub(crate) struct Options {
     #[arg(long, value_name = "DIR", requires = "verify")]
     extract: Option<PathBuf>,
     #[command(flatten)]
-    format: Format,
+    format: OutputFormat,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+pub(super) fn execute(options: &BackupOptions) -> Result<(), Failure> {
     let path = &options.file;
     if options.archive && is_standard_stream(path) {
         return Err(Failure::usage(
@@ -106,7 +108,7 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
 }
 
 /// Verifies the backup at `path`, and the copy of the archive beside it.
-fn check(options: &Options, path: &Path) -> Result<(), Failure> {
+fn check(options: &BackupOptions, path: &Path) -> Result<(), Failure> {
     let (summary, mut notes) = (verify(path)?, Vec::new());
     if let Some(dir) = options.extract.as_ref() {
         access_files::extract(&summary.settings, dir)?;
@@ -124,7 +126,7 @@ fn check(options: &Options, path: &Path) -> Result<(), Failure> {
 }
 
 /// Writes a backup to `path`, updates the copy of the archive, and deletes the backups beyond `--keep`.
-fn save(options: &Options, path: &Path) -> Result<(), Failure> {
+fn save(options: &BackupOptions, path: &Path) -> Result<(), Failure> {
     let summary = take(options, path)?;
     let mut notes = Vec::new();
     let copied = copy_archive(options, path, &summary, &mut notes);
@@ -154,7 +156,7 @@ fn save(options: &Options, path: &Path) -> Result<(), Failure> {
 
 /// Updates the copy of the archive beside the new backup at `path`. Returns the path of the copy, if there is one.
 fn copy_archive(
-    options: &Options,
+    options: &BackupOptions,
     path: &Path,
     summary: &Summary,
     notes: &mut Vec<String>,
@@ -179,7 +181,7 @@ fn copy_archive(
 
 /// Refuses a backup to a pipe that would omit an archive without the user's consent.
 fn check_pipe(
-    options: &Options,
+    options: &BackupOptions,
     settings: impl FnOnce() -> Result<SettingsEntries, Failure>,
 ) -> Result<(), Failure> {
     if is_standard_stream(&options.file) && !options.no_archive && archive::policy_in(&settings()?).is_some()
@@ -193,9 +195,9 @@ fn check_pipe(
 }
 
 /// Connects to the cluster. Also returns the data directory of the node, if that runs on this host.
-fn connect(options: &Options) -> Result<(Connection, Option<PathBuf>), Failure> {
-    let api = Api::connect(&options.connection)?;
-    let (data, mut connection) = (api.local_data_dir().map(Path::to_owned), Connection::new(api));
+fn connect(options: &BackupOptions) -> Result<(BackupConnection, Option<PathBuf>), Failure> {
+    let api = ApiClient::connect(&options.connection)?;
+    let (data, mut connection) = (api.local_data_dir().map(Path::to_owned), BackupConnection::new(api));
     if options.keep.is_some() {
         connection.retry_timeout = SCHEDULED_RETRY_TIMEOUT;
     }
@@ -212,7 +214,7 @@ fn verify(path: &Path) -> Result<Summary, Failure> {
         .map_err(|error| failure(path, &error))
 }
 
-fn take(options: &Options, path: &Path) -> Result<Summary, Failure> {
+fn take(options: &BackupOptions, path: &Path) -> Result<Summary, Failure> {
     let id =
         getrandom::u64().map_err(|error| Failure::run(format!("cannot get a random number: {error}")))?;
     if !options.data.is_empty() {
@@ -228,9 +230,9 @@ fn take(options: &Options, path: &Path) -> Result<Summary, Failure> {
     })
 }
 
-fn salvage(options: &Options, path: &Path, id: u64, files: &FileAccess) -> Result<Summary, Failure> {
+fn salvage(options: &BackupOptions, path: &Path, id: u64, files: &FileAccess) -> Result<Summary, Failure> {
     let dirs = &options.data;
-    let (mut salvage, mut progress) = (Salvage::new(utc_string), ProgressLine::new());
+    let (mut salvage, mut progress) = (SalvagedData::new(utc_string), ProgressLine::new());
     let target = parent(path).canonicalize().map_err(|error| failure(path, &error.into()))?;
     let mut disks = Vec::new();
     for dir in dirs {
@@ -259,7 +261,7 @@ fn salvage(options: &Options, path: &Path, id: u64, files: &FileAccess) -> Resul
 fn write_to(
     path: &Path,
     data: Option<&Path>,
-    write: impl FnOnce(&mut dyn Output) -> Result<Summary, BackupError>,
+    write: impl FnOnce(&mut dyn BackupOutput) -> Result<Summary, BackupError>,
 ) -> Result<Summary, Failure> {
     if !is_standard_stream(path) {
         return write_atomically(path, data, write);
@@ -275,7 +277,7 @@ fn write_to(
     let streaming = || -> Result<Summary, BackupError> {
         // `Stdout` would look for line ends in the backup.
         let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-        let mut stream = Stream::new(file_output(&stdout, data)?);
+        let mut stream = RewindableWriter::new(file_output(&stdout, data)?);
         let summary = write(&mut stream)?;
         stream.finish()?;
         Ok(summary)
@@ -288,11 +290,11 @@ fn write_to(
 }
 
 /// Writes to `file` without taking a local node's disk reserve, or stalling its commits.
-fn file_output<'a>(file: &'a File, data: Option<&'a Path>) -> io::Result<impl Output> {
+fn file_output<'a>(file: &'a File, data: Option<&'a Path>) -> io::Result<impl BackupOutput> {
     // A pipe cannot be synced.
     let is_regular = file.metadata()?.is_file();
     let sync = move || if is_regular { file.sync_data() } else { Ok(()) };
-    Ok(SlicedWriter::new(ReservingFile::new(file, data)?, sync))
+    Ok(PeriodicSyncWriter::new(SpaceCheckedFile::new(file, data)?, sync))
 }
 
 /// Whether the process was started without standard output. Rust's runtime then opens `/dev/null` for reading
@@ -307,12 +309,12 @@ fn is_stdout_closed() -> bool {
 fn write_atomically(
     path: &Path,
     data: Option<&Path>,
-    write: impl FnOnce(&mut dyn Output) -> Result<Summary, BackupError>,
+    write: impl FnOnce(&mut dyn BackupOutput) -> Result<Summary, BackupError>,
 ) -> Result<Summary, Failure> {
     // Replace only an earlier backup, so that a mistyped command cannot destroy another file.
     if let Ok(existing) = path.metadata() {
         let is_backup =
-            || !matches!(File::open(path).map(backup::Reader::new), Ok(Err(BackupError::NotABackup)));
+            || !matches!(File::open(path).map(backup::BackupReader::new), Ok(Err(BackupError::NotABackup)));
         if !existing.is_file() || (existing.len() > 0 && !is_backup()) {
             return Err(Failure::usage(format!(
                 "{} exists and is not a backup; choose another name",

@@ -1,28 +1,28 @@
 //! Describes the contents of a backup.
 
-use crate::commands::admin::render::{Format, fields, render_result};
-use broker_core::internal::backup::{Counts, Summary};
+use crate::commands::admin::render::{OutputFormat, fields, render_result};
+use broker_core::internal::backup::{BackupCounts, Summary};
 use quorate_common::calendar::utc_string;
 use quorate_common::escape::plain;
 use quorate_node::access::transfer::{self, AccessCounts};
 use serde::Serialize;
 
 #[derive(Serialize)]
-struct Report<'a> {
+struct BackupReport<'a> {
     created_at: String,
     source: &'a str,
     shards: u16,
     bytes: u64,
     #[serde(flatten)]
-    counts: Counts,
+    counts: BackupCounts,
     #[serde(flatten)]
     access: AccessCounts,
     warnings: Vec<String>,
 }
 
 /// Formats `headline`, the totals of `summary`, its warnings and `notes`.
-pub(super) fn render(format: Format, headline: &str, summary: &Summary, notes: Vec<String>) -> String {
-    let report = Report {
+pub(super) fn render(format: OutputFormat, headline: &str, summary: &Summary, notes: Vec<String>) -> String {
+    let report = BackupReport {
         created_at: utc_string(summary.header.created_at),
         source: &summary.header.source,
         shards: summary.header.shards,
@@ -32,7 +32,7 @@ pub(super) fn render(format: Format, headline: &str, summary: &Summary, notes: V
         warnings: summary.warnings.iter().cloned().chain(notes).collect(),
     };
     render_result(format, &report, |report| {
-        let Report { counts, access, .. } = report;
+        let BackupReport { counts, access, .. } = report;
         let totals = fields([
             ("taken", format!("{}, from {}", report.created_at, report.source)),
             ("bytes", report.bytes.to_string()),

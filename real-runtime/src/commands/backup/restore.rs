@@ -1,11 +1,11 @@
 //! `quorate restore`: loads a backup into a running, empty node or cluster.
 
-use super::connection::Connection;
+use super::connection::BackupConnection;
 use super::{archive_copy, archive_import, failure, is_standard_stream, open, report};
 use crate::commands::admin::api::AdminOptions;
 use crate::commands::output::print_line;
 use crate::commands::runtime;
-use broker_core::internal::backup::{self, BackupError, Restored};
+use broker_core::internal::backup::{self, BackupError, RestoreResult};
 use clap::Args;
 use quorate_common::error::Failure;
 use quorate_node::access::archive;
@@ -16,7 +16,7 @@ use std::path::PathBuf;
 
 /// Load a backup into a running, empty node or cluster
 #[derive(Args)]
-pub(crate) struct Options {
+pub(crate) struct RestoreOptions {
     #[command(flatten)]
     admin: AdminOptions,
     /// The backup file, or - for standard input
@@ -24,11 +24,11 @@ pub(crate) struct Options {
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(crate) fn execute(Options { admin, file: path }: &Options) -> Result<(), Failure> {
+pub(crate) fn execute(RestoreOptions { admin, file: path }: &RestoreOptions) -> Result<(), Failure> {
     let input = make_seekable(open(path)?)?;
-    let mut connection = Connection::new(admin.connect()?);
+    let mut connection = BackupConnection::new(admin.connect()?);
     let result = runtime::complete(backup::restore(&mut connection, input));
-    let Restored { summary, shards, is_resumed } = result.map_err(|error| match error {
+    let RestoreResult { summary, shards, is_resumed } = result.map_err(|error| match error {
         BackupError::Cluster(error) => Failure::run(format!(
             "the restore did not finish: {error}. If it has begun, the target refuses clients until you repeat it"
         )),

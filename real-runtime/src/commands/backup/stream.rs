@@ -9,16 +9,16 @@ use std::io::{self, Seek, SeekFrom, Write};
 const REWIND_BYTES: usize = 8 << 20;
 
 /// Adapts `out` to a writer that can seek backwards a limited distance. Seeking discards the later bytes.
-pub(super) struct Stream<W> {
+pub(super) struct RewindableWriter<W> {
     out: W,
     /// The number of bytes that `out` has received.
     sent: u64,
     held: Vec<u8>,
 }
 
-impl<W: Write> Stream<W> {
+impl<W: Write> RewindableWriter<W> {
     pub(super) fn new(out: W) -> Self {
-        Stream { out, sent: 0, held: Vec::new() }
+        RewindableWriter { out, sent: 0, held: Vec::new() }
     }
 
     /// Writes the held bytes. Without this call, the output is a truncated backup, which every reader rejects.
@@ -28,7 +28,7 @@ impl<W: Write> Stream<W> {
     }
 }
 
-impl<W: Write> Write for Stream<W> {
+impl<W: Write> Write for RewindableWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let taken = bytes.len().min(REWIND_BYTES);
         if self.held.len() + taken > 2 * REWIND_BYTES {
@@ -46,7 +46,7 @@ impl<W: Write> Write for Stream<W> {
     }
 }
 
-impl<W> Seek for Stream<W> {
+impl<W> Seek for RewindableWriter<W> {
     fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
         let SeekFrom::Start(offset) = position else { return Err(io::ErrorKind::Unsupported.into()) };
         let kept = offset.checked_sub(self.sent).ok_or_else(|| {
@@ -61,12 +61,12 @@ impl<W> Seek for Stream<W> {
 
 #[cfg(test)]
 mod tests {
-    use super::{REWIND_BYTES, Seek as _, SeekFrom, Stream, Write as _};
+    use super::{REWIND_BYTES, RewindableWriter, Seek as _, SeekFrom, Write as _};
 
     #[test]
     fn recent_bytes_can_be_discarded_and_older_ones_cannot() {
         let mut out = Vec::new();
-        let mut stream = Stream::new(&mut out);
+        let mut stream = RewindableWriter::new(&mut out);
         stream.write_all(&vec![1; 3 * REWIND_BYTES]).expect("memory is writable");
         assert!(stream.seek(SeekFrom::Start(0)).is_err());
         stream.seek(SeekFrom::Start(2 * REWIND_BYTES as u64)).expect("these bytes are held");

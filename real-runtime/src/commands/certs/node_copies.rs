@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// Files in the certificate directory, each with the path of a copy.
-pub(super) struct NodeCopies(Vec<(PathBuf, PathBuf)>);
+pub(super) struct NodeCertificateCopies(Vec<(PathBuf, PathBuf)>);
 
-impl NodeCopies {
+impl NodeCertificateCopies {
     /// Finds the copies in the `node-*` directories beside the certificate directory. Call it before the
     /// originals change: copies are recognised by their contents, so that an operator's own files stay.
     pub(super) fn find(args: &CertsArgs) -> Self {
@@ -31,7 +31,7 @@ impl NodeCopies {
             }
             copies.extend(Some(pair("ca.crt", "ca.crt")).filter(is_copy));
         }
-        NodeCopies(copies)
+        NodeCertificateCopies(copies)
     }
 
     /// Rewrites the copies that differ from their originals.

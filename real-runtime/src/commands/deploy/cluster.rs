@@ -1,7 +1,7 @@
 //! The hosts of an existing cluster. Its own members say which those are.
 
 use super::host::RemoteHost;
-use super::lab::Lab;
+use super::lab::DeploymentDir;
 use super::session::{SessionError, SudoPassword};
 use super::{outdated, wait_until};
 use crate::commands::output::print_line;
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// The output of `quorate members --json`.
 #[derive(Default, Deserialize)]
-struct Listing {
+struct MemberListing {
     members: Vec<ListedMember>,
     is_settled: bool,
 }
@@ -31,29 +31,33 @@ struct ListedMember {
 }
 
 #[derive(Clone)]
-pub(super) struct Member {
+pub(super) struct DeployedMember {
     pub(super) node: u32,
     pub(super) address: Host,
     /// Whether it responds, and can serve.
     pub(super) is_live: bool,
 }
 
-pub(super) struct Cluster {
-    pub(super) lab: Lab,
+pub(super) struct DeployedCluster {
+    pub(super) lab: DeploymentDir,
     pub(super) sudo: SudoPassword,
     /// The members that are not leaving. A standalone node is listed as node 1.
-    pub(super) members: Vec<Member>,
+    pub(super) members: Vec<DeployedMember>,
     /// The hosts that this command has locked.
     pub(super) hosts: Vec<RemoteHost>,
     /// The hosts that could not be reached, each with its error.
     unreachable: Vec<(Host, String)>,
 }
 
-impl Cluster {
+impl DeployedCluster {
     /// Asks the first host that responds for the members. The host at `avoided` is not contacted.
-    pub(super) fn find(lab: Lab, sudo: SudoPassword, avoided: Option<&Host>) -> Result<Self, Failure> {
+    pub(super) fn find(
+        lab: DeploymentDir,
+        sudo: SudoPassword,
+        avoided: Option<&Host>,
+    ) -> Result<Self, Failure> {
         let (mut cluster, mut errors) = (
-            Cluster { lab, sudo, members: Vec::new(), hosts: Vec::new(), unreachable: Vec::new() },
+            DeployedCluster { lab, sudo, members: Vec::new(), hosts: Vec::new(), unreachable: Vec::new() },
             Vec::new(),
         );
         for address in cluster.lab.known_addresses()?.iter().filter(|address| Some(*address) != avoided) {
@@ -68,7 +72,7 @@ impl Cluster {
             match list_members(&mut cluster.hosts[index]) {
                 Ok(members) => {
                     cluster.hosts.retain(|host| members.iter().any(|member| member.address == host.address));
-                    return Ok(Cluster { members, ..cluster });
+                    return Ok(DeployedCluster { members, ..cluster });
                 }
                 Err(error) => errors.push(error.to_string()),
             }
@@ -111,7 +115,7 @@ impl Cluster {
 
     /// Connects to all members, except the one at `avoided`.
     pub(super) fn lock_all(&mut self, avoided: Option<&Host>) -> Result<(), Failure> {
-        for Member { address, .. } in
+        for DeployedMember { address, .. } in
             self.members.clone().iter().filter(|member| Some(&member.address) != avoided)
         {
             let index = self.connect(address)?;
@@ -162,22 +166,22 @@ pub(super) fn is_federated(host: &RemoteHost) -> bool {
         .any(|(known, architecture)| Some(known) == name && !architecture.is_replicated())
 }
 
-fn list_members(host: &mut RemoteHost) -> Result<Vec<Member>, Failure> {
+fn list_members(host: &mut RemoteHost) -> Result<Vec<DeployedMember>, Failure> {
     if host.config.is_none() && !host.facts.has_service {
         return Err(host.failure("it has no node"));
     }
     if host.is_standalone() {
-        return Ok(vec![Member {
+        return Ok(vec![DeployedMember {
             node: 1,
             address: host.address.clone(),
             is_live: host.facts.running.is_some(),
         }]);
     }
-    let listing: Listing = host.admin(&["members"])?.map_err(|why| host.failure(&why))?;
+    let listing: MemberListing = host.admin(&["members"])?.map_err(|why| host.failure(&why))?;
     let member = |listed: ListedMember| {
         let is_leaving = listed.is_leaving || listed.standing == "leaves";
         let address = listed.address.parse::<Address>().ok().filter(|_| !is_leaving)?.host();
-        Some(Member {
+        Some(DeployedMember {
             node: listed.node,
             address,
             is_live: !["unreachable", "broken"].contains(&&*listed.standing),
@@ -194,7 +198,7 @@ pub(super) fn has_member(host: &mut RemoteHost, node: u32) -> Result<bool, Failu
 /// Waits until the new node on `host` has its replicas, and all copies of the archive are complete.
 pub(super) fn await_settled(host: &mut RemoteHost, timeout: Duration) -> Result<(), Failure> {
     wait_until("the new node has not copied its data", timeout, || {
-        if !host.admin::<Listing>(&["members"])?.is_ok_and(|listing| listing.is_settled) {
+        if !host.admin::<MemberListing>(&["members"])?.is_ok_and(|listing| listing.is_settled) {
             return Ok(Err("replicas are being moved".to_owned()));
         }
         let copies = match host.admin::<ArchiveStatus>(&["archive"])? {

@@ -4,10 +4,10 @@
 //! and must not become a founder again.
 
 use super::host::RemoteHost;
-use super::lab::{Lab, Target};
-use super::program::Programs;
-use super::{Access, Binaries, checks, wait_until};
-use crate::commands::admin::confirm::Confirmation;
+use super::lab::{DeploymentDir, HostSpec};
+use super::program::ClusterBinaries;
+use super::{BinaryOptions, SudoOptions, checks, wait_until};
+use crate::commands::admin::confirm::ConfirmFlag;
 use crate::commands::admin::render::{fields, table};
 use crate::commands::output::print_line;
 use crate::commands::prepare::{self, DEFAULT_PORTS};
@@ -37,13 +37,13 @@ const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Install and start a secured cluster on hosts that you can reach with ssh
 #[derive(Args)]
 #[command(after_help = AFTER_HELP)]
-pub(crate) struct Options {
+pub(crate) struct CreateOptions {
     /// A directory for the cluster's keys and tokens on this computer, or one from `quorate prepare`
     #[arg(value_name = "DIR")]
     folder: PathBuf,
     /// One host, or at least three, as for ssh; HOST=ADDRESS chooses the address for sensors and other nodes
     #[arg(value_name = "HOST", required = true)]
-    hosts: Vec<Target>,
+    hosts: Vec<HostSpec>,
     /// The topics that the cluster archives
     #[arg(long, value_name = "FILTER", default_value = "#", value_parser = parse_filter)]
     archive: String,
@@ -51,28 +51,28 @@ pub(crate) struct Options {
     #[arg(long, value_name = "TIME", value_parser = duration::parse_age)]
     keep: Option<u32>,
     #[command(flatten)]
-    binaries: Binaries,
+    binaries: BinaryOptions,
     #[command(flatten)]
-    access: Access,
+    access: SudoOptions,
     #[command(flatten)]
-    confirmation: Confirmation,
+    confirmation: ConfirmFlag,
 }
 
 /// A host, and the part of the work that it still needs.
-struct Founder {
+struct InitialHost {
     host: RemoteHost,
     is_installed: bool,
     version: String,
 }
 
-impl Founder {
+impl InitialHost {
     fn has_started(&self) -> bool {
         self.host.facts.data_directory.is_some()
     }
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(options: &Options) -> Result<(), Failure> {
+pub(in crate::commands) fn execute(options: &CreateOptions) -> Result<(), Failure> {
     prepare::check_directory(&options.folder)?;
     if options.hosts.len() == 2 {
         return Err(Failure::usage(format!(
@@ -80,7 +80,7 @@ pub(in crate::commands) fn execute(options: &Options) -> Result<(), Failure> {
             options.folder.display()
         )));
     }
-    let mut lab = Lab::read(&options.folder)?;
+    let mut lab = DeploymentDir::read(&options.folder)?;
     let mut founders = inspect(options, &lab)?;
     let addresses = Vec::from_iter(founders.iter().map(|founder| founder.host.address.clone()));
     let prepared = if lab.is_prepared() { lab.founders()? } else { Vec::new() };
@@ -93,7 +93,7 @@ pub(in crate::commands) fn execute(options: &Options) -> Result<(), Failure> {
     }
     let ports = prepared.first().map_or(DEFAULT_PORTS, |(_, ports)| *ports);
     check_hosts(options, &mut founders, ports)?;
-    if !founders.iter().all(Founder::has_started) {
+    if !founders.iter().all(InitialHost::has_started) {
         print_line(&plan(options, &lab, &founders))?;
         options.confirmation.ask(&format!("set up {}", counted(founders.len() as u64, "host")))?;
     }
@@ -105,7 +105,7 @@ pub(in crate::commands) fn execute(options: &Options) -> Result<(), Failure> {
     lab.hosts.ssh.extend(founders.iter().map(|it| (it.host.address.to_string(), it.host.name().to_owned())));
     lab.save()?;
     let prepared = lab.founders()?;
-    for Founder { host, .. } in founders.iter_mut().filter(|founder| !founder.is_installed) {
+    for InitialHost { host, .. } in founders.iter_mut().filter(|founder| !founder.is_installed) {
         let index = prepared
             .iter()
             .position(|(address, _)| *address == host.address)
@@ -141,8 +141,8 @@ pub(in crate::commands) fn execute(options: &Options) -> Result<(), Failure> {
     ))
 }
 
-fn inspect(options: &Options, lab: &Lab) -> Result<Vec<Founder>, Failure> {
-    let (mut sudo, mut founders) = (options.access.sudo()?, Vec::<Founder>::new());
+fn inspect(options: &CreateOptions, lab: &DeploymentDir) -> Result<Vec<InitialHost>, Failure> {
+    let (mut sudo, mut founders) = (options.access.sudo()?, Vec::<InitialHost>::new());
     for (index, target) in options.hosts.iter().enumerate() {
         if options.hosts[..index].iter().any(|other| other.destination == target.destination) {
             return Err(Failure::usage(format!(
@@ -161,16 +161,16 @@ fn inspect(options: &Options, lab: &Lab) -> Result<Vec<Founder>, Failure> {
         }
         let version =
             host.facts.version.as_deref().unwrap_or_default().trim_start_matches("quorate ").to_owned();
-        founders.push(Founder { is_installed: host.has_node_of(lab)?, host, version });
+        founders.push(InitialHost { is_installed: host.has_node_of(lab)?, host, version });
     }
     Ok(founders)
 }
 
 /// Checks that the empty hosts may become founders. `prepared` has the addresses in the directory, if any.
-fn check_founders(lab: &Lab, founders: &[Founder], prepared: &[Host]) -> Result<(), Failure> {
+fn check_founders(lab: &DeploymentDir, founders: &[InitialHost], prepared: &[Host]) -> Result<(), Failure> {
     let folder = lab.folder.display();
-    if let Some(Founder { host, .. }) = founders.iter().find(|it| !it.is_installed)
-        && founders.iter().any(Founder::has_started)
+    if let Some(InitialHost { host, .. }) = founders.iter().find(|it| !it.is_installed)
+        && founders.iter().any(InitialHost::has_started)
     {
         let name = host.name();
         return Err(host.failure(&format!(
@@ -190,8 +190,12 @@ fn check_founders(lab: &Lab, founders: &[Founder], prepared: &[Host]) -> Result<
     Ok(())
 }
 
-fn check_hosts(options: &Options, founders: &mut [Founder], ports: prepare::Ports) -> Result<(), Failure> {
-    let mut programs = Programs::new(&options.binaries.binary)?;
+fn check_hosts(
+    options: &CreateOptions,
+    founders: &mut [InitialHost],
+    ports: prepare::Ports,
+) -> Result<(), Failure> {
+    let mut programs = ClusterBinaries::new(&options.binaries.binary)?;
     for founder in founders.iter_mut().filter(|founder| !founder.has_started()) {
         checks::resources(&mut founder.host, checks::NEW_NODE_KIB)?;
     }
@@ -207,8 +211,8 @@ fn check_hosts(options: &Options, founders: &mut [Founder], ports: prepare::Port
     Ok(())
 }
 
-fn plan(options: &Options, lab: &Lab, founders: &[Founder]) -> String {
-    let row = |founder: &Founder| {
+fn plan(options: &CreateOptions, lab: &DeploymentDir, founders: &[InitialHost]) -> String {
+    let row = |founder: &InitialHost| {
         let (host, facts) = (&founder.host, &founder.host.facts);
         let action = match (founder.is_installed, founder.has_started()) {
             (false, _) => "install",
@@ -266,7 +270,7 @@ fn install(host: &mut RemoteHost, directory: &Path) -> Result<(), Failure> {
 }
 
 /// Adds the filter unless the cluster has an archive, and sends a reading from the first node to the last copy.
-fn start_archive(options: &Options, hosts: &mut [RemoteHost]) -> Result<(), Failure> {
+fn start_archive(options: &CreateOptions, hosts: &mut [RemoteHost]) -> Result<(), Failure> {
     if super::cluster::is_federated(&hosts[0]) {
         return print_line(
             "a federated architecture has no archive; record its readings with `quorate recorder`",

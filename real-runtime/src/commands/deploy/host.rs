@@ -1,7 +1,7 @@
 //! A host with an open session, and the facts about it.
 
-use super::lab::{LOST_ADVICE, Lab, Target};
-use super::session::{Session, SessionError, SshConfig, SudoPassword};
+use super::lab::{DeploymentDir, HostSpec, LOST_ADVICE};
+use super::session::{SessionError, SshConfig, SshSession, SudoPassword};
 use super::{POLL_INTERVAL, wait_until};
 use crate::commands::install;
 use crate::commands::output::print_line;
@@ -26,7 +26,7 @@ const UNITS: [(&str, &str); 4] = [
 /// The output of the step `facts`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Facts {
+pub(super) struct HostFacts {
     pub(super) processor: String,
     pub(super) bits: u8,
     pub(super) c_library: String,
@@ -50,22 +50,22 @@ pub(super) struct Facts {
 }
 
 pub(super) struct RemoteHost {
-    pub(super) session: Session,
+    pub(super) session: SshSession,
     pub(super) address: Host,
-    pub(super) facts: Facts,
+    pub(super) facts: HostFacts,
     pub(super) has_jump_host: bool,
     /// The node's configuration, unless the host has none, or only the package's default.
     pub(super) config: Option<Table>,
 }
 
 impl RemoteHost {
-    pub(super) fn connect(target: &Target, sudo: &mut SudoPassword) -> Result<Self, SessionError> {
-        let session = Session::open(&target.destination, sudo)?;
+    pub(super) fn connect(target: &HostSpec, sudo: &mut SudoPassword) -> Result<Self, SessionError> {
+        let session = SshSession::open(&target.destination, sudo)?;
         Self::inspect(session, target)
     }
 
     /// Connects to a host that is rebooting, once it has started again.
-    pub(super) fn await_reboot(target: &Target, sudo: &mut SudoPassword) -> Result<Self, Failure> {
+    pub(super) fn await_reboot(target: &HostSpec, sudo: &mut SudoPassword) -> Result<Self, Failure> {
         let began = Instant::now();
         print_line(&format!("waiting until {} has started again", target.destination))?;
         loop {
@@ -83,11 +83,11 @@ impl RemoteHost {
         }
     }
 
-    fn inspect(mut session: Session, target: &Target) -> Result<Self, SessionError> {
+    fn inspect(mut session: SshSession, target: &HostSpec) -> Result<Self, SessionError> {
         let mut read = || {
             let ssh = SshConfig::read(&target.destination)?;
             let facts = session.run("inspect the host", &["facts"], &[])?;
-            let facts: Facts = toml::from_str(&facts).map_err(|error| {
+            let facts: HostFacts = toml::from_str(&facts).map_err(|error| {
                 Failure::run(format!(
                     "{}: cannot inspect the host: {}",
                     target.destination,
@@ -131,7 +131,7 @@ impl RemoteHost {
     }
 
     /// Whether the host has a node of `lab`. Fails if it has another node, or data that a new node would hide.
-    pub(super) fn has_node_of(&mut self, lab: &Lab) -> Result<bool, Failure> {
+    pub(super) fn has_node_of(&mut self, lab: &DeploymentDir) -> Result<bool, Failure> {
         let (folder, config) = (lab.folder.display(), self.facts.config_path.clone());
         if self.config.is_some() {
             return match lab.has_ca_of(&self.session.run("read its CA", &["read_beside_config", "ca.crt"], &[])?) {
@@ -211,7 +211,7 @@ impl RemoteHost {
 
 /// The host name in the user's SSH configuration, unless that means loopback on the host itself. A node could not
 /// listen there, so it then gets the address that SSH has reached.
-fn find_address(session: &mut Session, ssh: &SshConfig) -> Result<Host, Failure> {
+fn find_address(session: &mut SshSession, ssh: &SshConfig) -> Result<Host, Failure> {
     let resolved = session.run("resolve its name", &["resolve", &ssh.host_name], &[])?;
     let is_usable = |address: &IpAddr| !address.is_loopback();
     let named = resolved.trim().parse().ok().filter(is_usable).and_then(|_| ssh.host_name.parse().ok());

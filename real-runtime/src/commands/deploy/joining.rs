@@ -1,10 +1,10 @@
 //! `quorate add-host` and `quorate replace-host`: bring a new node into the cluster.
 
-use super::cluster::{self, Cluster};
+use super::cluster::{self, DeployedCluster};
 use super::host::RemoteHost;
-use super::lab::{Replacement, Target};
-use super::program::Programs;
-use super::{Binaries, Existing, checks, outdated, warn};
+use super::lab::{HostReplacement, HostSpec};
+use super::program::ClusterBinaries;
+use super::{BinaryOptions, ClusterOptions, checks, outdated, warn};
 use crate::commands::invite::{self, InviteArgs};
 use crate::commands::output::print_line;
 use crate::commands::prepare::DEFAULT_PORTS;
@@ -18,12 +18,12 @@ use quorate_common::error::Failure;
 #[command(after_help = "Example:\n  quorate add-host lab lab-4")]
 pub(crate) struct AddOptions {
     #[command(flatten)]
-    existing: Existing,
+    existing: ClusterOptions,
     /// The new host, as for ssh; HOST=ADDRESS chooses the address for sensors and other nodes
     #[arg(value_name = "HOST")]
-    host: Target,
+    host: HostSpec,
     #[command(flatten)]
-    binaries: Binaries,
+    binaries: BinaryOptions,
 }
 
 const REPLACE_HELP: &str = "\
@@ -35,26 +35,26 @@ const REPLACE_HELP: &str = "\
 #[command(after_help = REPLACE_HELP)]
 pub(crate) struct ReplaceOptions {
     #[command(flatten)]
-    existing: Existing,
+    existing: ClusterOptions,
     /// The failed host, by its SSH name or its address
     #[arg(value_name = "OLD")]
-    old: Target,
+    old: HostSpec,
     /// The host of the new node [default: OLD]
     #[arg(value_name = "NEW")]
-    new: Option<Target>,
+    new: Option<HostSpec>,
     /// Proceed even if no other member has a complete copy of the archive
     #[arg(long)]
     lose_archive: bool,
     #[command(flatten)]
-    binaries: Binaries,
+    binaries: BinaryOptions,
 }
 
 /// Runs `quorate add-host`.
 pub(in crate::commands) fn add(AddOptions { existing, host, binaries }: &AddOptions) -> Result<(), Failure> {
-    let mut programs = Programs::new(&binaries.binary)?;
+    let mut programs = ClusterBinaries::new(&binaries.binary)?;
     let lab = existing.lab()?;
     let target = lab.complete(host);
-    let mut cluster = Cluster::find(lab, existing.access.sudo()?, None)?;
+    let mut cluster = DeployedCluster::find(lab, existing.access.sudo()?, None)?;
     check_joinable(&cluster)?;
     let mut host = connect(&mut cluster, &target)?;
     cluster.lock_all(Some(&host.address))?;
@@ -92,7 +92,7 @@ pub(in crate::commands) fn add(AddOptions { existing, host, binaries }: &AddOpti
 /// Runs `quorate replace-host`.
 pub(in crate::commands) fn replace(options: &ReplaceOptions) -> Result<(), Failure> {
     let ReplaceOptions { existing, old, new, lose_archive, binaries } = options;
-    let (mut programs, lab) = (Programs::new(&binaries.binary)?, existing.lab()?);
+    let (mut programs, lab) = (ClusterBinaries::new(&binaries.binary)?, existing.lab()?);
     let pending = lab.hosts.replacing.clone().filter(|pending| pending.name == old.destination);
     let (name, old) = (old.destination.clone(), lab.complete(old));
     let address = pending.as_ref().and_then(|it| it.address.parse().ok()).or_else(|| old.address.clone());
@@ -101,8 +101,8 @@ pub(in crate::commands) fn replace(options: &ReplaceOptions) -> Result<(), Failu
         Ok,
     )?;
     let target =
-        new.as_ref().map_or(Target { address: Some(address.clone()), ..old }, |new| lab.complete(new));
-    let mut cluster = Cluster::find(lab, existing.access.sudo()?, Some(&address))?;
+        new.as_ref().map_or(HostSpec { address: Some(address.clone()), ..old }, |new| lab.complete(new));
+    let mut cluster = DeployedCluster::find(lab, existing.access.sudo()?, Some(&address))?;
     check_joinable(&cluster)?;
     let member = cluster.members.iter().find(|member| member.address == address);
     if member.is_none()
@@ -142,7 +142,7 @@ pub(in crate::commands) fn replace(options: &ReplaceOptions) -> Result<(), Failu
         };
         let action = format!("replace node {node} for good, by a new node with {version} on {}", host.name());
         existing.confirmation.ask(&action)?;
-        cluster.lab.hosts.replacing = Some(Replacement { name, node, address: address.to_string() });
+        cluster.lab.hosts.replacing = Some(HostReplacement { name, node, address: address.to_string() });
         cluster.lab.save()?;
         let node = node.to_string();
         if is_in_place {
@@ -177,7 +177,7 @@ fn unknown(name: &str) -> Failure {
     Failure::usage(format!("no member runs on {name}; name it by the address that `quorate members` lists"))
 }
 
-fn check_joinable(cluster: &Cluster) -> Result<(), Failure> {
+fn check_joinable(cluster: &DeployedCluster) -> Result<(), Failure> {
     if cluster.hosts.iter().any(|host| host.is_standalone() || cluster::is_federated(host)) {
         return Err(Failure::run(
             "a single or federated node cannot be joined; deploy a new cluster, and restore a backup there \
@@ -196,7 +196,7 @@ fn check_joinable(cluster: &Cluster) -> Result<(), Failure> {
 }
 
 /// Connects to the host of the new node, which does not count among the cluster's hosts.
-fn connect(cluster: &mut Cluster, target: &Target) -> Result<RemoteHost, Failure> {
+fn connect(cluster: &mut DeployedCluster, target: &HostSpec) -> Result<RemoteHost, Failure> {
     let is_same = |host: &RemoteHost| {
         host.name() == target.destination || Some(&host.address) == target.address.as_ref()
     };
@@ -209,9 +209,9 @@ fn connect(cluster: &mut Cluster, target: &Target) -> Result<RemoteHost, Failure
 
 /// Checks an empty host, and returns the version that it will get.
 fn check_new(
-    cluster: &mut Cluster,
+    cluster: &mut DeployedCluster,
     host: &mut RemoteHost,
-    programs: &mut Programs,
+    programs: &mut ClusterBinaries,
 ) -> Result<String, Failure> {
     checks::resources(host, checks::NEW_NODE_KIB)?;
     let ports = cluster.lab.founders()?.first().map_or(DEFAULT_PORTS, |(_, ports)| *ports);
@@ -225,7 +225,7 @@ fn check_new(
     Ok(version)
 }
 
-fn join(cluster: &mut Cluster, host: &mut RemoteHost, options: &[&str]) -> Result<(), Failure> {
+fn join(cluster: &mut DeployedCluster, host: &mut RemoteHost, options: &[&str]) -> Result<(), Failure> {
     host.report("joining the cluster")?;
     cluster.lab.hosts.ssh.insert(host.address.to_string(), host.name().to_owned());
     cluster.lab.save()?;
@@ -241,7 +241,11 @@ fn join(cluster: &mut Cluster, host: &mut RemoteHost, options: &[&str]) -> Resul
         .map(drop)
 }
 
-fn finish(cluster: &mut Cluster, host: &mut RemoteHost, existing: &Existing) -> Result<(), Failure> {
+fn finish(
+    cluster: &mut DeployedCluster,
+    host: &mut RemoteHost,
+    existing: &ClusterOptions,
+) -> Result<(), Failure> {
     cluster.lab.hosts.ssh.insert(host.address.to_string(), host.name().to_owned());
     cluster.lab.save()?;
     host.report("copying the cluster's data")?;

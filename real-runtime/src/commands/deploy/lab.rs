@@ -3,9 +3,9 @@
 use crate::commands::invite;
 use crate::commands::prepare::Ports;
 use crate::commands::saved_connection::{self, SavedConnection};
-use quorate_admin::admin_api::client::Client;
+use quorate_admin::admin_api::client::HttpClient;
 use quorate_common::address::{Address, Host};
-use quorate_common::config::{Config, Source};
+use quorate_common::config::{Config, ConfigSource};
 use quorate_common::error::Failure;
 use quorate_common::text_file;
 use serde::{Deserialize, Serialize};
@@ -20,14 +20,14 @@ pub(super) const LOST_ADVICE: &str = "if that directory is lost, see docs/guide/
 
 /// A host on the command line: `[USER@]HOST[=ADDRESS]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Target {
+pub(super) struct HostSpec {
     /// The name for `ssh`, which can be an alias.
     pub(super) destination: String,
     /// The address at which devices and other nodes reach the host.
     pub(super) address: Option<Host>,
 }
 
-impl FromStr for Target {
+impl FromStr for HostSpec {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -38,53 +38,53 @@ impl FromStr for Target {
             return Err("write a host as you would for ssh, such as pi@lab-1 or lab-1=192.0.2.1".to_owned());
         }
         let address = address.map(str::parse::<Host>).transpose().map_err(|error| error.to_string())?;
-        Ok(Target { destination: destination.to_owned(), address })
+        Ok(HostSpec { destination: destination.to_owned(), address })
     }
 }
 
 /// The contents of `hosts.toml`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Hosts {
+pub(super) struct HostsFile {
     /// The address of a host that has not returned from a reboot yet.
     pub(super) rebooting: Option<String>,
     /// An unfinished replacement.
-    pub(super) replacing: Option<Replacement>,
+    pub(super) replacing: Option<HostReplacement>,
     /// The SSH destination of each address.
     pub(super) ssh: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Replacement {
+pub(super) struct HostReplacement {
     /// The argument that has named the old member.
     pub(super) name: String,
     pub(super) node: u32,
     pub(super) address: String,
 }
 
-pub(super) struct Lab {
+pub(super) struct DeploymentDir {
     pub(super) folder: PathBuf,
-    pub(super) hosts: Hosts,
+    pub(super) hosts: HostsFile,
 }
 
-impl Lab {
+impl DeploymentDir {
     /// Reads the directory, which may not exist yet.
     pub(super) fn read(folder: &Path) -> Result<Self, Failure> {
         let path = folder.join(HOSTS_FILE);
         let unusable =
             |error: &dyn std::fmt::Display| Failure::run(format!("cannot use {}: {error}", path.display()));
         let hosts = match text_file::read(&path, FILE_BYTES_MAX) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Hosts::default(),
+            Err(error) if error.kind() == ErrorKind::NotFound => HostsFile::default(),
             text => toml::from_str(&text.map_err(|error| unusable(&error))?)
                 .map_err(|error| unusable(&error.message()))?,
         };
-        Ok(Lab { folder: folder.to_owned(), hosts })
+        Ok(DeploymentDir { folder: folder.to_owned(), hosts })
     }
 
     /// Like [`Self::read`], for a cluster that exists. `names` add to the SSH destinations.
-    pub(super) fn open(folder: &Path, names: &[Target]) -> Result<Self, Failure> {
+    pub(super) fn open(folder: &Path, names: &[HostSpec]) -> Result<Self, Failure> {
         let mut lab = Self::read(folder)?;
-        for Target { destination, address } in names {
+        for HostSpec { destination, address } in names {
             let host = destination.rsplit('@').next().unwrap_or_default();
             let address = address.as_ref().map_or_else(|| host.to_owned(), Host::to_string);
             lab.hosts.ssh.insert(address, destination.clone());
@@ -118,19 +118,19 @@ impl Lab {
     }
 
     /// The host at `address`, under its recorded SSH name.
-    pub(super) fn target(&self, address: &Host) -> Target {
+    pub(super) fn target(&self, address: &Host) -> HostSpec {
         let destination =
             self.hosts.ssh.get(&address.to_string()).cloned().unwrap_or_else(|| address.to_string());
-        Target { destination, address: Some(address.clone()) }
+        HostSpec { destination, address: Some(address.clone()) }
     }
 
     /// `target` with its recorded address or SSH name, if it has one.
-    pub(super) fn complete(&self, target: &Target) -> Target {
+    pub(super) fn complete(&self, target: &HostSpec) -> HostSpec {
         let by_name = self.hosts.ssh.iter().find(|(_, destination)| **destination == target.destination);
         let by_address = self.hosts.ssh.get_key_value(&target.destination);
         match by_name.or(by_address).filter(|_| target.address.is_none()) {
             Some((address, destination)) => {
-                Target { destination: destination.clone(), address: address.parse().ok() }
+                HostSpec { destination: destination.clone(), address: address.parse().ok() }
             }
             None => target.clone(),
         }
@@ -146,7 +146,7 @@ impl Lab {
         };
         for host in urls
             .iter()
-            .filter_map(|url| Some(Client::new(url).ok()?.address().parse::<Address>().ok()?.host()))
+            .filter_map(|url| Some(HttpClient::new(url).ok()?.address().parse::<Address>().ok()?.host()))
         {
             addresses.extend((!addresses.contains(&host)).then_some(host));
         }
@@ -162,7 +162,7 @@ impl Lab {
         let paths = (1..).map(|number| self.founder_directory(number).join("quorate.toml"));
         let founder = |path: PathBuf| {
             let config: Config =
-                Source::read(&path)?.without_resolving_paths().for_admin_command().parse()?;
+                ConfigSource::read(&path)?.without_resolving_paths().for_admin_command().parse()?;
             let peers = config.cluster.as_ref().map(|cluster| cluster.listen_address().host());
             let address = peers.or_else(|| Some(config.tls.as_ref()?.listen.first()?.host()));
             let address = address
@@ -181,17 +181,17 @@ impl Lab {
 
 #[cfg(test)]
 mod tests {
-    use super::{Lab, Target};
+    use super::{DeploymentDir, HostSpec};
 
     #[test]
     fn a_host_is_found_by_its_alias_or_its_address() {
         let folder = tempfile::tempdir().expect("a temporary directory");
-        let target = |text: &str| text.parse::<Target>().expect(text);
-        assert!(Lab::open(folder.path(), &[]).is_err());
-        let lab = Lab::open(folder.path(), &["one=192.0.2.1", "pi@192.0.2.2"].map(target))
+        let target = |text: &str| text.parse::<HostSpec>().expect(text);
+        assert!(DeploymentDir::open(folder.path(), &[]).is_err());
+        let lab = DeploymentDir::open(folder.path(), &["one=192.0.2.1", "pi@192.0.2.2"].map(target))
             .expect("hosts are named");
         lab.save().expect("the directory is writable");
-        let lab = Lab::open(folder.path(), &[]).expect("the hosts were saved");
+        let lab = DeploymentDir::open(folder.path(), &[]).expect("the hosts were saved");
         for (given, expected) in [
             ("one", "one=192.0.2.1"),
             ("192.0.2.1", "one=192.0.2.1"),
@@ -204,7 +204,7 @@ mod tests {
         assert!(
             ["-oProxyCommand=x", "a b", "=192.0.2.1", "a="]
                 .iter()
-                .all(|text| text.parse::<Target>().is_err())
+                .all(|text| text.parse::<HostSpec>().is_err())
         );
     }
 }

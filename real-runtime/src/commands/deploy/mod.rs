@@ -16,10 +16,10 @@ mod program;
 pub(super) mod rolling;
 mod session;
 
-use super::admin::confirm::Confirmation;
+use super::admin::confirm::ConfirmFlag;
 use super::output::print_line;
 use clap::Args;
-use lab::{Lab, Target};
+use lab::{DeploymentDir, HostSpec};
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use quorate_common::output::write_stderr;
@@ -33,20 +33,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const REPORT_DELAY: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
-struct Access {
+struct SudoOptions {
     /// The file whose first line is the password for sudo [default: ask if a host needs one]
     #[arg(long, value_name = "FILE")]
     sudo_password_file: Option<PathBuf>,
 }
 
-impl Access {
+impl SudoOptions {
     fn sudo(&self) -> Result<SudoPassword, Failure> {
         SudoPassword::new(self.sudo_password_file.as_deref())
     }
 }
 
 #[derive(Args)]
-struct Binaries {
+struct BinaryOptions {
     /// The program for the hosts; repeat it for other processors [default: the release build of this version]
     #[arg(long, value_name = "FILE")]
     binary: Vec<PathBuf>,
@@ -54,25 +54,25 @@ struct Binaries {
 
 /// The options of the commands for an existing cluster.
 #[derive(Args)]
-struct Existing {
+struct ClusterOptions {
     /// The directory of `quorate deploy` or `quorate prepare`
     #[arg(value_name = "DIR")]
     folder: PathBuf,
     /// How ssh reaches a member that was installed by hand, as USER@ADDRESS or ALIAS=ADDRESS; it is remembered
     #[arg(long, value_name = "HOST")]
-    ssh: Vec<Target>,
+    ssh: Vec<HostSpec>,
     /// Stop if the cluster has not recovered from a step after this time
     #[arg(long, value_name = "SECONDS", default_value_t = 900)]
     timeout: u64,
     #[command(flatten)]
-    access: Access,
+    access: SudoOptions,
     #[command(flatten)]
-    confirmation: Confirmation,
+    confirmation: ConfirmFlag,
 }
 
-impl Existing {
-    fn lab(&self) -> Result<Lab, Failure> {
-        Lab::open(&self.folder, &self.ssh)
+impl ClusterOptions {
+    fn lab(&self) -> Result<DeploymentDir, Failure> {
+        DeploymentDir::open(&self.folder, &self.ssh)
     }
 
     fn timeout(&self) -> Duration {

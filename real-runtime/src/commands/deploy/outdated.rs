@@ -1,6 +1,6 @@
 //! Refuses a cluster whose members cannot work with this version, before any host is changed.
 
-use super::cluster::Cluster;
+use super::cluster::DeployedCluster;
 use super::host::RemoteHost;
 use quorate_common::error::Failure;
 use quorate_common::escape::shell_word;
@@ -11,7 +11,7 @@ use serde_json::Value;
 const LOW_LEVEL_ERROR: &str = "needs feature level 6";
 
 /// Fails if a locked host has a release before `c8cb122c`, or if the cluster is below feature level 6.
-pub(super) fn check(cluster: &mut Cluster) -> Result<(), Failure> {
+pub(super) fn check(cluster: &mut DeployedCluster) -> Result<(), Failure> {
     let Some(cause) = find_cause(cluster)? else { return Ok(()) };
     let program = shell_word(&cluster.hosts[0].facts.program);
     let folder = shell_word(&cluster.lab.folder.display().to_string());
@@ -32,7 +32,7 @@ See docs/guide/operations.md#from-a-release-before-c8cb122c"
     )))
 }
 
-fn find_cause(cluster: &mut Cluster) -> Result<Option<String>, Failure> {
+fn find_cause(cluster: &mut DeployedCluster) -> Result<Option<String>, Failure> {
     let outdated = cluster.hosts.iter().filter(|host| host.facts.is_outdated);
     let names = Vec::from_iter(outdated.map(RemoteHost::name)).join(", ");
     if !names.is_empty() {

@@ -20,7 +20,7 @@ struct Binary {
 }
 
 /// The binaries for a cluster.
-pub(super) struct Programs {
+pub(super) struct ClusterBinaries {
     /// The user's files, or else the release builds beside this program.
     paths: Vec<PathBuf>,
     is_given: bool,
@@ -28,13 +28,13 @@ pub(super) struct Programs {
 }
 
 /// The program that a host is about to get.
-pub(super) struct Staged {
+pub(super) struct StagedBinary {
     /// The text of `--version`.
     pub(super) version: String,
     pub(super) checksum: String,
 }
 
-impl Programs {
+impl ClusterBinaries {
     pub(super) fn new(given: &[PathBuf]) -> Result<Self, Failure> {
         for path in given {
             let header = text_file::read_prefix(path, 20).map_err(|error| unreadable(path, &error))?;
@@ -46,11 +46,11 @@ impl Programs {
             }
         }
         let paths = if given.is_empty() { release_builds() } else { given.to_vec() };
-        Ok(Programs { paths, is_given: !given.is_empty(), loaded: Vec::new() })
+        Ok(ClusterBinaries { paths, is_given: !given.is_empty(), loaded: Vec::new() })
     }
 
     /// Copies the fitting binary to a temporary file on `host`, unless it is installed already, and runs it there.
-    pub(super) fn stage(&mut self, host: &mut RemoteHost) -> Result<Staged, Failure> {
+    pub(super) fn stage(&mut self, host: &mut RemoteHost) -> Result<StagedBinary, Failure> {
         let is_given = self.is_given;
         let Binary { path, bytes, checksum } = self.find(host)?;
         let mut version = host.facts.version.clone().unwrap_or_default();
@@ -92,7 +92,7 @@ impl Programs {
                 build_command(&host.facts.processor)
             )));
         }
-        Ok(Staged { version: version.to_owned(), checksum: checksum.clone() })
+        Ok(StagedBinary { version: version.to_owned(), checksum: checksum.clone() })
     }
 
     fn find(&mut self, host: &RemoteHost) -> Result<&Binary, Failure> {

@@ -1,10 +1,10 @@
 //! `quorate upgrade` and `quorate reboot`: restart the nodes one at a time.
 
-use super::cluster::{Cluster, Member};
+use super::cluster::{DeployedCluster, DeployedMember};
 use super::host::RemoteHost;
-use super::program::{Programs, Staged};
-use super::session::{Outcome, SessionError};
-use super::{Binaries, Existing, checks};
+use super::program::{ClusterBinaries, StagedBinary};
+use super::session::{SessionError, StepOutcome};
+use super::{BinaryOptions, ClusterOptions, checks};
 use crate::commands::admin::render::table;
 use crate::commands::output::print_line;
 use clap::Args;
@@ -16,9 +16,9 @@ use quorate_common::noun::counted;
 #[command(after_help = "Example:\n  quorate upgrade lab")]
 pub(crate) struct UpgradeOptions {
     #[command(flatten)]
-    existing: Existing,
+    existing: ClusterOptions,
     #[command(flatten)]
-    binaries: Binaries,
+    binaries: BinaryOptions,
 }
 
 /// Reboot all hosts, one at a time
@@ -26,12 +26,12 @@ pub(crate) struct UpgradeOptions {
 #[command(after_help = "Example:\n  quorate reboot lab")]
 pub(crate) struct RebootOptions {
     #[command(flatten)]
-    existing: Existing,
+    existing: ClusterOptions,
 }
 
 /// Locks and checks all hosts. The members that are down come first, because no other one may stop.
-fn open(existing: &Existing) -> Result<(Cluster, Vec<Member>), Failure> {
-    let mut cluster = Cluster::find(existing.lab()?, existing.access.sudo()?, None)?;
+fn open(existing: &ClusterOptions) -> Result<(DeployedCluster, Vec<DeployedMember>), Failure> {
+    let mut cluster = DeployedCluster::find(existing.lab()?, existing.access.sudo()?, None)?;
     cluster.lock_all(None)?;
     cluster.hosts.iter_mut().try_for_each(|host| checks::resources(host, checks::RESTART_KIB))?;
     let mut members = cluster.members.clone();
@@ -39,7 +39,12 @@ fn open(existing: &Existing) -> Result<(Cluster, Vec<Member>), Failure> {
     Ok((cluster, members))
 }
 
-fn confirm(existing: &Existing, cluster: &Cluster, verb: &str, count: usize) -> Result<(), Failure> {
+fn confirm(
+    existing: &ClusterOptions,
+    cluster: &DeployedCluster,
+    verb: &str,
+    count: usize,
+) -> Result<(), Failure> {
     let effect = if cluster.is_replicated() { "while the others serve" } else { "while its clients wait" };
     existing.confirmation.ask(&format!("{verb} {}, each {effect}", counted(count as u64, "host")))?;
     cluster.lab.save()
@@ -49,7 +54,7 @@ fn confirm(existing: &Existing, cluster: &Cluster, verb: &str, count: usize) -> 
 pub(in crate::commands) fn upgrade(
     UpgradeOptions { existing, binaries }: &UpgradeOptions,
 ) -> Result<(), Failure> {
-    let mut programs = Programs::new(&binaries.binary)?;
+    let mut programs = ClusterBinaries::new(&binaries.binary)?;
     let (mut cluster, members) = open(existing)?;
     if cluster.members.len() > 1 {
         super::outdated::check(&mut cluster)?;
@@ -58,7 +63,7 @@ pub(in crate::commands) fn upgrade(
     for member in members {
         let index = cluster.connect(&member.address)?;
         let host = &mut cluster.hosts[index];
-        let Staged { version, checksum } = programs.stage(host)?;
+        let StagedBinary { version, checksum } = programs.stage(host)?;
         if host.facts.installed.as_ref() != Some(&checksum) {
             host.session.run("use its configuration with the new version", &["check_staged"], &[])?;
         }
@@ -126,7 +131,7 @@ fn roll_back(host: &mut RemoteHost, cause: &Failure) -> Failure {
 pub(in crate::commands) fn reboot(RebootOptions { existing }: &RebootOptions) -> Result<(), Failure> {
     let (mut cluster, members) = open(existing)?;
     confirm(existing, &cluster, "reboot", members.len())?;
-    for Member { node, address, .. } in &members {
+    for DeployedMember { node, address, .. } in &members {
         cluster.await_safe_to_stop(*node, existing.timeout())?;
         cluster.lab.hosts.rebooting = Some(address.to_string());
         cluster.lab.save()?;
@@ -134,7 +139,7 @@ pub(in crate::commands) fn reboot(RebootOptions { existing }: &RebootOptions) ->
         let mut host = cluster.hosts.remove(index);
         host.report("rebooting")?;
         let refusal = match host.session.try_run(&["reboot_host"], &[]) {
-            Ok(Outcome { has_succeeded: false, errors, .. }) if !errors.is_empty() => {
+            Ok(StepOutcome { has_succeeded: false, errors, .. }) if !errors.is_empty() => {
                 Some(host.failure(&format!("cannot reboot: {errors}")))
             }
             // The shutdown can end the step, or its connection.

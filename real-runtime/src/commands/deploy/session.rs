@@ -82,14 +82,14 @@ impl From<SessionError> for Failure {
 }
 
 /// The result of a step.
-pub(super) struct Outcome {
+pub(super) struct StepOutcome {
     pub(super) has_succeeded: bool,
     pub(super) output: String,
     /// One line, without control characters.
     pub(super) errors: String,
 }
 
-pub(super) struct Session {
+pub(super) struct SshSession {
     /// The host, as the user names it to `ssh`.
     pub(super) destination: String,
     /// The address at which the connection has reached the host.
@@ -99,7 +99,7 @@ pub(super) struct Session {
     ssh_errors: File,
 }
 
-impl Session {
+impl SshSession {
     pub(super) fn open(destination: &str, sudo: &mut SudoPassword) -> Result<Self, SessionError> {
         let spawn = || {
             let ssh_errors = tempfile::tempfile()?;
@@ -119,7 +119,7 @@ impl Session {
         let (mut ssh, ssh_errors) = spawn().map_err(|error| SessionError::Other(cannot_run_ssh(&error)))?;
         let output = BufReader::new(ssh.stdout.take().expect("the output is piped"));
         let mut session =
-            Session { destination: destination.to_owned(), server_address: None, ssh, output, ssh_errors };
+            SshSession { destination: destination.to_owned(), server_address: None, ssh, output, ssh_errors };
         let refused = |why: &str| SessionError::Other(Failure::run(format!("{destination}: {}", plain(why))));
         let (mut has_logged_in, mut has_sent_password, mut messages) = (false, false, Vec::new());
         while let Some(line) = session.next_line() {
@@ -155,7 +155,7 @@ impl Session {
     }
 
     /// Runs a function of `remote.sh` with its arguments and its `input`.
-    pub(super) fn try_run(&mut self, step: &[&str], input: &[u8]) -> Result<Outcome, SessionError> {
+    pub(super) fn try_run(&mut self, step: &[&str], input: &[u8]) -> Result<StepOutcome, SessionError> {
         if step.iter().any(|word| word.contains(char::is_control)) {
             return Err(SessionError::Other(Failure::usage(format!("{step:?} has a control character"))));
         }
@@ -165,7 +165,7 @@ impl Session {
             let decode =
                 |text| String::from_utf8_lossy(&STANDARD.decode(text).unwrap_or_default()).into_owned();
             if let ["quorate-result", status, output, errors] = line.split(' ').collect::<Vec<_>>()[..] {
-                return Ok(Outcome {
+                return Ok(StepOutcome {
                     has_succeeded: status == "0",
                     output: decode(output),
                     errors: one_line(&decode(errors)),
@@ -178,8 +178,8 @@ impl Session {
     /// Like [`Self::try_run`]. Returns the output, or fails with "cannot `action`".
     pub(super) fn run(&mut self, action: &str, step: &[&str], input: &[u8]) -> Result<String, Failure> {
         match self.try_run(step, input)? {
-            Outcome { has_succeeded: true, output, .. } => Ok(output),
-            Outcome { errors, .. } => {
+            StepOutcome { has_succeeded: true, output, .. } => Ok(output),
+            StepOutcome { errors, .. } => {
                 Err(Failure::run(format!("{}: cannot {action}: {errors}", self.destination)))
             }
         }
@@ -229,7 +229,7 @@ impl Session {
     }
 }
 
-impl Drop for Session {
+impl Drop for SshSession {
     fn drop(&mut self) {
         self.close();
     }

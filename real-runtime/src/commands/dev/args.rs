@@ -1,6 +1,6 @@
 //! The command line of `quorate dev`.
 
-use crate::commands::args::{Architecture, Replicas};
+use crate::commands::args::{ArchitectureArg, ReplicasArg};
 use clap::{Args, value_parser};
 use quorate_common::config::ArchitectureOption;
 use std::path::PathBuf;
@@ -39,7 +39,7 @@ impl Default for DevArgs {
 }
 
 impl DevArgs {
-    pub(crate) fn from_options(options: &Options) -> Self {
+    pub(crate) fn from_options(options: &DevOptions) -> Self {
         let default = DevArgs::default();
         let architecture = options.architecture.or_default();
         let nodes = if architecture == ArchitectureOption::Centralized { 1 } else { default.nodes };
@@ -55,9 +55,9 @@ impl DevArgs {
 
 /// Run a local development cluster. Each node is a separate process that can be killed
 #[derive(Args)]
-pub(crate) struct Options {
+pub(crate) struct DevOptions {
     #[command(flatten)]
-    architecture: Architecture,
+    architecture: ArchitectureArg,
     /// Number of nodes; new nodes join the cluster in the data directory [default: 3]
     #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..=DEV_NODES_MAX))]
     nodes: Option<u16>,
@@ -74,5 +74,5 @@ pub(crate) struct Options {
     #[arg(long)]
     pub(crate) verbose: bool,
     #[command(flatten)]
-    pub(crate) replicas: Replicas,
+    pub(crate) replicas: ReplicasArg,
 }

@@ -17,9 +17,9 @@ use super::previous_run;
 use crate::commands::prepare::ADMIN_TOKEN_FILE;
 use crate::commands::prepare::VALIDATION_SECTION;
 use broker_core::internal::base::collect::CollectBTree as _;
-use broker_core::{Forward, PartitionPolicy};
+use broker_core::{ForwardPolicy, PartitionPolicy};
 use quorate_common::config::replica_count;
-use quorate_common::config::{ArchitectureOption, Config, Source};
+use quorate_common::config::{ArchitectureOption, Config, ConfigSource};
 use quorate_common::error::Failure;
 use quorate_common::secret::new_secret;
 use quorate_node::storage::dir_lock::DirLock;
@@ -64,7 +64,7 @@ pub(super) struct DevNode {
 /// The locked file system directory of a `quorate dev` cluster, with each node's configuration
 /// written.
 #[derive(Debug)]
-pub(super) struct Prepared {
+pub(super) struct DevClusterDir {
     pub(super) nodes: Vec<DevNode>,
     /// The lock on the cluster's file system directory, held for as long as the nodes run.
     pub(super) lock: DirLock,
@@ -76,12 +76,12 @@ pub(super) fn is_replicated(args: &DevArgs) -> bool {
 }
 
 fn is_federated(args: &DevArgs) -> bool {
-    args.architecture.federation(Forward::default(), PartitionPolicy::default()).is_some()
+    args.architecture.federation(ForwardPolicy::default(), PartitionPolicy::default()).is_some()
 }
 
 /// Validates `args` and `--replicas`, locks the cluster directory, and writes the node
 /// configurations.
-pub(super) fn prepare(args: &DevArgs, replicas: Option<u8>) -> Result<Prepared, Failure> {
+pub(super) fn prepare(args: &DevArgs, replicas: Option<u8>) -> Result<DevClusterDir, Failure> {
     if replicas.is_some() && !is_replicated(args) {
         return Err(Failure::usage(format!(
             "the {} architecture has no replicas; omit --replicas",
@@ -137,7 +137,7 @@ pub(super) fn prepare(args: &DevArgs, replicas: Option<u8>) -> Result<Prepared, 
         let is_standalone = args.architecture == ArchitectureOption::Centralized;
         nodes.push(DevNode { number, config, joins_at, is_standalone });
     }
-    Ok(Prepared { nodes, lock })
+    Ok(DevClusterDir { nodes, lock })
 }
 
 fn data_dir(folder: &Path, number: u16) -> PathBuf {
@@ -148,7 +148,7 @@ fn data_dir(folder: &Path, number: u16) -> PathBuf {
 pub(super) fn read_config(folder: &Path, number: u16) -> Result<Option<Config>, Failure> {
     let path = folder.join(format!("{NODE_PREFIX}{number}")).join(CONFIG_FILE);
     if path.try_exists().is_ok_and(|exists| exists) {
-        Source::read(&path)?.parse().map(Some)
+        ConfigSource::read(&path)?.parse().map(Some)
     } else {
         Ok(None)
     }
@@ -313,7 +313,7 @@ fn configuration(
 #[cfg(test)]
 mod tests {
     use super::{
-        ArchitectureOption, DevArgs, DevNode, Failure, Ipv4Addr, PEER_PORT_OFFSET, Prepared, TcpListener,
+        ArchitectureOption, DevArgs, DevClusterDir, DevNode, Failure, Ipv4Addr, PEER_PORT_OFFSET, TcpListener,
     };
     use quorate_common::config::Config;
     use quorate_common::secret::Secret;
@@ -324,7 +324,7 @@ mod tests {
     use std::path::Path;
     use std::sync::atomic::{AtomicU16, Ordering};
 
-    fn prepare(args: &DevArgs) -> Result<Prepared, Failure> {
+    fn prepare(args: &DevArgs) -> Result<DevClusterDir, Failure> {
         super::prepare(args, None)
     }
 
@@ -342,7 +342,7 @@ mod tests {
     }
 
     fn config(node: &DevNode) -> Config {
-        let source = super::Source::read(&node.config).expect("the file was written");
+        let source = super::ConfigSource::read(&node.config).expect("the file was written");
         let config = source.parse().expect("a configuration");
         let token = fs::metadata(config.admin.token_file.as_ref().expect("an admin token"))
             .expect("the token exists");

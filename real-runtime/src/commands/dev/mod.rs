@@ -10,24 +10,24 @@ mod previous_run;
 mod supervise;
 
 pub use args::DevArgs;
-pub(super) use args::Options;
+pub(super) use args::DevOptions;
 pub(super) use dashboards::{dashboards, data_dirs};
 
 use crate::commands::output::start_queues;
 use crate::commands::prepare::ADMIN_TOKEN_FILE;
 use crate::commands::runtime;
-use layout::Prepared;
+use layout::DevClusterDir;
 use log_filter::LogFilter;
 use quorate_common::error::Failure;
 use quorate_common::output::write_stderr;
 use quorate_node::os::signals::StopSignals;
 use std::io::{IsTerminal as _, stderr};
 use std::path::PathBuf;
-use supervise::{Supervisor, Task};
+use supervise::{BackgroundTask, NodeSupervisor};
 use tokio::sync::oneshot;
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+pub(super) fn execute(options: &DevOptions) -> Result<(), Failure> {
     let log_filter = (stderr().is_terminal() && !options.verbose).then(LogFilter::default);
     run(&DevArgs::from_options(options), options.replicas.count, log_filter)
 }
@@ -47,7 +47,7 @@ pub(super) fn execute_default() -> Result<(), Failure> {
 /// If a port is in use, the data belongs to another cluster, or a node fails to start.
 fn run(args: &DevArgs, replicas: Option<u8>, log_filter: Option<LogFilter>) -> Result<(), Failure> {
     let program = program()?;
-    let Prepared { nodes, lock: _lock } = layout::prepare(args, replicas)?;
+    let DevClusterDir { nodes, lock: _lock } = layout::prepare(args, replicas)?;
     let _flush_at_exit = start_queues(|count| {
         write_stderr(&format!(
             "dropped {count} log lines, because standard error was not read fast enough\n"
@@ -58,11 +58,11 @@ fn run(args: &DevArgs, replicas: Option<u8>, log_filter: Option<LogFilter>) -> R
         let is_replicated = layout::is_replicated(args);
         let reconcile = is_replicated.then(|| {
             let (sender, joins_printed) = oneshot::channel();
-            (Box::pin(join::reconcile(nodes.clone(), replicas, sender)) as Task, joins_printed)
+            (Box::pin(join::reconcile(nodes.clone(), replicas, sender)) as BackgroundTask, joins_printed)
         });
         let token_file = args.data.join(ADMIN_TOKEN_FILE);
         let login = format!("to make changes there, log in with the token in {}", token_file.display());
-        Supervisor::start(program, nodes, reconcile, args.restart, signals)?
+        NodeSupervisor::start(program, nodes, reconcile, args.restart, signals)?
             .with_login_advice(login)
             .with_log_filter(log_filter)
             .await

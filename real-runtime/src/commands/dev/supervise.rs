@@ -6,7 +6,7 @@ use crate::commands::output::print_line;
 use quorate_common::error::Failure;
 use quorate_common::output::write_stderr;
 use quorate_node::node::run::ShutdownSignal as _;
-use quorate_node::os::child::{Child, ChildEvent};
+use quorate_node::os::child::{ChildEvent, ChildNode};
 use quorate_node::os::signals::StopSignals;
 use quorate_process::StatusLine;
 use std::future::Future;
@@ -24,18 +24,18 @@ const RESTART_DELAY: Duration = Duration::from_secs(2);
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A background task that the supervisor runs alongside the node processes.
-pub(super) type Task = Pin<Box<dyn Future<Output = ()>>>;
+pub(super) type BackgroundTask = Pin<Box<dyn Future<Output = ()>>>;
 
 /// A future that supervises the node processes and completes when all have exited.
-pub(super) struct Supervisor {
+pub(super) struct NodeSupervisor {
     program: PathBuf,
-    nodes: Vec<Supervised>,
+    nodes: Vec<SupervisedNode>,
     restart: bool,
     signals: StopSignals,
     joining: JoinState,
     /// The task that adds the joining nodes to the cluster. It starts when the founding members are
     /// ready.
-    join_task: Option<Task>,
+    join_task: Option<BackgroundTask>,
     /// Completes when the join task has printed the nodes that join, or has failed. A new node can
     /// be ready before that, because it learns of its admission independently.
     joins_printed: Option<oneshot::Receiver<()>>,
@@ -48,19 +48,19 @@ pub(super) struct Supervisor {
     /// The output line that follows the dashboard URLs.
     login_advice: Option<String>,
     log_filter: Option<LogFilter>,
-    stopping: Option<Stopping>,
+    stopping: Option<ShutdownState>,
 }
 
 /// The progress of the task that adds the joining nodes to the cluster.
 enum JoinState {
     /// The task has not started, because the founding members are not ready yet.
     Waiting,
-    Running(Task),
+    Running(BackgroundTask),
     Done,
 }
 
 /// A supervised node and the state of its child process.
-struct Supervised {
+struct SupervisedNode {
     node: DevNode,
     state: ChildState,
     /// Whether any process of this node has printed that it is listening for MQTT clients.
@@ -69,29 +69,29 @@ struct Supervised {
 }
 
 enum ChildState {
-    Running(Box<Child>),
+    Running(Box<ChildNode>),
     Waiting(Pin<Box<Sleep>>),
     Exited,
 }
 
-struct Stopping {
+struct ShutdownState {
     deadline: Pin<Box<Sleep>>,
     /// The error that caused the shutdown. `None` if a signal requested it.
     failure: Option<Failure>,
     killed: bool,
 }
 
-impl Supervisor {
+impl NodeSupervisor {
     /// Starts all nodes.
     pub(super) fn start(
         program: PathBuf,
         nodes: Vec<DevNode>,
-        join_task: Option<(Task, oneshot::Receiver<()>)>,
+        join_task: Option<(BackgroundTask, oneshot::Receiver<()>)>,
         restart: bool,
         signals: StopSignals,
     ) -> Result<Self, Failure> {
         let (join_task, joins_printed) = join_task.unzip();
-        let mut supervisor = Supervisor {
+        let mut supervisor = NodeSupervisor {
             program,
             nodes: Vec::new(),
             restart,
@@ -108,7 +108,7 @@ impl Supervisor {
         };
         for node in nodes {
             let state = supervisor.spawn(&node)?;
-            supervisor.nodes.push(Supervised { node, state, has_listened: false, ready: false });
+            supervisor.nodes.push(SupervisedNode { node, state, has_listened: false, ready: false });
         }
         Ok(supervisor)
     }
@@ -135,7 +135,7 @@ impl Supervisor {
     }
 
     fn spawn(&self, node: &DevNode) -> Result<ChildState, Failure> {
-        let child = Child::start(&self.program, &node.config).map_err(|error| {
+        let child = ChildNode::start(&self.program, &node.config).map_err(|error| {
             Failure::run(format!("cannot start {} for node {}: {error}", self.program.display(), node.number))
         })?;
         Ok(ChildState::Running(Box::new(child)))
@@ -199,7 +199,7 @@ impl Supervisor {
     /// Records that the node at `index` is ready. Starts the join task once all founders are ready.
     fn mark_ready(&mut self, index: usize) -> Result<(), Failure> {
         self.nodes[index].ready = true;
-        let is_founder = |supervised: &&Supervised| supervised.node.joins_at.is_none();
+        let is_founder = |supervised: &&SupervisedNode| supervised.node.joins_at.is_none();
         if matches!(self.joining, JoinState::Waiting)
             && self.nodes.iter().filter(is_founder).all(|supervised| supervised.ready)
         {
@@ -266,7 +266,7 @@ impl Supervisor {
             }
         }
         let deadline = Box::pin(sleep(STOP_TIMEOUT));
-        self.stopping = Some(Stopping { deadline, failure, killed: false });
+        self.stopping = Some(ShutdownState { deadline, failure, killed: false });
     }
 
     /// Kills the remaining nodes when the shutdown timeout expires or a second signal arrives.
@@ -290,7 +290,7 @@ impl Supervisor {
     }
 }
 
-impl Future for Supervisor {
+impl Future for NodeSupervisor {
     type Output = Result<(), Failure>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {

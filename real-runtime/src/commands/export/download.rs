@@ -1,7 +1,7 @@
 //! Downloads an export from the cluster's archive.
 
-use super::Options;
-use crate::commands::admin::api::{Api, with_query};
+use super::ExportOptions;
+use crate::commands::admin::api::{ApiClient, with_query};
 use crate::commands::bench::{PASSWORD_VARIABLE, read_password};
 use hyper::StatusCode;
 use percent_encoding::percent_decode;
@@ -12,7 +12,7 @@ use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::ErrorBody;
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
-use quorate_recorder::export::{Request, check_output, describe_gap, describe_utc, portable_zone};
+use quorate_recorder::export::{ExportRequest, check_output, describe_gap, describe_utc, portable_zone};
 use serde_json::Value;
 use std::env;
 use std::fs::{File, Permissions};
@@ -28,8 +28,8 @@ const TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// Writes the export to the file `output`, or else to standard output. Returns warnings for the user.
 pub(super) fn run(
-    options: &Options,
-    request: &Request,
+    options: &ExportOptions,
+    request: &ExportRequest,
     mut query: ExportQuery,
     is_sqlite: bool,
     output: Option<&Path>,
@@ -39,7 +39,7 @@ pub(super) fn run(
     let unwritable = |error: io::Error| {
         Failure::run(format!("cannot write {name}: {error}; check the path and the free space"))
     };
-    let mut target = Target::open(output).map_err(unwritable)?;
+    let mut target = DownloadTarget::open(output).map_err(unwritable)?;
     query.selection.time_zone = options.time_zone.as_deref().map(portable_zone).transpose()?;
     query.terminal = target.file.is_terminal();
     let path =
@@ -91,7 +91,7 @@ pub(super) fn run(
 }
 
 /// The warnings for an export whose trailer a proxy has removed, as nginx does.
-fn fetch_gaps(api: &mut Api, request: &Request) -> Result<Vec<String>, Failure> {
+fn fetch_gaps(api: &mut ApiClient, request: &ExportRequest) -> Result<Vec<String>, Failure> {
     // An age would select a later period than it did for the export.
     let instant = |ms| (0..LATEST_MS).contains(&ms).then(|| describe_utc(ms));
     let query =
@@ -103,15 +103,15 @@ fn fetch_gaps(api: &mut Api, request: &Request) -> Result<Vec<String>, Failure> 
     Ok(warnings)
 }
 
-fn connect(options: &Options) -> Result<Api, Failure> {
-    let Some(user) = &options.user else { return Api::connect(&options.connection) };
+fn connect(options: &ExportOptions) -> Result<ApiClient, Failure> {
+    let Some(user) = &options.user else { return ApiClient::connect(&options.connection) };
     let password = match &options.password_file {
         Some(path) => read_password(path)?,
         None => env::var(PASSWORD_VARIABLE).map_err(|_| {
             Failure::usage(format!("--user needs --password-file FILE, or {PASSWORD_VARIABLE}"))
         })?,
     };
-    Api::log_in(&options.connection, user, &password)
+    ApiClient::log_in(&options.connection, user, &password)
 }
 
 fn database_path(query: &ExportQuery) -> Result<String, Failure> {
@@ -142,26 +142,29 @@ fn parameters(query: &impl serde::Serialize) -> Vec<(String, String)> {
 }
 
 /// The output. A regular file gets its name only when it is complete.
-struct Target {
+struct DownloadTarget {
     file: File,
     rename: Option<(TempPath, PathBuf)>,
 }
 
-impl Target {
+impl DownloadTarget {
     fn open(path: Option<&Path>) -> io::Result<Self> {
         let Some(path) = path else {
-            return Ok(Target { file: io::stdout().as_fd().try_clone_to_owned()?.into(), rename: None });
+            return Ok(DownloadTarget {
+                file: io::stdout().as_fd().try_clone_to_owned()?.into(),
+                rename: None,
+            });
         };
         let existing = path.metadata().ok();
         if existing.as_ref().is_some_and(|it| !it.is_file()) {
-            return Ok(Target { file: File::create(path)?, rename: None });
+            return Ok(DownloadTarget { file: File::create(path)?, rename: None });
         }
         let path = path.canonicalize().or_else(|_| std::path::absolute(path))?;
         let permissions = existing.map_or_else(|| Permissions::from_mode(0o666), |it| it.permissions());
         let mut builder = tempfile::Builder::new();
         let temporary = builder.prefix(".quorate-export-").permissions(permissions);
         let (file, temporary) = temporary.tempfile_in(path.parent().unwrap_or(&path))?.into_parts();
-        Ok(Target { file, rename: Some((temporary, path)) })
+        Ok(DownloadTarget { file, rename: Some((temporary, path)) })
     }
 
     fn finish(self) -> io::Result<()> {

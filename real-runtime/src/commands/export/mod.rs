@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 use quorate_common::admin_types::archive::{ExportFormat, ExportQuery, ReadingSelection};
 use quorate_common::error::Failure;
 use quorate_common::output::write_stderr;
-use quorate_recorder::export::{self, Request};
+use quorate_recorder::export::{self, ExportRequest};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -28,7 +28,7 @@ const UNSUPPORTED_EXTENSIONS: &[&str] = &[
 /// Write archived or recorded readings as CSV or JSON, oldest first
 #[derive(Args)]
 #[command(after_help = AFTER_HELP)]
-pub(crate) struct Options {
+pub(crate) struct ExportOptions {
     /// The database of `quorate recorder`, which may be running; omit it to read the cluster's archive
     #[arg(value_name = "DATABASE")]
     database: Option<PathBuf>,
@@ -109,7 +109,7 @@ enum FormatName {
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+pub(super) fn execute(options: &ExportOptions) -> Result<(), Failure> {
     // This comes first, because a misread age can also be the cause of an empty range.
     for (flag, text) in [("--since", &options.since), ("--until", &options.until)] {
         if let Some(warning) = text.as_ref().and_then(|text| export::ambiguous_age_warning(flag, text)) {
@@ -130,7 +130,7 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     let (format, output) =
         (format(options)?, options.output.as_deref().filter(|path| path.as_os_str() != "-"));
     let query = query(options, filters, format);
-    let request = Request::new(database.cloned().unwrap_or_default(), &query, SystemTime::now())?;
+    let request = ExportRequest::new(database.cloned().unwrap_or_default(), &query, SystemTime::now())?;
     let warnings = match (database, format == FormatName::Sqlite) {
         (Some(_), true) => {
             return Err(Failure::usage(
@@ -163,7 +163,7 @@ fn has_extension(path: &Path, extensions: &[&str]) -> bool {
     path.extension().is_some_and(|own| extensions.iter().any(|other| own.eq_ignore_ascii_case(other)))
 }
 
-fn query(options: &Options, filters: Vec<String>, format: FormatName) -> ExportQuery {
+fn query(options: &ExportOptions, filters: Vec<String>, format: FormatName) -> ExportQuery {
     let (zone, now) = (options.time_zone.as_deref(), SystemTime::now());
     ExportQuery {
         selection: ReadingSelection {
@@ -194,7 +194,7 @@ fn query(options: &Options, filters: Vec<String>, format: FormatName) -> ExportQ
 }
 
 /// The format of the options, or else the one that the name of the output file implies.
-fn format(options: &Options) -> Result<FormatName, Failure> {
+fn format(options: &ExportOptions) -> Result<FormatName, Failure> {
     let output = options.output.as_deref().unwrap_or(Path::new(""));
     Ok(match options.format {
         Some(name) => name,

@@ -4,12 +4,12 @@
 //! A rule cannot name a listener, but it can tell anonymous clients from users. Each of these two
 //! groups must therefore have the same rules on all listeners that admit it.
 
-use super::conf::{Conf, Version};
-use super::directive::{Directive, Section};
+use super::conf::{MosquittoConf, MosquittoVersion};
+use super::directive::{ConfSection, Directive};
 use super::dynamic_security::{self, DynamicSecurity};
-use super::files::Files;
-use super::listeners::{Authentication, Listener};
-use super::locator::Locator;
+use super::files::OutputFiles;
+use super::listeners::{ImportedListener, UserNameSource};
+use super::locator::FileLocator;
 use super::plugins::DYNAMIC_SECURITY;
 use super::unsupported::WILL_DIFFERENCE;
 use crate::commands::import_acl::{AclFile, PARTIAL_PLACEHOLDER};
@@ -23,10 +23,10 @@ use std::path::PathBuf;
 use toml_edit::{Array, Table, value};
 
 /// Password hashes by user name.
-type Users = BTreeMap<String, String>;
+type PasswordHashes = BTreeMap<String, String>;
 
-pub(super) struct Access {
-    pub(super) users: Users,
+pub(super) struct AccessConfig {
+    pub(super) users: PasswordHashes,
     /// Empty if everything is allowed.
     pub(super) rules: Vec<AclRule>,
     /// The prefix that every client identifier must have.
@@ -35,26 +35,26 @@ pub(super) struct Access {
 }
 
 /// The inputs for reading the listeners' files.
-struct Sources<'a> {
-    locator: &'a Locator,
-    version: Option<Version>,
+struct AccessSources<'a> {
+    locator: &'a FileLocator,
+    version: Option<MosquittoVersion>,
     dynamic: Option<DynamicSecurity>,
 }
 
 /// Converts the users and rules, and sets the related top-level `options`.
 pub(super) fn convert(
-    conf: &Conf,
-    listeners: &[Listener<'_>],
-    locator: &Locator,
+    conf: &MosquittoConf,
+    listeners: &[ImportedListener<'_>],
+    locator: &FileLocator,
     options: &mut Table,
-    files: &mut Files,
-) -> Result<Access, Failure> {
+    files: &mut OutputFiles,
+) -> Result<AccessConfig, Failure> {
     let dynamic = dynamic_security_file(listeners)?;
     let dynamic = dynamic.map(|line| dynamic_security::convert(line, locator, conf.version)).transpose()?;
     let version = conf.version.or(dynamic.as_ref().and_then(|dynamic| dynamic.version));
-    let sources = Sources { locator, version, dynamic };
+    let sources = AccessSources { locator, version, dynamic };
     let with_passwords =
-        listeners.iter().filter(|listener| listener.authentication == Authentication::Password);
+        listeners.iter().filter(|listener| listener.authentication == UserNameSource::Password);
     let users = common_file(with_passwords, "password_file", &mut BTreeMap::new(), |line| {
         sources.dynamic(line).map_or_else(|| read_users(line, locator), |dynamic| Ok(dynamic.users.clone()))
     })?;
@@ -79,10 +79,10 @@ pub(super) fn convert(
             );
         }
     }
-    Ok(Access { users, rules, client_id_prefix, uses_name_as_client_id })
+    Ok(AccessConfig { users, rules, client_id_prefix, uses_name_as_client_id })
 }
 
-impl Sources<'_> {
+impl AccessSources<'_> {
     /// The converted file of dynamic security, if `line` names that file.
     fn dynamic(&self, line: &Directive) -> Option<&DynamicSecurity> {
         self.dynamic.as_ref().filter(|dynamic| dynamic.path == line.value)
@@ -90,9 +90,11 @@ impl Sources<'_> {
 }
 
 /// The line that names the file of dynamic security, if a listener uses that plugin.
-fn dynamic_security_file<'a>(listeners: &'a [Listener<'_>]) -> Result<Option<&'a Directive>, Failure> {
+fn dynamic_security_file<'a>(
+    listeners: &'a [ImportedListener<'_>],
+) -> Result<Option<&'a Directive>, Failure> {
     let mut first: Option<&Directive> = None;
-    for Listener { security, .. } in listeners {
+    for ImportedListener { security, .. } in listeners {
         let Some(line) = security.single(DYNAMIC_SECURITY)? else { continue };
         if let Some(other) = security.peek("password_file").or(security.peek("acl_file")) {
             return Err(other.error(
@@ -110,13 +112,14 @@ fn dynamic_security_file<'a>(listeners: &'a [Listener<'_>]) -> Result<Option<&'a
 /// The contents of the file that `option` names, or their equivalent from the dynamic security plugin. Fails
 /// unless they are the same for all `listeners`. `None` if no listener has such a file.
 fn common_file<'a, T: Clone + PartialEq>(
-    listeners: impl Iterator<Item = &'a Listener<'a>>,
+    listeners: impl Iterator<Item = &'a ImportedListener<'a>>,
     option: &str,
     cache: &mut BTreeMap<&'a str, T>,
     read: impl Fn(&Directive) -> Result<T, Failure>,
 ) -> Result<Option<T>, Failure> {
-    let lines = listeners
-        .map(|Listener { security, .. }| Ok(security.single(option)?.or(security.peek(DYNAMIC_SECURITY))));
+    let lines = listeners.map(|ImportedListener { security, .. }| {
+        Ok(security.single(option)?.or(security.peek(DYNAMIC_SECURITY)))
+    });
     let lines = lines.collect::<Result<Vec<_>, Failure>>()?;
     for line in lines.iter().flatten() {
         if !cache.contains_key(&*line.value) {
@@ -135,7 +138,7 @@ fn common_file<'a, T: Clone + PartialEq>(
 }
 
 /// Reads a password or ACL file, and reports line endings that mosquitto does not recognize.
-fn read_file(directive: &Directive, locator: &Locator) -> Result<(PathBuf, String), Failure> {
+fn read_file(directive: &Directive, locator: &FileLocator) -> Result<(PathBuf, String), Failure> {
     let (path, text) = locator.read(directive)?;
     if text_file::has_cr_endings(&text) {
         directive.widens_access(format!(
@@ -148,9 +151,9 @@ fn read_file(directive: &Directive, locator: &Locator) -> Result<(PathBuf, Strin
 }
 
 /// Reads a password file. Like mosquitto, this skips invalid lines.
-fn read_users(directive: &Directive, locator: &Locator) -> Result<Users, Failure> {
+fn read_users(directive: &Directive, locator: &FileLocator) -> Result<PasswordHashes, Failure> {
     let (path, text) = read_file(directive, locator)?;
-    let mut users = Users::new();
+    let mut users = PasswordHashes::new();
     for (line, number) in text_file::lines(&text).zip(1_usize..) {
         let note = |text: String| directive.note(format!("{}:{number}: {text}", path.display()));
         // Mosquitto trims the name and ignores further fields, also for Argon2id.
@@ -174,12 +177,12 @@ fn read_users(directive: &Directive, locator: &Locator) -> Result<Users, Failure
 }
 
 fn convert_rules(
-    listeners: &[Listener<'_>],
-    users: &Users,
-    sources: &Sources<'_>,
+    listeners: &[ImportedListener<'_>],
+    users: &PasswordHashes,
+    sources: &AccessSources<'_>,
 ) -> Result<Vec<AclRule>, Failure> {
     let anonymous = || listeners.iter().filter(|listener| listener.admits_anonymous);
-    let named = || listeners.iter().filter(|listener| listener.authentication != Authentication::None);
+    let named = || listeners.iter().filter(|listener| listener.authentication != UserNameSource::None);
     let mut cache = BTreeMap::new();
     let read = |line: &Directive| match sources.dynamic(line) {
         Some(dynamic) => Ok(dynamic.rules.clone()),
@@ -187,7 +190,7 @@ fn convert_rules(
     };
     let of_anonymous = common_file(anonymous(), "acl_file", &mut cache, read)?;
     let of_users = common_file(named(), "acl_file", &mut cache, read)?;
-    let unverified = anonymous().find(|listener| listener.authentication == Authentication::None);
+    let unverified = anonymous().find(|listener| listener.authentication == UserNameSource::None);
     if let Some(line) = unverified.and_then(|listener| listener.security.peek("acl_file")) {
         check_unverified_names(line, of_anonymous.as_deref().unwrap_or_default())?;
     }
@@ -196,7 +199,7 @@ fn convert_rules(
         return Ok(of_users.or(of_anonymous).unwrap_or_default());
     }
     if (of_anonymous.is_none() || of_users.is_none())
-        && let Some(line) = listeners.iter().find_map(|Listener { security, .. }| {
+        && let Some(line) = listeners.iter().find_map(|ImportedListener { security, .. }| {
             security.peek("acl_file").or(security.peek(DYNAMIC_SECURITY))
         })
     {
@@ -279,7 +282,11 @@ fn allow_all() -> Vec<AclRule> {
         .into()
 }
 
-fn read_rules(directive: &Directive, users: &Users, sources: &Sources<'_>) -> Result<Vec<AclRule>, Failure> {
+fn read_rules(
+    directive: &Directive,
+    users: &PasswordHashes,
+    sources: &AccessSources<'_>,
+) -> Result<Vec<AclRule>, Failure> {
     let (path, text) = read_file(directive, sources.locator)?;
     let mut file =
         AclFile::parse(&text).map_err(|why| directive.error(format!("{}:{why}", path.display())))?;
@@ -290,20 +297,20 @@ fn read_rules(directive: &Directive, users: &Users, sources: &Sources<'_>) -> Re
         let pattern =
             format!("{}:{line}: the pattern {:?} {PARTIAL_PLACEHOLDER}", path.display(), rule.filter);
         match (sources.version, rule.access) {
-            (Some(Version::V2_0), _) => {}
+            (Some(MosquittoVersion::V2_0), _) => {}
             (None, _) => directive.note(format!(
                 "{pattern}; it is imported as in 2.0, so pass --mosquitto-version 2.1 if you ran that version"
             )),
-            (Some(Version::V2_1), AclAccess::Allow) => {
+            (Some(MosquittoVersion::V2_1), AclAccess::Allow) => {
                 directive.note(format!("{pattern}; the line is left out"));
             }
-            (Some(Version::V2_1), AclAccess::Deny) => directive.widens_access(format!(
+            (Some(MosquittoVersion::V2_1), AclAccess::Deny) => directive.widens_access(format!(
                 "{pattern}; Quorate would deny the substituted topics in place of the literal ones, so \
                  correct the line"
             ))?,
         }
     }
-    if sources.version == Some(Version::V2_1) {
+    if sources.version == Some(MosquittoVersion::V2_1) {
         file.remove_partial_grants();
     }
     directive.note(WILL_DIFFERENCE);
@@ -328,8 +335,8 @@ fn read_rules(directive: &Directive, users: &Users, sources: &Sources<'_>) -> Re
 
 /// Returns the prefix of all client identifiers.
 fn convert_client_ids(
-    global: &Section,
-    listeners: &[Listener<'_>],
+    global: &ConfSection,
+    listeners: &[ImportedListener<'_>],
     options: &mut Table,
 ) -> Result<String, Failure> {
     let prefix = global.single("clientid_prefixes")?;

@@ -4,7 +4,7 @@
 //! line. In Quorate the first matching rule decides both the mapping and the highest outgoing QoS. So
 //! the lines with prefixes come first, and an overlap with a higher QoS gets a rule of its own.
 
-use super::directive::{Directive, Section};
+use super::directive::{ConfSection, Directive};
 use broker_core::TopicFilter;
 use broker_core::codec::QoS;
 use broker_core::internal::base::collect::CollectBTree as _;
@@ -16,7 +16,7 @@ use toml_edit::{Array, InlineTable, Table, Value, value};
 
 /// One direction of a `topic` line.
 #[derive(Clone)]
-struct Rule<'a> {
+struct BridgeTopicRule<'a> {
     line: &'a Directive,
     /// The filter of the subscription at the source, with its prefix.
     source: TopicFilter,
@@ -28,7 +28,7 @@ struct Rule<'a> {
 
 /// Sets `out` and `in` in `table`, and returns the local filters of the outgoing rules.
 pub(super) fn convert(
-    section: &Section,
+    section: &ConfSection,
     origin: &Directive,
     table: &mut Table,
 ) -> Result<BTreeMap<TopicFilter, QoS>, Failure> {
@@ -52,7 +52,7 @@ pub(super) fn convert(
 
 /// Parses `topic PATTERN [DIRECTION [QOS [LOCAL_PREFIX [REMOTE_PREFIX]]]]` into its outgoing and its
 /// incoming rule.
-fn parse(line: &Directive) -> Result<[Option<Rule<'_>>; 2], Failure> {
+fn parse(line: &Directive) -> Result<[Option<BridgeTopicRule<'_>>; 2], Failure> {
     // Since mosquitto 2.1, a pattern with a space can be quoted.
     let quoted = line.value.strip_prefix('"').and_then(|rest| rest.split_once('"'));
     let words: Vec<&str> = match quoted.filter(|(pattern, _)| pattern.contains(' ')) {
@@ -72,7 +72,7 @@ fn parse(line: &Directive) -> Result<[Option<Rule<'_>>; 2], Failure> {
         }
         let filter = format!("{prefix}{pattern}");
         let source = parse_filter(&filter).ok_or_else(|| line.unexpected(&filter, "a topic filter"))?;
-        Ok(Rule { line, source, pattern: pattern.to_owned(), qos, local_prefix, remote_prefix })
+        Ok(BridgeTopicRule { line, source, pattern: pattern.to_owned(), qos, local_prefix, remote_prefix })
     };
     let (outgoing, incoming) = (rule(local_prefix)?, rule(remote_prefix)?);
     let (is_out, is_in) = match &*direction.to_ascii_lowercase() {
@@ -88,7 +88,7 @@ fn parse(line: &Directive) -> Result<[Option<Rule<'_>>; 2], Failure> {
 }
 
 /// Puts the rules in the order in which mosquitto maps topics, and merges those with the same filter.
-fn order(mut rules: Vec<Rule<'_>>) -> Result<Vec<Rule<'_>>, Failure> {
+fn order(mut rules: Vec<BridgeTopicRule<'_>>) -> Result<Vec<BridgeTopicRule<'_>>, Failure> {
     let mut last_qos = BTreeMap::new();
     for rule in &rules {
         if last_qos.insert(rule.source.clone(), rule.qos).is_some() {
@@ -100,15 +100,15 @@ fn order(mut rules: Vec<Rule<'_>>) -> Result<Vec<Rule<'_>>, Failure> {
     }
     rules.sort_by_key(|rule| rule.local_prefix.is_empty() && rule.remote_prefix.is_empty());
     let merge = |rule| {
-        let Rule { source, .. } = &rule;
-        last_qos.remove(source).map(|qos| Rule { qos, ..rule })
+        let BridgeTopicRule { source, .. } = &rule;
+        last_qos.remove(source).map(|qos| BridgeTopicRule { qos, ..rule })
     };
     Ok(rules.into_iter().filter_map(merge).collect())
 }
 
 /// Where an outgoing rule overlaps a later rule with a higher QoS, inserts before it a rule for their common
 /// topics with that higher QoS. Only the first matching rule applies in Quorate.
-fn keep_highest_qos<'a>(rules: &[Rule<'a>]) -> Vec<Rule<'a>> {
+fn keep_highest_qos<'a>(rules: &[BridgeTopicRule<'a>]) -> Vec<BridgeTopicRule<'a>> {
     let (mut result, mut filters) = (Vec::new(), BTreeSet::new());
     for (index, rule) in rules.iter().enumerate() {
         let mut overlaps = Vec::new();
@@ -127,13 +127,13 @@ fn keep_highest_qos<'a>(rules: &[Rule<'a>]) -> Vec<Rule<'a>> {
     result
 }
 
-impl Rule<'_> {
+impl BridgeTopicRule<'_> {
     /// A copy of this outgoing rule, restricted to the local topics that match `filter`. `None` if the rule's
     /// prefixes cannot map those topics.
     fn narrowed(&self, filter: &str, qos: QoS) -> Option<Self> {
         let pattern = filter.strip_prefix(self.local_prefix)?;
         parse_filter(&format!("{}{pattern}", self.remote_prefix))?;
-        Some(Rule { source: parse_filter(filter)?, pattern: pattern.to_owned(), qos, ..*self })
+        Some(BridgeTopicRule { source: parse_filter(filter)?, pattern: pattern.to_owned(), qos, ..*self })
     }
 }
 
@@ -141,7 +141,7 @@ fn parse_filter(text: &str) -> Option<TopicFilter> {
     TopicFilter::parse(&text.into()).ok()
 }
 
-fn to_array(rules: &[Rule<'_>]) -> Array {
+fn to_array(rules: &[BridgeTopicRule<'_>]) -> Array {
     let mut array = Array::new();
     for rule in rules {
         let mut table = InlineTable::new();

@@ -1,10 +1,10 @@
 //! Converts `connection` sections to `[[bridge]]` tables, with the defaults of mosquitto.
 
 use super::bridge_topics;
-use super::directive::{Directive, Section};
-use super::files::Files;
-use super::locator::Locator;
-use super::tls::{Authorities, Identity};
+use super::directive::{ConfSection, Directive};
+use super::files::OutputFiles;
+use super::locator::FileLocator;
+use super::tls::{TlsIdentity, TrustedCas};
 use broker_core::codec::PACKET_BYTES_MAX;
 use broker_core::internal::backup::mosquitto::{BridgeSession, Database};
 use quorate_common::address::Host;
@@ -24,22 +24,22 @@ const SYSTEM_ROOTS: [&str; 4] = [
 ];
 
 #[derive(Default)]
-pub(super) struct Bridges {
+pub(super) struct ImportedBridges {
     pub(super) tables: ArrayOfTables,
     /// The bridges' sessions, by their client identifiers in mosquitto.
     pub(super) sessions: BTreeMap<String, BridgeSession>,
 }
 
 pub(super) fn convert(
-    sections: &[Section],
+    sections: &[ConfSection],
     database: Option<&Database>,
-    locator: &Locator,
-    files: &mut Files,
-) -> Result<Bridges, Failure> {
-    let (mut bridges, mut names) = (Bridges::default(), BTreeSet::new());
+    locator: &FileLocator,
+    files: &mut OutputFiles,
+) -> Result<ImportedBridges, Failure> {
+    let (mut bridges, mut names) = (ImportedBridges::default(), BTreeSet::new());
     for section in sections {
         let origin = section.last("connection").expect("a bridge begins with this line");
-        let mut bridge = Bridge { section, origin, table: Table::new() };
+        let mut bridge = ImportedBridge { section, origin, table: Table::new() };
         let name = bridge.name();
         bridge.table["name"] = value(&name);
         bridge.convert_addresses()?;
@@ -68,13 +68,13 @@ pub(super) fn convert(
     Ok(bridges)
 }
 
-struct Bridge<'a> {
-    section: &'a Section,
+struct ImportedBridge<'a> {
+    section: &'a ConfSection,
     origin: &'a Directive,
     table: Table,
 }
 
-impl Bridge<'_> {
+impl ImportedBridge<'_> {
     fn name(&self) -> String {
         let allowed = |c: char| if c.is_ascii_alphanumeric() || "-_.".contains(c) { c } else { '-' };
         let name: String = self.origin.word().chars().map(allowed).take(NAME_BYTES_MAX).collect();
@@ -196,7 +196,12 @@ impl Bridge<'_> {
         Ok(())
     }
 
-    fn convert_tls(&mut self, name: &str, locator: &Locator, files: &mut Files) -> Result<(), Failure> {
+    fn convert_tls(
+        &mut self,
+        name: &str,
+        locator: &FileLocator,
+        files: &mut OutputFiles,
+    ) -> Result<(), Failure> {
         const CA_OPTIONS: [&str; 2] = ["bridge_cafile", "bridge_capath"];
         let (section, table) = (self.section, &mut self.table);
         let lines: Vec<_> = CA_OPTIONS.iter().flat_map(|option| section.all(option)).collect();
@@ -213,17 +218,17 @@ impl Bridge<'_> {
             return Ok(());
         }
         table["tls"] = value(true);
-        let mut authorities = Authorities::default();
+        let mut authorities = TrustedCas::default();
         if let Some(line) =
             lines.iter().find(|line| !SYSTEM_ROOTS.contains(&line.value.trim_end_matches('/')))
         {
-            authorities = Authorities::read(section, CA_OPTIONS, locator)?;
+            authorities = TrustedCas::read(section, CA_OPTIONS, locator)?;
             table["ca"] = files.add(format!("bridge-{name}.ca"), authorities.to_pem(line)?);
             if let Some(line) = os_certs {
                 line.note("the bridge trusts only its own CA file");
             }
         }
-        if let Some(identity) = Identity::read(section, ["bridge_certfile", "bridge_keyfile"], locator)? {
+        if let Some(identity) = TlsIdentity::read(section, ["bridge_certfile", "bridge_keyfile"], locator)? {
             table["certificate"] =
                 files.add(format!("bridge-{name}.crt"), identity.chain_to_pem(&authorities));
             table["key"] = files.add(format!("bridge-{name}.key"), identity.key);

@@ -1,12 +1,12 @@
 //! Reads `mosquitto.conf` and its included files, and groups their lines as mosquitto does.
 
-use super::directive::{Directive, Section};
-use super::locator::{self, Locator};
-use super::plugins::{DYNAMIC_SECURITY, Plugin};
+use super::directive::{ConfSection, Directive};
+use super::locator::{self, FileLocator};
+use super::plugins::{DYNAMIC_SECURITY, MosquittoPlugin};
 use super::unsupported;
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
-use quorate_common::mosquitto_conf::{self, Scope};
+use quorate_common::mosquitto_conf::{self, OptionScope};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
@@ -19,36 +19,36 @@ const OPTION_BYTES_MAX: usize = 16 << 20;
 
 /// The versions of mosquitto that read the same files differently.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Version {
+pub(super) enum MosquittoVersion {
     /// 2.0 or older.
     V2_0,
     V2_1,
 }
 
 #[derive(Default)]
-pub(super) struct Conf {
-    pub(super) global: Section,
+pub(super) struct MosquittoConf {
+    pub(super) global: ConfSection,
     /// `port`, `bind_address`, and the listener options that precede the first `listener` of a file.
-    pub(super) default_listener: Section,
-    pub(super) listeners: Vec<Section>,
-    pub(super) bridges: Vec<Section>,
+    pub(super) default_listener: ConfSection,
+    pub(super) listeners: Vec<ConfSection>,
+    pub(super) bridges: Vec<ConfSection>,
     /// `None` if neither the command line nor an option shows the version.
-    pub(super) version: Option<Version>,
+    pub(super) version: Option<MosquittoVersion>,
     accepts_wider_access: bool,
     is_per_listener: bool,
     has_security_options: bool,
     sections: usize,
     option_bytes: usize,
-    plugins: Vec<Plugin>,
+    plugins: Vec<MosquittoPlugin>,
     /// Each use of a plugin: its index in `plugins`, and the section that it applies to.
-    plugin_uses: Vec<(usize, Target)>,
+    plugin_uses: Vec<(usize, TargetSection)>,
     /// All lines, in the order in which they were read.
     directives: Vec<Rc<Directive>>,
 }
 
 /// The section that a line belongs to.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Target {
+enum TargetSection {
     Global,
     #[default]
     DefaultListener,
@@ -58,20 +58,20 @@ enum Target {
 
 /// The current listener, bridge and plugin. They do not continue into an included file, or out of it.
 #[derive(Default)]
-struct Cursor {
-    listener: Target,
+struct ParserCursor {
+    listener: TargetSection,
     bridge: Option<usize>,
     plugin: Option<usize>,
 }
 
 /// A line, with the number of its file in the order of reading.
-type Line = (usize, Rc<Directive>, Scope);
+type ConfLine = (usize, Rc<Directive>, OptionScope);
 
-impl Conf {
+impl MosquittoConf {
     pub(super) fn read(
         path: &Path,
-        locator: &Locator,
-        version: Option<Version>,
+        locator: &FileLocator,
+        version: Option<MosquittoVersion>,
         accepts_wider_access: bool,
     ) -> Result<Self, Failure> {
         if path.is_dir() {
@@ -81,13 +81,14 @@ impl Conf {
                 path.join("mosquitto.conf").display()
             )));
         }
-        let (mut conf, mut lines) = (Conf { accepts_wider_access, ..Conf::default() }, Vec::new());
+        let (mut conf, mut lines) =
+            (MosquittoConf { accepts_wider_access, ..MosquittoConf::default() }, Vec::new());
         conf.add_file(path, &locator::read(path).map_err(Failure::run)?, Some(locator), &mut lines)?;
         let newest = conf.directives.iter().find(|directive| needs_2_1(directive));
-        if let Some(line) = newest.filter(|_| version == Some(Version::V2_0)) {
+        if let Some(line) = newest.filter(|_| version == Some(MosquittoVersion::V2_0)) {
             return Err(line.error("this line needs mosquitto 2.1; correct --mosquitto-version"));
         }
-        conf.version = version.or(newest.map(|_| Version::V2_1));
+        conf.version = version.or(newest.map(|_| MosquittoVersion::V2_1));
         let mut cursors = BTreeMap::new();
         for (file, directive, scope) in lines {
             conf.group(directive, scope, cursors.entry(file).or_default())?;
@@ -100,7 +101,7 @@ impl Conf {
     }
 
     /// The password file, ACL file, dynamic security and `allow_anonymous` that apply to `listener`.
-    pub(super) fn security_of(&self, listener: &Section) -> Section {
+    pub(super) fn security_of(&self, listener: &ConfSection) -> ConfSection {
         self.global.merged(listener, &["acl_file", "allow_anonymous", "password_file", DYNAMIC_SECURITY])
     }
 
@@ -125,8 +126,8 @@ impl Conf {
         &mut self,
         path: &Path,
         text: &str,
-        locator: Option<&Locator>,
-        lines: &mut Vec<Line>,
+        locator: Option<&FileLocator>,
+        lines: &mut Vec<ConfLine>,
     ) -> Result<(), Failure> {
         let file = lines.len();
         for line in mosquitto_conf::lines(text) {
@@ -140,16 +141,23 @@ impl Conf {
     }
 
     /// Adds a line to its section.
-    fn group(&mut self, directive: Rc<Directive>, scope: Scope, cursor: &mut Cursor) -> Result<(), Failure> {
+    fn group(
+        &mut self,
+        directive: Rc<Directive>,
+        scope: OptionScope,
+        cursor: &mut ParserCursor,
+    ) -> Result<(), Failure> {
         let opens_default_listener = matches!(directive.name, "port" | "bind_address");
         match directive.name {
             "listener" => {
-                cursor.listener = Target::Listener(self.listeners.len());
-                self.listeners.push(Section::default());
+                cursor.listener = TargetSection::Listener(self.listeners.len());
+                self.listeners.push(ConfSection::default());
             }
-            _ if opens_default_listener && cursor.listener != Target::DefaultListener => match self.version {
-                Some(Version::V2_1) => cursor.listener = Target::DefaultListener,
-                Some(Version::V2_0) => {}
+            _ if opens_default_listener && cursor.listener != TargetSection::DefaultListener => match self
+                .version
+            {
+                Some(MosquittoVersion::V2_1) => cursor.listener = TargetSection::DefaultListener,
+                Some(MosquittoVersion::V2_0) => {}
                 None => directive.note(
                     "later options stay with the preceding `listener`, as in mosquitto 2.0; for 2.1, which \
                      applies them to this listener, pass --mosquitto-version 2.1",
@@ -157,7 +165,7 @@ impl Conf {
             },
             "connection" => {
                 cursor.bridge = Some(self.bridges.len());
-                self.bridges.push(Section::default());
+                self.bridges.push(ConfSection::default());
             }
             "per_listener_settings" => {
                 let value = directive.mark_used().boolean()?;
@@ -165,22 +173,23 @@ impl Conf {
                     return Err(directive.error("it must precede all security options; move it to the top"));
                 }
                 // Once `per_listener_settings` is true, mosquitto 2.1 ignores a later `false`.
-                self.is_per_listener = value || (self.is_per_listener && self.version == Some(Version::V2_1));
+                self.is_per_listener =
+                    value || (self.is_per_listener && self.version == Some(MosquittoVersion::V2_1));
             }
             _ => {}
         }
-        self.has_security_options |= scope == Scope::Security || directive.name == "plugin";
-        let security = if self.is_per_listener { cursor.listener } else { Target::Global };
+        self.has_security_options |= scope == OptionScope::Security || directive.name == "plugin";
+        let security = if self.is_per_listener { cursor.listener } else { TargetSection::Global };
         let target = match scope {
-            Scope::Global => Target::Global,
-            Scope::Security => security,
-            Scope::Listener if opens_default_listener => Target::DefaultListener,
-            Scope::Listener => cursor.listener,
-            Scope::Bridge => {
+            OptionScope::Global => TargetSection::Global,
+            OptionScope::Security => security,
+            OptionScope::Listener if opens_default_listener => TargetSection::DefaultListener,
+            OptionScope::Listener => cursor.listener,
+            OptionScope::Bridge => {
                 let misplaced = "it is a bridge option; put it after a `connection` line of the same file";
-                Target::Bridge(cursor.bridge.ok_or_else(|| directive.error(misplaced))?)
+                TargetSection::Bridge(cursor.bridge.ok_or_else(|| directive.error(misplaced))?)
             }
-            Scope::Plugin => return self.group_plugin_line(directive, security, cursor),
+            OptionScope::Plugin => return self.group_plugin_line(directive, security, cursor),
         };
         match directive.name {
             "listener_allow_anonymous" => self.section(target).push_as("allow_anonymous", directive),
@@ -193,8 +202,8 @@ impl Conf {
     fn group_plugin_line(
         &mut self,
         directive: Rc<Directive>,
-        security: Target,
-        cursor: &mut Cursor,
+        security: TargetSection,
+        cursor: &mut ParserCursor,
     ) -> Result<(), Failure> {
         let (plugin, target) = match directive.name {
             "plugin_opt_" => {
@@ -206,14 +215,14 @@ impl Conf {
             "plugin_use" => {
                 let plugin = self.plugins.iter().position(|plugin| plugin.is_named(&directive.value));
                 let unknown = "no earlier `plugin_load` line has this name; correct it";
-                if cursor.listener == Target::DefaultListener {
+                if cursor.listener == TargetSection::DefaultListener {
                     return Err(directive.error("it protects no listener; put it after a `listener` line"));
                 }
                 (plugin.ok_or_else(|| directive.error(unknown))?, Some(cursor.listener))
             }
             name => {
-                self.plugins.push(Plugin::new(directive.clone()));
-                let target = if name == "plugin" { security } else { Target::Global };
+                self.plugins.push(MosquittoPlugin::new(directive.clone()));
+                let target = if name == "plugin" { security } else { TargetSection::Global };
                 (self.plugins.len() - 1, (name != "plugin_load").then_some(target))
             }
         };
@@ -225,12 +234,12 @@ impl Conf {
         Ok(())
     }
 
-    fn section(&mut self, target: Target) -> &mut Section {
+    fn section(&mut self, target: TargetSection) -> &mut ConfSection {
         match target {
-            Target::Global => &mut self.global,
-            Target::DefaultListener => &mut self.default_listener,
-            Target::Listener(index) => &mut self.listeners[index],
-            Target::Bridge(index) => &mut self.bridges[index],
+            TargetSection::Global => &mut self.global,
+            TargetSection::DefaultListener => &mut self.default_listener,
+            TargetSection::Listener(index) => &mut self.listeners[index],
+            TargetSection::Bridge(index) => &mut self.bridges[index],
         }
     }
 
@@ -238,7 +247,7 @@ impl Conf {
         &mut self,
         path: &Path,
         line: (usize, &str, &str),
-    ) -> Result<(Rc<Directive>, Scope), Failure> {
+    ) -> Result<(Rc<Directive>, OptionScope), Failure> {
         let (number, word, value) = line;
         let Some((name, scope)) = mosquitto_conf::option(word) else {
             // Quote the word only up to `:` or `=`, in case a file of secrets was passed by mistake.
@@ -260,7 +269,7 @@ impl Conf {
             return Err(directive.error("the value has a control character; check the file's line endings"));
         }
         self.sections += usize::from(matches!(name, "listener" | "connection" | "include_dir"));
-        self.sections += usize::from(scope == Scope::Plugin && name != "plugin_opt_");
+        self.sections += usize::from(scope == OptionScope::Plugin && name != "plugin_opt_");
         self.option_bytes += word.len() + value.len();
         self.directives.push(directive.clone());
         if self.directives.len() > DIRECTIVES_MAX
@@ -279,8 +288,8 @@ impl Conf {
     fn include(
         &mut self,
         directive: &Directive,
-        locator: Option<&Locator>,
-        lines: &mut Vec<Line>,
+        locator: Option<&FileLocator>,
+        lines: &mut Vec<ConfLine>,
     ) -> Result<(), Failure> {
         let Some(locator) = locator else {
             directive.note("mosquitto ignores it in an included file, and so does the import");
@@ -302,7 +311,7 @@ impl Conf {
 
 fn needs_2_1(directive: &Rc<Directive>) -> bool {
     match directive.name {
-        "plugin" => Plugin::new(directive.clone()).needs_2_1(),
+        "plugin" => MosquittoPlugin::new(directive.clone()).needs_2_1(),
         "protocol" => directive.word() == "http_api",
         "persistent_client_expiration" => directive.word().ends_with('s'),
         name => mosquitto_conf::needs_2_1(name),

@@ -131,9 +131,9 @@ impl Directive {
 
 /// The directives of the broker, of one listener or of one bridge. A lookup marks them as used.
 #[derive(Default)]
-pub(super) struct Section(BTreeMap<&'static str, Vec<Rc<Directive>>>);
+pub(super) struct ConfSection(BTreeMap<&'static str, Vec<Rc<Directive>>>);
 
-impl Section {
+impl ConfSection {
     pub(super) fn push(&mut self, directive: Rc<Directive>) {
         self.push_as(directive.name, directive);
     }
@@ -144,8 +144,8 @@ impl Section {
     }
 
     /// The directives of `self` and then of `other` that have one of these `names`.
-    pub(super) fn merged(&self, other: &Section, names: &[&str]) -> Section {
-        let mut merged = Section::default();
+    pub(super) fn merged(&self, other: &ConfSection, names: &[&str]) -> ConfSection {
+        let mut merged = ConfSection::default();
         for (name, directives) in self.0.iter().chain(&other.0).filter(|(name, _)| names.contains(name)) {
             merged.0.entry(name).or_default().extend_from_slice(directives);
         }

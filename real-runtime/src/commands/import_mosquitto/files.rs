@@ -4,9 +4,9 @@ use toml_edit::{Item, value};
 
 /// File names with their texts.
 #[derive(Default)]
-pub(super) struct Files(pub(super) Vec<(String, String)>);
+pub(super) struct OutputFiles(pub(super) Vec<(String, String)>);
 
-impl Files {
+impl OutputFiles {
     /// Adds a file, and returns the option value that refers to it.
     pub(super) fn add(&mut self, name: String, text: String) -> Item {
         let path = value(format!("./{name}"));

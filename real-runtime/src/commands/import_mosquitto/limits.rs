@@ -1,9 +1,9 @@
 //! Converts the limits that `mosquitto.conf` sets. All others keep the defaults of Quorate.
 
-use super::directive::{Directive, Section};
-use super::listeners::Listener;
+use super::directive::{ConfSection, Directive};
+use super::listeners::ImportedListener;
 use broker_core::codec::PACKET_BYTES_MAX;
-use broker_core::internal::backup::mosquitto::Requirements;
+use broker_core::internal::backup::mosquitto::RequiredLimits;
 use broker_core::internal::gateway::outbound::delivery_cursor::INFLIGHT_CEILING;
 use quorate_common::config::Config;
 use quorate_common::error::Failure;
@@ -16,9 +16,9 @@ const PACKET_BYTES_MIN: i64 = 128;
 
 /// Returns the `[limits]` table. Defaults are raised where the database `needs` more.
 pub(super) fn convert(
-    global: &Section,
-    listeners: &[Listener<'_>],
-    needs: Requirements,
+    global: &ConfSection,
+    listeners: &[ImportedListener<'_>],
+    needs: RequiredLimits,
 ) -> Result<Table, Failure> {
     let mut table = convert_sizes(global, needs.message_bytes)?;
     raise_defaults(needs, &mut table);
@@ -62,7 +62,7 @@ pub(super) fn convert(
 
 /// Raises the default limits that the imported database `needs` to be higher, with room for growth. Mosquitto
 /// lacks these limits, so its clients may have exceeded them.
-fn raise_defaults(needs: Requirements, table: &mut Table) {
+fn raise_defaults(needs: RequiredLimits, table: &mut Table) {
     let defaults = Config::default().limits;
     let [short, long] = [u16::MAX.into(), u32::MAX.into()];
     for (key, needed, default, max) in [
@@ -81,7 +81,7 @@ fn raise_defaults(needs: Requirements, table: &mut Table) {
 }
 
 /// Converts the limits on message sizes. `stored_bytes` is the size of the database's largest message.
-fn convert_sizes(global: &Section, stored_bytes: u64) -> Result<Table, Failure> {
+fn convert_sizes(global: &ConfSection, stored_bytes: u64) -> Result<Table, Failure> {
     let (mut table, defaults) = (Table::new(), Config::default().limits);
     // A changed `queue_bytes_max` would stop queues from growing on disk, so stay within its default.
     let ceiling = defaults.queue_bytes_max.min(PACKET_BYTES_MAX.into()) as i64;
@@ -109,9 +109,9 @@ fn convert_sizes(global: &Section, stored_bytes: u64) -> Result<Table, Failure> 
     Ok(table)
 }
 
-/// Like [`Section::limit`], and notes that `counterpart` applies in place of no limit.
+/// Like [`ConfSection::limit`], and notes that `counterpart` applies in place of no limit.
 fn limit_or_default<'a>(
-    global: &'a Section,
+    global: &'a ConfSection,
     name: &str,
     counterpart: &str,
 ) -> Result<Option<(&'a Directive, i64)>, Failure> {

@@ -1,11 +1,11 @@
 //! Converts listeners to `[[listener]]` tables, with the defaults of mosquitto 2.
 
-use super::conf::Conf;
-use super::directive::{Directive, Section};
-use super::files::Files;
-use super::locator::Locator;
+use super::conf::MosquittoConf;
+use super::directive::{ConfSection, Directive};
+use super::files::OutputFiles;
+use super::locator::FileLocator;
 use super::plugins::DYNAMIC_SECURITY;
-use super::tls::{Authorities, Identity};
+use super::tls::{TlsIdentity, TrustedCas};
 use broker_core::internal::base::collect::CollectBTree as _;
 use quorate_common::address::Host;
 use quorate_common::error::Failure;
@@ -18,25 +18,25 @@ const DEFAULT_PORT: u16 = 1883;
 
 /// The source of a client's user name.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Authentication {
+pub(super) enum UserNameSource {
     None,
     Password,
     Certificate,
 }
 
-pub(super) struct Listener<'a> {
+pub(super) struct ImportedListener<'a> {
     /// The line that opens the listener. `None` if the configuration has no such line.
     pub(super) origin: Option<&'a Directive>,
-    pub(super) section: &'a Section,
-    pub(super) security: Section,
-    pub(super) authentication: Authentication,
+    pub(super) section: &'a ConfSection,
+    pub(super) security: ConfSection,
+    pub(super) authentication: UserNameSource,
     pub(super) admits_anonymous: bool,
-    binding: Binding,
+    binding: PortBinding,
     /// All options except `listen`, which depends on the node.
     options: Table,
 }
 
-struct Binding {
+struct PortBinding {
     port: u16,
     hosts: Vec<Host>,
     /// Whether `hosts` is one network address of mosquitto's machine.
@@ -46,11 +46,11 @@ struct Binding {
 /// Converts the listeners, except those that Quorate cannot serve or that refuse every client. `nodes` is
 /// empty for a single node.
 pub(super) fn convert<'a>(
-    conf: &'a Conf,
+    conf: &'a MosquittoConf,
     nodes: &[Host],
-    locator: &Locator,
-    files: &mut Files,
-) -> Result<Vec<Listener<'a>>, Failure> {
+    locator: &FileLocator,
+    files: &mut OutputFiles,
+) -> Result<Vec<ImportedListener<'a>>, Failure> {
     let (mut listeners, mut first_skipped) = (Vec::new(), None);
     let mut skip = |line: &Directive, reason: &str| {
         line.note(format!("the listener is left out: {reason}"));
@@ -66,17 +66,17 @@ pub(super) fn convert<'a>(
             continue;
         }
         let security = conf.security_of(section);
-        let mut listener = Listener {
+        let mut listener = ImportedListener {
             origin,
             section,
-            authentication: Authentication::None,
+            authentication: UserNameSource::None,
             admits_anonymous: security.boolean("allow_anonymous", origin.is_none())?,
             security,
-            binding: Binding::parse(section, origin.is_none())?,
+            binding: PortBinding::parse(section, origin.is_none())?,
             options: Table::new(),
         };
         listener.choose_authentication()?;
-        if listener.authentication == Authentication::None && !listener.admits_anonymous {
+        if listener.authentication == UserNameSource::None && !listener.admits_anonymous {
             let line = origin
                 .or(listener.security.peek("allow_anonymous"))
                 .expect("a line has disabled anonymous access");
@@ -102,9 +102,9 @@ pub(super) fn convert<'a>(
 }
 
 /// The origins that the WebSocket listeners allow. Quorate has one list for all of them.
-pub(super) fn origins<'a>(listeners: &[Listener<'a>]) -> Result<BTreeSet<&'a str>, Failure> {
+pub(super) fn origins<'a>(listeners: &[ImportedListener<'a>]) -> Result<BTreeSet<&'a str>, Failure> {
     let is_websocket =
-        |section: &&Section| section.peek("protocol").is_some_and(|line| line.word() == "websockets");
+        |section: &&ConfSection| section.peek("protocol").is_some_and(|line| line.word() == "websockets");
     let sections = listeners.iter().map(|listener| listener.section).filter(is_websocket);
     let lists: Vec<_> = sections.map(|section| section.all("websockets_origin")).collect();
     let values =
@@ -124,7 +124,7 @@ pub(super) fn origins<'a>(listeners: &[Listener<'a>]) -> Result<BTreeSet<&'a str
 }
 
 /// The sections for which mosquitto opens a listener, each with the line that causes it.
-fn open_sections(conf: &Conf) -> Result<Vec<(&Section, Option<&Directive>)>, Failure> {
+fn open_sections(conf: &MosquittoConf) -> Result<Vec<(&ConfSection, Option<&Directive>)>, Failure> {
     let default = &conf.default_listener;
     let mut sections: Vec<_> =
         conf.listeners.iter().map(|section| (section, section.last("listener"))).collect();
@@ -161,7 +161,7 @@ fn open_sections(conf: &Conf) -> Result<Vec<(&Section, Option<&Directive>)>, Fai
     }
 }
 
-impl Listener<'_> {
+impl ImportedListener<'_> {
     /// The `[[listener]]` table of the cluster node at `node`, or of a single node.
     pub(super) fn table(&self, node: Option<&Host>) -> Table {
         let (hosts, port) = (self.binding.hosts_of(node), self.binding.port);
@@ -171,7 +171,7 @@ impl Listener<'_> {
         table
     }
 
-    fn conflicts_with(&self, other: &Listener<'_>, node: Option<&Host>) -> bool {
+    fn conflicts_with(&self, other: &ImportedListener<'_>, node: Option<&Host>) -> bool {
         let (own, other) = (&self.binding, &other.binding);
         own.port == other.port && own.hosts_of(node).iter().any(|host| other.hosts_of(node).contains(host))
     }
@@ -184,7 +184,7 @@ impl Listener<'_> {
                         line.error("mosquitto refuses every client here; add `require_certificate true`")
                     );
                 }
-                (self.authentication, self.admits_anonymous) = (Authentication::Certificate, false);
+                (self.authentication, self.admits_anonymous) = (UserNameSource::Certificate, false);
                 return Ok(());
             }
             if let Some(line) = self.section.enabled("use_subject_as_username")? {
@@ -195,7 +195,7 @@ impl Listener<'_> {
             }
         }
         if self.security.peek("password_file").or(self.security.peek(DYNAMIC_SECURITY)).is_some() {
-            self.authentication = Authentication::Password;
+            self.authentication = UserNameSource::Password;
         }
         Ok(())
     }
@@ -217,9 +217,14 @@ impl Listener<'_> {
         Ok(())
     }
 
-    fn convert_options(&mut self, name: &str, locator: &Locator, files: &mut Files) -> Result<(), Failure> {
+    fn convert_options(
+        &mut self,
+        name: &str,
+        locator: &FileLocator,
+        files: &mut OutputFiles,
+    ) -> Result<(), Failure> {
         let (section, options) = (self.section, &mut self.options);
-        let identity = Identity::read(section, ["certfile", "keyfile"], locator)?;
+        let identity = TlsIdentity::read(section, ["certfile", "keyfile"], locator)?;
         let protocol = match section.last("protocol").map(|line| (line, line.word())) {
             None | Some((_, "mqtt")) => "mqtt",
             Some((line, "websockets")) => {
@@ -232,18 +237,18 @@ impl Listener<'_> {
         };
         options["protocol"] = value(format!("{protocol}{}", if identity.is_some() { "s" } else { "" }));
         options["authentication"] = value(match self.authentication {
-            Authentication::None => "none",
-            Authentication::Password => "password",
-            Authentication::Certificate => "certificate",
+            UserNameSource::None => "none",
+            UserNameSource::Password => "password",
+            UserNameSource::Certificate => "certificate",
         });
-        if self.authentication == Authentication::Password && self.admits_anonymous {
+        if self.authentication == UserNameSource::Password && self.admits_anonymous {
             options["allow_anonymous"] = value(true);
         }
         if let Some((_, limit)) = section.limit("max_connections")? {
             options["connections_max"] = value(limit);
         }
         let Some(identity) = identity else { return Ok(()) };
-        let authorities = Authorities::read(section, ["cafile", "capath"], locator)?;
+        let authorities = TrustedCas::read(section, ["cafile", "capath"], locator)?;
         options["certificate"] = files.add(format!("{name}.crt"), identity.chain_to_pem(&authorities));
         options["key"] = files.add(format!("{name}.key"), identity.key);
         if let Some(line) = section.enabled("require_certificate")? {
@@ -259,7 +264,7 @@ impl Listener<'_> {
                 )?;
             }
             options["client_ca"] = files.add(format!("{name}-ca.crt"), trusted);
-            if self.authentication != Authentication::Certificate {
+            if self.authentication != UserNameSource::Certificate {
                 options["require_certificate"] = value(true);
             }
         }
@@ -267,14 +272,14 @@ impl Listener<'_> {
     }
 }
 
-impl Binding {
+impl PortBinding {
     fn hosts_of<'a>(&'a self, node: Option<&'a Host>) -> &'a [Host] {
         // Nodes with loopback addresses share a machine, so they cannot share a wildcard address.
         let own = node.filter(|node| self.is_specific || node.at(self.port).is_loopback());
         own.map_or(&self.hosts, std::slice::from_ref)
     }
 
-    fn parse(section: &Section, mut is_local: bool) -> Result<Self, Failure> {
+    fn parse(section: &ConfSection, mut is_local: bool) -> Result<Self, Failure> {
         let port = match section.last("listener").or(section.last("port")) {
             Some(line) => line.parse::<NonZeroU16>(line.word(), "a port")?.get(),
             None => DEFAULT_PORT,
@@ -295,7 +300,7 @@ impl Binding {
         if let Some((line, word)) = address.filter(|_| !is_local) {
             let host: Host = line.parse(word, "an IP address or a host name")?;
             let is_wildcard = word.parse().is_ok_and(|address: IpAddr| address.is_unspecified());
-            return Ok(Binding {
+            return Ok(PortBinding {
                 port,
                 is_specific: !is_wildcard && !host.at(port).is_loopback(),
                 hosts: vec![host],
@@ -312,6 +317,6 @@ impl Binding {
             Some((_, "ipv6")) => vec![v6],
             Some((line, word)) => return Err(line.unexpected(word, "`ipv4` or `ipv6`")),
         };
-        Ok(Binding { port, hosts: addresses.into_iter().map(Host::from).collect(), is_specific: false })
+        Ok(PortBinding { port, hosts: addresses.into_iter().map(Host::from).collect(), is_specific: false })
     }
 }

@@ -15,7 +15,7 @@ const PATH_BYTES_MAX: usize = 4_096;
 /// The places of the configuration and the data of a packaged mosquitto.
 const PACKAGE_DIRECTORIES: [&str; 2] = ["/etc/mosquitto", "/var/lib/mosquitto"];
 
-pub(super) struct Locator {
+pub(super) struct FileLocator {
     /// The directory of `mosquitto.conf`.
     base: PathBuf,
     /// The prefixes of `--map`, each with its replacement.
@@ -24,10 +24,10 @@ pub(super) struct Locator {
     found: RefCell<BTreeMap<PathBuf, PathBuf>>,
 }
 
-impl Locator {
+impl FileLocator {
     pub(super) fn new(conf: &Path, maps: Vec<(PathBuf, PathBuf)>) -> Self {
         let base = canonical(&conf.with_file_name("."));
-        Locator { base, maps, found: RefCell::default() }
+        FileLocator { base, maps, found: RefCell::default() }
     }
 
     /// Finds the path `written`. Fails if it is ambiguous, because the wrong file could grant access.

@@ -28,9 +28,9 @@ mod unsupported;
 use crate::commands::args::one_of;
 use clap::error::ErrorKind;
 use clap::{ArgAction, Args, value_parser};
-use conf::Version;
+use conf::MosquittoVersion;
 use persistence::{DATABASE_MIB_DEFAULT, DatabaseChoice};
-use plan::{Plan, Request};
+use plan::{ImportPlan, ImportRequest};
 use quorate_common::address::Host;
 use quorate_common::error::Failure;
 use quorate_common::mosquitto_conf;
@@ -42,7 +42,7 @@ const AFTER_HELP: &str = "Examples:\n  quorate import-mosquitto /etc/mosquitto/m
 /// Convert a mosquitto configuration, with its users, rules, bridges and stored messages
 #[derive(Args)]
 #[command(after_help = AFTER_HELP)]
-pub(crate) struct Options {
+pub(crate) struct ImportMosquittoOptions {
     /// The mosquitto.conf
     file: PathBuf,
     /// A new or empty directory
@@ -71,17 +71,17 @@ pub(crate) struct Options {
     #[arg(
         long,
         value_name = "VERSION",
-        value_parser = one_of([("2.0", Version::V2_0), ("2.1", Version::V2_1)])
+        value_parser = one_of([("2.0", MosquittoVersion::V2_0), ("2.1", MosquittoVersion::V2_1)])
     )]
-    mosquitto_version: Option<Version>,
+    mosquitto_version: Option<MosquittoVersion>,
     /// Report restrictions that Quorate cannot enforce, instead of failing
     #[arg(long)]
     accept_wider_access: bool,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &Options) -> Result<(), Failure> {
-    let request = Request {
+pub(super) fn execute(options: &ImportMosquittoOptions) -> Result<(), Failure> {
+    let request = ImportRequest {
         conf: options.file.clone(),
         maps: options.map.clone(),
         database: match options.database.as_ref() {
@@ -94,7 +94,7 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
         accepts_wider_access: options.accept_wider_access,
         nodes: options.nodes.clone(),
     };
-    output::write(&Plan::new(&request)?, &request.nodes, &options.output)
+    output::write(&ImportPlan::new(&request)?, &request.nodes, &options.output)
 }
 
 /// Converts the file `conf` to the configuration of a single node, without writing anything. The
@@ -104,7 +104,7 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
 /// If the import would fail.
 pub fn convert(conf: &Path, root: &Path) -> Result<String, Failure> {
     let maps = ["/", ""].map(|prefix| (prefix.into(), root.to_owned())).into();
-    let request = Request {
+    let request = ImportRequest {
         conf: conf.to_owned(),
         maps,
         database: DatabaseChoice::Configured,
@@ -113,7 +113,7 @@ pub fn convert(conf: &Path, root: &Path) -> Result<String, Failure> {
         accepts_wider_access: false,
         nodes: Vec::new(),
     };
-    Plan::new(&request).map(|plan| plan.configurations.concat())
+    ImportPlan::new(&request).map(|plan| plan.configurations.concat())
 }
 
 /// Replaces the usage `error` if the process arguments name a `mosquitto.conf`, as in `quorate -c FILE`.

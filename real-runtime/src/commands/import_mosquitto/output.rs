@@ -1,13 +1,13 @@
 //! Writes a converted installation to a new directory, and prints the report.
 
-use super::plan::Plan;
+use super::plan::ImportPlan;
 use crate::commands::admin::render::fields;
 use crate::commands::output::print;
 use crate::commands::prepare;
 use broker_core::TopicName;
 use broker_core::auth::Action;
 use broker_core::internal::backup::Summary;
-use broker_core::internal::backup::mosquitto::{Database, Options, write_backup};
+use broker_core::internal::backup::mosquitto::{ConversionOptions, Database, write_backup};
 use quorate_common::address::Host;
 use quorate_common::config::permissions;
 use quorate_common::error::Failure;
@@ -31,7 +31,7 @@ WARNING: mosquitto's database was not found. No sessions, queued or retained mes
   with --database FILE. To start without them, continue; --no-database silences this warning.
 ";
 
-pub(super) fn write(plan: &Plan, nodes: &[Host], folder: &Path) -> Result<(), Failure> {
+pub(super) fn write(plan: &ImportPlan, nodes: &[Host], folder: &Path) -> Result<(), Failure> {
     if fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(Failure::run(format!(
             "{} is not empty, and the import never overwrites; choose a new directory with --output",
@@ -69,7 +69,7 @@ pub(super) fn write(plan: &Plan, nodes: &[Host], folder: &Path) -> Result<(), Fa
     print(&format!("{report}\n{}{warning}", next_steps(plan, nodes, folder)))
 }
 
-fn save_backup(plan: &Plan, database: &Database, path: &Path) -> io::Result<Summary> {
+fn save_backup(plan: &ImportPlan, database: &Database, path: &Path) -> io::Result<Summary> {
     let mut publishers = BTreeMap::new();
     let rules = if plan.checks_retain_source { &plan.access.rules[..] } else { &[] };
     let may_publish = &mut |client_id: &str, user: Option<&str>, topic: &TopicName| {
@@ -88,7 +88,7 @@ fn save_backup(plan: &Plan, database: &Database, path: &Path) -> io::Result<Summ
             .any(|rights| rights.as_ref().is_none_or(|rights| rights.allows(Action::Publish, topic)))
     };
     let id = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
-    let options = Options {
+    let options = ConversionOptions {
         id,
         now: clock::wall(),
         bridges: &plan.bridges,
@@ -100,7 +100,7 @@ fn save_backup(plan: &Plan, database: &Database, path: &Path) -> io::Result<Summ
     file.sync_all().map(|()| summary)
 }
 
-fn report(plan: &Plan, backup: Option<&Summary>) -> String {
+fn report(plan: &ImportPlan, backup: Option<&Summary>) -> String {
     let counts = backup.map(|summary| summary.counts).unwrap_or_default();
     let totals = fields([
         ("listeners", plan.listeners.to_string()),
@@ -128,7 +128,7 @@ fn report(plan: &Plan, backup: Option<&Summary>) -> String {
     lines.join("\n") + "\n"
 }
 
-fn next_steps(plan: &Plan, nodes: &[Host], folder: &Path) -> String {
+fn next_steps(plan: &ImportPlan, nodes: &[Host], folder: &Path) -> String {
     let (config, start) = match nodes {
         [] => (folder.join("quorate.toml"), "Start the node:"),
         _ => (

@@ -1,8 +1,8 @@
 //! Finds and reads `mosquitto.db`.
 
-use super::conf::Conf;
+use super::conf::MosquittoConf;
 use super::directive::Directive;
-use super::locator::{Locator, unreadable};
+use super::locator::{FileLocator, unreadable};
 use super::plugins::SQLITE;
 use broker_core::internal::backup::mosquitto::{Database, DatabaseError};
 use quorate_common::error::Failure;
@@ -30,10 +30,10 @@ pub(super) enum DatabaseChoice {
 }
 
 pub(super) fn read(
-    conf: &Conf,
+    conf: &MosquittoConf,
     choice: &DatabaseChoice,
     mib_max: u32,
-    locator: &Locator,
+    locator: &FileLocator,
 ) -> Result<Option<Database>, Failure> {
     let database = read_chosen(conf, choice, mib_max, locator)?;
     if let Some(line) = sqlite_plugin(conf) {
@@ -48,10 +48,10 @@ pub(super) fn read(
 }
 
 fn read_chosen(
-    Conf { global, .. }: &Conf,
+    MosquittoConf { global, .. }: &MosquittoConf,
     choice: &DatabaseChoice,
     mib_max: u32,
-    locator: &Locator,
+    locator: &FileLocator,
 ) -> Result<Option<Database>, Failure> {
     let (directory, name) = (global.single("persistence_location")?, global.single("persistence_file")?);
     let enabled = global.enabled("persistence")?;
@@ -77,12 +77,12 @@ fn read_chosen(
 }
 
 /// Whether the configuration has a database that the command line neither replaces nor excludes.
-pub(super) fn is_expected(conf: &Conf, choice: &DatabaseChoice) -> Result<bool, Failure> {
+pub(super) fn is_expected(conf: &MosquittoConf, choice: &DatabaseChoice) -> Result<bool, Failure> {
     let is_configured = conf.global.boolean("persistence", false)? || sqlite_plugin(conf).is_some();
     Ok(matches!(choice, DatabaseChoice::Configured) && is_configured)
 }
 
-fn sqlite_plugin(conf: &Conf) -> Option<&Directive> {
+fn sqlite_plugin(conf: &MosquittoConf) -> Option<&Directive> {
     [&conf.global, &conf.default_listener]
         .into_iter()
         .chain(&conf.listeners)

@@ -1,16 +1,16 @@
 //! Converts a whole installation in memory, so that nothing is written if any part fails.
 
-use super::access::{self, Access};
-use super::conf::{Conf, Version};
-use super::files::Files;
-use super::listeners::{self, Authentication};
-use super::locator::{FILE_BYTES_MAX, Locator};
+use super::access::{self, AccessConfig};
+use super::conf::{MosquittoConf, MosquittoVersion};
+use super::files::OutputFiles;
+use super::listeners::{self, UserNameSource};
+use super::locator::{FILE_BYTES_MAX, FileLocator};
 use super::persistence::{self, DatabaseChoice};
 use super::{bridges, limits, sessions};
 use crate::commands::prepare;
 use broker_core::internal::backup::mosquitto::{BridgeSession, Database};
 use quorate_common::address::Host;
-use quorate_common::config::{AclRule, ArchitectureOption, Source};
+use quorate_common::config::{AclRule, ArchitectureOption, ConfigSource};
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use std::collections::BTreeMap;
@@ -18,27 +18,27 @@ use std::path::{Path, PathBuf};
 use toml_edit::{Array, DocumentMut, Item, Table, table, value};
 
 /// The inputs of an import.
-pub(super) struct Request {
+pub(super) struct ImportRequest {
     pub(super) conf: PathBuf,
     pub(super) maps: Vec<(PathBuf, PathBuf)>,
     pub(super) database: DatabaseChoice,
     pub(super) database_mib_max: u32,
-    pub(super) version: Option<Version>,
+    pub(super) version: Option<MosquittoVersion>,
     pub(super) accepts_wider_access: bool,
     /// The hosts of a cluster. Empty for a single node.
     pub(super) nodes: Vec<Host>,
 }
 
-pub(super) struct Plan {
+pub(super) struct ImportPlan {
     /// The text of each node's `quorate.toml`.
     pub(super) configurations: Vec<String>,
-    pub(super) files: Files,
+    pub(super) files: OutputFiles,
     pub(super) listeners: usize,
     /// Whether all clients had to log in, so that only the user saved with a session may resume it.
     pub(super) keeps_owners: bool,
     /// Whether a listener treats all clients as anonymous, whatever user name they send.
     pub(super) ignores_names: bool,
-    pub(super) access: Access,
+    pub(super) access: AccessConfig,
     pub(super) bridges: BTreeMap<String, BridgeSession>,
     pub(super) database: Option<Database>,
     /// Whether the configured database was not found.
@@ -52,13 +52,14 @@ pub(super) struct Plan {
     pub(super) widenings: Vec<String>,
 }
 
-impl Plan {
-    pub(super) fn new(request: &Request) -> Result<Self, Failure> {
+impl ImportPlan {
+    pub(super) fn new(request: &ImportRequest) -> Result<Self, Failure> {
         let nodes = &request.nodes;
         let replicas = (!nodes.is_empty()).then(|| prepare::check_hosts(nodes, None)).transpose()?;
-        let locator = Locator::new(&request.conf, request.maps.clone());
-        let conf = Conf::read(&request.conf, &locator, request.version, request.accepts_wider_access)?;
-        let (mut options, mut files) = (Table::new(), Files::default());
+        let locator = FileLocator::new(&request.conf, request.maps.clone());
+        let conf =
+            MosquittoConf::read(&request.conf, &locator, request.version, request.accepts_wider_access)?;
+        let (mut options, mut files) = (Table::new(), OutputFiles::default());
         options["data"] = value("./data");
         if let Some(line) = conf.global.last("sys_interval") {
             options["sys_interval_s"] =
@@ -132,12 +133,12 @@ impl Plan {
                 request.conf.display()
             ));
         }
-        Ok(Plan {
+        Ok(ImportPlan {
             configurations,
             files,
             listeners: listeners.len(),
             keeps_owners,
-            ignores_names: listeners.iter().any(|listener| listener.authentication == Authentication::None),
+            ignores_names: listeners.iter().any(|listener| listener.authentication == UserNameSource::None),
             access,
             bridges: bridges.sessions,
             is_database_missing: database.is_none() && persistence::is_expected(&conf, &request.database)?,
@@ -177,7 +178,7 @@ fn render(imported: &DocumentMut, own: &DocumentMut, rules: &[AclRule]) -> Strin
 }
 
 fn validate(text: &str, conf: &Path) -> Result<(), Failure> {
-    Source::from_text(Path::new("quorate.toml"), text.to_owned()).checked().map(drop).map_err(|error| {
+    ConfigSource::from_text(Path::new("quorate.toml"), text.to_owned()).checked().map(drop).map_err(|error| {
         Failure::run(plain(&format!(
             "{}: a node would refuse the converted configuration: {error}",
             conf.display()

@@ -1,15 +1,15 @@
 //! Recognizes the plugins that come with mosquitto, and reduces them to the files that they read.
 
-use super::directive::{Directive, Section};
+use super::directive::{ConfSection, Directive};
 use quorate_common::error::Failure;
 use std::rc::Rc;
 
-/// The keys under which a [`Section`] stores the dynamic security plugin's file, and the SQLite plugin.
+/// The keys under which a [`ConfSection`] stores the dynamic security plugin's file, and the SQLite plugin.
 pub(super) const DYNAMIC_SECURITY: &str = "dynamic security";
 pub(super) const SQLITE: &str = "SQLite persistence";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum PluginKind {
     PasswordFile,
     AclFile,
     DynamicSecurity,
@@ -19,28 +19,28 @@ enum Kind {
 }
 
 /// A `plugin`, `global_plugin` or `plugin_load` line, with its options.
-pub(super) struct Plugin {
+pub(super) struct MosquittoPlugin {
     origin: Rc<Directive>,
-    kind: Kind,
+    kind: PluginKind,
     pub(super) options: Vec<Rc<Directive>>,
 }
 
-impl Plugin {
+impl MosquittoPlugin {
     pub(super) fn new(origin: Rc<Directive>) -> Self {
         let file = origin.value.rsplit(['/', '\\', ' ']).next().unwrap_or_default();
         let kind = match file.split('.').next().unwrap_or_default() {
-            "mosquitto_password_file" => Kind::PasswordFile,
-            "mosquitto_acl_file" => Kind::AclFile,
-            "mosquitto_dynamic_security" => Kind::DynamicSecurity,
-            "mosquitto_persist_sqlite" => Kind::Sqlite,
-            "mosquitto_sparkplug_aware" => Kind::Sparkplug,
-            _ => Kind::Other,
+            "mosquitto_password_file" => PluginKind::PasswordFile,
+            "mosquitto_acl_file" => PluginKind::AclFile,
+            "mosquitto_dynamic_security" => PluginKind::DynamicSecurity,
+            "mosquitto_persist_sqlite" => PluginKind::Sqlite,
+            "mosquitto_sparkplug_aware" => PluginKind::Sparkplug,
+            _ => PluginKind::Other,
         };
-        Plugin { origin, kind, options: Vec::new() }
+        MosquittoPlugin { origin, kind, options: Vec::new() }
     }
 
     pub(super) fn needs_2_1(&self) -> bool {
-        !matches!(self.kind, Kind::DynamicSecurity | Kind::Other)
+        !matches!(self.kind, PluginKind::DynamicSecurity | PluginKind::Other)
     }
 
     /// Whether `plugin_load` has given the plugin this name.
@@ -49,28 +49,28 @@ impl Plugin {
     }
 
     /// Adds the plugin's file to `section`, as the option with the same effect.
-    pub(super) fn apply(&self, section: &mut Section) -> Result<(), Failure> {
+    pub(super) fn apply(&self, section: &mut ConfSection) -> Result<(), Failure> {
         let is_first_use = !self.origin.is_used();
         self.origin.mark_used();
         let (key, option) = match self.kind {
-            Kind::PasswordFile => ("password_file", "password_file"),
-            Kind::AclFile => ("acl_file", "acl_file"),
-            Kind::DynamicSecurity => ("config_file", DYNAMIC_SECURITY),
-            Kind::Sqlite => {
+            PluginKind::PasswordFile => ("password_file", "password_file"),
+            PluginKind::AclFile => ("acl_file", "acl_file"),
+            PluginKind::DynamicSecurity => ("config_file", DYNAMIC_SECURITY),
+            PluginKind::Sqlite => {
                 section.push_as(SQLITE, self.origin.clone());
                 return Ok(());
             }
-            Kind::Sparkplug => {
+            PluginKind::Sparkplug => {
                 self.origin.note("Quorate does not republish birth messages under `$sparkplug/certificates`");
                 return Ok(());
             }
-            Kind::Other if is_first_use => {
+            PluginKind::Other if is_first_use => {
                 return self.origin.widens_access(
                     "Quorate cannot run plugins, and this one may restrict access; move its users and rules \
                      to a `password_file` and an `acl_file`, and remove the plugin's lines",
                 );
             }
-            Kind::Other => return Ok(()),
+            PluginKind::Other => return Ok(()),
         };
         let has_key = |line: &&Rc<Directive>| {
             line.spelling.split_once("_opt_").is_some_and(|(_, own)| own.eq_ignore_ascii_case(key))

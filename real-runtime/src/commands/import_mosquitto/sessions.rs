@@ -1,8 +1,8 @@
 //! Checks that the client of each saved session can resume it under the converted users and rules.
 
-use super::access::Access;
-use super::listeners::{Authentication, Listener};
-use broker_core::internal::backup::mosquitto::{BridgeSession, Database, SessionVerdict};
+use super::access::AccessConfig;
+use super::listeners::{ImportedListener, UserNameSource};
+use broker_core::internal::backup::mosquitto::{BridgeSession, Database, SessionImport};
 use quorate_common::config::explain_names;
 use std::collections::BTreeMap;
 
@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 /// resume the session.
 pub(super) fn review(
     database: &mut Database,
-    access: &Access,
-    listeners: &[Listener<'_>],
+    access: &AccessConfig,
+    listeners: &[ImportedListener<'_>],
     bridges: &BTreeMap<String, BridgeSession>,
     keeps_owners: bool,
 ) {
     let has_certificate_users =
-        listeners.iter().any(|listener| listener.authentication == Authentication::Certificate);
+        listeners.iter().any(|listener| listener.authentication == UserNameSource::Certificate);
     let can_log_in = |client_id: &str, user: &str| {
         (has_certificate_users || access.users.contains_key(user))
             && (!access.uses_name_as_client_id || user == client_id)
@@ -29,24 +29,24 @@ pub(super) fn review(
             && (keeps_owners
                 || explain_names(&access.rules, client_id, None).is_some_and(|other| other.refuses_client));
         if bridges.contains_key(client_id) {
-            SessionVerdict::Keep
+            SessionImport::Keep
         } else if !client_id.starts_with(&access.client_id_prefix) {
-            SessionVerdict::Skip("Sessions left out because their identifier lacks the `clientid_prefixes`")
+            SessionImport::Skip("Sessions left out because their identifier lacks the `clientid_prefixes`")
         } else if is_refused {
-            SessionVerdict::Skip(
+            SessionImport::Skip(
                 "Sessions left out because Quorate refuses their client, whose name would put `+`, `#`, \
                  `$share` or `$SYS` into a pattern",
             )
         } else if keeps_owners && user.is_some_and(|user| !can_log_in(client_id, user)) {
-            SessionVerdict::Disown("Sessions that any user can resume, because their own user cannot log in")
+            SessionImport::Disown("Sessions that any user can resume, because their own user cannot log in")
         } else if problem.is_some() {
-            SessionVerdict::Warn("Sessions that patterns do not apply to, because of their client's name")
+            SessionImport::Warn("Sessions that patterns do not apply to, because of their client's name")
         } else if client_id.starts_with("local.") {
-            SessionVerdict::Warn(
+            SessionImport::Warn(
                 "Sessions that may be left from a removed bridge, and whose queues keep growing",
             )
         } else {
-            SessionVerdict::Keep
+            SessionImport::Keep
         }
     });
 }

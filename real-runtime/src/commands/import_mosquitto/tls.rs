@@ -1,7 +1,7 @@
 //! Reads the certificates, keys and CRLs of a listener or bridge, and prepares their copies.
 
-use super::directive::{Directive, Section};
-use super::locator::{self, Locator};
+use super::directive::{ConfSection, Directive};
+use super::locator::{self, FileLocator};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quorate_common::error::Failure;
@@ -33,15 +33,19 @@ impl Certificate {
 
 /// The trusted certificate authorities (CAs).
 #[derive(Default)]
-pub(super) struct Authorities {
+pub(super) struct TrustedCas {
     certificates: Vec<Certificate>,
     /// The contents of the files from which OpenSSL reads CRLs along with the CAs.
     crl_texts: String,
 }
 
-impl Authorities {
+impl TrustedCas {
     /// Reads the CA file and the CA directory that the two options name.
-    pub(super) fn read(section: &Section, options: [&str; 2], locator: &Locator) -> Result<Self, Failure> {
+    pub(super) fn read(
+        section: &ConfSection,
+        options: [&str; 2],
+        locator: &FileLocator,
+    ) -> Result<Self, Failure> {
         let (mut all, mut crl_texts) = (Vec::new(), String::new());
         if let Some(file) = section.single(options[0])? {
             crl_texts = locator.read(file)?.1;
@@ -61,7 +65,7 @@ impl Authorities {
             let cas: Vec<_> = all.iter().map(|ca| CertificateDer::from(&ca.der[..])).collect();
             unsupported::describe_cas(&cas).iter().for_each(|sentence| directive.note(sentence));
         }
-        Ok(Authorities { certificates: all, crl_texts })
+        Ok(TrustedCas { certificates: all, crl_texts })
     }
 
     /// The CAs in PEM format. Fails at the line `needed_by` if there are none.
@@ -80,7 +84,7 @@ impl Authorities {
     }
 
     /// The CRLs of `crlfile` and those among the CAs, in PEM format.
-    pub(super) fn crls(&self, crlfile: &Directive, locator: &Locator) -> Result<String, Failure> {
+    pub(super) fn crls(&self, crlfile: &Directive, locator: &FileLocator) -> Result<String, Failure> {
         let mut lists: Vec<CertificateRevocationListDer> =
             objects(crlfile, &locator.read(crlfile)?.1, "CRL")?;
         for list in CertificateRevocationListDer::pem_slice_iter(self.crl_texts.as_bytes()) {
@@ -109,17 +113,17 @@ impl Authorities {
 }
 
 /// A certificate chain and its private key.
-pub(super) struct Identity {
+pub(super) struct TlsIdentity {
     chain: Vec<Certificate>,
     pub(super) key: String,
 }
 
-impl Identity {
+impl TlsIdentity {
     /// Reads the certificate and the key that the two options name, if they are set.
     pub(super) fn read(
-        section: &Section,
+        section: &ConfSection,
         options: [&str; 2],
-        locator: &Locator,
+        locator: &FileLocator,
     ) -> Result<Option<Self>, Failure> {
         let (certfile, keyfile) = match (section.single(options[0])?, section.single(options[1])?) {
             (Some(certfile), Some(keyfile)) => (certfile, keyfile),
@@ -147,12 +151,12 @@ impl Identity {
             "the certificate and key are copied, so renewals, such as those of Let's Encrypt, do not reach \
              them; point `certificate` and `key` in quorate.toml at the renewed files",
         );
-        Ok(Some(Identity { chain, key }))
+        Ok(Some(TlsIdentity { chain, key }))
     }
 
     /// The chain in PEM format. Like OpenSSL, this completes a lone certificate with the intermediate
     /// CAs among `authorities`, which peers need to verify it.
-    pub(super) fn chain_to_pem(&self, authorities: &Authorities) -> String {
+    pub(super) fn chain_to_pem(&self, authorities: &TrustedCas) -> String {
         let [leaf] = &self.chain[..] else { return certificates_to_pem(&self.chain) };
         let issuer = |last: &&Certificate| {
             authorities.certificates.iter().find(|ca| ca.has_issued(last) && !ca.is_root())

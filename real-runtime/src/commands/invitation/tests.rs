@@ -1,10 +1,10 @@
 //! Applies inherited settings to the configuration that `quorate join` writes.
 
 use crate::commands::prepare::{DEFAULT_PORTS, node_config_text};
-use quorate_common::config::{Config, Source};
+use quorate_common::config::{Config, ConfigSource};
 use quorate_common::error::Failure;
 use quorate_common::version::OUTDATED_CLUSTER;
-use quorate_server::inheritance::settings::Settings;
+use quorate_server::inheritance::settings::InheritedSettings;
 use std::path::Path;
 use toml::Table;
 
@@ -22,16 +22,16 @@ fn text(options: &str) -> String {
 }
 
 fn parse(text: &str) -> Result<Config, Failure> {
-    Source::from_text(Path::new("q.toml"), text.to_owned()).checked()
+    ConfigSource::from_text(Path::new("q.toml"), text.to_owned()).checked()
 }
 
 fn encode(config: &Config) -> String {
-    Settings::encode(config, None, |path| Ok(format!("content of {}", path.display())))
+    InheritedSettings::encode(config, None, |path| Ok(format!("content of {}", path.display())))
         .expect("all files are readable")
 }
 
 fn inherit(sent: &str) -> (Config, Vec<(String, String)>) {
-    let settings = Settings::decode(sent).expect("valid settings");
+    let settings = InheritedSettings::decode(sent).expect("valid settings");
     let mut table: Table = text("").parse().expect("TOML");
     let files = settings
         .apply(&mut table)
@@ -46,9 +46,9 @@ fn message_options_are_inherited() {
     let mut config = parse(&text("")).expect("a configuration");
     config.messages.arrival_property = true;
     config.validation.refuse_control_characters = true;
-    let sent = Settings::encode(&config, None, |_| Ok(CA_PEM.to_owned())).expect("encoded");
+    let sent = InheritedSettings::encode(&config, None, |_| Ok(CA_PEM.to_owned())).expect("encoded");
     let mut table: Table = text("").parse().expect("TOML");
-    Settings::decode(&sent).expect("valid settings").apply(&mut table);
+    InheritedSettings::decode(&sent).expect("valid settings").apply(&mut table);
     assert_eq!(table["messages"]["arrival_property"].as_bool(), Some(true));
     assert_eq!(table["validation"]["refuse_control_characters"].as_bool(), Some(true));
 }
@@ -85,14 +85,15 @@ fn client_ca_is_inherited() {
 fn crls_are_inherited() {
     let ca_pem = format!("{CA_PEM}\n-----BEGIN X509 CRL-----");
     let inviter = parse(&text("")).expect("a configuration");
-    let sent = Settings::encode(&inviter, None, |_| Ok(ca_pem.clone())).expect("all files are readable");
-    let settings = Settings::decode(&sent).expect("valid settings");
+    let sent =
+        InheritedSettings::encode(&inviter, None, |_| Ok(ca_pem.clone())).expect("all files are readable");
+    let settings = InheritedSettings::decode(&sent).expect("valid settings");
     assert_eq!(Vec::from_iter(settings.apply(&mut Table::new())), [("ca.crt".to_owned(), &*ca_pem)]);
 }
 
 #[test]
 fn an_inviter_that_sends_only_rules_is_outdated() {
     for sent in ["", RULES] {
-        assert_eq!(Settings::decode(sent).expect_err("no settings").to_string(), OUTDATED_CLUSTER);
+        assert_eq!(InheritedSettings::decode(sent).expect_err("no settings").to_string(), OUTDATED_CLUSTER);
     }
 }

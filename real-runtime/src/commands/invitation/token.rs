@@ -12,7 +12,7 @@ const PREFIX: &str = "quorate1-";
 
 /// The contents of an invitation token.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Token {
+pub(crate) struct InvitationToken {
     /// Expiry time, in seconds since the Unix epoch.
     pub(crate) expires_at_s: u64,
     /// The key with which the joining node authenticates to the members. It is derived from the
@@ -34,7 +34,7 @@ pub(crate) struct Token {
     pub(crate) certificate_key: String,
 }
 
-impl Token {
+impl InvitationToken {
     pub(crate) fn encode(&self) -> String {
         let bytes = postcard::to_allocvec(self).expect("serializing to a Vec cannot fail");
         format!("{PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(bytes))
@@ -57,11 +57,11 @@ pub(crate) fn now_s() -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Ports, Token};
+    use super::{InvitationToken, Ports};
 
     #[test]
     fn token_round_trips_and_damaged_tokens_are_rejected() {
-        let token = Token {
+        let token = InvitationToken {
             expires_at_s: 7,
             key: vec![1; 32],
             cluster: "lab".to_owned(),
@@ -76,9 +76,9 @@ mod tests {
         };
         let text = token.encode();
         assert!(text.len() < 4_000, "the token must fit in one line of terminal input");
-        assert!(Token::decode(&format!(" {text}\n")).is_some_and(|decoded| decoded == token));
+        assert!(InvitationToken::decode(&format!(" {text}\n")).is_some_and(|decoded| decoded == token));
         for damaged in ["", "quorate1-", &text[1..], &text[..text.len() - 4], &format!("{text}AAAA")] {
-            assert!(Token::decode(damaged).is_none(), "{damaged}");
+            assert!(InvitationToken::decode(damaged).is_none(), "{damaged}");
         }
     }
 }

@@ -14,9 +14,9 @@ use crate::commands::output::print_line;
 use crate::commands::runtime;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
-use broker_core::membership::{Change, Directory, MemberState};
+use broker_core::membership::{ClusterMetadata, MemberChange, MemberState};
 use quorate_common::address::Address;
-use quorate_common::config::{Config, Source};
+use quorate_common::config::{Config, ConfigSource};
 use quorate_common::error::Failure;
 use quorate_common::text_file;
 use quorate_node::storage::dir_lock::{self, DirLock};
@@ -47,7 +47,7 @@ pub(super) fn replace(old: NodeId, path: &Path) -> Result<(), Failure> {
 }
 
 fn replace_on(runtime: &Runtime, old: NodeId, path: &Path) -> Result<(), Failure> {
-    let config = Source::read(path)?.checked()?;
+    let config = ConfigSource::read(path)?.checked()?;
     let mut client = client_from_config(&config, path)?;
     let shown = path.display();
     if config.recovery.rejoin {
@@ -69,9 +69,9 @@ fn replace_on(runtime: &Runtime, old: NodeId, path: &Path) -> Result<(), Failure
     // The other members in the file may all have been replaced on their hosts.
     client.accept_successors();
     let tasks = LocalSet::new();
-    let directory = tasks.block_on(runtime, client.directory())?;
+    let metadata = tasks.block_on(runtime, client.metadata())?;
     tasks.block_on(runtime, client.check_joinable())?;
-    let mut addresses = member_addresses(&directory, &client.configured(&directory));
+    let mut addresses = member_addresses(&metadata, &client.configured(&metadata));
     let pending = path.with_added_extension("asked");
     let pending_id = pending_node_id(&pending);
     // After an interrupted attempt, the new node ID may already have the address, and `old` may be gone.
@@ -81,8 +81,8 @@ fn replace_on(runtime: &Runtime, old: NodeId, path: &Path) -> Result<(), Failure
             "node {old} is not a member of the cluster, or is already leaving; `quorate members` lists the members"
         )));
     };
-    check_quorum_remains(old, &directory)?;
-    let new = choose_node_id(&address, pending_id, &directory);
+    check_quorum_remains(old, &metadata)?;
+    let new = choose_node_id(&address, pending_id, &metadata);
     let cannot = |action: &str, file: &Path, error: io::Error| {
         Failure::run(format!(
             "cannot {action} {}: {error}; fix the cause, and repeat this command",
@@ -91,10 +91,10 @@ fn replace_on(runtime: &Runtime, old: NodeId, path: &Path) -> Result<(), Failure
     };
     let text = text_file::read(path, FILE_BYTES_MAX).map_err(|error| cannot("read", path, error))?;
     let text = successor_config(&text, new, &addresses)?;
-    Source::from_text(path, text.clone()).checked()?;
+    ConfigSource::from_text(path, text.clone()).checked()?;
 
     text_file::replace(&pending, &text, 0o600).map_err(|error| cannot("write", &pending, error))?;
-    tasks.block_on(runtime, client.decide(&Change::Replace { old, new, address }, print_line))?;
+    tasks.block_on(runtime, client.decide(&MemberChange::Replace { old, new, address }, print_line))?;
     let kept =
         set_aside(&config.data, old).map_err(|error| cannot("move the files in", &config.data, error))?;
     text_file::replace(path, &text, 0o600).map_err(|error| cannot("write", path, error))?;
@@ -121,8 +121,8 @@ fn check_startup(config: &Config) -> Result<(), Failure> {
     }
 }
 
-fn check_quorum_remains(old: NodeId, directory: &Directory) -> Result<(), Failure> {
-    let mut groups = directory.assignments().values().map(|assignment| &assignment.replicas);
+fn check_quorum_remains(old: NodeId, metadata: &ClusterMetadata) -> Result<(), Failure> {
+    let mut groups = metadata.assignments().values().map(|assignment| &assignment.replicas);
     match groups.any(|replicas| replicas.len() < REPLICAS_MIN && replicas.contains(&old)) {
         false => Ok(()),
         true => Err(Failure::run(format!(
@@ -134,10 +134,10 @@ fn check_quorum_remains(old: NodeId, directory: &Directory) -> Result<(), Failur
 
 /// The addresses of the members that are not leaving.
 fn member_addresses(
-    directory: &Directory,
+    metadata: &ClusterMetadata,
     overrides: &BTreeMap<NodeId, Address>,
 ) -> BTreeMap<NodeId, Address> {
-    let staying = directory.members().iter().filter(|(_, member)| member.standing != MemberState::Leaving);
+    let staying = metadata.members().iter().filter(|(_, member)| member.standing != MemberState::Leaving);
     staying
         .filter_map(|(node, member)| {
             Some((*node, overrides.get(node).cloned().or_else(|| member.address.parse().ok())?))
@@ -193,7 +193,7 @@ fn set_aside(data: &Path, old: NodeId) -> io::Result<Option<PathBuf>> {
 
 #[cfg(test)]
 mod tests {
-    use super::{NodeId, Path, Source, successor_config};
+    use super::{ConfigSource, NodeId, Path, successor_config};
 
     #[test]
     fn successor_keeps_comments_and_other_options() {
@@ -206,7 +206,7 @@ mod tests {
             let text = format!("{head}{members}[limits]\nreceive_max = 7\n");
             let text = successor_config(&text, NodeId(4), &others).expect("editable");
             assert!(text.contains("# Rack 2") && text.contains("# The ID"), "{text}");
-            let config = Source::from_text(Path::new("q.toml"), text).checked().expect("valid");
+            let config = ConfigSource::from_text(Path::new("q.toml"), text).checked().expect("valid");
             let cluster = config.cluster.expect("a member");
             assert_eq!((cluster.node, cluster.joins, config.limits.receive_max), (4, true, 7));
             assert_eq!(cluster.member_addresses(), others);

@@ -1,18 +1,18 @@
 //! The command line of `quorate members`.
 
-use super::last_copy::LastCopy;
+use super::last_copy::LoseArchiveFlag;
 use super::safe_to_stop;
 use crate::commands::admin::api::AdminOptions;
-use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::confirm::ConfirmFlag;
 use broker_core::ids::NodeId;
-use broker_core::membership::{Change, Member, Weight};
+use broker_core::membership::{Member, MemberChange, NodeWeight};
 use clap::builder::TypedValueParser;
 use clap::{Args, Subcommand, value_parser};
 use quorate_common::address::Address;
 
 /// List the members; admit, drain, move, remove or replace one
 #[derive(Args)]
-pub(crate) struct Options {
+pub(crate) struct MembersOptions {
     #[command(flatten)]
     pub(crate) admin: AdminOptions,
     /// Wait until rebalancing has finished, or until the node is safe to stop
@@ -22,35 +22,37 @@ pub(crate) struct Options {
     #[arg(long)]
     pub(super) wide: bool,
     #[command(subcommand)]
-    pub(super) action: Option<Action>,
+    pub(super) action: Option<MembersCommand>,
 }
 
-impl Options {
+impl MembersOptions {
     /// The membership change to make. `None` lists the members.
-    pub(crate) fn change(&self) -> Option<Change> {
+    pub(crate) fn change(&self) -> Option<MemberChange> {
         self.action.as_ref()?.change()
     }
 
-    pub(super) fn last_copy(&self) -> LastCopy {
+    pub(super) fn last_copy(&self) -> LoseArchiveFlag {
         match self.action {
-            Some(Action::Leave { last_copy, .. } | Action::Replace { last_copy, .. }) => last_copy,
-            _ => LastCopy::default(),
+            Some(MembersCommand::Leave { last_copy, .. } | MembersCommand::Replace { last_copy, .. }) => {
+                last_copy
+            }
+            _ => LoseArchiveFlag::default(),
         }
     }
 
     /// The `--yes` switch, if the change can destroy data.
-    pub(super) fn confirmation(&self) -> Option<Confirmation> {
+    pub(super) fn confirmation(&self) -> Option<ConfirmFlag> {
         match self.action {
-            Some(Action::Leave { confirmation, .. } | Action::Replicas { confirmation, .. }) => {
-                Some(confirmation)
-            }
+            Some(
+                MembersCommand::Leave { confirmation, .. } | MembersCommand::Replicas { confirmation, .. },
+            ) => Some(confirmation),
             _ => None,
         }
     }
 }
 
 #[derive(Subcommand)]
-pub(super) enum Action {
+pub(super) enum MembersCommand {
     /// Admit a node with `cluster.joins = true`; `quorate join` does this by itself
     Join {
         /// The node's ID, never used by any member before
@@ -72,7 +74,7 @@ pub(super) enum Action {
         #[arg(id = "NODE", value_parser = node_id())]
         node: NodeId,
     },
-    SafeToStop(safe_to_stop::Options),
+    SafeToStop(safe_to_stop::SafeToStopOptions),
     /// Return a drained member to service
     Serve {
         /// The member
@@ -85,9 +87,9 @@ pub(super) enum Action {
         #[arg(id = "NODE", value_parser = node_id())]
         node: NodeId,
         #[command(flatten)]
-        confirmation: Confirmation,
+        confirmation: ConfirmFlag,
         #[command(flatten)]
-        last_copy: LastCopy,
+        last_copy: LoseArchiveFlag,
     },
     /// Replace a member with a new node, for example after a disk failure
     Replace {
@@ -101,7 +103,7 @@ pub(super) enum Action {
         #[arg(id = "ADDR")]
         address: Address,
         #[command(flatten)]
-        last_copy: LastCopy,
+        last_copy: LoseArchiveFlag,
     },
     /// Change a member's address; the member keeps its ID and data
     Address {
@@ -118,31 +120,31 @@ pub(super) enum Action {
         #[arg(value_name = "N", allow_negative_numbers = true, value_parser = value_parser!(u8).range(1..))]
         replicas: u8,
         #[command(flatten)]
-        confirmation: Confirmation,
+        confirmation: ConfirmFlag,
     },
 }
 
-impl Action {
+impl MembersCommand {
     /// The membership change that this subcommand requests, if any.
-    fn change(&self) -> Option<Change> {
+    fn change(&self) -> Option<MemberChange> {
         Some(match self {
-            Action::Join { node, address, weight, domain } => {
+            MembersCommand::Join { node, address, weight, domain } => {
                 let (weight, domain) =
-                    (weight.map(Weight).unwrap_or_default(), domain.clone().unwrap_or_default());
+                    (weight.map(NodeWeight).unwrap_or_default(), domain.clone().unwrap_or_default());
                 let member = Member { weight, domain, ..Member::plain(*node, address.to_string()) };
-                Change::Join { node: *node, member }
+                MemberChange::Join { node: *node, member }
             }
-            Action::Drain { node } => Change::Drain(*node),
-            Action::SafeToStop(_) => return None,
-            Action::Serve { node } => Change::Serve(*node),
-            Action::Leave { node, .. } => Change::Leave(*node),
-            Action::Replace { old, new, address, .. } => {
-                Change::Replace { old: *old, new: *new, address: address.to_string() }
+            MembersCommand::Drain { node } => MemberChange::Drain(*node),
+            MembersCommand::SafeToStop(_) => return None,
+            MembersCommand::Serve { node } => MemberChange::Serve(*node),
+            MembersCommand::Leave { node, .. } => MemberChange::Leave(*node),
+            MembersCommand::Replace { old, new, address, .. } => {
+                MemberChange::Replace { old: *old, new: *new, address: address.to_string() }
             }
-            Action::Address { node, address } => {
-                Change::Address { node: *node, address: address.to_string() }
+            MembersCommand::Address { node, address } => {
+                MemberChange::Address { node: *node, address: address.to_string() }
             }
-            Action::Replicas { replicas, .. } => Change::Replicas(*replicas),
+            MembersCommand::Replicas { replicas, .. } => MemberChange::Replicas(*replicas),
         })
     }
 }

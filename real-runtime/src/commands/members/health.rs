@@ -2,11 +2,11 @@
 
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
-use broker_core::membership::{Directory, Member, MemberState};
+use broker_core::membership::{ClusterMetadata, Member, MemberState};
 use broker_core::view::health::{GroupHealth, GroupState, Health};
-use quorate_admin::admin_client::{Lost, OperatorClient};
+use quorate_admin::admin_client::{LostPeers, OperatorClient};
 use quorate_common::address::Address;
-use quorate_common::admin_types::node::{Alert, NodeStatus, Report};
+use quorate_common::admin_types::node::{Alert, NodeReport, NodeStatus};
 use quorate_common::escape::plain;
 use quorate_node::transport::Net;
 use std::collections::BTreeMap;
@@ -35,45 +35,45 @@ pub(super) struct HealthReport {
     /// has recorded.
     configured: BTreeMap<NodeId, Address>,
     /// The statistics of the responding members.
-    pub(super) reports: BTreeMap<NodeId, Report>,
+    pub(super) reports: BTreeMap<NodeId, NodeReport>,
 }
 
 /// One member's response to a health query: the peers to which it has no connection (`lost`), and
 /// its view of the cluster's health. Without that view, the health is derived from `lost`.
 #[derive(Clone, Debug, Default)]
-struct Response {
-    lost: Lost,
+struct HealthResponse {
+    lost: LostPeers,
     health: Option<Health>,
     alerts: Vec<Alert>,
-    report: Option<Report>,
+    report: Option<NodeReport>,
 }
 
 impl HealthReport {
     /// Queries all members, and queries them again if the cluster may be in a brief transition.
     pub(super) async fn collect<N: Net + Clone + 'static>(
         client: &OperatorClient<N>,
-        directory: &Directory,
+        metadata: &ClusterMetadata,
     ) -> Self {
-        let mut report = HealthReport::merge(directory, &query_all(client, directory).await);
+        let mut report = HealthReport::merge(metadata, &query_all(client, metadata).await);
         let is_electing = report.health.groups.iter().any(|group| group.state == GroupState::NoLeader);
         if is_electing || !report.health.missing_links.is_empty() {
             sleep(TRANSITION_GRACE).await;
-            report = HealthReport::merge(directory, &query_all(client, directory).await);
+            report = HealthReport::merge(metadata, &query_all(client, metadata).await);
         }
-        HealthReport { configured: client.configured(directory), ..report }
+        HealthReport { configured: client.configured(metadata), ..report }
     }
 
-    fn merge(directory: &Directory, responses: &BTreeMap<NodeId, Response>) -> Self {
-        let observe = |(node, response): (&NodeId, &Response)| {
+    fn merge(metadata: &ClusterMetadata, responses: &BTreeMap<NodeId, HealthResponse>) -> Self {
+        let observe = |(node, response): (&NodeId, &HealthResponse)| {
             let is_linked = |peer| !response.lost.contains_key(&peer);
-            response.health.clone().unwrap_or_else(|| Health::from_links(*node, directory, is_linked))
+            response.health.clone().unwrap_or_else(|| Health::from_links(*node, metadata, is_linked))
         };
         let mut observations: Vec<Health> = responses.iter().map(observe).collect();
         // The merged report takes its member list from the first observation, so put first the
-        // observations whose member list equals the one in `directory`.
-        observations.sort_by_key(|one| !one.members.iter().eq(directory.members().keys()));
+        // observations whose member list equals the one in `metadata`.
+        observations.sort_by_key(|one| !one.members.iter().eq(metadata.members().keys()));
         if observations.is_empty() {
-            observations.push(Health::from_links(NodeId::default(), directory, |_| false));
+            observations.push(Health::from_links(NodeId::default(), metadata, |_| false));
         }
         let mut unreachable_s: BTreeMap<NodeId, u64> = BTreeMap::new();
         for (node, seconds) in responses.values().flat_map(|response| &response.lost) {
@@ -181,11 +181,11 @@ impl HealthReport {
 /// Queries all members concurrently, at the addresses that they use for each other.
 async fn query_all<N: Net + Clone + 'static>(
     client: &OperatorClient<N>,
-    directory: &Directory,
-) -> BTreeMap<NodeId, Response> {
+    metadata: &ClusterMetadata,
+) -> BTreeMap<NodeId, HealthResponse> {
     let mut queries = JoinSet::new();
-    for (&node, member) in directory.members() {
-        let configured = client.configured(directory).remove(&node);
+    for (&node, member) in metadata.members() {
+        let configured = client.configured(metadata).remove(&node);
         let Some(address) = configured.or_else(|| member.address.parse().ok()) else { continue };
         let mut one = client.for_one(node, address);
         queries.spawn_local(async move { Some((node, query(&mut one).await?)) });
@@ -194,37 +194,37 @@ async fn query_all<N: Net + Clone + 'static>(
 }
 
 /// Queries one member.
-async fn query<N: Net + Clone + 'static>(member: &mut OperatorClient<N>) -> Option<Response> {
+async fn query<N: Net + Clone + 'static>(member: &mut OperatorClient<N>) -> Option<HealthResponse> {
     let ask = async { Some((member.links().await.ok()?, member.inspect("/health").await.ok())) };
     let (lost, health) = timeout(RESPONSE_TIMEOUT, ask).await.ok()??;
     // The status takes longer to collect, and its delay must not make the member look unreachable.
     let status = timeout(RESPONSE_TIMEOUT, member.inspect("/node")).await.ok().and_then(Result::ok);
     let status: Option<NodeStatus> = status.and_then(|json| serde_json::from_slice(json.as_bytes()).ok());
-    Some(Response {
+    Some(HealthResponse {
         lost,
         health: health.and_then(|json| serde_json::from_slice(json.as_bytes()).ok()),
         alerts: status.iter().flat_map(|status| &status.alerts).map(|alert| Alert::clone(alert)).collect(),
-        report: status.and_then(|status| status.report).map(|report| Report::clone(&report)),
+        report: status.and_then(|status| status.report).map(|report| NodeReport::clone(&report)),
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Directory, HealthReport, Member, MemberState, NodeId, Response};
+    use super::{ClusterMetadata, HealthReport, HealthResponse, Member, MemberState, NodeId};
     use serde_json::json;
 
-    fn report(responses: [Option<Response>; 3]) -> HealthReport {
+    fn report(responses: [Option<HealthResponse>; 3]) -> HealthReport {
         let members = (1..=3).map(NodeId).map(|node| (node, Member::plain(node, "127.0.0.1:1"))).collect();
         let responses =
             (1..).map(NodeId).zip(responses).filter_map(|(node, response)| Some((node, response?)));
-        HealthReport::merge(&Directory::bootstrap(16, 3, members), &responses.collect())
+        HealthReport::merge(&ClusterMetadata::bootstrap(16, 3, members), &responses.collect())
     }
 
     /// The response of a member that has no connection to `nodes`.
-    fn lost(nodes: &[u32]) -> Option<Response> {
-        Some(Response {
+    fn lost(nodes: &[u32]) -> Option<HealthResponse> {
+        Some(HealthResponse {
             lost: nodes.iter().map(|node| (NodeId(*node), Some(8))).collect(),
-            ..Response::default()
+            ..HealthResponse::default()
         })
     }
 
@@ -260,7 +260,8 @@ mod tests {
     fn a_problem_is_shown_as_plain_text() {
         let problem = json!({ "node": 3, "kind": "of_a_later_version", "text": "\u{1b}[2J" });
         let health = json!({ "node": 3, "members": [1, 2, 3], "problems": [problem] });
-        let broken = Response { health: serde_json::from_value(health).ok(), ..Response::default() };
+        let broken =
+            HealthResponse { health: serde_json::from_value(health).ok(), ..HealthResponse::default() };
         let report = report([lost(&[]), lost(&[]), Some(broken)]);
         assert_eq!(report.status(NodeId(3), MemberState::Serving), "broken");
         assert_eq!(report.faults()[0], "node 3 cannot serve: \\u{1b}[2J");

@@ -1,7 +1,7 @@
 //! Protects the last complete copy of the archive from the removal of its member.
 
 use broker_core::ids::NodeId;
-use broker_core::membership::{Change, Directory, MemberState};
+use broker_core::membership::{ClusterMetadata, MemberChange, MemberState};
 use clap::Args;
 use futures_util::future::join_all;
 use quorate_admin::admin_client::OperatorClient;
@@ -21,31 +21,33 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The `--lose-archive` switch.
 #[derive(Args, Clone, Copy, Default)]
-pub(in crate::commands) struct LastCopy {
+pub(in crate::commands) struct LoseArchiveFlag {
     /// Proceed even if no other member has a complete copy of the archive
     #[arg(long)]
     lose_archive: bool,
 }
 
 /// The copy of each member that responds. `None` if the member has no copy.
-type Copies = BTreeMap<NodeId, Option<CopyStatus>>;
+type ArchiveCopies = BTreeMap<NodeId, Option<CopyStatus>>;
 
-impl LastCopy {
+impl LoseArchiveFlag {
     /// Refuses a `change` that removes a member whose copy may have readings that all others lack.
     pub(in crate::commands) async fn check<N: Net + Clone + 'static>(
         self,
         client: &OperatorClient<N>,
-        directory: &Directory,
-        change: &Change,
+        metadata: &ClusterMetadata,
+        change: &MemberChange,
     ) -> Result<(), Failure> {
-        let (Change::Leave(node) | Change::Replace { old: node, .. }) = change else { return Ok(()) };
+        let (MemberChange::Leave(node) | MemberChange::Replace { old: node, .. }) = change else {
+            return Ok(());
+        };
         if self.lose_archive
-            || directory.members().get(node).is_none_or(|it| it.standing == MemberState::Leaving)
+            || metadata.members().get(node).is_none_or(|it| it.standing == MemberState::Leaving)
         {
             return Ok(());
         }
         let deadline = Instant::now() + GRACE;
-        while let Some(others) = risk(&query_all(client, directory, *node).await, *node) {
+        while let Some(others) = risk(&query_all(client, metadata, *node).await, *node) {
             if Instant::now() >= deadline {
                 return Err(Failure::run(format!(
                     "node {node} may have the last complete copy of the archive ({}); wait until `quorate archive` \
@@ -62,25 +64,25 @@ impl LastCopy {
 /// Asks the members for their copies.
 async fn query_all<N: Net + Clone + 'static>(
     client: &OperatorClient<N>,
-    directory: &Directory,
+    metadata: &ClusterMetadata,
     removed: NodeId,
-) -> Copies {
+) -> ArchiveCopies {
     let query = async |node: NodeId| {
-        let configured = client.configured(directory).remove(&node);
+        let configured = client.configured(metadata).remove(&node);
         let mut member =
-            client.for_one(node, configured.or_else(|| directory.members()[&node].address.parse().ok())?);
+            client.for_one(node, configured.or_else(|| metadata.members()[&node].address.parse().ok())?);
         let json = timeout(RESPONSE_TIMEOUT, member.inspect("/node")).await.ok()?.ok()?;
         Some((node, serde_json::from_slice::<NodeStatus>(json.as_bytes()).ok()?.report?.archive.clone()))
     };
-    let others = directory
+    let others = metadata
         .members()
         .iter()
         .filter(|(node, it)| **node != removed && it.standing != MemberState::Leaving);
-    let mut copies: Copies =
+    let mut copies: ArchiveCopies =
         join_all(others.map(|(node, _)| query(*node))).await.into_iter().flatten().collect();
     // The removed member is often down, so it is asked only if its answer matters.
     let has_no_archive =
-        copies.values().filter(|copy| copy.is_none()).count() + 1 >= directory.members().len();
+        copies.values().filter(|copy| copy.is_none()).count() + 1 >= metadata.members().len();
     if !has_no_archive && copies.values().flatten().all(|copy| copy.problem.is_some()) {
         copies.extend(query(removed).await);
     }
@@ -88,7 +90,7 @@ async fn query_all<N: Net + Clone + 'static>(
 }
 
 /// The state of the other copies, if removing `node` may lose readings.
-fn risk(copies: &Copies, node: NodeId) -> Option<String> {
+fn risk(copies: &ArchiveCopies, node: NodeId) -> Option<String> {
     let others = Vec::from_iter(
         copies.iter().filter_map(|(id, copy)| Some((id, copy.as_ref().filter(|_| *id != node)?))),
     );

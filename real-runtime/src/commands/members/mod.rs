@@ -8,7 +8,7 @@ pub(super) mod rejoined;
 mod safe_to_stop;
 mod table;
 
-pub(super) use args::Options;
+pub(super) use args::MembersOptions;
 
 use crate::commands::admin::render::print_result;
 use crate::commands::node_selector::{self, ConnectionOptions, check_is_no_connection_file};
@@ -16,9 +16,9 @@ use crate::commands::operator_client::explain_expiry;
 pub(crate) use crate::commands::operator_client::{client_from_config, client_from_file};
 use crate::commands::output::print_line;
 use crate::commands::runtime;
-use args::Action;
+use args::MembersCommand;
 use broker_core::ids::NodeId;
-use broker_core::membership::{Change, Directory, MemberState, Refusal};
+use broker_core::membership::{ClusterMetadata, MemberChange, MemberState, Refusal};
 use health::HealthReport;
 use quorate_admin::admin_api::member_relay::HttpRelay;
 use quorate_admin::admin_client::progress;
@@ -32,12 +32,12 @@ use quorate_node::transport::SecureNet;
 use quorate_node::transport::{Net, TokioNet};
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use table::{Listing, table, wide_table};
+use table::{MemberListing, table, wide_table};
 use tokio::task::LocalSet;
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &Options) -> Result<(), Failure> {
-    if let Some(Action::SafeToStop(check)) = &options.action {
+pub(super) fn execute(options: &MembersOptions) -> Result<(), Failure> {
+    if let Some(MembersCommand::SafeToStop(check)) = &options.action {
         return safe_to_stop::execute(&options.admin, check, options.wait);
     }
     let connection = &options.admin.connection;
@@ -87,10 +87,9 @@ fn no_cluster() -> Failure {
 pub(super) fn current_addresses(connection: &ConnectionOptions) -> Result<Vec<(u32, Address)>, Failure> {
     block_on(async {
         let mut client = connect(connection, false).await?;
-        let directory = client.directory().await?;
-        let mut configured = client.configured(&directory);
-        let staying =
-            directory.members().iter().filter(|(_, member)| member.standing != MemberState::Leaving);
+        let metadata = client.metadata().await?;
+        let mut configured = client.configured(&metadata);
+        let staying = metadata.members().iter().filter(|(_, member)| member.standing != MemberState::Leaving);
         let addresses = staying.filter_map(|(node, member)| {
             Some((node.0, configured.remove(node).or_else(|| member.address.parse().ok())?))
         });
@@ -108,7 +107,7 @@ fn block_on<T>(future: impl Future<Output = Result<T, Failure>>) -> Result<T, Fa
 
 async fn operate<N: Net + Clone + 'static>(
     mut client: OperatorClient<N>,
-    options: &Options,
+    options: &MembersOptions,
 ) -> Result<(), Failure> {
     let change = options.change();
     let is_json = options.admin.format.json;
@@ -116,7 +115,7 @@ async fn operate<N: Net + Clone + 'static>(
     if change.is_some() {
         client.wait_for_restarts();
     }
-    let before = client.directory().await?;
+    let before = client.metadata().await?;
     let mut version = before.version();
     if let Some(change) = &change {
         let change = &rejoined::resolve(change.clone(), &before)?;
@@ -126,7 +125,10 @@ async fn operate<N: Net + Clone + 'static>(
         if let Some((confirmation, action)) = options.confirmation().zip(destruction(change, &before)) {
             confirmation.ask_in_terminal(&action)?;
         }
-        if let Change::Leave(old) | Change::Replace { old, .. } | Change::Address { node: old, .. } = change {
+        if let MemberChange::Leave(old)
+        | MemberChange::Replace { old, .. }
+        | MemberChange::Address { node: old, .. } = change
+        {
             // Send no requests to the affected node, which may be the last to learn of the change.
             client.avoid(*old);
         }
@@ -139,7 +141,7 @@ async fn operate<N: Net + Clone + 'static>(
             false => client.directory_since(version).await?,
         };
         let report = HealthReport::collect(&client, &current).await;
-        return print_result(options.admin.format, &Listing::new(&current, &report), |_| String::new());
+        return print_result(options.admin.format, &MemberListing::new(&current, &report), |_| String::new());
     }
     if options.wait {
         let after = client.settled(version, print_line).await?;
@@ -167,13 +169,13 @@ async fn operate<N: Net + Clone + 'static>(
 }
 
 /// The copies of data that `change` destroys, as a phrase for the confirmation. `None` if it destroys none.
-fn destruction(change: &Change, directory: &Directory) -> Option<String> {
-    let current = directory.assignments().values().map(|assignment| assignment.replicas.len()).max()?;
+fn destruction(change: &MemberChange, metadata: &ClusterMetadata) -> Option<String> {
+    let current = metadata.assignments().values().map(|assignment| assignment.replicas.len()).max()?;
     match change {
-        Change::Leave(node) if directory.members().contains_key(node) => {
+        MemberChange::Leave(node) if metadata.members().contains_key(node) => {
             Some(format!("remove node {node} and its replicas for good"))
         }
-        Change::Replicas(count) if usize::from(*count) < current => Some(format!(
+        MemberChange::Replicas(count) if usize::from(*count) < current => Some(format!(
             "keep only {count} of the {current} copies of every message; then {}",
             replica_count::fault_tolerance(usize::from(*count))
         )),
@@ -182,14 +184,14 @@ fn destruction(change: &Change, directory: &Directory) -> Option<String> {
 }
 
 /// The members whose peer address is `address`, except those that are leaving. An address in
-/// `configured` takes precedence, because `directory` still lists a founding member's original
+/// `configured` takes precedence, because `metadata` still lists a founding member's original
 /// address after that member has moved.
 pub(crate) fn members_at(
     address: &Address,
-    directory: &Directory,
+    metadata: &ClusterMetadata,
     configured: &BTreeMap<NodeId, Address>,
 ) -> impl Iterator<Item = NodeId> {
-    let staying = directory.members().iter().filter(|(_, member)| member.standing != MemberState::Leaving);
+    let staying = metadata.members().iter().filter(|(_, member)| member.standing != MemberState::Leaving);
     staying.filter_map(move |(node, member)| {
         let current = configured.get(node).cloned().or_else(|| member.address.parse().ok())?;
         (current == *address).then_some(*node)
@@ -199,24 +201,24 @@ pub(crate) fn members_at(
 /// Refuses to add a member at the address of another one. The new member could never start, and
 /// would reduce the fault tolerance of its shards.
 fn check_address_is_free(
-    change: &Change,
-    directory: &Directory,
+    change: &MemberChange,
+    metadata: &ClusterMetadata,
     configured: &BTreeMap<NodeId, Address>,
 ) -> Result<(), Failure> {
     let (new, address, replaced) = match change {
-        Change::Join { node, member } => (node, &member.address, None),
-        Change::Replace { old, new, address } => (new, address, Some(*old)),
-        Change::Drain(_)
-        | Change::Serve(_)
-        | Change::Leave(_)
-        | Change::Replicas(_)
-        | Change::Address { .. } => return Ok(()),
+        MemberChange::Join { node, member } => (node, &member.address, None),
+        MemberChange::Replace { old, new, address } => (new, address, Some(*old)),
+        MemberChange::Drain(_)
+        | MemberChange::Serve(_)
+        | MemberChange::Leave(_)
+        | MemberChange::Replicas(_)
+        | MemberChange::Address { .. } => return Ok(()),
     };
     // Skip this check for an invalid address or a node ID that has been used before, because the
     // cluster itself rejects those changes.
-    let is_new = !directory.members().contains_key(new) && !directory.is_former(*new);
+    let is_new = !metadata.members().contains_key(new) && !metadata.is_former(*new);
     let Some(address) = address.parse::<Address>().ok().filter(|_| is_new) else { return Ok(()) };
-    match members_at(&address, directory, configured).find(|other| Some(*other) != replaced) {
+    match members_at(&address, metadata, configured).find(|other| Some(*other) != replaced) {
         None => Ok(()),
         Some(other) => Err(Failure::run(format!(
             "node {other} is already a member at {address}; give node {new} another address, or if the data of node {other} is lost, \
@@ -227,13 +229,13 @@ fn check_address_is_free(
 
 /// Refuses an address change that would not take effect, or would make the member unreachable.
 fn check_new_address(
-    change: &Change,
-    directory: &Directory,
+    change: &MemberChange,
+    metadata: &ClusterMetadata,
     configured: &BTreeMap<NodeId, Address>,
 ) -> Result<(), Failure> {
-    let Change::Address { node, address } = change else { return Ok(()) };
+    let MemberChange::Address { node, address } = change else { return Ok(()) };
     // The cluster itself rejects an unknown member or a malformed address.
-    let (Some(member), Ok(address)) = (directory.members().get(node), address.parse::<Address>()) else {
+    let (Some(member), Ok(address)) = (metadata.members().get(node), address.parse::<Address>()) else {
         return Ok(());
     };
     if address.port() == 0 || address.socket_addr().is_some_and(|number| number.ip().is_unspecified()) {
@@ -242,7 +244,7 @@ fn check_new_address(
              connect to it"
         )));
     }
-    if let Some(other) = members_at(&address, directory, configured).find(|other| other != node) {
+    if let Some(other) = members_at(&address, metadata, configured).find(|other| other != node) {
         return Err(Failure::run(Refusal::AddressTaken(other).to_string()));
     }
     let recorded = member.address.parse::<Address>().ok();
@@ -256,15 +258,15 @@ fn check_new_address(
 }
 
 /// Describes a committed membership change.
-fn describe_change(change: &Change) -> String {
+fn describe_change(change: &MemberChange) -> String {
     match change {
-        Change::Join { node, .. } => format!("node {node} joins"),
-        Change::Drain(node) => format!("node {node} is drained"),
-        Change::Serve(node) => format!("node {node} serves"),
-        Change::Leave(node) => format!("node {node} leaves"),
-        Change::Replace { old, new, .. } => format!("node {new} takes the place of node {old}"),
-        Change::Address { node, address } => format!("node {node} has the address {address}"),
-        Change::Replicas(count) => format!(
+        MemberChange::Join { node, .. } => format!("node {node} joins"),
+        MemberChange::Drain(node) => format!("node {node} is drained"),
+        MemberChange::Serve(node) => format!("node {node} serves"),
+        MemberChange::Leave(node) => format!("node {node} leaves"),
+        MemberChange::Replace { old, new, .. } => format!("node {new} takes the place of node {old}"),
+        MemberChange::Address { node, address } => format!("node {node} has the address {address}"),
+        MemberChange::Replicas(count) => format!(
             "the replica count is {count}; once all replicas are in place, {}",
             replica_count::fault_tolerance(usize::from(*count))
         ),

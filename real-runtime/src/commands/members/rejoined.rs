@@ -4,7 +4,7 @@
 //! ID may mean the lost node and not its healthy successor, so these commands fail and name the current ID.
 
 use broker_core::ids::NodeId;
-use broker_core::membership::{Change, Directory};
+use broker_core::membership::{ClusterMetadata, MemberChange};
 use quorate_common::config::configured_id;
 use quorate_common::error::Failure;
 
@@ -17,23 +17,28 @@ pub(super) fn current_id(node: NodeId, members: impl Iterator<Item = NodeId>) ->
 ///
 /// # Errors
 /// If `change` removes a member by a former ID.
-pub(crate) fn resolve(mut change: Change, directory: &Directory) -> Result<Change, Failure> {
+pub(crate) fn resolve(mut change: MemberChange, metadata: &ClusterMetadata) -> Result<MemberChange, Failure> {
     // Without `recovery.rejoin`, a cluster can have a node 1002 that never was node 2.
-    let current = |node: NodeId| match directory.is_former(node) {
-        true => current_id(node, directory.members().keys().copied()),
+    let current = |node: NodeId| match metadata.is_former(node) {
+        true => current_id(node, metadata.members().keys().copied()),
         false => node,
     };
     match &mut change {
-        Change::Drain(node) | Change::Serve(node) | Change::Address { node, .. } => *node = current(*node),
+        MemberChange::Drain(node) | MemberChange::Serve(node) | MemberChange::Address { node, .. } => {
+            *node = current(*node);
+        }
         // A completed replacement can be repeated.
-        Change::Replace { old, new, .. } if current(*old) == *new => {}
-        Change::Leave(old) | Change::Replace { old, .. } if current(*old) != *old => {
+        MemberChange::Replace { old, new, .. } if current(*old) == *new => {}
+        MemberChange::Leave(old) | MemberChange::Replace { old, .. } if current(*old) != *old => {
             let new = current(*old);
             return Err(Failure::run(format!(
                 "node {old} has rejoined as node {new}; to remove that member, repeat the command with {new}"
             )));
         }
-        Change::Leave(_) | Change::Replace { .. } | Change::Join { .. } | Change::Replicas(_) => {}
+        MemberChange::Leave(_)
+        | MemberChange::Replace { .. }
+        | MemberChange::Join { .. }
+        | MemberChange::Replicas(_) => {}
     }
     Ok(change)
 }

@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Check that a member can be stopped; with --wait, wait until it can
 #[derive(Args)]
-pub(super) struct Options {
+pub(super) struct SafeToStopOptions {
     /// The member
     #[arg(id = "NODE", value_parser = value_parser!(u32).range(1..))]
     node: u32,
@@ -37,7 +37,7 @@ pub(super) struct Options {
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(
     admin: &AdminOptions,
-    &Options { node, timeout }: &Options,
+    &SafeToStopOptions { node, timeout }: &SafeToStopOptions,
     waits: bool,
 ) -> Result<(), Failure> {
     let check = await_safety(admin, node, Duration::from_secs(if waits { timeout } else { 0 }));

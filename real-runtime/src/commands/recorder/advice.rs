@@ -3,7 +3,7 @@
 
 use super::login::is_generated;
 use super::report::warn;
-use crate::commands::admin::api::{Api, with_query};
+use crate::commands::admin::api::{ApiClient, with_query};
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::devices::TopicNode;
 use quorate_common::admin_types::v1::messages::Qos0Upgrade;
@@ -21,11 +21,11 @@ const REQUESTS_MAX: usize = 200;
 const ITEMS_MAX: usize = 1_000;
 
 /// Warns of each filter that matches neither a recent topic nor a retained message.
-pub(super) fn check_filters(api: &mut Api, filters: &BTreeSet<String>) -> Result<(), Failure> {
+pub(super) fn check_filters(api: &mut ApiClient, filters: &BTreeSet<String>) -> Result<(), Failure> {
     let roots = api.list::<TopicNode>("/topics", Some(ITEMS_MAX))?.items;
     let roots: Vec<_> =
         roots.iter().map(|node| node.topic.as_str()).filter(|it| !it.starts_with('$')).collect();
-    let has_retained = |api: &mut Api, filter: &str| {
+    let has_retained = |api: &mut ApiClient, filter: &str| {
         let list = api.list::<IgnoredAny>(&with_query("/retained", &[("filter", filter)]), Some(1));
         list.map(|list| !list.items.is_empty())
     };
@@ -45,7 +45,7 @@ pub(super) fn check_filters(api: &mut Api, filters: &BTreeSet<String>) -> Result
 }
 
 /// Searches the topic tree. False only if it is certain that no topic matches.
-fn may_match(api: &mut Api, filter: &str) -> Result<bool, Failure> {
+fn may_match(api: &mut ApiClient, filter: &str) -> Result<bool, Failure> {
     let mut parents: Vec<Option<String>> = vec![None];
     for _ in 0..REQUESTS_MAX {
         let Some(parent) = parents.pop() else { return Ok(false) };
@@ -69,7 +69,7 @@ fn may_match(api: &mut Api, filter: &str) -> Result<bool, Failure> {
 }
 
 /// Warns of each replicated upgrade of QoS 0 that overlaps `filters`. The setup of version 0.1.1 added those.
-pub(super) fn check_qos0_upgrades(api: &mut Api, filters: &BTreeSet<String>) -> Result<(), Failure> {
+pub(super) fn check_qos0_upgrades(api: &mut ApiClient, filters: &BTreeSet<String>) -> Result<(), Failure> {
     let upgrades: List<Qos0Upgrade> = api.get("/qos0-upgrades")?;
     for Qos0Upgrade { filter } in upgrades.items {
         if filters.iter().any(|own| intersect(&filter, own).is_some()) {
@@ -85,13 +85,13 @@ pub(super) fn check_qos0_upgrades(api: &mut Api, filters: &BTreeSet<String>) -> 
 }
 
 /// The sessions with the longest queues.
-pub(super) fn sessions(api: &mut Api, search: Option<&str>) -> Result<Vec<SessionSummary>, Failure> {
+pub(super) fn sessions(api: &mut ApiClient, search: Option<&str>) -> Result<Vec<SessionSummary>, Failure> {
     Ok(api.list(&with_query("/sessions", &[("search", search)]), Some(ITEMS_MAX))?.items)
 }
 
 /// Offers the queue of each absent recorder whose filters overlap `filters`.
 pub(super) fn offer_queues(
-    api: &mut Api,
+    api: &mut ApiClient,
     client_id: &str,
     filters: &BTreeSet<String>,
 ) -> Result<(), Failure> {

@@ -25,7 +25,7 @@ const HEADING: &str = "MQTT login";
 /// Store messages in an SQLite database
 #[derive(Args)]
 #[command(after_help = AFTER_HELP, override_usage = "quorate recorder [OPTIONS] [FILTER]... <DATABASE>")]
-pub(crate) struct Options {
+pub(crate) struct RecorderArgs {
     /// The topic filters, and then the database file. Without a filter, the last accepted ones apply
     #[arg(value_name = "FILTER|DATABASE", required = true)]
     operands: Vec<String>,
@@ -66,7 +66,7 @@ pub(crate) struct Options {
     pub(super) connection: ConnectionOptions,
 }
 
-impl Options {
+impl RecorderArgs {
     /// The database, and the filters that no other filter covers.
     pub(super) fn operands(&self) -> Result<(&Path, BTreeSet<String>), Failure> {
         let (database, filters) = self.operands.split_last().expect("clap requires an operand");

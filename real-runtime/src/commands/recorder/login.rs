@@ -2,7 +2,7 @@
 //!
 //! The file is separate from the database, so that sharing the data does not share the password.
 
-use super::args::Options;
+use super::args::RecorderArgs;
 use super::report::warn;
 use crate::commands::bench::{PASSWORD_VARIABLE, read_password};
 use crate::commands::output::print_line;
@@ -129,7 +129,7 @@ pub(super) fn is_generated(name: &str) -> bool {
 }
 
 /// The parts of the login that the command line gives.
-pub(super) fn from_options(options: &Options) -> Result<Login, Failure> {
+pub(super) fn from_options(options: &RecorderArgs) -> Result<Login, Failure> {
     if (options.cafile.is_some() || options.cert.is_some()) && options.brokers.iter().any(|url| !url.uses_tls)
     {
         return Err(Failure::usage("--cafile and --cert need TLS; write --broker mqtts://HOST:PORT"));

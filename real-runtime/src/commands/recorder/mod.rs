@@ -8,9 +8,9 @@ mod report;
 mod rules;
 pub(super) mod setup;
 
-pub(super) use args::Options;
+pub(super) use args::RecorderArgs;
 
-use crate::commands::admin::api::Api;
+use crate::commands::admin::api::ApiClient;
 use crate::commands::{output, runtime};
 use login::LoginFile;
 use quorate_common::error::Failure;
@@ -22,14 +22,14 @@ use quorate_recorder::{
     Database, DatabaseError, Login, RecorderOptions, copy_database, rotate_database, run_recorder,
 };
 use report::warn;
-use setup::{Discovery, Setup};
+use setup::{LoginSources, RecorderSetup};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+pub(super) fn execute(options: &RecorderArgs) -> Result<(), Failure> {
     let (path, filters) = options.operands()?;
     if let Some(target) = options.copy_to.as_ref().or(options.rotate_to.as_ref()) {
         return archive(path, &filters, target, options.rotate_to.is_some());
@@ -88,7 +88,7 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
         let client_id = options.client_id.as_ref().unwrap_or(&last_client_id);
         // An adopted session keeps the user of its first database.
         let name = saved.as_ref().and_then(login::generated_user).unwrap_or_else(|| database.name());
-        let setup = Setup { connection, file: &file, name, client_id, filters: &filters, is_new };
+        let setup = RecorderSetup { connection, file: &file, name, client_id, filters: &filters, is_new };
         match setup.run(&given, &saved.clone().unwrap_or_default()) {
             Err(failure) if saved.is_some() && !options.setup_only => {
                 warn(&format!("{failure}; using the saved login"));
@@ -124,11 +124,11 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
 }
 
 /// Saves the cluster's current addresses for a running recorder, which reads them before its next connection.
-fn update_addresses(options: &Options, file: &LoginFile, given: &Login) -> Result<(), Failure> {
+fn update_addresses(options: &RecorderArgs, file: &LoginFile, given: &Login) -> Result<(), Failure> {
     let saved =
         file.read()?.ok_or_else(|| Failure::run("the running recorder has no saved login; stop it first"))?;
     let connection = &options.connection;
-    let discovery = Discovery::new(&mut Api::connect(connection)?, connection, given, &saved)?;
+    let discovery = LoginSources::new(&mut ApiClient::connect(connection)?, connection, given, &saved)?;
     file.write(&discovery.probed(&discovery.login(|_| 0), &BTreeSet::new())?)
 }
 

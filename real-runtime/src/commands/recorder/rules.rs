@@ -1,7 +1,7 @@
 //! Lets the recorder subscribe to its filters, and keeps the rules that deny topics in force.
 
 use super::report::{report, warn};
-use crate::commands::admin::api::{Api, with_query};
+use crate::commands::admin::api::{ApiClient, with_query};
 use quorate_common::admin_types::v1::access::{
     AclDecision, AclTest, AclTestQuery, NewRule, Rule, RuleAccess, RuleAction,
 };
@@ -11,15 +11,15 @@ use quorate_common::filter_sets::intersect;
 use std::collections::BTreeSet;
 
 /// The recorder, as the access rules see it.
-pub(super) struct Subscriber<'a> {
+pub(super) struct RecorderIdentity<'a> {
     pub(super) user: Option<&'a str>,
     pub(super) client_id: &'a str,
     pub(super) filters: &'a BTreeSet<String>,
 }
 
-impl Subscriber<'_> {
+impl RecorderIdentity<'_> {
     /// Fails if a rule denies a whole filter. Only the administrator may override such a rule.
-    pub(super) fn check_denials(&self, api: &mut Api) -> Result<(), Failure> {
+    pub(super) fn check_denials(&self, api: &mut ApiClient) -> Result<(), Failure> {
         for filter in self.filters {
             let decision = self.decide(api, filter)?;
             if let Some(rule) = decision.rule.filter(|rule| !decision.allowed && !is_default(rule)) {
@@ -35,7 +35,7 @@ impl Subscriber<'_> {
     }
 
     /// Adds the missing rules, and warns of the topics that stay denied.
-    pub(super) fn allow_filters(&self, api: &mut Api) -> Result<(), Failure> {
+    pub(super) fn allow_filters(&self, api: &mut ApiClient) -> Result<(), Failure> {
         for filter in self.filters {
             let decision = self.decide(api, filter)?;
             if decision.allowed {
@@ -62,7 +62,7 @@ impl Subscriber<'_> {
     }
 
     /// The rules that deny the recorder a part of `filter`, each with that part.
-    fn denials(&self, api: &mut Api, filter: &str) -> Result<Vec<(Rule, String)>, Failure> {
+    fn denials(&self, api: &mut ApiClient, filter: &str) -> Result<Vec<(Rule, String)>, Failure> {
         let mut denials = Vec::new();
         for rule in api.list::<Rule>("/acl", None)?.items {
             if !matches!(
@@ -87,7 +87,7 @@ impl Subscriber<'_> {
 
     fn add(
         &self,
-        api: &mut Api,
+        api: &mut ApiClient,
         access: RuleAccess,
         filter: &str,
         position: Option<usize>,
@@ -109,7 +109,7 @@ impl Subscriber<'_> {
         report(&api.post("/acl", &rule)?, &change)
     }
 
-    fn decide(&self, api: &mut Api, filter: &str) -> Result<AclDecision, Failure> {
+    fn decide(&self, api: &mut ApiClient, filter: &str) -> Result<AclDecision, Failure> {
         let (user, client) = (self.user.map(str::to_owned), Some(self.client_id.to_owned()));
         let query = AclTestQuery { user, client, topic: filter.to_owned() };
         Ok(api.get::<AclTest>(&with_query("/acl/test", &query))?.subscribe)

@@ -2,19 +2,19 @@
 
 use super::login::{self, LoginFile};
 use super::report::{report, warn};
-use super::rules::Subscriber;
+use super::rules::RecorderIdentity;
 use super::{advice, listeners};
-use crate::commands::admin::api::{Api, with_query};
+use crate::commands::admin::api::{ApiClient, with_query};
 use crate::commands::node_selector::{ConnectionOptions, connection_file, with_default_file};
 use crate::commands::runtime;
 use crate::commands::saved_connection::SavedConnection;
 use quorate_common::address::{Address, Host};
 use quorate_common::admin_types::cluster::Cluster;
 use quorate_common::admin_types::v1::access::{UserPage, UserPassword};
-use quorate_common::config::Source;
+use quorate_common::config::ConfigSource;
 use quorate_common::error::Failure;
 use quorate_node::auth::new_password;
-use quorate_recorder::{Access, BrokerUrl, Login};
+use quorate_recorder::{BrokerUrl, Login, LoginOutcome};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -24,7 +24,7 @@ use std::time::Duration;
 /// A new user reaches the nodes one by one, so a node that refuses it is tried once more after this time.
 const PROPAGATION_DELAY: Duration = Duration::from_secs(1);
 
-pub(super) struct Setup<'a> {
+pub(super) struct RecorderSetup<'a> {
     pub(super) connection: &'a ConnectionOptions,
     pub(super) file: &'a LoginFile,
     /// The name of the recorder's own user.
@@ -35,10 +35,10 @@ pub(super) struct Setup<'a> {
     pub(super) is_new: bool,
 }
 
-impl Setup<'_> {
+impl RecorderSetup<'_> {
     pub(super) fn run(&self, given: &Login, saved: &Login) -> Result<(), Failure> {
-        let api = &mut Api::connect(self.connection)?;
-        let discovery = Discovery::new(api, self.connection, given, saved)?;
+        let api = &mut ApiClient::connect(self.connection)?;
+        let discovery = LoginSources::new(api, self.connection, given, saved)?;
         let mut login = discovery.login(|_| 0);
         login.check()?;
         let name = self.adopted_user(api, saved)?.unwrap_or_else(|| self.name.to_owned());
@@ -48,7 +48,7 @@ impl Setup<'_> {
         let needs_rules = login.certificate.is_none() || login.user.is_some();
         let (client_id, filters) = (self.client_id, self.filters);
         if needs_rules {
-            Subscriber { user: login.user.as_deref().or(Some(&name)), client_id, filters }
+            RecorderIdentity { user: login.user.as_deref().or(Some(&name)), client_id, filters }
                 .check_denials(api)?;
         }
         // Advice is no reason to fail.
@@ -66,14 +66,14 @@ impl Setup<'_> {
             Self::add_user(api, &name, &mut login)?;
         }
         if needs_rules {
-            Subscriber { user: login.user.as_deref(), client_id, filters }.allow_filters(api)?;
+            RecorderIdentity { user: login.user.as_deref(), client_id, filters }.allow_filters(api)?;
         }
         // This comes last, so that the next start repeats an interrupted setup.
         self.file.write(&discovery.probed(&login, filters)?)
     }
 
     /// The user of another recorder, if a new database takes over that recorder's session without its login.
-    fn adopted_user(&self, api: &mut Api, saved: &Login) -> Result<Option<String>, Failure> {
+    fn adopted_user(&self, api: &mut ApiClient, saved: &Login) -> Result<Option<String>, Failure> {
         if self.client_id == self.name || saved.user.is_some() {
             return Ok(None);
         }
@@ -91,13 +91,13 @@ impl Setup<'_> {
         Ok(user)
     }
 
-    fn advise(&self, api: &mut Api) -> Result<(), Failure> {
+    fn advise(&self, api: &mut ApiClient) -> Result<(), Failure> {
         advice::check_filters(api, self.filters)?;
         advice::check_qos0_upgrades(api, self.filters)?;
         if self.is_new { advice::offer_queues(api, self.client_id, self.filters) } else { Ok(()) }
     }
 
-    fn add_user(api: &mut Api, name: &str, login: &mut Login) -> Result<(), Failure> {
+    fn add_user(api: &mut ApiClient, name: &str, login: &mut Login) -> Result<(), Failure> {
         let users: UserPage = api.get(&with_query("/users", &[("search", name)]))?;
         let exists = users.list.items.iter().any(|user| user.name == name && !user.is_removed);
         // The first user would turn the password check on, and lock out all devices.
@@ -120,16 +120,16 @@ impl Setup<'_> {
 }
 
 /// The sources of a login: the command line, then the cluster's CA and addresses, and then the saved login.
-pub(in crate::commands) struct Discovery<'a> {
+pub(in crate::commands) struct LoginSources<'a> {
     cluster: Cluster,
     admin_host: Host,
     given: Login,
     saved: &'a Login,
 }
 
-impl<'a> Discovery<'a> {
+impl<'a> LoginSources<'a> {
     pub(in crate::commands) fn new(
-        api: &mut Api,
+        api: &mut ApiClient,
         connection: &ConnectionOptions,
         given: &Login,
         saved: &'a Login,
@@ -144,7 +144,7 @@ impl<'a> Discovery<'a> {
         // The admin socket has a path in place of an address.
         let admin_host =
             api.address().parse::<Address>().map_or(Host::Number(Ipv4Addr::LOCALHOST.into()), |it| it.host());
-        Ok(Discovery { cluster, admin_host, given, saved })
+        Ok(LoginSources { cluster, admin_host, given, saved })
     }
 
     /// The login, for which `choose` picks one of several listeners of a node.
@@ -165,16 +165,16 @@ impl<'a> Discovery<'a> {
     pub(super) fn probed(&self, login: &Login, filters: &BTreeSet<String>) -> Result<Login, Failure> {
         let runtime = runtime::current_thread()?;
         let best = |urls: &[BrokerUrl]| {
-            let mut best = (Access::Unreachable, Reverse(0));
+            let mut best = (LoginOutcome::Unreachable, Reverse(0));
             for (index, url) in urls.iter().enumerate() {
-                if best.0 < Access::Full {
+                if best.0 < LoginOutcome::Full {
                     best = best.max((runtime.block_on(login.access(url, filters)), Reverse(index)));
                 }
             }
             (best.0, best.1.0)
         };
         let chosen = self.login(|urls| match best(urls) {
-            (Access::Refused | Access::LoginOnly, _) => {
+            (LoginOutcome::Refused | LoginOutcome::LoginOnly, _) => {
                 std::thread::sleep(PROPAGATION_DELAY);
                 best(urls).1
             }
@@ -190,7 +190,8 @@ impl<'a> Discovery<'a> {
 pub(in crate::commands) fn is_refused(login: &Login) -> Result<bool, Failure> {
     let runtime = runtime::current_thread()?;
     let mut answers = login.brokers.iter().map(|url| runtime.block_on(login.access(url, &BTreeSet::new())));
-    let is_refused = answers.find(|access| *access != Access::Unreachable) == Some(Access::Refused);
+    let is_refused =
+        answers.find(|access| *access != LoginOutcome::Unreachable) == Some(LoginOutcome::Refused);
     // Do not wait for a DNS lookup.
     runtime.shutdown_background();
     Ok(is_refused)
@@ -199,7 +200,7 @@ pub(in crate::commands) fn is_refused(login: &Login) -> Result<bool, Failure> {
 fn cluster_ca(connection: &ConnectionOptions) -> Result<Option<PathBuf>, Failure> {
     let connection = &with_default_file(connection)?;
     if let Some(path) = &connection.config {
-        let config = Source::read(path)?.for_admin_command().parse();
+        let config = ConfigSource::read(path)?.for_admin_command().parse();
         return Ok(config
             .map_err(|error| Failure::usage(error.to_string()))?
             .cluster

@@ -16,15 +16,15 @@ mod value;
 
 use crate::commands::node_selector::{self, ConnectionOptions};
 use clap::Args;
-use quorate_admin::admin_api::failover::{CHOICE_TIMEOUT, Nodes};
+use quorate_admin::admin_api::failover::{CHOICE_TIMEOUT, FailoverClient};
 use quorate_common::admin_types::v1::Role;
 use quorate_common::error::Failure;
 use quorate_node::node::run::ShutdownSignal as _;
 use quorate_node::os::signals::StopSignals;
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyEventKind};
-use screen::Theme;
-use state::{Action, PollResult, State};
+use screen::ColourTheme;
+use state::{KeyAction, PollResult, ScreenState};
 use std::future::poll_fn;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -37,7 +37,7 @@ const KEY_POLL_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A message from a background thread to the UI thread.
 #[derive(Debug)]
-enum Message {
+enum UiMessage {
     /// The address of the polled node, and the result.
     Polled(String, Box<PollResult>),
     /// A termination signal arrived.
@@ -49,7 +49,7 @@ const AFTER_HELP: &str = "Any node reports on the whole cluster. NO_COLOR=1 disa
 /// Show a cluster's nodes, clients, sessions and alerts, refreshed every second
 #[derive(Args)]
 #[command(after_help = AFTER_HELP)]
-pub(crate) struct Options {
+pub(crate) struct TopOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
     /// Print the status once as text and exit; the default without a terminal
@@ -58,7 +58,7 @@ pub(crate) struct Options {
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+pub(super) fn execute(options: &TopOptions) -> Result<(), Failure> {
     run(node_selector::find(&options.connection, Role::Monitor)?, options.once)
 }
 
@@ -67,11 +67,11 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
 ///
 /// # Errors
 /// If the terminal cannot be used. In text mode, also if the node does not respond.
-fn run(nodes: Nodes, is_once: bool) -> Result<(), Failure> {
+fn run(nodes: FailoverClient, is_once: bool) -> Result<(), Failure> {
     if is_once || !io::stdout().is_terminal() {
         return print(&nodes);
     }
-    let state = State::new(nodes.first().address());
+    let state = ScreenState::new(nodes.first().address());
     let (sender, receiver) = channel();
     // Install signal handlers before entering raw mode, so that a signal cannot leave the terminal
     // in that mode.
@@ -85,13 +85,13 @@ fn run(nodes: Nodes, is_once: bool) -> Result<(), Failure> {
     thread::spawn(move || {
         signals.block_on(poll_fn(|context| stop.poll_next(context)));
         // If the receiver is gone, the program is already exiting.
-        let _ = stop_sender.send(Message::Stop);
+        let _ = stop_sender.send(UiMessage::Stop);
     });
     let (request_sender, requests) = channel();
     let first = state.request();
     thread::spawn(move || {
         poller::poll_node(&runtime, &nodes, first, &requests, |address, poll| {
-            sender.send(Message::Polled(address, Box::new(poll))).is_ok()
+            sender.send(UiMessage::Polled(address, Box::new(poll))).is_ok()
         });
     });
     // `try_init` installs a panic hook that restores the terminal.
@@ -104,14 +104,14 @@ fn run(nodes: Nodes, is_once: bool) -> Result<(), Failure> {
 
 fn show(
     terminal: &mut DefaultTerminal,
-    mut state: State,
-    messages: &Receiver<Message>,
+    mut state: ScreenState,
+    messages: &Receiver<UiMessage>,
     request_sender: &Sender<state::ListRequest>,
 ) -> io::Result<()> {
     let started = Instant::now();
     let theme = match std::env::var_os("NO_COLOR") {
-        Some(set) if !set.is_empty() => Theme::Plain,
-        _ => Theme::Colored,
+        Some(set) if !set.is_empty() => ColourTheme::Plain,
+        _ => ColourTheme::Colored,
     };
     loop {
         state.now_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -121,29 +121,29 @@ fn show(
             && key.kind != KeyEventKind::Release
         {
             match state.on_key(key) {
-                Action::Redraw => {}
-                Action::Poll => request_sender.send(state.request()).map_err(io::Error::other)?,
-                Action::Quit => return Ok(()),
+                KeyAction::Redraw => {}
+                KeyAction::Poll => request_sender.send(state.request()).map_err(io::Error::other)?,
+                KeyAction::Quit => return Ok(()),
             }
         }
         for message in messages.try_iter() {
             match message {
-                Message::Polled(address, poll) => {
+                UiMessage::Polled(address, poll) => {
                     state.address = address;
                     state.apply(*poll);
                 }
-                Message::Stop => return Ok(()),
+                UiMessage::Stop => return Ok(()),
             }
         }
     }
 }
 
 /// Prints the status once, as plain text. Polls twice, because rates need two samples.
-fn print(nodes: &Nodes) -> Result<(), Failure> {
+fn print(nodes: &FailoverClient) -> Result<(), Failure> {
     let runtime = runtime()?;
     let client =
         runtime.block_on(nodes.choose(CHOICE_TIMEOUT)).map_err(|error| Failure::run(error.to_string()))?;
-    let mut state = State::new(client.address());
+    let mut state = ScreenState::new(client.address());
     let started = Instant::now();
     for at in 0..2 {
         if at > 0 {

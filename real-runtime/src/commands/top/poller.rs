@@ -1,10 +1,10 @@
 //! Polls the node's API on a thread separate from the UI thread.
 
-use super::state::{List, ListRequest, PollError, PollResult, View};
+use super::state::{ListData, ListKind, ListRequest, PollError, PollResult};
 use crate::commands::admin::api::with_query;
 use hyper::StatusCode;
-use quorate_admin::admin_api::client::Client;
-use quorate_admin::admin_api::failover::{CHOICE_TIMEOUT, Nodes};
+use quorate_admin::admin_api::client::HttpClient;
+use quorate_admin::admin_api::failover::{CHOICE_TIMEOUT, FailoverClient};
 use quorate_common::admin_types::cluster::{Clients, Cluster, Sessions};
 use quorate_common::admin_types::v1;
 use serde::de::DeserializeOwned;
@@ -23,7 +23,7 @@ const ROWS_MAX: usize = 1_000;
 /// until `on_result` returns false or the channel is closed. After a failure, it chooses a node again.
 pub(super) fn poll_node(
     runtime: &Runtime,
-    nodes: &Nodes,
+    nodes: &FailoverClient,
     mut request: ListRequest,
     requests: &Receiver<ListRequest>,
     on_result: impl Fn(String, PollResult) -> bool,
@@ -53,16 +53,19 @@ pub(super) fn poll_node(
 }
 
 /// Fetches the cluster status and the requested list once.
-pub(super) async fn fetch(client: &Client, request: &ListRequest) -> Result<(Cluster, List), PollError> {
+pub(super) async fn fetch(
+    client: &HttpClient,
+    request: &ListRequest,
+) -> Result<(Cluster, ListData), PollError> {
     let (cluster, path) = (get(client, "/api/v1/cluster").await?, list_path(request));
     let list = match request.view {
-        View::Clients => {
+        ListKind::Clients => {
             let v1::List { items, total, .. } = get(client, &path).await?;
-            List::Clients(Clients { total, clients: items })
+            ListData::Clients(Clients { total, clients: items })
         }
-        View::Sessions => {
+        ListKind::Sessions => {
             let v1::List { items, total, is_complete, .. } = get(client, &path).await?;
-            List::Sessions(Sessions { total, sessions: items, is_complete: Some(is_complete) })
+            ListData::Sessions(Sessions { total, sessions: items, is_complete: Some(is_complete) })
         }
     };
     Ok((cluster, list))
@@ -70,14 +73,14 @@ pub(super) async fn fetch(client: &Client, request: &ListRequest) -> Result<(Clu
 
 fn list_path(request: &ListRequest) -> String {
     let (route, sort) = match request.view {
-        View::Clients => ("clients", request.field),
-        View::Sessions => ("sessions", None),
+        ListKind::Clients => ("clients", request.field),
+        ListKind::Sessions => ("sessions", None),
     };
     let query = [("search", Some(request.search.as_str())), ("sort", sort)];
     with_query(&format!("/api/v1/{route}?limit={ROWS_MAX}"), &query)
 }
 
-async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, PollError> {
+async fn get<T: DeserializeOwned>(client: &HttpClient, path: &str) -> Result<T, PollError> {
     let response = client.get(path, REQUEST_TIMEOUT).await?;
     let address = client.address();
     match response.status {
@@ -93,11 +96,12 @@ async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, Poll
 
 #[cfg(test)]
 mod tests {
-    use super::{ListRequest, View, list_path};
+    use super::{ListKind, ListRequest, list_path};
 
     #[test]
     fn search_string_cannot_inject_query_parameters() {
-        let request = ListRequest { view: View::Clients, search: "a-1&sort=x #é".to_owned(), field: None };
+        let request =
+            ListRequest { view: ListKind::Clients, search: "a-1&sort=x #é".to_owned(), field: None };
         assert_eq!(list_path(&request), "/api/v1/clients?limit=1000&search=a-1%26sort%3Dx+%23%C3%A9");
     }
 }

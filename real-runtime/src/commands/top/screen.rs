@@ -12,9 +12,9 @@
 //! q quit  / search ...                                     key help, or search input
 //! ```
 
-use super::state::{State, View};
+use super::state::{ListKind, ScreenState};
 use super::summary;
-use super::table::{self, Column};
+use super::table::{self, TableColumn};
 use super::value::Value;
 use quorate_common::admin_types::cluster::Node;
 use quorate_common::escape::plain;
@@ -31,14 +31,14 @@ const ALERTS_MAX: usize = 4;
 
 /// The colour scheme.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Theme {
+pub(super) enum ColourTheme {
     Colored,
     /// No colours, as requested by `NO_COLOR`.
     Plain,
 }
 
 /// Renders `state` to the whole `frame`.
-pub(super) fn draw(frame: &mut Frame<'_>, state: &State, theme: Theme) {
+pub(super) fn draw(frame: &mut Frame<'_>, state: &ScreenState, theme: ColourTheme) {
     let [status, load, poll_error, rest, keys] = Layout::vertical([
         Constraint::Length(1),
         Constraint::Length(1),
@@ -64,7 +64,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, state: &State, theme: Theme) {
     frame.render_widget(Line::styled(keys_line(state), theme.title()), keys);
 }
 
-fn draw_tables(frame: &mut Frame<'_>, area: Rect, state: &State, theme: Theme) {
+fn draw_tables(frame: &mut Frame<'_>, area: Rect, state: &ScreenState, theme: ColourTheme) {
     let alerts = alert_lines(state).into_iter().map(|alert| truncate(&alert, usize::from(area.width)));
     let alerts: Vec<String> = alerts.collect();
     let alerts_height = u16::try_from(alerts.len()).unwrap_or(u16::MAX);
@@ -88,7 +88,7 @@ fn draw_tables(frame: &mut Frame<'_>, area: Rect, state: &State, theme: Theme) {
 
 /// One row per node, at most `rows_max` rows. If not all fit, nodes that are down or broken come
 /// first.
-fn node_rows(state: &State, theme: Theme, rows_max: usize) -> Vec<(Style, Vec<Value>)> {
+fn node_rows(state: &ScreenState, theme: ColourTheme, rows_max: usize) -> Vec<(Style, Vec<Value>)> {
     let mut nodes: Vec<_> = state.history.newest().into_iter().flat_map(|cluster| &cluster.nodes).collect();
     let mut more = None;
     if nodes.len() > rows_max {
@@ -104,7 +104,7 @@ fn node_rows(state: &State, theme: Theme, rows_max: usize) -> Vec<(Style, Vec<Va
     nodes.into_iter().map(row).chain(more).collect()
 }
 
-fn alert_lines(state: &State) -> Vec<String> {
+fn alert_lines(state: &ScreenState) -> Vec<String> {
     let mut alerts = summary::alerts(state);
     if alerts.len() > ALERTS_MAX {
         let hidden = alerts.len() - (ALERTS_MAX - 1);
@@ -115,7 +115,7 @@ fn alert_lines(state: &State) -> Vec<String> {
 }
 
 /// The title of the list: its kind, row count, search string and sort order.
-pub(super) fn list_title(state: &State) -> String {
+pub(super) fn list_title(state: &ScreenState) -> String {
     let (name, sorting) = (state.view.name(), state.sorting());
     let total = Value::Count(state.total);
     let listed = state.rows.len() as u64;
@@ -134,7 +134,7 @@ pub(super) fn list_title(state: &State) -> String {
     format!("{name}: {count}{search}, sorted by {by}{reversed}")
 }
 
-fn draw_list(frame: &mut Frame<'_>, area: Rect, state: &State, theme: Theme) {
+fn draw_list(frame: &mut Frame<'_>, area: Rect, state: &ScreenState, theme: ColourTheme) {
     let visible = state.rows.iter().skip(state.scroll_offset).take(usize::from(area.height));
     let rows = visible.map(|values| (Style::new(), values.clone())).collect();
     draw_table(frame, area, state.view.columns(), rows, Some(state.sorting().column), theme);
@@ -144,10 +144,10 @@ fn draw_list(frame: &mut Frame<'_>, area: Rect, state: &State, theme: Theme) {
 fn draw_table(
     frame: &mut Frame<'_>,
     area: Rect,
-    columns: &'static [Column],
+    columns: &'static [TableColumn],
     rows: Vec<(Style, Vec<Value>)>,
     sorted_by: Option<usize>,
-    theme: Theme,
+    theme: ColourTheme,
 ) {
     let columns = fitting_columns(columns, area.width);
     let constraints = columns.iter().map(|column| match column.grows {
@@ -180,7 +180,7 @@ fn draw_table(
 }
 
 /// The leading columns that fit in `width`, and at least one.
-fn fitting_columns(columns: &'static [Column], width: u16) -> &'static [Column] {
+fn fitting_columns(columns: &'static [TableColumn], width: u16) -> &'static [TableColumn] {
     let ends = columns.iter().scan(0, |end, column| {
         *end += column.width + COLUMN_SPACING;
         Some(*end)
@@ -204,23 +204,23 @@ fn truncate(text: &str, width: usize) -> String {
     kept + "…"
 }
 
-fn keys_line(state: &State) -> String {
+fn keys_line(state: &ScreenState) -> String {
     if state.is_typing {
         return format!("search: {}_   enter: apply  esc: clear", plain(&state.search));
     }
     let other = match state.view {
-        View::Clients => View::Sessions.name(),
-        View::Sessions => View::Clients.name(),
+        ListKind::Clients => ListKind::Sessions.name(),
+        ListKind::Sessions => ListKind::Clients.name(),
     };
     format!("q quit  / search  s or arrows sort  r reverse  up/down scroll  tab {other}")
 }
 
-impl Theme {
+impl ColourTheme {
     /// The style for errors and alerts.
     fn error(self) -> Style {
         match self {
-            Theme::Colored => Style::new().fg(Color::Red).add_modifier(Modifier::BOLD),
-            Theme::Plain => Style::new().add_modifier(Modifier::BOLD),
+            ColourTheme::Colored => Style::new().fg(Color::Red).add_modifier(Modifier::BOLD),
+            ColourTheme::Plain => Style::new().add_modifier(Modifier::BOLD),
         }
     }
 

@@ -1,8 +1,8 @@
 //! The UI state of `quorate top`: the polled data and the user's view settings. Responses and key
 //! presses update it, and the screen renders it.
 
-use super::history::{History, Messages};
-use super::table::{self, Column};
+use super::history::{MessageCounters, SampleHistory};
+use super::table::{self, TableColumn};
 use super::value::Value;
 use quorate_admin::admin_api::client::ClientError;
 use quorate_common::admin_types::cluster::{Clients, Cluster, Sessions};
@@ -16,18 +16,18 @@ const PAGE: usize = 10;
 
 /// All data that the screen displays.
 #[derive(Debug)]
-pub(super) struct State {
+pub(super) struct ScreenState {
     /// The address of the polled node.
     pub(super) address: String,
-    pub(super) history: History<Cluster>,
-    clients: History<BTreeMap<(u32, String, String), Messages>>,
+    pub(super) history: SampleHistory<Cluster>,
+    clients: SampleHistory<BTreeMap<(u32, String, String), MessageCounters>>,
     /// The error of the last poll, if it failed.
     pub(super) poll_error: Option<PollError>,
     /// When the latest response arrived. Like `now_ms`, in milliseconds since the program started.
     pub(super) updated_ms: u64,
     pub(super) now_ms: u64,
-    pub(super) view: View,
-    sortings: [Sorting; 2],
+    pub(super) view: ListKind,
+    sortings: [SortOrder; 2],
     pub(super) search: String,
     pub(super) is_typing: bool,
     /// The scroll offset, in rows.
@@ -42,7 +42,7 @@ pub(super) struct State {
 
 /// The list that is shown below the node table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum View {
+pub(super) enum ListKind {
     #[default]
     Clients,
     Sessions,
@@ -50,7 +50,7 @@ pub(super) enum View {
 
 /// The sort order of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Sorting {
+pub(super) struct SortOrder {
     pub(super) column: usize,
     pub(super) is_reversed: bool,
 }
@@ -58,7 +58,7 @@ pub(super) struct Sorting {
 /// The parameters of the list request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ListRequest {
-    pub(super) view: View,
+    pub(super) view: ListKind,
     pub(super) search: String,
     /// The field that the node sorts by before it truncates the list. `None` for the default order.
     pub(super) field: Option<&'static str>,
@@ -68,7 +68,7 @@ pub(super) struct ListRequest {
 #[derive(Debug)]
 pub(super) struct PollResult {
     pub(super) at_ms: u64,
-    pub(super) result: Result<(Cluster, List), PollError>,
+    pub(super) result: Result<(Cluster, ListData), PollError>,
 }
 
 /// The reason why a poll failed.
@@ -86,48 +86,48 @@ pub(super) enum PollError {
 
 /// The list returned for a [`ListRequest`].
 #[derive(Debug)]
-pub(super) enum List {
+pub(super) enum ListData {
     Clients(Clients),
     Sessions(Sessions),
 }
 
 /// The action to take after a key press.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
+pub(super) enum KeyAction {
     Redraw,
     /// The list request (view, search or sort order) has changed, so poll the node again.
     Poll,
     Quit,
 }
 
-impl View {
+impl ListKind {
     pub(super) fn name(self) -> &'static str {
         match self {
-            View::Clients => "clients",
-            View::Sessions => "sessions",
+            ListKind::Clients => "clients",
+            ListKind::Sessions => "sessions",
         }
     }
 
-    pub(super) fn columns(self) -> &'static [Column] {
+    pub(super) fn columns(self) -> &'static [TableColumn] {
         match self {
-            View::Clients => &table::CLIENTS,
-            View::Sessions => &table::SESSIONS,
+            ListKind::Clients => &table::CLIENTS,
+            ListKind::Sessions => &table::SESSIONS,
         }
     }
 }
 
-impl State {
+impl ScreenState {
     pub(super) fn new(address: String) -> Self {
-        let by_messages = Sorting { column: 4, is_reversed: false };
-        let by_queue = Sorting { column: 3, is_reversed: false };
-        State {
+        let by_messages = SortOrder { column: 4, is_reversed: false };
+        let by_queue = SortOrder { column: 3, is_reversed: false };
+        ScreenState {
             address,
-            history: History::default(),
-            clients: History::default(),
+            history: SampleHistory::default(),
+            clients: SampleHistory::default(),
             poll_error: None,
             updated_ms: 0,
             now_ms: 0,
-            view: View::default(),
+            view: ListKind::default(),
             sortings: [by_messages, by_queue],
             search: String::new(),
             is_typing: false,
@@ -138,7 +138,7 @@ impl State {
         }
     }
 
-    pub(super) fn sorting(&self) -> Sorting {
+    pub(super) fn sorting(&self) -> SortOrder {
         self.sortings[self.view as usize]
     }
 
@@ -160,39 +160,39 @@ impl State {
         self.updated_ms = poll.at_ms;
         self.history.add(poll.at_ms, cluster);
         match (self.view, list) {
-            (View::Clients, List::Clients(list)) => {
+            (ListKind::Clients, ListData::Clients(list)) => {
                 self.clients.add_clients(poll.at_ms, &list);
                 (self.total, self.is_complete) = (list.total, true);
                 let row = |client| table::client(client, self.clients.rates(client));
                 self.rows = list.clients.iter().map(row).collect();
             }
-            (View::Sessions, List::Sessions(list)) => {
+            (ListKind::Sessions, ListData::Sessions(list)) => {
                 (self.total, self.is_complete) = (list.total, list.is_complete.unwrap_or(true));
                 self.rows = list.sessions.iter().map(table::session).collect();
             }
             // The user switched views while the request was in flight.
-            (View::Clients | View::Sessions, _) => return,
+            (ListKind::Clients | ListKind::Sessions, _) => return,
         }
         self.sort();
     }
 
     /// Handles a key press.
-    pub(super) fn on_key(&mut self, key: KeyEvent) -> Action {
+    pub(super) fn on_key(&mut self, key: KeyEvent) -> KeyAction {
         let is_control = key.modifiers.contains(KeyModifiers::CONTROL);
         match key.code {
-            KeyCode::Char('c') if is_control => return Action::Quit,
-            KeyCode::Char(_) if is_control => return Action::Redraw,
+            KeyCode::Char('c') if is_control => return KeyAction::Quit,
+            KeyCode::Char(_) if is_control => return KeyAction::Redraw,
             _ => {}
         }
         let before = self.request();
         if self.is_typing {
             self.type_key(key.code);
-        } else if self.command(key.code) == Action::Quit {
-            return Action::Quit;
+        } else if self.command(key.code) == KeyAction::Quit {
+            return KeyAction::Quit;
         }
         match self.request() == before {
-            true => Action::Redraw,
-            false => Action::Poll,
+            true => KeyAction::Redraw,
+            false => KeyAction::Poll,
         }
     }
 
@@ -209,10 +209,10 @@ impl State {
         self.scroll_offset = 0;
     }
 
-    fn command(&mut self, key: KeyCode) -> Action {
+    fn command(&mut self, key: KeyCode) -> KeyAction {
         let last = self.rows.len().saturating_sub(1);
         match key {
-            KeyCode::Char('q') => return Action::Quit,
+            KeyCode::Char('q') => return KeyAction::Quit,
             KeyCode::Char('/') => self.is_typing = true,
             KeyCode::Esc => self.search.clear(),
             KeyCode::Char('s') | KeyCode::Right => self.sort_by(1),
@@ -223,7 +223,8 @@ impl State {
                 self.sort();
             }
             KeyCode::Tab | KeyCode::BackTab => {
-                self.view = if self.view == View::Clients { View::Sessions } else { View::Clients };
+                self.view =
+                    if self.view == ListKind::Clients { ListKind::Sessions } else { ListKind::Clients };
                 (self.rows, self.total, self.scroll_offset) = (Vec::new(), 0, 0);
             }
             KeyCode::Down => self.scroll_offset = (self.scroll_offset + 1).min(last),
@@ -234,20 +235,20 @@ impl State {
             KeyCode::End => self.scroll_offset = last,
             _ => {}
         }
-        Action::Redraw
+        KeyAction::Redraw
     }
 
     /// Sorts the list by the column that is `columns` positions to the right of the current sort
     /// column, wrapping around.
     fn sort_by(&mut self, columns: usize) {
         let column = (self.sorting().column + columns) % self.view.columns().len();
-        self.sortings[self.view as usize] = Sorting { column, is_reversed: false };
+        self.sortings[self.view as usize] = SortOrder { column, is_reversed: false };
         self.scroll_offset = 0;
         self.sort();
     }
 
     fn sort(&mut self) {
-        let Sorting { column, is_reversed } = self.sorting();
+        let SortOrder { column, is_reversed } = self.sorting();
         self.rows.sort_by(|one, other| {
             let order = one[column].order(&other[column]);
             let order = if is_reversed { order.reverse() } else { order };
@@ -259,27 +260,27 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use super::{Action, KeyCode, ListRequest, State, View};
+    use super::{KeyAction, KeyCode, ListKind, ListRequest, ScreenState};
     use ratatui::crossterm::event::{KeyEvent, KeyModifiers};
 
     #[test]
     fn key_presses_update_the_query() {
-        let mut state = State::new("h:1".to_owned());
+        let mut state = ScreenState::new("h:1".to_owned());
         let mut on_key = |code| (state.on_key(KeyEvent::new(code, KeyModifiers::NONE)), state.request());
         let clients =
-            |search: &str, field| ListRequest { view: View::Clients, search: search.to_owned(), field };
+            |search: &str, field| ListRequest { view: ListKind::Clients, search: search.to_owned(), field };
         let received = Some("messages_received");
-        assert_eq!(on_key(KeyCode::Char('/')), (Action::Redraw, clients("", received)));
+        assert_eq!(on_key(KeyCode::Char('/')), (KeyAction::Redraw, clients("", received)));
         assert_eq!(
             on_key(KeyCode::Char('q')),
-            (Action::Poll, clients("q", received)),
+            (KeyAction::Poll, clients("q", received)),
             "`q` does not quit during a search"
         );
-        assert_eq!(on_key(KeyCode::Enter), (Action::Redraw, clients("q", received)));
-        assert_eq!(on_key(KeyCode::Esc), (Action::Poll, clients("", received)));
-        assert_eq!(on_key(KeyCode::Left), (Action::Poll, clients("", None)));
-        assert_eq!(on_key(KeyCode::Char('s')), (Action::Poll, clients("", received)));
-        assert_eq!(on_key(KeyCode::Tab).1.view, View::Sessions);
-        assert_eq!(on_key(KeyCode::Char('q')).0, Action::Quit);
+        assert_eq!(on_key(KeyCode::Enter), (KeyAction::Redraw, clients("q", received)));
+        assert_eq!(on_key(KeyCode::Esc), (KeyAction::Poll, clients("", received)));
+        assert_eq!(on_key(KeyCode::Left), (KeyAction::Poll, clients("", None)));
+        assert_eq!(on_key(KeyCode::Char('s')), (KeyAction::Poll, clients("", received)));
+        assert_eq!(on_key(KeyCode::Tab).1.view, ListKind::Sessions);
+        assert_eq!(on_key(KeyCode::Char('q')).0, KeyAction::Quit);
     }
 }

@@ -1,16 +1,16 @@
 //! The summary lines that describe the whole cluster.
 
-use super::history::Latency;
-use super::state::State;
+use super::history::LatencyP99;
+use super::state::ScreenState;
 use super::value::Value;
 use broker_core::view::health::GroupState;
 use quorate_common::admin_types::cluster::{Cluster, Node};
-use quorate_common::admin_types::node::Report;
+use quorate_common::admin_types::node::NodeReport;
 use quorate_common::escape::plain;
 use quorate_common::noun::{counted, plural};
 
 /// The status line: how many nodes are up, and how many shards are unavailable.
-pub(super) fn status(state: &State) -> Option<String> {
+pub(super) fn status(state: &ScreenState) -> Option<String> {
     let cluster = state.history.newest()?;
     let up = cluster.nodes.iter().filter(|node| node.is_healthy()).count();
     let name = cluster.cluster.as_deref().map_or_else(String::new, |name| format!("{}: ", plain(name)));
@@ -37,12 +37,12 @@ fn unusable_shards(cluster: &Cluster) -> Option<(usize, usize)> {
 }
 
 /// How many node failures the cluster tolerates.
-pub(super) fn tolerance(state: &State) -> Option<String> {
+pub(super) fn tolerance(state: &ScreenState) -> Option<String> {
     state.history.newest()?.health.tolerated_failures.as_ref().map(ToString::to_string)
 }
 
 /// Whether any node, link or shard is unavailable.
-pub(super) fn is_degraded(state: &State) -> bool {
+pub(super) fn is_degraded(state: &ScreenState) -> bool {
     state.history.newest().is_some_and(|cluster| {
         !cluster.nodes.iter().all(Node::is_healthy)
             || !cluster.health.missing_links.is_empty()
@@ -51,17 +51,17 @@ pub(super) fn is_degraded(state: &State) -> bool {
 }
 
 /// The load line: client count, message rates and p99 acknowledgement latency.
-pub(super) fn load(state: &State) -> Option<String> {
+pub(super) fn load(state: &ScreenState) -> Option<String> {
     let nodes = &state.history.newest()?.nodes;
     let clients = nodes.iter().filter_map(|node| node.report.as_ref()).map(|report| report.connections).sum();
-    let rate = |count: fn(&Report) -> u64| {
+    let rate = |count: fn(&NodeReport) -> u64| {
         let rates: Vec<f64> = nodes.iter().filter_map(|node| state.history.rate(node.node, count)).collect();
         if rates.is_empty() { Value::Missing } else { Value::PerSecond(rates.iter().sum()) }
     };
     let latency = match state.history.ack_latency_p99() {
         None => "-".to_owned(),
-        Some(Latency::AtMostUs(bound)) => format!("<= {} ms", millis(bound)),
-        Some(Latency::OverUs(bound)) => format!("> {} ms", millis(bound)),
+        Some(LatencyP99::AtMostUs(bound)) => format!("<= {} ms", millis(bound)),
+        Some(LatencyP99::OverUs(bound)) => format!("> {} ms", millis(bound)),
     };
     Some(format!(
         "{} {}, messages in {}/s out {}/s, p99 ack latency {latency}",
@@ -73,7 +73,7 @@ pub(super) fn load(state: &State) -> Option<String> {
 }
 
 /// Problems of nodes, missing links, and the active alerts, newest first; one line each.
-pub(super) fn alerts(state: &State) -> Vec<String> {
+pub(super) fn alerts(state: &ScreenState) -> Vec<String> {
     let Some(cluster) = state.history.newest() else { return Vec::new() };
     let problems = cluster.health.problems.iter().map(|problem| format!("! {}", plain(&problem.to_string())));
     let links = cluster
@@ -92,7 +92,7 @@ pub(super) fn alerts(state: &State) -> Vec<String> {
 }
 
 /// The polling error and the age of the displayed data. `None` if the last poll succeeded.
-pub(super) fn poll_error(state: &State) -> Option<String> {
+pub(super) fn poll_error(state: &ScreenState) -> Option<String> {
     let error = state.poll_error.as_ref()?.to_string();
     let error = plain(&error);
     Some(match state.history.newest() {

@@ -1,13 +1,13 @@
 //! Tables of nodes, clients and sessions, for the screen and for plain text.
 
-use super::history::History;
+use super::history::SampleHistory;
 use super::value::Value;
-use quorate_common::admin_types::cluster::{Cluster, FromNode, Node, Session};
-use quorate_common::admin_types::node::{Client, Report};
+use quorate_common::admin_types::cluster::{Cluster, Node, Session, WithNodeId};
+use quorate_common::admin_types::node::{Client, NodeReport};
 
 /// The title and layout of a column.
 #[derive(Debug)]
-pub(super) struct Column {
+pub(super) struct TableColumn {
     pub(super) title: &'static str,
     /// The width in characters; a minimum if `grows` is set.
     pub(super) width: u16,
@@ -19,25 +19,25 @@ pub(super) struct Column {
     pub(super) field: Option<&'static str>,
 }
 
-const fn text(title: &'static str, width: u16) -> Column {
-    Column { title, width, grows: false, is_text: true, field: None }
+const fn text(title: &'static str, width: u16) -> TableColumn {
+    TableColumn { title, width, grows: false, is_text: true, field: None }
 }
 
 /// A column for client-supplied text, which widens to take a share of the spare terminal width.
-const fn name(title: &'static str, width: u16) -> Column {
-    Column { title, width, grows: true, is_text: true, field: None }
+const fn name(title: &'static str, width: u16) -> TableColumn {
+    TableColumn { title, width, grows: true, is_text: true, field: None }
 }
 
-const fn number(title: &'static str, width: u16) -> Column {
-    Column { title, width, grows: false, is_text: false, field: None }
+const fn number(title: &'static str, width: u16) -> TableColumn {
+    TableColumn { title, width, grows: false, is_text: false, field: None }
 }
 
-const fn sortable(title: &'static str, width: u16, field: &'static str) -> Column {
-    Column { title, width, grows: false, is_text: false, field: Some(field) }
+const fn sortable(title: &'static str, width: u16, field: &'static str) -> TableColumn {
+    TableColumn { title, width, grows: false, is_text: false, field: Some(field) }
 }
 
 /// The columns of [`node`].
-pub(super) const NODES: [Column; 9] = [
+pub(super) const NODES: [TableColumn; 9] = [
     number("node", 4),
     text("state", 12),
     number("clients", 7),
@@ -50,7 +50,7 @@ pub(super) const NODES: [Column; 9] = [
 ];
 
 /// The columns of [`client`].
-pub(super) const CLIENTS: [Column; 8] = [
+pub(super) const CLIENTS: [TableColumn; 8] = [
     name("client", 14),
     name("user", 7),
     name("address", 15),
@@ -62,7 +62,7 @@ pub(super) const CLIENTS: [Column; 8] = [
 ];
 
 /// The columns of [`session`].
-pub(super) const SESSIONS: [Column; 8] = [
+pub(super) const SESSIONS: [TableColumn; 8] = [
     name("session", 16),
     name("user", 8),
     number("at node", 7),
@@ -74,11 +74,12 @@ pub(super) const SESSIONS: [Column; 8] = [
 ];
 
 /// The table row of a node.
-pub(super) fn node(history: &History<Cluster>, node: &Node) -> Vec<Value> {
-    let rate =
-        |count: fn(&Report) -> u64| history.rate(node.node, count).map_or(Value::Missing, Value::PerSecond);
+pub(super) fn node(history: &SampleHistory<Cluster>, node: &Node) -> Vec<Value> {
+    let rate = |count: fn(&NodeReport) -> u64| {
+        history.rate(node.node, count).map_or(Value::Missing, Value::PerSecond)
+    };
     let report = node.report.as_deref();
-    let reported = |value: fn(&Report) -> Value| report.map_or(Value::Missing, value);
+    let reported = |value: fn(&NodeReport) -> Value| report.map_or(Value::Missing, value);
     // 1,000 ms of CPU time per second is 100% of one core.
     let cpu = history.rate(node.node, |report| report.cpu_ms);
     vec![
@@ -108,7 +109,7 @@ fn node_state(node: &Node) -> String {
 }
 
 /// The table row of a client. `rates` holds its incoming and outgoing messages per second.
-pub(super) fn client(client: &FromNode<Client>, rates: Option<(f64, f64)>) -> Vec<Value> {
+pub(super) fn client(client: &WithNodeId<Client>, rates: Option<(f64, f64)>) -> Vec<Value> {
     let rate = |rate: Option<f64>| rate.map_or(Value::Missing, Value::PerSecond);
     vec![
         Value::text(&client.client),

@@ -1,7 +1,7 @@
 //! Renders recorded API responses, and compares the screens with snapshots.
 
-use super::screen::{Theme, draw};
-use super::state::{List, PollResult, State, View};
+use super::screen::{ColourTheme, draw};
+use super::state::{ListData, ListKind, PollResult, ScreenState};
 use super::text::text;
 use insta::assert_snapshot;
 use quorate_admin::admin_api::client::{ClientError, HttpError};
@@ -16,8 +16,8 @@ use std::io;
 const SCENE: &str = include_str!("tests/scene.json");
 
 /// The state after pressing `keys` and then applying all responses in `SCENE`.
-fn after(keys: &[KeyCode]) -> State {
-    let mut state = State::new("127.0.0.1:9883".to_owned());
+fn after(keys: &[KeyCode]) -> ScreenState {
+    let mut state = ScreenState::new("127.0.0.1:9883".to_owned());
     for key in keys {
         state.on_key(KeyEvent::new(*key, KeyModifiers::NONE));
     }
@@ -26,8 +26,10 @@ fn after(keys: &[KeyCode]) -> State {
         let part = |name: &str| moment[name].clone();
         let cluster = serde_json::from_value(part("cluster")).expect("a cluster");
         let list = match state.view {
-            View::Clients => List::Clients(serde_json::from_value(part("clients")).expect("clients")),
-            View::Sessions => List::Sessions(serde_json::from_value(part("sessions")).expect("sessions")),
+            ListKind::Clients => ListData::Clients(serde_json::from_value(part("clients")).expect("clients")),
+            ListKind::Sessions => {
+                ListData::Sessions(serde_json::from_value(part("sessions")).expect("sessions"))
+            }
         };
         let at_ms = moment["at_ms"].as_u64().expect("a time");
         state.apply(PollResult { at_ms, result: Ok((cluster, list)) });
@@ -36,9 +38,9 @@ fn after(keys: &[KeyCode]) -> State {
 }
 
 /// Renders `state` to a terminal of the given size and returns its contents.
-fn screen(state: &State, width: u16, height: u16) -> String {
+fn screen(state: &ScreenState, width: u16, height: u16) -> String {
     let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("the test backend cannot fail");
-    terminal.draw(|frame| draw(frame, state, Theme::Colored)).expect("the test backend cannot fail");
+    terminal.draw(|frame| draw(frame, state, ColourTheme::Colored)).expect("the test backend cannot fail");
     terminal.backend().to_string()
 }
 
@@ -73,9 +75,9 @@ fn null_fields_are_accepted() {
         "connected_to": null, "subscriptions": null, "expires_in_s": null}]}"#;
     let report = r#"{"nodes": [{"node": 1, "state": "up", "silent_s": null, "report":
         {"memory_bytes": null, "disk_free_bytes": null, "disk_total_bytes": null}}]}"#;
-    let mut state = State::new("127.0.0.1:9883".to_owned());
+    let mut state = ScreenState::new("127.0.0.1:9883".to_owned());
     state.on_key(KeyEvent::new(KeyCode::Tab, KeyModifiers::NONE));
-    let sessions = List::Sessions(serde_json::from_str(session).expect("sessions"));
+    let sessions = ListData::Sessions(serde_json::from_str(session).expect("sessions"));
     state.apply(PollResult {
         at_ms: 0,
         result: Ok((serde_json::from_str(report).expect("a cluster"), sessions)),
@@ -88,9 +90,9 @@ fn null_fields_are_accepted() {
 
 /// The plain-text output for a single response, in the sessions view.
 fn text_of(cluster: &str, sessions: &str) -> String {
-    let mut state = State::new("127.0.0.1:9883".to_owned());
+    let mut state = ScreenState::new("127.0.0.1:9883".to_owned());
     state.on_key(KeyEvent::new(KeyCode::Tab, KeyModifiers::NONE));
-    let sessions = List::Sessions(serde_json::from_str(sessions).expect("sessions"));
+    let sessions = ListData::Sessions(serde_json::from_str(sessions).expect("sessions"));
     state.apply(PollResult {
         at_ms: 0,
         result: Ok((serde_json::from_str(cluster).expect("a cluster"), sessions)),
@@ -129,10 +131,10 @@ fn any_terminal_size_renders_and_plain_theme_has_no_colour() {
     let state = after(&[]);
     for (width, height) in [(1, 1), (3, 2), (10, 5), (80, 3), (20, 40), (300, 100)] {
         screen(&state, width, height);
-        screen(&State::new(String::new()), width, height);
+        screen(&ScreenState::new(String::new()), width, height);
     }
     let mut terminal = Terminal::new(TestBackend::new(80, 24)).expect("the test backend cannot fail");
-    terminal.draw(|frame| draw(frame, &state, Theme::Plain)).expect("the test backend cannot fail");
+    terminal.draw(|frame| draw(frame, &state, ColourTheme::Plain)).expect("the test backend cannot fail");
     let is_plain = |cell: &ratatui::buffer::Cell| (cell.fg, cell.bg) == Default::default();
     assert!(terminal.backend().buffer().content().iter().all(is_plain));
 }

@@ -1,14 +1,14 @@
 //! Renders the contents of the screen as plain text, for scripts and files.
 
 use super::screen::list_title;
-use super::state::State;
+use super::state::ScreenState;
 use super::summary;
 use super::table;
 use super::value::Value;
 use quorate_common::table::{Column, Table};
 
 /// Renders the whole state with all rows. Each column is as wide as its contents.
-pub(super) fn text(state: &State) -> String {
+pub(super) fn text(state: &ScreenState) -> String {
     let nodes = state.history.newest().into_iter().flat_map(|cluster| &cluster.nodes);
     let nodes: Vec<_> = nodes.map(|node| table::node(&state.history, node)).collect();
     let lines =
@@ -23,7 +23,7 @@ pub(super) fn text(state: &State) -> String {
     parts.join("\n")
 }
 
-fn render_table(columns: &[table::Column], rows: &[Vec<Value>]) -> String {
+fn render_table(columns: &[table::TableColumn], rows: &[Vec<Value>]) -> String {
     let titles = columns.iter().map(|column| column.title.to_owned()).collect::<Vec<_>>();
     let cells = rows.iter().map(|row| row.iter().map(Value::to_string).collect());
     let layout: Vec<Column> =

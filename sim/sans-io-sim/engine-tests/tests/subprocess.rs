@@ -2,7 +2,7 @@
 
 use sans_io_sim::disk::CrashModel;
 use sans_io_sim::storage::{CrashTest, Process};
-use sans_io_sim::{Campaign, Duration, Halt, Input, Io, Machine, fs};
+use sans_io_sim::{Campaign, Duration, Input, Io, Machine, ProcessError, fs};
 use std::io::Write;
 use std::process::Command;
 
@@ -15,38 +15,38 @@ fn run(test: &str, model: &str) -> (Option<i32>, String) {
 }
 
 /// A log that cannot recover from an incomplete record.
-struct Log(fs::File);
+struct FragileLog(fs::File);
 
-impl Log {
-    fn recover() -> Result<Self, Halt> {
+impl FragileLog {
+    fn recover() -> Result<Self, ProcessError> {
         let file = fs::File::options().create(true).append(true).open("log")?;
         fs::sync_dir("/")?;
         assert!(file.metadata()?.len().is_multiple_of(8), "torn tail");
-        Ok(Log(file))
+        Ok(FragileLog(file))
     }
 
-    fn append(&mut self) -> Result<(), Halt> {
+    fn append(&mut self) -> Result<(), ProcessError> {
         self.0.write_all(&[1; 8])?;
         Ok(self.0.sync_all()?)
     }
 }
 
-impl Machine for Log {
+impl Machine for FragileLog {
     type Message = ();
     type Request = ();
     type Answer = ();
 
-    fn open(_: &mut Io<'_, Self>) -> Result<Self, Halt> {
-        Log::recover()
+    fn open(_: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
+        FragileLog::recover()
     }
 
-    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         let Input::Request(id, ()) = input else { return Ok(()) };
         self.append().map(|()| io.answer(id, ()))
     }
 }
 
-fn campaign(model: CrashModel) -> Campaign<Log> {
+fn campaign(model: CrashModel) -> Campaign<FragileLog> {
     Campaign::new(|_| ()).nodes(1).crash_model(model)
 }
 
@@ -54,12 +54,12 @@ fn campaign(model: CrashModel) -> Campaign<Log> {
 fn a_campaign_chooses_and_names_its_model() {
     let summary = campaign(CrashModel::default()).run(100).to_string();
     assert!(summary.contains("\ncrash model: default (ext4, XFS, APFS); SIM_CRASH_MODEL=harsh"), "{summary}");
-    assert!(campaign(CrashModel::HARSH).try_run(0..100).unwrap_err().because.contains("torn tail"));
+    assert!(campaign(CrashModel::HARSH).try_run(0..100).unwrap_err().reason.contains("torn tail"));
 }
 
 #[test]
 fn a_crash_test_names_its_model() {
-    let test = CrashTest::new(|_| Log::recover()?.append(), |_| Log::recover().map(drop));
+    let test = CrashTest::new(|_| FragileLog::recover()?.append(), |_| FragileLog::recover().map(drop));
     let test = test.samples(50).crash_model(CrashModel::TORN_SECTORS).recovery_timeout(Duration::MAX);
     test.run();
     assert!(test.try_run().to_string().ends_with("\ncrash model: torn-sectors"));

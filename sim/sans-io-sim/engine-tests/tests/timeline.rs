@@ -1,34 +1,34 @@
 //! The data that the timeline of a failure draws.
 
 use sans_io_sim::fault::Fault;
-use sans_io_sim::timeline::{Mark, Timeline};
-use sans_io_sim::{Campaign, Duration, Event, Halt, Input, Instant, Io, Machine, Node, Violation};
+use sans_io_sim::timeline::{Timeline, TimelineMark};
+use sans_io_sim::{Campaign, Duration, Event, Input, Instant, Io, Machine, Node, ProcessError, Violation};
 
 /// Counts requests, and appends a block to a file for each. Only the first block is synced.
-struct Counter {
+struct RequestCounter {
     total: u64,
 }
 
 /// A campaign configuration that makes replicas diverge: each node applies its own index as log entry 0.
-struct Diverges(bool);
+struct DivergeFlag(bool);
 
-impl Machine for Counter {
+impl Machine for RequestCounter {
     type Message = ();
     type Request = ();
     type Answer = u64;
 
-    fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt> {
+    fn open(io: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
         if io.disk().list()?.is_empty() {
             io.disk().create("log", 0)?;
             io.disk().sync_dir()?;
         }
-        if io.config::<Diverges>().0 {
+        if io.config::<DivergeFlag>().0 {
             io.applied(0, &io.node().0);
         }
-        Ok(Counter { total: 0 })
+        Ok(RequestCounter { total: 0 })
     }
 
-    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         if let Input::Request(id, ()) = input {
             io.disk().write_at("log", io.disk().len("log")?, &[1; 8_192])?;
             if self.total == 0 {
@@ -49,15 +49,15 @@ impl Machine for Counter {
     }
 }
 
-fn campaign() -> Campaign<Counter> {
-    Campaign::new(|_| ()).config(Diverges(false)).nodes(1).clients(1, 12).fault_classes(&[])
+fn campaign() -> Campaign<RequestCounter> {
+    Campaign::new(|_| ()).config(DivergeFlag(false)).nodes(1).clients(1, 12).fault_classes(&[])
 }
 
-fn timeline(campaign: &Campaign<Counter>) -> Timeline {
+fn timeline(campaign: &Campaign<RequestCounter>) -> Timeline {
     campaign.try_run(0..50).expect_err("the campaign fails").timeline
 }
 
-fn marks<'a>(timeline: &'a Timeline, kind: &str) -> Vec<&'a Mark> {
+fn marks<'a>(timeline: &'a Timeline, kind: &str) -> Vec<&'a TimelineMark> {
     timeline.marks.iter().filter(|mark| mark.kind == kind).collect()
 }
 
@@ -140,7 +140,7 @@ fn a_failed_sync_is_drawn() {
 
 #[test]
 fn both_entries_are_marked_where_replicas_differ() {
-    let timeline = timeline(&campaign().nodes(2).config(Diverges(true)));
+    let timeline = timeline(&campaign().nodes(2).config(DivergeFlag(true)));
     let diverged = marks(&timeline, "diverged");
     let mut labels: Vec<&str> = diverged.iter().map(|mark| &*mark.label).collect();
     labels.sort_unstable();

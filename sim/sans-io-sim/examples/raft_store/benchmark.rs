@@ -11,7 +11,7 @@ const TRIALS: usize = 10;
 
 /// The cost of one search for a bug. A trial that does not find the bug sorts last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Trial {
+struct SearchCost {
     missed: bool,
     runs: u64,
     cpu_us: u64,
@@ -40,19 +40,19 @@ pub(crate) fn print_table(runs_max: u64) {
     }
 }
 
-fn trials(bug: Bug, strategy: Strategy, runs_max: u64) -> [Trial; TRIALS] {
+fn trials(bug: Bug, strategy: Strategy, runs_max: u64) -> [SearchCost; TRIALS] {
     let campaign = campaign(Some(bug)).strategy(strategy).threads(1);
     std::array::from_fn(|trial| {
         let (first, start_us) = (trial as u64 * SEED_STEP, process_cpu_us());
         let seed = campaign.first_failing_seed(first..first.saturating_add(runs_max));
         let runs = seed.map_or(runs_max, |seed| seed - first + 1);
-        Trial { missed: seed.is_none(), runs, cpu_us: process_cpu_us() - start_us }
+        SearchCost { missed: seed.is_none(), runs, cpu_us: process_cpu_us() - start_us }
     })
 }
 
 /// The number of successful trials, the median runs and the median CPU time.
-fn cells(trials: &[Trial; TRIALS]) -> String {
-    let median = |cost: fn(&Trial) -> u64, unit: u64| {
+fn cells(trials: &[SearchCost; TRIALS]) -> String {
+    let median = |cost: fn(&SearchCost) -> u64, unit: u64| {
         let mut costs = trials.map(|trial| (trial.missed, cost(&trial)));
         costs.sort_unstable();
         let [(_, low), (missed, high)] = [costs[TRIALS / 2 - 1], costs[TRIALS / 2]];

@@ -1,7 +1,7 @@
 //! The file formats. A record is a sequence of little-endian 64-bit words followed by a checksum.
 //! Every decoder returns `None` for a torn or corrupt record.
 
-use super::kv::{Answer, Request, State};
+use super::kv::{Answer, KvState, Request};
 use super::message::{Entry, EntryId, Snapshot, Term};
 use sans_io_sim::{Node, RequestId};
 
@@ -55,7 +55,7 @@ pub(crate) fn encode_snapshot(Snapshot { last, state }: &Snapshot) -> Vec<u8> {
 
 pub(crate) fn decode_snapshot(record: &[u8]) -> Option<Snapshot> {
     let [index, term, ref items @ ..] = unseal(record)?[..] else { return None };
-    let mut state = State::default();
+    let mut state = KvState::default();
     for item in items {
         match unpack(*item) {
             (_, [0, key, value, _]) => _ = state.values.insert(key, value),

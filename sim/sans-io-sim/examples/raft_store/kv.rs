@@ -44,14 +44,14 @@ impl Request {
 
 /// The result of applying a prefix of the log.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct State {
+pub(crate) struct KvState {
     pub(crate) values: BTreeMap<Key, Value>,
     /// The answer to every applied write, to deduplicate retries (§8). A production store bounds this
     /// table with client sessions.
     pub(crate) answers: BTreeMap<RequestId, Answer>,
 }
 
-impl State {
+impl KvState {
     pub(crate) fn get(&self, key: Key) -> Value {
         self.values.get(&key).copied().unwrap_or(0)
     }

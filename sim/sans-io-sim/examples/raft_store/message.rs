@@ -2,7 +2,7 @@
 //!
 //! The simulator hashes and displays the `Debug` text of every message, so that text is kept short.
 
-use super::kv::{Answer, Request, State};
+use super::kv::{Answer, KvState, Request};
 use sans_io_sim::RequestId;
 use std::fmt;
 
@@ -10,7 +10,7 @@ pub(crate) type Term = u64;
 /// A position in the log. The first entry has index 1.
 pub(crate) type Index = u64;
 /// Numbers the heartbeats of one term. A reply repeats the round of its request.
-pub(crate) type Round = u64;
+pub(crate) type HeartbeatRound = u64;
 
 /// Identifies an entry and, by the Log Matching Property, all entries before it. The derived order is
 /// the "up-to-date" order of §5.4.1.
@@ -31,18 +31,18 @@ pub(crate) struct Entry {
 #[derive(Clone, Default)]
 pub(crate) struct Snapshot {
     pub(crate) last: EntryId,
-    pub(crate) state: State,
+    pub(crate) state: KvState,
 }
 
 #[derive(Clone)]
 pub(crate) struct Message {
     /// The sender's current term.
     pub(crate) term: Term,
-    pub(crate) body: Body,
+    pub(crate) body: MessageBody,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum Body {
+pub(crate) enum MessageBody {
     RequestVote {
         last: EntryId,
     },
@@ -54,22 +54,22 @@ pub(crate) enum Body {
         prev: EntryId,
         entries: Vec<Entry>,
         commit: Index,
-        round: Round,
+        round: HeartbeatRound,
     },
     InstallSnapshot {
         snapshot: Snapshot,
-        round: Round,
+        round: HeartbeatRound,
     },
     /// The follower's log is durable and matches the leader's log up to `matched`.
     Accepted {
         matched: Index,
-        round: Round,
+        round: HeartbeatRound,
     },
     /// The follower's log lacks the entry that precedes the appended ones. The leader should retry from index
     /// `next`.
     Rejected {
         next: Index,
-        round: Round,
+        round: HeartbeatRound,
     },
     /// A client's request, from the node that received it to the leader.
     Forward(RequestId, Request),

@@ -3,12 +3,12 @@
 //! `replication.rs` adds log replication, and `requests.rs` adds client requests.
 
 use super::bugs::Bug;
-use super::kv::{Answer, Request, State};
-use super::leader::{Caller, Leader, Progress};
-use super::message::{Body, EntryId, Index, Message, Term};
+use super::kv::{Answer, KvState, Request};
+use super::leader::{FollowerProgress, LeaderState, PendingRequest};
+use super::message::{EntryId, Index, Message, MessageBody, Term};
 use super::storage::Storage;
 use sans_io_sim::disk::CrashModel;
-use sans_io_sim::{Duration, Halt, Input, Instant, Io, Machine, Node, RequestId};
+use sans_io_sim::{Duration, Input, Instant, Io, Machine, Node, ProcessError, RequestId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The period of heartbeats and retransmissions.
@@ -26,11 +26,11 @@ pub(crate) struct Store {
     pub(super) leader: Option<Node>,
     /// The last committed entry. Entries are applied to `state` as soon as they are committed.
     pub(super) commit: EntryId,
-    pub(super) state: State,
+    pub(super) state: KvState,
     /// The unanswered requests of this node's clients, each with the time of its next retry.
     pub(super) pending: BTreeMap<RequestId, (Request, Instant)>,
     /// The writes that this node has appended as leader. They may still commit after it steps down.
-    pub(super) proposals: BTreeMap<Index, Caller>,
+    pub(super) proposals: BTreeMap<Index, PendingRequest>,
     tick_at: Instant,
     election_at: Instant,
     /// Until this time the node assumes that a leader is alive, and ignores candidates (§6).
@@ -40,7 +40,7 @@ pub(crate) struct Store {
 pub(super) enum Role {
     Follower,
     Candidate { votes: BTreeSet<Node> },
-    Leader(Leader),
+    Leader(LeaderState),
 }
 
 impl Machine for Store {
@@ -48,7 +48,7 @@ impl Machine for Store {
     type Request = Request;
     type Answer = Answer;
 
-    fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt> {
+    fn open(io: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
         let bug = *io.config::<Option<Bug>>();
         io.disk().set_crash_model(CrashModel::HARSH);
         let storage = Storage::open(io.disk().clone(), bug)?;
@@ -73,7 +73,7 @@ impl Machine for Store {
         Ok(store)
     }
 
-    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         match input {
             Input::Request(id, request) => self.submit(id, request, io)?,
             Input::Message(from, message) => self.on_message(from, message, io)?,
@@ -116,7 +116,7 @@ impl Store {
         matches!(self.role, Role::Leader(_))
     }
 
-    pub(super) fn send(&self, to: Node, body: Body, io: &mut Io<'_, Self>) {
+    pub(super) fn send(&self, to: Node, body: MessageBody, io: &mut Io<'_, Self>) {
         io.send(to, Message { term: self.term(), body });
     }
 
@@ -124,7 +124,7 @@ impl Store {
         if self.is_leader() { self.tick_at } else { self.tick_at.min(self.election_at) }
     }
 
-    fn on_wake(&mut self, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn on_wake(&mut self, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         if !self.is_leader() && io.now() >= self.election_at {
             return self.start_election(io);
         }
@@ -142,9 +142,14 @@ impl Store {
         Ok(())
     }
 
-    fn on_message(&mut self, from: Node, message: Message, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn on_message(
+        &mut self,
+        from: Node,
+        message: Message,
+        io: &mut Io<'_, Self>,
+    ) -> Result<(), ProcessError> {
         let Message { term, body } = message;
-        if matches!(body, Body::RequestVote { .. }) && io.now() < self.leader_alive_until {
+        if matches!(body, MessageBody::RequestVote { .. }) && io.now() < self.leader_alive_until {
             return Ok(());
         }
         if term > self.term() {
@@ -153,34 +158,38 @@ impl Store {
         let stale = term < self.term();
         match body {
             // The refusal carries this node's newer term, which makes the sender step down.
-            Body::RequestVote { .. } if stale => self.send(from, Body::Vote { granted: false }, io),
-            Body::Append { .. } | Body::InstallSnapshot { .. } if stale => {
-                self.send(from, Body::Rejected { next: Index::MAX, round: 0 }, io);
+            MessageBody::RequestVote { .. } if stale => {
+                self.send(from, MessageBody::Vote { granted: false }, io);
             }
-            Body::Vote { .. } | Body::Accepted { .. } | Body::Rejected { .. }
+            MessageBody::Append { .. } | MessageBody::InstallSnapshot { .. } if stale => {
+                self.send(from, MessageBody::Rejected { next: Index::MAX, round: 0 }, io);
+            }
+            MessageBody::Vote { .. } | MessageBody::Accepted { .. } | MessageBody::Rejected { .. }
                 if stale && self.bug != Some(Bug::OldTermReply) => {}
 
-            Body::RequestVote { last } => self.on_request_vote(from, last, io)?,
-            Body::Vote { granted: true } => self.count_vote(from, io)?,
-            Body::Vote { granted: false } => {}
-            Body::Append { prev, entries, commit, round } => {
+            MessageBody::RequestVote { last } => self.on_request_vote(from, last, io)?,
+            MessageBody::Vote { granted: true } => self.count_vote(from, io)?,
+            MessageBody::Vote { granted: false } => {}
+            MessageBody::Append { prev, entries, commit, round } => {
                 self.follow(from, io)?;
                 self.on_append(from, prev, &entries, commit, round, io)?;
             }
-            Body::InstallSnapshot { snapshot, round } => {
+            MessageBody::InstallSnapshot { snapshot, round } => {
                 self.follow(from, io)?;
                 self.on_install_snapshot(from, snapshot, round, io)?;
             }
-            Body::Accepted { matched, round } => self.on_append_reply(from, Ok(matched), round, io)?,
-            Body::Rejected { next, round } => self.on_append_reply(from, Err(next), round, io)?,
-            Body::Forward(id, request) => self.serve(Caller { node: from, id }, request, io)?,
-            Body::Reply(id, answer) => self.reply(Caller { node: io.node(), id }, answer, io),
+            MessageBody::Accepted { matched, round } => self.on_append_reply(from, Ok(matched), round, io)?,
+            MessageBody::Rejected { next, round } => self.on_append_reply(from, Err(next), round, io)?,
+            MessageBody::Forward(id, request) => {
+                self.serve(PendingRequest { node: from, id }, request, io)?;
+            }
+            MessageBody::Reply(id, answer) => self.reply(PendingRequest { node: io.node(), id }, answer, io),
         }
         Ok(())
     }
 
     /// Enters a later term as a follower (§5.1).
-    fn step_down(&mut self, term: Term, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn step_down(&mut self, term: Term, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         self.storage.save_vote(term, None)?;
         if self.is_leader() {
             self.election_at = random_deadline(ELECTION_TIMEOUT_MIN, io);
@@ -190,7 +199,7 @@ impl Store {
     }
 
     /// Recognizes the leader of the current term.
-    fn follow(&mut self, leader: Node, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn follow(&mut self, leader: Node, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         self.role = Role::Follower;
         self.wait_for_leader(io);
         if self.leader.replace(leader) != Some(leader) {
@@ -204,7 +213,7 @@ impl Store {
         self.election_at = random_deadline(ELECTION_TIMEOUT_MIN, io);
     }
 
-    fn start_election(&mut self, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn start_election(&mut self, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         self.storage.save_vote(self.term() + 1, Some(io.node()))?;
         (self.role, self.leader) = (Role::Candidate { votes: BTreeSet::new() }, None);
         self.election_at = random_deadline(ELECTION_TIMEOUT_MIN, io);
@@ -215,11 +224,16 @@ impl Store {
 
     fn request_votes(&self, io: &mut Io<'_, Self>) {
         for peer in io.peers() {
-            self.send(peer, Body::RequestVote { last: self.storage.last() }, io);
+            self.send(peer, MessageBody::RequestVote { last: self.storage.last() }, io);
         }
     }
 
-    fn on_request_vote(&mut self, from: Node, last: EntryId, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn on_request_vote(
+        &mut self,
+        from: Node,
+        last: EntryId,
+        io: &mut Io<'_, Self>,
+    ) -> Result<(), ProcessError> {
         // §5.4.1: vote only for an up-to-date log, so that the winner has every committed entry.
         let up_to_date = last >= self.storage.last() || self.bug == Some(Bug::VoteWithoutLogCheck);
         if up_to_date && self.storage.voted_for().is_none() {
@@ -227,22 +241,23 @@ impl Store {
             self.election_at = random_deadline(ELECTION_TIMEOUT_MIN, io);
             io.marker("vote granted");
         }
-        self.send(from, Body::Vote { granted: self.storage.voted_for() == Some(from) }, io);
+        self.send(from, MessageBody::Vote { granted: self.storage.voted_for() == Some(from) }, io);
         Ok(())
     }
 
-    fn count_vote(&mut self, from: Node, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn count_vote(&mut self, from: Node, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         let Role::Candidate { votes } = &mut self.role else { return Ok(()) };
         votes.insert(from);
         let nodes = io.peers().count() + 1;
         if votes.len() > nodes / 2 { self.become_leader(io) } else { Ok(()) }
     }
 
-    fn become_leader(&mut self, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn become_leader(&mut self, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         io.log(format_args!("elected in term {}", self.term()));
         let next = self.storage.last().index + 1;
-        let followers = io.peers().map(|peer| (peer, Progress { next, ..Progress::default() })).collect();
-        self.role = Role::Leader(Leader { followers, ..Leader::default() });
+        let followers =
+            io.peers().map(|peer| (peer, FollowerProgress { next, ..FollowerProgress::default() })).collect();
+        self.role = Role::Leader(LeaderState { followers, ..LeaderState::default() });
         self.leader = Some(io.node());
         // §8: committing a no-op also commits the entries of earlier terms.
         self.propose(None, io)?;

@@ -2,9 +2,9 @@
 
 use super::bugs::Bug;
 use super::kv::Request;
-use super::message::{Body, Entry, EntryId, Index, Message, Round, Snapshot};
+use super::message::{Entry, EntryId, HeartbeatRound, Index, Message, MessageBody, Snapshot};
 use super::node::{Role, Store};
-use sans_io_sim::{Halt, Io, Node, RequestId};
+use sans_io_sim::{Io, Node, ProcessError, RequestId};
 
 /// The maximum number of entries in one message.
 const BATCH_MAX: usize = 4;
@@ -18,7 +18,7 @@ impl Store {
         &mut self,
         command: Option<(RequestId, Request)>,
         io: &mut Io<'_, Self>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), ProcessError> {
         let id = EntryId { term: self.term(), index: self.storage.last().index + 1 };
         self.append_durably(&[Entry { id, command }], io)?;
         for peer in io.peers() {
@@ -34,7 +34,8 @@ impl Store {
         leader.round_wall_ms = io.wall_ms();
         for (peer, progress) in &leader.followers {
             let prev = self.storage.id_at(progress.next - 1).unwrap_or(self.storage.snapshot().last);
-            let body = Body::Append { prev, entries: vec![], commit: self.commit.index, round: leader.round };
+            let body =
+                MessageBody::Append { prev, entries: vec![], commit: self.commit.index, round: leader.round };
             io.send(*peer, Message { term: self.storage.term(), body });
         }
     }
@@ -45,9 +46,9 @@ impl Store {
         &mut self,
         from: Node,
         result: Result<Index, Index>,
-        round: Round,
+        round: HeartbeatRound,
         io: &mut Io<'_, Self>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), ProcessError> {
         let Role::Leader(leader) = &mut self.role else { return Ok(()) };
         let progress = leader.followers.get_mut(&from).expect("every peer is a follower");
         let next_before = progress.next;
@@ -86,14 +87,14 @@ impl Store {
                 let probing = progress.matched == 0;
                 let count = if probing || io.buggify("short batch") { 1 } else { BATCH_MAX };
                 let entries = self.storage.entries_after(prev.index).iter().take(count).copied().collect();
-                Body::Append { prev, entries, commit: self.commit.index, round }
+                MessageBody::Append { prev, entries, commit: self.commit.index, round }
             }
-            None => Body::InstallSnapshot { snapshot: self.storage.snapshot().clone(), round },
+            None => MessageBody::InstallSnapshot { snapshot: self.storage.snapshot().clone(), round },
         };
         self.send(peer, body, io);
     }
 
-    fn advance_commit(&mut self, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn advance_commit(&mut self, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         let Role::Leader(leader) = &self.role else { return Ok(()) };
         let index = leader.replicated(self.storage.last().index);
         // §5.4.2: an entry of an earlier term can be overwritten even after a majority has stored it.
@@ -114,11 +115,11 @@ impl Store {
         prev: EntryId,
         entries: &[Entry],
         leader_commit: Index,
-        round: Round,
+        round: HeartbeatRound,
         io: &mut Io<'_, Self>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), ProcessError> {
         if !self.storage.contains(prev) {
-            self.send(leader, Body::Rejected { next: self.retry_index(prev), round }, io);
+            self.send(leader, MessageBody::Rejected { next: self.retry_index(prev), round }, io);
             return Ok(());
         }
         // Truncate only on a conflict: a delayed append may end before already acknowledged entries.
@@ -132,7 +133,7 @@ impl Store {
             self.append_durably(&entries[new..], io)?;
         }
         let matched = prev.index + entries.len() as Index;
-        self.send(leader, Body::Accepted { matched, round }, io);
+        self.send(leader, MessageBody::Accepted { matched, round }, io);
         // Entries after `matched` may be left over from a deposed leader.
         let verified = if self.bug == Some(Bug::CommitUnverified) { Index::MAX } else { matched };
         self.commit_up_to(leader_commit.min(verified), io)
@@ -142,9 +143,9 @@ impl Store {
         &mut self,
         leader: Node,
         snapshot: Snapshot,
-        round: Round,
+        round: HeartbeatRound,
         io: &mut Io<'_, Self>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), ProcessError> {
         let matched = snapshot.last.index;
         io.sometimes("a follower installs a snapshot", matched > self.commit.index);
         if matched > self.commit.index {
@@ -152,7 +153,7 @@ impl Store {
             self.proposals.retain(|index, _| *index > matched);
             self.storage.save_snapshot(snapshot)?;
         }
-        self.send(leader, Body::Accepted { matched, round }, io);
+        self.send(leader, MessageBody::Accepted { matched, round }, io);
         Ok(())
     }
 
@@ -167,7 +168,7 @@ impl Store {
 
 /// Code that both leaders and followers use.
 impl Store {
-    fn append_durably(&mut self, entries: &[Entry], io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn append_durably(&mut self, entries: &[Entry], io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         self.storage.append(entries)?;
         io.marker("log written");
         if self.bug != Some(Bug::AckBeforeFsync) {
@@ -177,7 +178,7 @@ impl Store {
     }
 
     /// Applies the log's entries up to `index`, and compacts the log when a snapshot is due.
-    fn commit_up_to(&mut self, index: Index, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn commit_up_to(&mut self, index: Index, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         let commit_before = self.commit;
         while let Some(&entry) = self.storage.entries_after(self.commit.index).first()
             && entry.id.index <= index

@@ -5,10 +5,10 @@
 
 use super::bugs::Bug;
 use super::kv::{Answer, Key, Request};
-use super::leader::{Caller, Read};
-use super::message::{Body, Entry};
+use super::leader::{PendingRead, PendingRequest};
+use super::message::{Entry, MessageBody};
 use super::node::{Role, Store};
-use sans_io_sim::{Duration, Halt, Instant, Io, RequestId};
+use sans_io_sim::{Duration, Instant, Io, ProcessError, RequestId};
 
 /// How long a follower waits for the leader's answer before it forwards a request again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -24,34 +24,34 @@ impl Store {
         id: RequestId,
         request: Request,
         io: &mut Io<'_, Self>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), ProcessError> {
         self.pending.insert(id, (request, io.now() + RETRY_INTERVAL));
         match self.leader {
-            Some(node) if node == io.node() => self.serve(Caller { node, id }, request, io)?,
-            Some(leader) => self.send(leader, Body::Forward(id, request), io),
+            Some(node) if node == io.node() => self.serve(PendingRequest { node, id }, request, io)?,
+            Some(leader) => self.send(leader, MessageBody::Forward(id, request), io),
             None => {}
         }
         Ok(())
     }
 
-    pub(super) fn retry_overdue(&mut self, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    pub(super) fn retry_overdue(&mut self, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         let now = io.now();
         self.retry(|due| due <= now, io)
     }
 
-    pub(super) fn retry_all(&mut self, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    pub(super) fn retry_all(&mut self, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         self.retry(|_| true, io)
     }
 
-    fn retry(&mut self, is_due: impl Fn(Instant) -> bool, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn retry(&mut self, is_due: impl Fn(Instant) -> bool, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         let due: Vec<_> = self.pending.extract_if(.., |_, (_, at)| is_due(*at)).collect();
         due.into_iter().try_for_each(|(id, (request, _))| self.submit(id, request, io))
     }
 
     /// Answers the client, directly or through the node that forwarded the request.
-    pub(super) fn reply(&mut self, caller: Caller, answer: Answer, io: &mut Io<'_, Self>) {
+    pub(super) fn reply(&mut self, caller: PendingRequest, answer: Answer, io: &mut Io<'_, Self>) {
         if caller.node != io.node() {
-            self.send(caller.node, Body::Reply(caller.id, answer), io);
+            self.send(caller.node, MessageBody::Reply(caller.id, answer), io);
         } else if self.pending.remove(&caller.id).is_some() {
             io.answer(caller.id, answer);
         }
@@ -63,10 +63,10 @@ impl Store {
     /// Starts a read or a write. A deposed leader drops the request, and the caller retries.
     pub(super) fn serve(
         &mut self,
-        caller: Caller,
+        caller: PendingRequest,
         request: Request,
         io: &mut Io<'_, Self>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), ProcessError> {
         match request {
             _ if !self.is_leader() => {}
             Request::Get(key) => self.start_read(caller, key, io),
@@ -78,7 +78,7 @@ impl Store {
         Ok(())
     }
 
-    fn start_read(&mut self, caller: Caller, key: Key, io: &mut Io<'_, Self>) {
+    fn start_read(&mut self, caller: PendingRequest, key: Key, io: &mut Io<'_, Self>) {
         let Role::Leader(leader) = &mut self.role else { return };
         // Another leader may have been elected unnoticed. Only a new heartbeat round rules that out.
         let skip_confirmation = match self.bug {
@@ -87,9 +87,9 @@ impl Store {
             _ => false,
         };
         if skip_confirmation {
-            leader.reads.push_front(Read { caller, key, round: 0 });
+            leader.reads.push_front(PendingRead { caller, key, round: 0 });
         } else {
-            leader.reads.push_back(Read { caller, key, round: leader.round + 1 });
+            leader.reads.push_back(PendingRead { caller, key, round: leader.round + 1 });
             self.send_heartbeats(io);
         }
         self.serve_reads(io);

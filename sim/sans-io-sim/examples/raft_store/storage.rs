@@ -8,7 +8,7 @@ use super::bugs::Bug;
 use super::codec::{self, ENTRY_BYTES};
 use super::message::{Entry, EntryId, Index, Snapshot, Term};
 use sans_io_sim::disk::Disk;
-use sans_io_sim::{Halt, Node};
+use sans_io_sim::{Node, ProcessError};
 
 const VOTE: &str = "vote";
 const SNAPSHOT: &str = "snapshot";
@@ -27,7 +27,7 @@ pub(crate) struct Storage {
 
 impl Storage {
     /// Recovers the state from `disk`, or initializes an empty disk.
-    pub(crate) fn open(disk: Disk, bug: Option<Bug>) -> Result<Storage, Halt> {
+    pub(crate) fn open(disk: Disk, bug: Option<Bug>) -> Result<Storage, ProcessError> {
         // The previous process may have died between a rename and the directory sync.
         disk.sync_dir()?;
         let (snapshot, entries) = (Snapshot::default(), Vec::new());
@@ -79,12 +79,12 @@ impl Storage {
         &self.entries[self.entries.partition_point(|entry| entry.id.index <= index)..]
     }
 
-    pub(crate) fn save_vote(&mut self, term: Term, voted_for: Option<Node>) -> Result<(), Halt> {
+    pub(crate) fn save_vote(&mut self, term: Term, voted_for: Option<Node>) -> Result<(), ProcessError> {
         (self.term, self.voted_for) = (term, voted_for);
         self.replace(VOTE, &codec::encode_vote(term, voted_for))
     }
 
-    pub(crate) fn append(&mut self, entries: &[Entry]) -> Result<(), Halt> {
+    pub(crate) fn append(&mut self, entries: &[Entry]) -> Result<(), ProcessError> {
         assert_eq!(entries[0].id.index, self.last().index + 1, "the log must have no gaps");
         self.disk.write_at(LOG, self.disk.len(LOG)?, &codec::encode_entries(entries))?;
         self.entries.extend(entries);
@@ -92,7 +92,7 @@ impl Storage {
         Ok(())
     }
 
-    pub(crate) fn sync_log(&mut self) -> Result<(), Halt> {
+    pub(crate) fn sync_log(&mut self) -> Result<(), ProcessError> {
         if std::mem::take(&mut self.log_dirty) {
             let result = self.disk.sync(LOG);
             if self.bug != Some(Bug::IgnoredFsyncError) {
@@ -103,7 +103,7 @@ impl Storage {
     }
 
     /// Deletes the entries after `index`.
-    pub(crate) fn truncate_after(&mut self, index: Index) -> Result<(), Halt> {
+    pub(crate) fn truncate_after(&mut self, index: Index) -> Result<(), ProcessError> {
         let kept = self.entries.len() - self.entries_after(index).len();
         if kept < self.entries.len() {
             self.entries.truncate(kept);
@@ -116,14 +116,14 @@ impl Storage {
     }
 
     /// Stores a newer snapshot, then compacts the log.
-    pub(crate) fn save_snapshot(&mut self, snapshot: Snapshot) -> Result<(), Halt> {
+    pub(crate) fn save_snapshot(&mut self, snapshot: Snapshot) -> Result<(), ProcessError> {
         self.replace(SNAPSHOT, &codec::encode_snapshot(&snapshot))?;
         self.snapshot = snapshot;
         self.drop_compacted_entries();
         self.replace(LOG, &codec::encode_entries(&self.entries))
     }
 
-    fn recover_log(&mut self) -> Result<(), Halt> {
+    fn recover_log(&mut self) -> Result<(), ProcessError> {
         let bytes = self.read(LOG)?.unwrap_or_default();
         // The log ends at the first invalid record. The rest was never synced, so never acknowledged.
         self.entries = bytes.chunks_exact(ENTRY_BYTES).map_while(codec::decode_entry).collect();
@@ -150,16 +150,16 @@ impl Storage {
         self.entries.retain(|entry| !conflict && entry.id.index > last.index);
     }
 
-    fn exists(&self, name: &str) -> Result<bool, Halt> {
+    fn exists(&self, name: &str) -> Result<bool, ProcessError> {
         Ok(self.disk.list()?.iter().any(|file| file == name))
     }
 
-    fn read(&self, name: &str) -> Result<Option<Vec<u8>>, Halt> {
+    fn read(&self, name: &str) -> Result<Option<Vec<u8>>, ProcessError> {
         Ok(if self.exists(name)? { Some(self.disk.read_at(name, 0, usize::MAX)?) } else { None })
     }
 
     /// Replaces a file atomically: write a temporary file, sync it, rename it, sync the directory.
-    fn replace(&self, name: &str, bytes: &[u8]) -> Result<(), Halt> {
+    fn replace(&self, name: &str, bytes: &[u8]) -> Result<(), ProcessError> {
         let temporary = format!("{name}.tmp");
         if self.exists(&temporary)? {
             self.disk.remove(&temporary)?;

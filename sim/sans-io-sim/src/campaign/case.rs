@@ -5,9 +5,9 @@
 
 use super::failure::name_of_the_test;
 use super::{Campaign, Failure, Summary};
-use crate::fault::{ScheduledFault, Trigger};
+use crate::fault::{FaultTrigger, ScheduledFault};
 use crate::host::Node;
-use crate::machine::{Machine, Plan, PlannedRequest, When};
+use crate::machine::{Machine, PlannedRequest, RequestTime, RunPlan};
 use crate::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,7 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// The fields that all versions of the case file format share.
 #[derive(Deserialize)]
-struct Header {
+struct CaseFileHeader {
     /// The version of the file format. `None` in version 1, which has no such field.
     version: Option<u64>,
     /// The test that wrote the file.
@@ -27,18 +27,18 @@ struct Header {
 }
 
 #[derive(Deserialize)]
-struct Case {
+struct SavedCase {
     workload_seed: u64,
     run_seed: u64,
     heal_at_ns: u64,
     buggify: bool,
     faults: Vec<ScheduledFault>,
-    requests: Vec<Request>,
+    requests: Vec<SavedRequest>,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Request {
+struct SavedRequest {
     id: u32,
     client: usize,
     /// `None` if the client chooses the node.
@@ -66,11 +66,11 @@ struct CaseV1 {
 }
 
 impl CaseV1 {
-    fn apply<R>(&self, mut plan: Plan<R>) -> Plan<R> {
+    fn apply<R>(&self, mut plan: RunPlan<R>) -> RunPlan<R> {
         (plan.seed, plan.heal_at) = (self.run_seed, Instant::from_nanos(self.heal_at));
         plan.faults.retain_mut(|scheduled| {
             let Some(&(start, end)) = self.faults.get(&scheduled.id.0) else { return false };
-            if let Trigger::At(at) = &mut scheduled.trigger {
+            if let FaultTrigger::At(at) = &mut scheduled.trigger {
                 *at = Instant::from_nanos(start);
                 scheduled.duration = Duration::from_nanos(end.saturating_sub(start));
             }
@@ -78,8 +78,8 @@ impl CaseV1 {
         });
         plan.requests.retain_mut(|planned| {
             planned.when = match self.requests.get(&planned.id.0) {
-                Some((Some(at), _)) => When::At(Instant::from_nanos(*at)),
-                Some((None, pause)) => When::After(Duration::from_nanos(*pause)),
+                Some((Some(at), _)) => RequestTime::At(Instant::from_nanos(*at)),
+                Some((None, pause)) => RequestTime::After(Duration::from_nanos(*pause)),
                 None => return false,
             };
             true
@@ -89,14 +89,16 @@ impl CaseV1 {
 }
 
 /// The text of the case file for `plan`, which the search found at `seed`.
-pub(super) fn written<R>(seed: u64, plan: &Plan<R>) -> String {
-    let requests = plan.requests.iter().map(|planned| Request {
+pub(super) fn written<R>(seed: u64, plan: &RunPlan<R>) -> String {
+    let requests = plan.requests.iter().map(|planned| SavedRequest {
         id: planned.id.0,
         client: planned.client,
         node: planned.request.as_ref().map(|(node, _)| *node),
         when: match planned.when {
-            When::At(at) => SendTime::AtNs(at.as_nanos()),
-            When::After(pause) => SendTime::AfterNs(u64::try_from(pause.as_nanos()).unwrap_or(u64::MAX)),
+            RequestTime::At(at) => SendTime::AtNs(at.as_nanos()),
+            RequestTime::After(pause) => {
+                SendTime::AfterNs(u64::try_from(pause.as_nanos()).unwrap_or(u64::MAX))
+            }
         },
     });
     let fields = [
@@ -145,7 +147,7 @@ impl<M: Machine> Campaign<M> {
     pub(super) fn replay(&self, file: &str) -> Result<Summary, Box<Failure>> {
         let load = || {
             let text = read(file)?;
-            let header: Header = parse(&text)?;
+            let header: CaseFileHeader = parse(&text)?;
             let plan = (header.test == name_of_the_test()).then(|| self.parse_case(&text)).transpose()?;
             Ok((header, plan))
         };
@@ -170,13 +172,13 @@ impl<M: Machine> Campaign<M> {
     }
 
     /// Parses the faults and requests from the `text` of a case file. Panics unless they fit this campaign.
-    pub(super) fn plan_of_case(&self, text: &str) -> Plan<M::Request> {
+    pub(super) fn plan_of_case(&self, text: &str) -> RunPlan<M::Request> {
         self.parse_case(text).unwrap_or_else(|error| panic!("the failure is from another campaign: {error}"))
     }
 
     /// Parses the text of a case file into the faults and requests to replay.
-    pub(super) fn parse_case(&self, text: &str) -> Result<Plan<M::Request>, String> {
-        let header: Header = parse(text)?;
+    pub(super) fn parse_case(&self, text: &str) -> Result<RunPlan<M::Request>, String> {
+        let header: CaseFileHeader = parse(text)?;
         match header.version {
             None => Ok(parse::<CaseV1>(text)?.apply(self.plan(header.seed))),
             Some(VERSION) => self.restore(parse(text)?).map_err(|mismatch| {
@@ -191,7 +193,7 @@ impl<M: Machine> Campaign<M> {
         }
     }
 
-    fn restore(&self, case: Case) -> Result<Plan<M::Request>, String> {
+    fn restore(&self, case: SavedCase) -> Result<RunPlan<M::Request>, String> {
         let nodes = self.setup.nodes;
         let named = case.faults.iter().flat_map(|scheduled| scheduled.fault.nodes());
         if let Some(node) =
@@ -211,18 +213,18 @@ impl<M: Machine> Campaign<M> {
             .into_iter()
             .map(|planned| (planned.id.0, planned))
             .collect();
-        let restore = |Request { id, client, node, when }| {
+        let restore = |SavedRequest { id, client, node, when }| {
             let planned = drawn.remove(&id).filter(|_| client < self.clients).ok_or_else(|| {
                 format!("request {id} of client {client} is repeated, or the campaign has no such request or client")
             })?;
             let when = match when {
-                SendTime::AtNs(at) => When::At(Instant::from_nanos(at)),
-                SendTime::AfterNs(pause) => When::After(Duration::from_nanos(pause)),
+                SendTime::AtNs(at) => RequestTime::At(Instant::from_nanos(at)),
+                SendTime::AfterNs(pause) => RequestTime::After(Duration::from_nanos(pause)),
             };
             let request = planned.request.map(|(drawn_node, request)| (node.unwrap_or(drawn_node), request));
             Ok(PlannedRequest { id: planned.id, client, when, request })
         };
-        Ok(Plan {
+        Ok(RunPlan {
             seed: case.run_seed,
             workload_seed: case.workload_seed,
             requests: case.requests.into_iter().map(restore).collect::<Result<_, String>>()?,

@@ -1,9 +1,9 @@
 //! The invariants of a campaign, and their evaluation after a run.
 
 use super::Campaign;
-use crate::linearizability::{self, Budget, Conflict, Verdict};
+use crate::linearizability::{self, CheckBudget, ConflictingOperations, Verdict};
 use crate::machine::{
-    Cluster, Finding, History, Liveness, Machine, Operation, Outcome, StateInvariant, Violation,
+    Cluster, Finding, History, LivenessCondition, Machine, Operation, RunOutcome, StateInvariant, Violation,
 };
 use crate::panics;
 use crate::time::Duration;
@@ -11,11 +11,11 @@ use crate::time::Duration;
 /// The name of the invariant that [`Campaign::linearizable`] adds.
 pub(super) const LINEARIZABILITY: &str = "linearizability";
 
-pub(super) type Check<M> = Box<dyn Fn(&History<M>) -> Result<Decision, Violation> + Sync>;
+pub(super) type HistoryCheck<M> = Box<dyn Fn(&History<M>) -> Result<CheckOutcome, Violation> + Sync>;
 
 /// The result of checks that found no violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Decision {
+pub(super) enum CheckOutcome {
     Holds,
     /// A linearizability check ran out of budget.
     Undecided,
@@ -30,7 +30,7 @@ impl<M: Machine> Campaign<M> {
         invariant: &'static str,
         check: impl Fn(&History<M>) -> Result<(), Violation> + Sync + 'static,
     ) -> Self {
-        self.checks.push((invariant, Box::new(move |history| check(history).map(|()| Decision::Holds))));
+        self.checks.push((invariant, Box::new(move |history| check(history).map(|()| CheckOutcome::Holds))));
         self
     }
 
@@ -40,7 +40,7 @@ impl<M: Machine> Campaign<M> {
     /// `initial` is the model's state. `step` executes a request on the model, and returns whether the
     /// answer fits. A request without an answer may take effect at any later time, or never.
     ///
-    /// The check has a [`Budget`]. A run that exhausts it is no violation: it is counted in
+    /// The check has a [`CheckBudget`]. A run that exhausts it is no violation: it is counted in
     /// [`Summary::undecided`](super::Summary::undecided), and the campaign fails only if every run is
     /// undecided. For a store, prefer [`Campaign::linearizable_by_key`], which decides far longer runs.
     #[must_use]
@@ -108,7 +108,7 @@ impl<M: Machine> Campaign<M> {
         within: Duration,
         condition: impl Fn(&Cluster<'_, M>) -> bool + Sync + 'static,
     ) -> Self {
-        self.setup.liveness.push(Liveness { name, within, condition: Box::new(condition) });
+        self.setup.liveness.push(LivenessCondition { name, within, condition: Box::new(condition) });
         self
     }
 
@@ -120,16 +120,16 @@ impl<M: Machine> Campaign<M> {
     }
 
     /// The first invariant that a run violates.
-    pub(super) fn judge(&self, outcome: &Outcome<M>) -> Option<Finding> {
+    pub(super) fn judge(&self, outcome: &RunOutcome<M>) -> Option<Finding> {
         self.evaluate(outcome).err()
     }
 
     /// Evaluates the invariants of a run, up to the first violation.
-    pub(super) fn evaluate(&self, outcome: &Outcome<M>) -> Result<Decision, Finding> {
+    pub(super) fn evaluate(&self, outcome: &RunOutcome<M>) -> Result<CheckOutcome, Finding> {
         if let Some(finding) = &outcome.finding {
             return Err(finding.clone());
         }
-        self.checks.iter().try_fold(Decision::Holds, |decision, (invariant, check)| {
+        self.checks.iter().try_fold(CheckOutcome::Holds, |decision, (invariant, check)| {
             let result = panics::guarded(|| check(&outcome.history));
             let result = result.unwrap_or_else(|message| Err(Violation::of_panicking_check(&message)));
             Ok(decision.max(result.map_err(|violation| Finding { invariant, violation })?))
@@ -141,15 +141,15 @@ impl<M: Machine> Campaign<M> {
         key: impl Fn(&M::Request) -> K + Sync + 'static,
         initial: S,
         step: impl Fn(&mut S, &M::Request, Option<&M::Answer>) -> bool + Sync + 'static,
-        conflicting: fn(&Conflict<S>) -> Option<usize>,
+        conflicting: fn(&ConflictingOperations<S>) -> Option<usize>,
     ) -> Self {
         let check = move |history: &History<M>| {
             let requests = history.operations();
             let operations: Vec<_> = requests.iter().map(checker_operation).collect();
-            let budget = Budget::for_operations(operations.len());
+            let budget = CheckBudget::for_operations(operations.len());
             match linearizability::check_by_key(&operations, &key, &initial, &step, budget).verdict {
-                Verdict::Linearizable => Ok(Decision::Holds),
-                Verdict::Unknown => Ok(Decision::Undecided),
+                Verdict::Linearizable => Ok(CheckOutcome::Holds),
+                Verdict::Unknown => Ok(CheckOutcome::Undecided),
                 Verdict::Violation(conflict) => {
                     let earlier = conflicting(&conflict).map(|index| &requests[index]);
                     Err(linearizability_violation(&requests[conflict.operation], earlier))

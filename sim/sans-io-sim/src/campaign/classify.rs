@@ -6,15 +6,15 @@ use super::Campaign;
 use super::determinism::DETERMINISM;
 use super::steps::format::{TEXT_MAX, shorten};
 use crate::disk::DataLoss;
-use crate::fault::{Fault, Label, Restart};
-use crate::machine::{BuiltIn, Event, Finding, Machine, Outcome, Plan};
+use crate::fault::{Fault, InlineLabel, RestartPolicy};
+use crate::machine::{BuiltInInvariant, Event, Finding, Machine, RunOutcome, RunPlan};
 use crate::world::StopReason;
 use std::collections::BTreeSet;
 use std::fmt;
 
 /// The kinds of fault, from the mildest to the most severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Severity {
+enum FaultSeverity {
     NoFault,
     Buggify,
     /// Network faults, pauses and slow disks.
@@ -28,86 +28,90 @@ enum Severity {
     Corruption,
 }
 
-impl Severity {
-    const ALL: [Severity; 8] = [
-        Severity::NoFault,
-        Severity::Buggify,
-        Severity::Delay,
-        Severity::Clock,
-        Severity::Restart,
-        Severity::DataLoss,
-        Severity::DiskError,
-        Severity::Corruption,
+impl FaultSeverity {
+    const ALL: [FaultSeverity; 8] = [
+        FaultSeverity::NoFault,
+        FaultSeverity::Buggify,
+        FaultSeverity::Delay,
+        FaultSeverity::Clock,
+        FaultSeverity::Restart,
+        FaultSeverity::DataLoss,
+        FaultSeverity::DiskError,
+        FaultSeverity::Corruption,
     ];
 
     /// The most severe effect that `fault` can have.
     fn of(fault: &Fault) -> Self {
         match fault {
-            Fault::BitRot { .. } | Fault::Wipe(_) => Severity::Corruption,
+            Fault::BitRot { .. } | Fault::Wipe(_) => FaultSeverity::Corruption,
             Fault::FailSync(_) | Fault::FailWrite(_) | Fault::DiskFull(_) | Fault::SmallDisk { .. } => {
-                Severity::DiskError
+                FaultSeverity::DiskError
             }
             Fault::PowerLoss(_)
             | Fault::CrashInRecovery { .. }
-            | Fault::CrashAtDiskOp { power: true, .. } => Severity::DataLoss,
-            Fault::WallJump { .. } | Fault::ClockRate { .. } => Severity::Clock,
-            _ if fault.effects().back != Restart::Never => Severity::Restart,
-            _ => Severity::Delay,
+            | Fault::CrashAtDiskOp { power: true, .. } => FaultSeverity::DataLoss,
+            Fault::WallJump { .. } | Fault::ClockRate { .. } => FaultSeverity::Clock,
+            _ if fault.effects().back != RestartPolicy::Never => FaultSeverity::Restart,
+            _ => FaultSeverity::Delay,
         }
     }
 }
 
 /// The key by which failures are grouped. Milder causes sort first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Cause {
+pub(super) struct FailureCause {
     invariant: &'static str,
     /// See `Violation::origin`.
     origin: String,
     /// `None` for a panic, which its location identifies, and for a failure that has no run.
-    severity: Option<Severity>,
-    /// For [`Severity::DataLoss`], the kinds of change that were undone, with their files.
+    severity: Option<FaultSeverity>,
+    /// For [`FaultSeverity::DataLoss`], the kinds of change that were undone, with their files.
     losses: BTreeSet<String>,
 }
 
-impl Cause {
+impl FailureCause {
     /// The cause of all failures of `invariant`.
     pub(super) fn general(invariant: &'static str) -> Self {
-        Cause { invariant, origin: String::new(), severity: None, losses: BTreeSet::new() }
+        FailureCause { invariant, origin: String::new(), severity: None, losses: BTreeSet::new() }
     }
 
     pub(super) fn nondeterminism() -> Self {
-        Cause::general(DETERMINISM)
+        FailureCause::general(DETERMINISM)
     }
 
     /// The cause of `finding`, assuming that it needs everything that happened in its run.
-    fn of<M: Machine>(finding: &Finding, outcome: &Outcome<M>) -> Self {
-        let cause = Cause { origin: finding.violation.origin.clone(), ..Cause::general(finding.invariant) };
-        if finding.invariant == BuiltIn::NoPanic.name() {
+    fn of<M: Machine>(finding: &Finding, outcome: &RunOutcome<M>) -> Self {
+        let cause = FailureCause {
+            origin: finding.violation.origin.clone(),
+            ..FailureCause::general(finding.invariant)
+        };
+        if finding.invariant == BuiltInInvariant::NoPanic.name() {
             return cause;
         }
         let events = || outcome.history.records.iter().map(|record| &record.what);
         let has_exit = events().any(|event| matches!(event, Event::Down { why: StopReason::Halted(_), .. }));
         let effects = events().filter_map(|event| match event {
-            Event::DataLost { .. } => Some(Severity::DataLoss),
-            Event::FaultBegan { fault, .. } => Some(match Severity::of(fault) {
+            Event::DataLost { .. } => Some(FaultSeverity::DataLoss),
+            Event::FaultBegan { fault, .. } => Some(match FaultSeverity::of(fault) {
                 // A power loss that undoes nothing, and a disk error that ends the process, only restart it.
-                Severity::DataLoss => Severity::Restart,
-                Severity::DiskError if has_exit => Severity::Restart,
+                FaultSeverity::DataLoss => FaultSeverity::Restart,
+                FaultSeverity::DiskError if has_exit => FaultSeverity::Restart,
                 severity => severity,
             }),
             _ => None,
         });
-        let mildest = if outcome.buggified.is_empty() { Severity::NoFault } else { Severity::Buggify };
-        let severity = effects.fold(mildest, Severity::max);
+        let mildest =
+            if outcome.buggified.is_empty() { FaultSeverity::NoFault } else { FaultSeverity::Buggify };
+        let severity = effects.fold(mildest, FaultSeverity::max);
         let losses = events().filter_map(|event| match event {
-            Event::DataLost { loss, .. } if severity == Severity::DataLoss => Some(loss),
+            Event::DataLost { loss, .. } if severity == FaultSeverity::DataLoss => Some(loss),
             _ => None,
         });
-        Cause { severity: Some(severity), losses: describe(&Vec::from_iter(losses)), ..cause }
+        FailureCause { severity: Some(severity), losses: describe(&Vec::from_iter(losses)), ..cause }
     }
 
     /// Whether this cause also explains a failure with the cause `other`, whose run may have lost more data.
-    pub(super) fn covers(&self, other: &Cause) -> bool {
+    pub(super) fn covers(&self, other: &FailureCause) -> bool {
         (self.invariant, &self.origin, self.severity) == (other.invariant, &other.origin, other.severity)
             && self.losses.is_subset(&other.losses)
     }
@@ -136,10 +140,10 @@ fn describe(losses: &[&DataLoss]) -> BTreeSet<String> {
         DataLoss::Rename { to, .. } => Some(("a rename to", to)),
         DataLoss::Remove { file } => Some(("the removal of", file)),
     });
-    changes.map(|(change, file)| format!("{change} '{}'", Label::of_file(file))).collect()
+    changes.map(|(change, file)| format!("{change} '{}'", InlineLabel::of_file(file))).collect()
 }
 
-impl fmt::Display for Cause {
+impl fmt::Display for FailureCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.invariant)?;
         if !self.origin.is_empty() {
@@ -149,14 +153,14 @@ impl fmt::Display for Cause {
         let losses = format!("after a power loss undid {}", shorten(&losses, 2 * TEXT_MAX));
         let condition = match self.severity {
             None => return Ok(()),
-            Some(Severity::NoFault) => "without any fault",
-            Some(Severity::Buggify) => "on a `buggify` path",
-            Some(Severity::Delay) => "with a network fault or a delay",
-            Some(Severity::Clock) => "with a clock fault",
-            Some(Severity::Restart) => "after a crash or restart",
-            Some(Severity::DataLoss) => &losses,
-            Some(Severity::DiskError) => "after a disk error",
-            Some(Severity::Corruption) => "after bit rot or a wiped disk",
+            Some(FaultSeverity::NoFault) => "without any fault",
+            Some(FaultSeverity::Buggify) => "on a `buggify` path",
+            Some(FaultSeverity::Delay) => "with a network fault or a delay",
+            Some(FaultSeverity::Clock) => "with a clock fault",
+            Some(FaultSeverity::Restart) => "after a crash or restart",
+            Some(FaultSeverity::DataLoss) => &losses,
+            Some(FaultSeverity::DiskError) => "after a disk error",
+            Some(FaultSeverity::Corruption) => "after bit rot or a wiped disk",
         };
         write!(f, ", {condition}")
     }
@@ -167,23 +171,24 @@ impl<M: Machine> Campaign<M> {
     /// cause, and the plan with only those faults.
     pub(super) fn classify(
         &self,
-        plan: Plan<M::Request>,
+        plan: RunPlan<M::Request>,
         finding: &Finding,
-        outcome: &Outcome<M>,
-    ) -> (Cause, Plan<M::Request>) {
-        let cause = Cause::of(finding, outcome);
-        let present: BTreeSet<Severity> = plan.faults.iter().map(|it| Severity::of(&it.fault)).collect();
-        let limits = Severity::ALL.into_iter().filter(|limit| match limit {
-            Severity::NoFault => true,
-            Severity::Buggify => !outcome.buggified.is_empty(),
-            Severity::Restart => present.contains(limit) || present.contains(&Severity::DataLoss),
+        outcome: &RunOutcome<M>,
+    ) -> (FailureCause, RunPlan<M::Request>) {
+        let cause = FailureCause::of(finding, outcome);
+        let present: BTreeSet<FaultSeverity> =
+            plan.faults.iter().map(|it| FaultSeverity::of(&it.fault)).collect();
+        let limits = FaultSeverity::ALL.into_iter().filter(|limit| match limit {
+            FaultSeverity::NoFault => true,
+            FaultSeverity::Buggify => !outcome.buggified.is_empty(),
+            FaultSeverity::Restart => present.contains(limit) || present.contains(&FaultSeverity::DataLoss),
             _ => present.contains(limit),
         });
         let milder = limits.take_while(|limit| Some(*limit) < cause.severity).find_map(|limit| {
             let plan = limited(&plan, limit);
             let outcome = self.perform(&plan, false);
             self.judge(&outcome).filter(|other| is_same_violation(finding, other))?;
-            Some((Cause::of(finding, &outcome), plan))
+            Some((FailureCause::of(finding, &outcome), plan))
         });
         milder.unwrap_or((cause, plan))
     }
@@ -191,10 +196,10 @@ impl<M: Machine> Campaign<M> {
 
 /// `plan` without the faults above `limit`. If restarts are allowed, a fault that ends a process becomes a
 /// kill.
-fn limited<R: Clone>(plan: &Plan<R>, limit: Severity) -> Plan<R> {
-    let mut plan = Plan { buggify: plan.buggify && limit >= Severity::Buggify, ..plan.clone() };
+fn limited<R: Clone>(plan: &RunPlan<R>, limit: FaultSeverity) -> RunPlan<R> {
+    let mut plan = RunPlan { buggify: plan.buggify && limit >= FaultSeverity::Buggify, ..plan.clone() };
     plan.faults.retain_mut(|scheduled| {
-        if Severity::of(&scheduled.fault) > limit {
+        if FaultSeverity::of(&scheduled.fault) > limit {
             scheduled.fault = match scheduled.fault {
                 Fault::CrashAtDiskOp { node, ops, .. } => Fault::CrashAtDiskOp { node, ops, power: false },
                 Fault::PowerLoss(node)
@@ -204,7 +209,7 @@ fn limited<R: Clone>(plan: &Plan<R>, limit: Severity) -> Plan<R> {
                 _ => return false,
             };
         }
-        Severity::of(&scheduled.fault) <= limit
+        FaultSeverity::of(&scheduled.fault) <= limit
     });
     plan
 }

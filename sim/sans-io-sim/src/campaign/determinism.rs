@@ -3,8 +3,8 @@
 use super::failure::command;
 use super::steps::format::{TEXT_MAX, seconds, shorten};
 use super::{Campaign, Failure};
-use crate::machine::transcript::{Entry, Step, Transcript};
-use crate::machine::{self, Machine, Outcome, Plan, RunOptions};
+use crate::machine::transcript::{RunTranscript, TranscriptEntry, TranscriptStep};
+use crate::machine::{self, Machine, RunOptions, RunOutcome, RunPlan};
 use crate::trace::{TraceEvent, TraceHash};
 use std::collections::BTreeMap;
 
@@ -25,18 +25,18 @@ The usual causes, in the machine or in a library that it calls:
   - a `static`, a thread, a real file or a memory address: keep all state in the machine and `io.disk`";
 
 /// The parts of a run that must be equal in each repetition.
-pub(super) struct Baseline {
+pub(super) struct RunBaseline {
     hash: TraceHash,
-    transcript: Transcript,
+    transcript: RunTranscript,
 }
 
 /// The first difference between two runs, in words. `None` if only the engine's traces differ.
-pub(super) struct Difference(Option<String>);
+pub(super) struct RunDifference(Option<String>);
 
-impl Baseline {
+impl RunBaseline {
     /// Takes the transcript out of `outcome`.
-    pub(super) fn take<M: Machine>(outcome: &mut Outcome<M>) -> Self {
-        Baseline { hash: outcome.hash, transcript: std::mem::take(&mut outcome.transcript) }
+    pub(super) fn take<M: Machine>(outcome: &mut RunOutcome<M>) -> Self {
+        RunBaseline { hash: outcome.hash, transcript: std::mem::take(&mut outcome.transcript) }
     }
 
     pub(super) fn steps(&self) -> usize {
@@ -60,15 +60,15 @@ impl<M: Machine> Campaign<M> {
     }
 
     /// Repeats `plan`, and compares the run with `baseline`.
-    pub(super) fn repeat(&self, plan: &Plan<M::Request>, baseline: &Baseline) -> Option<Difference> {
+    pub(super) fn repeat(&self, plan: &RunPlan<M::Request>, baseline: &RunBaseline) -> Option<RunDifference> {
         let outcome = machine::run(&self.setup, plan, self.comparable());
         let text = first_difference(&baseline.transcript.steps, &outcome.transcript.steps);
-        (text.is_some() || outcome.hash != baseline.hash).then_some(Difference(text))
+        (text.is_some() || outcome.hash != baseline.hash).then_some(RunDifference(text))
     }
 
     /// Repeats `plan` several times, and returns the first difference between the runs.
-    pub(super) fn find_difference(&self, plan: &Plan<M::Request>) -> Option<Difference> {
-        let baseline = Baseline::take(&mut machine::run(&self.setup, plan, self.comparable()));
+    pub(super) fn find_difference(&self, plan: &RunPlan<M::Request>) -> Option<RunDifference> {
+        let baseline = RunBaseline::take(&mut machine::run(&self.setup, plan, self.comparable()));
         (0..REPETITIONS).find_map(|_| self.repeat(plan, &baseline))
     }
 
@@ -76,8 +76,8 @@ impl<M: Machine> Campaign<M> {
     pub(super) fn nondeterminism(
         &self,
         seed: u64,
-        plan: &Plan<M::Request>,
-        difference: Difference,
+        plan: &RunPlan<M::Request>,
+        difference: RunDifference,
     ) -> Failure {
         let text = difference.0.or_else(|| self.trace_difference(plan));
         let mut text =
@@ -88,21 +88,22 @@ impl<M: Machine> Campaign<M> {
         }
         let mut failure = failure(seed, &format!("two runs of seed {seed} differ. {text}"));
         if let Some(backend) = &self.setup.backend {
-            failure.because = failure.because.replace(SUSPECTS, backend.determinism_advice());
+            failure.reason = failure.reason.replace(SUSPECTS, backend.determinism_advice());
         }
         failure
     }
 
     /// Describes the first trace event that differs between repetitions of `plan`.
-    fn trace_difference(&self, plan: &Plan<M::Request>) -> Option<String> {
+    fn trace_difference(&self, plan: &RunPlan<M::Request>) -> Option<String> {
         let first = self.perform(plan, true);
         let second = (0..REPETITIONS).map(|_| self.perform(plan, true)).find(|run| run.hash != first.hash)?;
         let events = first.trace.iter().zip(&second.trace).find(|(one, other)| one.hash != other.hash)?;
-        let entries = [events.0, events.1].map(|TraceEvent { at, kind, numbers, bytes, hash }| Entry {
-            action: format!("at {} {kind} {numbers:?}", seconds(*at)),
-            hash: *hash,
-            content: Some(bytes.clone()),
-        });
+        let entries =
+            [events.0, events.1].map(|TraceEvent { at, kind, numbers, bytes, hash }| TranscriptEntry {
+                action: format!("at {} {kind} {numbers:?}", seconds(*at)),
+                hash: *hash,
+                content: Some(bytes.clone()),
+            });
         let [one, other] = contrast(entries.each_ref().map(Some));
         Some(format!("The first difference is in the trace:\n  first run:   {one}\n  second run:  {other}"))
     }
@@ -120,7 +121,7 @@ fn failure(seed: u64, message: &str) -> Failure {
 }
 
 /// Describes the first step that differs between two transcripts.
-fn first_difference(first: &[Step], second: &[Step]) -> Option<String> {
+fn first_difference(first: &[TranscriptStep], second: &[TranscriptStep]) -> Option<String> {
     let index = first_mismatch(first, second)?;
     let heading = format!("The first difference is in step {}", index + 1);
     let (one, other) = match [first.get(index), second.get(index)] {
@@ -164,8 +165,8 @@ fn first_mismatch<T: PartialEq>(one: &[T], other: &[T]) -> Option<usize> {
 }
 
 /// Whether two lists of outputs consist of the same words, or bytes of binary data, in any order.
-fn is_reordered(one: &[Entry], other: &[Entry]) -> bool {
-    fn histogram(outputs: &[Entry]) -> Option<BTreeMap<&[u8], usize>> {
+fn is_reordered(one: &[TranscriptEntry], other: &[TranscriptEntry]) -> bool {
+    fn histogram(outputs: &[TranscriptEntry]) -> Option<BTreeMap<&[u8], usize>> {
         let mut counts = BTreeMap::new();
         let mut count = |item| *counts.entry(item).or_default() += 1;
         for output in outputs {
@@ -182,7 +183,7 @@ fn is_reordered(one: &[Entry], other: &[Entry]) -> bool {
 }
 
 /// Describes two entries, each with the part of its content around their first difference.
-fn contrast(entries: [Option<&Entry>; 2]) -> [String; 2] {
+fn contrast(entries: [Option<&TranscriptEntry>; 2]) -> [String; 2] {
     [0, 1].map(|run| {
         let other = entries[1 - run].and_then(|other| other.content.as_deref()).unwrap_or_default();
         entries[run].map_or_else(|| "has no further output".to_owned(), |entry| describe(entry, other))
@@ -190,7 +191,7 @@ fn contrast(entries: [Option<&Entry>; 2]) -> [String; 2] {
 }
 
 /// Describes `entry`. A long content is cut to the part around its first difference from `other`.
-fn describe(entry: &Entry, other: &[u8]) -> String {
+fn describe(entry: &TranscriptEntry, other: &[u8]) -> String {
     let action = shorten(&entry.action, TEXT_MAX);
     let Some(content) = &entry.content else { return format!("{action}: hash {:016x}", entry.hash) };
     if content.is_empty() {

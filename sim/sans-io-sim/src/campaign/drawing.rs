@@ -1,10 +1,13 @@
 //! Converts a simulated run into a [`Timeline`], the data of an HTML sequence diagram.
 
-use super::steps::{Analysis, Source, Step, disk_event};
+use super::steps::{FailureAnalysis, FailureStep, StepSource, disk_event};
 use crate::fault::FaultId;
 use crate::host::Node;
-use crate::machine::{Event, Machine, Operation, Outcome, RequestId};
-use crate::timeline::{Annotations, Arrow, Cause, Lane, Mark, Span, StateUpdate, Timeline};
+use crate::machine::{Event, Machine, Operation, RequestId, RunOutcome};
+use crate::timeline::{
+    CausalEvent, MessageArrow, StateUpdate, Timeline, TimelineAnnotations, TimelineLane, TimelineMark,
+    TimelineSpan,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of messages, of routine events and of state changes on a timeline page. The latest ones
@@ -17,17 +20,18 @@ const DETAIL_MAX: usize = 2_000;
 
 /// Draws a failing run. The caller adds the title and the replay command.
 pub(super) fn timeline<M: Machine>(
-    run: &Analysis<'_, M>,
+    run: &FailureAnalysis<'_, M>,
     nodes: usize,
-    steps: &[Step],
+    steps: &[FailureStep],
     verdict: String,
     explanation: &[String],
 ) -> Timeline {
     let (outcome, violation) = (run.outcome, run.violation);
     let operations = outcome.history.operations();
     let clients: BTreeSet<usize> = operations.iter().map(|operation| operation.client).collect();
-    let drawing = Drawing { run, outcome, steps, operations, clients: clients.into_iter().collect() };
-    let mut annotations = Annotations { explanation: explanation.to_vec(), ..Annotations::default() };
+    let drawing = TimelineBuilder { run, outcome, steps, operations, clients: clients.into_iter().collect() };
+    let mut annotations =
+        TimelineAnnotations { explanation: explanation.to_vec(), ..TimelineAnnotations::default() };
     let notes = &mut annotations.notes;
 
     let mut arrows = drawing.messages();
@@ -40,30 +44,39 @@ pub(super) fn timeline<M: Machine>(
     }
 
     let mut marks = drawing.marks();
-    let is_routine = |mark: &Mark| mark.cause.is_none() && matches!(mark.kind, "disk" | "event");
+    let is_routine = |mark: &TimelineMark| mark.cause.is_none() && matches!(mark.kind, "disk" | "event");
     notes.extend(keep_latest(&mut marks, "syncs, log lines and applied entries", is_routine));
     annotations.states = drawing.states(notes);
 
     let (mut spans, seen_us) = (drawing.spans(), run.seen_at.as_micros());
     let (kind, label, detail) = ("violation", verdict.clone(), violation.message.clone());
     match drawing.locate() {
-        Some((lane, at_us)) => marks.push(Mark { lane, at_us, kind, label, detail, cause: None }),
+        Some((lane, at_us)) => marks.push(TimelineMark { lane, at_us, kind, label, detail, cause: None }),
         None => {
-            spans.push(Span { lanes: Vec::new(), from_us: seen_us, until_us: seen_us, kind, label, detail });
+            spans.push(TimelineSpan {
+                lanes: Vec::new(),
+                from_us: seen_us,
+                until_us: seen_us,
+                kind,
+                label,
+                detail,
+            });
         }
     }
 
-    let clients =
-        drawing.clients.iter().map(|client| Lane { name: format!("client {client}"), kind: "client" });
+    let clients = drawing
+        .clients
+        .iter()
+        .map(|client| TimelineLane { name: format!("client {client}"), kind: "client" });
     let name = |node: usize| match outcome.host_names.get(node) {
         Some(host) => format!("node {node}: {host}"),
         None => format!("node {node}"),
     };
-    let nodes = (0..nodes).map(|node| Lane { name: name(node), kind: "node" });
-    let cause = |step: &Step| Cause { at_us: step.at.as_micros(), text: step.text.clone() };
+    let nodes = (0..nodes).map(|node| TimelineLane { name: name(node), kind: "node" });
+    let cause = |step: &FailureStep| CausalEvent { at_us: step.at.as_micros(), text: step.text.clone() };
     Timeline {
         verdict,
-        because: violation.message.clone(),
+        reason: violation.message.clone(),
         until_us: outcome.end.as_micros(),
         lanes: clients.chain(nodes).collect(),
         spans,
@@ -75,10 +88,10 @@ pub(super) fn timeline<M: Machine>(
     }
 }
 
-struct Drawing<'a, M: Machine> {
-    run: &'a Analysis<'a, M>,
-    outcome: &'a Outcome<M>,
-    steps: &'a [Step],
+struct TimelineBuilder<'a, M: Machine> {
+    run: &'a FailureAnalysis<'a, M>,
+    outcome: &'a RunOutcome<M>,
+    steps: &'a [FailureStep],
     operations: Vec<Operation<'a, M>>,
     /// The clients that send a request, sorted. In the diagram, their columns precede those of the nodes.
     clients: Vec<usize>,
@@ -92,7 +105,7 @@ enum OpenSpan {
     Role(Node),
 }
 
-impl<M: Machine> Drawing<'_, M> {
+impl<M: Machine> TimelineBuilder<'_, M> {
     fn lane(&self, node: Node) -> usize {
         self.clients.len() + node.0
     }
@@ -108,19 +121,22 @@ impl<M: Machine> Drawing<'_, M> {
 
     /// Finds `source`, a history record or a message, in the failure report's list of events, and returns its
     /// index. If both the sending and the handling of a message are listed, returns the handling.
-    fn step(&self, source: Source) -> Option<usize> {
+    fn step(&self, source: StepSource) -> Option<usize> {
         self.steps.iter().rposition(|step| step.of == source)
     }
 
     /// The messages between nodes.
-    fn messages(&self) -> Vec<Arrow> {
-        let mut arrows: BTreeMap<u64, Arrow> = BTreeMap::new();
+    fn messages(&self) -> Vec<MessageArrow> {
+        let mut arrows: BTreeMap<u64, MessageArrow> = BTreeMap::new();
         for event in &self.outcome.trace {
             match (event.kind, &event.numbers[..]) {
                 ("send", &[from, to, number]) => {
                     let (from, to) = (self.traced_lane(from), self.traced_lane(to));
                     let arrow = arrow(from, to, event.at.as_micros(), &String::from_utf8_lossy(&event.bytes));
-                    arrows.insert(number, Arrow { cause: self.step(Source::Message(number)), ..arrow });
+                    arrows.insert(
+                        number,
+                        MessageArrow { cause: self.step(StepSource::Message(number)), ..arrow },
+                    );
                 }
                 ("arrive", [_, _, number]) => {
                     if let Some(arrow) = arrows.get_mut(number) {
@@ -134,7 +150,7 @@ impl<M: Machine> Drawing<'_, M> {
     }
 
     /// The requests and their answers, including answers that did not reach the client in time.
-    fn requests(&self) -> Vec<(RequestId, Arrow)> {
+    fn requests(&self) -> Vec<(RequestId, MessageArrow)> {
         let mut traced = BTreeMap::new();
         for event in &self.outcome.trace {
             if let ("asked" | "answer", &[_, id]) = (event.kind, &event.numbers[..]) {
@@ -144,8 +160,10 @@ impl<M: Machine> Drawing<'_, M> {
         let mut steps = BTreeMap::new();
         for (index, record) in self.outcome.history.records.iter().enumerate() {
             match record.what {
-                Event::Asked { id, .. } => steps.insert(("asked", id), self.step(Source::Record(index))),
-                Event::Answered { id, .. } => steps.insert(("answer", id), self.step(Source::Record(index))),
+                Event::Asked { id, .. } => steps.insert(("asked", id), self.step(StepSource::Record(index))),
+                Event::Answered { id, .. } => {
+                    steps.insert(("answer", id), self.step(StepSource::Record(index)))
+                }
                 _ => None,
             };
         }
@@ -158,20 +176,20 @@ impl<M: Machine> Drawing<'_, M> {
             let request = format!("{:?}", operation.request);
             let arrived_us = at_node("asked").map(|event| event.at.as_micros());
             let ask = arrow(client, node, operation.asked_at.as_micros(), &format!("{request} ({id})"));
-            arrows.push((id, Arrow { arrived_us, cause: cause("asked"), ..ask }));
+            arrows.push((id, MessageArrow { arrived_us, cause: cause("asked"), ..ask }));
             if let Some(sent) = at_node("answer") {
                 let text = format!("{request} → {} ({id})", String::from_utf8_lossy(&sent.bytes));
                 let arrived_us = operation.answer.map(|(at, _)| at.as_micros());
                 let answer = arrow(node, client, sent.at.as_micros(), &text);
-                arrows.push((id, Arrow { arrived_us, cause: cause("answer"), ..answer }));
+                arrows.push((id, MessageArrow { arrived_us, cause: cause("answer"), ..answer }));
             }
         }
         arrows
     }
 
     /// Builds the diagram's time spans: active faults, node downtimes and node roles.
-    fn spans(&self) -> Vec<Span> {
-        let mut spans: Vec<Span> = Vec::new();
+    fn spans(&self) -> Vec<TimelineSpan> {
+        let mut spans: Vec<TimelineSpan> = Vec::new();
         let mut open: BTreeMap<OpenSpan, usize> = BTreeMap::new();
         for record in &self.outcome.history.records {
             let (ended, started) = match &record.what {
@@ -199,7 +217,7 @@ impl<M: Machine> Drawing<'_, M> {
             if let Some((key, kind, nodes, label)) = started {
                 open.insert(key, spans.len());
                 let lanes: BTreeSet<usize> = nodes.into_iter().map(|node| self.lane(node)).collect();
-                spans.push(Span {
+                spans.push(TimelineSpan {
                     lanes: lanes.into_iter().collect(),
                     from_us,
                     until_us: self.outcome.end.as_micros(),
@@ -213,7 +231,7 @@ impl<M: Machine> Drawing<'_, M> {
     }
 
     /// Builds the diagram's marks, sorted by time: events of a single node or client, including disk syncs.
-    fn marks(&self) -> Vec<Mark> {
+    fn marks(&self) -> Vec<TimelineMark> {
         let divergence = self.run.divergence();
         let clients: BTreeMap<RequestId, usize> =
             self.operations.iter().map(|operation| (operation.id, operation.client)).collect();
@@ -255,13 +273,13 @@ impl<M: Machine> Drawing<'_, M> {
                 Event::GivenUp { id } => (self.client_lane(clients[id]), "event", record.what.to_string()),
                 Event::Asked { .. } | Event::Answered { .. } | Event::Healed => continue,
             };
-            marks.push(Mark {
+            marks.push(TimelineMark {
                 lane,
                 at_us: record.at.as_micros(),
                 kind,
                 label: shorten(&label, LABEL_MAX),
                 detail: shorten(&record.what.to_string(), DETAIL_MAX),
-                cause: self.step(Source::Record(index)),
+                cause: self.step(StepSource::Record(index)),
             });
         }
         marks.extend(self.syncs());
@@ -270,7 +288,7 @@ impl<M: Machine> Drawing<'_, M> {
     }
 
     /// Builds a mark in the diagram for each completed fsync and each disk error.
-    fn syncs(&self) -> impl Iterator<Item = Mark> {
+    fn syncs(&self) -> impl Iterator<Item = TimelineMark> {
         self.outcome.trace.iter().filter_map(|event| {
             let (kind, node) = match (event.kind, &event.numbers[..]) {
                 ("synced", &[node]) => ("disk", node),
@@ -279,10 +297,11 @@ impl<M: Machine> Drawing<'_, M> {
             };
             let action = disk_event(event)?;
             let text = format!("node {node} {action}");
-            let is_step = |step: &Step| step.of == Source::Sync && step.at == event.at && step.text == text;
+            let is_step =
+                |step: &FailureStep| step.of == StepSource::Sync && step.at == event.at && step.text == text;
             let (label, detail) = (shorten(&action, LABEL_MAX), shorten(&text, DETAIL_MAX));
             let cause = self.steps.iter().position(is_step);
-            Some(Mark {
+            Some(TimelineMark {
                 lane: self.traced_lane(node),
                 at_us: event.at.as_micros(),
                 kind,
@@ -337,9 +356,9 @@ impl<M: Machine> Drawing<'_, M> {
     }
 }
 
-fn arrow(from: usize, to: usize, sent_us: u64, text: &str) -> Arrow {
+fn arrow(from: usize, to: usize, sent_us: u64, text: &str) -> MessageArrow {
     let (label, detail) = (shorten(text, LABEL_MAX), shorten(text, DETAIL_MAX));
-    Arrow { from, to, sent_us, arrived_us: None, label, detail, cause: None }
+    MessageArrow { from, to, sent_us, arrived_us: None, label, detail, cause: None }
 }
 
 /// Removes the middle of a text longer than `max` characters. The end is kept because replicas' logs tend to

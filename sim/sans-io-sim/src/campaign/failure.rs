@@ -1,11 +1,11 @@
 //! The report of a failure: the violated invariant, its cause, the relevant steps, and how to repeat them.
 
-use super::inspect::{ClusterState, Recording, Transition};
-use super::steps::Analysis;
+use super::inspect::{ClusterState, RunRecording, StateTransition};
+use super::steps::FailureAnalysis;
 use super::steps::format::counted;
 use super::{case, drawing, steps};
 use crate::disk::CrashModel;
-use crate::machine::{Finding, Machine, Outcome, Plan};
+use crate::machine::{Finding, Machine, RunOutcome, RunPlan};
 use crate::time::Instant;
 use crate::timeline::Timeline;
 use crate::trace::TraceEvent;
@@ -30,7 +30,7 @@ pub struct Failure {
     /// The name of the violated invariant.
     pub invariant: &'static str,
     /// The message of the check that failed.
-    pub because: String,
+    pub reason: String,
     /// The likely causes of the failure, in sentences: lost data, disk errors, crashes, changes of roles,
     /// late messages and diverging replicas.
     pub cause: Vec<String>,
@@ -52,13 +52,13 @@ pub struct Failure {
     hidden: usize,
     /// The last lines that the nodes logged up to the violation, and the number of their other lines.
     log: (Vec<String>, usize),
-    recording: Recording,
+    recording: RunRecording,
 }
 
 impl Failure {
     /// Every step of the run, with the fields of [`Machine::describe`] that it changed. Only the first
     /// 100,000 inputs of nodes are included.
-    pub fn transitions(&self) -> &[Transition] {
+    pub fn transitions(&self) -> &[StateTransition] {
         &self.recording.transitions
     }
 
@@ -69,11 +69,11 @@ impl Failure {
     }
 
     /// A failure of the campaign as a whole, which no single run caused.
-    pub(super) fn general(invariant: &'static str, because: &str) -> Self {
+    pub(super) fn general(invariant: &'static str, reason: &str) -> Self {
         Failure {
             seed: None,
             invariant,
-            because: because.to_owned(),
+            reason: reason.to_owned(),
             cause: Vec::new(),
             steps: Vec::new(),
             reduced: String::new(),
@@ -84,7 +84,7 @@ impl Failure {
             details: Vec::new(),
             hidden: 0,
             log: (Vec::new(), 0),
-            recording: Recording::default(),
+            recording: RunRecording::default(),
         }
     }
 
@@ -92,11 +92,11 @@ impl Failure {
         seed: u64,
         Finding { invariant, violation }: Finding,
         nodes: usize,
-        plan: &Plan<M::Request>,
-        outcome: &Outcome<M>,
+        plan: &RunPlan<M::Request>,
+        outcome: &RunOutcome<M>,
         reduced: String,
     ) -> Self {
-        let run = Analysis::new(outcome, &violation, &plan.faults);
+        let run = FailureAnalysis::new(outcome, &violation, &plan.faults);
         let (steps, hidden) = steps::of(&run);
         let cause = steps::cause(&run);
         let timeline = Timeline {
@@ -108,7 +108,7 @@ impl Failure {
         Failure {
             seed: Some(seed),
             invariant,
-            because: violation.message.clone(),
+            reason: violation.message.clone(),
             cause,
             steps: steps.iter().map(ToString::to_string).collect(),
             reduced,
@@ -119,7 +119,7 @@ impl Failure {
             log: steps::log(&run, &steps),
             details: steps.into_iter().map(|step| step.detail).collect(),
             hidden,
-            recording: Recording::new(&run, nodes),
+            recording: RunRecording::new(&run, nodes),
         }
     }
 
@@ -195,7 +195,7 @@ pub(crate) fn folder() -> PathBuf {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "violated: {}", self.invariant)?;
-        writeln!(f, "because {}", self.because)?;
+        writeln!(f, "because {}", self.reason)?;
         let Some(seed) = self.seed else {
             let replay = &self.timeline.replay;
             return if replay.is_empty() { Ok(()) } else { writeln!(f, "\nreplay:     {replay}") };

@@ -3,7 +3,7 @@
 use super::Campaign;
 use crate::fault::{Fault, FaultId, ScheduledFault};
 use crate::host::Node;
-use crate::machine::{Machine, Plan, PlannedRequest, RequestId, When};
+use crate::machine::{Machine, PlannedRequest, RequestId, RequestTime, RunPlan};
 use crate::rng::Rng;
 use crate::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ const FAULTS_MAX: u64 = 6;
 
 impl<M: Machine> Campaign<M> {
     /// The requests and faults that `seed` generates without coverage feedback.
-    pub(super) fn plan(&self, seed: u64) -> Plan<M::Request> {
+    pub(super) fn plan(&self, seed: u64) -> RunPlan<M::Request> {
         let root = Rng::from_seed(seed);
         let mut rng = root.fork("requests");
         let period_us = u64::try_from(self.fault_period.as_micros()).unwrap_or(u64::MAX).max(16);
@@ -27,7 +27,7 @@ impl<M: Machine> Campaign<M> {
                 requests.push(PlannedRequest {
                     id: RequestId(u32::try_from(requests.len()).expect("a run has fewer than 2^32 requests")),
                     client,
-                    when: When::After(Duration::from_micros(rng.below(pause_us + 1))),
+                    when: RequestTime::After(Duration::from_micros(rng.below(pause_us + 1))),
                     request: self
                         .workload
                         .as_ref()
@@ -38,7 +38,7 @@ impl<M: Machine> Campaign<M> {
         let heal_at = Instant::ZERO + Duration::from_micros(length_us);
         let mut faults = self.random_faults(&mut root.fork("faults"), Duration::from_micros(busy_us));
         self.add_fixed_faults(&mut faults, seed, heal_at);
-        Plan { seed, workload_seed: seed, requests, faults, heal_at, buggify: true }
+        RunPlan { seed, workload_seed: seed, requests, faults, heal_at, buggify: true }
     }
 
     /// Adds the faults that do not depend on the search strategy: scripted faults, node joins and upgrades.

@@ -5,13 +5,13 @@
 //! timing. So the smallest runs of each bucket are shrunk and classified again, and buckets whose runs
 //! shrink to the same cause form one group.
 
-use super::classify::{Cause, is_same_violation};
+use super::classify::{FailureCause, is_same_violation};
 use super::determinism::{self, DETERMINISM};
-use super::inspect::Inspection;
+use super::inspect::InspectionOptions;
 use super::runs::FailedRun;
 use super::steps::format::counted;
 use super::{Campaign, Failure, Strategy, Summary, inclusive};
-use crate::machine::{Machine, Plan};
+use crate::machine::{Machine, RunPlan};
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range, RangeInclusive};
 
@@ -34,7 +34,7 @@ pub struct FailureGroup {
 }
 
 /// The result of a campaign that continued after failures.
-pub(super) struct Groups {
+pub(super) struct FailureGroups {
     /// The number of runs, passing or failing.
     runs: u64,
     /// Whether the campaign stopped at [`BUCKETS_MAX`].
@@ -43,7 +43,7 @@ pub(super) struct Groups {
     pub(super) groups: Vec<FailureGroup>,
 }
 
-struct Bucket<R> {
+struct FailureBucket<R> {
     runs: u64,
     /// The runs with the fewest faults.
     examples: Vec<FailedRun<R>>,
@@ -86,12 +86,14 @@ impl<M: Machine> Campaign<M> {
         &self,
         seeds: RangeInclusive<u64>,
         strategy: Strategy,
-    ) -> Result<Summary, Groups> {
-        let mut buckets: BTreeMap<Cause, Bucket<M::Request>> = BTreeMap::new();
+    ) -> Result<Summary, FailureGroups> {
+        let mut buckets: BTreeMap<FailureCause, FailureBucket<M::Request>> = BTreeMap::new();
         let summary = self.run_seeds(seeds, strategy, true, &mut |failed| {
-            let cause =
-                failed.classified.as_ref().map_or_else(Cause::nondeterminism, |(cause, _)| cause.clone());
-            let bucket = buckets.entry(cause).or_insert(Bucket { runs: 0, examples: Vec::new() });
+            let cause = failed
+                .classified
+                .as_ref()
+                .map_or_else(FailureCause::nondeterminism, |(cause, _)| cause.clone());
+            let bucket = buckets.entry(cause).or_insert(FailureBucket { runs: 0, examples: Vec::new() });
             bucket.runs += 1;
             bucket.examples.push(failed);
             bucket.examples.sort_by_key(|example| (mildest(example).faults.len(), example.seed));
@@ -101,20 +103,20 @@ impl<M: Machine> Campaign<M> {
         let runs = summary.runs + buckets.values().map(|bucket| bucket.runs).sum::<u64>();
         let stopped_early = buckets.len() == BUCKETS_MAX;
         if !buckets.is_empty() {
-            return Err(Groups { runs, stopped_early, groups: self.merge(buckets) });
+            return Err(FailureGroups { runs, stopped_early, groups: self.merge(buckets) });
         }
         self.require_coverage(summary).map_err(|failure| {
             let group = FailureGroup { cause: failure.invariant.to_owned(), runs: 0, example: *failure };
-            Groups { runs, stopped_early, groups: vec![group] }
+            FailureGroups { runs, stopped_early, groups: vec![group] }
         })
     }
 
     /// Shrinks the examples of each bucket that no group explains yet.
-    fn merge(&self, buckets: BTreeMap<Cause, Bucket<M::Request>>) -> Vec<FailureGroup> {
+    fn merge(&self, buckets: BTreeMap<FailureCause, FailureBucket<M::Request>>) -> Vec<FailureGroup> {
         let mut buckets = Vec::from_iter(buckets);
         buckets.sort_by_key(|(cause, _)| cause.loss_count());
-        let mut groups: Vec<(Cause, FailureGroup)> = Vec::new();
-        for (cause, Bucket { mut runs, examples }) in buckets {
+        let mut groups: Vec<(FailureCause, FailureGroup)> = Vec::new();
+        for (cause, FailureBucket { mut runs, examples }) in buckets {
             let mut examples = examples.into_iter().peekable();
             while let Some(example) = examples.next() {
                 if let Some((_, group)) = groups.iter_mut().find(|(known, _)| known.covers(&cause)) {
@@ -133,25 +135,25 @@ impl<M: Machine> Campaign<M> {
     }
 
     /// Shrinks a failing run. Returns the cause of the shrunk run, and its report.
-    fn shrink_example(&self, failed: FailedRun<M::Request>) -> (Cause, Failure) {
+    fn shrink_example(&self, failed: FailedRun<M::Request>) -> (FailureCause, Failure) {
         let plan = mildest(&failed).clone();
         let FailedRun { seed, plan: original, difference, .. } = failed;
         if let Some(difference) = difference.or_else(|| self.find_difference(&plan)) {
-            return (Cause::nondeterminism(), self.nondeterminism(seed, &plan, difference));
+            return (FailureCause::nondeterminism(), self.nondeterminism(seed, &plan, difference));
         }
-        let flaky = || (Cause::nondeterminism(), determinism::flaky(seed));
+        let flaky = || (FailureCause::nondeterminism(), determinism::flaky(seed));
         let Some(first) = self.judge(&self.perform(&plan, false)) else { return flaky() };
         let (shrunk, runs) = self.shrink(&plan, self.threads, &|other| is_same_violation(&first, other));
         let outcome = self.perform(&shrunk, false);
         let Some(finding) = self.judge(&outcome) else { return flaky() };
         let (cause, shrunk) = self.classify(shrunk, &finding, &outcome);
         let failure = self.describe_shrunk(seed, &original, &shrunk, runs);
-        (if failure.invariant == DETERMINISM { Cause::nondeterminism() } else { cause }, failure)
+        (if failure.invariant == DETERMINISM { FailureCause::nondeterminism() } else { cause }, failure)
     }
 
     /// Writes the files of each group's example. Returns their reports, followed by a table of the groups.
-    pub(super) fn report_groups(&self, failed: &Groups, inspection: Inspection) -> String {
-        let Groups { runs, stopped_early, groups } = failed;
+    pub(super) fn report_groups(&self, failed: &FailureGroups, inspection: InspectionOptions) -> String {
+        let FailureGroups { runs, stopped_early, groups } = failed;
         let failing: u64 = groups.iter().map(|group| group.runs).sum();
         if failing == 0 {
             return self.report(&groups[0].example, inspection);
@@ -173,12 +175,12 @@ impl<M: Machine> Campaign<M> {
 }
 
 /// The plan of a failing run with the mildest faults that are known to fail.
-fn mildest<R>(run: &FailedRun<R>) -> &Plan<R> {
+fn mildest<R>(run: &FailedRun<R>) -> &RunPlan<R> {
     run.classified.as_ref().map_or(&run.plan, |(_, plan)| plan)
 }
 
 /// Adds `group` to the known group that explains it. Otherwise it replaces the groups that it explains.
-fn add(groups: &mut Vec<(Cause, FailureGroup)>, cause: &Cause, mut group: FailureGroup) {
+fn add(groups: &mut Vec<(FailureCause, FailureGroup)>, cause: &FailureCause, mut group: FailureGroup) {
     if let Some((_, known)) = groups.iter_mut().find(|(known, _)| known.covers(cause)) {
         known.runs += group.runs;
         return;

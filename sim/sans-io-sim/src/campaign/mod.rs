@@ -23,18 +23,18 @@ pub use crate::fault_class::FaultClass;
 pub use failure::Failure;
 pub(crate) use failure::{command, folder, name_of_the_test};
 pub use groups::FailureGroup;
-pub use inspect::{ClusterState, NodeState, Transition, Why};
+pub use inspect::{CausalityReport, ClusterState, NodeState, StateTransition};
 pub use runs::Strategy;
 pub use summary::Summary;
 
 use crate::disk::CrashModel;
-use crate::fault::{Fault, Trigger};
+use crate::fault::{Fault, FaultTrigger};
 use crate::host::Node;
-use crate::machine::{self, Client, Machine, Outcome, Plan, RunOptions, Setup};
+use crate::machine::{self, CampaignSetup, Client, Machine, RunOptions, RunOutcome, RunPlan};
 use crate::rng::Rng;
 use crate::time::Duration;
-use crate::world::Network;
-use checks::Check;
+use crate::world::NetworkConfig;
+use checks::HistoryCheck;
 use std::any::Any;
 use std::ops::{Range, RangeInclusive};
 
@@ -48,7 +48,7 @@ const FAULT_PERIOD: Duration = Duration::from_secs(4);
 /// Create it with a request generator, add invariants, and call [`Campaign::run`].
 ///
 /// ```
-/// use sans_io_sim::{Violation, Campaign, Halt, Input, Io, Machine};
+/// use sans_io_sim::{Violation, Campaign, ProcessError, Input, Io, Machine};
 ///
 /// /// Answers with twice the number that it is asked.
 /// struct Doubles;
@@ -58,11 +58,11 @@ const FAULT_PERIOD: Duration = Duration::from_secs(4);
 ///     type Request = u64;
 ///     type Answer = u64;
 ///
-///     fn open(_: &mut Io<'_, Self>) -> Result<Self, Halt> {
+///     fn open(_: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
 ///         Ok(Doubles)
 ///     }
 ///
-///     fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+///     fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
 ///         if let Input::Request(id, number) = input {
 ///             io.answer(id, 2 * number);
 ///         }
@@ -83,7 +83,7 @@ const FAULT_PERIOD: Duration = Duration::from_secs(4);
 /// assert_eq!(campaign.try_run(0..100).unwrap().runs, 100);
 /// ```
 pub struct Campaign<M: Machine> {
-    setup: Setup<M>,
+    setup: CampaignSetup<M>,
     /// `None` if the clients choose their own requests.
     workload: Option<Workload<M>>,
     clients: usize,
@@ -92,10 +92,10 @@ pub struct Campaign<M: Machine> {
     fault_period: Duration,
     fault_classes: Vec<FaultClass>,
     /// The faults that every run has.
-    script: Vec<(Trigger, Duration, Fault)>,
+    script: Vec<(FaultTrigger, Duration, Fault)>,
     /// The number of nodes that join during a run.
     joining: usize,
-    checks: Vec<(&'static str, Check<M>)>,
+    checks: Vec<(&'static str, HistoryCheck<M>)>,
     required_markers: Vec<&'static str>,
     failure_domains: Vec<Vec<Node>>,
     faults_in_first_start: bool,
@@ -121,10 +121,10 @@ impl<M: Machine> Campaign<M> {
     }
 
     fn without_clients() -> Self {
-        let setup = Setup {
+        let setup = CampaignSetup {
             backend: None,
             nodes: 3,
-            network: Network::default(),
+            network: NetworkConfig::default(),
             crash_model: CrashModel::from_env().unwrap_or_default(),
             version: 0,
             request_timeout: FAULT_PERIOD / 8,
@@ -232,7 +232,7 @@ impl<M: Machine> Campaign<M> {
     /// [`PointTrigger`](crate::fault::PointTrigger). For scripted faults alone, pass no classes to
     /// [`Campaign::fault_classes`].
     #[must_use]
-    pub fn inject(mut self, trigger: impl Into<Trigger>, duration: Duration, fault: Fault) -> Self {
+    pub fn inject(mut self, trigger: impl Into<FaultTrigger>, duration: Duration, fault: Fault) -> Self {
         self.script.push((trigger.into(), duration, fault));
         self
     }
@@ -255,7 +255,7 @@ impl<M: Machine> Campaign<M> {
     /// Makes the nodes communicate with datagrams instead of connections.
     #[must_use]
     pub fn datagrams(mut self) -> Self {
-        self.setup.network = Network::Datagrams;
+        self.setup.network = NetworkConfig::Datagrams;
         self
     }
 
@@ -286,7 +286,7 @@ impl<M: Machine> Campaign<M> {
             let text = std::env::var(name).ok()?;
             Some(text.parse().unwrap_or_else(|_| panic!("{name} is '{text}'; set it to a number")))
         };
-        let inspection = inspect::Inspection::from_env();
+        let inspection = inspect::InspectionOptions::from_env();
         let strategy = match std::env::var("SIM_STRATEGY").as_deref() {
             Err(std::env::VarError::NotPresent) => self.strategy,
             Ok("blind") => Strategy::Blind,
@@ -374,7 +374,7 @@ impl<M: Machine> Campaign<M> {
         }
     }
 
-    fn perform(&self, plan: &Plan<M::Request>, explain: bool) -> Outcome<M> {
+    fn perform(&self, plan: &RunPlan<M::Request>, explain: bool) -> RunOutcome<M> {
         machine::run(&self.setup, plan, RunOptions { explain, ..RunOptions::default() })
     }
 }

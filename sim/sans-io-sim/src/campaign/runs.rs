@@ -1,12 +1,12 @@
 //! Runs the seeds of a campaign with the chosen search strategy.
 
-use super::classify::Cause;
-use super::determinism::{Baseline, Difference};
-use super::guided::{self, Corpus, Coverage, Explored};
+use super::classify::FailureCause;
+use super::determinism::{RunBaseline, RunDifference};
+use super::guided::{self, Corpus, ExploredRun, RunCoverage};
 use super::{Campaign, Summary};
-use crate::machine::{Machine, Plan, RunOptions};
+use crate::machine::{Machine, RunOptions, RunPlan};
 use crate::panics;
-use crate::search::{Runner, Schedule, Target};
+use crate::search::{SearchTarget, SeedRunner, SeedSchedule};
 use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -32,21 +32,21 @@ pub enum Strategy {
 /// A run that violates an invariant, or that differs when it is repeated.
 pub(super) struct FailedRun<R> {
     pub(super) seed: u64,
-    pub(super) plan: Plan<R>,
+    pub(super) plan: RunPlan<R>,
     /// The difference from its repetition, if the run was repeated.
-    pub(super) difference: Option<Difference>,
+    pub(super) difference: Option<RunDifference>,
     /// If the campaign groups failures, the cause of the violation, and the plan without more severe faults.
-    pub(super) classified: Option<(Cause, Plan<R>)>,
+    pub(super) classified: Option<(FailureCause, RunPlan<R>)>,
 }
 
 /// A run without a failure.
 struct PassedRun<R> {
     summary: Summary,
     /// For an early run that was repeated, the data to repeat it again.
-    baseline: Option<Box<(Plan<R>, Baseline)>>,
+    baseline: Option<Box<(RunPlan<R>, RunBaseline)>>,
 }
 
-struct Runs<'a, M: Machine> {
+struct CampaignRuns<'a, M: Machine> {
     campaign: &'a Campaign<M>,
     strategy: Strategy,
     first_seed: u64,
@@ -88,10 +88,10 @@ impl<M: Machine> Campaign<M> {
             backend.validate(&self.setup, &self.fault_classes, &self.plan(*seeds.start()));
         }
         panics::listen();
-        let runs = Runs { campaign: self, strategy, first_seed: *seeds.start(), keep_going };
+        let runs = CampaignRuns { campaign: self, strategy, first_seed: *seeds.start(), keep_going };
         let (mut summary, is_stopped) = (Summary::default(), AtomicBool::new(false));
         // The longest early run. It is repeated after the last run, to notice a clock that ticks rarely.
-        let mut longest: Option<(u64, Summary, Box<(_, Baseline)>)> = None;
+        let mut longest: Option<(u64, Summary, Box<(_, RunBaseline)>)> = None;
         let collect = |seed, report: Result<PassedRun<_>, Box<_>>| match report {
             _ if is_stopped.load(Ordering::Relaxed) => {}
             Ok(PassedRun { summary: run, baseline: Some(new) })
@@ -102,7 +102,7 @@ impl<M: Machine> Campaign<M> {
             Ok(run) => summary.add(&run.summary),
             Err(run) => is_stopped.store(on_failure(*run).is_break(), Ordering::Relaxed),
         };
-        Runner::new(self.threads)
+        SeedRunner::new(self.threads)
             .stop_at_failure(!keep_going)
             .cancel_when(|| is_stopped.load(Ordering::Relaxed))
             .run_inclusive(&runs, seeds, collect);
@@ -117,8 +117,8 @@ impl<M: Machine> Campaign<M> {
     }
 }
 
-impl<M: Machine> Runs<'_, M> {
-    fn explore(&self, seed: u64, corpus: &Corpus, options: RunOptions) -> Explored<M> {
+impl<M: Machine> CampaignRuns<'_, M> {
+    fn explore(&self, seed: u64, corpus: &Corpus, options: RunOptions) -> ExploredRun<M> {
         match self.strategy {
             Strategy::Blind => self.campaign.run_blind(seed, options),
             Strategy::Guided => self.campaign.run_guided(seed, corpus, options),
@@ -126,17 +126,17 @@ impl<M: Machine> Runs<'_, M> {
     }
 }
 
-impl<M: Machine> Target for Runs<'_, M> {
+impl<M: Machine> SearchTarget for CampaignRuns<'_, M> {
     type Report = Result<PassedRun<M::Request>, Box<FailedRun<M::Request>>>;
-    type Coverage = Option<Coverage>;
+    type Coverage = Option<RunCoverage>;
     type Corpus = Corpus;
 
     fn run(&self, seed: u64, corpus: &Corpus) -> (Self::Report, Self::Coverage) {
         let (campaign, index) = (self.campaign, seed - self.first_seed);
         let is_repeated = index.is_power_of_two() || index.is_multiple_of(RUNS_PER_REPETITION);
         let options = if is_repeated { campaign.comparable() } else { RunOptions::default() };
-        let Explored { plan, mut outcome, coverage } = self.explore(seed, corpus, options);
-        let baseline = is_repeated.then(|| Baseline::take(&mut outcome));
+        let ExploredRun { plan, mut outcome, coverage } = self.explore(seed, corpus, options);
+        let baseline = is_repeated.then(|| RunBaseline::take(&mut outcome));
         let difference = baseline.as_ref().and_then(|baseline| campaign.repeat(&plan, baseline));
         let report = match (campaign.evaluate(&outcome), difference) {
             (Ok(decision), None) => {
@@ -157,9 +157,9 @@ impl<M: Machine> Target for Runs<'_, M> {
         report.is_err()
     }
 
-    fn schedule(&self) -> Schedule {
+    fn schedule(&self) -> SeedSchedule {
         match self.strategy {
-            Strategy::Blind => Schedule::independent(BLIND_BATCH),
+            Strategy::Blind => SeedSchedule::independent(BLIND_BATCH),
             Strategy::Guided => guided::SCHEDULE,
         }
     }

@@ -1,11 +1,11 @@
 //! The results of a campaign.
 
 use super::Failure;
-use super::checks::Decision;
+use super::checks::CheckOutcome;
 use crate::disk::CrashModel;
 use crate::machine::Event;
 use crate::machine::Machine;
-use crate::machine::Outcome;
+use crate::machine::RunOutcome;
 use crate::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -37,8 +37,8 @@ pub struct Summary {
 }
 
 impl Summary {
-    pub(super) fn of<M: Machine>(outcome: &Outcome<M>, decision: Decision) -> Self {
-        let undecided = u64::from(decision == Decision::Undecided);
+    pub(super) fn of<M: Machine>(outcome: &RunOutcome<M>, decision: CheckOutcome) -> Self {
+        let undecided = u64::from(decision == CheckOutcome::Undecided);
         let simulated = Duration::from_nanos(outcome.end.as_nanos());
         let mut summary =
             Summary { runs: 1, undecided, simulated, warning: outcome.warning, ..Summary::default() };
@@ -76,22 +76,22 @@ impl Summary {
         let names: BTreeSet<&str> = required.iter().chain(self.markers.keys()).copied().collect();
         let unreached = names.into_iter().filter(|name| self.markers.get(name).is_none_or(|runs| *runs == 0));
         let list = unreached.map(|name| format!("\"{name}\"")).collect::<Vec<_>>().join(", ");
-        let because = format!(
+        let reason = format!(
             "none of {} runs reached {list}; run more seeds, or extend the workload or the faults",
             self.runs
         );
-        (!list.is_empty()).then(|| Failure::general("reachability", &because))
+        (!list.is_empty()).then(|| Failure::general("reachability", &reason))
     }
 
     /// Returns a failure if the campaign tested nothing: no request was answered, or the linearizability
     /// check ran out of budget in every run.
     pub(super) fn vacuous(&self) -> Option<Failure> {
         if self.runs > 0 && self.undecided == self.runs {
-            let because = format!(
+            let reason = format!(
                 "the linearizability check ran out of budget in every run, so it found neither a violation \
                  nor a valid order; {UNDECIDED_ADVICE}"
             );
-            return Some(Failure::general("the linearizability check decides some run", &because));
+            return Some(Failure::general("the linearizability check decides some run", &reason));
         }
         let is_vacuous = self.runs > 0 && self.answered == 0;
         is_vacuous.then(|| {

@@ -2,28 +2,28 @@
 
 use super::guided::Corpus;
 use super::{Campaign, FaultClass, Strategy, case};
-use crate::fault::{Fault, FaultId, PointKind, PointTrigger, ScheduledFault, Trigger};
-use crate::machine::{Event, Halt, Input, Io, Machine, Plan, RunOptions, When};
+use crate::fault::{Fault, FaultId, FaultTrigger, PointKind, PointTrigger, ScheduledFault};
+use crate::machine::{Event, Input, Io, Machine, ProcessError, RequestTime, RunOptions, RunPlan};
 use crate::{Duration, Instant, Node};
 use std::collections::BTreeSet;
 
 /// Stores each request, answers it, and passes it on to its peers.
-struct Relay;
+struct RelayNode;
 
-impl Machine for Relay {
+impl Machine for RelayNode {
     type Message = u64;
     type Request = u64;
     type Answer = u64;
 
-    fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt> {
+    fn open(io: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
         if io.disk().list()?.is_empty() {
             io.disk().create("value", 8)?;
         }
         io.disk().sync_dir()?;
-        Ok(Relay)
+        Ok(RelayNode)
     }
 
-    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         if let Input::Request(id, value) = input {
             io.disk().write_at("value", 0, &value.to_le_bytes())?;
             io.disk().sync("value")?;
@@ -35,13 +35,13 @@ impl Machine for Relay {
     }
 }
 
-fn campaign() -> Campaign<Relay> {
+fn campaign() -> Campaign<RelayNode> {
     Campaign::new(|rng| rng.below(1_000)).clients(2, 4).last(999, Duration::from_millis(10))
 }
 
 /// Runs 100 seeds of guided search and returns their plans. Asserts that each plan, saved as a case file and
 /// parsed again, reproduces its run.
-fn guided_plans(campaign: &Campaign<Relay>) -> Vec<Plan<u64>> {
+fn guided_plans(campaign: &Campaign<RelayNode>) -> Vec<RunPlan<u64>> {
     let mut corpus = Corpus::default();
     let plans = (0..100).map(|seed| {
         let run = campaign.run_guided(seed, &corpus, RunOptions::default());
@@ -53,7 +53,7 @@ fn guided_plans(campaign: &Campaign<Relay>) -> Vec<Plan<u64>> {
     plans.collect()
 }
 
-fn guided_faults(campaign: &Campaign<Relay>) -> Vec<ScheduledFault> {
+fn guided_faults(campaign: &Campaign<RelayNode>) -> Vec<ScheduledFault> {
     guided_plans(campaign).into_iter().flat_map(|plan| plan.faults).collect()
 }
 
@@ -83,8 +83,7 @@ fn guided_faults_stay_within_their_classes() {
         assert!(!faults.is_empty(), "{class:?}");
         for ScheduledFault { fault, trigger, .. } in faults {
             assert!(allowed.contains(fault.name()), "{class:?} does not include: {fault}");
-            let in_disk_call =
-                matches!(trigger, Trigger::On(on) if on.kind == PointKind::DiskSync && on.delay.is_zero());
+            let in_disk_call = matches!(trigger, FaultTrigger::On(on) if on.kind == PointKind::DiskSync && on.delay.is_zero());
             assert!(!in_disk_call || class == FaultClass::CrashesAtDisk, "{class:?} interrupts a disk call");
         }
     }
@@ -103,7 +102,7 @@ fn every_guided_run_keeps_the_scripted_faults() {
 
 #[test]
 fn a_failure_domain_loses_power_together() {
-    let has_pair = |campaign: Campaign<Relay>| {
+    let has_pair = |campaign: Campaign<RelayNode>| {
         guided_plans(&campaign.nodes(7).fault_classes(&[FaultClass::PowerLoss])).iter().any(|plan| {
             let mut groups =
                 plan.faults.chunk_by(|a, b| (&a.trigger, a.duration) == (&b.trigger, b.duration));
@@ -122,7 +121,7 @@ fn an_exclusive_fault_ends_the_earlier_exclusive_faults() {
         ScheduledFault { exclusive, ..pause }
     };
     let faults = vec![fault(0, 1, true), fault(1, 1, true), fault(2, 2, false), fault(3, 5, true)];
-    let plan = Plan { faults, heal_at: Instant::from_millis(100), ..campaign().plan(0) };
+    let plan = RunPlan { faults, heal_at: Instant::from_millis(100), ..campaign().plan(0) };
     let records = campaign().perform(&plan, false).history.records;
     let ends = records.iter().filter_map(|record| match record.what {
         Event::FaultEnded { id } => Some((id.0, record.at.as_millis())),
@@ -139,11 +138,11 @@ impl Machine for CombinationLock {
     type Request = usize;
     type Answer = ();
 
-    fn open(_: &mut Io<'_, Self>) -> Result<Self, Halt> {
+    fn open(_: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
         Ok(CombinationLock(Some(0)))
     }
 
-    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         if let Input::Request(id, digit) = input {
             self.0 = self.0.filter(|next| *next == digit).map(|next| next + 1);
             if let Some(correct) = self.0 {
@@ -167,8 +166,9 @@ fn mutation_reaches_a_state_that_is_too_rare_for_independent_runs() {
 
 #[test]
 fn the_first_start_is_interrupted_only_on_request() {
-    // `Relay` syncs its directory once in each start, so the first such sync of a node is in its first start.
-    let in_first_start = |it: &ScheduledFault| matches!(&it.trigger, Trigger::On(on) if on.label == Some(".".into()) && on.not_before == Instant::ZERO);
+    // `RelayNode` syncs its directory once in each start, so the first such sync of a node is in its first
+    // start.
+    let in_first_start = |it: &ScheduledFault| matches!(&it.trigger, FaultTrigger::On(on) if on.label == Some(".".into()) && on.not_before == Instant::ZERO);
     assert!(guided_faults(&campaign().faults_in_first_start()).iter().any(in_first_start));
     assert!(!guided_faults(&campaign()).iter().any(in_first_start));
 }
@@ -177,9 +177,9 @@ fn the_first_start_is_interrupted_only_on_request() {
 fn a_crash_after_a_slow_sync_takes_effect_before_the_heal() {
     let slow = Fault::SlowSync { node: Node(0), extra_ms: 300 };
     let (campaign, long) = (campaign().nodes(1), Duration::from_secs(1));
-    let mut plan = Plan { heal_at: Instant::from_millis(100), ..campaign.plan(0) };
+    let mut plan = RunPlan { heal_at: Instant::from_millis(100), ..campaign.plan(0) };
     plan.requests.truncate(1);
-    plan.requests[0].when = When::At(Instant::from_millis(50));
+    plan.requests[0].when = RequestTime::At(Instant::from_millis(50));
     plan.faults = vec![
         ScheduledFault::new(FaultId(0), Instant::from_millis(10), long, slow),
         ScheduledFault::new(FaultId(1), PointTrigger::new(PointKind::Answer), long, Fault::Kill(Node(0))),
@@ -217,14 +217,14 @@ fn a_case_without_a_version_refers_to_the_blind_plan() {
         [ScheduledFault::new(id, Instant::from_nanos(10), Duration::from_nanos(20), fault)]
     );
     let requests: Vec<_> = plan.requests.iter().map(|planned| (planned.when, planned.request)).collect();
-    assert_eq!(requests, [(When::At(Instant::from_nanos(7)), blind.requests[5].request)]);
+    assert_eq!(requests, [(RequestTime::At(Instant::from_nanos(7)), blind.requests[5].request)]);
     assert_eq!((plan.seed, plan.heal_at), (9, Instant::from_nanos(50)));
 }
 
 #[test]
 fn a_case_that_does_not_fit_is_refused_with_its_cause() {
     let text = case::written(0, &campaign().plan(0));
-    let error = |campaign: Campaign<Relay>, text: &str| campaign.parse_case(text).unwrap_err();
+    let error = |campaign: Campaign<RelayNode>, text: &str| campaign.parse_case(text).unwrap_err();
     assert!(error(campaign(), "{").starts_with("not a case file"));
     assert!(error(campaign(), &text.replace("\"version\": 2", "\"version\": 3")).contains("has version 3"));
     assert!(error(campaign().nodes(1), &text).contains("but the campaign has 1 nodes"));

@@ -1,14 +1,14 @@
 //! The file system calls that a simulated process makes.
 
 use super::Disk;
-use super::digest::Read;
+use super::digest::RecordedRead;
 use super::directory::FileId;
 use super::error::{DiskError, DiskErrorKind};
 use super::file::Writeback;
 use super::length::BLOCK;
-use super::observer::Operation;
-use super::recording::Effect;
-use super::state::{State, Target, ended, error, to_usize};
+use super::observer::DiskOperation;
+use super::recording::DiskEffect;
+use super::state::{DiskState, TargetFile, ended, error, to_usize};
 use std::sync::MutexGuard;
 
 /// An asynchronous sync that has started.
@@ -36,14 +36,14 @@ impl Disk {
     /// If the file exists, or the disk is full or fails.
     pub fn create(&self, name: &str, len: u64) -> Result<(), DiskError> {
         let state = &mut *self.lock_to_change("create", name.into())?;
-        state.change(Operation::Write, "create", name)?;
+        state.change(DiskOperation::Write, "create", name)?;
         if state.names.get(name).is_some() {
             return Err(error("create", name, DiskErrorKind::Exists, "the file exists"));
         }
         state.check_injection(("create", "the creation of"), name, true)?;
         state.reserve("create", name, len)?;
         state.create(name, len);
-        state.record(name, || Effect::Create { len });
+        state.record(name, || DiskEffect::Create { len });
         Ok(())
     }
 
@@ -100,7 +100,7 @@ impl Disk {
     /// If the disk fails. The file's durable contents are then unknown.
     pub fn finish_sync(&self, sync: &PendingSync) -> Result<(), DiskError> {
         self.sync_file(
-            Target { name: &sync.name, id: Some(sync.file), restarts: None },
+            TargetFile { name: &sync.name, id: Some(sync.file), restarts: None },
             Some(&sync.writeback),
         )
     }
@@ -119,11 +119,11 @@ impl Disk {
     /// If there is no such file.
     pub fn rename(&self, from: &str, to: &str) -> Result<(), DiskError> {
         let state = &mut *self.lock_to_change("rename", from.into())?;
-        state.change(Operation::Rename, "rename", from)?;
+        state.change(DiskOperation::Rename, "rename", from)?;
         state.file("rename", from.into())?;
         state.check_injection(("rename", "the rename of"), from, false)?;
         state.names.rename(from, to);
-        state.record(from, || Effect::Rename { to: to.to_owned() });
+        state.record(from, || DiskEffect::Rename { to: to.to_owned() });
         Ok(())
     }
 
@@ -133,11 +133,11 @@ impl Disk {
     /// If there is no such file.
     pub fn remove(&self, name: &str) -> Result<(), DiskError> {
         let state = &mut *self.lock_to_change("remove", name.into())?;
-        state.change(Operation::Rename, "remove", name)?;
+        state.change(DiskOperation::Rename, "remove", name)?;
         state.file("remove", name.into())?;
         state.check_injection(("remove", "the removal of"), name, false)?;
         state.names.remove(name);
-        state.record(name, || Effect::Remove);
+        state.record(name, || DiskEffect::Remove);
         Ok(())
     }
 
@@ -155,16 +155,16 @@ impl Disk {
     }
 
     /// Syncs the entries of `directory`, or else all names.
-    pub(super) fn sync_names(state: &mut State, directory: Option<&str>) -> Result<(), DiskError> {
+    pub(super) fn sync_names(state: &mut DiskState, directory: Option<&str>) -> Result<(), DiskError> {
         let name = directory.filter(|name| !name.is_empty()).unwrap_or(".");
-        state.change(Operation::Sync, "sync_dir", name)?;
+        state.change(DiskOperation::Sync, "sync_dir", name)?;
         state.counters.dir_syncs += 1;
         if state.syncs_fail {
-            return Err(state.io_error(Operation::Sync, "sync_dir", name));
+            return Err(state.io_error(DiskOperation::Sync, "sync_dir", name));
         }
         state.check_injection(("sync_dir", "the sync of the directory"), name, false)?;
         state.sync_dir(directory);
-        state.record(name, || Effect::SyncDir { directory: directory.map(str::to_owned) });
+        state.record(name, || DiskEffect::SyncDir { directory: directory.map(str::to_owned) });
         Ok(())
     }
 
@@ -174,7 +174,7 @@ impl Disk {
         state.capacity_bytes.map(|capacity| capacity.saturating_sub(state.used_bytes()))
     }
 
-    pub(super) fn len_of(&self, target: Target<'_>) -> Result<u64, DiskError> {
+    pub(super) fn len_of(&self, target: TargetFile<'_>) -> Result<u64, DiskError> {
         let state = &mut *self.lock();
         state.alive("len", target.name)?;
         Ok(state.file("len", target)?.1.len() as u64)
@@ -182,7 +182,7 @@ impl Disk {
 
     pub(super) fn read_file(
         &self,
-        target: Target<'_>,
+        target: TargetFile<'_>,
         offset: u64,
         len: usize,
     ) -> Result<Vec<u8>, DiskError> {
@@ -192,26 +192,31 @@ impl Disk {
         let read = file.read(offset, len);
         if let Some(reads) = &mut state.reads {
             let calls = state.recording.as_ref().map_or(0, Vec::len);
-            reads.push(Read { file: id, bytes: offset..offset + read.len(), calls });
+            reads.push(RecordedRead { file: id, bytes: offset..offset + read.len(), calls });
         }
         state.counters.read_bytes += read.len() as u64;
         Ok(read)
     }
 
-    pub(super) fn write_file(&self, target: Target<'_>, offset: u64, data: &[u8]) -> Result<(), DiskError> {
+    pub(super) fn write_file(
+        &self,
+        target: TargetFile<'_>,
+        offset: u64,
+        data: &[u8],
+    ) -> Result<(), DiskError> {
         Disk::write_locked(&mut *self.lock_to_change("write_at", target)?, target, offset, data, false)
             .map(drop)
     }
 
     /// Returns the number of bytes written, which is less than all only if the caller `accepts_short` writes.
     pub(super) fn write_locked(
-        state: &mut State,
-        target: Target<'_>,
+        state: &mut DiskState,
+        target: TargetFile<'_>,
         offset: u64,
         data: &[u8],
         accepts_short: bool,
     ) -> Result<usize, DiskError> {
-        if let Err(cut) = state.change(Operation::Write, "write_at", target.name) {
+        if let Err(cut) = state.change(DiskOperation::Write, "write_at", target.name) {
             if std::mem::take(&mut state.just_cut) {
                 let mut part = to_usize(state.rng.below(data.len() as u64 + 1));
                 if part < data.len() && !state.model.torn_sectors {
@@ -223,31 +228,31 @@ impl Disk {
             return Err(cut);
         }
         if state.writes_fail {
-            return Err(state.io_error(Operation::Write, "write_at", target.name));
+            return Err(state.io_error(DiskOperation::Write, "write_at", target.name));
         }
         state.counters.writes += 1;
         state.counters.written_bytes += data.len() as u64;
         state.write_unless_injected(target, offset, data, accepts_short)
     }
 
-    pub(super) fn truncate_file(&self, target: Target<'_>, len: u64) -> Result<(), DiskError> {
+    pub(super) fn truncate_file(&self, target: TargetFile<'_>, len: u64) -> Result<(), DiskError> {
         let state = &mut *self.lock_to_change("truncate", target)?;
-        state.change(Operation::Write, "truncate", target.name)?;
+        state.change(DiskOperation::Write, "truncate", target.name)?;
         if state.writes_fail {
-            return Err(state.io_error(Operation::Write, "truncate", target.name));
+            return Err(state.io_error(DiskOperation::Write, "truncate", target.name));
         }
         let growth = len.saturating_sub(state.file("truncate", target)?.1.len() as u64);
         state.check_injection(("truncate", "the change of the length of"), target.name, growth > 0)?;
         state.reserve("truncate", target.name, growth)?;
         let (id, file) = state.file("truncate", target)?;
         file.truncate(to_usize(len));
-        state.record(target.name, || Effect::Truncate { file: id, len });
+        state.record(target.name, || DiskEffect::Truncate { file: id, len });
         Ok(())
     }
 
     pub(super) fn sync_file(
         &self,
-        target: Target<'_>,
+        target: TargetFile<'_>,
         writeback: Option<&Writeback>,
     ) -> Result<(), DiskError> {
         self.lock_to_change("sync", target)?.sync(target, writeback)
@@ -257,8 +262,8 @@ impl Disk {
     pub(super) fn lock_to_change(
         &self,
         call: &'static str,
-        target: Target<'_>,
-    ) -> Result<MutexGuard<'_, State>, DiskError> {
+        target: TargetFile<'_>,
+    ) -> Result<MutexGuard<'_, DiskState>, DiskError> {
         let state = self.lock();
         if state.generation != self.generation {
             return Err(ended(call, target.name));

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 /// One read during a recording.
 #[derive(Clone, Debug)]
-pub(crate) struct Read {
+pub(crate) struct RecordedRead {
     pub(crate) file: FileId,
     pub(crate) bytes: Range<usize>,
     /// The number of recorded calls before the read.
@@ -25,12 +25,12 @@ impl Disk {
     }
 
     /// Ends the recording of reads. `None` if any byte may have been read.
-    pub(crate) fn take_reads(&self) -> Option<Vec<Read>> {
+    pub(crate) fn take_reads(&self) -> Option<Vec<RecordedRead>> {
         self.lock().reads.take()
     }
 
     /// The parts of this disk's files that `reads` from a copy of it cover.
-    pub(crate) fn read_set(&self, reads: Option<&[Read]>) -> ReadSet {
+    pub(crate) fn read_set(&self, reads: Option<&[RecordedRead]>) -> ReadSet {
         let Some(reads) = reads else { return self.all_bytes() };
         let mut reads: Vec<_> = reads.iter().map(|read| (read.file, read.bytes.clone())).collect();
         reads.sort_by_key(|(id, range)| (*id, range.start));

@@ -10,31 +10,31 @@ pub(crate) type FileId = u64;
 
 /// The current directory entries, and the changes since the last directory sync.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Directory {
+pub(super) struct SimDirectory {
     current: BTreeMap<String, FileId>,
     synced: BTreeMap<String, FileId>,
     /// Caches the latest name lookup, because a write-ahead log uses one file for a long time.
     last_lookup: Option<(String, FileId)>,
-    pending: Vec<Pending>,
+    pending: Vec<PendingDirChange>,
     /// Unlinked files that a power loss may restore.
     displaced: Vec<FileId>,
 }
 
 #[derive(Clone, Debug)]
-struct Pending {
-    change: Change,
+struct PendingDirChange {
+    change: DirChange,
     /// Whether the change's own directory was synced. It is then lost only together with that directory.
     is_synced: bool,
 }
 
 #[derive(Clone, Debug)]
-enum Change {
+enum DirChange {
     Create(String, FileId),
     Rename(String, String),
     Remove(String),
 }
 
-impl Directory {
+impl SimDirectory {
     pub(super) fn list(&self) -> impl Iterator<Item = (&String, FileId)> {
         self.current.iter().map(|(name, id)| (name, *id))
     }
@@ -47,26 +47,26 @@ impl Directory {
     }
 
     pub(super) fn create(&mut self, name: &str, id: FileId) {
-        self.change(Change::Create(name.into(), id));
+        self.change(DirChange::Create(name.into(), id));
     }
 
     pub(super) fn rename(&mut self, from: &str, to: &str) {
-        self.change(Change::Rename(from.into(), to.into()));
+        self.change(DirChange::Rename(from.into(), to.into()));
     }
 
     pub(super) fn remove(&mut self, name: &str) {
-        self.change(Change::Remove(name.into()));
+        self.change(DirChange::Remove(name.into()));
     }
 
     /// Makes the visible entries durable. Returns the files that no entry refers to any more.
     pub(super) fn sync(&mut self) -> Vec<FileId> {
-        for Pending { change, .. } in self.pending.drain(..) {
+        for PendingDirChange { change, .. } in self.pending.drain(..) {
             change.apply(&mut self.synced);
         }
         self.take_unlinked()
     }
 
-    /// Like [`Directory::sync`], but only for the entries of `directory`, which is empty or ends with `/`.
+    /// Like [`SimDirectory::sync`], but only for the entries of `directory`, which is empty or ends with `/`.
     pub(super) fn sync_entries(&mut self, directory: &str) -> Vec<FileId> {
         self.mark_synced(directory.to_owned());
         let mut unsynced = BTreeSet::new();
@@ -88,7 +88,7 @@ impl Directory {
     fn mark_synced(&mut self, mut directory: String) {
         // All names are those at the time of the visited change.
         let (mut needed, mut emptied) = (BTreeSet::<String>::new(), BTreeSet::<String>::new());
-        for Pending { change, is_synced } in self.pending.iter_mut().rev() {
+        for PendingDirChange { change, is_synced } in self.pending.iter_mut().rev() {
             let target = change.target();
             let is_ancestor = target.ends_with('/') && directory.starts_with(target.as_str());
             let is_needed = |name: &String| {
@@ -96,7 +96,7 @@ impl Directory {
                     || emptied.iter().any(|removed| name.starts_with(removed.as_str()))
             };
             let is_marked = !is_ancestor && (parent(target) == directory || change.names().any(is_needed));
-            if let Change::Rename(from, to) = &*change {
+            if let DirChange::Rename(from, to) = &*change {
                 let earlier = |name: &String| moved(name, to, from);
                 directory = earlier(&directory).unwrap_or(directory);
                 for names in [&mut needed, &mut emptied] {
@@ -107,7 +107,7 @@ impl Directory {
                 *is_synced = true;
                 needed.extend(change.names().cloned());
                 // Only an empty directory can be removed or replaced.
-                if target.ends_with('/') && !matches!(change, Change::Create(..)) {
+                if target.ends_with('/') && !matches!(change, DirChange::Create(..)) {
                     emptied.insert(target.clone());
                 }
             }
@@ -134,16 +134,16 @@ impl Directory {
     pub(super) fn power_loss(&mut self, model: CrashModel, undone: &[usize]) -> Vec<DataLoss> {
         let undone = self.with_dependents(model, |index| undone.contains(&index));
         let mut losses = Vec::new();
-        for (index, Pending { change, is_synced }) in
+        for (index, PendingDirChange { change, is_synced }) in
             std::mem::take(&mut self.pending).into_iter().enumerate()
         {
             if undone.binary_search(&index).is_err() {
                 change.apply(&mut self.synced);
             } else if !is_synced {
                 losses.push(match change {
-                    Change::Create(file, _) => DataLoss::Create { file },
-                    Change::Rename(from, to) => DataLoss::Rename { from, to },
-                    Change::Remove(file) => DataLoss::Remove { file },
+                    DirChange::Create(file, _) => DataLoss::Create { file },
+                    DirChange::Rename(from, to) => DataLoss::Rename { from, to },
+                    DirChange::Remove(file) => DataLoss::Remove { file },
                 });
             }
         }
@@ -156,7 +156,10 @@ impl Directory {
     /// Whether an entry refers to file `id`, or may refer to it after a power loss.
     pub(super) fn references(&self, id: FileId) -> bool {
         self.current.values().chain(self.synced.values()).any(|known| *known == id)
-            || self.pending.iter().any(|it| matches!(it.change, Change::Create(_, created) if created == id))
+            || self
+                .pending
+                .iter()
+                .any(|it| matches!(it.change, DirChange::Create(_, created) if created == id))
     }
 
     /// Whether all directory changes are durable.
@@ -179,7 +182,7 @@ impl Directory {
     /// A synced change depends only on the directories that contain it.
     fn with_dependents(&self, model: CrashModel, mut is_undone: impl FnMut(usize) -> bool) -> Vec<usize> {
         let (mut undone, mut names) = (Vec::new(), BTreeSet::<String>::new());
-        for (index, Pending { change, is_synced }) in self.pending.iter().enumerate() {
+        for (index, PendingDirChange { change, is_synced }) in self.pending.iter().enumerate() {
             let is_dependent = match (is_synced, model.reordered_names) {
                 (true, _) => change.names().any(|name| names.iter().any(|lost| is_at_or_below(name, lost))),
                 (false, true) => change.names().any(|name| overlaps(&names, name)),
@@ -188,17 +191,17 @@ impl Directory {
             if is_dependent || (!is_synced && is_undone(index)) {
                 names.extend(change.names().cloned());
                 undone.push(index);
-            } else if let Change::Rename(from, to) = change {
+            } else if let DirChange::Rename(from, to) = change {
                 names.extend(Vec::from_iter(names.iter().filter_map(|name| moved(name, from, to))));
             }
         }
         undone
     }
 
-    fn change(&mut self, change: Change) {
+    fn change(&mut self, change: DirChange) {
         self.displaced.extend(change.apply(&mut self.current));
         self.last_lookup = None;
-        self.pending.push(Pending { change, is_synced: false });
+        self.pending.push(PendingDirChange { change, is_synced: false });
     }
 }
 
@@ -225,17 +228,17 @@ fn parent(name: &str) -> &str {
     &name[..name.trim_end_matches('/').rfind('/').map_or(0, |slash| slash + 1)]
 }
 
-impl Change {
+impl DirChange {
     /// The entry whose directory must be synced. For a rename, that is the new name.
     fn target(&self) -> &String {
-        let (Change::Create(name, _) | Change::Remove(name) | Change::Rename(_, name)) = self;
+        let (DirChange::Create(name, _) | DirChange::Remove(name) | DirChange::Rename(_, name)) = self;
         name
     }
 
     fn names(&self) -> impl Iterator<Item = &String> {
         let (one, other) = match self {
-            Change::Create(name, _) | Change::Remove(name) => (name, None),
-            Change::Rename(from, to) => (from, Some(to)),
+            DirChange::Create(name, _) | DirChange::Remove(name) => (name, None),
+            DirChange::Rename(from, to) => (from, Some(to)),
         };
         std::iter::once(one).chain(other)
     }
@@ -243,8 +246,8 @@ impl Change {
     /// Applies the change. Returns the file that lost its name, if there is one.
     fn apply(&self, names: &mut BTreeMap<String, FileId>) -> Option<FileId> {
         match self {
-            Change::Create(name, id) => names.insert(name.clone(), *id),
-            Change::Rename(from, to) => {
+            DirChange::Create(name, id) => names.insert(name.clone(), *id),
+            DirChange::Rename(from, to) => {
                 let id = names.remove(from)?;
                 if from.ends_with('/') {
                     let moved: Vec<_> = names.extract_if(.., |name, _| name.starts_with(from)).collect();
@@ -252,7 +255,7 @@ impl Change {
                 }
                 names.insert(to.clone(), id)
             }
-            Change::Remove(name) => names.remove(name),
+            DirChange::Remove(name) => names.remove(name),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! A simulated file: its contents in the page cache and on the medium, sector by sector.
 
-use super::length::{Length, Lengths};
+use super::length::{LengthHistory, SurvivingLength};
 use super::model::CrashModel;
 use super::sparse::{SparseBytes, is_zero};
 use crate::rng::Rng;
@@ -29,9 +29,9 @@ pub(super) struct SectorOutcomes {
 pub(super) struct SimFile {
     /// The page cache, which serves all reads.
     cache: SparseBytes,
-    lengths: Lengths,
+    lengths: LengthHistory,
     /// The sectors whose cached contents differ from their durable contents, by sector number.
-    unsynced: BTreeMap<usize, Unsynced>,
+    unsynced: BTreeMap<usize, UnsyncedSectors>,
     /// The old contents of unsynced sectors, 512 bytes each; empty when all sectors are synced.
     old: Vec<u8>,
     /// The number of completed blocking syncs.
@@ -48,14 +48,14 @@ pub(super) struct Writeback {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Unsynced {
-    medium: Medium,
+struct UnsyncedSectors {
+    medium: DurableContent,
     /// False if a failed sync marked the sector clean without writing it.
     dirty: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Medium {
+enum DurableContent {
     Zeros,
     /// The sector's contents on the medium are saved at this position in `SimFile::old`.
     Saved(usize),
@@ -77,7 +77,7 @@ impl SimFile {
         self.unsynced.is_empty() && self.lengths.is_synced()
     }
 
-    pub(super) fn lengths(&self) -> &Lengths {
+    pub(super) fn lengths(&self) -> &LengthHistory {
         &self.lengths
     }
 
@@ -99,8 +99,8 @@ impl SimFile {
     pub(super) fn changed_bytes(&self, sector: usize) -> Vec<usize> {
         let old = match self.unsynced.get(&sector).map(|unsynced| unsynced.medium) {
             None => return Vec::new(),
-            Some(Medium::Zeros) => &[0; SECTOR],
-            Some(Medium::Saved(at)) => &self.old[at..at + SECTOR],
+            Some(DurableContent::Zeros) => &[0; SECTOR],
+            Some(DurableContent::Saved(at)) => &self.old[at..at + SECTOR],
         };
         let new = self.read(sector * SECTOR, SECTOR);
         (0..new.len()).filter(|at| new[*at] != old[*at]).collect()
@@ -164,7 +164,7 @@ impl SimFile {
                 self.old.extend_from_slice(content);
                 self.old.resize(at + SECTOR, 0);
                 let dirty = self.unsynced.get(sector).is_none_or(|sector| sector.dirty);
-                self.unsynced.insert(*sector, Unsynced { medium: Medium::Saved(at), dirty });
+                self.unsynced.insert(*sector, UnsyncedSectors { medium: DurableContent::Saved(at), dirty });
             }
         }
         if self.unsynced.is_empty() {
@@ -193,10 +193,10 @@ impl SimFile {
 
     /// Draws the outcome of a power loss. The probability that a sector survives is drawn once per file, so
     /// that sometimes all sectors survive, and sometimes none.
-    pub(super) fn draw(&self, model: CrashModel, rng: &mut Rng) -> (Length, LostBytes) {
+    pub(super) fn draw(&self, model: CrashModel, rng: &mut Rng) -> (SurvivingLength, LostBytes) {
         let survival_percent = *rng.pick(&[0, 10, 50, 90, 100]);
         let mut lost = LostBytes::new();
-        for (sector, Unsynced { dirty, .. }) in self.unsynced.range(..self.len().div_ceil(SECTOR)) {
+        for (sector, UnsyncedSectors { dirty, .. }) in self.unsynced.range(..self.len().div_ceil(SECTOR)) {
             if *dirty && rng.below(100) < survival_percent {
                 continue;
             }
@@ -208,7 +208,7 @@ impl SimFile {
     }
 
     /// Simulates a power loss that leaves the file with `length`, and loses the bytes in `lost`.
-    pub(super) fn power_loss(&mut self, length: Length, lost: &LostBytes) -> SectorOutcomes {
+    pub(super) fn power_loss(&mut self, length: SurvivingLength, lost: &LostBytes) -> SectorOutcomes {
         let (cut_at, undone_from) = self.lengths.cuts(length);
         let torn = lost.values().filter(|bytes| bytes.len() < SECTOR).count();
         let outcomes = SectorOutcomes {
@@ -219,7 +219,7 @@ impl SimFile {
             is_truncation_undone: undone_from != usize::MAX,
         };
         self.cache.resize(length.bytes);
-        for (sector, Unsynced { medium, .. }) in std::mem::take(&mut self.unsynced) {
+        for (sector, UnsyncedSectors { medium, .. }) in std::mem::take(&mut self.unsynced) {
             let start = sector * SECTOR;
             let end = (start + SECTOR).min(length.bytes);
             let dropped = lost.get(&sector).map_or(0..0, |it| start + it.start..(start + it.end).min(end));
@@ -227,7 +227,7 @@ impl SimFile {
             for range in [dropped, undone_from.max(start)..end].into_iter().filter(|it| !it.is_empty()) {
                 let bytes = self.cache.slice_mut(range.clone());
                 bytes.fill(0);
-                if let Medium::Saved(at) = medium {
+                if let DurableContent::Saved(at) = medium {
                     // A truncation that survives has discarded the old contents beyond it.
                     let kept = cut_at.saturating_sub(range.start).min(range.len());
                     bytes[..kept].copy_from_slice(&self.old[at + range.start - start..][..kept]);
@@ -245,7 +245,9 @@ impl SimFile {
     /// If the file ends before `offset`.
     pub(super) fn rot(&mut self, offset: usize, mask: u8) {
         self.cache.slice_mut(offset..offset + 1)[0] ^= mask;
-        if let Some(Unsynced { medium: Medium::Saved(at), .. }) = self.unsynced.get(&(offset / SECTOR)) {
+        if let Some(UnsyncedSectors { medium: DurableContent::Saved(at), .. }) =
+            self.unsynced.get(&(offset / SECTOR))
+        {
             self.old[at + offset % SECTOR] ^= mask;
         }
     }
@@ -270,7 +272,7 @@ impl SimFile {
                 return;
             }
             let medium = self.save(sector);
-            self.unsynced.insert(sector, Unsynced { medium, dirty: true });
+            self.unsynced.insert(sector, UnsyncedSectors { medium, dirty: true });
         }
         if end > self.cache.len() {
             self.cache.resize(end);
@@ -278,14 +280,14 @@ impl SimFile {
         self.cache.slice_mut(at..end).copy_from_slice(data);
     }
 
-    fn save(&mut self, sector: usize) -> Medium {
+    fn save(&mut self, sector: usize) -> DurableContent {
         let stored = self.cache.stored(sector * SECTOR..(sector + 1) * SECTOR);
         if is_zero(stored) {
-            return Medium::Zeros;
+            return DurableContent::Zeros;
         }
         let at = self.old.len();
         self.old.extend_from_slice(stored);
         self.old.resize(at + SECTOR, 0);
-        Medium::Saved(at)
+        DurableContent::Saved(at)
     }
 }

@@ -3,7 +3,7 @@
 use super::Disk;
 use super::directory::FileId;
 use super::error::DiskErrorKind;
-use super::state::Target;
+use super::state::TargetFile;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -180,8 +180,8 @@ impl File {
         Ok(())
     }
 
-    fn target(&self) -> Target<'_> {
-        Target { name: &self.name, id: Some(self.id), restarts: Some(self.restarts) }
+    fn target(&self) -> TargetFile<'_> {
+        TargetFile { name: &self.name, id: Some(self.id), restarts: Some(self.restarts) }
     }
 
     fn position(&self) -> MutexGuard<'_, u64> {

@@ -2,9 +2,9 @@
 
 use super::Disk;
 use super::error::{DiskError, DiskErrorKind};
-use super::observer::Operation;
-use super::recording::{Call, Effect};
-use super::state::{State, Target, error, to_usize};
+use super::observer::DiskOperation;
+use super::recording::{DiskCall, DiskEffect};
+use super::state::{DiskState, TargetFile, error, to_usize};
 
 /// The way in which a call fails. Later calls succeed again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub(crate) enum IoFault {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Injection {
+pub(super) struct IoFaultInjection {
     /// The fault, and the number of recorded calls before it.
     armed: Option<(IoFault, usize)>,
     /// Whether the next write finds the disk full.
@@ -27,9 +27,13 @@ pub(super) struct Injection {
     fired: Option<String>,
 }
 
-impl Injection {
+impl IoFaultInjection {
     /// Whether the call after `recording` fails with [`IoFault::Error`].
-    pub(super) fn fires(&mut self, recording: Option<&[Call]>, describe: impl FnOnce() -> String) -> bool {
+    pub(super) fn fires(
+        &mut self,
+        recording: Option<&[DiskCall]>,
+        describe: impl FnOnce() -> String,
+    ) -> bool {
         let is_due = self.due(recording) == Some(IoFault::Error);
         if is_due {
             self.fire(&describe());
@@ -37,7 +41,7 @@ impl Injection {
         is_due
     }
 
-    fn due(&self, recording: Option<&[Call]>) -> Option<IoFault> {
+    fn due(&self, recording: Option<&[DiskCall]>) -> Option<IoFault> {
         self.armed.filter(|(_, at)| recording.is_some_and(|calls| calls.len() == *at)).map(|(fault, _)| fault)
     }
 
@@ -46,14 +50,14 @@ impl Injection {
     }
 }
 
-impl Call {
+impl DiskCall {
     /// The faults that can replace this call.
     pub(crate) fn faults(&self) -> &'static [IoFault] {
         match &self.1 {
-            Effect::Write { data, .. } if data.len() > 1 => {
+            DiskEffect::Write { data, .. } if data.len() > 1 => {
                 &[IoFault::Error, IoFault::ShortWrite, IoFault::PartialWrite]
             }
-            Effect::FailedSync { .. } | Effect::Failed { .. } => &[],
+            DiskEffect::FailedSync { .. } | DiskEffect::Failed { .. } => &[],
             _ => &[IoFault::Error],
         }
     }
@@ -62,7 +66,8 @@ impl Call {
 impl Disk {
     /// Arms `fault` for the call that follows `calls` recorded calls.
     pub(crate) fn inject(&self, fault: IoFault, calls: usize) {
-        self.lock().injection = Injection { armed: Some((fault, calls)), ..Injection::default() };
+        self.lock().injection =
+            IoFaultInjection { armed: Some((fault, calls)), ..IoFaultInjection::default() };
     }
 
     /// Describes the injected fault. `None` if it has not occurred.
@@ -71,7 +76,7 @@ impl Disk {
     }
 }
 
-impl State {
+impl DiskState {
     /// Fails if an [`IoFault::Error`] is due. `noun` describes the call, as in "the removal of".
     pub(super) fn check_injection(
         &mut self,
@@ -90,7 +95,7 @@ impl State {
     /// less than all only if the caller `accepts_short` writes.
     pub(super) fn write_unless_injected(
         &mut self,
-        target: Target<'_>,
+        target: TargetFile<'_>,
         offset: u64,
         data: &[u8],
         accepts_short: bool,
@@ -126,10 +131,10 @@ impl State {
     }
 
     fn fail(&mut self, (call, noun): (&'static str, &'static str), name: &str, is_full: bool) -> DiskError {
-        self.record(name, || Effect::Failed { noun });
+        self.record(name, || DiskEffect::Failed { noun });
         match is_full {
             true => error(call, name, DiskErrorKind::Full, "no space left on device"),
-            false => self.io_error(Operation::Write, call, name),
+            false => self.io_error(DiskOperation::Write, call, name),
         }
     }
 }

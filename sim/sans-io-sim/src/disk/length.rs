@@ -8,15 +8,15 @@ pub(super) const BLOCK: usize = 4096;
 
 /// A file's durable length, and the changes since. They become durable in order, as in a journal.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Lengths {
+pub(super) struct LengthHistory {
     synced: usize,
-    changes: Vec<Change>,
+    changes: Vec<LengthChange>,
     /// The number of changes that preceded `changes`.
     retired: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Change {
+struct LengthChange {
     from: usize,
     to: usize,
     /// The offset at which appended data begins. Equal to `to` if the length was set explicitly.
@@ -25,13 +25,13 @@ struct Change {
 
 /// A length after a power loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Length {
+pub(crate) struct SurvivingLength {
     /// The number of unsynced length changes that survived completely.
     changes: usize,
     pub(super) bytes: usize,
 }
 
-impl Lengths {
+impl LengthHistory {
     pub(super) fn synced(&self) -> usize {
         self.synced
     }
@@ -41,16 +41,16 @@ impl Lengths {
     }
 
     /// The length that results if every change survives.
-    pub(super) fn latest(&self) -> Length {
+    pub(super) fn latest(&self) -> SurvivingLength {
         let bytes = self.changes.last().map_or(self.synced, |change| change.to);
-        Length { changes: self.changes.len(), bytes }
+        SurvivingLength { changes: self.changes.len(), bytes }
     }
 
     /// Records a change of the length to `to`, by a write at `data_from` or explicitly.
     pub(super) fn push(&mut self, to: usize, data_from: Option<usize>) {
         let from = self.latest().bytes;
         if from != to {
-            self.changes.push(Change { from, to, data_from: data_from.map_or(to, |at| at.max(from)) });
+            self.changes.push(LengthChange { from, to, data_from: data_from.map_or(to, |at| at.max(from)) });
         }
     }
 
@@ -69,24 +69,24 @@ impl Lengths {
 
     /// All outcomes of the default model, oldest first: the durable length, the length after each change,
     /// and each block boundary within appended data.
-    pub(super) fn outcomes(&self) -> Vec<Length> {
-        let mut outcomes = vec![Length { changes: 0, bytes: self.synced }];
+    pub(super) fn outcomes(&self) -> Vec<SurvivingLength> {
+        let mut outcomes = vec![SurvivingLength { changes: 0, bytes: self.synced }];
         for (changes, change) in self.changes.iter().enumerate() {
             let boundaries = ((change.data_from / BLOCK + 1).saturating_mul(BLOCK)..change.to).step_by(BLOCK);
-            outcomes.extend(boundaries.map(|bytes| Length { changes, bytes }));
-            outcomes.push(Length { changes: changes + 1, bytes: change.to });
+            outcomes.extend(boundaries.map(|bytes| SurvivingLength { changes, bytes }));
+            outcomes.push(SurvivingLength { changes: changes + 1, bytes: change.to });
         }
         outcomes
     }
 
     /// Whether `outcome` lies within the changes, in any model.
-    pub(super) fn allows(&self, outcome: Length) -> bool {
+    pub(super) fn allows(&self, outcome: SurvivingLength) -> bool {
         let next = self.changes.get(outcome.changes);
         next.is_some_and(|next| (next.from..=next.to.max(next.from)).contains(&outcome.bytes))
     }
 
     /// Draws an outcome. The oldest and the newest each have a probability of at least a third.
-    pub(super) fn draw(&self, model: CrashModel, rng: &mut Rng) -> Length {
+    pub(super) fn draw(&self, model: CrashModel, rng: &mut Rng) -> SurvivingLength {
         let mut between = |low: usize, high: usize| {
             let inner = usize::try_from(rng.between(low as u64, high as u64)).expect("at most `high`");
             *rng.pick(&[low, inner, high])
@@ -97,7 +97,10 @@ impl Lengths {
         if self.changes.iter().all(|change| change.from < change.to) {
             let bytes = between(self.synced, self.latest().bytes);
             if model.arbitrary_lengths {
-                return Length { changes: self.changes.partition_point(|change| change.to <= bytes), bytes };
+                return SurvivingLength {
+                    changes: self.changes.partition_point(|change| change.to <= bytes),
+                    bytes,
+                };
             }
             let shorter = self.outcomes().into_iter().rfind(|outcome| outcome.bytes <= bytes);
             return shorter.expect("the durable length is an outcome");
@@ -113,8 +116,8 @@ impl Lengths {
 
     /// The lowest offsets at which the file was cut: by a truncation that survives in `outcome`, and by a
     /// truncation that is undone. `usize::MAX` stands for no truncation.
-    pub(super) fn cuts(&self, outcome: Length) -> (usize, usize) {
-        let lowest = |changes: &[Change]| {
+    pub(super) fn cuts(&self, outcome: SurvivingLength) -> (usize, usize) {
+        let lowest = |changes: &[LengthChange]| {
             let cuts = changes.iter().filter(|change| change.to < change.from);
             cuts.map(|change| change.to).min().unwrap_or(usize::MAX)
         };

@@ -13,13 +13,13 @@ pub(crate) enum LockMode {
 
 /// The held locks. A crash releases them all.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Locks {
-    /// By the number of their [`Lock`].
+pub(super) struct FileLocks {
+    /// By the number of their [`FileLock`].
     held: BTreeMap<u64, (Option<FileId>, LockMode)>,
     next_holder: u64,
 }
 
-impl Locks {
+impl FileLocks {
     pub(super) fn clear(&mut self) {
         self.held.clear();
     }
@@ -27,19 +27,19 @@ impl Locks {
 
 /// The lock of one open file. It is released when dropped.
 #[derive(Debug)]
-pub(crate) struct Lock {
+pub(crate) struct FileLock {
     disk: Disk,
     /// `None` for the root directory.
     file: Option<FileId>,
     holder: u64,
 }
 
-impl Lock {
+impl FileLock {
     /// A lock that is not held yet.
-    pub(crate) fn new(disk: &Disk, file: Option<FileId>) -> Lock {
+    pub(crate) fn new(disk: &Disk, file: Option<FileId>) -> FileLock {
         let locks = &mut disk.lock().locks;
         locks.next_holder += 1;
-        Lock { disk: disk.clone(), file, holder: locks.next_holder }
+        FileLock { disk: disk.clone(), file, holder: locks.next_holder }
     }
 
     /// Returns false if another open file has a conflicting lock. An earlier lock is released in any case.
@@ -60,7 +60,7 @@ impl Lock {
     }
 }
 
-impl Drop for Lock {
+impl Drop for FileLock {
     fn drop(&mut self) {
         self.release();
     }

@@ -63,30 +63,30 @@ mod unsynced;
 
 use crate::rng::Rng;
 pub use calls::PendingSync;
-pub(crate) use digest::{Read, ReadSet};
-use directory::Directory;
+pub(crate) use digest::{ReadSet, RecordedRead};
 pub(crate) use directory::FileId;
+use directory::SimDirectory;
 pub use error::{DiskError, DiskErrorKind};
 pub use handle::File;
 pub(crate) use injection::IoFault;
-pub(crate) use locks::{Lock, LockMode};
+pub(crate) use locks::{FileLock, LockMode};
 pub use loss::DataLoss;
 pub use model::CrashModel;
 #[cfg(feature = "turmoil")]
 pub(crate) use observer::ON_CRASH;
-pub(crate) use observer::{Observer, Operation};
-pub(crate) use recording::Call;
+pub(crate) use observer::{DiskOperation, ObserverGuard};
+pub(crate) use recording::DiskCall;
 pub use state::DiskCounters;
-use state::State;
+use state::DiskState;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-pub(crate) use unsynced::{Loss, Part};
+pub(crate) use unsynced::{LostWrite, UnsyncedPart};
 
 /// A simulated disk. Clones are handles to the same disk: the simulator keeps one to inject faults, and the
 /// code under test uses another. Threads can share a disk.
 #[derive(Clone, Debug)]
 pub struct Disk {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<DiskState>>,
     /// See [`Disk::revoke_clones`].
     generation: u64,
 }
@@ -108,8 +108,8 @@ impl Disk {
     /// An empty disk. `rng` decides where a crash cuts a write, and which sectors a failing sync
     /// persists.
     pub fn new(rng: Rng) -> Disk {
-        let state = State {
-            names: Directory::default(),
+        let state = DiskState {
+            names: SimDirectory::default(),
             files: BTreeMap::new(),
             file_next: 1,
             rng,
@@ -147,8 +147,13 @@ impl Disk {
         // Reads of the copy are not recorded, so any byte may be read from now on.
         original.reads = None;
         original.used_names = None;
-        let mut state =
-            State { observer: None, generation: 0, recording: None, calls_left: None, ..original.clone() };
+        let mut state = DiskState {
+            observer: None,
+            generation: 0,
+            recording: None,
+            calls_left: None,
+            ..original.clone()
+        };
         state.close_all();
         Disk { state: Arc::new(Mutex::new(state)), generation: 0 }
     }
@@ -238,7 +243,7 @@ impl Disk {
     /// Removes all files, as if the disk had been replaced.
     pub fn wipe(&self) {
         let state = &mut *self.lock();
-        state.names = Directory::default();
+        state.names = SimDirectory::default();
         state.files.clear();
     }
 
@@ -275,7 +280,7 @@ impl Disk {
 
     /// Returns and clears the list of disk calls that an injected fault made fail. Recording starts with the
     /// first [`Disk::take_synced`].
-    pub(crate) fn take_failures(&self) -> Vec<(Operation, String)> {
+    pub(crate) fn take_failures(&self) -> Vec<(DiskOperation, String)> {
         std::mem::take(&mut self.lock().failures)
     }
 
@@ -286,8 +291,8 @@ impl Disk {
 
     /// Runs `callback` before each mutating disk call of this thread, until the result is dropped. If
     /// `callback` returns true, the host crashes during that disk call.
-    pub(crate) fn observe(&self, callback: impl Fn(Operation, &str) -> bool + 'static) -> Observer {
-        let observer = Observer::new(Box::new(callback));
+    pub(crate) fn observe(&self, callback: impl Fn(DiskOperation, &str) -> bool + 'static) -> ObserverGuard {
+        let observer = ObserverGuard::new(Box::new(callback));
         self.lock().observer = Some(observer.id);
         observer
     }
@@ -329,7 +334,7 @@ impl Disk {
         self.lock().crashed
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, DiskState> {
         // A panic of the code under test must not hide the disk from the simulator.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

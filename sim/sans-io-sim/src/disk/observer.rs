@@ -10,37 +10,37 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The kind of a mutating disk call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Operation {
+pub(crate) enum DiskOperation {
     Write,
     Sync,
     Rename,
 }
 
 /// A callback before each operation, with the file name. Returns whether the host crashes in that call.
-type Callback = Box<dyn Fn(Operation, &str) -> bool>;
+type DiskCallback = Box<dyn Fn(DiskOperation, &str) -> bool>;
 
 thread_local! {
-    static CALLBACKS: RefCell<BTreeMap<u64, Callback>> = const { RefCell::new(BTreeMap::new()) };
+    static CALLBACKS: RefCell<BTreeMap<u64, DiskCallback>> = const { RefCell::new(BTreeMap::new()) };
     /// Is called at the moment when a crash interrupts a disk call of this thread. It must not use the disk.
     pub(crate) static ON_CRASH: Cell<fn()> = const { Cell::new(|| {}) };
 }
 
 /// Keeps a callback registered on this thread.
-pub(crate) struct Observer {
+pub(crate) struct ObserverGuard {
     pub(super) id: u64,
-    not_send: PhantomData<Callback>,
+    not_send: PhantomData<DiskCallback>,
 }
 
-impl Observer {
-    pub(super) fn new(callback: Callback) -> Self {
+impl ObserverGuard {
+    pub(super) fn new(callback: DiskCallback) -> Self {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
         CALLBACKS.with_borrow_mut(|callbacks| callbacks.insert(id, callback));
-        Observer { id, not_send: PhantomData }
+        ObserverGuard { id, not_send: PhantomData }
     }
 }
 
-impl Drop for Observer {
+impl Drop for ObserverGuard {
     fn drop(&mut self) {
         // This fails only while the thread ends, which drops the callbacks anyway.
         let _ = CALLBACKS.try_with(|callbacks| callbacks.borrow_mut().remove(&self.id));
@@ -48,7 +48,7 @@ impl Drop for Observer {
 }
 
 /// Calls the observer `id`. Returns whether the host crashes.
-pub(super) fn notify(id: u64, operation: Operation, file: &str) -> bool {
+pub(super) fn notify(id: u64, operation: DiskOperation, file: &str) -> bool {
     let crashes = CALLBACKS.try_with(|all| all.borrow().get(&id).is_some_and(|call| call(operation, file)));
     crashes == Ok(true)
 }

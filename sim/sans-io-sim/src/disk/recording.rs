@@ -11,10 +11,10 @@ use std::ops::Range;
 
 /// A call that changed the disk, or failed by an injected fault, with the name of its file.
 #[derive(Clone, Debug)]
-pub(crate) struct Call(pub(super) String, pub(super) Effect);
+pub(crate) struct DiskCall(pub(super) String, pub(super) DiskEffect);
 
 #[derive(Clone, Debug)]
-pub(super) enum Effect {
+pub(super) enum DiskEffect {
     Create {
         len: u64,
     },
@@ -48,28 +48,28 @@ pub(super) enum Effect {
     },
 }
 
-impl Call {
+impl DiskCall {
     /// The file and the bytes that the call wrote. A truncation replaces all bytes from the new length on.
     pub(crate) fn replaced(&self) -> Option<(FileId, Range<usize>)> {
         match self.1 {
-            Effect::Truncate { file, len } => Some((file, to_usize(len)..usize::MAX)),
+            DiskEffect::Truncate { file, len } => Some((file, to_usize(len)..usize::MAX)),
             _ => self.written(),
         }
     }
 
     pub(crate) fn written(&self) -> Option<(FileId, Range<usize>)> {
-        let Effect::Write { file, offset, data } = &self.1 else { return None };
+        let DiskEffect::Write { file, offset, data } = &self.1 else { return None };
         Some((*file, to_usize(*offset)..to_usize(*offset) + data.len())).filter(|_| !data.is_empty())
     }
 
     /// The new name, if the call is a rename.
     pub(crate) fn renamed_to(&self) -> Option<&str> {
-        if let Effect::Rename { to } = &self.1 { Some(to) } else { None }
+        if let DiskEffect::Rename { to } = &self.1 { Some(to) } else { None }
     }
 
     /// The file whose contents the call made durable.
     pub(crate) fn synced(&self) -> Option<FileId> {
-        if let Effect::Sync { file, .. } = self.1 { Some(file) } else { None }
+        if let DiskEffect::Sync { file, .. } = self.1 { Some(file) } else { None }
     }
 }
 
@@ -118,70 +118,75 @@ impl Disk {
     }
 
     /// Ends the recording, and returns its calls.
-    pub(crate) fn take_recording(&self) -> Vec<Call> {
+    pub(crate) fn take_recording(&self) -> Vec<DiskCall> {
         self.lock().recording.take().unwrap_or_default()
     }
 
     /// Returns and clears the recorded calls: a phrase such as `writes to 'log' at offset 8`, and the data.
     pub(crate) fn take_calls(&self) -> Vec<(String, Vec<u8>)> {
         let calls = self.lock().recording.as_mut().map(std::mem::take).unwrap_or_default();
-        let describe = |Call(name, effect)| match effect {
-            Effect::Create { len } => (format!("creates '{name}' with length {len}"), Vec::new()),
-            Effect::Write { offset, data, .. } => (format!("writes to '{name}' at offset {offset}"), data),
-            Effect::Truncate { len, .. } => (format!("sets the length of '{name}' to {len}"), Vec::new()),
-            Effect::Sync { .. } => (format!("syncs '{name}'"), Vec::new()),
-            Effect::Rename { to } => (format!("renames '{name}' to '{to}'"), Vec::new()),
-            Effect::Remove => (format!("removes '{name}'"), Vec::new()),
-            Effect::SyncDir { .. } if name == "." => ("syncs its directory".to_owned(), Vec::new()),
-            Effect::SyncDir { .. } => (format!("syncs the directory '{name}'"), Vec::new()),
-            Effect::FailedSync { .. } | Effect::Failed { .. } => unreachable!("failed calls are skipped"),
+        let describe = |DiskCall(name, effect)| match effect {
+            DiskEffect::Create { len } => (format!("creates '{name}' with length {len}"), Vec::new()),
+            DiskEffect::Write { offset, data, .. } => {
+                (format!("writes to '{name}' at offset {offset}"), data)
+            }
+            DiskEffect::Truncate { len, .. } => (format!("sets the length of '{name}' to {len}"), Vec::new()),
+            DiskEffect::Sync { .. } => (format!("syncs '{name}'"), Vec::new()),
+            DiskEffect::Rename { to } => (format!("renames '{name}' to '{to}'"), Vec::new()),
+            DiskEffect::Remove => (format!("removes '{name}'"), Vec::new()),
+            DiskEffect::SyncDir { .. } if name == "." => ("syncs its directory".to_owned(), Vec::new()),
+            DiskEffect::SyncDir { .. } => (format!("syncs the directory '{name}'"), Vec::new()),
+            DiskEffect::FailedSync { .. } | DiskEffect::Failed { .. } => {
+                unreachable!("failed calls are skipped")
+            }
         };
-        let has_failed = |call: &Call| matches!(call.1, Effect::FailedSync { .. } | Effect::Failed { .. });
+        let has_failed =
+            |call: &DiskCall| matches!(call.1, DiskEffect::FailedSync { .. } | DiskEffect::Failed { .. });
         calls.into_iter().filter(|call| !has_failed(call)).map(describe).collect()
     }
 
     /// Repeats the next call of a recording that began on a copy of this disk.
-    pub(crate) fn repeat(&self, Call(name, effect): &Call) {
+    pub(crate) fn repeat(&self, DiskCall(name, effect): &DiskCall) {
         let state = &mut *self.lock();
         // A file is missing here if only an open handle kept it alive. It cannot reappear after a crash.
         match effect {
-            Effect::Create { len } => state.create(name, *len),
-            Effect::Write { file, offset, data } => {
+            DiskEffect::Create { len } => state.create(name, *len),
+            DiskEffect::Write { file, offset, data } => {
                 state.files.entry(*file).and_modify(|file| file.write(to_usize(*offset), data));
             }
-            Effect::Truncate { file, len } => {
+            DiskEffect::Truncate { file, len } => {
                 state.files.entry(*file).and_modify(|file| file.truncate(to_usize(*len)));
             }
-            Effect::Sync { file, writeback } => {
+            DiskEffect::Sync { file, writeback } => {
                 state.files.entry(*file).and_modify(|file| file.sync(writeback.as_ref()));
             }
-            Effect::Rename { to } => state.names.rename(name, to),
-            Effect::Remove => state.names.remove(name),
-            Effect::SyncDir { directory } => state.sync_dir(directory.as_deref()),
-            Effect::FailedSync { file } => drop(state.files.entry(*file).and_modify(SimFile::mark_clean)),
-            Effect::Failed { .. } => {}
+            DiskEffect::Rename { to } => state.names.rename(name, to),
+            DiskEffect::Remove => state.names.remove(name),
+            DiskEffect::SyncDir { directory } => state.sync_dir(directory.as_deref()),
+            DiskEffect::FailedSync { file } => drop(state.files.entry(*file).and_modify(SimFile::mark_clean)),
+            DiskEffect::Failed { .. } => {}
         }
     }
 }
 
-impl fmt::Display for Call {
+impl fmt::Display for DiskCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = self.0.escape_debug();
         match &self.1 {
-            Effect::Create { .. } => write!(f, "create '{name}'"),
-            Effect::Write { offset, data, .. } => {
+            DiskEffect::Create { .. } => write!(f, "create '{name}'"),
+            DiskEffect::Write { offset, data, .. } => {
                 write!(f, "write bytes {offset}..{} of '{name}'", offset + data.len() as u64)
             }
-            Effect::Truncate { len, .. } => write!(f, "set the length of '{name}' to {len}"),
-            Effect::Sync { .. } => write!(f, "sync '{name}'"),
-            Effect::Rename { to } => write!(f, "rename '{name}' to '{}'", to.escape_debug()),
-            Effect::Remove => write!(f, "remove '{name}'"),
-            Effect::SyncDir { .. } if self.0 == "." => f.write_str("sync the directory"),
-            Effect::SyncDir { .. } => write!(f, "sync the directory '{name}'"),
-            Effect::FailedSync { .. } => {
+            DiskEffect::Truncate { len, .. } => write!(f, "set the length of '{name}' to {len}"),
+            DiskEffect::Sync { .. } => write!(f, "sync '{name}'"),
+            DiskEffect::Rename { to } => write!(f, "rename '{name}' to '{}'", to.escape_debug()),
+            DiskEffect::Remove => write!(f, "remove '{name}'"),
+            DiskEffect::SyncDir { .. } if self.0 == "." => f.write_str("sync the directory"),
+            DiskEffect::SyncDir { .. } => write!(f, "sync the directory '{name}'"),
+            DiskEffect::FailedSync { .. } => {
                 write!(f, "the sync of '{name}' fails, and later syncs skip its data")
             }
-            Effect::Failed { noun } => write!(f, "{noun} '{name}' fails"),
+            DiskEffect::Failed { noun } => write!(f, "{noun} '{name}' fails"),
         }
     }
 }

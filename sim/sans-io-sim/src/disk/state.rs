@@ -1,15 +1,15 @@
 //! The state that all handles of a disk share.
 
-use super::digest::Read;
-use super::directory::{Directory, FileId};
+use super::digest::RecordedRead;
+use super::directory::{FileId, SimDirectory};
 use super::error::{DiskError, DiskErrorKind};
 use super::file::{SimFile, Writeback};
-use super::injection::Injection;
-use super::locks::Locks;
+use super::injection::IoFaultInjection;
+use super::locks::FileLocks;
 use super::loss::DataLoss;
 use super::model::CrashModel;
-use super::observer::{self, Operation};
-use super::recording::{Call, Effect};
+use super::observer::{self, DiskOperation};
+use super::recording::{DiskCall, DiskEffect};
 use crate::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,23 +32,23 @@ pub struct DiskCounters {
 
 /// The file that a call accesses.
 #[derive(Clone, Copy)]
-pub(super) struct Target<'a> {
+pub(super) struct TargetFile<'a> {
     pub(super) name: &'a str,
     /// The file, if it is not to be looked up by name.
     pub(super) id: Option<FileId>,
-    /// For an open file, [`State::restarts`] at the time when it was opened.
+    /// For an open file, [`DiskState::restarts`] at the time when it was opened.
     pub(super) restarts: Option<u64>,
 }
 
-impl<'a> From<&'a str> for Target<'a> {
+impl<'a> From<&'a str> for TargetFile<'a> {
     fn from(name: &'a str) -> Self {
-        Target { name, id: None, restarts: None }
+        TargetFile { name, id: None, restarts: None }
     }
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct State {
-    pub(super) names: Directory,
+pub(super) struct DiskState {
+    pub(super) names: SimDirectory,
     pub(super) files: BTreeMap<FileId, SimFile>,
     pub(super) file_next: FileId,
     pub(super) rng: Rng,
@@ -65,7 +65,7 @@ pub(super) struct State {
     pub(super) synced: Option<Vec<String>>,
     /// The disk calls that an injected fault made fail, with their file names. Recording starts with the
     /// first `Disk::take_synced`.
-    pub(super) failures: Vec<(Operation, String)>,
+    pub(super) failures: Vec<(DiskOperation, String)>,
     /// The changes that the latest power loss undid.
     pub(super) losses: Vec<DataLoss>,
     /// The id of the observer.
@@ -79,21 +79,21 @@ pub(super) struct State {
     pub(super) open: BTreeMap<FileId, usize>,
     /// The open files whose removal is durable.
     pub(super) orphans: BTreeSet<FileId>,
-    pub(super) recording: Option<Vec<Call>>,
+    pub(super) recording: Option<Vec<DiskCall>>,
     /// The byte ranges that were read during the recording. `None` if they are not known.
-    pub(super) reads: Option<Vec<Read>>,
+    pub(super) reads: Option<Vec<RecordedRead>>,
     /// The names that calls have used. `None` if they are not recorded, or if a call has listed all names.
     pub(super) used_names: Option<BTreeSet<String>>,
     /// See `Disk::limit_calls`.
     pub(super) calls_left: Option<u64>,
-    pub(super) injection: Injection,
+    pub(super) injection: IoFaultInjection,
     /// The advisory locks of the open files.
-    pub(super) locks: Locks,
+    pub(super) locks: FileLocks,
     /// The latest error of [`fs`](crate::fs), and its path. An error with a code cannot hold the path itself.
     pub(super) last_error: Option<(i32, String)>,
 }
 
-impl State {
+impl DiskState {
     /// Begins a call, which fails after a crash.
     pub(super) fn alive(&mut self, call: &'static str, name: &str) -> Result<(), DiskError> {
         if let Some(left) = &mut self.calls_left {
@@ -109,7 +109,7 @@ impl State {
     }
 
     /// Fails if `target` is an open file of a process that has ended.
-    pub(super) fn still_open(&self, call: &'static str, target: Target<'_>) -> Result<(), DiskError> {
+    pub(super) fn still_open(&self, call: &'static str, target: TargetFile<'_>) -> Result<(), DiskError> {
         match target.restarts {
             Some(restarts) if restarts != self.restarts => Err(ended(call, target.name)),
             _ => Ok(()),
@@ -119,7 +119,7 @@ impl State {
     /// Counts a mutating call. The call fails if the armed crash is due.
     pub(super) fn change(
         &mut self,
-        operation: Operation,
+        operation: DiskOperation,
         call: &'static str,
         name: &str,
     ) -> Result<(), DiskError> {
@@ -144,9 +144,9 @@ impl State {
         Ok(())
     }
 
-    pub(super) fn record(&mut self, name: &str, effect: impl FnOnce() -> Effect) {
+    pub(super) fn record(&mut self, name: &str, effect: impl FnOnce() -> DiskEffect) {
         if let Some(calls) = &mut self.recording {
-            calls.push(Call(name.to_owned(), effect()));
+            calls.push(DiskCall(name.to_owned(), effect()));
         }
     }
 
@@ -156,13 +156,18 @@ impl State {
         self.file_next += 1;
     }
 
-    pub(super) fn write(&mut self, target: Target<'_>, offset: u64, data: &[u8]) -> Result<(), DiskError> {
+    pub(super) fn write(
+        &mut self,
+        target: TargetFile<'_>,
+        offset: u64,
+        data: &[u8],
+    ) -> Result<(), DiskError> {
         let end = to_usize(offset) + data.len();
         let growth = end.saturating_sub(self.file("write_at", target)?.1.len());
         self.reserve("write_at", target.name, growth as u64)?;
         let (id, file) = self.file("write_at", target)?;
         file.write(to_usize(offset), data);
-        self.record(target.name, || Effect::Write { file: id, offset, data: data.to_vec() });
+        self.record(target.name, || DiskEffect::Write { file: id, offset, data: data.to_vec() });
         Ok(())
     }
 
@@ -170,11 +175,11 @@ impl State {
     /// the sync succeeds without effect.
     pub(super) fn sync(
         &mut self,
-        target: Target<'_>,
+        target: TargetFile<'_>,
         writeback: Option<&Writeback>,
     ) -> Result<(), DiskError> {
         let name = target.name;
-        self.change(Operation::Sync, "sync", name)?;
+        self.change(DiskOperation::Sync, "sync", name)?;
         self.counters.syncs += 1;
         let id = target.id.or_else(|| self.names.get(name));
         let id = id.ok_or_else(|| error("sync", name, DiskErrorKind::NotFound, "no such file"))?;
@@ -183,11 +188,11 @@ impl State {
         let Some(file) = self.files.get_mut(&id) else { return Ok(()) };
         if self.syncs_fail || is_injected {
             file.sync_failing(&mut self.rng);
-            self.record(name, || Effect::FailedSync { file: id });
-            return Err(self.io_error(Operation::Sync, "sync", name));
+            self.record(name, || DiskEffect::FailedSync { file: id });
+            return Err(self.io_error(DiskOperation::Sync, "sync", name));
         }
         file.sync(writeback);
-        self.record(name, || Effect::Sync { file: id, writeback: writeback.cloned() });
+        self.record(name, || DiskEffect::Sync { file: id, writeback: writeback.cloned() });
         if let Some(synced) = self.synced.as_mut().filter(|synced| !synced.iter().any(|known| known == name))
         {
             synced.push(name.to_owned());
@@ -231,12 +236,12 @@ impl State {
     }
 
     /// The error of a call on a failing disk.
-    pub(super) fn io_error(&mut self, operation: Operation, call: &'static str, name: &str) -> DiskError {
+    pub(super) fn io_error(&mut self, operation: DiskOperation, call: &'static str, name: &str) -> DiskError {
         self.record_failure(operation, name);
         error(call, name, DiskErrorKind::Other, "input/output error")
     }
 
-    fn record_failure(&mut self, operation: Operation, name: &str) {
+    fn record_failure(&mut self, operation: DiskOperation, name: &str) {
         if self.synced.is_some() {
             self.failures.push((operation, name.to_owned()));
         }
@@ -245,7 +250,7 @@ impl State {
     pub(super) fn reserve(&mut self, call: &'static str, name: &str, growth: u64) -> Result<(), DiskError> {
         match self.capacity_bytes {
             Some(capacity) if growth > 0 && self.used_bytes() + growth > capacity => {
-                self.record_failure(Operation::Write, name);
+                self.record_failure(DiskOperation::Write, name);
                 Err(error(call, name, DiskErrorKind::Full, "no space left on device"))
             }
             _ => Ok(()),
@@ -255,7 +260,7 @@ impl State {
     pub(super) fn file(
         &mut self,
         call: &'static str,
-        target: Target<'_>,
+        target: TargetFile<'_>,
     ) -> Result<(FileId, &mut SimFile), DiskError> {
         self.still_open(call, target)?;
         let id = target.id.or_else(|| self.names.get(target.name));

@@ -3,8 +3,8 @@
 use super::Disk;
 use super::directory::FileId;
 use super::file::{LostBytes, SECTOR, SimFile};
-use super::length::{BLOCK, Length};
-use super::recording::{Call, Effect};
+use super::length::{BLOCK, SurvivingLength};
+use super::recording::{DiskCall, DiskEffect};
 use super::state::to_usize;
 use crate::rng::Rng;
 use std::collections::BTreeMap;
@@ -12,49 +12,49 @@ use std::ops::Range;
 
 /// One effect of a power loss.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Loss {
+pub(crate) enum LostWrite {
     /// The unsynced directory change with this index is undone, with the changes that depend on it.
     Name(usize),
     /// The file has an earlier length.
-    Length(FileId, Length),
+    Length(FileId, SurvivingLength),
     /// These bytes of the sector with this number keep their old contents.
     Sector(FileId, usize, Range<usize>),
 }
 
-impl Loss {
+impl LostWrite {
     /// For a torn sector, the loss of the whole sector. For a directory change, the loss of the next change.
-    pub(crate) fn simpler(&self) -> Option<Loss> {
+    pub(crate) fn simpler(&self) -> Option<LostWrite> {
         match self {
-            Loss::Name(index) => Some(Loss::Name(index + 1)),
-            Loss::Sector(file, sector, bytes) if bytes.len() < SECTOR => {
-                Some(Loss::Sector(*file, *sector, 0..SECTOR))
+            LostWrite::Name(index) => Some(LostWrite::Name(index + 1)),
+            LostWrite::Sector(file, sector, bytes) if bytes.len() < SECTOR => {
+                Some(LostWrite::Sector(*file, *sector, 0..SECTOR))
             }
             _ => None,
         }
     }
 
-    pub(crate) fn is_in_same_sector(&self, other: &Loss) -> bool {
-        matches!((self, other), (Loss::Sector(a, b, _), Loss::Sector(c, d, _)) if (a, b) == (c, d))
+    pub(crate) fn is_in_same_sector(&self, other: &LostWrite) -> bool {
+        matches!((self, other), (LostWrite::Sector(a, b, _), LostWrite::Sector(c, d, _)) if (a, b) == (c, d))
     }
 }
 
 /// A part of the disk whose outcome in a power loss is independent of the other parts.
 #[derive(Debug)]
-pub(crate) struct Part {
+pub(crate) struct UnsyncedPart {
     /// Whether the part is file contents, as opposed to a length or names.
     pub(crate) is_data: bool,
     /// The outcomes other than survival. The first one loses the most.
-    pub(crate) outcomes: Vec<Vec<Loss>>,
+    pub(crate) outcomes: Vec<Vec<LostWrite>>,
 }
 
 impl Disk {
     /// The unsynced parts: the directory, file lengths, and sectors. With `by_block`, the sectors of one
     /// block form one part.
-    pub(crate) fn unsynced_parts(&self, by_block: bool) -> Vec<Part> {
+    pub(crate) fn unsynced_parts(&self, by_block: bool) -> Vec<UnsyncedPart> {
         let state = self.lock();
-        let metadata = |outcomes| Part { is_data: false, outcomes };
-        let names = state.names.unsynced().map(|index| vec![Loss::Name(index)]);
-        let mut parts: Vec<Part> = match state.model.reordered_names {
+        let metadata = |outcomes| UnsyncedPart { is_data: false, outcomes };
+        let names = state.names.unsynced().map(|index| vec![LostWrite::Name(index)]);
+        let mut parts: Vec<UnsyncedPart> = match state.model.reordered_names {
             true => names.map(|outcome| metadata(vec![outcome])).collect(),
             false => vec![metadata(names.collect())],
         };
@@ -62,11 +62,13 @@ impl Disk {
         for (id, file) in &state.files {
             let mut lengths = file.lengths().outcomes();
             lengths.pop();
-            parts.push(metadata(lengths.into_iter().map(|length| vec![Loss::Length(*id, length)]).collect()));
+            parts.push(metadata(
+                lengths.into_iter().map(|length| vec![LostWrite::Length(*id, length)]).collect(),
+            ));
             let sectors: Vec<usize> = file.unsynced_sectors().collect();
             for sectors in sectors.chunk_by(|a, b| a / group == b / group) {
-                let losses = sectors.iter().map(|sector| Loss::Sector(*id, *sector, 0..SECTOR));
-                parts.push(Part { is_data: true, outcomes: vec![losses.collect()] });
+                let losses = sectors.iter().map(|sector| LostWrite::Sector(*id, *sector, 0..SECTOR));
+                parts.push(UnsyncedPart { is_data: true, outcomes: vec![losses.collect()] });
             }
         }
         parts.retain(|part| !part.outcomes.is_empty());
@@ -75,34 +77,35 @@ impl Disk {
 
     /// If the model tears sectors and `call` wrote at most a sector's worth of bytes: each distinct way to
     /// tear one of its sectors, with the new bytes at either end.
-    pub(crate) fn tears(&self, call: &Call) -> Vec<Loss> {
+    pub(crate) fn tears(&self, call: &DiskCall) -> Vec<LostWrite> {
         let state = self.lock();
-        let Effect::Write { file: id, offset, data } = &call.1 else { return Vec::new() };
+        let DiskEffect::Write { file: id, offset, data } = &call.1 else { return Vec::new() };
         let file = state.files.get(id).filter(|_| state.model.torn_sectors && data.len() <= SECTOR);
         let (Some(file), offset) = (file, to_usize(*offset)) else { return Vec::new() };
         let mut tears = Vec::new();
         for sector in offset / SECTOR..(offset + data.len()).div_ceil(SECTOR) {
             for at in file.changed_bytes(sector).into_iter().skip(1) {
-                tears.extend([at..SECTOR, 0..at].map(|lost| Loss::Sector(*id, sector, lost)));
+                tears.extend([at..SECTOR, 0..at].map(|lost| LostWrite::Sector(*id, sector, lost)));
             }
         }
         tears
     }
 
     /// Draws losses with the probabilities of [`Disk::power_loss`].
-    pub(crate) fn draw_losses(&self, rng: &mut Rng) -> Vec<Loss> {
+    pub(crate) fn draw_losses(&self, rng: &mut Rng) -> Vec<LostWrite> {
         let state = self.lock();
-        let mut losses: Vec<Loss> = state.names.draw(state.model, rng).into_iter().map(Loss::Name).collect();
+        let mut losses: Vec<LostWrite> =
+            state.names.draw(state.model, rng).into_iter().map(LostWrite::Name).collect();
         for (id, file) in &state.files {
             let (length, lost) = file.draw(state.model, rng);
-            losses.extend((length != file.lengths().latest()).then_some(Loss::Length(*id, length)));
-            losses.extend(lost.into_iter().map(|(sector, bytes)| Loss::Sector(*id, sector, bytes)));
+            losses.extend((length != file.lengths().latest()).then_some(LostWrite::Length(*id, length)));
+            losses.extend(lost.into_iter().map(|(sector, bytes)| LostWrite::Sector(*id, sector, bytes)));
         }
         losses
     }
 
     /// Simulates a power loss with exactly `losses`. All other unsynced changes survive.
-    pub(crate) fn lose(&self, losses: &[Loss]) {
+    pub(crate) fn lose(&self, losses: &[LostWrite]) {
         let state = &mut *self.lock();
         state.names.power_loss(state.model, &undone_names(losses));
         state.drop_unreachable();
@@ -114,18 +117,20 @@ impl Disk {
     }
 
     /// Whether each of `losses` is possible now. Losses that were chosen for another state may not be.
-    pub(crate) fn can_lose(&self, losses: &[Loss]) -> bool {
+    pub(crate) fn can_lose(&self, losses: &[LostWrite]) -> bool {
         let state = self.lock();
         losses.iter().all(|loss| match loss {
-            Loss::Name(index) => state.names.unsynced().any(|unsynced| unsynced == *index),
-            Loss::Length(id, length) => state.files.get(id).is_some_and(|it| it.lengths().allows(*length)),
-            Loss::Sector(id, sector, _) => state.files.get(id).is_some_and(|it| it.is_unsynced(*sector)),
+            LostWrite::Name(index) => state.names.unsynced().any(|unsynced| unsynced == *index),
+            LostWrite::Length(id, length) => {
+                state.files.get(id).is_some_and(|it| it.lengths().allows(*length))
+            }
+            LostWrite::Sector(id, sector, _) => state.files.get(id).is_some_and(|it| it.is_unsynced(*sector)),
         })
     }
 
     /// Describes the unsynced changes that `losses` would lose, and the unsynced data that would survive.
     /// Files have the names that they would have afterwards. A file without a name is omitted.
-    pub(crate) fn describe(&self, losses: &[Loss]) -> (Vec<String>, Vec<String>) {
+    pub(crate) fn describe(&self, losses: &[LostWrite]) -> (Vec<String>, Vec<String>) {
         let state = self.lock();
         let mut names = state.names.clone();
         let undone = names.power_loss(state.model, &undone_names(losses));
@@ -168,17 +173,22 @@ impl Disk {
     }
 }
 
-fn undone_names(losses: &[Loss]) -> Vec<usize> {
-    losses.iter().filter_map(|loss| if let Loss::Name(index) = loss { Some(*index) } else { None }).collect()
+fn undone_names(losses: &[LostWrite]) -> Vec<usize> {
+    losses
+        .iter()
+        .filter_map(|loss| if let LostWrite::Name(index) = loss { Some(*index) } else { None })
+        .collect()
 }
 
-fn of_file(losses: &[Loss], id: FileId) -> (Option<Length>, LostBytes) {
+fn of_file(losses: &[LostWrite], id: FileId) -> (Option<SurvivingLength>, LostBytes) {
     let (mut length, mut lost) = (None, LostBytes::new());
     for loss in losses {
         match loss {
-            Loss::Length(file, outcome) if *file == id => length = Some(*outcome),
-            Loss::Sector(file, sector, bytes) if *file == id => drop(lost.insert(*sector, bytes.clone())),
-            Loss::Name(_) | Loss::Length(..) | Loss::Sector(..) => {}
+            LostWrite::Length(file, outcome) if *file == id => length = Some(*outcome),
+            LostWrite::Sector(file, sector, bytes) if *file == id => {
+                lost.insert(*sector, bytes.clone());
+            }
+            LostWrite::Name(_) | LostWrite::Length(..) | LostWrite::Sector(..) => {}
         }
     }
     (length, lost)

@@ -1,6 +1,6 @@
 //! The active faults, and their combined effect on nodes, links and client paths.
 
-use super::{ClientFault, Fault, FaultId, Restart};
+use super::{ClientFault, Fault, FaultId, RestartPolicy};
 use crate::host::{Node, NodeFaults};
 use crate::net::{LinkFaults, PathFaults};
 use crate::time::Duration;
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The faults that have started and not ended.
 #[derive(Debug, Default)]
-pub struct Active {
+pub struct ActiveFaults {
     /// The faults of nodes and links.
     faults: BTreeMap<FaultId, Fault>,
     /// The client faults and the custom faults. Large runs have thousands, so they are stored apart from the
@@ -19,7 +19,7 @@ pub struct Active {
     restored: BTreeSet<FaultId>,
 }
 
-impl Active {
+impl ActiveFaults {
     /// Adds a fault.
     pub fn begin(&mut self, id: FaultId, fault: Fault) {
         if let Fault::Client { client, .. } = fault {
@@ -137,7 +137,7 @@ impl Active {
 
     /// Whether the end of an active fault will start `node`.
     pub(crate) fn will_restart(&self, node: Node) -> bool {
-        self.of_node(node).any(|fault| fault.effects().back != Restart::Never)
+        self.of_node(node).any(|fault| fault.effects().back != RestartPolicy::Never)
     }
 
     fn of_node(&self, node: Node) -> impl Iterator<Item = &Fault> {

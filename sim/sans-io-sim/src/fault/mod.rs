@@ -7,9 +7,9 @@ mod schedule;
 
 pub use crate::host::{CrashPoint, FaultAction, NodeFaults};
 pub use crate::net::{LinkFaults, PathFaults, retransmission_delay};
-pub use active::Active;
-pub use point::{Label, Point, PointKind};
-pub use schedule::{PointTrigger, ScheduledFault, Trigger};
+pub use active::ActiveFaults;
+pub use point::{FaultPoint, InlineLabel, PointKind};
+pub use schedule::{FaultTrigger, PointTrigger, ScheduledFault};
 
 use crate::host::Node;
 use serde::{Deserialize, Serialize};
@@ -210,7 +210,7 @@ pub enum ClientFault {
 
 /// The restart policy for a process that a fault has brought down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Restart {
+pub enum RestartPolicy {
     /// The fault does not stop the process.
     Never,
     /// The process is restarted when the fault ends.
@@ -222,41 +222,45 @@ pub enum Restart {
 
 /// The effects of a fault on a node when the fault starts and ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Effects {
+pub struct FaultEffects {
     /// Whether the fault crashes the node: `Some(true)` is a power loss, `Some(false)` kills the process.
     pub down: Option<bool>,
     /// The change that the fault makes to the host, after any crash that the fault causes.
-    pub blow: FaultAction,
+    pub action: FaultAction,
     /// The restart policy of the process.
-    pub back: Restart,
+    pub back: RestartPolicy,
 }
 
 impl Fault {
-    /// The one-time effects on the targeted node when the fault starts and ends. [`Active`] computes the
-    /// continuous effects, such as a pause or a slow disk.
-    pub const fn effects(&self) -> Effects {
+    /// The one-time effects on the targeted node when the fault starts and ends. [`ActiveFaults`] computes
+    /// the continuous effects, such as a pause or a slow disk.
+    pub const fn effects(&self) -> FaultEffects {
         match *self {
             Fault::Kill(_) | Fault::Upgrade { graceful: false, .. } => {
-                effects(Some(false), FaultAction::None, Restart::AtTheEnd)
+                effects(Some(false), FaultAction::None, RestartPolicy::AtTheEnd)
             }
             Fault::Stop(_) | Fault::Upgrade { graceful: true, .. } => {
-                effects(None, FaultAction::None, Restart::AtTheEnd)
+                effects(None, FaultAction::None, RestartPolicy::AtTheEnd)
             }
-            Fault::PowerLoss(_) => effects(Some(true), FaultAction::None, Restart::AtTheEnd),
-            Fault::BitRot { bits, .. } => effects(Some(false), FaultAction::Rot { bits }, Restart::AtTheEnd),
-            Fault::Wipe(_) => effects(Some(false), FaultAction::Wipe, Restart::AtTheEnd),
+            Fault::PowerLoss(_) => effects(Some(true), FaultAction::None, RestartPolicy::AtTheEnd),
+            Fault::BitRot { bits, .. } => {
+                effects(Some(false), FaultAction::Rot { bits }, RestartPolicy::AtTheEnd)
+            }
+            Fault::Wipe(_) => effects(Some(false), FaultAction::Wipe, RestartPolicy::AtTheEnd),
             Fault::CrashAtDiskOp { ops, power, .. } => effects(
                 None,
                 FaultAction::Crash(CrashPoint::Serving { power }, before(ops)),
-                Restart::AtTheEnd,
+                RestartPolicy::AtTheEnd,
             ),
             Fault::CrashInRecovery { ops, times, .. } => {
                 let crash_point = CrashPoint::Recovering { ops: before(ops), times };
-                effects(Some(true), FaultAction::Crash(crash_point, before(ops)), Restart::BySupervisor)
+                effects(Some(true), FaultAction::Crash(crash_point, before(ops)), RestartPolicy::BySupervisor)
             }
-            Fault::FailSync(_) => effects(None, FaultAction::FailSyncs, Restart::Never),
-            Fault::FailWrite(_) => effects(None, FaultAction::FailWrites, Restart::Never),
-            Fault::WallJump { by_ms, .. } => effects(None, FaultAction::WallJump { by_ms }, Restart::Never),
+            Fault::FailSync(_) => effects(None, FaultAction::FailSyncs, RestartPolicy::Never),
+            Fault::FailWrite(_) => effects(None, FaultAction::FailWrites, RestartPolicy::Never),
+            Fault::WallJump { by_ms, .. } => {
+                effects(None, FaultAction::WallJump { by_ms }, RestartPolicy::Never)
+            }
             Fault::Pause(_)
             | Fault::SlowSync { .. }
             | Fault::DiskFull(_)
@@ -275,7 +279,7 @@ impl Fault {
             | Fault::SmallDisk { .. }
             | Fault::Join(_)
             | Fault::Client { .. }
-            | Fault::Custom(_) => effects(None, FaultAction::None, Restart::Never),
+            | Fault::Custom(_) => effects(None, FaultAction::None, RestartPolicy::Never),
         }
     }
 
@@ -396,8 +400,8 @@ impl Fault {
     }
 }
 
-const fn effects(down: Option<bool>, blow: FaultAction, back: Restart) -> Effects {
-    Effects { down, blow, back }
+const fn effects(down: Option<bool>, action: FaultAction, back: RestartPolicy) -> FaultEffects {
+    FaultEffects { down, action, back }
 }
 
 /// The number of disk calls that succeed before call number `ops`.

@@ -41,27 +41,27 @@ pub enum PointKind {
 /// One occurrence of an injection point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Point {
+pub struct FaultPoint {
     /// The kind of event.
     pub kind: PointKind,
     /// Distinguishes events of the same kind: a message type or a file name, for example.
-    pub label: Label,
+    pub label: InlineLabel,
     /// The node at which the event happens.
     pub node: Node,
     /// The other node of a message or of a link fault.
     pub peer: Option<Node>,
 }
 
-impl Point {
+impl FaultPoint {
     /// An injection point that involves only `node`.
-    pub fn new(kind: PointKind, label: impl Into<Label>, node: Node) -> Self {
-        Point { kind, label: label.into(), node, peer: None }
+    pub fn new(kind: PointKind, label: impl Into<InlineLabel>, node: Node) -> Self {
+        FaultPoint { kind, label: label.into(), node, peer: None }
     }
 
     /// Sets the peer: the other node of the message or link fault.
     #[must_use]
     pub fn with_peer(self, peer: Node) -> Self {
-        Point { peer: Some(peer), ..self }
+        FaultPoint { peer: Some(peer), ..self }
     }
 }
 
@@ -70,12 +70,12 @@ const LABEL_BYTES_MAX: usize = 39;
 /// A short text that needs no allocation. Text beyond 39 bytes is cut off.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
-pub struct Label {
+pub struct InlineLabel {
     bytes: [u8; LABEL_BYTES_MAX],
     len: u8,
 }
 
-impl Label {
+impl InlineLabel {
     /// The text.
     pub fn as_str(&self) -> &str {
         str::from_utf8(&self.bytes[..usize::from(self.len)]).expect("a label is cut between characters")
@@ -87,7 +87,7 @@ impl Label {
         let unquoted = text.split('"').step_by(2);
         let words = unquoted.flat_map(|part| part.split(|c: char| !c.is_alphanumeric() && c != '_'));
         let is_kind = |word: &&str| word.starts_with(char::is_uppercase) || matches!(*word, "true" | "false");
-        let mut label = Label::from("");
+        let mut label = InlineLabel::from("");
         for word in words.filter(is_kind).take(2) {
             if label.len > 0 {
                 label.push(" ");
@@ -99,7 +99,7 @@ impl Label {
 
     /// A file name without its digits, so that numbered files share one label.
     pub(crate) fn of_file(name: &str) -> Self {
-        let mut label = Label::from("");
+        let mut label = InlineLabel::from("");
         name.split(|c: char| c.is_ascii_digit()).for_each(|part| label.push(part));
         label
     }
@@ -112,33 +112,33 @@ impl Label {
     }
 }
 
-impl From<&str> for Label {
+impl From<&str> for InlineLabel {
     fn from(text: &str) -> Self {
-        let mut label = Label { bytes: [0; LABEL_BYTES_MAX], len: 0 };
+        let mut label = InlineLabel { bytes: [0; LABEL_BYTES_MAX], len: 0 };
         label.push(text);
         label
     }
 }
 
-impl From<String> for Label {
+impl From<String> for InlineLabel {
     fn from(text: String) -> Self {
-        Label::from(text.as_str())
+        InlineLabel::from(text.as_str())
     }
 }
 
-impl From<Label> for String {
-    fn from(label: Label) -> Self {
+impl From<InlineLabel> for String {
+    fn from(label: InlineLabel) -> Self {
         label.as_str().to_owned()
     }
 }
 
-impl fmt::Debug for Label {
+impl fmt::Debug for InlineLabel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self.as_str(), f)
     }
 }
 
-impl fmt::Display for Label {
+impl fmt::Display for InlineLabel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
     }
@@ -146,19 +146,22 @@ impl fmt::Display for Label {
 
 #[cfg(test)]
 mod tests {
-    use super::Label;
+    use super::InlineLabel;
 
     #[test]
     fn the_label_of_a_value_ignores_its_data() {
-        assert_eq!(Label::of_debug("Vote { term: 3, granted: true }").as_str(), "Vote true");
-        assert_eq!(Label::of_debug(r#"Put("Key", 7)"#).as_str(), "Put");
-        assert_eq!(Label::of_debug("Envelope { term: 1, body: Append([Noop]) }").as_str(), "Envelope Append");
-        assert_eq!(Label::of_debug("17").as_str(), "");
-        assert_eq!(Label::of_file("wal-0012.log").as_str(), "wal-.log");
+        assert_eq!(InlineLabel::of_debug("Vote { term: 3, granted: true }").as_str(), "Vote true");
+        assert_eq!(InlineLabel::of_debug(r#"Put("Key", 7)"#).as_str(), "Put");
+        assert_eq!(
+            InlineLabel::of_debug("Envelope { term: 1, body: Append([Noop]) }").as_str(),
+            "Envelope Append"
+        );
+        assert_eq!(InlineLabel::of_debug("17").as_str(), "");
+        assert_eq!(InlineLabel::of_file("wal-0012.log").as_str(), "wal-.log");
     }
 
     #[test]
     fn a_long_label_is_cut_between_characters() {
-        assert_eq!(Label::from("é".repeat(30)).as_str(), "é".repeat(19));
+        assert_eq!(InlineLabel::from("é".repeat(30)).as_str(), "é".repeat(19));
     }
 }

@@ -1,6 +1,6 @@
 //! When a fault starts, and how long it lasts.
 
-use super::{Fault, FaultId, Label, Point, PointKind};
+use super::{Fault, FaultId, FaultPoint, InlineLabel, PointKind};
 use crate::host::Node;
 use crate::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ pub struct ScheduledFault {
     /// Identifies the fault in the history. It must be unique within a run.
     pub id: FaultId,
     /// The start condition.
-    pub trigger: Trigger,
+    pub trigger: FaultTrigger,
     /// The time from start to end.
     pub duration: Duration,
     /// The fault.
@@ -24,7 +24,7 @@ pub struct ScheduledFault {
 
 impl ScheduledFault {
     /// Schedules `fault`.
-    pub fn new(id: FaultId, trigger: impl Into<Trigger>, duration: Duration, fault: Fault) -> Self {
+    pub fn new(id: FaultId, trigger: impl Into<FaultTrigger>, duration: Duration, fault: Fault) -> Self {
         ScheduledFault { id, trigger: trigger.into(), duration, fault, exclusive: false }
     }
 }
@@ -32,7 +32,7 @@ impl ScheduledFault {
 /// The start condition of a fault.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub enum Trigger {
+pub enum FaultTrigger {
     /// The fault starts at this simulated time.
     At(Instant),
     /// The fault starts when the run reaches a matching injection point, such as a sync or a send. If the run
@@ -40,15 +40,15 @@ pub enum Trigger {
     On(PointTrigger),
 }
 
-impl From<Instant> for Trigger {
+impl From<Instant> for FaultTrigger {
     fn from(at: Instant) -> Self {
-        Trigger::At(at)
+        FaultTrigger::At(at)
     }
 }
 
-impl From<PointTrigger> for Trigger {
+impl From<PointTrigger> for FaultTrigger {
     fn from(trigger: PointTrigger) -> Self {
-        Trigger::On(trigger)
+        FaultTrigger::On(trigger)
     }
 }
 
@@ -70,7 +70,7 @@ pub struct PointTrigger {
     /// The kind of injection point that fires the trigger.
     pub kind: PointKind,
     /// The label that the injection point must have. `None` matches every label.
-    pub label: Option<Label>,
+    pub label: Option<InlineLabel>,
     /// The node that must reach the injection point. `None` matches every node.
     pub node: Option<Node>,
     /// Injection points before this time do not fire the trigger.
@@ -94,7 +94,7 @@ impl PointTrigger {
     /// Builds a trigger that fires at the injection `point` that a recorded run reached at time `at`.
     /// `earlier` lists that run's preceding points. The trigger is armed halfway between the previous
     /// matching point and `at`, so that it tolerates small shifts in timing.
-    pub(crate) fn pinned(at: Instant, point: &Point, earlier: &[(Instant, Point)]) -> Self {
+    pub(crate) fn pinned(at: Instant, point: &FaultPoint, earlier: &[(Instant, FaultPoint)]) -> Self {
         let trigger = PointTrigger::new(point.kind).label(point.label).node(point.node);
         let mut similar =
             earlier.iter().rev().filter(|(at, point)| trigger.matches(*at, point)).map(|(at, _)| *at);
@@ -106,7 +106,7 @@ impl PointTrigger {
 
     /// Matches only injection points with this label.
     #[must_use]
-    pub fn label(self, label: impl Into<Label>) -> Self {
+    pub fn label(self, label: impl Into<InlineLabel>) -> Self {
         PointTrigger { label: Some(label.into()), ..self }
     }
 
@@ -141,7 +141,7 @@ impl PointTrigger {
     }
 
     /// Whether the injection `point`, reached at time `at`, passes this trigger's filters.
-    pub fn matches(&self, at: Instant, point: &Point) -> bool {
+    pub fn matches(&self, at: Instant, point: &FaultPoint) -> bool {
         self.kind == point.kind
             && at >= self.not_before
             && self.node.is_none_or(|node| node == point.node)

@@ -3,7 +3,7 @@
 use crate::disk::Disk;
 use std::cell::RefCell;
 
-enum Source {
+enum DiskSource {
     Fixed(Disk),
     /// Several hosts take turns on this thread.
     #[cfg(feature = "turmoil")]
@@ -11,7 +11,7 @@ enum Source {
 }
 
 thread_local! {
-    static SOURCE: RefCell<Option<Source>> = const { RefCell::new(None) };
+    static SOURCE: RefCell<Option<DiskSource>> = const { RefCell::new(None) };
 }
 
 /// Runs `code` with `disk` as this thread's file system.
@@ -28,14 +28,14 @@ thread_local! {
 /// });
 /// ```
 pub fn with_disk<T>(disk: &Disk, code: impl FnOnce() -> T) -> T {
-    let _restore = Restore(SOURCE.replace(Some(Source::Fixed(disk.clone()))));
+    let _restore = RestoreGuard(SOURCE.replace(Some(DiskSource::Fixed(disk.clone()))));
     code()
 }
 
 /// Like [`with_disk`], but each file call gets its disk from `select`.
 #[cfg(feature = "turmoil")]
 pub(crate) fn with_selected_disk<T>(select: Box<dyn Fn() -> Option<Disk>>, code: impl FnOnce() -> T) -> T {
-    let _restore = Restore(SOURCE.replace(Some(Source::Selected(select))));
+    let _restore = RestoreGuard(SOURCE.replace(Some(DiskSource::Selected(select))));
     code()
 }
 
@@ -45,9 +45,9 @@ pub(crate) fn with_selected_disk<T>(select: Box<dyn Fn() -> Option<Disk>>, code:
 /// If the thread has none. The code under test could mistake an error for a missing file.
 pub fn current_disk() -> Disk {
     let disk = SOURCE.with_borrow(|source| match source.as_ref()? {
-        Source::Fixed(disk) => Some(disk.clone()),
+        DiskSource::Fixed(disk) => Some(disk.clone()),
         #[cfg(feature = "turmoil")]
-        Source::Selected(select) => select(),
+        DiskSource::Selected(select) => select(),
     });
     disk.expect(
         "this thread has no simulated disk; use `sans_io_sim::fs` in a `CrashTest` or a `Campaign`, or \
@@ -56,9 +56,9 @@ pub fn current_disk() -> Disk {
 }
 
 /// Reinstates the previous source, also after a panic.
-struct Restore(Option<Source>);
+struct RestoreGuard(Option<DiskSource>);
 
-impl Drop for Restore {
+impl Drop for RestoreGuard {
     fn drop(&mut self) {
         SOURCE.set(self.0.take());
     }

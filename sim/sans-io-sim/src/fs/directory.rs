@@ -3,14 +3,14 @@
 use super::error::{EBUSY, EEXIST, EINVAL, ENOENT, ENOTDIR, ENOTEMPTY};
 use super::file::File;
 use super::metadata::{FileType, Metadata, metadata};
-use super::path::{Ending, Kind, Resolved, reject_nul};
+use super::path::{PathEnding, PathKind, ResolvedPath, reject_nul};
 use std::ffi::OsString;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 /// Like [`std::fs::create_dir`].
 pub fn create_dir<P: AsRef<Path>>(path: P) -> io::Result<()> {
-    let path = Resolved::new(path.as_ref())?;
+    let path = ResolvedPath::new(path.as_ref())?;
     match path.kind {
         Some(_) => Err(path.error(EEXIST)),
         None => Ok(path.disk.create(&path.prefix(), 0)?),
@@ -35,20 +35,20 @@ pub fn create_dir_all<P: AsRef<Path>>(path: P) -> io::Result<()> {
 
 /// Like [`std::fs::remove_file`].
 pub fn remove_file<P: AsRef<Path>>(path: P) -> io::Result<()> {
-    let path = Resolved::existing(path.as_ref(), Kind::File)?;
+    let path = ResolvedPath::existing(path.as_ref(), PathKind::File)?;
     Ok(path.disk.remove(&path.name)?)
 }
 
 /// Like [`std::fs::remove_dir`].
 pub fn remove_dir<P: AsRef<Path>>(path: P) -> io::Result<()> {
-    let directory = Resolved::existing(path.as_ref(), Kind::Directory)?;
+    let directory = ResolvedPath::existing(path.as_ref(), PathKind::Directory)?;
     require_removable(&directory)?;
     Ok(directory.disk.remove(&directory.prefix())?)
 }
 
 /// Like [`std::fs::remove_dir_all`]. A crash can fall between two removals.
 pub fn remove_dir_all<P: AsRef<Path>>(path: P) -> io::Result<()> {
-    let directory = Resolved::existing(path.as_ref(), Kind::Directory)?;
+    let directory = ResolvedPath::existing(path.as_ref(), PathKind::Directory)?;
     directory.descendants()?.iter().rev().try_for_each(|name| directory.disk.remove(name))?;
     // A path such as `a/b/..` has just ceased to exist.
     remove_dir(path).or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
@@ -58,14 +58,14 @@ pub fn remove_dir_all<P: AsRef<Path>>(path: P) -> io::Result<()> {
 pub fn rename<P: AsRef<Path>, Q: AsRef<Path>>(from: P, to: Q) -> io::Result<()> {
     reject_nul(to.as_ref())?;
     let (from, to) =
-        (Resolved::with_any_last_name(from.as_ref())?, Resolved::with_any_last_name(to.as_ref())?);
+        (ResolvedPath::with_any_last_name(from.as_ref())?, ResolvedPath::with_any_last_name(to.as_ref())?);
     if let Some(busy) = [&from, &to].into_iter().find(|path| !path.names_an_entry()) {
         return Err(busy.error(EBUSY));
     }
     from.check_last_name()?;
     let kind = from.kind.ok_or_else(|| from.error(ENOENT))?;
     to.check_last_name()?;
-    if kind == Kind::File && [from.ending, to.ending].contains(&Ending::Slash) {
+    if kind == PathKind::File && [from.ending, to.ending].contains(&PathEnding::Slash) {
         return Err(from.error(ENOTDIR));
     }
     if from.name == to.name {
@@ -81,8 +81,8 @@ pub fn rename<P: AsRef<Path>, Q: AsRef<Path>>(from: P, to: Q) -> io::Result<()> 
         to.require(kind)?;
     }
     match kind {
-        Kind::File => Ok(from.disk.rename(&from.name, &to.name)?),
-        Kind::Directory => {
+        PathKind::File => Ok(from.disk.rename(&from.name, &to.name)?),
+        PathKind::Directory => {
             require_removable(&to)?;
             Ok(from.disk.rename(&from.prefix(), &to.prefix())?)
         }
@@ -92,18 +92,18 @@ pub fn rename<P: AsRef<Path>, Q: AsRef<Path>>(from: P, to: Q) -> io::Result<()> 
 /// Makes the entries of one directory durable, like turmoil's function of this name. Code that must also
 /// compile with `std::fs` calls `File::open(path)?.sync_all()`.
 pub fn sync_dir<P: AsRef<Path>>(path: P) -> io::Result<()> {
-    Resolved::existing(path.as_ref(), Kind::Directory)?;
+    ResolvedPath::existing(path.as_ref(), PathKind::Directory)?;
     File::open(path)?.sync_all()
 }
 
 /// Like [`std::fs::read_dir`].
 pub fn read_dir<P: AsRef<Path>>(path: P) -> io::Result<ReadDir> {
-    let directory = Resolved::existing(path.as_ref(), Kind::Directory)?;
+    let directory = ResolvedPath::existing(path.as_ref(), PathKind::Directory)?;
     let start = directory.prefix().len();
     let entries = directory.descendants()?.into_iter().filter_map(|name| {
         let (name, kind) = match name[start..].split_once('/') {
-            None => (&name[start..], Kind::File),
-            Some((name, "")) => (name, Kind::Directory),
+            None => (&name[start..], PathKind::File),
+            Some((name, "")) => (name, PathKind::Directory),
             Some(_) => return None,
         };
         Some(DirEntry { directory: path.as_ref().to_owned(), name: name.into(), kind })
@@ -130,7 +130,7 @@ impl Iterator for ReadDir {
 pub struct DirEntry {
     directory: PathBuf,
     name: OsString,
-    kind: Kind,
+    kind: PathKind,
 }
 
 impl DirEntry {
@@ -155,11 +155,11 @@ impl DirEntry {
     }
 }
 
-fn require_removable(directory: &Resolved) -> io::Result<()> {
+fn require_removable(directory: &ResolvedPath) -> io::Result<()> {
     match directory.ending {
-        Ending::Root => Err(directory.error(EBUSY)),
-        Ending::Dot => Err(directory.error(EINVAL)),
-        ending if ending == Ending::DotDot || !directory.descendants()?.is_empty() => {
+        PathEnding::Root => Err(directory.error(EBUSY)),
+        PathEnding::Dot => Err(directory.error(EINVAL)),
+        ending if ending == PathEnding::DotDot || !directory.descendants()?.is_empty() => {
             Err(directory.error(ENOTEMPTY))
         }
         _ => Ok(()),

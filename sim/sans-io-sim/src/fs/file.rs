@@ -2,8 +2,8 @@
 
 use super::error::{EBADF, EEXIST, EINVAL, EISDIR, Errno};
 use super::metadata::Metadata;
-use super::path::{Ending, Kind, Resolved, is_unwinding_from_crash};
-use crate::disk::{self, Disk, Lock, LockMode};
+use super::path::{PathEnding, PathKind, ResolvedPath, is_unwinding_from_crash};
+use crate::disk::{self, Disk, FileLock, LockMode};
 use std::fs::TryLockError;
 use std::io::{self, ErrorKind, IoSlice, IoSliceMut, Read, Seek, SeekFrom, Write};
 use std::path::Path;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// Like [`std::fs::read`].
 pub fn read<P: AsRef<Path>>(path: P) -> io::Result<Vec<u8>> {
-    let path = Resolved::existing(path.as_ref(), Kind::File)?;
+    let path = ResolvedPath::existing(path.as_ref(), PathKind::File)?;
     Ok(path.disk.read_at(&path.name, 0, usize::MAX)?)
 }
 
@@ -28,7 +28,7 @@ pub fn write<P: AsRef<Path>, C: AsRef<[u8]>>(path: P, contents: C) -> io::Result
 /// Like [`std::fs::copy`].
 pub fn copy<P: AsRef<Path>, Q: AsRef<Path>>(from: P, to: Q) -> io::Result<u64> {
     let source = File::open(from)?;
-    if source.0.kind != Kind::File {
+    if source.0.kind != PathKind::File {
         return Err(io::Error::new(ErrorKind::InvalidInput, "the source path is not a regular file"));
     }
     let (mut target, mut contents) = (File::create(to)?, Vec::new());
@@ -40,23 +40,23 @@ pub fn copy<P: AsRef<Path>, Q: AsRef<Path>>(from: P, to: Q) -> io::Result<u64> {
 /// Like [`std::fs::File`]. It follows its file through a rename or a removal, and fails after a crash. Writes
 /// beyond 1 GiB fail.
 #[derive(Debug)]
-pub struct File(Arc<Description>);
+pub struct File(Arc<OpenFileDescription>);
 
 /// The state that a file shares with its [clones](File::try_clone).
 #[derive(Debug)]
-struct Description {
+struct OpenFileDescription {
     disk: Disk,
     name: String,
-    kind: Kind,
+    kind: PathKind,
     /// The file, or the entry of a directory. `None` for the root.
     file: Option<disk::File>,
-    mode: Mode,
-    lock: Lock,
+    mode: OpenMode,
+    lock: FileLock,
 }
 
 /// The flags of [`OpenOptions`](super::OpenOptions).
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Mode {
+pub(super) struct OpenMode {
     pub(super) read: bool,
     pub(super) write: bool,
     pub(super) append: bool,
@@ -68,25 +68,31 @@ pub(super) struct Mode {
 impl File {
     /// Opens a file for reading, or a directory for [`File::sync_all`].
     pub fn open<P: AsRef<Path>>(path: P) -> io::Result<File> {
-        File::with_mode(path.as_ref(), Mode { read: true, ..Mode::default() })
+        File::with_mode(path.as_ref(), OpenMode { read: true, ..OpenMode::default() })
     }
 
     /// Creates or truncates a file, and opens it for writing.
     pub fn create<P: AsRef<Path>>(path: P) -> io::Result<File> {
-        File::with_mode(path.as_ref(), Mode { write: true, create: true, truncate: true, ..Mode::default() })
+        File::with_mode(
+            path.as_ref(),
+            OpenMode { write: true, create: true, truncate: true, ..OpenMode::default() },
+        )
     }
 
     /// Creates a file that must not exist, and opens it for reading and writing.
     pub fn create_new<P: AsRef<Path>>(path: P) -> io::Result<File> {
-        File::with_mode(path.as_ref(), Mode { read: true, write: true, create_new: true, ..Mode::default() })
+        File::with_mode(
+            path.as_ref(),
+            OpenMode { read: true, write: true, create_new: true, ..OpenMode::default() },
+        )
     }
 
     /// Makes a file's contents and length durable, but not its name. For a directory, makes its entries
     /// durable, but neither its own name nor the entries of its subdirectories.
     pub fn sync_all(&self) -> io::Result<()> {
         self.change((), || match (&self.0.file, self.0.kind) {
-            (Some(file), Kind::File) => file.sync_all(),
-            (Some(directory), Kind::Directory) => directory.sync_entries(),
+            (Some(file), PathKind::File) => file.sync_all(),
+            (Some(directory), PathKind::Directory) => directory.sync_entries(),
             (None, _) => Ok(self.0.disk.sync_root()?),
         })
     }
@@ -153,7 +159,7 @@ impl File {
         }
     }
 
-    pub(super) fn with_mode(path: &Path, mut mode: Mode) -> io::Result<File> {
+    pub(super) fn with_mode(path: &Path, mut mode: OpenMode) -> io::Result<File> {
         mode.write |= mode.append;
         let is_valid = match mode.write {
             true => mode.create_new || !(mode.append && mode.truncate),
@@ -163,28 +169,28 @@ impl File {
             let message = format!("cannot open '{}' with {mode:?}", path.display());
             return Err(io::Error::new(ErrorKind::InvalidInput, message));
         }
-        let path = Resolved::with_any_last_name(path)?;
+        let path = ResolvedPath::with_any_last_name(path)?;
         let creates = mode.create || mode.create_new;
-        if creates && path.ending == Ending::Slash {
+        if creates && path.ending == PathEnding::Slash {
             return Err(path.error(EISDIR));
         }
         path.check_last_name()?;
-        let kind = if creates { path.kind.unwrap_or(Kind::File) } else { path.found()? };
+        let kind = if creates { path.kind.unwrap_or(PathKind::File) } else { path.found()? };
         let (disk, name) = (&path.disk, &path.name);
         let file = match kind {
             _ if mode.create_new && path.kind.is_some() => return Err(path.error(EEXIST)),
-            Kind::Directory if mode.write => return Err(path.error(EISDIR)),
-            Kind::Directory if name.is_empty() => None,
-            Kind::Directory => Some(disk::File::open(disk, &path.prefix())?),
-            Kind::File if mode.create_new => {
+            PathKind::Directory if mode.write => return Err(path.error(EISDIR)),
+            PathKind::Directory if name.is_empty() => None,
+            PathKind::Directory => Some(disk::File::open(disk, &path.prefix())?),
+            PathKind::File if mode.create_new => {
                 disk.create(name, 0)?;
                 Some(disk::File::open(disk, name)?)
             }
-            Kind::File if mode.truncate => Some(disk::File::create(disk, name)?),
-            Kind::File => Some(disk::File::open_or_create(disk, name)?),
+            PathKind::File if mode.truncate => Some(disk::File::create(disk, name)?),
+            PathKind::File => Some(disk::File::open_or_create(disk, name)?),
         };
-        let lock = Lock::new(disk, file.as_ref().map(disk::File::id));
-        Ok(File(Arc::new(Description { disk: path.disk, name: path.name, kind, file, mode, lock })))
+        let lock = FileLock::new(disk, file.as_ref().map(disk::File::id));
+        Ok(File(Arc::new(OpenFileDescription { disk: path.disk, name: path.name, kind, file, mode, lock })))
     }
 
     /// Makes a call that changes the disk, or else returns `skipped`.
@@ -194,7 +200,7 @@ impl File {
 
     /// The regular file, if the mode `allows` the access.
     fn open_for(&self, allows: bool, otherwise: Errno) -> io::Result<&disk::File> {
-        let file = self.0.file.as_ref().filter(|_| allows && self.0.kind == Kind::File);
+        let file = self.0.file.as_ref().filter(|_| allows && self.0.kind == PathKind::File);
         file.ok_or_else(|| if allows { EISDIR } else { otherwise }.at(&self.0.disk, &self.0.name))
     }
 

@@ -1,25 +1,25 @@
 //! The existence, type and length of files.
 
-use super::path::{Kind, Resolved};
+use super::path::{PathKind, ResolvedPath};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 /// The type and length of a file or directory.
 #[derive(Clone, Debug)]
 pub struct Metadata {
-    pub(super) kind: Kind,
+    pub(super) kind: PathKind,
     pub(super) len: u64,
 }
 
 /// Tells a file from a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct FileType(pub(super) Kind);
+pub struct FileType(pub(super) PathKind);
 
 /// Like [`std::fs::metadata`].
 pub fn metadata<P: AsRef<Path>>(path: P) -> io::Result<Metadata> {
-    let path = Resolved::new(path.as_ref())?;
+    let path = ResolvedPath::new(path.as_ref())?;
     let kind = path.found()?;
-    Ok(Metadata { kind, len: if kind == Kind::File { path.disk.len(&path.name)? } else { 0 } })
+    Ok(Metadata { kind, len: if kind == PathKind::File { path.disk.len(&path.name)? } else { 0 } })
 }
 
 /// Like [`std::fs::exists`].
@@ -32,7 +32,7 @@ pub fn exists<P: AsRef<Path>>(path: P) -> io::Result<bool> {
 
 /// Like [`std::fs::canonicalize`].
 pub fn canonicalize<P: AsRef<Path>>(path: P) -> io::Result<PathBuf> {
-    let path = Resolved::new(path.as_ref())?;
+    let path = ResolvedPath::new(path.as_ref())?;
     path.found().map(|_| PathBuf::from(format!("/{}", path.name)))
 }
 
@@ -67,12 +67,12 @@ impl Metadata {
 impl FileType {
     /// Whether this is a regular file.
     pub fn is_file(&self) -> bool {
-        self.0 == Kind::File
+        self.0 == PathKind::File
     }
 
     /// Whether this is a directory.
     pub fn is_dir(&self) -> bool {
-        self.0 == Kind::Directory
+        self.0 == PathKind::Directory
     }
 
     /// Always false.

@@ -1,12 +1,12 @@
 //! The options with which a file is opened.
 
-use super::file::{File, Mode};
+use super::file::{File, OpenMode};
 use std::io;
 use std::path::Path;
 
 /// Like [`std::fs::OpenOptions`].
 #[derive(Clone, Debug, Default)]
-pub struct OpenOptions(Mode);
+pub struct OpenOptions(OpenMode);
 
 impl OpenOptions {
     /// Options that are all off.

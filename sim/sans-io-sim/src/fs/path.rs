@@ -11,14 +11,14 @@ const NAME_BYTES_MAX: usize = 255;
 const PATH_BYTES_MAX: usize = 4096;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Kind {
+pub(super) enum PathKind {
     File,
     Directory,
 }
 
 /// The end of a path. Most calls treat `a`, `a/` and `a/.` differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ending {
+pub(super) enum PathEnding {
     Name,
     Slash,
     Dot,
@@ -27,49 +27,53 @@ pub(super) enum Ending {
 }
 
 /// A path whose parent directory exists.
-pub(super) struct Resolved {
+pub(super) struct ResolvedPath {
     pub(super) disk: Disk,
     /// Without a slash at either end. Empty for the root.
     pub(super) name: String,
     /// `None` if the path does not exist.
-    pub(super) kind: Option<Kind>,
-    pub(super) ending: Ending,
+    pub(super) kind: Option<PathKind>,
+    pub(super) ending: PathEnding,
 }
 
-impl Resolved {
+impl ResolvedPath {
     pub(super) fn new(path: &Path) -> io::Result<Self> {
-        let resolved = Resolved::with_any_last_name(path)?;
+        let resolved = ResolvedPath::with_any_last_name(path)?;
         resolved.check_last_name().map(|()| resolved)
     }
 
-    /// Like [`Resolved::new`], for the calls that report other errors before an overlong last name.
+    /// Like [`ResolvedPath::new`], for the calls that report other errors before an overlong last name.
     pub(super) fn with_any_last_name(path: &Path) -> io::Result<Self> {
         let mut disk = current_disk();
         if is_unwinding_from_crash(&disk) {
             disk = disk.copy();
             disk.process_crash();
         }
-        let mut resolved =
-            Resolved { disk, name: String::new(), kind: Some(Kind::Directory), ending: Ending::Root };
+        let mut resolved = ResolvedPath {
+            disk,
+            name: String::new(),
+            kind: Some(PathKind::Directory),
+            ending: PathEnding::Root,
+        };
         let path = resolved.check_text(path)?;
         for part in path.split(std::path::is_separator).filter(|part| !part.is_empty()) {
             resolved.check_last_name()?;
-            resolved.require(Kind::Directory)?;
+            resolved.require(PathKind::Directory)?;
             resolved.ending = match part {
-                "." => Ending::Dot,
+                "." => PathEnding::Dot,
                 ".." => {
                     resolved.name.truncate(resolved.name.rfind('/').unwrap_or(0));
-                    Ending::DotDot
+                    PathEnding::DotDot
                 }
                 _ => {
                     resolved.name = resolved.prefix() + part;
                     resolved.kind = resolved.look_up()?;
-                    Ending::Name
+                    PathEnding::Name
                 }
             };
         }
-        if resolved.ending == Ending::Name && path.ends_with(std::path::is_separator) {
-            resolved.ending = Ending::Slash;
+        if resolved.ending == PathEnding::Name && path.ends_with(std::path::is_separator) {
+            resolved.ending = PathEnding::Slash;
         }
         Ok(resolved)
     }
@@ -93,28 +97,28 @@ impl Resolved {
 
     /// Whether the path ends with a name, which a call can create, rename or remove.
     pub(super) fn names_an_entry(&self) -> bool {
-        matches!(self.ending, Ending::Name | Ending::Slash)
+        matches!(self.ending, PathEnding::Name | PathEnding::Slash)
     }
 
     /// The kind of the path, which must exist.
-    pub(super) fn found(&self) -> io::Result<Kind> {
+    pub(super) fn found(&self) -> io::Result<PathKind> {
         match self.kind {
-            Some(Kind::File) if self.ending == Ending::Slash => Err(self.error(ENOTDIR)),
+            Some(PathKind::File) if self.ending == PathEnding::Slash => Err(self.error(ENOTDIR)),
             kind => kind.ok_or_else(|| self.error(ENOENT)),
         }
     }
 
     /// Resolves a path that must exist as `kind`.
-    pub(super) fn existing(path: &Path, kind: Kind) -> io::Result<Self> {
-        let resolved = Resolved::new(path)?;
+    pub(super) fn existing(path: &Path, kind: PathKind) -> io::Result<Self> {
+        let resolved = ResolvedPath::new(path)?;
         resolved.require(kind).map(|()| resolved)
     }
 
-    pub(super) fn require(&self, kind: Kind) -> io::Result<()> {
+    pub(super) fn require(&self, kind: PathKind) -> io::Result<()> {
         match self.found()? {
             found if found == kind => Ok(()),
-            Kind::File => Err(self.error(ENOTDIR)),
-            Kind::Directory => Err(self.error(EISDIR)),
+            PathKind::File => Err(self.error(ENOTDIR)),
+            PathKind::Directory => Err(self.error(EISDIR)),
         }
     }
 
@@ -134,8 +138,8 @@ impl Resolved {
         errno.at(&self.disk, &self.name)
     }
 
-    fn look_up(&self) -> io::Result<Option<Kind>> {
-        for (name, kind) in [(&self.name, Kind::File), (&self.prefix(), Kind::Directory)] {
+    fn look_up(&self) -> io::Result<Option<PathKind>> {
+        for (name, kind) in [(&self.name, PathKind::File), (&self.prefix(), PathKind::Directory)] {
             match self.disk.len(name) {
                 Ok(_) => return Ok(Some(kind)),
                 Err(error) if error.kind == DiskErrorKind::NotFound => {}

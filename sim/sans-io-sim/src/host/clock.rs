@@ -7,7 +7,7 @@ const MILLION: u128 = 1_000_000;
 
 /// The clocks of one node.
 #[derive(Clone, Copy, Debug)]
-pub struct Clock {
+pub struct NodeClock {
     /// The simulator's time when this clock was last restarted or changed its rate.
     world: Instant,
     /// The node's monotonic time at the simulator's time `world`.
@@ -16,21 +16,21 @@ pub struct Clock {
     wall_ms: i64,
 }
 
-impl Clock {
+impl NodeClock {
     /// A clock whose wall time is `wall_ms` at the start of the run.
     pub fn new(wall_ms: u64) -> Self {
         let wall_ms = i64::try_from(wall_ms).unwrap_or(i64::MAX);
-        Clock { world: Instant::ZERO, local: Instant::ZERO, ppm: 0, wall_ms }
+        NodeClock { world: Instant::ZERO, local: Instant::ZERO, ppm: 0, wall_ms }
     }
 
     /// Restarts the monotonic clock from zero, as happens with a new process.
     pub(crate) fn restart(&mut self, now: Instant) {
-        *self = Clock { world: now, local: Instant::ZERO, ..*self };
+        *self = NodeClock { world: now, local: Instant::ZERO, ..*self };
     }
 
     /// Changes the rate of the monotonic clock.
     pub(crate) fn set_rate(&mut self, now: Instant, ppm: i32) {
-        *self = Clock { world: now, local: self.local(now), ppm, ..*self };
+        *self = NodeClock { world: now, local: self.local(now), ppm, ..*self };
     }
 
     /// Steps the wall clock by `by_ms`.
@@ -72,12 +72,12 @@ fn saturating_u64(nanos: u128) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Clock, Instant};
+    use super::{Instant, NodeClock};
 
     #[test]
     fn a_deadline_is_due_when_its_world_time_has_come() {
         for ppm in [-300_000, -7, 0, 3, 999_999] {
-            let mut clock = Clock::new(0);
+            let mut clock = NodeClock::new(0);
             clock.set_rate(Instant::from_nanos(17), ppm);
             for local in [18, 1_000_003, 77_777_777_777] {
                 let local = Instant::from_nanos(local);
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn a_wall_clock_jump_does_not_affect_the_monotonic_clock() {
-        let mut clock = Clock::new(1_000);
+        let mut clock = NodeClock::new(1_000);
         let now = Instant::from_millis(5);
         clock.jump(-600);
         assert_eq!(clock.wall(now), 405);

@@ -4,13 +4,13 @@
 //! of one operation, the *due* operation. It lists only the operations in progress at that time, so
 //! its size depends on the concurrency and not on the length of the history.
 
-use super::model::{INITIAL_STATE, Model, OperationId, OutOfBudget, StateId};
+use super::model::{INITIAL_STATE, MemoizedModel, OperationId, OutOfBudget, StateId};
 use super::types::Operation;
 use std::rc::Rc;
 
 /// The real-time order of the operations on one key. Completed operations are numbered first, by completion
 /// time; incomplete operations follow, by invocation time.
-pub(super) struct Intervals {
+pub(super) struct OperationIntervals {
     /// For each operation, its index in the caller's history.
     indices: Vec<usize>,
     /// Entry `i` lists the operations invoked between completions `i - 1` and `i`, except those that never
@@ -20,7 +20,7 @@ pub(super) struct Intervals {
     incomplete_invoked: Vec<u32>,
 }
 
-impl Intervals {
+impl OperationIntervals {
     pub(super) fn new<I, O>(operations: &[Operation<'_, I, O>], partition: &[usize]) -> Self {
         assert!(partition.len() < 1 << 31, "a key has 2^31 operations or more: check a shorter history");
         let (mut indices, mut incomplete): (Vec<usize>, Vec<usize>) =
@@ -38,7 +38,7 @@ impl Intervals {
             .map(|at| incomplete.partition_point(|index| operations[*index].invoked_at <= *at) as u32)
             .collect();
         indices.append(&mut incomplete);
-        Intervals { indices, invoked, incomplete_invoked }
+        OperationIntervals { indices, invoked, incomplete_invoked }
     }
 
     pub(super) fn index(&self, operation: OperationId) -> usize {
@@ -59,7 +59,7 @@ impl Intervals {
 /// An operation in progress at this point of the search: it is invoked, completes later, and has not changed
 /// the model's state yet.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Pending {
+pub(super) struct PendingOperation {
     pub(super) id: OperationId,
     /// Whether the model has accepted this operation without a state change at some time since its
     /// invocation. The operation can be linearized at that time, so reads cause no branching. It stays
@@ -69,14 +69,14 @@ pub(super) struct Pending {
 
 /// A bit set of the incomplete (never answered) operations that a partial linearization has applied.
 #[derive(Clone, Default)]
-pub(super) struct UsedSet {
+pub(super) struct LinearizedSet {
     bits: Rc<[u64]>,
     /// The number of operations in the set. The intersection of two sets keeps the smaller of their counts,
     /// which may be too high.
     pub(super) count: u32,
 }
 
-impl UsedSet {
+impl LinearizedSet {
     fn word(&self, index: usize) -> u64 {
         if index < self.bits.len() { self.bits[index] } else { 0 }
     }
@@ -89,7 +89,7 @@ impl UsedSet {
         let mut bits = self.bits.to_vec();
         bits.resize(bits.len().max(member as usize / 64 + 1), 0);
         bits[member as usize / 64] |= 1 << (member % 64);
-        UsedSet { bits: bits.into(), count: self.count + 1 }
+        LinearizedSet { bits: bits.into(), count: self.count + 1 }
     }
 
     pub(super) fn is_subset(&self, other: &Self) -> bool {
@@ -100,25 +100,25 @@ impl UsedSet {
 
     pub(super) fn intersection(&self, other: &Self) -> Self {
         let bits = self.bits.iter().zip(other.bits.iter()).map(|(ours, theirs)| ours & theirs).collect();
-        UsedSet { bits, count: self.count.min(other.count) }
+        LinearizedSet { bits, count: self.count.min(other.count) }
     }
 }
 
 /// Everything about a partial linearization that affects how it can continue.
 #[derive(Clone)]
-pub(super) struct Configuration {
-    /// The earliest-completing operation that is not linearized yet. Equals [`Intervals::completed`] once all
-    /// completed operations are linearized.
+pub(super) struct SearchState {
+    /// The earliest-completing operation that is not linearized yet. Equals [`OperationIntervals::completed`]
+    /// once all completed operations are linearized.
     pub(super) due: OperationId,
     pub(super) state: StateId,
     /// The operations in progress, sorted by id, which is the order of their completion.
-    pub(super) pending: Rc<[Pending]>,
-    pub(super) used: UsedSet,
+    pub(super) pending: Rc<[PendingOperation]>,
+    pub(super) used: LinearizedSet,
 }
 
 /// One edge of the search graph.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Move {
+pub(super) enum SearchMove {
     /// Linearizes an operation that changes the state.
     Apply(OperationId),
     /// Linearizes the next operation to complete as a no-op, because an earlier state already accepted it
@@ -126,25 +126,25 @@ pub(super) enum Move {
     Pass,
 }
 
-impl Configuration {
+impl SearchState {
     pub(super) fn initial<S: Clone + Ord>(
-        intervals: &Intervals,
-        model: &mut Model<'_, S>,
+        intervals: &OperationIntervals,
+        model: &mut MemoizedModel<'_, S>,
     ) -> Result<Self, OutOfBudget> {
-        Self::normalized(0, 0, INITIAL_STATE, Vec::new(), UsedSet::default(), intervals, model)
+        Self::normalized(0, 0, INITIAL_STATE, Vec::new(), LinearizedSet::default(), intervals, model)
     }
 
     /// The partial linearization after the move `next`. `None` if the move is impossible or has no effect.
     pub(super) fn after<S: Clone + Ord>(
         &self,
-        next: Move,
-        intervals: &Intervals,
-        model: &mut Model<'_, S>,
+        next: SearchMove,
+        intervals: &OperationIntervals,
+        model: &mut MemoizedModel<'_, S>,
     ) -> Result<Option<Self>, OutOfBudget> {
         let (id, state) = match next {
-            Move::Pass if self.pending[0].is_satisfied => (self.due, self.state),
-            Move::Pass => return Ok(None),
-            Move::Apply(id) => match model.step(self.state, id)? {
+            SearchMove::Pass if self.pending[0].is_satisfied => (self.due, self.state),
+            SearchMove::Pass => return Ok(None),
+            SearchMove::Apply(id) => match model.step(self.state, id)? {
                 Some(state) if state != self.state => (id, state),
                 _ => return Ok(None),
             },
@@ -167,16 +167,16 @@ impl Configuration {
         mut due: OperationId,
         admitted: OperationId,
         state: StateId,
-        mut pending: Vec<Pending>,
-        used: UsedSet,
-        intervals: &Intervals,
-        model: &mut Model<'_, S>,
+        mut pending: Vec<PendingOperation>,
+        used: LinearizedSet,
+        intervals: &OperationIntervals,
+        model: &mut MemoizedModel<'_, S>,
     ) -> Result<Self, OutOfBudget> {
         while due < intervals.completed() {
             if due >= admitted {
                 for &id in &intervals.invoked[due as usize] {
                     let at = pending.partition_point(|operation| operation.id < id);
-                    pending.insert(at, Pending { id, is_satisfied: false });
+                    pending.insert(at, PendingOperation { id, is_satisfied: false });
                 }
             }
             if pending.first().is_some_and(|first| first.id == due) {
@@ -193,7 +193,7 @@ impl Configuration {
                 operation.is_satisfied = model.step(state, operation.id)? == Some(state);
             }
         }
-        Ok(Configuration { due, state, pending: pending.into(), used })
+        Ok(SearchState { due, state, pending: pending.into(), used })
     }
 
     /// Whether every continuation of `other` is also possible from `self`.

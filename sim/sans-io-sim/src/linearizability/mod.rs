@@ -4,7 +4,7 @@
 //! A history is linearizable if its operations can be put into one order that the model accepts and
 //! that respects real time. An *incomplete* operation, such as a request that timed out, may take
 //! effect at any time after its invocation, or never. The problem is NP-complete, so a check has a
-//! [`Budget`], and ends with [`Verdict::Unknown`] when the budget runs out.
+//! [`CheckBudget`], and ends with [`Verdict::Unknown`] when the budget runs out.
 //!
 //! Prefer [`check_by_key`] where operations on different keys are independent (Horn and Kroening,
 //! 2015). With a model of a whole store, [`check`] usually confirms a correct history quickly, but
@@ -12,7 +12,7 @@
 //!
 //! ```
 //! use sans_io_sim::Instant;
-//! use sans_io_sim::linearizability::{Budget, Operation, Verdict, check};
+//! use sans_io_sim::linearizability::{CheckBudget, Operation, Verdict, check};
 //!
 //! // A register: `Some(value)` writes and `None` reads. Both return the register's new value.
 //! let step = |state: &mut u32, input: &Option<u32>, output: Option<&u32>| {
@@ -25,7 +25,7 @@
 //!     Operation::incomplete(ms(2), &Some(8)),
 //!     Operation::completed(ms(3), &None, ms(4), &0), // A stale read.
 //! ];
-//! let report = check(&history, &0, step, Budget::for_operations(history.len()));
+//! let report = check(&history, &0, step, CheckBudget::for_operations(history.len()));
 //! let Verdict::Violation(conflict) = report.verdict else { panic!("the read is stale") };
 //! assert_eq!((conflict.operation, conflict.last_change, conflict.state), (2, Some(0), 7));
 //! ```
@@ -35,11 +35,11 @@ mod model;
 mod search;
 mod types;
 
-pub use types::{Budget, Conflict, Operation, Report, Verdict};
+pub use types::{CheckBudget, ConflictingOperations, LinearizabilityReport, Operation, Verdict};
 
-use configuration::Intervals;
-use model::{Model, OutOfBudget};
-use search::{Merge, Search};
+use configuration::OperationIntervals;
+use model::{MemoizedModel, OutOfBudget};
+use search::{LinearizationSearch, MergeStrategy};
 use std::collections::BTreeMap;
 
 /// Checks a history against a model that starts in the state `initial`.
@@ -53,8 +53,8 @@ pub fn check<I, O, S: Clone + Ord>(
     operations: &[Operation<'_, I, O>],
     initial: &S,
     step: impl Fn(&mut S, &I, Option<&O>) -> bool,
-    budget: Budget,
-) -> Report<S> {
+    budget: CheckBudget,
+) -> LinearizabilityReport<S> {
     check_by_key(operations, |_| (), initial, step, budget)
 }
 
@@ -71,8 +71,8 @@ pub fn check_by_key<I, O, K: Ord, S: Clone + Ord>(
     key: impl Fn(&I) -> K,
     initial: &S,
     step: impl Fn(&mut S, &I, Option<&O>) -> bool,
-    budget: Budget,
-) -> Report<S> {
+    budget: CheckBudget,
+) -> LinearizabilityReport<S> {
     let mut partitions: BTreeMap<K, Vec<usize>> = BTreeMap::new();
     for (index, operation) in operations.iter().enumerate() {
         assert!(
@@ -81,15 +81,15 @@ pub fn check_by_key<I, O, K: Ord, S: Clone + Ord>(
         );
         partitions.entry(key(operation.input)).or_default().push(index);
     }
-    let completed_at = |conflict: &Conflict<S>| operations[conflict.operation].completed_at();
-    let mut report = Report { verdict: Verdict::Linearizable, steps: 0 };
+    let completed_at = |conflict: &ConflictingOperations<S>| operations[conflict.operation].completed_at();
+    let mut report = LinearizabilityReport { verdict: Verdict::Linearizable, steps: 0 };
     for partition in partitions.values() {
-        let intervals = Intervals::new(operations, partition);
+        let intervals = OperationIntervals::new(operations, partition);
         let apply = |state: &mut S, id: u32| {
             let operation = &operations[intervals.index(id)];
             step(state, operation.input, operation.completion.map(|(_, output)| output))
         };
-        let mut model = Model::new(initial.clone(), &apply, partition.len(), budget);
+        let mut model = MemoizedModel::new(initial.clone(), &apply, partition.len(), budget);
         let verdict = decide(&intervals, &mut model, budget).unwrap_or(Verdict::Unknown);
         report.steps += model.steps();
         report.verdict = match (report.verdict, verdict) {
@@ -107,22 +107,22 @@ pub fn check_by_key<I, O, K: Ord, S: Clone + Ord>(
 /// so two approximations run first. The first may miss a valid order, so only its successes are trusted. The
 /// second may accept an invalid order, so only its violations are trusted.
 fn decide<S: Clone + Ord>(
-    intervals: &Intervals,
-    model: &mut Model<'_, S>,
-    budget: Budget,
+    intervals: &OperationIntervals,
+    model: &mut MemoizedModel<'_, S>,
+    budget: CheckBudget,
 ) -> Result<Verdict<S>, OutOfBudget> {
-    let mut search = |merge| Search::new(intervals, model, merge, budget.configurations).run();
-    let Some(under) = search(Merge::KeepSmallest)? else { return Ok(Verdict::Linearizable) };
+    let mut search = |merge| LinearizationSearch::new(intervals, model, merge, budget.configurations).run();
+    let Some(under) = search(MergeStrategy::KeepSmallest)? else { return Ok(Verdict::Linearizable) };
     if under.is_exact {
         return Ok(Verdict::Violation(under.conflict));
     }
     // If this over-approximating search runs out of budget, go on: the exact search may still find a valid
     // order.
-    let over = search(Merge::Intersect).unwrap_or(None);
+    let over = search(MergeStrategy::Intersect).unwrap_or(None);
     if over.as_ref().is_some_and(|over| over.conflict.operation == under.conflict.operation) {
         return Ok(Verdict::Violation(under.conflict));
     }
-    match (search(Merge::KeepAll), over) {
+    match (search(MergeStrategy::KeepAll), over) {
         (Ok(None), _) => Ok(Verdict::Linearizable),
         (Ok(Some(dead_end)), _) | (Err(OutOfBudget), Some(dead_end)) => {
             Ok(Verdict::Violation(dead_end.conflict))

@@ -1,7 +1,7 @@
 //! The sequential model as a graph of numbered states, so that the search stores each state once and
 //! compares integers. Also counts steps against the budget.
 
-use super::types::Budget;
+use super::types::CheckBudget;
 use crate::rng::mix;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::rc::Rc;
@@ -18,10 +18,10 @@ const CACHE_SLOTS_MAX: usize = 1 << 18;
 /// The key of an unused cache slot.
 const VACANT: u64 = u64::MAX;
 
-/// A limit of the [`Budget`] was reached.
+/// A limit of the [`CheckBudget`] was reached.
 pub(super) struct OutOfBudget;
 
-pub(super) struct Model<'a, S> {
+pub(super) struct MemoizedModel<'a, S> {
     apply: &'a dyn Fn(&mut S, OperationId) -> bool,
     states: Vec<Rc<S>>,
     ids: BTreeMap<Rc<S>, StateId>,
@@ -29,19 +29,19 @@ pub(super) struct Model<'a, S> {
     cache: Vec<(u64, Option<StateId>)>,
     steps: u64,
     calls: u64,
-    budget: Budget,
+    budget: CheckBudget,
 }
 
-impl<'a, S: Clone + Ord> Model<'a, S> {
+impl<'a, S: Clone + Ord> MemoizedModel<'a, S> {
     pub(super) fn new(
         initial: S,
         apply: &'a dyn Fn(&mut S, OperationId) -> bool,
         operations: usize,
-        budget: Budget,
+        budget: CheckBudget,
     ) -> Self {
         let initial = Rc::new(initial);
         let slots = (operations * CACHE_SLOTS_PER_OPERATION).next_power_of_two().min(CACHE_SLOTS_MAX);
-        Model {
+        MemoizedModel {
             apply,
             states: vec![Rc::clone(&initial)],
             ids: BTreeMap::from([(initial, INITIAL_STATE)]),

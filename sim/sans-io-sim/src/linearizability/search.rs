@@ -9,9 +9,9 @@
 //!   operations.
 //! - An operation is not put before the due operation if leaving it for later gives the same result.
 
-use super::configuration::{Configuration, Intervals, Move, Pending};
-use super::model::{Model, OperationId, OutOfBudget, StateId};
-use super::types::Conflict;
+use super::configuration::{OperationIntervals, PendingOperation, SearchMove, SearchState};
+use super::model::{MemoizedModel, OperationId, OutOfBudget, StateId};
+use super::types::ConflictingOperations;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::rc::Rc;
@@ -26,7 +26,7 @@ const SHARE_STEPS_MIN: u64 = 32;
 /// How to merge two partial linearizations that differ only in which incomplete operations they have applied,
 /// when neither set of operations contains the other.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Merge {
+pub(super) enum MergeStrategy {
     /// Keeps only the smaller set of applied incomplete operations. Any linearization found is valid, but the
     /// search may miss one.
     KeepSmallest,
@@ -38,19 +38,19 @@ pub(super) enum Merge {
 }
 
 /// The result of a search that found no linearization.
-pub(super) struct DeadEnd<S> {
-    pub(super) conflict: Conflict<S>,
+pub(super) struct FailedSearch<S> {
+    pub(super) conflict: ConflictingOperations<S>,
     /// Whether the search was exact: it never dropped or altered a partial linearization by merging two.
     pub(super) is_exact: bool,
 }
 
 type NodeId = usize;
 /// The visited search nodes that have the same next operation to complete (`due`).
-type Visited = BTreeMap<(StateId, Rc<[Pending]>), Vec<NodeId>>;
+type VisitedNodes = BTreeMap<(StateId, Rc<[PendingOperation]>), Vec<NodeId>>;
 
-struct Node {
-    configuration: Configuration,
-    origin: Option<(NodeId, Move)>,
+struct SearchNode {
+    configuration: SearchState,
+    origin: Option<(NodeId, SearchMove)>,
     /// Whether this search node linearizes another operation ahead of the next one to complete (`due`).
     is_detour: bool,
     /// Whether a later search node has made this one redundant, so that it need not be expanded.
@@ -60,7 +60,7 @@ struct Node {
 /// The untried moves from a search node. The priority queue prefers the node that has linearized the most of
 /// the history, then the oldest node.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Task {
+struct SearchTask {
     due: OperationId,
     node: Reverse<NodeId>,
     /// Whether this task tries operations that never completed, rather than concurrent ones that complete
@@ -69,44 +69,54 @@ struct Task {
     tried: u32,
 }
 
-pub(super) struct Search<'a, 'm, S> {
-    intervals: &'a Intervals,
-    model: &'a mut Model<'m, S>,
-    merge: Merge,
+pub(super) struct LinearizationSearch<'a, 'm, S> {
+    intervals: &'a OperationIntervals,
+    model: &'a mut MemoizedModel<'m, S>,
+    merge: MergeStrategy,
     nodes_max: usize,
-    nodes: Vec<Node>,
-    visited: Vec<Visited>,
+    nodes: Vec<SearchNode>,
+    visited: Vec<VisitedNodes>,
     /// The queues of untried moves. A queue's index (*level*) is the number of incomplete operations that are
     /// applied once its move is made.
-    queues: Vec<BinaryHeap<Task>>,
+    queues: Vec<BinaryHeap<SearchTask>>,
     /// The search node that got furthest in the history; of several, the first with the fewest incomplete
     /// operations applied.
     best: NodeId,
     is_exact: bool,
 }
 
-impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
+impl<'a, 'm, S: Clone + Ord> LinearizationSearch<'a, 'm, S> {
     pub(super) fn new(
-        intervals: &'a Intervals,
-        model: &'a mut Model<'m, S>,
-        merge: Merge,
+        intervals: &'a OperationIntervals,
+        model: &'a mut MemoizedModel<'m, S>,
+        merge: MergeStrategy,
         nodes_max: usize,
     ) -> Self {
-        let visited = vec![Visited::new(); intervals.completed() as usize + 1];
+        let visited = vec![VisitedNodes::new(); intervals.completed() as usize + 1];
         let (nodes, queues) = (Vec::new(), Vec::new());
-        Search { intervals, model, merge, nodes_max, nodes, visited, queues, best: 0, is_exact: true }
+        LinearizationSearch {
+            intervals,
+            model,
+            merge,
+            nodes_max,
+            nodes,
+            visited,
+            queues,
+            best: 0,
+            is_exact: true,
+        }
     }
 
     /// Returns `None` if there is a linearization.
-    pub(super) fn run(mut self) -> Result<Option<DeadEnd<S>>, OutOfBudget> {
-        let initial = Configuration::initial(self.intervals, self.model)?;
+    pub(super) fn run(mut self) -> Result<Option<FailedSearch<S>>, OutOfBudget> {
+        let initial = SearchState::initial(self.intervals, self.model)?;
         self.visit(initial, None)?;
         let mut quantum = FIRST_QUANTUM_STEPS;
         while self.furthest() < self.intervals.completed() {
             let Some(lowest) = self.queues.iter().position(|queue| !queue.is_empty()) else {
-                return Ok(Some(DeadEnd { conflict: self.conflict(), is_exact: self.is_exact }));
+                return Ok(Some(FailedSearch { conflict: self.conflict(), is_exact: self.is_exact }));
             };
-            if self.merge == Merge::Intersect {
+            if self.merge == MergeStrategy::Intersect {
                 // This mode runs only after a first search has failed, so it will probably visit every node.
                 // Starting with the fewest applied incomplete operations avoids visiting nodes again after a
                 // merge.
@@ -158,7 +168,7 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
 
     /// Tries the task's moves until one lets the next operation to complete be linearized, or until the step
     /// count reaches `until`. Returns the task if it may have moves left.
-    fn expand(&mut self, mut task: Task, until: u64) -> Result<Option<Task>, OutOfBudget> {
+    fn expand(&mut self, mut task: SearchTask, until: u64) -> Result<Option<SearchTask>, OutOfBudget> {
         let Reverse(node) = task.node;
         if self.nodes[node].is_superseded {
             return Ok(None);
@@ -182,8 +192,8 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
             {
                 continue;
             }
-            if let Some(next) = from.after(Move::Apply(id), self.intervals, self.model)?
-                && (self.visit(next, Some((node, Move::Apply(id))))? > from.due
+            if let Some(next) = from.after(SearchMove::Apply(id), self.intervals, self.model)?
+                && (self.visit(next, Some((node, SearchMove::Apply(id))))? > from.due
                     || self.model.steps() >= until)
             {
                 return Ok(Some(task));
@@ -196,7 +206,7 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
     /// operation observed. Used to prune moves that overwrite that operation: the parent reaches the same
     /// state without it.
     fn state_before_unobserved_operation(&self, node: NodeId) -> Option<StateId> {
-        let Node { configuration, origin, is_detour, .. } = &self.nodes[node];
+        let SearchNode { configuration, origin, is_detour, .. } = &self.nodes[node];
         let parent = &self.nodes[origin.filter(|_| *is_detour)?.0].configuration;
         (parent.pending == configuration.pending).then_some(parent.state)
     }
@@ -206,8 +216,8 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
     /// new.
     fn visit(
         &mut self,
-        configuration: Configuration,
-        origin: Option<(NodeId, Move)>,
+        configuration: SearchState,
+        origin: Option<(NodeId, SearchMove)>,
     ) -> Result<OperationId, OutOfBudget> {
         let mut reached = 0;
         let mut stack = vec![(configuration, origin)];
@@ -219,7 +229,7 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
                 break;
             }
             self.enqueue(node);
-            for next in [Move::Pass, Move::Apply(from.due)] {
+            for next in [SearchMove::Pass, SearchMove::Apply(from.due)] {
                 if let Some(result) = from.after(next, self.intervals, self.model)?
                     && !self.has_needless_detour(node, next, &result)?
                 {
@@ -233,8 +243,8 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
     /// Stores a configuration as a search node, unless a visited node makes it redundant.
     fn insert(
         &mut self,
-        mut configuration: Configuration,
-        origin: Option<(NodeId, Move)>,
+        mut configuration: SearchState,
+        origin: Option<(NodeId, SearchMove)>,
     ) -> Result<Option<NodeId>, OutOfBudget> {
         let (nodes, due) = (&mut self.nodes, configuration.due);
         let key = (configuration.state, Rc::clone(&configuration.pending));
@@ -251,12 +261,12 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
             !rival.is_superseded
         });
         let mut is_detour = origin.is_some_and(|(parent, _)| nodes[parent].configuration.due == due);
-        if self.merge != Merge::KeepAll
+        if self.merge != MergeStrategy::KeepAll
             && let Some(&rival) = rivals.first()
         {
             self.is_exact = false;
             let rival = &mut nodes[rival];
-            if self.merge == Merge::Intersect {
+            if self.merge == MergeStrategy::Intersect {
                 configuration.used = configuration.used.intersection(&rival.configuration.used);
                 is_detour = false;
             } else if rival.configuration.used.count <= configuration.used.count {
@@ -270,8 +280,8 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
             return Err(OutOfBudget);
         }
         rivals.push(node);
-        nodes.push(Node { configuration, origin, is_detour, is_superseded: false });
-        let rank = |node: &Node| (node.configuration.due, Reverse(node.configuration.used.count));
+        nodes.push(SearchNode { configuration, origin, is_detour, is_superseded: false });
+        let rank = |node: &SearchNode| (node.configuration.due, Reverse(node.configuration.used.count));
         if rank(&nodes[node]) > rank(&nodes[self.best]) {
             self.best = node;
         }
@@ -279,12 +289,12 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
     }
 
     fn enqueue(&mut self, node: NodeId) {
-        let Configuration { due, pending, used, .. } = &self.nodes[node].configuration;
+        let SearchState { due, pending, used, .. } = &self.nodes[node].configuration;
         let level = used.count as usize;
         if self.queues.len() < level + 2 {
             self.queues.resize_with(level + 2, BinaryHeap::new);
         }
-        let task = |is_incomplete| Task { due: *due, node: Reverse(node), is_incomplete, tried: 0 };
+        let task = |is_incomplete| SearchTask { due: *due, node: Reverse(node), is_incomplete, tried: 0 };
         if pending.len() > 1 {
             self.queues[level].push(task(false));
         }
@@ -299,12 +309,12 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
     fn has_needless_detour(
         &mut self,
         mut node: NodeId,
-        last: Move,
-        result: &Configuration,
+        last: SearchMove,
+        result: &SearchState,
     ) -> Result<bool, OutOfBudget> {
         // The moves to replay after skipping the move under test (`candidate`), latest first.
         let mut later = vec![last];
-        while let Node { origin: Some((parent, candidate)), is_detour: true, .. } = self.nodes[node] {
+        while let SearchNode { origin: Some((parent, candidate)), is_detour: true, .. } = self.nodes[node] {
             if self.can_defer(parent, candidate, &later, result)? {
                 return Ok(true);
             }
@@ -317,20 +327,20 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
     fn can_defer(
         &mut self,
         start: NodeId,
-        candidate: Move,
-        later: &[Move],
-        result: &Configuration,
+        candidate: SearchMove,
+        later: &[SearchMove],
+        result: &SearchState,
     ) -> Result<bool, OutOfBudget> {
         // Replay only the model state first. That is cheaper than a full replay, and rules out most
         // candidates.
         let mut state = self.nodes[start].configuration.state;
         for next in later.iter().rev() {
-            if let Move::Apply(id) = *next {
+            if let SearchMove::Apply(id) = *next {
                 let Some(after) = self.model.step(state, id)? else { return Ok(false) };
                 state = after;
             }
         }
-        let Move::Apply(id) = candidate else { unreachable!("a detour applies an operation") };
+        let SearchMove::Apply(id) = candidate else { unreachable!("a detour applies an operation") };
         if state != result.state && self.model.step(state, id)? != Some(result.state) {
             return Ok(false);
         }
@@ -349,19 +359,21 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
         Ok(deferred.is_some_and(|deferred| deferred.dominates(result)))
     }
 
-    fn conflict(&self) -> Conflict<S> {
-        let Configuration { due, state, .. } = self.nodes[self.best].configuration;
+    fn conflict(&self) -> ConflictingOperations<S> {
+        let SearchState { due, state, .. } = self.nodes[self.best].configuration;
         // The operations that changed the state, last first, each with the state before it.
         let changes = || {
             let path =
                 std::iter::successors(self.nodes[self.best].origin, |(node, _)| self.nodes[*node].origin);
             path.filter_map(|(parent, edge)| match edge {
-                Move::Apply(id) => Some((self.intervals.index(id), self.nodes[parent].configuration.state)),
-                Move::Pass => None,
+                SearchMove::Apply(id) => {
+                    Some((self.intervals.index(id), self.nodes[parent].configuration.state))
+                }
+                SearchMove::Pass => None,
             })
         };
         let invalidation = changes().find(|(_, before)| self.model.accepts(*before, due));
-        Conflict {
+        ConflictingOperations {
             operation: self.intervals.index(due),
             last_change: changes().next().map(|(index, _)| index),
             invalidated_by: invalidation.map(|(index, _)| index),

@@ -30,7 +30,7 @@ impl<'a, I, O> Operation<'a, I, O> {
 /// Limits on the work and memory of a check. No limit is a time, so a verdict is reproducible.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Budget {
+pub struct CheckBudget {
     /// The maximum number of steps. A step tries one operation on one state of the model.
     pub steps: u64,
     /// The maximum number of steps that are not cached, and so clone a state and call the model.
@@ -41,10 +41,10 @@ pub struct Budget {
     pub configurations: usize,
 }
 
-impl Budget {
+impl CheckBudget {
     /// The default budget for a history of `count` operations.
     pub fn for_operations(count: usize) -> Self {
-        Budget {
+        CheckBudget {
             steps: (count as u64).saturating_mul(2_000).saturating_add(5_000_000),
             model_calls: (count as u64).saturating_mul(200).saturating_add(300_000),
             states: count.saturating_mul(10).saturating_add(100_000),
@@ -56,7 +56,7 @@ impl Budget {
 /// The result of a check.
 #[non_exhaustive]
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Report<S> {
+pub struct LinearizabilityReport<S> {
     /// Whether the history is linearizable.
     pub verdict: Verdict<S>,
     /// The number of times that the search tried an operation on a model state, summed over all keys.
@@ -70,7 +70,7 @@ pub enum Verdict<S> {
     /// Some order of the operations explains all outputs.
     Linearizable,
     /// No order of the operations explains all outputs.
-    Violation(Conflict<S>),
+    Violation(ConflictingOperations<S>),
     /// The budget ran out. The history may or may not be linearizable.
     Unknown,
 }
@@ -81,7 +81,7 @@ pub enum Verdict<S> {
 /// [`operation`](Self::operation).
 #[non_exhaustive]
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Conflict<S> {
+pub struct ConflictingOperations<S> {
     /// The operation that cannot be linearized.
     pub operation: usize,
     /// The last operation that changed the state, in the longest valid order found, if there is one.

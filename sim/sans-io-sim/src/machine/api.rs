@@ -24,19 +24,19 @@ pub trait Machine: Sized {
     ///
     /// # Errors
     /// The reason why the process cannot start. A supervisor retries after 100 ms.
-    fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt>;
+    fn open(io: &mut Io<'_, Self>) -> Result<Self, ProcessError>;
 
     /// Handles an input.
     ///
     /// # Errors
     /// The reason why the process exits. A supervisor restarts it after 100 ms.
-    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt>;
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError>;
 
     /// Handles the expiry of a timer that [`Io::set_timer`] has set. The default handles [`Input::Wake`].
     ///
     /// # Errors
     /// As for [`Machine::handle`].
-    fn timer_expired(&mut self, name: &str, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn timer_expired(&mut self, name: &str, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         let _ = name;
         self.handle(Input::Wake, io)
     }
@@ -50,7 +50,7 @@ pub trait Machine: Sized {
         id: SyncId,
         result: Result<(), DiskError>,
         io: &mut Io<'_, Self>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), ProcessError> {
         let _ = (id, io);
         Ok(result?)
     }
@@ -59,7 +59,7 @@ pub trait Machine: Sized {
     ///
     /// # Errors
     /// As for [`Machine::handle`].
-    fn shutdown(&mut self, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn shutdown(&mut self, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         let _ = io;
         Ok(())
     }
@@ -152,15 +152,15 @@ pub struct SyncId(pub(super) u64);
 
 /// The error with which a process exits. `?` converts any error or message into it.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Halt(pub String);
+pub struct ProcessError(pub String);
 
-impl<E: fmt::Display> From<E> for Halt {
+impl<E: fmt::Display> From<E> for ProcessError {
     fn from(error: E) -> Self {
-        Halt(error.to_string())
+        ProcessError(error.to_string())
     }
 }
 
-impl fmt::Debug for Halt {
+impl fmt::Debug for ProcessError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }

@@ -1,38 +1,38 @@
 //! Closed-loop clients: each sends one request, and waits for its answer or its timeout.
 
 use super::api::{Client, Input, Machine, RequestId};
-use super::driver::{Driver, DriverEvent, LAST_REQUEST_TIMEOUT, Setup};
+use super::driver::{CampaignSetup, DriverEvent, LAST_REQUEST_TIMEOUT, SimulationDriver};
 use super::history::Event;
-use super::monitor::{BuiltIn, Finding};
-use super::plan::{Plan, When};
+use super::monitor::{BuiltInInvariant, Finding};
+use super::plan::{RequestTime, RunPlan};
 use super::violation::Violation;
-use crate::fault::{Label, Point, PointKind};
+use crate::fault::{FaultPoint, InlineLabel, PointKind};
 use crate::host::Node;
-use crate::rng::{Rng, RngStream, Span};
+use crate::rng::{RandomRange, Rng, RngStream};
 use crate::time::Duration;
 use crate::world::World;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The one-way latency between a client and a node, in microseconds.
-const LATENCY_US: Span = Span { min: 50, max: 1_000 };
+const LATENCY_US: RandomRange = RandomRange { min: 50, max: 1_000 };
 /// The interval at which the simulator checks whether all clients are idle, before it sends the requests of
 /// `Campaign::last`.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The state of all clients.
-pub(super) struct Clients<M: Machine> {
+pub(super) struct ClientStates<M: Machine> {
     /// For each client, the requests that it has yet to send, as indexes into the run's planned requests.
     queued: BTreeMap<usize, VecDeque<usize>>,
     /// The clients that choose their own requests.
     stateful: BTreeMap<usize, Box<dyn Client<M>>>,
     /// The client that waits for each request. The requests of `Campaign::last` have no client.
     waiting: BTreeMap<RequestId, Option<usize>>,
-    calls: BTreeMap<RequestId, Call<M>>,
+    calls: BTreeMap<RequestId, PendingCall<M>>,
     last_requests_sent: bool,
 }
 
 /// A request that has been sent.
-struct Call<M: Machine> {
+struct PendingCall<M: Machine> {
     node: Node,
     /// The request while it is in transit.
     request: Option<M::Request>,
@@ -41,15 +41,15 @@ struct Call<M: Machine> {
     is_answered: bool,
 }
 
-impl<M: Machine> Clients<M> {
-    pub(super) fn new(setup: &Setup<M>, plan: &Plan<M::Request>) -> Self {
+impl<M: Machine> ClientStates<M> {
+    pub(super) fn new(setup: &CampaignSetup<M>, plan: &RunPlan<M::Request>) -> Self {
         let mut queued: BTreeMap<usize, VecDeque<usize>> = BTreeMap::new();
         for (index, planned) in plan.requests.iter().enumerate() {
             queued.entry(planned.client).or_default().push_back(index);
         }
         let stateful =
             setup.new_client.iter().flat_map(|new| queued.keys().map(|client| (*client, new(*client))));
-        Clients {
+        ClientStates {
             stateful: stateful.collect(),
             queued,
             waiting: BTreeMap::new(),
@@ -75,18 +75,18 @@ impl<M: Machine> Clients<M> {
             LAST_REQUEST_TIMEOUT.as_secs()
         );
         Some(
-            BuiltIn::Availability
+            BuiltInInvariant::Availability
                 .violated(Violation::from(message).about([id]).at_nodes([self.calls[&id].node])),
         )
     }
 }
 
-impl<M: Machine> Driver<'_, M> {
+impl<M: Machine> SimulationDriver<'_, M> {
     pub(super) fn schedule_next_request(&mut self, world: &mut World<Self>, client: usize) {
         if let Some(index) = self.clients.queued[&client].front() {
             let at = match self.plan.requests[*index].when {
-                When::After(pause) => world.now() + pause,
-                When::At(at) => at,
+                RequestTime::After(pause) => world.now() + pause,
+                RequestTime::At(at) => at,
             };
             world.context.schedule(at, DriverEvent::SendRequest(client));
         }
@@ -134,9 +134,9 @@ impl<M: Machine> Driver<'_, M> {
         let (node, request) = (call.node, call.request.take().expect("a request arrives once"));
         world.context.trace("asked", &[node.0 as u64, id.0.into()], b"");
         if world.probe().is_enabled() && world.is_running(node) {
-            world.probe().reach(Point::new(
+            world.probe().reach(FaultPoint::new(
                 PointKind::Request,
-                Label::of_debug(&format!("{request:?}")),
+                InlineLabel::of_debug(&format!("{request:?}")),
                 node,
             ));
         }
@@ -154,12 +154,12 @@ impl<M: Machine> Driver<'_, M> {
         let blame = |message: String| Violation::from(message).about([id]).at_nodes([node]);
         let Some(call) = self.clients.calls.get_mut(&id).filter(|call| call.node == node) else {
             let message = format!("node {node} answered {id}, which was not sent to it");
-            return self.fail(world, BuiltIn::AnswersOwnRequests.violated(blame(message)));
+            return self.fail(world, BuiltInInvariant::AnswersOwnRequests.violated(blame(message)));
         };
         if std::mem::replace(&mut call.is_answered, true) {
             return self.fail(
                 world,
-                BuiltIn::AnswersOnce.violated(blame(format!("node {node} answered {id} twice"))),
+                BuiltInInvariant::AnswersOnce.violated(blame(format!("node {node} answered {id} twice"))),
             );
         }
         if self.clients.waiting.contains_key(&id) {
@@ -193,7 +193,7 @@ impl<M: Machine> Driver<'_, M> {
         world.context.record(Event::Asked { id, client, node, request: request.clone() });
         self.clients
             .calls
-            .insert(id, Call { node, request: Some(request), answer: None, is_answered: false });
+            .insert(id, PendingCall { node, request: Some(request), answer: None, is_answered: false });
         world.context.schedule(world.now() + self.latency("request", id), DriverEvent::DeliverRequest(id));
     }
 

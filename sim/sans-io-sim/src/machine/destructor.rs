@@ -1,14 +1,14 @@
 //! Drops machines. Their destructors are code under test, and may use the disk or panic.
 
 use super::api::Machine;
-use super::driver::Driver;
-use super::monitor::BuiltIn;
+use super::driver::SimulationDriver;
+use super::monitor::BuiltInInvariant;
 use super::violation::Violation;
 use crate::disk::Disk;
 use crate::host::Node;
 use crate::{fs, panics};
 
-impl<M: Machine> Driver<'_, M> {
+impl<M: Machine> SimulationDriver<'_, M> {
     /// Drops the machine of a process that has ended. A panic is a violation unless the process has crashed:
     /// a real crash runs no destructor.
     pub(super) fn drop_machine(&mut self, node: Node, machine: Option<M>) {
@@ -18,7 +18,7 @@ impl<M: Machine> Driver<'_, M> {
             && !disk.is_crashed()
         {
             let violation = Violation::from(format!("node {node} panics: {message}")).at_nodes([node]);
-            self.finding.get_or_insert(BuiltIn::NoPanic.violated(violation));
+            self.finding.get_or_insert(BuiltInInvariant::NoPanic.violated(violation));
         }
     }
 

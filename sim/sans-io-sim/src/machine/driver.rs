@@ -1,23 +1,25 @@
 //! The [`System`] that runs a [`Machine`] on each node, and the entry point for one run.
 
 use super::api::{Client, Input, Machine, RequestId};
-use super::backend::Backend;
-use super::clients::Clients;
+use super::backend::SimulationBackend;
+use super::clients::ClientStates;
 use super::history::{Event, History};
-use super::invocation::Invocation;
-use super::io::{Marks, Output};
-use super::monitor::{BuiltIn, Cluster, Finding, Liveness, Monitor, StateInvariant};
-use super::plan::Plan;
-use super::process::{Process, Work};
-use super::transcript::Transcript;
+use super::invocation::MachineInvocation;
+use super::io::{MarkerState, TimedOutput};
+use super::monitor::{
+    BuiltInInvariant, Cluster, Finding, InvariantMonitor, LivenessCondition, StateInvariant,
+};
+use super::plan::RunPlan;
+use super::process::{DrivenProcess, ProcessWork};
+use super::transcript::RunTranscript;
 use super::violation::{Violation, without_values};
 use crate::disk::{CrashModel, Disk};
-use crate::fault::{Label, Point, PointKind, ScheduledFault};
+use crate::fault::{FaultPoint, InlineLabel, PointKind, ScheduledFault};
 use crate::host::Node;
 use crate::time::{Duration, Instant};
 use crate::world::{
-    Ending, Exit, HistoryEvent, Injector, Network, Payload, PeerEvent, Probe, StopReason, System, TraceEvent,
-    TraceHash, World, WorldConfig,
+    ExitReason, FaultInjector, HistoryEvent, NetworkConfig, PeerEvent, RunEnd, SimConfig, SizedPayload,
+    StopReason, System, TraceEvent, TraceHash, TriggerProbe, World,
 };
 use std::any::Any;
 use std::cell::RefCell;
@@ -30,11 +32,11 @@ pub(super) const LAST_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 type ClientFactory<M> = Box<dyn Fn(usize) -> Box<dyn Client<M>> + Sync>;
 
 /// The parameters that all runs of a campaign share.
-pub(crate) struct Setup<M: Machine> {
+pub(crate) struct CampaignSetup<M: Machine> {
     /// `None` if the nodes run the [`Machine`] itself.
-    pub(crate) backend: Option<Box<dyn Backend<M>>>,
+    pub(crate) backend: Option<Box<dyn SimulationBackend<M>>>,
     pub(crate) nodes: usize,
-    pub(crate) network: Network,
+    pub(crate) network: NetworkConfig,
     pub(crate) crash_model: CrashModel,
     /// The newest software version that a node can run.
     pub(crate) version: u32,
@@ -45,7 +47,7 @@ pub(crate) struct Setup<M: Machine> {
     pub(crate) config: Option<Box<dyn Any + Sync>>,
     pub(crate) new_client: Option<ClientFactory<M>>,
     pub(crate) invariants: Vec<StateInvariant<M>>,
-    pub(crate) liveness: Vec<Liveness<M>>,
+    pub(crate) liveness: Vec<LivenessCondition<M>>,
 }
 
 /// Options for one run. Recording options do not affect the run's behaviour; only `reseed` does.
@@ -59,12 +61,12 @@ pub(crate) struct RunOptions {
     pub(crate) transcribe: bool,
     /// Includes disk calls in those outputs.
     pub(crate) transcribe_disk: bool,
-    /// See [`WorldConfig::reseed`].
+    /// See [`SimConfig::reseed`].
     pub(crate) reseed: Option<(Instant, u64)>,
 }
 
 /// The result of a run.
-pub(crate) struct Outcome<M: Machine> {
+pub(crate) struct RunOutcome<M: Machine> {
     pub(crate) history: History<M>,
     /// The name of each node's host. Empty if the nodes have only numbers.
     pub(crate) host_names: Vec<String>,
@@ -75,13 +77,13 @@ pub(crate) struct Outcome<M: Machine> {
     /// The events of the trace. Empty without [`RunOptions::explain`].
     pub(crate) trace: Vec<TraceEvent>,
     /// The inputs and outputs of the nodes. Empty without [`RunOptions::transcribe`].
-    pub(crate) transcript: Transcript,
+    pub(crate) transcript: RunTranscript,
     /// The changes of the nodes' states. Empty without [`RunOptions::explain`].
     pub(crate) states: Vec<StateChange>,
     /// The recorded calls into the code under test. Empty without [`RunOptions::explain`].
-    pub(crate) invocations: Vec<Invocation>,
+    pub(crate) invocations: Vec<MachineInvocation>,
     /// The injection points reached. Empty without [`RunOptions::keep_points`] or [`RunOptions::explain`].
-    pub(crate) points: Vec<(Instant, Point)>,
+    pub(crate) points: Vec<(Instant, FaultPoint)>,
     /// The names of the `Io::buggify` calls that returned true, and so enabled an unusual code path.
     pub(crate) buggified: Vec<&'static str>,
     /// The hit count of each `Io::marker` and `Io::sometimes` name. It is 0 for a condition that never held.
@@ -103,17 +105,21 @@ pub(crate) struct StateChange {
 }
 
 /// Runs `plan`.
-pub(crate) fn run<M: Machine>(setup: &Setup<M>, plan: &Plan<M::Request>, options: RunOptions) -> Outcome<M> {
+pub(crate) fn run<M: Machine>(
+    setup: &CampaignSetup<M>,
+    plan: &RunPlan<M::Request>,
+    options: RunOptions,
+) -> RunOutcome<M> {
     run_prepared(setup, plan, options, |_| {})
 }
 
 /// Runs `plan` while `injector` adds faults. Returns the outcome and the added faults.
 pub(crate) fn run_with_injector<M: Machine>(
-    setup: &Setup<M>,
-    plan: &Plan<M::Request>,
+    setup: &CampaignSetup<M>,
+    plan: &RunPlan<M::Request>,
     options: RunOptions,
-    injector: Rc<RefCell<dyn Injector>>,
-) -> (Outcome<M>, Vec<ScheduledFault>) {
+    injector: Rc<RefCell<dyn FaultInjector>>,
+) -> (RunOutcome<M>, Vec<ScheduledFault>) {
     let mut probe = None;
     let outcome = run_prepared(setup, plan, RunOptions { keep_points: true, ..options }, |of_run| {
         probe.insert(of_run.clone()).set_injector(injector, plan.faults.len());
@@ -122,17 +128,17 @@ pub(crate) fn run_with_injector<M: Machine>(
 }
 
 fn run_prepared<M: Machine>(
-    setup: &Setup<M>,
-    plan: &Plan<M::Request>,
+    setup: &CampaignSetup<M>,
+    plan: &RunPlan<M::Request>,
     options: RunOptions,
-    prepare: impl FnOnce(&Probe),
-) -> Outcome<M> {
+    prepare: impl FnOnce(&TriggerProbe),
+) -> RunOutcome<M> {
     if let Some(backend) = &setup.backend {
         return backend.run(setup, plan, options, Box::new(prepare));
     }
     let last_deadline = setup.settle + setup.request_timeout + LAST_REQUEST_TIMEOUT;
     let deadline = setup.liveness.iter().map(|liveness| liveness.within).fold(last_deadline, Duration::max);
-    let mut world = World::new(WorldConfig {
+    let mut world = World::new(SimConfig {
         network: setup.network,
         version: setup.version,
         faults: plan.faults.clone(),
@@ -141,28 +147,28 @@ fn run_prepared<M: Machine>(
         reseed: options.reseed,
         keep_trace: options.explain,
         keep_points: options.keep_points || options.explain,
-        ..WorldConfig::new(plan.seed, setup.nodes)
+        ..SimConfig::new(plan.seed, setup.nodes)
     });
     world.set_crash_model(setup.crash_model);
     prepare(world.probe());
     if options.transcribe_disk {
         (0..setup.nodes).for_each(|node| world.host(Node(node)).disk.record_calls());
     }
-    let mut driver = Driver {
+    let mut driver = SimulationDriver {
         setup,
         plan,
         machines: (0..setup.nodes).map(|_| None).collect(),
         disks: vec![None; setup.nodes],
-        processes: (0..setup.nodes).map(|_| Process::default()).collect(),
-        clients: Clients::new(setup, plan),
-        monitor: Monitor::new(&setup.invariants, &setup.liveness),
+        processes: (0..setup.nodes).map(|_| DrivenProcess::default()).collect(),
+        clients: ClientStates::new(setup, plan),
+        monitor: InvariantMonitor::new(&setup.invariants, &setup.liveness),
         probe: world.probe().clone(),
-        marks: Marks::new(plan.seed, plan.buggify),
+        marks: MarkerState::new(plan.seed, plan.buggify),
         outputs: Vec::new(),
         messages_sent: 0,
         states: options.explain.then(Vec::new),
         invocations: options.explain.then(Vec::new),
-        transcript: options.transcribe.then(Transcript::default),
+        transcript: options.transcribe.then(RunTranscript::default),
         finding: None,
     };
     let ending = world.run(&mut driver);
@@ -179,7 +185,7 @@ fn run_prepared<M: Machine>(
         // If a node stops and restarts at the same instant, order the stop before the start.
         states.sort_by_key(|change| (change.at, change.fields.is_some()));
     }
-    Outcome {
+    RunOutcome {
         history,
         host_names: Vec::new(),
         crash_models,
@@ -199,24 +205,24 @@ fn run_prepared<M: Machine>(
 }
 
 /// The nodes, clients and checks of one run.
-pub(super) struct Driver<'a, M: Machine> {
-    pub(super) setup: &'a Setup<M>,
-    pub(super) plan: &'a Plan<M::Request>,
+pub(super) struct SimulationDriver<'a, M: Machine> {
+    pub(super) setup: &'a CampaignSetup<M>,
+    pub(super) plan: &'a RunPlan<M::Request>,
     /// Each node's state machine. `None` while the node is down, or has failed and is about to exit.
     pub(super) machines: Vec<Option<M>>,
     /// The disk of each node that has started.
     pub(super) disks: Vec<Option<Disk>>,
-    pub(super) processes: Vec<Process<M>>,
-    pub(super) clients: Clients<M>,
-    pub(super) monitor: Monitor<'a, M>,
-    pub(super) probe: Probe,
-    pub(super) marks: Marks,
+    pub(super) processes: Vec<DrivenProcess<M>>,
+    pub(super) clients: ClientStates<M>,
+    pub(super) monitor: InvariantMonitor<'a, M>,
+    pub(super) probe: TriggerProbe,
+    pub(super) marks: MarkerState,
     /// The outputs that the current call into the code under test has produced.
-    pub(super) outputs: Vec<Output<M>>,
+    pub(super) outputs: Vec<TimedOutput<M>>,
     pub(super) messages_sent: u64,
     pub(super) states: Option<Vec<StateChange>>,
-    pub(super) invocations: Option<Vec<Invocation>>,
-    pub(super) transcript: Option<Transcript>,
+    pub(super) invocations: Option<Vec<MachineInvocation>>,
+    pub(super) transcript: Option<RunTranscript>,
     pub(super) finding: Option<Finding>,
 }
 
@@ -238,28 +244,33 @@ pub(super) enum DriverEvent {
 
 /// A message in transit.
 #[derive(Clone)]
-pub(super) struct Envelope<T> {
+pub(super) struct MessageEnvelope<T> {
     number: u64,
     /// The message's simulated size on the wire: the length of its `Debug` text.
     size: usize,
-    label: Option<Label>,
+    label: Option<InlineLabel>,
     message: T,
 }
 
-impl<T> Envelope<T> {
+impl<T> MessageEnvelope<T> {
     pub(super) fn new(number: u64, message: T, text: &str, labelled: bool) -> Self {
-        Envelope { number, size: text.len(), label: labelled.then(|| Label::of_debug(text)), message }
+        MessageEnvelope {
+            number,
+            size: text.len(),
+            label: labelled.then(|| InlineLabel::of_debug(text)),
+            message,
+        }
     }
 }
 
-impl<T> Payload for Envelope<T> {
+impl<T> SizedPayload for MessageEnvelope<T> {
     fn size(&self) -> usize {
         self.size
     }
 }
 
-impl<M: Machine> System for Driver<'_, M> {
-    type Message = Envelope<M::Message>;
+impl<M: Machine> System for SimulationDriver<'_, M> {
+    type Message = MessageEnvelope<M::Message>;
     type Event = DriverEvent;
     type Record = Event<M>;
 
@@ -274,7 +285,7 @@ impl<M: Machine> System for Driver<'_, M> {
         }
     }
 
-    fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), Exit> {
+    fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), ExitReason> {
         self.open(world, node).inspect_err(|_| self.outputs.clear())
     }
 
@@ -285,11 +296,11 @@ impl<M: Machine> System for Driver<'_, M> {
     fn on_stopped(&mut self, node: Node) {
         let machine = self.machines[node.0].take();
         self.drop_machine(node, machine);
-        self.processes[node.0] = Process::default();
+        self.processes[node.0] = DrivenProcess::default();
     }
 
     fn request_shutdown(&mut self, world: &mut World<Self>, node: Node) {
-        self.enqueue(world, node, Work::Shutdown);
+        self.enqueue(world, node, ProcessWork::Shutdown);
     }
 
     fn is_shut_down(&self, _: &World<Self>, node: Node) -> bool {
@@ -316,7 +327,7 @@ impl<M: Machine> System for Driver<'_, M> {
         world: &mut World<Self>,
         node: Node,
         event: DriverEvent,
-    ) -> Result<(), Exit> {
+    ) -> Result<(), ExitReason> {
         match event {
             DriverEvent::Turn => self.turn(world, node)?,
             DriverEvent::Wake => self.wake(world, node),
@@ -341,12 +352,12 @@ impl<M: Machine> System for Driver<'_, M> {
     ) {
         let ends = [node.0 as u64, peer.0 as u64];
         let work = match event {
-            PeerEvent::Message(Envelope { number, label, message, .. }) => {
+            PeerEvent::Message(MessageEnvelope { number, label, message, .. }) => {
                 world.context.trace("arrive", &[ends[0], ends[1], number], b"");
                 if let Some(label) = label {
-                    self.probe.reach(Point::new(PointKind::Receive, label, node).with_peer(peer));
+                    self.probe.reach(FaultPoint::new(PointKind::Receive, label, node).with_peer(peer));
                 }
-                Work::Message(number, peer, message)
+                ProcessWork::Message(number, peer, message)
             }
             PeerEvent::Up => Input::LinkUp(peer).into(),
             PeerEvent::Down => Input::LinkDown(peer).into(),
@@ -363,7 +374,7 @@ impl<M: Machine> System for Driver<'_, M> {
     }
 }
 
-impl<M: Machine> Driver<'_, M> {
+impl<M: Machine> SimulationDriver<'_, M> {
     pub(super) fn check_invariants(&mut self, world: &mut World<Self>) {
         if let Err(finding) = self.monitor.check(&Cluster { machines: &self.machines, now: world.now() }) {
             self.fail(world, finding);
@@ -383,17 +394,17 @@ impl<M: Machine> Driver<'_, M> {
     }
 
     /// Checks the state at the end of a run in which no invariant has failed.
-    fn final_finding(&self, world: &World<Self>, ending: Ending) -> Option<Finding> {
+    fn final_finding(&self, world: &World<Self>, ending: RunEnd) -> Option<Finding> {
         match ending {
-            Ending::Panic(node, message) => {
+            RunEnd::Panic(node, message) => {
                 let violation = Violation::from(format!("node {node} panics: {message}")).at_nodes([node]);
-                Some(BuiltIn::NoPanic.violated(violation))
+                Some(BuiltInInvariant::NoPanic.violated(violation))
             }
-            Ending::Livelock => Some(
-                BuiltIn::Termination
+            RunEnd::Livelock => Some(
+                BuiltInInvariant::Termination
                     .violated("simulated time barely advances: nodes keep waking themselves or each other"),
             ),
-            Ending::Requested | Ending::TimeUp => {
+            RunEnd::Requested | RunEnd::TimeUp => {
                 unrecovered(world, self.setup.nodes).or_else(|| self.clients.unanswered())
             }
         }
@@ -401,7 +412,7 @@ impl<M: Machine> Driver<'_, M> {
 }
 
 /// Reports a node that is still down after all faults have ended.
-fn unrecovered<M: Machine>(world: &World<Driver<'_, M>>, nodes: usize) -> Option<Finding> {
+fn unrecovered<M: Machine>(world: &World<SimulationDriver<'_, M>>, nodes: usize) -> Option<Finding> {
     let node = (0..nodes).map(Node).find(|node| !world.is_running(*node))?;
     let error = world.context.history().iter().rev().find_map(|entry| match &entry.event {
         HistoryEvent::NodeDown(of, StopReason::Halted(error)) if *of == node => Some(format!(": {error}")),
@@ -409,7 +420,7 @@ fn unrecovered<M: Machine>(world: &World<Driver<'_, M>>, nodes: usize) -> Option
     });
     let error = error.unwrap_or_default();
     let message = format!("node {node} does not recover after the heal{error}");
-    let mut finding = BuiltIn::Recovery.violated(Violation::from(message).at_nodes([node]));
+    let mut finding = BuiltInInvariant::Recovery.violated(Violation::from(message).at_nodes([node]));
     finding.violation.origin = without_values(error.strip_prefix(": ").unwrap_or_default());
     Some(finding)
 }

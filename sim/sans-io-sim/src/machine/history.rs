@@ -146,7 +146,7 @@ pub struct Operation<'a, M: Machine> {
 
 impl<M: Machine> History<M> {
     /// Converts the engine's history into the public [`Record`] type.
-    pub(crate) fn from_engine(history: world::History<Event<M>>) -> Self {
+    pub(crate) fn from_engine(history: world::WorldHistory<Event<M>>) -> Self {
         let records = history.into_iter().map(|entry| {
             let what = match entry.event {
                 HistoryEvent::System(event) => event,

@@ -6,20 +6,20 @@ use crate::time::Instant;
 use std::sync::Arc;
 
 /// The result of [`Machine::describe`](crate::Machine::describe).
-pub(crate) type Fields = Vec<(&'static str, String)>;
+pub(crate) type StateFields = Vec<(&'static str, String)>;
 
 /// One call into the code under test. It owns all outputs of the node until the node's next call.
 #[derive(Clone, Debug)]
-pub(crate) struct Invocation {
+pub(crate) struct MachineInvocation {
     pub(crate) at: Instant,
     pub(crate) node: Node,
-    pub(crate) stimulus: Stimulus,
+    pub(crate) stimulus: InvocationCause,
     /// The number of trace events before this call into the code under test.
     pub(crate) trace_len: usize,
     pub(crate) history_len: usize,
     /// The results of `Machine::role` and `Machine::describe` after the call. `None` if the process failed or
     /// crashed during the call.
-    pub(crate) state: Option<(&'static str, Arc<Fields>)>,
+    pub(crate) state: Option<(&'static str, Arc<StateFields>)>,
     /// The lines that the call logged, with their times. Unlike the history, this includes lines that a
     /// failed start or the end of the run discards.
     pub(crate) log: Vec<(Instant, String)>,
@@ -27,7 +27,7 @@ pub(crate) struct Invocation {
 
 /// The event that caused a call into the code under test.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Stimulus {
+pub(crate) enum InvocationCause {
     Open,
     Request(RequestId),
     /// A message from a peer arrived. The number identifies the message in the trace.

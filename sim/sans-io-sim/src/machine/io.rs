@@ -2,13 +2,13 @@
 
 use super::api::{Machine, RequestId, SyncId};
 use super::timers::Timers;
-use super::transcript::Transcript;
+use super::transcript::RunTranscript;
 use crate::disk::{Disk, DiskError, PendingSync};
-use crate::fault::{Label, Point, PointKind};
+use crate::fault::{FaultPoint, InlineLabel, PointKind};
 use crate::host::Node;
 use crate::rng::RngStream;
 use crate::time::{Duration, Instant};
-use crate::world::Probe;
+use crate::world::TriggerProbe;
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -26,15 +26,15 @@ pub struct Io<'a, M: Machine> {
     pub(super) wall_ms: u64,
     pub(super) disk: &'a Disk,
     pub(super) rng: &'a mut RngStream,
-    pub(super) probe: &'a Probe,
+    pub(super) probe: &'a TriggerProbe,
     pub(super) config: Option<&'a dyn Any>,
-    pub(super) marks: &'a mut Marks,
+    pub(super) marks: &'a mut MarkerState,
     pub(super) timers: &'a mut Timers,
     /// The number of asynchronous syncs that the process has started.
     pub(super) syncs_started: &'a mut u64,
-    pub(super) outputs: &'a mut Vec<Output<M>>,
+    pub(super) outputs: &'a mut Vec<TimedOutput<M>>,
     /// `None` unless the run is compared with another run.
-    pub(super) transcript: Option<&'a mut Transcript>,
+    pub(super) transcript: Option<&'a mut RunTranscript>,
     /// The duration of each blocking sync during this input.
     pub(super) sync_time: Duration,
     /// The disk's sync count before the machine began to handle the current input.
@@ -42,7 +42,7 @@ pub struct Io<'a, M: Machine> {
 }
 
 /// One run's state for `Io::marker`, `Io::sometimes` and `Io::buggify`: hit counts and random streams.
-pub(super) struct Marks {
+pub(super) struct MarkerState {
     seed: u64,
     /// Whether `Io::buggify` may return true. False in runs that disable it, and once all faults have ended.
     pub(super) buggify: bool,
@@ -52,9 +52,9 @@ pub(super) struct Marks {
     pub(super) hits: BTreeMap<&'static str, u64>,
 }
 
-impl Marks {
+impl MarkerState {
     pub(super) fn new(seed: u64, buggify: bool) -> Self {
-        Marks { seed, buggify, buggify_points: BTreeMap::new(), hits: BTreeMap::new() }
+        MarkerState { seed, buggify, buggify_points: BTreeMap::new(), hits: BTreeMap::new() }
     }
 
     /// The `buggify` points that have returned true.
@@ -64,12 +64,12 @@ impl Marks {
 }
 
 /// An output, with the time that the process had spent in syncs before producing it.
-pub(super) struct Output<M: Machine> {
+pub(super) struct TimedOutput<M: Machine> {
     pub(super) after: Duration,
-    pub(super) action: Action<M>,
+    pub(super) action: IoAction<M>,
 }
 
-pub(super) enum Action<M: Machine> {
+pub(super) enum IoAction<M: Machine> {
     /// A message with its `Debug` text.
     Send(Node, M::Message, String),
     Answer(RequestId, M::Answer),
@@ -131,7 +131,7 @@ impl<M: Machine> Io<'_, M> {
     pub fn sync_async(&mut self, file: &str) -> SyncId {
         *self.syncs_started += 1;
         let id = SyncId(*self.syncs_started);
-        self.output(Action::Sync(id, self.disk.begin_sync(file)));
+        self.output(IoAction::Sync(id, self.disk.begin_sync(file)));
         id
     }
 
@@ -144,9 +144,11 @@ impl<M: Machine> Io<'_, M> {
     /// Sends a message to another node.
     pub fn send(&mut self, to: Node, message: M::Message) {
         let text = format!("{message:?}");
-        let point =
-            self.probe.is_enabled().then(|| Point::new(PointKind::Send, Label::of_debug(&text), self.node));
-        self.output(Action::Send(to, message, text));
+        let point = self
+            .probe
+            .is_enabled()
+            .then(|| FaultPoint::new(PointKind::Send, InlineLabel::of_debug(&text), self.node));
+        self.output(IoAction::Send(to, message, text));
         if let Some(point) = point {
             self.probe.reach_in_process(point.with_peer(to), self.disk);
         }
@@ -154,22 +156,22 @@ impl<M: Machine> Io<'_, M> {
 
     /// Answers a client's request.
     pub fn answer(&mut self, request: RequestId, answer: M::Answer) {
-        let label = self.probe.is_enabled().then(|| Label::of_debug(&format!("{answer:?}")));
-        self.output(Action::Answer(request, answer));
+        let label = self.probe.is_enabled().then(|| InlineLabel::of_debug(&format!("{answer:?}")));
+        self.output(IoAction::Answer(request, answer));
         if let Some(label) = label {
-            self.probe.reach_in_process(Point::new(PointKind::Answer, label, self.node), self.disk);
+            self.probe.reach_in_process(FaultPoint::new(PointKind::Answer, label, self.node), self.disk);
         }
     }
 
     /// Adds a line to the history, for checks. A report shows the last lines before the violation.
     pub fn log(&mut self, text: impl fmt::Display) {
-        self.output(Action::Log(text.to_string()));
+        self.output(IoAction::Log(text.to_string()));
     }
 
     /// Reports that this replica has applied `entry` at `index` of a replicated log. The run fails if any
     /// process applies an entry with another `Debug` text at that index.
     pub fn applied(&mut self, index: u64, entry: &impl fmt::Debug) {
-        self.output(Action::Applied(index, format!("{entry:?}")));
+        self.output(IoAction::Applied(index, format!("{entry:?}")));
     }
 
     /// Marks a named place in the code, typically where some work is half done. The fault search injects
@@ -178,8 +180,8 @@ impl<M: Machine> Io<'_, M> {
     pub fn marker(&mut self, name: &'static str) {
         if !self.disk.is_crashed() {
             *self.marks.hits.entry(name).or_default() += 1;
-            self.output(Action::Marker(name));
-            self.probe.reach_in_process(Point::new(PointKind::Marker, name, self.node), self.disk);
+            self.output(IoAction::Marker(name));
+            self.probe.reach_in_process(FaultPoint::new(PointKind::Marker, name, self.node), self.disk);
         }
     }
 
@@ -229,7 +231,7 @@ impl<M: Machine> Io<'_, M> {
     /// Timers expire in the order of their deadlines, and then of their names. They end with the process.
     ///
     /// ```
-    /// use sans_io_sim::{Duration, Halt, Input, Io, Machine};
+    /// use sans_io_sim::{Duration, ProcessError, Input, Io, Machine};
     ///
     /// struct FailureDetector;
     ///
@@ -237,19 +239,19 @@ impl<M: Machine> Io<'_, M> {
     /// #   type Message = ();
     /// #   type Request = ();
     /// #   type Answer = ();
-    ///     fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt> {
+    ///     fn open(io: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
     ///         io.set_timer("heartbeat", Duration::ZERO);
     ///         Ok(FailureDetector)
     ///     }
     ///
-    ///     fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    ///     fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
     ///         if let Input::Message(peer, ()) = input {
     ///             io.set_timer(&format!("silence of node {peer}"), Duration::from_millis(200));
     ///         }
     ///         Ok(())
     ///     }
     ///
-    ///     fn timer_expired(&mut self, name: &str, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    ///     fn timer_expired(&mut self, name: &str, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
     ///         match name {
     ///             "heartbeat" => {
     ///                 io.peers().for_each(|peer| io.send(peer, ()));
@@ -292,26 +294,26 @@ impl<M: Machine> Io<'_, M> {
         self.sync_time * u32::try_from(count_syncs(self.disk) - self.syncs_before).unwrap_or(u32::MAX)
     }
 
-    fn output(&mut self, action: Action<M>) {
+    fn output(&mut self, action: IoAction<M>) {
         match &action {
             _ if self.transcript.is_none() => {}
-            Action::Send(to, _, text) => {
+            IoAction::Send(to, _, text) => {
                 self.transcribe(format_args!("sends to node {to}"), format_args!("{text}"));
             }
-            Action::Answer(id, answer) => {
+            IoAction::Answer(id, answer) => {
                 self.transcribe(format_args!("answers {id}"), format_args!("{answer:?}"));
             }
-            Action::Log(text) => self.transcribe(format_args!("logs"), format_args!("{text}")),
-            Action::Marker(name) => self.transcribe(format_args!("reaches {name:?}"), format_args!("")),
-            Action::Applied(index, entry) => {
+            IoAction::Log(text) => self.transcribe(format_args!("logs"), format_args!("{text}")),
+            IoAction::Marker(name) => self.transcribe(format_args!("reaches {name:?}"), format_args!("")),
+            IoAction::Applied(index, entry) => {
                 self.transcribe(format_args!("applies index {index}"), format_args!("{entry}"));
             }
             // The disk records a sync, and the driver a role.
-            Action::Sync(..) | Action::Role(_) => {}
+            IoAction::Sync(..) | IoAction::Role(_) => {}
         }
         // After a simulated crash the machine's handler still runs until it returns, so drop its outputs.
         if !self.disk.is_crashed() {
-            self.outputs.push(Output { after: self.busy(), action });
+            self.outputs.push(TimedOutput { after: self.busy(), action });
         }
     }
 }

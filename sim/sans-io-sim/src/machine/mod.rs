@@ -15,17 +15,17 @@ mod timers;
 pub(crate) mod transcript;
 mod violation;
 
-pub use api::{Client, Halt, Input, Machine, RequestId, SyncId};
+pub use api::{Client, Input, Machine, ProcessError, RequestId, SyncId};
 pub use history::{Event, History, Operation, Record};
 pub use io::Io;
 pub use monitor::Cluster;
 pub use violation::Violation;
 
 #[cfg(feature = "turmoil")]
-pub(crate) use {backend::Backend, invocation::Invocation, violation::panic_location};
+pub(crate) use {backend::SimulationBackend, invocation::MachineInvocation, violation::panic_location};
 
-pub(crate) use driver::{Outcome, RunOptions, Setup, run, run_with_injector};
-pub(crate) use invocation::{Fields, Stimulus};
-pub(crate) use monitor::{BuiltIn, Finding, Liveness, StateInvariant};
-pub(crate) use plan::{Plan, PlannedRequest, When};
+pub(crate) use driver::{CampaignSetup, RunOptions, RunOutcome, run, run_with_injector};
+pub(crate) use invocation::{InvocationCause, StateFields};
+pub(crate) use monitor::{BuiltInInvariant, Finding, LivenessCondition, StateInvariant};
+pub(crate) use plan::{PlannedRequest, RequestTime, RunPlan};
 pub(crate) use violation::without_values;

@@ -40,7 +40,7 @@ pub(crate) struct Finding {
 
 /// The invariants that every campaign checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BuiltIn {
+pub(crate) enum BuiltInInvariant {
     NoPanic,
     Termination,
     ValidDestination,
@@ -51,58 +51,61 @@ pub(crate) enum BuiltIn {
     ReplicaAgreement,
 }
 
-impl BuiltIn {
+impl BuiltInInvariant {
     pub(crate) const fn name(self) -> &'static str {
         match self {
-            BuiltIn::NoPanic => "no panics",
-            BuiltIn::Termination => "no livelock",
-            BuiltIn::ValidDestination => "messages go to other nodes",
-            BuiltIn::AnswersOwnRequests => "nodes answer only their own requests",
-            BuiltIn::AnswersOnce => "nodes answer once",
-            BuiltIn::Recovery => "every node recovers",
-            BuiltIn::Availability => "every node answers after the heal",
-            BuiltIn::ReplicaAgreement => "replicas apply the same entries",
+            BuiltInInvariant::NoPanic => "no panics",
+            BuiltInInvariant::Termination => "no livelock",
+            BuiltInInvariant::ValidDestination => "messages go to other nodes",
+            BuiltInInvariant::AnswersOwnRequests => "nodes answer only their own requests",
+            BuiltInInvariant::AnswersOnce => "nodes answer once",
+            BuiltInInvariant::Recovery => "every node recovers",
+            BuiltInInvariant::Availability => "every node answers after the heal",
+            BuiltInInvariant::ReplicaAgreement => "replicas apply the same entries",
         }
     }
 
     pub(super) fn violated(self, violation: impl Into<Violation>) -> Finding {
         let violation: Violation = violation.into();
-        let origin =
-            if self == BuiltIn::NoPanic { panic_location(&violation.message) } else { String::new() };
+        let origin = if self == BuiltInInvariant::NoPanic {
+            panic_location(&violation.message)
+        } else {
+            String::new()
+        };
         Finding { invariant: self.name(), violation: Violation { origin, ..violation } }
     }
 }
 
-type Check<M> = Box<dyn FnMut(&Cluster<'_, M>) -> Result<(), Violation>>;
-type Condition<M> = Box<dyn Fn(&Cluster<'_, M>) -> bool + Sync>;
+type StateCheck<M> = Box<dyn FnMut(&Cluster<'_, M>) -> Result<(), Violation>>;
+type ClusterCondition<M> = Box<dyn Fn(&Cluster<'_, M>) -> bool + Sync>;
 
 /// An invariant over the state of all nodes.
 pub(crate) struct StateInvariant<M> {
     pub(crate) name: &'static str,
     /// Creates the check for one run. The check may keep state between its calls.
-    pub(crate) new_check: Box<dyn Fn() -> Check<M> + Sync>,
+    pub(crate) new_check: Box<dyn Fn() -> StateCheck<M> + Sync>,
 }
 
 /// A liveness condition, which must become true within a time limit after all faults have ended.
-pub(crate) struct Liveness<M> {
+pub(crate) struct LivenessCondition<M> {
     pub(crate) name: &'static str,
     pub(crate) within: Duration,
-    pub(crate) condition: Condition<M>,
+    pub(crate) condition: ClusterCondition<M>,
 }
 
 /// The state of the checks during one run.
-pub(super) struct Monitor<'a, M> {
-    invariants: Vec<(&'static str, Check<M>)>,
+pub(super) struct InvariantMonitor<'a, M> {
+    invariants: Vec<(&'static str, StateCheck<M>)>,
     /// The liveness conditions that have not yet been true since all faults ended.
-    pending: Vec<&'a Liveness<M>>,
+    pending: Vec<&'a LivenessCondition<M>>,
     healed_at: Option<Instant>,
     /// The first entry that was applied at each index, and the node that applied it.
     log: BTreeMap<u64, (Node, String)>,
 }
 
-impl<'a, M: Machine> Monitor<'a, M> {
-    pub(super) fn new(invariants: &[StateInvariant<M>], liveness: &'a [Liveness<M>]) -> Self {
-        Monitor {
+impl<'a, M: Machine> InvariantMonitor<'a, M> {
+    pub(super) fn new(invariants: &[StateInvariant<M>], liveness: &'a [LivenessCondition<M>]) -> Self {
+        InvariantMonitor {
             invariants: invariants
                 .iter()
                 .map(|invariant| (invariant.name, (invariant.new_check)()))
@@ -155,6 +158,7 @@ impl<'a, M: Machine> Monitor<'a, M> {
         let message = format!(
             "replicas differ at index {index}: node {first_node} applied {first}, and later node {node} applied {entry}"
         );
-        Err(BuiltIn::ReplicaAgreement.violated(Violation::from(message).at_nodes([*first_node, node])))
+        Err(BuiltInInvariant::ReplicaAgreement
+            .violated(Violation::from(message).at_nodes([*first_node, node])))
     }
 }

@@ -7,7 +7,7 @@ use crate::time::{Duration, Instant};
 
 /// The inputs of one run that vary within a campaign.
 #[derive(Clone, Debug)]
-pub(crate) struct Plan<R> {
+pub(crate) struct RunPlan<R> {
     /// The seed of latencies, sync times and all other draws during the run.
     pub(crate) seed: u64,
     /// The seed from which the contents of the requests were drawn.
@@ -22,7 +22,7 @@ pub(crate) struct Plan<R> {
 
 /// The time at which a client makes a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum When {
+pub(crate) enum RequestTime {
     /// The client sends the request this long after its previous request has completed or timed out.
     After(Duration),
     /// The client sends the request at this time, or later if its previous request is still pending.
@@ -33,7 +33,7 @@ pub(crate) enum When {
 pub(crate) struct PlannedRequest<R> {
     pub(crate) id: RequestId,
     pub(crate) client: usize,
-    pub(crate) when: When,
+    pub(crate) when: RequestTime,
     /// The node and the request. `None` if a [`Client`](crate::Client) chooses both during the run.
     pub(crate) request: Option<(Node, R)>,
 }

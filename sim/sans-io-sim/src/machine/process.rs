@@ -1,29 +1,29 @@
 //! Runs the code of a machine: its input queue, its timers, and the outputs that wait for its disk.
 
-use super::api::{Halt, Input, Machine, SyncId};
-use super::driver::{Driver, DriverEvent, Envelope, StateChange};
+use super::api::{Input, Machine, ProcessError, SyncId};
+use super::driver::{DriverEvent, MessageEnvelope, SimulationDriver, StateChange};
 use super::history::Event;
-use super::invocation::{Fields, Invocation, Stimulus};
-use super::io::{Action, Io, Output, count_syncs};
-use super::monitor::BuiltIn;
+use super::invocation::{InvocationCause, MachineInvocation, StateFields};
+use super::io::{Io, IoAction, TimedOutput, count_syncs};
+use super::monitor::BuiltInInvariant;
 use super::timers::Timers;
 use super::violation::Violation;
 use crate::disk::{DiskError, PendingSync};
-use crate::fault::{Point, PointKind};
+use crate::fault::{FaultPoint, PointKind};
 use crate::host::Node;
-use crate::rng::Span;
+use crate::rng::RandomRange;
 use crate::time::{Duration, Instant};
-use crate::world::{Exit, Network, World};
+use crate::world::{ExitReason, NetworkConfig, World};
 use crate::{fs, panics};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// The duration of a sync without faults, in microseconds.
-const SYNC_US: Span = Span { min: 500, max: 3_000 };
+const SYNC_US: RandomRange = RandomRange { min: 500, max: 3_000 };
 
 /// The driver's state of one process.
-pub(super) struct Process<M: Machine> {
-    inbox: VecDeque<Work<M>>,
+pub(super) struct DrivenProcess<M: Machine> {
+    inbox: VecDeque<ProcessWork<M>>,
     turn_scheduled: bool,
     /// The peers for which the machine has handled `LinkUp` and no later `LinkDown`.
     linked: BTreeSet<Node>,
@@ -34,15 +34,15 @@ pub(super) struct Process<M: Machine> {
     /// The time until which the process is blocked by the syncs of its latest input.
     busy_until: Instant,
     /// The outputs that wait for a blocking sync, each with its time of departure.
-    outbox: VecDeque<(Instant, Action<M>)>,
+    outbox: VecDeque<(Instant, IoAction<M>)>,
     /// The asynchronous syncs in progress, in the order of their completion.
     syncs: VecDeque<(Instant, SyncId, Result<PendingSync, DiskError>)>,
     role: &'static str,
     /// The latest result of [`Machine::describe`]. It is recorded only to explain a failure.
-    fields: Option<Arc<Fields>>,
+    fields: Option<Arc<StateFields>>,
 }
 
-pub(super) enum Work<M: Machine> {
+pub(super) enum ProcessWork<M: Machine> {
     /// An input other than a peer's message.
     Input(Input<M>),
     /// A peer's message, with the number that identifies it in the trace.
@@ -53,47 +53,51 @@ pub(super) enum Work<M: Machine> {
     Shutdown,
 }
 
-impl<M: Machine> Work<M> {
-    fn stimulus(&self) -> Stimulus {
+impl<M: Machine> ProcessWork<M> {
+    fn stimulus(&self) -> InvocationCause {
         match self {
-            Work::Input(Input::Request(id, _)) => Stimulus::Request(*id),
-            Work::Input(Input::LinkUp(peer)) => Stimulus::LinkUp(*peer),
-            Work::Input(Input::LinkDown(peer)) => Stimulus::LinkDown(*peer),
-            Work::Input(Input::Wake) => Stimulus::Timer,
-            Work::Input(Input::Message(..)) => unreachable!("a message is queued with its number"),
-            Work::Message(number, ..) => Stimulus::Message(*number),
-            Work::SyncDone(..) => Stimulus::SyncDone,
-            Work::Timer(name) => Stimulus::NamedTimer(name.clone()),
-            Work::Shutdown => Stimulus::Shutdown,
+            ProcessWork::Input(Input::Request(id, _)) => InvocationCause::Request(*id),
+            ProcessWork::Input(Input::LinkUp(peer)) => InvocationCause::LinkUp(*peer),
+            ProcessWork::Input(Input::LinkDown(peer)) => InvocationCause::LinkDown(*peer),
+            ProcessWork::Input(Input::Wake) => InvocationCause::Timer,
+            ProcessWork::Input(Input::Message(..)) => unreachable!("a message is queued with its number"),
+            ProcessWork::Message(number, ..) => InvocationCause::Message(*number),
+            ProcessWork::SyncDone(..) => InvocationCause::SyncDone,
+            ProcessWork::Timer(name) => InvocationCause::NamedTimer(name.clone()),
+            ProcessWork::Shutdown => InvocationCause::Shutdown,
         }
     }
 
     /// Describes the input for the transcript: the action, and the `Debug` text of its content.
     fn describe(&self) -> (String, String) {
         match self {
-            Work::Input(Input::Request(id, request)) => (format!("handles {id}"), format!("{request:?}")),
-            Work::Input(Input::Message(from, message)) | Work::Message(_, from, message) => {
+            ProcessWork::Input(Input::Request(id, request)) => {
+                (format!("handles {id}"), format!("{request:?}"))
+            }
+            ProcessWork::Input(Input::Message(from, message)) | ProcessWork::Message(_, from, message) => {
                 (format!("receives from node {from}"), format!("{message:?}"))
             }
-            Work::Input(Input::LinkUp(peer)) => (format!("has a link to node {peer}"), String::new()),
-            Work::Input(Input::LinkDown(peer)) => (format!("loses its link to node {peer}"), String::new()),
-            Work::Input(Input::Wake) => ("handles its timer".to_owned(), String::new()),
-            Work::Timer(name) => (format!("handles the timer {name:?}"), String::new()),
-            Work::SyncDone(_, result) => ("completes a sync".to_owned(), format!("{result:?}")),
-            Work::Shutdown => ("begins to shut down".to_owned(), String::new()),
+            ProcessWork::Input(Input::LinkUp(peer)) => (format!("has a link to node {peer}"), String::new()),
+            ProcessWork::Input(Input::LinkDown(peer)) => {
+                (format!("loses its link to node {peer}"), String::new())
+            }
+            ProcessWork::Input(Input::Wake) => ("handles its timer".to_owned(), String::new()),
+            ProcessWork::Timer(name) => (format!("handles the timer {name:?}"), String::new()),
+            ProcessWork::SyncDone(_, result) => ("completes a sync".to_owned(), format!("{result:?}")),
+            ProcessWork::Shutdown => ("begins to shut down".to_owned(), String::new()),
         }
     }
 }
 
-impl<M: Machine> From<Input<M>> for Work<M> {
+impl<M: Machine> From<Input<M>> for ProcessWork<M> {
     fn from(input: Input<M>) -> Self {
-        Work::Input(input)
+        ProcessWork::Input(input)
     }
 }
 
-impl<M: Machine> Default for Process<M> {
+impl<M: Machine> Default for DrivenProcess<M> {
     fn default() -> Self {
-        Process {
+        DrivenProcess {
             inbox: VecDeque::new(),
             turn_scheduled: false,
             linked: BTreeSet::new(),
@@ -109,7 +113,7 @@ impl<M: Machine> Default for Process<M> {
     }
 }
 
-impl<M: Machine> Process<M> {
+impl<M: Machine> DrivenProcess<M> {
     pub(super) fn is_idle(&self) -> bool {
         self.inbox.is_empty() && self.outbox.is_empty() && self.syncs.is_empty()
     }
@@ -117,13 +121,13 @@ impl<M: Machine> Process<M> {
     /// Whether the machine has handled `LinkUp` for the current connection to `peer`. A message that was
     /// meant for a lost connection must not be sent over its successor.
     fn is_linked(&self, peer: Node) -> bool {
-        let is_change = |work: &Work<M>| matches!(work, Work::Input(Input::LinkUp(of) | Input::LinkDown(of)) if *of == peer);
+        let is_change = |work: &ProcessWork<M>| matches!(work, ProcessWork::Input(Input::LinkUp(of) | Input::LinkDown(of)) if *of == peer);
         self.linked.contains(&peer) && !self.inbox.iter().any(is_change)
     }
 }
 
-impl<M: Machine> Driver<'_, M> {
-    pub(super) fn open(&mut self, world: &mut World<Self>, node: Node) -> Result<(), Exit> {
+impl<M: Machine> SimulationDriver<'_, M> {
+    pub(super) fn open(&mut self, world: &mut World<Self>, node: Node) -> Result<(), ExitReason> {
         if let Some(transcript) = &mut self.transcript {
             transcript.begin_step(world.now(), node, ("starts".to_owned(), String::new()));
         }
@@ -132,12 +136,12 @@ impl<M: Machine> Driver<'_, M> {
         self.disks[node.0] = Some(disk.clone());
         // If the host crashes in `open`, the machine is dropped where panics are caught.
         let open = |io: &mut Io<'_, M>| Ok(Some(M::open(io)?).filter(|_| !io.disk.is_crashed()));
-        self.machines[node.0] = self.call(world, node, Stimulus::Open, open)?;
+        self.machines[node.0] = self.call(world, node, InvocationCause::Open, open)?;
         Ok(())
     }
 
     /// Queues work for the node's process, if it has one.
-    pub(super) fn enqueue(&mut self, world: &mut World<Self>, node: Node, work: Work<M>) {
+    pub(super) fn enqueue(&mut self, world: &mut World<Self>, node: Node, work: ProcessWork<M>) {
         if self.machines[node.0].is_none() {
             return;
         }
@@ -152,7 +156,7 @@ impl<M: Machine> Driver<'_, M> {
     }
 
     /// Handles queued work until the inbox is empty or a sync blocks the process.
-    pub(super) fn turn(&mut self, world: &mut World<Self>, node: Node) -> Result<(), Exit> {
+    pub(super) fn turn(&mut self, world: &mut World<Self>, node: Node) -> Result<(), ExitReason> {
         self.processes[node.0].turn_scheduled = false;
         while self.finding.is_none() {
             let process = &mut self.processes[node.0];
@@ -163,9 +167,9 @@ impl<M: Machine> Driver<'_, M> {
             }
             let Some(work) = process.inbox.pop_front() else { break };
             match work {
-                Work::Input(Input::LinkUp(peer)) => drop(process.linked.insert(peer)),
-                Work::Input(Input::LinkDown(peer)) => drop(process.linked.remove(&peer)),
-                Work::Timer(ref name) if !process.timers.take_expired(name) => continue,
+                ProcessWork::Input(Input::LinkUp(peer)) => drop(process.linked.insert(peer)),
+                ProcessWork::Input(Input::LinkDown(peer)) => drop(process.linked.remove(&peer)),
+                ProcessWork::Timer(ref name) if !process.timers.take_expired(name) => continue,
                 _ => {}
             }
             let Some(mut machine) = self.machines[node.0].take() else { break };
@@ -173,16 +177,16 @@ impl<M: Machine> Driver<'_, M> {
                 transcript.begin_step(world.now(), node, work.describe());
             }
             let result = self.call(world, node, work.stimulus(), |io| match work {
-                Work::Message(_, from, message) => machine.handle(Input::Message(from, message), io),
-                Work::Input(input) => machine.handle(input, io),
-                Work::Timer(name) => machine.timer_expired(&name, io),
-                Work::SyncDone(id, result) => machine.sync_done(id, result, io),
-                Work::Shutdown => machine.shutdown(io),
+                ProcessWork::Message(_, from, message) => machine.handle(Input::Message(from, message), io),
+                ProcessWork::Input(input) => machine.handle(input, io),
+                ProcessWork::Timer(name) => machine.timer_expired(&name, io),
+                ProcessWork::SyncDone(id, result) => machine.sync_done(id, result, io),
+                ProcessWork::Shutdown => machine.shutdown(io),
             });
             if let Err(exit) = result {
                 // The state of a failed machine may be half updated, so no invariant may see it.
                 self.release_outputs(world, node);
-                if matches!(exit, Exit::Panic(_)) {
+                if matches!(exit, ExitReason::Panic(_)) {
                     world.host(node).disk.crash();
                     self.drop_machine(node, Some(machine));
                     return Err(exit);
@@ -205,8 +209,8 @@ impl<M: Machine> Driver<'_, M> {
         let role = machine.role();
         if std::mem::replace(&mut process.role, role) != role {
             // Record the new role without waiting for a blocking sync, because invariants see it at once.
-            self.outputs.push(Output { after: Duration::ZERO, action: Action::Role(role) });
-            world.probe().reach(Point::new(PointKind::Role, role, node));
+            self.outputs.push(TimedOutput { after: Duration::ZERO, action: IoAction::Role(role) });
+            world.probe().reach(FaultPoint::new(PointKind::Role, role, node));
             if let Some(transcript) = &mut self.transcript {
                 transcript.add_output(format_args!("becomes {role}"), format_args!(""));
             }
@@ -233,7 +237,7 @@ impl<M: Machine> Driver<'_, M> {
             self.enqueue(world, node, Input::Wake.into());
         }
         while let Some(name) = self.processes[node.0].timers.expire_next(local) {
-            self.enqueue(world, node, Work::Timer(name));
+            self.enqueue(world, node, ProcessWork::Timer(name));
         }
     }
 
@@ -268,7 +272,7 @@ impl<M: Machine> Driver<'_, M> {
             self.drop_machine(node, machine);
             return world.exit_after(node, Duration::ZERO, crashed());
         }
-        self.enqueue(world, node, Work::SyncDone(id, result));
+        self.enqueue(world, node, ProcessWork::SyncDone(id, result));
     }
 
     /// Runs the machine's code. Its outputs are left in `self.outputs`.
@@ -276,14 +280,14 @@ impl<M: Machine> Driver<'_, M> {
         &mut self,
         world: &mut World<Self>,
         node: Node,
-        stimulus: Stimulus,
-        code: impl FnOnce(&mut Io<'_, M>) -> Result<T, Halt>,
-    ) -> Result<T, Exit> {
+        stimulus: InvocationCause,
+        code: impl FnOnce(&mut Io<'_, M>) -> Result<T, ProcessError>,
+    ) -> Result<T, ExitReason> {
         let (now, version) = (world.now(), world.version(node));
         if let Some(invocations) = &mut self.invocations {
             let (trace_len, history_len) =
                 (world.context.trace_len() as usize, world.context.history().len());
-            invocations.push(Invocation {
+            invocations.push(MachineInvocation {
                 at: now,
                 node,
                 stimulus,
@@ -323,7 +327,7 @@ impl<M: Machine> Driver<'_, M> {
         process.busy_until = now + busy;
         if let Some([.., invocation]) = self.invocations.as_deref_mut() {
             invocation.log.extend(self.outputs.iter().filter_map(|output| match &output.action {
-                Action::Log(text) => Some((now + output.after, text.clone())),
+                IoAction::Log(text) => Some((now + output.after, text.clone())),
                 _ => None,
             }));
         }
@@ -332,8 +336,8 @@ impl<M: Machine> Driver<'_, M> {
             // After an injected crash, the machine's reaction to the disk error is irrelevant.
             _ if is_crashed => crashed(),
             Ok(Ok(value)) => return Ok(value),
-            Ok(Err(Halt(error))) => Exit::Error(error),
-            Err(message) => Exit::Panic(message),
+            Ok(Err(ProcessError(error))) => ExitReason::Error(error),
+            Err(message) => ExitReason::Panic(message),
         };
         world.probe().delay_triggered(self.exit_delay(world, node));
         Err(exit)
@@ -351,7 +355,7 @@ impl<M: Machine> Driver<'_, M> {
     /// queued until that sync ends.
     fn release_outputs(&mut self, world: &mut World<Self>, node: Node) {
         let mut outputs = std::mem::take(&mut self.outputs);
-        for Output { after, action } in outputs.drain(..) {
+        for TimedOutput { after, action } in outputs.drain(..) {
             if after.is_zero() {
                 self.perform(world, node, action);
                 continue;
@@ -365,17 +369,17 @@ impl<M: Machine> Driver<'_, M> {
         self.outputs = outputs;
     }
 
-    fn perform(&mut self, world: &mut World<Self>, node: Node, action: Action<M>) {
+    fn perform(&mut self, world: &mut World<Self>, node: Node, action: IoAction<M>) {
         match action {
-            Action::Send(to, message, text) => self.send(world, node, to, message, &text),
-            Action::Answer(id, answer) => self.send_answer(world, node, id, answer),
-            Action::Log(text) => {
+            IoAction::Send(to, message, text) => self.send(world, node, to, message, &text),
+            IoAction::Answer(id, answer) => self.send_answer(world, node, id, answer),
+            IoAction::Log(text) => {
                 world.context.trace("log", &[node.0 as u64], text.as_bytes());
                 world.context.record(Event::Told { node, words: text });
             }
-            Action::Marker(name) => world.context.record(Event::Marker { node, name }),
-            Action::Role(role) => world.context.record(Event::Role { node, role }),
-            Action::Applied(index, entry) => {
+            IoAction::Marker(name) => world.context.record(Event::Marker { node, name }),
+            IoAction::Role(role) => world.context.record(Event::Role { node, role }),
+            IoAction::Applied(index, entry) => {
                 world.context.trace("applied", &[node.0 as u64, index], entry.as_bytes());
                 let agreement = self.monitor.applied(node, index, &entry);
                 world.context.record(Event::Applied { node, index, entry });
@@ -383,7 +387,7 @@ impl<M: Machine> Driver<'_, M> {
                     self.fail(world, finding);
                 }
             }
-            Action::Sync(id, pending) => {
+            IoAction::Sync(id, pending) => {
                 let syncs = &mut self.processes[node.0].syncs;
                 let at = world.now() + world.host_mut(node).0.sync_time(SYNC_US);
                 let at = syncs.back().map_or(at, |(previous, ..)| at.max(*previous));
@@ -400,13 +404,13 @@ impl<M: Machine> Driver<'_, M> {
         if from == to || to.0 >= self.setup.nodes {
             let violation =
                 Violation::from(format!("node {from} sends a message to node {to}")).at_nodes([from]);
-            self.fail(world, BuiltIn::ValidDestination.violated(violation));
-        } else if self.setup.network == Network::Datagrams || self.processes[from.0].is_linked(to) {
-            world.send(from, to, Envelope::new(number, message, text, self.probe.is_enabled()));
+            self.fail(world, BuiltInInvariant::ValidDestination.violated(violation));
+        } else if self.setup.network == NetworkConfig::Datagrams || self.processes[from.0].is_linked(to) {
+            world.send(from, to, MessageEnvelope::new(number, message, text, self.probe.is_enabled()));
         }
     }
 }
 
-fn crashed() -> Exit {
-    Exit::Error("the host crashed".to_owned())
+fn crashed() -> ExitReason {
+    ExitReason::Error("the host crashed".to_owned())
 }

@@ -14,22 +14,22 @@ const CONTENT_BYTES_MAX: usize = 16 << 20;
 
 /// The steps of all nodes, in the order of their execution.
 #[derive(Default)]
-pub(crate) struct Transcript {
-    pub(crate) steps: Vec<Step>,
+pub(crate) struct RunTranscript {
+    pub(crate) steps: Vec<TranscriptStep>,
     content_bytes: usize,
 }
 
 /// One call into a machine.
 #[derive(PartialEq)]
-pub(crate) struct Step {
+pub(crate) struct TranscriptStep {
     pub(crate) at: Instant,
     pub(crate) node: Node,
-    pub(crate) input: Entry,
-    pub(crate) outputs: Vec<Entry>,
+    pub(crate) input: TranscriptEntry,
+    pub(crate) outputs: Vec<TranscriptEntry>,
 }
 
 /// An input or an output. Entries are compared by their action and the hash of their content.
-pub(crate) struct Entry {
+pub(crate) struct TranscriptEntry {
     /// A phrase such as `sends to node 1`.
     pub(crate) action: String,
     pub(crate) hash: u64,
@@ -37,16 +37,16 @@ pub(crate) struct Entry {
     pub(crate) content: Option<Vec<u8>>,
 }
 
-impl PartialEq for Entry {
+impl PartialEq for TranscriptEntry {
     fn eq(&self, other: &Self) -> bool {
         self.hash == other.hash && self.action == other.action
     }
 }
 
-impl Transcript {
+impl RunTranscript {
     pub(super) fn begin_step(&mut self, at: Instant, node: Node, (action, content): (String, String)) {
         let input = self.entry(action, content.into_bytes());
-        self.steps.push(Step { at, node, input, outputs: Vec::new() });
+        self.steps.push(TranscriptStep { at, node, input, outputs: Vec::new() });
     }
 
     /// Adds an output to the current step.
@@ -64,20 +64,21 @@ impl Transcript {
         self.steps.last_mut().expect("an output follows an input").outputs.push(output);
     }
 
-    fn entry(&mut self, action: String, content: Vec<u8>) -> Entry {
+    fn entry(&mut self, action: String, content: Vec<u8>) -> TranscriptEntry {
         let (hash, total) = (fold_bytes(0, &content), self.content_bytes + content.len());
         let content = (total <= CONTENT_BYTES_MAX).then_some(content).inspect(|_| self.content_bytes = total);
-        Entry { action, hash, content }
+        TranscriptEntry { action, hash, content }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{CONTENT_BYTES_MAX, Transcript};
+    use super::{CONTENT_BYTES_MAX, RunTranscript};
 
     #[test]
     fn contents_beyond_the_limit_are_compared_but_not_kept() {
-        let mut transcript = Transcript { content_bytes: CONTENT_BYTES_MAX - 3, ..Transcript::default() };
+        let mut transcript =
+            RunTranscript { content_bytes: CONTENT_BYTES_MAX - 3, ..RunTranscript::default() };
         let [kept, same, other] =
             [b"abc", b"abc", b"abd"].map(|data| transcript.entry("writes".to_owned(), data.to_vec()));
         assert!(kept.content.is_some() && same.content.is_none() && other.content.is_none());

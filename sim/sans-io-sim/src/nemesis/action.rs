@@ -17,9 +17,9 @@ pub struct Limits {
     pub domains: Vec<Vec<Node>>,
     /// The allowed actions, each with its relative frequency.
     pub actions: Vec<(Action, u64)>,
-    /// The shortest and the longest duration of each [`Length`].
+    /// The shortest and the longest duration of each [`TimeScale`].
     pub durations: [(Duration, Duration); 4],
-    /// The relative frequency of each [`Length`], for crashes and resets, and for all other actions.
+    /// The relative frequency of each [`TimeScale`], for crashes and resets, and for all other actions.
     pub length_weights: [[u64; 4]; 2],
     pub latency_max: Duration,
     /// No injection starts before this time.
@@ -66,7 +66,7 @@ pub enum Action {
 
 /// The nodes that an action affects.
 #[derive(Clone, Copy)]
-pub(super) struct Targets<'a> {
+pub(super) struct ActionTargets<'a> {
     pub(super) node: Node,
     /// An action on a link affects the link to this node.
     pub(super) peer: Node,
@@ -76,7 +76,7 @@ pub(super) struct Targets<'a> {
 
 /// A class of fault durations, relative to the timeouts of the system under test.
 #[derive(Clone, Copy)]
-pub enum Length {
+pub enum TimeScale {
     /// A few network round trips.
     Short,
     /// Up to about an election timeout.
@@ -89,7 +89,7 @@ pub enum Length {
 
 impl Limits {
     /// Draws a duration of the class `length`.
-    pub fn duration(&self, length: Length, rng: &mut Rng) -> Duration {
+    pub fn duration(&self, length: TimeScale, rng: &mut Rng) -> Duration {
         let (min, max) = self.durations[length as usize];
         let micros = |duration: Duration| u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         Duration::from_micros(log_uniform(micros(min), micros(max), rng))
@@ -102,9 +102,9 @@ impl Limits {
         others
     }
 
-    pub(super) fn length(&self, action: Action, rng: &mut Rng) -> Length {
+    pub(super) fn length(&self, action: Action, rng: &mut Rng) -> TimeScale {
         let weights = self.length_weights[usize::from(!action.is_instantaneous())];
-        let lengths = [Length::Short, Length::Medium, Length::Long, Length::VeryLong];
+        let lengths = [TimeScale::Short, TimeScale::Medium, TimeScale::Long, TimeScale::VeryLong];
         pick_weighted(&lengths.map(|length| (length, weights[length as usize])), rng)
     }
 
@@ -179,7 +179,7 @@ impl Action {
     /// The faults of the action, which all start at `start`. Each has its duration, usually `duration`.
     pub(super) fn faults(
         self,
-        Targets { node, peer, unsynced }: Targets<'_>,
+        ActionTargets { node, peer, unsynced }: ActionTargets<'_>,
         (start, duration): (Instant, Duration),
         limits: &Limits,
         rng: &mut Rng,
@@ -203,8 +203,8 @@ impl Action {
             Action::ResetAll => limits.others(node).map(|other| Fault::Reset(node, other)).collect(),
             Action::Clog => vec![Fault::Clog(node)],
             Action::ResumeOutdated => {
-                let pause = duration.max(limits.duration(Length::Long, rng) * 3 / 2);
-                let clog = pause + limits.duration(Length::Medium, rng);
+                let pause = duration.max(limits.duration(TimeScale::Long, rng) * 3 / 2);
+                let clog = pause + limits.duration(TimeScale::Medium, rng);
                 return vec![(Fault::Pause(node), pause), (Fault::Clog(node), clog)];
             }
             Action::Latency => {
@@ -257,7 +257,7 @@ fn staggered_power_loss(
     let mut group = limits.group(node, rng);
     group.sort_by_cached_key(|node| (unsynced.contains(node), rng.next_u64()));
     let late = if !unsynced.is_empty() || rng.chance(1, 2) { group.len() / 2 } else { 0 };
-    let (_, election) = limits.durations[Length::Long as usize];
+    let (_, election) = limits.durations[TimeScale::Long as usize];
     let outage = |(index, node)| {
         let early = duration.min(election) * rng.between(1, 8) as u32 / 8;
         (Fault::PowerLoss(node), if index < late { early + election } else { early })

@@ -1,8 +1,8 @@
 //! The nemesis: decides at each injection point of a run whether to inject faults. `SEARCH.md` describes the
 //! design, and Quorate's `docs/internals/search.md` its variant for long runs.
 //!
-//! The caller describes each point as a [`Visit`], and schedules the returned [`Step`]s. This module is
-//! internal, and may change in any version.
+//! The caller describes each point as a [`PointVisit`], and schedules the returned [`NemesisStep`]s. This
+//! module is internal, and may change in any version.
 
 mod action;
 mod draw;
@@ -10,25 +10,25 @@ mod focus;
 mod message_loss;
 mod point;
 mod policy;
-mod shares;
+mod site_budgets;
 #[cfg(test)]
 mod tests;
 
-pub use action::{Action, Length, Limits};
+pub use action::{Action, Limits, TimeScale};
 pub use draw::log_uniform;
-pub use point::{Hazard, Injection, Step, Visit};
-pub use shares::Site;
-pub(crate) use shares::{Frequencies, Shares};
+pub use point::{FaultHazard, FaultInjection, NemesisStep, PointVisit};
+pub use site_budgets::InjectionSite;
+pub(crate) use site_budgets::{SiteBudgets, SiteFrequencies};
 
 use crate::fault::{Fault, PointKind};
 use crate::host::Node;
 use crate::rng::Rng;
 use crate::time::{Duration, Instant};
-use action::Targets;
-use focus::Focus;
+use action::ActionTargets;
+use focus::FaultFocus;
 use message_loss::MessageLoss;
-use policy::Policy;
-use shares::{Hit, ONE};
+use policy::NemesisPolicy;
+use site_budgets::{ONE, SiteHit};
 use std::sync::Arc;
 
 /// The maximum number of injection sites at which a run repeats a fault whenever the site recurs.
@@ -40,9 +40,9 @@ const BRANCH_WINDOW: u64 = 8;
 /// Chooses the faults of one run.
 pub struct Nemesis {
     limits: Limits,
-    policy: Policy,
-    shares: Shares,
-    focus: Option<Focus>,
+    policy: NemesisPolicy,
+    shares: SiteBudgets,
+    focus: Option<FaultFocus>,
     message_loss: Option<MessageLoss>,
     rng: Rng,
     /// The end time of each injected fault that is still active.
@@ -53,19 +53,19 @@ pub struct Nemesis {
     /// No injection starts before this time.
     quiet_until: Instant,
     last_target: Option<Node>,
-    chain: Option<Chain>,
+    chain: Option<FollowUpFault>,
     /// The faults that may be injected again each time that the run reaches the same injection site.
-    rules: Vec<(Site, Action, Length)>,
+    rules: Vec<(InjectionSite, Action, TimeScale)>,
 }
 
 /// A follow-up fault that is to be injected soon after an earlier fault.
-struct Chain {
+struct FollowUpFault {
     after: Instant,
     /// If set, the follow-up fault is triggered only by an event of this node.
     node: Option<Node>,
     /// The number of distinct injection sites to skip before the fault is injected.
     skip: u64,
-    passed: Vec<Site>,
+    passed: Vec<InjectionSite>,
 }
 
 impl Nemesis {
@@ -78,25 +78,25 @@ impl Nemesis {
         mut rng: Rng,
     ) -> Self {
         Nemesis {
-            focus: Some(Focus::new(marker_actions, rng.fork("focus"))),
+            focus: Some(FaultFocus::new(marker_actions, rng.fork("focus"))),
             message_loss: loses_messages.then(|| MessageLoss::new(rng.fork("message loss"))),
-            ..Nemesis::new(Policy::sparse(&limits, &mut rng), limits, Shares::default(), rng)
+            ..Nemesis::new(NemesisPolicy::sparse(&limits, &mut rng), limits, SiteBudgets::default(), rng)
         }
     }
 
     /// A nemesis for one of many short runs, which knows how often earlier runs reached each site.
     pub(crate) fn with_frequencies(
         limits: Limits,
-        frequencies: Arc<Frequencies>,
+        frequencies: Arc<SiteFrequencies>,
         is_mutation: bool,
         mut rng: Rng,
     ) -> Self {
-        let mut policy = Policy::draw(&limits, &frequencies, &mut rng);
+        let mut policy = NemesisPolicy::draw(&limits, &frequencies, &mut rng);
         policy.waits_for_answer &= !is_mutation;
-        Nemesis::new(policy, limits, Shares::with_frequencies(frequencies), rng)
+        Nemesis::new(policy, limits, SiteBudgets::with_frequencies(frequencies), rng)
     }
 
-    fn new(policy: Policy, limits: Limits, shares: Shares, rng: Rng) -> Self {
+    fn new(policy: NemesisPolicy, limits: Limits, shares: SiteBudgets, rng: Rng) -> Self {
         Nemesis {
             policy,
             shares,
@@ -117,19 +117,20 @@ impl Nemesis {
         &self.limits
     }
 
-    /// Whether this run cuts the power at [`Hazard::Acknowledgement`]. Slow disks make that more effective.
+    /// Whether this run cuts the power at [`FaultHazard::Acknowledgement`]. Slow disks make that more
+    /// effective.
     pub fn targets_unsynced_writes(&self) -> bool {
         self.policy.hazard_rate > 0
     }
 
     /// Returns the faults to inject at `visit`.
-    pub fn at_point(&mut self, visit: &Visit<'_>) -> Vec<Step> {
+    pub fn at_point(&mut self, visit: &PointVisit<'_>) -> Vec<NemesisStep> {
         let hit = self.shares.hit(visit.site, visit.kind, visit.at);
         self.decide(visit, hit).unwrap_or_default()
     }
 
     /// Records a point that a mutated run replays, with the faults that the original run injected there.
-    pub(crate) fn replay(&mut self, visit: &Visit<'_>, injections: &[Injection]) {
+    pub(crate) fn replay(&mut self, visit: &PointVisit<'_>, injections: &[FaultInjection]) {
         self.shares.hit(visit.site, visit.kind, visit.at);
         for injection in injections.iter().filter(|injection| is_additive(&injection.fault)) {
             self.additive.push((visit.at + injection.delay + injection.duration, injection.fault.clone()));
@@ -137,11 +138,11 @@ impl Nemesis {
     }
 
     /// How often the run has reached each site.
-    pub(crate) fn take_counts(&mut self) -> Shares {
+    pub(crate) fn take_counts(&mut self) -> SiteBudgets {
         std::mem::take(&mut self.shares).into_counts()
     }
 
-    fn decide(&mut self, visit: &Visit<'_>, hit: Hit) -> Option<Vec<Step>> {
+    fn decide(&mut self, visit: &PointVisit<'_>, hit: SiteHit) -> Option<Vec<NemesisStep>> {
         self.policy.waits_for_answer &= visit.kind != PointKind::Answer;
         if self.policy.waits_for_answer || visit.at < self.quiet_until {
             return None;
@@ -149,9 +150,10 @@ impl Nemesis {
         self.active_until.retain(|end| *end > visit.at);
         // A rare marker has its own budget, and ignores the limit on overlapping faults.
         if let Some(action) = self.focus.as_mut().and_then(|focus| focus.action(visit, hit)) {
-            let length = *self.rng.pick(&[Length::Short, Length::Medium, Length::Medium, Length::Long]);
+            let length =
+                *self.rng.pick(&[TimeScale::Short, TimeScale::Medium, TimeScale::Medium, TimeScale::Long]);
             let (delay, peer) = (self.delay(visit), self.peer(visit, visit.node));
-            let targets = Targets { node: visit.node, peer, unsynced: visit.unsynced };
+            let targets = ActionTargets { node: visit.node, peer, unsynced: visit.unsynced };
             return Some(self.steps(visit.at, delay, targets, &[(action, length)]));
         }
         if self.policy.budget == 0 || self.policy.actions.is_empty() {
@@ -160,7 +162,7 @@ impl Nemesis {
         if let Some(loss) = &mut self.message_loss
             && loss.is_due(visit, hit, self.shares.sites(self.policy.sites))
         {
-            return Some(loss.plan(visit, &self.limits).into_iter().map(Step::Fault).collect());
+            return Some(loss.plan(visit, &self.limits).into_iter().map(NemesisStep::Fault).collect());
         }
         if let Some(&(_, action, length)) = self.rules.iter().find(|(site, ..)| *site == visit.site)
             && self.rng.chance(3, 5)
@@ -170,7 +172,7 @@ impl Nemesis {
         if let Some(action) = self.crash_of_unsynced(visit, hit).filter(|action| self.limits.allows(*action))
         {
             let length = match visit.hazard {
-                Some(Hazard::Acknowledgement) => Length::Short,
+                Some(FaultHazard::Acknowledgement) => TimeScale::Short,
                 _ => self.limits.length(action, &mut self.rng),
             };
             return Some(self.inject(visit, visit.node, action, length));
@@ -197,32 +199,32 @@ impl Nemesis {
     }
 
     /// Randomly decides whether to crash the node at this injection point while writes are unsynced.
-    fn crash_of_unsynced(&mut self, visit: &Visit<'_>, hit: Hit) -> Option<Action> {
+    fn crash_of_unsynced(&mut self, visit: &PointVisit<'_>, hit: SiteHit) -> Option<Action> {
         use Action::{Kill, PowerLoss, PowerLossGroup, PowerLossStaggered};
         let (hazard, policy) = (visit.hazard?, &self.policy);
         let by_share = (policy.hazard_rate * (hit.share / policy.hazard_sites), ONE);
         let ((chances, out_of), actions): (_, &[Action]) = match hazard {
-            Hazard::Sync => (by_share, &[Kill, PowerLoss]),
-            Hazard::UnsyncedOutput { is_stranded } => {
+            FaultHazard::Sync => (by_share, &[Kill, PowerLoss]),
+            FaultHazard::UnsyncedOutput { is_stranded } => {
                 let stranded = if is_stranded { policy.stranded_percent } else { 0 };
                 (
                     (stranded.max(policy.unsynced_percent / hit.count.isqrt()), 100),
                     &[PowerLoss, PowerLossGroup],
                 )
             }
-            Hazard::Acknowledgement if self.active_until.is_empty() => {
+            FaultHazard::Acknowledgement if self.active_until.is_empty() => {
                 (by_share, &[PowerLoss, PowerLossStaggered, PowerLossStaggered, PowerLossStaggered])
             }
-            Hazard::Acknowledgement | Hazard::QuorumChange => return None,
+            FaultHazard::Acknowledgement | FaultHazard::QuorumChange => return None,
         };
         self.rng.chance(chances, out_of).then(|| *self.rng.pick(actions))
     }
 
     /// Randomly decides whether to inject a fault at this injection point.
-    fn is_due(&mut self, visit: &Visit<'_>, hit: Hit) -> bool {
+    fn is_due(&mut self, visit: &PointVisit<'_>, hit: SiteHit) -> bool {
         if visit.is_branch {
             let skip = self.rng.below(BRANCH_WINDOW);
-            self.chain = Some(Chain { after: visit.at, node: None, skip, passed: Vec::new() });
+            self.chain = Some(FollowUpFault { after: visit.at, node: None, skip, passed: Vec::new() });
             return self.rng.chance(2, 5);
         }
         let active = self.active_until.len();
@@ -249,13 +251,19 @@ impl Nemesis {
     }
 
     /// Spends budget on `action` and on any actions drawn to accompany it. May also schedule a follow-up.
-    fn inject(&mut self, visit: &Visit<'_>, target: Node, action: Action, length: Length) -> Vec<Step> {
+    fn inject(
+        &mut self,
+        visit: &PointVisit<'_>,
+        target: Node,
+        action: Action,
+        length: TimeScale,
+    ) -> Vec<NemesisStep> {
         let (delay, peer) = (self.delay(visit), self.peer(visit, target));
         let actions = self.with_companions(action, length);
-        let targets = Targets { node: target, peer, unsynced: visit.unsynced };
+        let targets = ActionTargets { node: target, peer, unsynced: visit.unsynced };
         let steps = self.steps(visit.at, delay, targets, &actions);
         let start = visit.at + delay;
-        let end = start + steps.first().map_or(Duration::ZERO, Step::duration);
+        let end = start + steps.first().map_or(Duration::ZERO, NemesisStep::duration);
         self.policy.budget -= 1;
         self.last_target = Some(target);
         if self.policy.is_rolling {
@@ -268,7 +276,7 @@ impl Nemesis {
             self.quiet_until = end;
         }
         let style = self.policy.next_chain_style(&mut self.rng);
-        self.chain = self.rng.chance(self.policy.chain_percent, 100).then(|| Chain {
+        self.chain = self.rng.chance(self.policy.chain_percent, 100).then(|| FollowUpFault {
             after: if style.after_end { end } else { start },
             node: style.same_node.then_some(target),
             skip: self.rng.below(style.window),
@@ -282,14 +290,14 @@ impl Nemesis {
         &mut self,
         at: Instant,
         delay: Duration,
-        targets: Targets<'_>,
-        actions: &[(Action, Length)],
-    ) -> Vec<Step> {
+        targets: ActionTargets<'_>,
+        actions: &[(Action, TimeScale)],
+    ) -> Vec<NemesisStep> {
         let (mut steps, exclusive) = (Vec::new(), self.policy.is_rolling);
         for &(action, length) in actions {
             let duration = self.limits.duration(length, &mut self.rng);
             if let Action::Custom { number, .. } = action {
-                steps.push(Step::Custom { number, node: targets.node, delay, duration });
+                steps.push(NemesisStep::Custom { number, node: targets.node, delay, duration });
                 continue;
             }
             for (fault, duration) in
@@ -303,13 +311,13 @@ impl Nemesis {
                     }
                     self.additive.push((at + delay + duration, fault.clone()));
                 }
-                steps.push(Step::Fault(Injection { delay, duration, exclusive, fault }));
+                steps.push(NemesisStep::Fault(FaultInjection { delay, duration, exclusive, fault }));
             }
         }
         steps
     }
 
-    fn with_companions(&mut self, action: Action, length: Length) -> Vec<(Action, Length)> {
+    fn with_companions(&mut self, action: Action, length: TimeScale) -> Vec<(Action, TimeScale)> {
         let mut actions = vec![(action, length)];
         if self.rng.chance(self.policy.pair_percent, 100) {
             actions.extend(
@@ -328,17 +336,17 @@ impl Nemesis {
 
     /// Draws the delay from the injection point to the fault. A delay of 0 interrupts the node's handler, and
     /// a delay of 1 ns lets the handler finish first.
-    fn delay(&mut self, visit: &Visit<'_>) -> Duration {
+    fn delay(&mut self, visit: &PointVisit<'_>) -> Duration {
         match self.rng.below(20) {
-            0..2 if !self.policy.is_rolling => self.limits.duration(Length::Short, &mut self.rng),
-            2 if !self.policy.is_rolling => self.limits.duration(Length::Medium, &mut self.rng),
+            0..2 if !self.policy.is_rolling => self.limits.duration(TimeScale::Short, &mut self.rng),
+            2 if !self.policy.is_rolling => self.limits.duration(TimeScale::Medium, &mut self.rng),
             5.. if visit.is_interruptible => Duration::ZERO,
             _ => Duration::from_nanos(1),
         }
     }
 
     /// Picks a node other than `node`: usually the other end of the message at the injection point.
-    fn peer(&mut self, visit: &Visit<'_>, node: Node) -> Node {
+    fn peer(&mut self, visit: &PointVisit<'_>, node: Node) -> Node {
         let nodes = self.limits.nodes;
         match visit.peer.into_iter().chain([visit.node]).find(|end| *end != node && end.0 < nodes) {
             Some(end) if self.rng.chance(3, 4) => end,

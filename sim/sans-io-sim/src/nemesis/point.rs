@@ -1,33 +1,33 @@
 //! The input and the output of the nemesis.
 
-use super::shares::Site;
+use super::site_budgets::InjectionSite;
 use crate::fault::{Fault, PointKind};
 use crate::host::Node;
 use crate::time::{Duration, Instant};
 
 /// One occurrence of an injection point.
 #[derive(Clone, Copy)]
-pub struct Visit<'a> {
+pub struct PointVisit<'a> {
     pub at: Instant,
-    pub site: Site,
+    pub site: InjectionSite,
     pub kind: PointKind,
     pub node: Node,
     /// The other node of a message or link.
     pub peer: Option<Node>,
-    pub hazard: Option<Hazard>,
+    pub hazard: Option<FaultHazard>,
     /// For a marker, the percentage of runs that reach it.
     pub reach_percent: Option<u64>,
     /// The nodes with unsynced writes, if known.
     pub unsynced: &'a [Node],
-    /// Whether a crash may interrupt the node's handler. Otherwise faults start after [`Visit::at`].
+    /// Whether a crash may interrupt the node's handler. Otherwise faults start after [`PointVisit::at`].
     pub is_interruptible: bool,
     /// Whether a mutated run diverges here from the run that it has replayed.
     pub is_branch: bool,
 }
 
-impl Visit<'_> {
-    pub fn new(at: Instant, site: Site, kind: PointKind, node: Node) -> Self {
-        Visit {
+impl PointVisit<'_> {
+    pub fn new(at: Instant, site: InjectionSite, kind: PointKind, node: Node) -> Self {
+        PointVisit {
             at,
             site,
             kind,
@@ -44,7 +44,7 @@ impl Visit<'_> {
 
 /// A reason why a particular fault is likely to do harm at an injection point.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Hazard {
+pub enum FaultHazard {
     /// The node is about to sync its writes.
     Sync,
     /// The node sends a message or a response while it has unsynced writes. Writes are stranded if a kill or
@@ -58,7 +58,7 @@ pub enum Hazard {
 
 /// A fault that starts at or after an injection point.
 #[derive(Clone, Debug)]
-pub struct Injection {
+pub struct FaultInjection {
     /// The time from reaching the injection point to the start of the fault.
     pub delay: Duration,
     pub duration: Duration,
@@ -69,8 +69,8 @@ pub struct Injection {
 
 /// A part of the nemesis's reaction to an injection point.
 #[derive(Clone, Debug)]
-pub enum Step {
-    Fault(Injection),
+pub enum NemesisStep {
+    Fault(FaultInjection),
     /// The system under test is to carry out its own action with this number.
     Custom {
         number: usize,
@@ -80,10 +80,12 @@ pub enum Step {
     },
 }
 
-impl Step {
+impl NemesisStep {
     pub(super) fn duration(&self) -> Duration {
         match *self {
-            Step::Fault(Injection { duration, .. }) | Step::Custom { duration, .. } => duration,
+            NemesisStep::Fault(FaultInjection { duration, .. }) | NemesisStep::Custom { duration, .. } => {
+                duration
+            }
         }
     }
 }

@@ -1,16 +1,16 @@
 //! The random parameters of one run's nemesis. Each run uses only a few fault actions and a few kinds of
 //! injection point (swarm testing), because an even mix of everything rarely reaches an extreme state.
 
-use super::action::{Action, Length, Limits};
+use super::action::{Action, Limits, TimeScale};
 use super::draw::{log_uniform, pick_weighted};
-use super::shares::Frequencies;
+use super::site_budgets::SiteFrequencies;
 use crate::fault::PointKind::{
     self, Answer, DiskRename, DiskSync, DiskWrite, Marker, Receive, Request, Role, Send, Start, Stop,
 };
 use crate::fault_class::FaultClass;
 use crate::rng::Rng;
 
-/// [`Policy::hazard_rate`] is divided among at most this many sites.
+/// [`NemesisPolicy::hazard_rate`] is divided among at most this many sites.
 const HAZARD_SITES_MAX: u64 = 40;
 
 const ALL_KINDS: &[PointKind] =
@@ -27,9 +27,9 @@ const ROLLING_ACTIONS: [(Action, u64); 5] = [
 ];
 
 #[derive(Default)]
-pub(super) struct Policy {
+pub(super) struct NemesisPolicy {
     /// The fault actions that this run may inject, each with its usual duration.
-    pub(super) actions: Vec<(Action, Length)>,
+    pub(super) actions: Vec<(Action, TimeScale)>,
     /// The kinds of injection point at which `actions` are injected.
     pub(super) kinds: &'static [PointKind],
     /// The expected number of distinct injection sites in a run at which this policy may inject a fault.
@@ -54,7 +54,7 @@ pub(super) struct Policy {
     /// The probability that another injection follows soon after an injection.
     pub(super) chain_percent: u64,
     /// The usual timing and target of a follow-up injection (see `chain_percent`).
-    pub(super) chain_style: ChainStyle,
+    pub(super) chain_style: FollowUpStyle,
     /// The probability that a fault is injected again whenever the run reaches the same injection site.
     pub(super) repeat_percent: u64,
     /// The probability that a second fault is injected on the same node at the same time.
@@ -73,7 +73,7 @@ pub(super) struct Policy {
 
 /// The timing and target of a follow-up injection, relative to the injection before it.
 #[derive(Clone, Copy, Default)]
-pub(super) struct ChainStyle {
+pub(super) struct FollowUpStyle {
     /// Whether the follow-up fault waits until the previous fault has ended, and so hits the recovery.
     pub(super) after_end: bool,
     pub(super) same_node: bool,
@@ -81,23 +81,23 @@ pub(super) struct ChainStyle {
     pub(super) window: u64,
 }
 
-impl Policy {
+impl NemesisPolicy {
     /// A policy for one of many short runs.
-    pub(super) fn draw(limits: &Limits, frequencies: &Frequencies, rng: &mut Rng) -> Self {
+    pub(super) fn draw(limits: &Limits, frequencies: &SiteFrequencies, rng: &mut Rng) -> Self {
         let rolling: Vec<_> =
             ROLLING_ACTIONS.into_iter().filter(|(action, _)| limits.allows(*action)).collect();
         if limits.nodes > 1 && !rolling.is_empty() && rng.chance(1, 4) {
-            Policy::rolling(pick_weighted(&rolling, rng), frequencies, rng)
+            NemesisPolicy::rolling(pick_weighted(&rolling, rng), frequencies, rng)
         } else {
-            Policy::mixed(limits, frequencies, rng)
+            NemesisPolicy::mixed(limits, frequencies, rng)
         }
     }
 
     /// A policy with a single fault action, which moves from node to node.
-    fn rolling(action: Action, frequencies: &Frequencies, rng: &mut Rng) -> Self {
+    fn rolling(action: Action, frequencies: &SiteFrequencies, rng: &mut Rng) -> Self {
         let (kinds, sites) = draw_kinds(false, frequencies, rng);
-        Policy {
-            actions: vec![(action, Length::VeryLong)],
+        NemesisPolicy {
+            actions: vec![(action, TimeScale::VeryLong)],
             kinds,
             sites,
             is_rolling: true,
@@ -106,14 +106,14 @@ impl Policy {
             budget: 32,
             overlap_max: 1,
             chain_percent: 100,
-            chain_style: ChainStyle { window: (sites * 3 / 5).max(6), ..ChainStyle::default() },
+            chain_style: FollowUpStyle { window: (sites * 3 / 5).max(6), ..FollowUpStyle::default() },
             clock_percent: *rng.pick(&[0, 90]),
-            ..Policy::default()
+            ..NemesisPolicy::default()
         }
     }
 
     /// A policy with several fault actions, which may overlap.
-    fn mixed(limits: &Limits, frequencies: &Frequencies, rng: &mut Rng) -> Self {
+    fn mixed(limits: &Limits, frequencies: &SiteFrequencies, rng: &mut Rng) -> Self {
         let mut allowed = limits.actions.clone();
         // Half of the runs have either no network faults, or only network faults.
         let has_both =
@@ -124,7 +124,7 @@ impl Policy {
         let with_disk = network_only != Some(true);
         let actions = draw_actions(&allowed, limits, rng);
         let (kinds, sites) = draw_kinds(with_disk, frequencies, rng);
-        Policy {
+        NemesisPolicy {
             actions,
             kinds,
             sites,
@@ -137,7 +137,7 @@ impl Policy {
             overlap_max: 1 + rng.index(3),
             outages_max: None,
             chain_percent: *rng.pick(&[25, 50, 90]),
-            chain_style: ChainStyle::draw(sites, rng),
+            chain_style: FollowUpStyle::draw(sites, rng),
             repeat_percent: *rng.pick(&[0, 50]),
             pair_percent: *rng.pick(&[0, 50]),
             clock_percent: if rng.chance(3, 4) { 90 } else { 0 },
@@ -149,7 +149,7 @@ impl Policy {
 
     /// A policy for a long run, which must make progress between its faults.
     pub(super) fn sparse(limits: &Limits, rng: &mut Rng) -> Self {
-        Policy {
+        NemesisPolicy {
             actions: draw_actions(&limits.actions, limits, rng),
             kinds: ALL_KINDS,
             sites: 30,
@@ -161,34 +161,38 @@ impl Policy {
             overlap_max: usize::MAX,
             outages_max: Some(*rng.pick(&[1, 1, 2])),
             chain_percent: *rng.pick(&[0, 35, 70]),
-            chain_style: ChainStyle::draw(60, rng),
+            chain_style: FollowUpStyle::draw(60, rng),
             pair_percent: *rng.pick(&[0, 40]),
-            ..Policy::default()
+            ..NemesisPolicy::default()
         }
     }
 
     /// One of the enabled actions, with a duration.
-    pub(super) fn action(&self, limits: &Limits, rng: &mut Rng) -> (Action, Length) {
+    pub(super) fn action(&self, limits: &Limits, rng: &mut Rng) -> (Action, TimeScale) {
         let (action, usual) = *rng.pick(&self.actions);
         (action, if self.is_rolling || rng.chance(3, 5) { usual } else { limits.length(action, rng) })
     }
 
     /// Draws the timing and target of the next follow-up injection.
-    pub(super) fn next_chain_style(&self, rng: &mut Rng) -> ChainStyle {
-        if self.is_rolling || rng.chance(3, 4) { self.chain_style } else { ChainStyle::draw(self.sites, rng) }
+    pub(super) fn next_chain_style(&self, rng: &mut Rng) -> FollowUpStyle {
+        if self.is_rolling || rng.chance(3, 4) {
+            self.chain_style
+        } else {
+            FollowUpStyle::draw(self.sites, rng)
+        }
     }
 }
 
-impl ChainStyle {
+impl FollowUpStyle {
     fn draw(sites: u64, rng: &mut Rng) -> Self {
         let after_end = rng.chance(1, 2);
         let same_node = rng.chance(if after_end { 3 } else { 1 }, 5);
-        ChainStyle { after_end, same_node, window: (sites / *rng.pick(&[2, 6])).max(5) }
+        FollowUpStyle { after_end, same_node, window: (sites / *rng.pick(&[2, 6])).max(5) }
     }
 }
 
 /// Draws two to eight of the `allowed` actions, each with its usual duration.
-fn draw_actions(allowed: &[(Action, u64)], limits: &Limits, rng: &mut Rng) -> Vec<(Action, Length)> {
+fn draw_actions(allowed: &[(Action, u64)], limits: &Limits, rng: &mut Rng) -> Vec<(Action, TimeScale)> {
     let count = if allowed.is_empty() { 0 } else { log_uniform(2, 8, rng) };
     let draw = |_| {
         let action = pick_weighted(allowed, rng);
@@ -199,7 +203,7 @@ fn draw_actions(allowed: &[(Action, u64)], limits: &Limits, rng: &mut Rng) -> Ve
 
 /// Draws the kinds of event (sends, syncs, ...) at which a run injects faults. Also returns the expected
 /// number of distinct injection sites of those kinds in a run.
-fn draw_kinds(with_disk: bool, frequencies: &Frequencies, rng: &mut Rng) -> (&'static [PointKind], u64) {
+fn draw_kinds(with_disk: bool, frequencies: &SiteFrequencies, rng: &mut Rng) -> (&'static [PointKind], u64) {
     let disk = u64::from(with_disk);
     let sets: [(&'static [PointKind], u64); 6] = [
         (ALL_KINDS, 1 + 5 * disk),

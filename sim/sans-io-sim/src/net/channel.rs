@@ -1,7 +1,7 @@
 //! One direction of the link between two nodes: the frames in transit, and how the network affects
 //! them.
 
-use super::pipe::{Payload, Pipe, Segment};
+use super::pipe::{PipeSegment, SimPipe, SizedPayload};
 use crate::time::{Duration, Instant};
 
 /// The combined effect of the active faults on the network from one node to another.
@@ -33,9 +33,9 @@ impl LinkFaults {
 
 /// One direction of the link between two nodes.
 #[derive(Debug)]
-pub(super) struct Channel<T> {
+pub(super) struct LinkChannel<T> {
     pub(super) faults: LinkFaults,
-    pub(super) pipe: Pipe<T>,
+    pub(super) pipe: SimPipe<T>,
     /// A router dropped the connection's state. All traffic is discarded, and neither end is
     /// notified.
     pub(super) black_holed: bool,
@@ -43,16 +43,16 @@ pub(super) struct Channel<T> {
     pub(super) free_at: Instant,
 }
 
-impl<T> Default for Channel<T> {
+impl<T> Default for LinkChannel<T> {
     fn default() -> Self {
-        let (faults, pipe) = (LinkFaults::default(), Pipe::default());
-        Channel { faults, pipe, black_holed: false, free_at: Instant::ZERO }
+        let (faults, pipe) = (LinkFaults::default(), SimPipe::default());
+        LinkChannel { faults, pipe, black_holed: false, free_at: Instant::ZERO }
     }
 }
 
-impl<T: Payload> Channel<T> {
+impl<T: SizedPayload> LinkChannel<T> {
     /// Takes the next segment that has arrived by `now`.
-    pub(super) fn take(&mut self, now: Instant) -> Option<Segment<T>> {
+    pub(super) fn take(&mut self, now: Instant) -> Option<PipeSegment<T>> {
         if self.is_held() { None } else { self.pipe.take(now) }
     }
 

@@ -11,12 +11,12 @@
 //! Each connection of a link has a number. Frames sent over one connection never arrive over a
 //! later one. An end always receives `Down` for the old connection before `Up` for the next.
 
-use super::channel::{Channel, LinkFaults};
-use super::pair::{Pair, Side};
-use super::pipe::{Payload, Pipe, Segment};
+use super::channel::{LinkChannel, LinkFaults};
+use super::pair::{LinkSide, NodePair};
+use super::pipe::{PipeSegment, SimPipe, SizedPayload};
 use crate::event_queue::EventQueue;
 use crate::host::BootEpoch;
-use crate::rng::{RngStream, Span};
+use crate::rng::{RandomRange, RngStream};
 use crate::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
@@ -31,14 +31,14 @@ const DIAL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkConfig {
     /// The latency. It is drawn for each frame, but frames keep their order.
-    pub latency_us: Span,
+    pub latency_us: RandomRange,
     /// The bandwidth in bytes per millisecond, at least 1.
     pub bytes_per_ms: u64,
 }
 
 impl Default for LinkConfig {
     fn default() -> Self {
-        LinkConfig { latency_us: Span { min: 50, max: 500 }, bytes_per_ms: 100_000 }
+        LinkConfig { latency_us: RandomRange { min: 50, max: 500 }, bytes_per_ms: 100_000 }
     }
 }
 
@@ -46,18 +46,18 @@ impl Default for LinkConfig {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LinkEvent {
     /// A connection attempt starts.
-    Dial(Pair),
+    Dial(NodePair),
     /// The connection attempt with this number reaches the peer.
-    Join(Pair, u64),
+    Join(NodePair, u64),
     /// Checks whether a segment has arrived at this side of the link.
-    Arrive(Pair, Side),
+    Arrive(NodePair, LinkSide),
     /// Checks whether this side of the link has received nothing for `LINK_TIMEOUT`.
-    Silence(Pair, Side),
+    Silence(NodePair, LinkSide),
 }
 
 /// The state of the link as one of the two nodes sees it.
 #[derive(Clone, Copy, Debug, Default)]
-struct End {
+struct LinkEnd {
     /// The number of the connection that this end considers up.
     up: Option<u64>,
     /// The time since which no traffic can reach this end.
@@ -66,17 +66,17 @@ struct End {
 
 /// The link between two nodes, and the network that carries it.
 #[derive(Debug)]
-pub(super) struct Link<T> {
-    pair: Pair,
+pub(super) struct SimLink<T> {
+    pair: NodePair,
     config: LinkConfig,
     /// The sequence number of the link's latest connection. Each reconnection gets a new number.
     number: u64,
     /// For each side, the boot epoch (start counter) of the process that made the connection. `None` once
     /// that process has ended.
     epochs: [Option<BootEpoch>; 2],
-    ends: [End; 2],
+    ends: [LinkEnd; 2],
     /// The two directions, indexed by the side that they lead to.
-    channels: [Channel<T>; 2],
+    channels: [LinkChannel<T>; 2],
     /// The number of the latest connection attempt.
     attempt: u64,
     failures: u32,
@@ -96,17 +96,17 @@ pub enum PeerEvent<T> {
     Down,
 }
 
-impl<T: Payload> Link<T> {
+impl<T: SizedPayload> SimLink<T> {
     /// A link that is not connected yet.
-    pub(super) fn new(seed: u64, pair: Pair, config: LinkConfig) -> Self {
-        let name = format!("wire {} {}", pair.node(Side::Low).0, pair.node(Side::High).0);
-        Link {
+    pub(super) fn new(seed: u64, pair: NodePair, config: LinkConfig) -> Self {
+        let name = format!("wire {} {}", pair.node(LinkSide::Low).0, pair.node(LinkSide::High).0);
+        SimLink {
             pair,
             config,
             number: 0,
             epochs: [None; 2],
-            ends: [End::default(); 2],
-            channels: [Channel::default(), Channel::default()],
+            ends: [LinkEnd::default(); 2],
+            channels: [LinkChannel::default(), LinkChannel::default()],
             attempt: 0,
             failures: 0,
             dial_at: None,
@@ -129,7 +129,7 @@ impl<T: Payload> Link<T> {
     }
 
     /// Whether the node at `side` considers the link up.
-    pub(super) fn is_up(&self, side: Side) -> bool {
+    pub(super) fn is_up(&self, side: LinkSide) -> bool {
         self.ends[side as usize].up.is_some()
     }
 
@@ -155,19 +155,19 @@ impl<T: Payload> Link<T> {
             return;
         }
         self.dial_at = None;
-        if !both_up || Side::BOTH.iter().all(|side| self.has_link(*side)) {
+        if !both_up || LinkSide::BOTH.iter().all(|side| self.has_link(*side)) {
             return;
         }
         if !unpaused || !self.is_open() {
             let (first_ms, max_ms) = BACKOFF_MS;
             let backoff_ms = first_ms.saturating_mul(1 << self.failures.min(16)).min(max_ms);
             self.failures += 1;
-            let pause = self.rng.millis(Span { min: backoff_ms / 2, max: backoff_ms });
+            let pause = self.rng.millis(RandomRange { min: backoff_ms / 2, max: backoff_ms });
             return self.schedule_dial(queue, pause);
         }
         self.attempt += 1;
-        let there = self.delay(Side::High) + self.delay(Side::High);
-        let back = self.delay(Side::Low);
+        let there = self.delay(LinkSide::High) + self.delay(LinkSide::High);
+        let back = self.delay(LinkSide::Low);
         queue.after(there + back, LinkEvent::Join(self.pair, self.attempt));
         // A handshake crosses the link four times. On a long link, an earlier retry would abort every attempt.
         let handshake = Duration::from_micros(self.config.latency_us.max.saturating_mul(5));
@@ -181,7 +181,7 @@ impl<T: Payload> Link<T> {
         queue: &mut EventQueue<E>,
         attempt: u64,
         epochs: [BootEpoch; 2],
-    ) -> Option<(Side, Vec<PeerEvent<T>>)> {
+    ) -> Option<(LinkSide, Vec<PeerEvent<T>>)> {
         if attempt != self.attempt || !self.is_open() {
             return None;
         }
@@ -189,13 +189,13 @@ impl<T: Payload> Link<T> {
         self.number += 1;
         self.epochs = epochs.map(Some);
         for channel in &mut self.channels {
-            channel.pipe = Pipe::default();
+            channel.pipe = SimPipe::default();
             channel.black_holed = false;
             channel.free_at = queue.now;
         }
         // The low side dials, unless it still considers the link up.
-        let dialer = if self.is_up(Side::Low) { Side::High } else { Side::Low };
-        self.put(queue, dialer, Segment::Open);
+        let dialer = if self.is_up(LinkSide::Low) { LinkSide::High } else { LinkSide::Low };
+        self.put(queue, dialer, PipeSegment::Open);
         Some((dialer.other(), self.mark_up(dialer.other())))
     }
 
@@ -204,7 +204,7 @@ impl<T: Payload> Link<T> {
     pub(super) fn arrive<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
-        side: Side,
+        side: LinkSide,
         epoch: Option<BootEpoch>,
     ) -> Vec<PeerEvent<T>> {
         self.channels[side as usize].pipe.polled(queue.now);
@@ -213,13 +213,13 @@ impl<T: Payload> Link<T> {
             let same_epoch = epoch.is_some() && self.epochs[side as usize] == epoch;
             let up = self.has_link(side);
             match segment {
-                Segment::Open if same_epoch => events.extend(self.mark_up(side)),
-                Segment::Data(message) if same_epoch && up => events.push(PeerEvent::Message(message)),
-                Segment::End | Segment::Broken => {
+                PipeSegment::Open if same_epoch => events.extend(self.mark_up(side)),
+                PipeSegment::Data(message) if same_epoch && up => events.push(PeerEvent::Message(message)),
+                PipeSegment::End | PipeSegment::Broken => {
                     events.extend(self.mark_down(side));
                     self.schedule_dial(queue, Duration::ZERO);
                 }
-                Segment::Open | Segment::Data(_) => {}
+                PipeSegment::Open | PipeSegment::Data(_) => {}
             }
         }
         self.poll(queue, side);
@@ -227,9 +227,9 @@ impl<T: Payload> Link<T> {
     }
 
     /// Sends a frame. The frame is dropped if the sender has no link.
-    pub(super) fn send<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>, from: Side, message: T) {
+    pub(super) fn send<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>, from: LinkSide, message: T) {
         if self.has_link(from) {
-            self.put(queue, from.other(), Segment::Data(message));
+            self.put(queue, from.other(), PipeSegment::Data(message));
         }
     }
 
@@ -238,10 +238,10 @@ impl<T: Payload> Link<T> {
     pub(super) fn process_down<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
-        side: Side,
+        side: LinkSide,
         silent: bool,
     ) {
-        self.ends[side as usize] = End::default();
+        self.ends[side as usize] = LinkEnd::default();
         self.epochs[side as usize] = None;
         if !silent {
             let segments = self.channels[side.other() as usize].pipe.segments();
@@ -252,7 +252,7 @@ impl<T: Payload> Link<T> {
 
     /// Handles the start of a process at `side`. The new process does not know its predecessor's connection,
     /// so the peer gets a reset.
-    pub(super) fn process_up<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>, side: Side) {
+    pub(super) fn process_up<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>, side: LinkSide) {
         if self.is_up(side.other()) && !self.channels[side.other() as usize].pipe.is_shut() {
             self.cut(queue, side.other(), 0);
         }
@@ -266,7 +266,7 @@ impl<T: Payload> Link<T> {
     pub(super) fn time_out<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
-        side: Side,
+        side: LinkSide,
     ) -> Option<PeerEvent<T>> {
         let events = self.mark_down(side)?;
         self.cut(queue, side.other(), 0);
@@ -276,7 +276,7 @@ impl<T: Payload> Link<T> {
 
     /// Resets the connection in both directions.
     pub(super) fn reset<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>) {
-        for side in Side::BOTH {
+        for side in LinkSide::BOTH {
             self.channels[side as usize].black_holed = false;
             self.cut(queue, side, 0);
         }
@@ -292,7 +292,7 @@ impl<T: Payload> Link<T> {
     pub(super) fn set_faults<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
-        to: Side,
+        to: LinkSide,
         faults: LinkFaults,
     ) {
         let before = self.channels[to as usize].set_faults(queue.now, self.config.bytes_per_ms, faults);
@@ -307,7 +307,7 @@ impl<T: Payload> Link<T> {
     pub(super) fn update_silence<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
-        side: Side,
+        side: LinkSide,
         peer_paused: bool,
     ) {
         let silent = peer_paused
@@ -326,12 +326,12 @@ impl<T: Payload> Link<T> {
     }
 
     /// Whether the link timeout of `side` has expired.
-    pub(super) fn is_timed_out(&self, now: Instant, side: Side) -> bool {
+    pub(super) fn is_timed_out(&self, now: Instant, side: LinkSide) -> bool {
         self.ends[side as usize].silent_since.is_some_and(|since| now >= since + LINK_TIMEOUT)
     }
 
     /// Whether the link's latest connection is up at `side`. False if `side` still uses an older connection.
-    fn has_link(&self, side: Side) -> bool {
+    fn has_link(&self, side: LinkSide) -> bool {
         self.ends[side as usize].up == Some(self.number)
     }
 
@@ -340,25 +340,25 @@ impl<T: Payload> Link<T> {
     }
 
     /// Marks the latest connection as up at `side`.
-    fn mark_up(&mut self, side: Side) -> Vec<PeerEvent<T>> {
+    fn mark_up(&mut self, side: LinkSide) -> Vec<PeerEvent<T>> {
         let events = self.mark_down(side);
         self.ends[side as usize].up = Some(self.number);
         events.into_iter().chain([PeerEvent::Up]).collect()
     }
 
     /// Marks the link as down at `side`.
-    fn mark_down(&mut self, side: Side) -> Option<PeerEvent<T>> {
+    fn mark_down(&mut self, side: LinkSide) -> Option<PeerEvent<T>> {
         let end = std::mem::take(&mut self.ends[side as usize]);
         end.up.map(|_| PeerEvent::Down)
     }
 
-    fn cut<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>, to: Side, keep: usize) {
+    fn cut<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>, to: LinkSide, keep: usize) {
         let delay = self.delay(to);
         self.channels[to as usize].pipe.break_after(queue.now, delay, keep);
         self.poll(queue, to);
     }
 
-    fn put<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>, to: Side, segment: Segment<T>) {
+    fn put<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>, to: LinkSide, segment: PipeSegment<T>) {
         let delay = self.delay(to);
         let channel = &mut self.channels[to as usize];
         if channel.black_holed {
@@ -372,11 +372,11 @@ impl<T: Payload> Link<T> {
     }
 
     /// Draws the latency of a segment that is sent now.
-    fn delay(&mut self, to: Side) -> Duration {
+    fn delay(&mut self, to: LinkSide) -> Duration {
         self.rng.micros(self.config.latency_us) + self.channels[to as usize].faults.extra
     }
 
-    fn poll<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>, to: Side) {
+    fn poll<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>, to: LinkSide) {
         let channel = &mut self.channels[to as usize];
         if !channel.is_held()
             && let Some(at) = channel.pipe.schedule_poll(queue.now)

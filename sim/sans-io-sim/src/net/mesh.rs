@@ -1,9 +1,9 @@
 //! The links between all nodes.
 
 use super::channel::LinkFaults;
-use super::link::{Link, LinkConfig, LinkEvent, PeerEvent};
-use super::pair::{Pair, Side};
-use super::pipe::Payload;
+use super::link::{LinkConfig, LinkEvent, PeerEvent, SimLink};
+use super::pair::{LinkSide, NodePair};
+use super::pipe::SizedPayload;
 use crate::event_queue::EventQueue;
 use crate::host::{BootEpoch, Node};
 use std::collections::BTreeMap;
@@ -19,32 +19,32 @@ pub(crate) struct ProcessState {
 
 /// The events of one link for the node at one end.
 #[derive(Debug)]
-pub(crate) struct Delivery<T> {
+pub(crate) struct LinkDelivery<T> {
     /// The node.
     pub(crate) node: Node,
     /// The node at the other end.
     pub(crate) peer: Node,
-    /// The events, in order. After an `Up` or a `Down`, [`Mesh::update_silence`] must be called.
+    /// The events, in order. After an `Up` or a `Down`, [`MeshNetwork::update_silence`] must be called.
     pub(crate) events: Vec<PeerEvent<T>>,
 }
 
 /// A network in which every node has a link to every other one.
 #[derive(Debug)]
-pub(crate) struct Mesh<T> {
-    links: BTreeMap<Pair, Link<T>>,
+pub(crate) struct MeshNetwork<T> {
+    links: BTreeMap<NodePair, SimLink<T>>,
 }
 
-impl<T: Payload> Mesh<T> {
+impl<T: SizedPayload> MeshNetwork<T> {
     /// The network between `nodes` nodes, without links so far.
     pub(crate) fn new(seed: u64, nodes: usize, config: LinkConfig) -> Self {
         let all = (0..nodes).flat_map(|one| (0..one).map(move |other| (Node(one), Node(other))));
-        let pairs = all.filter_map(|(one, other)| Pair::of(one, other));
-        Mesh { links: pairs.map(|pair| (pair, Link::new(seed, pair, config))).collect() }
+        let pairs = all.filter_map(|(one, other)| NodePair::of(one, other));
+        MeshNetwork { links: pairs.map(|pair| (pair, SimLink::new(seed, pair, config))).collect() }
     }
 
     /// Replaces the latency and the bandwidth between two nodes, if they have a link.
     pub(crate) fn set_config(&mut self, one: Node, other: Node, config: LinkConfig) {
-        if let Some(link) = Pair::of(one, other).and_then(|pair| self.links.get_mut(&pair)) {
+        if let Some(link) = NodePair::of(one, other).and_then(|pair| self.links.get_mut(&pair)) {
             link.set_config(config);
         }
     }
@@ -84,7 +84,7 @@ impl<T: Payload> Mesh<T> {
         to: Node,
         frame: T,
     ) {
-        let pair = Pair::of(from, to).expect("a node sends no frame to itself");
+        let pair = NodePair::of(from, to).expect("a node sends no frame to itself");
         let side = pair.side(from).expect("the pair contains the sender");
         self.links.get_mut(&pair).expect("all nodes have links to each other").send(queue, side, frame);
     }
@@ -96,13 +96,13 @@ impl<T: Payload> Mesh<T> {
         queue: &mut EventQueue<E>,
         event: LinkEvent,
         state_of: impl Fn(Node) -> ProcessState,
-    ) -> Option<Delivery<T>> {
+    ) -> Option<LinkDelivery<T>> {
         let (LinkEvent::Dial(pair)
         | LinkEvent::Join(pair, _)
         | LinkEvent::Arrive(pair, _)
         | LinkEvent::Silence(pair, _)) = event;
         let link = self.links.get_mut(&pair)?;
-        let [low, high] = Side::BOTH.map(|side| state_of(pair.node(side)));
+        let [low, high] = LinkSide::BOTH.map(|side| state_of(pair.node(side)));
         let unpaused = !low.paused && !high.paused;
         let (side, events) = match event {
             LinkEvent::Dial(_) => {
@@ -127,7 +127,7 @@ impl<T: Payload> Mesh<T> {
                 (side, link.time_out(queue, side).into_iter().collect())
             }
         };
-        Some(Delivery { node: pair.node(side), peer: pair.node(side.other()), events })
+        Some(LinkDelivery { node: pair.node(side), peer: pair.node(side.other()), events })
     }
 
     /// Updates, at both ends of every link, the timeout that closes a link without incoming traffic.
@@ -137,21 +137,21 @@ impl<T: Payload> Mesh<T> {
         state_of: impl Fn(Node) -> ProcessState,
     ) {
         for (pair, link) in &mut self.links {
-            for side in Side::BOTH {
+            for side in LinkSide::BOTH {
                 link.update_silence(queue, side, state_of(pair.node(side.other())).paused);
             }
         }
     }
 
     /// Applies new link faults. `faults` returns the faults from one node to another. Afterwards,
-    /// [`Mesh::update_silence`] must be called.
+    /// [`MeshNetwork::update_silence`] must be called.
     pub(crate) fn set_faults<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
         faults: impl Fn(Node, Node) -> LinkFaults,
     ) {
         for (pair, link) in &mut self.links {
-            for to in Side::BOTH {
+            for to in LinkSide::BOTH {
                 link.set_faults(queue, to, faults(pair.node(to.other()), pair.node(to)));
             }
         }
@@ -159,7 +159,7 @@ impl<T: Payload> Mesh<T> {
 
     /// Resets the link between two nodes.
     pub(crate) fn reset<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>, a: Node, b: Node) {
-        if let Some(link) = Pair::of(a, b).and_then(|pair| self.links.get_mut(&pair)) {
+        if let Some(link) = NodePair::of(a, b).and_then(|pair| self.links.get_mut(&pair)) {
             link.reset(queue);
         }
     }
@@ -173,7 +173,7 @@ impl<T: Payload> Mesh<T> {
 
     /// How many random numbers each link has drawn, for the trace.
     pub(crate) fn draws(&self) -> impl Iterator<Item = u64> {
-        self.links.values().map(Link::draws)
+        self.links.values().map(SimLink::draws)
     }
 
     /// See [`RngStream::reseed`](crate::rng::RngStream::reseed).

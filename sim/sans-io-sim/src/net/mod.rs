@@ -11,10 +11,10 @@ mod stream;
 pub use channel::LinkFaults;
 pub use link::{LINK_TIMEOUT, LinkConfig, PeerEvent};
 pub use packet_loss::retransmission_delay;
-pub use pipe::{Payload, Pipe, Segment};
+pub use pipe::{PipeSegment, SimPipe, SizedPayload};
 pub use stream::{PathFaults, StreamId};
 
 pub(crate) use link::LinkEvent;
-pub(crate) use mesh::{Delivery, Mesh, ProcessState};
+pub(crate) use mesh::{LinkDelivery, MeshNetwork, ProcessState};
 pub(crate) use packet_loss::LossyChannel;
-pub(crate) use stream::{Path, Stream, StreamPoll, Toward};
+pub(crate) use stream::{NetPath, SimStream, StreamDirection, StreamPoll};

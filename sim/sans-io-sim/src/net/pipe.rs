@@ -4,12 +4,12 @@ use crate::time::{Duration, Instant};
 use std::collections::VecDeque;
 
 /// A message whose size the network needs to know.
-pub trait Payload {
+pub trait SizedPayload {
     /// The size in bytes.
     fn size(&self) -> usize;
 }
 
-impl<T: AsRef<[u8]>> Payload for T {
+impl<T: AsRef<[u8]>> SizedPayload for T {
     fn size(&self) -> usize {
         self.as_ref().len()
     }
@@ -17,7 +17,7 @@ impl<T: AsRef<[u8]>> Payload for T {
 
 /// A unit of transmission: data or a control signal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Segment<T> {
+pub enum PipeSegment<T> {
     /// The connection is opened.
     Open,
     /// Application data.
@@ -30,8 +30,8 @@ pub enum Segment<T> {
 
 /// One direction of a connection: a FIFO queue of segments with arrival times.
 #[derive(Debug)]
-pub struct Pipe<T> {
-    segments: VecDeque<(Instant, Segment<T>)>,
+pub struct SimPipe<T> {
+    segments: VecDeque<(Instant, PipeSegment<T>)>,
     /// The number of bytes in `segments`.
     bytes: usize,
     /// The time of the scheduled poll of this pipe.
@@ -40,20 +40,20 @@ pub struct Pipe<T> {
     shut: bool,
 }
 
-impl<T> Default for Pipe<T> {
+impl<T> Default for SimPipe<T> {
     fn default() -> Self {
-        Pipe { segments: VecDeque::new(), bytes: 0, poll_at: None, shut: false }
+        SimPipe { segments: VecDeque::new(), bytes: 0, poll_at: None, shut: false }
     }
 }
 
-impl<T: Payload> Pipe<T> {
+impl<T: SizedPayload> SimPipe<T> {
     /// Enqueues `segment`. It arrives after `latency`, but not before earlier segments. Segments
     /// after an `End` or `Broken` are dropped.
-    pub fn put(&mut self, now: Instant, latency: Duration, segment: Segment<T>) {
+    pub fn put(&mut self, now: Instant, latency: Duration, segment: PipeSegment<T>) {
         if self.shut {
             return;
         }
-        self.shut = matches!(segment, Segment::End | Segment::Broken);
+        self.shut = matches!(segment, PipeSegment::End | PipeSegment::Broken);
         self.bytes += segment.size();
         let last = self.last_arrival().unwrap_or(Instant::ZERO);
         self.segments.push_back((last.max(now + latency), segment));
@@ -68,13 +68,15 @@ impl<T: Payload> Pipe<T> {
     pub fn break_after(&mut self, now: Instant, latency: Duration, keep: usize) {
         self.segments.truncate(keep);
         self.bytes = self.segments.iter().map(|(_, segment)| segment.size()).sum();
-        self.shut =
-            self.segments.iter().any(|(_, segment)| matches!(segment, Segment::End | Segment::Broken));
-        self.put(now, latency, Segment::Broken);
+        self.shut = self
+            .segments
+            .iter()
+            .any(|(_, segment)| matches!(segment, PipeSegment::End | PipeSegment::Broken));
+        self.put(now, latency, PipeSegment::Broken);
     }
 
     /// Takes the next segment, if it has arrived by `now`.
-    pub fn take(&mut self, now: Instant) -> Option<Segment<T>> {
+    pub fn take(&mut self, now: Instant) -> Option<PipeSegment<T>> {
         let _ = self.segments.front().filter(|(at, _)| *at <= now)?;
         let (_, segment) = self.segments.pop_front()?;
         self.bytes -= segment.size();
@@ -88,14 +90,14 @@ impl<T: Payload> Pipe<T> {
         now: Instant,
         max: usize,
         split: impl FnOnce(&mut T, usize) -> T,
-    ) -> Option<Segment<T>> {
+    ) -> Option<PipeSegment<T>> {
         match self.segments.front_mut() {
-            Some((at, Segment::Data(data))) if *at <= now && data.size() > max => {
+            Some((at, PipeSegment::Data(data))) if *at <= now && data.size() > max => {
                 if max == 0 {
                     return None;
                 }
                 self.bytes -= max;
-                Some(Segment::Data(split(data, max)))
+                Some(PipeSegment::Data(split(data, max)))
             }
             _ => self.take(now),
         }
@@ -147,24 +149,24 @@ impl<T: Payload> Pipe<T> {
     }
 }
 
-impl<T: Payload> Segment<T> {
+impl<T: SizedPayload> PipeSegment<T> {
     /// The number of bytes in the segment.
     pub fn size(&self) -> usize {
         match self {
-            Segment::Data(data) => data.size(),
-            Segment::Open | Segment::End | Segment::Broken => 0,
+            PipeSegment::Data(data) => data.size(),
+            PipeSegment::Open | PipeSegment::End | PipeSegment::Broken => 0,
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, Instant, Payload, Pipe, Segment};
+    use super::{Duration, Instant, PipeSegment, SimPipe, SizedPayload};
 
     const MS: Duration = Duration::from_millis(1);
 
-    fn data(text: &str) -> Segment<Vec<u8>> {
-        Segment::Data(text.into())
+    fn data(text: &str) -> PipeSegment<Vec<u8>> {
+        PipeSegment::Data(text.into())
     }
 
     fn first(bytes: &mut Vec<u8>, count: usize) -> Vec<u8> {
@@ -173,10 +175,10 @@ mod tests {
 
     #[test]
     fn bytes_keep_their_order_whatever_the_latency() {
-        let mut pipe = Pipe::default();
+        let mut pipe = SimPipe::default();
         pipe.put(Instant::ZERO, 5 * MS, data("ab"));
         pipe.put(Instant::ZERO, MS, data("c"));
-        pipe.put(Instant::ZERO, MS, Segment::End);
+        pipe.put(Instant::ZERO, MS, PipeSegment::End);
         pipe.put(Instant::ZERO, MS, data("late"));
         assert_eq!(pipe.take(Instant::from_millis(4)), None);
         let now = Instant::from_millis(5);
@@ -185,20 +187,21 @@ mod tests {
         assert_eq!(pipe.bytes(), 2);
         assert_eq!(pipe.take_part(now, 9, first), Some(data("b")));
         assert_eq!(pipe.take(now), Some(data("c")));
-        assert_eq!(pipe.take_part(now, 0, first), Some(Segment::End));
+        assert_eq!(pipe.take_part(now, 0, first), Some(PipeSegment::End));
         assert_eq!(pipe.take(now), None);
     }
 
     #[test]
     fn segments_in_transit_arrive_sooner_when_the_bandwidth_rises() {
-        let mut pipe = Pipe::default();
+        let mut pipe = SimPipe::default();
         for (latency, text) in [(MS, "a"), (60 * MS, "bcd"), (90 * MS, "e")] {
             pipe.put(Instant::ZERO, latency, data(text));
         }
         let now = Instant::from_millis(2);
         let free_at = pipe.reschedule(now, |bytes| MS * u32::try_from(bytes).expect("a small number"));
         assert_eq!(free_at, Instant::from_millis(6));
-        let arrived = |pipe: &mut Pipe<Vec<u8>>, ms| pipe.take(Instant::from_millis(ms)).map(|it| it.size());
+        let arrived =
+            |pipe: &mut SimPipe<Vec<u8>>, ms| pipe.take(Instant::from_millis(ms)).map(|it| it.size());
         assert_eq!((arrived(&mut pipe, 2), arrived(&mut pipe, 4)), (Some(1), None));
         assert_eq!(
             (arrived(&mut pipe, 5), arrived(&mut pipe, 5), arrived(&mut pipe, 6)),
@@ -208,14 +211,14 @@ mod tests {
 
     #[test]
     fn a_broken_pipe_delivers_the_kept_segments() {
-        let mut pipe = Pipe::default();
+        let mut pipe = SimPipe::default();
         for text in ["a", "b", "c"] {
             pipe.put(Instant::ZERO, MS, data(text));
         }
         pipe.break_after(Instant::ZERO, MS, 1);
         let now = Instant::from_millis(1);
         assert_eq!(pipe.take(now), Some(data("a")));
-        assert_eq!(pipe.take(now), Some(Segment::Broken));
+        assert_eq!(pipe.take(now), Some(PipeSegment::Broken));
         assert_eq!((pipe.bytes(), b"x".size()), (0, 1));
     }
 }

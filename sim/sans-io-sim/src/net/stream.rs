@@ -1,9 +1,9 @@
 //! A TCP-like byte stream between a client and a node, with partial writes and backpressure.
 
-use super::pipe::{Pipe, Segment};
+use super::pipe::{PipeSegment, SimPipe};
 use crate::event_queue::EventQueue;
 use crate::host::{BootEpoch, Node};
-use crate::rng::{RngStream, Span};
+use crate::rng::{RandomRange, RngStream};
 use crate::time::{Duration, Instant};
 use bytes::Bytes;
 use std::collections::VecDeque;
@@ -39,30 +39,30 @@ pub struct PathFaults {
 
 /// A direction of a stream.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Toward {
+pub(crate) enum StreamDirection {
     Server,
     Client,
 }
 
 /// The event that checks one direction of a stream for segments that have arrived.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct StreamPoll(pub(crate) StreamId, pub(crate) Toward);
+pub(crate) struct StreamPoll(pub(crate) StreamId, pub(crate) StreamDirection);
 
 /// The network path that all streams of one client share.
 #[derive(Debug)]
-pub(crate) struct Path {
+pub(crate) struct NetPath {
     pub(crate) faults: PathFaults,
     pub(crate) rng: RngStream,
-    latency_us: Span,
+    latency_us: RandomRange,
     /// The node that the client last disconnected from, and the time at which that node sees the close.
     last_close: Option<(Node, Instant)>,
 }
 
-impl Path {
-    pub(crate) fn new(seed: u64, client: usize, latency_us: Span) -> Self {
+impl NetPath {
+    pub(crate) fn new(seed: u64, client: usize, latency_us: RandomRange) -> Self {
         // Do not rename "road": the string seeds the random stream, so a change would alter every run.
         let rng = RngStream::new(seed, &format!("road c{client}"));
-        Path { faults: PathFaults::default(), rng, latency_us, last_close: None }
+        NetPath { faults: PathFaults::default(), rng, latency_us, last_close: None }
     }
 
     fn delay(&mut self) -> Duration {
@@ -78,21 +78,21 @@ impl Path {
         }
     }
 
-    fn put(&mut self, now: Instant, pipe: &mut Pipe<Bytes>, mut bytes: Bytes) {
+    fn put(&mut self, now: Instant, pipe: &mut SimPipe<Bytes>, mut bytes: Bytes) {
         let Some(max) = self.faults.fragment_bytes else {
-            return pipe.put(now, self.delay(), Segment::Data(bytes));
+            return pipe.put(now, self.delay(), PipeSegment::Data(bytes));
         };
         while !bytes.is_empty() {
-            let len = self.rng.span(Span { min: 1, max: u64::from(max.max(1)) });
+            let len = self.rng.span(RandomRange { min: 1, max: u64::from(max.max(1)) });
             let len = usize::try_from(len).map_or(bytes.len(), |len| len.min(bytes.len()));
-            pipe.put(now, self.delay(), Segment::Data(bytes.split_to(len)));
+            pipe.put(now, self.delay(), PipeSegment::Data(bytes.split_to(len)));
         }
     }
 }
 
 /// One connection.
 #[derive(Debug)]
-pub(crate) struct Stream {
+pub(crate) struct SimStream {
     id: StreamId,
     pub(crate) client: usize,
     pub(crate) node: Node,
@@ -102,8 +102,8 @@ pub(crate) struct Stream {
     pub(crate) server_closed: bool,
     /// A router dropped its state for the connection: no data arrives, and neither end is notified.
     pub(crate) black_holed: bool,
-    to_server: Pipe<Bytes>,
-    to_client: Pipe<Bytes>,
+    to_server: SimPipe<Bytes>,
+    to_client: SimPipe<Bytes>,
     /// Data that the server wrote and that does not fit into the window yet.
     unsent: VecDeque<Bytes>,
     /// The server's FIN follows once `unsent` is empty.
@@ -113,23 +113,23 @@ pub(crate) struct Stream {
     next_read: Instant,
 }
 
-impl Stream {
+impl SimStream {
     pub(crate) fn open<E: From<StreamPoll>>(
         queue: &mut EventQueue<E>,
-        path: &mut Path,
+        path: &mut NetPath,
         id: StreamId,
         client: usize,
         node: Node,
     ) -> Self {
-        let mut stream = Stream {
+        let mut stream = SimStream {
             id,
             client,
             node,
             accepted_by: None,
             server_closed: false,
             black_holed: path.faults.black_hole,
-            to_server: Pipe::default(),
-            to_client: Pipe::default(),
+            to_server: SimPipe::default(),
+            to_client: SimPipe::default(),
             unsent: VecDeque::new(),
             closing: false,
             server_reads: true,
@@ -138,20 +138,20 @@ impl Stream {
         // A handshake cannot overtake the close of the client's previous connection to that node.
         let last_close = path.last_close.filter(|(closed, _)| *closed == node);
         let earliest = last_close.map_or(Duration::ZERO, |(_, at)| at.saturating_since(queue.now));
-        stream.to_server.put(queue.now, path.delay().max(earliest), Segment::Open);
-        stream.schedule_poll(queue, Toward::Server);
+        stream.to_server.put(queue.now, path.delay().max(earliest), PipeSegment::Open);
+        stream.schedule_poll(queue, StreamDirection::Server);
         stream
     }
 
     pub(crate) fn client_write<E: From<StreamPoll>>(
         &mut self,
         queue: &mut EventQueue<E>,
-        path: &mut Path,
+        path: &mut NetPath,
         bytes: Bytes,
     ) {
         if !self.black_holed {
             path.put(queue.now, &mut self.to_server, bytes);
-            self.schedule_poll(queue, Toward::Server);
+            self.schedule_poll(queue, StreamDirection::Server);
         }
     }
 
@@ -160,26 +160,26 @@ impl Stream {
     pub(crate) fn client_close<E: From<StreamPoll>>(
         &mut self,
         queue: &mut EventQueue<E>,
-        path: &mut Path,
+        path: &mut NetPath,
         orderly: bool,
     ) {
         self.unsent.clear();
         self.to_client.break_after(queue.now, Duration::ZERO, 0);
         if orderly {
-            self.to_server.put(queue.now, path.delay(), Segment::End);
+            self.to_server.put(queue.now, path.delay(), PipeSegment::End);
             path.last_close = self.to_server.last_arrival().map(|at| (self.node, at));
         } else {
             let keep = path.survivors(self.to_server.segments());
             self.to_server.break_after(queue.now, path.delay(), keep);
         }
-        self.schedule_poll(queue, Toward::Server);
+        self.schedule_poll(queue, StreamDirection::Server);
     }
 
     /// Returns the number of bytes that the socket accepted.
     pub(crate) fn server_write<E: From<StreamPoll>>(
         &mut self,
         queue: &mut EventQueue<E>,
-        path: &mut Path,
+        path: &mut NetPath,
         bytes: Bytes,
     ) -> usize {
         self.unsent.push_back(bytes);
@@ -187,7 +187,11 @@ impl Stream {
     }
 
     /// Closes the server's end after all data that the server wrote.
-    pub(crate) fn server_close<E: From<StreamPoll>>(&mut self, queue: &mut EventQueue<E>, path: &mut Path) {
+    pub(crate) fn server_close<E: From<StreamPoll>>(
+        &mut self,
+        queue: &mut EventQueue<E>,
+        path: &mut NetPath,
+    ) {
         self.closing = true;
         self.server_closed = true;
         self.fill_window(queue, path);
@@ -195,20 +199,24 @@ impl Stream {
 
     pub(crate) fn set_server_reads<E: From<StreamPoll>>(&mut self, queue: &mut EventQueue<E>, reads: bool) {
         self.server_reads = reads;
-        self.schedule_poll(queue, Toward::Server);
+        self.schedule_poll(queue, StreamDirection::Server);
     }
 
     /// Resets the connection from the server's end. Some data in transit may still arrive.
-    pub(crate) fn server_abort<E: From<StreamPoll>>(&mut self, queue: &mut EventQueue<E>, path: &mut Path) {
+    pub(crate) fn server_abort<E: From<StreamPoll>>(
+        &mut self,
+        queue: &mut EventQueue<E>,
+        path: &mut NetPath,
+    ) {
         self.server_closed = true;
         self.unsent.clear();
         let keep = path.survivors(self.to_client.segments());
         self.to_client.break_after(queue.now, path.delay(), keep);
-        self.schedule_poll(queue, Toward::Client);
+        self.schedule_poll(queue, StreamDirection::Client);
     }
 
     /// Resets both ends, as a router would.
-    pub(crate) fn reset<E: From<StreamPoll>>(&mut self, queue: &mut EventQueue<E>, path: &mut Path) {
+    pub(crate) fn reset<E: From<StreamPoll>>(&mut self, queue: &mut EventQueue<E>, path: &mut NetPath) {
         self.black_holed = false;
         self.unsent.clear();
         self.to_server.break_after(queue.now, path.delay(), 0);
@@ -218,22 +226,22 @@ impl Stream {
 
     /// Schedules a poll for arrived segments in both directions, after the client's network faults changed.
     pub(crate) fn schedule_polls<E: From<StreamPoll>>(&mut self, queue: &mut EventQueue<E>) {
-        self.schedule_poll(queue, Toward::Server);
-        self.schedule_poll(queue, Toward::Client);
+        self.schedule_poll(queue, StreamDirection::Server);
+        self.schedule_poll(queue, StreamDirection::Client);
     }
 
     /// Takes the next segment that has arrived at the server.
     pub(crate) fn poll_server<E: From<StreamPoll>>(
         &mut self,
         queue: &mut EventQueue<E>,
-        path: &Path,
-    ) -> Option<Segment<Bytes>> {
+        path: &NetPath,
+    ) -> Option<PipeSegment<Bytes>> {
         self.to_server.polled(queue.now);
         if self.black_holed || path.faults.stalled_to_server || !self.server_reads {
             return None;
         }
         let segment = self.to_server.take(queue.now);
-        self.schedule_poll(queue, Toward::Server);
+        self.schedule_poll(queue, StreamDirection::Server);
         segment
     }
 
@@ -241,8 +249,8 @@ impl Stream {
     pub(crate) fn poll_client<E: From<StreamPoll>>(
         &mut self,
         queue: &mut EventQueue<E>,
-        path: &Path,
-    ) -> Option<Segment<Bytes>> {
+        path: &NetPath,
+    ) -> Option<PipeSegment<Bytes>> {
         self.to_client.polled(queue.now);
         if self.black_holed || path.faults.stalled_to_client {
             return None;
@@ -250,7 +258,7 @@ impl Stream {
         let max = match path.faults.read_bytes {
             None => usize::MAX,
             Some(_) if queue.now < self.next_read => {
-                queue.schedule(self.next_read, StreamPoll(self.id, Toward::Client));
+                queue.schedule(self.next_read, StreamPoll(self.id, StreamDirection::Client));
                 return None;
             }
             Some(bytes) => {
@@ -259,7 +267,7 @@ impl Stream {
             }
         };
         let segment = self.to_client.take_part(queue.now, max, Bytes::split_to);
-        self.schedule_poll(queue, Toward::Client);
+        self.schedule_poll(queue, StreamDirection::Client);
         segment
     }
 
@@ -267,7 +275,7 @@ impl Stream {
     pub(crate) fn fill_window<E: From<StreamPoll>>(
         &mut self,
         queue: &mut EventQueue<E>,
-        path: &mut Path,
+        path: &mut NetPath,
     ) -> usize {
         let window = if path.faults.read_bytes.is_some() { WINDOW_SMALL } else { WINDOW };
         let mut moved = 0;
@@ -284,16 +292,16 @@ impl Stream {
             path.put(queue.now, &mut self.to_client, part);
         }
         if self.closing && self.unsent.is_empty() {
-            self.to_client.put(queue.now, path.delay(), Segment::End);
+            self.to_client.put(queue.now, path.delay(), PipeSegment::End);
         }
-        self.schedule_poll(queue, Toward::Client);
+        self.schedule_poll(queue, StreamDirection::Client);
         moved
     }
 
-    fn schedule_poll<E: From<StreamPoll>>(&mut self, queue: &mut EventQueue<E>, toward: Toward) {
+    fn schedule_poll<E: From<StreamPoll>>(&mut self, queue: &mut EventQueue<E>, toward: StreamDirection) {
         let pipe = match toward {
-            Toward::Server => &mut self.to_server,
-            Toward::Client => &mut self.to_client,
+            StreamDirection::Server => &mut self.to_server,
+            StreamDirection::Client => &mut self.to_client,
         };
         if let Some(at) = pipe.schedule_poll(queue.now) {
             queue.schedule(at, StreamPoll(self.id, toward));

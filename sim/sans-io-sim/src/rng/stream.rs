@@ -7,17 +7,17 @@ use serde::{Deserialize, Serialize};
 
 /// An inclusive range to draw random numbers from. A field of this type names the unit, as in `latency_us`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Span {
+pub struct RandomRange {
     /// The lower bound.
     pub min: u64,
     /// The upper bound.
     pub max: u64,
 }
 
-impl Span {
+impl RandomRange {
     /// A range that contains only `value`.
     pub const fn exactly(value: u64) -> Self {
-        Span { min: value, max: value }
+        RandomRange { min: value, max: value }
     }
 }
 
@@ -75,17 +75,17 @@ impl RngStream {
 
     /// A random number in the inclusive range `span`, or `span.min` if the range is empty. A range with a
     /// single value consumes no randomness.
-    pub fn span(&mut self, span: Span) -> u64 {
+    pub fn span(&mut self, span: RandomRange) -> u64 {
         if span.min >= span.max { span.min } else { span.min + self.below(span.max - span.min + 1) }
     }
 
     /// A random duration, with `span` as the range in microseconds.
-    pub fn micros(&mut self, span: Span) -> Duration {
+    pub fn micros(&mut self, span: RandomRange) -> Duration {
         Duration::from_micros(self.span(span))
     }
 
     /// A random duration, with `span` as the range in milliseconds.
-    pub fn millis(&mut self, span: Span) -> Duration {
+    pub fn millis(&mut self, span: RandomRange) -> Duration {
         Duration::from_millis(self.span(span))
     }
 

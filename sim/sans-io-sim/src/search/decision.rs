@@ -1,12 +1,12 @@
 //! Finds the time in a failing run at which the failure became almost inevitable.
 //!
 //! The run is repeated many times. Each repetition is identical up to a chosen time, and uses other random
-//! numbers from then on (see [`WorldConfig::reseed`](crate::world::WorldConfig::reseed)). The failure is
+//! numbers from then on (see [`SimConfig::reseed`](crate::world::SimConfig::reseed)). The failure is
 //! *decided* in the time window after which nearly all repetitions fail. An earlier rise of the failure rate
 //! only makes the failure more likely. The window locates random draws, and need not contain the defect.
 
 use super::parallel::in_order;
-use super::why::{Chance, divide};
+use super::why::{FailureRate, divide};
 use crate::rng::mix;
 use crate::time::Instant;
 use std::fmt;
@@ -26,26 +26,26 @@ const SIGNIFICANCE_LEVEL: f64 = 0.01;
 ///
 /// ```
 /// use sans_io_sim::Instant;
-/// use sans_io_sim::search::{Conclusion, Sampling};
+/// use sans_io_sim::search::{CausalityConclusion, SamplingPlan};
 ///
 /// // The failure is rare before 250 ms, and certain afterwards.
 /// let fails = |at: Instant, seed: u64| at.as_millis() >= 250 || seed % 10 == 0;
 /// let end = Instant::from_millis(1_000);
-/// let chances = Sampling::new(10, 20).measure(end, end, 1, fails, &|| {});
-/// let (before, after) = Conclusion::of(&chances).window().unwrap();
+/// let chances = SamplingPlan::new(10, 20).measure(end, end, 1, fails, &|| {});
+/// let (before, after) = CausalityConclusion::of(&chances).window().unwrap();
 /// assert_eq!((before.from.as_millis(), after.from.as_millis()), (240, 250));
 /// ```
 #[derive(Clone, Copy, Debug)]
-pub struct Sampling {
+pub struct SamplingPlan {
     intervals: u64,
     runs: usize,
 }
 
-impl Sampling {
+impl SamplingPlan {
     /// Each pass divides its period into `intervals` parts, and repeats the run `runs` times from each
     /// boundary.
     pub const fn new(intervals: u64, runs: usize) -> Self {
-        Sampling { intervals, runs }
+        SamplingPlan { intervals, runs }
     }
 
     /// The usual total number of repetitions. More are needed if a confirmation moves the window.
@@ -66,14 +66,14 @@ impl Sampling {
         jobs: usize,
         fails: impl Fn(Instant, u64) -> bool + Sync,
         on_run: &dyn Fn(),
-    ) -> Vec<Chance> {
-        let Sampling { intervals, runs } = self;
+    ) -> Vec<FailureRate> {
+        let SamplingPlan { intervals, runs } = self;
         let measure = |from: Instant, seeds: Range<usize>| {
             let seeds: Vec<u64> = seeds.map(|seed| mix(seed as u64 + 1)).collect();
             let results = in_order(&seeds, jobs, |seed| fails(from, *seed), || true, |_| false, |_| on_run());
-            Chance { from, failed: results.values().filter(|fails| **fails).count(), runs: seeds.len() }
+            FailureRate { from, failed: results.values().filter(|fails| **fails).count(), runs: seeds.len() }
         };
-        let extend = |chances: &mut Vec<Chance>, times: &[Instant]| {
+        let extend = |chances: &mut Vec<FailureRate>, times: &[Instant]| {
             for at in times {
                 if let Err(index) = chances.binary_search_by_key(at, |chance| chance.from) {
                     chances.insert(index, measure(*at, 0..runs));
@@ -99,57 +99,60 @@ impl Sampling {
     }
 }
 
-fn is_decided(chance: &Chance) -> bool {
+fn is_decided(chance: &FailureRate) -> bool {
     100 * chance.failed >= DECIDED_PERCENT * chance.runs
 }
 
 /// The index of the last measurement whose failure rate is below [`DECIDED_PERCENT`]. `None` if there is no
 /// such measurement, or if it is the final one.
-fn last_undecided(chances: &[Chance]) -> Option<usize> {
+fn last_undecided(chances: &[FailureRate]) -> Option<usize> {
     chances.iter().rposition(|chance| !is_decided(chance)).filter(|index| index + 1 < chances.len())
 }
 
-/// The conclusion that the failure rates of [`Sampling::measure`] support. `Display` prints it as a sentence.
+/// The conclusion that the failure rates of [`SamplingPlan::measure`] support. `Display` prints it as a
+/// sentence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Conclusion {
+pub enum CausalityConclusion {
     /// From the second of these consecutive measurements on, at least 90 % of the repetitions fail, and the
     /// rise from the first is significant (Fisher's exact test, p ≤ 0.01).
-    Decided(Chance, Chance),
+    Decided(FailureRate, FailureRate),
     /// Like `Decided`, but sampling noise can explain the rise.
-    Insignificant(Chance, Chance),
+    Insignificant(FailureRate, FailureRate),
     /// At least 90 % of the repetitions fail at every sampled time.
     Always,
     /// Fewer than 90 % of the repetitions fail at the last sampled time.
     Never,
 }
 
-impl Conclusion {
+impl CausalityConclusion {
     /// Draws the conclusion from the failure rates `chances`, which are in chronological order.
-    pub fn of(chances: &[Chance]) -> Self {
+    pub fn of(chances: &[FailureRate]) -> Self {
         match last_undecided(chances).map(|index| (chances[index], chances[index + 1])) {
             Some((before, after)) if p_value(before, after) <= SIGNIFICANCE_LEVEL => {
-                Conclusion::Decided(before, after)
+                CausalityConclusion::Decided(before, after)
             }
-            Some((before, after)) => Conclusion::Insignificant(before, after),
-            None if chances.iter().all(is_decided) => Conclusion::Always,
-            None => Conclusion::Never,
+            Some((before, after)) => CausalityConclusion::Insignificant(before, after),
+            None if chances.iter().all(is_decided) => CausalityConclusion::Always,
+            None => CausalityConclusion::Never,
         }
     }
 
     /// The measurements at the ends of the window in which the failure is decided, if there is one.
-    pub const fn window(self) -> Option<(Chance, Chance)> {
+    pub const fn window(self) -> Option<(FailureRate, FailureRate)> {
         match self {
-            Conclusion::Decided(before, after) => Some((before, after)),
-            Conclusion::Insignificant(..) | Conclusion::Always | Conclusion::Never => None,
+            CausalityConclusion::Decided(before, after) => Some((before, after)),
+            CausalityConclusion::Insignificant(..)
+            | CausalityConclusion::Always
+            | CausalityConclusion::Never => None,
         }
     }
 }
 
-impl fmt::Display for Conclusion {
+impl fmt::Display for CausalityConclusion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const NO_WINDOW: &str = "the measurements support no window";
-        let rise = |before: &Chance, after: &Chance| {
+        let rise = |before: &FailureRate, after: &FailureRate| {
             let [from, until] = [before, after].map(|chance| chance.from.as_nanos() as f64 / 1e9);
             format!(
                 "between {from:.4} s and {until:.4} s: the failures rise from {} of {} runs to {} of {}",
@@ -157,15 +160,17 @@ impl fmt::Display for Conclusion {
             )
         };
         match self {
-            Conclusion::Decided(before, after) => write!(f, "the failure is decided {}", rise(before, after)),
-            Conclusion::Insignificant(before, after) => {
+            CausalityConclusion::Decided(before, after) => {
+                write!(f, "the failure is decided {}", rise(before, after))
+            }
+            CausalityConclusion::Insignificant(before, after) => {
                 write!(f, "{NO_WINDOW}; sampling noise can explain the change {}", rise(before, after))
             }
-            Conclusion::Always => write!(
+            CausalityConclusion::Always => write!(
                 f,
                 "{NO_WINDOW}: at least {DECIDED_PERCENT} % of the runs fail in this way at every sampled time"
             ),
-            Conclusion::Never => write!(
+            CausalityConclusion::Never => write!(
                 f,
                 "{NO_WINDOW}: fewer than {DECIDED_PERCENT} % of the runs fail in this way, even if they are \
                  reseeded at the last sampled time"
@@ -176,7 +181,7 @@ impl fmt::Display for Conclusion {
 
 /// Fisher's exact test, one-sided: the probability of seeing at least this many of the failures in the sample
 /// `after`, if the samples `before` and `after` have the same true failure rate.
-fn p_value(before: Chance, after: Chance) -> f64 {
+fn p_value(before: FailureRate, after: FailureRate) -> f64 {
     let ln_choose = |n: usize, k: usize| (0..k).map(|i| ((n - i) as f64 / (i + 1) as f64).ln()).sum::<f64>();
     let failed = before.failed + after.failed;
     let all = ln_choose(before.runs + after.runs, failed);
@@ -186,30 +191,30 @@ fn p_value(before: Chance, after: Chance) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Chance, Conclusion, Instant, Sampling, mix, p_value};
+    use super::{CausalityConclusion, FailureRate, Instant, SamplingPlan, mix, p_value};
 
     /// Builds one measurement for each element of `failed`, with that many failures in `runs` repetitions.
-    fn chances(runs: usize, failed: &[usize]) -> Vec<Chance> {
+    fn chances(runs: usize, failed: &[usize]) -> Vec<FailureRate> {
         (0..)
             .zip(failed)
-            .map(|(at, &failed)| Chance { from: Instant::from_millis(at), failed, runs })
+            .map(|(at, &failed)| FailureRate { from: Instant::from_millis(at), failed, runs })
             .collect()
     }
 
     #[test]
     fn a_steep_rise_that_leaves_the_failure_open_is_not_blamed() {
         let all = chances(60, &[6, 42, 42, 42, 60, 60]);
-        assert_eq!(Conclusion::of(&all), Conclusion::Decided(all[3], all[4]));
-        assert_eq!(Conclusion::of(&all[..4]), Conclusion::Never);
+        assert_eq!(CausalityConclusion::of(&all), CausalityConclusion::Decided(all[3], all[4]));
+        assert_eq!(CausalityConclusion::of(&all[..4]), CausalityConclusion::Never);
     }
 
     #[test]
     fn a_rise_that_noise_can_explain_is_not_blamed() {
         let few = chances(10, &[6, 10]);
-        assert_eq!(Conclusion::of(&few), Conclusion::Insignificant(few[0], few[1]));
+        assert_eq!(CausalityConclusion::of(&few), CausalityConclusion::Insignificant(few[0], few[1]));
         // Of 20 runs, 4 pass. The probability that all 4 are among the first 10 is C(10, 4) / C(20, 4).
         assert!((p_value(few[0], few[1]) - 210.0 / 4845.0).abs() < 1e-9);
-        assert_eq!(Conclusion::of(&chances(20, &[19, 18, 20])), Conclusion::Always);
+        assert_eq!(CausalityConclusion::of(&chances(20, &[19, 18, 20])), CausalityConclusion::Always);
     }
 
     #[test]
@@ -218,8 +223,8 @@ mod tests {
         let first: Vec<u64> = (1..=20).map(mix).collect();
         let fails = |at: Instant, seed| at.as_millis() >= if first.contains(&seed) { 100 } else { 900 };
         let end = Instant::from_millis(1_000);
-        let chances = Sampling::new(10, 20).measure(end, end, 1, fails, &|| {});
-        let (before, after) = Conclusion::of(&chances).window().expect("the failure is decided");
+        let chances = SamplingPlan::new(10, 20).measure(end, end, 1, fails, &|| {});
+        let (before, after) = CausalityConclusion::of(&chances).window().expect("the failure is decided");
         assert_eq!((before.failed, before.runs, after.runs, after.from.as_millis()), (0, 60, 60, 900));
     }
 }

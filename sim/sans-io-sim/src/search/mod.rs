@@ -6,8 +6,8 @@ mod runner;
 mod shrink;
 mod why;
 
-pub use decision::{Conclusion, Sampling};
+pub use decision::{CausalityConclusion, SamplingPlan};
 pub use parallel::in_order;
-pub use runner::{Runner, Schedule, Target};
-pub use shrink::{Budget, Reducer, Tried};
-pub use why::{Chance, decisive_window, failure_chances};
+pub use runner::{SearchTarget, SeedRunner, SeedSchedule};
+pub use shrink::{CaseReducer, ShrinkAttempt, ShrinkBudget};
+pub use why::{FailureRate, decisive_window, failure_chances};

@@ -3,12 +3,12 @@
 use super::parallel::in_order;
 use std::ops::{Range, RangeInclusive};
 
-/// A system under test, as the [`Runner`] sees it.
+/// A system under test, as the [`SeedRunner`] sees it.
 ///
 /// Runs are made in generations of consecutive seeds. All runs of a generation read the same corpus, and
 /// their coverage is then added to the corpus in seed order. A run therefore never depends on the
 /// number of threads. A target without feedback uses `()` for the corpus and the coverage.
-pub trait Target: Sync {
+pub trait SearchTarget: Sync {
     /// The result of a run.
     type Report: Send;
     /// The coverage feedback of a run, such as the states that it reached and the input that reached them.
@@ -24,8 +24,8 @@ pub trait Target: Sync {
 
     /// How seeds are batched for coverage feedback. By default there is no feedback, and runs are
     /// independent.
-    fn schedule(&self) -> Schedule {
-        Schedule::independent(4_096)
+    fn schedule(&self) -> SeedSchedule {
+        SeedSchedule::independent(4_096)
     }
 
     /// Adds the coverage of a run to the corpus.
@@ -33,7 +33,7 @@ pub trait Target: Sync {
         let _ = (corpus, coverage);
     }
 
-    /// Returns the same coverage as [`Target::run`], for a seed that is only needed to rebuild the
+    /// Returns the same coverage as [`SearchTarget::run`], for a seed that is only needed to rebuild the
     /// corpus. Override it to skip the checks.
     fn coverage(&self, seed: u64, corpus: &Self::Corpus) -> Self::Coverage {
         self.run(seed, corpus).1
@@ -43,18 +43,18 @@ pub trait Target: Sync {
 /// Batches seeds for coverage feedback. The corpus is updated after each *generation* of consecutive seeds,
 /// and emptied after each *block* of generations. Both start at seeds that are multiples of their size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Schedule {
+pub struct SeedSchedule {
     generation: u64,
     block: u64,
 }
 
-impl Schedule {
+impl SeedSchedule {
     /// A schedule without coverage feedback. At most `batch` reports are held in memory.
     ///
     /// # Panics
     /// If `batch` is 0.
     pub const fn independent(batch: u64) -> Self {
-        Schedule::generations(batch, 1)
+        SeedSchedule::generations(batch, 1)
     }
 
     /// A schedule that updates the corpus after each generation of `size` runs. The corpus is emptied after
@@ -65,18 +65,18 @@ impl Schedule {
     pub const fn generations(size: u64, count: u64) -> Self {
         let block = size.checked_mul(count).expect("a block of generations must have fewer than 2^64 seeds");
         assert!(block > 0, "a schedule needs at least one generation of at least one run");
-        Schedule { generation: size, block }
+        SeedSchedule { generation: size, block }
     }
 }
 
-/// Runs the seeds of a [`Target`]. Each result depends only on its seed and on the target.
+/// Runs the seeds of a [`SearchTarget`]. Each result depends only on its seed and on the target.
 ///
 /// ```
-/// use sans_io_sim::search::{Runner, Target};
+/// use sans_io_sim::search::{SeedRunner, SearchTarget};
 ///
 /// struct MultiplesOfSevenFail;
 ///
-/// impl Target for MultiplesOfSevenFail {
+/// impl SearchTarget for MultiplesOfSevenFail {
 ///     type Report = bool;
 ///     type Coverage = ();
 ///     type Corpus = ();
@@ -91,22 +91,22 @@ impl Schedule {
 /// }
 ///
 /// let mut seeds = Vec::new();
-/// Runner::new(4).stop_at_failure(true).run(&MultiplesOfSevenFail, 4..100, |seed, _| seeds.push(seed));
+/// SeedRunner::new(4).stop_at_failure(true).run(&MultiplesOfSevenFail, 4..100, |seed, _| seeds.push(seed));
 /// assert_eq!(seeds, [4, 5, 6, 7]);
 /// ```
-pub struct Runner<'a, T: Target> {
+pub struct SeedRunner<'a, T: SearchTarget> {
     threads: usize,
     stop_at_failure: bool,
     is_cancelled: Box<dyn Fn() -> bool + Sync + 'a>,
-    on_progress: Progress<'a, T::Report>,
+    on_progress: ProgressCallback<'a, T::Report>,
 }
 
-type Progress<'a, R> = Box<dyn FnMut(&R) + 'a>;
+type ProgressCallback<'a, R> = Box<dyn FnMut(&R) + 'a>;
 
-impl<'a, T: Target> Runner<'a, T> {
+impl<'a, T: SearchTarget> SeedRunner<'a, T> {
     /// A runner with at most `threads` threads, which continues after failures.
     pub fn new(threads: usize) -> Self {
-        Runner {
+        SeedRunner {
             threads,
             stop_at_failure: false,
             is_cancelled: Box::new(|| false),
@@ -117,19 +117,19 @@ impl<'a, T: Target> Runner<'a, T> {
     /// Sets whether the runner stops at the lowest failing seed, and reports no later seeds.
     #[must_use]
     pub fn stop_at_failure(self, stop_at_failure: bool) -> Self {
-        Runner { stop_at_failure, ..self }
+        SeedRunner { stop_at_failure, ..self }
     }
 
     /// Starts no further run once `is_cancelled` returns true.
     #[must_use]
     pub fn cancel_when(self, is_cancelled: impl Fn() -> bool + Sync + 'a) -> Self {
-        Runner { is_cancelled: Box::new(is_cancelled), ..self }
+        SeedRunner { is_cancelled: Box::new(is_cancelled), ..self }
     }
 
     /// Calls `on_progress` as soon as a run ends, in no particular order.
     #[must_use]
     pub fn on_progress(self, on_progress: impl FnMut(&T::Report) + 'a) -> Self {
-        Runner { on_progress: Box::new(on_progress), ..self }
+        SeedRunner { on_progress: Box::new(on_progress), ..self }
     }
 
     /// Runs `seeds`, and passes each seed and its report to `collect` in seed order.
@@ -142,14 +142,14 @@ impl<'a, T: Target> Runner<'a, T> {
         }
     }
 
-    /// Like [`Runner::run`], for a range that is not empty and may include `u64::MAX`.
+    /// Like [`SeedRunner::run`], for a range that is not empty and may include `u64::MAX`.
     pub(crate) fn run_inclusive(
         mut self,
         target: &T,
         seeds: RangeInclusive<u64>,
         mut collect: impl FnMut(u64, T::Report),
     ) {
-        let Schedule { generation, block } = target.schedule();
+        let SeedSchedule { generation, block } = target.schedule();
         let (first, last) = seeds.into_inner();
         let mut corpus = T::Corpus::default();
         let mut start = first - first % block;
@@ -198,15 +198,15 @@ impl<'a, T: Target> Runner<'a, T> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Runner, Schedule, Target};
+    use super::{SearchTarget, SeedRunner, SeedSchedule};
     use std::ops::Range;
     use std::sync::atomic::{AtomicU64, Ordering};
 
     /// A test target whose report lists the seeds in its corpus. A run fails if the corpus has exactly six
     /// seeds.
-    struct ListsItsCorpus;
+    struct CorpusListingTarget;
 
-    impl Target for ListsItsCorpus {
+    impl SearchTarget for CorpusListingTarget {
         type Report = Vec<u64>;
         type Coverage = u64;
         type Corpus = Vec<u64>;
@@ -219,8 +219,8 @@ mod tests {
             report.len() == 6
         }
 
-        fn schedule(&self) -> Schedule {
-            Schedule::generations(3, 4)
+        fn schedule(&self) -> SeedSchedule {
+            SeedSchedule::generations(3, 4)
         }
 
         fn update(&self, corpus: &mut Vec<u64>, seed: u64) {
@@ -228,9 +228,9 @@ mod tests {
         }
     }
 
-    fn reports(runner: Runner<'_, ListsItsCorpus>, seeds: Range<u64>) -> Vec<(u64, Vec<u64>)> {
+    fn reports(runner: SeedRunner<'_, CorpusListingTarget>, seeds: Range<u64>) -> Vec<(u64, Vec<u64>)> {
         let mut reports = Vec::new();
-        runner.run(&ListsItsCorpus, seeds, |seed, report| reports.push((seed, report)));
+        runner.run(&CorpusListingTarget, seeds, |seed, report| reports.push((seed, report)));
         reports
     }
 
@@ -242,14 +242,14 @@ mod tests {
     fn a_run_sees_the_earlier_generations_of_its_block_for_any_range_and_thread_count() {
         for threads in [1, 4] {
             for seeds in [0..30, 7..8, 4..17, 11..13, 5..5, u64::MAX - 2..u64::MAX] {
-                assert_eq!(reports(Runner::new(threads), seeds.clone()), expected(seeds));
+                assert_eq!(reports(SeedRunner::new(threads), seeds.clone()), expected(seeds));
             }
         }
     }
 
     #[test]
     fn the_reports_end_with_the_first_failure_within_the_range() {
-        let until_failure = |seeds| reports(Runner::new(4).stop_at_failure(true), seeds);
+        let until_failure = |seeds| reports(SeedRunner::new(4).stop_at_failure(true), seeds);
         assert_eq!(until_failure(0..99), expected(0..7));
         assert_eq!(until_failure(8..99), expected(8..9));
         assert_eq!(until_failure(9..99), expected(9..19));
@@ -258,7 +258,7 @@ mod tests {
     #[test]
     fn cancellation_starts_no_further_run_and_progress_counts_the_reported_runs() {
         let (started, mut progress) = (AtomicU64::new(0), 0);
-        let runner = Runner::new(1)
+        let runner = SeedRunner::new(1)
             .cancel_when(|| started.fetch_add(1, Ordering::Relaxed) >= 5)
             .on_progress(|_| progress += 1);
         assert_eq!(reports(runner, 1..99), expected(1..5));

@@ -16,7 +16,7 @@ const BATCH_EVENTS: u64 = 4_000_000;
 
 /// The result of running one candidate for a smaller failing case.
 #[derive(Clone, Copy, Debug)]
-pub struct Tried<S> {
+pub struct ShrinkAttempt<S> {
     /// The number of events in the run.
     pub events: u64,
     /// The size of the candidate case if it still fails for the original reason, otherwise `None`.
@@ -25,7 +25,7 @@ pub struct Tried<S> {
 
 /// Limits on the number of events that shrinking may simulate.
 #[derive(Clone, Copy, Debug)]
-pub struct Budget {
+pub struct ShrinkBudget {
     /// The maximum number of simulated events over all shrinking attempts.
     pub events: u64,
     /// The maximum number of events to simulate without a successful shrinking step. Reaching it means that
@@ -34,7 +34,7 @@ pub struct Budget {
 }
 
 /// A failing case that is being reduced. `C` is the case, and `S` describes its size.
-pub struct Reducer<'a, C, S> {
+pub struct CaseReducer<'a, C, S> {
     /// The shrunk case.
     pub case: C,
     /// The size of the case.
@@ -44,7 +44,7 @@ pub struct Reducer<'a, C, S> {
     /// The number of runs so far.
     pub runs: usize,
     /// The remaining budget of events.
-    pub left: Budget,
+    pub left: ShrinkBudget,
     /// The number of threads.
     pub jobs: usize,
     /// The number of seeds with which each smaller candidate is run. Shrinking changes a run's timing, and
@@ -53,27 +53,27 @@ pub struct Reducer<'a, C, S> {
     /// Returns the case with its seed replaced by the n-th alternative seed. n = 0 leaves the case unchanged.
     pub reseed: fn(C, u64) -> C,
     /// Runs a case.
-    pub attempt: &'a (dyn Fn(&C) -> Tried<S> + Sync),
+    pub attempt: &'a (dyn Fn(&C) -> ShrinkAttempt<S> + Sync),
     /// The progress callback. It gets the new size and the number of runs each time that the case shrinks.
     pub heard: &'a dyn Fn(&S, usize),
     /// Shrinking is cancelled once this returns false.
     pub goes_on: &'a (dyn Fn() -> bool + Sync),
-    /// The initial value of [`Budget::in_vain`], which is restored each time that the case shrinks.
+    /// The initial value of [`ShrinkBudget::in_vain`], which is restored each time that the case shrinks.
     unsuccessful_events_max: u64,
 }
 
-impl<'a, C: Send + Sync, S: Send> Reducer<'a, C, S> {
+impl<'a, C: Send + Sync, S: Send> CaseReducer<'a, C, S> {
     /// Begins to reduce `case`, which took `events` events.
     pub fn new(
         case: C,
         size: S,
         events: u64,
-        budget: Budget,
+        budget: ShrinkBudget,
         jobs: usize,
         reseed: fn(C, u64) -> C,
-        attempt: &'a (dyn Fn(&C) -> Tried<S> + Sync),
+        attempt: &'a (dyn Fn(&C) -> ShrinkAttempt<S> + Sync),
     ) -> Self {
-        Reducer {
+        CaseReducer {
             case,
             size,
             events,
@@ -106,7 +106,7 @@ impl<'a, C: Send + Sync, S: Send> Reducer<'a, C, S> {
         self.first_with(self.seeds, cuts, cut)
     }
 
-    /// Like [`Reducer::first`], but runs each simplified case with `seeds` seeds.
+    /// Like [`CaseReducer::first`], but runs each simplified case with `seeds` seeds.
     pub fn first_with<X: Sync>(
         &mut self,
         seeds: u64,
@@ -126,14 +126,17 @@ impl<'a, C: Send + Sync, S: Send> Reducer<'a, C, S> {
                 let tried = attempt(&smaller);
                 Some((smaller, tried))
             };
-            let fails =
-                |tried: &Option<(C, Tried<S>)>| tried.as_ref().is_some_and(|(_, it)| it.fails.is_some());
+            let fails = |tried: &Option<(C, ShrinkAttempt<S>)>| {
+                tried.as_ref().is_some_and(|(_, it)| it.fails.is_some())
+            };
             let mut tried = in_order(tries, self.jobs, attempt_one, self.goes_on, fails, |_| {});
             let events: u64 = tried.values().flatten().map(|(_, tried)| tried.events).sum();
             self.left.events = self.left.events.saturating_sub(events);
             self.left.in_vain = self.left.in_vain.saturating_sub(events);
             self.runs += tried.values().flatten().count();
-            if let Some((index, Some((smaller, Tried { fails: Some(size), events })))) = tried.pop_last() {
+            if let Some((index, Some((smaller, ShrinkAttempt { fails: Some(size), events })))) =
+                tried.pop_last()
+            {
                 (self.case, self.size, self.events) = (smaller, size, events);
                 self.left.in_vain = self.unsuccessful_events_max;
                 (self.heard)(&self.size, self.runs);

@@ -1,7 +1,7 @@
 //! Measures where the failure rate of reseeded repetitions of a run rises most steeply.
 //!
-//! The steepest rise can be far from the event that decides the failure. [`Sampling`](super::Sampling) finds
-//! that event, and campaigns use it.
+//! The steepest rise can be far from the event that decides the failure.
+//! [`SamplingPlan`](super::SamplingPlan) finds that event, and campaigns use it.
 
 use super::parallel::in_order;
 use crate::rng::mix;
@@ -11,7 +11,7 @@ use std::cmp::Reverse;
 /// How often a failing run still fails if its random number generator is reseeded at a given time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Chance {
+pub struct FailureRate {
     /// The simulated time at which the run's random numbers are reseeded.
     pub from: Instant,
     /// The number of repetitions that fail.
@@ -20,10 +20,10 @@ pub struct Chance {
     pub runs: usize,
 }
 
-impl Chance {
+impl FailureRate {
     /// `failed` of `runs` repetitions fail if they are reseeded at `from`.
     pub const fn new(from: Instant, failed: usize, runs: usize) -> Self {
-        Chance { from, failed, runs }
+        FailureRate { from, failed, runs }
     }
 }
 
@@ -51,8 +51,8 @@ pub fn failure_chances(
     jobs: usize,
     fails: impl Fn(Instant, u64) -> bool + Sync,
     on_run: &dyn Fn(),
-) -> Vec<Chance> {
-    let measure = |from: Instant, until: Instant| -> Vec<Chance> {
+) -> Vec<FailureRate> {
+    let measure = |from: Instant, until: Instant| -> Vec<FailureRate> {
         let moments = divide(from, until, intervals).into_iter();
         let seeds = (1..=runs as u64).map(mix);
         let reseeds: Vec<(Instant, u64)> =
@@ -60,7 +60,7 @@ pub fn failure_chances(
         let failed =
             in_order(&reseeds, jobs, |&(at, seed)| fails(at, seed), || true, |_| false, |_| on_run());
         let count = |index: usize| (index * runs..(index + 1) * runs).filter(|run| failed[run]).count();
-        moments.enumerate().map(|(index, from)| Chance { from, failed: count(index), runs }).collect()
+        moments.enumerate().map(|(index, from)| FailureRate { from, failed: count(index), runs }).collect()
     };
     let mut chances = measure(Instant::ZERO, until);
     if let Some((before, after)) = steepest_rise(&chances) {
@@ -80,13 +80,13 @@ pub(super) fn divide(from: Instant, until: Instant, parts: u64) -> Vec<Instant> 
 
 /// The two consecutive reseeding times between which the failure rate rises most. `None` if it rises by less
 /// than 40 percentage points. The rate may still be far from 100 % after that rise; see
-/// [`Conclusion`](super::Conclusion) for the window in which a failure is decided.
-pub fn decisive_window(chances: &[Chance]) -> Option<(Chance, Chance)> {
+/// [`CausalityConclusion`](super::CausalityConclusion) for the window in which a failure is decided.
+pub fn decisive_window(chances: &[FailureRate]) -> Option<(FailureRate, FailureRate)> {
     steepest_rise(chances).filter(|(before, after)| 5 * (after.failed - before.failed) >= 2 * after.runs)
 }
 
 /// The two consecutive samples between which the failure rate rises most. On a tie, the earliest pair.
-fn steepest_rise(chances: &[Chance]) -> Option<(Chance, Chance)> {
+fn steepest_rise(chances: &[FailureRate]) -> Option<(FailureRate, FailureRate)> {
     let pairs = chances.windows(2).map(|pair| (pair[0], pair[1]));
     let rising = pairs.filter(|(before, after)| after.failed > before.failed);
     rising.min_by_key(|(before, after)| Reverse(after.failed - before.failed))

@@ -1,8 +1,8 @@
 //! Looks for signs that a test checks nothing, because the program's files bypass the simulated disk.
 
-use super::process::Recording;
+use super::process::RecordedRun;
 use super::report::{Failure, Report};
-use super::watchdog::Recovery;
+use super::watchdog::WatchedRecovery;
 use crate::disk::{Disk, FileId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -15,7 +15,7 @@ const PATH_CALLS: &str = "`Path::exists`, `is_file`, `is_dir`, `metadata` and `r
 const NAMES_SHOWN: usize = 3;
 
 /// How the recoveries after one crash have used the files of the workload.
-pub(super) struct Usage {
+pub(super) struct FileUsage {
     /// The bytes that the workload wrote, for each file of which no recovery has read any of them.
     unread: BTreeMap<FileId, Vec<Range<usize>>>,
     written_files: usize,
@@ -29,13 +29,13 @@ pub(super) struct Usage {
 }
 
 #[derive(Default)]
-pub(super) struct Signs {
+pub(super) struct MisuseSigns {
     bypass: Option<String>,
     ignores_acknowledgements: bool,
 }
 
-impl Usage {
-    pub(super) fn new(workload: &Recording, mut real_writes: Vec<String>, ignored: &[String]) -> Self {
+impl FileUsage {
+    pub(super) fn new(workload: &RecordedRun, mut real_writes: Vec<String>, ignored: &[String]) -> Self {
         let mut unread: BTreeMap<FileId, Vec<_>> = BTreeMap::new();
         for (file, bytes) in workload.calls.iter().filter_map(|call| call.written()) {
             unread.entry(file).or_default().push(bytes);
@@ -46,7 +46,7 @@ impl Usage {
         let synced = workload.calls.iter().filter_map(|call| call.synced());
         let markers =
             synced.filter(|file| !unread.contains_key(file) && workload.start.name_of(*file).is_none());
-        Usage {
+        FileUsage {
             unused_markers: markers
                 .filter_map(|file| disk.name_of(file))
                 .filter(|it| !ignored.contains(it))
@@ -60,7 +60,7 @@ impl Usage {
         }
     }
 
-    pub(super) fn observe(&mut self, recovery: &Recording) {
+    pub(super) fn observe(&mut self, recovery: &RecordedRun) {
         self.has_used_disk |= recovery.has_used_disk;
         self.has_read_acknowledged |= recovery.has_read_acknowledged;
         self.unused_markers
@@ -81,7 +81,12 @@ impl Usage {
     }
 
     /// If the test `has_passed`, this also runs the recovery on disks on which it should fail.
-    pub(super) fn signs(&self, workload: &Recording, recover: &Recovery<'_>, has_passed: bool) -> Signs {
+    pub(super) fn signs(
+        &self,
+        workload: &RecordedRun,
+        recover: &WatchedRecovery<'_>,
+        has_passed: bool,
+    ) -> MisuseSigns {
         let (disk, acknowledged) = workload.state_after(workload.calls.len());
         disk.lose(&[]);
         let passes =
@@ -125,11 +130,14 @@ impl Usage {
         } else {
             None
         };
-        Signs { bypass, ignores_acknowledgements: !self.has_read_acknowledged || acknowledged.is_empty() }
+        MisuseSigns {
+            bypass,
+            ignores_acknowledgements: !self.has_read_acknowledged || acknowledged.is_empty(),
+        }
     }
 
     /// The unread files that remain on `disk` and matter: those that were synced or renamed, or all if none was read.
-    fn unread_names(&self, workload: &Recording, disk: &Disk) -> Vec<String> {
+    fn unread_names(&self, workload: &RecordedRun, disk: &Disk) -> Vec<String> {
         let synced: BTreeSet<FileId> = workload.calls.iter().filter_map(|call| call.synced()).collect();
         let renamed: BTreeSet<&str> = workload.calls.iter().filter_map(|call| call.renamed_to()).collect();
         let matters = |file: &FileId, name: &str| {
@@ -141,7 +149,7 @@ impl Usage {
     }
 }
 
-impl Signs {
+impl MisuseSigns {
     /// A sign fails a test that has no other failure. Otherwise it may explain the failures.
     pub(super) fn add_to(self, report: &mut Report) {
         match self.bypass {

@@ -12,12 +12,12 @@ const READ_SETS_MAX: usize = 32;
 
 /// The inputs of the recoveries that have passed.
 #[derive(Default)]
-pub(super) struct Passed {
+pub(super) struct PassedRecoveries {
     /// For each [`metadata_hash`], the most recently used read sets, each with the hashes of its contents.
     inputs: BTreeMap<u64, Vec<(ReadSet, BTreeSet<u64>)>>,
 }
 
-impl Passed {
+impl PassedRecoveries {
     pub(super) fn insert(&mut self, metadata: u64, disk: &Disk, reads: &ReadSet) {
         let sets = self.inputs.entry(metadata).or_default();
         let known = sets.iter().position(|(known, _)| known == reads).map(|index| sets.remove(index));

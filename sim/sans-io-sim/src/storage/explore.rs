@@ -1,12 +1,12 @@
 //! Visits the crash points of the workload, and recursively those of each recovery.
 
-use super::bypass::Usage;
-use super::equivalence::{Passed, metadata_hash};
-use super::outcomes::{self, Coverage};
-use super::process::{Code, Interruption, Recording};
-use super::reduce::Case;
+use super::bypass::FileUsage;
+use super::equivalence::{PassedRecoveries, metadata_hash};
+use super::outcomes::{self, OutcomeCoverage};
+use super::process::{ProcessFn, RecordedCrash, RecordedRun};
+use super::reduce::CrashSequence;
 use super::report::{CAUSES_MAX, Failure, Report};
-use super::watchdog::{Recovery, Running};
+use super::watchdog::{RunningPhase, WatchedRecovery};
 use crate::disk::{CrashModel, Disk};
 use crate::rng::{Rng, mix};
 use std::collections::BTreeMap;
@@ -16,38 +16,53 @@ use std::sync::Arc;
 const PROGRESS_INTERVAL: u64 = 10_000;
 
 #[derive(Clone, Copy)]
-pub(super) struct Options {
+pub(super) struct ExplorationOptions {
     pub(super) model: CrashModel,
     pub(super) crashes: usize,
     pub(super) samples: usize,
     pub(super) injects_errors: bool,
 }
 
-pub(super) struct Explorer<'a> {
-    recover: &'a Recovery<'a>,
-    options: Options,
+pub(super) struct CrashExplorer<'a> {
+    recover: &'a WatchedRecovery<'a>,
+    options: ExplorationOptions,
     rng: Rng,
     /// The crashes that led to the current run.
-    path: Vec<Interruption>,
+    path: Vec<RecordedCrash>,
     /// For the hash of each checked disk and its acknowledged operations, the fewest crashes that led to it.
     seen: BTreeMap<u64, usize>,
-    passed: Passed,
+    passed: PassedRecoveries,
     /// The cause of each of `report.failures`.
     causes: Vec<String>,
     /// How the recoveries use the files of the workload. `None` once errors are injected.
-    usage: Option<Usage>,
+    usage: Option<FileUsage>,
     report: Report,
 }
 
-impl<'a> Explorer<'a> {
-    pub(super) fn new(recover: &'a Recovery<'a>, options: Options) -> Self {
+impl<'a> CrashExplorer<'a> {
+    pub(super) fn new(recover: &'a WatchedRecovery<'a>, options: ExplorationOptions) -> Self {
         let (path, seen, passed, causes) = Default::default();
         let report = Report { crash_model: options.model, ..Report::default() };
-        Explorer { recover, options, rng: Rng::from_seed(0), path, seen, passed, causes, usage: None, report }
+        CrashExplorer {
+            recover,
+            options,
+            rng: Rng::from_seed(0),
+            path,
+            seen,
+            passed,
+            causes,
+            usage: None,
+            report,
+        }
     }
 
     /// `workload` is a run of `code`. Without `usage`, the test may leave files unchecked.
-    pub(super) fn run(mut self, code: &Code<'_>, workload: Recording, usage: Option<Usage>) -> Report {
+    pub(super) fn run(
+        mut self,
+        code: &ProcessFn<'_>,
+        workload: RecordedRun,
+        usage: Option<FileUsage>,
+    ) -> Report {
         let workload = Arc::new(workload);
         self.usage = usage;
         self.explore(&workload, 0);
@@ -62,12 +77,12 @@ impl<'a> Explorer<'a> {
     }
 
     /// Runs the workload again for each way in which each of its calls can fail, and crashes it after the error.
-    fn explore_errors(&mut self, code: &Code<'_>, workload: &Recording) {
+    fn explore_errors(&mut self, code: &ProcessFn<'_>, workload: &RecordedRun) {
         for (index, call) in workload.calls.iter().enumerate() {
             for fault in
                 call.faults().iter().take_while(|_| self.causes.len() < CAUSES_MAX).collect::<Vec<_>>()
             {
-                let running = Running::Workload(format!("call {}: {call}", index + 1));
+                let running = RunningPhase::Workload(format!("call {}: {call}", index + 1));
                 let run = self.recover.watch(running, || workload.with_fault(code, *fault, index));
                 let Some(injected) = run.injected.clone() else { continue };
                 self.report.io_errors += 1;
@@ -90,7 +105,7 @@ impl<'a> Explorer<'a> {
     }
 
     /// Visits the crash points of `run` that follow at least `skipped` calls.
-    fn explore(&mut self, run: &Arc<Recording>, skipped: usize) {
+    fn explore(&mut self, run: &Arc<RecordedRun>, skipped: usize) {
         let (disk, is_workload) = (run.start.copy(), self.path.is_empty());
         let mut rng = Rng::from_seed(self.rng.next_u64());
         for calls in 0..=run.calls.len() {
@@ -101,7 +116,7 @@ impl<'a> Explorer<'a> {
             if calls < skipped {
                 continue;
             }
-            let crash = |losses| Interruption { run: run.clone(), calls, losses };
+            let crash = |losses| RecordedCrash { run: run.clone(), calls, losses };
             // A kill differs from a power loss that loses nothing only if another crash can follow.
             if self.path.len() + 1 < self.options.crashes && !disk.is_synced() {
                 self.try_crash(&disk, crash(None));
@@ -110,7 +125,8 @@ impl<'a> Explorer<'a> {
             let mut visit = |losses| self.try_crash(&disk, crash(Some(losses)));
             let coverage = outcomes::enumerate(&disk, &tears, &mut rng, &mut visit);
             let CrashModel { torn_sectors, arbitrary_lengths, .. } = self.options.model;
-            let is_complete = coverage == Coverage::AllCombinations && !torn_sectors && !arbitrary_lengths;
+            let is_complete =
+                coverage == OutcomeCoverage::AllCombinations && !torn_sectors && !arbitrary_lengths;
             if !is_complete && !disk.is_synced() {
                 for _ in 0..self.options.samples {
                     self.try_crash(&disk, crash(Some(disk.draw_losses(&mut rng))));
@@ -118,13 +134,13 @@ impl<'a> Explorer<'a> {
             }
             let report = &mut self.report;
             *if is_workload { &mut report.workload_points } else { &mut report.recovery_points } += 1;
-            report.exhaustive_points += u64::from(coverage == Coverage::AllCombinations);
-            report.sampled_points += u64::from(coverage == Coverage::SomeChanges);
+            report.exhaustive_points += u64::from(coverage == OutcomeCoverage::AllCombinations);
+            report.sampled_points += u64::from(coverage == OutcomeCoverage::SomeChanges);
         }
     }
 
     /// Runs the recovery after `crash`. `before` is the disk at the crash point.
-    fn try_crash(&mut self, before: &Disk, crash: Interruption) {
+    fn try_crash(&mut self, before: &Disk, crash: RecordedCrash) {
         if self.causes.len() == CAUSES_MAX {
             return;
         }
@@ -157,7 +173,7 @@ impl<'a> Explorer<'a> {
                     self.explore(&Arc::new(run), 0);
                 }
             }
-            Err(message) => self.fail(Case { crashes: self.path.clone(), message }),
+            Err(message) => self.fail(CrashSequence { crashes: self.path.clone(), message }),
         }
         self.path.pop();
     }
@@ -176,7 +192,7 @@ impl<'a> Explorer<'a> {
     }
 
     /// Counts a failure. For each cause, the report keeps the first case of the lowest [`complexity`].
-    fn fail(&mut self, case: Case) {
+    fn fail(&mut self, case: CrashSequence) {
         let cause = case.cause();
         match self.causes.iter().position(|known| *known == cause) {
             Some(index) => {

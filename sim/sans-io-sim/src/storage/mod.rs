@@ -119,15 +119,15 @@ pub use process::Process;
 pub use report::{Crash, Failure, Report};
 
 use crate::disk::{CrashModel, Disk};
-use crate::machine::Halt;
+use crate::machine::ProcessError;
 use crate::panics;
 use crate::rng::Rng;
-use bypass::Usage;
-use explore::{Explorer, Options};
-use process::{Code, Recording};
-use real_writes::RealWrites;
+use bypass::FileUsage;
+use explore::{CrashExplorer, ExplorationOptions};
+use process::{ProcessFn, RecordedRun};
+use real_writes::RealWriteDetector;
 use std::time::Duration;
-use watchdog::Recovery;
+use watchdog::WatchedRecovery;
 
 /// The maximum number of calls with which a workload may change the disk.
 const CALLS_MAX: usize = 10_000;
@@ -136,10 +136,10 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(20);
 /// A crash-consistency test of a storage engine. See the [module documentation](self).
 #[must_use]
 pub struct CrashTest<'a> {
-    setup: Box<Code<'a>>,
-    workload: Box<Code<'a>>,
-    recover: Box<Code<'a>>,
-    options: Options,
+    setup: Box<ProcessFn<'a>>,
+    workload: Box<ProcessFn<'a>>,
+    recover: Box<ProcessFn<'a>>,
+    options: ExplorationOptions,
     allows_unchecked_files: bool,
     ignored_files: Vec<String>,
     recovery_timeout: Duration,
@@ -148,18 +148,19 @@ pub struct CrashTest<'a> {
 impl<'a> CrashTest<'a> {
     /// `workload` uses the engine, and [acknowledges](Process::acknowledge) each operation that the engine
     /// reports as durable. `recover` opens the engine after a crash, and checks its contents against
-    /// [`Process::acknowledged`]. An error or a panic of either is a failure. `?` converts any error to a [`Halt`].
+    /// [`Process::acknowledged`]. An error or a panic of either is a failure. `?` converts any error to a
+    /// [`ProcessError`].
     ///
     /// The writes of `recover` are subject to the next crash, after which `recover` runs again.
     pub fn new(
-        workload: impl Fn(&Process) -> Result<(), Halt> + 'a,
-        recover: impl Fn(&Process) -> Result<(), Halt> + 'a,
+        workload: impl Fn(&Process) -> Result<(), ProcessError> + 'a,
+        recover: impl Fn(&Process) -> Result<(), ProcessError> + 'a,
     ) -> Self {
         CrashTest {
             setup: Box::new(|_| Ok(())),
             workload: Box::new(workload),
             recover: Box::new(recover),
-            options: Options {
+            options: ExplorationOptions {
                 model: CrashModel::from_env().unwrap_or_default(),
                 crashes: 2,
                 samples: 8,
@@ -172,7 +173,7 @@ impl<'a> CrashTest<'a> {
     }
 
     /// Prepares the disk for the workload. No crash interrupts `setup`, and all its writes are durable.
-    pub fn setup(mut self, setup: impl Fn(&Process) -> Result<(), Halt> + 'a) -> Self {
+    pub fn setup(mut self, setup: impl Fn(&Process) -> Result<(), ProcessError> + 'a) -> Self {
         self.setup = Box::new(setup);
         self
     }
@@ -258,7 +259,7 @@ impl<'a> CrashTest<'a> {
     #[must_use]
     pub fn try_run(&self) -> Report {
         panics::listen();
-        let real_writes = RealWrites::watch();
+        let real_writes = RealWriteDetector::watch();
         let workload = match self.record_workload() {
             Ok(workload) => workload,
             Err(message) => {
@@ -277,10 +278,10 @@ impl<'a> CrashTest<'a> {
              move a part to `CrashTest::setup`"
         );
         let real_writes = real_writes.beside(&workload.state_after(calls).0);
-        let usage =
-            (!self.allows_unchecked_files).then(|| Usage::new(&workload, real_writes, &self.ignored_files));
-        Recovery::watched(&self.recover, self.recovery_timeout, |recover| {
-            Explorer::new(recover, self.options).run(&self.workload, workload, usage)
+        let usage = (!self.allows_unchecked_files)
+            .then(|| FileUsage::new(&workload, real_writes, &self.ignored_files));
+        WatchedRecovery::watched(&self.recover, self.recovery_timeout, |recover| {
+            CrashExplorer::new(recover, self.options).run(&self.workload, workload, usage)
         })
     }
 
@@ -297,7 +298,7 @@ impl<'a> CrashTest<'a> {
                 .find(|failure| failure.images.is_empty())
                 .map_or(Ok(()), |failure| Err(failure.message));
         }
-        Recovery::watched(&self.recover, self.recovery_timeout, |recover| {
+        WatchedRecovery::watched(&self.recover, self.recovery_timeout, |recover| {
             failure.images.iter().try_for_each(|image| {
                 let disk = image.disk().expect("a recorded disk can be rebuilt");
                 recover.run(&[], disk, image.acknowledged.clone()).into_result().map(drop)
@@ -305,14 +306,14 @@ impl<'a> CrashTest<'a> {
         })
     }
 
-    fn record_workload(&self) -> Result<Recording, String> {
+    fn record_workload(&self) -> Result<RecordedRun, String> {
         let disk = Disk::new(Rng::from_seed(0));
         disk.set_crash_model(self.options.model);
-        let setup = Recording::of(&self.setup, disk, Vec::new()).into_result();
+        let setup = RecordedRun::of(&self.setup, disk, Vec::new()).into_result();
         let setup = setup.map_err(|error| format!("the setup fails without a crash: {error}"))?;
         let (disk, acknowledged) = setup.state_after(setup.calls.len());
         disk.lose(&[]);
-        Recording::of(&self.workload, disk, acknowledged).into_result().map_err(|error| {
+        RecordedRun::of(&self.workload, disk, acknowledged).into_result().map_err(|error| {
             let is_missing = error.contains("(os error 2)") || error.contains("NotFound");
             let hint =
                 if is_missing { ". The disk begins empty, and `std::fs` creates nothing on it" } else { "" };

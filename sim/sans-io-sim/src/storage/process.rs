@@ -2,8 +2,8 @@
 
 #![expect(clippy::disallowed_types, reason = "the threads of a storage engine share the process")]
 
-use crate::disk::{Call, Disk, IoFault, Loss, Read};
-use crate::machine::Halt;
+use crate::disk::{Disk, DiskCall, IoFault, LostWrite, RecordedRead};
+use crate::machine::ProcessError;
 use crate::{fs, panics};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +17,7 @@ const RECOVERY_CALLS_MAX: u64 = 100_000;
 /// An upper bound on the disk calls with which a workload resolves a path and reads the file.
 const CALLS_PER_READ_MAX: u64 = 100;
 
-pub(super) type Code<'a> = dyn Fn(&Process) -> Result<(), Halt> + 'a;
+pub(super) type ProcessFn<'a> = dyn Fn(&Process) -> Result<(), ProcessError> + 'a;
 
 /// The environment of one run of the workload or the recovery. Threads can share it or clone it.
 #[derive(Clone, Debug)]
@@ -44,7 +44,7 @@ impl Process {
         self
     }
 
-    pub(super) fn run(&self, code: &Code<'_>) -> Result<(), Halt> {
+    pub(super) fn run(&self, code: &ProcessFn<'_>) -> Result<(), ProcessError> {
         fs::with_disk(&self.disk, || code(self))
     }
 
@@ -72,12 +72,12 @@ impl Process {
 }
 
 /// A run of the workload or the recovery.
-pub(super) struct Recording {
+pub(super) struct RecordedRun {
     /// The disk before the first call.
     pub(super) start: Disk,
-    pub(super) calls: Vec<Call>,
+    pub(super) calls: Vec<DiskCall>,
     /// `None` if any byte may have been read.
-    pub(super) reads: Option<Vec<Read>>,
+    pub(super) reads: Option<Vec<RecordedRead>>,
     /// The names that the calls used. `None` if a call has listed all names.
     pub(super) used_names: Option<BTreeSet<String>>,
     /// The error or the panic that ended the run.
@@ -93,27 +93,27 @@ pub(super) struct Recording {
     inherited: usize,
 }
 
-impl Recording {
+impl RecordedRun {
     /// Runs `code` on a copy of `start`.
-    pub(super) fn of(code: &Code<'_>, start: Disk, acknowledged: Vec<u64>) -> Self {
-        Recording::run(code, &Process::new(start.copy(), acknowledged), start)
+    pub(super) fn of(code: &ProcessFn<'_>, start: Disk, acknowledged: Vec<u64>) -> Self {
+        RecordedRun::run(code, &Process::new(start.copy(), acknowledged), start)
     }
 
-    /// Like [`Recording::of`], but an endless loop of disk calls is an error too.
-    pub(super) fn of_recovery(code: &Code<'_>, start: Disk, acknowledged: Vec<u64>) -> Self {
-        Recording::run(code, &Process::new(start.copy(), acknowledged).with_call_limit(), start)
+    /// Like [`RecordedRun::of`], but an endless loop of disk calls is an error too.
+    pub(super) fn of_recovery(code: &ProcessFn<'_>, start: Disk, acknowledged: Vec<u64>) -> Self {
+        RecordedRun::run(code, &Process::new(start.copy(), acknowledged).with_call_limit(), start)
     }
 
     /// Runs the workload `code` again, with `fault` in the call that follows `calls` calls.
-    pub(super) fn with_fault(&self, code: &Code<'_>, fault: IoFault, calls: usize) -> Self {
+    pub(super) fn with_fault(&self, code: &ProcessFn<'_>, fault: IoFault, calls: usize) -> Self {
         let process = Process::new(self.start.copy(), self.acknowledged_after_setup());
         let reads = self.reads.as_ref().map_or(0, Vec::len) as u64;
         process.disk.limit_calls(CALLS_PER_READ_MAX * reads + 10 * RECOVERY_CALLS_MAX);
         process.disk.inject(fault, calls);
-        Recording::run(code, &process, self.start.copy())
+        RecordedRun::run(code, &process, self.start.copy())
     }
 
-    fn run(code: &Code<'_>, process: &Process, start: Disk) -> Self {
+    fn run(code: &ProcessFn<'_>, process: &Process, start: Disk) -> Self {
         let (disk, inherited, limit) = (&process.disk, process.lock().len(), process.disk.calls_left());
         disk.record_calls();
         disk.record_reads();
@@ -131,10 +131,10 @@ impl Recording {
             _ if is_endless => {
                 Some(format!("the recovery does not end: it made {RECOVERY_CALLS_MAX} or more disk calls"))
             }
-            Ok(result) => result.err().map(|Halt(error)| with_path(error, disk)),
+            Ok(result) => result.err().map(|ProcessError(error)| with_path(error, disk)),
             Err(panic) => Some(format!("{PANIC}{}", with_path(panic, disk))),
         };
-        Recording {
+        RecordedRun {
             start,
             calls: disk.take_recording(),
             reads: disk.take_reads(),
@@ -187,15 +187,15 @@ fn with_path(message: String, disk: &Disk) -> String {
 
 /// A crash of a recorded run.
 #[derive(Clone)]
-pub(super) struct Interruption {
-    pub(super) run: Arc<Recording>,
+pub(super) struct RecordedCrash {
+    pub(super) run: Arc<RecordedRun>,
     /// The number of calls before the crash.
     pub(super) calls: usize,
     /// The effects of a power loss. `None` if only the process is killed.
-    pub(super) losses: Option<Vec<Loss>>,
+    pub(super) losses: Option<Vec<LostWrite>>,
 }
 
-impl Interruption {
+impl RecordedCrash {
     /// Crashes `disk`, which has the state of the crash point.
     pub(super) fn apply(&self, disk: &Disk) {
         match &self.losses {

@@ -15,13 +15,13 @@ use std::time::{Duration, SystemTime};
 const TIMESTAMP_LAG: Duration = Duration::from_millis(20);
 const OUTPUTS: [&str; 2] = ["/proc/self/fd/1", "/proc/self/fd/2"];
 
-pub(super) struct RealWrites {
+pub(super) struct RealWriteDetector {
     since: SystemTime,
-    before: Option<Counters>,
+    before: Option<ByteCounters>,
 }
 
 /// Counts of bytes.
-struct Counters {
+struct ByteCounters {
     /// The bytes that this thread has written, also to pipes and terminals.
     written: u64,
     /// The bytes of the page cache that this thread has made dirty.
@@ -30,16 +30,16 @@ struct Counters {
     output: u64,
 }
 
-impl RealWrites {
+impl RealWriteDetector {
     pub(super) fn watch() -> Self {
-        RealWrites { since: SystemTime::now() - TIMESTAMP_LAG, before: Counters::read() }
+        RealWriteDetector { since: SystemTime::now() - TIMESTAMP_LAG, before: ByteCounters::read() }
     }
 
     /// The real files that have changed meanwhile, in the places where the simulated `disk` has directories.
     pub(super) fn beside(self, disk: &Disk) -> Vec<String> {
         if !self
             .before
-            .zip(Counters::read())
+            .zip(ByteCounters::read())
             .is_some_and(|(before, now)| now.shows_file_writes_since(&before))
         {
             return Vec::new();
@@ -67,16 +67,16 @@ fn real_directories(disk: &Disk) -> Vec<PathBuf> {
     paths.filter(|path| !std::env::temp_dir().starts_with(path)).chain([PathBuf::from(".")]).collect()
 }
 
-impl Counters {
+impl ByteCounters {
     fn read() -> Option<Self> {
         let text = std::fs::read_to_string("/proc/thread-self/io").ok()?;
         let counter = |name| text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
         let files = OUTPUTS.into_iter().filter_map(|link| std::fs::metadata(link).ok());
         let output = files.filter(std::fs::Metadata::is_file).map(|file| file.len()).sum();
-        Some(Counters { written: counter("wchar:")?, dirtied: counter("write_bytes:")?, output })
+        Some(ByteCounters { written: counter("wchar:")?, dirtied: counter("write_bytes:")?, output })
     }
 
-    fn shows_file_writes_since(&self, before: &Counters) -> bool {
+    fn shows_file_writes_since(&self, before: &ByteCounters) -> bool {
         self.dirtied > before.dirtied
             && self.written - before.written > self.output.saturating_sub(before.output)
     }

@@ -1,19 +1,19 @@
 //! Reduces a failing sequence of crashes to the losses that the failure needs, and describes it.
 
-use super::process::{Interruption, PANIC};
+use super::process::{PANIC, RecordedCrash};
 use super::report::Failure;
-use super::watchdog::Recovery;
-use crate::disk::Loss;
+use super::watchdog::WatchedRecovery;
+use crate::disk::LostWrite;
 use crate::machine::without_values;
 use std::sync::Arc;
 
 /// Successive crashes, after the last of which the recovery fails with `message`.
-pub(super) struct Case {
-    pub(super) crashes: Vec<Interruption>,
+pub(super) struct CrashSequence {
+    pub(super) crashes: Vec<RecordedCrash>,
     pub(super) message: String,
 }
 
-impl Case {
+impl CrashSequence {
     /// The message without its values. Failures that agree in it have the same cause.
     pub(super) fn cause(&self) -> String {
         // The numbers in the source location of a panic do distinguish causes.
@@ -23,10 +23,10 @@ impl Case {
     }
 
     /// Removes losses, in halving chunks, until the failure needs each remaining one.
-    pub(super) fn reduced(mut self, recover: &Recovery<'_>) -> Case {
+    pub(super) fn reduced(mut self, recover: &WatchedRecovery<'_>) -> CrashSequence {
         // Begin with the last crash: the fewer its losses, the more likely it fits a changed earlier run.
         for index in (0..self.crashes.len()).rev() {
-            let losses = |case: &Case| case.crashes[index].losses.clone().unwrap_or_default();
+            let losses = |case: &CrashSequence| case.crashes[index].losses.clone().unwrap_or_default();
             let mut chunk = losses(&self).len();
             while chunk > 0 {
                 let (mut from, count) = (0, losses(&self).len());
@@ -55,7 +55,7 @@ impl Case {
     }
 
     /// Gives crash number `index` other losses, if the case then still fails with the same cause.
-    fn try_losses(&mut self, recover: &Recovery<'_>, index: usize, losses: Vec<Loss>) -> bool {
+    fn try_losses(&mut self, recover: &WatchedRecovery<'_>, index: usize, losses: Vec<LostWrite>) -> bool {
         let mut crashes = self.crashes.clone();
         crashes[index].losses = Some(losses);
         let changed = rerun(recover, crashes, index).filter(|case| case.cause() == self.cause());
@@ -68,7 +68,11 @@ impl Case {
 }
 
 /// Repeats the crashes from number `from` on. Returns the case if only the last recovery fails.
-fn rerun(recover: &Recovery<'_>, mut crashes: Vec<Interruption>, from: usize) -> Option<Case> {
+fn rerun(
+    recover: &WatchedRecovery<'_>,
+    mut crashes: Vec<RecordedCrash>,
+    from: usize,
+) -> Option<CrashSequence> {
     for index in from..crashes.len() {
         let crash = &crashes[index];
         let state = (crash.calls <= crash.run.calls.len()).then(|| crash.run.state_after(crash.calls));
@@ -78,7 +82,7 @@ fn rerun(recover: &Recovery<'_>, mut crashes: Vec<Interruption>, from: usize) ->
         match (recover.run(&crashes[..=index], disk, acknowledged).into_result(), crashes.get_mut(index + 1))
         {
             (Ok(run), Some(next)) => next.run = Arc::new(run),
-            (Err(message), None) => return Some(Case { crashes, message }),
+            (Err(message), None) => return Some(CrashSequence { crashes, message }),
             _ => break,
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! A replay uses the disks and not the workload, whose calls may differ between runs if it has threads.
 
-use super::process::{Code, Process};
+use super::process::{Process, ProcessFn};
 use crate::campaign::{command, folder, name_of_the_test};
 use crate::disk::{Disk, DiskError};
 use crate::rng::Rng;
@@ -14,13 +14,13 @@ use std::path::Path;
 
 /// The disk that a crash left, and the operations that were acknowledged before the crash.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Image {
+pub(super) struct CrashImage {
     /// For each name, the file's length and its first bytes. All further bytes are zero.
     pub(super) files: BTreeMap<String, (u64, Vec<u8>)>,
     pub(super) acknowledged: Vec<u64>,
 }
 
-impl Image {
+impl CrashImage {
     pub(super) fn disk(&self) -> Result<Disk, DiskError> {
         let disk = Disk::new(Rng::from_seed(0));
         for (name, (len, bytes)) in &self.files {
@@ -32,14 +32,14 @@ impl Image {
     }
 }
 
-impl fmt::Debug for Image {
+impl fmt::Debug for CrashImage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.files.keys()).finish()
     }
 }
 
 /// Saves the disks of failure `number`. Returns the command that replays them, or the reason why none does.
-pub(super) fn save(images: &[Image], number: usize) -> Option<String> {
+pub(super) fn save(images: &[CrashImage], number: usize) -> Option<String> {
     let test = name_of_the_test();
     let file = folder().join(format!("{test}-{number}.crash"));
     let write = || -> Result<(), Box<dyn Error>> {
@@ -53,8 +53,8 @@ pub(super) fn save(images: &[Image], number: usize) -> Option<String> {
 }
 
 /// Runs the recovery on each disk in `file`. Panics are not caught, so that they show their backtrace.
-pub(super) fn run_file(recover: &Code<'_>, file: &Path) {
-    let load = || -> Result<(String, Vec<Image>), Box<dyn Error>> {
+pub(super) fn run_file(recover: &ProcessFn<'_>, file: &Path) {
+    let load = || -> Result<(String, Vec<CrashImage>), Box<dyn Error>> {
         Ok(serde_json::from_slice(&std::fs::read(file)?)?)
     };
     let (test, images) = load().unwrap_or_else(|error| {

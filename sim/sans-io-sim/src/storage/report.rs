@@ -1,7 +1,7 @@
 //! The result of a crash test, and its text.
 
-use super::process::Interruption;
-use super::replay::Image;
+use super::process::RecordedCrash;
+use super::replay::CrashImage;
 use crate::disk::CrashModel;
 use std::fmt;
 
@@ -48,7 +48,7 @@ pub struct Failure {
     pub io_error: Option<String>,
     /// The number of runs that failed with this cause.
     pub count: u64,
-    pub(super) images: Vec<Image>,
+    pub(super) images: Vec<CrashImage>,
     /// The command that replays the failure, once its disks are saved.
     pub(super) replay: Option<String>,
 }
@@ -80,7 +80,7 @@ impl Failure {
     }
 
     /// Describes `crashes`, after the last of which the recovery fails with `message`.
-    pub(super) fn after(mut crashes: Vec<Interruption>, message: String) -> Failure {
+    pub(super) fn after(mut crashes: Vec<RecordedCrash>, message: String) -> Failure {
         let mut failure = Failure::new(message);
         failure.io_error = crashes.first().and_then(|crash| crash.run.injected.clone());
         // A last power loss that loses nothing leaves the same contents as a kill.
@@ -98,7 +98,7 @@ impl Failure {
                 lost,
                 survived,
             });
-            failure.images.push(Image { files: disk.contents(), acknowledged });
+            failure.images.push(CrashImage { files: disk.contents(), acknowledged });
         }
         failure
     }

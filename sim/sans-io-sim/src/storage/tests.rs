@@ -11,7 +11,7 @@ fn read(process: &Process, name: &str) -> Vec<u8> {
 }
 
 /// A setup that creates the file `a` with `len` bytes of 1.
-fn ones(len: usize) -> impl Fn(&Process) -> Result<(), Halt> {
+fn ones(len: usize) -> impl Fn(&Process) -> Result<(), ProcessError> {
     move |process| Ok(File::create(process.disk(), "a")?.write_all(&vec![1; len])?)
 }
 

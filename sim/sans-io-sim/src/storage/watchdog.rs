@@ -5,7 +5,7 @@
 
 #![expect(clippy::disallowed_types, reason = "the watchdog has its own thread")]
 
-use super::process::{Code, Interruption, Recording};
+use super::process::{ProcessFn, RecordedCrash, RecordedRun};
 use super::replay;
 use super::report::Failure;
 use crate::disk::Disk;
@@ -21,28 +21,32 @@ const CHECKS: u32 = 20;
 const TEST_FAILED: i32 = 101;
 
 /// The recovery code, under a watchdog.
-pub(super) struct Recovery<'a> {
-    code: &'a Code<'a>,
-    progress: &'a Mutex<Progress>,
+pub(super) struct WatchedRecovery<'a> {
+    code: &'a ProcessFn<'a>,
+    progress: &'a Mutex<WatchdogProgress>,
 }
 
-pub(super) enum Running {
+pub(super) enum RunningPhase {
     /// A recovery after these crashes.
-    Recovery(Vec<Interruption>),
+    Recovery(Vec<RecordedCrash>),
     /// The workload, with an I/O error in place of this call.
     Workload(String),
 }
 
 #[derive(Default)]
-struct Progress {
+struct WatchdogProgress {
     /// The current run, and the number of checks since its start.
-    running: Option<(Running, u32)>,
+    running: Option<(RunningPhase, u32)>,
     failures: Vec<Failure>,
 }
 
-impl Recovery<'_> {
+impl WatchedRecovery<'_> {
     /// Runs `test`. Ends the process if one of its recoveries takes longer than `timeout`.
-    pub(super) fn watched<T>(code: &Code<'_>, timeout: Duration, test: impl FnOnce(&Recovery<'_>) -> T) -> T {
+    pub(super) fn watched<T>(
+        code: &ProcessFn<'_>,
+        timeout: Duration,
+        test: impl FnOnce(&WatchedRecovery<'_>) -> T,
+    ) -> T {
         let progress = &Mutex::default();
         thread::scope(|scope| {
             let (_stop_on_drop, stopped) = mpsc::channel();
@@ -50,19 +54,19 @@ impl Recovery<'_> {
             let builder = thread::Builder::new().name(thread::current().name().unwrap_or("main").to_owned());
             let watchdog = builder.spawn_scoped(scope, move || watch(progress, timeout, &stopped));
             watchdog.expect("the watchdog's thread can start");
-            test(&Recovery { code, progress })
+            test(&WatchedRecovery { code, progress })
         })
     }
 
     /// Runs the recovery on the disk that `crashes` have left.
-    pub(super) fn run(&self, crashes: &[Interruption], disk: Disk, acknowledged: Vec<u64>) -> Recording {
-        self.watch(Running::Recovery(crashes.to_vec()), || {
-            Recording::of_recovery(self.code, disk, acknowledged)
+    pub(super) fn run(&self, crashes: &[RecordedCrash], disk: Disk, acknowledged: Vec<u64>) -> RecordedRun {
+        self.watch(RunningPhase::Recovery(crashes.to_vec()), || {
+            RecordedRun::of_recovery(self.code, disk, acknowledged)
         })
     }
 
     /// Calls `run`, under the same timeout as a recovery.
-    pub(super) fn watch(&self, running: Running, run: impl FnOnce() -> Recording) -> Recording {
+    pub(super) fn watch(&self, running: RunningPhase, run: impl FnOnce() -> RecordedRun) -> RecordedRun {
         lock(self.progress).running = Some((running, 0));
         let recording = run();
         lock(self.progress).running = None;
@@ -75,16 +79,20 @@ impl Recovery<'_> {
     }
 }
 
-fn watch(progress: &Mutex<Progress>, timeout: Duration, stopped: &Receiver<()>) {
+fn watch(progress: &Mutex<WatchdogProgress>, timeout: Duration, stopped: &Receiver<()>) {
     while stopped.recv_timeout(timeout / CHECKS) == Err(RecvTimeoutError::Timeout) {
-        let Progress { running: Some((running, checks)), failures } = &mut *lock(progress) else { continue };
+        let WatchdogProgress { running: Some((running, checks)), failures } = &mut *lock(progress) else {
+            continue;
+        };
         *checks += 1;
         if *checks > CHECKS {
             let message =
                 |run| format!("the {run} does not end within {timeout:?}: a deadlock or an endless loop");
             failures.push(match running {
-                Running::Recovery(crashes) => Failure::after(crashes.clone(), message("recovery")),
-                Running::Workload(call) => Failure::of_workload(message("workload"), format!("in {call}")),
+                RunningPhase::Recovery(crashes) => Failure::after(crashes.clone(), message("recovery")),
+                RunningPhase::Workload(call) => {
+                    Failure::of_workload(message("workload"), format!("in {call}"))
+                }
             });
             exit_with(failures);
         }
@@ -105,6 +113,6 @@ fn exit_with(failures: &mut [Failure]) -> ! {
     std::process::exit(TEST_FAILED)
 }
 
-fn lock(progress: &Mutex<Progress>) -> MutexGuard<'_, Progress> {
+fn lock(progress: &Mutex<WatchdogProgress>) -> MutexGuard<'_, WatchdogProgress> {
     progress.lock().unwrap_or_else(PoisonError::into_inner)
 }

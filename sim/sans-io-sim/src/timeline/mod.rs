@@ -23,7 +23,8 @@ pub struct Timeline {
     /// The result of the run, in a few words.
     pub verdict: String,
     /// The violation, in a sentence.
-    pub because: String,
+    #[serde(rename = "because")]
+    pub reason: String,
     /// The command that replays the run.
     pub replay: String,
     /// The version of the program that was run.
@@ -35,23 +36,23 @@ pub struct Timeline {
     /// The end of the run.
     pub until_us: u64,
     /// The clients and nodes, from left to right.
-    pub lanes: Vec<Lane>,
+    pub lanes: Vec<TimelineLane>,
     /// The periods to draw, such as active faults and node roles.
-    pub spans: Vec<Span>,
+    pub spans: Vec<TimelineSpan>,
     /// The messages.
-    pub arrows: Vec<Arrow>,
+    pub arrows: Vec<MessageArrow>,
     /// The events that concern a single client or node.
-    pub marks: Vec<Mark>,
+    pub marks: Vec<TimelineMark>,
     /// The numbered steps of the report, in the order of time.
-    pub causes: Vec<Cause>,
+    pub causes: Vec<CausalEvent>,
     /// The optional parts of the page, such as the explanation of the failure and the nodes' states.
-    pub annotations: Annotations,
+    pub annotations: TimelineAnnotations,
 }
 
 /// The optional parts of a [`Timeline`].
 #[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
-pub struct Annotations {
+pub struct TimelineAnnotations {
     /// The cause of the failure, in sentences. The page shows them at the top.
     pub explanation: Vec<String>,
     /// The indexes in [`Timeline::arrows`] of the messages that the violation names.
@@ -64,7 +65,7 @@ pub struct Annotations {
 
 /// One column of the sequence diagram: a client or a node.
 #[derive(Clone, Debug, Serialize)]
-pub struct Lane {
+pub struct TimelineLane {
     /// The name.
     pub name: String,
     /// `client` or `node`.
@@ -73,7 +74,7 @@ pub struct Lane {
 
 /// A period on the timeline, such as a fault, a downtime or a role.
 #[derive(Clone, Debug, Serialize)]
-pub struct Span {
+pub struct TimelineSpan {
     /// The affected clients and nodes, as indexes into [`Timeline::lanes`]. Empty if all are affected.
     pub lanes: Vec<usize>,
     /// The start.
@@ -91,7 +92,7 @@ pub struct Span {
 
 /// A message.
 #[derive(Clone, Debug, Serialize)]
-pub struct Arrow {
+pub struct MessageArrow {
     /// The sender's column in the diagram, as an index into [`Timeline::lanes`].
     pub from: usize,
     /// The receiver's column in the diagram, as an index into [`Timeline::lanes`].
@@ -110,7 +111,7 @@ pub struct Arrow {
 
 /// An event that concerns a single client or node, drawn in its column of the diagram.
 #[derive(Clone, Debug, Serialize)]
-pub struct Mark {
+pub struct TimelineMark {
     /// The event's column in the diagram, as an index into [`Timeline::lanes`].
     pub lane: usize,
     /// The time.
@@ -134,7 +135,7 @@ pub struct Mark {
 
 /// One of the numbered events that the failure report lists as leading to the failure.
 #[derive(Clone, Debug, Serialize)]
-pub struct Cause {
+pub struct CausalEvent {
     /// The time.
     pub at_us: u64,
     /// The description.
@@ -181,7 +182,7 @@ mod tests {
     #[test]
     fn text_from_a_run_stays_inside_the_data_element() {
         let text = "</script><!-- <script> \"quoted\" 'single' \\ @SCRIPT@ @STYLE@ @DATA@";
-        let mut timeline = Timeline { because: text.to_owned(), ..Timeline::default() };
+        let mut timeline = Timeline { reason: text.to_owned(), ..Timeline::default() };
         timeline.annotations.explanation.push(text.repeat(1_000));
         let page = timeline.page();
         let data = page.split_once(r#"id="data">"#).unwrap().1.split_once("</script>").unwrap().0;

@@ -4,10 +4,10 @@ use super::program::Program;
 use super::system::TurmoilSystem;
 use crate::fault::Fault;
 use crate::fault_class::FaultClass;
-use crate::machine::transcript::Transcript;
-use crate::machine::{Backend, History, Outcome, Plan, RunOptions, Setup};
+use crate::machine::transcript::RunTranscript;
+use crate::machine::{CampaignSetup, History, RunOptions, RunOutcome, RunPlan, SimulationBackend};
 use crate::time::Instant;
-use crate::world::{Network, Probe, World, WorldConfig};
+use crate::world::{NetworkConfig, SimConfig, TriggerProbe, World};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
@@ -24,14 +24,14 @@ const TURMOIL_FS_WARNING: &str = "The program uses `turmoil::fs`, to which the c
     no crash falls between its calls, and it can lose the unsynced data of a renamed file without any fault. \
     Import `sans_io_sim::fs` instead.";
 
-type Register<Q, A> = Box<dyn Fn(&mut Program<Q, A>) + Sync>;
+type RegisterHostsFn<Q, A> = Box<dyn Fn(&mut Program<Q, A>) + Sync>;
 
 pub(crate) struct TurmoilBackend<Q, A> {
-    register: Register<Q, A>,
+    register: RegisterHostsFn<Q, A>,
 }
 
 impl<Q, A> TurmoilBackend<Q, A> {
-    pub(crate) fn new(register: Register<Q, A>) -> Self {
+    pub(crate) fn new(register: RegisterHostsFn<Q, A>) -> Self {
         TurmoilBackend { register }
     }
 
@@ -50,12 +50,12 @@ impl<Q, A> TurmoilBackend<Q, A> {
     }
 }
 
-impl<Q, A> Backend<Program<Q, A>> for TurmoilBackend<Q, A>
+impl<Q, A> SimulationBackend<Program<Q, A>> for TurmoilBackend<Q, A>
 where
     Q: Clone + Debug + Send + Sync + 'static,
     A: Clone + Debug + 'static,
 {
-    fn validate(&self, setup: &Setup<Program<Q, A>>, classes: &[FaultClass], plan: &Plan<Q>) {
+    fn validate(&self, setup: &CampaignSetup<Program<Q, A>>, classes: &[FaultClass], plan: &RunPlan<Q>) {
         if let Some(class) = classes.iter().find(|class| !FAULT_CLASSES.contains(class)) {
             panic!("turmoil cannot inject faults of the class {class:?}; choose from {FAULT_CLASSES:?}");
         }
@@ -65,7 +65,9 @@ where
              `sans_io_sim::turmoil::log` in the hosts, and examine the history with `check`"
         );
         assert!(
-            setup.nodes == self.nodes() && setup.config.is_none() && setup.network == Network::default(),
+            setup.nodes == self.nodes()
+                && setup.config.is_none()
+                && setup.network == NetworkConfig::default(),
             "`nodes`, `config` and `datagrams` do not apply to a turmoil program; remove them, and set up \
              the hosts in `Campaign::turmoil`"
         );
@@ -82,18 +84,18 @@ where
 
     fn run(
         &self,
-        setup: &Setup<Program<Q, A>>,
-        plan: &Plan<Q>,
+        setup: &CampaignSetup<Program<Q, A>>,
+        plan: &RunPlan<Q>,
         options: RunOptions,
-        prepare: Box<dyn FnOnce(&Probe) + '_>,
-    ) -> Outcome<Program<Q, A>> {
+        prepare: Box<dyn FnOnce(&TriggerProbe) + '_>,
+    ) -> RunOutcome<Program<Q, A>> {
         // A case file may contain any fault.
         require_injectable(plan);
         let program = self.program();
         assert_eq!(program.nodes.len(), setup.nodes, "each run must register the same hosts and clients");
         let host_names = program.nodes.iter().map(|(name, _)| name.clone()).collect();
-        let mut world = World::new(WorldConfig {
-            network: Network::None,
+        let mut world = World::new(SimConfig {
+            network: NetworkConfig::None,
             faults: plan.faults.clone(),
             heal_at: plan.heal_at,
             // The system ends the run, at the latest when a call times out.
@@ -103,14 +105,14 @@ where
             keep_trace: options.explain,
             keep_points: options.keep_points || options.explain,
             recovers_after_start: true,
-            ..WorldConfig::new(plan.seed, setup.nodes)
+            ..SimConfig::new(plan.seed, setup.nodes)
         });
         world.set_crash_model(setup.crash_model);
         prepare(world.probe());
         let mut system = TurmoilSystem::new(&world, program, setup, plan, options.explain);
         world.run(&mut system);
         let (events, crash_models, run) = (world.events(), world.crash_models(), world.finish());
-        Outcome {
+        RunOutcome {
             history: History::from_engine(run.history),
             host_names,
             crash_models,
@@ -118,7 +120,7 @@ where
             hash: run.hash,
             trace: run.trace.unwrap_or_default(),
             // The trace has all outputs.
-            transcript: Transcript::default(),
+            transcript: RunTranscript::default(),
             states: Vec::new(),
             invocations: system.invocations.unwrap_or_default(),
             points: run.points,
@@ -131,7 +133,7 @@ where
     }
 }
 
-fn require_injectable<Q>(plan: &Plan<Q>) {
+fn require_injectable<Q>(plan: &RunPlan<Q>) {
     for fault in plan.faults.iter().map(|scheduled| &scheduled.fault) {
         let is_injectable = matches!(
             fault,

@@ -1,7 +1,7 @@
 //! Starts, steps and crashes turmoil's hosts, and collects their log lines, errors and panics.
 
 use super::network::mark_crash;
-use super::program::{ClientCode, HostCode, Program, Software};
+use super::program::{ClientCode, HostCode, HostRole, Program};
 use crate::disk::{self, Disk};
 use crate::host::Node;
 use crate::machine::RequestId;
@@ -22,27 +22,27 @@ use turmoil::Sim;
 use turmoil::fs::FsHandle;
 
 /// An output of a task, other than a packet or an answer.
-pub(super) enum Output {
+pub(super) enum TaskOutput {
     Log(String),
     Error(String),
     Panic(String),
 }
 
 /// The state that the tasks of all hosts can reach during a step.
-struct Step {
-    processes: Rc<[Rc<Process>]>,
-    outputs: Vec<(Option<Node>, Output)>,
+struct StepState {
+    processes: Rc<[Rc<HostProcess>]>,
+    outputs: Vec<(Option<Node>, TaskOutput)>,
     /// The hosts that have crashed in a file call.
     crashed: Vec<Node>,
 }
 
 thread_local! {
     /// `Some` only during a step, so that the outputs of destructors in a crash are discarded.
-    static STEP: RefCell<Option<Step>> = const { RefCell::new(None) };
+    static STEP: RefCell<Option<StepState>> = const { RefCell::new(None) };
 }
 
 /// During a step, calls `action` with the node whose task is running. Every process has its own runtime.
-fn with_step<T>(action: impl FnOnce(&mut Step, Option<Node>) -> T) -> Option<T> {
+fn with_step<T>(action: impl FnOnce(&mut StepState, Option<Node>) -> T) -> Option<T> {
     STEP.with_borrow_mut(|step| {
         let step = step.as_mut()?;
         let node_of = |id| step.processes.iter().position(|process| process.runtime.get() == Some(id));
@@ -54,10 +54,10 @@ fn with_step<T>(action: impl FnOnce(&mut Step, Option<Node>) -> T) -> Option<T> 
 /// Adds a line to the history, like [`Io::log`](crate::Io::log). Call it from any task of a host or client.
 /// Outside a campaign, it does nothing.
 pub fn log(text: impl Display) {
-    emit(Output::Log(text.to_string()));
+    emit(TaskOutput::Log(text.to_string()));
 }
 
-fn emit(output: Output) {
+fn emit(output: TaskOutput) {
     with_step(|step, node| {
         // With `tokio_unstable`, the panic of a crashed host also makes turmoil fail.
         if node.map_or(step.crashed.is_empty(), |node| !step.crashed.contains(&node)) {
@@ -85,11 +85,11 @@ fn on_crash() {
 fn emit_panic(panic: &PanicHookInfo<'_>) {
     let message = panic.payload_as_str().unwrap_or("a panic without a message");
     let location = panic.location().map(|location| format!(", at {location}")).unwrap_or_default();
-    emit(Output::Panic(format!("{message}{location}")));
+    emit(TaskOutput::Panic(format!("{message}{location}")));
 }
 
 /// The state that a node shares with its software.
-struct Process {
+struct HostProcess {
     address: IpAddr,
     disk: Disk,
     /// The files of `turmoil::fs`, once the host has started.
@@ -98,7 +98,7 @@ struct Process {
     runtime: Cell<Option<runtime::Id>>,
 }
 
-impl Process {
+impl HostProcess {
     fn has_turmoil_files(&self) -> bool {
         let Some(_files) = self.turmoil_fs.borrow().as_ref().map(FsHandle::enter) else { return false };
         turmoil::fs::shim::std::fs::read_dir("/").is_ok_and(|mut entries| entries.next().is_some())
@@ -106,23 +106,23 @@ impl Process {
 }
 
 /// The calls that have finished. A call that gave up has no answer.
-type Answers<A> = Rc<RefCell<Vec<(RequestId, Option<A>)>>>;
+type FinishedCalls<A> = Rc<RefCell<Vec<(RequestId, Option<A>)>>>;
 
 /// The simulation of one run.
-pub(super) struct Hosts<Q, A> {
-    /// `None` only while `Hosts` is dropped.
+pub(super) struct TurmoilHosts<Q, A> {
+    /// `None` only while `TurmoilHosts` is dropped.
     sim: Option<Sim<'static>>,
     pub(super) addresses: Vec<IpAddr>,
-    processes: Rc<[Rc<Process>]>,
+    processes: Rc<[Rc<HostProcess>]>,
     /// The request queue of each client host.
     requests: BTreeMap<Node, mpsc::UnboundedSender<(RequestId, Q)>>,
-    answers: Answers<A>,
+    answers: FinishedCalls<A>,
     /// The file system that destructors see during a crash.
     scratch_fs: FsHandle,
 }
 
-impl<Q: 'static, A: 'static> Hosts<Q, A> {
-    /// Registers the program with turmoil. The hosts are down until [`Hosts::start`].
+impl<Q: 'static, A: 'static> TurmoilHosts<Q, A> {
+    /// Registers the program with turmoil. The hosts are down until [`TurmoilHosts::start`].
     pub(super) fn new(
         Program { mut builder, nodes, .. }: Program<Q, A>,
         seed: u64,
@@ -130,27 +130,27 @@ impl<Q: 'static, A: 'static> Hosts<Q, A> {
     ) -> Self {
         let mut sim = builder.rng_seed(seed).simulation_duration(Duration::MAX).fail_rate(0.0).build();
         let (mut addresses, mut processes, mut requests) = (Vec::new(), Vec::new(), BTreeMap::new());
-        let answers = Answers::default();
+        let answers = FinishedCalls::default();
         for (node, (name, software)) in nodes.into_iter().enumerate() {
             let disk = match software {
-                Software::Host(_) => disk_of(Node(node)),
+                HostRole::Host(_) => disk_of(Node(node)),
                 // No fault may reach a client's disk.
-                Software::Client(_) => new_disk(),
+                HostRole::Client(_) => new_disk(),
             };
             let (address, (turmoil_fs, is_running, runtime)) = (sim.lookup(name), Default::default());
-            let process = Rc::new(Process { address, disk, turmoil_fs, is_running, runtime });
+            let process = Rc::new(HostProcess { address, disk, turmoil_fs, is_running, runtime });
             addresses.push(address);
             processes.push(process.clone());
             match software {
-                Software::Host(code) => sim.host(address, move || run_host(code.clone(), process.clone())),
-                Software::Client(code) => {
+                HostRole::Host(code) => sim.host(address, move || run_host(code.clone(), process.clone())),
+                HostRole::Client(code) => {
                     let (sender, receiver) = mpsc::unbounded_channel();
                     requests.insert(Node(node), sender);
                     sim.client(address, run_client(code, process, receiver, answers.clone()));
                 }
             }
         }
-        Hosts {
+        TurmoilHosts {
             sim: Some(sim),
             addresses,
             processes: processes.into(),
@@ -196,16 +196,20 @@ impl<Q: 'static, A: 'static> Hosts<Q, A> {
 
     /// Runs all hosts for one tick. Returns their outputs, and the hosts that have crashed in a file call. An
     /// output has no node if turmoil itself failed.
-    pub(super) fn step(&mut self) -> (Vec<(Option<Node>, Output)>, Vec<Node>) {
-        STEP.set(Some(Step { processes: self.processes.clone(), outputs: Vec::new(), crashed: Vec::new() }));
+    pub(super) fn step(&mut self) -> (Vec<(Option<Node>, TaskOutput)>, Vec<Node>) {
+        STEP.set(Some(StepState {
+            processes: self.processes.clone(),
+            outputs: Vec::new(),
+            crashed: Vec::new(),
+        }));
         panics::OBSERVER.set(emit_panic);
         disk::ON_CRASH.set(on_crash);
         match fs::with_selected_disk(Box::new(disk_of_task), || panics::guarded(|| self.sim().step())) {
             Ok(Ok(_)) => {}
-            Ok(Err(error)) => emit(Output::Error(error.to_string())),
-            Err(message) => emit(Output::Panic(message)),
+            Ok(Err(error)) => emit(TaskOutput::Error(error.to_string())),
+            Err(message) => emit(TaskOutput::Panic(message)),
         }
-        let Step { outputs, crashed, .. } = STEP.take().expect("steps are not nested");
+        let StepState { outputs, crashed, .. } = STEP.take().expect("steps are not nested");
         (outputs, crashed)
     }
 
@@ -219,7 +223,7 @@ impl<Q: 'static, A: 'static> Hosts<Q, A> {
     }
 }
 
-impl<Q, A> Drop for Hosts<Q, A> {
+impl<Q, A> Drop for TurmoilHosts<Q, A> {
     fn drop(&mut self) {
         let _files = self.scratch_fs.enter();
         discarding_panics(|| self.sim = None);
@@ -232,7 +236,7 @@ fn discarding_panics(code: impl FnOnce()) {
         .expect("tokio catches the panics of a task's destructors");
 }
 
-async fn run_host(code: HostCode, process: Rc<Process>) -> turmoil::Result {
+async fn run_host(code: HostCode, process: Rc<HostProcess>) -> turmoil::Result {
     if !process.is_running.get() {
         // turmoil delivers no packets to a host whose software has ended.
         return pending().await;
@@ -248,14 +252,14 @@ async fn run_host(code: HostCode, process: Rc<Process>) -> turmoil::Result {
             Err(panic) => resume_unwind(panic),
         });
     let Some(result) = until_crash.await else { return pending().await };
-    result.inspect_err(|error| emit(Output::Error(error.to_string())))
+    result.inspect_err(|error| emit(TaskOutput::Error(error.to_string())))
 }
 
 async fn run_client<Q: 'static, A: 'static>(
     code: ClientCode<Q, A>,
-    process: Rc<Process>,
+    process: Rc<HostProcess>,
     mut requests: mpsc::UnboundedReceiver<(RequestId, Q)>,
-    answers: Answers<A>,
+    answers: FinishedCalls<A>,
 ) -> turmoil::Result {
     process.runtime.set(Some(Handle::current().id()));
     while let Some((id, request)) = requests.recv().await {
@@ -263,7 +267,7 @@ async fn run_client<Q: 'static, A: 'static>(
         tokio::task::spawn_local(async move {
             match code(request).await {
                 Ok(answer) => answers.borrow_mut().push((id, answer)),
-                Err(error) => emit(Output::Error(format!("{error} ({id})"))),
+                Err(error) => emit(TaskOutput::Error(format!("{error} ({id})"))),
             }
         });
     }

@@ -8,9 +8,9 @@
 //!   depends on a process-wide counter.
 //! - A host can crash during a step. It runs until the step ends, but its later packets are dropped.
 
-use crate::fault::{Active, Label, LinkFaults};
+use crate::fault::{ActiveFaults, InlineLabel, LinkFaults};
 use crate::host::Node;
-use crate::rng::{RngStream, Span};
+use crate::rng::{RandomRange, RngStream};
 use crate::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -20,31 +20,31 @@ use turmoil::net::UdpSocket;
 use turmoil::{Datagram, Protocol, Segment, SentRef, Sim};
 
 /// The latency of a packet without faults, in microseconds.
-const LATENCY_US: Span = Span { min: 50, max: 3_000 };
+const LATENCY_US: RandomRange = RandomRange { min: 50, max: 3_000 };
 
 /// The payload of a datagram that separates a host's packets from before and after its crash.
 const CRASH_MARKER: &[u8] = b"\0sans-io-sim: the sender has crashed";
 
 /// A packet as the trace and the fault search see it.
 #[derive(Clone, Copy)]
-pub(super) struct Header {
+pub(super) struct PacketHeader {
     /// Identifies the packet in the trace.
     pub(super) number: u64,
     pub(super) from: Node,
     pub(super) to: Node,
-    pub(super) label: Label,
+    pub(super) label: InlineLabel,
 }
 
 /// The reason why new packets are on the links.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Origin {
+pub(super) enum PacketOrigin {
     Step,
     /// The tasks of a crashed host were dropped.
     Destructors,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum PacketKind {
     Syn,
     Data,
     Fin,
@@ -54,7 +54,7 @@ enum Kind {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
+enum PacketState {
     Due(Instant),
     /// A fault holds the packet back.
     Held,
@@ -64,19 +64,19 @@ enum State {
     Lost,
 }
 
-struct Packet {
-    header: Header,
-    kind: Kind,
+struct SimPacket {
+    header: PacketHeader,
+    kind: PacketKind,
     /// The source and the destination port.
     ports: (u16, u16),
     bytes: usize,
-    state: State,
+    state: PacketState,
     /// In each step, at most one paced packet arrives in each direction of a link.
     is_paced: bool,
 }
 
 /// One direction of a link.
-struct Route {
+struct LinkRoute {
     rng: RngStream,
     last_arrival: Instant,
 }
@@ -84,8 +84,8 @@ struct Route {
 pub(super) struct Network {
     nodes: BTreeMap<IpAddr, Node>,
     /// The packets on each link, in the order of turmoil's queue.
-    links: BTreeMap<(IpAddr, IpAddr), Vec<Packet>>,
-    routes: BTreeMap<(Node, Node), Route>,
+    links: BTreeMap<(IpAddr, IpAddr), Vec<SimPacket>>,
+    routes: BTreeMap<(Node, Node), LinkRoute>,
     pub(super) powered_off: BTreeSet<Node>,
     packets_sent: u64,
 }
@@ -99,7 +99,7 @@ impl Network {
             for (destination, to) in nodes.iter().filter(|(_, to)| *to != from) {
                 sim.hold(*source, *destination);
                 let rng = RngStream::new(seed, &format!("route {from} {to}"));
-                routes.insert((*from, *to), Route { rng, last_arrival: Instant::ZERO });
+                routes.insert((*from, *to), LinkRoute { rng, last_arrival: Instant::ZERO });
             }
         }
         Network { nodes, links: BTreeMap::new(), routes, powered_off: BTreeSet::new(), packets_sent: 0 }
@@ -121,25 +121,26 @@ impl Network {
         &mut self,
         sim: &Sim<'_>,
         now: Instant,
-        faults: &Active,
-        origin: Origin,
-    ) -> Result<Vec<(Header, String)>, &'static str> {
+        faults: &ActiveFaults,
+        origin: PacketOrigin,
+    ) -> Result<Vec<(PacketHeader, String)>, &'static str> {
         let (mut sent, mut is_intact) = (Vec::new(), true);
         sim.links(|links| {
             for mut link in links {
                 let packets = self.links.entry(link.pair()).or_default();
                 let known = packets.len();
                 is_intact &= link.by_ref().take(known).count() == known;
-                let (new, texts): (Vec<_>, Vec<_>) = link.map(|sent| Packet::new(&sent, &self.nodes)).unzip();
+                let (new, texts): (Vec<_>, Vec<_>) =
+                    link.map(|sent| SimPacket::new(&sent, &self.nodes)).unzip();
                 packets.extend(new);
-                let mut new: Vec<(&mut Packet, String)> = packets[known..].iter_mut().zip(texts).collect();
+                let mut new: Vec<(&mut SimPacket, String)> = packets[known..].iter_mut().zip(texts).collect();
                 let mut closing = take_after_crash(&mut new, origin);
                 keep_closing_packets(&mut closing, &self.powered_off);
                 new.append(&mut closing);
                 for (packet, text) in new {
                     self.packets_sent += 1;
                     packet.header.number = self.packets_sent;
-                    let Header { from, to, .. } = packet.header;
+                    let PacketHeader { from, to, .. } = packet.header;
                     let route = self.routes.get_mut(&(from, to)).expect("all nodes are linked");
                     packet.state = route.due(now, faults.link_faults(from, to));
                     sent.push((packet.header, text));
@@ -153,40 +154,40 @@ impl Network {
     }
 
     /// Applies the active faults, and returns the packets that arrive in the next step.
-    pub(super) fn arrivals(&mut self, now: Instant, faults: &Active) -> Vec<Header> {
+    pub(super) fn arrivals(&mut self, now: Instant, faults: &ActiveFaults) -> Vec<PacketHeader> {
         let mut arrivals = Vec::new();
         for packets in self.links.values_mut().filter(|packets| !packets.is_empty()) {
             let mut packets: Vec<_> =
-                packets.iter_mut().filter(|packet| packet.state != State::Lost).collect();
+                packets.iter_mut().filter(|packet| packet.state != PacketState::Lost).collect();
             packets.sort_by_key(|packet| packet.header.number);
             // turmoil orders the data of a stream, but would let an RST overtake that data.
             let mut waiting_streams = BTreeSet::new();
             let mut paced_senders = BTreeSet::new();
             for packet in packets {
-                let (Header { from, to, .. }, is_udp) = (packet.header, packet.kind == Kind::Udp);
+                let (PacketHeader { from, to, .. }, is_udp) = (packet.header, packet.kind == PacketKind::Udp);
                 let route = self.routes.get_mut(&(from, to)).expect("all nodes are linked");
                 let link = faults.link_faults(from, to);
                 let is_cut = link.blocked || self.powered_off.contains(&to);
                 packet.state = match packet.state {
-                    _ if is_cut && is_udp => State::Lost,
-                    _ if is_cut || link.clogged => State::Held,
-                    State::Held => {
+                    _ if is_cut && is_udp => PacketState::Lost,
+                    _ if is_cut || link.clogged => PacketState::Held,
+                    PacketState::Held => {
                         // Abandoned connection attempts pile up, and turmoil panics if a backlog overflows.
-                        packet.is_paced |= packet.kind == Kind::Syn;
+                        packet.is_paced |= packet.kind == PacketKind::Syn;
                         route.due(now, link)
                     }
-                    State::Due(at)
+                    PacketState::Due(at)
                         if route.transmitted_at(at, packet.bytes, link) <= now
                             && (is_udp || !waiting_streams.contains(&(from, packet.ports)))
                             && (!packet.is_paced || paced_senders.insert(from)) =>
                     {
                         route.last_arrival = now;
                         arrivals.push(packet.header);
-                        State::Arrived
+                        PacketState::Arrived
                     }
                     state => state,
                 };
-                if !is_udp && packet.state != State::Arrived {
+                if !is_udp && packet.state != PacketState::Arrived {
                     waiting_streams.insert((from, packet.ports));
                 }
             }
@@ -197,7 +198,7 @@ impl Network {
     /// Hands the arrived packets to turmoil. Call this immediately before a step.
     pub(super) fn release(&mut self, sim: &Sim<'_>) {
         for (&(a, b), packets) in self.links.iter_mut().filter(|(_, packets)| !packets.is_empty()) {
-            if packets.iter().all(|packet| packet.state == State::Lost) {
+            if packets.iter().all(|packet| packet.state == PacketState::Lost) {
                 packets.clear();
                 sim.partition(a, b);
                 sim.hold(a, b);
@@ -206,9 +207,10 @@ impl Network {
         sim.links(|links| {
             for link in links {
                 let Some(packets) = self.links.get_mut(&link.pair()) else { continue };
-                let arrived = link.zip(packets.iter()).filter(|(_, packet)| packet.state == State::Arrived);
+                let arrived =
+                    link.zip(packets.iter()).filter(|(_, packet)| packet.state == PacketState::Arrived);
                 arrived.for_each(|(sent, _)| sent.deliver());
-                packets.retain(|packet| packet.state != State::Arrived);
+                packets.retain(|packet| packet.state != PacketState::Arrived);
             }
         });
     }
@@ -226,13 +228,13 @@ pub(super) fn mark_crash(peer: IpAddr) {
 
 /// Removes and returns the packets that their hosts sent after crashing.
 fn take_after_crash<'a>(
-    packets: &mut Vec<(&'a mut Packet, String)>,
-    origin: Origin,
-) -> Vec<(&'a mut Packet, String)> {
+    packets: &mut Vec<(&'a mut SimPacket, String)>,
+    origin: PacketOrigin,
+) -> Vec<(&'a mut SimPacket, String)> {
     let mut crashed = BTreeSet::new();
     let after_crash = packets.extract_if(.., |(packet, _)| {
-        crashed.extend((packet.kind == Kind::CrashMarker).then_some(packet.header.from));
-        origin == Origin::Destructors || crashed.contains(&packet.header.from)
+        crashed.extend((packet.kind == PacketKind::CrashMarker).then_some(packet.header.from));
+        origin == PacketOrigin::Destructors || crashed.contains(&packet.header.from)
     });
     after_crash.collect()
 }
@@ -240,18 +242,18 @@ fn take_after_crash<'a>(
 /// Of the packets that a host has sent after its crash, keeps those that its kernel would send: one
 /// FIN or RST for each stream, unless the host has lost power. Their order in turmoil's queue is random, so
 /// they are sorted, and paced so that they arrive in different steps.
-fn keep_closing_packets(packets: &mut Vec<(&mut Packet, String)>, powered_off: &BTreeSet<Node>) {
+fn keep_closing_packets(packets: &mut Vec<(&mut SimPacket, String)>, powered_off: &BTreeSet<Node>) {
     packets.retain(|(packet, _)| {
-        !powered_off.contains(&packet.header.from) && matches!(packet.kind, Kind::Fin | Kind::Rst)
+        !powered_off.contains(&packet.header.from) && matches!(packet.kind, PacketKind::Fin | PacketKind::Rst)
     });
-    packets.sort_by_key(|(packet, _)| (packet.header.from, packet.ports, packet.kind == Kind::Fin));
+    packets.sort_by_key(|(packet, _)| (packet.header.from, packet.ports, packet.kind == PacketKind::Fin));
     packets.dedup_by_key(|(packet, _)| (packet.header.from, packet.ports));
     packets.iter_mut().for_each(|(packet, _)| packet.is_paced = true);
 }
 
-impl Route {
-    fn due(&mut self, now: Instant, link: LinkFaults) -> State {
-        State::Due(now + self.rng.micros(LATENCY_US) + link.extra)
+impl LinkRoute {
+    fn due(&mut self, now: Instant, link: LinkFaults) -> PacketState {
+        PacketState::Due(now + self.rng.micros(LATENCY_US) + link.extra)
     }
 
     /// The time at which a packet that is due at `at` has passed a link with limited bandwidth.
@@ -261,24 +263,30 @@ impl Route {
     }
 }
 
-impl Packet {
+impl SimPacket {
     /// A packet that is lost unless it is scheduled, and its description.
     fn new(sent: &SentRef<'_>, nodes: &BTreeMap<IpAddr, Node>) -> (Self, String) {
         let (kind, name, payload): (_, _, &[u8]) = match sent.protocol() {
-            Protocol::Tcp(Segment::Syn(_)) => (Kind::Syn, "SYN", &[]),
-            Protocol::Tcp(Segment::Data(_, bytes)) => (Kind::Data, "data", bytes),
-            Protocol::Tcp(Segment::Fin(_)) => (Kind::Fin, "FIN", &[]),
-            Protocol::Tcp(Segment::Rst) => (Kind::Rst, "RST", &[]),
-            Protocol::Udp(Datagram(bytes)) if bytes == CRASH_MARKER => (Kind::CrashMarker, "", &[]),
-            Protocol::Udp(Datagram(bytes)) => (Kind::Udp, "a datagram", bytes),
+            Protocol::Tcp(Segment::Syn(_)) => (PacketKind::Syn, "SYN", &[]),
+            Protocol::Tcp(Segment::Data(_, bytes)) => (PacketKind::Data, "data", bytes),
+            Protocol::Tcp(Segment::Fin(_)) => (PacketKind::Fin, "FIN", &[]),
+            Protocol::Tcp(Segment::Rst) => (PacketKind::Rst, "RST", &[]),
+            Protocol::Udp(Datagram(bytes)) if bytes == CRASH_MARKER => (PacketKind::CrashMarker, "", &[]),
+            Protocol::Udp(Datagram(bytes)) => (PacketKind::Udp, "a datagram", bytes),
         };
         let (source, destination) = sent.pair();
         let ports = (source.port(), destination.port());
         let content = if payload.is_empty() { name.to_owned() } else { payload.escape_ascii().to_string() };
         let (from, to) = (nodes[&source.ip()], nodes[&destination.ip()]);
-        let header = Header { number: 0, from, to, label: keyword(payload).unwrap_or(name).into() };
-        let packet =
-            Packet { header, kind, ports, bytes: payload.len(), state: State::Lost, is_paced: false };
+        let header = PacketHeader { number: 0, from, to, label: keyword(payload).unwrap_or(name).into() };
+        let packet = SimPacket {
+            header,
+            kind,
+            ports,
+            bytes: payload.len(),
+            state: PacketState::Lost,
+            is_paced: false,
+        };
         (packet, format!("{content} (port {} to {})", ports.0, ports.1))
     }
 }

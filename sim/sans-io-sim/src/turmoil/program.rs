@@ -1,7 +1,7 @@
 //! The hosts and clients of a program, as the user registers them.
 
 use crate::host::Node;
-use crate::machine::{Halt, Input, Io, Machine};
+use crate::machine::{Input, Io, Machine, ProcessError};
 use crate::time::Duration;
 use crate::world::NodeConfig;
 use std::fmt::Debug;
@@ -11,11 +11,11 @@ use std::time::UNIX_EPOCH;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-type Task<T> = Pin<Box<dyn Future<Output = turmoil::Result<T>>>>;
-pub(super) type HostCode = Rc<dyn Fn() -> Task<()>>;
-pub(super) type ClientCode<Q, A> = Rc<dyn Fn(Q) -> Task<Option<A>>>;
+type HostTask<T> = Pin<Box<dyn Future<Output = turmoil::Result<T>>>>;
+pub(super) type HostCode = Rc<dyn Fn() -> HostTask<()>>;
+pub(super) type ClientCode<Q, A> = Rc<dyn Fn(Q) -> HostTask<Option<A>>>;
 
-pub(super) enum Software<Q, A> {
+pub(super) enum HostRole<Q, A> {
     Host(HostCode),
     Client(ClientCode<Q, A>),
 }
@@ -25,7 +25,7 @@ pub(super) enum Software<Q, A> {
 pub struct Program<Q, A> {
     pub(super) builder: turmoil::Builder,
     /// The host name and the software of each node.
-    pub(super) nodes: Vec<(String, Software<Q, A>)>,
+    pub(super) nodes: Vec<(String, HostRole<Q, A>)>,
     pub(super) call_timeout: Duration,
 }
 
@@ -45,7 +45,7 @@ impl<Q, A> Program<Q, A> {
     where
         F: Future<Output = turmoil::Result> + 'static,
     {
-        self.add(name.into(), Software::Host(Rc::new(move || Box::pin(software()))));
+        self.add(name.into(), HostRole::Host(Rc::new(move || Box::pin(software()))));
     }
 
     /// Adds a client host, on which `call` performs each request in a task of its own. The
@@ -61,7 +61,7 @@ impl<Q, A> Program<Q, A> {
     where
         F: Future<Output = turmoil::Result<Option<A>>> + 'static,
     {
-        self.add(name.into(), Software::Client(Rc::new(move |request| Box::pin(call(request)))));
+        self.add(name.into(), HostRole::Client(Rc::new(move |request| Box::pin(call(request)))));
     }
 
     /// Sets the time for which a call may run after all faults have ended. A longer call fails the run. The
@@ -78,10 +78,10 @@ impl<Q, A> Program<Q, A> {
 
     /// The nodes that are hosts, and those that are clients.
     pub(super) fn hosts_and_clients(&self) -> (Vec<Node>, Vec<Node>) {
-        (0..self.nodes.len()).map(Node).partition(|node| matches!(self.nodes[node.0].1, Software::Host(_)))
+        (0..self.nodes.len()).map(Node).partition(|node| matches!(self.nodes[node.0].1, HostRole::Host(_)))
     }
 
-    fn add(&mut self, name: String, software: Software<Q, A>) {
+    fn add(&mut self, name: String, software: HostRole<Q, A>) {
         let is_taken = self.nodes.iter().any(|(other, _)| *other == name);
         assert!(!is_taken, "two hosts or clients are named {name:?}; rename one of them");
         self.nodes.push((name, software));
@@ -95,11 +95,11 @@ impl<Q: Clone + Debug + Send + Sync, A: Clone + Debug> Machine for Program<Q, A>
     type Request = Q;
     type Answer = A;
 
-    fn open(_: &mut Io<'_, Self>) -> Result<Self, Halt> {
+    fn open(_: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
         Err(UNREGISTERED.into())
     }
 
-    fn handle(&mut self, _: Input<Self>, _: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn handle(&mut self, _: Input<Self>, _: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         Err(UNREGISTERED.into())
     }
 }

@@ -1,18 +1,18 @@
 //! The [`System`] that advances turmoil tick by tick, carries out crashes, and records the run in the same
 //! form as the run of a state machine.
 
-use super::calls::{Call, Calls};
-use super::hosts::{Hosts, Output};
-use super::network::{Header, Network, Origin};
+use super::calls::{ClientCall, ClientCalls};
+use super::hosts::{TaskOutput, TurmoilHosts};
+use super::network::{Network, PacketHeader, PacketOrigin};
 use super::program::Program;
-use crate::fault::{Fault, FaultId, Label, Point, PointKind};
+use crate::fault::{Fault, FaultId, FaultPoint, InlineLabel, PointKind};
 use crate::host::Node;
 use crate::machine::{
-    BuiltIn, Event, Fields, Finding, Invocation, Plan, RequestId, Setup, Stimulus, Violation, panic_location,
-    without_values,
+    BuiltInInvariant, CampaignSetup, Event, Finding, InvocationCause, MachineInvocation, RequestId, RunPlan,
+    StateFields, Violation, panic_location, without_values,
 };
 use crate::time::{Duration, Instant};
-use crate::world::{Bytes, Exit, FaultPhase, System, World};
+use crate::world::{Bytes, ExitReason, FaultPhase, System, World};
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -30,18 +30,18 @@ pub(super) enum TurmoilEvent {
 }
 
 pub(super) struct TurmoilSystem<'a, Q: Clone + Debug + Send + Sync, A: Clone + Debug> {
-    pub(super) hosts: Hosts<Q, A>,
+    pub(super) hosts: TurmoilHosts<Q, A>,
     network: Network,
-    calls: Calls<'a, Program<Q, A>>,
+    calls: ClientCalls<'a, Program<Q, A>>,
     /// The nodes that are not clients.
     crashable: Vec<Node>,
     /// The state of each node in reports: its host name.
-    fields: Vec<Arc<Fields>>,
+    fields: Vec<Arc<StateFields>>,
     /// Whether each node has had an input since the previous step.
     has_input: Vec<bool>,
     /// The number of calls that had changed each node's disk after the previous step.
     disk_changes: Vec<u64>,
-    pub(super) invocations: Option<Vec<Invocation>>,
+    pub(super) invocations: Option<Vec<MachineInvocation>>,
     pub(super) finding: Option<Finding>,
 }
 
@@ -61,12 +61,12 @@ where
         }
     }
 
-    fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), Exit> {
+    fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), ExitReason> {
         self.network.powered_off.remove(&node);
         self.hosts.start(node);
         // The first call makes the disk record its syncs.
         world.trace_syncs(node, Duration::ZERO);
-        self.input(world, node, Stimulus::Open);
+        self.input(world, node, InvocationCause::Open);
         Ok(())
     }
 
@@ -112,14 +112,14 @@ where
     pub(super) fn new(
         world: &World<Self>,
         program: Program<Q, A>,
-        setup: &'a Setup<Program<Q, A>>,
-        plan: &'a Plan<Q>,
+        setup: &'a CampaignSetup<Program<Q, A>>,
+        plan: &'a RunPlan<Q>,
         explain: bool,
     ) -> Self {
         let (crashable, clients) = program.hosts_and_clients();
-        let calls = Calls::new(setup, plan, clients, program.call_timeout);
+        let calls = ClientCalls::new(setup, plan, clients, program.call_timeout);
         let fields = program.nodes.iter().map(|(name, _)| Arc::new(vec![("host", name.clone())])).collect();
-        let mut hosts = Hosts::new(program, plan.seed, &|node| world.host(node).disk.clone());
+        let mut hosts = TurmoilHosts::new(program, plan.seed, &|node| world.host(node).disk.clone());
         let addresses = hosts.addresses.clone();
         TurmoilSystem {
             network: Network::new(hosts.sim(), &addresses, plan.seed),
@@ -135,11 +135,13 @@ where
     }
 
     fn arrivals(&mut self, world: &mut World<Self>) {
-        for Header { number, from, to, label } in self.network.arrivals(world.now(), world.context.faults()) {
+        for PacketHeader { number, from, to, label } in
+            self.network.arrivals(world.now(), world.context.faults())
+        {
             world.context.trace("arrive", &[to.0 as u64, from.0 as u64, number], b"");
             if world.is_running(to) {
-                world.probe().reach(Point::new(PointKind::Receive, label, to).with_peer(from));
-                self.input(world, to, Stimulus::Message(number));
+                world.probe().reach(FaultPoint::new(PointKind::Receive, label, to).with_peer(from));
+                self.input(world, to, InvocationCause::Message(number));
             }
         }
     }
@@ -155,7 +157,7 @@ where
         for &node in &crashed {
             self.exit_in_file_call(world, node);
         }
-        self.collect_packets(world, Origin::Step);
+        self.collect_packets(world, PacketOrigin::Step);
         for (id, answer) in self.hosts.take_answers() {
             self.finish_call(world, id, answer);
         }
@@ -197,7 +199,7 @@ where
         if let Some(latest) = self.latest_invocation(node) {
             latest.state = None;
         }
-        if world.schedule_exit(node, Duration::ZERO, Exit::Error("the host crashed".to_owned())) {
+        if world.schedule_exit(node, Duration::ZERO, ExitReason::Error("the host crashed".to_owned())) {
             self.network.powered_off.insert(node);
         }
     }
@@ -208,14 +210,14 @@ where
             true => self.hosts.power_off(node),
             false => self.hosts.kill(node),
         }
-        self.collect_packets(world, Origin::Destructors);
+        self.collect_packets(world, PacketOrigin::Destructors);
     }
 
-    fn latest_invocation(&mut self, node: Node) -> Option<&mut Invocation> {
+    fn latest_invocation(&mut self, node: Node) -> Option<&mut MachineInvocation> {
         self.invocations.iter_mut().flatten().rfind(|invocation| invocation.node == node)
     }
 
-    fn collect_packets(&mut self, world: &mut World<Self>, origin: Origin) {
+    fn collect_packets(&mut self, world: &mut World<Self>, origin: PacketOrigin) {
         let packets =
             match self.network.collect(self.hosts.sim(), world.now(), world.context.faults(), origin) {
                 Ok(packets) => packets,
@@ -229,11 +231,11 @@ where
                     );
                 }
             };
-        for (Header { number, from, to, label }, text) in packets {
+        for (PacketHeader { number, from, to, label }, text) in packets {
             // The last injection point of a crashed host must remain the interrupted file call.
             if world.is_running(from) && !world.host(from).disk.is_crashed() {
                 self.before_output(world, from);
-                world.probe().reach(Point::new(PointKind::Send, label, from).with_peer(to));
+                world.probe().reach(FaultPoint::new(PointKind::Send, label, from).with_peer(to));
             }
             world.context.trace("send", &[from.0 as u64, to.0 as u64, number], text.as_bytes());
         }
@@ -245,11 +247,20 @@ where
         }
     }
 
-    fn start_call(&mut self, world: &mut World<Self>, Call { id, client, node, .. }: Call, request: Q) {
+    fn start_call(
+        &mut self,
+        world: &mut World<Self>,
+        ClientCall { id, client, node, .. }: ClientCall,
+        request: Q,
+    ) {
         world.context.record(Event::Asked { id, client, node, request: request.clone() });
         world.context.trace("asked", &[node.0 as u64, id.0.into()], b"");
-        world.probe().reach(Point::new(PointKind::Request, Label::of_debug(&format!("{request:?}")), node));
-        self.input(world, node, Stimulus::Request(id));
+        world.probe().reach(FaultPoint::new(
+            PointKind::Request,
+            InlineLabel::of_debug(&format!("{request:?}")),
+            node,
+        ));
+        self.input(world, node, InvocationCause::Request(id));
         self.hosts.call(node, id, request);
     }
 
@@ -260,7 +271,7 @@ where
         if let Some(answer) = answer {
             let text = format!("{answer:?}");
             world.context.trace("answer", &numbers, text.as_bytes());
-            world.probe().reach(Point::new(PointKind::Answer, Label::of_debug(&text), call.node));
+            world.probe().reach(FaultPoint::new(PointKind::Answer, InlineLabel::of_debug(&text), call.node));
             world.context.record(Event::Answered { id, answer });
         } else {
             world.context.trace("given up", &numbers, b"");
@@ -272,12 +283,12 @@ where
         self.schedule_call(world, call.client);
     }
 
-    fn record(&mut self, world: &mut World<Self>, node: Option<Node>, output: Output) {
+    fn record(&mut self, world: &mut World<Self>, node: Option<Node>, output: TaskOutput) {
         if let Some(node) = node {
             self.before_output(world, node);
         }
         let (invariant, origin, event) = match output {
-            Output::Log(words) => {
+            TaskOutput::Log(words) => {
                 // A task that runs on a runtime of its own belongs to no node.
                 let Some(node) = node else { return };
                 world.context.trace("log", &[node.0 as u64], words.as_bytes());
@@ -286,9 +297,11 @@ where
                 }
                 return world.context.record(Event::Told { node, words });
             }
-            Output::Error(error) => (NO_ERRORS, without_values(&error), format!("returns an error: {error}")),
-            Output::Panic(message) => {
-                (BuiltIn::NoPanic.name(), panic_location(&message), format!("panics: {message}"))
+            TaskOutput::Error(error) => {
+                (NO_ERRORS, without_values(&error), format!("returns an error: {error}"))
+            }
+            TaskOutput::Panic(message) => {
+                (BuiltInInvariant::NoPanic.name(), panic_location(&message), format!("panics: {message}"))
             }
         };
         let source =
@@ -305,13 +318,13 @@ where
     }
 
     /// Records an input of a node. Reports attribute each output to the node's latest input.
-    fn input(&mut self, world: &World<Self>, node: Node, stimulus: Stimulus) {
+    fn input(&mut self, world: &World<Self>, node: Node, stimulus: InvocationCause) {
         self.has_input[node.0] = true;
         if let Some(invocations) = &mut self.invocations {
             let (trace_len, history_len) =
                 (world.context.trace_len() as usize, world.context.history().len());
             let state = Some(("", self.fields[node.0].clone()));
-            invocations.push(Invocation {
+            invocations.push(MachineInvocation {
                 at: world.now(),
                 node,
                 stimulus,
@@ -326,7 +339,7 @@ where
     /// Attributes the output of a node that had no input to a timer.
     fn before_output(&mut self, world: &World<Self>, node: Node) {
         if !self.has_input[node.0] {
-            self.input(world, node, Stimulus::Timer);
+            self.input(world, node, InvocationCause::Timer);
         }
     }
 }

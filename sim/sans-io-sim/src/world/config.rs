@@ -2,23 +2,23 @@
 
 use crate::fault::ScheduledFault;
 use crate::net::LinkConfig;
-use crate::rng::Span;
+use crate::rng::RandomRange;
 use crate::time::{Duration, Instant};
 
 /// All inputs of a simulation run, apart from the system under test.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct WorldConfig {
+pub struct SimConfig {
     /// The seed of all random streams.
     pub seed: u64,
     /// The nodes.
     pub nodes: Vec<NodeConfig>,
     /// The network between nodes.
-    pub network: Network,
+    pub network: NetworkConfig,
     /// The number of clients that can open streams.
     pub clients: usize,
     /// The one-way latency between a client and a node, in microseconds.
-    pub client_latency_us: Span,
+    pub client_latency_us: RandomRange,
     /// The program version that a node runs when no [`Fault::Upgrade`](crate::fault::Fault::Upgrade)
     /// is pending for it.
     pub version: u32,
@@ -42,16 +42,16 @@ pub struct WorldConfig {
     pub(crate) recovers_after_start: bool,
 }
 
-impl WorldConfig {
+impl SimConfig {
     /// The configuration for `nodes` linked nodes and no faults. The fault period ends after 10 s, and the
     /// run after 20 s.
     pub fn new(seed: u64, nodes: usize) -> Self {
-        WorldConfig {
+        SimConfig {
             seed,
             nodes: (0..nodes).map(|node| NodeConfig::new(format!("node {node}"))).collect(),
-            network: Network::default(),
+            network: NetworkConfig::default(),
             clients: 0,
-            client_latency_us: Span { min: 50, max: 1_000 },
+            client_latency_us: RandomRange { min: 50, max: 1_000 },
             version: 0,
             faults: Vec::new(),
             heal_at: Instant::from_millis(10_000),
@@ -88,7 +88,7 @@ impl NodeConfig {
 /// The network between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Network {
+pub enum NetworkConfig {
     /// Each pair of nodes has a link like a TCP connection: messages arrive in order until the link is
     /// lost, and a lost link is dialled again.
     Links(LinkConfig),
@@ -98,8 +98,8 @@ pub enum Network {
     None,
 }
 
-impl Default for Network {
+impl Default for NetworkConfig {
     fn default() -> Self {
-        Network::Links(LinkConfig::default())
+        NetworkConfig::Links(LinkConfig::default())
     }
 }

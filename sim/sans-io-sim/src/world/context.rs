@@ -1,15 +1,15 @@
 //! The part of the simulator that does not depend on hosts or a network: time, the event queue, the fault
 //! schedule, the history and the trace.
 
-use super::config::WorldConfig;
-use super::history::{Entry, History, HistoryEvent, StopReason};
+use super::config::SimConfig;
+use super::history::{HistoryEntry, HistoryEvent, StopReason, WorldHistory};
 use crate::event_queue::EventQueue;
-use crate::fault::{Active, Fault, FaultId, LinkFaults, Point, ScheduledFault, Trigger};
+use crate::fault::{ActiveFaults, Fault, FaultId, FaultPoint, FaultTrigger, LinkFaults, ScheduledFault};
 use crate::host::{BootEpoch, Node};
 use crate::net::{LinkEvent, LossyChannel, StreamPoll};
 use crate::rng::Rng;
 use crate::time::{Duration, Instant};
-use crate::trace::{Trace, TraceEvent, TraceHash};
+use crate::trace::{TraceEvent, TraceHash, TraceHasher};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -25,7 +25,7 @@ pub struct ProcessId {
 
 /// An entry of the event queue.
 #[derive(Debug)]
-pub(super) enum Event<E> {
+pub(super) enum WorldEvent<E> {
     System(E),
     Process(ProcessId, E),
     Start(Node),
@@ -43,63 +43,63 @@ pub(super) enum Event<E> {
     Heal,
 }
 
-impl<E> From<LinkEvent> for Event<E> {
+impl<E> From<LinkEvent> for WorldEvent<E> {
     fn from(event: LinkEvent) -> Self {
-        Event::Link(event)
+        WorldEvent::Link(event)
     }
 }
 
-impl<E> From<StreamPoll> for Event<E> {
+impl<E> From<StreamPoll> for WorldEvent<E> {
     fn from(poll: StreamPoll) -> Self {
-        Event::Stream(poll)
+        WorldEvent::Stream(poll)
     }
 }
 
 /// Time, the event queue, the fault schedule, the history and the trace of a run. `E` and `R` are the
 /// system's event and record types.
 #[derive(Debug)]
-pub struct Context<E, R> {
-    pub(super) queue: EventQueue<Event<E>>,
+pub struct WorldContext<E, R> {
+    pub(super) queue: EventQueue<WorldEvent<E>>,
     pub(super) schedule: Vec<ScheduledFault>,
-    /// Event queue sequence numbers that are reserved for [`Context::add_fault`], so that an added fault is
-    /// ordered among simultaneous events as if it had been scheduled from the start.
+    /// Event queue sequence numbers that are reserved for [`WorldContext::add_fault`], so that an added fault
+    /// is ordered among simultaneous events as if it had been scheduled from the start.
     places: Range<u64>,
     pub(super) seed: u64,
     /// Whether the fault period has ended (the heal). From then on no fault starts.
     pub(super) healing: bool,
     pub(super) healed: bool,
     heal_at: Instant,
-    active: Active,
+    active: ActiveFaults,
     /// The channels that lose packets, each with its sender and receiver.
     lossy: BTreeMap<FaultId, ((Node, Node), LossyChannel)>,
-    history: History<R>,
-    trace: Trace,
+    history: WorldHistory<R>,
+    trace: TraceHasher,
 }
 
 /// The result of a run.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Run<R> {
+pub struct WorldRun<R> {
     /// The history.
-    pub history: History<R>,
+    pub history: WorldHistory<R>,
     /// The hash of the trace. Equal runs have equal hashes.
     pub hash: TraceHash,
     /// The number of trace events.
     pub trace_len: u64,
-    /// The events of the trace. `None` unless [`WorldConfig::keep_trace`] is set.
+    /// The events of the trace. `None` unless [`SimConfig::keep_trace`] is set.
     pub trace: Option<Vec<TraceEvent>>,
-    /// The fault injection points reached during the fault period. Empty unless [`WorldConfig::keep_points`]
+    /// The fault injection points reached during the fault period. Empty unless [`SimConfig::keep_points`]
     /// is set.
-    pub points: Vec<(Instant, Point)>,
+    pub points: Vec<(Instant, FaultPoint)>,
     /// The time of the last event.
     pub end: Instant,
 }
 
-impl<E, R> Context<E, R> {
+impl<E, R> WorldContext<E, R> {
     /// Creates the context of a run at time zero, to drive faults for nodes outside the simulator with
-    /// [`Context::poll`]. A [`World`](super::World) creates its own context.
-    pub fn new(config: &WorldConfig) -> Self {
-        Context {
+    /// [`WorldContext::poll`]. A [`World`](super::World) creates its own context.
+    pub fn new(config: &SimConfig) -> Self {
+        WorldContext {
             queue: EventQueue::default(),
             schedule: config.faults.clone(),
             places: 0..0,
@@ -107,10 +107,10 @@ impl<E, R> Context<E, R> {
             healing: false,
             healed: false,
             heal_at: config.heal_at,
-            active: Active::default(),
+            active: ActiveFaults::default(),
             lossy: BTreeMap::new(),
             history: Vec::new(),
-            trace: Trace::new(config.keep_trace),
+            trace: TraceHasher::new(config.keep_trace),
         }
     }
 
@@ -127,13 +127,13 @@ impl<E, R> Context<E, R> {
     /// Schedules `event` for `at`, or for now if `at` is in the past. Events of the same time keep the
     /// order in which they were scheduled.
     pub fn schedule(&mut self, at: Instant, event: E) {
-        self.queue.schedule(at, Event::System(event));
+        self.queue.schedule(at, WorldEvent::System(event));
     }
 
     /// Schedules `event` for a process. The event waits while the process is paused, and is discarded if
     /// the process ends.
     pub fn schedule_for(&mut self, process: ProcessId, at: Instant, event: E) {
-        self.queue.schedule(at, Event::Process(process, event));
+        self.queue.schedule(at, WorldEvent::Process(process, event));
     }
 
     /// Adds a record to the history.
@@ -148,12 +148,12 @@ impl<E, R> Context<E, R> {
     }
 
     /// The history so far.
-    pub fn history(&self) -> &[Entry<R>] {
+    pub fn history(&self) -> &[HistoryEntry<R>] {
         &self.history
     }
 
     /// The active faults.
-    pub fn faults(&self) -> &Active {
+    pub fn faults(&self) -> &ActiveFaults {
         &self.active
     }
 
@@ -161,22 +161,25 @@ impl<E, R> Context<E, R> {
     /// this itself.
     pub fn schedule_faults(&mut self) {
         for index in 0..self.schedule.len() {
-            if let Trigger::At(at) = self.schedule[index].trigger {
+            if let FaultTrigger::At(at) = self.schedule[index].trigger {
                 self.schedule_fault(index, at);
             }
         }
         self.places = self.queue.reserve_places(u32::MAX.into());
-        self.queue.schedule(self.heal_at, Event::Heal);
+        self.queue.schedule(self.heal_at, WorldEvent::Heal);
     }
 
     /// Adds a timed fault during the run, with the same effect as appending it to the initial schedule. That
     /// equivalence does not hold for upgrade and join faults, which affect their node from time zero.
     ///
     /// # Panics
-    /// If `from` is not in the future, or before [`Context::schedule_faults`].
+    /// If `from` is not in the future, or before [`WorldContext::schedule_faults`].
     #[doc(hidden)]
     pub fn add_fault(&mut self, id: FaultId, from: Instant, duration: Duration, fault: Fault) {
-        let events = [(from, Event::FaultStart(self.schedule.len())), (from + duration, Event::FaultEnd(id))];
+        let events = [
+            (from, WorldEvent::FaultStart(self.schedule.len())),
+            (from + duration, WorldEvent::FaultEnd(id)),
+        ];
         self.schedule.push(ScheduledFault::new(id, from, duration, fault));
         for (at, event) in events {
             self.queue.schedule_in_place(self.places.next().expect("the run has begun"), at, event);
@@ -184,13 +187,13 @@ impl<E, R> Context<E, R> {
     }
 
     /// Ends the run.
-    pub fn finish(self) -> Run<R> {
+    pub fn finish(self) -> WorldRun<R> {
         let trace_len = self.trace.count();
         let (hash, trace) = self.trace.finish();
-        Run { history: self.history, hash, trace_len, trace, points: Vec::new(), end: self.queue.now }
+        WorldRun { history: self.history, hash, trace_len, trace, points: Vec::new(), end: self.queue.now }
     }
 
-    /// Like [`Context::trace`], for an event that completes at `at`.
+    /// Like [`WorldContext::trace`], for an event that completes at `at`.
     pub(crate) fn trace_at(&mut self, at: Instant, kind: &'static str, numbers: &[u64], bytes: &[u8]) {
         self.trace.event(at, kind, numbers, bytes);
     }
@@ -200,13 +203,13 @@ impl<E, R> Context<E, R> {
     }
 
     pub(super) fn record_event(&mut self, event: HistoryEvent<R>) {
-        self.history.push(Entry { at: self.queue.now, event });
+        self.history.push(HistoryEntry { at: self.queue.now, event });
     }
 
     pub(super) fn schedule_fault(&mut self, index: usize, at: Instant) {
         let ScheduledFault { id, duration, .. } = self.schedule[index];
-        self.queue.schedule(at, Event::FaultStart(index));
-        self.queue.schedule(at + duration, Event::FaultEnd(id));
+        self.queue.schedule(at, WorldEvent::FaultStart(index));
+        self.queue.schedule(at + duration, WorldEvent::FaultEnd(id));
     }
 
     pub(super) fn start_fault(&mut self, id: FaultId, name: &str, fault: &Fault) {
@@ -246,7 +249,9 @@ impl<E, R> Context<E, R> {
 
     /// Returns the event queue, and a function that gives the effect of the active faults on a link,
     /// including retransmission stalls from packet loss.
-    pub(super) fn link_faults(&mut self) -> (&mut EventQueue<Event<E>>, impl Fn(Node, Node) -> LinkFaults) {
+    pub(super) fn link_faults(
+        &mut self,
+    ) -> (&mut EventQueue<WorldEvent<E>>, impl Fn(Node, Node) -> LinkFaults) {
         let (active, lossy) = (&self.active, &self.lossy);
         (&mut self.queue, move |from, to| {
             let mut faults = active.link_faults(from, to);
@@ -258,10 +263,10 @@ impl<E, R> Context<E, R> {
 
     fn schedule_step(&mut self, id: FaultId) {
         if let Some(Fault::Flap { period_ms, .. }) = self.active.get(id) {
-            self.queue.after(Duration::from_millis((period_ms / 2).max(1)), Event::FaultStep(id));
+            self.queue.after(Duration::from_millis((period_ms / 2).max(1)), WorldEvent::FaultStep(id));
         }
         if let Some((_, channel)) = self.lossy.get_mut(&id) {
-            self.queue.after(channel.step(), Event::FaultStep(id));
+            self.queue.after(channel.step(), WorldEvent::FaultStep(id));
         }
     }
 }

@@ -1,12 +1,12 @@
 //! `World`, the simulated environment of one run, and its event loop.
 
-use super::config::WorldConfig;
-use super::context::{Context, Event, Run};
+use super::config::SimConfig;
+use super::context::{WorldContext, WorldEvent, WorldRun};
 use super::nodes::NodeSlot;
 use super::peers::PeerNetwork;
-use super::streams::Streams;
+use super::streams::ClientStreams;
 use super::system::System;
-use super::triggers::{Fired, Probe};
+use super::triggers::{FiredFault, TriggerProbe};
 use crate::fault::FaultId;
 use crate::host::Node;
 use crate::time::Instant;
@@ -14,13 +14,13 @@ use crate::time::Instant;
 /// The environment of one run: hosts, processes, network, faults, time and history.
 pub struct World<S: System> {
     /// Time, the event queue, the history and the trace.
-    pub context: Context<S::Event, S::Record>,
-    pub(super) config: WorldConfig,
+    pub context: WorldContext<S::Event, S::Record>,
+    pub(super) config: SimConfig,
     pub(super) nodes: Vec<NodeSlot<S::Event>>,
     pub(super) peers: PeerNetwork<S::Message>,
-    pub(super) streams: Streams,
-    pub(super) probe: Probe,
-    pub(super) ending: Option<Ending>,
+    pub(super) streams: ClientStreams,
+    pub(super) probe: TriggerProbe,
+    pub(super) ending: Option<RunEnd>,
     /// The latest faults with `ScheduledFault::exclusive` set, and their start times. They end when the next
     /// fault with that flag starts.
     pub(super) exclusive: Vec<(Instant, FaultId)>,
@@ -30,10 +30,10 @@ pub struct World<S: System> {
 /// The reason for the end of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Ending {
+pub enum RunEnd {
     /// The system called [`World::end_run`].
     Requested,
-    /// No event was left before [`WorldConfig::end_at`].
+    /// No event was left before [`SimConfig::end_at`].
     TimeUp,
     /// The run exceeded a limit on its number of events.
     Livelock,
@@ -46,14 +46,14 @@ impl<S: System> World<S> {
     ///
     /// # Panics
     /// If a fault names a node or a client that does not exist.
-    pub fn new(config: WorldConfig) -> Self {
+    pub fn new(config: SimConfig) -> Self {
         super::faults::validate(&config);
-        let probe = Probe::new(&config.faults, config.nodes.len(), config.keep_points);
+        let probe = TriggerProbe::new(&config.faults, config.nodes.len(), config.keep_points);
         World {
-            context: Context::new(&config),
+            context: WorldContext::new(&config),
             nodes: (0..config.nodes.len()).map(|node| NodeSlot::new(&config, Node(node), &probe)).collect(),
             peers: PeerNetwork::new(&config),
-            streams: Streams::new(&config),
+            streams: ClientStreams::new(&config),
             probe,
             ending: None,
             exclusive: Vec::new(),
@@ -63,7 +63,7 @@ impl<S: System> World<S> {
     }
 
     /// Starts the nodes, and handles events until the run ends.
-    pub fn run(&mut self, system: &mut S) -> Ending {
+    pub fn run(&mut self, system: &mut S) -> RunEnd {
         self.start_all();
         self.context.schedule_faults();
         system.begin(self);
@@ -71,7 +71,7 @@ impl<S: System> World<S> {
             if let Some(ending) = &self.ending {
                 return ending.clone();
             }
-            let Some(event) = self.context.queue.next(self.config.end_at) else { return Ending::TimeUp };
+            let Some(event) = self.context.queue.next(self.config.end_at) else { return RunEnd::TimeUp };
             let now = self.now();
             if let Some((_, seed)) = self.config.reseed.take_if(|(at, _)| *at <= now) {
                 self.reseed(system, seed);
@@ -82,25 +82,25 @@ impl<S: System> World<S> {
             self.events += 1;
             let events_max = self.config.events_per_second_max.saturating_mul(1 + now.as_millis() / 1_000);
             if self.context.trace_len() > self.config.trace_events_max || self.events > events_max {
-                self.ending = Some(Ending::Livelock);
+                self.ending = Some(RunEnd::Livelock);
             }
         }
     }
 
     /// Ends the run after the current event.
     pub fn end_run(&mut self) {
-        self.ending.get_or_insert(Ending::Requested);
+        self.ending.get_or_insert(RunEnd::Requested);
     }
 
     /// Returns the history and the trace.
-    pub fn finish(mut self) -> Run<S::Record> {
+    pub fn finish(mut self) -> WorldRun<S::Record> {
         for slot in &self.nodes {
             self.context.trace("end", &[slot.host.rng.draws()], b"");
         }
         for draws in self.peers.mesh.draws() {
             self.context.trace("wire", &[draws], b"");
         }
-        Run { points: self.probe.take_points(), ..self.context.finish() }
+        WorldRun { points: self.probe.take_points(), ..self.context.finish() }
     }
 
     /// The simulated time.
@@ -114,12 +114,12 @@ impl<S: System> World<S> {
     }
 
     /// The handle through which the system under test reports events at which a fault can be injected.
-    pub fn probe(&self) -> &Probe {
+    pub fn probe(&self) -> &TriggerProbe {
         &self.probe
     }
 
     pub(super) fn schedule_triggered_faults(&mut self) {
-        for Fired { index, starts_at, fault } in self.probe.take_fired() {
+        for FiredFault { index, starts_at, fault } in self.probe.take_fired() {
             if index >= self.context.schedule.len() {
                 self.context.schedule.extend(self.probe.injected(self.context.schedule.len()));
             }
@@ -128,20 +128,20 @@ impl<S: System> World<S> {
         }
     }
 
-    fn dispatch(&mut self, system: &mut S, event: Event<S::Event>) {
+    fn dispatch(&mut self, system: &mut S, event: WorldEvent<S::Event>) {
         match event {
-            Event::System(event) => system.handle_event(self, event),
-            Event::Process(process, event) => self.process_event(system, process, event),
-            Event::Start(node) => self.start_node(system, node),
-            Event::Exit(exit) => self.deferred_exit(system, *exit),
-            Event::ShutdownCheck(process) => self.check_shutdown(system, process),
-            Event::Link(event) => self.link_event(system, event),
-            Event::Datagram(number) => self.deliver_datagram(system, number),
-            Event::Stream(poll) => self.poll_stream(system, poll),
-            Event::FaultStart(index) => self.start_fault(system, index),
-            Event::FaultEnd(id) => self.end_fault(system, id),
-            Event::FaultStep(id) => self.step_fault(system, id),
-            Event::Heal => self.heal(system),
+            WorldEvent::System(event) => system.handle_event(self, event),
+            WorldEvent::Process(process, event) => self.process_event(system, process, event),
+            WorldEvent::Start(node) => self.start_node(system, node),
+            WorldEvent::Exit(exit) => self.deferred_exit(system, *exit),
+            WorldEvent::ShutdownCheck(process) => self.check_shutdown(system, process),
+            WorldEvent::Link(event) => self.link_event(system, event),
+            WorldEvent::Datagram(number) => self.deliver_datagram(system, number),
+            WorldEvent::Stream(poll) => self.poll_stream(system, poll),
+            WorldEvent::FaultStart(index) => self.start_fault(system, index),
+            WorldEvent::FaultEnd(id) => self.end_fault(system, id),
+            WorldEvent::FaultStep(id) => self.step_fault(system, id),
+            WorldEvent::Heal => self.heal(system),
         }
     }
 

@@ -1,30 +1,30 @@
 //! Drives a fault schedule for nodes outside the simulator: real processes, or the tasks of another
 //! simulator. The caller supplies the time and carries out the faults.
 
-use super::context::{Context, Event};
+use super::context::{WorldContext, WorldEvent};
 use super::system::FaultPhase;
 use crate::fault::{Fault, FaultId};
 use crate::time::Instant;
 
-/// A due event or fault change, which the caller of [`Context::poll`] must carry out.
+/// A due event or fault change, which the caller of [`WorldContext::poll`] must carry out.
 #[derive(Debug)]
 #[non_exhaustive]
-pub enum Due<E> {
-    /// An event from [`Context::schedule`].
+pub enum DueEvent<E> {
+    /// An event from [`WorldContext::schedule`].
     Event(E),
-    /// A fault has started, recurred or ended. [`Context::faults`] already reflects the change.
+    /// A fault has started, recurred or ended. [`WorldContext::faults`] already reflects the change.
     Fault(FaultId, FaultPhase),
     /// All faults have ended.
     Healed,
 }
 
-impl<E, R> Context<E, R> {
+impl<E, R> WorldContext<E, R> {
     /// Advances the clock to `now`, but never backwards. Use this only if no `World` owns the context.
     pub fn advance_to(&mut self, now: Instant) {
         self.queue.now = self.queue.now.max(now);
     }
 
-    /// The time at which [`Context::poll`] next has work.
+    /// The time at which [`WorldContext::poll`] next has work.
     pub fn next_at(&self) -> Option<Instant> {
         self.queue.next_at()
     }
@@ -34,43 +34,45 @@ impl<E, R> Context<E, R> {
     ///
     /// # Panics
     /// If the context belongs to a [`World`](super::World).
-    pub fn poll(&mut self, resolve: impl FnOnce(FaultId, Fault) -> Fault) -> Option<Due<E>> {
+    pub fn poll(&mut self, resolve: impl FnOnce(FaultId, Fault) -> Fault) -> Option<DueEvent<E>> {
         loop {
             if self.healing && !self.healed {
                 let Some(&id) = self.faults().ids().first() else {
                     self.record_heal();
-                    return Some(Due::Healed);
+                    return Some(DueEvent::Healed);
                 };
                 self.end_fault(id);
-                return Some(Due::Fault(id, FaultPhase::Ended));
+                return Some(DueEvent::Fault(id, FaultPhase::Ended));
             }
             match self.queue.take_due()? {
-                Event::System(event) => return Some(Due::Event(event)),
-                Event::FaultStart(index) if !self.healing => {
+                WorldEvent::System(event) => return Some(DueEvent::Event(event)),
+                WorldEvent::FaultStart(index) if !self.healing => {
                     let id = self.schedule[index].id;
                     let fault = resolve(id, self.schedule[index].fault.clone());
                     self.start_fault(id, fault.name(), &fault);
-                    return Some(Due::Fault(id, FaultPhase::Started));
+                    return Some(DueEvent::Fault(id, FaultPhase::Started));
                 }
-                Event::FaultStart(_) => {}
-                Event::FaultEnd(id) => {
+                WorldEvent::FaultStart(_) => {}
+                WorldEvent::FaultEnd(id) => {
                     if self.end_fault(id).is_some() {
-                        return Some(Due::Fault(id, FaultPhase::Ended));
+                        return Some(DueEvent::Fault(id, FaultPhase::Ended));
                     }
                 }
-                Event::FaultStep(id) => {
+                WorldEvent::FaultStep(id) => {
                     if self.step_fault(id) == Some(true) {
-                        return Some(Due::Fault(id, FaultPhase::Recurred));
+                        return Some(DueEvent::Fault(id, FaultPhase::Recurred));
                     }
                 }
-                Event::Heal => self.healing = true,
-                Event::Process(..)
-                | Event::Start(_)
-                | Event::Exit(_)
-                | Event::ShutdownCheck(_)
-                | Event::Link(_)
-                | Event::Datagram(_)
-                | Event::Stream(_) => panic!("`Context::poll` was called on the context of a world"),
+                WorldEvent::Heal => self.healing = true,
+                WorldEvent::Process(..)
+                | WorldEvent::Start(_)
+                | WorldEvent::Exit(_)
+                | WorldEvent::ShutdownCheck(_)
+                | WorldEvent::Link(_)
+                | WorldEvent::Datagram(_)
+                | WorldEvent::Stream(_) => {
+                    panic!("`WorldContext::poll` was called on the context of a world")
+                }
             }
         }
     }

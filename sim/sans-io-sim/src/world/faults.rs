@@ -1,16 +1,16 @@
 //! Applies faults to hosts, links and streams.
 
-use super::config::WorldConfig;
-use super::context::Event;
+use super::config::SimConfig;
+use super::context::WorldEvent;
 use super::engine::World;
 use super::history::StopReason;
 use super::system::{FaultPhase, System};
-use crate::fault::{Effects, Fault, FaultId, Point, PointKind, Restart};
+use crate::fault::{Fault, FaultEffects, FaultId, FaultPoint, PointKind, RestartPolicy};
 use crate::host::Node;
 use crate::time::Duration;
 
 /// Panics if a fault names a node or a client that does not exist.
-pub(super) fn validate(config: &WorldConfig) {
+pub(super) fn validate(config: &SimConfig) {
     for scheduled in &config.faults {
         let (fault, nodes, clients) = (&scheduled.fault, config.nodes.len(), config.clients);
         if let Some(node) = fault.nodes().into_iter().find(|node| node.0 >= nodes) {
@@ -96,26 +96,26 @@ impl<S: System> World<S> {
     }
 
     fn inject(&mut self, system: &mut S, node: Node, fault: &Fault) {
-        let Effects { down, blow: action, back: restart } = fault.effects();
+        let FaultEffects { down, action, back: restart } = fault.effects();
         if let Some(power) = down {
             self.stop_node(system, node, if power { StopReason::PowerLost } else { StopReason::Killed });
         }
         self.nodes[node.0].host.inject(action);
-        if restart == Restart::BySupervisor {
+        if restart == RestartPolicy::BySupervisor {
             self.schedule_restart(node);
         }
         match fault {
             Fault::Stop(_) | Fault::Upgrade { graceful: true, .. } => self.shut_down(system, node),
             Fault::Join(_) => {
                 self.nodes[node.0].absent = false;
-                self.context.queue.after(Duration::ZERO, Event::Start(node));
+                self.context.queue.after(Duration::ZERO, WorldEvent::Start(node));
             }
             _ => {}
         }
     }
 
     fn clear(&mut self, system: &mut S, node: Node, id: FaultId, fault: &Fault) {
-        let Effects { blow: action, back: restart, .. } = fault.effects();
+        let FaultEffects { action, back: restart, .. } = fault.effects();
         self.nodes[node.0].host.clear(action);
         if let Fault::Upgrade { graceful, .. } = *fault {
             self.nodes[node.0].upgrades.remove(&id);
@@ -127,8 +127,8 @@ impl<S: System> World<S> {
                 false => {}
             }
         }
-        if restart != Restart::Never {
-            self.context.queue.after(Duration::ZERO, Event::Start(node));
+        if restart != RestartPolicy::Never {
+            self.context.queue.after(Duration::ZERO, WorldEvent::Start(node));
         }
     }
 
@@ -161,8 +161,10 @@ impl<S: System> World<S> {
         if self.probe.is_enabled() {
             let nodes = fault.nodes();
             if let Some(node) = nodes.first() {
-                self.probe
-                    .reach(Point { peer: nodes.get(1).copied(), ..Point::new(kind, fault.name(), *node) });
+                self.probe.reach(FaultPoint {
+                    peer: nodes.get(1).copied(),
+                    ..FaultPoint::new(kind, fault.name(), *node)
+                });
             }
         }
     }

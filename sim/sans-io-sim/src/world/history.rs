@@ -7,12 +7,12 @@ use crate::time::Instant;
 use std::fmt;
 
 /// The history of a run. `R` is the system's [`Record`](super::System::Record) type.
-pub type History<R> = Vec<Entry<R>>;
+pub type WorldHistory<R> = Vec<HistoryEntry<R>>;
 
 /// An entry of the history.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Entry<R> {
+pub struct HistoryEntry<R> {
     /// The time of the event.
     pub at: Instant,
     /// The event.
@@ -41,7 +41,7 @@ pub enum HistoryEvent<R> {
     FaultEnded(FaultId),
     /// All faults have ended, and no further fault starts.
     Healed,
-    /// A record that the system under test added with `Context::record`.
+    /// A record that the system under test added with `WorldContext::record`.
     System(R),
 }
 

@@ -3,7 +3,7 @@
 //! A [`World`] owns everything that is the same for every system under test. A [`System`] supplies
 //! the rest: the processes on the nodes, and the clients. [`World::run`] takes events from a queue in
 //! the order of time, and calls the system for each event that concerns it. The system acts through
-//! the world. A run depends only on its [`WorldConfig`] and its system.
+//! the world. A run depends only on its [`SimConfig`] and its system.
 //!
 //! ```text
 //!   WorldConfig ──► World ── start, handle_process_event, on_peer_event, on_server_event ──► System
@@ -20,7 +20,7 @@
 //!
 //! ```
 //! use sans_io_sim::fault::{ClientFault, Fault, FaultId, ScheduledFault};
-//! use sans_io_sim::world::{Bytes, ClientEvent, Exit, ServerEvent, StreamId, System, World, WorldConfig};
+//! use sans_io_sim::world::{Bytes, ClientEvent, ExitReason, ServerEvent, StreamId, System, World, SimConfig};
 //! use sans_io_sim::{Duration, Instant, Node};
 //!
 //! #[derive(Default)]
@@ -37,7 +37,7 @@
 //!         world.context.schedule(Instant::from_millis(1), ());
 //!     }
 //!
-//!     fn start(&mut self, _: &mut World<Self>, _: Node) -> Result<(), Exit> {
+//!     fn start(&mut self, _: &mut World<Self>, _: Node) -> Result<(), ExitReason> {
 //!         Ok(())
 //!     }
 //!
@@ -59,7 +59,7 @@
 //!     }
 //! }
 //!
-//! let mut config = WorldConfig::new(7, 1);
+//! let mut config = SimConfig::new(7, 1);
 //! config.clients = 1;
 //! let fault = Fault::Client { client: 0, fault: ClientFault::Fragment { bytes_max: 1 } };
 //! config.faults.push(ScheduledFault::new(FaultId(0), Instant::ZERO, Duration::from_secs(1), fault));
@@ -81,15 +81,15 @@ mod streams;
 mod system;
 mod triggers;
 
-pub use crate::host::{BootEpoch, Clock, SimHost};
-pub use crate::net::{LINK_TIMEOUT, LinkConfig, Payload, PeerEvent, StreamId};
+pub use crate::host::{BootEpoch, NodeClock, SimHost};
+pub use crate::net::{LINK_TIMEOUT, LinkConfig, PeerEvent, SizedPayload, StreamId};
 pub use crate::trace::{TraceEvent, TraceHash};
 pub use bytes::Bytes;
-pub use config::{Network, NodeConfig, WorldConfig};
-pub use context::{Context, ProcessId, Run};
-pub use engine::{Ending, World};
-pub use external::Due;
-pub use history::{Entry, History, HistoryEvent, StopReason};
-pub use system::{ClientEvent, Exit, FaultPhase, ServerEvent, System};
-pub(crate) use triggers::Injector;
-pub use triggers::Probe;
+pub use config::{NetworkConfig, NodeConfig, SimConfig};
+pub use context::{ProcessId, WorldContext, WorldRun};
+pub use engine::{RunEnd, World};
+pub use external::DueEvent;
+pub use history::{HistoryEntry, HistoryEvent, StopReason, WorldHistory};
+pub use system::{ClientEvent, ExitReason, FaultPhase, ServerEvent, System};
+pub(crate) use triggers::FaultInjector;
+pub use triggers::TriggerProbe;

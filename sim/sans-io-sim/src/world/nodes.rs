@@ -1,13 +1,13 @@
 //! The life cycle of processes: start, pause, graceful shutdown, crash and supervised restart.
 
-use super::config::WorldConfig;
-use super::context::{Context, Event, ProcessId};
-use super::engine::{Ending, World};
+use super::config::SimConfig;
+use super::context::{ProcessId, WorldContext, WorldEvent};
+use super::engine::{RunEnd, World};
 use super::history::{HistoryEvent, StopReason};
-use super::system::{Exit, System};
-use super::triggers::Probe;
-use crate::disk::{CrashModel, Observer, Operation};
-use crate::fault::{Fault, FaultId, Point, PointKind};
+use super::system::{ExitReason, System};
+use super::triggers::TriggerProbe;
+use crate::disk::{CrashModel, DiskOperation, ObserverGuard};
+use crate::fault::{Fault, FaultId, FaultPoint, PointKind};
 use crate::host::{BootEpoch, Node, SimHost};
 use crate::net::ProcessState;
 use crate::rng::RngStream;
@@ -34,12 +34,12 @@ pub(super) struct NodeSlot<E> {
     /// The capacity that a [`Fault::SmallDisk`] has set.
     pub(super) capacity_bytes: Option<u64>,
     /// The events that fell due while the process was paused.
-    pub(super) postponed: Vec<Event<E>>,
-    _disk_observer: Option<Observer>,
+    pub(super) postponed: Vec<WorldEvent<E>>,
+    _disk_observer: Option<ObserverGuard>,
 }
 
 impl<E> NodeSlot<E> {
-    pub(super) fn new(config: &WorldConfig, node: Node, probe: &Probe) -> Self {
+    pub(super) fn new(config: &SimConfig, node: Node, probe: &TriggerProbe) -> Self {
         let own = &config.nodes[node.0];
         let host = SimHost::new(RngStream::new(config.seed, &own.name), own.wall_ms);
         let disk_observer = probe.watch_disk(node, &host.disk);
@@ -73,7 +73,7 @@ impl<S: System> World<S> {
     }
 
     /// The hardware of a node together with the context, for code that runs on that node.
-    pub fn host_mut(&mut self, node: Node) -> (&mut SimHost, &mut Context<S::Event, S::Record>) {
+    pub fn host_mut(&mut self, node: Node) -> (&mut SimHost, &mut WorldContext<S::Event, S::Record>) {
         (&mut self.nodes[node.0].host, &mut self.context)
     }
 
@@ -106,19 +106,19 @@ impl<S: System> World<S> {
     }
 
     /// Ends the node's process after `delay`, so that the outputs it has already produced are still sent.
-    pub fn exit_after(&mut self, node: Node, delay: Duration, exit: Exit) {
+    pub fn exit_after(&mut self, node: Node, delay: Duration, exit: ExitReason) {
         self.schedule_exit(node, delay, exit);
     }
 
     /// Like [`World::exit_after`]. Returns whether the host will lose power.
-    pub(crate) fn schedule_exit(&mut self, node: Node, delay: Duration, exit: Exit) -> bool {
+    pub(crate) fn schedule_exit(&mut self, node: Node, delay: Duration, exit: ExitReason) -> bool {
         // Schedule a fault that interrupted the process before the exit, so the history shows the cause
         // first.
         self.schedule_triggered_faults();
         let (reason, supervised) = self.classify(node, exit);
         let loses_power = reason == StopReason::PowerLost;
         let exit = Box::new((self.process(node), reason, supervised));
-        self.context.queue.after(delay, Event::Exit(exit));
+        self.context.queue.after(delay, WorldEvent::Exit(exit));
         loses_power
     }
 
@@ -128,7 +128,7 @@ impl<S: System> World<S> {
             self.context.trace_at(self.now() + busy, "synced", &[node.0 as u64], file.as_bytes());
         }
         for (operation, file) in self.host(node).disk.take_failures() {
-            let kind = if operation == Operation::Sync { "sync failed" } else { "write failed" };
+            let kind = if operation == DiskOperation::Sync { "sync failed" } else { "write failed" };
             self.context.trace_at(self.now() + busy, kind, &[node.0 as u64], file.as_bytes());
         }
     }
@@ -144,12 +144,12 @@ impl<S: System> World<S> {
 
     pub(super) fn start_all(&mut self) {
         for node in 0..self.nodes.len() {
-            self.context.queue.after(Duration::ZERO, Event::Start(Node(node)));
+            self.context.queue.after(Duration::ZERO, WorldEvent::Start(Node(node)));
         }
     }
 
     pub(super) fn schedule_restart(&mut self, node: Node) {
-        self.context.queue.after(self.config.nodes[node.0].restart_delay, Event::Start(node));
+        self.context.queue.after(self.config.nodes[node.0].restart_delay, WorldEvent::Start(node));
     }
 
     /// The version that the node's next process will run.
@@ -165,7 +165,7 @@ impl<S: System> World<S> {
         }
         slot.version = version;
         let epoch = slot.host.boot(now);
-        self.probe.reach(Point::new(PointKind::Start, "", node));
+        self.probe.reach(FaultPoint::new(PointKind::Start, "", node));
         let started = system.start(self, node);
         let slot = &mut self.nodes[node.0];
         self.context.trace("start", &[node.0 as u64, epoch.0, slot.host.rng.draws()], b"");
@@ -180,7 +180,7 @@ impl<S: System> World<S> {
                 self.abort_stale_streams(node);
                 self.peers.mesh.process_up(&mut self.context.queue, node);
             }
-            Err(Exit::Refused(message)) => {
+            Err(ExitReason::Refused(message)) => {
                 slot.retired = true;
                 self.context.record_event(HistoryEvent::NodeRefused(node, message));
             }
@@ -194,12 +194,12 @@ impl<S: System> World<S> {
             return;
         }
         if slot.host.is_paused() {
-            return slot.postponed.push(Event::Process(process, event));
+            return slot.postponed.push(WorldEvent::Process(process, event));
         }
         match system.handle_process_event(self, process.node, event) {
             Ok(()) => {}
             // Ignore the error: the handler has already stopped the process, which must not exit twice.
-            Err(Exit::Error(_)) if !self.is_running(process.node) => {}
+            Err(ExitReason::Error(_)) if !self.is_running(process.node) => {}
             Err(exit) => self.exit(system, process.node, exit),
         }
     }
@@ -222,7 +222,7 @@ impl<S: System> World<S> {
     pub(super) fn shut_down(&mut self, system: &mut S, node: Node) {
         if self.is_running(node) {
             system.request_shutdown(self, node);
-            self.context.queue.after(SHUTDOWN_GRACE, Event::ShutdownCheck(self.process(node)));
+            self.context.queue.after(SHUTDOWN_GRACE, WorldEvent::ShutdownCheck(self.process(node)));
         }
     }
 
@@ -232,16 +232,16 @@ impl<S: System> World<S> {
             return;
         }
         if !system.is_shut_down(self, node) {
-            return self.context.queue.after(SHUTDOWN_CHECK_INTERVAL, Event::ShutdownCheck(process));
+            return self.context.queue.after(SHUTDOWN_CHECK_INTERVAL, WorldEvent::ShutdownCheck(process));
         }
         self.halt(system, node, StopReason::Stopped);
         // Restart the node now if the fault that requested the shutdown has already ended.
         if !self.context.faults().keeps_stopped(node) {
-            self.context.queue.after(Duration::ZERO, Event::Start(node));
+            self.context.queue.after(Duration::ZERO, WorldEvent::Start(node));
         }
     }
 
-    fn exit(&mut self, system: &mut S, node: Node, exit: Exit) {
+    fn exit(&mut self, system: &mut S, node: Node, exit: ExitReason) {
         let (reason, supervised) = self.classify(node, exit);
         self.halt(system, node, reason);
         if supervised {
@@ -251,16 +251,16 @@ impl<S: System> World<S> {
 
     /// Returns the cause of an exit, and whether a supervisor restarts the process. Otherwise the end of
     /// the fault that crashed the process restarts it.
-    fn classify(&mut self, node: Node, exit: Exit) -> (StopReason, bool) {
+    fn classify(&mut self, node: Node, exit: ExitReason) -> (StopReason, bool) {
         let slot = &mut self.nodes[node.0];
         match exit {
-            Exit::Panic(message) => (StopReason::Panicked(message), false),
-            Exit::Refused(message) => {
+            ExitReason::Panic(message) => (StopReason::Panicked(message), false),
+            ExitReason::Refused(message) => {
                 slot.retired = true;
                 (StopReason::Halted(message), false)
             }
-            Exit::Error(message) if !slot.host.disk.is_crashed() => (StopReason::Halted(message), true),
-            Exit::Error(_) => {
+            ExitReason::Error(message) if !slot.host.disk.is_crashed() => (StopReason::Halted(message), true),
+            ExitReason::Error(_) => {
                 let triggered = self.probe.interruption(node).map(|power| (power, false));
                 let (power, supervised) = triggered.unwrap_or_else(|| slot.host.take_crash());
                 (if power { StopReason::PowerLost } else { StopReason::Killed }, supervised)
@@ -271,7 +271,7 @@ impl<S: System> World<S> {
     /// Ends the node's process, or its attempt to start.
     fn halt(&mut self, system: &mut S, node: Node, reason: StopReason) {
         if let StopReason::Panicked(message) = &reason {
-            self.ending = Some(Ending::Panic(node, message.clone()));
+            self.ending = Some(RunEnd::Panic(node, message.clone()));
         }
         let power_loss = reason == StopReason::PowerLost;
         let slot = &mut self.nodes[node.0];
@@ -288,7 +288,7 @@ impl<S: System> World<S> {
         for loss in slot.host.disk.take_losses() {
             self.context.record_event(HistoryEvent::DataLost(node, loss));
         }
-        self.probe.reach(Point::new(PointKind::Stop, "", node));
+        self.probe.reach(FaultPoint::new(PointKind::Stop, "", node));
         // A host without power sends no resets: its peers notice only the silence.
         if let Some(epoch) = epoch.filter(|_| !power_loss) {
             self.abort_streams(node, |accepted_by| accepted_by == epoch);

@@ -1,23 +1,23 @@
 //! Carries messages between nodes, over links or as datagrams.
 
-use super::config::{Network, WorldConfig};
-use super::context::Event;
+use super::config::{NetworkConfig, SimConfig};
+use super::context::WorldEvent;
 use super::engine::World;
 use super::history::HistoryEvent;
 use super::system::System;
 use crate::host::Node;
-use crate::net::{Delivery, LinkConfig, LinkEvent, Mesh, Payload, PeerEvent};
-use crate::rng::{RngStream, Span};
+use crate::net::{LinkConfig, LinkDelivery, LinkEvent, MeshNetwork, PeerEvent, SizedPayload};
+use crate::rng::{RandomRange, RngStream};
 use std::collections::BTreeMap;
 
-const DATAGRAM_LATENCY_US: Span = Span { min: 50, max: 1_000 };
+const DATAGRAM_LATENCY_US: RandomRange = RandomRange { min: 50, max: 1_000 };
 /// The share of datagrams that are lost at random. None are lost once the fault period has ended.
 const DATAGRAMS_LOST_PERCENT: u8 = 5;
 const DATAGRAMS_DUPLICATED_PERCENT: u8 = 3;
 
 pub(super) struct PeerNetwork<M> {
-    /// The TCP-like links between nodes. Empty unless the network is [`Network::Links`].
-    pub(super) mesh: Mesh<M>,
+    /// The TCP-like links between nodes. Empty unless the network is [`NetworkConfig::Links`].
+    pub(super) mesh: MeshNetwork<M>,
     /// The datagrams in transit, each with its sender and receiver.
     datagrams: BTreeMap<u64, (Node, Node, M)>,
     next_datagram: u64,
@@ -27,11 +27,13 @@ pub(super) struct PeerNetwork<M> {
     seed: u64,
 }
 
-impl<M: Payload> PeerNetwork<M> {
-    pub(super) fn new(config: &WorldConfig) -> Self {
+impl<M: SizedPayload> PeerNetwork<M> {
+    pub(super) fn new(config: &SimConfig) -> Self {
         let mesh = match config.network {
-            Network::Links(links) => Mesh::new(config.seed, config.nodes.len(), links),
-            Network::Datagrams | Network::None => Mesh::new(config.seed, 0, LinkConfig::default()),
+            NetworkConfig::Links(links) => MeshNetwork::new(config.seed, config.nodes.len(), links),
+            NetworkConfig::Datagrams | NetworkConfig::None => {
+                MeshNetwork::new(config.seed, 0, LinkConfig::default())
+            }
         };
         PeerNetwork {
             mesh,
@@ -62,16 +64,16 @@ impl<S: System> World<S> {
     /// If the network has links, and `to` is the sender or does not exist.
     pub fn send(&mut self, from: Node, to: Node, message: S::Message) {
         match self.config.network {
-            Network::Links(_) => self.peers.mesh.send(&mut self.context.queue, from, to, message),
-            Network::Datagrams => self.send_datagram(from, to, &message),
-            Network::None => {}
+            NetworkConfig::Links(_) => self.peers.mesh.send(&mut self.context.queue, from, to, message),
+            NetworkConfig::Datagrams => self.send_datagram(from, to, &message),
+            NetworkConfig::None => {}
         }
     }
 
     pub(super) fn link_event(&mut self, system: &mut S, event: LinkEvent) {
         let nodes = &self.nodes;
         let delivery = self.peers.mesh.handle(&mut self.context.queue, event, |node| nodes[node.0].state());
-        let Some(Delivery { node, peer, events }) = delivery else { return };
+        let Some(LinkDelivery { node, peer, events }) = delivery else { return };
         let mut link_changed = false;
         for event in events {
             match event {
@@ -124,7 +126,7 @@ impl<S: System> World<S> {
             peers.next_datagram += 1;
             peers.datagrams.insert(peers.next_datagram, (from, to, message.clone()));
             let delay = rng.micros(DATAGRAM_LATENCY_US) + faults.extra;
-            self.context.queue.after(delay, Event::Datagram(peers.next_datagram));
+            self.context.queue.after(delay, WorldEvent::Datagram(peers.next_datagram));
         }
     }
 }

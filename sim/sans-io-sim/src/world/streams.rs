@@ -1,37 +1,41 @@
 //! The socket calls of clients and nodes, and the delivery of stream events to both.
 
-use super::config::WorldConfig;
+use super::config::SimConfig;
 use super::engine::World;
 use super::system::{ClientEvent, ServerEvent, System};
 use crate::fault::ClientFault;
 use crate::host::{BootEpoch, Node};
-use crate::net::{Path, Segment, Stream, StreamId, StreamPoll, Toward};
+use crate::net::{NetPath, PipeSegment, SimStream, StreamDirection, StreamId, StreamPoll};
 use bytes::Bytes;
 
 /// All client connections (byte streams) of a run, and the network path of each client.
-pub(super) struct Streams {
-    streams: Vec<Stream>,
-    paths: Vec<Path>,
+pub(super) struct ClientStreams {
+    streams: Vec<SimStream>,
+    paths: Vec<NetPath>,
 }
 
-impl Streams {
-    pub(super) fn new(config: &WorldConfig) -> Self {
+impl ClientStreams {
+    pub(super) fn new(config: &SimConfig) -> Self {
         let paths =
-            (0..config.clients).map(|client| Path::new(config.seed, client, config.client_latency_us));
-        Streams { streams: Vec::new(), paths: paths.collect() }
+            (0..config.clients).map(|client| NetPath::new(config.seed, client, config.client_latency_us));
+        ClientStreams { streams: Vec::new(), paths: paths.collect() }
     }
 
     pub(super) fn reseed(&mut self, seed: u64) {
         self.paths.iter_mut().for_each(|path| path.rng.reseed(seed));
     }
 
-    fn get(&mut self, id: StreamId) -> (&mut Stream, &mut Path) {
+    fn get(&mut self, id: StreamId) -> (&mut SimStream, &mut NetPath) {
         let stream = &mut self.streams[id.0];
         let path = &mut self.paths[stream.client];
         (stream, path)
     }
 
-    fn for_each(&mut self, select: impl Fn(&Stream) -> bool, mut action: impl FnMut(&mut Stream, &mut Path)) {
+    fn for_each(
+        &mut self,
+        select: impl Fn(&SimStream) -> bool,
+        mut action: impl FnMut(&mut SimStream, &mut NetPath),
+    ) {
         for stream in self.streams.iter_mut().filter(|stream| select(stream)) {
             action(stream, &mut self.paths[stream.client]);
         }
@@ -43,7 +47,8 @@ impl<S: System> World<S> {
     /// Opens a stream from a client to a node. The client may write at once.
     pub fn connect(&mut self, client: usize, node: Node) -> StreamId {
         let id = StreamId(self.streams.streams.len());
-        let stream = Stream::open(&mut self.context.queue, &mut self.streams.paths[client], id, client, node);
+        let stream =
+            SimStream::open(&mut self.context.queue, &mut self.streams.paths[client], id, client, node);
         self.streams.streams.push(stream);
         id
     }
@@ -83,13 +88,13 @@ impl<S: System> World<S> {
         loop {
             let (stream, path) = self.streams.get(id);
             let segment = match toward {
-                Toward::Server => stream.poll_server(&mut self.context.queue, path),
-                Toward::Client => stream.poll_client(&mut self.context.queue, path),
+                StreamDirection::Server => stream.poll_server(&mut self.context.queue, path),
+                StreamDirection::Client => stream.poll_client(&mut self.context.queue, path),
             };
             match (segment, toward) {
                 (None, _) => return,
-                (Some(segment), Toward::Server) => self.deliver_to_server(system, id, segment),
-                (Some(segment), Toward::Client) => self.deliver_to_client(system, id, segment),
+                (Some(segment), StreamDirection::Server) => self.deliver_to_server(system, id, segment),
+                (Some(segment), StreamDirection::Client) => self.deliver_to_client(system, id, segment),
             }
         }
     }
@@ -125,7 +130,7 @@ impl<S: System> World<S> {
     }
 
     pub(super) fn inject_into_streams(&mut self, client: usize, fault: ClientFault) {
-        let of_client = |stream: &Stream| stream.client == client;
+        let of_client = |stream: &SimStream| stream.client == client;
         match fault {
             ClientFault::Reset => {
                 self.streams.for_each(of_client, |stream, path| stream.reset(&mut self.context.queue, path));
@@ -146,20 +151,20 @@ impl<S: System> World<S> {
             && stream.accepted_by == self.nodes[stream.node.0].running
     }
 
-    fn deliver_to_server(&mut self, system: &mut S, id: StreamId, segment: Segment<Bytes>) {
+    fn deliver_to_server(&mut self, system: &mut S, id: StreamId, segment: PipeSegment<Bytes>) {
         let is_open = self.is_open_at_server(id);
         let (stream, path) = self.streams.get(id);
         let (node, slot) = (stream.node, &self.nodes[stream.node.0]);
         let event = match segment {
-            Segment::Open if slot.running.is_some() => {
+            PipeSegment::Open if slot.running.is_some() => {
                 stream.accepted_by = slot.running;
                 ServerEvent::Accepted(stream.client)
             }
-            Segment::Open if slot.host.is_powered_off() => return,
-            Segment::Open => return stream.server_abort(&mut self.context.queue, path),
+            PipeSegment::Open if slot.host.is_powered_off() => return,
+            PipeSegment::Open => return stream.server_abort(&mut self.context.queue, path),
             _ if !is_open => return,
-            Segment::Data(bytes) => ServerEvent::Data(bytes),
-            Segment::End | Segment::Broken => {
+            PipeSegment::Data(bytes) => ServerEvent::Data(bytes),
+            PipeSegment::End | PipeSegment::Broken => {
                 stream.server_closed = true;
                 ServerEvent::Closed
             }
@@ -167,20 +172,20 @@ impl<S: System> World<S> {
         system.on_server_event(self, node, id, event);
     }
 
-    fn deliver_to_client(&mut self, system: &mut S, id: StreamId, segment: Segment<Bytes>) {
+    fn deliver_to_client(&mut self, system: &mut S, id: StreamId, segment: PipeSegment<Bytes>) {
         let (stream, path) = self.streams.get(id);
         let (client, node) = (stream.client, stream.node);
         let event = match segment {
-            Segment::Open => return,
-            Segment::Data(bytes) => {
+            PipeSegment::Open => return,
+            PipeSegment::Data(bytes) => {
                 let written = stream.fill_window(&mut self.context.queue, path);
                 if written > 0 && self.is_open_at_server(id) {
                     system.on_server_event(self, node, id, ServerEvent::Written(written));
                 }
                 ClientEvent::Data(bytes)
             }
-            Segment::End => ClientEvent::Closed,
-            Segment::Broken => ClientEvent::Reset,
+            PipeSegment::End => ClientEvent::Closed,
+            PipeSegment::Broken => ClientEvent::Reset,
         };
         system.on_client_event(self, client, id, event);
     }

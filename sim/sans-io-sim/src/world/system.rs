@@ -3,7 +3,7 @@
 use super::engine::World;
 use crate::fault::{Fault, FaultId};
 use crate::host::Node;
-use crate::net::{Payload, PeerEvent, StreamId};
+use crate::net::{PeerEvent, SizedPayload, StreamId};
 use bytes::Bytes;
 
 /// The processes and clients of a simulated system.
@@ -14,7 +14,7 @@ use bytes::Bytes;
 #[expect(unused_variables, reason = "the default methods document the names of their parameters")]
 pub trait System: Sized {
     /// A message between nodes.
-    type Message: Payload + Clone;
+    type Message: SizedPayload + Clone;
     /// An event that the system schedules for itself.
     type Event;
     /// A record that the system adds to the history.
@@ -27,7 +27,7 @@ pub trait System: Sized {
     ///
     /// # Errors
     /// The reason why the process cannot start.
-    fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), Exit>;
+    fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), ExitReason>;
 
     /// Called after [`start`](System::start) has succeeded, once the process counts as running.
     fn on_started(&mut self, world: &mut World<Self>, node: Node) {}
@@ -45,11 +45,11 @@ pub trait System: Sized {
         true
     }
 
-    /// An event from [`Context::schedule`](super::Context::schedule) is due.
+    /// An event from [`WorldContext::schedule`](super::WorldContext::schedule) is due.
     fn handle_event(&mut self, world: &mut World<Self>, event: Self::Event) {}
 
-    /// An event from [`Context::schedule_for`](super::Context::schedule_for) is due, and its process
-    /// runs and is not paused.
+    /// An event from [`WorldContext::schedule_for`](super::WorldContext::schedule_for) is due, and its
+    /// process runs and is not paused.
     ///
     /// # Errors
     /// The reason why the process ends.
@@ -58,7 +58,7 @@ pub trait System: Sized {
         world: &mut World<Self>,
         node: Node,
         event: Self::Event,
-    ) -> Result<(), Exit> {
+    ) -> Result<(), ExitReason> {
         Ok(())
     }
 
@@ -106,14 +106,14 @@ pub trait System: Sized {
     /// All faults have ended, and the nodes that are down are about to start.
     fn on_healed(&mut self, world: &mut World<Self>) {}
 
-    /// Reseeds the system's own random streams with `seed`. See `WorldConfig::reseed`.
+    /// Reseeds the system's own random streams with `seed`. See `SimConfig::reseed`.
     fn reseed(&mut self, seed: u64) {}
 }
 
 /// The reason why a process ends by itself, or cannot start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Exit {
+pub enum ExitReason {
     /// An error. A supervisor restarts the process. If an injected crash caused the error, the process
     /// counts as crashed instead.
     Error(String),

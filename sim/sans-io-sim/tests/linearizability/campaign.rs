@@ -1,20 +1,20 @@
 //! Tests the linearizability checker as part of a simulation campaign.
 
-use sans_io_sim::{Campaign, Duration, FaultClass, Halt, Input, Io, Machine, Node, RequestId, Rng};
+use sans_io_sim::{Campaign, Duration, FaultClass, Input, Io, Machine, Node, ProcessError, RequestId, Rng};
 use std::collections::BTreeMap;
 
 const PRIMARY: Node = Node(0);
 
 /// Reads a key, after writing the value if there is one. The answer is the key's value.
 #[derive(Clone, Debug)]
-struct Access {
+struct KeyAccess {
     key: u64,
     write: Option<u64>,
 }
 
 #[derive(Clone, Debug)]
-enum Message {
-    Forward(RequestId, Access),
+enum StoreMessage {
+    Forward(RequestId, KeyAccess),
     Reply(RequestId, u64, u64),
 }
 
@@ -22,30 +22,30 @@ enum Message {
 /// cache of the primary's replies, which may be stale.
 struct Store<const CACHES: bool>(BTreeMap<u64, u64>);
 
-fn execute(values: &mut BTreeMap<u64, u64>, access: &Access) -> u64 {
+fn execute(values: &mut BTreeMap<u64, u64>, access: &KeyAccess) -> u64 {
     values.extend(access.write.map(|value| (access.key, value)));
     values.get(&access.key).copied().unwrap_or(0)
 }
 
 impl<const CACHES: bool> Machine for Store<CACHES> {
-    type Message = Message;
-    type Request = Access;
+    type Message = StoreMessage;
+    type Request = KeyAccess;
     type Answer = u64;
 
-    fn open(_: &mut Io<'_, Self>) -> Result<Self, Halt> {
+    fn open(_: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
         Ok(Store(BTreeMap::new()))
     }
 
-    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         match input {
             Input::Request(id, access) if io.node() == PRIMARY || CACHES && access.write.is_none() => {
                 io.answer(id, execute(&mut self.0, &access));
             }
-            Input::Request(id, access) => io.send(PRIMARY, Message::Forward(id, access)),
-            Input::Message(from, Message::Forward(id, access)) => {
-                io.send(from, Message::Reply(id, access.key, execute(&mut self.0, &access)));
+            Input::Request(id, access) => io.send(PRIMARY, StoreMessage::Forward(id, access)),
+            Input::Message(from, StoreMessage::Forward(id, access)) => {
+                io.send(from, StoreMessage::Reply(id, access.key, execute(&mut self.0, &access)));
             }
-            Input::Message(_, Message::Reply(id, key, value)) => {
+            Input::Message(_, StoreMessage::Reply(id, key, value)) => {
                 self.0.insert(key, value);
                 io.answer(id, value);
             }
@@ -57,10 +57,13 @@ impl<const CACHES: bool> Machine for Store<CACHES> {
 
 /// A campaign for the test store. The 60 s before the final request let every client send all its requests.
 fn store<const CACHES: bool>(clients: usize, requests: u32, keys: u64) -> Campaign<Store<CACHES>> {
-    Campaign::new(move |rng| Access { key: rng.below(keys), write: rng.chance(1, 2).then(|| rng.next_u64()) })
-        .clients(clients, requests)
-        .fault_classes(&FaultClass::NETWORK)
-        .last(Access { key: 0, write: None }, Duration::from_secs(60))
+    Campaign::new(move |rng| KeyAccess {
+        key: rng.below(keys),
+        write: rng.chance(1, 2).then(|| rng.next_u64()),
+    })
+    .clients(clients, requests)
+    .fault_classes(&FaultClass::NETWORK)
+    .last(KeyAccess { key: 0, write: None }, Duration::from_secs(60))
 }
 
 fn by_key<const CACHES: bool>(campaign: Campaign<Store<CACHES>>) -> Campaign<Store<CACHES>> {
@@ -103,27 +106,27 @@ fn a_stale_read_is_reported_with_the_write_that_it_missed() {
     for campaign in [by_key(store::<true>(2, 10, 3)), whole(store::<true>(2, 10, 3))] {
         let failure = campaign.try_run(0..20).expect_err("the caches are stale");
         assert_eq!(failure.invariant, "linearizability");
-        let (read, write) = failure.because.split_once(", after ").expect("two requests conflict");
+        let (read, write) = failure.reason.split_once(", after ").expect("two requests conflict");
         assert!(read.contains("write: None") && write.contains("write: Some"), "{failure}");
     }
 }
 
 /// A counter that answers only the final request, which adds 0. All amounts are even, so the answer 0 is
 /// correct. The answer 1 is wrong, but only trying every subset of the additions proves that.
-struct Intractable {
+struct IntractableCounter {
     answer: u64,
 }
 
-impl Machine for Intractable {
+impl Machine for IntractableCounter {
     type Message = ();
     type Request = u64;
     type Answer = u64;
 
-    fn open(_: &mut Io<'_, Self>) -> Result<Self, Halt> {
-        Ok(Intractable { answer: 0 })
+    fn open(_: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
+        Ok(IntractableCounter { answer: 0 })
     }
 
-    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         match input {
             Input::Request(id, 0) => io.answer(id, self.answer),
             Input::Request(_, amount) => self.answer = amount / 2 % 2,
@@ -135,7 +138,7 @@ impl Machine for Intractable {
 
 /// A campaign whose linearizability check exceeds its search budget whenever the last amount added to the
 /// counter is not a multiple of 4.
-fn intractable(amount: fn(&mut Rng) -> u64) -> Campaign<Intractable> {
+fn intractable(amount: fn(&mut Rng) -> u64) -> Campaign<IntractableCounter> {
     let campaign = Campaign::new(amount).nodes(1).clients(25, 1).fault_classes(&[]);
     campaign.last(0, Duration::from_secs(60)).linearizable(0, |total: &mut u64, amount, answer| {
         *total += amount;
@@ -158,5 +161,5 @@ fn a_campaign_without_any_decided_run_fails_with_advice() {
     let failure =
         intractable(|rng| 4 * rng.below(1 << 40) + 2).try_run(0..1).expect_err("nothing was checked");
     assert_eq!((failure.invariant, failure.seed), ("the linearizability check decides some run", None));
-    assert!(failure.because.contains("linearizable_by_key"), "{failure}");
+    assert!(failure.reason.contains("linearizable_by_key"), "{failure}");
 }

@@ -1,15 +1,17 @@
 //! Compares verdicts with those of a brute-force search and of the checker in `todc-utils`, an
 //! independent implementation of the Wing-Gong-Lowe algorithm that porcupine uses.
 
-use super::histories::{Call, Command, Output, State, Workload, check_each_key, check_whole_store, step};
+use super::histories::{
+    Command, CommandOutput, ObjectState, RecordedCall, Workload, check_each_key, check_whole_store, step,
+};
 use sans_io_sim::Rng;
 use sans_io_sim::linearizability::Verdict;
 use todc_utils::{Action, History, Specification, WGLChecker};
 
-type Draw = fn(&mut Rng) -> Command;
+type CommandGenerator = fn(&mut Rng) -> Command;
 
 /// A command generator for each object type. Values repeat, so that many linearization orders are plausible.
-const MODELS: [(&str, Draw); 6] = [
+const MODELS: [(&str, CommandGenerator); 6] = [
     ("register", |rng| if rng.chance(1, 2) { Command::Read } else { Command::Write(rng.below(4)) }),
     ("compare-and-swap", |rng| match rng.below(4) {
         0 => Command::Read,
@@ -27,7 +29,7 @@ const MODELS: [(&str, Draw); 6] = [
 ];
 
 /// Tries every permutation that respects real time, with every subset of the incomplete operations.
-fn brute_force(remaining: &[&Call], state: &State) -> bool {
+fn brute_force(remaining: &[&RecordedCall], state: &ObjectState) -> bool {
     let completions = remaining.iter().filter_map(|call| call.completion.as_ref());
     let Some(deadline) = completions.map(|(at, _)| *at).min() else { return true };
     (0..remaining.len()).filter(|index| remaining[*index].invoked_at <= deadline).any(|index| {
@@ -37,17 +39,17 @@ fn brute_force(remaining: &[&Call], state: &State) -> bool {
     })
 }
 
-struct Object;
+struct ModelObject;
 
-impl Specification for Object {
-    type State = State;
-    type Operation = (Command, Option<Output>);
+impl Specification for ModelObject {
+    type State = ObjectState;
+    type Operation = (Command, Option<CommandOutput>);
 
-    fn init() -> State {
-        State::new()
+    fn init() -> ObjectState {
+        ObjectState::new()
     }
 
-    fn apply((command, output): &Self::Operation, state: &State) -> (bool, State) {
+    fn apply((command, output): &Self::Operation, state: &ObjectState) -> (bool, ObjectState) {
         let mut next = state.clone();
         match step(&mut next, *command, output.as_ref()) {
             true => (true, next),
@@ -59,7 +61,7 @@ impl Specification for Object {
 
 /// Whether `todc-utils` finds `calls` linearizable. Each call becomes a separate process, and incomplete
 /// calls return after all others.
-fn todc(calls: &[&Call]) -> bool {
+fn todc(calls: &[&RecordedCall]) -> bool {
     let mut events = Vec::new();
     for (process, call) in calls.iter().enumerate() {
         let operation = (call.input.1, call.output().cloned());
@@ -69,11 +71,11 @@ fn todc(calls: &[&Call]) -> bool {
     }
     events.sort_by_key(|(order, ..)| *order);
     let actions: Vec<_> = events.into_iter().map(|(_, process, action)| (process, action)).collect();
-    actions.is_empty() || WGLChecker::<Object>::is_linearizable(History::from_actions(actions))
+    actions.is_empty() || WGLChecker::<ModelObject>::is_linearizable(History::from_actions(actions))
 }
 
 /// Changes an output, an input or an interval. The history may still be linearizable.
-fn corrupt(calls: &mut [Call], command: Draw, rng: &mut Rng) {
+fn corrupt(calls: &mut [RecordedCall], command: CommandGenerator, rng: &mut Rng) {
     let other = rng.pick(calls).clone();
     let call = &mut calls[rng.index(calls.len())];
     match (rng.below(4), &mut call.completion) {
@@ -85,7 +87,7 @@ fn corrupt(calls: &mut [Call], command: Draw, rng: &mut Rng) {
 }
 
 /// The history as it was just after the first `count` completions.
-fn prefix(calls: &[Call], count: usize) -> (Vec<Call>, Option<usize>) {
+fn prefix(calls: &[RecordedCall], count: usize) -> (Vec<RecordedCall>, Option<usize>) {
     let mut order: Vec<usize> = (0..calls.len()).filter(|index| calls[*index].completion.is_some()).collect();
     order.sort_by_key(|index| calls[*index].completion.as_ref().map(|(at, _)| *at));
     let mut prefix = calls.to_vec();
@@ -93,7 +95,7 @@ fn prefix(calls: &[Call], count: usize) -> (Vec<Call>, Option<usize>) {
     (prefix, order.get(count).copied())
 }
 
-fn compare(histories_per_model: u64, requests_max: u64, oracle: fn(&[&Call]) -> bool) {
+fn compare(histories_per_model: u64, requests_max: u64, oracle: fn(&[&RecordedCall]) -> bool) {
     for (name, command) in MODELS {
         let mut violations = 0;
         for seed in 0..histories_per_model {
@@ -132,7 +134,7 @@ fn decided<S>(verdict: &Verdict<S>) -> Option<bool> {
 
 #[test]
 fn verdicts_equal_those_of_a_brute_force_search() {
-    compare(1_000, 9, |calls| brute_force(calls, &State::new()));
+    compare(1_000, 9, |calls| brute_force(calls, &ObjectState::new()));
 }
 
 #[test]
@@ -155,7 +157,10 @@ fn operations_that_completed_before_the_reported_one_are_linearizable() {
                 .map(|count| prefix(&calls, count))
                 .find(|(_, next)| *next == Some(conflict.operation))
                 .expect("the reported operation is a completed one");
-            assert!(brute_force(&earlier.iter().collect::<Vec<_>>(), &State::new()), "{name}, seed {seed}");
+            assert!(
+                brute_force(&earlier.iter().collect::<Vec<_>>(), &ObjectState::new()),
+                "{name}, seed {seed}"
+            );
             let call = &calls[conflict.operation];
             assert!(!step(&mut conflict.state.clone(), call.input.1, call.output()), "{name}, seed {seed}");
             violations += 1;

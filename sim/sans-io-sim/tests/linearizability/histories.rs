@@ -1,6 +1,6 @@
 //! Sequential models, and a generator of linearizable histories.
 
-use sans_io_sim::linearizability::{Budget, Operation, Report, check, check_by_key};
+use sans_io_sim::linearizability::{CheckBudget, LinearizabilityReport, Operation, check, check_by_key};
 use sans_io_sim::rng::mix;
 use sans_io_sim::{Instant, Rng};
 use std::collections::BTreeMap;
@@ -23,11 +23,11 @@ pub(crate) enum Command {
 }
 
 /// The state of an object: a list, whose first element is the value of a register or counter.
-pub(crate) type State = Vec<u64>;
-pub(crate) type Output = Vec<u64>;
+pub(crate) type ObjectState = Vec<u64>;
+pub(crate) type CommandOutput = Vec<u64>;
 
 /// Executes a command. `None` if the command is disabled in this state.
-fn execute(state: &mut State, command: Command) -> Option<Output> {
+fn execute(state: &mut ObjectState, command: Command) -> Option<CommandOutput> {
     let value = state.first().copied().unwrap_or(0);
     let (value, output) = match command {
         Command::Read => return Some(state.clone()),
@@ -50,25 +50,25 @@ fn execute(state: &mut State, command: Command) -> Option<Output> {
     Some(output)
 }
 
-pub(crate) fn step(state: &mut State, command: Command, output: Option<&Output>) -> bool {
+pub(crate) fn step(state: &mut ObjectState, command: Command, output: Option<&CommandOutput>) -> bool {
     execute(state, command).is_some_and(|correct| output.is_none_or(|output| *output == correct))
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Call {
+pub(crate) struct RecordedCall {
     pub(crate) invoked_at: u64,
     /// The key and the command.
     pub(crate) input: (u64, Command),
-    pub(crate) completion: Option<(u64, Output)>,
+    pub(crate) completion: Option<(u64, CommandOutput)>,
 }
 
-impl Call {
-    pub(crate) fn output(&self) -> Option<&Output> {
+impl RecordedCall {
+    pub(crate) fn output(&self) -> Option<&CommandOutput> {
         self.completion.as_ref().map(|(_, output)| output)
     }
 }
 
-pub(crate) fn operations(calls: &[Call]) -> Vec<Operation<'_, (u64, Command), Output>> {
+pub(crate) fn operations(calls: &[RecordedCall]) -> Vec<Operation<'_, (u64, Command), CommandOutput>> {
     let at = Instant::from_nanos;
     let operations = calls.iter().map(|call| match &call.completion {
         Some((end, output)) => Operation::completed(at(call.invoked_at), &call.input, at(*end), output),
@@ -77,27 +77,32 @@ pub(crate) fn operations(calls: &[Call]) -> Vec<Operation<'_, (u64, Command), Ou
     operations.collect()
 }
 
-pub(crate) fn check_each_key(calls: &[Call]) -> Report<State> {
-    check_each_key_within(calls, Budget::for_operations(calls.len()))
+pub(crate) fn check_each_key(calls: &[RecordedCall]) -> LinearizabilityReport<ObjectState> {
+    check_each_key_within(calls, CheckBudget::for_operations(calls.len()))
 }
 
-pub(crate) fn check_each_key_within(calls: &[Call], budget: Budget) -> Report<State> {
-    let step =
-        |state: &mut State, input: &(u64, Command), output: Option<&Output>| step(state, input.1, output);
-    check_by_key(&operations(calls), |input| input.0, &State::new(), step, budget)
+pub(crate) fn check_each_key_within(
+    calls: &[RecordedCall],
+    budget: CheckBudget,
+) -> LinearizabilityReport<ObjectState> {
+    let step = |state: &mut ObjectState, input: &(u64, Command), output: Option<&CommandOutput>| {
+        step(state, input.1, output)
+    };
+    check_by_key(&operations(calls), |input| input.0, &ObjectState::new(), step, budget)
 }
 
-pub(crate) fn check_whole_store(calls: &[Call]) -> Report<BTreeMap<u64, State>> {
-    let step =
-        |store: &mut BTreeMap<u64, State>, &(key, command): &(u64, Command), output: Option<&Output>| {
-            let mut state = store.remove(&key).unwrap_or_default();
-            let is_correct = step(&mut state, command, output);
-            if !state.is_empty() {
-                store.insert(key, state);
-            }
-            is_correct
-        };
-    check(&operations(calls), &BTreeMap::new(), step, Budget::for_operations(calls.len()))
+pub(crate) fn check_whole_store(calls: &[RecordedCall]) -> LinearizabilityReport<BTreeMap<u64, ObjectState>> {
+    let step = |store: &mut BTreeMap<u64, ObjectState>,
+                &(key, command): &(u64, Command),
+                output: Option<&CommandOutput>| {
+        let mut state = store.remove(&key).unwrap_or_default();
+        let is_correct = step(&mut state, command, output);
+        if !state.is_empty() {
+            store.insert(key, state);
+        }
+        is_correct
+    };
+    check(&operations(calls), &BTreeMap::new(), step, CheckBudget::for_operations(calls.len()))
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -112,7 +117,7 @@ pub(crate) struct Workload {
 impl Workload {
     /// Generates a linearizable history with nearly always busy clients and many equal timestamps. Half of
     /// the timed-out requests take effect, some of them long after the client's next request.
-    pub(crate) fn generate(&self, rng: &mut Rng) -> Vec<Call> {
+    pub(crate) fn generate(&self, rng: &mut Rng) -> Vec<RecordedCall> {
         let mut calls = Vec::new();
         let mut effects = Vec::new();
         for _ in 0..self.clients {
@@ -126,11 +131,15 @@ impl Workload {
                     effects.push((rng.between(invoked_at, latest), rng.next_u64(), calls.len()));
                 }
                 let input = (rng.below(self.keys), (self.command)(rng));
-                calls.push(Call { invoked_at, input, completion: (!times_out).then_some((now, Vec::new())) });
+                calls.push(RecordedCall {
+                    invoked_at,
+                    input,
+                    completion: (!times_out).then_some((now, Vec::new())),
+                });
             }
         }
         effects.sort_unstable();
-        let mut store: BTreeMap<u64, State> = BTreeMap::new();
+        let mut store: BTreeMap<u64, ObjectState> = BTreeMap::new();
         for (_, _, index) in effects {
             let call = &mut calls[index];
             let output = execute(store.entry(call.input.0).or_default(), call.input.1);

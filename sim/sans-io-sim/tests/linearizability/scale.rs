@@ -1,8 +1,8 @@
 //! Tests the checker on long histories. Cost is counted in search steps, so it is the same on every host.
 
-use super::histories::{Call, Command, Workload, check_each_key, check_whole_store};
+use super::histories::{Command, RecordedCall, Workload, check_each_key, check_whole_store};
 use sans_io_sim::Rng;
-use sans_io_sim::linearizability::{Report, Verdict};
+use sans_io_sim::linearizability::{LinearizabilityReport, Verdict};
 use std::fmt::Debug;
 
 const STORE: Workload = Workload {
@@ -13,12 +13,12 @@ const STORE: Workload = Workload {
     command: |rng| if rng.chance(1, 2) { Command::Read } else { Command::Write(rng.next_u64()) },
 };
 
-fn history(workload: Workload, seed: u64) -> Vec<Call> {
+fn history(workload: Workload, seed: u64) -> Vec<RecordedCall> {
     workload.generate(&mut Rng::from_seed(seed))
 }
 
 /// Makes the last read return the first value that was written to its key. Returns the read's index.
-fn make_last_read_stale(calls: &mut [Call]) -> usize {
+fn make_last_read_stale(calls: &mut [RecordedCall]) -> usize {
     let completed = || calls.iter().enumerate().filter(|(_, call)| call.completion.is_some());
     let reads = completed().filter(|(_, call)| call.input.1 == Command::Read);
     let (index, read) = reads.max_by_key(|(_, call)| call.invoked_at).expect("a read completed");
@@ -32,13 +32,13 @@ fn make_last_read_stale(calls: &mut [Call]) -> usize {
 }
 
 #[track_caller]
-fn assert_linearizable<S: Debug + PartialEq>(report: &Report<S>, steps_max: u64) {
+fn assert_linearizable<S: Debug + PartialEq>(report: &LinearizabilityReport<S>, steps_max: u64) {
     assert_eq!(report.verdict, Verdict::Linearizable);
     assert!(report.steps <= steps_max, "{} steps", report.steps);
 }
 
 #[track_caller]
-fn assert_stale_read_is_found(mut calls: Vec<Call>, steps_max: u64) {
+fn assert_stale_read_is_found(mut calls: Vec<RecordedCall>, steps_max: u64) {
     let read = make_last_read_stale(&mut calls);
     let report = check_each_key(&calls);
     let Verdict::Violation(conflict) = report.verdict else { panic!("{report:?}") };

@@ -1,18 +1,22 @@
 //! Short histories that test the checker's verdicts, the conflicts it reports, and its search budget.
 
-use super::histories::{Call, Command, check_each_key, check_each_key_within, check_whole_store};
+use super::histories::{Command, RecordedCall, check_each_key, check_each_key_within, check_whole_store};
 use Command::{Add, Read, Write};
-use sans_io_sim::linearizability::{Budget, Verdict};
+use sans_io_sim::linearizability::{CheckBudget, Verdict};
 
-fn completed(key: u64, command: Command, interval: (u64, u64), output: &[u64]) -> Call {
-    Call { invoked_at: interval.0, input: (key, command), completion: Some((interval.1, output.to_vec())) }
+fn completed(key: u64, command: Command, interval: (u64, u64), output: &[u64]) -> RecordedCall {
+    RecordedCall {
+        invoked_at: interval.0,
+        input: (key, command),
+        completion: Some((interval.1, output.to_vec())),
+    }
 }
 
-fn incomplete(key: u64, command: Command, invoked_at: u64) -> Call {
-    Call { invoked_at, input: (key, command), completion: None }
+fn incomplete(key: u64, command: Command, invoked_at: u64) -> RecordedCall {
+    RecordedCall { invoked_at, input: (key, command), completion: None }
 }
 
-fn is_violation(calls: &[Call]) -> bool {
+fn is_violation(calls: &[RecordedCall]) -> bool {
     matches!(check_each_key(calls).verdict, Verdict::Violation(_))
 }
 
@@ -47,7 +51,7 @@ fn an_incomplete_write_takes_effect_once_and_only_after_its_invocation() {
 
 #[test]
 fn the_choice_among_incomplete_operations_with_the_same_sum_is_revised() {
-    let mut calls: Vec<Call> = [1, 2, 3].map(|amount| incomplete(0, Add(amount), 0)).into();
+    let mut calls: Vec<RecordedCall> = [1, 2, 3].map(|amount| incomplete(0, Add(amount), 0)).into();
     calls.extend([completed(0, Read, (1, 2), &[3]), completed(0, Write(0), (3, 4), &[])]);
     // The first read returned 3, so either the additions 1 and 2 or the addition 3 took effect before it.
     // After the write of 0, the remaining additions can sum to 1, 2 or 3, but never to 4.
@@ -87,16 +91,16 @@ fn the_earliest_violation_of_all_keys_is_reported() {
 
 #[test]
 fn each_limit_of_the_budget_gives_unknown_and_hides_no_violation_on_another_key() {
-    let mut calls: Vec<Call> = (0..20).map(|bit| incomplete(1, Add(2 << bit), 0)).collect();
+    let mut calls: Vec<RecordedCall> = (0..20).map(|bit| incomplete(1, Add(2 << bit), 0)).collect();
     calls.push(completed(1, Read, (1, 2), &[1]));
-    let limits: [fn(&mut Budget); 4] = [
+    let limits: [fn(&mut CheckBudget); 4] = [
         |budget| budget.steps = 500,
         |budget| budget.model_calls = 50,
         |budget| budget.states = 50,
         |budget| budget.configurations = 50,
     ];
     for limit in limits {
-        let mut budget = Budget::for_operations(calls.len());
+        let mut budget = CheckBudget::for_operations(calls.len());
         limit(&mut budget);
         let report = check_each_key_within(&calls, budget);
         assert_eq!(report.verdict, Verdict::Unknown);

@@ -1,6 +1,6 @@
 //! Kills and power losses.
 
-use crate::{SERVER, Sim, campaign, idle, logs, millis, pair, sleep};
+use crate::{SERVER, TestProgram, campaign, idle, logs, millis, pair, sleep};
 use sans_io_sim::fault::Fault;
 use sans_io_sim::turmoil::log;
 use sans_io_sim::{Campaign, FaultClass};
@@ -21,7 +21,7 @@ fn append(byte: u8, syncs: bool) -> io::Result<u64> {
 }
 
 /// A counter that keeps its total in a file.
-fn counter(syncs: bool) -> Campaign<Sim> {
+fn counter(syncs: bool) -> Campaign<TestProgram> {
     let add = async |more| {
         let mut stream = TcpStream::connect("server:80").await?;
         stream.write_u8(more as u8).await?;
@@ -92,8 +92,8 @@ fn peers_notice_a_kill_but_not_a_power_loss() {
 
 #[test]
 fn the_destructors_of_a_crashed_host_have_no_effect() {
-    struct Farewell(UdpSocket);
-    impl Drop for Farewell {
+    struct SendOnDrop(UdpSocket);
+    impl Drop for SendOnDrop {
         fn drop(&mut self) {
             append(7, true).unwrap();
             self.0.try_send_to(b"farewell", "client:80").unwrap();
@@ -103,7 +103,7 @@ fn the_destructors_of_a_crashed_host_have_no_effect() {
     }
     async fn server() -> turmoil::Result {
         log(format!("total {}", append(1, true)?));
-        let _farewell = Farewell(UdpSocket::bind("0.0.0.0:80").await?);
+        let _farewell = SendOnDrop(UdpSocket::bind("0.0.0.0:80").await?);
         idle().await
     }
     async fn client() -> turmoil::Result {

@@ -1,6 +1,6 @@
 //! Hosts that use `sans_io_sim::fs`, and crashes between their file calls.
 
-use crate::{SERVER, Sim, campaign, idle, logs, millis, pair, sleep};
+use crate::{SERVER, TestProgram, campaign, idle, logs, millis, pair, sleep};
 use sans_io_sim::fault::Fault;
 use sans_io_sim::turmoil::log;
 use sans_io_sim::{Campaign, fs};
@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use turmoil::net::{TcpListener, TcpStream, UdpSocket};
 
 #[derive(Clone, Copy, PartialEq)]
-enum Bug {
+enum SeededBug {
     None,
     NoSync,
     NoDirectorySync,
@@ -18,26 +18,26 @@ enum Bug {
     Race,
 }
 
-async fn add(more: u64, bug: Bug) -> u64 {
+async fn add(more: u64, bug: SeededBug) -> u64 {
     let total = more + fs::read_to_string("total").map_or(0, |text| text.parse::<u64>().unwrap());
-    if bug == Bug::Race {
+    if bug == SeededBug::Race {
         sleep(2).await;
     }
-    let name = if bug == Bug::InPlace { "total" } else { "new" };
+    let name = if bug == SeededBug::InPlace { "total" } else { "new" };
     let mut file = fs::File::create(name).unwrap();
     write!(file, "{total}").unwrap();
-    if bug != Bug::NoSync {
+    if bug != SeededBug::NoSync {
         file.sync_all().unwrap();
     }
     fs::rename(name, "total").unwrap();
-    if bug != Bug::NoDirectorySync {
+    if bug != SeededBug::NoDirectorySync {
         fs::sync_dir("/").unwrap();
     }
     total
 }
 
 /// A counter that replaces its file for each request.
-fn counter(bug: Bug) -> Campaign<Sim> {
+fn counter(bug: SeededBug) -> Campaign<TestProgram> {
     let call = async |more| {
         let mut stream = TcpStream::connect("server:80").await?;
         stream.write_u64(more).await?;
@@ -67,28 +67,28 @@ fn counter(bug: Bug) -> Campaign<Sim> {
 
 #[test]
 fn an_atomic_replacement_survives_crashes_in_file_calls() {
-    let summary = counter(Bug::None).run(40).to_string();
+    let summary = counter(SeededBug::None).run(40).to_string();
     assert!(summary.contains("crash at disk op") && !summary.contains("warning"), "{summary}");
 }
 
 #[test]
 fn each_bug_is_reported_with_its_cause() {
     for (bug, cause) in [
-        (Bug::NoSync, "dropped unsynced writes to 'total'"),
-        (Bug::NoDirectorySync, "undid the unsynced rename of 'new' to 'total'"),
-        (Bug::InPlace, "'total'"),
-        (Bug::Race, "so they may race"),
+        (SeededBug::NoSync, "dropped unsynced writes to 'total'"),
+        (SeededBug::NoDirectorySync, "undid the unsynced rename of 'new' to 'total'"),
+        (SeededBug::InPlace, "'total'"),
+        (SeededBug::Race, "so they may race"),
     ] {
         let failure = counter(bug).try_run(0..100).unwrap_err();
         assert!(failure.cause.concat().contains(cause), "{failure}");
-        assert_eq!(failure.cause[0] == "The failure needs no fault.", bug == Bug::Race, "{failure}");
+        assert_eq!(failure.cause[0] == "The failure needs no fault.", bug == SeededBug::Race, "{failure}");
     }
 }
 
 #[test]
 fn only_the_outputs_from_before_a_crash_leave_the_host() {
-    struct Cleanup(fs::File);
-    impl Drop for Cleanup {
+    struct CleanupOnDrop(fs::File);
+    impl Drop for CleanupOnDrop {
         fn drop(&mut self) {
             self.0.sync_all().unwrap();
             fs::remove_file("started").unwrap();
@@ -100,7 +100,7 @@ fn only_the_outputs_from_before_a_crash_leave_the_host() {
             return idle().await;
         }
         let (_cleanup, socket) =
-            (Cleanup(fs::File::create("started")?), UdpSocket::bind("0.0.0.0:80").await?);
+            (CleanupOnDrop(fs::File::create("started")?), UdpSocket::bind("0.0.0.0:80").await?);
         fs::sync_dir("/")?;
         sleep(30).await;
         socket.try_send_to(&[1], "client:80")?;

@@ -1,17 +1,17 @@
 //! The built-in invariants, the clients, and the settings that turmoil cannot honour.
 
-use crate::{SERVER, Sim, campaign, idle, millis, pair, sleep};
+use crate::{SERVER, TestProgram, campaign, idle, millis, pair, sleep};
 use sans_io_sim::fault::Fault;
 use sans_io_sim::turmoil::log;
 use sans_io_sim::{Campaign, Client, Failure, FaultClass, Instant, Node, Rng, panics};
 use std::sync::atomic::{AtomicU64, Ordering};
 use turmoil::net::UdpSocket;
 
-fn failure(campaign: &Campaign<Sim>) -> Box<Failure> {
+fn failure(campaign: &Campaign<TestProgram>) -> Box<Failure> {
     campaign.try_run(0..1).unwrap_err()
 }
 
-fn with_call<F>(call: impl Fn(u64) -> F + Copy + Sync + 'static) -> Campaign<Sim>
+fn with_call<F>(call: impl Fn(u64) -> F + Copy + Sync + 'static) -> Campaign<TestProgram>
 where
     F: Future<Output = turmoil::Result<Option<u64>>> + 'static,
 {
@@ -30,15 +30,15 @@ fn a_panic_in_a_spawned_task_fails_the_run() {
         idle().await
     }));
     assert_eq!(failure.invariant, "no panics");
-    assert!(failure.because.starts_with("node 1 (client) panics: out of range, at "), "{failure}");
+    assert!(failure.reason.starts_with("node 1 (client) panics: out of range, at "), "{failure}");
 }
 
 #[test]
 fn an_error_of_a_host_or_a_client_fails_the_run() {
     let of_host = failure(&pair(async || Err("no settings".into()), idle));
-    assert_eq!(of_host.because, "node 0 (server) returns an error: no settings");
+    assert_eq!(of_host.reason, "node 0 (server) returns an error: no settings");
     let of_client = failure(&with_call(async |_| Err("bad status".into())));
-    assert_eq!(of_client.because, "node 1 (client) returns an error: bad status (request 0)");
+    assert_eq!(of_client.reason, "node 1 (client) returns an error: bad status (request 0)");
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn a_packet_that_differs_between_runs_is_reported() {
         idle().await
     }));
     assert_eq!(failure.invariant, "the same seed gives the same run");
-    assert!(failure.because.contains("(port 80 to 80)"), "{failure}");
+    assert!(failure.reason.contains("(port 80 to 80)"), "{failure}");
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn an_unbiased_select_is_deterministic_only_with_tokio_unstable() {
     });
     let failure = campaign.try_run(0..1).err();
     assert_eq!(failure.is_none(), cfg!(tokio_unstable));
-    assert!(failure.is_none_or(|failure| failure.because.contains("tokio_unstable")));
+    assert!(failure.is_none_or(|failure| failure.reason.contains("tokio_unstable")));
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn the_wall_clock_is_simulated() {
 #[test]
 fn a_client_can_choose_its_requests_from_earlier_answers() {
     struct Follower(u64);
-    impl Client<Sim> for Follower {
+    impl Client<TestProgram> for Follower {
         fn next_request(&mut self, _: &mut Rng, _: usize) -> (Node, u64) {
             (SERVER, self.0)
         }
@@ -95,7 +95,7 @@ fn a_client_can_choose_its_requests_from_earlier_answers() {
             self.0 = *answer.unwrap();
         }
     }
-    let campaign = Campaign::with_clients(|_| Follower(0)).turmoil(|sim: &mut Sim| {
+    let campaign = Campaign::with_clients(|_| Follower(0)).turmoil(|sim: &mut TestProgram| {
         sim.host("server", idle);
         for name in ["left", "right"] {
             sim.client(name, async |request| {
@@ -143,7 +143,7 @@ fn a_program_that_partitions_links_itself_is_reported() {
         turmoil::partition("client", "server");
         idle().await
     }));
-    assert!(failure.because.contains("remove its calls"), "{failure}");
+    assert!(failure.reason.contains("remove its calls"), "{failure}");
 }
 
 #[test]

@@ -11,13 +11,13 @@ use sans_io_sim::{Campaign, Duration, Event, History, Instant, Node};
 use std::future::pending;
 use std::sync::mpsc;
 
-type Sim = Program<u64, u64>;
+type TestProgram = Program<u64, u64>;
 
 const SERVER: Node = Node(0);
 const CLIENT: Node = Node(1);
 
 /// A short campaign whose requests are numbers.
-fn campaign(register: impl Fn(&mut Sim) + Sync + 'static) -> Campaign<Sim> {
+fn campaign(register: impl Fn(&mut TestProgram) + Sync + 'static) -> Campaign<TestProgram> {
     Campaign::new(|random| random.between(1, 9)).turmoil(register).fault_period(millis(200)).clients(2, 4)
 }
 
@@ -25,7 +25,7 @@ fn campaign(register: impl Fn(&mut Sim) + Sync + 'static) -> Campaign<Sim> {
 fn pair<S, C>(
     server: impl Fn() -> S + Copy + Sync + 'static,
     client: impl Fn() -> C + Copy + Sync + 'static,
-) -> Campaign<Sim>
+) -> Campaign<TestProgram>
 where
     S: Future<Output = turmoil::Result> + 'static,
     C: Future<Output = turmoil::Result> + 'static,
@@ -39,9 +39,9 @@ where
 }
 
 /// Runs `campaign` with `fault` from 20 ms to 120 ms. Returns the log lines with their times in milliseconds.
-fn logs(campaign: Campaign<Sim>, fault: Fault) -> Vec<(u64, String)> {
+fn logs(campaign: Campaign<TestProgram>, fault: Fault) -> Vec<(u64, String)> {
     let (sender, receiver) = mpsc::channel();
-    let collect = move |history: &History<Sim>| {
+    let collect = move |history: &History<TestProgram>| {
         let lines = history.records.iter().filter_map(|record| match &record.what {
             Event::Told { words, .. } => Some((record.at.as_millis(), words.clone())),
             _ => None,

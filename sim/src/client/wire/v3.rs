@@ -2,11 +2,11 @@
 
 use super::Login;
 use crate::history::{
-    Ack, ConnAck, Connect, Disconnect, Granted, Packet, Publish, Qos, Subscribe, Subscription, Unsubscribe,
-    Version, Will,
+    Ack, AckReasons, ConnAck, Connect, Disconnect, Packet, Publish, QoS, Subscribe, Subscription,
+    Unsubscribe, Version, Will,
 };
 use bytes::{Bytes, BytesMut};
-use mqttbytes::QoS;
+use mqttbytes::QoS as WireQoS;
 use mqttbytes::v4;
 
 pub(super) fn encode(packet: &Packet, login: Login<'_>) -> Bytes {
@@ -49,7 +49,7 @@ pub(super) fn decode(frame: &Bytes) -> Result<Packet, String> {
             filters: unsubscribe.topics.into_iter().map(Into::into).collect(),
         }),
         v4::Packet::UnsubAck(unsuback) => {
-            Packet::UnsubAck(Granted { id: unsuback.pkid, reasons: Vec::new() })
+            Packet::UnsubAck(AckReasons { id: unsuback.pkid, reasons: Vec::new() })
         }
         v4::Packet::PingReq => Packet::PingReq,
         v4::Packet::PingResp => Packet::PingResp,
@@ -142,26 +142,26 @@ fn subscribe_from(subscribe: v4::Subscribe) -> Subscribe {
     Subscribe { id: subscribe.pkid, filters, subscription_id: None }
 }
 
-fn suback_from(suback: &v4::SubAck) -> Granted {
+fn suback_from(suback: &v4::SubAck) -> AckReasons {
     let reasons = suback.return_codes.iter().map(|code| match code {
         v4::SubscribeReasonCode::Success(qos) => *qos as u8,
         v4::SubscribeReasonCode::Failure => 0x80,
     });
-    Granted { id: suback.pkid, reasons: reasons.collect() }
+    AckReasons { id: suback.pkid, reasons: reasons.collect() }
 }
 
-const fn qos_to(qos: Qos) -> QoS {
+const fn qos_to(qos: QoS) -> WireQoS {
     match qos {
-        Qos::AtMostOnce => QoS::AtMostOnce,
-        Qos::AtLeastOnce => QoS::AtLeastOnce,
-        Qos::ExactlyOnce => QoS::ExactlyOnce,
+        QoS::AtMostOnce => WireQoS::AtMostOnce,
+        QoS::AtLeastOnce => WireQoS::AtLeastOnce,
+        QoS::ExactlyOnce => WireQoS::ExactlyOnce,
     }
 }
 
-const fn qos_from(qos: QoS) -> Qos {
+const fn qos_from(qos: WireQoS) -> QoS {
     match qos {
-        QoS::AtMostOnce => Qos::AtMostOnce,
-        QoS::AtLeastOnce => Qos::AtLeastOnce,
-        QoS::ExactlyOnce => Qos::ExactlyOnce,
+        WireQoS::AtMostOnce => QoS::AtMostOnce,
+        WireQoS::AtLeastOnce => QoS::AtLeastOnce,
+        WireQoS::ExactlyOnce => QoS::ExactlyOnce,
     }
 }

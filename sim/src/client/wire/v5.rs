@@ -2,13 +2,13 @@
 
 use super::{Login, subscription_ids};
 use crate::history::{
-    Ack, ConnAck, Connect, Disconnect, Granted, Packet, Publish, Qos, Subscribe, Subscription, Unsubscribe,
-    Version, Will,
+    Ack, AckReasons, ConnAck, Connect, Disconnect, Packet, Publish, QoS, Subscribe, Subscription,
+    Unsubscribe, Version, Will,
 };
 use crate::node::AUTH_METHOD;
 use bytes::Bytes;
 use bytestring::ByteString;
-use mqtt_proto::{Pid, Protocol, QoS, QosPid, TopicFilter, TopicName, v5};
+use mqtt_proto::{Pid, Protocol, QoS as WireQoS, QosPid, TopicFilter, TopicName, v5};
 use std::sync::Arc;
 
 const WELL_FORMED: &str = "a client's own packets are well formed";
@@ -76,7 +76,7 @@ pub(super) fn decode(frame: &Bytes) -> Result<Packet, String> {
             Packet::PubComp(Ack { id: ack.pid.value(), reason: ack.reason_code as u8 })
         }
         v5::Packet::Subscribe(subscribe) => Packet::Subscribe(subscribe_from(&subscribe)),
-        v5::Packet::Suback(suback) => Packet::SubAck(Granted {
+        v5::Packet::Suback(suback) => Packet::SubAck(AckReasons {
             id: suback.pid.value(),
             reasons: suback.topics.iter().map(|code| *code as u8).collect(),
         }),
@@ -84,7 +84,7 @@ pub(super) fn decode(frame: &Bytes) -> Result<Packet, String> {
             id: unsubscribe.pid.value(),
             filters: unsubscribe.topics.iter().map(|filter| ByteString::from(&filter[..])).collect(),
         }),
-        v5::Packet::Unsuback(unsuback) => Packet::UnsubAck(Granted {
+        v5::Packet::Unsuback(unsuback) => Packet::UnsubAck(AckReasons {
             id: unsuback.pid.value(),
             reasons: unsuback.topics.iter().map(|code| *code as u8).collect(),
         }),
@@ -194,9 +194,9 @@ fn connack_from(connack: &v5::Connack) -> ConnAck {
 
 fn publish_to(publish: &Publish) -> v5::Publish {
     let qos_pid = match publish.qos {
-        Qos::AtMostOnce => QosPid::Level0,
-        Qos::AtLeastOnce => QosPid::Level1(pid(publish.id)),
-        Qos::ExactlyOnce => QosPid::Level2(pid(publish.id)),
+        QoS::AtMostOnce => QosPid::Level0,
+        QoS::AtLeastOnce => QosPid::Level1(pid(publish.id)),
+        QoS::ExactlyOnce => QosPid::Level2(pid(publish.id)),
     };
     let topic = if publish.topic_on_wire { topic_to(&publish.topic) } else { topic_to("") };
     let mut out = v5::Publish::new(qos_pid, topic, publish.payload.clone());
@@ -289,18 +289,18 @@ fn filter_to(filter: &str) -> TopicFilter {
     TopicFilter::try_from(filter).expect(WELL_FORMED)
 }
 
-const fn qos_to(qos: Qos) -> QoS {
+const fn qos_to(qos: QoS) -> WireQoS {
     match qos {
-        Qos::AtMostOnce => QoS::Level0,
-        Qos::AtLeastOnce => QoS::Level1,
-        Qos::ExactlyOnce => QoS::Level2,
+        QoS::AtMostOnce => WireQoS::Level0,
+        QoS::AtLeastOnce => WireQoS::Level1,
+        QoS::ExactlyOnce => WireQoS::Level2,
     }
 }
 
-const fn qos_from(qos: QoS) -> Qos {
+const fn qos_from(qos: WireQoS) -> QoS {
     match qos {
-        QoS::Level0 => Qos::AtMostOnce,
-        QoS::Level1 => Qos::AtLeastOnce,
-        QoS::Level2 => Qos::ExactlyOnce,
+        WireQoS::Level0 => QoS::AtMostOnce,
+        WireQoS::Level1 => QoS::AtLeastOnce,
+        WireQoS::Level2 => QoS::ExactlyOnce,
     }
 }

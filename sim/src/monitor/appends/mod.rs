@@ -6,8 +6,8 @@
 #[cfg(test)]
 mod tests;
 
-use super::image::Image;
-use broker_core::ids::{Index, ShardId, Term};
+use super::image::ReplayedNode;
+use broker_core::ids::{LogIndex, ShardId, Term};
 use broker_core::internal::inspect::MemberRecord;
 
 /// The number of consecutive records whose indexes an explanation lists.
@@ -15,7 +15,7 @@ const LISTED_RECORDS_MAX: usize = 6;
 
 /// A view of one member's WAL records for one Raft group.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Appends<'a> {
+pub(super) struct GroupRecords<'a> {
     pub(super) group: ShardId,
     /// All records of the member, from LSN 1 on.
     pub(super) records: &'a [MemberRecord],
@@ -23,9 +23,9 @@ pub(super) struct Appends<'a> {
     pub(super) synced: usize,
 }
 
-impl Appends<'_> {
+impl GroupRecords<'_> {
     /// Says why the synced log lacks the entry at `index`. `term` is the entry's term, if it is known.
-    pub(super) fn explain_absence(self, index: Index, term: Option<Term>) -> String {
+    pub(super) fn explain_absence(self, index: LogIndex, term: Option<Term>) -> String {
         let holds = |record: &MemberRecord| match record {
             MemberRecord::Update { group, first, entries, .. } if *group == self.group => (first.0..)
                 .zip(entries)
@@ -47,10 +47,10 @@ impl Appends<'_> {
     /// index. `term_at` gives the terms of a Raft log of the group that ends at `last`.
     pub(super) fn find_wrong_index(
         self,
-        last: Index,
-        term_at: impl Fn(Index) -> Option<Term>,
+        last: LogIndex,
+        term_at: impl Fn(LogIndex) -> Option<Term>,
     ) -> Option<String> {
-        let (mut image, mut found) = (Image::default(), None);
+        let (mut image, mut found) = (ReplayedNode::default(), None);
         for (lsn, record) in (1..).zip(self.records) {
             match record {
                 MemberRecord::Base { group, .. } | MemberRecord::Removed { group }
@@ -121,11 +121,11 @@ impl Appends<'_> {
 /// The index at which the entries of `term` begin in a log, if that is after `index`. By log matching, no
 /// replica then has an entry of `term` at `index`.
 fn first_index_of_later_term(
-    index: Index,
+    index: LogIndex,
     term: Term,
-    last: Index,
-    term_at: impl Fn(Index) -> Option<Term>,
-) -> Option<Index> {
+    last: LogIndex,
+    term_at: impl Fn(LogIndex) -> Option<Term>,
+) -> Option<LogIndex> {
     term_at(index).filter(|found| *found < term)?;
-    (index.0..=last.0).map(Index).find(|later| term_at(*later) == Some(term))
+    (index.0..=last.0).map(LogIndex).find(|later| term_at(*later) == Some(term))
 }

@@ -1,7 +1,7 @@
 //! Feeds the analysis of WAL records with correct and faulty appends.
 
-use super::Appends;
-use broker_core::ids::{Index, NodeId, ShardId, Term};
+use super::GroupRecords;
+use broker_core::ids::{LogIndex, NodeId, ShardId, Term};
 use broker_core::internal::inspect::MemberRecord;
 use broker_core::internal::replication::replica::{EntryKind, HardState, LogEntry, SnapshotMeta};
 use bytes::Bytes;
@@ -14,20 +14,21 @@ fn base() -> MemberRecord {
 }
 
 fn update(new_term: Option<u64>, first: u64, terms: &[u64]) -> MemberRecord {
-    let entry = |term: &u64| LogEntry { term: Term(*term), kind: EntryKind::Machine, data: Bytes::new() };
+    let entry = |term: &u64| LogEntry { term: Term(*term), kind: EntryKind::State, data: Bytes::new() };
     MemberRecord::Update {
         group: GROUP,
         hard: new_term.map(|term| HardState { term: Term(term), ..HardState::default() }),
-        first: Index(first),
+        first: LogIndex(first),
         entries: terms.iter().map(entry).collect(),
     }
 }
 
 /// Looks for a wrong entry index in the synced WAL `records`, given a Raft log with `terms` from index 1 on.
 fn wrong_index(records: &[MemberRecord], terms: &[u64]) -> Option<String> {
-    let term_at = |index: Index| (1..).zip(terms).find(|(at, _)| *at == index.0).map(|(_, term)| Term(*term));
-    Appends { group: GROUP, records, synced: records.len() }
-        .find_wrong_index(Index(terms.len() as u64), term_at)
+    let term_at =
+        |index: LogIndex| (1..).zip(terms).find(|(at, _)| *at == index.0).map(|(_, term)| Term(*term));
+    GroupRecords { group: GROUP, records, synced: records.len() }
+        .find_wrong_index(LogIndex(terms.len() as u64), term_at)
 }
 
 #[test]
@@ -61,7 +62,8 @@ fn a_record_that_overwrites_its_own_term_has_a_wrong_index_until_the_next_snapsh
 fn a_missing_entry_is_unwritten_unsynced_or_discarded() {
     let records = [base(), update(Some(2), 2, &[2, 2]), update(Some(3), 2, &[3])];
     let explain = |synced, index| {
-        Appends { group: GROUP, records: &records, synced }.explain_absence(Index(index), Some(Term(2)))
+        GroupRecords { group: GROUP, records: &records, synced }
+            .explain_absence(LogIndex(index), Some(Term(2)))
     };
     assert_eq!(explain(3, 4), "no WAL record holds the entry");
     assert_eq!(explain(1, 3), "the entry is in WAL record 2, but the WAL is synced only up to record 1");

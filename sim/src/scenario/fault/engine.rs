@@ -1,15 +1,15 @@
 //! Translates the faults of a scenario into the fault type of the simulation engine, `sans_io_sim`.
 
 use super::{Direction, FaultKind};
-use crate::history::ClientNo;
+use crate::history::ClientIndex;
 use broker_core::ids::NodeId;
 use sans_io_sim::Node;
-use sans_io_sim::fault::{ClientFault, Effects, Fault};
+use sans_io_sim::fault::{ClientFault, Fault, FaultEffects};
 
 impl FaultKind {
     /// The effect of the fault on a host, for external runners that simulate their own hosts. `None` if the
     /// fault involves more than a host: a client, a leader, a graceful shutdown, or a disk capacity.
-    pub fn effects(&self) -> Option<Effects> {
+    pub fn effects(&self) -> Option<FaultEffects> {
         // The effect is the same for every node, so map all node ids to a placeholder.
         match self.to_engine(|_| Node(0)) {
             Fault::Custom(_)
@@ -26,7 +26,7 @@ impl FaultKind {
     /// topology. A fault that targets a leader becomes `Fault::Custom`, unless the caller has first replaced
     /// the leader with a specific node.
     pub(crate) fn to_engine(&self, engine_node: impl Fn(NodeId) -> Node) -> Fault {
-        let of_client = |client: ClientNo, fault| Fault::Client { client: client.index(), fault };
+        let of_client = |client: ClientIndex, fault| Fault::Client { client: client.index(), fault };
         let all = |nodes: &[NodeId]| nodes.iter().map(|node| engine_node(*node)).collect::<Vec<Node>>();
         match *self {
             FaultKind::Kill { node } => Fault::Kill(engine_node(node)),

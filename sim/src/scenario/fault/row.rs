@@ -3,13 +3,13 @@
 use broker_core::ids::NodeId;
 
 /// The columns that do not refer to a field of the fault.
-pub(super) struct Row {
+pub(super) struct FaultInfo {
     pub(super) keyword: &'static str,
     pub(super) about: &'static str,
-    pub(super) flags: Flags,
+    pub(super) flags: FaultFlags,
 }
 
-pub(super) struct Flags {
+pub(super) struct FaultFlags {
     /// The fault concerns the traffic between nodes.
     pub(super) between_nodes: bool,
     /// The fault changes the members or the replicas, so it needs a replicated cluster.
@@ -18,9 +18,9 @@ pub(super) struct Flags {
     pub(super) instantaneous: bool,
 }
 
-impl Flags {
-    pub(super) const NONE: Flags =
-        Flags { between_nodes: false, changes_membership: false, instantaneous: false };
+impl FaultFlags {
+    pub(super) const NONE: FaultFlags =
+        FaultFlags { between_nodes: false, changes_membership: false, instantaneous: false };
 }
 
 /// A field of a fault that names nodes.
@@ -78,12 +78,12 @@ macro_rules! fault_table {
                 }
             }
 
-            pub(super) const fn row(&self) -> &'static Row {
+            pub(super) const fn row(&self) -> &'static FaultInfo {
                 match self {
-                    $(FaultKind::$variant { .. } => &Row {
+                    $(FaultKind::$variant { .. } => &FaultInfo {
                         keyword: $keyword,
                         about: $about,
-                        flags: Flags { $($($flag: true,)+)? ..Flags::NONE },
+                        flags: FaultFlags { $($($flag: true,)+)? ..FaultFlags::NONE },
                     },)*
                 }
             }
@@ -111,14 +111,14 @@ macro_rules! fault_table {
                 }
             }
 
-            pub(super) const fn client_field(&self) -> Option<ClientNo> {
+            pub(super) const fn client_field(&self) -> Option<ClientIndex> {
                 match self {
                     $($(FaultKind::$variant { $client, .. } => Some(*$client),)?)*
                     _ => None,
                 }
             }
 
-            pub(super) fn client_field_mut(&mut self) -> Option<&mut ClientNo> {
+            pub(super) fn client_field_mut(&mut self) -> Option<&mut ClientIndex> {
                 match self {
                     $($(FaultKind::$variant { $client, .. } => Some($client),)?)*
                     _ => None,

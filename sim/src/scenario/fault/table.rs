@@ -13,21 +13,21 @@
 //! | `node` | the field with a node that is a target in another way, such as through its links |
 //! | `fixed_nodes` | all other fields with nodes. [`FaultKind::at_node`] changes only `host` and `node` |
 //! | `client` | the field with the affected client |
-//! | `flags` | the fields of [`Flags`] that are true |
+//! | `flags` | the fields of [`FaultFlags`] that are true |
 //!
 //! The file is long because it is a single list, without logic.
 
-use super::row::{Flags, NodeField as _, Row, fault_table};
+use super::row::{FaultFlags, FaultInfo, NodeField as _, fault_table};
 use super::{Direction, FaultKind};
-use crate::history::{ClientNo, Qos};
-use crate::scenario::admin::{AdminCommand, BridgeCommand};
+use crate::history::{ClientIndex, QoS};
+use crate::scenario::admin::{BridgeCommand, OperatorCommand};
 use crate::scenario::options::BrokerOption;
 use broker_core::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::markers::{BuggifyPoint, Threshold};
 
 const NODE: NodeId = NodeId(1);
-const CLIENT: ClientNo = ClientNo(0);
+const CLIENT: ClientIndex = ClientIndex(0);
 const SHARD: ShardId = ShardId(0);
 
 fault_table! {
@@ -391,7 +391,7 @@ fault_table! {
         node: node,
         flags: [instantaneous],
     }
-    Admin { node: NODE, command: AdminCommand::List } => {
+    Admin { node: NODE, command: OperatorCommand::List } => {
         keyword: "admin",
         name: "admin command",
         about: "the operator administers clients, sessions or messages",
@@ -408,7 +408,7 @@ fault_table! {
         flags: [changes_membership, instantaneous],
     }
     BridgeRules {
-        outgoing: Vec::new(), incoming: Vec::new(), remote_prefix: String::new(), qos: Qos::default()
+        outgoing: Vec::new(), incoming: Vec::new(), remote_prefix: String::new(), qos: QoS::default()
     } => {
         keyword: "bridge-rules",
         name: "bridge rules",

@@ -2,7 +2,7 @@
 //! cuts.
 
 use super::FaultKind;
-use crate::history::ClientNo;
+use crate::history::ClientIndex;
 use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
 use sans_io_sim::Node;
@@ -41,7 +41,7 @@ impl FaultKind {
 
     /// The same fault for another client. A fault that concerns no client stays as it is.
     #[must_use]
-    pub fn at_client(mut self, other: ClientNo) -> Self {
+    pub fn at_client(mut self, other: ClientIndex) -> Self {
         let client = match &mut self {
             FaultKind::Admin { command, .. } => command.client_mut(),
             kind => kind.client_field_mut(),
@@ -93,7 +93,7 @@ impl FaultKind {
     }
 
     /// The client that the fault concerns, if there is one.
-    pub const fn client(&self) -> Option<ClientNo> {
+    pub const fn client(&self) -> Option<ClientIndex> {
         match self {
             FaultKind::Admin { command, .. } => command.client(),
             kind => kind.client_field(),

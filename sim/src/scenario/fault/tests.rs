@@ -1,6 +1,6 @@
 use super::FaultKind;
 use super::table::NAMES;
-use crate::history::ClientNo;
+use crate::history::ClientIndex;
 use broker_core::ids::NodeId;
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ fn keywords_are_distinct() {
 
 #[test]
 fn a_fault_with_a_node_or_client_declares_that_target() {
-    let (node, client) = (format!("{:?}", NodeId(1)), format!("{:?}", ClientNo(0)));
+    let (node, client) = (format!("{:?}", NodeId(1)), format!("{:?}", ClientIndex(0)));
     for kind in FaultKind::placeholders() {
         let fields = format!("{kind:?}");
         assert_eq!(kind.client().is_some(), fields.contains(&client), "{fields}");
@@ -40,7 +40,7 @@ fn a_smaller_cluster_shortens_node_lists_and_drops_faults_of_missing_nodes() {
 
 #[test]
 fn every_fault_with_a_client_can_move_to_another_client() {
-    let other = ClientNo(7);
+    let other = ClientIndex(7);
     for kind in FaultKind::placeholders() {
         assert_eq!(kind.clone().at_client(other).client(), kind.client().map(|_| other), "{kind:?}");
     }

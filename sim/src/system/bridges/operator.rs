@@ -1,14 +1,14 @@
 //! Administers the bridges as an operator and the runtime's admin server do: changes their settings, polls
 //! the members, and resends or discards dead letters.
 
-use crate::context::{CoreTime as _, SimContext};
-use crate::history::{BridgeEvent, DeadLetterFate, Tag, What};
+use crate::context::{CoreClock as _, SimContext};
+use crate::history::{BridgeEvent, DeadLetterAction, EventKind, MessageId};
 use crate::node::Process;
 use crate::scenario::BridgeCommand;
 use crate::system::{BrokerSystem, running_nodes};
 use broker_core::Broker;
-use broker_core::internal::admin::browse::Browser;
-use broker_core::internal::admin::{self, Command, Outcome, RequestId};
+use broker_core::internal::admin::browse::NodeBrowser;
+use broker_core::internal::admin::{self, AdminCommand, AdminOutcome, RequestId};
 use broker_core::internal::bridge::{self, BridgeEntry, BridgeState, DeadLetter};
 use broker_core::time::{Duration, Instant};
 use sans_io_sim::Node;
@@ -38,9 +38,9 @@ pub(super) struct BridgeOperator {
 struct NodeWork {
     poll_at: Instant,
     /// The actions to apply to the dead letters in the shards that the node leads.
-    actions: Vec<DeadLetterFate>,
+    actions: Vec<DeadLetterAction>,
     /// The unanswered resends, each with the command that deletes its dead letter.
-    resends: BTreeMap<RequestId, Command>,
+    resends: BTreeMap<RequestId, AdminCommand>,
 }
 
 impl BridgeOperator {
@@ -78,8 +78,8 @@ impl BrokerSystem<'_> {
     ) {
         let operator = &mut self.bridges.operator;
         let fate = match command {
-            BridgeCommand::Resend => DeadLetterFate::Resent,
-            BridgeCommand::Discard => DeadLetterFate::Discarded,
+            BridgeCommand::Resend => DeadLetterAction::Resent,
+            BridgeCommand::Discard => DeadLetterAction::Discarded,
             BridgeCommand::Remove | BridgeCommand::Narrow | BridgeCommand::LimitPackets => {
                 match phase == FaultPhase::Started {
                     true => operator.changes.insert(id, command),
@@ -149,7 +149,7 @@ impl BrokerSystem<'_> {
             for node in running_nodes(self.scenario, &self.processes, Some(sites), site) {
                 dead_letters(node.broker)
                     .iter()
-                    .for_each(|(_, it)| record(context, it, DeadLetterFate::Kept));
+                    .for_each(|(_, it)| record(context, it, DeadLetterAction::Kept));
                 for message in browse(node.broker).iter().flat_map(|browser| browser.retained(None)) {
                     messages.insert(
                         message.topic.text().clone(),
@@ -158,7 +158,7 @@ impl BrokerSystem<'_> {
                 }
             }
             if is_settled {
-                context.record(What::Bridge(BridgeEvent::Retained { site, messages }));
+                context.record(EventKind::Bridge(BridgeEvent::Retained { site, messages }));
             }
         }
     }
@@ -178,7 +178,7 @@ impl NodeWork {
         let fate = self.actions.pop();
         let Some(admin) = admin::of_mut(broker) else { return false };
         for (request, outcome) in admin.take_outcomes() {
-            if let (Some(deletion), Ok(Outcome::Published { matched: true })) =
+            if let (Some(deletion), Ok(AdminOutcome::Published { matched: true })) =
                 (self.resends.remove(&request), outcome)
             {
                 admin.submit(now, deletion);
@@ -188,10 +188,10 @@ impl NodeWork {
         let Some(fate) = fate else { return has_submitted };
         for (bridge, letter) in letters {
             record(context, &letter, fate);
-            let deletion = Command::DiscardDeadLetter { bridge: bridge.clone(), id: letter.id };
-            if fate == DeadLetterFate::Resent {
+            let deletion = AdminCommand::DiscardDeadLetter { bridge: bridge.clone(), id: letter.id };
+            if fate == DeadLetterAction::Resent {
                 let request =
-                    admin.submit(now, Command::ResendDeadLetter { bridge, message: Box::new(letter) });
+                    admin.submit(now, AdminCommand::ResendDeadLetter { bridge, message: Box::new(letter) });
                 self.resends.insert(request, deletion);
             } else {
                 admin.submit(now, deletion);
@@ -202,8 +202,8 @@ impl NodeWork {
 }
 
 /// The shards that `broker` leads, as of its last event.
-pub(super) fn browse(broker: &dyn Broker) -> Option<Browser<'_>> {
-    Browser::of(broker, Instant::ZERO)
+pub(super) fn browse(broker: &dyn Broker) -> Option<NodeBrowser<'_>> {
+    NodeBrowser::of(broker, Instant::ZERO)
 }
 
 /// The dead letters in the shards that `broker` leads, oldest first, each with the name of its bridge.
@@ -217,7 +217,12 @@ fn dead_letters(broker: &dyn Broker) -> Vec<(String, DeadLetter)> {
     letters
 }
 
-fn record(context: &mut SimContext, letter: &DeadLetter, fate: DeadLetterFate) {
-    let (topic, tag) = (letter.message.topic.text().clone(), Tag::parse(&letter.message.payload));
-    context.record(What::Bridge(BridgeEvent::DeadLetter { topic, tag, reason: letter.reason.clone(), fate }));
+fn record(context: &mut SimContext, letter: &DeadLetter, fate: DeadLetterAction) {
+    let (topic, tag) = (letter.message.topic.text().clone(), MessageId::parse(&letter.message.payload));
+    context.record(EventKind::Bridge(BridgeEvent::DeadLetter {
+        topic,
+        tag,
+        reason: letter.reason.clone(),
+        fate,
+    }));
 }

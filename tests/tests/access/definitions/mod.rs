@@ -13,15 +13,15 @@ use tests::{Client, ConnectExt as _, Process, Workdir, eventually, poll_until, v
 const ALERT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A mock webhook, whose URL contains the word SECRET.
-struct Webhook {
+struct MockWebhook {
     url: String,
     server: MockServer,
 }
 
-impl Webhook {
+impl MockWebhook {
     fn start() -> Self {
         let server = MockServer::start(|_| (200, String::new()));
-        Webhook { url: format!("{}/SECRET", server.url()), server }
+        MockWebhook { url: format!("{}/SECRET", server.url()), server }
     }
 
     /// Waits for the start of an alert, and returns its text.
@@ -36,17 +36,17 @@ impl Webhook {
 }
 
 /// A node as the remote broker, with a durable subscriber to `lab/#`. Its further options are `more`.
-struct Central {
+struct CentralBroker {
     _node: Process,
     address: SocketAddr,
 }
 
-impl Central {
+impl CentralBroker {
     fn start(dir: &Workdir, more: &str) -> Self {
         dir.write("0.toml", format!("listen = ['127.0.0.1:0']\ndata = 'data-0'\n{more}"));
         let (_node, address) = dir.serve_node(0);
         Client::connect(address, v3("database").durable()).subscribe("lab/#");
-        Central { _node, address }
+        CentralBroker { _node, address }
     }
 
     /// Waits for `payload` on `lab/a`. Earlier messages may be repeated before it.

@@ -1,6 +1,6 @@
 //! Tests the commands for bridges and alert destinations, and their reload from the file, on a single node.
 
-use super::{Central, Webhook, runner};
+use super::{CentralBroker, MockWebhook, runner};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use tests::{Workdir, free_address};
@@ -12,11 +12,11 @@ fn configure(dir: &Workdir, node: u8, more: &str) {
 
 #[test]
 fn definitions_need_no_files_survive_a_restore_and_show_no_credentials() {
-    let (dir, webhook, tls) = (Workdir::new(), Webhook::start(), free_address());
+    let (dir, webhook, tls) = (Workdir::new(), MockWebhook::start(), free_address());
     dir.succeed("certs certs central,127.0.0.1 north");
     dir.set_password("north", "SECRET");
     dir.write("input", "SECRET");
-    let central = Central::start(
+    let central = CentralBroker::start(
         &dir,
         &format!(
             "password_file = 'passwords'\nallow_anonymous = true\n[tls]\nlisten = ['{tls}']\n\
@@ -91,8 +91,8 @@ fn definitions_need_no_files_survive_a_restore_and_show_no_credentials() {
 
 #[test]
 fn tables_reload_and_move_into_the_settings() {
-    let (dir, webhook) = (Workdir::new(), Webhook::start());
-    let central = Central::start(&dir, "");
+    let (dir, webhook) = (Workdir::new(), MockWebhook::start());
+    let central = CentralBroker::start(&dir, "");
     let table = |address| format!("[[bridge]]\nname = 'central'\naddress = '{address}'\nout = ['lab/#']\n");
     let (offline, online) = (table(free_address()), table(central.address));
     let hook = format!("[alerts]\nwebhook = '{}'\n", webhook.url);

@@ -1,22 +1,22 @@
 //! The known differences between the oracles and our codec, each with an example and the reason why ours is
 //! right.
 
-use super::Difference;
+use super::CodecDifference;
 use broker_core::codec::{Packet, PacketType, Version};
-use tests::oracle::Oracle::{self, MqttBytes, MqttProto};
+use tests::oracle::CodecOracle::{self, MqttBytes, MqttProto};
 
 /// A known difference.
-pub(crate) struct Known {
-    pub(crate) oracle: Oracle,
+pub(crate) struct KnownDifference {
+    pub(crate) oracle: CodecOracle,
     pub(crate) versions: &'static [Version],
     /// An example for the first of the versions, in the notation of [`tests::wire`].
     pub(crate) example: &'static str,
-    kind: Kind,
+    kind: DifferenceKind,
     /// The check that the oracle omits, or the reason why our codec accepts the packet.
-    pub(crate) because: &'static str,
+    pub(crate) reason: &'static str,
 }
 
-enum Kind {
+enum DifferenceKind {
     /// The oracle accepts an invalid packet. The values are the field and the rule in our error.
     Takes(&'static str, &'static str),
     /// The oracle rejects a valid packet. The values are the packet type and the oracle's error.
@@ -25,17 +25,22 @@ enum Kind {
     Differs(fn(&Packet) -> bool),
 }
 
-impl Known {
+impl KnownDifference {
     /// Whether this row explains `difference`.
-    pub(crate) fn explains(&self, oracle: Oracle, version: Version, difference: &Difference) -> bool {
+    pub(crate) fn explains(
+        &self,
+        oracle: CodecOracle,
+        version: Version,
+        difference: &CodecDifference,
+    ) -> bool {
         let same_kind = match (&self.kind, difference) {
-            (Kind::Takes(what, why), Difference::Lenient(packet, error)) => {
+            (DifferenceKind::Takes(what, why), CodecDifference::Lenient(packet, error)) => {
                 (*what == ANY || *what == error.what) && error.why == *why && can_miscount(*packet, why)
             }
-            (Kind::Refuses(of_packet, name), Difference::Strict(packet, error)) => {
+            (DifferenceKind::Refuses(of_packet, name), CodecDifference::Strict(packet, error)) => {
                 of_packet == packet && name == error
             }
-            (Kind::Differs(is_such), Difference::Other(packet)) => is_such(packet),
+            (DifferenceKind::Differs(is_such), CodecDifference::Other(packet)) => is_such(packet),
             _ => false,
         };
         same_kind && self.oracle == oracle && self.versions.contains(&version)
@@ -73,37 +78,37 @@ const PASSWORD: &str = "has a password without a user name";
 const NO_WILL: &str = "has will QoS or will retain without a will";
 
 const fn takes(
-    oracle: Oracle,
+    oracle: CodecOracle,
     versions: &'static [Version],
     (what, why): (&'static str, &'static str),
     example: &'static str,
-    because: &'static str,
-) -> Known {
-    Known { oracle, versions, example, kind: Kind::Takes(what, why), because }
+    reason: &'static str,
+) -> KnownDifference {
+    KnownDifference { oracle, versions, example, kind: DifferenceKind::Takes(what, why), reason }
 }
 
 const fn refuses(
-    oracle: Oracle,
+    oracle: CodecOracle,
     versions: &'static [Version],
     (packet, error): (PacketType, &'static str),
     example: &'static str,
-    because: &'static str,
-) -> Known {
-    Known { oracle, versions, example, kind: Kind::Refuses(packet, error), because }
+    reason: &'static str,
+) -> KnownDifference {
+    KnownDifference { oracle, versions, example, kind: DifferenceKind::Refuses(packet, error), reason }
 }
 
 const fn differs(
-    oracle: Oracle,
+    oracle: CodecOracle,
     versions: &'static [Version],
     is_such: fn(&Packet) -> bool,
     example: &'static str,
-    because: &'static str,
-) -> Known {
-    Known { oracle, versions, example, kind: Kind::Differs(is_such), because }
+    reason: &'static str,
+) -> KnownDifference {
+    KnownDifference { oracle, versions, example, kind: DifferenceKind::Differs(is_such), reason }
 }
 
 /// All known differences.
-pub(crate) const KNOWN: &[Known] = &[
+pub(crate) const KNOWN: &[KnownDifference] = &[
     refuses(
         MqttBytes,
         BOTH,

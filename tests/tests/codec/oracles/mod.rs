@@ -6,9 +6,9 @@ mod known;
 use broker_core::codec::{DecodeError, Frame, Packet, PacketType, Version, answer_version, decode, encode};
 use broker_core::internal::base::rng::Rng;
 use bytes::{Bytes, BytesMut};
-use known::{KNOWN, Known};
+use known::{KNOWN, KnownDifference};
 use tests::mutate::{corpus, mutant};
-use tests::oracle::Oracle;
+use tests::oracle::CodecOracle;
 use tests::wire;
 
 /// How many valid packets are compared for each codec and version.
@@ -18,27 +18,27 @@ const MUTANTS: usize = 50_000;
 
 #[test]
 fn mqttbytes_in_3_1_1() {
-    compare(Oracle::MqttBytes, Version::V3);
+    compare(CodecOracle::MqttBytes, Version::V3);
 }
 
 #[test]
 fn mqttbytes_in_5_0() {
-    compare(Oracle::MqttBytes, Version::V5);
+    compare(CodecOracle::MqttBytes, Version::V5);
 }
 
 #[test]
 fn mqtt_proto_in_3_1_1() {
-    compare(Oracle::MqttProto, Version::V3);
+    compare(CodecOracle::MqttProto, Version::V3);
 }
 
 #[test]
 fn mqtt_proto_in_5_0() {
-    compare(Oracle::MqttProto, Version::V5);
+    compare(CodecOracle::MqttProto, Version::V5);
 }
 
 /// A difference between the two codecs.
 #[derive(Debug)]
-enum Difference {
+enum CodecDifference {
     /// Our codec rejects a packet that the oracle accepts.
     Lenient(PacketType, DecodeError),
     /// Our codec accepts a packet that the oracle rejects with this error.
@@ -47,7 +47,7 @@ enum Difference {
     Other(Box<Packet>),
 }
 
-fn compare(oracle: Oracle, version: Version) {
+fn compare(oracle: CodecOracle, version: Version) {
     let valid = corpus(version, 1, VALID);
     let mut rng = Rng::from_seed(1).fork("mutants");
     let mut unknown = Vec::new();
@@ -74,7 +74,7 @@ fn compare(oracle: Oracle, version: Version) {
     assert!(agreed > MUTANTS / 2, "too few mutants are valid: the codecs agree on only {agreed}");
 }
 
-fn is_known(oracle: Oracle, version: Version, difference: &Difference) -> bool {
+fn is_known(oracle: CodecOracle, version: Version, difference: &CodecDifference) -> bool {
     KNOWN.iter().any(|known| known.explains(oracle, version, difference))
 }
 
@@ -88,18 +88,18 @@ fn shortest(mut texts: Vec<String>) -> Vec<String> {
 #[test]
 fn each_known_difference_has_an_example_that_still_shows_it() {
     let stale: Vec<_> = KNOWN.iter().filter(|known| !is_shown(known)).collect();
-    let stale: Vec<_> = stale.iter().map(|known| (known.oracle, known.example, known.because)).collect();
+    let stale: Vec<_> = stale.iter().map(|known| (known.oracle, known.example, known.reason)).collect();
     assert!(stale.is_empty(), "{stale:#?}");
 }
 
-fn is_shown(known: &Known) -> bool {
+fn is_shown(known: &KnownDifference) -> bool {
     let bytes = Bytes::from(wire::bytes(known.example));
     differ(known.oracle, known.versions[0], &bytes)
         .is_some_and(|difference| known.explains(known.oracle, known.versions[0], &difference))
 }
 
 /// How the oracle's result for `bytes` differs from our codec's, if it does.
-fn differ(oracle: Oracle, version: Version, bytes: &Bytes) -> Option<Difference> {
+fn differ(oracle: CodecOracle, version: Version, bytes: &Bytes) -> Option<CodecDifference> {
     // Framing is not compared, because mqtt-proto would allocate an oversized Remaining Length. The other
     // rules of the fixed header are compared.
     if !whole_frame(bytes) || !comparable(oracle, version, bytes) {
@@ -108,13 +108,13 @@ fn differ(oracle: Oracle, version: Version, bytes: &Bytes) -> Option<Difference>
     let packet_type = PacketType::new(bytes[0] >> 4)?;
     match (read(version, bytes), oracle.ask(version, bytes)) {
         (Err(_), Err(_)) => None,
-        (Err(error), Ok(_)) => Some(Difference::Lenient(packet_type, error)),
-        (Ok(_), Err(error)) => Some(Difference::Strict(packet_type, error)),
+        (Err(error), Ok(_)) => Some(CodecDifference::Lenient(packet_type, error)),
+        (Ok(_), Err(error)) => Some(CodecDifference::Strict(packet_type, error)),
         (Ok(packet), Ok(written)) if read(version, &written).as_ref() == Ok(&packet) => {
             assert_eq!(read(version, &encoded(version, &packet)).as_ref(), Ok(&packet));
             None
         }
-        (Ok(packet), Ok(_)) => Some(Difference::Other(Box::new(packet))),
+        (Ok(packet), Ok(_)) => Some(CodecDifference::Other(Box::new(packet))),
     }
 }
 
@@ -127,14 +127,14 @@ fn whole_frame(bytes: &[u8]) -> bool {
 }
 
 /// Whether the oracle can be used for this packet.
-fn comparable(oracle: Oracle, version: Version, bytes: &Bytes) -> bool {
+fn comparable(oracle: CodecOracle, version: Version, bytes: &Bytes) -> bool {
     let packet = bytes[0] >> 4;
     // Skip a CONNECT that names another protocol version: our codec decodes it in the version that it names,
     // but mqttbytes in the version of the module that is called.
     let other_version =
         Frame::whole(bytes).is_ok_and(|frame| answer_version(&frame).is_some_and(|named| named != version));
     // The oracle prints every MQTT 5.0 UNSUBSCRIBE to standard error.
-    let noisy = oracle == Oracle::MqttBytes && version == Version::V5 && packet == 10;
+    let noisy = oracle == CodecOracle::MqttBytes && version == Version::V5 && packet == 10;
     !other_version && !noisy
 }
 

@@ -9,8 +9,8 @@
 mod page;
 mod shell;
 
-use page::{Action, Example, Page, Step};
-use shell::{Shell, TIMEOUT, read_log};
+use page::{CommandExample, GuidePage, PageAction, PageStep};
+use shell::{TIMEOUT, TestShell, read_log};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use tests::installed::skip;
@@ -110,7 +110,7 @@ fn every_page_has_a_test() {
 fn other_jobs_read_the_blocks_that_are_left_to_them() {
     for path in tested_pages() {
         for step in load(&path).sessions.iter().flatten() {
-            let Action::RunBy { job, selector } = &step.action else { continue };
+            let PageAction::RunBy { job, selector } = &step.action else { continue };
             let page = relative(&path).replace("docs/", "");
             let sources = job_sources(job);
             assert!(
@@ -186,17 +186,17 @@ fn tested_pages() -> Vec<PathBuf> {
     guide_pages().into_iter().chain(REFERENCE.iter().map(|page| root().join(page))).collect()
 }
 
-fn load(path: &Path) -> Page {
+fn load(path: &Path) -> GuidePage {
     page::parse(&read(path)).unwrap_or_else(|cause| panic!("{}: {cause}", relative(path)))
 }
 
-fn run_page(name: &str, page: &Page) {
-    if !Shell::is_supported() {
+fn run_page(name: &str, page: &GuidePage) {
+    if !TestShell::is_supported() {
         skip(&format!("{name} needs `unshare` and Linux network namespaces"));
         return;
     }
     for steps in &page.sessions {
-        let mut shell = Shell::open();
+        let mut shell = TestShell::open();
         for step in steps {
             let place = format!("{name}:{}", step.line);
             if let Some(program) = missing_program(&mut shell, step) {
@@ -208,7 +208,7 @@ fn run_page(name: &str, page: &Page) {
     }
 }
 
-fn missing_program(shell: &mut Shell, step: &Step) -> Option<&'static str> {
+fn missing_program(shell: &mut TestShell, step: &PageStep) -> Option<&'static str> {
     let words = step.words();
     if words.contains(&"fastest.py") && shell.run("/usr/bin/python3 -c 'import zeroconf'").0 != 0 {
         return Some("python3-zeroconf");
@@ -227,20 +227,20 @@ fn missing_program(shell: &mut Shell, step: &Step) -> Option<&'static str> {
     needed.map(|(_, program)| *program).find(|program| shell.run(&format!("command -v {program}")).0 != 0)
 }
 
-fn run_step(shell: &mut Shell, action: &Action, place: &str) {
+fn run_step(shell: &mut TestShell, action: &PageAction, place: &str) {
     let mut run = |command: &str, expected: i32| {
         let (status, output) = shell.run(command);
         assert_eq!(status, expected, "{place}: wrong exit status of `{command}`:\n{output}");
         output
     };
     match action {
-        Action::Run { examples, status } => {
+        PageAction::Run { examples, status } => {
             for example in examples {
                 let output = run(&example.command, *status);
                 compare(example, &output).unwrap_or_else(|cause| panic!("{place}: {cause}"));
             }
         }
-        Action::Start(examples) => {
+        PageAction::Start(examples) => {
             let logs: Vec<PathBuf> = examples.iter().map(|example| shell.start(&example.command)).collect();
             for (example, log) in examples.iter().zip(logs) {
                 assert!(
@@ -251,24 +251,24 @@ fn run_step(shell: &mut Shell, action: &Action, place: &str) {
                 poll_within(TIMEOUT, observe, |(_, mismatch)| mismatch.is_none());
             }
         }
-        Action::Check { file, text } => {
+        PageAction::Check { file, text } => {
             run(&format!("cat >>{file} <<'END_OF_BLOCK' && quorate check {file}\n{text}END_OF_BLOCK\n"), 0);
         }
-        Action::Save { file, text } => {
+        PageAction::Save { file, text } => {
             run(&format!("cat >{file} <<'END_OF_BLOCK'\n{text}END_OF_BLOCK\n"), 0);
         }
-        Action::Setup(command) => {
+        PageAction::Setup(command) => {
             run(command, 0);
         }
-        Action::Await(command) => {
+        PageAction::Await(command) => {
             poll_within(TIMEOUT, || (place, command, shell.run(command)), |(.., (status, _))| *status == 0);
         }
         // Verified by `other_jobs_read_the_blocks_that_are_left_to_them`.
-        Action::RunBy { .. } => {}
+        PageAction::RunBy { .. } => {}
     }
 }
 
-fn compare(example: &Example, output: &str) -> Result<(), String> {
+fn compare(example: &CommandExample, output: &str) -> Result<(), String> {
     match example.missing_line(output) {
         None => Ok(()),
         Some(line) => Err(format!("`{}` does not print {line:?}:\n{output}", example.command)),

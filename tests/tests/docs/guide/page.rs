@@ -17,19 +17,19 @@
 
 /// A `$ ` command, and the output that the page shows for it.
 #[derive(Debug)]
-pub(super) struct Example {
+pub(super) struct CommandExample {
     pub(super) command: String,
     /// These lines must appear in this order. `...` matches any text within a line.
     pub(super) output: Vec<String>,
 }
 
 #[derive(Debug)]
-pub(super) enum Action {
+pub(super) enum PageAction {
     Run {
-        examples: Vec<Example>,
+        examples: Vec<CommandExample>,
         status: i32,
     },
-    Start(Vec<Example>),
+    Start(Vec<CommandExample>),
     Check {
         file: String,
         text: String,
@@ -49,35 +49,35 @@ pub(super) enum Action {
 }
 
 #[derive(Debug)]
-pub(super) struct Step {
+pub(super) struct PageStep {
     /// The line in the page, from 1.
     pub(super) line: usize,
-    pub(super) action: Action,
+    pub(super) action: PageAction,
 }
 
-impl Step {
+impl PageStep {
     /// The words of all shell commands in this step.
     pub(super) fn words(&self) -> Vec<&str> {
         match &self.action {
-            Action::Run { examples, .. } | Action::Start(examples) => {
+            PageAction::Run { examples, .. } | PageAction::Start(examples) => {
                 examples.iter().flat_map(|example| example.command.split_whitespace()).collect()
             }
-            Action::Setup(command) | Action::Await(command) => command.split_whitespace().collect(),
-            Action::Check { .. } | Action::Save { .. } | Action::RunBy { .. } => Vec::new(),
+            PageAction::Setup(command) | PageAction::Await(command) => command.split_whitespace().collect(),
+            PageAction::Check { .. } | PageAction::Save { .. } | PageAction::RunBy { .. } => Vec::new(),
         }
     }
 }
 
 #[derive(Debug)]
-pub(super) struct Page {
+pub(super) struct GuidePage {
     /// The steps of a session share one shell, directory and network namespace.
-    pub(super) sessions: Vec<Vec<Step>>,
+    pub(super) sessions: Vec<Vec<PageStep>>,
     /// The inline code spans outside of blocks.
     pub(super) spans: Vec<String>,
 }
 
 /// Parses a page. Fails on any block that no step would run.
-pub(super) fn parse(text: &str) -> Result<Page, String> {
+pub(super) fn parse(text: &str) -> Result<GuidePage, String> {
     let (mut sessions, mut steps, mut prose) = (Vec::new(), Vec::new(), String::new());
     let (mut marker, mut heading, mut generated) = (None, "", None);
     let mut lines = text.lines().map(str::trim_start).zip(text.lines()).zip(1..);
@@ -87,8 +87,12 @@ pub(super) fn parse(text: &str) -> Result<Page, String> {
             let rest = rest.strip_suffix(" -->").ok_or_else(|| at("the marker must end on this line"))?;
             match rest.split_once(' ').unwrap_or((rest, "")) {
                 ("new", "session") => sessions.push(std::mem::take(&mut steps)),
-                ("setup", command) => steps.push(Step { line, action: Action::Setup(command.to_owned()) }),
-                ("await", command) => steps.push(Step { line, action: Action::Await(command.to_owned()) }),
+                ("setup", command) => {
+                    steps.push(PageStep { line, action: PageAction::Setup(command.to_owned()) });
+                }
+                ("await", command) => {
+                    steps.push(PageStep { line, action: PageAction::Await(command.to_owned()) });
+                }
                 _ if marker.is_none() => marker = Some(rest),
                 _ => return Err(at("the previous marker has no block")),
             }
@@ -96,7 +100,7 @@ pub(super) fn parse(text: &str) -> Result<Page, String> {
             let body = lines.by_ref().map(|((_, whole), _)| whole).take_while(|line| line.trim() != "```");
             let body: Vec<&str> = body.collect();
             let action = action(marker.take(), language, &body, generated.unwrap_or(heading));
-            steps.push(Step { line, action: action.map_err(|cause| at(&cause))? });
+            steps.push(PageStep { line, action: action.map_err(|cause| at(&cause))? });
         } else if trimmed.starts_with("~~~") || trimmed.starts_with("$ ") {
             return Err(at("put code into a block that is fenced with backticks"));
         } else if let Some(comment) = trimmed.strip_prefix("<!-- ") {
@@ -111,37 +115,39 @@ pub(super) fn parse(text: &str) -> Result<Page, String> {
     }
     sessions.push(steps);
     sessions.iter().try_for_each(|steps| check_saved_files_are_used(steps))?;
-    Ok(Page { sessions, spans: prose.split('`').skip(1).step_by(2).map(str::to_owned).collect() })
+    Ok(GuidePage { sessions, spans: prose.split('`').skip(1).step_by(2).map(str::to_owned).collect() })
 }
 
-fn action(marker: Option<&str>, language: &str, body: &[&str], selector: &str) -> Result<Action, String> {
+fn action(marker: Option<&str>, language: &str, body: &[&str], selector: &str) -> Result<PageAction, String> {
     let text = body.join("\n") + "\n";
     Ok(match (language, &marker.unwrap_or_default().split_whitespace().collect::<Vec<_>>()[..]) {
-        ("console", []) => Action::Run { examples: examples(body)?, status: 0 },
-        ("console", ["exit", "status", status]) => Action::Run {
+        ("console", []) => PageAction::Run { examples: examples(body)?, status: 0 },
+        ("console", ["exit", "status", status]) => PageAction::Run {
             examples: examples(body)?,
             status: status.parse().map_err(|_| format!("`{status}` is not an exit status"))?,
         },
-        ("console", ["keeps", "running"]) => Action::Start(examples(body)?),
+        ("console", ["keeps", "running"]) => PageAction::Start(examples(body)?),
         ("console" | "toml", ["run", "by", job]) => {
-            Action::RunBy { job: (*job).to_owned(), selector: selector.to_owned() }
+            PageAction::RunBy { job: (*job).to_owned(), selector: selector.to_owned() }
         }
-        ("toml", ["check", file]) => Action::Check { file: (*file).to_owned(), text },
-        (_, ["save", file]) if language != "console" => Action::Save { file: (*file).to_owned(), text },
+        ("toml", ["check", file]) => PageAction::Check { file: (*file).to_owned(), text },
+        (_, ["save", file]) if language != "console" => PageAction::Save { file: (*file).to_owned(), text },
         ("rust", ["excerpt", "of", file]) => {
             let output = body.iter().map(|line| (*line).to_owned()).collect();
             let command = format!("cat \"$REPOSITORY/{file}\"");
-            Action::Run { examples: vec![Example { command, output }], status: 0 }
+            PageAction::Run { examples: vec![CommandExample { command, output }], status: 0 }
         }
         _ => return Err(format!("no test runs this `{language}` block; see the markers in {}", file!())),
     })
 }
 
-fn examples(body: &[&str]) -> Result<Vec<Example>, String> {
-    let mut examples: Vec<Example> = Vec::new();
+fn examples(body: &[&str]) -> Result<Vec<CommandExample>, String> {
+    let mut examples: Vec<CommandExample> = Vec::new();
     for line in body {
         match (line.strip_prefix("$ "), examples.last_mut()) {
-            (Some(command), _) => examples.push(Example { command: command.to_owned(), output: Vec::new() }),
+            (Some(command), _) => {
+                examples.push(CommandExample { command: command.to_owned(), output: Vec::new() });
+            }
             (None, Some(last)) if last.command.ends_with('\\') => last.command.extend(["\n", line]),
             (None, Some(last)) => last.output.push((*line).to_owned()),
             (None, None) => return Err("a console block must start with `$ `".to_owned()),
@@ -150,9 +156,9 @@ fn examples(body: &[&str]) -> Result<Vec<Example>, String> {
     Ok(examples)
 }
 
-fn check_saved_files_are_used(steps: &[Step]) -> Result<(), String> {
+fn check_saved_files_are_used(steps: &[PageStep]) -> Result<(), String> {
     for (index, step) in steps.iter().enumerate() {
-        if let Action::Save { file, .. } = &step.action
+        if let PageAction::Save { file, .. } = &step.action
             && !steps[index..]
                 .iter()
                 .any(|later| later.words().iter().any(|word| word.rsplit('=').next() == Some(file)))
@@ -163,7 +169,7 @@ fn check_saved_files_are_used(steps: &[Step]) -> Result<(), String> {
     Ok(())
 }
 
-impl Example {
+impl CommandExample {
     /// The first output line that the page shows and that `actual` lacks.
     pub(super) fn missing_line(&self, actual: &str) -> Option<&str> {
         let mut actual = actual.lines();
@@ -197,7 +203,8 @@ fn a_block_that_nothing_runs_is_rejected() {
 
 #[test]
 fn shown_output_must_appear_in_order() {
-    let example = Example { command: String::new(), output: vec!["a ... c".to_owned(), "d".to_owned()] };
+    let example =
+        CommandExample { command: String::new(), output: vec!["a ... c".to_owned(), "d".to_owned()] };
     assert_eq!(example.missing_line("x\na b c\ny\nd\n"), None);
     assert_eq!(example.missing_line("d\na b c\n"), Some("d"));
     assert_eq!(example.missing_line("a b c d\nd\n"), Some("a ... c"));

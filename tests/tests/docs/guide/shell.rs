@@ -23,7 +23,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(180);
 const UNSHARE: [&str; 4] = ["--net", "--map-user=1000", "--map-group=1000", "--keep-caps"];
 
 /// Dropping the shell kills every process that it has started.
-pub(super) struct Shell {
+pub(super) struct TestShell {
     bash: Child,
     statuses: Receiver<String>,
     /// Contains `work`, the initial working directory, and a script and a log for each command.
@@ -31,7 +31,7 @@ pub(super) struct Shell {
     commands: usize,
 }
 
-impl Shell {
+impl TestShell {
     /// Whether this system lets the current user create a network namespace.
     pub(super) fn is_supported() -> bool {
         runs("unshare", &[&UNSHARE[..], &["true"]].concat())
@@ -52,7 +52,7 @@ impl Shell {
         let (sender, statuses) = mpsc::channel();
         thread::spawn(move || stdout.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
 
-        let mut shell = Shell { bash, statuses, directory, commands: 0 };
+        let mut shell = TestShell { bash, statuses, directory, commands: 0 };
         let (status, output) = shell.run(include_str!("prelude.sh"));
         assert_eq!(status, 0, "prelude.sh failed:\n{output}");
         shell
@@ -85,7 +85,7 @@ impl Shell {
     }
 }
 
-impl Drop for Shell {
+impl Drop for TestShell {
     fn drop(&mut self) {
         let kill = format!("kill -KILL -- -{}", self.bash.id());
         if !runs("bash", &["-c", &kill]) || self.bash.wait().is_err() {

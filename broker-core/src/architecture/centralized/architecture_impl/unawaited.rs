@@ -6,29 +6,29 @@
 //! the log, and a response without an entry ends the deferral if it could otherwise overtake the publish.
 
 use crate::api::Durability;
-use crate::architecture::centralized::{Centralized, SHARD};
-use crate::architecture::effects::{SubscribeTarget, Ticket};
+use crate::architecture::centralized::{CentralizedNode, SHARD};
+use crate::architecture::effects::{OnCommit, SubscribeTarget};
 use crate::base::ids::ConnId;
 use crate::base::time::Instant;
 use crate::codec::ReasonCode;
 use crate::codec::packet::SubscriptionOptions;
-use crate::gateway::{Gateway, Intent};
+use crate::gateway::{ClientIntent, Gateway};
 use crate::shard::deadlines::ALIVE_INTERVAL;
-use crate::shard::{Attachment, Op, Publish};
+use crate::shard::{FencingToken, Op, PublishOp};
 use crate::topic::TopicFilter;
 
 /// A publish is deferred only among this many unapplied entries. That bounds the searches for deferred
 /// publishes, and so many already fill several blocks.
 const DEFERRED_MAX: usize = 256;
 
-type Filters = [Result<(TopicFilter, SubscriptionOptions), ReasonCode>];
+type ParsedFilters = [Result<(TopicFilter, SubscriptionOptions), ReasonCode>];
 
-impl Centralized {
-    /// Like [`Centralized::on_intent`], but starts and ends deferrals.
-    pub(super) fn on_intent_deferring(&mut self, intent: Intent, gateway: &mut Gateway) {
+impl CentralizedNode {
+    /// Like [`CentralizedNode::on_intent`], but starts and ends deferrals.
+    pub(super) fn on_intent_deferring(&mut self, intent: ClientIntent, gateway: &mut Gateway) {
         match intent {
             // An awaited entry may still add a subscriber, and its sync is due anyway.
-            Intent::Publish { conn, receipt: None, .. } if !self.group.is_sync_awaited() => {
+            ClientIntent::Publish { conn, receipt: None, .. } if !self.group.is_sync_awaited() => {
                 let proposed = self.group.proposed();
                 let last_entry_at = self.last_entry_at;
                 self.on_intent(intent, gateway);
@@ -37,24 +37,24 @@ impl Centralized {
                     self.last_entry_at = last_entry_at;
                 }
             }
-            Intent::Publish { conn, session, receipt: Some(_), .. } => {
+            ClientIntent::Publish { conn, session, receipt: Some(_), .. } => {
                 self.await_deferred_publishes(conn, session, gateway);
                 self.on_intent(intent, gateway);
             }
-            Intent::Subscribe { session, durable: false, receipt, subscription_id, filters }
+            ClientIntent::Subscribe { session, durable: false, receipt, subscription_id, filters }
                 if self.would_overtake_publish(&filters) =>
             {
                 // The entry stores nothing. It orders the subscription after the deferred publishes.
                 let op = Op::Subscribe { session, subscription_id, filters: Vec::new() };
                 let filters = filters.into_iter().map(|filter| {
                     filter.map_or_else(SubscribeTarget::Refused, |(it, options)| {
-                        SubscribeTarget::Hub(it, options)
+                        SubscribeTarget::CleanQueue(it, options)
                     })
                 });
                 gateway.add_uncommitted(receipt.conn());
                 self.pending_subscribes += 1;
-                let ticket = Ticket::Subscribe { receipt, subscription_id, filters: filters.collect() };
-                self.propose(gateway, op, ticket, true);
+                let on_commit = OnCommit::Subscribe { receipt, subscription_id, filters: filters.collect() };
+                self.propose(gateway, op, on_commit, true);
             }
             intent => self.on_intent(intent, gateway),
         }
@@ -72,9 +72,9 @@ impl Centralized {
     /// The deferred publishes that are not applied yet, each with its place among the unapplied entries.
     pub(in crate::architecture::centralized) fn deferred_publishes(
         &self,
-    ) -> impl Iterator<Item = (usize, &Publish)> {
+    ) -> impl Iterator<Item = (usize, &PublishOp)> {
         self.group.pending().take(DEFERRED_MAX).enumerate().filter_map(|(place, proposal)| match proposal {
-            (Some(Op::Publish(publish)), Ticket::Silent) => Some((place, publish)),
+            (Some(Op::Publish(publish)), OnCommit::Silent) => Some((place, publish)),
             _ => None,
         })
     }
@@ -90,7 +90,7 @@ impl Centralized {
             {
                 return false;
             }
-            self.group.replace_ticket(place, Ticket::Silent);
+            self.group.replace_on_commit(place, OnCommit::Silent);
             self.last_deferred = self.group.proposed();
             gateway.remove_uncommitted(conn);
         }
@@ -99,21 +99,21 @@ impl Centralized {
     }
 
     /// Makes the next acknowledgement on `conn` wait for that connection's deferred publishes.
-    fn await_deferred_publishes(&mut self, conn: ConnId, session: Attachment, gateway: &mut Gateway) {
+    fn await_deferred_publishes(&mut self, conn: ConnId, session: FencingToken, gateway: &mut Gateway) {
         // This spares each acknowledged publish the search.
         if self.last_deferred <= self.group.applied() {
             return;
         }
         let last = self.deferred_publishes().filter(|(_, publish)| publish.session == session).last();
         if let Some((place, _)) = last {
-            self.group.replace_ticket(place, Ticket::Publish { conn, receipt: None });
+            self.group.replace_on_commit(place, OnCommit::Publish { conn, receipt: None });
             gateway.add_uncommitted(conn);
             self.group.request_sync();
         }
     }
 
     /// Whether a clean session's SUBSCRIBE needs no entry, and would thus miss a deferred retained message.
-    fn would_overtake_publish(&self, filters: &Filters) -> bool {
+    fn would_overtake_publish(&self, filters: &ParsedFilters) -> bool {
         let filters = || filters.iter().flatten().map(|(filter, _)| filter);
         filters().all(|filter| filter.share().is_none())
             && self

@@ -2,15 +2,15 @@
 
 mod transfer;
 
-use super::Ownership;
+use super::OwnershipNode;
 use super::replica::ShardReplica;
 use crate::architecture::backlog_budget::{BacklogGauge, NodeBacklog};
 use crate::architecture::expiry_search::ExpirySearch;
-use crate::architecture::segment_files::{SegmentFiles, SegmentStore, Usage};
-use crate::base::backlog_policy::Headroom;
+use crate::architecture::segment_files::{SegmentFiles, SegmentStore, SegmentUsage};
+use crate::base::backlog_policy::BacklogHeadroom;
 use crate::base::ids::ShardId;
-use crate::gateway::Turn;
-use crate::raft::Role;
+use crate::gateway::LoopTurn;
+use crate::raft::RaftRole;
 use crate::shard::backlog::BacklogOp;
 use crate::view::health::BacklogUsage;
 use crate::wal::message_files::SegmentId;
@@ -18,29 +18,29 @@ use transfer::SegmentTransfers;
 
 /// The segment files of all replicas on this node, their transfers, and their disk usage.
 #[derive(Default)]
-pub(super) struct Backlog {
+pub(super) struct BacklogStorage {
     pub(super) files: SegmentFiles,
     transfers: SegmentTransfers,
     expiry_search: ExpirySearch,
     gauge: BacklogGauge,
 }
 
-impl Backlog {
+impl BacklogStorage {
     pub(super) fn usage(&self) -> Option<BacklogUsage> {
         self.gauge.usage.clone()
     }
 }
 
-impl SegmentStore for Ownership {
+impl SegmentStore for OwnershipNode {
     fn segment_files(&mut self) -> &mut SegmentFiles {
         &mut self.backlog.files
     }
 }
 
-impl Ownership {
+impl OwnershipNode {
     /// Whether this node may lack queued messages that its replicas should have.
     pub(super) fn is_incomplete_copy(&self) -> bool {
-        let Backlog { files, transfers, .. } = &self.backlog;
+        let BacklogStorage { files, transfers, .. } = &self.backlog;
         let is_needed = |id: SegmentId| {
             let replica = self.replicas.get(id.shard);
             replica.is_some_and(|replica| replica.state.segments().get(id).is_some())
@@ -51,7 +51,7 @@ impl Ownership {
     }
 
     /// Handles segment file I/O and transfers. Returns true if the event-loop turn has more work.
-    pub(super) fn advance_segments(&mut self, turn: &mut Turn) -> bool {
+    pub(super) fn advance_segments(&mut self, turn: &mut LoopTurn) -> bool {
         // The replicas have not been restored yet, so all files would look like garbage.
         if self.recovery.is_some() {
             return false;
@@ -78,22 +78,22 @@ impl Ownership {
         has_work
     }
 
-    fn sweep_segments(&mut self, turn: &Turn) -> bool {
+    fn sweep_segments(&mut self, turn: &LoopTurn) -> bool {
         let usage = |id: SegmentId| {
-            let Some(replica) = self.replicas.get(id.shard) else { return Usage::Garbage };
+            let Some(replica) = self.replicas.get(id.shard) else { return SegmentUsage::Garbage };
             match replica.state.segments().get(id) {
-                _ if replica.group().expects_segment(id) => Usage::Incoming,
+                _ if replica.group().expects_segment(id) => SegmentUsage::Incoming,
                 // A received snapshot will replace this state, and its segments may need the disk space.
-                _ if replica.group().deferred_snapshot().is_some() => Usage::Garbage,
-                Some(segment) => Usage::Live(segment, replica.serving_since().is_some()),
-                None => Usage::Garbage,
+                _ if replica.group().deferred_snapshot().is_some() => SegmentUsage::Garbage,
+                Some(segment) => SegmentUsage::Live(segment, replica.serving_since().is_some()),
+                None => SegmentUsage::Garbage,
             }
         };
         let (last, durable) = (self.log.last(), self.log.durable());
         self.backlog.files.sweep(usage, last, durable, self.disk_quota.is_short(), turn.now())
     }
 
-    fn serve_segments(&mut self, shard: ShardId, turn: &mut Turn) -> bool {
+    fn serve_segments(&mut self, shard: ShardId, turn: &mut LoopTurn) -> bool {
         let replica = self.replicas.get(shard).filter(|replica| replica.serving_since().is_some());
         let compaction =
             replica.and_then(|replica| self.backlog.files.next_compaction(replica.state.segments()));
@@ -116,10 +116,10 @@ impl Ownership {
     /// Proposes each led shard's backlog policy, which suspends the queue limits while a majority of its
     /// replicas has disk space, and this node has memory. The leader's disk counts like any other: if it
     /// fills up, another member leads.
-    fn propose_policies(&mut self, turn: &Turn) -> bool {
+    fn propose_policies(&mut self, turn: &LoopTurn) -> bool {
         let changes = self.replicas.iter().filter_map(|(shard, replica)| {
             let (term, headroom) = (replica.serving_since()?, self.headroom(shard));
-            let (segments, level) = (replica.state.segments(), self.directory.level());
+            let (segments, level) = (replica.state.segments(), self.metadata.level());
             let policy = self.backlog.files.next_policy(shard, term, segments, headroom, level)?;
             Some((shard, term, policy))
         });
@@ -135,7 +135,7 @@ impl Ownership {
 
     /// Measures the backlog, and updates which sessions count as having a full queue in each shard that this
     /// node leads. Returns whether it proposed an entry.
-    fn apply_budget(&mut self, turn: &Turn) -> bool {
+    fn apply_budget(&mut self, turn: &LoopTurn) -> bool {
         let options = self.backlog.files.port.options;
         let all = NodeBacklog::new(
             self.replicas.iter().map(|(_, replica)| &replica.state).collect(),
@@ -148,7 +148,7 @@ impl Ownership {
         let current = self.replicas.iter().filter(|(shard, replica)| {
             let has_leader = matches!(
                 replica.group().role(),
-                Role::Leader { .. } | Role::Follower { leader: Some(_), .. }
+                RaftRole::Leader { .. } | RaftRole::Follower { leader: Some(_), .. }
             );
             has_leader && !self.disks.is_stalled(*shard) && !replica.group().is_receiving_snapshot()
         });
@@ -157,14 +157,14 @@ impl Ownership {
         let ops = self.led_shard_states().filter_map(|state| {
             Some((
                 state.shard(),
-                current.update(state, self.headroom(state.shard()), self.directory.settings())?,
+                current.update(state, self.headroom(state.shard()), self.metadata.settings())?,
             ))
         });
         let ops = ops.collect();
         self.propose_backlog_ops(ops, turn)
     }
 
-    fn headroom(&self, shard: ShardId) -> Headroom {
+    fn headroom(&self, shard: ShardId) -> BacklogHeadroom {
         self.backlog.gauge.headroom(self.majority_free_bytes(shard))
     }
 
@@ -174,7 +174,7 @@ impl Ownership {
     }
 
     /// Drops expired messages in the shards that this node leads. Returns whether it proposed an entry.
-    fn propose_expiry(&mut self, turn: &Turn) -> bool {
+    fn propose_expiry(&mut self, turn: &LoopTurn) -> bool {
         let led = self.replicas.iter().filter(|(_, replica)| replica.serving_since().is_some());
         let led = led.map(|(_, replica)| (&replica.state, replica.time(turn.now(), turn.wall())));
         let ops = self.backlog.expiry_search.sweep(led);
@@ -182,11 +182,11 @@ impl Ownership {
     }
 
     /// Returns whether any entry was proposed.
-    fn propose_backlog_ops(&mut self, ops: Vec<(ShardId, BacklogOp)>, turn: &Turn) -> bool {
+    fn propose_backlog_ops(&mut self, ops: Vec<(ShardId, BacklogOp)>, turn: &LoopTurn) -> bool {
         ops.into_iter().fold(false, |any, (shard, op)| self.propose_backlog_op(shard, op, turn) | any)
     }
 
-    fn propose_backlog_op(&mut self, shard: ShardId, op: BacklogOp, turn: &Turn) -> bool {
+    fn propose_backlog_op(&mut self, shard: ShardId, op: BacklogOp, turn: &LoopTurn) -> bool {
         let Some(replica) = self.replicas.get_mut(shard) else { return false };
         let clock = replica.read_clock(turn);
         replica

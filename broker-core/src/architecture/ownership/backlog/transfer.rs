@@ -2,13 +2,13 @@
 //!
 //! Each shard has one request in flight, so a transfer delays neither the link nor the disk for long.
 
-use super::Backlog;
-use crate::architecture::ownership::Ownership;
+use super::BacklogStorage;
+use crate::architecture::ownership::OwnershipNode;
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame, SegmentFrame};
 use crate::base::collect::CollectBTree as _;
-use crate::base::ids::{Index, NodeId, ShardId};
+use crate::base::ids::{LogIndex, NodeId, ShardId};
 use crate::base::time::{Duration, Instant};
-use crate::raft::Role;
+use crate::raft::RaftRole;
 use crate::shard::ShardSet;
 use crate::wal::message_files::SegmentId;
 use bytes::Bytes;
@@ -33,7 +33,7 @@ pub(crate) struct SegmentTransfers {
 #[derive(Default)]
 struct Download {
     /// The index of the snapshot whose segments are `wanted`. `None` during a repair.
-    snapshot: Option<Index>,
+    snapshot: Option<LogIndex>,
     wanted: BTreeSet<SegmentId>,
     obsolete: BTreeSet<SegmentId>,
     /// The segments that a new leader lacks. If no other peer supplies them, the snapshot is installed
@@ -74,7 +74,7 @@ impl SegmentTransfers {
     }
 }
 
-impl Backlog {
+impl BacklogStorage {
     /// Extends the timeout of all downloads from `from`, because a part of a file has arrived from that peer.
     /// The peer sends files one after another, so the other responses wait behind this file.
     pub(crate) fn extend_deadlines(&mut self, from: NodeId, now: Instant) {
@@ -83,7 +83,7 @@ impl Backlog {
     }
 }
 
-impl Ownership {
+impl OwnershipNode {
     pub(crate) fn on_segment_frame(
         &mut self,
         from: NodeId,
@@ -172,7 +172,7 @@ impl Ownership {
         self.backlog.files.can_write(id, free_bytes)
     }
 
-    fn on_fetch(&mut self, from: NodeId, id: SegmentId, index: Index, out: &mut Frames) {
+    fn on_fetch(&mut self, from: NodeId, id: SegmentId, index: LogIndex, out: &mut Frames) {
         let replica = self.replicas.get(id.shard).filter(|_| self.recovery.is_none());
         let Some(replica) = replica else { return send(from, SegmentFrame::Unavailable(id), out) };
         let segments = replica.state.segments();
@@ -300,7 +300,7 @@ impl Ownership {
         }
         let Some(replica) = self.replicas.get(shard).filter(|_| now >= download.next_at) else { return };
         let (files, group) = (&self.backlog.files, replica.group());
-        let leader = if let Role::Follower { leader, .. } = group.role() { leader } else { None };
+        let leader = if let RaftRole::Follower { leader, .. } = group.role() { leader } else { None };
         let mut peers: Vec<NodeId> = self.peers.up().iter().copied().collect();
         peers.sort_by_key(|peer| Some(*peer) != leader);
         let Some(round) = download.failures.checked_div(peers.len()) else { return };

@@ -3,17 +3,17 @@
 
 use crate::admin::backup::ExportRequest;
 use crate::admin::{AdminError, ReadBarrier, Settings, SettingsChange};
-use crate::architecture::admin::{AdminBackend, Request, Response, Responses};
-use crate::architecture::exports::Exports;
+use crate::architecture::admin::{AdminBackend, AdminStep, AdminStepResult, AdminStepResults};
+use crate::architecture::exports::OpenExports;
 use crate::architecture::ownership::peer::admin_frame::AdminFrame;
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
-use crate::architecture::ownership::{CHANGE_TIMEOUT, Ownership};
+use crate::architecture::ownership::{CHANGE_TIMEOUT, OwnershipNode};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::gateway::Gateway;
 use crate::membership::settings::ChangeId;
-use crate::membership::{META, Placement};
+use crate::membership::{META, ShardMap};
 use crate::raft::RaftGroup;
 use std::collections::BTreeMap;
 
@@ -24,25 +24,25 @@ const RESEND_INTERVAL: Duration = Duration::from_millis(300);
 #[derive(Default)]
 pub(crate) struct AdminRequests {
     /// The unanswered changes of the settings, by request number.
-    changes: BTreeMap<u64, PendingChange>,
+    changes: BTreeMap<u64, PendingSettingsChange>,
     /// The unanswered requests for chunks, by request number, each with the time that it was sent.
     reads: BTreeMap<u64, Instant>,
-    exports: Exports,
-    responses: Responses,
+    exports: OpenExports,
+    responses: AdminStepResults,
 }
 
-struct PendingChange {
+struct PendingSettingsChange {
     change: SettingsChange,
     since: Instant,
     resend_at: Instant,
 }
 
-impl AdminBackend for Ownership {
+impl AdminBackend for OwnershipNode {
     fn settings(&self) -> &Settings {
-        self.directory.settings()
+        self.metadata.settings()
     }
 
-    fn placement(&self) -> Placement {
+    fn placement(&self) -> ShardMap {
         self.placement
     }
 
@@ -55,8 +55,7 @@ impl AdminBackend for Ownership {
     }
 
     fn is_level_raise_pending(&self) -> bool {
-        self.peers.common_level(&self.directory).unwrap_or(FeatureLevel::OLDEST_SERVED)
-            > self.directory.level()
+        self.peers.common_level(&self.metadata).unwrap_or(FeatureLevel::OLDEST_SERVED) > self.metadata.level()
     }
 
     fn start_read_barrier(&mut self) -> ReadBarrier {
@@ -78,17 +77,17 @@ impl AdminBackend for Ownership {
         self.replicas.get(shard).map_or(wall, |replica| replica.time(now, wall))
     }
 
-    fn submit(&mut self, number: u64, request: Request, gateway: &mut Gateway) -> Result<(), AdminError> {
+    fn submit(&mut self, number: u64, request: AdminStep, gateway: &mut Gateway) -> Result<(), AdminError> {
         if self.fenced_by.is_some() {
             return Err(AdminError::Unavailable);
         }
-        if matches!(&request, Request::Shard(_, op) if op.level() > self.directory.required_level()) {
+        if matches!(&request, AdminStep::Shard(_, op) if op.level() > self.metadata.required_level()) {
             return Err(AdminError::NotUpgraded);
         }
         let (now, mut out) = (gateway.now(), Vec::new());
         match request {
-            Request::Shard(shard, op) => self.shard_client.submit_admin(number, shard, op, now)?,
-            Request::Export(request) => {
+            AdminStep::Shard(shard, op) => self.shard_client.submit_admin(number, shard, op, now)?,
+            AdminStep::Export(request) => {
                 let holder = match request {
                     ExportRequest::Open { shard, .. } => self.leaders.leader(shard).filter(|_| shard != META),
                     ExportRequest::Next { holder, .. } => Some(holder),
@@ -100,8 +99,10 @@ impl AdminBackend for Ownership {
                 let frame = AdminFrame::Export { id: (self.log.boot_epoch(), number), request };
                 out.push(OutgoingFrame { to, frame: Frame::Admin(Box::new(frame)) });
             }
-            Request::Settings(change) => {
-                self.admin.changes.insert(number, PendingChange { change, since: now, resend_at: now });
+            AdminStep::Settings(change) => {
+                self.admin
+                    .changes
+                    .insert(number, PendingSettingsChange { change, since: now, resend_at: now });
                 self.poll_admin(now, &mut out);
             }
         }
@@ -109,14 +110,14 @@ impl AdminBackend for Ownership {
         Ok(())
     }
 
-    fn take_responses(&mut self) -> Responses {
+    fn take_responses(&mut self) -> AdminStepResults {
         let mut responses = std::mem::take(&mut self.admin.responses);
         responses.append(&mut self.shard_client.admin_responses);
         responses
     }
 }
 
-impl Ownership {
+impl OwnershipNode {
     /// Sends the changes of the settings that are due, and fails the requests that have timed out.
     pub(crate) fn poll_admin(&mut self, now: Instant, out: &mut Frames) {
         let AdminRequests { changes, reads, exports, responses } = &mut self.admin;
@@ -164,24 +165,24 @@ impl Ownership {
             }
             AdminFrame::Exported { id: (boot_epoch, number), result } => {
                 if boot_epoch == self.log.boot_epoch() && self.admin.reads.remove(&number).is_some() {
-                    self.admin.responses.push((number, result.map(Response::Chunk)));
+                    self.admin.responses.push((number, result.map(AdminStepResult::Chunk)));
                 }
             }
             AdminFrame::Exchanges { session, exchanges } => {
                 self.shard_client.exchanges.insert(from, session, exchanges);
             }
-            AdminFrame::DirectoryUpdate(update) => {
-                let version = self.directory.version();
-                self.on_directory_update(from, &update, gateway.turn(), out);
+            AdminFrame::MetadataUpdate(update) => {
+                let version = self.metadata.version();
+                self.on_metadata_update(from, &update, gateway.turn(), out);
                 self.report_directory_since(version, gateway);
             }
-            AdminFrame::DirectoryRequest { revision } => {
-                out.push(OutgoingFrame { to: from, frame: self.directory_answer(revision) });
+            AdminFrame::MetadataRequest { revision } => {
+                out.push(OutgoingFrame { to: from, frame: self.metadata_answer(revision) });
             }
             AdminFrame::SettingsChanged { id, result } => {
                 if id.boot_epoch == self.log.boot_epoch() && self.admin.changes.remove(&id.request).is_some()
                 {
-                    let response = result.map(Response::Settings).map_err(AdminError::from);
+                    let response = result.map(AdminStepResult::Settings).map_err(AdminError::from);
                     self.admin.responses.push((id.request, response));
                 }
             }

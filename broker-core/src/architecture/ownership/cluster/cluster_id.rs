@@ -1,15 +1,15 @@
 //! Keeps the data of different clusters apart, and stops members with empty disks from founding a
 //! new cluster beside the old one. The protocol: `docs/internals/links.md`, "Cluster identity".
 
-use crate::architecture::ownership::Ownership;
+use crate::architecture::ownership::OwnershipNode;
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Index, NodeId};
+use crate::base::ids::{LogIndex, NodeId};
 use crate::base::time::{Duration, Instant};
 use crate::event::Event;
-use crate::gateway::Turn;
-use crate::membership::directory::MetaOp;
-use crate::membership::identity::{Affiliation, ClusterId, IDENTITY_SLOT};
+use crate::gateway::LoopTurn;
+use crate::membership::identity::{ClusterAffiliation, ClusterId, IDENTITY_SLOT};
+use crate::membership::metadata::MetaOp;
 use std::collections::BTreeSet;
 
 /// How long a founding member without data suspends its election timers while other founders have
@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 const FOUNDING_GRACE: Duration = Duration::from_secs(2);
 
 /// The log index of a new group's initial state.
-pub(super) const INITIAL_INDEX: Index = Index(1);
+pub(super) const INITIAL_INDEX: LogIndex = LogIndex(1);
 
 /// The reason string in the CONNACK with which a node that has lost its data refuses clients.
 pub(crate) const FENCED: &str = "this node has lost its data and must be replaced";
@@ -25,18 +25,18 @@ pub(crate) const FENCED: &str = "this node has lost its data and must be replace
 /// The grace period after startup in which a member without data starts no elections, while it
 /// waits for the other members to connect. See [`FOUNDING_GRACE`].
 #[derive(Debug)]
-pub(crate) struct FoundingGrace {
+pub(crate) struct BootstrapGracePeriod {
     until: Instant,
-    /// The peers that have sent their handshake introduction since this process started.
+    /// The peers that have sent their hello since this process started.
     introduced: BTreeSet<NodeId>,
 }
 
-impl FoundingGrace {
+impl BootstrapGracePeriod {
     pub(crate) fn new(now: Instant) -> Self {
-        FoundingGrace { until: now + FOUNDING_GRACE, introduced: BTreeSet::new() }
+        BootstrapGracePeriod { until: now + FOUNDING_GRACE, introduced: BTreeSet::new() }
     }
 
-    pub(crate) fn on_introduction(&mut self, peer: NodeId) {
+    pub(crate) fn on_hello(&mut self, peer: NodeId) {
         self.introduced.insert(peer);
     }
 }
@@ -47,7 +47,7 @@ impl FoundingGrace {
 /// raises the feature level to 3 or above. The leader stores a random ID in such an entry, in the field that
 /// otherwise identifies an operator's request. Every replica that applies the entry adopts that ID.
 #[derive(Debug, Default)]
-pub(crate) struct IdentityLog {
+pub(crate) struct ClusterIdDeriver {
     /// The random cluster ID that this node proposes as leader.
     pub(crate) candidate: u64,
     is_past_first_entry: bool,
@@ -56,7 +56,7 @@ pub(crate) struct IdentityLog {
     pub(crate) decided: Option<ClusterId>,
 }
 
-impl IdentityLog {
+impl ClusterIdDeriver {
     /// The proposed cluster ID to store in the log entry for `op`, or `None` if that entry cannot
     /// determine the cluster ID. The reserved node ID `IDENTITY_SLOT` marks the value as a cluster
     /// ID.
@@ -69,7 +69,7 @@ impl IdentityLog {
     }
 
     /// Records that the replica has restored a snapshot at `index`.
-    pub(crate) fn on_snapshot(&mut self, index: Index) {
+    pub(crate) fn on_snapshot(&mut self, index: LogIndex) {
         self.is_past_first_entry |= index > INITIAL_INDEX;
     }
 
@@ -87,12 +87,12 @@ impl IdentityLog {
     }
 }
 
-impl Ownership {
+impl OwnershipNode {
     /// The identity of this node's cluster, once it is known.
     pub(crate) fn cluster_id(&self) -> Option<ClusterId> {
         match self.log.affiliation()? {
-            Affiliation::Member(id) => Some(id),
-            Affiliation::Fenced { .. } => None,
+            ClusterAffiliation::Member(id) => Some(id),
+            ClusterAffiliation::Fenced { .. } => None,
         }
     }
 
@@ -101,7 +101,7 @@ impl Ownership {
         if self.log.affiliation().is_some() {
             return;
         }
-        self.log.set_affiliation(Affiliation::Member(id));
+        self.log.set_affiliation(ClusterAffiliation::Member(id));
         out.extend(
             self.peers.up().iter().map(|to| OutgoingFrame { to: *to, frame: Frame::Identity(Some(id)) }),
         );
@@ -109,7 +109,7 @@ impl Ownership {
 
     /// Handles a peer's cluster identity. The peer sends it during the handshake, and again once it
     /// has accepted this node and knows the identity.
-    pub(crate) fn on_identity(&mut self, peer: NodeId, theirs: Option<ClusterId>, turn: &mut Turn) {
+    pub(crate) fn on_identity(&mut self, peer: NodeId, theirs: Option<ClusterId>, turn: &mut LoopTurn) {
         if let (Some(own), Some(theirs)) = (self.cluster_id(), theirs)
             && own.conflicts_with(theirs)
         {
@@ -127,12 +127,12 @@ impl Ownership {
     /// Permanently fences this node if it has no replicated data. Called when the peer `by` has
     /// reported that this node once had other data. Without fencing, this node and other empty
     /// members could found a second cluster.
-    pub(crate) fn fence_if_empty(&mut self, by: NodeId, turn: &mut Turn) {
+    pub(crate) fn fence_if_empty(&mut self, by: NodeId, turn: &mut LoopTurn) {
         if self.fenced_by.is_some() || !self.is_empty() {
             return;
         }
         self.fenced_by = Some(by);
-        self.log.set_affiliation(Affiliation::Fenced { by });
+        self.log.set_affiliation(ClusterAffiliation::Fenced { by });
         turn.event(Event::EmptyMemberFenced { by });
         for peer in self.peers.up().clone() {
             self.exclude(peer);
@@ -145,11 +145,11 @@ impl Ownership {
     pub(crate) fn suspends_elections(&self, now: Instant) -> bool {
         let is_missing = |node: &NodeId| *node != self.node && !self.founding.introduced.contains(node);
         let is_in_grace =
-            now < self.founding.until && self.directory.members().keys().any(is_missing) && self.is_empty();
+            now < self.founding.until && self.metadata.members().keys().any(is_missing) && self.is_empty();
         // A peer of an older version may hold this cluster's data. It cannot report that this empty node has
         // lost its data, because their handshake fails earlier, at the feature level check.
         let may_be_upgrade =
-            self.directory.version() == 1 && self.peers.has_outdated_peer() && self.is_empty();
+            self.metadata.version() == 1 && self.peers.has_outdated_peer() && self.is_empty();
         // A fenced node with data needs its timers, to step down and to close the clients that it has.
         is_in_grace || may_be_upgrade || (self.fenced_by.is_some() && self.is_empty())
     }
@@ -162,7 +162,7 @@ impl Ownership {
 
 #[cfg(test)]
 mod tests {
-    use super::{ClusterId, FeatureLevel, IdentityLog, Index, MetaOp};
+    use super::{ClusterId, ClusterIdDeriver, FeatureLevel, LogIndex, MetaOp};
 
     #[test]
     fn only_the_rise_from_below_level_3_gives_an_older_cluster_an_identity() {
@@ -170,8 +170,8 @@ mod tests {
         for (from, expected) in
             [(1, Some(ClusterId::Upgraded(7))), (2, Some(ClusterId::Upgraded(7))), (3, None)]
         {
-            let mut log = IdentityLog { candidate: 7, ..IdentityLog::default() };
-            log.on_snapshot(Index(20));
+            let mut log = ClusterIdDeriver { candidate: 7, ..ClusterIdDeriver::default() };
+            log.on_snapshot(LogIndex(20));
             assert_eq!(log.tag(&MetaOp::Lead), None);
             log.on_entry(log.tag(&raise), (FeatureLevel::new(from), FeatureLevel::OLDEST_SERVED));
             assert_eq!(log.decided, expected);

@@ -1,4 +1,4 @@
-//! Cluster membership on this node: applies the directory, which determines the replicas that the
+//! Cluster membership on this node: applies the metadata, which determines the replicas that the
 //! node holds and whether it serves clients.
 //!
 //! The cluster's feature level gates new formats and behaviour during rolling upgrades.
@@ -13,19 +13,19 @@ use super::meta_group::MetaReplica;
 use crate::api::{ClusterSetup, Output};
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::architecture::ownership::replica::ShardReplica;
-use crate::architecture::ownership::{MemberOpenError, Ownership, replica};
+use crate::architecture::ownership::{MemberOpenError, OwnershipNode, replica};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::Instant;
 use crate::event::Event;
 use crate::extension::PlacementPolicy;
-use crate::gateway::Turn;
-use crate::membership::{Change, Directory, META, Refusal};
-use crate::raft::{GroupSetup, RaftGroup, Reader};
-use crate::replication::replica::Replica as StoredReplica;
+use crate::gateway::LoopTurn;
+use crate::membership::{ClusterMetadata, META, MemberChange, Refusal};
+use crate::raft::{FormatValidator, GroupSetup, RaftGroup};
+use crate::replication::replica::PersistentReplica as StoredReplica;
 use std::collections::BTreeMap;
 
-impl Ownership {
+impl OwnershipNode {
     /// Opens the replicas that were found on disk.
     pub(crate) fn open_replicas(&mut self, recovered: BTreeMap<ShardId, StoredReplica>) {
         for (group, replica) in recovered {
@@ -34,10 +34,10 @@ impl Ownership {
         }
     }
 
-    /// Creates and removes local replicas to match the assignments in the directory. Returns the events.
+    /// Creates and removes local replicas to match the assignments in the metadata. Returns the events.
     pub(crate) fn reconcile_replicas(&mut self) -> Vec<Event> {
         let mut changed = Vec::new();
-        for (group, assignment) in self.directory.assignments().clone() {
+        for (group, assignment) in self.metadata.assignments().clone() {
             let is_assigned = assignment.replicas.contains(&self.node);
             let exists = self.replicas.group(group).is_some();
             if is_assigned && !exists {
@@ -47,7 +47,7 @@ impl Ownership {
                 let bootstraps = assignment.epoch == 0 && !self.log.was_replica_removed(group);
                 let replica = if bootstraps {
                     let snapshot =
-                        if group == META { MetaReplica::chunks(&self.directory) } else { Vec::new() };
+                        if group == META { MetaReplica::chunks(&self.metadata) } else { Vec::new() };
                     RaftGroup::bootstrap(setup, &assignment.replicas, snapshot, &mut self.log)
                 } else {
                     RaftGroup::join(setup, &mut self.log)
@@ -67,42 +67,42 @@ impl Ownership {
         changed
     }
 
-    /// Adopts a directory from a peer or from the local meta replica, if it is newer and
+    /// Adopts a metadata from a peer or from the local meta replica, if it is newer and
     /// compatible, and forwards it to all peers. The caller must then call
-    /// [`Ownership::report_directory_since`].
-    pub(crate) fn on_directory(&mut self, directory: Directory, turn: &mut Turn, out: &mut Frames) {
-        if !self.is_successor(&directory, turn) || !self.admit_directory(&directory) {
+    /// [`OwnershipNode::report_directory_since`].
+    pub(crate) fn on_metadata(&mut self, metadata: ClusterMetadata, turn: &mut LoopTurn, out: &mut Frames) {
+        if !self.is_successor(&metadata, turn) || !self.admit_metadata(&metadata) {
             return;
         }
-        let revision = self.directory.settings().revision();
-        marker!(DirectoryAdopted);
-        self.refuse_outdated_peers(&directory, turn);
-        self.placement = directory.placement();
+        let revision = self.metadata.settings().revision();
+        marker!(MetadataAdopted);
+        self.refuse_outdated_peers(&metadata, turn);
+        self.placement = metadata.placement();
         self.shard_client.placement = self.placement;
-        self.log.directory(&directory);
-        self.statuses.on_directory(&self.directory, &directory);
-        self.directory = directory;
+        self.log.metadata(&metadata);
+        self.statuses.on_metadata(&self.metadata, &metadata);
+        self.metadata = metadata;
         self.reconcile_replicas().into_iter().for_each(|event| turn.event(event));
-        let frame = self.directory_offer(revision);
+        let frame = self.metadata_offer(revision);
         out.extend(self.peers.up().iter().map(|to| OutgoingFrame { to: *to, frame: frame.clone() }));
-        self.request_directory(out);
+        self.request_metadata(out);
     }
 
-    /// Whether `directory` is newer than this node's, and compatible. An event reports an incompatible one.
-    pub(super) fn is_successor(&self, directory: &Directory, turn: &mut Turn) -> bool {
-        if directory.version() <= self.directory.version() {
+    /// Whether `metadata` is newer than this node's, and compatible. An event reports an incompatible one.
+    pub(super) fn is_successor(&self, metadata: &ClusterMetadata, turn: &mut LoopTurn) -> bool {
+        if metadata.version() <= self.metadata.version() {
             return false;
         }
-        let is_compatible = self.directory.is_compatible_with(directory);
+        let is_compatible = self.metadata.is_compatible_with(metadata);
         if !is_compatible {
-            let founded = |directory: &Directory| (directory.shape().0, directory.founding_replicas());
-            turn.event(Event::OtherShape { cluster: founded(directory), own: founded(&self.directory) });
+            let founded = |metadata: &ClusterMetadata| (metadata.shape().0, metadata.founding_replicas());
+            turn.event(Event::OtherShape { cluster: founded(metadata), own: founded(&self.metadata) });
         }
         is_compatible
     }
 
     /// Handles an operator's request for a membership change.
-    pub(crate) fn request_change(&mut self, request: u64, change: Change, turn: &mut Turn) {
+    pub(crate) fn request_change(&mut self, request: u64, change: MemberChange, turn: &mut LoopTurn) {
         self.changes.insert(request, (turn.now(), change));
         let mut out = Vec::new();
         self.send_pending_changes(&mut out);
@@ -119,7 +119,7 @@ impl Ownership {
     }
 
     /// Reports the result of a membership change to the driver.
-    pub(crate) fn on_changed(&mut self, request: u64, result: Result<u64, Refusal>, turn: &mut Turn) {
+    pub(crate) fn on_changed(&mut self, request: u64, result: Result<u64, Refusal>, turn: &mut LoopTurn) {
         if self.changes.remove(&request).is_some() {
             turn.output(Output::MembersChanged { request, result });
         }
@@ -130,7 +130,7 @@ impl Ownership {
     /// assignment.
     pub(crate) fn reconfigure_groups(&mut self, out: &mut Frames) {
         let mut settled = Vec::new();
-        for (&shard, wanted) in self.directory.assignments() {
+        for (&shard, wanted) in self.metadata.assignments() {
             let Some(replica) = self.replicas.get(shard).filter(|replica| replica.serving_since().is_some())
             else {
                 continue;
@@ -147,8 +147,7 @@ impl Ownership {
         // Report a reassignment as complete only after verifying the local segment files, because the former
         // replicas then delete their copies.
         settled.retain(|(shard, epoch)| self.has_verified_segments(*shard, *epoch));
-        if let (Some(meta), Some(wanted)) =
-            (self.replicas.meta_mut(), self.directory.assignments().get(&META))
+        if let (Some(meta), Some(wanted)) = (self.replicas.meta_mut(), self.metadata.assignments().get(&META))
             && meta.serving_since().is_some()
             && meta.group.reconfigure_towards(&wanted.replicas, wanted.epoch)
             && !wanted.settled
@@ -166,8 +165,8 @@ impl Ownership {
     fn add_replica(&mut self, group: ShardId, mut replica: RaftGroup) {
         replica.set_reader(reader(self.max_level, group));
         if group == META {
-            let (shards, replicas) = self.directory.shape();
-            self.replicas.insert_meta(MetaReplica::new(replica, Directory::unknown(shards, replicas)));
+            let (shards, replicas) = self.metadata.shape();
+            self.replicas.insert_meta(MetaReplica::new(replica, ClusterMetadata::unknown(shards, replicas)));
         } else {
             self.replicas.insert(group, ShardReplica::new(group, self.placement, replica, self.limits));
             // The replica needs the agreed shard time before it can be elected.
@@ -180,28 +179,31 @@ impl Ownership {
     }
 }
 
-/// The cluster directory that a node starts with. The configured replica count applies only when
-/// the node founds the cluster. A restarted node uses its stored directory, because an operator may
+/// The cluster metadata that a node starts with. The configured replica count applies only when
+/// the node founds the cluster. A restarted node uses its stored metadata, because an operator may
 /// have changed the count since.
 pub(crate) fn first_directory(
     node: NodeId,
     cluster: &ClusterSetup,
-    recorded: Option<Directory>,
+    recorded: Option<ClusterMetadata>,
     policy: &dyn PlacementPolicy,
-) -> Result<Directory, MemberOpenError> {
+) -> Result<ClusterMetadata, MemberOpenError> {
     let configured = (cluster.shards, cluster.replicas);
     match recorded {
-        Some(directory) if directory.shape().0 == cluster.shards => Ok(directory),
-        Some(directory) => Err(MemberOpenError::OtherShape { recorded: directory.shape(), configured }),
-        None if cluster.founders.is_empty() => Ok(Directory::unknown(cluster.shards, cluster.replicas)),
-        None if cluster.founders.contains_key(&node) => {
-            Ok(Directory::bootstrap_with(policy, cluster.shards, cluster.replicas, cluster.founders.clone()))
-        }
+        Some(metadata) if metadata.shape().0 == cluster.shards => Ok(metadata),
+        Some(metadata) => Err(MemberOpenError::OtherShape { recorded: metadata.shape(), configured }),
+        None if cluster.founders.is_empty() => Ok(ClusterMetadata::unknown(cluster.shards, cluster.replicas)),
+        None if cluster.founders.contains_key(&node) => Ok(ClusterMetadata::bootstrap_with(
+            policy,
+            cluster.shards,
+            cluster.replicas,
+            cluster.founders.clone(),
+        )),
         None => Err(MemberOpenError::NotFounder(node)),
     }
 }
 
 /// The validator for a group's entries and snapshots, for a binary of feature level `max_level`.
-pub(crate) fn reader(max_level: FeatureLevel, group: ShardId) -> Reader {
+pub(crate) fn reader(max_level: FeatureLevel, group: ShardId) -> FormatValidator {
     if group == META { meta_group::reader(max_level) } else { replica::reader(max_level) }
 }

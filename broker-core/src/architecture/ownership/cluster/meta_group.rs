@@ -1,35 +1,35 @@
-//! The meta group, which is the Raft group that replicates the cluster directory: this node's
+//! The meta group, which is the Raft group that replicates the cluster metadata: this node's
 //! replica, if it has one, and the work of its leader.
 
-use super::cluster_id::IdentityLog;
+use super::cluster_id::ClusterIdDeriver;
 use crate::architecture::ownership::leader::NodeContext;
 use crate::architecture::ownership::peer::admin_frame::AdminFrame;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
-use crate::architecture::ownership::validate::is_valid_directory;
+use crate::architecture::ownership::validate::is_valid_metadata;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
 use crate::base::format::{FormatError, UNMARKED, Versions};
 use crate::base::ids::{NodeId, ShardId, Term};
 use crate::event::Event;
 use crate::extension::PlacementPolicy;
-use crate::membership::directory::MetaOp;
 use crate::membership::identity::IDENTITY_SLOT;
+use crate::membership::metadata::MetaOp;
 use crate::membership::settings::{ChangeId, SettingsChange};
-use crate::membership::{Change, Directory, META};
-use crate::raft::{Commit, RaftGroup, Reader, Role};
+use crate::membership::{ClusterMetadata, META, MemberChange};
+use crate::raft::{CommittedItem, FormatValidator, RaftGroup, RaftRole};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// A replica of the meta group.
 pub(crate) struct MetaReplica {
     pub(crate) group: RaftGroup,
-    /// The directory as of the last applied entry.
-    directory: Directory,
+    /// The metadata as of the last applied entry.
+    metadata: ClusterMetadata,
     leader: Option<MetaLeader>,
     /// The target of the leadership transfer when the replica was last advanced. Used to detect
     /// that a transfer has started or failed.
     transfer_target: Option<NodeId>,
-    pub(crate) identity: IdentityLog,
+    pub(crate) identity: ClusterIdDeriver,
 }
 
 /// The state of the meta group's leader.
@@ -40,11 +40,11 @@ struct MetaLeader {
     proposed: bool,
     /// Whether that entry has been applied.
     is_current: bool,
-    /// Whether the directory has also reached [`FeatureLevel::OLDEST_SERVED`].
+    /// Whether the metadata has also reached [`FeatureLevel::OLDEST_SERVED`].
     serves: bool,
-    /// The directory version for which the planner has already run.
+    /// The metadata version for which the planner has already run.
     planned: Option<u64>,
-    /// The directory version and feature level of the last proposed `MetaOp::Raise`.
+    /// The metadata version and feature level of the last proposed `MetaOp::Raise`.
     raised: Option<(u64, FeatureLevel)>,
     /// The proposed changes of the settings that are not applied yet. Members resend a change while it is
     /// slow to commit, and each copy in the log would slow it further.
@@ -56,7 +56,7 @@ struct MetaLeader {
 struct MetaEntry {
     op: MetaOp,
     /// For a membership change, the requesting node and its request ID. An entry that may determine
-    /// the cluster ID instead stores `IDENTITY_SLOT` and the proposed ID here. See [`IdentityLog`].
+    /// the cluster ID instead stores `IDENTITY_SLOT` and the proposed ID here. See [`ClusterIdDeriver`].
     asked: Option<(NodeId, u64)>,
 }
 
@@ -80,11 +80,11 @@ impl MetaEntry {
 
 /// The validator for the meta group's entries and snapshots, for a binary of feature level
 /// `max_level`.
-pub(crate) fn reader(max_level: FeatureLevel) -> Reader {
-    Reader {
+pub(crate) fn reader(max_level: FeatureLevel) -> FormatValidator {
+    FormatValidator {
         program: max_level,
         entry: |max_level, bytes| MetaEntry::decode(max_level, bytes).map(drop),
-        machine: |max_level, chunks| check_directory(max_level, &Directory::decode(&chunks.concat())?),
+        state: |max_level, chunks| check_metadata(max_level, &ClusterMetadata::decode(&chunks.concat())?),
     }
 }
 
@@ -93,39 +93,39 @@ pub(crate) fn decode_op(data: &[u8]) -> Result<MetaOp, FormatError> {
     MetaEntry::decode(FeatureLevel::NEWEST, data).map(|entry| entry.op)
 }
 
-/// Checks that `directory` is valid, and that a binary of feature level `max_level` supports it.
-fn check_directory(max_level: FeatureLevel, directory: &Directory) -> Result<(), FormatError> {
-    if !is_valid_directory(directory) {
+/// Checks that `metadata` is valid, and that a binary of feature level `max_level` supports it.
+fn check_metadata(max_level: FeatureLevel, metadata: &ClusterMetadata) -> Result<(), FormatError> {
+    if !is_valid_metadata(metadata) {
         return Err(FormatError::Malformed);
     }
-    if directory.level() <= max_level { Ok(()) } else { Err(FormatError::Level(directory.level())) }
+    if metadata.level() <= max_level { Ok(()) } else { Err(FormatError::Level(metadata.level())) }
 }
 
 impl MetaReplica {
-    /// Creates the replica. `unknown` is the empty directory, used until a snapshot is restored.
-    pub(crate) fn new(group: RaftGroup, unknown: Directory) -> Self {
+    /// Creates the replica. `unknown` is the empty metadata, used until a snapshot is restored.
+    pub(crate) fn new(group: RaftGroup, unknown: ClusterMetadata) -> Self {
         MetaReplica {
             group,
-            directory: unknown,
+            metadata: unknown,
             leader: None,
             transfer_target: None,
-            identity: IdentityLog::default(),
+            identity: ClusterIdDeriver::default(),
         }
     }
 
-    /// Encodes `directory` as the chunks of a Raft snapshot.
-    pub(crate) fn chunks(directory: &Directory) -> Vec<Bytes> {
-        vec![directory.encode()]
+    /// Encodes `metadata` as the chunks of a Raft snapshot.
+    pub(crate) fn chunks(metadata: &ClusterMetadata) -> Vec<Bytes> {
+        vec![metadata.encode()]
     }
 
-    /// The directory as of the last applied entry.
-    pub(crate) fn directory(&self) -> &Directory {
-        &self.directory
+    /// The metadata as of the last applied entry.
+    pub(crate) fn metadata(&self) -> &ClusterMetadata {
+        &self.metadata
     }
 
     /// This replica's applied state, as the chunks of a Raft snapshot.
     pub(crate) fn snapshot(&self) -> Vec<Bytes> {
-        MetaReplica::chunks(&self.directory)
+        MetaReplica::chunks(&self.metadata)
     }
 
     /// The current term, if this replica is the leader and accepts requests.
@@ -134,7 +134,7 @@ impl MetaReplica {
     }
 
     /// Proposes an operator's membership change, if this replica serves as the leader.
-    pub(crate) fn on_change(&mut self, from: NodeId, request: u64, change: Change) {
+    pub(crate) fn on_change(&mut self, from: NodeId, request: u64, change: MemberChange) {
         if self.serving_since().is_some() {
             self.propose(MetaOp::Change(change), Some((from, request)));
         }
@@ -151,36 +151,36 @@ impl MetaReplica {
     /// Proposes to record that the reconfiguration of `group` is complete. Called when the group's
     /// leader reports that its Raft configuration matches the replica assignment of `epoch`.
     pub(crate) fn on_settled(&mut self, group: ShardId, epoch: u64) {
-        let assignment = self.directory.assignments().get(&group);
+        let assignment = self.metadata.assignments().get(&group);
         let open = assignment.is_some_and(|assignment| assignment.epoch == epoch && !assignment.settled);
         if open && self.serving_since().is_some() {
             self.propose(MetaOp::Settled { group, epoch }, None);
         }
     }
 
-    /// Applies committed entries, and returns the directory if it has changed. `common_level`
+    /// Applies committed entries, and returns the metadata if it has changed. `common_level`
     /// returns the highest feature level that every member supports, if known. The disks of the
     /// members in `full` are full.
     pub(crate) fn advance(
         &mut self,
-        common_level: impl FnOnce(&Directory) -> Option<FeatureLevel>,
+        common_level: impl FnOnce(&ClusterMetadata) -> Option<FeatureLevel>,
         policy: &dyn PlacementPolicy,
         full: &[NodeId],
         cx: &mut NodeContext<'_>,
-    ) -> Option<Directory> {
+    ) -> Option<ClusterMetadata> {
         // Drain the list of appended index ranges. Shards use it to record when entries arrived,
         // but the meta group does not need it.
         self.group.take_appended();
         self.follow_role();
         self.track_leadership_transfer(cx);
-        let before = self.directory.version();
+        let before = self.metadata.version();
         while let Some(commit) = self.group.next_committed() {
             match commit {
-                Commit::Machine { index, chunks } => {
+                CommittedItem::State { index, chunks } => {
                     self.identity.on_snapshot(index);
                     self.restore(&chunks);
                 }
-                Commit::Entry { term, data, .. } => self.apply(term, &data, cx),
+                CommittedItem::Entry { term, data, .. } => self.apply(term, &data, cx),
             }
         }
         if self.group.needs_snapshot() {
@@ -188,11 +188,11 @@ impl MetaReplica {
         }
         self.plan(policy, cx.linked, full);
         self.raise(common_level);
-        (self.directory.version() != before).then(|| self.directory.clone())
+        (self.metadata.version() != before).then(|| self.metadata.clone())
     }
 
     fn follow_role(&mut self) {
-        let Role::Leader { term } = self.group.role() else {
+        let RaftRole::Leader { term } = self.group.role() else {
             self.leader = None;
             return;
         };
@@ -229,8 +229,8 @@ impl MetaReplica {
         if chunks.is_empty() {
             return;
         }
-        self.directory =
-            Directory::decode(&chunks.concat()).expect("the snapshot was validated before it was stored");
+        self.metadata = ClusterMetadata::decode(&chunks.concat())
+            .expect("the snapshot was validated before it was stored");
     }
 
     fn apply(&mut self, term: Term, data: &[u8], cx: &mut NodeContext<'_>) {
@@ -240,15 +240,15 @@ impl MetaReplica {
         if let (MetaOp::Settings { id, change }, Some(leader)) = (&op, &mut self.leader) {
             leader.pending_changes.retain(|pending| pending != id);
             let frame =
-                AdminFrame::SettingsChanged { id: *id, result: self.directory.check_settings(*id, change) };
+                AdminFrame::SettingsChanged { id: *id, result: self.metadata.check_settings(*id, change) };
             cx.out.push(OutgoingFrame { to: id.node, frame: Frame::Admin(Box::new(frame)) });
         }
-        let level = self.directory.level();
-        let result = self.directory.apply(&op).map(|()| self.directory.version());
-        self.identity.on_entry(asked, (level, self.directory.level()));
+        let level = self.metadata.level();
+        let result = self.metadata.apply(&op).map(|()| self.metadata.version());
+        self.identity.on_entry(asked, (level, self.metadata.level()));
         let Some(leader) = self.leader.as_mut() else { return };
         leader.is_current |= op == MetaOp::Lead && leader.term == term;
-        if leader.is_current && !leader.serves && self.directory.level() >= FeatureLevel::OLDEST_SERVED {
+        if leader.is_current && !leader.serves && self.metadata.level() >= FeatureLevel::OLDEST_SERVED {
             leader.serves = true;
             cx.turn.event(Event::Leading { shard: META, term: term.0 });
             announce(term, cx);
@@ -258,14 +258,14 @@ impl MetaReplica {
         }
     }
 
-    /// Proposes the next step of the rebalancing planner, at most once per directory version.
+    /// Proposes the next step of the rebalancing planner, at most once per metadata version.
     fn plan(&mut self, policy: &dyn PlacementPolicy, linked: &[NodeId], full: &[NodeId]) {
-        let version = self.directory.version();
+        let version = self.metadata.version();
         let due = |leader: &&MetaLeader| leader.serves && leader.planned != Some(version);
         if self.leader.as_ref().filter(due).is_none() {
             return;
         }
-        let planned = match self.directory.next_op_with(policy, &|node| linked.contains(&node), full) {
+        let planned = match self.metadata.next_op_with(policy, &|node| linked.contains(&node), full) {
             Some(op) => self.propose(op, None),
             None => true,
         };
@@ -276,13 +276,13 @@ impl MetaReplica {
 
     /// Proposes a higher feature level once every member supports it. A majority suffices for
     /// [`FeatureLevel::OLDEST_SERVED`], because an absent member that lacks this level will be refused anyway.
-    fn raise(&mut self, common_level: impl FnOnce(&Directory) -> Option<FeatureLevel>) {
+    fn raise(&mut self, common_level: impl FnOnce(&ClusterMetadata) -> Option<FeatureLevel>) {
         if !self.leader.as_ref().is_some_and(|leader| leader.is_current) {
             return;
         }
-        let version = self.directory.version();
-        let level = common_level(&self.directory).unwrap_or(FeatureLevel::OLDEST_SERVED);
-        if level > self.directory.level()
+        let version = self.metadata.version();
+        let level = common_level(&self.metadata).unwrap_or(FeatureLevel::OLDEST_SERVED);
+        if level > self.metadata.level()
             && self.leader.as_ref().is_some_and(|leader| leader.raised != Some((version, level)))
             && self.propose(MetaOp::Raise { version, level }, None)
         {
@@ -308,7 +308,7 @@ fn announce(term: Term, cx: &mut NodeContext<'_>) {
 
 #[cfg(test)]
 mod tests {
-    use super::{Change, FeatureLevel, MetaEntry, MetaOp, NodeId};
+    use super::{FeatureLevel, MemberChange, MetaEntry, MetaOp, NodeId};
     use crate::base::format::tests::check_golden_bytes;
 
     #[test]
@@ -316,7 +316,8 @@ mod tests {
         let raise = MetaOp::Raise { version: 300, level: FeatureLevel::OWNED_SESSIONS };
         let raise = MetaEntry { op: raise, asked: Some((NodeId(2), 7)) };
         let read = |bytes: &bytes::Bytes| MetaEntry::decode(FeatureLevel::NEWEST, bytes).ok();
-        let replicas = MetaEntry { op: MetaOp::Change(Change::Replicas(5)), asked: Some((NodeId(2), 7)) };
+        let replicas =
+            MetaEntry { op: MetaOp::Change(MemberChange::Replicas(5)), asked: Some((NodeId(2), 7)) };
         assert!(
             MetaEntry::decode(FeatureLevel::OWNED_SESSIONS, &replicas.encode()).is_err(),
             "the entry needs feature level 3"

@@ -2,7 +2,7 @@
 
 pub(super) mod admin;
 pub(super) mod cluster_id;
-pub(super) mod directory_sync;
 pub(super) mod members;
 pub(super) mod meta_group;
+pub(super) mod metadata_sync;
 pub(super) mod shard_key;

@@ -9,10 +9,10 @@
 //! The follower thereby skips the messages that were published and consumed meanwhile.
 
 use crate::architecture::disk_quota::deletes_retained;
-use crate::architecture::ownership::Ownership;
+use crate::architecture::ownership::OwnershipNode;
 use crate::base::ids::{NodeId, ShardId};
 use crate::membership::META;
-use crate::raft::DiskDemand;
+use crate::raft::FollowerDiskDemand;
 use crate::replication::local::decode_entry;
 use crate::shard::snapshot_chunk_bytes;
 
@@ -21,15 +21,18 @@ use crate::shard::snapshot_chunk_bytes;
 /// dropping appends and falling behind.
 const GRACE_SHARE: u64 = 16;
 
-impl Ownership {
+impl OwnershipNode {
     /// Returns whether there is disk space to store an incoming Raft message, and marks the shard
     /// as stalled if not. A rejected message is treated as lost, and the leader resends it.
     pub(crate) fn admit_raft_message(&mut self, shard: ShardId, message: &[u8]) -> bool {
-        let demand = DiskDemand::of(message, self.group_limits.piece_bytes_max.min(snapshot_chunk_bytes()));
+        let demand =
+            FollowerDiskDemand::of(message, self.group_limits.piece_bytes_max.min(snapshot_chunk_bytes()));
         let bytes = match demand {
-            DiskDemand::Nothing => return true,
-            DiskDemand::Entries | DiskDemand::Snapshot { is_last_piece: false, .. } => message.len() as u64,
-            DiskDemand::Snapshot { bytes, is_last_piece: true } => bytes,
+            FollowerDiskDemand::Nothing => return true,
+            FollowerDiskDemand::Entries | FollowerDiskDemand::Snapshot { is_last_piece: false, .. } => {
+                message.len() as u64
+            }
+            FollowerDiskDemand::Snapshot { bytes, is_last_piece: true } => bytes,
         };
         let sizes =
             self.replicas.get(shard).map(|replica| (replica.state.size(), replica.state.disk_bytes()));
@@ -37,7 +40,7 @@ impl Ownership {
             return shard != META || self.take_disk_space(bytes);
         };
         let fits = match demand {
-            DiskDemand::Snapshot { bytes, .. } => self.snapshot_fits(bytes, state_bytes, disk_bytes),
+            FollowerDiskDemand::Snapshot { bytes, .. } => self.snapshot_fits(bytes, state_bytes, disk_bytes),
             _ => bytes <= self.growth_bytes() || !self.adds_messages(shard, message),
         };
         let is_kept = (fits || self.is_needed_for_quorum(shard)) && self.take_disk_space(bytes);
@@ -86,7 +89,7 @@ impl Ownership {
     /// next append repeats the dropped entries.
     fn adds_messages(&self, shard: ShardId, message: &[u8]) -> bool {
         self.disks.own.stalled.contains_key(&shard)
-            || DiskDemand::entries(message).iter().any(|entry| {
+            || FollowerDiskDemand::entries(message).iter().any(|entry| {
                 let entry = decode_entry(&entry.data).ok();
                 let publish = entry.as_ref().and_then(|entry| entry.op.publish());
                 publish.is_some_and(|publish| !deletes_retained(&publish.message))
@@ -126,7 +129,7 @@ impl Ownership {
     /// reports nothing until it has committed an entry, which may need this replica. Without a
     /// report, the voters in this replica's own configuration therefore count too.
     pub(crate) fn is_needed_for_quorum(&self, shard: ShardId) -> bool {
-        let Some(assigned) = self.directory.assignments().get(&shard) else { return true };
+        let Some(assigned) = self.metadata.assignments().get(&shard) else { return true };
         let stores =
             |node: NodeId| self.peers.is_up(node) && !self.disks.of_peer(node).stalled.contains_key(&shard);
         let has_assigned_quorum =

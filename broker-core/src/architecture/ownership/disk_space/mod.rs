@@ -10,13 +10,13 @@
 
 mod follower;
 
-use super::Ownership;
+use super::OwnershipNode;
 use super::peer::frame::{DiskStatus, Frame, OutgoingFrame};
 use crate::architecture::disk_quota::ENTRY_BYTES;
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Duration, Instant};
-use crate::gateway::Turn;
+use crate::gateway::LoopTurn;
 use crate::membership::META;
 use crate::shard::Op;
 use crate::wal::DiskSpace;
@@ -39,7 +39,7 @@ static AMPLE: DiskStatus = DiskStatus { is_full: false, credit_bytes: u64::MAX, 
 
 /// The disk status of this node and of its connected peers.
 #[derive(Debug)]
-pub(super) struct Disks {
+pub(super) struct DiskStatuses {
     own: DiskStatus,
     /// The disk status of each peer, except for peers with unlimited space ([`AMPLE`]).
     peers: BTreeMap<NodeId, DiskStatus>,
@@ -47,7 +47,7 @@ pub(super) struct Disks {
     limits_stalled: Vec<ShardId>,
     /// The disk status last sent to each peer. No entry means unlimited space ([`AMPLE`]).
     sent: BTreeMap<NodeId, DiskStatus>,
-    /// The reachable nodes and the directory version for which the per-shard publish limits were
+    /// The reachable nodes and the metadata version for which the per-shard publish limits were
     /// last computed. `None` forces a recomputation.
     limits_basis: Option<(Vec<NodeId>, u64)>,
     /// Bytes accepted in this event-loop turn. The groups append them to the WAL only when the turn
@@ -55,10 +55,10 @@ pub(super) struct Disks {
     accepted_bytes: u64,
 }
 
-impl Default for Disks {
+impl Default for DiskStatuses {
     fn default() -> Self {
         let (peers, sent) = (BTreeMap::new(), BTreeMap::new());
-        Disks {
+        DiskStatuses {
             own: AMPLE.clone(),
             peers,
             sent,
@@ -69,7 +69,7 @@ impl Default for Disks {
     }
 }
 
-impl Disks {
+impl DiskStatuses {
     /// Discards the status exchanged with a disconnected peer. Both sides report again on the next
     /// link.
     pub(super) fn on_peer_down(&mut self, peer: NodeId) {
@@ -100,9 +100,9 @@ impl Disks {
     }
 }
 
-impl Ownership {
+impl OwnershipNode {
     /// Handles the driver's report of the free disk space for the WAL.
-    pub(crate) fn set_disk_space(&mut self, now: Instant, space: DiskSpace, turn: &mut Turn) {
+    pub(crate) fn set_disk_space(&mut self, now: Instant, space: DiskSpace, turn: &mut LoopTurn) {
         self.disk_quota.set(space).into_iter().for_each(|event| turn.event(event));
         let is_full = self.disk_quota.is_short();
         let credit_bytes =
@@ -138,16 +138,16 @@ impl Ownership {
 
     /// Sends this node's disk status to the peers that do not have it yet. Called at the end of
     /// each event-loop turn.
-    pub(super) fn share_disk_status(&mut self, turn: &mut Turn) {
+    pub(super) fn share_disk_status(&mut self, turn: &mut LoopTurn) {
         self.disks.accepted_bytes = 0;
         let basis = self.disks.limits_basis.as_ref();
         if basis.is_none_or(|(linked, version)| {
-            *linked != self.peers.linked() || *version != self.directory.version()
+            *linked != self.peers.linked() || *version != self.metadata.version()
         }) || !self.disks.own.stalled.keys().eq(&self.disks.limits_stalled)
         {
             self.update_limits();
         }
-        let Disks { own, sent, .. } = &mut self.disks;
+        let DiskStatuses { own, sent, .. } = &mut self.disks;
         own.stalled.retain(|shard, _| {
             self.replicas.get(*shard).is_some_and(|replica| replica.serving_since().is_none())
         });
@@ -168,10 +168,10 @@ impl Ownership {
     /// Recomputes, from the disk status of each shard's replicas, whether the gateway refuses
     /// publishes to the shard and how many bytes of publishes it may have in flight.
     fn update_limits(&mut self) {
-        self.disks.limits_basis = Some((self.peers.linked().to_vec(), self.directory.version()));
+        self.disks.limits_basis = Some((self.peers.linked().to_vec(), self.metadata.version()));
         self.disks.limits_stalled = self.disks.own.stalled.keys().copied().collect();
         let status = |node| if node == self.node { &self.disks.own } else { self.disks.of_peer(node) };
-        let shards = self.directory.assignments().iter().filter(|(shard, _)| **shard != META);
+        let shards = self.metadata.assignments().iter().filter(|(shard, _)| **shard != META);
         let limits = shards.filter_map(|(shard, assigned)| {
             let linked = assigned.replicas.iter().filter(|node| self.peers.linked().contains(node));
             let limit =
@@ -235,7 +235,7 @@ fn credit(bytes: u64) -> u64 {
 /// The approximate WAL size of a request, in bytes.
 pub(super) fn bytes_of(op: &Op) -> u64 {
     let message = match op {
-        Op::Publish(publish) | Op::PublishAgain { publish, .. } => publish.message.size(),
+        Op::Publish(publish) | Op::RetryUnlogged { publish, .. } => publish.message.size(),
         Op::Attach(attach) | Op::AttachAs { attach, .. } => {
             attach.will.as_ref().map_or(0, |will| will.message.size())
         }

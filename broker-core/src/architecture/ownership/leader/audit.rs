@@ -37,7 +37,7 @@ impl ShardLeader {
                 && !self.refused.owes_resume()
                 && !self.has_work(),
             feeds: Vec::new(),
-            hub_feeds: Vec::new(),
+            clean_cursors: Vec::new(),
             held_answers: self
                 .waiting
                 .requests()
@@ -75,11 +75,11 @@ mod tests {
     use crate::base::feature_level::FeatureLevel;
     use crate::base::ids::{ShardId, Term};
     use crate::base::time::Instant;
-    use crate::membership::Placement;
+    use crate::membership::ShardMap;
 
     #[test]
     fn a_proposal_without_effect_is_awaited() {
-        let state = ShardState::new(ShardId(0), Placement::new(1));
+        let state = ShardState::new(ShardId(0), ShardMap::new(1));
         let mut leader = ShardLeader::new(ShardId(0), Term(1), Instant::ZERO);
         assert_eq!(leader.awaited_proposal(&state), None);
         leader.raised = FeatureLevel::NEWEST;

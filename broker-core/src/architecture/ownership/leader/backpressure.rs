@@ -16,13 +16,13 @@
 use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::raft::RaftGroup;
-use crate::shard::hub::HubQueue;
-use crate::shard::{Effect, GatewayId, ShardState, Verdict};
+use crate::shard::clean_queue::CleanSessionQueue;
+use crate::shard::{ApplyResult, GatewayId, ShardState, SideEffect};
 use std::collections::BTreeMap;
 
 /// The leader's record of refused requests.
 #[derive(Debug, Default)]
-pub(super) struct Refused {
+pub(super) struct RefusedRequests {
     /// For each gateway, the sequence number of its first refused request, until that request is
     /// accepted.
     first: BTreeMap<GatewayId, u64>,
@@ -37,19 +37,19 @@ pub(super) struct Refused {
     /// Whether an entry of another shard's outbox was refused since requests were last resumed.
     has_forward: bool,
     /// The sender that was last told to resend one tick before the others.
-    favoured: Option<Sender>,
+    favoured: Option<RefusedSender>,
     /// Whether only `favoured` was told to resend, and the others wait for the next tick.
     others_wait: bool,
 }
 
 /// A source of refused entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Sender {
+enum RefusedSender {
     OtherShards,
     Gateway(GatewayId),
 }
 
-impl Refused {
+impl RefusedRequests {
     /// Whether all requests are currently refused.
     pub(super) fn is_all(&self) -> bool {
         self.all
@@ -100,16 +100,17 @@ impl Refused {
             let lowest = resend_from.entry(gateway).or_insert(sequence);
             *lowest = sequence.min(*lowest);
         }
-        let shards = std::mem::take(&mut self.has_forward).then_some(Sender::OtherShards);
-        let senders: Vec<Sender> =
-            shards.into_iter().chain(resend_from.keys().copied().map(Sender::Gateway)).collect();
+        let shards = std::mem::take(&mut self.has_forward).then_some(RefusedSender::OtherShards);
+        let senders: Vec<RefusedSender> =
+            shards.into_iter().chain(resend_from.keys().copied().map(RefusedSender::Gateway)).collect();
         self.others_wait = takes_turns && senders.len() > 1;
         if self.others_wait {
             let next = senders.iter().find(|sender| Some(**sender) > self.favoured);
             let favoured = *next.unwrap_or(&senders[0]);
             self.favoured = Some(favoured);
-            (resend_from, self.resend_from) =
-                resend_from.into_iter().partition(|(gateway, _)| Sender::Gateway(*gateway) == favoured);
+            (resend_from, self.resend_from) = resend_from
+                .into_iter()
+                .partition(|(gateway, _)| RefusedSender::Gateway(*gateway) == favoured);
         }
         resend_from
     }
@@ -141,7 +142,7 @@ impl ShardLeader {
     pub(crate) fn resume_requests(&mut self, cx: &mut LeaderContext<'_>) {
         for (gateway, expected) in self.refused.resume() {
             marker!(RequestsResumed);
-            let verdict = Verdict::OutOfTurn { expected };
+            let verdict = ApplyResult::OutOfTurn { expected };
             let frame = Frame::Answer { shard: self.shard, gateway, sequence: expected, verdict };
             cx.out.push(OutgoingFrame { to: gateway.node, frame });
         }
@@ -150,54 +151,61 @@ impl ShardLeader {
         }
     }
 
-    /// A congested hub queue (a gateway's queue for clean sessions) to which an entry with these `effects`
-    /// has added a message.
-    pub(super) fn congested_hub(&self, effects: &[Effect], state: &ShardState) -> Option<GatewayId> {
+    /// A congested clean-session queue (a gateway's queue for clean sessions) to which an entry with these
+    /// `effects` has added a message.
+    pub(super) fn congested_clean_queue(
+        &self,
+        effects: &[SideEffect],
+        state: &ShardState,
+    ) -> Option<GatewayId> {
         effects.iter().find_map(|effect| match effect {
-            Effect::HubReady(hub) if self.throttles(*hub, state) => Some(*hub),
+            SideEffect::CleanReady(clean_queue) if self.throttles(*clean_queue, state) => Some(*clean_queue),
             _ => None,
         })
     }
 
-    /// Sends the publish answers that were delayed for the queue of gateway `hub`, unless it is still
+    /// Sends the publish answers that were delayed for the queue of gateway `clean_queue`, unless it is still
     /// congested.
-    pub(super) fn release_throttled(&mut self, hub: GatewayId, cx: &mut LeaderContext<'_>) {
-        if self.throttled.is_empty() || self.throttles(hub, cx.state) {
+    pub(super) fn release_throttled(&mut self, clean_queue: GatewayId, cx: &mut LeaderContext<'_>) {
+        if self.throttled.is_empty() || self.throttles(clean_queue, cx.state) {
             return;
         }
-        for ThrottledAnswer { to, sequence, verdict } in self.throttled.remove(&hub).unwrap_or_default() {
+        for ThrottledResponse { to, sequence, verdict } in
+            self.throttled.remove(&clean_queue).unwrap_or_default()
+        {
             marker!(ThrottledAnswerReleased);
             self.push_answer(to, sequence, verdict, cx);
         }
     }
 
-    /// Whether publishers are slowed down for the clean-session queue of gateway `hub`. Not if that gateway
-    /// is disconnected: its queue then grows only until its lease expires.
-    fn throttles(&self, hub: GatewayId, state: &ShardState) -> bool {
-        state.hub(hub).is_some_and(HubQueue::is_congested) && self.pushes.hub_next(hub).is_some()
+    /// Whether publishers are slowed down for the clean-session queue of gateway `clean_queue`. Not if that
+    /// gateway is disconnected: its queue then grows only until its lease expires.
+    fn throttles(&self, clean_queue: GatewayId, state: &ShardState) -> bool {
+        state.clean_queue(clean_queue).is_some_and(CleanSessionQueue::is_congested)
+            && self.pushes.clean_next(clean_queue).is_some()
     }
 }
 
 /// The delayed answer to a committed publish.
 ///
-/// While a hub queue is congested, the leader delays the answers to the publishes that add to it. Each
-/// connection has a bounded number of unanswered publishes, so the queue is bounded too. Refusing the
+/// While a clean-session queue is congested, the leader delays the answers to the publishes that add to it.
+/// Each connection has a bounded number of unanswered publishes, so the queue is bounded too. Refusing the
 /// requests instead would block the gateway's progress reports, which share their stream.
 #[derive(Debug)]
-pub(super) struct ThrottledAnswer {
+pub(super) struct ThrottledResponse {
     pub(super) to: GatewayId,
     pub(super) sequence: u64,
-    pub(super) verdict: Verdict,
+    pub(super) verdict: ApplyResult,
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{GatewayId, Refused};
+    use super::{GatewayId, RefusedRequests};
     use crate::base::ids::NodeId;
 
     #[test]
     fn refused_senders_take_turns_to_resend_first() {
-        let mut refused = Refused::default();
+        let mut refused = RefusedRequests::default();
         let mut round = |is_backpressure| {
             for node in [1, 2] {
                 refused.note(GatewayId { node: NodeId(node), ..GatewayId::default() }, 7);

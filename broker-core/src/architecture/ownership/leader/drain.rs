@@ -21,21 +21,21 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The progress of a drain.
 #[derive(Debug)]
-pub(super) struct Drain {
+pub(super) struct DrainProgress {
     since: Instant,
-    gateways: BTreeMap<NodeId, Round>,
+    gateways: BTreeMap<NodeId, DrainRound>,
     /// Whether the entries of other shards are accepted. Buffered messages can wait for their `Bind`.
     accepts_forwards: bool,
 }
 
-/// The last `Drain` frame that was sent to a gateway.
+/// The last `DrainProgress` frame that was sent to a gateway.
 #[derive(Clone, Copy, Debug)]
-struct Round {
+struct DrainRound {
     sent: u64,
     is_confirmed: bool,
 }
 
-impl Drain {
+impl DrainProgress {
     pub(super) fn accepts_forwards(&self) -> bool {
         self.accepts_forwards
     }
@@ -49,7 +49,7 @@ impl ShardLeader {
     /// Starts or continues the drain. Returns whether the leadership transfer may start.
     pub(crate) fn poll_drain(&mut self, group: &RaftGroup, cx: &mut LeaderContext<'_>) -> bool {
         let (shard, term, sent) = (self.shard, self.term, self.qos0_sent);
-        let drain = self.drain.get_or_insert_with(|| Drain {
+        let drain = self.drain.get_or_insert_with(|| DrainProgress {
             since: cx.clock.now,
             gateways: BTreeMap::new(),
             accepts_forwards: true,
@@ -58,7 +58,7 @@ impl ShardLeader {
         for &to in cx.linked {
             let round = drain.gateways.get(&to).copied();
             if round.is_none_or(|round| round.is_confirmed && round.sent < sent) {
-                drain.gateways.insert(to, Round { sent, is_confirmed: false });
+                drain.gateways.insert(to, DrainRound { sent, is_confirmed: false });
                 cx.out.push(OutgoingFrame { to, frame: Frame::Drain { shard, term, sent } });
             }
             is_confirmed &= round.is_some_and(|round| round.is_confirmed && round.sent == sent);

@@ -24,29 +24,29 @@ use super::leader_table::LeaderTable;
 use super::peer::frame::Frames;
 use super::unlogged_publish::UnloggedTracker;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Index, NodeId, ShardId, Term};
+use crate::base::ids::{LogIndex, NodeId, ShardId, Term};
 use crate::base::time::{ClockOffset, Instant, WallTime};
-use crate::gateway::Turn;
+use crate::gateway::LoopTurn;
 use crate::shard::{GatewayId, PublisherFencing, ShardState};
 use crate::topic::TopicFilter;
-use backpressure::{Refused, ThrottledAnswer};
-use drain::Drain;
+use backpressure::{RefusedRequests, ThrottledResponse};
+use drain::DrainProgress;
 use outbox::OutboxStreams;
-use pending_answers::WaitingAnswers;
+use pending_answers::DelayedResponses;
 use pending_requests::PendingRequests;
-use push::Pushes;
+use push::PushCursors;
 use recent_attaches::RecentAttaches;
 use reconnect_buffer::ReconnectBuffer;
 pub(super) use request::{GatewayRequest, propose};
 use std::collections::{BTreeMap, BTreeSet};
-use suspicion::Suspicions;
+use suspicion::PendingSuspensions;
+use takeover::PendingTakeovers;
 pub(super) use takeover::SessionQuery;
-use takeover::Takeovers;
 pub(super) use unlogged_publish::UnloggedBatch;
 
 /// The parts of its node that a replica may use.
 pub(super) struct NodeContext<'a> {
-    pub(super) turn: &'a mut Turn,
+    pub(super) turn: &'a mut LoopTurn,
     pub(super) leaders: &'a LeaderTable,
     /// This node and all connected peers.
     pub(super) linked: &'a [NodeId],
@@ -57,7 +57,7 @@ pub(super) struct NodeContext<'a> {
 pub(super) struct LeaderContext<'a> {
     state: &'a ShardState,
     clock: ClockReading,
-    turn: &'a mut Turn,
+    turn: &'a mut LoopTurn,
     leaders: &'a LeaderTable,
     linked: &'a [NodeId],
     out: &'a mut Frames,
@@ -80,19 +80,19 @@ pub(super) struct ShardLeader {
     since: Instant,
     proposed: bool,
     serves: bool,
-    pub(super) pushes: Pushes,
+    pub(super) pushes: PushCursors,
     outboxes: OutboxStreams,
-    waiting: WaitingAnswers,
+    waiting: DelayedResponses,
     /// The publish answers that are delayed as backpressure, by the gateway whose queue is congested.
-    throttled: BTreeMap<GatewayId, Vec<ThrottledAnswer>>,
+    throttled: BTreeMap<GatewayId, Vec<ThrottledResponse>>,
     last_seen: BTreeMap<GatewayId, Instant>,
     liveness_logged_at: Instant,
     lost: BTreeSet<GatewayId>,
-    suspicions: Suspicions,
+    suspicions: PendingSuspensions,
     last_entry_at: Instant,
     tick_proposed: bool,
     /// A periodic entry whose sync is deferred, and when it was proposed.
-    deferred_periodic: Option<(Index, Instant)>,
+    deferred_periodic: Option<(LogIndex, Instant)>,
     /// Whether a follower has reconnected since the last [`Op::Tick`](crate::shard::Op::Tick).
     follower_needs_time: bool,
     /// The highest feature level that this leader has proposed for the shard.
@@ -103,17 +103,17 @@ pub(super) struct ShardLeader {
     /// The latest connection of each recent publisher. Publishes that bypass the log, such as QoS 0
     /// without RETAIN, are rejected if they come from an earlier connection.
     publisher_fencing: PublisherFencing,
-    pub(super) takeovers: Takeovers,
+    pub(super) takeovers: PendingTakeovers,
     recent_attaches: RecentAttaches,
     /// The number of QoS 0 messages sent or buffered in this term.
     qos0_sent: u64,
     /// QoS 0 messages buffered for sessions whose new connection is not ready yet.
     reconnect_buffer: ReconnectBuffer,
     /// Set while a leadership transfer waits for the QoS 0 messages in flight.
-    drain: Option<Drain>,
+    drain: Option<DrainProgress>,
     /// The filters of the recording subscriptions that this leader has last announced.
     recorded_filters: Option<Vec<TopicFilter>>,
-    refused: Refused,
+    refused: RefusedRequests,
     pending: PendingRequests,
     /// The publishes that this leader has proposed.
     pub(super) decoded: EntryCache,

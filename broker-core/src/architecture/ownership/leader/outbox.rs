@@ -1,14 +1,14 @@
 //! Forwards a shard's replicated outbox to other shards, and receives their outbox entries.
 
-use super::drain::Drain;
-use super::pending_answers::Condition;
+use super::drain::DrainProgress;
+use super::pending_answers::ResponseCondition;
 use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::clock::ClockReading;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Duration, Instant};
 use crate::raft::RaftGroup;
-use crate::shard::{Entry, Op, PeerOp, Producer, ShardState, Stamp};
+use crate::shard::{CrossShardOp, Op, Producer, SequenceStamp, ShardEntry, ShardState};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Retransmission timeout for outbox entries. The destination shard's leader drops entries during a
@@ -41,7 +41,7 @@ pub(super) struct OutboxStreams {
 
 impl OutboxStreams {
     /// Whether `shard` has applied the outbox up to `upto`.
-    pub(super) fn is_confirmed(&self, (shard, upto): Condition, state: &ShardState) -> bool {
+    pub(super) fn is_confirmed(&self, (shard, upto): ResponseCondition, state: &ShardState) -> bool {
         let is_acknowledged = self.confirmed.get(&shard).is_some_and(|confirmed| *confirmed >= upto);
         // An outbox entry is removed once its confirmation is committed, so an entry that is no longer
         // in the outbox also counts as confirmed.
@@ -53,7 +53,7 @@ impl OutboxStreams {
     }
 
     /// Records that an answer waits for `conditions`, so their shards must not defer the sync.
-    pub(super) fn note_awaited(&mut self, conditions: &[Condition]) {
+    pub(super) fn note_awaited(&mut self, conditions: &[ResponseCondition]) {
         for &(shard, upto) in conditions {
             let awaited = self.awaited.entry(shard).or_default();
             *awaited = upto.max(*awaited);
@@ -136,7 +136,7 @@ impl OutboxStreams {
         }
         // The receiver may defer the sync of a final `Unbind`, but an answer or a full window waits for it.
         let mut rest = cx.state.outbox(to, next.saturating_sub(1));
-        if matches!(rest.next(), Some((_, PeerOp::Unbind { .. })))
+        if matches!(rest.next(), Some((_, CrossShardOp::Unbind { .. })))
             && (rest.next().is_some() || self.awaited.get(&to).is_some_and(|awaited| *awaited >= first))
         {
             cx.out.push(OutgoingFrame { to: leader, frame: Frame::Expedite { shard: to } });
@@ -152,7 +152,7 @@ impl ShardLeader {
         sender: NodeId,
         from: ShardId,
         sequence: u64,
-        op: PeerOp,
+        op: CrossShardOp,
         cx: &mut LeaderContext<'_>,
     ) {
         let senders = self.outboxes.forwarders.entry(from).or_default();
@@ -167,9 +167,9 @@ impl ShardLeader {
             self.outboxes.confirm(from, cx);
             return;
         }
-        let stamp = Stamp { producer, sequence, answered: sequence };
-        let entry = Entry { at: cx.clock.time, stamp: Some(stamp), op: Op::Peer(op) };
-        let is_open = self.drain.as_ref().map_or(!self.refused.is_all(), Drain::accepts_forwards);
+        let stamp = SequenceStamp { producer, sequence, answered: sequence };
+        let entry = ShardEntry { at: cx.clock.time, stamp: Some(stamp), op: Op::Peer(op) };
+        let is_open = self.drain.as_ref().map_or(!self.refused.is_all(), DrainProgress::accepts_forwards);
         if !is_open || !self.propose(group, &entry, cx.clock.now) {
             self.refused.note_forward();
         } else {
@@ -201,7 +201,8 @@ impl ShardLeader {
     pub(super) fn trim_outboxes(&mut self, group: &mut RaftGroup, clock: ClockReading) {
         for (shard, upto) in self.outboxes.confirmed.clone() {
             if self.outboxes.trimmed.get(&shard).is_none_or(|trimmed| *trimmed < upto) {
-                let entry = Entry { at: clock.time, stamp: None, op: Op::StreamConfirmed { shard, upto } };
+                let entry =
+                    ShardEntry { at: clock.time, stamp: None, op: Op::StreamConfirmed { shard, upto } };
                 if self.propose(group, &entry, clock.now) {
                     self.outboxes.trimmed.insert(shard, upto);
                     group.defer_last_proposal(|| true);

@@ -10,28 +10,28 @@ use std::collections::BTreeMap;
 
 /// A condition for sending an answer: the given shard must have confirmed this shard's outbox up to
 /// the given sequence number.
-pub(super) type Condition = (ShardId, u64);
+pub(super) type ResponseCondition = (ShardId, u64);
 
 /// A gateway, and the sequence number of its request.
-pub(super) type Request = (GatewayId, u64);
+pub(super) type GatewayRequestId = (GatewayId, u64);
 
 /// The answers that a leader delays until other shards have confirmed its outbox entries.
 #[derive(Debug, Default)]
-pub(super) struct WaitingAnswers {
+pub(super) struct DelayedResponses {
     /// The delayed answers, grouped by the shard whose confirmation they await. The inner key is
     /// the awaited outbox sequence number and the request. The value lists the remaining
     /// conditions.
-    by_shard: BTreeMap<ShardId, BTreeMap<(u64, Request), Vec<Condition>>>,
+    by_shard: BTreeMap<ShardId, BTreeMap<(u64, GatewayRequestId), Vec<ResponseCondition>>>,
 }
 
-impl WaitingAnswers {
+impl DelayedResponses {
     /// Delays the answer to `request` until all `conditions` are met. Returns false, and stores
     /// nothing, if they are already met.
     pub(super) fn hold(
         &mut self,
-        request: Request,
-        mut conditions: Vec<Condition>,
-        is_met: &impl Fn(Condition) -> bool,
+        request: GatewayRequestId,
+        mut conditions: Vec<ResponseCondition>,
+        is_met: &impl Fn(ResponseCondition) -> bool,
     ) -> bool {
         while let Some((shard, upto)) = conditions.pop() {
             if !is_met((shard, upto)) {
@@ -43,13 +43,17 @@ impl WaitingAnswers {
     }
 
     /// The requests whose answers are delayed.
-    pub(super) fn requests(&self) -> impl Iterator<Item = Request> {
+    pub(super) fn requests(&self) -> impl Iterator<Item = GatewayRequestId> {
         self.by_shard.values().flat_map(BTreeMap::keys).map(|(_, request)| *request)
     }
 
     /// Called when `shard` has confirmed more outbox entries. Removes and returns the requests that
     /// have no unmet condition left, so that they can be answered.
-    pub(super) fn release(&mut self, shard: ShardId, is_met: &impl Fn(Condition) -> bool) -> Vec<Request> {
+    pub(super) fn release(
+        &mut self,
+        shard: ShardId,
+        is_met: &impl Fn(ResponseCondition) -> bool,
+    ) -> Vec<GatewayRequestId> {
         let mut released = Vec::new();
         while let Some(first) = self.by_shard.get_mut(&shard).and_then(BTreeMap::first_entry)
             && is_met((shard, first.key().0))
@@ -65,7 +69,7 @@ impl WaitingAnswers {
 
 #[cfg(test)]
 mod tests {
-    use super::{Condition, GatewayId, ShardId, WaitingAnswers};
+    use super::{DelayedResponses, GatewayId, ResponseCondition, ShardId};
     use std::cell::Cell;
 
     const SHARDS: u16 = 15;
@@ -75,11 +79,11 @@ mod tests {
     fn checks_for_burst(count: u64, order: &[u16]) -> u64 {
         let confirmed = vec![Cell::new(0); SHARDS.into()];
         let checks = Cell::new(0);
-        let is_met = |(shard, upto): Condition| {
+        let is_met = |(shard, upto): ResponseCondition| {
             checks.set(checks.get() + 1);
             confirmed[usize::from(shard.0)].get() >= upto
         };
-        let (mut waiting, gateway) = (WaitingAnswers::default(), GatewayId::default());
+        let (mut waiting, gateway) = (DelayedResponses::default(), GatewayId::default());
         for number in 1..=count {
             let conditions = (0..SHARDS).map(|shard| (ShardId(shard), number)).collect();
             assert!(waiting.hold((gateway, number), conditions, &is_met));
@@ -107,7 +111,7 @@ mod tests {
 
     #[test]
     fn an_answer_whose_conditions_are_met_is_not_held() {
-        let (mut waiting, request) = (WaitingAnswers::default(), (GatewayId::default(), 1));
+        let (mut waiting, request) = (DelayedResponses::default(), (GatewayId::default(), 1));
         assert!(!waiting.hold(request, vec![(ShardId(1), 7)], &|_| true));
         assert_eq!(waiting.release(ShardId(1), &|_| true), []);
     }

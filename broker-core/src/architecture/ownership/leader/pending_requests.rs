@@ -16,10 +16,10 @@ const BACKLOG_MIN: u64 = 64;
 
 /// The requests that this leader has proposed and not yet applied.
 #[derive(Debug, Default)]
-pub(super) struct PendingRequests(BTreeMap<GatewayId, Backlog>);
+pub(super) struct PendingRequests(BTreeMap<GatewayId, RequestBacklog>);
 
 #[derive(Debug, Default)]
-struct Backlog {
+struct RequestBacklog {
     /// The number of unapplied entries.
     len: u64,
     /// The sequence number of the latest entry.

@@ -7,7 +7,7 @@
 use super::takeover::SessionQuery;
 use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
-use crate::base::ids::{Incarnation, NodeId};
+use crate::base::ids::{NodeId, SessionId};
 use crate::base::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ const RETENTION: Duration = Duration::from_secs(15);
 /// The time of each session's latest attach, if it is recent.
 #[derive(Debug, Default)]
 pub(super) struct RecentAttaches {
-    attached_at: BTreeMap<Incarnation, Instant>,
+    attached_at: BTreeMap<SessionId, Instant>,
     /// `attached_at` has every attach from this time on.
     complete_from: Instant,
 }
@@ -27,7 +27,7 @@ impl RecentAttaches {
         self.complete_from = now;
     }
 
-    pub(super) fn on_attached(&mut self, session: Incarnation, now: Instant) {
+    pub(super) fn on_attached(&mut self, session: SessionId, now: Instant) {
         self.attached_at.insert(session, now);
     }
 
@@ -40,7 +40,7 @@ impl RecentAttaches {
         }
     }
 
-    fn may_have_attached_since(&self, session: Incarnation, since: Instant) -> bool {
+    fn may_have_attached_since(&self, session: SessionId, since: Instant) -> bool {
         since < self.complete_from || self.attached_at.get(&session).is_some_and(|at| since <= *at)
     }
 }
@@ -59,7 +59,7 @@ impl ShardLeader {
             // A gateway orders its own connections, and an unreachable one cannot report a close.
             let is_elsewhere = |node| node != requester && cx.linked.contains(&node);
             record.gateway.is_some_and(|gateway| is_elsewhere(gateway.node))
-                && self.recent_attaches.may_have_attached_since(record.incarnation, opened_at)
+                && self.recent_attaches.may_have_attached_since(record.session_id, opened_at)
         });
         if has_later_connection {
             let frame = Frame::Superseded { shard: self.shard, client_id: query.client_id };

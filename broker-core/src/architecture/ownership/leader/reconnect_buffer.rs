@@ -9,11 +9,11 @@
 
 use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::clock::ClockReading;
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame, Qos0Sequence, VolatileTarget};
-use crate::base::ids::{Incarnation, NodeId};
+use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame, Qos0Recipient, Qos0Sequence};
+use crate::base::ids::{NodeId, SessionId};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::message::Message;
-use crate::shard::{Attachment, GatewayId, ShardState};
+use crate::shard::{FencingToken, GatewayId, ShardState};
 use crate::topic::TopicName;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -31,18 +31,18 @@ const MESSAGES_TOTAL_MAX: usize = 16_384;
 /// A buffered QoS 0 message.
 #[derive(Debug)]
 struct BufferedMessage {
-    place: Qos0Sequence,
+    sequence: Qos0Sequence,
     since: Instant,
     /// The shard time at `since`. The message's expiry is relative to this clock.
     at: WallTime,
     message: Rc<Message>,
-    target: VolatileTarget,
+    target: Qos0Recipient,
 }
 
 /// A previous connection of a session. Its gateway may still return undelivered messages.
 #[derive(Clone, Copy, Debug)]
 struct PreviousConnection {
-    session: Attachment,
+    session: FencingToken,
     node: NodeId,
     since: Instant,
 }
@@ -57,17 +57,17 @@ impl PreviousConnection {
 #[derive(Debug, Default)]
 pub(super) struct ReconnectBuffer {
     /// The messages of each session, in delivery order. No queue is empty.
-    waiting: BTreeMap<Incarnation, VecDeque<BufferedMessage>>,
+    waiting: BTreeMap<SessionId, VecDeque<BufferedMessage>>,
     count: usize,
     /// The insertion time and session of each buffered message, oldest first, for eviction. May
     /// contain stale entries for messages that have already left the buffer.
-    order: VecDeque<(Instant, Incarnation)>,
+    order: VecDeque<(Instant, SessionId)>,
     /// Each session's recently closed connection, until its gateway is asked to return the messages
     /// that it could not deliver.
-    left: BTreeMap<Incarnation, PreviousConnection>,
+    left: BTreeMap<SessionId, PreviousConnection>,
     /// Closed connections whose gateways were asked, with a `Recall` frame, to return undelivered
     /// messages. The session's new connection gets no QoS 0 messages until the gateway replies.
-    recalled: BTreeMap<Incarnation, PreviousConnection>,
+    recalled: BTreeMap<SessionId, PreviousConnection>,
     /// Until this time only the total limit applies.
     session_limit_from: Instant,
 }
@@ -80,7 +80,7 @@ impl ReconnectBuffer {
     }
 
     /// The sessions that have buffered messages.
-    pub(super) fn sessions(&self) -> impl Iterator<Item = Incarnation> {
+    pub(super) fn sessions(&self) -> impl Iterator<Item = SessionId> {
         self.waiting.keys().copied()
     }
 
@@ -88,22 +88,23 @@ impl ReconnectBuffer {
     /// newer ones are more likely to have been published after the session's CONNACK.
     pub(super) fn keep(
         &mut self,
-        place: Qos0Sequence,
+        sequence: Qos0Sequence,
         message: Rc<Message>,
-        target: VolatileTarget,
+        target: Qos0Recipient,
         clock: ClockReading,
     ) {
-        let session = target.session.incarnation;
+        let session = target.session.session_id;
         let waiting = self.waiting.entry(session).or_default();
         if waiting.len() >= MESSAGES_PER_SESSION_MAX && clock.now >= self.session_limit_from {
-            if waiting.front().is_some_and(|first| place < first.place) {
+            if waiting.front().is_some_and(|first| sequence < first.sequence) {
                 return;
             }
             waiting.pop_front();
             self.count -= 1;
         }
-        let before = waiting.partition_point(|other| other.place < place);
-        waiting.insert(before, BufferedMessage { place, since: clock.now, at: clock.time, message, target });
+        let before = waiting.partition_point(|other| other.sequence < sequence);
+        waiting
+            .insert(before, BufferedMessage { sequence, since: clock.now, at: clock.time, message, target });
         self.count += 1;
         self.order.push_back((clock.now, session));
         while self.count > MESSAGES_TOTAL_MAX {
@@ -112,7 +113,7 @@ impl ReconnectBuffer {
     }
 
     /// Drops the session's messages on `topic`.
-    pub(super) fn discard(&mut self, session: Incarnation, topic: &TopicName) {
+    pub(super) fn discard(&mut self, session: SessionId, topic: &TopicName) {
         let Some(waiting) = self.waiting.get_mut(&session) else { return };
         self.count -= waiting.len();
         waiting.retain(|buffered| buffered.message.topic != *topic);
@@ -125,8 +126,8 @@ impl ReconnectBuffer {
     fn drop_oldest(&mut self) {
         let Some((oldest, session)) = self.order.pop_front() else { return };
         let Some(waiting) = self.waiting.get_mut(&session) else { return };
-        if let Some(place) = waiting.iter().position(|waiting| waiting.since == oldest) {
-            waiting.remove(place);
+        if let Some(sequence) = waiting.iter().position(|waiting| waiting.since == oldest) {
+            waiting.remove(sequence);
             self.count -= 1;
         }
         if waiting.is_empty() {
@@ -148,44 +149,39 @@ impl ReconnectBuffer {
     /// return undelivered messages. Does nothing if messages are still expected back from an
     /// earlier connection: new messages were buffered meanwhile, so none were sent to this
     /// connection.
-    pub(super) fn on_connection_left(&mut self, session: Attachment, gateway: GatewayId, now: Instant) {
-        let earlier = self.left.get(&session.incarnation).is_some_and(|earlier| earlier.is_recent(now));
-        if !earlier && !self.is_recalling(session.incarnation) {
+    pub(super) fn on_connection_left(&mut self, session: FencingToken, gateway: GatewayId, now: Instant) {
+        let earlier = self.left.get(&session.session_id).is_some_and(|earlier| earlier.is_recent(now));
+        if !earlier && !self.is_recalling(session.session_id) {
             let earlier = PreviousConnection { session, node: gateway.node, since: now };
-            self.left.insert(session.incarnation, earlier);
+            self.left.insert(session.session_id, earlier);
         }
     }
 
     /// Whether undelivered messages that a gateway returns for the connection `session` can still
     /// be delivered in order. They can if no later connection of the session has been sent a
     /// message.
-    fn accepts_returned(&self, session: Attachment, bound: Option<Attachment>) -> bool {
+    fn accepts_returned(&self, session: FencingToken, bound: Option<FencingToken>) -> bool {
         let of = |earlier: &PreviousConnection| earlier.session == session;
-        match self.recalled.get(&session.incarnation) {
+        match self.recalled.get(&session.session_id) {
             Some(recalled) => of(recalled),
-            None => bound == Some(session) || self.left.get(&session.incarnation).is_some_and(of),
+            None => bound == Some(session) || self.left.get(&session.session_id).is_some_and(of),
         }
     }
 
     /// Whether new messages for the session must be buffered, because older ones are buffered or
     /// may still be returned.
-    pub(super) fn must_buffer(&self, session: Incarnation) -> bool {
+    pub(super) fn must_buffer(&self, session: SessionId) -> bool {
         self.waiting.contains_key(&session) || self.left.contains_key(&session) || self.is_recalling(session)
     }
 
-    fn is_recalling(&self, session: Incarnation) -> bool {
+    fn is_recalling(&self, session: SessionId) -> bool {
         self.recalled.contains_key(&session)
     }
 
     /// Called when `session` has reconnected. Returns its previous connection if that closed
     /// recently and its gateway is reachable. The caller must then ask that gateway for undelivered
     /// messages.
-    fn recall(
-        &mut self,
-        session: Incarnation,
-        linked: &[NodeId],
-        now: Instant,
-    ) -> Option<PreviousConnection> {
+    fn recall(&mut self, session: SessionId, linked: &[NodeId], now: Instant) -> Option<PreviousConnection> {
         let asked = |earlier: &PreviousConnection| earlier.is_recent(now) && linked.contains(&earlier.node);
         let earlier = self.left.remove(&session).filter(asked)?;
         self.recalled.insert(session, PreviousConnection { since: now, ..earlier });
@@ -194,25 +190,25 @@ impl ReconnectBuffer {
 
     /// Records that `node` has returned all undelivered messages of the closed connection
     /// `session`. Returns true if the leader was waiting for this reply.
-    fn on_recalled(&mut self, node: NodeId, session: Attachment) -> bool {
+    fn on_recalled(&mut self, node: NodeId, session: FencingToken) -> bool {
         let awaited = |earlier: &PreviousConnection| earlier.node == node && earlier.session == session;
-        let done = self.recalled.get(&session.incarnation).is_some_and(awaited);
-        done && self.recalled.remove(&session.incarnation).is_some()
+        let done = self.recalled.get(&session.session_id).is_some_and(awaited);
+        done && self.recalled.remove(&session.session_id).is_some()
     }
 
     /// Stops waiting for the unreachable `peer` to return undelivered messages. Returns the
     /// sessions that this unblocks.
-    pub(crate) fn on_peer_down(&mut self, peer: NodeId) -> Vec<Incarnation> {
+    pub(crate) fn on_peer_down(&mut self, peer: NodeId) -> Vec<SessionId> {
         self.left.retain(|_, earlier| earlier.node != peer);
         self.cancel_recalls(|earlier| earlier.node == peer)
     }
 
-    fn cancel_recalls(&mut self, which: impl Fn(&PreviousConnection) -> bool) -> Vec<Incarnation> {
+    fn cancel_recalls(&mut self, which: impl Fn(&PreviousConnection) -> bool) -> Vec<SessionId> {
         self.recalled.extract_if(.., |_, earlier| which(earlier)).map(|(session, _)| session).collect()
     }
 
     /// Removes the session's messages, and returns those that had not timed out by `at`.
-    fn take(&mut self, session: Incarnation, at: Instant) -> impl Iterator<Item = BufferedMessage> + use<> {
+    fn take(&mut self, session: SessionId, at: Instant) -> impl Iterator<Item = BufferedMessage> + use<> {
         let waiting = self.waiting.remove(&session).unwrap_or_default();
         self.count -= waiting.len();
         waiting.into_iter().filter(move |waiting| at.saturating_since(waiting.since) < BUFFER_TIMEOUT)
@@ -224,14 +220,14 @@ impl ReconnectBuffer {
     pub(super) fn on_timer(
         &mut self,
         now: Instant,
-        waiting_since: impl Fn(Incarnation) -> Option<Instant>,
-    ) -> Vec<Incarnation> {
+        waiting_since: impl Fn(SessionId) -> Option<Instant>,
+    ) -> Vec<SessionId> {
         self.drop_expired(now, waiting_since);
         self.left.retain(|_, earlier| earlier.is_recent(now));
         self.cancel_recalls(|earlier| !earlier.is_recent(now))
     }
 
-    fn drop_expired(&mut self, now: Instant, waiting_since: impl Fn(Incarnation) -> Option<Instant>) {
+    fn drop_expired(&mut self, now: Instant, waiting_since: impl Fn(SessionId) -> Option<Instant>) {
         while let Some(&(since, session)) = self.order.front()
             && now.saturating_since(since) >= BUFFER_TIMEOUT
         {
@@ -248,26 +244,26 @@ impl ReconnectBuffer {
     /// no message yet. Messages do not time out after `waiting_since`.
     pub(super) fn flush(
         &mut self,
-        session: Attachment,
+        session: FencingToken,
         to: NodeId,
         waiting_since: Option<Instant>,
         cx: &mut LeaderContext<'_>,
     ) {
-        let (shard, incarnation) = (cx.state.shard(), session.incarnation);
-        if self.is_recalling(incarnation) {
+        let (shard, session_id) = (cx.state.shard(), session.session_id);
+        if self.is_recalling(session_id) {
             return;
         }
         if let Some(PreviousConnection { session, node, .. }) =
-            self.recall(incarnation, cx.linked, cx.clock.now)
+            self.recall(session_id, cx.linked, cx.clock.now)
         {
             cx.out.push(OutgoingFrame { to: node, frame: Frame::Recall { shard, session } });
             return;
         }
-        let messages = self.take(incarnation, waiting_since.unwrap_or(cx.clock.now));
-        for BufferedMessage { place, since, at, message, target } in messages {
-            let targets = vec![VolatileTarget { session, ..target }];
+        let messages = self.take(session_id, waiting_since.unwrap_or(cx.clock.now));
+        for BufferedMessage { sequence, since, at, message, target } in messages {
+            let targets = vec![Qos0Recipient { session, ..target }];
             let wall = at + cx.clock.now.saturating_since(since);
-            let frame = Frame::VolatilePush { shard, place, wall, message, live: false, targets };
+            let frame = Frame::Qos0Push { shard, sequence, wall, message, live: false, targets };
             cx.out.push(OutgoingFrame { to, frame });
         }
     }
@@ -277,30 +273,30 @@ impl ShardLeader {
     /// Buffers a message that a gateway has returned because the target connections are closed.
     pub(crate) fn on_returned(
         &mut self,
-        place: Qos0Sequence,
+        sequence: Qos0Sequence,
         message: &Rc<Message>,
-        targets: Vec<VolatileTarget>,
+        targets: Vec<Qos0Recipient>,
         state: &ShardState,
         clock: ClockReading,
     ) {
-        if place.term != self.term {
+        if sequence.term != self.term {
             return;
         }
         for target in targets {
             let session = target.session;
-            let Some(participant) = state.participant(session.incarnation) else { continue };
-            let bound = participant.bound.map(|bound| Attachment { epoch: bound.epoch, ..session });
+            let Some(session_state) = state.session_state(session.session_id) else { continue };
+            let bound = session_state.bound.map(|bound| FencingToken { epoch: bound.epoch, ..session });
             if self.reconnect_buffer.accepts_returned(session, bound) {
-                self.reconnect_buffer.keep(place, message.clone(), target, clock);
+                self.reconnect_buffer.keep(sequence, message.clone(), target, clock);
             }
         }
     }
 
     /// Handles `Recalled`: the gateway has returned all messages that this connection did not
     /// receive.
-    pub(crate) fn on_recalled(&mut self, from: NodeId, session: Attachment) {
+    pub(crate) fn on_recalled(&mut self, from: NodeId, session: FencingToken) {
         if self.reconnect_buffer.on_recalled(from, session) {
-            self.pushes.schedule([session.incarnation]);
+            self.pushes.schedule([session.session_id]);
         }
     }
 }

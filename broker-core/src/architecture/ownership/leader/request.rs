@@ -1,7 +1,7 @@
 //! A gateway's request at the leader: proposes it as an entry of the shard's Raft log and, once the entry is
 //! applied, answers it and sends its effects to other nodes.
 
-use super::backpressure::ThrottledAnswer;
+use super::backpressure::ThrottledResponse;
 use super::qos0::name_publisher;
 use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::clock::{ClockReading, convert_expiry};
@@ -11,13 +11,15 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::Term;
 use crate::base::time::{Instant, WallTime};
 use crate::event::Event;
-use crate::probe::Probe;
+use crate::probe::ProbeEvent;
 use crate::raft::RaftGroup;
 use crate::replication::local;
 use crate::shard::backlog::BacklogOp;
 use crate::shard::deadlines::TOMBSTONE_TTL;
 use crate::shard::late_wills::WillOp;
-use crate::shard::{Attachment, Effect, Entry, GatewayId, Op, Producer, ShardState, Stamp, Verdict};
+use crate::shard::{
+    ApplyResult, FencingToken, GatewayId, Op, Producer, SequenceStamp, ShardEntry, ShardState, SideEffect,
+};
 
 /// The content of a [`Frame::Request`].
 pub(crate) struct GatewayRequest {
@@ -46,16 +48,16 @@ impl ShardLeader {
         if self.pending.is_redundant(from, sequence) {
             return self.refused.forget(from, sequence);
         }
-        let stamp = Stamp { producer: Producer::Gateway(from), sequence, answered };
+        let stamp = SequenceStamp { producer: Producer::Gateway(from), sequence, answered };
         // The request's times are on the gateway's clock, but every replica must read them as shard time.
         let op = match op {
             Op::Publish(mut publish) => {
                 publish.message = convert_expiry(publish.message, wall, clock.time);
                 Op::Publish(publish)
             }
-            Op::PublishAgain { mut publish, passage: unlogged_id } => {
+            Op::RetryUnlogged { mut publish, unlogged_id } => {
                 publish.message = convert_expiry(publish.message, wall, clock.time);
-                Op::PublishAgain { publish, passage: unlogged_id }
+                Op::RetryUnlogged { publish, unlogged_id }
             }
             Op::Report(message) => Op::Report(convert_expiry(message, wall, clock.time)),
             Op::Will(WillOp::Closed { session, at, is_gateway_lost }) => {
@@ -64,7 +66,7 @@ impl ShardLeader {
             }
             op => op,
         };
-        let entry = Entry { at: clock.time, stamp: Some(stamp), op };
+        let entry = ShardEntry { at: clock.time, stamp: Some(stamp), op };
         let is_open = !self.refused.is_all() && group.pending_transfer().is_none();
         if is_open && !group.is_full() && self.propose(group, &entry, clock.now) {
             self.pending.on_proposed(from, sequence);
@@ -79,12 +81,12 @@ impl ShardLeader {
         }
     }
 
-    pub(super) fn propose(&mut self, group: &mut RaftGroup, entry: &Entry, now: Instant) -> bool {
+    pub(super) fn propose(&mut self, group: &mut RaftGroup, entry: &ShardEntry, now: Instant) -> bool {
         self.last_entry_at = now;
         let is_refused =
             (entry.stamp.is_none() && buggify!(RefuseInternalProposal)) || buggify!(RefuseProposal);
         let is_accepted = !is_refused && propose(group, entry);
-        probe!(Probe::Proposed { shard: self.shard, entry: Box::new(entry.clone()), is_accepted });
+        probe!(ProbeEvent::Proposed { shard: self.shard, entry: Box::new(entry.clone()), is_accepted });
         is_accepted
     }
 
@@ -95,7 +97,11 @@ impl ShardLeader {
         op: BacklogOp,
         clock: ClockReading,
     ) -> bool {
-        self.propose(group, &Entry { at: clock.time, stamp: None, op: Op::Backlog(Box::new(op)) }, clock.now)
+        self.propose(
+            group,
+            &ShardEntry { at: clock.time, stamp: None, op: Op::Backlog(Box::new(op)) },
+            clock.now,
+        )
     }
 
     /// Handles an applied entry: answers the gateway or shard that requested it, and sends its
@@ -103,9 +109,9 @@ impl ShardLeader {
     pub(crate) fn on_applied(
         &mut self,
         term: Term,
-        entry: &Entry,
-        verdict: Verdict,
-        effects: &mut Vec<Effect>,
+        entry: &ShardEntry,
+        verdict: ApplyResult,
+        effects: &mut Vec<SideEffect>,
         cx: &mut LeaderContext<'_>,
     ) {
         let first_frame = cx.out.len();
@@ -123,45 +129,46 @@ impl ShardLeader {
             // The client's delivery progress advances the send window, so more of its queue can be
             // sent.
             op @ (Op::Progress { .. } | Op::ProgressBatch(_)) => {
-                self.pushes.schedule(op.progress().map(|(session, _)| session.incarnation));
+                self.pushes.schedule(op.progress().map(|(session, _)| session.session_id));
             }
-            Op::Hear { .. } => self.unlogged.note_subscription(),
-            Op::Heard { .. } => {
-                self.pushes.schedule_hubs(entry.stamp.and_then(|stamp| stamp.producer.gateway()));
+            Op::SubscribeClean { .. } => self.unlogged.note_subscription(),
+            Op::CleanProgress { .. } => {
+                self.pushes.schedule_clean_queues(entry.stamp.and_then(|stamp| stamp.producer.gateway()));
             }
             _ => {}
         }
-        if let Verdict::Attached { session, .. } = &verdict {
-            self.recent_attaches.on_attached(session.incarnation, cx.clock.now);
+        if let ApplyResult::Attached { session, .. } = &verdict {
+            self.recent_attaches.on_attached(session.session_id, cx.clock.now);
         }
         // Evict the old connection before answering the new one.
-        for effect in effects.extract_if(.., |effect| matches!(effect, Effect::Evicted { .. })) {
+        for effect in effects.extract_if(.., |effect| matches!(effect, SideEffect::Evicted { .. })) {
             self.dispatch_effect(effect, cx);
         }
         let is_outdated = self.is_stale_publish(entry) || term != self.term;
         if is_outdated {
             // Drop QoS 0 messages that an earlier leader may have delivered, or that would arrive
             // after newer messages of the same publisher.
-            effects.retain(|effect| !matches!(effect, Effect::Live { .. } | Effect::Volatile { .. }));
+            effects
+                .retain(|effect| !matches!(effect, SideEffect::Live { .. } | SideEffect::Qos0Publish { .. }));
         }
         // Send QoS 0 messages before the answer. Otherwise a subscriber that this entry adds would
         // receive them both live and as retained messages.
-        for effect in effects.extract_if(.., |effect| matches!(effect, Effect::Live { .. })) {
+        for effect in effects.extract_if(.., |effect| matches!(effect, SideEffect::Live { .. })) {
             self.dispatch_effect(effect, cx);
         }
         match entry.stamp {
-            Some(Stamp { producer: Producer::Gateway(from), sequence, .. }) => {
+            Some(SequenceStamp { producer: Producer::Gateway(from), sequence, .. }) => {
                 self.pending.on_applied(from);
-                match entry.op.publish().and_then(|_| self.congested_hub(effects, cx.state)) {
-                    Some(hub) => self.throttled.entry(hub).or_default().push(ThrottledAnswer {
-                        to: from,
-                        sequence,
-                        verdict,
-                    }),
+                match entry.op.publish().and_then(|_| self.congested_clean_queue(effects, cx.state)) {
+                    Some(clean_queue) => self
+                        .throttled
+                        .entry(clean_queue)
+                        .or_default()
+                        .push(ThrottledResponse { to: from, sequence, verdict }),
                     None => self.answer(from, sequence, verdict, cx),
                 }
             }
-            Some(Stamp { producer: Producer::Shard(from), .. }) => self.outboxes.confirm(from, cx),
+            Some(SequenceStamp { producer: Producer::Shard(from), .. }) => self.outboxes.confirm(from, cx),
             None => {}
         }
         self.push_retained_qos0(&entry.op, effects, cx);
@@ -177,7 +184,7 @@ impl ShardLeader {
     /// Whether the entry is a stale publish: a later connection of the same client has already
     /// published to this shard. The leader must check this itself, because that later publish may
     /// have been a QoS 0 message without a log entry.
-    fn is_stale_publish(&mut self, entry: &Entry) -> bool {
+    fn is_stale_publish(&mut self, entry: &ShardEntry) -> bool {
         let Some(publish) = entry.op.publish() else { return false };
         let is_stale = !self.publisher_fencing.admit(
             &publish.message.publisher,
@@ -214,7 +221,13 @@ impl ShardLeader {
         }
     }
 
-    fn answer(&mut self, gateway: GatewayId, sequence: u64, verdict: Verdict, cx: &mut LeaderContext<'_>) {
+    fn answer(
+        &mut self,
+        gateway: GatewayId,
+        sequence: u64,
+        verdict: ApplyResult,
+        cx: &mut LeaderContext<'_>,
+    ) {
         // A SUBACK, for example, waits until the shards of its filters have applied the routes. Otherwise a
         // publish after it could miss the subscriber.
         let awaits = cx
@@ -235,72 +248,71 @@ impl ShardLeader {
         &self,
         gateway: GatewayId,
         sequence: u64,
-        verdict: Verdict,
+        verdict: ApplyResult,
         cx: &mut LeaderContext<'_>,
     ) {
         let attached = match &verdict {
-            Verdict::Attached { session, .. } => Some(*session),
+            ApplyResult::Attached { session, .. } => Some(*session),
             _ => None,
         };
         let to = gateway.node;
         if let Some(session) = attached
-            && let Some(exchanges) = cx.state.restored_exchanges(session.incarnation).cloned()
+            && let Some(exchanges) = cx.state.restored_exchanges(session.session_id).cloned()
         {
             let frame = Frame::Admin(Box::new(AdminFrame::Exchanges { session, exchanges }));
             cx.out.push(OutgoingFrame { to, frame });
         }
         let frame = Frame::Answer { shard: self.shard, gateway, sequence, verdict };
         cx.out.push(OutgoingFrame { to, frame });
-        if let Some(session) = attached.filter(|session| !is_current_attachment(gateway, *session, cx.state))
-        {
+        if let Some(session) = attached.filter(|session| !is_current_token(gateway, *session, cx.state)) {
             cx.out.push(OutgoingFrame { to, frame: Frame::Evicted { session } });
         }
     }
 
-    fn dispatch_effect(&mut self, effect: Effect, cx: &mut LeaderContext<'_>) {
+    fn dispatch_effect(&mut self, effect: SideEffect, cx: &mut LeaderContext<'_>) {
         match effect {
             // `subscribers` is empty for QoS 1 and 2, which are delivered through the queues.
-            Effect::Live { message, hearers: subscribers } => {
+            SideEffect::Live { message, subscriber_gateways: subscribers } => {
                 self.push_live(&message, &subscribers, cx.state.time(), cx.out);
             }
-            Effect::Ready(session) => self.pushes.schedule([session]),
-            Effect::Bound(session) => self.pushes.schedule([session.incarnation]),
-            Effect::Unbound { session, gateway: left } => {
+            SideEffect::Ready(session) => self.pushes.schedule([session]),
+            SideEffect::Bound(session) => self.pushes.schedule([session.session_id]),
+            SideEffect::Unbound { session, gateway: left } => {
                 self.reconnect_buffer.on_connection_left(session, left, cx.turn.now());
                 self.pushes.on_unbound(session);
             }
-            Effect::HubReady(hub) => self.pushes.schedule_hubs([hub]),
-            Effect::Forward { to } => self.outboxes.schedule([to]),
-            Effect::Volatile { .. } => self.push_volatile(effect, cx),
-            Effect::Evicted { session, gateway } => {
+            SideEffect::CleanReady(clean_queue) => self.pushes.schedule_clean_queues([clean_queue]),
+            SideEffect::Forward { to } => self.outboxes.schedule([to]),
+            SideEffect::Qos0Publish { .. } => self.push_qos0(effect, cx),
+            SideEffect::Evicted { session, gateway } => {
                 cx.out.push(OutgoingFrame { to: gateway.node, frame: Frame::Evicted { session } });
             }
-            Effect::RetainedPending { session, gateway, end } => {
+            SideEffect::RetainedPending { session, gateway, end } => {
                 let frame = Frame::RetainedPending { shard: self.shard, session, end };
                 cx.out.push(OutgoingFrame { to: gateway.node, frame });
             }
-            Effect::Ended { client_id, why, .. } => cx.turn.event(Event::SessionEnded { client_id, why }),
-            Effect::WillSent { client_id } => cx.turn.event(Event::WillSent { client_id }),
-            Effect::Refused { queue } => cx.turn.event(Event::PublishRefused { queue }),
+            SideEffect::Ended { client_id, why, .. } => cx.turn.event(Event::SessionEnded { client_id, why }),
+            SideEffect::WillSent { client_id } => cx.turn.event(Event::WillSent { client_id }),
+            SideEffect::Refused { queue } => cx.turn.event(Event::PublishRefused { queue }),
             // Nothing to do: every replica, including this one, logs dropped messages when it
             // applies the entry. Only a single-shard node needs the removed retained messages.
-            Effect::Dropped { .. }
-            | Effect::BacklogDropped { .. }
-            | Effect::WillSuperseded(_)
-            | Effect::RetainedRemoved { .. } => {}
+            SideEffect::Dropped { .. }
+            | SideEffect::BacklogDropped { .. }
+            | SideEffect::WillSuperseded(_)
+            | SideEffect::RetainedRemoved { .. } => {}
         }
     }
 }
 
 /// Whether `session` identifies the current connection of its session, and that connection is on
 /// `gateway`.
-fn is_current_attachment(gateway: GatewayId, session: Attachment, state: &ShardState) -> bool {
-    let record = state.session(session.incarnation);
-    record.is_some_and(|record| record.attachment() == session && record.gateway == Some(gateway))
+fn is_current_token(gateway: GatewayId, session: FencingToken, state: &ShardState) -> bool {
+    let record = state.session(session.session_id);
+    record.is_some_and(|record| record.fencing_token() == session && record.gateway == Some(gateway))
 }
 
 /// Proposes an entry. Returns false if the Raft group refuses it.
-pub(crate) fn propose(group: &mut RaftGroup, entry: &Entry) -> bool {
+pub(crate) fn propose(group: &mut RaftGroup, entry: &ShardEntry) -> bool {
     let data = local::encode_entry_in(&mut group.arena, entry);
     group.propose(data).is_ok()
 }

@@ -1,19 +1,19 @@
 //! The leader's failure detector for gateways. It logs its suspicions, which
-//! [suspend](crate::shard::participant::suspension) the delivery to their connections.
+//! [suspend](crate::shard::session_state::suspension) the delivery to their connections.
 
 use super::ShardLeader;
 use crate::architecture::ownership::clock::ClockReading;
-use crate::architecture::ownership::peer::contacts::Contacts;
+use crate::architecture::ownership::peer::liveness::PeerLivenessTable;
 use crate::base::ids::NodeId;
 use crate::raft::RaftGroup;
 use crate::replication::node_log::NodeLog;
 use crate::shard::suspension_op::{SuspensionOp, UNREACHABLE};
-use crate::shard::{Entry, Op, ShardState};
+use crate::shard::{Op, ShardEntry, ShardState};
 use std::collections::BTreeMap;
 
 /// The proposals of [`Op::Suspension`] that are not applied yet.
 #[derive(Debug, Default)]
-pub(super) struct Suspicions {
+pub(super) struct PendingSuspensions {
     /// Whether a link or a gateway's request has changed since the last review, which then cannot wait for
     /// the next tick.
     pub(super) is_stale: bool,
@@ -21,7 +21,7 @@ pub(super) struct Suspicions {
     is_resuming: bool,
 }
 
-impl Suspicions {
+impl PendingSuspensions {
     pub(super) fn on_applied(&mut self, op: &SuspensionOp) {
         self.proposed.retain(|node, alive_from| !op.alive_from.contains(&(*node, *alive_from)));
         self.is_resuming &= op.resumed.is_empty();
@@ -45,18 +45,20 @@ impl ShardLeader {
         state: &ShardState,
         group: &mut RaftGroup,
         log: &NodeLog,
-        contacts: &Contacts,
+        contacts: &PeerLivenessTable,
         clock: ClockReading,
     ) {
         let Some(op) = self.due_suspension(state, group.node(), log, contacts, clock) else { return };
         // The shard dates the wills of a suspected gateway by the time at which it was last alive.
         let suspects_gateway = state.gateways().any(|gateway| {
-            op.alive_from.iter().any(|&(node, alive_from)| gateway.node == node && gateway.life < alive_from)
+            op.alive_from
+                .iter()
+                .any(|&(node, alive_from)| gateway.node == node && gateway.boot_epoch < alive_from)
         });
         if suspects_gateway {
             self.log_liveness(state, group, contacts, clock);
         }
-        let entry = Entry { at: clock.time, stamp: None, op: Op::Suspension(Box::new(op.clone())) };
+        let entry = ShardEntry { at: clock.time, stamp: None, op: Op::Suspension(Box::new(op.clone())) };
         if self.propose(group, &entry, clock.now) {
             self.suspicions.is_resuming |= !op.resumed.is_empty();
             self.suspicions.proposed.extend(op.alive_from);
@@ -68,13 +70,13 @@ impl ShardLeader {
         state: &ShardState,
         own: NodeId,
         log: &NodeLog,
-        contacts: &Contacts,
+        contacts: &PeerLivenessTable,
         clock: ClockReading,
     ) -> Option<SuspensionOp> {
         self.suspicions.is_stale = false;
-        let alive_from = |node| match log.introduction_of(node) {
+        let alive_from = |node| match log.hello_of(node) {
             _ if node == own => log.boot_epoch(),
-            Some(introduction) if contacts.is_current(node, clock.now) => introduction.life,
+            Some(hello) if contacts.is_current(node, clock.now) => hello.boot_epoch,
             _ => UNREACHABLE,
         };
         let mut changes = BTreeMap::new();
@@ -87,8 +89,8 @@ impl ShardLeader {
         // Only a request for the queue proves that the connection still exists. A node that was paused is
         // back with the same boot epoch, but may have closed its clients.
         let resumable = state.suspended_sessions().filter_map(|session| {
-            let (attachment, node) = self.pushes.locate_session(session, state)?;
-            node.filter(|node| alive_from(*node) != UNREACHABLE).map(|_| attachment)
+            let (fencing_token, node) = self.pushes.locate_session(session, state)?;
+            node.filter(|node| alive_from(*node) != UNREACHABLE).map(|_| fencing_token)
         });
         let resumed = if self.suspicions.is_resuming { Vec::new() } else { resumable.collect() };
         (!changes.is_empty() || !resumed.is_empty())

@@ -5,7 +5,7 @@ use super::LeaderContext;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
-use crate::shard::{Attachment, Claim};
+use crate::shard::{FencingToken, OwnerClaim};
 use bytestring::ByteString;
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
@@ -18,7 +18,7 @@ const YIELD_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SessionQuery {
     pub(crate) client_id: ByteString,
-    pub(crate) claim: Claim,
+    pub(crate) claim: OwnerClaim,
 }
 
 /// One gateway's session queries, whose answers are delayed until the session's old connection has
@@ -34,18 +34,18 @@ struct BlockedQueries {
 /// The leader's state for session takeovers: the gateways' session queries that are not answered
 /// yet.
 #[derive(Debug, Default)]
-pub(crate) struct Takeovers {
+pub(crate) struct PendingTakeovers {
     /// The blocked queries, by old connection and querying node.
-    waiting: BTreeMap<(Attachment, NodeId), BlockedQueries>,
+    waiting: BTreeMap<(FencingToken, NodeId), BlockedQueries>,
     /// The queries that are ready to be answered, each with the querying node and the session's most
     /// recent attachment when the query arrived.
-    ready: Vec<(NodeId, SessionQuery, Option<Attachment>)>,
+    ready: Vec<(NodeId, SessionQuery, Option<FencingToken>)>,
 }
 
-impl Takeovers {
+impl PendingTakeovers {
     fn end(
         &mut self,
-        among: impl RangeBounds<(Attachment, NodeId)>,
+        among: impl RangeBounds<(FencingToken, NodeId)>,
         which: impl Fn(&BlockedQueries) -> bool,
     ) {
         let ended = self.waiting.extract_if(among, |_, blocked| which(blocked));
@@ -56,7 +56,7 @@ impl Takeovers {
     }
 
     /// The connections on `node` whose close a query waits for.
-    pub(super) fn awaited_at(&self, node: NodeId) -> impl Iterator<Item = Attachment> {
+    pub(super) fn awaited_at(&self, node: NodeId) -> impl Iterator<Item = FencingToken> {
         self.waiting.iter().filter(move |(_, blocked)| blocked.node == node).map(|((session, _), _)| *session)
     }
 
@@ -92,14 +92,14 @@ impl Takeovers {
         let record = cx.state.session_of(client_id).filter(|_| !is_other_user);
         // A gateway resends its queries. By then the old connection may have detached, while its delivery
         // progress in other shards is not committed yet.
-        let blocked = record.and_then(|record| self.waiting.get(&(record.attachment(), requester)));
+        let blocked = record.and_then(|record| self.waiting.get(&(record.fencing_token(), requester)));
         if blocked.is_some_and(|blocked| blocked.queries.contains(&query)) {
             return;
         }
-        let attached = record.and_then(|record| Some((record.attachment(), record.gateway?.node)));
+        let attached = record.and_then(|record| Some((record.fencing_token(), record.gateway?.node)));
         // An unreachable gateway cannot confirm. The attach fences its connection, and its lease closes it.
         let Some((earlier, node)) = attached.filter(|(_, node)| cx.linked.contains(node)) else {
-            let observed = cx.state.last_attachment(client_id);
+            let observed = cx.state.last_fencing_token(client_id);
             self.ready.push((requester, query, observed));
             return;
         };
@@ -113,7 +113,7 @@ impl Takeovers {
 
     /// Handles a `Yielded` frame, in which node `from` confirms that the old connection `session`
     /// is closed and its last requests are committed. Unblocks the takeovers that waited for it.
-    pub(crate) fn on_yielded(&mut self, from: NodeId, session: Attachment) {
+    pub(crate) fn on_yielded(&mut self, from: NodeId, session: FencingToken) {
         let of_session = (session, NodeId(0))..=(session, NodeId(u32::MAX));
         self.end(of_session, |blocked| blocked.node == from);
     }
@@ -129,7 +129,7 @@ impl Takeovers {
         let shard = cx.state.shard();
         for (to, SessionQuery { client_id, claim }, observed) in std::mem::take(&mut self.ready) {
             let is_connected = cx.state.session_of(&client_id).is_some_and(|record| record.gateway.is_some());
-            let last = if is_connected { observed } else { cx.state.last_attachment(&client_id) };
+            let last = if is_connected { observed } else { cx.state.last_fencing_token(&client_id) };
             let frame = Frame::UserSessionResponse { shard, client_id, user: claim.user, last };
             cx.out.push(OutgoingFrame { to, frame });
         }
@@ -138,44 +138,44 @@ impl Takeovers {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{LeaderTable, NodeContext, Turn};
+    use super::super::{LeaderTable, LoopTurn, NodeContext};
     use super::*;
     use crate::base::time::WallTime;
     use crate::shard::tests::attach_as;
-    use crate::shard::{Entry, GatewayId, Op, Producer, ShardState, Stamp};
+    use crate::shard::{GatewayId, Op, Producer, SequenceStamp, ShardEntry, ShardState};
 
     const CLIENT_ID: &str = "sensor 1";
     const HOLDER: NodeId = NodeId(1);
     const REQUESTER: NodeId = NodeId(2);
 
     /// Applies the attach that is request number `sequence` of the gateway `HOLDER`.
-    fn attach(state: &mut ShardState, sequence: u64) -> Attachment {
+    fn attach(state: &mut ShardState, sequence: u64) -> FencingToken {
         let Op::AttachAs { attach, .. } = attach_as("alice") else { unreachable!("an attach") };
-        let gateway = GatewayId { node: HOLDER, life: 1, generation: 1 };
-        let stamp = Stamp { producer: Producer::Gateway(gateway), sequence, answered: 1 };
+        let gateway = GatewayId { node: HOLDER, boot_epoch: 1, generation: 1 };
+        let stamp = SequenceStamp { producer: Producer::Gateway(gateway), sequence, answered: 1 };
         state.apply(
-            &Entry { at: WallTime::default(), stamp: Some(stamp), op: Op::Attach(attach) },
+            &ShardEntry { at: WallTime::default(), stamp: Some(stamp), op: Op::Attach(attach) },
             &mut Vec::new(),
         );
-        state.last_attachment(CLIENT_ID).expect("the attach creates a session")
+        state.last_fencing_token(CLIENT_ID).expect("the attach creates a session")
     }
 
     /// The frames that `handler` sends.
     fn frames(state: &ShardState, handler: impl FnOnce(&mut LeaderContext<'_>)) -> Vec<OutgoingFrame> {
-        let (turn, leaders, mut out) = (&mut Turn::new(), &LeaderTable::new(1), Vec::new());
+        let (turn, leaders, mut out) = (&mut LoopTurn::new(), &LeaderTable::new(1), Vec::new());
         let mut node = NodeContext { turn, leaders, linked: &[HOLDER, REQUESTER], out: &mut out };
         handler(&mut node.for_leader(state, WallTime::default()));
         out
     }
 
-    fn ask(takeovers: &mut Takeovers, state: &ShardState) -> Vec<Frame> {
+    fn ask(takeovers: &mut PendingTakeovers, state: &ShardState) -> Vec<Frame> {
         let Op::AttachAs { claim, .. } = attach_as("alice") else { unreachable!("an attach") };
         let query = SessionQuery { client_id: CLIENT_ID.into(), claim };
         let out = frames(state, |cx| takeovers.on_session_query(REQUESTER, query, cx));
         out.into_iter().map(|sent| sent.frame).collect()
     }
 
-    fn answer(takeovers: &mut Takeovers, state: &ShardState) -> Option<Attachment> {
+    fn answer(takeovers: &mut PendingTakeovers, state: &ShardState) -> Option<FencingToken> {
         let out = frames(state, |cx| takeovers.answer_session_queries(cx));
         let [OutgoingFrame { to: REQUESTER, frame: Frame::UserSessionResponse { last, .. } }] = out[..]
         else {
@@ -187,7 +187,7 @@ mod tests {
     #[test]
     fn answer_never_names_a_connection_that_was_not_asked_to_close() {
         let mut state = ShardState::standalone();
-        let mut takeovers = Takeovers::default();
+        let mut takeovers = PendingTakeovers::default();
         assert!(ask(&mut takeovers, &state).is_empty());
         let first = attach(&mut state, 1);
         assert_eq!(answer(&mut takeovers, &state), None, "attached between the query and its answer");

@@ -3,17 +3,17 @@
 
 use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::clock::ClockReading;
-use crate::architecture::ownership::peer::contacts::Contacts;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::peer::liveness::PeerLivenessTable;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
 use crate::base::time::{ClockOffset, Duration, Instant};
-use crate::gateway::Turn;
+use crate::gateway::LoopTurn;
 use crate::raft::RaftGroup;
 use crate::replication::node_log::{DEFERRAL_MIN, NodeLog};
 use crate::shard::deadlines::{ALIVE_INTERVAL, TOMBSTONE_TTL};
 use crate::shard::late_wills::WillOp;
-use crate::shard::{Attachment, Entry, GatewayId, Op, Producer, ShardState};
+use crate::shard::{FencingToken, GatewayId, Op, Producer, ShardEntry, ShardState};
 
 /// The lease duration. A gateway that has sent nothing for this long is dropped.
 const LEASE: Duration = Duration::from_secs(10);
@@ -60,12 +60,12 @@ impl ShardLeader {
     pub(crate) fn on_open_connections(
         &self,
         from: NodeId,
-        sessions: Vec<Attachment>,
+        sessions: Vec<FencingToken>,
         cx: &mut LeaderContext<'_>,
     ) {
         for session in sessions {
-            let record = cx.state.session(session.incarnation);
-            if record.is_none_or(|record| record.attachment() != session) {
+            let record = cx.state.session(session.session_id);
+            if record.is_none_or(|record| record.fencing_token() != session) {
                 cx.out.push(OutgoingFrame { to: from, frame: Frame::Evicted { session } });
             }
         }
@@ -86,7 +86,7 @@ impl ShardLeader {
         group: &mut RaftGroup,
         level: FeatureLevel,
         log: &NodeLog,
-        contacts: &Contacts,
+        contacts: &PeerLivenessTable,
         clock: ClockReading,
     ) {
         self.refused.on_timer(group);
@@ -96,7 +96,7 @@ impl ShardLeader {
         self.pushes.schedule(unblocked);
         self.takeovers.on_timer(clock.now);
         self.recent_attaches.on_timer(clock.now);
-        self.pushes.schedule_hubs(self.throttled.keys().copied());
+        self.pushes.schedule_clean_queues(self.throttled.keys().copied());
         self.unlogged.on_timer(clock.now);
         self.publisher_fencing.evict_expired(clock.time, TOMBSTONE_TTL);
         let due = state.next_deadline().is_some_and(|at| at <= clock.time);
@@ -115,7 +115,7 @@ impl ShardLeader {
         let is_tick_awaited = due || self.follower_needs_time;
         if !self.tick_proposed && (due || (silent && timed) || self.follower_needs_time) {
             self.tick_proposed =
-                self.propose(group, &Entry { at: clock.time, stamp: None, op: Op::Tick }, clock.now);
+                self.propose(group, &ShardEntry { at: clock.time, stamp: None, op: Op::Tick }, clock.now);
             self.follower_needs_time &= !self.tick_proposed;
             if self.tick_proposed && !is_tick_awaited {
                 self.defer_periodic_entry(group, clock.now);
@@ -136,7 +136,7 @@ impl ShardLeader {
                 clock.now.saturating_since(last_seen) > LEASE || has_restarted(gateway, group.node(), log);
             if has_ended && !self.lost.contains(&gateway) {
                 self.log_liveness(state, group, contacts, clock);
-                let entry = Entry { at: clock.time, stamp: None, op: Op::GatewayLost(gateway) };
+                let entry = ShardEntry { at: clock.time, stamp: None, op: Op::GatewayLost(gateway) };
                 if self.propose(group, &entry, clock.now) {
                     marker!(GatewayDropProposed);
                     self.lost.insert(gateway);
@@ -154,7 +154,7 @@ impl ShardLeader {
         level: FeatureLevel,
         clock: ClockReading,
     ) {
-        let entry = Entry { at: clock.time, stamp: None, op: Op::Level(level) };
+        let entry = ShardEntry { at: clock.time, stamp: None, op: Op::Level(level) };
         if state.level().max(self.raised) < level && self.propose(group, &entry, clock.now) {
             marker!(ShardLevelProposed);
             self.raised = level;
@@ -167,13 +167,17 @@ impl ShardLeader {
         &mut self,
         state: &ShardState,
         group: &mut RaftGroup,
-        turn: &Turn,
+        turn: &LoopTurn,
         clock: ClockReading,
     ) {
         let offset = ClockOffset::between(turn.annotator.system_time(turn.wall()), clock.time);
         if turn.annotator.is_enabled()
             && offset.is_step_from(self.system_clock.unwrap_or(state.clock()))
-            && self.propose(group, &Entry { at: clock.time, stamp: None, op: Op::Clock(offset) }, clock.now)
+            && self.propose(
+                group,
+                &ShardEntry { at: clock.time, stamp: None, op: Op::Clock(offset) },
+                clock.now,
+            )
         {
             self.system_clock = Some(offset);
         }
@@ -186,7 +190,7 @@ impl ShardLeader {
         &mut self,
         state: &ShardState,
         group: &mut RaftGroup,
-        contacts: &Contacts,
+        contacts: &PeerLivenessTable,
         clock: ClockReading,
     ) {
         if !state.dates_wills() {
@@ -203,7 +207,7 @@ impl ShardLeader {
             Some((gateway, clock.time.saturating_sub(clock.now.saturating_since(lost.unwrap_or(known)))))
         };
         let op = Op::Will(WillOp::GatewaysAlive(state.gateways().filter_map(alive).collect()));
-        if self.propose(group, &Entry { at: clock.time, stamp: None, op }, clock.now) {
+        if self.propose(group, &ShardEntry { at: clock.time, stamp: None, op }, clock.now) {
             self.liveness_logged_at = clock.now;
             self.defer_periodic_entry(group, clock.now);
         }
@@ -226,7 +230,7 @@ fn is_in_earlier_period(at: Instant, clock: ClockReading) -> bool {
 /// lease need not be awaited. `log` belongs to the node `own`.
 fn has_restarted(gateway: GatewayId, own: NodeId, log: &NodeLog) -> bool {
     if gateway.node == own {
-        return log.boot_epoch() > gateway.life;
+        return log.boot_epoch() > gateway.boot_epoch;
     }
-    log.introduction_of(gateway.node).is_some_and(|introduction| introduction.life > gateway.life)
+    log.hello_of(gateway.node).is_some_and(|hello| hello.boot_epoch > gateway.boot_epoch)
 }

@@ -3,14 +3,14 @@
 
 use super::ShardLeader;
 use crate::architecture::ownership::clock::{ClockReading, convert_expiry};
-use crate::architecture::ownership::peer::frame::{Frames, UnloggedCandidate};
+use crate::architecture::ownership::peer::frame::{Frames, UnloggedPublishItem};
 use crate::architecture::ownership::unlogged_publish::UnloggedTracker;
 use crate::base::ids::Term;
 use crate::base::time::WallTime;
 use crate::message::Message;
 use crate::raft::RaftGroup;
 use crate::shard::deadlines::TOMBSTONE_TTL;
-use crate::shard::{Attachment, GatewayId, ShardState, UnloggedPublishId};
+use crate::shard::{FencingToken, GatewayId, ShardState, UnloggedPublishId};
 
 /// The content of a `Frame::UnloggedPublish`.
 pub(crate) struct UnloggedBatch {
@@ -18,7 +18,7 @@ pub(crate) struct UnloggedBatch {
     pub(crate) wall: WallTime,
     pub(crate) answered: u64,
     pub(crate) first: u64,
-    pub(crate) publishes: Vec<UnloggedCandidate>,
+    pub(crate) publishes: Vec<UnloggedPublishItem>,
 }
 
 impl ShardLeader {
@@ -34,7 +34,7 @@ impl ShardLeader {
         let UnloggedBatch { from, wall, answered, first, publishes } = batch;
         self.last_seen.insert(from, clock.now);
         self.unlogged.forget_answered(from, answered);
-        for (number, UnloggedCandidate { session, message }) in (first..).zip(publishes) {
+        for (number, UnloggedPublishItem { session, message }) in (first..).zip(publishes) {
             let Some(subscribers) =
                 self.unlogged_recipients(group, state, from, session, &message, clock.time)
             else {
@@ -65,7 +65,7 @@ impl ShardLeader {
         group: &RaftGroup,
         state: &ShardState,
         from: GatewayId,
-        session: Attachment,
+        session: FencingToken,
         message: &Message,
         time: WallTime,
     ) -> Option<Vec<GatewayId>> {
@@ -77,8 +77,9 @@ impl ShardLeader {
         // The message bypasses the queue that each gateway has for its clean sessions (the hub
         // queue). To preserve order, everything in that queue must already have been sent.
         let is_next = |gateway: &GatewayId| {
-            let next = self.pushes.hub_next(*gateway);
-            next.zip(state.hub(*gateway)).is_some_and(|(next, hub)| next == hub.tail())
+            let next = self.pushes.clean_next(*gateway);
+            next.zip(state.clean_queue(*gateway))
+                .is_some_and(|(next, clean_queue)| next == clean_queue.tail())
         };
         (subscribers.iter().all(is_next) && !buggify!(RefuseUnloggedPublish)).then_some(subscribers)
     }

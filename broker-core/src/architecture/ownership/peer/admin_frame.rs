@@ -1,12 +1,12 @@
 //! The frames with which members carry out administrative commands, from feature level 3 on.
 
 use crate::admin::AdminError;
-use crate::admin::backup::{Chunk, ExportRequest};
+use crate::admin::backup::{ExportChunk, ExportRequest};
 use crate::base::feature_level::FeatureLevel;
-use crate::membership::directory::DirectoryUpdate;
+use crate::membership::metadata::MetadataUpdate;
 use crate::membership::settings::{ChangeId, SettingsChange, SettingsRefusal};
-use crate::shard::Attachment;
-use crate::shard::admin::record::Exchanges;
+use crate::shard::FencingToken;
+use crate::shard::admin::record::Qos2Exchanges;
 use serde::{Deserialize, Serialize};
 
 /// The content of `Frame::Admin`. The variant order is part of the peer protocol.
@@ -19,20 +19,20 @@ pub(crate) enum AdminFrame {
     /// Asks for a chunk of an export. The sender's boot epoch and request number identify the answer.
     Export { id: (u64, u64), request: ExportRequest },
     /// The answer to `Export`.
-    Exported { id: (u64, u64), result: Result<Chunk, AdminError> },
+    Exported { id: (u64, u64), result: Result<ExportChunk, AdminError> },
     /// The open QoS 2 exchanges of a restored session. Directly precedes the answer to its attach.
-    Exchanges { session: Attachment, exchanges: Exchanges },
-    /// The sender's copy of the directory, without the settings that the receiver is expected to have.
-    DirectoryUpdate(DirectoryUpdate),
-    /// Asks for the receiver's directory. The sender has this revision of the settings.
-    DirectoryRequest { revision: u64 },
+    Exchanges { session: FencingToken, exchanges: Qos2Exchanges },
+    /// The sender's copy of the metadata, without the settings that the receiver is expected to have.
+    MetadataUpdate(MetadataUpdate),
+    /// Asks for the receiver's metadata. The sender has this revision of the settings.
+    MetadataRequest { revision: u64 },
 }
 
 impl AdminFrame {
     /// The lowest feature level that can decode this frame.
     pub(super) fn level(&self) -> FeatureLevel {
         match self {
-            AdminFrame::DirectoryUpdate(_) | AdminFrame::DirectoryRequest { .. } => {
+            AdminFrame::MetadataUpdate(_) | AdminFrame::MetadataRequest { .. } => {
                 FeatureLevel::SETTINGS_DELTAS
             }
             AdminFrame::ChangeSettings { .. }
@@ -46,11 +46,11 @@ impl AdminFrame {
 
 #[cfg(test)]
 mod tests {
-    use super::{AdminError, AdminFrame, Attachment, ChangeId, Chunk, DirectoryUpdate, ExportRequest};
+    use super::{AdminError, AdminFrame, ChangeId, ExportChunk, ExportRequest, FencingToken, MetadataUpdate};
     use crate::architecture::ownership::peer::frame::Frame;
     use crate::base::feature_level::FeatureLevel;
     use crate::base::format::tests::check_golden_bytes;
-    use crate::base::ids::{Epoch, Incarnation, NodeId, ShardId};
+    use crate::base::ids::{NodeId, SessionEpoch, SessionId, ShardId};
     use crate::base::time::WallTime;
     use crate::shard::admin::tests::{BARRIER, exchanges, records, settings_change};
     use crate::shard::state::export::ExportPart;
@@ -66,18 +66,21 @@ mod tests {
             barrier: BARRIER,
             wall,
         };
-        let session = Attachment { incarnation: Incarnation(300), epoch: Epoch(2) };
+        let session = FencingToken { session_id: SessionId(300), epoch: SessionEpoch(2) };
         let frames = [
             AdminFrame::ChangeSettings { id: change, change: settings_change(5) },
             AdminFrame::SettingsChanged { id: change, result: Ok(6) },
             AdminFrame::Export { id, request: open },
             AdminFrame::Export { id, request: ExportRequest::Next { id: 77, holder, chunk: 1 } },
-            AdminFrame::Exported { id, result: Ok(Chunk { holder, records: records(), is_last: true }) },
+            AdminFrame::Exported {
+                id,
+                result: Ok(ExportChunk { holder, records: records(), is_last: true }),
+            },
             AdminFrame::Exported { id, result: Err(AdminError::Unavailable) },
             AdminFrame::Exported { id, result: Err(AdminError::Invalid("why".to_owned())) },
             AdminFrame::Exchanges { session, exchanges: exchanges() },
-            AdminFrame::DirectoryUpdate(DirectoryUpdate::example()),
-            AdminFrame::DirectoryRequest { revision: 300 },
+            AdminFrame::MetadataUpdate(MetadataUpdate::example()),
+            AdminFrame::MetadataRequest { revision: 300 },
         ];
         let frames = frames.map(|frame| ("Admin", Frame::Admin(Box::new(frame))));
         check_golden_bytes(

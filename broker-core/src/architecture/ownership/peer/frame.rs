@@ -1,6 +1,6 @@
 //! The wire format between cluster members: a version byte, then a postcard-encoded [`Frame`].
 //!
-//! An `Introduction` frame is followed by the feature levels that its sender supports. Binaries of
+//! An `PeerHello` frame is followed by the feature levels that its sender supports. Binaries of
 //! feature level 1 send no such suffix, and must still be told why they are refused.
 
 pub(super) mod push_batch;
@@ -9,15 +9,17 @@ use super::admin_frame::AdminFrame;
 use super::link_frame::LinkFrame;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format::{self, Versions};
-use crate::base::ids::{Index, NodeId, Position, ShardId, Term};
+use crate::base::ids::{LogIndex, NodeId, QueuePos, ShardId, Term};
 use crate::base::time::{Instant, WallTime};
-use crate::gateway::outbound::queue_cache::Pushed;
+use crate::gateway::outbound::queue_cache::PushedItem;
 use crate::membership::identity::ClusterId;
-use crate::membership::{Change, FeatureLevels, IdentityMismatch, Introduction, Placement, Refusal};
+use crate::membership::{FeatureLevels, IdentityMismatch, MemberChange, PeerHello, Refusal, ShardMap};
 use crate::message::Message;
 use crate::raft;
-use crate::replication::configuration::Configuration;
-use crate::shard::{Attachment, Claim, GatewayId, Op, Owner, PeerOp, ShardSet, UnloggedPublishId, Verdict};
+use crate::replication::configuration::RaftConfig;
+use crate::shard::{
+    ApplyResult, CrossShardOp, FencingToken, GatewayId, Op, Owner, OwnerClaim, ShardSet, UnloggedPublishId,
+};
 use crate::topic::TopicFilter;
 use crate::wal::message_files::SegmentId;
 use bytes::Bytes;
@@ -72,71 +74,71 @@ pub(crate) enum Frame {
         shard: ShardId,
         gateway: GatewayId,
         sequence: u64,
-        verdict: Verdict,
+        verdict: ApplyResult,
     },
     /// A gateway asks the shard leader to stream a session's message queue from position `next`, or
     /// from the start if `next` is `None`.
-    Feed {
+    StreamQueue {
         shard: ShardId,
-        session: Attachment,
-        next: Option<Position>,
+        session: FencingToken,
+        next: Option<QueuePos>,
     },
-    /// The first reply to a `Feed` without `next`: the queue starts at `base`, and messages below
+    /// The first reply to a `StreamQueue` without `next`: the queue starts at `base`, and messages below
     /// `sent` may already have been sent to the client.
-    FeedStart {
+    StreamStart {
         shard: ShardId,
-        session: Attachment,
-        base: Position,
-        sent: Position,
+        session: FencingToken,
+        base: QueuePos,
+        sent: QueuePos,
     },
     /// Items of a session's queue, starting at position `first`. The gateway must not send items at
     /// or after position `end` to the client until the shard has committed more of the client's
     /// delivery progress.
     Push {
         shard: ShardId,
-        session: Attachment,
+        session: FencingToken,
         wall: WallTime,
-        first: Position,
-        end: Position,
-        items: Vec<Pushed>,
+        first: QueuePos,
+        end: QueuePos,
+        items: Vec<PushedItem>,
     },
-    /// A gateway asks the leader to stream its hub queue, starting at `next`. The hub queue is the
-    /// one queue that a shard keeps for all clean sessions of a gateway.
-    HubFeed {
+    /// A gateway asks the leader to stream its clean-session queue, starting at `next`. The clean-session
+    /// queue is the one queue that a shard keeps for all clean sessions of a gateway.
+    StreamCleanQueue {
         shard: ShardId,
         gateway: GatewayId,
-        next: Position,
+        next: QueuePos,
     },
     /// Items of the queue that a shard keeps for all clean sessions of a gateway, starting at
     /// position `first`.
-    HubPush {
+    CleanPush {
         shard: ShardId,
         gateway: GatewayId,
         wall: WallTime,
-        first: Position,
-        items: Vec<HubItem>,
+        first: QueuePos,
+        items: Vec<CleanQueueItem>,
     },
-    Retired9(Retired),
+    Retired9(RetiredVariant),
     /// A QoS 0 message for the sessions in `targets` and, if `live` is set, for the gateway's
     /// matching clean sessions.
-    VolatilePush {
+    Qos0Push {
         shard: ShardId,
-        place: Qos0Sequence,
+        sequence: Qos0Sequence,
         wall: WallTime,
         message: Rc<Message>,
         live: bool,
-        targets: Vec<VolatileTarget>,
+        targets: Vec<Qos0Recipient>,
     },
     /// Notifies a gateway that the client connection `session` is no longer attached to its MQTT
     /// session and must be closed.
     Evicted {
-        session: Attachment,
+        session: FencingToken,
     },
     /// A gateway lists its connections whose sessions belong to the shard. The leader replies with
     /// `Evicted` for each stale connection.
     OpenConnections {
         shard: ShardId,
-        sessions: Vec<Attachment>,
+        sessions: Vec<FencingToken>,
     },
     /// A gateway renews its lease. `at` is the send time on the gateway's monotonic clock.
     Renew {
@@ -156,7 +158,7 @@ pub(crate) enum Frame {
         from: ShardId,
         to: ShardId,
         sequence: u64,
-        op: PeerOp,
+        op: CrossShardOp,
     },
     /// Acknowledges `Forward`: shard `to` has applied the outbox of shard `from` up to `upto`.
     Confirmed {
@@ -164,15 +166,15 @@ pub(crate) enum Frame {
         to: ShardId,
         upto: u64,
     },
-    Retired17(Retired),
-    Retired18(Retired),
-    Retired19(Retired),
+    Retired17(RetiredVariant),
+    Retired18(RetiredVariant),
+    Retired19(RetiredVariant),
     /// A membership change requested by an operator, for the leader of the meta group.
     Change {
         request: u64,
-        change: Change,
+        change: MemberChange,
     },
-    /// The answer to `Change`: the directory version that includes the change, or the reason for
+    /// The answer to `MemberChange`: the metadata version that includes the change, or the reason for
     /// refusing it.
     Changed {
         request: u64,
@@ -184,46 +186,47 @@ pub(crate) enum Frame {
         group: ShardId,
         epoch: u64,
     },
-    /// Sends a QoS 0 message from a `VolatilePush` back to the shard leader as undelivered, because
+    /// Sends a QoS 0 message from a `Qos0Push` back to the shard leader as undelivered, because
     /// the connections in `targets` are closed.
     Returned {
         shard: ShardId,
-        place: Qos0Sequence,
+        sequence: Qos0Sequence,
         wall: WallTime,
         message: Rc<Message>,
-        targets: Vec<VolatileTarget>,
+        targets: Vec<Qos0Recipient>,
     },
     /// Sent after a client has reconnected. Asks the gateway of the old connection to confirm that
     /// it has sent all QoS 0 messages that it could not deliver back to the leader.
     Recall {
         shard: ShardId,
-        session: Attachment,
+        session: FencingToken,
     },
     /// The answer to `Recall`: the gateway has sent all QoS 0 messages that it could not deliver on
     /// this connection back to the leader.
     Recalled {
         shard: ShardId,
-        session: Attachment,
+        session: FencingToken,
     },
     /// Asks a gateway to close this connection, because its client is reconnecting.
     Yield {
-        session: Attachment,
+        session: FencingToken,
     },
     /// The answer to `Yield`: the gateway has closed the client's old connection. The connection's
     /// delivery progress and its detachment from the session are committed.
     Yielded {
-        session: Attachment,
+        session: FencingToken,
     },
     /// The sender's identity and supported feature levels. The first frame on each link.
-    Introduction(Introduction, #[serde(skip)] FeatureLevels),
-    /// Rejects the receiver's handshake: the data directory or boot epoch in its `Introduction`
+    Hello(PeerHello, #[serde(skip)] FeatureLevels),
+    /// Rejects the receiver's handshake: the data directory or boot epoch in its `PeerHello`
     /// contradicts what the sender has stored about that member.
     HandshakeRejected(IdentityMismatch),
-    /// The sender's copy of the directory, in the form of [`Directory::encode`](crate::membership::Directory::encode).
-    EncodedDirectory(Bytes),
+    /// The sender's copy of the metadata, in the form of
+    /// [`ClusterMetadata::encode`](crate::membership::ClusterMetadata::encode).
+    EncodedMetadata(Bytes),
     /// Rejects a receiver whose binary does not support this feature level, which the cluster uses.
     UnsupportedLevel(FeatureLevel),
-    Retired32(Retired),
+    Retired32(RetiredVariant),
     /// The answer to a session query: the session's most recent connection. Sent once that connection has
     /// ended or cannot be reached. It applies only to the new connections of `user`. The answer may be stale,
     /// so the shard checks it again when it attaches a new connection to the session.
@@ -231,7 +234,7 @@ pub(crate) enum Frame {
         shard: ShardId,
         client_id: ByteString,
         user: Owner,
-        last: Option<Attachment>,
+        last: Option<FencingToken>,
     },
     /// QoS 1 and 2 publishes that the gateway offers to the shard's leader for unlogged delivery,
     /// which bypasses the Raft log. They are numbered consecutively from `first`.
@@ -243,7 +246,7 @@ pub(crate) enum Frame {
         /// that bypass the Raft log) with a sequence number below this value.
         answered: u64,
         first: u64,
-        publishes: Vec<UnloggedCandidate>,
+        publishes: Vec<UnloggedPublishItem>,
     },
     /// The results of the publishes in a `UnloggedPublish` frame, by sequence number: whether any subscriber
     /// matched, or `None` if the gateway must resend the publish through the Raft log.
@@ -251,7 +254,7 @@ pub(crate) enum Frame {
         shard: ShardId,
         gateway: GatewayId,
         answers: Vec<(u64, Option<bool>)>,
-        provided: Option<AnswerCondition>,
+        provided: Option<AckCondition>,
     },
     /// QoS 1 and 2 messages from the leader of `term` for the clean sessions of a gateway. They
     /// bypass both the Raft log and the shard's queue for that gateway.
@@ -285,11 +288,11 @@ pub(crate) enum Frame {
     /// One item of the queue for a gateway's clean sessions, whose message the gateway may already
     /// have received outside the Raft log, in a `UnloggedPush`. `unlogged_id` identifies the message
     /// for deduplication.
-    HubPushRetry {
+    CleanPushRetry {
         shard: ShardId,
         gateway: GatewayId,
         wall: WallTime,
-        position: Position,
+        position: QueuePos,
         message: Rc<Message>,
         unlogged_id: UnloggedPublishId,
     },
@@ -324,24 +327,24 @@ pub(crate) enum Frame {
     /// The sender's disk space status, sent when it changes.
     Disk(DiskStatus),
     /// The sender's links, and the groups that it leads.
-    Status(Status),
-    /// A `VolatilePush` that names the publisher's connection. A new leader does not know which
+    Status(PeerStatus),
+    /// A `Qos0Push` that names the publisher's connection. A new leader does not know which
     /// connections have published through its predecessors, so the receiver fences them too.
-    VolatilePushFrom {
-        publisher: Attachment,
+    Qos0PushFrom {
+        publisher: FencingToken,
         shard: ShardId,
-        place: Qos0Sequence,
+        sequence: Qos0Sequence,
         wall: WallTime,
         message: Rc<Message>,
         live: bool,
-        targets: Vec<VolatileTarget>,
+        targets: Vec<Qos0Recipient>,
     },
     /// A QoS 0 publish without RETAIN, which is never retransmitted. It is for the leader of `term` only: a node
     /// may lead again when a delayed frame arrives, and another leader may have delivered later messages meanwhile.
-    VolatileInTerm {
+    Qos0PublishInTerm {
         shard: ShardId,
         term: Term,
-        session: Attachment,
+        session: FencingToken,
         wall: WallTime,
         message: Rc<Message>,
     },
@@ -351,7 +354,7 @@ pub(crate) enum Frame {
     SessionQueryInTerm {
         term: Term,
         client_id: ByteString,
-        claim: Claim,
+        claim: OwnerClaim,
     },
     /// A step of an administrative command.
     Admin(Box<AdminFrame>),
@@ -365,21 +368,22 @@ pub(crate) enum Frame {
     Batch(Vec<Bytes>),
     /// The latency of the sender's WAL writes, sent when it changes.
     DiskLatency(DiskLatency),
-    /// Asks the leader to reply with `FeedFlushed` once it has pushed the session's queue. Sent after `Feed`.
-    FlushFeed {
+    /// Asks the leader to reply with `StreamFlushed` once it has pushed the session's queue. Sent after
+    /// `StreamQueue`.
+    FlushStream {
         shard: ShardId,
-        session: Attachment,
+        session: FencingToken,
     },
     /// The leader has pushed all of the session's queue that the send window allows.
-    FeedFlushed {
+    StreamFlushed {
         shard: ShardId,
-        session: Attachment,
+        session: FencingToken,
     },
     /// A chunk of a large frame, or the link's flow control.
     Link(LinkFrame),
     /// Asks a restarted member whether its data directory has had this start, the last one that the sender
     /// has accepted. Part of the handshake.
-    StartQuery(Introduction),
+    StartQuery(PeerHello),
     /// The answer to `StartQuery`.
     StartResponse {
         is_in_history: bool,
@@ -390,8 +394,8 @@ pub(crate) enum Frame {
     /// `end`. Precedes the QoS 0 messages that must wait for them.
     RetainedPending {
         shard: ShardId,
-        session: Attachment,
-        end: Position,
+        session: FencingToken,
+        end: QueuePos,
     },
     /// A `Raft` frame with an append whose sync the follower may defer, until an ordinary append arrives.
     DeferrableAppend {
@@ -422,7 +426,7 @@ pub(crate) enum Frame {
         shard: ShardId,
         term: Term,
         client_id: ByteString,
-        claim: Claim,
+        claim: OwnerClaim,
         age_ms: u32,
     },
     /// Answers a `SessionQueryWithAge` while the client may have a later connection at another node.
@@ -440,7 +444,7 @@ pub(crate) enum Frame {
 
 /// Occupies the number of a frame that only clusters below feature level 3 have sent. It never decodes.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Retired {}
+pub(crate) enum RetiredVariant {}
 
 /// A message in a `UnloggedPush` frame, which is delivered without being written to the Raft log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -456,7 +460,7 @@ pub(crate) struct UnloggedMessage {
 /// A condition on the publish results in a `UnloggedAnswer` frame: they are valid only if the receiver
 /// regards the sender as the shard's leader in `term`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct AnswerCondition {
+pub(crate) struct AckCondition {
     pub(crate) term: Term,
     /// Whether the publish results are valid only if the receiver also has a replica of the shard
     /// that has not seen a term later than `term`.
@@ -466,8 +470,8 @@ pub(crate) struct AnswerCondition {
 /// A publish in a `UnloggedPublish` frame, which the shard leader may deliver without writing it to the Raft
 /// log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct UnloggedCandidate {
-    pub(crate) session: Attachment,
+pub(crate) struct UnloggedPublishItem {
+    pub(crate) session: FencingToken,
     #[serde(deserialize_with = "Message::read_shared")]
     pub(crate) message: Rc<Message>,
 }
@@ -479,9 +483,9 @@ pub(crate) struct Qos0Sequence {
     pub(crate) number: u64,
 }
 
-/// One item of a hub queue, the queue that a shard keeps for all clean sessions of one gateway.
+/// One item of a clean-session queue, the queue that a shard keeps for all clean sessions of one gateway.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct HubItem {
+pub(crate) struct CleanQueueItem {
     /// `None` if the message was dropped.
     pub(crate) message: Option<Rc<Message>>,
     /// For a retained message, the gateway-assigned ID of the subscription that requested it.
@@ -491,10 +495,10 @@ pub(crate) struct HubItem {
 
 /// A session that receives a QoS 0 message.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct VolatileTarget {
+pub(crate) struct Qos0Recipient {
     /// The only connection that may receive the message. On a later connection it could arrive out
     /// of order.
-    pub(crate) session: Attachment,
+    pub(crate) session: FencingToken,
     pub(crate) retain: bool,
     pub(crate) subscription_ids: Vec<u32>,
 }
@@ -522,16 +526,16 @@ pub fn describe_frame(bytes: &[u8]) -> Option<String> {
         }
         Frame::Request { op, .. } => format!("Request: {}", variant(&op)),
         Frame::Answer { verdict, .. } => format!("Answer: {}", variant(&verdict)),
-        Frame::Feed { .. } => "Feed".to_owned(),
-        Frame::FeedStart { .. } => "FeedStart".to_owned(),
+        Frame::StreamQueue { .. } => "StreamQueue".to_owned(),
+        Frame::StreamStart { .. } => "StreamStart".to_owned(),
         Frame::Push { items, .. } if !items.is_empty() => {
             let items: Vec<String> = items.iter().map(variant).collect();
             format!("Push: {}", items.join(", "))
         }
-        Frame::HubPush { items, .. } => format!("HubPush of {}", items.len()),
+        Frame::CleanPush { items, .. } => format!("CleanPush of {}", items.len()),
         Frame::Batch(frames) => format!("Batch of {}", frames.len()),
         Frame::PushBatch(_) => "PushBatch".to_owned(),
-        Frame::HubPushRetry { .. } => "HubPushRetry".to_owned(),
+        Frame::CleanPushRetry { .. } => "CleanPushRetry".to_owned(),
         Frame::UnloggedPublish { publishes, .. } => format!("UnloggedPublish of {}", publishes.len()),
         Frame::UnloggedPush { messages, .. } => format!("UnloggedPush of {}", messages.len()),
         Frame::UnloggedAnswer { answers, .. } => format!("UnloggedAnswer: {}", answers.len()),
@@ -557,22 +561,24 @@ impl Frame {
             Frame::Forward { op, .. } => op.level(),
             Frame::Admin(frame) => frame.level(),
             Frame::Answer { verdict, .. } => match verdict {
-                Verdict::NotOwner { .. } => FeatureLevel::SECOND,
-                Verdict::Admin(_) | Verdict::QueueFull | Verdict::PartlyFenced(_) => FeatureLevel::THIRD,
-                Verdict::HubBusy { .. } => FeatureLevel::FOURTH,
-                Verdict::CursorOpened { .. } | Verdict::RetainedBatch { .. } => FeatureLevel::FIFTH,
-                Verdict::BehindRefusal => FeatureLevel::SEVENTH,
+                ApplyResult::NotOwner { .. } => FeatureLevel::SECOND,
+                ApplyResult::Admin(_) | ApplyResult::QueueFull | ApplyResult::PartlyFenced(_) => {
+                    FeatureLevel::THIRD
+                }
+                ApplyResult::CleanBusy { .. } => FeatureLevel::FOURTH,
+                ApplyResult::CursorOpened { .. } | ApplyResult::RetainedBatch { .. } => FeatureLevel::FIFTH,
+                ApplyResult::BehindRefusal => FeatureLevel::SEVENTH,
                 _ => FeatureLevel::FIRST,
             },
             Frame::UserSessionResponse { .. }
-            | Frame::EncodedDirectory(_)
+            | Frame::EncodedMetadata(_)
             | Frame::UnsupportedLevel(_)
             | Frame::UnloggedPublish { .. }
             | Frame::UnloggedAnswer { .. }
             | Frame::UnloggedPush { .. }
             | Frame::LeaderCheck { .. }
             | Frame::LeaderCheckResponse { .. }
-            | Frame::HubPushRetry { .. }
+            | Frame::CleanPushRetry { .. }
             | Frame::DelegateAnswer { .. }
             | Frame::DelegationDeclined { .. }
             | Frame::CoalescedHeartbeat { .. } => FeatureLevel::SECOND,
@@ -587,12 +593,13 @@ impl Frame {
             | Frame::PushBatch(_)
             | Frame::Disk(_)
             | Frame::Status(_)
-            | Frame::VolatilePushFrom { .. }
-            | Frame::VolatileInTerm { .. }
+            | Frame::Qos0PushFrom { .. }
+            | Frame::Qos0PublishInTerm { .. }
             | Frame::SessionQueryInTerm { .. } => FeatureLevel::THIRD,
-            Frame::DiskLatency(_) | Frame::FlushFeed { .. } | Frame::FeedFlushed { .. } | Frame::Link(_) => {
-                FeatureLevel::FOURTH
-            }
+            Frame::DiskLatency(_)
+            | Frame::FlushStream { .. }
+            | Frame::StreamFlushed { .. }
+            | Frame::Link(_) => FeatureLevel::FOURTH,
             Frame::Clocks(_)
             | Frame::RetainedPending { .. }
             | Frame::DeferrableAppend { .. }
@@ -609,13 +616,13 @@ impl Frame {
     }
 
     /// The shard whose leader handles this frame. `None` if the frame is not for a shard leader.
-    pub(crate) fn shard(&self, placement: Placement) -> Option<ShardId> {
+    pub(crate) fn shard(&self, placement: ShardMap) -> Option<ShardId> {
         match self {
             Frame::Request { shard, .. }
-            | Frame::Feed { shard, .. }
-            | Frame::FlushFeed { shard, .. }
-            | Frame::HubFeed { shard, .. }
-            | Frame::VolatileInTerm { shard, .. }
+            | Frame::StreamQueue { shard, .. }
+            | Frame::FlushStream { shard, .. }
+            | Frame::StreamCleanQueue { shard, .. }
+            | Frame::Qos0PublishInTerm { shard, .. }
             | Frame::OpenConnections { shard, .. }
             | Frame::Returned { shard, .. }
             | Frame::Recalled { shard, .. }
@@ -629,7 +636,7 @@ impl Frame {
             Frame::SessionQueryInTerm { client_id, .. } => Some(placement.session_shard(client_id)),
             Frame::Forward { to, .. } => Some(*to),
             Frame::Confirmed { from, .. } => Some(*from),
-            Frame::Yielded { session } => Some(session.incarnation.shard()),
+            Frame::Yielded { session } => Some(session.session_id.shard()),
             _ => None,
         }
     }
@@ -637,15 +644,15 @@ impl Frame {
     pub(crate) fn encode(&self) -> Bytes {
         let version = VERSIONS.of(self.level());
         match self {
-            Frame::Introduction(_, levels) if *levels != FeatureLevels::default() => {
+            Frame::Hello(_, levels) if *levels != FeatureLevels::default() => {
                 format::encode(version, &(self, levels))
             }
             _ => format::encode(version, self),
         }
     }
 
-    /// Like [`Frame::encode`], for a frame of a lane, which excludes `Introduction`.
-    pub(super) fn encode_in(&self, arena: &mut format::Arena) -> Bytes {
+    /// Like [`Frame::encode`], for a frame of a lane, which excludes `PeerHello`.
+    pub(super) fn encode_in(&self, arena: &mut format::ByteArena) -> Bytes {
         arena.encode(VERSIONS.of(self.level()), self)
     }
 
@@ -657,9 +664,9 @@ impl Frame {
         }
         match postcard::take_from_bytes(body) {
             Ok((frame, [])) => Ok(frame),
-            Ok((Frame::Introduction(introduction, _), levels)) => format::exactly(levels)
-                .map(|levels| Frame::Introduction(introduction, levels))
-                .ok_or(BadFrame),
+            Ok((Frame::Hello(hello, _), levels)) => {
+                format::exactly(levels).map(|levels| Frame::Hello(hello, levels)).ok_or(BadFrame)
+            }
             _ => Err(BadFrame),
         }
     }
@@ -669,7 +676,7 @@ impl Frame {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum SegmentFrame {
     /// Requests a segment to which the shard's state at the given index refers.
-    Fetch(SegmentId, Index),
+    Fetch(SegmentId, LogIndex),
     /// The content of the file. Empty if the sender cannot read its copy.
     File(SegmentId, Bytes),
     /// A later committed state no longer refers to the segment, so no leader will read it again.
@@ -680,12 +687,12 @@ pub(crate) enum SegmentFrame {
 
 /// A member's report to its peers, for health monitoring: its links and the groups that it leads.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Status {
+pub(crate) struct PeerStatus {
     /// The sender and its connected peers.
     pub(crate) linked: Vec<NodeId>,
     /// The Raft groups in which the sender is the leader and ready for requests, with their
     /// configurations.
-    pub(crate) led: BTreeMap<ShardId, Configuration>,
+    pub(crate) led: BTreeMap<ShardId, RaftConfig>,
 }
 
 /// One replica's estimates of the current shard time.

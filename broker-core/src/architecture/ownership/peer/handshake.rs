@@ -1,32 +1,32 @@
-//! The peer handshake. Each side first sends an introduction, which identifies its data directory
+//! The peer handshake. Each side first sends a hello, which identifies its data directory
 //! and boot epoch. The receiver compares it with its stored record of that member.
 //!
 //! This detects a member that has lost its data. Such a member could vote twice in a term, and
-//! lacks entries that it has acknowledged. The introduction is written to the WAL before any state
-//! that depends on the member's messages. So a crash that loses the introduction also loses that
+//! lacks entries that it has acknowledged. The hello is written to the WAL before any state
+//! that depends on the member's messages. So a crash that loses the hello also loses that
 //! state.
 
-use super::Peers;
+use super::PeerTable;
 use super::frame::{Frame, OutgoingFrame};
 use crate::api::Output;
-use crate::architecture::ownership::Ownership;
+use crate::architecture::ownership::OwnershipNode;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
 use crate::base::time::Instant;
 use crate::event::Event;
-use crate::gateway::Turn;
-use crate::membership::{Directory, FeatureLevels, IdentityMismatch, Introduction};
+use crate::gateway::LoopTurn;
+use crate::membership::{ClusterMetadata, FeatureLevels, IdentityMismatch, PeerHello};
 
 /// The state of a handshake in progress.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct PeerHandshake {
-    /// Whether this node has sent its introduction.
+    /// Whether this node has sent its hello.
     is_sent: bool,
-    /// When the introduction was sent. The peer responds with its identity.
+    /// When the hello was sent. The peer responds with its identity.
     sent_at: Option<Instant>,
-    /// The peer's introduction, while the response to a [`Frame::StartQuery`] is awaited.
-    unverified: Option<Introduction>,
-    /// Whether the peer's introduction has been received and accepted.
+    /// The peer's hello, while the response to a [`Frame::StartQuery`] is awaited.
+    unverified: Option<PeerHello>,
+    /// Whether the peer's hello has been received and accepted.
     is_accepted: bool,
     /// Whether the other side has sent a cluster identity that is compatible with this node's.
     is_identified: bool,
@@ -36,24 +36,24 @@ pub(crate) struct PeerHandshake {
     is_outdated: bool,
 }
 
-impl Ownership {
-    /// Whether an introduction is ready to be sent on a new link.
-    pub(crate) fn has_pending_introductions(&self) -> bool {
+impl OwnershipNode {
+    /// Whether a hello is ready to be sent on a new link.
+    pub(crate) fn has_pending_hellos(&self) -> bool {
         self.shard_client.is_boot_epoch_durable
             && self.peers.handshakes.values().any(|handshake| !handshake.is_sent)
     }
 
-    /// Sends this node's handshake introduction on new links, once the boot epoch in it is durable.
+    /// Sends this node's hello on new links, once the boot epoch in it is durable.
     /// If it were sent earlier, a restart after a crash could announce the same epoch again.
-    pub(crate) fn introduce(&mut self, turn: &mut Turn) {
-        if !self.has_pending_introductions() {
+    pub(crate) fn introduce(&mut self, turn: &mut LoopTurn) {
+        if !self.has_pending_hellos() {
             return;
         }
         let pending =
             self.peers.handshakes.iter().filter(|(_, handshake)| !handshake.is_sent).map(|(peer, _)| *peer);
         for peer in pending.collect::<Vec<_>>() {
-            let levels = FeatureLevels::of(self.max_level, self.directory.required_level());
-            let frame = Frame::Introduction(self.peers.introduction, levels).encode();
+            let levels = FeatureLevels::of(self.max_level, self.metadata.required_level());
+            let frame = Frame::Hello(self.peers.hello, levels).encode();
             turn.output(Output::SendPeer { peer, frame });
             let handshake = self.peers.handshakes.entry(peer).or_default();
             (handshake.is_sent, handshake.sent_at) = (true, Some(turn.now()));
@@ -61,57 +61,57 @@ impl Ownership {
         }
     }
 
-    /// Handles a peer's introduction.
-    pub(crate) fn on_introduction(
+    /// Handles a peer's hello.
+    pub(crate) fn on_hello(
         &mut self,
         peer: NodeId,
-        introduction: Introduction,
+        hello: PeerHello,
         levels: FeatureLevels,
-        turn: &mut Turn,
+        turn: &mut LoopTurn,
     ) {
         if !self.peers.handshakes.contains_key(&peer) {
             turn.event(Event::PeerFrameRefused { peer });
             return;
         }
-        let required = self.directory.required_level();
+        let required = self.metadata.required_level();
         if !self.peers.check_peer_levels(peer, levels, required, turn) {
             self.peers.handshakes.entry(peer).or_default().is_outdated = levels.newest < required;
             return;
         }
-        self.founding.on_introduction(peer);
+        self.founding.on_hello(peer);
         // Restarts raise the boot epoch of an old copy too, so a higher epoch proves nothing. The peer must
         // have had the start that this node remembers, which stays on record until the peer confirms it.
-        match self.start_to_verify(peer, introduction) {
+        match self.start_to_verify(peer, hello) {
             Some(known) => {
-                self.peers.handshakes.entry(peer).or_default().unverified = Some(introduction);
+                self.peers.handshakes.entry(peer).or_default().unverified = Some(hello);
                 turn.output(Output::SendPeer { peer, frame: Frame::StartQuery(known).encode() });
             }
-            None => self.answer_introduction(peer, Ok(introduction), turn),
+            None => self.answer_hello(peer, Ok(hello), turn),
         }
     }
 
     /// Handles the response to this node's [`Frame::StartQuery`].
-    pub(crate) fn on_start_response(&mut self, peer: NodeId, is_in_history: bool, turn: &mut Turn) {
+    pub(crate) fn on_start_response(&mut self, peer: NodeId, is_in_history: bool, turn: &mut LoopTurn) {
         match self.peers.handshakes.get_mut(&peer).and_then(|handshake| handshake.unverified.take()) {
-            Some(introduction) if is_in_history => self.answer_introduction(peer, Ok(introduction), turn),
-            Some(_) => self.answer_introduction(peer, Err(IdentityMismatch::OlderFolder), turn),
+            Some(hello) if is_in_history => self.answer_hello(peer, Ok(hello), turn),
+            Some(_) => self.answer_hello(peer, Err(IdentityMismatch::OlderFolder), turn),
             // A query for the peer's previous process leaves on the new link if both came in one turn.
             None => {}
         }
     }
 
-    /// Records and accepts a peer's introduction, or rejects it.
-    fn answer_introduction(
+    /// Records and accepts a peer's hello, or rejects it.
+    fn answer_hello(
         &mut self,
         peer: NodeId,
-        introduction: Result<Introduction, IdentityMismatch>,
-        turn: &mut Turn,
+        hello: Result<PeerHello, IdentityMismatch>,
+        turn: &mut LoopTurn,
     ) {
-        let has_restarted = self.log.introduction_of(peer).is_some_and(|known| Ok(known) != introduction);
-        match introduction.and_then(|introduction| self.log.record_introduction(peer, introduction)) {
+        let has_restarted = self.log.hello_of(peer).is_some_and(|known| Ok(known) != hello);
+        match hello.and_then(|hello| self.log.record_hello(peer, hello)) {
             Ok(()) => self.peers.handshakes.entry(peer).or_default().is_accepted = true,
             Err(why) => {
-                turn.event(Event::StrangerRefused { peer, why });
+                turn.event(Event::PeerIdentityRefused { peer, why });
                 turn.output(Output::SendPeer { peer, frame: Frame::HandshakeRejected(why).encode() });
             }
         }
@@ -130,7 +130,7 @@ impl Ownership {
     }
 
     /// Continues the handshake after the cluster identity of `peer` was found to be compatible.
-    pub(crate) fn on_identity_checked(&mut self, peer: NodeId, turn: &mut Turn) {
+    pub(crate) fn on_identity_checked(&mut self, peer: NodeId, turn: &mut LoopTurn) {
         if let Some(handshake) = self.peers.handshakes.get_mut(&peer) {
             handshake.is_identified = true;
             if let Some(sent_at) = handshake.sent_at {
@@ -142,8 +142,8 @@ impl Ownership {
 
     /// Handles the rejection of this node's handshake by `peer`: stops using the link, and fences
     /// this node if its data is missing or outdated.
-    pub(crate) fn on_refused(&mut self, peer: NodeId, why: IdentityMismatch, turn: &mut Turn) {
-        turn.event(Event::TakenForStranger { peer, why });
+    pub(crate) fn on_refused(&mut self, peer: NodeId, why: IdentityMismatch, turn: &mut LoopTurn) {
+        turn.event(Event::IdentityRejected { peer, why });
         self.exclude(peer);
         self.fence_if_empty(peer, turn);
         // Another directory with data may belong to another cluster, which must keep serving.
@@ -162,12 +162,12 @@ impl Ownership {
     }
 
     /// Refuses the peers that passed the handshake's feature level check, but do not support the level of
-    /// `next`, the directory that this node is about to adopt.
-    pub(crate) fn refuse_outdated_peers(&mut self, next: &Directory, turn: &mut Turn) {
-        // A member of both directories supported the level when it rose. Its link can still show a lower
+    /// `next`, the metadata that this node is about to adopt.
+    pub(crate) fn refuse_outdated_peers(&mut self, next: &ClusterMetadata, turn: &mut LoopTurn) {
+        // A member in both versions supported the level when it rose. Its link can still show a lower
         // level if it leads to the process from before the upgrade, and then times out.
         let is_upgraded =
-            |peer: &NodeId| self.directory.members().contains_key(peer) && next.members().contains_key(peer);
+            |peer: &NodeId| self.metadata.members().contains_key(peer) && next.members().contains_key(peer);
         let outdated: Vec<(NodeId, FeatureLevel)> = self
             .peers
             .levels
@@ -182,7 +182,7 @@ impl Ownership {
         }
     }
 
-    fn try_complete_handshake(&mut self, peer: NodeId, turn: &mut Turn) {
+    fn try_complete_handshake(&mut self, peer: NodeId, turn: &mut LoopTurn) {
         let Some(&PeerHandshake { is_sent, is_accepted, is_identified, is_excluded, .. }) =
             self.peers.handshakes.get(&peer)
         else {
@@ -195,7 +195,7 @@ impl Ownership {
 
     /// Puts a link into service after its handshake. Sends the peer the cluster identity, the
     /// directory, the clock reports, and an announcement for each group that this node leads.
-    fn on_handshake_complete(&mut self, peer: NodeId, turn: &mut Turn) {
+    fn on_handshake_complete(&mut self, peer: NodeId, turn: &mut LoopTurn) {
         self.peers.handshakes.remove(&peer);
         self.peers.up.insert(peer);
         self.peers.update_linked();
@@ -205,8 +205,8 @@ impl Ownership {
         if let Some(id) = self.cluster_id() {
             frames.push(Frame::Identity(Some(id)));
         }
-        if self.directory.version() > 0 {
-            frames.push(self.directory_offer(self.directory.settings().revision()));
+        if self.metadata.version() > 0 {
+            frames.push(self.metadata_offer(self.metadata.settings().revision()));
         }
         frames.push(Frame::Clocks(self.own_reports(turn.now()).collect()));
         frames.extend(self.replicas.iter().filter_map(|(_, replica)| replica.recorded_filters_frame()));
@@ -216,7 +216,7 @@ impl Ownership {
     }
 }
 
-impl Peers {
+impl PeerTable {
     /// Checks that this node and `peer` have compatible feature levels. If not, emits an event that
     /// names the outdated side. An outdated peer is also sent `UnsupportedLevel` with the `used` level.
     fn check_peer_levels(
@@ -224,7 +224,7 @@ impl Peers {
         peer: NodeId,
         theirs: FeatureLevels,
         used: FeatureLevel,
-        turn: &mut Turn,
+        turn: &mut LoopTurn,
     ) -> bool {
         if theirs.used > self.max_level {
             turn.event(Event::ProgramTooOld { level: theirs.used, newest: self.max_level });
@@ -252,7 +252,7 @@ impl Peers {
 }
 
 /// Reports that `peer` supports feature levels only up to `newest`, and tells it the `used` level.
-fn refuse_outdated(peer: NodeId, newest: FeatureLevel, used: FeatureLevel, turn: &mut Turn) {
+fn refuse_outdated(peer: NodeId, newest: FeatureLevel, used: FeatureLevel, turn: &mut LoopTurn) {
     turn.event(Event::PeerProgramTooOld { peer, level: used, newest });
     turn.output(Output::SendPeer { peer, frame: Frame::UnsupportedLevel(used).encode() });
 }

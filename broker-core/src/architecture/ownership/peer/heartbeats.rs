@@ -9,7 +9,7 @@ use crate::shard::ShardSet;
 use std::collections::BTreeMap;
 
 /// Collects the coalesced heartbeats during one tick.
-pub(crate) struct Heartbeats<'a> {
+pub(crate) struct HeartbeatBatch<'a> {
     /// This node and its connected peers. `None` in a tick without heartbeats.
     linked: Option<&'a [NodeId]>,
     /// For each follower: the shards to list in its heartbeat, and whether to include the meta
@@ -19,10 +19,10 @@ pub(crate) struct Heartbeats<'a> {
     unserved: Vec<NodeId>,
 }
 
-impl<'a> Heartbeats<'a> {
+impl<'a> HeartbeatBatch<'a> {
     /// Each of `watchers` gets a frame, even if it follows no group of this node.
     pub(crate) fn new(linked: Option<&'a [NodeId]>, watchers: Vec<NodeId>) -> Self {
-        Heartbeats { linked, led: BTreeMap::new(), unserved: watchers }
+        HeartbeatBatch { linked, led: BTreeMap::new(), unserved: watchers }
     }
 
     /// Adds a group to the coalesced heartbeats if it is an idle leader. Returns false if the group

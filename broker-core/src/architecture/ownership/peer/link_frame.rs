@@ -1,7 +1,7 @@
 //! The frames that [multiplex a link](super::link).
 
 use crate::base::ids::ShardId;
-use crate::membership::{META, Placement};
+use crate::membership::{META, ShardMap};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -30,14 +30,14 @@ pub(crate) enum Lane {
     Log(ShardId),
     /// The requests of gateways and other shards.
     ToLeader(ShardId),
-    /// Answers and pushes. For the meta group, also the directory.
+    /// Answers and pushes. For the meta group, also the metadata.
     FromLeader(ShardId),
     /// Message segments and the chunks of a backup.
     Files,
 }
 
 impl Lane {
-    pub(crate) fn is_valid(self, placement: Placement) -> bool {
+    pub(crate) fn is_valid(self, placement: ShardMap) -> bool {
         match self {
             Lane::Log(group) | Lane::ToLeader(group) | Lane::FromLeader(group) => {
                 group.0 < placement.shards() || group == META

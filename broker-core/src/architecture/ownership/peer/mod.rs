@@ -1,30 +1,30 @@
 //! The protocol between cluster members: frames, the handshake, links and heartbeats.
 
 pub(crate) mod admin_frame;
-pub(super) mod contacts;
 pub(crate) mod frame;
 pub(super) mod frame_view;
 mod handshake;
 pub(super) mod heartbeats;
 pub(super) mod link;
 pub(crate) mod link_frame;
+pub(super) mod liveness;
 mod pacing;
 mod piggyback;
-pub(super) mod purpose;
 mod rollback;
+pub(super) mod traffic_class;
 mod validate_frame;
 
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
-use crate::gateway::Turn;
-use crate::membership::{Directory, Introduction, Placement};
-use crate::probe::Probe;
-use contacts::Contacts;
+use crate::gateway::LoopTurn;
+use crate::membership::{ClusterMetadata, PeerHello, ShardMap};
+use crate::probe::ProbeEvent;
 use frame::push_batch::PushBatch;
 use frame::{Frame, Frames, OutgoingFrame};
 use handshake::PeerHandshake;
-use link::{Links, SlowMembers};
+use link::{PeerLinks, SlowMembers};
+use liveness::PeerLivenessTable;
 use piggyback::PiggybackQueue;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -32,20 +32,20 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 const FRAME_BUFFER_CAPACITY_MAX: usize = 1_024;
 
 /// This node's links to the other members, and the frames that wait to be sent.
-pub(super) struct Peers {
+pub(super) struct PeerTable {
     own: NodeId,
     /// The highest feature level that this binary supports.
     max_level: FeatureLevel,
     /// The identity that this node sends in the handshake.
-    introduction: Introduction,
+    hello: PeerHello,
     /// The highest feature level that each connected peer supports.
     levels: BTreeMap<NodeId, FeatureLevel>,
     /// Links whose handshake is not complete.
     handshakes: BTreeMap<NodeId, PeerHandshake>,
     up: BTreeSet<NodeId>,
     linked: Vec<NodeId>,
-    contacts: Contacts,
-    links: Links,
+    contacts: PeerLivenessTable,
+    links: PeerLinks,
     slow_members: SlowMembers,
     piggyback: PiggybackQueue,
     frame_buffer: Frames,
@@ -53,18 +53,18 @@ pub(super) struct Peers {
     loopback: VecDeque<Frame>,
 }
 
-impl Peers {
+impl PeerTable {
     pub(super) fn new(own: NodeId, max_level: FeatureLevel) -> Self {
-        Peers {
+        PeerTable {
             own,
             max_level,
-            introduction: Introduction { folder: 0, life: 0, start: 0 },
+            hello: PeerHello { folder: 0, boot_epoch: 0, start: 0 },
             levels: BTreeMap::new(),
             handshakes: BTreeMap::new(),
             up: BTreeSet::new(),
             linked: vec![own],
-            contacts: Contacts::default(),
-            links: Links::default(),
+            contacts: PeerLivenessTable::default(),
+            links: PeerLinks::default(),
             slow_members: SlowMembers::default(),
             piggyback: PiggybackQueue::default(),
             frame_buffer: Vec::new(),
@@ -72,8 +72,8 @@ impl Peers {
         }
     }
 
-    pub(super) fn set_introduction(&mut self, introduction: Introduction) {
-        self.introduction = introduction;
+    pub(super) fn set_hello(&mut self, hello: PeerHello) {
+        self.hello = hello;
     }
 
     /// The peers that have completed the handshake.
@@ -97,17 +97,17 @@ impl Peers {
 
     /// The highest feature level that all members support. `None` while any member is disconnected, because
     /// that member may run an older binary.
-    pub(super) fn common_level(&self, directory: &Directory) -> Option<FeatureLevel> {
+    pub(super) fn common_level(&self, metadata: &ClusterMetadata) -> Option<FeatureLevel> {
         let known =
             |member: &NodeId| if *member == self.own { Some(self.max_level) } else { self.level_of(*member) };
-        directory.members().keys().map(known).collect::<Option<Vec<FeatureLevel>>>()?.into_iter().min()
+        metadata.members().keys().map(known).collect::<Option<Vec<FeatureLevel>>>()?.into_iter().min()
     }
 
-    pub(super) fn contacts(&self) -> &Contacts {
+    pub(super) fn contacts(&self) -> &PeerLivenessTable {
         &self.contacts
     }
 
-    pub(super) fn links(&self) -> &Links {
+    pub(super) fn links(&self) -> &PeerLinks {
         &self.links
     }
 
@@ -158,7 +158,7 @@ impl Peers {
     /// Sends `frames` and keeps the emptied buffer for reuse. Frames
     /// for peers that are not up are dropped.
     #[inline]
-    pub(super) fn send(&mut self, mut frames: Frames, placement: Placement, turn: &mut Turn) {
+    pub(super) fn send(&mut self, mut frames: Frames, placement: ShardMap, turn: &mut LoopTurn) {
         // Most calls have nothing to send.
         if !frames.is_empty() {
             self.send_each(&mut frames, placement, turn);
@@ -171,13 +171,13 @@ impl Peers {
     /// Sends the frames for peers, and queues the loopback frames. Frames are large, so those for
     /// peers are encoded by reference instead of being moved out of the buffer.
     #[inline(never)]
-    fn send_each(&mut self, frames: &mut Frames, placement: Placement, turn: &mut Turn) {
+    fn send_each(&mut self, frames: &mut Frames, placement: ShardMap, turn: &mut LoopTurn) {
         let mut has_loopback = false;
         let merges_pushes =
             frames.iter().filter(|one| matches!(one.frame, Frame::Push { .. })).nth(1).is_some();
         let mut by_peer: BTreeMap<NodeId, Vec<&Frame>> = BTreeMap::new();
         for OutgoingFrame { to, frame } in &*frames {
-            probe!(frame.view(placement).map(|frame| Probe::FrameSent {
+            probe!(frame.view(placement).map(|frame| ProbeEvent::FrameSent {
                 to: *to,
                 is_link_up: *to == self.own || self.is_up(*to),
                 frame
@@ -214,12 +214,12 @@ impl Peers {
     }
 
     /// Sends the low-priority frames that found no other frame to travel with.
-    pub(super) fn send_deferred(&mut self, turn: &mut Turn) {
+    pub(super) fn send_deferred(&mut self, turn: &mut LoopTurn) {
         self.piggyback.send_all(turn);
     }
 
     /// Sends the paced batches that are due, and returns when the next one is.
-    pub(super) fn send_paced(&mut self, turn: &mut Turn) -> Option<Instant> {
+    pub(super) fn send_paced(&mut self, turn: &mut LoopTurn) -> Option<Instant> {
         self.piggyback.pacer.flush(turn)
     }
 

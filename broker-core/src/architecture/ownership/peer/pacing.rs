@@ -8,7 +8,7 @@ use super::frame::{Frame, PUSH_BYTES};
 use crate::api::Output;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
-use crate::gateway::Turn;
+use crate::gateway::LoopTurn;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -24,8 +24,8 @@ const ROUND_TRIP_MIN: Duration = Duration::from_millis(4);
 const INTERVAL_MAX: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default)]
-pub(crate) struct Pacer {
-    links: BTreeMap<NodeId, Link>,
+pub(crate) struct FramePacer {
+    links: BTreeMap<NodeId, PacedLink>,
     /// The frames that wait for each peer, and their total size.
     held: BTreeMap<NodeId, (Vec<Bytes>, u64)>,
     window_end: Instant,
@@ -34,16 +34,16 @@ pub(crate) struct Pacer {
 }
 
 #[derive(Debug)]
-struct Link {
+struct PacedLink {
     /// The shortest round trip seen.
     round_trip: Duration,
     /// The earliest time of the next batch.
     next_at: Instant,
 }
 
-impl Pacer {
+impl FramePacer {
     pub(super) fn on_round_trip(&mut self, peer: NodeId, round_trip: Duration) {
-        let link = self.links.entry(peer).or_insert(Link { round_trip, next_at: Instant::ZERO });
+        let link = self.links.entry(peer).or_insert(PacedLink { round_trip, next_at: Instant::ZERO });
         link.round_trip = link.round_trip.min(round_trip);
     }
 
@@ -60,8 +60,8 @@ impl Pacer {
                 | Frame::UserSessionResponse { .. }
                 | Frame::Forward { .. }
                 | Frame::Confirmed { .. }
-                | Frame::Feed { .. }
-                | Frame::FeedStart { .. }
+                | Frame::StreamQueue { .. }
+                | Frame::StreamStart { .. }
         ) {
             return;
         }
@@ -74,7 +74,7 @@ impl Pacer {
         }
     }
 
-    pub(super) fn send(&mut self, peer: NodeId, frame: Bytes, turn: &mut Turn) {
+    pub(super) fn send(&mut self, peer: NodeId, frame: Bytes, turn: &mut LoopTurn) {
         let is_paced = turn.now() < self.storm_end
             && self.links.get(&peer).is_some_and(|link| link.round_trip >= ROUND_TRIP_MIN);
         if !is_paced && !self.held.contains_key(&peer) {
@@ -89,7 +89,7 @@ impl Pacer {
     }
 
     /// Sends the batches that are due at the end of a turn, and returns when the next one is.
-    pub(crate) fn flush(&mut self, turn: &mut Turn) -> Option<Instant> {
+    pub(crate) fn flush(&mut self, turn: &mut LoopTurn) -> Option<Instant> {
         loop {
             let (at, peer) = self.held.keys().map(|peer| (self.links[peer].next_at, *peer)).min()?;
             if at > turn.now() {
@@ -103,7 +103,7 @@ impl Pacer {
         !self.held.is_empty()
     }
 
-    fn send_held(&mut self, peer: NodeId, turn: &mut Turn) {
+    fn send_held(&mut self, peer: NodeId, turn: &mut LoopTurn) {
         let Some(((frames, _), link)) = self.held.remove(&peer).zip(self.links.get_mut(&peer)) else {
             return;
         };

@@ -2,9 +2,9 @@
 //! heartbeats. Sent separately, each would cost the peer an extra wake-up.
 
 use super::frame::Frame;
-use super::pacing::Pacer;
+use super::pacing::FramePacer;
 use crate::base::ids::NodeId;
-use crate::gateway::Turn;
+use crate::gateway::LoopTurn;
 use crate::raft;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -14,13 +14,13 @@ use std::collections::BTreeMap;
 pub(crate) struct PiggybackQueue {
     deferred: BTreeMap<NodeId, Vec<Bytes>>,
     /// The last stage before the links.
-    pub(crate) pacer: Pacer,
+    pub(crate) pacer: FramePacer,
 }
 
 impl PiggybackQueue {
     /// Defers `frame` if it has low priority. Otherwise sends the peer's deferred frames, then
     /// `frame`.
-    pub(crate) fn send(&mut self, to: NodeId, frame: &Frame, turn: &mut Turn) {
+    pub(crate) fn send(&mut self, to: NodeId, frame: &Frame, turn: &mut LoopTurn) {
         let bytes = frame.encode();
         if matches!(frame, Frame::Raft { message, .. } if raft::is_heartbeat_response(message)) {
             self.deferred.entry(to).or_default().push(bytes);
@@ -30,7 +30,7 @@ impl PiggybackQueue {
     }
 
     /// Sends the peer's deferred frames, then the encoded frame `bytes`.
-    pub(super) fn send_encoded(&mut self, to: NodeId, bytes: Bytes, turn: &mut Turn) {
+    pub(super) fn send_encoded(&mut self, to: NodeId, bytes: Bytes, turn: &mut LoopTurn) {
         if !self.deferred.is_empty() {
             self.send_to(to, turn);
         }
@@ -38,13 +38,13 @@ impl PiggybackQueue {
     }
 
     /// Sends all deferred frames.
-    pub(crate) fn send_all(&mut self, turn: &mut Turn) {
+    pub(crate) fn send_all(&mut self, turn: &mut LoopTurn) {
         while let Some((&to, _)) = self.deferred.first_key_value() {
             self.send_to(to, turn);
         }
     }
 
-    fn send_to(&mut self, to: NodeId, turn: &mut Turn) {
+    fn send_to(&mut self, to: NodeId, turn: &mut LoopTurn) {
         for frame in self.deferred.remove(&to).into_iter().flatten() {
             self.pacer.send(to, frame, turn);
         }

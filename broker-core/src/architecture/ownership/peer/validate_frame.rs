@@ -1,22 +1,22 @@
 //! Validates frames from peers before they are handled, because the sender may be faulty.
 
-use super::frame::{Frame, VolatileTarget};
+use super::frame::{Frame, Qos0Recipient};
 use super::link_frame::LinkFrame;
-use crate::base::ids::{NodeId, Position, ShardId};
-use crate::membership::{META, Placement};
-use crate::shard::{Attachment, GatewayId, Op, ShardSet, Verdict};
+use crate::base::ids::{NodeId, QueuePos, ShardId};
+use crate::membership::{META, ShardMap};
+use crate::shard::{ApplyResult, FencingToken, GatewayId, Op, ShardSet};
 
 impl Frame {
     /// Whether all shard IDs and counters in the frame are in range, and a gateway's request names
     /// the sender's own gateway.
-    pub(crate) fn is_valid(&self, sender: NodeId, placement: Placement) -> bool {
+    pub(crate) fn is_valid(&self, sender: NodeId, placement: ShardMap) -> bool {
         let is_shard = |shard: ShardId| shard.0 < placement.shards();
         let is_group = |group: ShardId| is_shard(group) || group == META;
-        let is_session = |session: &Attachment| is_shard(session.incarnation.shard());
+        let is_session = |session: &FencingToken| is_shard(session.session_id.shard());
         let are_shards = |shards: ShardSet| shards.iter().all(is_shard);
         let is_own = |gateway: &GatewayId| gateway.node == sender;
         let are_targets =
-            |targets: &[VolatileTarget]| targets.iter().all(|target| is_session(&target.session));
+            |targets: &[Qos0Recipient]| targets.iter().all(|target| is_session(&target.session));
         match self {
             Frame::Raft { shard: group, .. }
             | Frame::LeaderAnnouncement { shard: group, .. }
@@ -26,12 +26,12 @@ impl Frame {
                 let touched = if let Op::Touch { shard, .. } = op { *shard } else { *shard };
                 is_shard(*shard) && is_shard(touched) && is_own(gateway)
             }
-            Frame::HubFeed { shard, gateway, .. } | Frame::Renew { shard, gateway, .. } => {
+            Frame::StreamCleanQueue { shard, gateway, .. } | Frame::Renew { shard, gateway, .. } => {
                 is_shard(*shard) && is_own(gateway)
             }
             Frame::Answer { shard, verdict, .. } => {
                 let of_attach = match verdict {
-                    Verdict::Attached { session, consuming, touched, .. } => {
+                    ApplyResult::Attached { session, consuming, touched, .. } => {
                         is_session(session) && are_shards(*consuming) && are_shards(*touched)
                     }
                     _ => true,
@@ -41,22 +41,24 @@ impl Frame {
             Frame::Push { shard, session, first, items, .. } => {
                 is_shard(*shard) && is_session(session) && fits_range(*first, items.len())
             }
-            Frame::HubPush { shard, first, items, .. } => is_shard(*shard) && fits_range(*first, items.len()),
-            Frame::Feed { shard, session, .. }
-            | Frame::FeedStart { shard, session, .. }
-            | Frame::VolatileInTerm { shard, session, .. }
-            | Frame::FlushFeed { shard, session }
-            | Frame::FeedFlushed { shard, session }
+            Frame::CleanPush { shard, first, items, .. } => {
+                is_shard(*shard) && fits_range(*first, items.len())
+            }
+            Frame::StreamQueue { shard, session, .. }
+            | Frame::StreamStart { shard, session, .. }
+            | Frame::Qos0PublishInTerm { shard, session, .. }
+            | Frame::FlushStream { shard, session }
+            | Frame::StreamFlushed { shard, session }
             | Frame::RetainedPending { shard, session, .. }
             | Frame::Recall { shard, session }
             | Frame::Recalled { shard, session } => is_shard(*shard) && is_session(session),
             Frame::Evicted { session } | Frame::Yield { session } | Frame::Yielded { session } => {
                 is_session(session)
             }
-            Frame::VolatilePush { shard, targets, .. } | Frame::Returned { shard, targets, .. } => {
+            Frame::Qos0Push { shard, targets, .. } | Frame::Returned { shard, targets, .. } => {
                 is_shard(*shard) && are_targets(targets)
             }
-            Frame::VolatilePushFrom { publisher, shard, targets, .. } => {
+            Frame::Qos0PushFrom { publisher, shard, targets, .. } => {
                 is_session(publisher) && is_shard(*shard) && are_targets(targets)
             }
             Frame::OpenConnections { shard, sessions } => is_shard(*shard) && sessions.iter().all(is_session),
@@ -71,7 +73,7 @@ impl Frame {
                     && publishes.iter().all(|publish| is_session(&publish.session))
                     && first.checked_add(publishes.len() as u64).is_some()
             }
-            Frame::HubPushRetry { shard, position, .. } => is_shard(*shard) && fits_range(*position, 1),
+            Frame::CleanPushRetry { shard, position, .. } => is_shard(*shard) && fits_range(*position, 1),
             Frame::UnloggedPush { shard, from, messages, .. } => {
                 is_shard(*shard) && messages.iter().all(|item| usize::from(item.from) < from.len())
             }
@@ -97,7 +99,7 @@ impl Frame {
             | Frame::Retired19(retired)
             | Frame::Retired32(retired) => match *retired {},
             Frame::Link(LinkFrame::Chunk { lane, .. }) => lane.is_valid(placement),
-            Frame::EncodedDirectory(_)
+            Frame::EncodedMetadata(_)
             | Frame::Link(_)
             | Frame::SessionQueryInTerm { .. }
             | Frame::Admin(_)
@@ -108,7 +110,7 @@ impl Frame {
             | Frame::UnsupportedLevel(_)
             | Frame::Change { .. }
             | Frame::Changed { .. }
-            | Frame::Introduction(..)
+            | Frame::Hello(..)
             | Frame::StartQuery(_)
             | Frame::StartResponse { .. }
             | Frame::HandshakeRejected(_) => true,
@@ -119,28 +121,30 @@ impl Frame {
 }
 
 /// Whether the position after `items` items starting at `first` does not overflow.
-fn fits_range(first: Position, items: usize) -> bool {
+fn fits_range(first: QueuePos, items: usize) -> bool {
     first.0.checked_add(items as u64).is_some()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Attachment, Frame, GatewayId, NodeId, Op, Placement, Position, ShardId, ShardSet, Verdict};
-    use crate::base::ids::{Epoch, Incarnation};
+    use super::{
+        ApplyResult, FencingToken, Frame, GatewayId, NodeId, Op, QueuePos, ShardId, ShardMap, ShardSet,
+    };
+    use crate::base::ids::{SessionEpoch, SessionId};
     use crate::base::time::{Instant, WallTime};
 
     const SENDER: NodeId = NodeId(2);
 
     fn is_valid(frame: &Frame) -> bool {
-        frame.is_valid(SENDER, Placement::new(4))
+        frame.is_valid(SENDER, ShardMap::new(4))
     }
 
-    fn session(shard: u64) -> Attachment {
-        Attachment { incarnation: Incarnation(shard << 48 | 1), epoch: Epoch(1) }
+    fn session(shard: u64) -> FencingToken {
+        FencingToken { session_id: SessionId(shard << 48 | 1), epoch: SessionEpoch(1) }
     }
 
     fn gateway(node: u32) -> GatewayId {
-        GatewayId { node: NodeId(node), life: 1, generation: 0 }
+        GatewayId { node: NodeId(node), boot_epoch: 1, generation: 0 }
     }
 
     fn request(shard: u16, touched: u16, node: u32) -> Frame {
@@ -157,7 +161,7 @@ mod tests {
     fn attached(home: u64, consuming: u16) -> Frame {
         let mut shards = ShardSet::default();
         shards.insert(ShardId(consuming));
-        let verdict = Verdict::Attached {
+        let verdict = ApplyResult::Attached {
             session: session(home),
             present: true,
             durable: true,
@@ -188,12 +192,12 @@ mod tests {
 
     #[test]
     fn overflowing_counter_is_rejected() {
-        let push = |first, items| Frame::HubPush {
+        let push = |first, items| Frame::CleanPush {
             shard: ShardId(0),
             gateway: gateway(1),
             wall: WallTime::default(),
-            first: Position(first),
-            items: vec![super::super::frame::HubItem { message: None, tag: None }; items],
+            first: QueuePos(first),
+            items: vec![super::super::frame::CleanQueueItem { message: None, tag: None }; items],
         };
         assert!(is_valid(&push(u64::MAX - 1, 1)));
         assert!(!is_valid(&push(u64::MAX, 1)));

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 /// The disk space limits of the shards, and the sizes of in-flight publishes.
 #[derive(Debug, Default)]
-pub(crate) struct Admission {
+pub(crate) struct DiskSpaceAdmission {
     /// The nodes whose disks are full. From the given time on, the gateway refuses publishes to the
     /// shards that the node leads.
     pub(crate) full_leaders: BTreeMap<NodeId, Instant>,
@@ -28,7 +28,7 @@ pub(crate) struct Admission {
     queued_bytes: u64,
 }
 
-impl Admission {
+impl DiskSpaceAdmission {
     /// Whether a publish that has to be stored in `shard` is refused.
     pub(super) fn refuses(
         &self,
@@ -106,7 +106,7 @@ pub(super) fn bytes_of(message: &Message) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Admission, ConnId, Instant, Message, ShardId, bytes_of};
+    use super::{ConnId, DiskSpaceAdmission, Instant, Message, ShardId, bytes_of};
     use crate::codec::packet::QoS;
     use crate::topic::TopicName;
 
@@ -118,9 +118,12 @@ mod tests {
             QoS::AtLeastOnce,
         );
         let (shard, other, bytes) = (ShardId(0), ShardId(1), bytes_of(&message));
-        let mut admission =
-            Admission { limits: [(shard, (false, 2 * bytes))].into(), ..Admission::default() };
-        let refuses = |admission: &Admission| admission.refuses(shard, None, &message, Instant::ZERO);
+        let mut admission = DiskSpaceAdmission {
+            limits: [(shard, (false, 2 * bytes))].into(),
+            ..DiskSpaceAdmission::default()
+        };
+        let refuses =
+            |admission: &DiskSpaceAdmission| admission.refuses(shard, None, &message, Instant::ZERO);
         for sequence in 1..=2 {
             assert!(!refuses(&admission));
             admission.on_queued(shard, sequence, bytes);

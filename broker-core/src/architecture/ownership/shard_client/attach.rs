@@ -1,7 +1,7 @@
 //! Attaches new connections to their sessions.
 //!
 //! An attach is a compare-and-set. The gateway asks for the session's most recent attachment (its
-//! incarnation and connection epoch), and the shard applies the attach only if that is unchanged.
+//! session ID and connection epoch), and the shard applies the attach only if that is unchanged.
 //! So a CONNECT that was delayed by a partition cannot take the session from a client that has
 //! since connected elsewhere. If the delayed client is still waiting, the gateway retries.
 //!
@@ -12,21 +12,24 @@
 
 use super::ShardClient;
 use super::client::{ClientState, PendingAttach};
-use super::stream::OnAnswer;
+use super::stream::RequestContext;
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
-use crate::base::ids::{ConnId, Epoch, Incarnation, ShardId, Term};
+use crate::base::ids::{ConnId, SessionEpoch, SessionId, ShardId, Term};
 use crate::base::time::{Duration, Instant};
 use crate::codec::ReasonCode;
 use crate::gateway::Gateway;
-use crate::gateway::connect::session_takeover::Attached;
-use crate::gateway::inbound::Answer;
-use crate::replication::{Committed, Receipt};
-use crate::shard::{Attach, Attachment, Claim, Expected, OldConnection, Op, Owner, ShardSet, Verdict};
+use crate::gateway::connect::session_takeover::AttachResult;
+use crate::gateway::inbound::ResponseCodes;
+use crate::replication::{CommitProof, Receipt};
+use crate::shard::{
+    ApplyResult, AttachOp, AttachPrecondition, FencingToken, OldConnection, Op, Owner, OwnerClaim, ShardSet,
+};
 use bytestring::ByteString;
 
 /// An attach precondition that is never met, because connection epochs start at 1. An attach with
 /// this precondition changes nothing, and only tests whether the shard can commit entries.
-const NEVER: Expected = Expected::Last(Some(Attachment { incarnation: Incarnation(0), epoch: Epoch(0) }));
+const NEVER: AttachPrecondition =
+    AttachPrecondition::Last(Some(FencingToken { session_id: SessionId(0), epoch: SessionEpoch(0) }));
 
 /// The age of its socket up to which a CONNECT whose client has hung up waits for the end of a later connection.
 const SUPERSEDED_WAIT: Duration = Duration::from_secs(2);
@@ -36,8 +39,8 @@ impl ShardClient {
     pub(super) fn on_connect(
         &mut self,
         receipt: Receipt,
-        claim: Claim,
-        attach: Box<Attach>,
+        claim: OwnerClaim,
+        attach: Box<AttachOp>,
         gateway: &Gateway,
         out: &mut Frames,
     ) {
@@ -46,7 +49,7 @@ impl ShardClient {
         }
         // The probe is an attach whose precondition always fails, so it changes nothing. That
         // failure triggers the usual retry, which sends the real attach.
-        let probe = Attach {
+        let probe = AttachOp {
             client_id: attach.client_id.clone(),
             will: None,
             old: OldConnection::Unknown,
@@ -61,8 +64,8 @@ impl ShardClient {
     pub(super) fn begin_attach(
         &mut self,
         receipt: Receipt,
-        claim: Claim,
-        attach: Box<Attach>,
+        claim: OwnerClaim,
+        attach: Box<AttachOp>,
         gateway: &Gateway,
         out: &mut Frames,
     ) {
@@ -75,7 +78,7 @@ impl ShardClient {
     fn query_session(
         &mut self,
         client_id: &ByteString,
-        claim: &Claim,
+        claim: &OwnerClaim,
         age: Option<Duration>,
         out: &mut Frames,
     ) {
@@ -111,7 +114,7 @@ impl ShardClient {
         let wanted = open.filter(|arriving| {
             only.is_none_or(|shard| self.placement.session_shard(&arriving.attach.client_id) == shard)
         });
-        let asked: Vec<(ByteString, Claim, ConnId)> =
+        let asked: Vec<(ByteString, OwnerClaim, ConnId)> =
             wanted.map(|it| (it.attach.client_id.clone(), it.claim.clone(), it.receipt.conn())).collect();
         for (client_id, claim, conn) in asked {
             self.query_session(&client_id, &claim, gateway.socket_age_max(conn), out);
@@ -134,7 +137,7 @@ impl ShardClient {
         &mut self,
         client_id: &ByteString,
         user: &Owner,
-        last: Option<Attachment>,
+        last: Option<FencingToken>,
         gateway: &mut Gateway,
     ) {
         let of_client = (client_id.clone(), ConnId(0))..=(client_id.clone(), ConnId(u64::MAX));
@@ -174,7 +177,7 @@ impl ShardClient {
     }
 
     /// Requests the attach, unless the connection has closed in the meantime.
-    fn attach(&mut self, arriving: PendingAttach, last: Option<Attachment>, gateway: &mut Gateway) {
+    fn attach(&mut self, arriving: PendingAttach, last: Option<FencingToken>, gateway: &mut Gateway) {
         let PendingAttach { receipt, claim, mut attach } = arriving;
         if !gateway.is_attaching(receipt.conn()) {
             gateway.abandon_attach(&attach.client_id);
@@ -184,7 +187,7 @@ impl ShardClient {
             return;
         }
         marker!(AttachRequested);
-        attach.expected = Expected::Last(last);
+        attach.expected = AttachPrecondition::Last(last);
         attach.old = gateway.old_connection(last);
         // From now on the will message may be committed, so CONNACK must not report a refusal.
         gateway.conns.set_will_in_doubt(receipt.conn(), attach.will.is_some());
@@ -194,26 +197,26 @@ impl ShardClient {
     /// Sends the attach request `sent` to the session's shard, on behalf of the connection
     /// `arriving`. `sent` is either the real attach, or a no-op attach that tests whether the shard
     /// can commit.
-    fn request_attach(&mut self, sent: Box<Attach>, arriving: PendingAttach, now: Instant) {
+    fn request_attach(&mut self, sent: Box<AttachOp>, arriving: PendingAttach, now: Instant) {
         let PendingAttach { receipt, claim, attach } = arriving;
         let shard = self.placement.session_shard(&attach.client_id);
         let op = Op::AttachAs { claim: claim.clone(), attach: sent };
-        self.request(shard, op, OnAnswer::Attach { receipt, claim, attach }, now);
+        self.request(shard, op, RequestContext::Attach { receipt, claim, attach }, now);
     }
 
     pub(super) fn on_attached(
         &mut self,
         receipt: Receipt,
-        committed: Committed,
-        attach: &Attach,
-        verdict: &Verdict,
+        committed: CommitProof,
+        attach: &AttachOp,
+        verdict: &ApplyResult,
         gateway: &mut Gateway,
         out: &mut Frames,
     ) {
         let conn = receipt.conn();
-        let &Verdict::Attached { session, present, durable, consuming, touched } = verdict else {
+        let &ApplyResult::Attached { session, present, durable, consuming, touched } = verdict else {
             gateway.limit_reached("sessions_max", conn);
-            gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::QuotaExceeded));
+            gateway.confirm(receipt, committed, ResponseCodes::Reason(ReasonCode::QuotaExceeded));
             return;
         };
         // Answers to attaches can arrive out of order, because the leader may delay one until
@@ -229,16 +232,16 @@ impl ShardClient {
                 ..ClientState::new(session, touched)
             };
             self.clients.insert(conn, client);
-            if let Some(earlier) = self.conns.insert(session.incarnation, conn) {
+            if let Some(earlier) = self.conns.insert(session.session_id, conn) {
                 self.forget_conn(earlier, gateway.now());
             }
         }
-        gateway.confirm_attach(receipt, committed, &Attached { session, present, durable, from: &[] });
+        gateway.confirm_attach(receipt, committed, &AttachResult { session, present, durable, from: &[] });
         self.feed(session, consuming, gateway, out);
         // A takeover's request to close this connection (`Yield`) can arrive just before the answer to its
         // attach, when there was nothing to close yet. So close it now.
         if self.yields.is_awaited(session) && self.has(session) {
-            gateway.close_for_reconnect(session.incarnation);
+            gateway.close_for_reconnect(session.session_id);
         }
     }
 
@@ -246,7 +249,7 @@ impl ShardClient {
     /// for the messages that are in those queues now.
     pub(super) fn feed(
         &mut self,
-        session: Attachment,
+        session: FencingToken,
         shards: ShardSet,
         gateway: &mut Gateway,
         out: &mut Frames,
@@ -255,13 +258,13 @@ impl ShardClient {
             if gateway.conns.expect_shard_queue(session, shard)
                 && let Some(to) = self.stream(shard).requests.leader()
             {
-                out.push(OutgoingFrame { to, frame: Frame::Feed { shard, session, next: None } });
+                out.push(OutgoingFrame { to, frame: Frame::StreamQueue { shard, session, next: None } });
             }
             // Client responses wait for the shard's queued messages only if the shard has a known leader.
             if let Some(to) = self.stream(shard).requests.leader()
-                && gateway.client_of(session).is_some_and(|mut client| client.await_feed_flush(shard))
+                && gateway.client_of(session).is_some_and(|mut client| client.await_stream_flush(shard))
             {
-                out.push(OutgoingFrame { to, frame: Frame::FlushFeed { shard, session } });
+                out.push(OutgoingFrame { to, frame: Frame::FlushStream { shard, session } });
             }
         }
     }

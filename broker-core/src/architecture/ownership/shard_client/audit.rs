@@ -5,7 +5,7 @@
 
 use super::ShardClient;
 use super::client::ClientState;
-use super::stream::{OnAnswer, RequestStream};
+use super::stream::{RequestContext, RequestStream};
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{ConnId, ShardId};
 use crate::gateway::Gateway;
@@ -33,8 +33,8 @@ impl ShardClient {
             .zip(&self.streams)
             .try_for_each(|(shard, stream)| self.audit_stream(shard, stream))?;
         self.admission.audit(|conn| self.clients.get(&conn).is_some_and(|client| !client.acks.is_empty()))?;
-        let tickets = self.streams.iter().flat_map(|stream| stream.requests.tickets());
-        self.yields.audit(tickets.flat_map(OnAnswer::sessions).copied(), |session| self.has(session))
+        let on_commits = self.streams.iter().flat_map(|stream| stream.requests.on_commits());
+        self.yields.audit(on_commits.flat_map(RequestContext::sessions).copied(), |session| self.has(session))
     }
 
     fn audit_client(
@@ -43,8 +43,9 @@ impl ShardClient {
         client: &ClientState,
         connected: &ConnectedClient,
     ) -> Result<(), String> {
-        let gathers = self.gathers.count_of(id);
-        let unanswered = client.acks.len() + gathers + client.unanswered_qos0.values().sum::<u32>() as usize;
+        let multi_acks = self.multi_acks.count_of(id);
+        let unanswered =
+            client.acks.len() + multi_acks + client.unanswered_qos0.values().sum::<u32>() as usize;
         if connected.uncommitted as usize != unanswered {
             let counted = connected.uncommitted;
             return Err(format!(
@@ -54,9 +55,8 @@ impl ShardClient {
         }
         for (shard, path) in &client.paths {
             let stream = &self.streams[usize::from(shard.0)];
-            let is_own =
-                |ticket: &&OnAnswer| matches!(ticket, OnAnswer::Publish(publish) if publish.conn == id);
-            let sent = (stream.requests.tickets().filter(is_own).count(), stream.unlogged.count_of(id));
+            let is_own = |on_commit: &&RequestContext| matches!(on_commit, RequestContext::Publish(publish) if publish.conn == id);
+            let sent = (stream.requests.on_commits().filter(is_own).count(), stream.unlogged.count_of(id));
             let counted = (path.logged as usize, path.unlogged as usize);
             if counted != sent {
                 return Err(format!(
@@ -65,7 +65,7 @@ impl ShardClient {
                 ));
             }
         }
-        if gathers > 0 {
+        if multi_acks > 0 {
             return Ok(());
         }
         if let Some(id) = client.releasing.keys().next() {
@@ -81,8 +81,8 @@ impl ShardClient {
         client: &ClientState,
         connected: &ConnectedClient,
     ) -> Result<(), String> {
-        if !connected.subscriptions.keys().eq(&client.hub_filters) {
-            let (local, remote) = (connected.subscriptions.keys(), &client.hub_filters);
+        if !connected.subscriptions.keys().eq(&client.clean_filters) {
+            let (local, remote) = (connected.subscriptions.keys(), &client.clean_filters);
             return Err(format!(
                 "has other subscriptions than it holds at the shards; it has {local:?} and holds {remote:?}"
             ));
@@ -117,16 +117,16 @@ impl ShardClient {
     fn audit_stream(&self, shard: ShardId, stream: &RequestStream) -> Result<(), String> {
         let (awaited, unanswered) = (
             stream.unanswered_subscriptions,
-            stream.requests.tickets().filter(|ticket| ticket.is_hub_request()),
+            stream.requests.on_commits().filter(|on_commit| on_commit.is_clean_request()),
         );
         if awaited > 0 && awaited > unanswered.count() {
             return Err(format!(
-                "delays its hub queue for subscriptions that are answered; it counts {awaited} in shard {shard}"
+                "delays its clean-session queue for subscriptions that are answered; it counts {awaited} in shard {shard}"
             ));
         }
         stream.audit_tags(shard)?;
-        let sent = stream.requests.tickets().filter_map(|ticket| match ticket {
-            OnAnswer::Publish(publish) => publish.unlogged_id,
+        let sent = stream.requests.on_commits().filter_map(|on_commit| match on_commit {
+            RequestContext::Publish(publish) => publish.unlogged_id,
             _ => None,
         });
         let held = self.clients.values().flat_map(|client| &client.held).filter(|held| held.shard == shard);

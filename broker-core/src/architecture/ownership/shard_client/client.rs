@@ -5,7 +5,7 @@ use crate::architecture::ownership::unlogged_publish::PublishPath;
 use crate::base::ids::{PacketId, ShardId};
 use crate::codec::ReasonCode;
 use crate::replication::Receipt;
-use crate::shard::{Attach, Attachment, Claim, Publish, ShardSet, UnloggedPublishId};
+use crate::shard::{AttachOp, FencingToken, OwnerClaim, PublishOp, ShardSet, UnloggedPublishId};
 use crate::topic::TopicFilter;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 #[derive(Debug)]
 pub(super) struct HeldPublish {
     pub(super) shard: ShardId,
-    pub(super) publish: Publish,
+    pub(super) publish: PublishOp,
     pub(super) ack_slot: Option<PublishSequence>,
     /// Set if the publish was already sent unlogged and may have been delivered. Subscriber
     /// gateways use it for deduplication.
@@ -31,7 +31,7 @@ pub(super) struct RefusedPublish {
 /// The routing state of one connected client.
 #[derive(Debug)]
 pub(super) struct ClientState {
-    pub(super) session: Attachment,
+    pub(super) session: FencingToken,
     /// The shards that may hold unreleased QoS 2 packet identifiers of this session, according to
     /// the session record.
     pub(super) touched: ShardSet,
@@ -57,7 +57,7 @@ pub(super) struct ClientState {
     pub(super) paths: Vec<(ShardId, PublishPath)>,
     /// The topic filters that the gateway has subscribed to at the shards on behalf of this client.
     /// Only clean sessions have any.
-    pub(super) hub_filters: BTreeSet<TopicFilter>,
+    pub(super) clean_filters: BTreeSet<TopicFilter>,
     /// Whether the connection was closed because a publish could not be stored. Its later publishes
     /// are then ignored too.
     pub(super) is_cut_off: bool,
@@ -70,7 +70,7 @@ pub(super) struct ClientState {
 }
 
 impl ClientState {
-    pub(super) fn new(session: Attachment, touched: ShardSet) -> Self {
+    pub(super) fn new(session: FencingToken, touched: ShardSet) -> Self {
         ClientState {
             session,
             touched,
@@ -82,7 +82,7 @@ impl ClientState {
             acks: AckQueue::default(),
             unanswered_qos0: BTreeMap::new(),
             paths: Vec::new(),
-            hub_filters: BTreeSet::new(),
+            clean_filters: BTreeSet::new(),
             is_cut_off: false,
             has_retained_will: false,
             is_ephemeral: false,
@@ -114,8 +114,8 @@ impl ClientState {
 #[derive(Debug)]
 pub(super) struct PendingAttach {
     pub(super) receipt: Receipt,
-    pub(super) claim: Claim,
-    pub(super) attach: Box<Attach>,
+    pub(super) claim: OwnerClaim,
+    pub(super) attach: Box<AttachOp>,
 }
 
 fn decrement<K: Ord>(counts: &mut BTreeMap<K, u32>, key: &K) {

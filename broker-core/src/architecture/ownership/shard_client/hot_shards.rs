@@ -3,7 +3,7 @@
 use crate::base::ids::ShardId;
 use crate::base::time::{Duration, Instant};
 use crate::event::Event;
-use crate::membership::Placement;
+use crate::membership::ShardMap;
 use crate::topic::TopicName;
 use std::collections::BTreeMap;
 
@@ -22,11 +22,11 @@ const SHARDS_MIN: u16 = 4;
 pub(super) struct HotShards {
     publishes: u64,
     since: Option<Instant>,
-    shards: BTreeMap<ShardId, Samples>,
+    shards: BTreeMap<ShardId, ShardLoadSamples>,
 }
 
 #[derive(Debug, Default)]
-struct Samples {
+struct ShardLoadSamples {
     count: u64,
     /// The candidate and the counter of a Boyer-Moore majority vote.
     key: String,
@@ -36,7 +36,7 @@ struct Samples {
 impl HotShards {
     /// Counts a publish. At the end of a sampling period, returns an event if one shard received most of
     /// them.
-    pub(super) fn record(&mut self, placement: Placement, topic: &TopicName, now: Instant) -> Option<Event> {
+    pub(super) fn record(&mut self, placement: ShardMap, topic: &TopicName, now: Instant) -> Option<Event> {
         self.publishes += 1;
         if !self.publishes.is_multiple_of(SAMPLE_INTERVAL) || placement.shards() < SHARDS_MIN {
             return None;
@@ -53,7 +53,7 @@ impl HotShards {
             return None;
         }
         let HotShards { publishes, shards, .. } = std::mem::take(self);
-        let (shard, Samples { count, key, .. }) =
+        let (shard, ShardLoadSamples { count, key, .. }) =
             shards.into_iter().max_by_key(|(_, samples)| samples.count)?;
         let percent = (100 * count * SAMPLE_INTERVAL / publishes) as u8;
         (percent > 50 && publishes >= RATE_MIN * elapsed.as_secs()).then_some(Event::HotShard {
@@ -66,10 +66,10 @@ impl HotShards {
 
 #[cfg(test)]
 mod tests {
-    use super::{Event, HotShards, Instant, Placement, TopicName};
+    use super::{Event, HotShards, Instant, ShardMap, TopicName};
 
     fn report(levels: u8, rate: u64) -> Option<Event> {
-        let (mut hot, placement) = (HotShards::default(), Placement::new(16).with_key_levels(levels));
+        let (mut hot, placement) = (HotShards::default(), ShardMap::new(16).with_key_levels(levels));
         (0..62 * rate).find_map(|nth| {
             let topic = TopicName::parse(format!("site/lab/{}", nth % 100).into()).expect("valid");
             hot.record(placement, &topic, Instant::from_millis(nth * 1_000 / rate))

@@ -1,23 +1,23 @@
 //! Lists the outstanding work of the shard client, for the simulator's state monitor.
 
 use super::ShardClient;
-use super::gather::GatherPart;
-use super::stream::{OnAnswer, RequestStream, Tag};
+use super::multi_shard_ack::AckPartKind;
+use super::stream::{RequestContext, RequestStream, RetainedTarget};
 use crate::architecture::inspect::StreamView;
 use crate::base::collect::CollectBTree as _;
-use crate::base::ids::{Position, ShardId, Term};
+use crate::base::ids::{QueuePos, ShardId, Term};
 use crate::gateway::Gateway;
-use crate::shard::{Attachment, GatewayId};
+use crate::shard::{FencingToken, GatewayId};
 use crate::topic::TopicFilter;
 use std::collections::BTreeSet;
 
 impl RequestStream {
-    /// Checks that the gateway learns the hub queue position `from`, at which a subscription starts, before
-    /// it consumes that position. Otherwise the subscriber has missed messages.
-    pub(super) fn audit_hub_position(&self, shard: ShardId, from: Position) -> Result<(), String> {
-        self.hub_next.filter(|next| *next > from).map_or(Ok(()), |next| {
+    /// Checks that the gateway learns the clean-session queue position `from`, at which a subscription
+    /// starts, before it consumes that position. Otherwise the subscriber has missed messages.
+    pub(super) fn audit_clean_position(&self, shard: ShardId, from: QueuePos) -> Result<(), String> {
+        self.clean_next.filter(|next| *next > from).map_or(Ok(()), |next| {
             Err(format!(
-                "consumes the hub queue of shard {shard} before a subscription is answered; the subscription starts \
+                "consumes the clean-session queue of shard {shard} before a subscription is answered; the subscription starts \
                  at position {from}, but the gateway is at position {next}"
             ))
         })
@@ -30,8 +30,8 @@ impl RequestStream {
         if self.tags.is_empty() {
             return Ok(());
         }
-        let unanswered = self.requests.tickets().filter_map(|ticket| match ticket {
-            OnAnswer::Part { part: GatherPart::HubSubscribe { tag, .. }, .. } => Some(*tag),
+        let unanswered = self.requests.on_commits().filter_map(|on_commit| match on_commit {
+            RequestContext::Part { part: AckPartKind::CleanSubscribe { tag, .. }, .. } => Some(*tag),
             _ => None,
         });
         let unanswered = unanswered.chain(self.deferred.iter().map(|subscription| subscription.tag));
@@ -39,7 +39,7 @@ impl RequestStream {
             .chain(self.tags_end.iter().map(|(_, tag)| *tag))
             .chain(self.cursors.keys().copied())
             .collect_btree();
-        self.tags.iter().find(|(tag, _)| !pending.contains(tag)).map_or(Ok(()), |(_, Tag { conn, .. })| {
+        self.tags.iter().find(|(tag, _)| !pending.contains(tag)).map_or(Ok(()), |(_, RetainedTarget { conn, .. })| {
             Err(format!(
                 "keeps the retained-message tag of an answered subscription; it belongs to connection {conn} in \
                  shard {shard}"
@@ -49,11 +49,12 @@ impl RequestStream {
 }
 
 impl ShardClient {
-    /// See [`Inspect::outstanding_work`](crate::architecture::inspect::Inspect::outstanding_work).
+    /// See
+    /// [`NodeInspector::outstanding_work`](crate::architecture::inspect::NodeInspector::outstanding_work).
     pub(crate) fn outstanding_work(&self, gateway: &Gateway) -> Vec<String> {
         let mut work = Vec::new();
         for (shard, stream) in self.streams.iter().enumerate() {
-            if stream.requests.tickets().next().is_some() {
+            if stream.requests.on_commits().next().is_some() {
                 let (number, generation) = (stream.requests.answered(), stream.gateway.generation);
                 work.push(format!("unanswered request {generation}.{number} to shard {shard}"));
             }
@@ -64,7 +65,7 @@ impl ShardClient {
                 format!("subscription change {number}, which waits for position {position} of shard {shard}")
             }));
         }
-        work.extend(self.gathers.ids().map(|number| format!("the incomplete acknowledgement {number}")));
+        work.extend(self.multi_acks.ids().map(|number| format!("the incomplete acknowledgement {number}")));
         work.extend(self.arriving.keys().map(|(_, conn)| match gateway.is_attaching(*conn) {
             true => format!("the session query of connection {conn}"),
             false => format!("the pending attach of the closed connection {conn}"),
@@ -85,21 +86,22 @@ impl ShardClient {
         work
     }
 
-    /// See [`Inspect::gateway_at`](crate::architecture::inspect::Inspect::gateway_at).
+    /// See [`NodeInspector::gateway_at`](crate::architecture::inspect::NodeInspector::gateway_at).
     pub(crate) fn gateway_at(&self, shard: ShardId) -> Option<(GatewayId, Vec<&TopicFilter>)> {
-        let filters = self.clients.values().flat_map(|client| &client.hub_filters);
+        let filters = self.clients.values().flat_map(|client| &client.clean_filters);
         let local = filters.filter(|filter| self.placement.filter_shards(filter).contains(shard));
         Some((self.streams.get(usize::from(shard.0))?.gateway, local.collect()))
     }
 
-    /// See [`Inspect::answered_requests`](crate::architecture::inspect::Inspect::answered_requests).
+    /// See
+    /// [`NodeInspector::answered_requests`](crate::architecture::inspect::NodeInspector::answered_requests).
     pub(crate) fn answered_requests(&self, shard: ShardId) -> Option<u64> {
         let requests = &self.streams.get(usize::from(shard.0))?.requests;
-        requests.tickets().next().is_none().then(|| requests.answered() - 1)
+        requests.on_commits().next().is_none().then(|| requests.answered() - 1)
     }
 
-    /// See [`Inspect::stream_view`](crate::architecture::inspect::Inspect::stream_view). `announced_term`
-    /// is the highest term that a leader has announced to this node.
+    /// See [`NodeInspector::stream_view`](crate::architecture::inspect::NodeInspector::stream_view).
+    /// `announced_term` is the highest term that a leader has announced to this node.
     pub(crate) fn stream_view(
         &self,
         shard: ShardId,
@@ -113,43 +115,45 @@ impl ShardClient {
             leader: leader.map(|leader| (leader, Term(term))),
             announced_term,
             in_flight: stream.requests.in_flight().collect(),
-            is_answered: stream.requests.tickets().next().is_none(),
-            hub_next: stream.hub_next.filter(|_| stream.unanswered_subscriptions == 0),
-            attachments: self.attachments_at(shard),
+            is_answered: stream.requests.on_commits().next().is_none(),
+            clean_next: stream.clean_next.filter(|_| stream.unanswered_subscriptions == 0),
+            fencing_tokens: self.fencing_tokens_at(shard),
             queues: gateway.conns.queue_views(shard),
             yielding: leader.map(|leader| self.yields.awaited_by(leader)).unwrap_or_default(),
         })
     }
 
-    /// See [`Inspect::attachments_at`](crate::architecture::inspect::Inspect::attachments_at).
-    pub(crate) fn attachments_at(&self, shard: ShardId) -> Vec<Attachment> {
+    /// See
+    /// [`NodeInspector::fencing_tokens_at`](crate::architecture::inspect::NodeInspector::fencing_tokens_at).
+    pub(crate) fn fencing_tokens_at(&self, shard: ShardId) -> Vec<FencingToken> {
         let sessions = self.clients.values().map(|client| client.session);
-        sessions.filter(|session| session.incarnation.shard() == shard).collect()
+        sessions.filter(|session| session.session_id.shard() == shard).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{GatewayId, Position, RequestStream, ShardId, Tag};
+    use super::{GatewayId, QueuePos, RequestStream, RetainedTarget, ShardId};
     use crate::base::ids::ConnId;
     use crate::codec::packet::QoS;
 
     #[test]
     fn the_tag_of_an_answered_subscription_must_be_scheduled_for_removal() {
         let mut stream = RequestStream::new(GatewayId::default());
-        let tag = Tag { conn: ConnId(1), qos: QoS::AtMostOnce, no_local: false, subscription_id: None };
+        let tag =
+            RetainedTarget { conn: ConnId(1), qos: QoS::AtMostOnce, no_local: false, subscription_id: None };
         stream.tags.insert(7, tag);
         assert!(stream.audit_tags(ShardId(0)).is_err());
-        stream.tags_end.insert((Position(3), 7));
+        stream.tags_end.insert((QueuePos(3), 7));
         assert_eq!(stream.audit_tags(ShardId(0)), Ok(()));
     }
 
     #[test]
     fn a_subscription_must_not_start_at_a_consumed_position() {
         let mut stream = RequestStream::new(GatewayId::default());
-        assert_eq!(stream.audit_hub_position(ShardId(0), Position(0)), Ok(()));
-        stream.hub_next = Some(Position(5));
-        assert_eq!(stream.audit_hub_position(ShardId(0), Position(5)), Ok(()));
-        assert!(stream.audit_hub_position(ShardId(0), Position(4)).is_err());
+        assert_eq!(stream.audit_clean_position(ShardId(0), QueuePos(0)), Ok(()));
+        stream.clean_next = Some(QueuePos(5));
+        assert_eq!(stream.audit_clean_position(ShardId(0), QueuePos(5)), Ok(()));
+        assert!(stream.audit_clean_position(ShardId(0), QueuePos(4)).is_err());
     }
 }

@@ -1,7 +1,7 @@
 //! Gateway leases. A shard keeps a gateway's state only while the gateway renews its lease there.
 
 use super::ShardClient;
-use super::stream::{OnAnswer, PublishTicket};
+use super::stream::{PublishContext, RequestContext};
 use crate::admin::AdminError;
 use crate::architecture::ownership::LEASE_RENEWAL_INTERVAL;
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
@@ -9,7 +9,7 @@ use crate::base::ids::{ConnId, ShardId};
 use crate::base::time::{Duration, Instant};
 use crate::event::Event;
 use crate::gateway::Gateway;
-use crate::probe::Probe;
+use crate::probe::ProbeEvent;
 use crate::shard::GatewayId;
 use std::collections::BTreeSet;
 
@@ -65,8 +65,8 @@ impl ShardClient {
             if stream.used_since.is_none() {
                 continue;
             }
-            if stream.hub_next.is_some_and(|next| next > stream.hub_reported) {
-                stream.report_hub_progress(at);
+            if stream.clean_next.is_some_and(|next| next > stream.clean_reported) {
+                stream.report_clean_progress(at);
             }
             let gateway = stream.gateway;
             if let Some(to) = stream.requests.leader() {
@@ -82,10 +82,12 @@ impl ShardClient {
         marker!(GatewayLeaseLost);
         let mut lost: BTreeSet<ConnId> = BTreeSet::new();
         for (conn, client) in &self.clients {
-            let is_subscribed =
-                client.hub_filters.iter().any(|filter| self.placement.filter_shards(filter).contains(shard));
+            let is_subscribed = client
+                .clean_filters
+                .iter()
+                .any(|filter| self.placement.filter_shards(filter).contains(shard));
             let held = client.held.iter().any(|held| held.shard == shard);
-            if client.session.incarnation.shard() == shard
+            if client.session.session_id.shard() == shard
                 || is_subscribed
                 || held
                 || gateway.conns.has_shard_queue(*conn, shard)
@@ -93,39 +95,42 @@ impl ShardClient {
                 lost.insert(*conn);
             }
         }
-        for ((_, gather), _) in std::mem::take(&mut self.stream(shard).ending) {
-            lost.extend(self.gathers.abandon(gather));
+        for ((_, multi_ack), _) in std::mem::take(&mut self.stream(shard).ending) {
+            lost.extend(self.multi_acks.abandon(multi_ack));
         }
         for subscription in std::mem::take(&mut self.stream(shard).deferred).iter() {
-            lost.extend(self.gathers.abandon(subscription.gather));
+            lost.extend(self.multi_acks.abandon(subscription.multi_ack));
         }
         lost.extend(self.stream(shard).unlogged.take_all().iter().map(|(_, pending)| pending.conn));
         lost.extend(self.stream(shard).cursors.values());
         self.admission.on_stream_restart(shard);
-        for ticket in self.stream(shard).start_next_generation() {
-            self.yields.on_answer(ticket.sessions());
-            match ticket {
-                OnAnswer::Silent | OnAnswer::Report => {}
-                OnAnswer::Admin { number } => self.admin_responses.push((number, Err(AdminError::Undecided))),
-                OnAnswer::Attach { receipt, .. } | OnAnswer::Detach { receipt: Some(receipt), .. } => {
+        for on_commit in self.stream(shard).start_next_generation() {
+            self.yields.on_answer(on_commit.sessions());
+            match on_commit {
+                RequestContext::Silent | RequestContext::Report => {}
+                RequestContext::Admin { number } => {
+                    self.admin_responses.push((number, Err(AdminError::Undecided)));
+                }
+                RequestContext::Attach { receipt, .. }
+                | RequestContext::Detach { receipt: Some(receipt), .. } => {
                     lost.insert(receipt.conn());
                 }
-                OnAnswer::Publish(PublishTicket { conn, .. })
-                | OnAnswer::Refusal { conn, .. }
-                | OnAnswer::Retained { conn, .. }
-                | OnAnswer::Touch { conn, .. } => {
+                RequestContext::Publish(PublishContext { conn, .. })
+                | RequestContext::Refusal { conn, .. }
+                | RequestContext::Retained { conn, .. }
+                | RequestContext::Touch { conn, .. } => {
                     lost.insert(conn);
                 }
-                OnAnswer::Part { gather, .. } => lost.extend(self.gathers.abandon(gather)),
-                OnAnswer::Progress { session, .. } => lost.extend(self.conns.get(&session.incarnation)),
-                OnAnswer::ProgressBatch(sessions) => {
-                    lost.extend(sessions.iter().filter_map(|session| self.conns.get(&session.incarnation)));
+                RequestContext::Part { multi_ack, .. } => lost.extend(self.multi_acks.abandon(multi_ack)),
+                RequestContext::Progress { session, .. } => lost.extend(self.conns.get(&session.session_id)),
+                RequestContext::ProgressBatch(sessions) => {
+                    lost.extend(sessions.iter().filter_map(|session| self.conns.get(&session.session_id)));
                 }
-                OnAnswer::Detach { receipt: None, .. } => {}
+                RequestContext::Detach { receipt: None, .. } => {}
             }
         }
         gateway.turn().event(Event::LeaseLost { shard });
-        probe!(Probe::LeaseLost { shard, closed: lost.iter().copied().collect() });
+        probe!(ProbeEvent::LeaseLost { shard, closed: lost.iter().copied().collect() });
         for conn in lost {
             gateway.close_unavailable(conn, "this node's lease with a shard has expired");
         }

@@ -6,12 +6,12 @@ mod ack_order;
 mod admission;
 mod attach;
 mod audit;
+mod clean_subscriptions;
 mod client;
-mod gather;
 mod hot_shards;
-mod hub_subscriptions;
 mod inspect;
 mod leases;
+mod multi_shard_ack;
 mod publish;
 mod qos0;
 mod recorded_topics;
@@ -23,35 +23,35 @@ mod subscribe;
 mod takeover;
 mod unlogged_publish;
 
-use super::peer::frame::{Frames, VolatileTarget};
-use crate::architecture::admin::Responses;
-use crate::base::ids::{ConnId, Incarnation, NodeId, ShardId};
+use super::peer::frame::{Frames, Qos0Recipient};
+use crate::architecture::admin::AdminStepResults;
+use crate::base::ids::{ConnId, NodeId, SessionId, ShardId};
 use crate::base::time::{Instant, WallTime};
 use crate::gateway::Gateway;
-use crate::gateway::hub::DeliveryPath;
-use crate::membership::Placement;
+use crate::gateway::clean_subscriptions::DeliveryPath;
+use crate::membership::ShardMap;
 use crate::message::Message;
-use crate::replication::{Committed, Receipt};
+use crate::replication::{CommitProof, Receipt};
 use crate::shard::deadlines::TOMBSTONE_TTL;
 use crate::shard::late_wills::WillOp;
-use crate::shard::{Attachment, Detach, GatewayId, Op, PublisherFencing, ShardSet};
+use crate::shard::{DetachOp, FencingToken, GatewayId, Op, PublisherFencing, ShardSet};
 use crate::topic::TopicFilter;
-pub(super) use admission::Admission;
+pub(super) use admission::DiskSpaceAdmission;
 use bytestring::ByteString;
 use client::{ClientState, PendingAttach};
-use gather::Gathers;
+use multi_shard_ack::MultiShardAcks;
 use qos0::HeldQos0;
 use recorded_topics::RecordedTopics;
 use restored::PendingExchanges;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use stream::{OnAnswer, RequestStream};
-use takeover::Yields;
+use stream::{RequestContext, RequestStream};
+use takeover::BlockedTakeovers;
 
 /// The state of a gateway as a client of all shards.
 #[derive(Debug)]
 pub(super) struct ShardClient {
-    pub(super) placement: Placement,
+    pub(super) placement: ShardMap,
     hot_shards: hot_shards::HotShards,
     /// One stream of requests for each shard.
     streams: Vec<RequestStream>,
@@ -60,8 +60,8 @@ pub(super) struct ShardClient {
     /// The shards that may have unsent unlogged publishes.
     unlogged_pending: ShardSet,
     clients: BTreeMap<ConnId, ClientState>,
-    conns: BTreeMap<Incarnation, ConnId>,
-    gathers: Gathers,
+    conns: BTreeMap<SessionId, ConnId>,
+    multi_acks: MultiShardAcks,
     next_tag: u64,
     /// For each shard, the latest connection of each publisher whose QoS 0 messages have arrived here.
     qos0_publishers: BTreeMap<ShardId, PublisherFencing>,
@@ -79,22 +79,22 @@ pub(super) struct ShardClient {
     pub(super) has_new_waiter: bool,
     /// Session takeovers in progress: the connections that a leader has asked this gateway to
     /// close. An entry stays until the gateway confirms the close with a `Yielded` frame.
-    yields: Yields,
+    yields: BlockedTakeovers,
     /// The open QoS 2 exchanges of restored sessions whose attach is about to be answered.
     pub(super) exchanges: PendingExchanges,
     /// Whether this process's boot epoch (its restart counter) has been written to disk. The
     /// gateway sends no requests before that.
     pub(super) is_boot_epoch_durable: bool,
     /// Admission control that refuses publishes when disk space is low.
-    pub(super) admission: Admission,
+    pub(super) admission: DiskSpaceAdmission,
     /// The answers to an administrator's operations that the node has not collected yet.
-    pub(super) admin_responses: Responses,
+    pub(super) admin_responses: AdminStepResults,
 }
 
 impl ShardClient {
     /// Creates the state for `boot_epoch` of `node`.
-    pub(super) fn new(node: NodeId, boot_epoch: u64, placement: Placement) -> Self {
-        let gateway = GatewayId { node, life: boot_epoch, generation: 0 };
+    pub(super) fn new(node: NodeId, boot_epoch: u64, placement: ShardMap) -> Self {
+        let gateway = GatewayId { node, boot_epoch, generation: 0 };
         let streams = placement.all().map(|_| RequestStream::new(gateway)).collect();
         ShardClient {
             placement,
@@ -104,7 +104,7 @@ impl ShardClient {
             unlogged_pending: ShardSet::default(),
             clients: BTreeMap::new(),
             conns: BTreeMap::new(),
-            gathers: Gathers::default(),
+            multi_acks: MultiShardAcks::default(),
             next_tag: 0,
             qos0_publishers: BTreeMap::new(),
             held_qos0: BTreeMap::new(),
@@ -113,10 +113,10 @@ impl ShardClient {
             superseded: BTreeSet::new(),
             deferring_qos0: ShardSet::default(),
             has_new_waiter: false,
-            yields: Yields::default(),
+            yields: BlockedTakeovers::default(),
             exchanges: PendingExchanges::default(),
             is_boot_epoch_durable: false,
-            admission: Admission::default(),
+            admission: DiskSpaceAdmission::default(),
             admin_responses: Vec::new(),
         }
     }
@@ -133,7 +133,7 @@ impl ShardClient {
         &mut self,
         shard: ShardId,
         client_id: &ByteString,
-        publisher: Attachment,
+        publisher: FencingToken,
         now: WallTime,
     ) -> bool {
         self.qos0_publishers.entry(shard).or_default().admit(client_id, publisher, now, TOMBSTONE_TTL)
@@ -163,13 +163,13 @@ impl ShardClient {
         }
     }
 
-    /// Returns a `Committed` token for an acknowledgement that can be sent immediately, because it
+    /// Returns a `CommitProof` token for an acknowledgement that can be sent immediately, because it
     /// does not depend on a log entry.
-    fn at_once(&self) -> Committed {
+    fn at_once(&self) -> CommitProof {
         self.streams[0].requests.at_once()
     }
 
-    fn on_detach(&mut self, receipt: Option<Receipt>, detach: Detach, gateway: &Gateway) {
+    fn on_detach(&mut self, receipt: Option<Receipt>, detach: DetachOp, gateway: &Gateway) {
         let (session, now) = (detach.session, gateway.now());
         let leaves_will = !detach.discard_will
             && self
@@ -183,25 +183,25 @@ impl ShardClient {
                 at: gateway.wall(),
                 is_gateway_lost: gateway.admission.is_leaving(),
             };
-            self.request(session.incarnation.shard(), Op::Will(op), OnAnswer::Silent, now);
+            self.request(session.session_id.shard(), Op::Will(op), RequestContext::Silent, now);
         }
         self.forget_client(session, now);
         self.request(
-            session.incarnation.shard(),
+            session.session_id.shard(),
             Op::Detach(detach),
-            OnAnswer::Detach { session, receipt },
+            RequestContext::Detach { session, receipt },
             now,
         );
     }
 
     /// Drops the state of a closed connection, and removes the subscriptions that the gateway made
     /// at the shards on its behalf.
-    fn forget_client(&mut self, session: Attachment, now: Instant) {
+    fn forget_client(&mut self, session: FencingToken, now: Instant) {
         // Keep the state if a later connection has already attached to the session.
         if !self.has(session) {
             return;
         }
-        if let Some(conn) = self.conns.remove(&session.incarnation) {
+        if let Some(conn) = self.conns.remove(&session.session_id) {
             self.forget_conn(conn, now);
         }
     }
@@ -213,8 +213,8 @@ impl ShardClient {
         for held in client.held {
             self.stream(held.shard).settled(held.unlogged_id);
         }
-        for filter in client.hub_filters {
-            self.unsubscribe_hub(&filter, now);
+        for filter in client.clean_filters {
+            self.unsubscribe_clean_session(&filter, now);
         }
     }
 
@@ -224,18 +224,18 @@ impl ShardClient {
     }
 
     /// The state of the local connection that holds `session`, with any epoch.
-    fn holder(&self, session: Attachment) -> Option<&ClientState> {
-        self.clients.get(self.conns.get(&session.incarnation)?)
+    fn holder(&self, session: FencingToken) -> Option<&ClientState> {
+        self.clients.get(self.conns.get(&session.session_id)?)
     }
 
     /// Whether a connection on this gateway holds the session with exactly this connection epoch.
-    fn has(&self, session: Attachment) -> bool {
+    fn has(&self, session: FencingToken) -> bool {
         self.holder(session).is_some_and(|client| client.session == session)
     }
 
     /// Closes the local connection `session`, because another connection has taken over its
     /// session.
-    pub(super) fn evict(&mut self, session: Attachment, gateway: &mut Gateway) {
+    pub(super) fn evict(&mut self, session: FencingToken, gateway: &mut Gateway) {
         if self.has(session) {
             self.forget_client(session, gateway.now());
             gateway.evict(session);
@@ -244,22 +244,22 @@ impl ShardClient {
 
     /// Delivers a QoS 0 message to `targets` and, if `live` is set, to matching clean sessions.
     /// Returns the targets whose connections are closed.
-    pub(super) fn on_volatile(
+    pub(super) fn on_qos0_publish(
         &mut self,
         shard: ShardId,
         message: &Rc<Message>,
         live: bool,
-        targets: Vec<VolatileTarget>,
+        targets: Vec<Qos0Recipient>,
         gateway: &mut Gateway,
-    ) -> Vec<VolatileTarget> {
+    ) -> Vec<Qos0Recipient> {
         if live {
-            gateway.deliver_from_shard(shard, DeliveryPath::Passing, message, true);
+            gateway.deliver_from_shard(shard, DeliveryPath::Unlogged, message, true);
         }
         let mut gone = Vec::new();
         for target in targets {
-            let VolatileTarget { session, retain, subscription_ids } = &target;
+            let Qos0Recipient { session, retain, subscription_ids } = &target;
             if self.has(*session) {
-                gateway.deliver_volatile_from(shard, session.incarnation, message, *retain, subscription_ids);
+                gateway.deliver_qos0_from(shard, session.session_id, message, *retain, subscription_ids);
             } else {
                 gone.push(target);
             }
@@ -270,13 +270,13 @@ impl ShardClient {
 
 #[cfg(test)]
 mod tests {
-    use super::{Attachment, NodeId, Placement, ShardClient, ShardId, TOMBSTONE_TTL, WallTime};
-    use crate::base::ids::{Epoch, Incarnation};
+    use super::{FencingToken, NodeId, ShardClient, ShardId, ShardMap, TOMBSTONE_TTL, WallTime};
+    use crate::base::ids::{SessionEpoch, SessionId};
 
     #[test]
     fn fences_of_idle_publishers_are_freed_without_further_messages() {
-        let mut client = ShardClient::new(NodeId(1), 1, Placement::new(2));
-        let publisher = Attachment { incarnation: Incarnation(7), epoch: Epoch(1) };
+        let mut client = ShardClient::new(NodeId(1), 1, ShardMap::new(2));
+        let publisher = FencingToken { session_id: SessionId(7), epoch: SessionEpoch(1) };
         let start = WallTime::default();
         assert!(client.admit_qos0(ShardId(0), &"a".into(), publisher, start));
         assert!(client.admit_qos0(ShardId(1), &"a".into(), publisher, start + TOMBSTONE_TTL / 2));

@@ -3,8 +3,8 @@
 use super::ShardClient;
 use super::ack_order::PublishSequence;
 use super::client::{HeldPublish, RefusedPublish};
-use super::gather::{Gather, GatherPart};
-use super::stream::{OnAnswer, PublishTicket};
+use super::multi_shard_ack::{AckPartKind, MultiShardAck};
+use super::stream::{PublishContext, RequestContext};
 use crate::architecture::effects;
 use crate::architecture::ownership::peer::frame::Frames;
 use crate::architecture::ownership::unlogged_publish::PendingUnlogged;
@@ -13,12 +13,12 @@ use crate::base::time::Instant;
 use crate::codec::ReasonCode;
 use crate::event::DropReason;
 use crate::gateway::Gateway;
-use crate::gateway::inbound::Answer;
+use crate::gateway::inbound::ResponseCodes;
 use crate::gateway::outbound::deliver::drop_event;
 use crate::message::Message;
-use crate::probe::Probe;
-use crate::replication::{Committed, Receipt};
-use crate::shard::{Attachment, Op, Publish, Verdict};
+use crate::probe::ProbeEvent;
+use crate::replication::{CommitProof, Receipt};
+use crate::shard::{ApplyResult, FencingToken, Op, PublishOp};
 use std::rc::Rc;
 
 /// Larger messages are logged. On a slow link they would time out, and then travel a second time.
@@ -30,7 +30,7 @@ impl ShardClient {
     pub(super) fn on_publish(
         &mut self,
         conn: ConnId,
-        session: Attachment,
+        session: FencingToken,
         receipt: Option<Receipt>,
         inbound: Option<PacketId>,
         mut message: Rc<Message>,
@@ -39,7 +39,7 @@ impl ShardClient {
     ) {
         let shard = self.placement.topic_shard(&message.topic);
         if self.clients.get(&conn).is_none_or(|client| client.is_cut_off) {
-            probe!(Probe::stopped(&message.payload, "dropped", "its connection was being closed"));
+            probe!(ProbeEvent::stopped(&message.payload, "dropped", "its connection was being closed"));
             return;
         }
         if self.is_refused(shard, &message, gateway.now()) {
@@ -73,7 +73,7 @@ impl ShardClient {
         }
         let ack_slot = receipt.map(|receipt| client.acks.take(receipt));
         gateway.add_uncommitted(conn);
-        let publish = Publish { session, inbound, message };
+        let publish = PublishOp { session, inbound, message };
         client.held.push_back(HeldPublish { shard, publish, ack_slot, unlogged_id: None });
         self.send_in_order(conn, gateway.now());
     }
@@ -101,9 +101,9 @@ impl ShardClient {
                     marker!(Qos2ShardRegistering);
                     let op = Op::Touch { session, shard };
                     self.request(
-                        session.incarnation.shard(),
+                        session.session_id.shard(),
                         op,
-                        OnAnswer::Touch { conn, session, shard },
+                        RequestContext::Touch { conn, session, shard },
                         now,
                     );
                 }
@@ -148,13 +148,13 @@ impl ShardClient {
             let (session, id) = (publish.session, publish.inbound);
             let op = match unlogged_id {
                 None => Op::Publish(publish),
-                Some(unlogged_id) => Op::PublishAgain { publish, passage: unlogged_id },
+                Some(unlogged_id) => Op::RetryUnlogged { publish, unlogged_id },
             };
             if ack_slot.is_none() {
                 self.deferring_qos0.insert(shard);
             }
-            let ticket = PublishTicket { conn, session, ack_slot, id, unlogged_id };
-            self.request(shard, op, OnAnswer::Publish(ticket), now);
+            let on_commit = PublishContext { conn, session, ack_slot, id, unlogged_id };
+            self.request(shard, op, RequestContext::Publish(on_commit), now);
         }
         true
     }
@@ -163,23 +163,23 @@ impl ShardClient {
     /// connection's earlier publishes.
     pub(super) fn on_published(
         &mut self,
-        ticket: &PublishTicket,
-        committed: Committed,
-        verdict: &Verdict,
+        on_commit: &PublishContext,
+        committed: CommitProof,
+        verdict: &ApplyResult,
         shard: ShardId,
         gateway: &mut Gateway,
     ) {
-        let &PublishTicket { conn, session, ack_slot, id, unlogged_id } = ticket;
+        let &PublishContext { conn, session, ack_slot, id, unlogged_id } = on_commit;
         self.stream(shard).settled(unlogged_id);
         let reason = match verdict {
-            Verdict::Accepted { matched } => effects::accepted(*matched),
-            Verdict::Duplicate => ReasonCode::Success,
-            Verdict::RetainedFull => ReasonCode::QuotaExceeded,
-            Verdict::QueueFull => {
+            ApplyResult::Accepted { matched } => effects::accepted(*matched),
+            ApplyResult::Duplicate => ReasonCode::Success,
+            ApplyResult::RetainedFull => ReasonCode::QuotaExceeded,
+            ApplyResult::QueueFull => {
                 gateway.on_queue_full(conn);
                 ReasonCode::QuotaExceeded
             }
-            Verdict::BehindRefusal => {
+            ApplyResult::BehindRefusal => {
                 gateway.on_behind_refusal(conn);
                 ReasonCode::QuotaExceeded
             }
@@ -195,7 +195,7 @@ impl ShardClient {
         }
         match ack_slot {
             Some(ack_slot) => {
-                client.acks.finish(ack_slot, Some((committed, Answer::Reason(reason))));
+                client.acks.finish(ack_slot, Some((committed, ResponseCodes::Reason(reason))));
                 self.flush_publish_acks(conn, gateway);
             }
             // QoS 0 is not acknowledged.
@@ -234,9 +234,9 @@ impl ShardClient {
             Some(client) => {
                 let ack_slot = client.acks.take(receipt);
                 gateway.add_uncommitted(conn);
-                client.acks.finish(ack_slot, Some((committed, Answer::Reason(reason))));
+                client.acks.finish(ack_slot, Some((committed, ResponseCodes::Reason(reason))));
             }
-            None => gateway.confirm(receipt, committed, Answer::Reason(reason)),
+            None => gateway.confirm(receipt, committed, ResponseCodes::Reason(reason)),
         }
     }
 
@@ -266,7 +266,7 @@ impl ShardClient {
         marker!(Qos2RefusalChecking);
         for shard in shards {
             let op = Op::AskTaken { session, id };
-            self.request(shard, op, OnAnswer::Refusal { conn, session, ack_slot }, gateway.now());
+            self.request(shard, op, RequestContext::Refusal { conn, session, ack_slot }, gateway.now());
         }
     }
 
@@ -278,7 +278,7 @@ impl ShardClient {
         conn: ConnId,
         ack_slot: PublishSequence,
         was_taken: bool,
-        committed: Committed,
+        committed: CommitProof,
         gateway: &mut Gateway,
     ) {
         let Some(client) = self.clients.get_mut(&conn) else { return };
@@ -291,7 +291,7 @@ impl ShardClient {
             return;
         }
         if let Some(RefusedPublish { reason, .. }) = client.refusals.remove(&ack_slot) {
-            client.acks.finish(ack_slot, Some((committed, Answer::Reason(reason))));
+            client.acks.finish(ack_slot, Some((committed, ResponseCodes::Reason(reason))));
             self.flush_publish_acks(conn, gateway);
         }
     }
@@ -299,7 +299,7 @@ impl ShardClient {
     /// Handles PUBREL.
     pub(super) fn on_release(
         &mut self,
-        session: Attachment,
+        session: FencingToken,
         receipt: Receipt,
         id: PacketId,
         gateway: &mut Gateway,
@@ -312,17 +312,17 @@ impl ShardClient {
         };
         if shards.is_empty() {
             let (reason, committed) = (ReasonCode::PacketIdentifierNotFound, self.at_once());
-            gateway.confirm(receipt, committed, Answer::Reason(reason));
+            gateway.confirm(receipt, committed, ResponseCodes::Reason(reason));
             return;
         }
         gateway.add_uncommitted(receipt.conn());
         marker!(Qos2ReleaseAcrossShards, if shards.len() > 1);
         *client.releasing.entry(id).or_default() += 1;
         // PUBCOMP waits for all shards, because the client may then reuse the identifier at any of them.
-        let gather = self.gathers.open(Gather::release(receipt, session, id, shards.len()));
+        let multi_ack = self.multi_acks.open(MultiShardAck::release(receipt, session, id, shards.len()));
         for shard in shards {
-            let ticket = OnAnswer::Part { gather, part: GatherPart::Release };
-            self.request(shard, Op::Release { session, id }, ticket, gateway.now());
+            let on_commit = RequestContext::Part { multi_ack, part: AckPartKind::Release };
+            self.request(shard, Op::Release { session, id }, on_commit, gateway.now());
         }
     }
 
@@ -347,9 +347,13 @@ impl ShardClient {
         message: &Message,
         gateway: &mut Gateway,
     ) {
-        probe!(Probe::stopped(&message.payload, "refused", "the replicas of its shard had no disk space"));
+        probe!(ProbeEvent::stopped(
+            &message.payload,
+            "refused",
+            "the replicas of its shard had no disk space"
+        ));
         let Some(receipt) = receipt else {
-            return gateway.event(drop_event(None, message, DropReason::NoRoom));
+            return gateway.event(drop_event(None, message, DropReason::DiskFull));
         };
         if id.is_some_and(|id| self.is_unreleased(conn, id)) {
             self.answer_in_order(receipt, ReasonCode::Success, gateway);
@@ -371,14 +375,14 @@ impl ShardClient {
         for message in messages {
             let shard = self.placement.topic_shard(&message.topic);
             if !self.is_refused(shard, &message, now) {
-                self.request(shard, Op::Report(Rc::new(message)), OnAnswer::Report, now);
+                self.request(shard, Op::Report(Rc::new(message)), RequestContext::Report, now);
             }
         }
     }
 
     /// Whether part of an earlier `$SYS` report is still unanswered.
     pub(crate) fn is_reporting(&self) -> bool {
-        let mut tickets = self.streams.iter().flat_map(|stream| stream.requests.tickets());
-        tickets.any(|ticket| matches!(ticket, OnAnswer::Report))
+        let mut on_commits = self.streams.iter().flat_map(|stream| stream.requests.on_commits());
+        on_commits.any(|on_commit| matches!(on_commit, RequestContext::Report))
     }
 }

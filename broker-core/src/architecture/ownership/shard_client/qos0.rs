@@ -9,7 +9,7 @@ use crate::event::DropReason;
 use crate::gateway::Gateway;
 use crate::gateway::outbound::deliver::drop_event;
 use crate::message::Message;
-use crate::shard::Attachment;
+use crate::shard::FencingToken;
 use std::rc::Rc;
 
 /// Beyond this size of a shard's held messages, QoS 0 takes the logged path, which has backpressure.
@@ -23,7 +23,7 @@ const HOLD_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 pub(super) struct HeldQos0 {
     since: Instant,
-    messages: Vec<(Attachment, Rc<Message>)>,
+    messages: Vec<(FencingToken, Rc<Message>)>,
     bytes: u64,
 }
 
@@ -47,7 +47,7 @@ impl ShardClient {
     pub(super) fn send_qos0(
         &mut self,
         shard: ShardId,
-        session: Attachment,
+        session: FencingToken,
         message: Rc<Message>,
         gateway: &mut Gateway,
         out: &mut Frames,
@@ -60,7 +60,7 @@ impl ShardClient {
             return gateway.event(drop_event(None, &message, DropReason::InTransit));
         };
         let wall = gateway.wall();
-        let frame = Frame::VolatileInTerm { shard, term: Term(term), session, wall, message };
+        let frame = Frame::Qos0PublishInTerm { shard, term: Term(term), session, wall, message };
         out.push(OutgoingFrame { to, frame });
     }
 

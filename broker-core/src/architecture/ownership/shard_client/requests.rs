@@ -1,80 +1,87 @@
 //! The life of a request at the gateway: a client's intent is queued, sent to the shard's leader, resent
 //! after a leader change, and answered.
 
-use super::gather::GatherPart;
-use super::stream::OnAnswer;
+use super::multi_shard_ack::AckPartKind;
+use super::stream::RequestContext;
 use super::stream::deferred::DeferredSubscription;
 use super::{ShardClient, admission};
 use crate::admin::AdminError;
-use crate::architecture::admin::Response;
+use crate::architecture::admin::AdminStepResult;
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
-use crate::base::ids::{NodeId, Position, ShardId, Term};
+use crate::base::ids::{NodeId, QueuePos, ShardId, Term};
 use crate::base::time::{Instant, WallTime};
 use crate::codec::ReasonCode;
 use crate::event::Event;
-use crate::gateway::inbound::Answer;
+use crate::gateway::inbound::ResponseCodes;
 use crate::gateway::outbound::queue_cache::PushRequest;
-use crate::gateway::{Gateway, Intent};
-use crate::replication::{Committed, Receipt};
+use crate::gateway::{ClientIntent, Gateway};
+use crate::replication::{CommitProof, Receipt};
 use crate::shard::admin::AdminOp;
-use crate::shard::{Attachment, DeliveryStep, GatewayId, Op, Verdict};
+use crate::shard::{ApplyResult, DeliveryStep, FencingToken, GatewayId, Op};
 
 /// The maximum number of sessions in one progress entry.
 const PROGRESS_BATCH_MAX: usize = 256;
 
 impl ShardClient {
     /// Handles a client's request.
-    pub(crate) fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway, out: &mut Frames) {
+    pub(crate) fn on_intent(&mut self, intent: ClientIntent, gateway: &mut Gateway, out: &mut Frames) {
         let now = gateway.now();
         match intent {
-            Intent::Attach { receipt, claim, attach } => {
+            ClientIntent::Attach { receipt, claim, attach } => {
                 self.on_connect(receipt, claim, attach, gateway, out);
             }
-            Intent::Publish { conn, session, durable, receipt, inbound, message } => {
+            ClientIntent::Publish { conn, session, durable, receipt, inbound, message } => {
                 if let Some(report) = self.hot_shards.record(self.placement, &message.topic, now) {
                     gateway.event(report);
                 }
                 let inbound = inbound.filter(|_| durable);
                 self.on_publish(conn, session, receipt, inbound, message, gateway, out);
             }
-            Intent::Answer { receipt, reason, unless_taken } => match unless_taken {
+            ClientIntent::Answer { receipt, reason, unless_taken } => match unless_taken {
                 Some((_, id)) => self.refuse_unless_taken(receipt, reason, id, gateway),
                 None => self.answer_in_order(receipt, reason, gateway),
             },
-            Intent::Release { session, receipt, id } => self.on_release(session, receipt, id, gateway),
-            Intent::Subscribe { session, durable, receipt, subscription_id, filters } => {
+            ClientIntent::Release { session, receipt, id } => self.on_release(session, receipt, id, gateway),
+            ClientIntent::Subscribe { session, durable, receipt, subscription_id, filters } => {
                 self.on_subscribe(session, durable, receipt, subscription_id, filters, gateway);
             }
-            Intent::Unsubscribe { session, durable, receipt, filters } => {
+            ClientIntent::Unsubscribe { session, durable, receipt, filters } => {
                 self.on_unsubscribe(session, durable, receipt, filters, gateway);
             }
-            Intent::Progress { session, shard, receipt, steps } => {
+            ClientIntent::Progress { session, shard, receipt, steps } => {
                 self.on_progress(session, shard, receipt, steps, now);
             }
-            Intent::Detach { receipt: Some(receipt), detach }
+            ClientIntent::Detach { receipt: Some(receipt), detach }
                 if self.clients.get(&receipt.conn()).is_some_and(|client| client.is_ephemeral) =>
             {
                 self.on_detach(None, detach, gateway);
-                gateway.confirm(receipt, self.at_once(), Answer::Reason(ReasonCode::Success));
+                gateway.confirm(receipt, self.at_once(), ResponseCodes::Reason(ReasonCode::Success));
             }
-            Intent::Detach { receipt, detach } => self.on_detach(receipt, detach, gateway),
-            Intent::Retained { conn, shard, op } => self.request_retained(conn, shard, op, now),
-            Intent::Report { shard, op } => self.request(shard, Op::Connection(op), OnAnswer::Silent, now),
-            Intent::ForgetExchanges { session, releases_too } => {
-                let op = AdminOp::ForgetExchanges { session: session.incarnation, releases_too };
-                self.request(session.incarnation.shard(), Op::Admin(Box::new(op)), OnAnswer::Silent, now);
+            ClientIntent::Detach { receipt, detach } => self.on_detach(receipt, detach, gateway),
+            ClientIntent::Retained { conn, shard, op } => self.request_retained(conn, shard, op, now),
+            ClientIntent::Report { shard, op } => {
+                self.request(shard, Op::Connection(op), RequestContext::Silent, now);
             }
-            Intent::ReadRules { conn, session, permissions, is_joining } => {
+            ClientIntent::ForgetExchanges { session, releases_too } => {
+                let op = AdminOp::ForgetExchanges { session: session.session_id, releases_too };
+                self.request(
+                    session.session_id.shard(),
+                    Op::Admin(Box::new(op)),
+                    RequestContext::Silent,
+                    now,
+                );
+            }
+            ClientIntent::ReadRules { conn, session, permissions, is_joining } => {
                 self.on_read_rules(conn, session, &permissions, is_joining, gateway);
             }
         }
     }
 
-    /// Queues a request for `shard`. `ticket` comes back with the answer.
-    pub(super) fn request(&mut self, shard: ShardId, op: Op, ticket: OnAnswer, now: Instant) {
-        self.yields.on_request(ticket.sessions());
+    /// Queues a request for `shard`. `on_commit` comes back with the answer.
+    pub(super) fn request(&mut self, shard: ShardId, op: Op, on_commit: RequestContext, now: Instant) {
+        self.yields.on_request(on_commit.sessions());
         let bytes = op.publish().map(|publish| admission::bytes_of(&publish.message));
-        let sequence = self.stream(shard).request(op, ticket, now);
+        let sequence = self.stream(shard).request(op, on_commit, now);
         if let Some(bytes) = bytes {
             self.admission.on_queued(shard, sequence, bytes);
         }
@@ -120,7 +127,7 @@ impl ShardClient {
         shard: ShardId,
         from: GatewayId,
         sequence: u64,
-        verdict: Verdict,
+        verdict: ApplyResult,
         gateway: &mut Gateway,
         out: &mut Frames,
     ) {
@@ -130,58 +137,64 @@ impl ShardClient {
             return;
         }
         match verdict {
-            Verdict::OutOfTurn { expected } => return stream.requests.resend_from(expected),
-            Verdict::UnknownProducer => return self.on_lease_lost(shard, gateway),
-            Verdict::AnsweredBefore => return,
+            ApplyResult::OutOfTurn { expected } => return stream.requests.resend_from(expected),
+            ApplyResult::UnknownProducer => return self.on_lease_lost(shard, gateway),
+            ApplyResult::AnsweredBefore => return,
             _ => {}
         }
-        let Some((ticket, committed)) = stream.requests.on_answer(sequence) else { return };
+        let Some((on_commit, committed)) = stream.requests.on_answer(sequence) else { return };
         self.admission.on_dequeued(shard, sequence);
-        self.yields.on_answer(ticket.sessions());
+        self.yields.on_answer(on_commit.sessions());
 
-        self.on_verdict(ticket, committed, verdict, shard, gateway, out);
+        self.on_verdict(on_commit, committed, verdict, shard, gateway, out);
     }
 
     fn on_verdict(
         &mut self,
-        ticket: OnAnswer,
-        committed: Committed,
-        verdict: Verdict,
+        on_commit: RequestContext,
+        committed: CommitProof,
+        verdict: ApplyResult,
         shard: ShardId,
         gateway: &mut Gateway,
         out: &mut Frames,
     ) {
-        match ticket {
-            OnAnswer::Silent | OnAnswer::Report | OnAnswer::Detach { receipt: None, .. } => {}
-            OnAnswer::Admin { number } => self.admin_responses.push((number, Ok(Response::Shard(verdict)))),
-            OnAnswer::Attach { receipt, claim, attach } => match verdict {
+        match on_commit {
+            RequestContext::Silent
+            | RequestContext::Report
+            | RequestContext::Detach { receipt: None, .. } => {}
+            RequestContext::Admin { number } => {
+                self.admin_responses.push((number, Ok(AdminStepResult::Shard(verdict))));
+            }
+            RequestContext::Attach { receipt, claim, attach } => match verdict {
                 // The attach's precondition failed: another connection attached first, or this
                 // request was the probe that precedes an attach with a will (see `attach`). Retry
                 // with the session's current attachment as the precondition.
-                Verdict::AttachedSince { .. } if gateway.is_attaching(receipt.conn()) => {
+                ApplyResult::AttachedSince { .. } if gateway.is_attaching(receipt.conn()) => {
                     gateway.conns.set_will_in_doubt(receipt.conn(), false);
                     self.begin_attach(receipt, claim, attach, gateway, out);
                 }
-                Verdict::NotOwner { owner } => {
+                ApplyResult::NotOwner { owner } => {
                     gateway.refuse_non_owner(receipt, committed, &owner);
                     // This CONNECT may have paused another connection in preparation for a takeover. The
                     // takeover has failed, so close that connection instead of leaving it paused.
                     gateway.abandon_attach(&attach.client_id);
                 }
-                Verdict::Admin(_) => gateway.refuse_during_restore(receipt, committed),
-                Verdict::AttachedSince { .. } => gateway.abandon_attach(&attach.client_id),
+                ApplyResult::Admin(_) => gateway.refuse_during_restore(receipt, committed),
+                ApplyResult::AttachedSince { .. } => gateway.abandon_attach(&attach.client_id),
                 verdict => self.on_attached(receipt, committed, &attach, &verdict, gateway, out),
             },
-            OnAnswer::Detach { receipt: Some(receipt), .. } => {
-                gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::Success));
+            RequestContext::Detach { receipt: Some(receipt), .. } => {
+                gateway.confirm(receipt, committed, ResponseCodes::Reason(ReasonCode::Success));
             }
-            OnAnswer::Publish(ticket) => self.on_published(&ticket, committed, &verdict, shard, gateway),
-            OnAnswer::Refusal { conn, session, ack_slot } => match verdict {
-                Verdict::Released { known } => self.on_refused(conn, ack_slot, known, committed, gateway),
+            RequestContext::Publish(on_commit) => {
+                self.on_published(&on_commit, committed, &verdict, shard, gateway);
+            }
+            RequestContext::Refusal { conn, session, ack_slot } => match verdict {
+                ApplyResult::Released { known } => self.on_refused(conn, ack_slot, known, committed, gateway),
                 _ => self.evict(session, gateway),
             },
-            OnAnswer::Touch { conn, session, shard } => match verdict {
-                Verdict::Touched => {
+            RequestContext::Touch { conn, session, shard } => match verdict {
+                ApplyResult::Touched => {
                     if let Some(client) = self.clients.get_mut(&conn) {
                         client.touched.insert(shard);
                     }
@@ -189,39 +202,52 @@ impl ShardClient {
                 }
                 _ => self.evict(session, gateway),
             },
-            OnAnswer::Part { gather, part } => {
-                let is_hub_request = part.is_hub_request();
+            RequestContext::Part { multi_ack, part } => {
+                let is_clean_request = part.is_clean_request();
                 match (part, verdict) {
-                    (GatherPart::HubSubscribe { filter, tag }, Verdict::HubBusy { tail, retained }) => {
-                        let subscription = DeferredSubscription { gather, filter, tag, retained };
-                        self.defer_hub_subscription(shard, subscription, tail, gateway.now());
+                    (
+                        AckPartKind::CleanSubscribe { filter, tag },
+                        ApplyResult::CleanBusy { tail, retained },
+                    ) => {
+                        let subscription = DeferredSubscription { multi_ack, filter, tag, retained };
+                        self.defer_clean_subscription(shard, subscription, tail, gateway.now());
                     }
-                    (GatherPart::HubSubscribe { filter, tag }, Verdict::CursorOpened { from }) => {
+                    (AckPartKind::CleanSubscribe { filter, tag }, ApplyResult::CursorOpened { from }) => {
                         self.on_cursor_opened(shard, tag, filter.clone(), from, gateway);
-                        let part = GatherPart::HubSubscribe { filter, tag };
-                        self.on_part(gather, part, committed, Verdict::Hearing { from }, shard, gateway, out);
+                        let part = AckPartKind::CleanSubscribe { filter, tag };
+                        self.on_part(
+                            multi_ack,
+                            part,
+                            committed,
+                            ApplyResult::Hearing { from },
+                            shard,
+                            gateway,
+                            out,
+                        );
                     }
-                    (part, verdict) => self.on_part(gather, part, committed, verdict, shard, gateway, out),
+                    (part, verdict) => self.on_part(multi_ack, part, committed, verdict, shard, gateway, out),
                 }
-                if is_hub_request {
-                    self.stream(shard).on_hub_subscription_answered(shard, out);
+                if is_clean_request {
+                    self.stream(shard).on_clean_subscription_answered(shard, out);
                 }
             }
-            OnAnswer::Retained { conn, op } => self.on_retained_answer(conn, shard, op, &verdict, gateway),
-            OnAnswer::ProgressBatch(_) => {
-                if let Verdict::PartlyFenced(fenced) = verdict {
+            RequestContext::Retained { conn, op } => {
+                self.on_retained_answer(conn, shard, op, &verdict, gateway);
+            }
+            RequestContext::ProgressBatch(_) => {
+                if let ApplyResult::PartlyFenced(fenced) = verdict {
                     fenced.into_iter().for_each(|session| self.evict(session, gateway));
                 }
             }
-            OnAnswer::Progress { session, receipt } => match verdict {
-                Verdict::Fenced => self.evict(session, gateway),
-                _ => gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::Success)),
+            RequestContext::Progress { session, receipt } => match verdict {
+                ApplyResult::Fenced => self.evict(session, gateway),
+                _ => gateway.confirm(receipt, committed, ResponseCodes::Reason(ReasonCode::Success)),
             },
         }
     }
 
     /// Handles the announcement that `node` leads `shard`. Resends the unanswered requests, then
-    /// asks the new leader to resume streaming the session queues and the hub queue.
+    /// asks the new leader to resume streaming the session queues and the clean-session queue.
     pub(crate) fn on_leader_announced(
         &mut self,
         node: NodeId,
@@ -246,22 +272,22 @@ impl ShardClient {
         paths.filter(|(to, _)| *to == shard).for_each(|(_, path)| path.on_leader());
         // List the open connections even if the leader is unchanged: an `Evicted` frame, which closes a stale
         // connection, may have been lost with the link.
-        let sessions = self.attachments_at(shard);
+        let sessions = self.fencing_tokens_at(shard);
         out.push(OutgoingFrame { to: node, frame: Frame::OpenConnections { shard, sessions } });
         self.send_requests(shard, gateway.wall(), out);
         self.resend_session_queries(Some(shard), gateway, out);
         for PushRequest { session, next } in gateway.conns.push_requests(shard) {
-            out.push(OutgoingFrame { to: node, frame: Frame::Feed { shard, session, next } });
-            if gateway.client_of(session).is_some_and(|mut client| client.awaits_feed_flush(shard)) {
-                out.push(OutgoingFrame { to: node, frame: Frame::FlushFeed { shard, session } });
+            out.push(OutgoingFrame { to: node, frame: Frame::StreamQueue { shard, session, next } });
+            if gateway.client_of(session).is_some_and(|mut client| client.awaits_stream_flush(shard)) {
+                out.push(OutgoingFrame { to: node, frame: Frame::FlushStream { shard, session } });
             }
         }
         self.expedite(shard, out);
         let stream = self.stream(shard);
         stream.unanswered_subscriptions =
-            stream.requests.tickets().filter(|ticket| ticket.is_hub_request()).count();
+            stream.requests.on_commits().filter(|on_commit| on_commit.is_clean_request()).count();
         if stream.unanswered_subscriptions == 0 {
-            stream.request_hub_feed(shard, out);
+            stream.request_clean_stream(shard, out);
         }
     }
 
@@ -275,17 +301,17 @@ impl ShardClient {
     /// Reports delivery progress. Consecutive reports that no client waits for share an entry.
     fn on_progress(
         &mut self,
-        session: Attachment,
+        session: FencingToken,
         shard: ShardId,
         receipt: Option<Receipt>,
-        steps: Vec<(Position, DeliveryStep)>,
+        steps: Vec<(QueuePos, DeliveryStep)>,
         now: Instant,
     ) {
         if let Some(receipt) = receipt {
             let op = Op::Progress { session, steps };
-            return self.request(shard, op, OnAnswer::Progress { session, receipt }, now);
+            return self.request(shard, op, RequestContext::Progress { session, receipt }, now);
         }
-        if let Some((Op::ProgressBatch(batch), OnAnswer::ProgressBatch(sessions))) =
+        if let Some((Op::ProgressBatch(batch), RequestContext::ProgressBatch(sessions))) =
             self.stream(shard).requests.last_never_sent()
             && batch.len() < threshold!(ProgressBatchSessions, PROGRESS_BATCH_MAX)
         {
@@ -295,7 +321,7 @@ impl ShardClient {
         }
         // A batch tells the leader that this gateway does not wait for the answer.
         let op = Op::ProgressBatch(vec![(session, steps)]);
-        self.request(shard, op, OnAnswer::ProgressBatch(vec![session]), now);
+        self.request(shard, op, RequestContext::ProgressBatch(vec![session]), now);
     }
 
     /// Queues `op` for `shard`. The answer is added to `admin_responses` under `number`.
@@ -316,7 +342,7 @@ impl ShardClient {
         if is_refused {
             return Err(AdminError::DiskFull);
         }
-        self.request(shard, op, OnAnswer::Admin { number }, now);
+        self.request(shard, op, RequestContext::Admin { number }, now);
         Ok(())
     }
 }

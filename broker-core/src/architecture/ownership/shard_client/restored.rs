@@ -4,36 +4,36 @@
 //! links, including the answers to other attaches, can arrive between the two.
 
 use crate::base::ids::{NodeId, ShardId};
-use crate::shard::Attachment;
-use crate::shard::admin::record::Exchanges;
+use crate::shard::FencingToken;
+use crate::shard::admin::record::Qos2Exchanges;
 use std::collections::BTreeMap;
 
 /// The exchanges that wait for the next answer from their sender and shard.
 #[derive(Debug, Default)]
-pub(crate) struct PendingExchanges(BTreeMap<(NodeId, ShardId), (Attachment, Exchanges)>);
+pub(crate) struct PendingExchanges(BTreeMap<(NodeId, ShardId), (FencingToken, Qos2Exchanges)>);
 
 impl PendingExchanges {
-    pub(crate) fn insert(&mut self, from: NodeId, session: Attachment, exchanges: Exchanges) {
-        self.0.insert((from, session.incarnation.shard()), (session, exchanges));
+    pub(crate) fn insert(&mut self, from: NodeId, session: FencingToken, exchanges: Qos2Exchanges) {
+        self.0.insert((from, session.session_id.shard()), (session, exchanges));
     }
 
     /// Takes the exchanges that preceded an answer of `shard` from the node `from`.
-    pub(crate) fn take(&mut self, from: NodeId, shard: ShardId) -> Option<(Attachment, Exchanges)> {
+    pub(crate) fn take(&mut self, from: NodeId, shard: ShardId) -> Option<(FencingToken, Qos2Exchanges)> {
         self.0.remove(&(from, shard))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Attachment, Exchanges, NodeId, PendingExchanges, ShardId};
-    use crate::base::ids::{Epoch, Incarnation};
+    use super::{FencingToken, NodeId, PendingExchanges, Qos2Exchanges, ShardId};
+    use crate::base::ids::{SessionEpoch, SessionId};
 
     #[test]
     fn exchanges_outlast_the_frames_of_other_leaders_and_shards() {
-        let session = |number| Attachment { incarnation: Incarnation(number), epoch: Epoch(1) };
+        let session = |number| FencingToken { session_id: SessionId(number), epoch: SessionEpoch(1) };
         let mut pending = PendingExchanges::default();
-        pending.insert(NodeId(1), session(7), Exchanges::default());
-        pending.insert(NodeId(2), session(8), Exchanges::default());
+        pending.insert(NodeId(1), session(7), Qos2Exchanges::default());
+        pending.insert(NodeId(2), session(8), Qos2Exchanges::default());
         let mut take = |from, shard| pending.take(NodeId(from), ShardId(shard)).map(|(session, _)| session);
         assert_eq!(take(1, 1), None);
         assert_eq!(take(2, 0), Some(session(8)));

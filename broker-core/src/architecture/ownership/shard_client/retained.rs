@@ -2,31 +2,31 @@
 //! answers to the gateway.
 
 use super::ShardClient;
-use super::stream::{OnAnswer, Tag};
-use crate::base::ids::{ConnId, Position, ShardId};
+use super::stream::{RequestContext, RetainedTarget};
+use crate::base::ids::{ConnId, QueuePos, ShardId};
 use crate::base::time::Instant;
 use crate::gateway::Gateway;
-use crate::gateway::outbound::retained_barrier::CleanCursor;
+use crate::gateway::outbound::retained_barrier::CleanSessionCursor;
 use crate::shard::retained_op::RetainedOp;
-use crate::shard::{Op, Verdict};
+use crate::shard::{ApplyResult, Op};
 use crate::topic::TopicFilter;
 
 impl ShardClient {
-    /// Records that the subscription `tag` has a cursor, whose first batch ends at the hub queue position
-    /// `end`.
+    /// Records that the subscription `tag` has a cursor, whose first batch ends at the clean-session queue
+    /// position `end`.
     pub(super) fn on_cursor_opened(
         &mut self,
         shard: ShardId,
         tag: u64,
         filter: TopicFilter,
-        end: Position,
+        end: QueuePos,
         gateway: &mut Gateway,
     ) {
         let stream = self.stream(shard);
-        let Some(&Tag { conn, qos, no_local, .. }) = stream.tags.get(&tag) else { return };
+        let Some(&RetainedTarget { conn, qos, no_local, .. }) = stream.tags.get(&tag) else { return };
         stream.cursors.insert(tag, conn);
         stream.batch_ends.insert((end, tag), false);
-        gateway.open_clean_cursor(conn, shard, CleanCursor { tag, filter, options: (qos, no_local) });
+        gateway.open_clean_cursor(conn, shard, CleanSessionCursor { tag, filter, options: (qos, no_local) });
     }
 
     pub(super) fn request_retained(&mut self, conn: ConnId, shard: ShardId, op: RetainedOp, now: Instant) {
@@ -36,7 +36,7 @@ impl ShardClient {
         {
             return;
         }
-        self.request(shard, Op::Retained(op), OnAnswer::Retained { conn, op }, now);
+        self.request(shard, Op::Retained(op), RequestContext::Retained { conn, op }, now);
     }
 
     pub(super) fn on_retained_answer(
@@ -44,17 +44,17 @@ impl ShardClient {
         conn: ConnId,
         shard: ShardId,
         op: RetainedOp,
-        verdict: &Verdict,
+        verdict: &ApplyResult,
         gateway: &mut Gateway,
     ) {
         match (op, verdict) {
-            (RetainedOp::Fetch { .. }, &Verdict::RetainedBatch { end, is_last }) => {
+            (RetainedOp::Fetch { .. }, &ApplyResult::RetainedBatch { end, is_last }) => {
                 gateway.on_retained_batch(conn, shard, None, end, is_last);
             }
             (RetainedOp::Fetch { session, .. }, _) => self.evict(session, gateway),
             (
                 RetainedOp::FetchClean { tag } | RetainedOp::CloseClean { tag },
-                &Verdict::RetainedBatch { end, is_last },
+                &ApplyResult::RetainedBatch { end, is_last },
             ) => {
                 *self.stream(shard).batch_ends.entry((end, tag)).or_default() |= is_last;
                 self.complete_retained_batches(shard, gateway);
@@ -63,10 +63,10 @@ impl ShardClient {
         }
     }
 
-    /// Tells the gateway about the batches that it has consumed from the hub queue.
+    /// Tells the gateway about the batches that it has consumed from the clean-session queue.
     pub(super) fn complete_retained_batches(&mut self, shard: ShardId, gateway: &mut Gateway) {
         let stream = self.stream(shard);
-        let Some(next) = stream.hub_next else { return };
+        let Some(next) = stream.clean_next else { return };
         for ((end, tag), is_last) in stream.batch_ends.extract_if(..=(next, u64::MAX), |_, _| true) {
             let Some(&conn) = stream.cursors.get(&tag) else { continue };
             if is_last {

@@ -3,21 +3,21 @@
 pub(super) mod deferred;
 
 use super::ack_order::PublishSequence;
-use super::gather::GatherPart;
+use super::multi_shard_ack::AckPartKind;
 use crate::architecture::ownership::unlogged_publish::UnloggedPublishes;
-use crate::base::ids::{ConnId, PacketId, Position, ShardId};
+use crate::base::ids::{ConnId, PacketId, QueuePos, ShardId};
 use crate::base::time::Instant;
 use crate::codec::packet::QoS;
-use crate::replication::{Receipt, Upstream};
+use crate::replication::{Receipt, RequestWindow};
 use crate::shard::retained_op::RetainedOp;
-use crate::shard::{Attach, Attachment, Claim, GatewayId, Op, UnloggedPublishId};
+use crate::shard::{AttachOp, FencingToken, GatewayId, Op, OwnerClaim, UnloggedPublishId};
 use crate::topic::TopicFilter;
 use deferred::DeferredSubscriptions;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The context needed to handle the answer to a request.
 #[derive(Debug)]
-pub(super) enum OnAnswer {
+pub(super) enum RequestContext {
     /// The answer is ignored.
     Silent,
     /// A publish of the node's `$SYS` statistics.
@@ -25,41 +25,41 @@ pub(super) enum OnAnswer {
     /// An administrator's operation, with the number of its request.
     Admin { number: u64 },
     /// CONNECT.
-    Attach { receipt: Receipt, claim: Claim, attach: Box<Attach> },
+    Attach { receipt: Receipt, claim: OwnerClaim, attach: Box<AttachOp> },
     /// A disconnect. `receipt` is set if the client waits for it to be committed.
-    Detach { session: Attachment, receipt: Option<Receipt> },
+    Detach { session: FencingToken, receipt: Option<Receipt> },
     /// PUBLISH.
-    Publish(PublishTicket),
+    Publish(PublishContext),
     /// A query whether a shard holds the packet identifier of a refused QoS 2 publish.
-    Refusal { conn: ConnId, session: Attachment, ack_slot: PublishSequence },
+    Refusal { conn: ConnId, session: FencingToken, ack_slot: PublishSequence },
     /// A request to add `shard` to the session's list of shards that may store its QoS 2 packet
     /// identifiers.
-    Touch { conn: ConnId, session: Attachment, shard: ShardId },
+    Touch { conn: ConnId, session: FencingToken, shard: ShardId },
     /// One part of an acknowledgement that combines the answers of several shards.
-    Part { gather: u64, part: GatherPart },
+    Part { multi_ack: u64, part: AckPartKind },
     /// A report of delivery progress in a session's queue. If `receipt` is set, a PUBREL or the
     /// next message to the client waits until the report is committed.
-    Progress { session: Attachment, receipt: Receipt },
+    Progress { session: FencingToken, receipt: Receipt },
     /// The progress of several connections, none of which waits for the answer.
-    ProgressBatch(Vec<Attachment>),
+    ProgressBatch(Vec<FencingToken>),
     /// A request that advances or closes a retained cursor.
     Retained { conn: ConnId, op: RetainedOp },
 }
 
 /// The context of a logged publish.
 #[derive(Debug)]
-pub(super) struct PublishTicket {
+pub(super) struct PublishContext {
     pub(super) conn: ConnId,
-    pub(super) session: Attachment,
+    pub(super) session: FencingToken,
     pub(super) ack_slot: Option<PublishSequence>,
     pub(super) id: Option<PacketId>,
     pub(super) unlogged_id: Option<UnloggedPublishId>,
 }
 
-impl OnAnswer {
+impl RequestContext {
     /// Whether the request belongs to a SUBSCRIBE or UNSUBSCRIBE of a clean session.
-    pub(super) fn is_hub_request(&self) -> bool {
-        matches!(self, OnAnswer::Part { part, .. } if part.is_hub_request())
+    pub(super) fn is_clean_request(&self) -> bool {
+        matches!(self, RequestContext::Part { part, .. } if part.is_clean_request())
     }
 }
 
@@ -67,7 +67,7 @@ impl OnAnswer {
 /// subscription. Stored in `RequestStream::tags` under a unique number, which the gateway sends
 /// with the subscription and the shard echoes on each retained message.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Tag {
+pub(super) struct RetainedTarget {
     pub(super) conn: ConnId,
     pub(super) qos: QoS,
     pub(super) no_local: bool,
@@ -80,7 +80,7 @@ pub(super) struct Tag {
 #[derive(Debug, Default)]
 pub(super) struct RequestStream {
     pub(super) gateway: GatewayId,
-    pub(super) requests: Upstream<Op, OnAnswer>,
+    pub(super) requests: RequestWindow<Op, RequestContext>,
     /// The unlogged publishes to this shard.
     pub(super) unlogged: UnloggedPublishes<Option<PublishSequence>>,
     /// When the first request was queued. From then on the gateway renews its lease with the shard.
@@ -90,34 +90,34 @@ pub(super) struct RequestStream {
     /// The sequence number of this gateway's last applied request, as reported by the shard in its
     /// latest lease confirmation.
     pub(super) applied: u64,
-    /// The next position to consume from the hub queue, which is the shard's queue for this
+    /// The next position to consume from the clean-session queue, which is the shard's queue for this
     /// gateway's clean sessions. `None` until the first clean session subscribes.
-    pub(super) hub_next: Option<Position>,
+    pub(super) clean_next: Option<QueuePos>,
     /// After a leader change, the number of clean-session subscribe requests that must be answered
     /// before delivery to clean sessions resumes. The queue may already hold messages for these
     /// subscriptions, and only the answers tell at which position each subscription starts.
     pub(super) unanswered_subscriptions: usize,
     /// The position up to which the gateway has reported its clean sessions' queue as delivered.
-    pub(super) hub_reported: Position,
+    pub(super) clean_reported: QueuePos,
     /// Clean-session subscriptions that become active when delivery reaches their start position in
     /// the queue. The key is that position and the subscription's unique number.
-    pub(super) beginning: BTreeMap<(Position, u64), (ConnId, TopicFilter)>,
-    /// UNSUBACKs that wait until the hub queue is consumed up to a position. The key is that
-    /// position and the ID of the UNSUBACK's [`Gather`](super::gather::Gather). The value is the
-    /// number of its filters that wait for the position.
-    pub(super) ending: BTreeMap<(Position, u64), usize>,
+    pub(super) beginning: BTreeMap<(QueuePos, u64), (ConnId, TopicFilter)>,
+    /// UNSUBACKs that wait until the clean-session queue is consumed up to a position. The key is that
+    /// position and the ID of the UNSUBACK's [`MultiShardAck`](super::multi_shard_ack::MultiShardAck). The
+    /// value is the number of its filters that wait for the position.
+    pub(super) ending: BTreeMap<(QueuePos, u64), usize>,
     /// The subscriber of each clean-session subscription that requested retained messages, by the
     /// subscription's unique number (its tag). The shard marks the retained messages with the tag,
     /// so that the gateway delivers them to that subscriber only.
-    pub(super) tags: BTreeMap<u64, Tag>,
+    pub(super) tags: BTreeMap<u64, RetainedTarget>,
     /// When to remove each entry of `tags`, as (the subscription's start position in the queue, key
     /// in `tags`). An entry is needed only for retained messages, which all precede that position
     /// unless the subscription is in `cursors`.
-    pub(super) tags_end: BTreeSet<(Position, u64)>,
+    pub(super) tags_end: BTreeSet<(QueuePos, u64)>,
     /// The subscriber of each clean-session subscription that has a retained cursor, by its tag.
     pub(super) cursors: BTreeMap<u64, ConnId>,
     /// The end position and tag of each unconsumed batch of those cursors, with whether it is the last.
-    pub(super) batch_ends: BTreeMap<(Position, u64), bool>,
+    pub(super) batch_ends: BTreeMap<(QueuePos, u64), bool>,
     pub(super) deferred: DeferredSubscriptions,
 }
 
@@ -127,9 +127,9 @@ impl RequestStream {
     }
 
     /// Queues a request, and returns its sequence number.
-    pub(super) fn request(&mut self, op: Op, ticket: OnAnswer, now: Instant) -> u64 {
+    pub(super) fn request(&mut self, op: Op, on_commit: RequestContext, now: Instant) -> u64 {
         self.used_since.get_or_insert(now);
-        self.requests.request(op, ticket)
+        self.requests.request(op, on_commit)
     }
 
     /// Records that the logged retry of an unlogged publish was answered or abandoned.
@@ -151,16 +151,16 @@ impl RequestStream {
     }
 
     /// Reports to the shard how far the queue for this gateway's clean sessions has been delivered.
-    pub(super) fn report_hub_progress(&mut self, now: Instant) {
-        if let Some(upto) = self.hub_next.filter(|next| *next > self.hub_reported) {
-            self.hub_reported = upto;
-            self.request(Op::Heard { upto }, OnAnswer::Silent, now);
+    pub(super) fn report_clean_progress(&mut self, now: Instant) {
+        if let Some(upto) = self.clean_next.filter(|next| *next > self.clean_reported) {
+            self.clean_reported = upto;
+            self.request(Op::CleanProgress { upto }, RequestContext::Silent, now);
         }
     }
 
     /// Restarts the stream under the next gateway ID, because the shard may have dropped the state
     /// of the current ID. Returns the contexts of the unanswered requests.
-    pub(super) fn start_next_generation(&mut self) -> Vec<OnAnswer> {
+    pub(super) fn start_next_generation(&mut self) -> Vec<RequestContext> {
         let generation = self.gateway.generation + 1;
         let gateway = GatewayId { generation, ..self.gateway };
         let (leader, term) = self.requests.leadership();

@@ -2,8 +2,8 @@
 //! acknowledgement when all of them have answered.
 
 use super::ShardClient;
-use super::gather::{Gather, GatherPart};
-use super::stream::OnAnswer;
+use super::multi_shard_ack::{AckPartKind, MultiShardAck};
+use super::stream::RequestContext;
 use crate::architecture::effects;
 use crate::architecture::ownership::peer::frame::Frames;
 use crate::auth::Permissions;
@@ -12,8 +12,8 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::SubscriptionOptions;
 use crate::gateway::Gateway;
 use crate::membership::FilterShards;
-use crate::replication::{Committed, Receipt};
-use crate::shard::{Attachment, Op, ReadRules, ShardSet, Verdict};
+use crate::replication::{CommitProof, Receipt};
+use crate::shard::{ApplyResult, FencingToken, Op, ReadRules, ShardSet};
 use crate::topic::TopicFilter;
 
 impl ShardClient {
@@ -21,7 +21,7 @@ impl ShardClient {
     pub(super) fn on_read_rules(
         &mut self,
         conn: ConnId,
-        session: Attachment,
+        session: FencingToken,
         permissions: &Permissions,
         is_joining: bool,
         gateway: &Gateway,
@@ -32,13 +32,13 @@ impl ShardClient {
             is_joining || self.placement.all().any(|shard| gateway.conns.has_shard_queue(conn, shard));
         if may_be_member {
             let op = Op::SetReadRules { session, rules: ReadRules::of(permissions), is_joining };
-            self.request(session.incarnation.shard(), op, OnAnswer::Silent, gateway.now());
+            self.request(session.session_id.shard(), op, RequestContext::Silent, gateway.now());
         }
     }
 
     pub(super) fn on_subscribe(
         &mut self,
-        session: Attachment,
+        session: FencingToken,
         durable: bool,
         receipt: Receipt,
         subscription_id: Option<u32>,
@@ -46,54 +46,55 @@ impl ShardClient {
         gateway: &mut Gateway,
     ) {
         let (conn, now) = (receipt.conn(), gateway.now());
-        let mut gather = Gather::filters(receipt, session, filters.len());
+        let mut multi_ack = MultiShardAck::filters(receipt, session, filters.len());
         let (mut for_shard, mut places) = (Vec::new(), Vec::new());
-        let mut hub_filters = Vec::new();
+        let mut clean_filters = Vec::new();
         if let Some(mut client) = gateway.client(conn) {
             client.raise_suback_barrier(filters.iter().flatten().map(|(filter, _)| filter));
         }
         for (place, filter) in filters.into_iter().enumerate() {
             match filter {
-                Err(reason) => gather.settle(place, reason),
+                Err(reason) => multi_ack.settle(place, reason),
                 Ok((filter, options)) if durable || filter.share().is_some() => {
-                    gather.add_feed_shards(place, self.shards_of(&filter));
+                    multi_ack.add_feed_shards(place, self.shards_of(&filter));
                     places.push(place);
                     for_shard.push((filter, options));
                 }
-                Ok((filter, options)) => match gateway.hub_prepare(conn, &filter, options, subscription_id) {
-                    Err(reason) => gather.settle(place, reason),
+                Ok((filter, options)) => match gateway.prepare_clean(conn, &filter, options, subscription_id)
+                {
+                    Err(reason) => multi_ack.settle(place, reason),
                     Ok(new) => {
-                        gather.settle(place, effects::granted(options.qos));
-                        hub_filters.push((filter, options, new));
+                        multi_ack.settle(place, effects::granted(options.qos));
+                        clean_filters.push((filter, options, new));
                     }
                 },
             }
         }
         gateway.add_uncommitted(conn);
         // SUBACK waits for every shard of every filter, or a publish after it could miss the subscriber.
-        let hub_parts: usize = hub_filters.iter().map(|(filter, ..)| self.shards_of(filter).len()).sum();
-        gather.expect(hub_parts + usize::from(!for_shard.is_empty()));
-        let gather = self.gathers.open(gather);
-        marker!(SubscribeAcrossShards, if hub_parts > 1);
+        let clean_parts: usize = clean_filters.iter().map(|(filter, ..)| self.shards_of(filter).len()).sum();
+        multi_ack.expect(clean_parts + usize::from(!for_shard.is_empty()));
+        let multi_ack = self.multi_acks.open(multi_ack);
+        marker!(SubscribeAcrossShards, if clean_parts > 1);
         if !for_shard.is_empty() {
             let topic_shard = self.resubscription_shard(conn, &for_shard);
             let op = Op::Subscribe { session, subscription_id, filters: for_shard };
             let (shard, part) = match topic_shard {
-                Some(shard) => (shard, GatherPart::Resubscribe(places, Box::new(op.clone()))),
-                None => (session.incarnation.shard(), GatherPart::Shard(places)),
+                Some(shard) => (shard, AckPartKind::Resubscribe(places, Box::new(op.clone()))),
+                None => (session.session_id.shard(), AckPartKind::Shard(places)),
             };
-            self.request(shard, op, OnAnswer::Part { gather, part }, now);
+            self.request(shard, op, RequestContext::Part { multi_ack, part }, now);
         }
-        for (filter, options, new) in hub_filters {
+        for (filter, options, new) in clean_filters {
             // Hold back live QoS 0 messages: they bypass the gateway's queue, and must not overtake the
             // retained messages in it.
             self.shards_of(&filter)
                 .into_iter()
                 .for_each(|shard| gateway.conns.raise_retained_barrier(conn, shard));
-            self.subscribe_hub(conn, gather, &filter, options, subscription_id, new, now);
+            self.subscribe_clean_session(conn, multi_ack, &filter, options, subscription_id, new, now);
         }
         let committed = self.at_once();
-        self.finish_gather(gather, committed, gateway);
+        self.finish_multi_ack(multi_ack, committed, gateway);
     }
 
     /// The only shard of `filters`, if they probably repeat subscriptions that the session has there.
@@ -108,33 +109,35 @@ impl ShardClient {
             _ => None,
         });
         let shard = shards.next()??;
-        let is_resumed = shard != client.session.incarnation.shard() && client.resumed_shards.contains(shard);
+        let is_resumed = shard != client.session.session_id.shard() && client.resumed_shards.contains(shard);
         (is_resumed && shards.all(|other| other == Some(shard))).then_some(shard)
     }
 
     pub(super) fn on_unsubscribe(
         &mut self,
-        session: Attachment,
+        session: FencingToken,
         durable: bool,
         receipt: Receipt,
         filters: Vec<Result<TopicFilter, ReasonCode>>,
         gateway: &mut Gateway,
     ) {
         let (conn, now) = (receipt.conn(), gateway.now());
-        let mut gather = Gather::filters(receipt, session, filters.len());
+        let mut multi_ack = MultiShardAck::filters(receipt, session, filters.len());
         let (mut for_shard, mut places) = (Vec::new(), Vec::new());
         let mut removed_filters = Vec::new();
         for (place, filter) in filters.into_iter().enumerate() {
             match filter {
-                Err(reason) => gather.settle(place, reason),
+                Err(reason) => multi_ack.settle(place, reason),
                 Ok(filter) if durable || filter.share().is_some() => {
                     places.push(place);
                     for_shard.push(filter);
                 }
                 Ok(filter) => {
-                    let existed =
-                        self.clients.get_mut(&conn).is_some_and(|client| client.hub_filters.remove(&filter));
-                    gather.settle(place, effects::unsubscribed(existed));
+                    let existed = self
+                        .clients
+                        .get_mut(&conn)
+                        .is_some_and(|client| client.clean_filters.remove(&filter));
+                    multi_ack.settle(place, effects::unsubscribed(existed));
                     if existed {
                         removed_filters.push(filter);
                     }
@@ -142,18 +145,18 @@ impl ShardClient {
             }
         }
         gateway.add_uncommitted(conn);
-        let hub_parts: usize = removed_filters.iter().map(|filter| self.shards_of(filter).len()).sum();
-        gather.expect(hub_parts + usize::from(!for_shard.is_empty()));
-        gather.set_ending_filters(removed_filters.clone());
-        let gather = self.gathers.open(gather);
-        removed_filters.iter().for_each(|filter| self.begin_hub_unsubscribe(gather, filter, now));
+        let clean_parts: usize = removed_filters.iter().map(|filter| self.shards_of(filter).len()).sum();
+        multi_ack.expect(clean_parts + usize::from(!for_shard.is_empty()));
+        multi_ack.set_ending_filters(removed_filters.clone());
+        let multi_ack = self.multi_acks.open(multi_ack);
+        removed_filters.iter().for_each(|filter| self.begin_clean_unsubscribe(multi_ack, filter, now));
         if !for_shard.is_empty() {
             let op = Op::Unsubscribe { session, filters: for_shard };
-            let ticket = OnAnswer::Part { gather, part: GatherPart::Shard(places) };
-            self.request(session.incarnation.shard(), op, ticket, now);
+            let on_commit = RequestContext::Part { multi_ack, part: AckPartKind::Shard(places) };
+            self.request(session.session_id.shard(), op, on_commit, now);
         }
         let committed = self.at_once();
-        self.finish_gather(gather, committed, gateway);
+        self.finish_multi_ack(multi_ack, committed, gateway);
     }
 
     #[expect(
@@ -163,75 +166,80 @@ impl ShardClient {
     pub(super) fn on_part(
         &mut self,
         number: u64,
-        part: GatherPart,
-        committed: Committed,
-        verdict: Verdict,
+        part: AckPartKind,
+        committed: CommitProof,
+        verdict: ApplyResult,
         shard: ShardId,
         gateway: &mut Gateway,
         out: &mut Frames,
     ) {
-        let Some(gather) = self.gathers.get_mut(number) else {
+        let Some(multi_ack) = self.multi_acks.get_mut(number) else {
             // The acknowledgement was abandoned, but this shard has applied the subscription.
-            if let (GatherPart::HubSubscribe { tag, .. }, Verdict::Hearing { from }) = (part, verdict) {
-                self.stream(shard).consume_hub_queue(shard, from, tag, out);
-                self.advance_hub_subscriptions(shard, gateway);
+            if let (AckPartKind::CleanSubscribe { tag, .. }, ApplyResult::Hearing { from }) = (part, verdict)
+            {
+                self.stream(shard).consume_clean_queue(shard, from, tag, out);
+                self.advance_clean_subscriptions(shard, gateway);
             }
             return;
         };
-        let (conn, session) = (gather.conn(), gather.session());
+        let (conn, session) = (multi_ack.conn(), multi_ack.session());
         match (part, verdict) {
-            (GatherPart::Release, Verdict::Released { known }) => gather.released(known),
-            (GatherPart::Resubscribe(places, op), Verdict::Fenced) if self.clients.contains_key(&conn) => {
+            (AckPartKind::Release, ApplyResult::Released { known }) => multi_ack.released(known),
+            (AckPartKind::Resubscribe(places, op), ApplyResult::Fenced)
+                if self.clients.contains_key(&conn) =>
+            {
                 self.clients.entry(conn).and_modify(|client| client.resumed_shards = ShardSet::default());
-                let ticket = OnAnswer::Part { gather: number, part: GatherPart::Shard(places) };
-                return self.request(session.incarnation.shard(), *op, ticket, gateway.now());
+                let on_commit = RequestContext::Part { multi_ack: number, part: AckPartKind::Shard(places) };
+                return self.request(session.session_id.shard(), *op, on_commit, gateway.now());
             }
             (
-                GatherPart::Shard(places) | GatherPart::Resubscribe(places, _),
-                Verdict::Subscribed(answers),
+                AckPartKind::Shard(places) | AckPartKind::Resubscribe(places, _),
+                ApplyResult::Subscribed(answers),
             ) if places.len() == answers.len() => {
                 for (place, answer) in places.into_iter().zip(answers) {
-                    gather.settle(place, answer.map_or_else(|reason| reason, effects::granted));
+                    multi_ack.settle(place, answer.map_or_else(|reason| reason, effects::granted));
                 }
             }
-            (GatherPart::Shard(places), Verdict::Unsubscribed(existed)) if places.len() == existed.len() => {
+            (AckPartKind::Shard(places), ApplyResult::Unsubscribed(existed))
+                if places.len() == existed.len() =>
+            {
                 for (place, existed) in places.into_iter().zip(existed) {
-                    gather.settle(place, effects::unsubscribed(existed));
+                    multi_ack.settle(place, effects::unsubscribed(existed));
                 }
             }
-            (GatherPart::HubSubscribe { filter, tag }, Verdict::Hearing { from }) => {
-                self.on_hub_subscribed(conn, shard, filter, (from, tag), gateway, out);
+            (AckPartKind::CleanSubscribe { filter, tag }, ApplyResult::Hearing { from }) => {
+                self.on_clean_subscribed(conn, shard, filter, (from, tag), gateway, out);
             }
-            (GatherPart::HubPosition, Verdict::Hearing { from }) => {
+            (AckPartKind::CleanPosition, ApplyResult::Hearing { from }) => {
                 marker!(UnsubscribeDraining);
                 *self.stream(shard).ending.entry((from, number)).or_default() += 1;
-                self.advance_hub_subscriptions(shard, gateway);
+                self.advance_clean_subscriptions(shard, gateway);
                 return;
             }
             // Another connection has taken the session over.
             _ => {
-                self.gathers.abandon(number);
+                self.multi_acks.abandon(number);
                 self.evict(session, gateway);
                 return;
             }
         }
-        if let Some(gather) = self.gathers.get_mut(number) {
-            gather.answered();
+        if let Some(multi_ack) = self.multi_acks.get_mut(number) {
+            multi_ack.answered();
         }
-        if let Some((session, shards)) = self.finish_gather(number, committed, gateway) {
+        if let Some((session, shards)) = self.finish_multi_ack(number, committed, gateway) {
             self.feed(session, shards, gateway, out);
         }
     }
 
-    /// Sends the SUBACK, UNSUBACK or PUBCOMP with ID `gather`, if all shards have answered. Returns
+    /// Sends the SUBACK, UNSUBACK or PUBCOMP with ID `multi_ack`, if all shards have answered. Returns
     /// the session and the shards that now have a queue for it.
-    pub(super) fn finish_gather(
+    pub(super) fn finish_multi_ack(
         &mut self,
-        gather: u64,
-        committed: Committed,
+        multi_ack: u64,
+        committed: CommitProof,
         gateway: &mut Gateway,
-    ) -> Option<(Attachment, ShardSet)> {
-        let done = self.gathers.take_complete(gather, committed)?;
+    ) -> Option<(FencingToken, ShardSet)> {
+        let done = self.multi_acks.take_complete(multi_ack, committed)?;
         let conn = done.receipt.conn();
         if let (Some(id), Some(client)) = (done.released, self.clients.get_mut(&conn)) {
             client.released(id);
@@ -243,7 +251,7 @@ impl ShardClient {
             client.is_ephemeral = false;
         }
         for filter in &done.ends {
-            gateway.hub_unsubscribe(conn, filter);
+            gateway.unsubscribe_clean(conn, filter);
         }
         gateway.remove_uncommitted(conn);
         gateway.confirm(done.receipt, done.committed, done.answer);

@@ -6,12 +6,12 @@ use super::ShardClient;
 use super::ack_order::PublishSequence;
 use super::client::HeldPublish;
 use crate::architecture::effects;
-use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame, UnloggedCandidate};
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame, UnloggedPublishItem};
 use crate::architecture::ownership::unlogged_publish::{PendingUnlogged, batches};
 use crate::base::ids::ShardId;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::gateway::Gateway;
-use crate::gateway::inbound::Answer;
+use crate::gateway::inbound::ResponseCodes;
 use crate::shard::{GatewayId, UnloggedPublishId};
 
 /// Backoff after an unlogged publish falls back to the log. For this long, the connection's
@@ -35,12 +35,12 @@ impl ShardClient {
             };
             let (gateway, answered) = (stream.gateway, stream.unlogged.answered());
             let (mut first, unsent) = stream.unlogged.take_unsent();
-            let publishes = unsent.map(|publish| UnloggedCandidate {
+            let publishes = unsent.map(|publish| UnloggedPublishItem {
                 session: publish.session,
                 message: publish.message.clone(),
             });
             for publishes in
-                batches(publishes.collect(), |publish: &UnloggedCandidate| publish.message.size())
+                batches(publishes.collect(), |publish: &UnloggedPublishItem| publish.message.size())
             {
                 let count = publishes.len() as u64;
                 let frame = Frame::UnloggedPublish { shard, gateway, wall, answered, first, publishes };
@@ -75,7 +75,7 @@ impl ShardClient {
             client.path(shard).unlogged -= 1;
             if let Some(ack_slot) = ack_slot {
                 let reason = effects::accepted(matched);
-                client.acks.finish(ack_slot, Some((committed, Answer::Reason(reason))));
+                client.acks.finish(ack_slot, Some((committed, ResponseCodes::Reason(reason))));
                 self.flush_publish_acks(conn, gateway);
             }
             self.send_held_publishes(conn, gateway.now());

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// The locally delivered unlogged publishes from one gateway to one shard.
 #[derive(Debug)]
-struct Delivered {
+struct DeliveredPublishIds {
     from: GatewayId,
     /// Publish numbers in ascending order. Numbers that can no longer be retried are removed.
     numbers: VecDeque<u64>,
@@ -16,13 +16,13 @@ struct Delivered {
 
 /// The locally delivered unlogged publishes, by shard and publisher's node.
 #[derive(Debug, Default)]
-pub(crate) struct UnloggedDedup(BTreeMap<(ShardId, NodeId), Delivered>);
+pub(crate) struct UnloggedDedup(BTreeMap<(ShardId, NodeId), DeliveredPublishIds>);
 
 impl UnloggedDedup {
     /// Records the delivery of a message. Returns false if it is a duplicate.
     pub(crate) fn note(&mut self, shard: ShardId, unlogged_id: UnloggedPublishId) -> bool {
         let UnloggedPublishId { gateway: from, number } = unlogged_id;
-        let new = || Delivered { from, numbers: VecDeque::new() };
+        let new = || DeliveredPublishIds { from, numbers: VecDeque::new() };
         let delivered = self.0.entry((shard, from.node)).or_insert_with(new);
         // A node gets a higher gateway ID after a restart or a lost lease. The shard rejects
         // retries from older IDs, so only the highest ID needs deduplication.
@@ -64,8 +64,8 @@ mod tests {
     #[test]
     fn delivered_publish_is_remembered_until_it_cannot_be_retried() {
         let (shard, mut delivered) = (ShardId(1), UnloggedDedup::default());
-        let gateway = |life| GatewayId { node: NodeId(2), life, generation: 0 };
-        let from = |life, number| UnloggedPublishId { gateway: gateway(life), number };
+        let gateway = |boot_epoch| GatewayId { node: NodeId(2), boot_epoch, generation: 0 };
+        let from = |boot_epoch, number| UnloggedPublishId { gateway: gateway(boot_epoch), number };
         assert!([4, 5, 7].iter().all(|number| delivered.note(shard, from(1, *number))));
         assert!(!delivered.note(shard, from(1, 5)));
         assert!(delivered.has(shard, from(1, 7)) && !delivered.has(shard, from(1, 6)));

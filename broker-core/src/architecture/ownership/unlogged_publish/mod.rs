@@ -30,7 +30,7 @@ pub(super) use tracker::UnloggedTracker;
 
 /// A node's response to a leadership check.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Confirmation {
+pub(super) struct LeaderAck {
     /// Whether the node's gateway regards the sender as the leader, and so has delivered its pushes.
     pub(super) accepts_leader: bool,
     /// Whether the node has a replica that has not seen a later term, and so counts towards the quorum.

@@ -2,7 +2,7 @@
 
 use crate::base::ids::{ConnId, NodeId};
 use crate::base::time::Instant;
-use crate::shard::Publish;
+use crate::shard::PublishOp;
 use std::collections::{BTreeSet, VecDeque};
 
 /// Selects the logged or the unlogged path for one connection's publishes to one shard. To preserve
@@ -56,7 +56,7 @@ pub(crate) struct PendingUnlogged<Ack> {
     pub(crate) conn: ConnId,
     /// The publish's position in its connection's queue of pending acknowledgements.
     pub(crate) ack_slot: Ack,
-    pub(crate) publish: Publish,
+    pub(crate) publish: PublishOp,
     pub(crate) since: Instant,
 }
 
@@ -142,7 +142,7 @@ impl<Ack> UnloggedPublishes<Ack> {
     }
 
     /// Marks the unsent publishes as sent. Returns the number of the first one, and the publishes.
-    pub(crate) fn take_unsent(&mut self) -> (u64, impl Iterator<Item = &Publish>) {
+    pub(crate) fn take_unsent(&mut self) -> (u64, impl Iterator<Item = &PublishOp>) {
         let sent = self.open.len() - std::mem::take(&mut self.unsent);
         let unsent = self.open.range(sent..).flatten();
         (self.first + sent as u64, unsent.map(|pending| &pending.publish))

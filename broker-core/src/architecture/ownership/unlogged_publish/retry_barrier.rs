@@ -6,21 +6,21 @@
 //! the log is answered.
 
 use crate::base::ids::NodeId;
-use crate::shard::{Attachment, GatewayId, UnloggedPublishId};
+use crate::shard::{FencingToken, GatewayId, UnloggedPublishId};
 use std::collections::BTreeMap;
 
 /// The refused unlogged publishes whose retries may still be outstanding.
 #[derive(Debug, Default)]
 pub(super) struct RetryBarrier {
     /// For each gateway and connection, the highest number of an unlogged publish that was refused.
-    refused: BTreeMap<GatewayId, BTreeMap<Attachment, u64>>,
+    refused: BTreeMap<GatewayId, BTreeMap<FencingToken, u64>>,
 }
 
 impl RetryBarrier {
     /// Records that an unlogged publish of `session` was refused.
     pub(super) fn on_refused(
         &mut self,
-        session: Attachment,
+        session: FencingToken,
         UnloggedPublishId { gateway, number }: UnloggedPublishId,
     ) {
         let highest = self.refused.entry(gateway).or_default().entry(session).or_default();
@@ -41,21 +41,21 @@ impl RetryBarrier {
     }
 
     /// Whether the next unlogged publish of `session` must be refused too.
-    pub(super) fn blocks(&self, gateway: GatewayId, session: Attachment) -> bool {
+    pub(super) fn blocks(&self, gateway: GatewayId, session: FencingToken) -> bool {
         self.refused.get(&gateway).is_some_and(|sessions| sessions.contains_key(&session))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Attachment, GatewayId, RetryBarrier, UnloggedPublishId};
-    use crate::base::ids::{Epoch, Incarnation};
+    use super::{FencingToken, GatewayId, RetryBarrier, UnloggedPublishId};
+    use crate::base::ids::{SessionEpoch, SessionId};
 
     #[test]
     fn connection_is_blocked_until_its_last_refused_publish_is_answered() {
         let gateway = GatewayId::default();
         let [session, other] =
-            [1, 2].map(|epoch| Attachment { incarnation: Incarnation(1), epoch: Epoch(epoch) });
+            [1, 2].map(|epoch| FencingToken { session_id: SessionId(1), epoch: SessionEpoch(epoch) });
         let mut barrier = RetryBarrier::default();
         for number in [7, 4] {
             barrier.on_refused(session, UnloggedPublishId { gateway, number });

@@ -2,15 +2,15 @@
 //! confirmed them.
 
 use super::retry_barrier::RetryBarrier;
-use super::{Confirmation, batches};
+use super::{LeaderAck, batches};
 use crate::architecture::ownership::peer::frame::{
-    AnswerCondition, Frame, Frames, OutgoingFrame, UnloggedMessage,
+    AckCondition, Frame, Frames, OutgoingFrame, UnloggedMessage,
 };
 use crate::base::ids::{NodeId, ShardId, Term};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::message::Message;
 use crate::raft::RaftGroup;
-use crate::shard::{Attachment, GatewayId, UnloggedPublishId};
+use crate::shard::{FencingToken, GatewayId, UnloggedPublishId};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -27,11 +27,11 @@ const PUBLISHER_IDLE_PERIOD: Duration = Duration::from_secs(60);
 /// An unlogged message that was sent to its subscriber gateways. It is tracked until the
 /// publisher's gateway has the answer.
 #[derive(Debug)]
-struct InFlight {
+struct InFlightUnlogged {
     sequence: u64,
     since: Instant,
     number: u64,
-    session: Attachment,
+    session: FencingToken,
     /// The number of clean-session subscriptions that the leader had applied when it sent this
     /// message. A higher count later means that there may be a new subscriber.
     subscriptions: u64,
@@ -41,7 +41,7 @@ struct InFlight {
     is_delegated: bool,
 }
 
-impl InFlight {
+impl InFlightUnlogged {
     /// Checks, for the simulator, that a quorum has confirmed the leader since this publish arrived.
     /// `checked_by` is a node that confirms the leader locally before the publish is acknowledged.
     fn audit_quorum(
@@ -71,10 +71,10 @@ impl InFlight {
 pub(crate) struct UnloggedTracker {
     /// The connections that may publish unlogged: one of their logged publishes was applied in this
     /// term, and no unlogged one has been refused since.
-    known: BTreeSet<Attachment>,
+    known: BTreeSet<FencingToken>,
     /// The connections that were in `known` at `rotated_at` and have not published since. They are
     /// forgotten at the next rotation, which bounds the memory used for idle connections.
-    known_before: BTreeSet<Attachment>,
+    known_before: BTreeSet<FencingToken>,
     rotated_at: Option<Instant>,
     barrier: RetryBarrier,
     /// Whether unlogged publishes are refused until the next tick, to prepare a leadership
@@ -86,12 +86,12 @@ pub(crate) struct UnloggedTracker {
     last: u64,
     /// The sequence number of the last unlogged message that a leadership check has been sent for.
     asked: u64,
-    pushes: BTreeMap<NodeId, Push>,
+    pushes: BTreeMap<NodeId, PushBuffer>,
     /// For each publisher's gateway, the publish number below which the gateway has reported all
     /// its unlogged publishes as answered.
     answered_below: BTreeMap<GatewayId, u64>,
     /// The tracked messages by publisher's gateway, in order.
-    in_flight: BTreeMap<GatewayId, VecDeque<InFlight>>,
+    in_flight: BTreeMap<GatewayId, VecDeque<InFlightUnlogged>>,
     /// For each node, the sequence number up to which it has confirmed receiving unlogged messages.
     received: BTreeMap<NodeId, u64>,
     /// For each voter, the message sequence number up to which it has confirmed this leader.
@@ -99,18 +99,18 @@ pub(crate) struct UnloggedTracker {
     /// Whether the next leadership check goes to all voters instead of a minimal quorum. Set when a
     /// confirmation is overdue, or a subscriber gateway declined to answer on the leader's behalf.
     asks_all: bool,
-    answers: BTreeMap<GatewayId, Answers>,
+    answers: BTreeMap<GatewayId, ReadyResults>,
 }
 
 /// The batch of unlogged messages for one node in this event-loop turn.
 #[derive(Debug, Default)]
-struct Push {
+struct PushBuffer {
     /// The publishers' gateways, which `messages` refer to by index.
     from: Vec<GatewayId>,
     messages: Vec<UnloggedMessage>,
 }
 
-impl Push {
+impl PushBuffer {
     fn add(&mut self, UnloggedPublishId { gateway, number }: UnloggedPublishId, message: Rc<Message>) {
         let index = self.from.iter().position(|listed| *listed == gateway).unwrap_or_else(|| {
             self.from.push(gateway);
@@ -123,17 +123,17 @@ impl Push {
 
 /// The results of unlogged publishes that are ready to be sent to one publisher's gateway.
 #[derive(Debug, Default)]
-struct Answers {
+struct ReadyResults {
     of: Vec<(u64, Option<bool>)>,
     /// The leadership check that the publisher's node must pass locally before it may acknowledge
     /// these publishes. Set if the leader answered without waiting for that node's confirmation.
-    provided: Option<AnswerCondition>,
+    provided: Option<AckCondition>,
 }
 
 impl UnloggedTracker {
     /// Allows unlogged publishes from this connection, after one of its logged publishes was
     /// applied.
-    pub(crate) fn admit_publisher(&mut self, session: Attachment) {
+    pub(crate) fn admit_publisher(&mut self, session: FencingToken) {
         self.known.insert(session);
     }
 
@@ -145,8 +145,8 @@ impl UnloggedTracker {
     /// Whether a new subscriber could receive this connection's next message out of order. That is
     /// possible while an earlier message, sent before the subscription, may still be retried
     /// through the log.
-    fn could_overtake(&self, from: GatewayId, session: Attachment) -> bool {
-        let earlier = |in_flight: &&InFlight| in_flight.subscriptions < self.subscriptions;
+    fn could_overtake(&self, from: GatewayId, session: FencingToken) -> bool {
+        let earlier = |in_flight: &&InFlightUnlogged| in_flight.subscriptions < self.subscriptions;
         let in_flight = self.in_flight.get(&from).into_iter().flatten();
         in_flight.take_while(earlier).any(|in_flight| in_flight.session == session)
     }
@@ -161,13 +161,13 @@ impl UnloggedTracker {
         }
     }
 
-    fn is_publisher_admitted(&mut self, session: Attachment) -> bool {
+    fn is_publisher_admitted(&mut self, session: FencingToken) -> bool {
         self.known.contains(&session) || (self.known_before.remove(&session) && self.known.insert(session))
     }
 
     /// Makes the gateway retry a publish through the log. The connection's next publishes are
     /// refused too until a logged one is applied. Otherwise they could overtake the retry.
-    pub(crate) fn refuse(&mut self, from: GatewayId, number: u64, session: Attachment) {
+    pub(crate) fn refuse(&mut self, from: GatewayId, number: u64, session: FencingToken) {
         marker!(UnloggedPublishRefused);
         self.barrier.on_refused(session, UnloggedPublishId { gateway: from, number });
         self.known.remove(&session);
@@ -175,7 +175,7 @@ impl UnloggedTracker {
         self.answers.entry(from).or_default().of.push((number, None));
     }
 
-    fn refuse_in_flight(&mut self, which: impl Fn(&InFlight) -> bool) {
+    fn refuse_in_flight(&mut self, which: impl Fn(&InFlightUnlogged) -> bool) {
         let mut refused = Vec::new();
         for (from, in_flight) in &mut self.in_flight {
             in_flight.retain(|in_flight| {
@@ -226,7 +226,7 @@ impl UnloggedTracker {
         self.is_closed = false;
         let timeout = if buggify!(EarlyConfirmationTimeout) { Duration::ZERO } else { CONFIRMATION_TIMEOUT };
         self.refuse_in_flight(|in_flight| now.saturating_since(in_flight.since) >= timeout);
-        let waits = |in_flight: &InFlight| {
+        let waits = |in_flight: &InFlightUnlogged| {
             let is_open = !in_flight.is_answered && !in_flight.is_delegated;
             is_open && now.saturating_since(in_flight.since) >= ASK_ALL_VOTERS_AFTER
         };
@@ -238,7 +238,7 @@ impl UnloggedTracker {
     }
 
     /// Whether the next publish of a connection may bypass the log without being reordered.
-    pub(crate) fn admits(&mut self, from: GatewayId, session: Attachment) -> bool {
+    pub(crate) fn admits(&mut self, from: GatewayId, session: FencingToken) -> bool {
         !self.is_closed
             && !self.barrier.blocks(from, session)
             && self.is_publisher_admitted(session)
@@ -249,7 +249,7 @@ impl UnloggedTracker {
     pub(crate) fn accept(
         &mut self,
         unlogged_id: UnloggedPublishId,
-        session: Attachment,
+        session: FencingToken,
         message: &Rc<Message>,
         subscribers: Vec<GatewayId>,
         now: Instant,
@@ -259,7 +259,7 @@ impl UnloggedTracker {
         }
         marker!(UnloggedPublishAccepted);
         self.last += 1;
-        self.in_flight.entry(unlogged_id.gateway).or_default().push_back(InFlight {
+        self.in_flight.entry(unlogged_id.gateway).or_default().push_back(InFlightUnlogged {
             sequence: self.last,
             since: now,
             number: unlogged_id.number,
@@ -274,8 +274,8 @@ impl UnloggedTracker {
     /// Records a node's reply to a leadership check, which covers the unlogged messages up to
     /// sequence number `upto`. The reply counts as a delivery confirmation if `accepts_leader` is
     /// set, and toward the quorum if `votes` is set.
-    pub(crate) fn on_leader_check_response(&mut self, from: NodeId, upto: u64, response: Confirmation) {
-        let Confirmation { accepts_leader, votes } = response;
+    pub(crate) fn on_leader_check_response(&mut self, from: NodeId, upto: u64, response: LeaderAck) {
+        let LeaderAck { accepts_leader, votes } = response;
         if upto > self.last {
             return;
         }
@@ -339,7 +339,7 @@ impl UnloggedTracker {
             let asked = self.next_to_ask(group).into_iter();
             out.extend(asked.map(|to| OutgoingFrame { to, frame: Frame::LeaderCheck { shard, term, upto } }));
         }
-        while let Some((gateway, Answers { of: answers, provided })) = self.answers.pop_first() {
+        while let Some((gateway, ReadyResults { of: answers, provided })) = self.answers.pop_first() {
             let frame = Frame::UnloggedAnswer { shard, gateway, answers, provided };
             out.push(OutgoingFrame { to: gateway.node, frame });
         }
@@ -347,7 +347,7 @@ impl UnloggedTracker {
 
     /// Queues the answers to publishes that all subscriber gateways have received, once a quorum
     /// has confirmed this leader. The leader does not wait for the publisher's own node: that node
-    /// receives the message before the answer, and checks the [`AnswerCondition`] locally.
+    /// receives the message before the answer, and checks the [`AckCondition`] locally.
     fn settle(&mut self, group: &RaftGroup) {
         let own = group.node();
         let (received, voted) = (&self.received, &self.voted);
@@ -390,7 +390,7 @@ impl UnloggedTracker {
                     if !is_known {
                         let votes =
                             in_flight.sequence > alone || answers.provided.is_some_and(|other| other.votes);
-                        answers.provided = Some(AnswerCondition { term: group.term(), votes });
+                        answers.provided = Some(AckCondition { term: group.term(), votes });
                     }
                     let checked_by =
                         || answers.provided.filter(|condition| condition.votes).map(|_| from.node);

@@ -1,21 +1,21 @@
 //! Client behavior: issuing requests and handling their responses.
 
-use super::client::{Action, Conn, InProgress, Publishing};
-use super::gateway::{Gateway, Requester};
-use super::history::{Holder, Published, Subscribed};
-use super::world::{NUMBERS, World, at_most, filter, gateway_id};
+use super::client::{ClientAction, ModelConn, PendingAction, PendingPublish};
+use super::gateway::{ModelGateway, Requester};
+use super::history::{PublishRecord, QueueOwner, SubscribeRecord};
+use super::world::{ClusterModel, NUMBERS, at_most, filter, gateway_id};
 use super::{FILTERS, GATEWAYS, TOPICS, WATCHER};
 use broker_core::codec::packet::QoS;
 use broker_core::ids::ShardId;
-use broker_core::internal::shard::entry::{Expected, OldConnection, Will};
+use broker_core::internal::shard::entry::{AttachPrecondition, OldConnection, StoredWill};
 use broker_core::internal::shard::session::NEVER_S;
-use broker_core::internal::shard::{Attach, Attachment, Detach, Op, Publish, Verdict};
+use broker_core::internal::shard::{ApplyResult, AttachOp, DetachOp, FencingToken, Op, PublishOp};
 use broker_core::{TopicFilter, TopicName};
 use bytestring::ByteString;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-impl World {
+impl ClusterModel {
     pub(super) fn act(&mut self, client: usize) {
         let this = &mut self.clients[client];
         if this.in_progress.is_none() {
@@ -25,11 +25,13 @@ impl World {
         let this = &self.clients[client];
         match (&this.in_progress, &this.conn) {
             (None, _) => {}
-            (Some(InProgress::Disconnect { .. } | InProgress::Unsubscribe { .. }), None) if !this.durable => {
+            (Some(PendingAction::Disconnect { .. } | PendingAction::Unsubscribe { .. }), None)
+                if !this.durable =>
+            {
                 self.clients[client].in_progress = None;
             }
-            (Some(InProgress::Disconnect { .. }), None) => self.clients[client].in_progress = None,
-            (Some(InProgress::Connect { gateway, clean_start, will }), _) => {
+            (Some(PendingAction::Disconnect { .. }), None) => self.clients[client].in_progress = None,
+            (Some(PendingAction::Connect { gateway, clean_start, will }), _) => {
                 let (gateway, clean_start, will) = (*gateway, *clean_start, *will);
                 self.connect(client, gateway, clean_start, will);
             }
@@ -41,24 +43,24 @@ impl World {
         }
     }
 
-    fn begin(&mut self, client: usize, act: Action) {
+    fn begin(&mut self, client: usize, act: ClientAction) {
         let this = &self.clients[client];
         let own = format!("own/{}", this.name);
         let will = format!("will/{}", this.name);
         let in_progress = match act {
-            Action::Connect { gateway, clean_start, will } => {
-                InProgress::Connect { gateway, clean_start, will }
+            ClientAction::Connect { gateway, clean_start, will } => {
+                PendingAction::Connect { gateway, clean_start, will }
             }
-            Action::Disconnect { discard_will } => InProgress::Disconnect { discard_will },
-            Action::Subscribe { filter, retained } => {
-                InProgress::Subscribe { filter, retained: retained || this.durable, record: None, left: 0 }
+            ClientAction::Disconnect { discard_will } => PendingAction::Disconnect { discard_will },
+            ClientAction::Subscribe { filter, retained } => {
+                PendingAction::Subscribe { filter, retained: retained || this.durable, record: None, left: 0 }
             }
-            Action::Unsubscribe { filter } => InProgress::Unsubscribe { filter, left: 0 },
-            Action::Publish { topic, exactly_once, moves } => {
+            ClientAction::Unsubscribe { filter } => PendingAction::Unsubscribe { filter, left: 0 },
+            ClientAction::Publish { topic, exactly_once, moves } => {
                 self.publishing(client, TOPICS[topic], exactly_once, false, moves)
             }
-            Action::Retain { moves } => self.publishing(client, &own, false, true, moves),
-            Action::AnnounceOnline => self.publishing(client, &will, false, true, None),
+            ClientAction::Retain { moves } => self.publishing(client, &own, false, true, moves),
+            ClientAction::AnnounceOnline => self.publishing(client, &will, false, true, None),
         };
         self.clients[client].in_progress = Some(in_progress);
     }
@@ -70,14 +72,14 @@ impl World {
         exactly_once: bool,
         retain: bool,
         moves: Option<usize>,
-    ) -> InProgress {
+    ) -> PendingAction {
         let this = &mut self.clients[client];
         // The message number depends only on the script, because final states of different runs are compared
         // by it.
         this.numbers += 1;
         let topic = TopicName::parse(ByteString::from(topic)).expect("valid");
         let record = self.history.published.len();
-        self.history.published.push(Published {
+        self.history.published.push(PublishRecord {
             number: this.numbers,
             topic,
             exactly_once,
@@ -87,7 +89,7 @@ impl World {
             sends: 0,
         });
         let moves = moves.filter(|_| this.durable);
-        InProgress::Publish(Publishing { record, id: this.next_id(), moves, received: false, left: 0 })
+        PendingAction::Publish(PendingPublish { record, id: this.next_id(), moves, received: false, left: 0 })
     }
 
     /// Sends CONNECT. Any previous connection is abandoned; its gateway may notice that late, or
@@ -113,21 +115,21 @@ impl World {
         );
     }
 
-    pub(super) fn attach_of(&self, client: usize, clean_start: bool, will: Option<u64>) -> Attach {
+    pub(super) fn attach_of(&self, client: usize, clean_start: bool, will: Option<u64>) -> AttachOp {
         let this = &self.clients[client];
         let will = will.map(|number| {
             let message =
                 self.message(client, &format!("will/{}", this.name), QoS::ExactlyOnce, true, number);
-            Will { delay_s: 0, expiry_s: None, message }
+            StoredWill { delay_s: 0, expiry_s: None, message }
         });
-        Attach {
+        AttachOp {
             client_id: this.name.clone(),
             clean_start: clean_start || !this.durable,
             expiry_s: if this.durable { NEVER_S } else { 0 },
             window: 8,
             will,
             old: OldConnection::Unknown,
-            expected: Expected::Anything,
+            expected: AttachPrecondition::Anything,
         }
     }
 
@@ -138,8 +140,8 @@ impl World {
         this.waits = false;
         if self.gateways[conn.gateway].alive {
             if self.rng.chance(1, 2) {
-                let detach = Detach {
-                    session: conn.attachment,
+                let detach = DetachOp {
+                    session: conn.fencing_token,
                     expiry_s: None,
                     discard_will: false,
                     sent: conn.sent(),
@@ -158,7 +160,7 @@ impl World {
 
     fn unsubscribe_all_at_gateway(&mut self, client: usize, gateway: usize) {
         let step = self.step;
-        let of_conn = |subscribed: &&mut Subscribed| {
+        let of_conn = |subscribed: &&mut SubscribeRecord| {
             subscribed.client == client && subscribed.answered.is_some() && subscribed.end_asked.is_none()
         };
         let subscribed_filters: Vec<TopicFilter> = self
@@ -173,7 +175,7 @@ impl World {
             .collect();
         for filter in subscribed_filters {
             for shard in self.shards.of_filter(&filter) {
-                self.gateways[gateway].request(shard, Op::Unhear { filter: filter.clone() }, None);
+                self.gateways[gateway].request(shard, Op::UnsubscribeClean { filter: filter.clone() }, None);
             }
         }
     }
@@ -194,17 +196,17 @@ impl World {
         this.waits = false;
         if !this.durable {
             // A clean session does not retry unacknowledged requests.
-            if !matches!(this.in_progress, Some(InProgress::Connect { .. })) {
+            if !matches!(this.in_progress, Some(PendingAction::Connect { .. })) {
                 this.in_progress = None;
             }
             self.end_subscriptions(client);
         }
     }
 
-    pub(super) fn evicted(&mut self, attachment: Attachment) {
+    pub(super) fn evicted(&mut self, fencing_token: FencingToken) {
         let found = self.clients[..WATCHER]
             .iter()
-            .position(|client| client.conn.as_ref().is_some_and(|conn| conn.attachment == attachment));
+            .position(|client| client.conn.as_ref().is_some_and(|conn| conn.fencing_token == fencing_token));
         if let Some(client) = found {
             let gateway = self.clients[client].conn.as_ref().expect("the client is connected").gateway;
             if !self.clients[client].durable && self.gateways[gateway].alive {
@@ -221,7 +223,7 @@ impl World {
         let id = self.gateways[dead].id;
         self.lost.extend(self.shards.all().map(|shard| (shard, id)));
         self.slots[slot] = self.gateways.len();
-        self.gateways.push(Gateway::new(gateway_id(slot, id.life + 1)));
+        self.gateways.push(ModelGateway::new(gateway_id(slot, id.boot_epoch + 1)));
         for client in 0..WATCHER {
             if self.clients[client].gateway() == Some(dead) {
                 self.disconnected(client);
@@ -235,26 +237,26 @@ impl World {
         let this = &mut self.clients[client];
         let conn = this.conn.as_ref().expect("the client is connected");
         let (gateway, session, requester) =
-            (conn.gateway, conn.attachment, Requester { client, conn: conn.number });
+            (conn.gateway, conn.fencing_token, Requester { client, conn: conn.number });
         this.waits = true;
         let mut requests = Vec::new();
         match this.in_progress.as_mut().expect("the client has an action in progress") {
-            InProgress::Connect { .. } => panic!("a connect needs no connection"),
-            InProgress::Disconnect { discard_will } => {
+            PendingAction::Connect { .. } => panic!("a connect needs no connection"),
+            PendingAction::Disconnect { discard_will } => {
                 let (sent, discard_will) = (conn.sent(), *discard_will);
-                let detach = Detach { session, expiry_s: None, discard_will, sent, grace_ms: 0 };
+                let detach = DetachOp { session, expiry_s: None, discard_will, sent, grace_ms: 0 };
                 requests.push((home, Op::Detach(detach)));
             }
-            InProgress::Subscribe { filter: at, retained, record, left } => {
+            PendingAction::Subscribe { filter: at, retained, record, left } => {
                 let wanted = filter(FILTERS[*at]);
                 let tag = self.history.subscribed.len() as u64;
                 let holder = if this.durable {
-                    Holder::Session(session.incarnation)
+                    QueueOwner::Session(session.session_id)
                 } else {
-                    Holder::Hub(self.gateways[gateway].id, BTreeMap::new(), tag)
+                    QueueOwner::CleanQueue(self.gateways[gateway].id, BTreeMap::new(), tag)
                 };
                 *record = Some(self.history.subscribed.len());
-                self.history.subscribed.push(Subscribed {
+                self.history.subscribed.push(SubscribeRecord {
                     client,
                     filter: wanted.clone(),
                     with_retained: *retained,
@@ -268,14 +270,14 @@ impl World {
                     let filters = vec![(wanted, at_most(QoS::ExactlyOnce))];
                     requests.push((home, Op::Subscribe { session, subscription_id: None, filters }));
                 } else {
-                    let subscribe = Op::Hear { filter: wanted.clone(), retained: *retained, tag };
+                    let subscribe = Op::SubscribeClean { filter: wanted.clone(), retained: *retained, tag };
                     requests.extend(
                         self.shards.of_filter(&wanted).into_iter().map(|shard| (shard, subscribe.clone())),
                     );
                 }
                 *left = requests.len();
             }
-            InProgress::Unsubscribe { filter: at, left } => {
+            PendingAction::Unsubscribe { filter: at, left } => {
                 let filter = filter(FILTERS[*at]);
                 let mut count = 0;
                 for subscribed in self.history.subscribed.iter_mut() {
@@ -291,7 +293,7 @@ impl World {
                     requests.push((home, Op::Unsubscribe { session, filters: vec![filter] }));
                 } else {
                     for _ in 0..count {
-                        let unsubscribe = Op::Unhear { filter: filter.clone() };
+                        let unsubscribe = Op::UnsubscribeClean { filter: filter.clone() };
                         requests.extend(
                             self.shards
                                 .of_filter(&filter)
@@ -302,7 +304,7 @@ impl World {
                 }
                 *left = requests.len();
             }
-            InProgress::Publish(publishing) => {
+            PendingAction::Publish(publishing) => {
                 let published = &mut self.history.published[publishing.record];
                 let shard = self.shards.placement.topic_shard(&published.topic);
                 if publishing.received {
@@ -326,7 +328,7 @@ impl World {
                         let (topic, retain, number) =
                             (published.topic.clone(), published.retain, published.number);
                         let message = Rc::new(self.message(client, topic.as_str(), qos, retain, number));
-                        requests.push((shard, Op::Publish(Publish { session, inbound, message })));
+                        requests.push((shard, Op::Publish(PublishOp { session, inbound, message })));
                     }
                 }
             }
@@ -338,7 +340,7 @@ impl World {
         for (shard, op) in requests {
             self.gateways[gateway].request(shard, op, Some(requester));
         }
-        if let Some(InProgress::Publish(publishing)) = &mut self.clients[client].in_progress
+        if let Some(PendingAction::Publish(publishing)) = &mut self.clients[client].in_progress
             && is_sent
             && let Some(slot) = publishing.moves.take()
         {
@@ -351,27 +353,32 @@ impl World {
         self.clients[client].waits = false;
     }
 
-    pub(super) fn on_answer(&mut self, client: usize, shard: ShardId, op: &Op, verdict: Verdict) {
+    pub(super) fn on_answer(&mut self, client: usize, shard: ShardId, op: &Op, verdict: ApplyResult) {
         let step = self.step;
         let this = &mut self.clients[client];
         match (op, verdict) {
-            (_, Verdict::Fenced) => {
+            (_, ApplyResult::Fenced) => {
                 let gateway = this.gateway().expect("a client that gets a response is connected");
                 if !this.durable && self.gateways[gateway].alive {
                     self.unsubscribe_all_at_gateway(client, gateway);
                 }
                 self.disconnected(client);
             }
-            (Op::Attach(_), Verdict::Attached { session, touched, .. }) => {
+            (Op::Attach(_), ApplyResult::Attached { session, touched, .. }) => {
                 let (number, gateway) = this.connecting.take().expect("the client is connecting");
-                this.conn =
-                    Some(Conn { number, gateway, attachment: session, touched, read: BTreeMap::new() });
+                this.conn = Some(ModelConn {
+                    number,
+                    gateway,
+                    fencing_token: session,
+                    touched,
+                    read: BTreeMap::new(),
+                });
                 this.waits = false;
-                if matches!(this.in_progress, Some(InProgress::Connect { .. })) {
+                if matches!(this.in_progress, Some(PendingAction::Connect { .. })) {
                     this.in_progress = None;
                 }
             }
-            (Op::Detach(_), Verdict::Applied) => {
+            (Op::Detach(_), ApplyResult::Applied) => {
                 self.done(client);
                 let gateway = self.clients[client]
                     .conn
@@ -383,21 +390,21 @@ impl World {
                 }
                 self.disconnected(client);
             }
-            (Op::Subscribe { .. }, Verdict::Subscribed(answers)) => {
+            (Op::Subscribe { .. }, ApplyResult::Subscribed(answers)) => {
                 assert_eq!(answers, [Ok(QoS::ExactlyOnce)]);
-                let Some(InProgress::Subscribe { record: Some(record), .. }) = this.in_progress else {
+                let Some(PendingAction::Subscribe { record: Some(record), .. }) = this.in_progress else {
                     panic!("the client is not subscribing")
                 };
                 self.history.subscribed[record].answered = Some(step);
                 self.done(client);
             }
-            (Op::Hear { .. }, Verdict::Hearing { from }) => {
-                let Some(InProgress::Subscribe { record: Some(record), left, .. }) = &mut this.in_progress
+            (Op::SubscribeClean { .. }, ApplyResult::Hearing { from }) => {
+                let Some(PendingAction::Subscribe { record: Some(record), left, .. }) = &mut this.in_progress
                 else {
                     panic!("the client is not subscribing")
                 };
                 let subscribed = &mut self.history.subscribed[*record];
-                if let Holder::Hub(_, positions, _) = &mut subscribed.holder {
+                if let QueueOwner::CleanQueue(_, positions, _) = &mut subscribed.holder {
                     positions.insert(shard, from);
                 }
                 *left -= 1;
@@ -406,8 +413,9 @@ impl World {
                     self.done(client);
                 }
             }
-            (Op::Unsubscribe { .. }, Verdict::Unsubscribed(_)) | (Op::Unhear { .. }, Verdict::Applied) => {
-                let Some(InProgress::Unsubscribe { filter: at, left }) = &mut this.in_progress else {
+            (Op::Unsubscribe { .. }, ApplyResult::Unsubscribed(_))
+            | (Op::UnsubscribeClean { .. }, ApplyResult::Applied) => {
+                let Some(PendingAction::Unsubscribe { filter: at, left }) = &mut this.in_progress else {
                     panic!("the client is not unsubscribing")
                 };
                 *left -= 1;
@@ -421,7 +429,7 @@ impl World {
                     self.done(client);
                 }
             }
-            (Op::Touch { shard, .. }, Verdict::Touched) => {
+            (Op::Touch { shard, .. }, ApplyResult::Touched) => {
                 this.conn
                     .as_mut()
                     .expect("a client that gets a response is connected")
@@ -429,16 +437,16 @@ impl World {
                     .insert(*shard);
                 this.waits = false;
             }
-            (Op::Publish(_), Verdict::Accepted { .. } | Verdict::Duplicate) => {
-                let attachment =
-                    this.conn.as_ref().expect("a client that gets a response is connected").attachment;
-                let Some(InProgress::Publish(publishing)) = &mut this.in_progress else {
+            (Op::Publish(_), ApplyResult::Accepted { .. } | ApplyResult::Duplicate) => {
+                let fencing_token =
+                    this.conn.as_ref().expect("a client that gets a response is connected").fencing_token;
+                let Some(PendingAction::Publish(publishing)) = &mut this.in_progress else {
                     panic!("the client is not publishing")
                 };
                 let published = &mut self.history.published[publishing.record];
                 published.acked.get_or_insert(step);
                 if published.topic.as_str().starts_with("will/") {
-                    self.online.insert(client, (attachment, published.number));
+                    self.online.insert(client, (fencing_token, published.number));
                 }
                 if published.exactly_once && this.durable {
                     publishing.received = true;
@@ -447,8 +455,8 @@ impl World {
                     self.done(client);
                 }
             }
-            (Op::Release { .. }, Verdict::Released { .. }) => {
-                let Some(InProgress::Publish(publishing)) = &mut this.in_progress else {
+            (Op::Release { .. }, ApplyResult::Released { .. }) => {
+                let Some(PendingAction::Publish(publishing)) = &mut this.in_progress else {
                     panic!("the client is not publishing")
                 };
                 publishing.left -= 1;

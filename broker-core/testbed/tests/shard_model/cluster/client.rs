@@ -1,13 +1,13 @@
 //! The model of a client: it runs a script of actions, and waits for each to complete.
 
-use broker_core::ids::{PacketId, Position, ShardId};
-use broker_core::internal::shard::{Attachment, SentUpto, ShardSet};
+use broker_core::ids::{PacketId, QueuePos, ShardId};
+use broker_core::internal::shard::{FencingToken, SendPositions, ShardSet};
 use bytestring::ByteString;
 use std::collections::{BTreeMap, VecDeque};
 
 /// One action of a client's script.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Action {
+pub(super) enum ClientAction {
     /// CONNECT, possibly taking over the session from another connection.
     Connect { gateway: usize, clean_start: bool, will: bool },
     /// DISCONNECT.
@@ -28,7 +28,7 @@ pub(super) enum Action {
 
 /// A client's action in progress.
 #[derive(Debug)]
-pub(super) enum InProgress {
+pub(super) enum PendingAction {
     Connect {
         gateway: usize,
         clean_start: bool,
@@ -49,11 +49,11 @@ pub(super) enum InProgress {
         filter: usize,
         left: usize,
     },
-    Publish(Publishing),
+    Publish(PendingPublish),
 }
 
 #[derive(Debug)]
-pub(super) struct Publishing {
+pub(super) struct PendingPublish {
     /// The publish's index in the history.
     pub(super) record: usize,
     pub(super) id: PacketId,
@@ -66,30 +66,30 @@ pub(super) struct Publishing {
 
 /// A connection and the session that it is attached to.
 #[derive(Debug)]
-pub(super) struct Conn {
+pub(super) struct ModelConn {
     pub(super) number: u64,
     pub(super) gateway: usize,
-    pub(super) attachment: Attachment,
+    pub(super) fencing_token: FencingToken,
     pub(super) touched: ShardSet,
     /// The read position in each shard's queue.
-    pub(super) read: BTreeMap<ShardId, Position>,
+    pub(super) read: BTreeMap<ShardId, QueuePos>,
 }
 
-impl Conn {
-    pub(super) fn sent(&self) -> SentUpto {
+impl ModelConn {
+    pub(super) fn sent(&self) -> SendPositions {
         self.read.iter().map(|(shard, position)| (*shard, *position)).collect()
     }
 }
 
 #[derive(Debug)]
-pub(super) struct Client {
+pub(super) struct ModelClient {
     pub(super) name: ByteString,
     pub(super) durable: bool,
-    pub(super) script: VecDeque<Action>,
-    pub(super) conn: Option<Conn>,
+    pub(super) script: VecDeque<ClientAction>,
+    pub(super) conn: Option<ModelConn>,
     /// The connection number and gateway of a CONNECT in flight.
     pub(super) connecting: Option<(u64, usize)>,
-    pub(super) in_progress: Option<InProgress>,
+    pub(super) in_progress: Option<PendingAction>,
     /// Whether the client is waiting for a response.
     pub(super) waits: bool,
     pub(super) conns: u64,
@@ -98,9 +98,9 @@ pub(super) struct Client {
     pub(super) numbers: u64,
 }
 
-impl Client {
-    pub(super) fn new(index: usize, name: String, durable: bool, script: &[Action]) -> Self {
-        Client {
+impl ModelClient {
+    pub(super) fn new(index: usize, name: String, durable: bool, script: &[ClientAction]) -> Self {
+        ModelClient {
             name: ByteString::from(name),
             durable,
             script: script.iter().copied().collect(),

@@ -1,7 +1,7 @@
 //! Checks the invariants on the final state of a run.
 
 use super::shards::number;
-use super::world::{NUMBERS, World, filter};
+use super::world::{ClusterModel, NUMBERS, filter};
 use super::{DURABLE, WATCHER};
 use broker_core::ids::ShardId;
 use broker_core::internal::shard::Op;
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 /// topics.
 pub(super) type FinalState = (BTreeMap<String, (u32, Vec<String>)>, BTreeMap<String, u64>);
 
-impl World {
+impl ClusterModel {
     /// The final state, which must not depend on the number of shards or on the injected faults.
     pub(super) fn final_state(&self) -> FinalState {
         let sessions = self.shards.states.iter().flat_map(|state| state.sessions());
@@ -66,15 +66,16 @@ impl World {
                 attached.filter_map(|record| record.gateway).all(alive),
                 "sessions of crashed gateways are detached"
             );
-            let bound = state.participants().filter(|(_, participant)| participant.client_id != "watcher");
-            let bound = bound.filter_map(|(_, participant)| participant.bound);
+            let bound =
+                state.session_states().filter(|(_, session_state)| session_state.client_id != "watcher");
+            let bound = bound.filter_map(|(_, session_state)| session_state.bound);
             assert!(
                 bound.map(|bound| bound.gateway).all(alive),
                 "participants of crashed gateways are unbound"
             );
             let dead = self.gateways.iter().filter(|gateway| !gateway.alive);
             assert!(
-                dead.map(|gateway| state.hub(gateway.id)).all(|hub| hub.is_none()),
+                dead.map(|gateway| state.clean_queue(gateway.id)).all(|clean_queue| clean_queue.is_none()),
                 "the hub queues of crashed gateways are removed"
             );
         }
@@ -84,12 +85,12 @@ impl World {
     /// uses it look like a duplicate.
     fn check_inbound_ids(&self) {
         for state in &self.shards.states {
-            for (_, participant) in state.participants() {
+            for (_, session_state) in state.session_states() {
                 assert!(
-                    participant.inbound.is_empty(),
+                    session_state.inbound.is_empty(),
                     "{} has {:?} in {}",
-                    participant.client_id,
-                    participant.inbound,
+                    session_state.client_id,
+                    session_state.inbound,
                     state.shard()
                 );
             }
@@ -102,21 +103,21 @@ impl World {
     fn check_wills(&self) {
         let seen = &self.shards.seen;
         let watcher =
-            self.clients[WATCHER].conn.as_ref().expect("the watcher is connected").attachment.incarnation;
-        for (attachment, will) in &seen.wills {
-            let home = self.shards.state(attachment.incarnation.shard());
-            let record = home.session(attachment.incarnation);
+            self.clients[WATCHER].conn.as_ref().expect("the watcher is connected").fencing_token.session_id;
+        for (fencing_token, will) in &seen.wills {
+            let home = self.shards.state(fencing_token.session_id.shard());
+            let record = home.session(fencing_token.session_id);
             let is_connected =
-                record.is_some_and(|record| record.epoch == attachment.epoch && record.gateway.is_some());
-            let expected = usize::from(!is_connected && !seen.discarded.contains(attachment));
+                record.is_some_and(|record| record.epoch == fencing_token.epoch && record.gateway.is_some());
+            let expected = usize::from(!is_connected && !seen.discarded.contains(fencing_token));
             let queues = seen.queued.iter().filter(|((session, _), _)| *session == watcher);
             let sent = queues.flat_map(|(_, queue)| queue).filter(|number| *number == will).count();
-            assert_eq!(sent, expected, "the will {will} of {attachment:?}");
+            assert_eq!(sent, expected, "the will {will} of {fencing_token:?}");
         }
-        for (client, (attachment, number)) in self.online.iter().filter(|(client, _)| **client < DURABLE) {
+        for (client, (fencing_token, number)) in self.online.iter().filter(|(client, _)| **client < DURABLE) {
             let name = &self.clients[*client].name;
             let own = seen.wills.iter().filter(|(_, will)| **will / NUMBERS == *client as u64);
-            let died_since = own.clone().any(|(other, _)| other >= attachment);
+            let died_since = own.clone().any(|(other, _)| other >= fencing_token);
             if !died_since {
                 assert_eq!(self.retained(&format!("will/{name}")), Some(*number), "{name} is back");
             }

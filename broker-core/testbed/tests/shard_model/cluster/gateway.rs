@@ -1,7 +1,7 @@
 //! The model of a gateway: one stream of numbered requests per shard, retransmitted until answered.
 
 use broker_core::ids::ShardId;
-use broker_core::internal::shard::{GatewayId, Op, Producer, Stamp, Verdict};
+use broker_core::internal::shard::{ApplyResult, GatewayId, Op, Producer, SequenceStamp};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The recipient of a response: a client and its connection number.
@@ -11,36 +11,36 @@ pub(super) struct Requester {
     pub(super) conn: u64,
 }
 
-struct Request {
+struct GatewayRequest {
     sequence: u64,
     op: Op,
     requester: Option<Requester>,
 }
 
 #[derive(Default)]
-struct Stream {
+struct RequestStream {
     last: u64,
-    unanswered: VecDeque<Request>,
+    unanswered: VecDeque<GatewayRequest>,
     /// Requests in flight to the shard.
-    link: VecDeque<(Stamp, Op)>,
+    link: VecDeque<(SequenceStamp, Op)>,
 }
 
 /// A gateway during one boot epoch.
-pub(super) struct Gateway {
+pub(super) struct ModelGateway {
     pub(super) id: GatewayId,
     pub(super) alive: bool,
-    streams: BTreeMap<ShardId, Stream>,
+    streams: BTreeMap<ShardId, RequestStream>,
 }
 
-impl Gateway {
+impl ModelGateway {
     pub(super) fn new(id: GatewayId) -> Self {
-        Gateway { id, alive: true, streams: BTreeMap::new() }
+        ModelGateway { id, alive: true, streams: BTreeMap::new() }
     }
 
     pub(super) fn request(&mut self, shard: ShardId, op: Op, requester: Option<Requester>) {
         let stream = self.streams.entry(shard).or_default();
         stream.last += 1;
-        stream.unanswered.push_back(Request { sequence: stream.last, op: op.clone(), requester });
+        stream.unanswered.push_back(GatewayRequest { sequence: stream.last, op: op.clone(), requester });
         let stamp = stream.stamp(self.id, stream.last);
         stream.link.push_back((stamp, op));
     }
@@ -50,7 +50,7 @@ impl Gateway {
         self.streams.iter().filter(|(_, stream)| !stream.link.is_empty()).map(|(shard, _)| *shard)
     }
 
-    pub(super) fn arrives(&mut self, shard: ShardId) -> Option<(Stamp, Op)> {
+    pub(super) fn arrives(&mut self, shard: ShardId) -> Option<(SequenceStamp, Op)> {
         self.streams.get_mut(&shard)?.link.pop_front()
     }
 
@@ -75,7 +75,7 @@ impl Gateway {
     pub(super) fn crash(&mut self, in_flight_arrives: bool) {
         self.alive = false;
         for stream in self.streams.values_mut() {
-            let keeps = |(_, op): &(Stamp, Op)| {
+            let keeps = |(_, op): &(SequenceStamp, Op)| {
                 in_flight_arrives && !matches!(op, Op::Attach(attach) if attach.clean_start)
             };
             let end = stream.link.iter().position(|sent| !keeps(sent)).unwrap_or(stream.link.len());
@@ -97,14 +97,14 @@ impl Gateway {
     }
 }
 
-impl Stream {
-    fn stamp(&self, gateway: GatewayId, sequence: u64) -> Stamp {
+impl RequestStream {
+    fn stamp(&self, gateway: GatewayId, sequence: u64) -> SequenceStamp {
         let answered = self.unanswered.front().map_or(self.last + 1, |request| request.sequence);
-        Stamp { producer: Producer::Gateway(gateway), sequence, answered }
+        SequenceStamp { producer: Producer::Gateway(gateway), sequence, answered }
     }
 }
 
 /// Whether `verdict` is a valid response to a request of a running gateway.
-pub(super) fn is_answer(verdict: &Verdict) -> bool {
-    !matches!(verdict, Verdict::OutOfTurn { .. } | Verdict::UnknownProducer)
+pub(super) fn is_answer(verdict: &ApplyResult) -> bool {
+    !matches!(verdict, ApplyResult::OutOfTurn { .. } | ApplyResult::UnknownProducer)
 }

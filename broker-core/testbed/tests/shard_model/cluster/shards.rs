@@ -1,16 +1,16 @@
 //! The state machines of the shards, and a record of every message that they queued.
 
-use broker_core::ids::{Incarnation, Lsn, Position, ShardId};
+use broker_core::ids::{Lsn, QueuePos, SessionId, ShardId};
 use broker_core::internal::base::rng::Rng;
 use broker_core::internal::message::Message;
 use broker_core::internal::replication::local::{LocalGroup, decode};
-use broker_core::internal::shard::queue::Slot;
+use broker_core::internal::shard::queue::QueueSlot;
 use broker_core::internal::shard::{
-    Attachment, Effect, Entry, GatewayId, Op, Producer, QueueLimits, ShardSnapshotEncoder, ShardState, Stamp,
-    Verdict,
+    ApplyResult, FencingToken, GatewayId, Op, Producer, QueueLimits, SequenceStamp, ShardEntry,
+    ShardSnapshotEncoder, ShardState, SideEffect,
 };
 use broker_core::limits::Limits;
-use broker_core::membership::{FilterShards, Placement};
+use broker_core::membership::{FilterShards, ShardMap};
 use broker_core::time::{Duration, Instant, WallTime};
 use broker_core::{Durability, TopicFilter};
 use bytes::Bytes;
@@ -18,26 +18,26 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A message in a gateway's queue for clean sessions: its number and, for a retained message, the number
 /// (tag) of the subscription that requested it.
-pub(super) type HubMessage = (u64, Option<u64>);
+pub(super) type CleanQueueMessage = (u64, Option<u64>);
 
 /// Every message that was ever queued, by queue index, and the will message of each connection.
 #[derive(Default)]
-pub(super) struct Seen {
-    pub(super) queued: BTreeMap<(Incarnation, ShardId), Vec<u64>>,
-    pub(super) hubs: BTreeMap<(GatewayId, ShardId), Vec<HubMessage>>,
+pub(super) struct SeenMessages {
+    pub(super) queued: BTreeMap<(SessionId, ShardId), Vec<u64>>,
+    pub(super) clean_queues: BTreeMap<(GatewayId, ShardId), Vec<CleanQueueMessage>>,
     /// The message number of the will message of each connection (attachment).
-    pub(super) wills: BTreeMap<Attachment, u64>,
+    pub(super) wills: BTreeMap<FencingToken, u64>,
     /// The connections (attachments) whose DISCONNECT discarded the will message.
-    pub(super) discarded: BTreeSet<Attachment>,
+    pub(super) discarded: BTreeSet<FencingToken>,
 }
 
-pub(super) struct Shards {
+pub(super) struct ModelShards {
     pub(super) states: Vec<ShardState>,
-    pub(super) placement: Placement,
-    pub(super) seen: Seen,
+    pub(super) placement: ShardMap,
+    pub(super) seen: SeenMessages,
     pub(super) clock: WallTime,
     logs: Vec<LocalGroup<()>>,
-    entries: Vec<Vec<Entry>>,
+    entries: Vec<Vec<ShardEntry>>,
     /// The latest point-in-time copy of each shard's state, and the snapshot chunks that it must encode to.
     frozen: BTreeMap<ShardId, (ShardSnapshotEncoder, Vec<Bytes>)>,
 }
@@ -47,14 +47,14 @@ pub(super) fn number(message: &Message) -> u64 {
     u64::from_be_bytes(message.payload.as_ref().try_into().expect("eight bytes"))
 }
 
-impl Shards {
+impl ModelShards {
     pub(super) fn new(count: u16) -> Self {
-        let placement = Placement::new(count);
+        let placement = ShardMap::new(count);
         let all = || (0..count).map(ShardId);
-        let mut shards = Shards {
+        let mut shards = ModelShards {
             states: all().map(|shard| ShardState::new(shard, placement)).collect(),
             placement,
-            seen: Seen::default(),
+            seen: SeenMessages::default(),
             clock: WallTime::from_millis(1_000),
             logs: all().map(|_| LocalGroup::new(Durability::Sync, Lsn(0), 0, Instant::ZERO)).collect(),
             entries: all().map(|_| Vec::new()).collect(),
@@ -80,10 +80,15 @@ impl Shards {
     }
 
     /// Appends an entry to the shard's log, decodes it again and applies it.
-    pub(super) fn apply(&mut self, shard: ShardId, stamp: Option<Stamp>, op: Op) -> (Verdict, Vec<Effect>) {
+    pub(super) fn apply(
+        &mut self,
+        shard: ShardId,
+        stamp: Option<SequenceStamp>,
+        op: Op,
+    ) -> (ApplyResult, Vec<SideEffect>) {
         let at = usize::from(shard.0);
         self.clock = self.clock + Duration::from_millis(3);
-        let entry = Entry { at: self.clock, stamp, op };
+        let entry = ShardEntry { at: self.clock, stamp, op };
         self.logs[at].propose(entry.clone(), (), true);
         let write = self.logs[at].take_write(Instant::ZERO).expect("a record");
         let read = decode(&write.records[0]).expect("the written record is readable");
@@ -120,7 +125,7 @@ impl Shards {
 
     /// Delivers one operation from the outbox of `from` to `to`: usually the next one, but
     /// sometimes a duplicate or one out of order.
-    pub(super) fn forward(&mut self, from: ShardId, to: ShardId, rng: &mut Rng) -> Vec<Effect> {
+    pub(super) fn forward(&mut self, from: ShardId, to: ShardId, rng: &mut Rng) -> Vec<SideEffect> {
         let producer = Producer::Shard(from);
         let applied = self.state(to).last_sequence(producer);
         let first = match rng.below(8) {
@@ -130,11 +135,11 @@ impl Shards {
         };
         let Some((sequence, op)) = self.state(from).outbox(to, first).next() else { return Vec::new() };
         let op = Op::Peer(op.clone());
-        let (verdict, effects) = self.apply(to, Some(Stamp { producer, sequence, answered: 0 }), op);
+        let (verdict, effects) = self.apply(to, Some(SequenceStamp { producer, sequence, answered: 0 }), op);
         let expected = match sequence {
-            _ if sequence <= applied => Verdict::AnsweredBefore,
-            _ if sequence > applied + 1 => Verdict::OutOfTurn { expected: applied + 1 },
-            _ => Verdict::Applied,
+            _ if sequence <= applied => ApplyResult::AnsweredBefore,
+            _ if sequence > applied + 1 => ApplyResult::OutOfTurn { expected: applied + 1 },
+            _ => ApplyResult::Applied,
         };
         assert_eq!(verdict, expected, "{sequence} after {applied}");
         let last = if sequence == applied + 1 { sequence } else { applied };
@@ -165,13 +170,13 @@ impl Shards {
     }
 
     /// Records the messages that an entry added to queues, and its effect on wills.
-    fn note(&mut self, shard: ShardId, entry: &Entry, verdict: &Verdict) {
+    fn note(&mut self, shard: ShardId, entry: &ShardEntry, verdict: &ApplyResult) {
         let state = &self.states[usize::from(shard.0)];
-        for (session, participant) in state.participants() {
+        for (session, session_state) in state.session_states() {
             let seen = self.seen.queued.entry((session, shard)).or_default();
-            while (seen.len() as u64) < participant.queue.tail().0 {
-                let position = Position(seen.len() as u64);
-                let Some(Slot::Waiting(queued)) = participant.queue.get(position) else {
+            while (seen.len() as u64) < session_state.queue.tail().0 {
+                let position = QueuePos(seen.len() as u64);
+                let Some(QueueSlot::Waiting(queued)) = session_state.queue.get(position) else {
                     panic!("a newly queued message is still pending");
                 };
                 seen.push(number(state.message(queued.offset)));
@@ -181,24 +186,25 @@ impl Shards {
             .stamp
             .and_then(|stamp| stamp.producer.gateway())
             .into_iter()
-            .chain(self.seen.hubs.keys().map(|(gateway, _)| *gateway))
+            .chain(self.seen.clean_queues.keys().map(|(gateway, _)| *gateway))
             .collect();
         for gateway in producers {
-            let Some(hub) = state.hub(gateway) else { continue };
-            let seen = self.seen.hubs.entry((gateway, shard)).or_default();
-            while (seen.len() as u64) < hub.tail().0 {
-                let entry =
-                    hub.get(Position(seen.len() as u64)).expect("a newly queued message is still pending");
+            let Some(clean_queue) = state.clean_queue(gateway) else { continue };
+            let seen = self.seen.clean_queues.entry((gateway, shard)).or_default();
+            while (seen.len() as u64) < clean_queue.tail().0 {
+                let entry = clean_queue
+                    .get(QueuePos(seen.len() as u64))
+                    .expect("a newly queued message is still pending");
                 seen.push((number(state.message(entry.offset)), entry.tag));
             }
         }
         match (&entry.op, verdict) {
-            (Op::Attach(attach), Verdict::Attached { session, .. }) => {
+            (Op::Attach(attach), ApplyResult::Attached { session, .. }) => {
                 if let Some(will) = &attach.will {
                     self.seen.wills.insert(*session, number(&will.message));
                 }
             }
-            (Op::Detach(detach), Verdict::Applied) if detach.discard_will => {
+            (Op::Detach(detach), ApplyResult::Applied) if detach.discard_will => {
                 self.seen.discarded.insert(detach.session);
             }
             _ => {}

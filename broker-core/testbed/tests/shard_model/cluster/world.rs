@@ -1,16 +1,18 @@
 //! The simulation loop, which picks each step with a seeded RNG.
 
-use super::client::{Action, Client, Conn};
-use super::gateway::{Gateway, is_answer};
-use super::history::History;
-use super::shards::{Shards, number};
+use super::client::{ClientAction, ModelClient, ModelConn};
+use super::gateway::{ModelGateway, is_answer};
+use super::history::ModelHistory;
+use super::shards::{ModelShards, number};
 use super::{DURABLE, GATEWAYS, WATCHER};
 use broker_core::codec::packet::{PublishProperties, QoS, SubscriptionOptions};
-use broker_core::ids::{NodeId, Position, ShardId};
+use broker_core::ids::{NodeId, QueuePos, ShardId};
 use broker_core::internal::base::rng::Rng;
 use broker_core::internal::message::Message;
-use broker_core::internal::shard::state::read::Pending;
-use broker_core::internal::shard::{Attachment, DeliveryStep, Effect, GatewayId, Op, Producer, Verdict};
+use broker_core::internal::shard::state::read::PendingPacket;
+use broker_core::internal::shard::{
+    ApplyResult, DeliveryStep, FencingToken, GatewayId, Op, Producer, SideEffect,
+};
 use broker_core::{TopicFilter, TopicName};
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -27,7 +29,7 @@ pub(super) const NUMBERS: u64 = 1_000_000;
 
 /// A possible step of the simulation.
 #[derive(Clone, Copy, Debug)]
-enum Move {
+enum ModelStep {
     Arrive(usize, ShardId),
     Answer(usize),
     Forward(ShardId, ShardId),
@@ -43,23 +45,23 @@ enum Move {
     Trim(usize, ShardId),
 }
 
-pub(super) struct World {
+pub(super) struct ClusterModel {
     pub(super) rng: Rng,
     pub(super) step: u64,
-    pub(super) shards: Shards,
-    pub(super) gateways: Vec<Gateway>,
+    pub(super) shards: ModelShards,
+    pub(super) gateways: Vec<ModelGateway>,
     /// For each node, the index in `gateways` of its running gateway.
     pub(super) slots: Vec<usize>,
     /// Responses that leaders have yet to send: shard, gateway and request sequence number.
     pub(super) pending_responses: Vec<(ShardId, GatewayId, u64)>,
     /// Connections that a shard has evicted, and whose gateway has not been notified yet.
-    pub(super) notices: Vec<Attachment>,
+    pub(super) notices: Vec<FencingToken>,
     /// Crashed gateways that a shard has not dropped yet.
     pub(super) lost: Vec<(ShardId, GatewayId)>,
-    pub(super) clients: Vec<Client>,
-    pub(super) history: History,
+    pub(super) clients: Vec<ModelClient>,
+    pub(super) history: ModelHistory,
     /// For each client, the attachment and message number of its last retained "online" message.
-    pub(super) online: BTreeMap<usize, (Attachment, u64)>,
+    pub(super) online: BTreeMap<usize, (FencingToken, u64)>,
     pub(super) crashes_left: u32,
     /// The node whose requests are delayed.
     pub(super) slow: NodeId,
@@ -67,35 +69,35 @@ pub(super) struct World {
     pub(super) slow_towards: ShardId,
 }
 
-impl World {
+impl ClusterModel {
     /// Runs the scripts to completion and checks the invariants.
-    pub(super) fn run(scripts: &[Vec<Action>], shards: u16, seed: u64) -> World {
-        let client = |(index, script): (usize, &Vec<Action>)| {
+    pub(super) fn run(scripts: &[Vec<ClientAction>], shards: u16, seed: u64) -> ClusterModel {
+        let client = |(index, script): (usize, &Vec<ClientAction>)| {
             let durable = index < DURABLE;
-            Client::new(
+            ModelClient::new(
                 index,
                 format!("{}{index}", if durable { "durable" } else { "clean" }),
                 durable,
                 script,
             )
         };
-        let mut clients: Vec<Client> = scripts.iter().enumerate().map(client).collect();
-        clients.push(Client::new(WATCHER, "watcher".to_owned(), true, &[]));
-        let gateways = (0..GATEWAYS).map(|slot| Gateway::new(gateway_id(slot, 1))).collect();
+        let mut clients: Vec<ModelClient> = scripts.iter().enumerate().map(client).collect();
+        clients.push(ModelClient::new(WATCHER, "watcher".to_owned(), true, &[]));
+        let gateways = (0..GATEWAYS).map(|slot| ModelGateway::new(gateway_id(slot, 1))).collect();
         let mut rng = Rng::from_seed(seed);
         let slow = gateway_id(usize::try_from(rng.below(2 * GATEWAYS as u64)).expect("small"), 1).node;
         let slow_towards = ShardId(u16::try_from(rng.below(2 * u64::from(shards))).expect("small"));
-        let mut world = World {
+        let mut world = ClusterModel {
             rng,
             step: 0,
-            shards: Shards::new(shards),
+            shards: ModelShards::new(shards),
             gateways,
             slots: (0..GATEWAYS).collect(),
             pending_responses: Vec::new(),
             notices: Vec::new(),
             lost: Vec::new(),
             clients,
-            history: History::default(),
+            history: ModelHistory::default(),
             online: BTreeMap::new(),
             crashes_left: 2,
             slow,
@@ -116,7 +118,7 @@ impl World {
         let home = self.home(WATCHER);
         let attach = self.attach_of(WATCHER, false, None);
         let (verdict, _) = self.shards.apply(home, None, Op::Attach(Box::new(attach)));
-        let Verdict::Attached { session, .. } = verdict else { panic!("{verdict:?}") };
+        let ApplyResult::Attached { session, .. } = verdict else { panic!("{verdict:?}") };
         let filters = vec![(filter("will/#"), at_most(QoS::ExactlyOnce))];
         self.shards.apply(home, None, Op::Subscribe { session, subscription_id: None, filters });
         let all: Vec<ShardId> = self.shards.all().collect();
@@ -125,39 +127,41 @@ impl World {
                 self.shards.forward(home, to, &mut self.rng);
             }
         }
-        let conn = Conn {
+        let conn = ModelConn {
             number: 0,
             gateway: 0,
-            attachment: session,
+            fencing_token: session,
             touched: Default::default(),
             read: BTreeMap::new(),
         };
         self.clients[WATCHER].conn = Some(conn);
     }
 
-    fn choose(&mut self) -> Option<Move> {
+    fn choose(&mut self) -> Option<ModelStep> {
         let all: Vec<ShardId> = self.shards.all().collect();
         let (mut moves, mut late) = (Vec::new(), Vec::new());
         for (index, gateway) in self.gateways.iter().enumerate() {
             let moves = if gateway.id.node == self.slow { &mut late } else { &mut moves };
-            moves.extend(gateway.sending().map(|shard| Move::Arrive(index, shard)));
+            moves.extend(gateway.sending().map(|shard| ModelStep::Arrive(index, shard)));
         }
-        moves.extend((0..self.pending_responses.len()).filter(|at| self.may_answer(*at)).map(Move::Answer));
+        moves.extend(
+            (0..self.pending_responses.len()).filter(|at| self.may_answer(*at)).map(ModelStep::Answer),
+        );
         for from in &all {
             let others = all.iter().filter(|to| *to != from);
             for to in others {
                 if self.shards.may_forward(*from, *to) {
                     let moves = if *to == self.slow_towards { &mut late } else { &mut moves };
-                    moves.push(Move::Forward(*from, *to));
+                    moves.push(ModelStep::Forward(*from, *to));
                 }
                 if self.shards.may_confirm(*from, *to) {
-                    moves.push(Move::Confirm(*from, *to));
+                    moves.push(ModelStep::Confirm(*from, *to));
                 }
             }
         }
-        moves.extend((0..WATCHER).filter(|client| self.clients[*client].is_ready()).map(Move::Action));
-        moves.extend((0..self.notices.len()).map(Move::Notice));
-        moves.extend((0..self.lost.len()).map(Move::Lose));
+        moves.extend((0..WATCHER).filter(|client| self.clients[*client].is_ready()).map(ModelStep::Action));
+        moves.extend((0..self.notices.len()).map(ModelStep::Notice));
+        moves.extend((0..self.lost.len()).map(ModelStep::Lose));
         if moves.is_empty() || self.rng.chance(1, 25) {
             moves.append(&mut late);
         }
@@ -165,57 +169,57 @@ impl World {
             return None;
         }
         if self.step < FAULTS_UNTIL_STEP {
-            moves.push(Move::Read(self.draw(DURABLE)));
+            moves.push(ModelStep::Read(self.draw(DURABLE)));
             let target = (self.draw(GATEWAYS), all[self.draw(all.len())]);
             match self.rng.below(8) {
-                0 => moves.push(Move::SendAgain(self.slots[target.0], target.1)),
-                1 => moves.push(Move::ChangeLeader(target.1)),
-                2 => moves.push(Move::Trim(self.slots[target.0], target.1)),
-                3 if self.crashes_left > 0 && self.rng.chance(1, 4) => moves.push(Move::Crash(target.0)),
+                0 => moves.push(ModelStep::SendAgain(self.slots[target.0], target.1)),
+                1 => moves.push(ModelStep::ChangeLeader(target.1)),
+                2 => moves.push(ModelStep::Trim(self.slots[target.0], target.1)),
+                3 if self.crashes_left > 0 && self.rng.chance(1, 4) => moves.push(ModelStep::Crash(target.0)),
                 _ => {}
             }
         }
         Some(moves[self.draw(moves.len())])
     }
 
-    fn execute(&mut self, next: Move) {
+    fn execute(&mut self, next: ModelStep) {
         match next {
-            Move::Arrive(gateway, shard) => self.arrive(gateway, shard),
-            Move::Answer(at) => {
+            ModelStep::Arrive(gateway, shard) => self.arrive(gateway, shard),
+            ModelStep::Answer(at) => {
                 let (shard, gateway, sequence) = self.pending_responses.swap_remove(at);
                 self.answer(shard, gateway, sequence);
             }
-            Move::Forward(from, to) => {
+            ModelStep::Forward(from, to) => {
                 let effects = self.shards.forward(from, to, &mut self.rng);
                 self.take(effects);
             }
-            Move::Confirm(from, to) => self.shards.confirm(from, to),
-            Move::Action(client) => self.act(client),
-            Move::Notice(at) => {
+            ModelStep::Confirm(from, to) => self.shards.confirm(from, to),
+            ModelStep::Action(client) => self.act(client),
+            ModelStep::Notice(at) => {
                 let evicted = self.notices.swap_remove(at);
                 if self.rng.chance(3, 4) {
                     self.evicted(evicted);
                 }
             }
-            Move::Lose(at) => {
+            ModelStep::Lose(at) => {
                 let (shard, gateway) = self.lost.swap_remove(at);
                 let (_, effects) = self.shards.apply(shard, None, Op::GatewayLost(gateway));
                 self.take(effects);
             }
-            Move::SendAgain(gateway, shard) => {
+            ModelStep::SendAgain(gateway, shard) => {
                 let is_lost = self.rng.chance(1, 2);
                 self.gateways[gateway].send_again(shard, is_lost);
             }
-            Move::ChangeLeader(shard) => {
+            ModelStep::ChangeLeader(shard) => {
                 self.shards.change_leader(shard);
                 self.pending_responses.retain(|(responder, ..)| *responder != shard);
                 for slot in 0..GATEWAYS {
                     self.gateways[self.slots[slot]].send_again(shard, true);
                 }
             }
-            Move::Crash(slot) => self.crash(slot),
-            Move::Read(client) => self.read(client),
-            Move::Trim(gateway, shard) => self.trim(gateway, shard),
+            ModelStep::Crash(slot) => self.crash(slot),
+            ModelStep::Read(client) => self.read(client),
+            ModelStep::Trim(gateway, shard) => self.trim(gateway, shard),
         }
     }
 
@@ -231,9 +235,9 @@ impl World {
         }
     }
 
-    pub(super) fn take(&mut self, effects: Vec<Effect>) {
+    pub(super) fn take(&mut self, effects: Vec<SideEffect>) {
         for effect in effects {
-            if let Effect::Evicted { session, .. } = effect {
+            if let SideEffect::Evicted { session, .. } = effect {
                 self.notices.push(session);
             }
         }
@@ -270,26 +274,26 @@ impl World {
         let shard = all[self.draw(all.len())];
         let step = if self.rng.chance(1, 3) { DeliveryStep::Received } else { DeliveryStep::Done };
         let Some(conn) = &mut self.clients[client].conn else { return };
-        let session = conn.attachment;
+        let session = conn.fencing_token;
         let state = self.shards.state(shard);
-        let Some(participant) =
-            state.participant(session.incarnation).filter(|participant| participant.is_bound(session))
+        let Some(session_state) =
+            state.session_state(session.session_id).filter(|session_state| session_state.is_bound(session))
         else {
             return;
         };
-        let next = conn.read.entry(shard).or_insert(participant.queue.base());
+        let next = conn.read.entry(shard).or_insert(session_state.queue.base());
         let position = *next;
-        if position >= participant.send_end() {
+        if position >= session_state.send_end() {
             return;
         }
-        let seen = &self.shards.seen.queued[&(session.incarnation, shard)];
-        match state.pending(participant, position) {
+        let seen = &self.shards.seen.queued[&(session.session_id, shard)];
+        match state.pending(session_state, position) {
             None => return,
-            Some(Pending::Message { message, .. }) => {
+            Some(PendingPacket::Message { message, .. }) => {
                 let index = usize::try_from(position.0).expect("small");
                 assert_eq!(number(message), seen[index], "the message at a queue index never changes");
             }
-            Some(Pending::Release | Pending::Done) => {}
+            Some(PendingPacket::Release | PendingPacket::Done) => {}
         }
         *next = position.next();
         let gateway = conn.gateway;
@@ -298,10 +302,12 @@ impl World {
     }
 
     fn trim(&mut self, gateway: usize, shard: ShardId) {
-        let Some(hub) = self.shards.state(shard).hub(self.gateways[gateway].id) else { return };
-        let (base, tail) = (hub.base().0, hub.tail().0);
-        let upto = Position(self.rng.between(base, tail));
-        self.gateways[gateway].request(shard, Op::Heard { upto }, None);
+        let Some(clean_queue) = self.shards.state(shard).clean_queue(self.gateways[gateway].id) else {
+            return;
+        };
+        let (base, tail) = (clean_queue.base().0, clean_queue.tail().0);
+        let upto = QueuePos(self.rng.between(base, tail));
+        self.gateways[gateway].request(shard, Op::CleanProgress { upto }, None);
     }
 
     pub(super) fn home(&self, client: usize) -> ShardId {
@@ -325,8 +331,8 @@ impl World {
     }
 }
 
-pub(super) fn gateway_id(slot: usize, life: u64) -> GatewayId {
-    GatewayId { node: NodeId(1 + u32::try_from(slot).expect("small")), life, generation: 0 }
+pub(super) fn gateway_id(slot: usize, boot_epoch: u64) -> GatewayId {
+    GatewayId { node: NodeId(1 + u32::try_from(slot).expect("small")), boot_epoch, generation: 0 }
 }
 
 pub(super) fn filter(text: &str) -> TopicFilter {

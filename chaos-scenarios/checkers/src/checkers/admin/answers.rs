@@ -4,7 +4,7 @@ use crate::checkers::cases::is_judged;
 use crate::checkers::causes::may_refuse_operator;
 use crate::checkers::{Verdict, Violation};
 use crate::model::admin::AdminRequest;
-use crate::model::availability::{Availability, Scope, before, deadline};
+use crate::model::availability::{Availability, RequiredShards, before, deadline};
 use crate::model::{Model, SETTLING};
 use broker_core::FeatureLevel;
 use broker_core::internal::admin::AdminError;
@@ -14,24 +14,24 @@ use sim::scenario::FaultKind;
 const ADMINISTRATION: FeatureLevel = FeatureLevel::new(3);
 
 pub(super) fn check(model: &Model<'_>) -> Verdict {
-    let requests = &model.ground.admin.requests;
+    let requests = &model.faults.admin.requests;
     Verdict::first(model.availability().and_then(|availability| {
         requests.iter().find_map(|request| {
             let problem =
                 late(model, availability, request).or_else(|| failed(model, availability, request))?;
             let what = format!("the command to {} at node {} {problem}", request.command, request.node);
-            let place = request.answer.map_or(request.submitted, |(place, ..)| place);
-            Some(Violation::at(model, place, what).after([request.submitted]))
+            let index = request.answer.map_or(request.submitted, |(index, ..)| index);
+            Some(Violation::at(model, index, what).after([request.submitted]))
         })
     }))
 }
 
 fn late(model: &Model<'_>, availability: &Availability, request: &AdminRequest<'_>) -> Option<String> {
-    let (ground, from) = (&model.ground, request.submitted_at);
-    let exit = ground.downs.iter().find(|down| down.node == request.node && down.place > request.submitted);
-    let until = request.answer.map(|(_, at, _)| at).or(exit.map(|down| down.at)).unwrap_or(ground.last_at);
+    let (faults, from) = (&model.faults, request.submitted_at);
+    let exit = faults.downs.iter().find(|down| down.node == request.node && down.index > request.submitted);
+    let until = request.answer.map(|(_, at, _)| at).or(exit.map(|down| down.at)).unwrap_or(faults.last_at);
     let bound = availability.budget.connack() + availability.queueing(from).max(availability.queueing(until));
-    let due_at = deadline(from, bound, availability.outages(request.node, Scope::All, from));
+    let due_at = deadline(from, bound, availability.outages(request.node, RequiredShards::All, from));
     let is_judged = is_judged!(model, "commands",
         until > from + bound && until <= due_at => "a shard was unavailable",
         request.answer.is_none() && until <= due_at => "the process ended",
@@ -42,23 +42,23 @@ fn late(model: &Model<'_>, availability: &Availability, request: &AdminRequest<'
 
 fn failed(model: &Model<'_>, availability: &Availability, request: &AdminRequest<'_>) -> Option<String> {
     let (_, at, result) = request.answer?;
-    let (error, ground) = (result.as_ref().err()?, &model.ground);
+    let (error, faults) = (result.as_ref().err()?, &model.faults);
     let level = || model.reported_level(request.node, request.submitted);
     let has_cause = match error {
-        AdminError::NotUpgraded if ground.is_cluster() => level().is_none_or(|level| level < ADMINISTRATION),
-        AdminError::NotUpgraded => ground.program(request.node, at) < ADMINISTRATION,
+        AdminError::NotUpgraded if faults.is_cluster() => level().is_none_or(|level| level < ADMINISTRATION),
+        AdminError::NotUpgraded => faults.program(request.node, at) < ADMINISTRATION,
         AdminError::RetainedFull => request.message().is_some_and(|it| it.retain && it.tag.is_some()),
         AdminError::QueueFull => request
             .message()
             .is_some_and(|it| may_refuse_operator(model, it.topic, (request.submitted_at, at))),
-        AdminError::DiskFull => ground.windows.iter().any(|window| {
+        AdminError::DiskFull => faults.windows.iter().any(|window| {
             window.from <= at
                 && matches!(window.kind, FaultKind::DiskFull { .. } | FaultKind::SmallDisk { .. })
         }),
         AdminError::Unavailable | AdminError::Undecided => {
             let from = before(request.submitted_at, SETTLING);
-            let outages = availability.outages(request.node, Scope::All, from);
-            (ground.is_cluster() && level().is_none())
+            let outages = availability.outages(request.node, RequiredShards::All, from);
+            (faults.is_cluster() && level().is_none())
                 || outages.iter().any(|(begin, _)| *begin <= at)
                 || availability.impaired(from, at).next().is_some()
         }

@@ -3,60 +3,60 @@
 use crate::checkers::Violation;
 use crate::checkers::cases::is_judged;
 use crate::checkers::messages::observed_writes;
-use crate::model::{Conn, Model, RecordIndex, Write};
+use crate::model::{Conn, Model, RecordIndex, RetainedWrite};
 use broker_core::TopicName;
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId, ShardId};
 use bytestring::ByteString;
-use sim::history::{AdminEvent, Closer, Tag, What};
+use sim::history::{AdminEvent, ClosedBy, EventKind, MessageId};
 use std::collections::{BTreeMap, BTreeSet};
 
 const NOT_LEADER: &str = "the node is a former leader, or does not serve the shard yet";
 
 pub(super) fn first_violation(model: &Model<'_>) -> Option<Violation> {
-    model.history.records.iter().enumerate().find_map(|(place, record)| {
-        let What::Admin(event) = &record.what else { return None };
+    model.history.records.iter().enumerate().find_map(|(index, record)| {
+        let EventKind::Admin(event) = &record.kind else { return None };
         let AdminEvent::Listed { node, shards, conns, sessions, retained } = &**event else { return None };
         let is_current = |shard: &ShardId| {
-            is_judged!(model, "listings of shards", !is_latest_leader(model, place, *node, *shard) => NOT_LEADER)
+            is_judged!(model, "listings of shards", !is_latest_leader(model, index, *node, *shard) => NOT_LEADER)
         };
         let shards = shards.iter().copied().filter(is_current).collect();
-        let listing = Listing { model, place, node: *node, shards };
+        let listing = AdminListing { model, index, node: *node, shards };
         let problem = listing
             .wrong_connection(conns)
             .or_else(|| listing.wrong_session(sessions))
             .or_else(|| listing.wrong_retained(retained))?;
-        Some(Violation::at(model, place, format!("node {node} {problem}")))
+        Some(Violation::at(model, index, format!("node {node} {problem}")))
     })
 }
 
-/// Whether `node` was the last to begin serving `shard` before `place`, and has run since. Its state then has
+/// Whether `node` was the last to begin serving `shard` before `index`, and has run since. Its state then has
 /// every acknowledged change.
-fn is_latest_leader(model: &Model<'_>, place: RecordIndex, node: NodeId, shard: ShardId) -> bool {
-    let terms = model.history.records[..place].iter().filter_map(|record| match record.what {
-        What::Broker { node, event: Event::Leading { shard: led, term } } if led == shard => {
+fn is_latest_leader(model: &Model<'_>, index: RecordIndex, node: NodeId, shard: ShardId) -> bool {
+    let terms = model.history.records[..index].iter().filter_map(|record| match record.kind {
+        EventKind::Broker { node, event: Event::Leading { shard: led, term } } if led == shard => {
             Some((term, record.at, node))
         }
         _ => None,
     });
-    terms.max().map_or(!model.ground.is_cluster(), |(_, since, leader)| {
-        leader == node && model.ground.is_up_throughout(node, since, model.at(place))
+    terms.max().map_or(!model.faults.is_cluster(), |(_, since, leader)| {
+        leader == node && model.faults.is_up_throughout(node, since, model.at(index))
     })
 }
 
-struct Listing<'m, 'a> {
+struct AdminListing<'m, 'a> {
     model: &'m Model<'a>,
-    place: RecordIndex,
+    index: RecordIndex,
     node: NodeId,
     /// The shards that the node leads.
     shards: Vec<ShardId>,
 }
 
-impl Listing<'_, '_> {
+impl AdminListing<'_, '_> {
     /// Whether the broker had accepted `conn` before the listing, and answered a request sent after it.
     fn is_established(&self, conn: &Conn<'_>) -> bool {
-        conn.accepted().is_some_and(|accepted| accepted < self.place)
-            && conn.alive_at > self.model.at(self.place)
+        conn.accepted().is_some_and(|accepted| accepted < self.index)
+            && conn.alive_at > self.model.at(self.index)
     }
 
     fn wrong_connection(&self, listed: &BTreeMap<ConnId, ByteString>) -> Option<String> {
@@ -67,7 +67,7 @@ impl Listing<'_, '_> {
                     .then(|| format!("does not list the open connection {}", conn.id));
             };
             let is_closed =
-                conn.closed.is_some_and(|(place, _, by)| place < self.place && by == Closer::Broker);
+                conn.closed.is_some_and(|(index, _, by)| index < self.index && by == ClosedBy::Broker);
             let is_true = is_here && !is_closed && conn.client_id().is_none_or(|own| own == &**client_id);
             (is_judged!(self.model, "listed connections") && !is_true)
                 .then(|| format!("lists connection {} of '{client_id}', which it does not have", conn.id))
@@ -75,16 +75,16 @@ impl Listing<'_, '_> {
     }
 
     fn wrong_session(&self, listed: &BTreeSet<String>) -> Option<String> {
-        let (model, ground, at) = (self.model, &self.model.ground, self.model.at(self.place));
+        let (model, faults, at) = (self.model, &self.model.faults, self.model.at(self.index));
         let placement = model.scenario.placement();
         model.by_client_id.iter().find_map(|(client_id, conns)| {
-            let conns = || conns.iter().map(|id| &model.conns[id]).filter(|conn| conn.opened < self.place);
+            let conns = || conns.iter().map(|id| &model.conns[id]).filter(|conn| conn.opened < self.index);
             let exists = conns().any(|conn| {
                 self.is_established(conn)
                     && conn.expiry_s().0 > 0
-                    && ground.possible_deletion(conn, at).is_none()
+                    && faults.possible_deletion(conn, at).is_none()
             });
-            let is_gone = conns().all(|conn| ground.certain_deletion(conn, self.place).is_some());
+            let is_gone = conns().all(|conn| faults.certain_deletion(conn, self.index).is_some());
             let is_led = self.shards.contains(&placement.session_shard(client_id));
             let is_judged =
                 is_led && is_judged!(model, "sessions", !exists && !is_gone => "the session may not exist");
@@ -95,19 +95,19 @@ impl Listing<'_, '_> {
         })
     }
 
-    fn wrong_retained(&self, listed: &BTreeMap<String, Tag>) -> Option<String> {
+    fn wrong_retained(&self, listed: &BTreeMap<String, MessageId>) -> Option<String> {
         let placement = self.model.scenario.placement();
         observed_writes(self.model).iter().find_map(|(topic, writes)| {
             let name = TopicName::parse((*topic).into()).ok()?;
-            let begun: Vec<&Write> = writes.iter().filter(|write| write.first() < self.place).collect();
+            let begun: Vec<&RetainedWrite> = writes.iter().filter(|write| write.first() < self.index).collect();
             let (latest, earlier) = begun.split_last()?;
-            let is_known = latest.surely_done(self.place)
+            let is_known = latest.surely_done(self.index)
                 && latest.expiry_s.is_none()
                 && earlier.iter().all(|write| write.surely_before(latest));
             let is_judged = self.shards.contains(&placement.topic_shard(&name))
                 && is_judged!(self.model, "retained topics", !is_known => "the latest retained message is unknown");
             let found = listed.get(*topic).copied();
-            let text = |tag: Option<Tag>| tag.map_or("no message".to_owned(), |tag| tag.to_string());
+            let text = |tag: Option<MessageId>| tag.map_or("no message".to_owned(), |tag| tag.to_string());
             (is_judged && found != latest.tag).then(|| {
                 format!("lists {} as retained on '{topic}', expected {}", text(found), text(latest.tag))
             })

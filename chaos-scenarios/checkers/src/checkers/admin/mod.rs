@@ -46,9 +46,9 @@ pub(super) const ADMIN_EFFECTIVE: Checker = Checker {
 ///   yet.
 /// - Connections and sessions that may have begun or ended at the time of the listing. Topics whose latest
 ///   retained publish is unknown or expires.
-pub(super) const LISTING_TRUE: Checker = Checker {
+pub(super) const LISTING_ACCURATE: Checker = Checker {
     number: 92,
-    name: "ListingTrue",
+    name: "ListingAccurate",
     statement: "a node lists the connections, sessions and retained messages that exist, and none that were closed or deleted",
     clause: "ours",
     check: |model| if_durable(model, || listings::first_violation(model)),

@@ -1,24 +1,26 @@
 //! Histories with administrative commands, for their own checkers and for those that the commands affect.
 
-use crate::checkers::admin::{ADMIN_ANSWERED, ADMIN_EFFECTIVE, LISTING_TRUE};
+use crate::checkers::admin::{ADMIN_ANSWERED, ADMIN_EFFECTIVE, LISTING_ACCURATE};
 use crate::checkers::causes::CLOSE_JUSTIFIED;
-use crate::checkers::client::sessions::{RESUME, SESSION_PRESENT_TRUE};
+use crate::checkers::client::sessions::{SESSION_PRESENT_ACCURATE, SESSION_RESUMED};
 use crate::checkers::client::wills::WILL_SENT;
 use crate::checkers::history_builder::{HistoryBuilder, QOS1};
-use crate::checkers::messages::UNALTERED;
+use crate::checkers::messages::MESSAGE_INTEGRITY;
 use crate::checkers::retained::RETAINED_LATEST;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::admin::AdminError;
-use sim::history::{AdminEvent, ClientNo, Closer, Connect, Disconnect, FaultId, Packet, Publish, Tag, What};
-use sim::scenario::AdminCommand;
+use sim::history::{
+    AdminEvent, ClientIndex, ClosedBy, Connect, Disconnect, EventKind, FaultId, MessageId, Packet, Publish,
+};
+use sim::scenario::OperatorCommand;
 
 const FAULT: FaultId = FaultId(7);
 const NODE: NodeId = NodeId(1);
 
 /// A simulated single node with the durable clients `alice` and `bob`.
-fn start() -> (HistoryBuilder, ClientNo, ClientNo) {
+fn start() -> (HistoryBuilder, ClientIndex, ClientIndex) {
     let mut run = HistoryBuilder::new();
-    run.push(What::ExactTiming);
+    run.push(EventKind::ExactTiming);
     run.starts();
     run.wait_ms(20_000);
     let (alice, bob) = (run.durable("alice"), run.durable("bob"));
@@ -26,17 +28,17 @@ fn start() -> (HistoryBuilder, ClientNo, ClientNo) {
 }
 
 fn record(run: &mut HistoryBuilder, event: AdminEvent) {
-    run.push(What::Admin(Box::new(event)));
+    run.push(EventKind::Admin(Box::new(event)));
 }
 
-fn execute(run: &mut HistoryBuilder, command: AdminCommand, result: Result<u64, AdminError>) {
+fn execute(run: &mut HistoryBuilder, command: OperatorCommand, result: Result<u64, AdminError>) {
     record(run, AdminEvent::Submitted { fault: FAULT, node: NODE, command });
     record(run, AdminEvent::Answered { fault: FAULT, result });
 }
 
-fn dismiss(run: &mut HistoryBuilder, client: ClientNo, reason: u8) {
+fn dismiss(run: &mut HistoryBuilder, client: ClientIndex, reason: u8) {
     run.got(client, Packet::Disconnect(Disconnect { reason, session_expiry_s: None }));
-    run.closes(client, Closer::Broker);
+    run.closes(client, ClosedBy::Broker);
 }
 
 #[test]
@@ -44,21 +46,21 @@ fn a_deletion_ends_only_its_own_session_and_only_if_it_took_effect() {
     // The result, whether alice's session is the target and is resumed, and the checker that objects.
     let cases = [
         (Ok(1), true, false, None),
-        (Ok(1), true, true, Some(SESSION_PRESENT_TRUE)),
-        (Ok(0), true, true, Some(SESSION_PRESENT_TRUE)),
-        (Ok(1), false, false, Some(RESUME)),
+        (Ok(1), true, true, Some(SESSION_PRESENT_ACCURATE)),
+        (Ok(0), true, true, Some(SESSION_PRESENT_ACCURATE)),
+        (Ok(1), false, false, Some(SESSION_RESUMED)),
         (Err(AdminError::Undecided), true, false, None),
         (Err(AdminError::Undecided), true, true, None),
-        (Err(AdminError::DiskFull), true, false, Some(RESUME)),
+        (Err(AdminError::DiskFull), true, false, Some(SESSION_RESUMED)),
     ];
     for (result, is_target, is_resumed, violated) in cases {
         let (mut run, alice, bob) = start();
         run.leaves(alice, 0);
-        execute(&mut run, AdminCommand::DeleteSession(if is_target { alice } else { bob }), result);
+        execute(&mut run, OperatorCommand::DeleteSession(if is_target { alice } else { bob }), result);
         run.join_as(alice, run.connect_of(alice), is_resumed);
         match violated {
             Some(checker) => assert_eq!(run.violation(checker).client, Some(alice)),
-            None => run.holds(&[RESUME, SESSION_PRESENT_TRUE]),
+            None => run.holds(&[SESSION_RESUMED, SESSION_PRESENT_ACCURATE]),
         }
     }
 }
@@ -71,8 +73,8 @@ fn a_deletion_closes_the_connection_and_publishes_a_delayed_will() {
         run.leaves(alice, 0);
         let (tag, will) = run.will(alice, "will", 60);
         run.join_as(alice, Connect { will: Some(will), ..run.connect_of(alice) }, true);
-        execute(&mut run, AdminCommand::DeleteSession(alice), Ok(1));
-        run.push(What::End { restless: Vec::new() });
+        execute(&mut run, OperatorCommand::DeleteSession(alice), Ok(1));
+        run.push(EventKind::End { restless: Vec::new() });
         assert!(run.violation(ADMIN_EFFECTIVE).what.contains("stayed open"));
         run.history.records.pop();
         dismiss(&mut run, alice, 0x8E);
@@ -150,13 +152,13 @@ fn the_operators_message_arrives_once_unless_it_was_refused() {
     {
         let (mut run, alice, _) = start();
         run.subscribes(alice, "a", QOS1);
-        execute(&mut run, AdminCommand::Publish { topic: "a".into(), qos: QOS1, retain: false }, result);
+        execute(&mut run, OperatorCommand::Publish { topic: "a".into(), qos: QOS1, retain: false }, result);
         for id in 1..=copies {
-            let payload = Tag::of_operator(FAULT).payload(0);
+            let payload = MessageId::of_operator(FAULT).payload(0);
             run.takes_as(alice, Publish { topic: "a".into(), payload, qos: QOS1, id, ..Publish::default() });
         }
         run.ends();
-        run.holds(&[UNALTERED]);
+        run.holds(&[MESSAGE_INTEGRITY]);
         assert_eq!(run.verdict(ADMIN_EFFECTIVE).violation().is_none(), holds);
     }
 }
@@ -166,7 +168,7 @@ fn a_deleted_retained_message_is_not_sent_but_another_one_is() {
     for (deleted, is_sent) in [("a", true), ("a", false), ("b", true), ("b", false)] {
         let (mut run, alice, bob) = start();
         let tag = run.retains(alice, "a");
-        execute(&mut run, AdminCommand::DeleteRetained(deleted.into()), Ok(0));
+        execute(&mut run, OperatorCommand::DeleteRetained(deleted.into()), Ok(0));
         run.subscribes(bob, "a", QOS1);
         if is_sent {
             run.takes_as(bob, Publish { retain: true, ..run.copy(tag, 1) });
@@ -179,7 +181,7 @@ fn a_deleted_retained_message_is_not_sent_but_another_one_is() {
 #[test]
 fn a_healthy_node_answers_at_once_and_without_an_error() {
     let (mut run, alice, _) = start();
-    execute(&mut run, AdminCommand::DeleteSession(alice), Ok(1));
+    execute(&mut run, OperatorCommand::DeleteSession(alice), Ok(1));
     run.holds(&[ADMIN_ANSWERED]);
     run.history.records.pop();
     run.ends();
@@ -187,7 +189,7 @@ fn a_healthy_node_answers_at_once_and_without_an_error() {
 
     for error in [AdminError::Undecided, AdminError::DiskFull, AdminError::NotUpgraded] {
         let (mut run, alice, _) = start();
-        execute(&mut run, AdminCommand::DeleteSession(alice), Err(error));
+        execute(&mut run, OperatorCommand::DeleteSession(alice), Err(error));
         assert!(run.violation(ADMIN_ANSWERED).what.contains("without a cause"));
     }
 }
@@ -197,7 +199,7 @@ fn a_listing_has_exactly_the_established_state() {
     for wrong in ["", "open connection", "does not have", "the session of", "a session of", "as retained"] {
         let (mut run, alice, bob) = start();
         let tag = run.retains(alice, "a");
-        execute(&mut run, AdminCommand::DeleteSession(bob), Ok(1));
+        execute(&mut run, OperatorCommand::DeleteSession(bob), Ok(1));
         dismiss(&mut run, bob, 0x8E);
         let clients = [(alice, "alice"), (bob, "bob")];
         let count = |missing, extra| 1 + usize::from(wrong == extra) - usize::from(wrong == missing);
@@ -212,8 +214,8 @@ fn a_listing_has_exactly_the_established_state() {
         );
         run.says(alice, "b", QOS1);
         match wrong {
-            "" => run.holds(&[LISTING_TRUE]),
-            _ => assert!(run.violation(LISTING_TRUE).what.contains(wrong), "{wrong}"),
+            "" => run.holds(&[LISTING_ACCURATE]),
+            _ => assert!(run.violation(LISTING_ACCURATE).what.contains(wrong), "{wrong}"),
         }
     }
 }

@@ -1,15 +1,15 @@
 //! Finds deliveries that a restored cluster (the target) must not make.
 
-use super::evidence::{Evidence, Session};
+use super::evidence::{BackupHistories, Session};
 use crate::checkers::Violation;
 use crate::checkers::cases::is_judged;
 use crate::checkers::causes::may_have_refused;
 use crate::checkers::messages::have_equal_properties;
-use crate::model::{Published, RecordIndex, Sub};
+use crate::model::{Publication, RecordIndex, SubscribedFilter};
 use broker_core::TopicName;
 use broker_core::event::DropReason;
 use broker_core::time::{Duration, Instant};
-use sim::history::{ClientNo, Packet, Publish, Qos, Tag, Version, What};
+use sim::history::{ClientIndex, EventKind, MessageId, Packet, Publish, QoS, Version};
 use std::collections::BTreeMap;
 
 /// The time within which a cluster without faults commits a subscriber's acknowledgement.
@@ -18,14 +18,14 @@ const COMMIT_DELAY: Duration = Duration::from_secs(1);
 /// The tolerance for a broker that counts a message's expiry in whole seconds.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(2);
 
-pub(super) fn find(evidence: &Evidence<'_, '_>) -> Option<Violation> {
-    let violation = |client: ClientNo, (tag, reason): (Tag, &str)| {
+pub(super) fn find(evidence: &BackupHistories<'_, '_>) -> Option<Violation> {
+    let violation = |client: ClientIndex, (tag, reason): (MessageId, &str)| {
         let client_id = &evidence.target.scenario.clients[client.index()].client_id;
         let message = format!("the restored cluster delivered {tag} to '{client_id}', {reason}");
         evidence.violation(client, message).about(tag)
     };
     let altered = evidence.target.history.records.iter().find_map(|record| {
-        let What::Received { client, packet: Packet::Publish(publish), .. } = &record.what else {
+        let EventKind::Received { client, packet: Packet::Publish(publish), .. } = &record.kind else {
             return None;
         };
         let tag = publish.tag().filter(|tag| tag.publisher != evidence.reader)?;
@@ -43,15 +43,15 @@ pub(super) fn find(evidence: &Evidence<'_, '_>) -> Option<Violation> {
 
 /// How a message that `client` received at the time `at` differs from the published message.
 fn alteration(
-    evidence: &Evidence<'_, '_>,
-    client: ClientNo,
+    evidence: &BackupHistories<'_, '_>,
+    client: ClientIndex,
     publish: &Publish,
     at: Instant,
 ) -> Option<&'static str> {
     let source = evidence.source;
     let tag = publish.tag()?;
-    let Some(message) = source.published.get(&tag).filter(|it| it.first().place < evidence.ended) else {
-        let is_from_operator = source.ground.admin.messages().any(|(request, message)| {
+    let Some(message) = source.published.get(&tag).filter(|it| it.first().index < evidence.ended) else {
+        let is_from_operator = source.faults.admin.messages().any(|(request, message)| {
             request.submitted < evidence.ended && message.tag == Some(tag) && *message.topic == *publish.topic
         });
         return (!is_from_operator).then_some("although it was not published before the backup ended");
@@ -60,7 +60,8 @@ fn alteration(
     if *publish.topic != *message.topic.as_str() {
         return Some("with another topic");
     }
-    let What::Sent { packet: Packet::Publish(original), .. } = &source.record(message.first().place).what
+    let EventKind::Sent { packet: Packet::Publish(original), .. } =
+        &source.record(message.first().index).kind
     else {
         return None;
     };
@@ -77,7 +78,7 @@ fn alteration(
     let acknowledged = message.acknowledged.filter(|it| *it < evidence.ended)?;
     let (left_s, interval_s) = publish.expiry_s.zip(message.expiry_s)?;
     let started =
-        source.at(acknowledged) + source.ground.clock_slack() * 2 + evidence.wall_error() + EXPIRY_MARGIN;
+        source.at(acknowledged) + source.faults.clock_slack() * 2 + evidence.wall_error() + EXPIRY_MARGIN;
     // A lifetime pauses while the request that restores the message is in transit or retried.
     let age_s = evidence.source_time(at).saturating_since(started + evidence.restore_duration).as_secs();
     evidence.source.cases.judged("message lifetimes");
@@ -91,9 +92,9 @@ fn alteration(
 
 /// Checks the QoS, the RETAIN flag and the Subscription Identifier of a delivery.
 fn wrong_options(
-    evidence: &Evidence<'_, '_>,
+    evidence: &BackupHistories<'_, '_>,
     session: &Session<'_, '_>,
-    tag: Tag,
+    tag: MessageId,
     publish: &Publish,
 ) -> Option<&'static str> {
     let sub = evidence.only_sub(session, &TopicName::parse(publish.topic.clone()).ok()?)?;
@@ -117,17 +118,18 @@ fn wrong_options(
 }
 
 fn extra_delivery(
-    evidence: &Evidence<'_, '_>,
+    evidence: &BackupHistories<'_, '_>,
     session: &Session<'_, '_>,
-    tag: Tag,
+    tag: MessageId,
     publish: &Publish,
 ) -> Option<&'static str> {
     let (source, target) = (evidence.source, &evidence.target.scenario);
     let topic = TopicName::parse(publish.topic.clone()).ok()?;
     let message = source.published.get(&tag);
-    let is_own = !publish.retain && message.is_some_and(|it| it.client_id == Some(session.life.client_id));
-    let matches = |sub: &Sub<'_>| sub.matches(&topic) && !(is_own && sub.options.no_local);
-    if !evidence.subs(session.life).any(matches) {
+    let is_own =
+        !publish.retain && message.is_some_and(|it| it.client_id == Some(session.lifetime.client_id));
+    let matches = |sub: &SubscribedFilter<'_>| sub.matches(&topic) && !(is_own && sub.options.no_local);
+    if !evidence.subs(session.lifetime).any(matches) {
         return Some("although no subscription matches");
     }
     let message = message?;
@@ -148,7 +150,7 @@ fn extra_delivery(
     } else if receipt.acknowledged.is_some_and(|ack| is_committed(evidence, ack)) {
         Some("although its acknowledgement was committed before the backup began")
     } else if keeps_packet_ids
-        && publish.qos == Qos::ExactlyOnce
+        && publish.qos == QoS::ExactlyOnce
         && receipt.from_source > 0
         && !receipt.is_refused
     {
@@ -160,8 +162,12 @@ fn extra_delivery(
 
 /// Whether one publish of `message` leaves at most one copy in the restored queue of `session`. A SUBSCRIBE
 /// can add a copy of a retained message, and a replay past lost records ignores acknowledgements.
-fn is_queued_once(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>, message: &Published<'_>) -> bool {
-    let mut matching = evidence.subs(session.life).filter(|sub| sub.matches(&message.topic));
+fn is_queued_once(
+    evidence: &BackupHistories<'_, '_>,
+    session: &Session<'_, '_>,
+    message: &Publication<'_>,
+) -> bool {
+    let mut matching = evidence.subs(session.lifetime).filter(|sub| sub.matches(&message.topic));
     matching.next().is_some_and(|first| matching.all(|other| other.filter == first.filter))
         && !(message.retain && session.keeps_retain_flag)
         && evidence.guarantee.records == 0
@@ -169,32 +175,36 @@ fn is_queued_once(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>, messag
 }
 
 /// Whether a broker must have queued `message` at most once.
-fn is_published_once(evidence: &Evidence<'_, '_>, message: &Published<'_>) -> bool {
-    let is_resent = message.sent.iter().filter(|sending| sending.place < evidence.ended).count() > 1
+fn is_published_once(evidence: &BackupHistories<'_, '_>, message: &Publication<'_>) -> bool {
+    let is_resent = message.sent.iter().filter(|sending| sending.index < evidence.ended).count() > 1
         || evidence.sent_to_target.contains_key(&message.tag);
     message.will_of.is_none()
-        && (!is_resent || (message.qos == Qos::ExactlyOnce && evidence.source.sent_in_one_life(message)))
+        && (!is_resent || (message.qos == QoS::ExactlyOnce && evidence.source.sent_in_one_session(message)))
 }
 
 /// Whether the original cluster surely committed the acknowledgement at `ack` before the backup began.
-fn is_committed(evidence: &Evidence<'_, '_>, ack: RecordIndex) -> bool {
+fn is_committed(evidence: &BackupHistories<'_, '_>, ack: RecordIndex) -> bool {
     let source = evidence.source;
     let deadline = source.at(ack) + COMMIT_DELAY;
-    let conn = &source.conns[&source.record(ack).what.conn().expect("a packet has a connection")];
+    let conn = &source.conns[&source.record(ack).kind.conn().expect("a packet has a connection")];
     deadline < source.at(evidence.began)
-        && source.ground.windows.iter().all(|window| deadline < window.from)
+        && source.faults.windows.iter().all(|window| deadline < window.from)
         && !source.scenario.is_throttled()
         && deadline < conn.kept_until
         && source.scenario.clients[conn.client.index()].conduct.answers_in_order
 }
 
 /// The messages of one publisher, topic and QoS keep their order. \[MQTT-4.6.0-5\]
-fn reordering(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>) -> Option<(Tag, &'static str)> {
-    let mut latest: BTreeMap<_, &Published<'_>> = BTreeMap::new();
+fn reordering(
+    evidence: &BackupHistories<'_, '_>,
+    session: &Session<'_, '_>,
+) -> Option<(MessageId, &'static str)> {
+    let mut latest: BTreeMap<_, &Publication<'_>> = BTreeMap::new();
     session.deliveries.iter().find_map(|(tag, _)| {
         let message = evidence.source.published.get(tag).filter(|it| {
             // An abandoned publish can arrive late, and a shared message can come from another member.
-            let is_shared = evidence.subs(session.life).any(|sub| sub.is_shared() && sub.matches(&it.topic));
+            let is_shared =
+                evidence.subs(session.lifetime).any(|sub| sub.is_shared() && sub.matches(&it.topic));
             is_published_once(evidence, it)
                 && is_queued_once(evidence, session, it)
                 && it.acknowledged.is_some()
@@ -205,8 +215,8 @@ fn reordering(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>) -> Option<
             *previous = message;
             return None;
         }
-        let is_wrong = !may_be_resent_after_refusal(evidence, message, previous.first().place)
-            && !evidence.source.was_withheld(session.life, *tag, 0..evidence.ended);
+        let is_wrong = !may_be_resent_after_refusal(evidence, message, previous.first().index)
+            && !evidence.source.was_withheld(session.lifetime, *tag, 0..evidence.ended);
         is_wrong.then_some((*tag, "after a later message of the same publisher and topic"))
     })
 }
@@ -214,13 +224,13 @@ fn reordering(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>) -> Option<
 /// Whether a full queue of the original cluster may have refused `message`, and its publisher resent it after
 /// the record `later`. A restored cluster does not know of that refusal.
 fn may_be_resent_after_refusal(
-    evidence: &Evidence<'_, '_>,
-    message: &Published<'_>,
+    evidence: &BackupHistories<'_, '_>,
+    message: &Publication<'_>,
     later: RecordIndex,
 ) -> bool {
-    let first = message.first().place;
+    let first = message.first().index;
     let is_resent =
-        message.sent.iter().skip(1).any(|sending| (later..evidence.ended).contains(&sending.place))
+        message.sent.iter().skip(1).any(|sending| (later..evidence.ended).contains(&sending.index))
             || evidence.sent_to_target.contains_key(&message.tag);
     is_resent
         && first < later
@@ -229,7 +239,7 @@ fn may_be_resent_after_refusal(
 }
 
 /// Finds a session that outlived its expiry interval in the restored cluster.
-fn unexpired_session(evidence: &Evidence<'_, '_>) -> Option<Violation> {
+fn unexpired_session(evidence: &BackupHistories<'_, '_>) -> Option<Violation> {
     let source = evidence.source;
     source.by_client_id.iter().find_map(|(client_id, conns)| {
         let conns = conns.iter().map(|conn| &source.conns[conn]);

@@ -10,8 +10,8 @@ use super::{Checker, Verdict, Violation, if_durable};
 use crate::checkers::liveness;
 use crate::model::{Model, RecordIndex};
 use broker_core::event::Event;
-use evidence::Evidence;
-use sim::history::{BackupEvent, ClientNo, History, NodeDown, RestoreRun, SalvageReport, What};
+use evidence::BackupHistories;
+use sim::history::{BackupEvent, ClientIndex, DownReason, EventKind, History, RestoreRun, SalvageReport};
 
 /// Exemptions:
 /// - A run that ends before all faults have ended.
@@ -44,7 +44,9 @@ pub(super) const RESTORE_LOSES_NOTHING: Checker = Checker {
                 the backup began, and delivers the publishes that clients resend to it; a salvage loses \
                 only the data that it reports",
     clause: "ours",
-    check: |model| Evidence::read(model).map_or(Verdict::Holds, |it| if_durable(model, || losses::find(&it))),
+    check: |model| {
+        BackupHistories::read(model).map_or(Verdict::Holds, |it| if_durable(model, || losses::find(&it)))
+    },
 };
 
 /// Exemptions:
@@ -62,13 +64,15 @@ pub(super) const RESTORE_ADDS_NOTHING: Checker = Checker {
                 and none whose acknowledgement was committed before the backup began; with the same \
                 shards, clients that were silent during the backup get each QoS 2 message once",
     clause: "ours",
-    check: |model| Evidence::read(model).map_or(Verdict::Holds, |it| if_durable(model, || extras::find(&it))),
+    check: |model| {
+        BackupHistories::read(model).map_or(Verdict::Holds, |it| if_durable(model, || extras::find(&it)))
+    },
 };
 
 /// The backup events of `history`, with their record indexes.
 pub(crate) fn events(history: &History) -> impl Iterator<Item = (RecordIndex, &BackupEvent)> {
-    history.records.iter().enumerate().filter_map(|(index, record)| match &record.what {
-        What::Backup(event) => Some((index, event)),
+    history.records.iter().enumerate().filter_map(|(index, record)| match &record.kind {
+        EventKind::Backup(event) => Some((index, event)),
         _ => None,
     })
 }
@@ -83,13 +87,13 @@ pub(crate) fn salvage_report(history: &History) -> Option<(RecordIndex, &Salvage
 
 /// The number of messages that a session had to receive, and that only the restored cluster delivered.
 pub(crate) fn rescued_messages(model: &Model<'_>) -> usize {
-    Evidence::read(model).map_or(0, |evidence| losses::owed(&evidence).count())
+    BackupHistories::read(model).map_or(0, |evidence| losses::expected(&evidence).count())
 }
 
 /// The number of QoS 2 messages that the original cluster delivered and the restored one retransmitted, and
 /// that the subscriber recognized as duplicates by their packet identifiers.
 pub(crate) fn continued_exchanges(model: &Model<'_>) -> usize {
-    let sessions = Evidence::read(model).map(|evidence| evidence.sessions).unwrap_or_default();
+    let sessions = BackupHistories::read(model).map(|evidence| evidence.sessions).unwrap_or_default();
     let receipts = sessions.iter().flat_map(|session| session.receipts.values());
     receipts.filter(|receipt| receipt.is_retransmitted).count()
 }
@@ -109,7 +113,7 @@ fn incomplete(model: &Model<'_>) -> Option<Violation> {
         BackupEvent::Failed(why) => format!("the backup failed: {why}"),
         // No restore followed, because the original cluster panicked. The run reports that separately.
         BackupEvent::Completed => return None,
-        _ if model.ground.last_at < model.scenario.phases.end_at() => return None,
+        _ if model.faults.last_at < model.scenario.phases.end_at() => return None,
         last => format!("the backup did not complete; its last event: {last}"),
     };
     Some(Violation::at(model, index, message))
@@ -117,26 +121,26 @@ fn incomplete(model: &Model<'_>) -> Option<Violation> {
 
 fn target_failure(source: &Model<'_>, target: &RestoreRun) -> Option<String> {
     let mut is_restored = false;
-    target.history.records.iter().find_map(|record| match &record.what {
-        What::Backup(BackupEvent::Completed) => {
+    target.history.records.iter().find_map(|record| match &record.kind {
+        EventKind::Backup(BackupEvent::Completed) => {
             is_restored = true;
             None
         }
-        What::Backup(BackupEvent::Failed(why)) => Some(format!("the restore failed: {why}")),
-        What::Opened { .. } if !is_restored => Some("the restore did not complete in time".to_owned()),
-        What::StateViolation(violation) => {
+        EventKind::Backup(BackupEvent::Failed(why)) => Some(format!("the restore failed: {why}")),
+        EventKind::Opened { .. } if !is_restored => Some("the restore did not complete in time".to_owned()),
+        EventKind::StateViolation(violation) => {
             Some(format!("the restored cluster violates {:?}: {}", violation.invariant, violation.message))
         }
-        What::NodeDown { node, why: NodeDown::Panicked(message) } => {
+        EventKind::NodeDown { node, why: DownReason::Panicked(message) } => {
             Some(format!("node {node} of the restored cluster panicked: {message}"))
         }
-        What::NodeRefused { node, why } => Some(format!("restored node {node} refuses to start: {why}")),
-        What::Undecodable { client, why, .. } => {
+        EventKind::NodeRefused { node, why } => Some(format!("restored node {node} refuses to start: {why}")),
+        EventKind::Undecodable { client, why, .. } => {
             Some(format!("the restored cluster sent {client} invalid bytes: {why}"))
         }
-        What::End { restless } => {
+        EventKind::End { restless } => {
             let is_exempt =
-                |client: ClientNo| target.clients_keep_state && is_replaced_unseen(source, client);
+                |client: ClientIndex| target.clients_keep_state && is_replaced_unseen(source, client);
             let unfinished = restless.iter().find(|client| !is_exempt(**client));
             unfinished.map(|client| format!("{client} has unfinished work at the restored cluster"))
         }
@@ -148,7 +152,7 @@ fn target_failure(source: &Model<'_>, target: &RestoreRun) -> Option<String> {
 /// session ended, and it sent a CONNECT that was unanswered when the backup ended. The restored cluster then
 /// sets Session Present, so the client keeps the exchanges of the old session. The original cluster may
 /// already have sent such a CONNACK.
-fn is_replaced_unseen(source: &Model<'_>, client: ClientNo) -> bool {
+fn is_replaced_unseen(source: &Model<'_>, client: ClientIndex) -> bool {
     let completed = events(source.history).find(|(_, event)| matches!(event, BackupEvent::Completed));
     let Some((until, _)) = completed else { return false };
     if liveness::is_replaced_unseen(source, client, until) {
@@ -160,8 +164,8 @@ fn is_replaced_unseen(source: &Model<'_>, client: ClientNo) -> bool {
     own().any(|conn| {
         let Some((sent, _, connect)) = conn.connect else { return false };
         let is_unanswered = conn.unanswered() || conn.connack.is_some_and(|(index, ..)| index > until);
-        let has_ended = source.history.records[from..until].iter().any(|record| match &record.what {
-            What::Broker { event: Event::SessionEnded { client_id, .. }, .. } => {
+        let has_ended = source.history.records[from..until].iter().any(|record| match &record.kind {
+            EventKind::Broker { event: Event::SessionEnded { client_id, .. }, .. } => {
                 conn.client_id() == Some(client_id.as_ref())
             }
             _ => false,

@@ -4,14 +4,14 @@ use crate::checkers::Violation;
 use crate::model::{Model, RecordIndex};
 use broker_core::TopicName;
 use broker_core::ids::{NodeId, ShardId};
-use broker_core::membership::Placement;
-use sim::history::{ReportedLosses, What};
+use broker_core::membership::ShardMap;
+use sim::history::{EventKind, ReportedLosses};
 use sim::scenario::FaultKind;
 use std::collections::BTreeSet;
 
 /// The part of the acknowledged data that a backup must have. An online backup must have all of it.
-pub(super) struct Guarantee {
-    placement: Placement,
+pub(super) struct BackupGuarantee {
+    placement: ShardMap,
     /// The shards of which anything may be missing.
     exempt: BTreeSet<ShardId>,
     /// Whether no loss of sessions or messages was reported.
@@ -23,7 +23,7 @@ pub(super) struct Guarantee {
     pub(super) covers_settings: bool,
 }
 
-impl Guarantee {
+impl BackupGuarantee {
     /// Returns the guarantee of the backup that began at the record `began`, and the record before which the
     /// guarantee holds. That is an earlier record for stale replicas, which have only the entries that
     /// preceded the last period without faults.
@@ -38,7 +38,7 @@ impl Guarantee {
             }
         }
         let count = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
-        let guarantee = Guarantee {
+        let guarantee = BackupGuarantee {
             placement: source.scenario.placement(),
             exempt,
             is_complete: losses.is_empty(),
@@ -61,12 +61,12 @@ impl Guarantee {
 /// The last record whose preceding commits every replica had stored at the record `until`. `None` if no
 /// client had connected by then, or if a replica may lack disk space.
 fn replicated_everywhere(source: &Model<'_>, until: RecordIndex) -> Option<RecordIndex> {
-    let (ground, records) = (&source.ground, &source.history.records[..until]);
+    let (faults, records) = (&source.faults, &source.history.records[..until]);
     let count =
-        records.partition_point(|it| ground.caught_up_at(it.at).is_some_and(|at| at < source.at(until)));
+        records.partition_point(|it| faults.caught_up_at(it.at).is_some_and(|at| at < source.at(until)));
     let has_small_disk =
-        ground.windows.iter().any(|window| matches!(window.kind, FaultKind::SmallDisk { .. }));
-    let has_clients = records[..count].iter().any(|record| matches!(record.what, What::Received { .. }));
+        faults.windows.iter().any(|window| matches!(window.kind, FaultKind::SmallDisk { .. }));
+    let has_clients = records[..count].iter().any(|record| matches!(record.kind, EventKind::Received { .. }));
     (has_clients && !has_small_disk).then(|| count - 1)
 }
 
@@ -79,7 +79,7 @@ pub(super) fn unjustified_report(model: &Model<'_>) -> Option<Violation> {
     // One damaged byte is corrected, except in a message segment.
     let damage = report.damage.as_ref().filter(|it| it.bytes > 1 || it.file.starts_with("messages-"));
     let is_log_damaged = damage.is_some_and(|damage| !damage.file.starts_with("messages-"));
-    let has_rotten_segments = model.ground.windows.iter().any(|window| {
+    let has_rotten_segments = model.faults.windows.iter().any(|window| {
         matches!(window.kind, FaultKind::SegmentRot { node, .. } if report.directories.contains(node))
             && window.from <= model.at(index)
     });
@@ -93,7 +93,7 @@ pub(super) fn unjustified_report(model: &Model<'_>) -> Option<Violation> {
     };
     let has_all = report.directories.len() == nodes.len() && report.refused.is_empty() && !is_log_damaged;
     let has_moves =
-        model.ground.windows.iter().any(|it| it.changes_membership() && it.from <= model.at(index));
+        model.faults.windows.iter().any(|it| it.changes_membership() && it.from <= model.at(index));
     let message = if let Some((_, why)) = report.refused.iter().find(|(node, _)| !may_refuse(*node)) {
         format!("the salvage refused an intact directory: {why}")
     } else if (!is_log_damaged && (*is_log_truncated || *records > 0))

@@ -8,10 +8,10 @@ mod tests;
 use super::{Checker, Verdict, Violation};
 use crate::checkers::cases::is_judged;
 use crate::checkers::messages::{have_equal_properties, without_timestamp};
-use crate::model::bridges::{Bridges, Connection};
-use crate::model::{Delivery, Model, Published, Sub, Write};
+use crate::model::bridges::{BridgeHistory, Connection};
+use crate::model::{Delivery, Model, Publication, RetainedWrite, SubscribedFilter};
 use broker_core::TopicName;
-use sim::history::{Packet, Publish, Qos, What};
+use sim::history::{EventKind, Packet, Publish, QoS};
 
 /// Exemptions:
 /// - Will messages, of which only the topic is compared. `$SYS` messages.
@@ -49,11 +49,11 @@ pub(super) const BRIDGE_STATE: Checker = Checker {
     check: |model| judge(model, state),
 };
 
-fn judge(model: &Model<'_>, check: fn(&Model<'_>, &Bridges<'_, '_>) -> Option<Violation>) -> Verdict {
-    Verdict::first(Bridges::of(model).and_then(|bridges| check(model, &bridges)))
+fn judge(model: &Model<'_>, check: fn(&Model<'_>, &BridgeHistory<'_, '_>) -> Option<Violation>) -> Verdict {
+    Verdict::first(BridgeHistory::of(model).and_then(|bridges| check(model, &bridges)))
 }
 
-fn mapping(model: &Model<'_>, bridges: &Bridges<'_, '_>) -> Option<Violation> {
+fn mapping(model: &Model<'_>, bridges: &BridgeHistory<'_, '_>) -> Option<Violation> {
     for (_, subs, deliveries) in model.sessions() {
         for delivery in deliveries {
             let message = delivery.tag.and_then(|tag| model.published.get(&tag));
@@ -68,8 +68,8 @@ fn mapping(model: &Model<'_>, bridges: &Bridges<'_, '_>) -> Option<Violation> {
             };
             if let Some(problem) = problem {
                 let what = format!("a delivery on '{}' has {problem}", delivery.publish.topic);
-                let sent = message.map(|message| message.first().place);
-                return Some(Violation::at(model, delivery.place, what).about(delivery.tag).after(sent));
+                let sent = message.map(|message| message.first().index);
+                return Some(Violation::at(model, delivery.index, what).about(delivery.tag).after(sent));
             }
         }
     }
@@ -77,8 +77,8 @@ fn mapping(model: &Model<'_>, bridges: &Bridges<'_, '_>) -> Option<Violation> {
 }
 
 /// Whether `delivery` is the copy of a message that the operator published.
-fn is_from_operator(model: &Model<'_>, bridges: &Bridges<'_, '_>, delivery: &Delivery<'_>) -> bool {
-    let messages = model.ground.admin.messages().map(|(_, message)| message);
+fn is_from_operator(model: &Model<'_>, bridges: &BridgeHistory<'_, '_>, delivery: &Delivery<'_>) -> bool {
+    let messages = model.faults.admin.messages().map(|(_, message)| message);
     messages.filter(|message| message.tag == delivery.tag).any(|message| {
         let mapped = bridges.map(message.topic, 0, bridges.site(delivery.client));
         mapped.is_some_and(|mapped| *mapped.text() == delivery.publish.topic)
@@ -87,21 +87,21 @@ fn is_from_operator(model: &Model<'_>, bridges: &Bridges<'_, '_>, delivery: &Del
 
 /// Whether `delivery` is the copy of a publish that deletes a retained message, or stands for an expired
 /// message of another site that has replaced one with a longer lifetime.
-fn is_deletion(model: &Model<'_>, bridges: &Bridges<'_, '_>, delivery: &Delivery<'_>) -> bool {
+fn is_deletion(model: &Model<'_>, bridges: &BridgeHistory<'_, '_>, delivery: &Delivery<'_>) -> bool {
     let maps = |topic, from| {
         let mapped = bridges.map(topic, bridges.site(from), bridges.site(delivery.client));
         mapped.is_some_and(|mapped| *mapped.text() == delivery.publish.topic)
     };
-    let deletes = |write: &Write, all: &[Write]| {
+    let deletes = |write: &RetainedWrite, all: &[RetainedWrite]| {
         let Some(tag) = write.tag else { return true };
-        let outlives = |other: &Write| {
+        let outlives = |other: &RetainedWrite| {
             other.tag != write.tag
                 && !write.surely_before(other)
                 && other.expiry_s.is_none_or(|other_s| Some(other_s) >= write.expiry_s)
         };
         model.published.get(&tag).is_some_and(|message| {
             bridges.crosses(message, delivery.client)
-                && model.may_have_expired(message, model.at(delivery.place))
+                && model.may_have_expired(message, model.at(delivery.index))
                 && all.iter().any(outlives)
         })
     };
@@ -115,9 +115,9 @@ fn is_deletion(model: &Model<'_>, bridges: &Bridges<'_, '_>, delivery: &Delivery
 /// Describes how `delivery` differs from the required copy of `message`.
 fn alteration(
     model: &Model<'_>,
-    bridges: &Bridges<'_, '_>,
-    subs: &[Sub<'_>],
-    message: &Published<'_>,
+    bridges: &BridgeHistory<'_, '_>,
+    subs: &[SubscribedFilter<'_>],
+    message: &Publication<'_>,
     delivery: &Delivery<'_>,
 ) -> Option<&'static str> {
     let (copy, is_remote) = (delivery.publish, bridges.crosses(message, delivery.client));
@@ -127,10 +127,11 @@ fn alteration(
     let original = bridges.original(message)?;
     let qos = if is_remote { message.qos.min(bridges.qos) } else { message.qos };
     // A bridge forwards queued QoS 0 with QoS 1.
-    let may_be_raised = is_remote && message.qos == Qos::AtMostOnce && model.scenario.annotates_messages();
-    let highest = if may_be_raised { bridges.qos.min(Qos::AtLeastOnce) } else { qos };
-    let has_qos =
-        |sub: &Sub<'_>| (qos.min(sub.options.qos)..=highest.min(sub.options.qos)).contains(&copy.qos);
+    let may_be_raised = is_remote && message.qos == QoS::AtMostOnce && model.scenario.annotates_messages();
+    let highest = if may_be_raised { bridges.qos.min(QoS::AtLeastOnce) } else { qos };
+    let has_qos = |sub: &SubscribedFilter<'_>| {
+        (qos.min(sub.options.qos)..=highest.min(sub.options.qos)).contains(&copy.qos)
+    };
     let has_properties = model.conns[&delivery.conn].is_v5() && (bridges.is_v5 || !is_remote);
     let keeps_properties = || match model.scenario.annotates_messages() {
         true => have_equal_properties(&without_timestamp(original), &without_timestamp(copy)),
@@ -138,7 +139,7 @@ fn alteration(
     };
     let keeps_expiry = match (original.expiry_s, copy.expiry_s) {
         (Some(sent_s), Some(left_s)) => sent_s.checked_sub(left_s).is_some_and(|passed_s| {
-            u64::from(passed_s) <= model.greatest_age(message, model.at(delivery.place)).as_secs()
+            u64::from(passed_s) <= model.greatest_age(message, model.at(delivery.index)).as_secs()
         }),
         (sent_s, left_s) => sent_s == left_s,
     };
@@ -153,22 +154,22 @@ fn alteration(
     }
 }
 
-fn dead_letters(model: &Model<'_>, bridges: &Bridges<'_, '_>) -> Option<Violation> {
+fn dead_letters(model: &Model<'_>, bridges: &BridgeHistory<'_, '_>) -> Option<Violation> {
     let unjustified = bridges.letters.iter().find(|letter| {
         model.cases.judged("dead letters");
-        let is_operators = model.ground.admin.messages().any(|(request, message)| {
+        let is_operators = model.faults.admin.messages().any(|(request, message)| {
             let publish = Publish { topic: message.topic.into(), ..Publish::default() };
             (message.topic, message.tag) == (letter.topic, letter.tag)
                 && bridges.may_reject(&publish, 0, request.submitted_at)
         });
         !is_operators
-            && !model.history.records.iter().any(|record| match &record.what {
-                What::Sent { client, packet: Packet::Publish(publish), .. } => {
+            && !model.history.records.iter().any(|record| match &record.kind {
+                EventKind::Sent { client, packet: Packet::Publish(publish), .. } => {
                     publish.topic == letter.topic
                         && publish.tag() == letter.tag
                         && bridges.may_reject(publish, bridges.site(*client), record.at)
                 }
-                What::Sent { packet: Packet::Connect(connect), .. } => {
+                EventKind::Sent { packet: Packet::Connect(connect), .. } => {
                     connect.will.as_ref().is_some_and(|will| will.topic == letter.topic)
                 }
                 _ => false,
@@ -178,15 +179,15 @@ fn dead_letters(model: &Model<'_>, bridges: &Bridges<'_, '_>) -> Option<Violatio
         "a message on '{}' is dead-lettered because \"{}\", but the bridge could forward it",
         unjustified.topic, unjustified.reason
     );
-    Some(Violation::at(model, unjustified.place, what).about(unjustified.tag))
+    Some(Violation::at(model, unjustified.index, what).about(unjustified.tag))
 }
 
-fn state(model: &Model<'_>, bridges: &Bridges<'_, '_>) -> Option<Violation> {
+fn state(model: &Model<'_>, bridges: &BridgeHistory<'_, '_>) -> Option<Violation> {
     const DISTURBED: &str = "a node was disturbed";
     let undisturbed_from = bridges.undisturbed_from();
-    let is_disturbed = |place| undisturbed_from.is_none_or(|from| model.at(place) < from);
-    for (index, connection) in bridges.connections.iter().enumerate() {
-        let is_last = bridges.connections[index + 1..].iter().all(|later| later.bridge != connection.bridge);
+    let is_disturbed = |index| undisturbed_from.is_none_or(|from| model.at(index) < from);
+    for (nth, connection) in bridges.connections.iter().enumerate() {
+        let is_last = bridges.connections[nth + 1..].iter().all(|later| later.bridge != connection.bridge);
         for is_local in [true, false].into_iter().filter(|is_local| *is_local || bridges.has_remote_state) {
             let end = if is_local { "" } else { "-remote" };
             let topic = format!("$SYS/broker/connection/{}{end}/state", connection.bridge);
@@ -218,25 +219,25 @@ fn state(model: &Model<'_>, bridges: &Bridges<'_, '_>) -> Option<Violation> {
 /// learn of the failure of `connection`.
 fn uninformed<'a>(
     model: &Model<'a>,
-    bridges: &Bridges<'_, '_>,
+    bridges: &BridgeHistory<'_, '_>,
     connection: &Connection<'_>,
     topic: &TopicName,
     is_selected: impl Fn(usize) -> bool,
 ) -> Option<&'a str> {
-    let (life, ..) = model.sessions().find(|(life, subs, _)| {
-        let Some(conn) = model.conn_before(life, connection.connected) else { return false };
+    let (lifetime, ..) = model.sessions().find(|(lifetime, subs, _)| {
+        let Some(conn) = model.conn_before(lifetime, connection.connected) else { return false };
         let is_subscribed = subs.iter().any(|sub| {
-            sub.matches(topic) && model.surely(life.no, sub, connection.connected, usize::MAX).is_some()
+            sub.matches(topic) && model.surely(lifetime.no, sub, connection.connected, usize::MAX).is_some()
         });
-        let is_informed = conn.places.iter().filter(|place| **place > connection.connected).any(|place| {
-            matches!(&model.record(*place).what, What::Received { packet: Packet::Publish(publish), .. }
+        let is_informed = conn.indexes.iter().filter(|index| **index > connection.connected).any(|index| {
+            matches!(&model.record(*index).kind, EventKind::Received { packet: Packet::Publish(publish), .. }
                 if publish.topic == *topic.text() && publish.payload == "0")
         });
         is_selected(bridges.site(conn.client))
-            && life.at_rest
+            && lifetime.at_rest
             && conn.closed.is_none()
             && is_subscribed
             && !is_informed
     })?;
-    Some(life.client_id)
+    Some(lifetime.client_id)
 }

@@ -2,13 +2,13 @@
 
 use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation, if_durable};
-use crate::model::bridges::Bridges;
-use crate::model::{Model, RecordIndex, Write};
+use crate::model::bridges::BridgeHistory;
+use crate::model::{Model, RecordIndex, RetainedWrite};
 use broker_core::FeatureLevel;
 use broker_core::TopicName;
 use broker_core::event::{DropReason, Event};
 use broker_core::time::Instant;
-use sim::history::{DeadLetterFate, Qos, Tag};
+use sim::history::{DeadLetterAction, MessageId, QoS};
 use sim::scenario::{Architecture, FaultKind};
 
 /// Exemptions:
@@ -30,7 +30,7 @@ pub(in crate::checkers) const BRIDGE_RETAINED: Checker = Checker {
     clause: "ours",
     check: |model| {
         if_durable(model, || {
-            let bridges = Bridges::of(model)?;
+            let bridges = BridgeHistory::of(model)?;
             model.writes.iter().find_map(|(topic, writes)| check_topic(model, &bridges, topic, writes))
         })
     },
@@ -43,25 +43,28 @@ const BRIDGED_EXPIRY: FeatureLevel = FeatureLevel::new(6);
 
 fn check_topic(
     model: &Model<'_>,
-    bridges: &Bridges<'_, '_>,
+    bridges: &BridgeHistory<'_, '_>,
     topic: &str,
-    writes: &[Write],
+    writes: &[RetainedWrite],
 ) -> Option<Violation> {
-    let (home, end) = (bridges.site(writes[0].client), model.ground.end?);
+    let (home, end) = (bridges.site(writes[0].client), model.faults.end?);
     let value_at = |site, topic: &str| {
-        Some(bridges.retained.get(&site)?.get(topic).and_then(|it| Tag::parse(it.as_bytes())))
+        Some(bridges.retained.get(&site)?.get(topic).and_then(|it| MessageId::parse(it.as_bytes())))
     };
-    let describe = |value: Option<Tag>| value.map_or_else(|| "no message".to_owned(), |tag| tag.to_string());
+    let describe =
+        |value: Option<MessageId>| value.map_or_else(|| "no message".to_owned(), |tag| tag.to_string());
     let (latest, name) = (value_at(home, topic)?, bridges.map(topic, home, home)?);
-    let is_unordered = |it: &Write| bridges.site(it.client) != home || it.will || it.expiry_s.is_some();
+    let is_unordered =
+        |it: &RetainedWrite| bridges.site(it.client) != home || it.will || it.expiry_s.is_some();
     if writes.iter().any(is_unordered) {
         model.cases.exempt(TOPICS, "several sites, a will or an expiry change the topic");
         return check_replaced(model, bridges, topic, writes, end);
     }
     // The writes that can have produced `latest`. Several deletions look alike.
     let is_replaced =
-        |it: &Write| writes.iter().any(|later| later.surely_done(end) && it.surely_before(later));
-    let sources: Vec<&Write> = writes.iter().filter(|it| it.tag == latest && !is_replaced(it)).collect();
+        |it: &RetainedWrite| writes.iter().any(|later| later.surely_done(end) && it.surely_before(later));
+    let sources: Vec<&RetainedWrite> =
+        writes.iter().filter(|it| it.tag == latest && !is_replaced(it)).collect();
     let Some(source) = sources.iter().min_by_key(|it| it.qos) else {
         let is_stale = latest.is_some() || writes.iter().any(|it| it.surely_done(end));
         let what = format!("'{topic}' retains {} at its own site, despite a later write", describe(latest));
@@ -72,17 +75,17 @@ fn check_topic(
     for site in bridges.retained.keys().copied().filter(|site| *site != home) {
         let Some(mapped) = bridges.map(topic, home, site) else { continue };
         let value = value_at(site, mapped.as_str())?;
-        let is_older = |wanted: &dyn Fn(Qos) -> bool| {
+        let is_older = |wanted: &dyn Fn(QoS) -> bool| {
             value != latest && writes.iter().any(|it| it.tag == value && wanted(it.qos.min(bridges.qos)))
         };
         let mut letters = bridges.letters.iter().filter(|letter| letter.topic == topic);
         let is_judged = is_judged!(model, TOPICS,
             has_drop(model, &[&name, &mapped], Some(latest)) => "a broker recorded a drop",
-            letters.any(|it| it.tag == latest || it.fate == DeadLetterFate::Resent) => "a dead letter",
+            letters.any(|it| it.tag == latest || it.fate == DeadLetterAction::Resent) => "a dead letter",
             latest.is_none() && bridges.is_narrowed(&name, home) => "a deletion while the filter was removed",
-            qos == Qos::AtMostOnce && !keeps_qos0(model, bridges, home, site, model.at(source.first()))
+            qos == QoS::AtMostOnce && !keeps_qos0(model, bridges, home, site, model.at(source.first()))
                 => "a QoS 0 message may be lost",
-            qos == Qos::AtMostOnce && is_older(&|qos| qos != Qos::AtMostOnce) && may_lack_replica(model, home)
+            qos == QoS::AtMostOnce && is_older(&|qos| qos != QoS::AtMostOnce) && may_lack_replica(model, home)
                 => "the bridge's node may have no replica",
             is_older(&|older| older < qos) => "MQTT orders only within a QoS",
         );
@@ -103,9 +106,9 @@ fn check_topic(
 /// Finds a site that still retains a replaced message without an expiry interval.
 fn check_replaced(
     model: &Model<'_>,
-    bridges: &Bridges<'_, '_>,
+    bridges: &BridgeHistory<'_, '_>,
     topic: &str,
-    writes: &[Write],
+    writes: &[RetainedWrite],
     end: RecordIndex,
 ) -> Option<Violation> {
     let home = bridges.site(writes[0].client);
@@ -114,10 +117,10 @@ fn check_replaced(
     let mut levels = nodes.filter_map(|spec| model.reported_level(spec.node, writes[0].first()));
     let supported_from =
         model.supported_from(BRIDGED_EXPIRY).filter(|_| levels.all(|level| level >= BRIDGED_EXPIRY))?;
-    let is_queued = |it: &Write| {
+    let is_queued = |it: &RetainedWrite| {
         !it.will
             && (bridges.site(it.client), it.qos, it.sent.len()) == (home, writes[0].qos, 1)
-            && it.qos != Qos::AtMostOnce
+            && it.qos != QoS::AtMostOnce
             && supported_from <= model.at(it.first())
             && it.tag.and_then(|tag| model.published.get(&tag)).is_some_and(|it| bridges.must_queue(it))
     };
@@ -133,7 +136,7 @@ fn check_replaced(
             matches!(event, Event::Dropped { topic: name, reason, .. }
                 if *reason != DropReason::Expired && [topic, mapped.as_str()].contains(&&**name))
         });
-        let value = Tag::parse(retained.get(mapped.as_str())?.as_bytes())?;
+        let value = MessageId::parse(retained.get(mapped.as_str())?.as_bytes())?;
         let old = writes.iter().find(|it| it.tag == Some(value) && it.expiry_s.is_none() && !is_dropped)?;
         let newer = writes.iter().find(|it| it.surely_done(end) && old.surely_before(it))?;
         let what = format!("site {} retains {value} on '{mapped}', despite a later write", site + 1);
@@ -143,11 +146,11 @@ fn check_replaced(
 
 /// Whether a node has recorded that it dropped a message on one of `topics`, for all sessions or for a
 /// bridge. `value` selects the message by its tag.
-fn has_drop(model: &Model<'_>, topics: &[&TopicName], value: Option<Option<Tag>>) -> bool {
+fn has_drop(model: &Model<'_>, topics: &[&TopicName], value: Option<Option<MessageId>>) -> bool {
     model.history.events().any(|(.., event)| match event {
         Event::Dropped { client_id, topic, payload, .. } => {
             topics.iter().any(|name| name.text() == topic)
-                && value.is_none_or(|value| value == Tag::parse(payload))
+                && value.is_none_or(|value| value == MessageId::parse(payload))
                 && client_id.as_ref().is_none_or(|id| !model.by_client_id.contains_key(&**id))
         }
         _ => false,
@@ -157,12 +160,12 @@ fn has_drop(model: &Model<'_>, topics: &[&TopicName], value: Option<Option<Tag>>
 /// Whether a bridge must forward a retained QoS 0 message that was published at `sent_at`.
 fn keeps_qos0(
     model: &Model<'_>,
-    bridges: &Bridges<'_, '_>,
+    bridges: &BridgeHistory<'_, '_>,
     from: usize,
     to: usize,
     sent_at: Instant,
 ) -> bool {
-    let windows = &model.ground.windows;
+    let windows = &model.faults.windows;
     let faults_end_at = windows.iter().map(|window| window.until).max().unwrap_or_default();
     // A connection can also lose messages before it counts as established.
     let fails_unprovoked = model

@@ -1,19 +1,19 @@
 use super::retained::BRIDGE_RETAINED;
 use super::{BRIDGE_MAPPING, BRIDGE_STATE, DEAD_LETTER_JUSTIFIED};
-use crate::checkers::delivery::ACK_OWNED;
+use crate::checkers::delivery::NO_ACKNOWLEDGED_LOSS;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
-use crate::checkers::order::ORDER;
+use crate::checkers::order::PUBLISH_ORDER;
 use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::internal::bridge::connection_event;
-use sim::history::{BridgeEvent, ClientNo, DeadLetterFate, Packet, Publish, Tag, What};
+use sim::history::{BridgeEvent, ClientIndex, DeadLetterAction, EventKind, MessageId, Packet, Publish};
 use sim::scenario::{BridgeCommand, FaultKind};
 
 const STATES: [&str; 2] = ["$SYS/broker/connection/site2/state", "$SYS/broker/connection/site2-remote/state"];
 
 /// A connected bridge that forwards `up/#` as `north/up/#` with QoS 1, a client at its own site, and a
 /// subscriber at the remote site.
-fn sites() -> (HistoryBuilder, ClientNo, ClientNo) {
+fn sites() -> (HistoryBuilder, ClientIndex, ClientIndex) {
     let mut builder = HistoryBuilder::of_cluster();
     let [client, local, remote] = ["link", "local", "remote"].map(|name| builder.durable(name));
     builder.scenario.clients[remote.index()].nodes = vec![NodeId(3)];
@@ -33,19 +33,19 @@ fn sites() -> (HistoryBuilder, ClientNo, ClientNo) {
 
 fn connects(builder: &mut HistoryBuilder) {
     let event = connection_event("site2".to_owned(), String::new(), None);
-    builder.push(What::Broker { node: NodeId(1), event });
+    builder.push(EventKind::Broker { node: NodeId(1), event });
 }
 
-fn dead_letter(builder: &mut HistoryBuilder, tag: Tag, fate: DeadLetterFate) {
+fn dead_letter(builder: &mut HistoryBuilder, tag: MessageId, fate: DeadLetterAction) {
     let (topic, tag, reason) = ("up/a".into(), Some(tag), String::new());
-    builder.push(What::Bridge(BridgeEvent::DeadLetter { topic, tag, reason, fate }));
+    builder.push(EventKind::Bridge(BridgeEvent::DeadLetter { topic, tag, reason, fate }));
 }
 
 /// Ends the run with one retained message, or none, at each site.
 fn ends_with_retained(builder: &mut HistoryBuilder, topics: [&str; 2], payloads: [Option<String>; 2]) {
     for (site, payload) in payloads.into_iter().enumerate() {
         let messages = payload.map(|payload| (topics[site].into(), payload)).into_iter().collect();
-        builder.push(What::Bridge(BridgeEvent::Retained { site, messages }));
+        builder.push(EventKind::Bridge(BridgeEvent::Retained { site, messages }));
     }
     builder.ends();
 }
@@ -80,14 +80,14 @@ fn a_topic_without_a_rule_is_neither_owed_nor_allowed() {
     let (mut builder, local, remote) = sites();
     let tag = builder.says(local, "private", QOS1);
     builder.ends();
-    builder.holds(&[ACK_OWNED]);
+    builder.holds(&[NO_ACKNOWLEDGED_LOSS]);
     builder.takes_as(remote, Publish { topic: "north/private".into(), ..builder.copy(tag, 1) });
     assert_eq!(builder.violation(BRIDGE_MAPPING).message, Some(tag));
 }
 
 #[test]
 fn a_dead_letter_needs_a_cause_and_is_owed_once_it_is_resent() {
-    for (is_narrowed, fate) in [(false, DeadLetterFate::Kept), (true, DeadLetterFate::Kept)] {
+    for (is_narrowed, fate) in [(false, DeadLetterAction::Kept), (true, DeadLetterAction::Kept)] {
         let (mut builder, local, _) = sites();
         let tag = builder.says(local, "up/a", QOS1);
         if is_narrowed {
@@ -95,14 +95,14 @@ fn a_dead_letter_needs_a_cause_and_is_owed_once_it_is_resent() {
         }
         dead_letter(&mut builder, tag, fate);
         builder.ends();
-        builder.holds(&[ACK_OWNED]);
+        builder.holds(&[NO_ACKNOWLEDGED_LOSS]);
         assert_eq!(builder.verdict(DEAD_LETTER_JUSTIFIED).violation().is_none(), is_narrowed);
     }
     let (mut builder, local, _) = sites();
     let tag = builder.says(local, "up/a", QOS1);
-    dead_letter(&mut builder, tag, DeadLetterFate::Resent);
+    dead_letter(&mut builder, tag, DeadLetterAction::Resent);
     builder.ends();
-    assert_eq!(builder.violation(ACK_OWNED).message, Some(tag));
+    assert_eq!(builder.violation(NO_ACKNOWLEDGED_LOSS).message, Some(tag));
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn only_a_rejection_before_the_delivery_excuses_the_order() {
         builder.wait_ms(100);
         builder.fault(narrow, 10);
         builder.ends();
-        assert_eq!(builder.verdict(ORDER).violation().is_none(), is_narrowed_first);
+        assert_eq!(builder.verdict(PUBLISH_ORDER).violation().is_none(), is_narrowed_first);
     }
 }
 
@@ -143,7 +143,7 @@ fn both_sites_must_retain_the_latest_message() {
 fn an_expired_message_deletes_only_the_one_that_it_has_replaced() {
     for has_replaced in [true, false] {
         let (mut builder, local, remote) = sites();
-        builder.push(What::Cluster {
+        builder.push(EventKind::Cluster {
             node: NodeId(1),
             level: FeatureLevel::NEWEST,
             members: vec![NodeId(1)],
@@ -169,7 +169,7 @@ fn the_state_topics_follow_the_connection() {
     {
         let (mut builder, local, _) = sites();
         let event = connection_event("site2".to_owned(), String::new(), Some(String::new()));
-        builder.push(What::Broker { node: NodeId(1), event });
+        builder.push(EventKind::Broker { node: NodeId(1), event });
         if is_reported {
             let state = Publish { topic: STATES[0].into(), payload: "0".into(), ..Publish::default() };
             builder.got(local, Packet::Publish(state));

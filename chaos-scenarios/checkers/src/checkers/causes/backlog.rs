@@ -7,13 +7,13 @@
 use super::exchanges::QUOTA_EXCEEDED;
 use super::period::Period;
 use crate::model::availability::{LEASE, NEVER};
-use crate::model::bridges::Bridges;
-use crate::model::{Began, Conn, Model, RecordIndex, held_until};
+use crate::model::bridges::BridgeHistory;
+use crate::model::{Conn, Model, RecordIndex, SessionStart, held_until};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
 use broker_core::{FeatureLevel, TopicFilter, TopicName};
-use sim::history::{Packet, Publish, Qos, Tag, What};
+use sim::history::{EventKind, MessageId, Packet, Publish, QoS};
 use sim::scenario::{Architecture, Threshold};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,12 +43,12 @@ const NEVER_SEND_RETAINED: u8 = 2;
 
 /// A number of messages and their total size.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Load {
+pub(super) struct QueueSize {
     pub(super) messages: u64,
     pub(super) bytes: u64,
 }
 
-impl Load {
+impl QueueSize {
     /// An upper bound on the bytes that these messages take in a send buffer.
     pub(super) fn wire_bytes(self) -> u64 {
         self.bytes + self.messages * DELIVERY_BYTES
@@ -56,12 +56,12 @@ impl Load {
 }
 
 /// A PUBLISH or a will message, as a client sent it.
-struct Sending {
+struct SentMessage {
     at: Instant,
     /// The earliest time at which the message can enter a queue, if it can.
     queued_from: Option<Instant>,
     gateway: NodeId,
-    tag: Option<Tag>,
+    tag: Option<MessageId>,
     topic: TopicName,
     bytes: u64,
     retain: bool,
@@ -76,14 +76,14 @@ struct Sending {
 
 /// One copy of a message that the broker may hold in a queue.
 #[derive(Clone)]
-struct HeldCopy {
+struct QueuedCopy {
     added: Instant,
     bytes: u64,
     routed_at: Option<Instant>,
     released: Option<Instant>,
 }
 
-impl HeldCopy {
+impl QueuedCopy {
     fn release(&mut self, at: Instant) {
         self.released = Some(self.released.map_or(at, |earlier| earlier.min(at)));
     }
@@ -91,42 +91,42 @@ impl HeldCopy {
 
 /// The running totals of the message copies that were added to a queue and released from it.
 #[derive(Default)]
-struct Ledger {
+struct QueueTotals {
     added: Vec<(Instant, u64)>,
     released: Vec<(Instant, u64)>,
 }
 
-impl Ledger {
-    fn new(copies: &[HeldCopy]) -> Self {
+impl QueueTotals {
+    fn new(copies: &[QueuedCopy]) -> Self {
         let totals = |mut changes: Vec<(Instant, u64)>| {
             changes.sort_unstable();
             (1..changes.len()).for_each(|index| changes[index].1 += changes[index - 1].1);
             changes
         };
         let released = copies.iter().filter_map(|copy| Some((copy.released?.max(copy.added), copy.bytes)));
-        Ledger {
+        QueueTotals {
             added: totals(copies.iter().map(|copy| (copy.added, copy.bytes)).collect()),
             released: totals(released.collect()),
         }
     }
 
     /// The greatest load at a single instant of `period`.
-    fn peak(&self, period: Period) -> Load {
+    fn peak(&self, period: Period) -> QueueSize {
         let times =
             self.added.iter().map(|(at, _)| *at).filter(|at| (period.from..=period.until).contains(at));
         let loads = times.chain([period.from]).map(|at| self.load(Period::new(at, at)));
-        loads.fold(Load::default(), |peak, load| Load {
+        loads.fold(QueueSize::default(), |peak, load| QueueSize {
             messages: peak.messages.max(load.messages),
             bytes: peak.bytes.max(load.bytes),
         })
     }
 
     /// An upper bound on the number and size of the messages in the queue at any time in `period`.
-    fn load(&self, period: Period) -> Load {
+    fn load(&self, period: Period) -> QueueSize {
         let added = self.added.partition_point(|(at, _)| *at <= period.until);
         let released = self.released.partition_point(|(at, _)| *at < period.from);
         let bytes = |totals: &[(Instant, u64)]| totals.last().map_or(0, |(_, bytes)| *bytes);
-        Load {
+        QueueSize {
             messages: (added - released) as u64,
             bytes: bytes(&self.added[..added]) - bytes(&self.released[..released]),
         }
@@ -134,25 +134,25 @@ impl Ledger {
 }
 
 /// The backlog of every client identifier.
-pub(super) struct Backlogs<'a> {
-    by_client_id: BTreeMap<&'a str, Ledger>,
+pub(super) struct ClientBacklogs<'a> {
+    by_client_id: BTreeMap<&'a str, QueueTotals>,
     /// The part of each backlog in each shard. Empty if the placement is unknown.
-    by_shard: BTreeMap<(&'a str, ShardId), Ledger>,
+    by_shard: BTreeMap<(&'a str, ShardId), QueueTotals>,
     /// The publishes that each gateway may count against the free disk space.
-    unanswered: BTreeMap<NodeId, Ledger>,
+    unanswered: BTreeMap<NodeId, QueueTotals>,
     /// The queue of each shared subscription, by its filter.
-    by_group: BTreeMap<String, Ledger>,
+    by_group: BTreeMap<String, QueueTotals>,
     /// Every PUBLISH and will message that clients sent. Each counts from its transmission until the broker
     /// has routed it.
-    sent: Ledger,
+    sent: QueueTotals,
     /// The retained messages that clean sessions requested by subscribing. As an overestimate, they count as
     /// queued for the rest of the run.
-    requested: Ledger,
+    requested: QueueTotals,
     /// The size of the largest retained message of each topic.
     retained_bytes: BTreeMap<TopicName, u64>,
 }
 
-impl<'a> Backlogs<'a> {
+impl<'a> ClientBacklogs<'a> {
     pub(super) fn new(model: &Model<'a>, transit: Duration) -> Self {
         let sendings = sendings(model, transit);
         let mut retained_bytes: BTreeMap<TopicName, u64> = BTreeMap::new();
@@ -162,14 +162,17 @@ impl<'a> Backlogs<'a> {
         }
         let mut by_shard = BTreeMap::new();
         let by_client_id = model.by_client_id.keys().map(|client_id| {
-            let mut queue = Queue::fill(model, client_id, &sendings, &retained_bytes);
+            let mut queue = ModelledQueue::fill(model, client_id, &sendings, &retained_bytes);
             queue.forget_unqueued(model, client_id);
             queue.release(model, client_id, transit);
             queue.release_expired(model, client_id, transit);
             by_shard.extend(
-                queue.parts(model).into_iter().map(|(shard, part)| ((*client_id, shard), Ledger::new(&part))),
+                queue
+                    .parts(model)
+                    .into_iter()
+                    .map(|(shard, part)| ((*client_id, shard), QueueTotals::new(&part))),
             );
-            (*client_id, Ledger::new(&queue.copies))
+            (*client_id, QueueTotals::new(&queue.copies))
         });
         let by_client_id = by_client_id.collect();
         let groups = model.subs.iter().flatten().filter(|sub| sub.is_shared()).map(|sub| &sub.filter);
@@ -177,12 +180,12 @@ impl<'a> Backlogs<'a> {
         let by_group =
             groups.map(|group| (group.to_string(), group_ledger(model, group, &sendings, transit)));
         let by_group = by_group.collect();
-        let ledger = |gateway: Option<NodeId>, released: fn(&Sending) -> Option<Instant>| {
+        let ledger = |gateway: Option<NodeId>, released: fn(&SentMessage) -> Option<Instant>| {
             let copies =
                 sendings.iter().filter(|it| gateway.is_none_or(|node| node == it.gateway)).map(|it| {
-                    HeldCopy { added: it.at, bytes: it.bytes, routed_at: None, released: released(it) }
+                    QueuedCopy { added: it.at, bytes: it.bytes, routed_at: None, released: released(it) }
                 });
-            Ledger::new(&copies.collect::<Vec<_>>())
+            QueueTotals::new(&copies.collect::<Vec<_>>())
         };
         let sent = ledger(None, |it| it.routed_at.or(Some(it.at)));
         // A bridge or a federation brings the publishes of other nodes to a gateway too.
@@ -190,26 +193,26 @@ impl<'a> Backlogs<'a> {
         let unanswered = nodes
             .map(|node| (node, ledger(model.availability().and(Some(node)), |it| it.answered_at)))
             .collect();
-        let requested = Ledger::new(&requested_by_clean_sessions(model, &retained_bytes));
-        Backlogs { by_client_id, by_shard, unanswered, by_group, sent, requested, retained_bytes }
+        let requested = QueueTotals::new(&requested_by_clean_sessions(model, &retained_bytes));
+        ClientBacklogs { by_client_id, by_shard, unanswered, by_group, sent, requested, retained_bytes }
     }
 
     /// An upper bound on the messages queued in `period` for `name`, a client identifier or a shared
     /// subscription. `None` for an identifier that no client has seen, such as an assigned one whose CONNACK
     /// was lost.
-    pub(super) fn of(&self, name: &str, period: Period) -> Option<Load> {
+    pub(super) fn of(&self, name: &str, period: Period) -> Option<QueueSize> {
         self.by_client_id.get(name).or_else(|| self.by_group.get(name)).map(|ledger| ledger.load(period))
     }
 
     /// Like [`Self::of`], for the messages of a client identifier in one shard.
-    pub(super) fn in_shard(&self, client_id: &'a str, shard: ShardId, period: Period) -> Option<Load> {
+    pub(super) fn in_shard(&self, client_id: &'a str, shard: ShardId, period: Period) -> Option<QueueSize> {
         self.by_shard.get(&(client_id, shard)).map(|ledger| ledger.load(period))
     }
 
     /// The sum of the longest queues that each shard had for `client_id` in `period`, if the placement is known.
-    pub(super) fn sum_of_peaks(&self, client_id: &str, period: Period) -> Option<Load> {
+    pub(super) fn sum_of_peaks(&self, client_id: &str, period: Period) -> Option<QueueSize> {
         let parts = self.by_shard.iter().filter(|((owner, _), _)| *owner == client_id);
-        parts.map(|(_, ledger)| ledger.peak(period)).reduce(|sum, part| Load {
+        parts.map(|(_, ledger)| ledger.peak(period)).reduce(|sum, part| QueueSize {
             messages: sum.messages + part.messages,
             bytes: sum.bytes + part.bytes,
         })
@@ -222,14 +225,14 @@ impl<'a> Backlogs<'a> {
     }
 
     /// All messages that were sent by `at`.
-    pub(super) fn sent_by(&self, at: Instant) -> Load {
+    pub(super) fn sent_by(&self, at: Instant) -> QueueSize {
         self.sent.load(Period::new(Instant::ZERO, at))
     }
 
     /// All messages that can have entered a gateway's queue for clean sessions by `at`.
-    pub(super) fn of_gateway(&self, at: Instant) -> Load {
+    pub(super) fn of_gateway(&self, at: Instant) -> QueueSize {
         let (sent, requested) = (self.sent_by(at), self.requested.load(Period::new(Instant::ZERO, at)));
-        Load { messages: sent.messages + requested.messages, bytes: sent.bytes + requested.bytes }
+        QueueSize { messages: sent.messages + requested.messages, bytes: sent.bytes + requested.bytes }
     }
 
     /// The size of the largest retained message that any client sent to `topic`.
@@ -248,13 +251,13 @@ impl<'a> Backlogs<'a> {
 
 /// The message copies that the broker may hold for one client identifier.
 #[derive(Default)]
-struct Queue<'s> {
-    copies: Vec<HeldCopy>,
+struct ModelledQueue<'s> {
+    copies: Vec<QueuedCopy>,
     /// The topic of each copy in a client's queue.
     topics: Vec<&'s TopicName>,
     /// For each message, the indexes in `copies` that came from its publish (not from the retained store) and
     /// are still queued, oldest first.
-    live: BTreeMap<Tag, Vec<usize>>,
+    live: BTreeMap<MessageId, Vec<usize>>,
     /// For each topic, the indexes in `copies` of its retained messages that are still queued, oldest first.
     retained: BTreeMap<&'s str, Vec<usize>>,
     /// The indexes in `copies` of the non-retained deliveries that can expire, each with its latest possible
@@ -264,23 +267,23 @@ struct Queue<'s> {
     keeps_retain: bool,
 }
 
-impl<'s> Queue<'s> {
+impl<'s> ModelledQueue<'s> {
     /// Builds the queue of `client_id`. Each published message adds one copy for all non-shared
     /// subscriptions, and one for each shared one. Each SUBSCRIBE adds a copy of each matching retained
     /// message.
     fn fill(
         model: &Model<'_>,
         client_id: &str,
-        sendings: &'s [Sending],
+        sendings: &'s [SentMessage],
         retained_bytes: &'s BTreeMap<TopicName, u64>,
     ) -> Self {
-        let mut queue = Queue::default();
+        let mut queue = ModelledQueue::default();
         let mut filters: BTreeMap<&str, (TopicFilter, Instant)> = BTreeMap::new();
         let conns = model.by_client_id[client_id].iter().map(|id| &model.conns[id]);
-        for &place in conns.flat_map(|conn| &conn.places) {
-            let record = model.record(place);
-            let What::Sent { packet: Packet::Subscribe(subscribe), .. } = &record.what else { continue };
-            let answered = || model.subs.iter().flatten().find(|sub| sub.requested == place)?.answered;
+        for &index in conns.flat_map(|conn| &conn.indexes) {
+            let record = model.record(index);
+            let EventKind::Sent { packet: Packet::Subscribe(subscribe), .. } = &record.kind else { continue };
+            let answered = || model.subs.iter().flatten().find(|sub| sub.requested == index)?.answered;
             let answered = LazyCell::new(|| Some(answered()?.0).filter(|_| model.availability().is_some()));
             for options in &subscribe.filters {
                 let Some(filter) = super::exchanges::parse_filter(&options.filter) else { continue };
@@ -297,7 +300,7 @@ impl<'s> Queue<'s> {
                 for (topic, bytes) in topics.filter(|(topic, _)| is_written(topic)) {
                     queue.retained.entry(topic.as_str()).or_default().push(queue.copies.len());
                     queue.topics.push(topic);
-                    queue.copies.push(HeldCopy {
+                    queue.copies.push(QueuedCopy {
                         added: record.at,
                         bytes: *bytes,
                         routed_at: Some(record.at),
@@ -309,10 +312,10 @@ impl<'s> Queue<'s> {
             }
         }
         // Within one site, a message is routed before its acknowledgement. A bridge may deliver it again later.
-        let bridges = Bridges::of(model).filter(|_| model.ground.has_single_session_store());
+        let bridges = BridgeHistory::of(model).filter(|_| model.faults.has_single_session_store());
         let site = model.scenario.site_of(model.conns[&model.by_client_id[client_id][0]].node);
         let is_local =
-            |sending: &Sending| bridges.is_some() && model.scenario.site_of(sending.gateway) == site;
+            |sending: &SentMessage| bridges.is_some() && model.scenario.site_of(sending.gateway) == site;
         let mut by_topic: BTreeMap<&TopicName, (usize, Option<Instant>)> = BTreeMap::new();
         for sending in sendings {
             let Some(at) = sending.queued_from else { continue };
@@ -334,7 +337,7 @@ impl<'s> Queue<'s> {
                 if let Some(tag) = sending.tag {
                     queue.live.entry(tag).or_default().push(queue.copies.len());
                 }
-                let Sending { bytes, routed_at, expiry_s, .. } = *sending;
+                let SentMessage { bytes, routed_at, expiry_s, .. } = *sending;
                 // Leave `routed_at` unset for shared subscriptions, so that the message still counts as
                 // queued after the session ends. The shared queue outlives the session, and can deliver to
                 // the client's next one.
@@ -345,7 +348,7 @@ impl<'s> Queue<'s> {
                         .push((queue.copies.len(), routed_at + Duration::from_secs(expiry_s.into())));
                 }
                 queue.topics.push(&sending.topic);
-                queue.copies.push(HeldCopy { added: at, bytes, routed_at, released: sending.refused_at });
+                queue.copies.push(QueuedCopy { added: at, bytes, routed_at, released: sending.refused_at });
             }
         }
         queue
@@ -354,7 +357,7 @@ impl<'s> Queue<'s> {
     /// Removes the copies that were never in the queue. In the simulator, a durable session that has drained its
     /// queue by the end of the run has received each reliable copy, or the broker has recorded its drop.
     fn forget_unqueued(&mut self, model: &Model<'_>, client_id: &str) {
-        let sessions = || model.sessions().filter(|(life, ..)| life.client_id == client_id);
+        let sessions = || model.sessions().filter(|(lifetime, ..)| lifetime.client_id == client_id);
         let mut conns = model.by_client_id[client_id].iter().map(|id| &model.conns[id]);
         let has_counted_drops = || {
             let mut events = model.history.events();
@@ -362,8 +365,8 @@ impl<'s> Queue<'s> {
                 |(.., it)| matches!(it, Event::BacklogDropped { client_id: whose, .. } if whose == client_id),
             )
         };
-        let is_complete = model.ground.has_single_session_store()
-            && sessions().last().is_some_and(|(life, ..)| life.at_rest)
+        let is_complete = model.faults.has_single_session_store()
+            && sessions().last().is_some_and(|(lifetime, ..)| lifetime.at_rest)
             && (conns.len() == 1 || conns.all(|conn| conn.expiry_s().0 > 0))
             && !has_counted_drops();
         if !is_complete {
@@ -372,8 +375,8 @@ impl<'s> Queue<'s> {
         // A group takes its messages back, and QoS 0 is lost with a connection.
         let lossy = sessions().flat_map(|(_, subs, _)| subs);
         let lossy: Vec<_> =
-            lossy.filter(|sub| sub.is_shared() || sub.options.qos == Qos::AtMostOnce).collect();
-        let mut by_tag = BTreeMap::<Tag, usize>::new();
+            lossy.filter(|sub| sub.is_shared() || sub.options.qos == QoS::AtMostOnce).collect();
+        let mut by_tag = BTreeMap::<MessageId, usize>::new();
         for delivery in sessions().flat_map(|(.., deliveries)| deliveries).filter(|it| it.begins()) {
             delivery.tag.into_iter().for_each(|tag| *by_tag.entry(tag).or_default() += 1);
         }
@@ -382,7 +385,7 @@ impl<'s> Queue<'s> {
             let Some(message) = model.published.get(tag) else { continue };
             let is_dropped = model.drops.contains_key(&(Some(client_id), *tag));
             if !is_dropped
-                && message.qos != Qos::AtMostOnce
+                && message.qos != QoS::AtMostOnce
                 && !lossy.iter().any(|sub| sub.matches(&message.topic))
             {
                 let may_refuse = (message.acknowledged.is_none() || message.sent.len() > 1)
@@ -402,8 +405,8 @@ impl<'s> Queue<'s> {
     }
 
     /// The copies in each shard, if the placement is known.
-    fn parts(&self, model: &Model<'_>) -> BTreeMap<ShardId, Vec<HeldCopy>> {
-        let mut parts: BTreeMap<ShardId, Vec<HeldCopy>> = BTreeMap::new();
+    fn parts(&self, model: &Model<'_>) -> BTreeMap<ShardId, Vec<QueuedCopy>> {
+        let mut parts: BTreeMap<ShardId, Vec<QueuedCopy>> = BTreeMap::new();
         let Some(availability) = model.availability() else { return parts };
         for (copy, topic) in self.copies.iter().zip(&self.topics) {
             parts.entry(availability.placement.topic_shard(topic)).or_default().push(copy.clone());
@@ -413,7 +416,7 @@ impl<'s> Queue<'s> {
 
     /// Marks queued messages as removed if they expired while the client was certainly offline.
     fn release_expired(&mut self, model: &Model<'_>, client_id: &str, transit: Duration) {
-        let (ground, level) = (&model.ground, FeatureLevel::new(4));
+        let (faults, level) = (&model.faults, FeatureLevel::new(4));
         let is_federated = matches!(model.scenario.architecture, Architecture::Federated(_));
         // A search that visits fewer positions than a queue has may take longer than `EXPIRY_DELAY`.
         let is_searched_slowly = model.scenario.threshold(Threshold::ExpiryWork).is_some();
@@ -422,24 +425,24 @@ impl<'s> Queue<'s> {
             || self.copies.len() >= gap
             || is_searched_slowly
             || is_federated
-            || !ground.has_exact_timing()
+            || !faults.has_exact_timing()
         {
             return;
         }
         let enabled_at =
-            if ground.is_cluster() { model.level_reached_at(level) } else { Some(Instant::ZERO) };
+            if faults.is_cluster() { model.level_reached_at(level) } else { Some(Instant::ZERO) };
         let conns = || model.by_client_id[client_id].iter().map(|id| &model.conns[id]);
         for &(index, expired_at) in &self.expiring {
             let from = Period::ending(self.copies[index].added, EXPIRY_DELAY + transit).from;
             let until = expired_at + EXPIRY_DELAY + transit;
-            let until = until + ground.clock_slack_between(from, until);
+            let until = until + faults.clock_slack_between(from, until);
             let has_left = |conn: &Conn<'_>| {
-                conn.closed.is_some_and(|(_, at, _)| at <= from && ground.calm(conn.alive_at.min(at), until))
+                conn.closed.is_some_and(|(_, at, _)| at <= from && faults.calm(conn.alive_at.min(at), until))
             };
             let is_enabled = enabled_at.is_some_and(|at| at <= from)
-                && model.scenario.topology.nodes.iter().all(|node| ground.program(node.node, from) >= level);
+                && model.scenario.topology.nodes.iter().all(|node| faults.program(node.node, from) >= level);
             if is_enabled
-                && ground.are_nodes_calm(from, until)
+                && faults.are_nodes_calm(from, until)
                 && conns().all(|conn| conn.opened_at > until || has_left(conn))
             {
                 self.copies[index].release(until);
@@ -449,16 +452,16 @@ impl<'s> Queue<'s> {
 
     /// Marks the queued messages that the broker has certainly removed, each with the time of its removal.
     fn release(&mut self, model: &Model<'_>, client_id: &str, transit: Duration) {
-        let ground = &model.ground;
+        let faults = &model.faults;
         let is_federated = matches!(model.scenario.architecture, Architecture::Federated(_));
         // Treat no message as removed if a lost disk write or an interrupted session migration can bring it
         // back.
-        if ground.forgetful().is_some() || (is_federated && !ground.windows.is_empty()) {
+        if faults.forgetful().is_some() || (is_federated && !faults.windows.is_empty()) {
             return;
         }
         // Mark at most one queued copy of each message as removed, because a retransmission cannot be told
         // from the delivery of a second copy.
-        let mut released: BTreeSet<(Tag, bool)> = BTreeSet::new();
+        let mut released: BTreeSet<(MessageId, bool)> = BTreeSet::new();
         for conn in model.by_client_id[client_id].iter().map(|id| &model.conns[id]) {
             for (publish, received_at, at) in settled_deliveries(model, conn, transit) {
                 if let Some(tag) = publish.tag().filter(|tag| released.insert((*tag, publish.retain))) {
@@ -478,16 +481,18 @@ impl<'s> Queue<'s> {
                 model.published.get(tag).is_some_and(|message| message.retain),
                 dropped_at + progress_delay(model) + transit,
             );
-            if !is_retained && ground.are_nodes_calm(dropped_at, at) && released.insert((*tag, false)) {
+            if !is_retained && faults.are_nodes_calm(dropped_at, at) && released.insert((*tag, false)) {
                 release_one(&mut self.copies, self.live.get_mut(tag), dropped_at, at);
             }
         }
-        let lives =
-            model.lives.iter().filter(|life| life.client_id == client_id && life.began == Began::Anew);
-        let starts = lives.filter_map(|life| {
-            let first = &model.conns[&life.conns[0]];
+        let lifetimes = model
+            .lifetimes
+            .iter()
+            .filter(|lifetime| lifetime.client_id == client_id && lifetime.began == SessionStart::Anew);
+        let starts = lifetimes.filter_map(|lifetime| {
+            let first = &model.conns[&lifetime.conns[0]];
             let at = model.at(first.accepted()?);
-            let known_at = ground.caught_up_at(at).into_iter().chain(model.announced_at(first.node, at));
+            let known_at = faults.caught_up_at(at).into_iter().chain(model.announced_at(first.node, at));
             Some((first.opened_at, known_at.min()?))
         });
         let mut starts: Vec<(Instant, Instant)> = starts.collect();
@@ -504,13 +509,18 @@ impl<'s> Queue<'s> {
 /// An upper bound on the queue of the shared subscription `group` over time. A matching message counts as
 /// queued until a member acknowledges it. Members with other subscriptions are ignored, because they may have
 /// received the message through those.
-fn group_ledger(model: &Model<'_>, group: &TopicFilter, sendings: &[Sending], transit: Duration) -> Ledger {
-    let mut queue = Queue::default();
+fn group_ledger(
+    model: &Model<'_>,
+    group: &TopicFilter,
+    sendings: &[SentMessage],
+    transit: Duration,
+) -> QueueTotals {
+    let mut queue = ModelledQueue::default();
     for sending in sendings.iter().filter(|sending| group.matches(&sending.topic)) {
         if let Some(tag) = sending.tag {
             queue.live.entry(tag).or_default().push(queue.copies.len());
         }
-        queue.copies.push(HeldCopy {
+        queue.copies.push(QueuedCopy {
             added: sending.at,
             bytes: sending.bytes,
             routed_at: None,
@@ -519,32 +529,32 @@ fn group_ledger(model: &Model<'_>, group: &TopicFilter, sendings: &[Sending], tr
     }
     let mut released = BTreeSet::new();
     let members = model.sessions().filter(|(_, subs, _)| subs.iter().all(|sub| sub.filter == *group));
-    let members = members.filter(|(_, subs, _)| !subs.is_empty() && model.ground.forgetful().is_none());
-    for conn in members.flat_map(|(life, ..)| &life.conns) {
+    let members = members.filter(|(_, subs, _)| !subs.is_empty() && model.faults.forgetful().is_none());
+    for conn in members.flat_map(|(lifetime, ..)| &lifetime.conns) {
         for (publish, received_at, at) in settled_deliveries(model, &model.conns[conn], transit) {
             if let Some(tag) = publish.tag().filter(|tag| released.insert(*tag)) {
                 release_one(&mut queue.copies, queue.live.get_mut(&tag), received_at, at);
             }
         }
     }
-    Ledger::new(&queue.copies)
+    QueueTotals::new(&queue.copies)
 }
 
 /// One copy of each matching retained message for each filter that a clean session subscribed to.
 fn requested_by_clean_sessions(
     model: &Model<'_>,
     retained_bytes: &BTreeMap<TopicName, u64>,
-) -> Vec<HeldCopy> {
+) -> Vec<QueuedCopy> {
     let conns = model.conns.values().filter(|conn| conn.expiry_s().0 == 0);
     let mut copies = Vec::new();
-    for record in conns.flat_map(|conn| &conn.places).map(|place| model.record(*place)) {
-        let What::Sent { packet: Packet::Subscribe(subscribe), .. } = &record.what else { continue };
+    for record in conns.flat_map(|conn| &conn.indexes).map(|index| model.record(*index)) {
+        let EventKind::Sent { packet: Packet::Subscribe(subscribe), .. } = &record.kind else { continue };
         let requests =
             subscribe.filters.iter().filter(|options| options.retain_handling != NEVER_SEND_RETAINED);
         let filters = requests.filter_map(|options| super::exchanges::parse_filter(&options.filter));
         for filter in filters.filter(|filter| filter.share().is_none()) {
             let matching = retained_bytes.iter().filter(|(topic, _)| filter.matches(topic));
-            copies.extend(matching.map(|(_, bytes)| HeldCopy {
+            copies.extend(matching.map(|(_, bytes)| QueuedCopy {
                 added: record.at,
                 bytes: *bytes,
                 routed_at: None,
@@ -557,7 +567,12 @@ fn requested_by_clean_sessions(
 
 /// Marks one queued message as removed at `at`. Of the `candidates` (indexes into `copies`), it picks the
 /// last one that was queued by `seen_at`.
-fn release_one(copies: &mut [HeldCopy], candidates: Option<&mut Vec<usize>>, seen_at: Instant, at: Instant) {
+fn release_one(
+    copies: &mut [QueuedCopy],
+    candidates: Option<&mut Vec<usize>>,
+    seen_at: Instant,
+    at: Instant,
+) {
     let Some(candidates) = candidates else { return };
     if let Some(position) = candidates.iter().rposition(|index| copies[*index].added <= seen_at) {
         copies[candidates.remove(position)].release(at);
@@ -574,9 +589,11 @@ fn settled_deliveries<'a>(
     let mut open: BTreeMap<u16, (&Publish, Instant)> = BTreeMap::new();
     let mut settled = Vec::new();
     let may_queue_qos0 = model.scenario.annotates_messages();
-    for record in conn.places.iter().map(|place| model.record(*place)) {
-        let id = match &record.what {
-            What::Received { packet: Packet::Publish(publish), .. } if publish.qos == Qos::AtMostOnce => {
+    for record in conn.indexes.iter().map(|index| model.record(*index)) {
+        let id = match &record.kind {
+            EventKind::Received { packet: Packet::Publish(publish), .. }
+                if publish.qos == QoS::AtMostOnce =>
+            {
                 if !may_queue_qos0 {
                     settled.push((publish, record.at, record.at));
                     continue;
@@ -585,12 +602,12 @@ fn settled_deliveries<'a>(
                 open.insert(publish.id, (publish, record.at));
                 publish.id
             }
-            What::Received { packet: Packet::Publish(publish), .. } => {
+            EventKind::Received { packet: Packet::Publish(publish), .. } => {
                 open.insert(publish.id, (publish, record.at));
                 continue;
             }
-            What::Sent { packet: Packet::PubAck(ack) | Packet::PubComp(ack), .. } => ack.id,
-            What::Sent { packet: Packet::PubRec(ack), .. } if ack.is_error() => ack.id,
+            EventKind::Sent { packet: Packet::PubAck(ack) | Packet::PubComp(ack), .. } => ack.id,
+            EventKind::Sent { packet: Packet::PubRec(ack), .. } if ack.is_error() => ack.id,
             _ => continue,
         };
         let Some((publish, received_at)) = open.remove(&id) else { continue };
@@ -607,22 +624,22 @@ fn progress_delay(model: &Model<'_>) -> Duration {
 /// The time by which the shards have recorded the acknowledgement that the client sent at `sent_at`. `None` if it
 /// may have been lost.
 fn recorded_at(model: &Model<'_>, conn: &Conn<'_>, sent_at: Instant, transit: Duration) -> Option<Instant> {
-    let (ground, delay) = (&model.ground, progress_delay(model) + transit);
-    let Some(read_at) = conn.processed_at(ground, sent_at) else {
+    let (faults, delay) = (&model.faults, progress_delay(model) + transit);
+    let Some(read_at) = conn.processed_at(faults, sent_at) else {
         // A request that was sent later and answered proves that the broker read the acknowledgement.
         let at = sent_at + delay;
         let was_read = sent_at < conn.alive_at
-            || (at <= conn.kept_until && !ground.half_open(conn.client, conn.opened_at, at));
-        return (was_read && ground.calm(Period::ending(sent_at, transit).from, at)).then_some(at);
+            || (at <= conn.kept_until && !faults.half_open(conn.client, conn.opened_at, at));
+        return (was_read && faults.calm(Period::ending(sent_at, transit).from, at)).then_some(at);
     };
     let at = read_at + delay;
     // After a takeover, the shard ignores the progress of the old connection.
     let holds_session = |until| sent_at < conn.alive_at || until <= conn.kept_until;
-    if ground.are_nodes_calm(read_at, at) && holds_session(at) {
+    if faults.are_nodes_calm(read_at, at) && holds_session(at) {
         return Some(at);
     }
     let until = model.announced_at(conn.node, at)?;
-    (until <= conn.kept_until && conn.removed_at(ground).is_none_or(|removed_at| until <= removed_at))
+    (until <= conn.kept_until && conn.removed_at(faults).is_none_or(|removed_at| until <= removed_at))
         .then_some(until)
 }
 
@@ -639,60 +656,62 @@ fn size(publish: &Publish) -> u64 {
 
 /// When a shard had surely decided the PUBLISH in the record `sent`, or its gateway had lost it. `None` unless
 /// the run has exact times.
-fn answered_at(model: &Model<'_>, sent: RecordIndex, tag: Option<Tag>) -> Option<Instant> {
+fn answered_at(model: &Model<'_>, sent: RecordIndex, tag: Option<MessageId>) -> Option<Instant> {
     model.availability()?;
-    let What::Sent { conn, packet: Packet::Publish(_), .. } = &model.record(sent).what else { return None };
+    let EventKind::Sent { conn, packet: Packet::Publish(_), .. } = &model.record(sent).kind else {
+        return None;
+    };
     let message = tag.and_then(|tag| model.published.get(&tag)).filter(|message| message.sent.len() == 1);
     let answer = message.and_then(|it| it.acknowledged.or(it.refused.map(|(index, _)| index)));
     answer.map(|index| model.at(index)).or_else(|| {
         let conn = &model.conns[conn];
-        model.announced_at(conn.node, conn.noticed_at(&model.ground)? + LEASE)
+        model.announced_at(conn.node, conn.noticed_at(&model.faults)? + LEASE)
     })
 }
 
-fn sendings(model: &Model<'_>, transit: Duration) -> Vec<Sending> {
-    let sending = |(place, what): (RecordIndex, &What)| {
-        let at = model.at(place);
-        let (topic, payload, bytes, retain, routed_at) = match what {
-            What::Sent { packet: Packet::Publish(publish), .. } => {
+fn sendings(model: &Model<'_>, transit: Duration) -> Vec<SentMessage> {
+    let sending = |(index, kind): (RecordIndex, &EventKind)| {
+        let at = model.at(index);
+        let (topic, payload, bytes, retain, routed_at) = match kind {
+            EventKind::Sent { packet: Packet::Publish(publish), .. } => {
                 let completed = publish.tag().and_then(|tag| model.published.get(&tag)?.completed);
-                let routed_at = match completed.filter(|completed| *completed > place) {
-                    Some(completed) => model.ground.caught_up_at(model.at(completed)),
+                let routed_at = match completed.filter(|completed| *completed > index) {
+                    Some(completed) => model.faults.caught_up_at(model.at(completed)),
                     None => model
-                        .ground
+                        .faults
                         .calm(at, at + transit)
                         .then_some(at + transit)
-                        .filter(|_| publish.qos == Qos::AtMostOnce),
+                        .filter(|_| publish.qos == QoS::AtMostOnce),
                 };
                 (&publish.topic, &publish.payload, size(publish), publish.retain, routed_at)
             }
-            What::Sent { packet: Packet::Connect(connect), .. } => {
+            EventKind::Sent { packet: Packet::Connect(connect), .. } => {
                 let will = connect.will.as_ref()?;
                 (&will.topic, &will.payload, size(&connect.will_message()?), will.retain, None)
             }
             _ => return None,
         };
         let topic = TopicName::parse(topic.clone()).ok()?;
-        let conn = &model.conns[&what.conn()?];
-        let is_will = matches!(what, What::Sent { packet: Packet::Connect(_), .. });
+        let conn = &model.conns[&kind.conn()?];
+        let is_will = matches!(kind, EventKind::Sent { packet: Packet::Connect(_), .. });
         // A will message enters no queue while its connection lasts, or after a DISCONNECT or a refusal.
         let is_cancelled = (conn.goodbye_heard && conn.left.is_some_and(|(_, left)| left.reason == 0))
             || (conn.accepted().is_none() && !conn.unanswered());
         let queued_from =
-            match is_will && model.availability().is_some() && model.ground.forgetful().is_none() {
+            match is_will && model.availability().is_some() && model.faults.forgetful().is_none() {
                 true => (!is_cancelled).then(|| held_until(model, conn)),
                 false => Some(at),
             };
-        let expiry_s = match what {
-            What::Sent { packet: Packet::Publish(publish), .. } => publish.expiry_s,
+        let expiry_s = match kind {
+            EventKind::Sent { packet: Packet::Publish(publish), .. } => publish.expiry_s,
             _ => None,
         };
-        let tag = Tag::parse(payload);
-        let answered_at = answered_at(model, place, tag);
+        let tag = MessageId::parse(payload);
+        let answered_at = answered_at(model, index, tag);
         let routed_at = routed_at.into_iter().chain(answered_at).min();
         let message = tag.and_then(|tag| model.published.get(&tag)).filter(|it| it.sent.len() == 1);
         let refusal = message.and_then(|it| it.refused).filter(|(_, code)| *code == QUOTA_EXCEEDED);
-        Some(Sending {
+        Some(SentMessage {
             at,
             queued_from,
             gateway: conn.node,
@@ -706,10 +725,10 @@ fn sendings(model: &Model<'_>, transit: Duration) -> Vec<Sending> {
             refused_at: refusal.map(|(index, _)| model.at(index)),
         })
     };
-    let commands = model.ground.admin.messages().filter_map(|(request, message)| {
+    let commands = model.faults.admin.messages().filter_map(|(request, message)| {
         let (topic, bytes) = (TopicName::parse(message.topic.into()).ok()?, message.bytes());
-        let (at, routed_at) = (request.submitted_at, model.ground.decided_at(request));
-        Some(Sending {
+        let (at, routed_at) = (request.submitted_at, model.faults.decided_at(request));
+        Some(SentMessage {
             at,
             queued_from: Some(at),
             gateway: request.node,
@@ -723,6 +742,6 @@ fn sendings(model: &Model<'_>, transit: Duration) -> Vec<Sending> {
             refused_at: None,
         })
     });
-    let records = model.history.records.iter().map(|record| &record.what);
+    let records = model.history.records.iter().map(|record| &record.kind);
     records.enumerate().filter_map(sending).chain(commands).collect()
 }

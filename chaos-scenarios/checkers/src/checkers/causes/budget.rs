@@ -2,11 +2,11 @@
 //!
 //! `docs/internals/backlog.md` describes the budgets.
 
-use super::backlog::Load;
-use super::conditions::Conditions;
+use super::backlog::QueueSize;
+use super::conditions::FaultIndex;
 use super::period::Period;
-use crate::model::bridges::Bridges;
-use crate::model::{Model, SessionLifetime, Sub};
+use crate::model::bridges::BridgeHistory;
+use crate::model::{Model, SessionLifetime, SubscribedFilter};
 use broker_core::time::{Duration, Instant};
 use sim::scenario::Threshold;
 
@@ -18,7 +18,7 @@ const SMALL_SHARE: u64 = 256;
 
 /// Whether a budget may have kept a message out of a queue in `period`. `name` is the queue's client
 /// identifier or shared subscription, if its backlog is known.
-pub(super) fn may_stop(cx: &Conditions<'_, '_>, name: Option<&str>, period: Period) -> bool {
+pub(super) fn may_stop(cx: &FaultIndex<'_, '_>, name: Option<&str>, period: Period) -> bool {
     let (model, period) = (cx.model, cx.with_stale_news(period, Duration::from_secs(1)));
     if model.scenario.threshold(Threshold::BacklogMarginBytes).is_none()
         || cx.backlogs().stored_bytes(period) < cx.limit(|limits| limits.queue_bytes_max)
@@ -41,7 +41,7 @@ pub(super) fn may_stop(cx: &Conditions<'_, '_>, name: Option<&str>, period: Peri
 
 /// Whether a queue with `load` can count as full. Below the margin, the limit on its size falls with the square
 /// of the free disk space.
-fn reaches_threshold(cx: &Conditions<'_, '_>, load: Load, period: Period) -> bool {
+fn reaches_threshold(cx: &FaultIndex<'_, '_>, load: QueueSize, period: Period) -> bool {
     let scenario = cx.model.scenario;
     let share = if scenario.threshold(Threshold::BacklogMemoryBytes).is_some() { SMALL_SHARE } else { 1 };
     let nodes = &scenario.topology.nodes;
@@ -64,9 +64,9 @@ pub(super) fn reads_broker_topics(model: &Model<'_>, name: &str) -> bool {
 
 /// Whether the queue `name` may hold messages from a bridge, which can rename and repeat them.
 fn reads_bridged_topics(model: &Model<'_>, name: &str) -> bool {
-    let Some(bridges) = Bridges::of(model) else { return false };
-    has_subscription(model, name, |life, sub| {
-        bridges.site(model.client_of(life)) != 0
+    let Some(bridges) = BridgeHistory::of(model) else { return false };
+    has_subscription(model, name, |lifetime, sub| {
+        bridges.site(model.client_of(lifetime)) != 0
             || model.published.values().any(|message| {
                 let home = bridges.site(message.tag.publisher);
                 let forwarded = bridges.map(message.topic.as_str(), home, usize::from(home == 0));
@@ -79,12 +79,12 @@ fn reads_bridged_topics(model: &Model<'_>, name: &str) -> bool {
 fn has_subscription<'a>(
     model: &Model<'a>,
     name: &str,
-    is_wanted: impl Fn(&SessionLifetime<'a>, &Sub<'a>) -> bool,
+    is_wanted: impl Fn(&SessionLifetime<'a>, &SubscribedFilter<'a>) -> bool,
 ) -> bool {
-    model.lives.iter().any(|life| {
-        let is_own = |sub: &Sub<'_>| {
-            life.client_id == name || (sub.is_shared() && sub.filter.to_string().as_str() == name)
+    model.lifetimes.iter().any(|lifetime| {
+        let is_own = |sub: &SubscribedFilter<'_>| {
+            lifetime.client_id == name || (sub.is_shared() && sub.filter.to_string().as_str() == name)
         };
-        model.subs_of(life.no).iter().any(|sub| is_own(sub) && is_wanted(life, sub))
+        model.subs_of(lifetime.no).iter().any(|sub| is_own(sub) && is_wanted(lifetime, sub))
     })
 }

@@ -3,22 +3,23 @@
 //! In simulated runs, the broker's own events never count as a cause. Otherwise a faulty node could justify
 //! its refusals by starting an election or by reporting a full disk.
 
-use super::backlog::Backlogs;
-use super::disks::DiskRecords;
+use super::backlog::ClientBacklogs;
+use super::disks::DiskSpaceBounds;
 use super::period::Period;
-use crate::checkers::messages::Stability;
+use crate::checkers::messages::UnstablePeriods;
 use crate::model::availability::{
-    Availability, Effect, Interval, LEASE, NEVER, RENEWAL_INTERVAL, Scope, Target, coalesce, deadline,
+    Availability, ImpairmentKind, ImpairmentTarget, Interval, LEASE, NEVER, RENEWAL_INTERVAL, RequiredShards,
+    coalesce, deadline,
 };
-use crate::model::{Conn, Model, Window};
+use crate::model::{Conn, FaultWindow, Model};
 use broker_core::auth::{Action, Permissions};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::limits::Limits;
-use broker_core::membership::{META, Placement};
+use broker_core::membership::{META, ShardMap};
 use broker_core::time::{Duration, Instant};
 use broker_core::{FeatureLevel, TopicName};
-use sim::history::{ClientNo, What};
+use sim::history::{ClientIndex, EventKind};
 use sim::scenario::{Architecture, BuggifyPoint, FaultKind};
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -51,7 +52,7 @@ const HARMLESS_DELAY_MS: u64 = 50;
 
 /// The worst effect of a fault on the service of the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Impact {
+enum ServiceImpact {
     /// Leaders may change and updates may reach nodes late, but every node keeps its quorum.
     Minor,
     /// This node is unreachable. The others fail over.
@@ -63,7 +64,7 @@ enum Impact {
 }
 
 /// The faults of a run, indexed to answer whether a reason to refuse service existed in a period.
-pub(super) struct Conditions<'m, 'a> {
+pub(super) struct FaultIndex<'m, 'a> {
     pub(super) model: &'m Model<'a>,
     /// Whether the run comes from the deterministic simulator, where only injected faults cause delays.
     pub(super) is_simulated: bool,
@@ -71,48 +72,49 @@ pub(super) struct Conditions<'m, 'a> {
     /// it.
     pub(super) transit: Duration,
     recovery: Duration,
-    placement: Placement,
+    placement: ShardMap,
     /// The nodes that have reported their membership in a Raft cluster.
     members: BTreeSet<NodeId>,
-    disruptions: Vec<(Period, Impact)>,
-    backlogs: OnceCell<Backlogs<'a>>,
-    disks: OnceCell<DiskRecords>,
-    stability: OnceCell<Stability>,
+    disruptions: Vec<(Period, ServiceImpact)>,
+    backlogs: OnceCell<ClientBacklogs<'a>>,
+    disks: OnceCell<DiskSpaceBounds>,
+    stability: OnceCell<UnstablePeriods>,
     /// The availability for lease renewals, which tolerate more faults than requests with a deadline do.
     renewals: OnceCell<Option<Availability>>,
 }
 
-impl<'m, 'a> Conditions<'m, 'a> {
+impl<'m, 'a> FaultIndex<'m, 'a> {
     pub(super) fn new(model: &'m Model<'a>) -> Self {
-        let ground = &model.ground;
+        let faults = &model.faults;
         let records = &model.history.records;
-        let is_simulated = ground.has_exact_timing();
-        let transit = ground.healthy_delay() + if is_simulated { Duration::ZERO } else { NOISE };
-        let recovery = if ground.is_cluster() { RECOVERY + transit } else { transit };
-        let faults = ground.windows.iter().filter_map(|window| disruption(model, window));
-        let downs = ground.downs.iter().map(|down| {
-            let up = ground.ups.iter().find(|(place, node)| *place > down.place && *node == down.node);
-            let until = up.map_or(ground.last_at, |(place, _)| model.at(*place));
-            (Period::new(down.at, until), Impact::Failure(down.node))
+        let is_simulated = faults.has_exact_timing();
+        let transit = faults.healthy_delay() + if is_simulated { Duration::ZERO } else { NOISE };
+        let recovery = if faults.is_cluster() { RECOVERY + transit } else { transit };
+        let windows = faults.windows.iter().filter_map(|window| disruption(model, window));
+        let downs = faults.downs.iter().map(|down| {
+            let up = faults.ups.iter().find(|(index, node)| *index > down.index && *node == down.node);
+            let until = up.map_or(faults.last_at, |(index, _)| model.at(*index));
+            (Period::new(down.at, until), ServiceImpact::Failure(down.node))
         });
-        let start = (Period::new(Instant::ZERO, Instant::ZERO), Impact::Outage);
-        let mut disruptions: Vec<_> = faults.chain(downs).chain([start]).collect();
+        let start = (Period::new(Instant::ZERO, Instant::ZERO), ServiceImpact::Outage);
+        let mut disruptions: Vec<_> = windows.chain(downs).chain([start]).collect();
         if !is_simulated {
             let noise = records.iter().filter(|record| {
                 matches!(
-                    record.what,
-                    What::PeerDown { .. } | What::Broker { event: Event::Leading { .. }, .. }
+                    record.kind,
+                    EventKind::PeerDown { .. } | EventKind::Broker { event: Event::Leading { .. }, .. }
                 )
             });
-            disruptions.extend(noise.map(|record| (Period::ending(record.at, RECOVERY), Impact::Outage)));
+            disruptions
+                .extend(noise.map(|record| (Period::ending(record.at, RECOVERY), ServiceImpact::Outage)));
         }
         let (backlogs, disks, renewals) = Default::default();
-        let members = records.iter().filter_map(|record| match record.what {
-            What::Cluster { node, .. } if model.scenario.has_leaders() => Some(node),
+        let members = records.iter().filter_map(|record| match record.kind {
+            EventKind::Cluster { node, .. } if model.scenario.has_leaders() => Some(node),
             _ => None,
         });
         let (placement, members) = (model.scenario.placement(), members.collect());
-        Conditions {
+        FaultIndex {
             model,
             is_simulated,
             transit,
@@ -129,29 +131,29 @@ impl<'m, 'a> Conditions<'m, 'a> {
 
     /// Whether even QoS 0 messages had to arrive during `period`.
     pub(super) fn is_stable(&self, period: Period) -> bool {
-        self.stability.get_or_init(|| Stability::new(self.model)).holds(period.from, period.until)
+        self.stability.get_or_init(|| UnstablePeriods::new(self.model)).holds(period.from, period.until)
     }
 
-    pub(super) fn disks(&self) -> &DiskRecords {
-        self.disks.get_or_init(|| DiskRecords::new(self.model))
+    pub(super) fn disks(&self) -> &DiskSpaceBounds {
+        self.disks.get_or_init(|| DiskSpaceBounds::new(self.model))
     }
 
-    pub(super) fn backlogs(&self) -> &Backlogs<'a> {
-        self.backlogs.get_or_init(|| Backlogs::new(self.model, self.transit))
+    pub(super) fn backlogs(&self) -> &ClientBacklogs<'a> {
+        self.backlogs.get_or_init(|| ClientBacklogs::new(self.model, self.transit))
     }
 
     /// The time by which the requests of the closed connection `conn` had reached their shards, or were lost.
     pub(super) fn requests_end_at(&self, conn: &Conn<'_>) -> Option<Instant> {
-        let ground = &self.model.ground;
-        let closed_at = if self.is_simulated { conn.removed_at(ground) } else { conn.noticed_at(ground) };
+        let faults = &self.model.faults;
+        let closed_at = if self.is_simulated { conn.removed_at(faults) } else { conn.noticed_at(faults) };
         let exact = closed_at.zip(self.model.availability()).map(|(at, availability)| {
             let length = availability.budget.connack() + availability.queueing(at);
-            deadline(at, length, availability.outages(conn.node, Scope::All, at))
+            deadline(at, length, availability.outages(conn.node, RequiredShards::All, at))
         });
         let after_exit =
             closed_at.filter(|_| self.is_simulated).and_then(|at| self.unlinked_at(conn.node, at));
         let overtaken = closed_at.and_then(|at| self.next_attach_at(conn, at));
-        exact.into_iter().chain(after_exit).chain(overtaken).chain(conn.settled_at(ground)).min()
+        exact.into_iter().chain(after_exit).chain(overtaken).chain(conn.settled_at(faults)).min()
     }
 
     /// The first CONNACK for a CONNECT after `at` that had the node and the shard of `conn`. A link keeps the
@@ -187,12 +189,12 @@ impl<'m, 'a> Conditions<'m, 'a> {
                 return Some(since.max(at));
             }
             since = record.at;
-            match record.what {
-                What::NodeUp { node: up } if up == node => is_up = true,
-                What::NodeDown { node: down, .. } if down == node => is_up = false,
-                What::NodeDown { node: down, .. } => _ = peers.remove(&down),
-                What::PeerUp { node: reporter, peer } if peer == node => _ = peers.insert(reporter),
-                What::PeerDown { node: reporter, peer } if peer == node => _ = peers.remove(&reporter),
+            match record.kind {
+                EventKind::NodeUp { node: up } if up == node => is_up = true,
+                EventKind::NodeDown { node: down, .. } if down == node => is_up = false,
+                EventKind::NodeDown { node: down, .. } => _ = peers.remove(&down),
+                EventKind::PeerUp { node: reporter, peer } if peer == node => _ = peers.insert(reporter),
+                EventKind::PeerDown { node: reporter, peer } if peer == node => _ = peers.remove(&reporter),
                 _ => {}
             }
         }
@@ -204,7 +206,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
     pub(super) fn takeover_ends_at(&self, conn: &Conn<'_>, at: Instant) -> Option<Instant> {
         let (availability, from) = (self.model.availability()?, at.max(conn.connack?.1));
         let length = availability.budget.connack() + availability.queueing(from) + RENEWAL_INTERVAL;
-        let end = deadline(from, length, availability.outages(conn.node, Scope::All, from));
+        let end = deadline(from, length, availability.outages(conn.node, RequiredShards::All, from));
         Some(self.next_attach_at(conn, from + RENEWAL_INTERVAL).map_or(end, |at| at.min(end)))
     }
 
@@ -225,7 +227,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
 
     /// Whether a fault that satisfies `is_cause` was active in `period`.
     pub(super) fn has_fault(&self, period: Period, is_cause: impl Fn(&FaultKind) -> bool) -> bool {
-        let mut windows = self.model.ground.windows.iter();
+        let mut windows = self.model.faults.windows.iter();
         windows.any(|window| is_cause(window.kind) && Period::of(window).overlaps(period))
     }
 
@@ -245,7 +247,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
         let mut period = period.since(delay + self.transit);
         loop {
             let blocking = self.disruptions.iter().filter(|(during, impact)| {
-                matches!(impact, Impact::Failure(_) | Impact::Outage)
+                matches!(impact, ServiceImpact::Failure(_) | ServiceImpact::Outage)
                     && during.overlaps(period.since(self.recovery))
             });
             match blocking.map(|(during, _)| during.since(delay).from).min() {
@@ -275,11 +277,11 @@ impl<'m, 'a> Conditions<'m, 'a> {
         let tolerated = self.tolerated_failures(replicas, period.until);
         let outages = self.disruptions.iter().filter_map(|&(during, impact)| {
             let until = match impact {
-                Impact::Minor => return None,
-                Impact::Failure(other) if other != node && self.failed_nodes(during) <= tolerated => {
+                ServiceImpact::Minor => return None,
+                ServiceImpact::Failure(other) if other != node && self.failed_nodes(during) <= tolerated => {
                     during.from
                 }
-                Impact::Failure(_) | Impact::Outage | Impact::DiskSpace => during.until,
+                ServiceImpact::Failure(_) | ServiceImpact::Outage | ServiceImpact::DiskSpace => during.until,
             };
             Some(Period::new(during.from, until + self.recovery))
         });
@@ -323,7 +325,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
         }
         // Leases begin with the process.
         let mut starts =
-            self.model.ground.ups.iter().filter(|(_, up)| *up == node).map(|it| self.model.at(it.0));
+            self.model.faults.ups.iter().filter(|(_, up)| *up == node).map(|it| self.model.at(it.0));
         let started_at = starts.rfind(|at| *at <= period.from + self.transit).unwrap_or_default();
         if self.is_simulated && period.until + self.drift_until(period.until) < started_at + GATEWAY_LEASE {
             return false;
@@ -343,7 +345,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
             shards.any(|shard| {
                 let served = self.handshakes(shard);
                 let ready_at = self.ready_to_renew_at(node, &served, period.until).unwrap_or(NEVER);
-                is_long(availability.outages(node, Scope::Shards(&[shard]), Instant::ZERO))
+                is_long(availability.outages(node, RequiredShards::Shards(&[shard]), Instant::ZERO))
                     && is_long(availability.unrenewed(node, shard, &served, ready_at))
             })
         })
@@ -361,7 +363,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
         }) {
             return None;
         }
-        let started = model.ground.ups.iter().rfind(|(place, up)| *up == node && model.at(*place) <= at)?.0;
+        let started = model.faults.ups.iter().rfind(|(index, up)| *up == node && model.at(*index) <= at)?.0;
         let conns = model.conns.values().filter(|conn| conn.node == node && conn.opened > started);
         let synced_at = model.at(conns.filter_map(Conn::accepted).min()?);
         let announced_at = model.level_reached_at(FeatureLevel::new(4))? + RENEWAL_INTERVAL;
@@ -398,10 +400,10 @@ impl<'m, 'a> Conditions<'m, 'a> {
     /// The number of nodes that are unreachable or catching up at some time in `period`.
     fn failed_nodes(&self, period: Period) -> usize {
         let failed = self.disruptions.iter().filter_map(|(during, impact)| match impact {
-            Impact::Failure(node) => {
+            ServiceImpact::Failure(node) => {
                 during.since(self.recovery).overlaps(period.since(self.recovery)).then_some(*node)
             }
-            Impact::Minor | Impact::Outage | Impact::DiskSpace => None,
+            ServiceImpact::Minor | ServiceImpact::Outage | ServiceImpact::DiskSpace => None,
         });
         failed.collect::<BTreeSet<NodeId>>().len()
     }
@@ -411,9 +413,9 @@ impl<'m, 'a> Conditions<'m, 'a> {
         self.drift_until(NEVER)
     }
 
-    /// Like [`Conditions::drift`], for a duration that ends by `at`.
+    /// Like [`FaultIndex::drift`], for a duration that ends by `at`.
     fn drift_until(&self, at: Instant) -> Duration {
-        let drifts = self.model.ground.windows.iter().map(|window| match window.kind {
+        let drifts = self.model.faults.windows.iter().map(|window| match window.kind {
             FaultKind::ClockRate { ppm, .. } => {
                 Period::new(window.from, window.until.min(at)).length() * ppm.unsigned_abs() / 1_000_000
             }
@@ -451,8 +453,8 @@ impl<'m, 'a> Conditions<'m, 'a> {
         };
         let delays = availability.impairments.iter().filter(|one| {
             let delays_frames = match one.target {
-                Target::Node(_) => one.effect == Effect::Silent,
-                Target::Link(..) => one.effect != Effect::Down,
+                ImpairmentTarget::Node(_) => one.effect == ImpairmentKind::Silent,
+                ImpairmentTarget::Link(..) => one.effect != ImpairmentKind::Down,
             };
             delays_frames && one.target.is_on_path(sender, receiver)
         });
@@ -463,7 +465,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
 
     /// Whether the disk of `node` may have lacked space in `period`.
     pub(super) fn lacks_disk_space(&self, node: NodeId, period: Period) -> bool {
-        self.model.ground.windows.iter().any(|window| match *window.kind {
+        self.model.faults.windows.iter().any(|window| match *window.kind {
             FaultKind::DiskFull { node: full } if full == node => {
                 Period::of(window).overlaps(self.with_stale_news(period, NEWS))
             }
@@ -519,8 +521,8 @@ impl<'m, 'a> Conditions<'m, 'a> {
 
     /// Whether the process that `node` ran in `period` had been told to shut down.
     pub(super) fn is_stopping(&self, node: NodeId, period: Period) -> bool {
-        let ground = &self.model.ground;
-        let starts = ground.ups.iter().filter(|(_, up)| *up == node).map(|(place, _)| self.model.at(*place));
+        let faults = &self.model.faults;
+        let starts = faults.ups.iter().filter(|(_, up)| *up == node).map(|(index, _)| self.model.at(*index));
         let earliest = if self.is_simulated { period.from } else { period.since(self.transit).from };
         // A stop that ends with a start concerns the previous process.
         let started = starts.filter(|at| *at < earliest).max().unwrap_or_default() + Duration::from_nanos(1);
@@ -535,7 +537,8 @@ impl<'m, 'a> Conditions<'m, 'a> {
         let is_removed = || {
             let mut records =
                 self.model.history.records.iter().take_while(|it| it.at <= period.until + self.transit);
-            records.any(|it| matches!(&it.what, What::Cluster { members, .. } if !members.contains(&node)))
+            records
+                .any(|it| matches!(&it.kind, EventKind::Cluster { members, .. } if !members.contains(&node)))
         };
         is_stopped || (is_leaving && (!self.is_simulated || is_removed()))
     }
@@ -548,7 +551,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
     /// Whether the predicate `allows` is false for the permissions of `client` at some time in `period`.
     pub(super) fn denies(
         &self,
-        client: ClientNo,
+        client: ClientIndex,
         period: Period,
         allows: impl Fn(&Permissions) -> bool,
     ) -> bool {
@@ -564,7 +567,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
     }
 
     /// Whether `client` may have lacked the right to publish to `topic` in `period`.
-    pub(super) fn denies_publish(&self, client: ClientNo, topic: &str, period: Period) -> bool {
+    pub(super) fn denies_publish(&self, client: ClientIndex, topic: &str, period: Period) -> bool {
         let Ok(name) = TopicName::parse(topic.into()) else { return false };
         topic.split('/').next() == Some("$SYS")
             || self.denies(client, period, |rules| rules.allows(Action::Publish, &name))
@@ -572,7 +575,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
 
     /// The start of the earliest fault in `period` that can delay or lose the bytes of `conn`.
     pub(super) fn delayed_since(&self, conn: &Conn<'_>, period: Period) -> Option<Instant> {
-        let windows = self.model.ground.windows.iter().filter(|window| {
+        let windows = self.model.faults.windows.iter().filter(|window| {
             let ends = match window.kind {
                 // A half-open connection never recovers, so a fault at any time since it was opened counts.
                 FaultKind::HalfOpen { .. } => Period::new(conn.opened_at, period.until),
@@ -595,11 +598,11 @@ impl<'m, 'a> Conditions<'m, 'a> {
 
 /// The period and the severity of a fault's effect on the nodes. `None` if it affects no node's availability,
 /// and for crashes, which the caller reads from the history's `NodeDown` records.
-fn disruption(model: &Model<'_>, window: &Window<'_>) -> Option<(Period, Impact)> {
-    let last_at = model.ground.last_at;
+fn disruption(model: &Model<'_>, window: &FaultWindow<'_>) -> Option<(Period, ServiceImpact)> {
+    let last_at = model.faults.last_at;
     let (period, for_good) = (Period::of(window), Period::new(window.from, last_at));
     if let Some(node) = damaged_node(window.kind) {
-        return Some((for_good, Impact::Failure(node)));
+        return Some((for_good, ServiceImpact::Failure(node)));
     }
     let impact = match *window.kind {
         FaultKind::SmallDisk { node, .. } | FaultKind::DiskFull { node } => {
@@ -607,25 +610,25 @@ fn disruption(model: &Model<'_>, window: &Window<'_>) -> Option<(Period, Impact)
                 if matches!(window.kind, FaultKind::SmallDisk { .. }) { last_at } else { period.until };
             // The fault takes effect only when a write finds the disk full.
             let mut events = model.history.events().skip_while(|(at, ..)| *at < window.from);
-            let full = events.find(|(_, of, event)| *of == node && matches!(event, Event::NoRoom));
-            let from = if model.ground.has_exact_timing() { full?.0 } else { window.from };
-            return (from <= until).then_some((Period::new(from, until), Impact::DiskSpace));
+            let full = events.find(|(_, of, event)| *of == node && matches!(event, Event::DiskFull));
+            let from = if model.faults.has_exact_timing() { full?.0 } else { window.from };
+            return (from <= until).then_some((Period::new(from, until), ServiceImpact::DiskSpace));
         }
         FaultKind::Pause { node } | FaultKind::Isolate { node } | FaultKind::Clog { node } => {
-            Impact::Failure(node)
+            ServiceImpact::Failure(node)
         }
         FaultKind::SlowSync { extra_ms, .. } | FaultKind::PeerLatency { extra_ms, .. }
             if extra_ms <= HARMLESS_DELAY_MS =>
         {
-            Impact::Minor
+            ServiceImpact::Minor
         }
         FaultKind::Stop { .. }
         | FaultKind::Upgrade { .. }
         | FaultKind::UpgradeFrom { .. }
         | FaultKind::Drain { .. }
         | FaultKind::Buggify { .. }
-        | FaultKind::ClockRate { .. } => Impact::Minor,
-        ref kind if changes_groups(kind) => Impact::Minor,
+        | FaultKind::ClockRate { .. } => ServiceImpact::Minor,
+        ref kind if changes_groups(kind) => ServiceImpact::Minor,
         FaultKind::Kill { .. }
         | FaultKind::PowerLoss { .. }
         | FaultKind::CrashLeader { .. }
@@ -639,7 +642,7 @@ fn disruption(model: &Model<'_>, window: &Window<'_>) -> Option<(Period, Impact)
         | FaultKind::SegmentRot { .. }
         | FaultKind::WallJump { .. } => return None,
         ref kind if kind.client().is_some() => return None,
-        _ => Impact::Outage,
+        _ => ServiceImpact::Outage,
     };
     Some((period, impact))
 }

@@ -1,22 +1,22 @@
 //! Checks that each refused CONNECT, and each connection that the broker closes, has a cause that matches its
 //! reason code.
 
-use super::conditions::Conditions;
-use super::exchanges::{self, Exchange, Exchanges};
+use super::conditions::FaultIndex;
+use super::exchanges::{self, ConnectionExchanges, RequestExchange};
 use super::full_queues;
 use super::occupancy;
 use super::period::Period;
 use crate::checkers::Violation;
 use crate::checkers::cases::is_judged;
-use crate::checkers::messages::Stability;
+use crate::checkers::messages::UnstablePeriods;
 use crate::model::availability::LEASE;
-use crate::model::{Close, Conn, RecordIndex};
+use crate::model::{Conn, ConnectionClose, RecordIndex};
 use broker_core::event::Event;
 use broker_core::ids::ConnId;
-use broker_core::membership::Placement;
+use broker_core::membership::ShardMap;
 use broker_core::time::{Duration, Instant};
 use broker_core::{Availability, FeatureLevel, TopicName};
-use sim::history::{Closer, Connect, Packet, Qos, Version, What};
+use sim::history::{ClosedBy, Connect, EventKind, Packet, QoS, Version};
 use sim::scenario::{Architecture, FaultKind};
 
 /// A single node closes connections after its log has made no progress for this long.
@@ -33,10 +33,10 @@ const SHED_BYTES_MIN: u64 = 64 << 10;
 const HELD_MESSAGE_BYTES: u64 = 256;
 
 /// A reason code, the cause that it requires, and the test for that cause.
-type Rule = (u8, &'static str, fn(&Ending<'_, '_, '_>) -> bool);
+type ReasonCodeRule = (u8, &'static str, fn(&ConnectionEnd<'_, '_, '_>) -> bool);
 
 /// The error reason codes of CONNACK, each with the cause that justifies it.
-const REFUSALS: [Rule; 9] = [
+const REFUSALS: [ReasonCodeRule; 9] = [
     (0x85, "an invalid client identifier or keep alive", |end| end.has_invalid_identity()),
     (0x87, "an unauthorized will topic, another user's session, or an AUTH timeout", |end| {
         end.has_denied_will() || end.has_foreign_session() || end.has_late_auth()
@@ -64,7 +64,7 @@ const REFUSALS: [Rule; 9] = [
 const UNAVAILABLE_IN_V311: [u8; 5] = [0x88, 0x89, 0x8B, 0x97, 0x9C];
 
 /// The reason codes of the broker's DISCONNECT, each with the cause that justifies it.
-const DISCONNECTS: [Rule; 11] = [
+const DISCONNECTS: [ReasonCodeRule; 11] = [
     (0x8E, "another CONNECT with the client identifier", |end| end.has_rival() || end.has_stale_query()),
     (0x82, "a protocol violation by the client", |end| end.has_violated_protocol()),
     (0x83, "a partition under a policy that refuses requests", |end| {
@@ -94,10 +94,10 @@ const DISCONNECTS: [Rule; 11] = [
 ];
 
 /// The first CONNACK with an error reason code that nothing in the run justifies.
-pub(super) fn first_unjustified_refusal(cx: &Conditions<'_, '_>) -> Option<Violation> {
+pub(super) fn first_unjustified_refusal(cx: &FaultIndex<'_, '_>) -> Option<Violation> {
     cx.model.conns.values().find_map(|conn| {
-        let (place, _, connack) = conn.connack.filter(|(_, _, connack)| connack.reason != 0)?;
-        let (end, code) = (Ending::new(cx, conn, place)?, connack.reason);
+        let (index, _, connack) = conn.connack.filter(|(_, _, connack)| connack.reason != 0)?;
+        let (end, code) = (ConnectionEnd::new(cx, conn, index)?, connack.reason);
         let is_summary = code == 0x88 && !conn.is_v5();
         let mut rules = REFUSALS.iter().filter(|rule| match is_summary {
             true => UNAVAILABLE_IN_V311.contains(&rule.0) && end.may_have_code(rule.0),
@@ -110,34 +110,34 @@ pub(super) fn first_unjustified_refusal(cx: &Conditions<'_, '_>) -> Option<Viola
 }
 
 /// The first connection that the broker closed although nothing in the run justifies that.
-pub(super) fn first_unjustified_close(cx: &Conditions<'_, '_>) -> Option<Violation> {
+pub(super) fn first_unjustified_close(cx: &FaultIndex<'_, '_>) -> Option<Violation> {
     let conns = cx.model.conns.values().filter(|conn| conn.connack.is_none() || conn.accepted().is_some());
     conns.filter(|conn| conn.left.is_none()).find_map(|conn| {
-        if let Some((place, disconnect)) = conn.dismissed {
-            let (end, code) = (Ending::new(cx, conn, place)?, disconnect.reason);
+        if let Some((index, disconnect)) = conn.dismissed {
+            let (end, code) = (ConnectionEnd::new(cx, conn, index)?, disconnect.reason);
             let is_justified = DISCONNECTS.iter().any(|(known, _, holds)| *known == code && holds(&end))
-                || cx.model.ground.may_close(conn, cx.model.at(place), Some(code));
+                || cx.model.faults.may_close(conn, cx.model.at(index), Some(code));
             return (!is_justified).then(|| {
                 end.violation(&format!("was disconnected with 0x{code:02X}"), &missing(&DISCONNECTS, code))
             });
         }
-        let (place, at, by) = conn.closed?;
+        let (index, at, by) = conn.closed?;
         // The simulator knows of a close even if the client has not seen it.
-        let is_by_node = match cx.model.ground.socket(conn) {
+        let is_by_node = match cx.model.faults.socket(conn) {
             Some(socket) => socket.closed_at.is_some_and(|closed_at| closed_at <= at),
-            None => by != Closer::Client,
+            None => by != ClosedBy::Client,
         };
-        let place = is_by_node.then_some(place)?;
-        let end = Ending::new(cx, conn, place)?;
+        let index = is_by_node.then_some(index)?;
+        let end = ConnectionEnd::new(cx, conn, index)?;
         let refusals = REFUSALS.iter().filter(|_| conn.connack.is_none());
         let is_justified = (!cx.is_simulated && end.may_be_interrupted())
-            || cx.model.ground.may_close(conn, at, None)
+            || cx.model.faults.may_close(conn, at, None)
             || DISCONNECTS
                 .iter()
                 .chain(refusals)
                 .any(|(code, _, holds)| end.may_have_code(*code) && holds(&end));
         let why = match end.report {
-            Some(Close { code, .. }) => {
+            Some(ConnectionClose { code, .. }) => {
                 format!("and its node reported 0x{code:02X}, {}", missing(&DISCONNECTS, code))
             }
             None => {
@@ -148,7 +148,7 @@ pub(super) fn first_unjustified_close(cx: &Conditions<'_, '_>) -> Option<Violati
     })
 }
 
-fn missing(rules: &[Rule], code: u8) -> String {
+fn missing(rules: &[ReasonCodeRule], code: u8) -> String {
     match rules.iter().find(|(known, ..)| *known == code) {
         Some((_, cause, _)) => format!("which requires {cause}; the history shows none that justifies it"),
         None => "for which no cause is known".to_owned(),
@@ -156,42 +156,50 @@ fn missing(rules: &[Rule], code: u8) -> String {
 }
 
 /// Whether the nodes refuse requests during a partition, and may have been partitioned in `period`.
-pub(super) fn refuses_in_partition(cx: &Conditions<'_, '_>, period: Period) -> bool {
+pub(super) fn refuses_in_partition(cx: &FaultIndex<'_, '_>, period: Period) -> bool {
     let Architecture::Federated(federation) = cx.model.scenario.architecture else { return false };
-    let policy = federation.apart;
+    let policy = federation.partition_policy;
     [policy.register, policy.publish, policy.subscribe, policy.unsubscribe].contains(&Availability::Refuse)
         && cx.is_disrupted(period)
 }
 
 /// The end of a connection that the broker refused or closed.
-struct Ending<'c, 'm, 'a> {
-    cx: &'c Conditions<'m, 'a>,
+struct ConnectionEnd<'c, 'm, 'a> {
+    cx: &'c FaultIndex<'m, 'a>,
     conn: &'m Conn<'a>,
     connect: &'a Connect,
-    exchanges: Exchanges<'a>,
+    exchanges: ConnectionExchanges<'a>,
     /// The history record in which the client observed the refusal or the close.
-    place: RecordIndex,
+    index: RecordIndex,
     /// The period in which the cause must have held. It ends with the broker's decision.
     period: Period,
     /// The node's own report of the refusal or the close.
-    report: Option<Close>,
+    report: Option<ConnectionClose>,
 }
 
-impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
+impl<'c, 'm, 'a> ConnectionEnd<'c, 'm, 'a> {
     /// `None` if the client sent no CONNECT, or sent malformed bytes. Both justify any refusal or close.
-    fn new(cx: &'c Conditions<'m, 'a>, conn: &'m Conn<'a>, place: RecordIndex) -> Option<Self> {
+    fn new(cx: &'c FaultIndex<'m, 'a>, conn: &'m Conn<'a>, index: RecordIndex) -> Option<Self> {
         let (_, _, connect) = conn.connect?;
         if !is_judged!(cx.model, "connections", exchanges::has_sent_garbage(cx.model, conn) => "the client sent garbage")
         {
             return None;
         }
-        let (ground, seen_at) = (&cx.model.ground, cx.model.at(place));
-        let report = ground.reported_close(conn.id).filter(|report| report.at <= seen_at);
-        let period = match report.map(|report| report.at).or_else(|| ground.socket(conn)?.closed_at) {
+        let (faults, seen_at) = (&cx.model.faults, cx.model.at(index));
+        let report = faults.reported_close(conn.id).filter(|report| report.at <= seen_at);
+        let period = match report.map(|report| report.at).or_else(|| faults.socket(conn)?.closed_at) {
             Some(decided_at) => Period::ending(decided_at.min(seen_at), cx.transit),
             None => estimate_decision(cx, conn, seen_at),
         };
-        Some(Ending { cx, conn, connect, exchanges: Exchanges::of(cx.model, conn), place, period, report })
+        Some(ConnectionEnd {
+            cx,
+            conn,
+            connect,
+            exchanges: ConnectionExchanges::of(cx.model, conn),
+            index,
+            period,
+            report,
+        })
     }
 
     /// Whether the broker can have had this reason code, given that the client has not seen the code.
@@ -208,7 +216,7 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         let (conn, client_id) = (self.conn, self.conn.client_id().unwrap_or_default());
         let what =
             format!("connection {} of '{client_id}' at node {} {observed}, {expected}", conn.id, conn.node);
-        Violation::at(self.cx.model, self.place, what).after(conn.connect.map(|(place, ..)| place))
+        Violation::at(self.cx.model, self.index, what).after(conn.connect.map(|(index, ..)| index))
     }
 
     fn lifetime(&self) -> Period {
@@ -219,21 +227,21 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
     /// unacknowledged QoS 1 or 2 publish.
     fn since_request(&self) -> Period {
         let mut requests =
-            self.exchanges.unanswered_publishes().filter(|(_, publish)| publish.qos != Qos::AtMostOnce);
-        let from = requests.next().map_or(self.period.from, |(place, _)| self.cx.model.at(place));
+            self.exchanges.unanswered_publishes().filter(|(_, publish)| publish.qos != QoS::AtMostOnce);
+        let from = requests.next().map_or(self.period.from, |(index, _)| self.cx.model.at(index));
         Period::new(from.min(self.period.from), self.period.until)
     }
 
     fn has_unanswered_publish(&self) -> bool {
-        self.exchanges.unanswered_publishes().any(|(_, publish)| publish.qos != Qos::AtMostOnce)
+        self.exchanges.unanswered_publishes().any(|(_, publish)| publish.qos != QoS::AtMostOnce)
     }
 
     /// Whether the network or a crash can have ended the connection.
     fn may_be_interrupted(&self) -> bool {
-        let (cx, conn, ground) = (self.cx, self.conn, &self.cx.model.ground);
+        let (cx, conn, faults) = (self.cx, self.conn, &self.cx.model.faults);
         let lifetime = self.lifetime().since(cx.transit);
         let has_started =
-            ground.ups.iter().any(|(place, node)| *node == conn.node && cx.model.at(*place) <= lifetime.from);
+            faults.ups.iter().any(|(index, node)| *node == conn.node && cx.model.at(*index) <= lifetime.from);
         let is_reset = cx.has_fault(lifetime, |kind| {
             matches!(
                 kind,
@@ -242,22 +250,22 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         });
         is_reset
             || (!has_started && conn.connack.is_none())
-            || !ground.is_up_throughout(conn.node, lifetime.from, lifetime.until + cx.transit)
+            || !faults.is_up_throughout(conn.node, lifetime.from, lifetime.until + cx.transit)
     }
 
     /// Whether another CONNECT with the client identifier can have taken effect after this one.
     fn has_rival(&self) -> bool {
         let cx = self.cx;
         // Federated nodes that cannot reach each other find out about each other's sessions only later.
-        let stability = cx.is_federated().then(|| Stability::new(cx.model));
+        let stability = cx.is_federated().then(|| UnstablePeriods::new(cx.model));
         let was_partitioned = |other: &Conn<'_>| {
             other.node != self.conn.node
                 && stability.as_ref().is_some_and(|it| !it.holds(other.opened_at, self.period.until))
         };
         let others = occupancy::with_same_client_id(cx.model, self.conn);
-        let has_arrived = |other: &&Conn<'_>| match cx.model.ground.socket(other) {
+        let has_arrived = |other: &&Conn<'_>| match cx.model.faults.socket(other) {
             Some(socket) => socket.first_read_at().is_some_and(|at| at <= self.period.until),
-            None => other.opened < self.place,
+            None => other.opened < self.index,
         };
         others.filter(has_arrived).any(|other| {
             let decided_at = match other.connack {
@@ -280,7 +288,7 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
     /// level 3 on, a leader ignores the requests of earlier terms.
     fn has_outlived(&self, other: &Conn<'_>) -> bool {
         let (cx, model, conn) = (self.cx, self.cx.model, self.conn);
-        let closed_at = other.removed_at(&model.ground).filter(|at| *at < conn.opened_at);
+        let closed_at = other.removed_at(&model.faults).filter(|at| *at < conn.opened_at);
         let (Some(closed_at), Some(shard), Some(availability)) =
             (closed_at, cx.session_shard(conn), model.availability())
         else {
@@ -305,22 +313,24 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         if !cx.is_simulated || other.opened > self.conn.opened || other.accepted().is_some() {
             return false;
         }
-        let session_shard = Placement::new(shards).session_shard(client_id);
+        let session_shard = ShardMap::new(shards).session_shard(client_id);
         let mut known = None;
-        for (place, record) in model.history.records[..self.conn.opened].iter().enumerate() {
-            if place >= other.opened && known.is_some() {
+        for (index, record) in model.history.records[..self.conn.opened].iter().enumerate() {
+            if index >= other.opened && known.is_some() {
                 return false;
             }
-            match &record.what {
-                What::Broker { node, event } if *node == other.node => match event {
+            match &record.kind {
+                EventKind::Broker { node, event } if *node == other.node => match event {
                     Event::LeaderKnown { shard, leader, .. } if *shard == session_shard => {
                         known = Some(*leader);
                     }
                     Event::Disconnected { conn, .. } if *conn == other.id => return true,
                     _ => {}
                 },
-                What::PeerDown { node, peer } if *node == other.node && known == Some(*peer) => known = None,
-                What::NodeDown { node, .. } if *node == other.node => known = None,
+                EventKind::PeerDown { node, peer } if *node == other.node && known == Some(*peer) => {
+                    known = None;
+                }
+                EventKind::NodeDown { node, .. } if *node == other.node => known = None,
                 _ => {}
             }
         }
@@ -337,9 +347,9 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         else {
             return false;
         };
-        let session_shard = Placement::new(shards).session_shard(client_id);
-        let handshake = conn.opened..conn.accepted().unwrap_or(self.place);
-        model.may_arrive_in_later_term(conn.node, session_shard, handshake, self.place)
+        let session_shard = ShardMap::new(shards).session_shard(client_id);
+        let handshake = conn.opened..conn.accepted().unwrap_or(self.index);
+        model.may_arrive_in_later_term(conn.node, session_shard, handshake, self.index)
             && self.cx.takeover_ends_at(conn, conn.opened_at).is_none_or(|end| self.period.from <= end)
     }
 
@@ -385,15 +395,16 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
     fn may_need_new_session(&self) -> bool {
         let (model, lifetime) = (self.cx.model, self.lifetime());
         let spans_connect = |pair: &[ConnId]| {
-            model.conns[&pair[0]].accepted().is_some_and(|place| model.at(place) < lifetime.from)
+            model.conns[&pair[0]].accepted().is_some_and(|index| model.at(index) < lifetime.from)
                 && model.conns[&pair[1]].opened_at > lifetime.until
         };
-        let mut lives = model.lives.iter().filter(|life| Some(life.client_id) == self.conn.client_id());
+        let mut lifetimes =
+            model.lifetimes.iter().filter(|session| Some(session.client_id) == self.conn.client_id());
         self.connect.clean_start
             || self.cx.is_federated()
             // An unanswered CONNECT may have created the session again.
             || occupancy::with_same_client_id(model, self.conn).any(|other| other.unanswered())
-            || !lives.any(|life| life.conns.windows(2).any(spans_connect))
+            || !lifetimes.any(|session| session.conns.windows(2).any(spans_connect))
     }
 
     /// Whether the handshake took longer than the connect timeout, and a fault explains that.
@@ -447,8 +458,12 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         let is_open_later = |other: &Conn<'_>| {
             other.alive_at > decision.until
                 || other.pinged_at(cx.model.history).is_some_and(|at| at > decision.until)
-                || (cx.model.ground.reported_close(other.id).is_none()
-                    && cx.model.lives.iter().any(|life| life.at_rest && life.conns.last() == Some(&other.id)))
+                || (cx.model.faults.reported_close(other.id).is_none()
+                    && cx
+                        .model
+                        .lifetimes
+                        .iter()
+                        .any(|lifetime| lifetime.at_rest && lifetime.conns.last() == Some(&other.id)))
         };
         let survivors = cx.model.conns.values().filter(|other| {
             other.node == conn.node
@@ -461,7 +476,7 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
             self.report.is_none_or(|report| {
                 let later = cx.model.history.records[cx.model.index_at(report.at)..].iter();
                 later.take_while(|record| record.at == report.at).any(|record| {
-                    matches!(record.what, What::Broker { node, event: Event::LeaseLost { shard: lost } }
+                    matches!(record.kind, EventKind::Broker { node, event: Event::LeaseLost { shard: lost } }
                         if (node, lost) == (conn.node, shard))
                 })
             })
@@ -478,8 +493,8 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         let (model, node) = (self.cx.model, self.conn.node);
         let was_serving = self.report.is_some_and(|report| {
             let records = model.history.records.iter().take_while(|record| record.at <= report.at);
-            let samples = records.filter_map(|record| match &record.what {
-                What::Health(health) if health.node == node => Some((record.at, health)),
+            let samples = records.filter_map(|record| match &record.kind {
+                EventKind::Health(health) if health.node == node => Some((record.at, health)),
                 _ => None,
             });
             // A sample shows the end of a turn, and a drain can end within the turn that redirects.
@@ -494,7 +509,7 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         let (cx, node) = (self.cx, self.conn.node);
         self.has_timed_out()
             || self.may_lose_lease()
-            || (cx.model.ground.is_cluster() && cx.has_lost_data(node, self.period.until))
+            || (cx.model.faults.is_cluster() && cx.has_lost_data(node, self.period.until))
             || refuses_in_partition(cx, self.lifetime())
             || (cx.is_federated() && self.has_rival())
     }
@@ -517,13 +532,13 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
     fn must_resend(&self) -> bool {
         let (cx, list) = (self.cx, &self.exchanges.list);
         // A client ignores responses once it has opened another connection, and a reset discards them.
-        let may_miss_responses = self.conn.kept_until < cx.model.at(self.place)
-            || self.conn.closed.is_some_and(|(.., by)| by != Closer::Broker && cx.is_simulated);
+        let may_miss_responses = self.conn.kept_until < cx.model.at(self.index)
+            || self.conn.closed.is_some_and(|(.., by)| by != ClosedBy::Broker && cx.is_simulated);
         let blocks_all_topics = cx.is_out_of_memory(self.conn.node, self.lifetime());
-        let may_be_refused = |exchange: &Exchange<'_>| {
+        let may_be_refused = |exchange: &RequestExchange<'_>| {
             let period = Period::new(cx.model.at(exchange.sent), self.period.until);
             let is_hidden = exchange.response.is_none()
-                && exchange.publish().is_some_and(|publish| publish.qos != Qos::AtMostOnce)
+                && exchange.publish().is_some_and(|publish| publish.qos != QoS::AtMostOnce)
                 && may_miss_responses;
             exchange.is_refused()
                 || (is_hidden
@@ -550,7 +565,7 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
             later.take_while(|(publish, _)| meets_full_queue || publish.id != refused.id).any(
                 |(publish, response)| {
                     response.is_none()
-                        && publish.qos != Qos::AtMostOnce
+                        && publish.qos != QoS::AtMostOnce
                         && (blocks_all_topics || publish.topic == refused.topic)
                 },
             )
@@ -574,15 +589,16 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         if timeout.is_zero() || Period::new(conn.alive_at, self.period.until).length() + slack < timeout {
             return false;
         }
-        let records = conn.places.iter().map(|place| cx.model.record(*place));
-        let sent = records.filter(|record| matches!(record.what, What::Sent { .. })).map(|record| record.at);
+        let records = conn.indexes.iter().map(|index| cx.model.record(*index));
+        let sent =
+            records.filter(|record| matches!(record.kind, EventKind::Sent { .. })).map(|record| record.at);
         let times: Vec<Instant> =
             sent.filter(|at| *at < self.period.until).chain([self.period.until]).collect();
         let mut silences = times.windows(2).map(|pair| Period::new(pair[0], pair[1]));
         let may_be_silent = silences
             .any(|silence| silence.length() + slack >= timeout && silence.overlaps(self.period.since(slack)))
             || cx.delayed_since(conn, self.period.since(timeout)).is_some();
-        let read_at = cx.model.ground.socket(conn).and_then(|it| it.last_read_before(self.period.until));
+        let read_at = cx.model.faults.socket(conn).and_then(|it| it.last_read_before(self.period.until));
         let has_read = read_at.is_some_and(|at| at + timeout > self.period.until + cx.drift());
         (may_be_silent && !has_read)
             // The broker does not read a connection while its takeover is pending, so the keep alive can
@@ -611,10 +627,10 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
 
 /// The period in which the broker can have decided on a close that the client observed at `seen_at`. Faults
 /// of the connection delay the close, and so does earlier data that the client was still receiving.
-fn estimate_decision(cx: &Conditions<'_, '_>, conn: &Conn<'_>, seen_at: Instant) -> Period {
-    let records = conn.places.iter().rev().map(|place| cx.model.record(*place));
+fn estimate_decision(cx: &FaultIndex<'_, '_>, conn: &Conn<'_>, seen_at: Instant) -> Period {
+    let records = conn.indexes.iter().rev().map(|index| cx.model.record(*index));
     let mut arrivals = records
-        .filter(|record| matches!(record.what, What::Received { .. }))
+        .filter(|record| matches!(record.kind, EventKind::Received { .. }))
         .map(|record| record.at)
         .peekable();
     let mut period = Period::ending(seen_at, cx.transit);

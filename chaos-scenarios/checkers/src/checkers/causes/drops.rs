@@ -1,20 +1,20 @@
 //! Checks that the reason which the broker records for each dropped message is true.
 
-use super::backlog::Load;
-use super::conditions::Conditions;
+use super::backlog::QueueSize;
+use super::conditions::FaultIndex;
 use super::connections::refuses_in_partition;
 use super::period::Period;
 use super::{budget, exchanges, full_queues, occupancy};
 use crate::checkers::Violation;
-use crate::model::bridges::Bridges;
-use crate::model::{Conn, Model, Published, RecordIndex, Sub};
+use crate::model::bridges::BridgeHistory;
+use crate::model::{Conn, Model, Publication, RecordIndex, SubscribedFilter};
 use broker_core::FeatureLevel;
 use broker_core::auth::Action;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::internal::message::is_node;
 use broker_core::time::{Duration, Instant};
-use sim::history::{Packet, Qos, Tag, What};
+use sim::history::{EventKind, MessageId, Packet, QoS};
 use sim::scenario::BrokerOption;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,25 +24,26 @@ pub(in crate::checkers) fn first_unjustified_drop(model: &Model<'_>) -> Option<V
     if model.drops.is_empty() && !model.history.events().any(|(.., event)| is_in_transit(event)) {
         return None;
     }
-    let (cx, bridges) = (Conditions::new(model), Bridges::of(model));
-    // Check only the first `Dropped` event for each message, client and reason: a node that replays its log
-    // repeats the event much later.
+    let (cx, bridges) = (FaultIndex::new(model), BridgeHistory::of(model));
+    // Check only the first `DroppedMessage` event for each message, client and reason: a node that replays
+    // its log repeats the event much later.
     let mut judged = BTreeSet::new();
-    model.history.records.iter().enumerate().find_map(|(place, record)| {
-        if let Some(violation) = full_queues::unjustified_count(&cx, place) {
+    model.history.records.iter().enumerate().find_map(|(index, record)| {
+        if let Some(violation) = full_queues::unjustified_count(&cx, index) {
             return Some(violation);
         }
-        let What::Broker { node, event: Event::Dropped { client_id, payload, reason, .. } } = &record.what
+        let EventKind::Broker { node, event: Event::Dropped { client_id, payload, reason, .. } } =
+            &record.kind
         else {
             return None;
         };
-        let (message, client_id) = (model.published.get(&Tag::parse(payload)?)?, client_id.as_deref());
+        let (message, client_id) = (model.published.get(&MessageId::parse(payload)?)?, client_id.as_deref());
         if !judged.insert((client_id, message.tag, *reason)) {
             return None;
         }
         model.cases.judged("drop reasons");
-        let period = Period::new(model.at(message.first().place), record.at);
-        let drop = Dropped { cx: &cx, message, node: *node, place, period };
+        let period = Period::new(model.at(message.first().index), record.at);
+        let drop = DroppedMessage { cx: &cx, message, node: *node, index, period };
         let (whose, why) = match client_id {
             Some(peer) if is_node(peer) => ("another node".to_owned(), drop.of_peer(*reason)?),
             Some(group) if group.starts_with("$share/") => (group.to_owned(), drop.of_group(group, *reason)?),
@@ -58,28 +59,28 @@ pub(in crate::checkers) fn first_unjustified_drop(model: &Model<'_>) -> Option<V
             None => ("an unnamed receiver".to_owned(), drop.of_publish(*reason)?),
         };
         let what = format!("{} was dropped for {whose} with the reason {reason:?}, but {why}", message.tag);
-        Some(Violation::at(model, place, what).about(message.tag).after([message.first().place]))
+        Some(Violation::at(model, index, what).about(message.tag).after([message.first().index]))
     })
 }
 
 /// A message that the broker recorded as dropped. Each method returns why the history contradicts the
 /// recorded reason, or `None` if it does not.
-struct Dropped<'c, 'm, 'a> {
-    cx: &'c Conditions<'m, 'a>,
-    message: &'m Published<'a>,
+struct DroppedMessage<'c, 'm, 'a> {
+    cx: &'c FaultIndex<'m, 'a>,
+    message: &'m Publication<'a>,
     node: NodeId,
-    place: RecordIndex,
+    index: RecordIndex,
     /// From the first transmission of the message to the record of its drop.
     period: Period,
 }
 
-impl<'m, 'a> Dropped<'_, 'm, 'a> {
+impl<'m, 'a> DroppedMessage<'_, 'm, 'a> {
     /// Checks the `reason` for a drop that names no client: the message reached no session, or no clean
     /// session of one gateway. Returns the contradiction, if any.
     fn of_publish(&self, reason: DropReason) -> Option<String> {
         let (cx, message) = (self.cx, self.message);
         let mut senders = message.sent.iter().map(|sending| cx.model.conns[&sending.conn].client);
-        let places = (message.first().place, self.place);
+        let indexes = (message.first().index, self.index);
         match reason {
             DropReason::NotAuthorized => unless(
                 senders.any(|client| cx.denies_publish(client, message.topic.as_str(), self.period))
@@ -87,22 +88,22 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
                 "the access rules allowed the publish at that time",
             ),
             DropReason::RetainedFull => unless(
-                message.retain && occupancy::retained_store_is_full(cx, message.topic.as_str(), places),
+                message.retain && occupancy::retained_store_is_full(cx, message.topic.as_str(), indexes),
                 "the retained messages in the history do not justify that",
             ),
-            DropReason::NoRoom => unless(
+            DropReason::DiskFull => unless(
                 cx.lacks_disk_space_for(self.node, self.period)
                     || (message.retain && cx.is_out_of_memory(self.node, self.period)),
                 "no lack of disk space or memory justifies that",
             ),
-            DropReason::Apart => {
+            DropReason::Partition => {
                 unless(refuses_in_partition(cx, self.period), "no partition policy applied at that time")
             }
             DropReason::InTransit => unless(
-                cx.model.ground.is_cluster() && (!cx.is_stable(self.period) || self.has_later_connection()),
+                cx.model.faults.is_cluster() && (!cx.is_stable(self.period) || self.has_later_connection()),
                 "no leader, link or node had failed, and its publisher had not reconnected",
             ),
-            DropReason::QueueFull if self.has_lossless_hub_queues() => {
+            DropReason::QueueFull if self.has_lossless_clean_queues() => {
                 Some("the queue limits apply to each session, and not to a gateway".to_owned())
             }
             DropReason::QueueFull => self.fits_queue(cx.backlogs().of_gateway(self.period.until)),
@@ -116,7 +117,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
     /// Whether the publisher had opened another connection by the time of the drop.
     fn has_later_connection(&self) -> bool {
         let model = self.cx.model;
-        let later = model.conns[&self.message.first().conn].opened + 1..self.place;
+        let later = model.conns[&self.message.first().conn].opened + 1..self.index;
         let conns = self.message.client_id.and_then(|client_id| model.by_client_id.get(client_id));
         conns.into_iter().flatten().any(|id| later.contains(&model.conns[id].opened))
     }
@@ -124,7 +125,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
     /// Whether a gateway's queue for clean sessions had no limit that could drop the message. That holds if
     /// all shards had certainly reached feature level 4 before the message was sent, or before it was
     /// dropped.
-    fn has_lossless_hub_queues(&self) -> bool {
+    fn has_lossless_clean_queues(&self) -> bool {
         let Some(raised_at) = self.cx.model.level_reached_at(FeatureLevel::new(4)) else { return false };
         let delay = Duration::from_secs(2);
         [self.period.from, self.period.until]
@@ -141,7 +142,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             DropReason::QueueFull | DropReason::SlowConsumer if cx.is_disrupted(self.period) => None,
             DropReason::QueueFull => self.fits_budget(cx.backlogs().sent_by(self.period.until), None),
             DropReason::SlowConsumer => self.fits_send_buffer(cx.backlogs().sent_by(self.period.until)),
-            DropReason::SessionEnded | DropReason::Apart => {
+            DropReason::SessionEnded | DropReason::Partition => {
                 unless(cx.is_disrupted(self.period), "no fault of a node or link explains that")
             }
             DropReason::Expired => self.has_not_expired(),
@@ -149,7 +150,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             | DropReason::PacketTooLarge
             | DropReason::RetainedFull
             | DropReason::InTransit
-            | DropReason::NoRoom => {
+            | DropReason::DiskFull => {
                 Some("that drop reason does not apply to forwarding between nodes".to_owned())
             }
         }
@@ -174,9 +175,9 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             }
             DropReason::SessionEnded
             | DropReason::RetainedFull
-            | DropReason::Apart
+            | DropReason::Partition
             | DropReason::InTransit
-            | DropReason::NoRoom => {
+            | DropReason::DiskFull => {
                 Some("that drop reason does not apply to the sessions of a bridge".to_owned())
             }
         }
@@ -185,19 +186,19 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
     /// Checks the `reason` why the message was dropped from the queue of the shared subscription `group`.
     /// Returns the contradiction, if any.
     fn of_group(&self, group: &str, reason: DropReason) -> Option<String> {
-        let (model, sent) = (self.cx.model, self.message.first().place);
+        let (model, sent) = (self.cx.model, self.message.first().index);
         match reason {
             DropReason::QueueFull => {
                 self.fits_budget(self.cx.backlogs().of(group, self.period)?, Some(group))
             }
             DropReason::SessionEnded => {
-                let stays = model.sessions().any(|(life, subs, _)| {
+                let stays = model.sessions().any(|(lifetime, subs, _)| {
                     let mut subs = subs.iter().filter(|sub| sub.options.filter == group);
-                    life.may_end.is_none()
-                        && subs.any(|sub| model.surely(life.no, sub, sent, self.place).is_some())
+                    lifetime.may_end.is_none()
+                        && subs.any(|sub| model.surely(lifetime.no, sub, sent, self.index).is_some())
                 });
                 unless(
-                    !stays || model.ground.forgetful().is_some(),
+                    !stays || model.faults.forgetful().is_some(),
                     "the shared subscription still had a member",
                 )
             }
@@ -206,9 +207,9 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             | DropReason::NotAuthorized
             | DropReason::PacketTooLarge
             | DropReason::RetainedFull
-            | DropReason::Apart
+            | DropReason::Partition
             | DropReason::InTransit
-            | DropReason::NoRoom => {
+            | DropReason::DiskFull => {
                 Some("that drop reason does not apply to a shared subscription".to_owned())
             }
         }
@@ -219,7 +220,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
     fn of_session(&self, client_id: &str, reason: DropReason) -> Option<String> {
         let (cx, model) = (self.cx, self.cx.model);
         let conns = model.by_client_id.get(client_id)?.iter().map(|id| &model.conns[id]);
-        let mut conns = conns.filter(|conn| conn.opened < self.place);
+        let mut conns = conns.filter(|conn| conn.opened < self.index);
         // The backlog of a `$SYS` subscriber is unknown, because the history does not list the `$SYS`
         // messages queued for it.
         let reads_reports = || self.all_subs(client_id).any(|sub| sub.options.filter.contains("$SYS"));
@@ -228,14 +229,14 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             DropReason::QueueFull => {
                 let period = self.overflow_period(client_id);
                 let total = cx.backlogs().of(client_id, period).filter(|_| !reads_reports())?;
-                let dropped = Dropped { period, ..*self };
+                let dropped = DroppedMessage { period, ..*self };
                 dropped.fits_budget(dropped.backlog_in_shard(client_id).unwrap_or(total), Some(client_id))
             }
             DropReason::SlowConsumer => {
-                let is_reliable = |sub: &Sub<'_>| sub.options.qos != Qos::AtMostOnce;
+                let is_reliable = |sub: &SubscribedFilter<'_>| sub.options.qos != QoS::AtMostOnce;
                 let mut subs =
-                    self.subs(client_id).filter(|it| it.perhaps(self.message.first().place, self.place));
-                if self.message.qos != Qos::AtMostOnce && subs.all(is_reliable) {
+                    self.subs(client_id).filter(|it| it.perhaps(self.message.first().index, self.index));
+                if self.message.qos != QoS::AtMostOnce && subs.all(is_reliable) {
                     return Some("the message had to be delivered with QoS 1 or 2".to_owned());
                 }
                 self.fits_send_buffer(backlog()?)
@@ -247,7 +248,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             DropReason::NotAuthorized => {
                 // Shards keep the access rules of a shared subscription's member while it is offline, so any
                 // earlier rule can explain the drop.
-                let is_member = self.subs(client_id).any(Sub::is_shared);
+                let is_member = self.subs(client_id).any(SubscribedFilter::is_shared);
                 let recently = cx.with_stale_news(
                     Period::new(self.period.until, self.period.until),
                     Duration::from_secs(1),
@@ -274,7 +275,10 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
                 )
             }
             DropReason::Expired => self.has_not_expired(),
-            DropReason::RetainedFull | DropReason::Apart | DropReason::InTransit | DropReason::NoRoom => {
+            DropReason::RetainedFull
+            | DropReason::Partition
+            | DropReason::InTransit
+            | DropReason::DiskFull => {
                 Some("that drop reason applies to a whole publish, not to one session".to_owned())
             }
         }
@@ -287,22 +291,22 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
         let (model, message) = (self.cx.model, self.message);
         let mut conns = model.by_client_id.get(client_id).into_iter().flatten();
         let site = |conn: &ConnId| model.scenario.site_of(model.conns[conn].node);
-        let is_decided_once = model.ground.has_single_session_store()
+        let is_decided_once = model.faults.has_single_session_store()
             && conns.clone().all(|conn| site(conn) == site(&message.first().conn))
             && !model.scenario.has_option(BrokerOption::DropOldest)
             && (message.sent.len() == 1
-                || (message.qos == Qos::ExactlyOnce && model.sent_in_one_life(message)))
+                || (message.qos == QoS::ExactlyOnce && model.sent_in_one_session(message)))
             && message.will_of.is_none()
             && !message.retain
             && conns.all(|conn| model.conns[conn].expiry_s().0 > 0)
-            && !self.subs(client_id).any(Sub::is_shared);
-        let decided = message.acknowledged.filter(|_| is_decided_once).unwrap_or(self.place);
-        Period::new(self.period.from, model.at(decided.min(self.place)))
+            && !self.subs(client_id).any(SubscribedFilter::is_shared);
+        let decided = message.acknowledged.filter(|_| is_decided_once).unwrap_or(self.index);
+        Period::new(self.period.from, model.at(decided.min(self.index)))
     }
 
     /// The backlog of `client_id` in the message's shard, if the limits apply to that part alone. A gateway
     /// adds up the parts for a clean session, and so does the disk budget.
-    fn backlog_in_shard(&self, client_id: &str) -> Option<Load> {
+    fn backlog_in_shard(&self, client_id: &str) -> Option<QueueSize> {
         let (cx, model) = (self.cx, self.cx.model);
         let (client_id, conns) = model.by_client_id.get_key_value(client_id)?;
         let mut nodes = model.scenario.topology.nodes.iter();
@@ -313,14 +317,14 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
     }
 
     /// The subscriptions of `client_id` that match the message.
-    fn subs(&self, client_id: &str) -> impl Iterator<Item = &'m Sub<'a>> {
+    fn subs(&self, client_id: &str) -> impl Iterator<Item = &'m SubscribedFilter<'a>> {
         self.all_subs(client_id).filter(|sub| sub.matches(&self.message.topic))
     }
 
-    fn all_subs(&self, client_id: &str) -> impl Iterator<Item = &'m Sub<'a>> {
+    fn all_subs(&self, client_id: &str) -> impl Iterator<Item = &'m SubscribedFilter<'a>> {
         let model = self.cx.model;
-        let lives = model.lives.iter().filter(move |life| life.client_id == client_id);
-        lives.flat_map(|life| model.subs_of(life.no))
+        let lifetimes = model.lifetimes.iter().filter(move |lifetime| lifetime.client_id == client_id);
+        lifetimes.flat_map(|lifetime| model.subs_of(lifetime.no))
     }
 
     /// An upper bound on the size of the Subscription Identifiers in a delivery to `client_id`. Each
@@ -339,39 +343,41 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
     /// Whether a member of a matching shared subscription ever lacked the right to the message.
     fn has_denied_group(&self) -> bool {
         let (model, topic) = (self.cx.model, &self.message.topic);
-        model.sessions().any(|(life, subs, _)| {
+        model.sessions().any(|(lifetime, subs, _)| {
             subs.iter().any(|sub| sub.is_shared() && sub.matches(topic))
-                && !model.may_always_read(life.client_id, topic)
+                && !model.may_always_read(lifetime.client_id, topic)
         })
     }
 
     /// Whether the operator can have deleted the session of `client_id` after the message was queued in it.
     fn may_be_deleted(&self, client_id: &str) -> bool {
-        let ground = &self.cx.model.ground;
-        ground.deletions(Some(client_id), self.period.until).any(|deletion| {
-            let known_at = ground.decided_at(deletion).and_then(|at| ground.caught_up_at(at));
+        let faults = &self.cx.model.faults;
+        faults.deletions(Some(client_id), self.period.until).any(|deletion| {
+            let known_at = faults.decided_at(deletion).and_then(|at| faults.caught_up_at(at));
             known_at.is_none_or(|at| at >= self.period.from)
         })
     }
 
     /// Whether `conn` can have ended the session after the message was queued in it.
     fn may_end_session(&self, conn: &Conn<'a>) -> bool {
-        let (cx, model, ground) = (self.cx, self.cx.model, &self.cx.model.ground);
+        let (cx, model, faults) = (self.cx, self.cx.model, &self.cx.model.faults);
         if occupancy::is_superseded(cx, conn, self.period.from) {
             return false;
         }
-        let is_exact = !cx.is_federated() && ground.forgetful().is_none();
+        let is_exact = !cx.is_federated() && faults.forgetful().is_none();
         let started_at =
-            conn.accepted().and_then(|place| ground.caught_up_at(model.at(place))).filter(|_| is_exact);
+            conn.accepted().and_then(|index| faults.caught_up_at(model.at(index))).filter(|_| is_exact);
         let is_clean_start = conn.connect.is_some_and(|(_, _, connect)| connect.clean_start);
-        let is_resumed_later =
-            model.life_of.get(&conn.id).is_some_and(|life| model.life(*life).conns.last() != Some(&conn.id));
+        let is_resumed_later = model
+            .lifetime_of
+            .get(&conn.id)
+            .is_some_and(|lifetime| model.lifetime(*lifetime).conns.last() != Some(&conn.id));
         let (shortest_s, _) = conn.expiry_s();
         let expires_at = conn.alive_at + Duration::from_secs(shortest_s.into());
         let may_expire = shortest_s != u32::MAX
             && expires_at
                 <= self.period.until
-                    + ground.clock_skew_between(conn.alive_at, self.period.until)
+                    + faults.clock_skew_between(conn.alive_at, self.period.until)
                     + Duration::from_secs(1);
         (is_clean_start && started_at.is_none_or(|at| at >= self.period.from))
             || (may_expire && !(is_exact && is_resumed_later))
@@ -382,19 +388,19 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             return Some("the message has no expiry interval".to_owned());
         };
         let lasted = self.period.length();
-        let ground = &self.cx.model.ground;
+        let faults = &self.cx.model.faults;
         // Federated nodes and bridges forward the remaining interval in whole seconds.
         let is_forwarded = self.cx.is_federated() || self.cx.model.scenario.bridge_count() > 0;
-        let is_exact = ground.has_exact_timing() && !is_forwarded;
+        let is_exact = faults.has_exact_timing() && !is_forwarded;
         let margin = Duration::from_millis(if is_exact { 250 } else { 1_000 });
-        let slack = ground.clock_skew_between(self.period.from, self.period.until) + margin;
-        let downtime = ground.corrected_downtime(self.period.from, self.period.until);
+        let slack = faults.clock_skew_between(self.period.from, self.period.until) + margin;
+        let downtime = faults.corrected_downtime(self.period.from, self.period.until);
         let is_early = lasted + downtime + slack < Duration::from_secs(expiry_s.into());
         is_early.then(|| format!("only {:.1} s of its {expiry_s} s expiry had passed", lasted.as_secs_f64()))
     }
 
     /// Refutes `QueueFull` if `load`, which includes the dropped message, is within the queue limits.
-    fn fits_queue(&self, load: Load) -> Option<String> {
+    fn fits_queue(&self, load: QueueSize) -> Option<String> {
         let fits = load.messages <= self.cx.limit(|limits| limits.queue_messages_max)
             && load.bytes <= self.cx.limit(|limits| limits.queue_bytes_max);
         fits.then(|| {
@@ -403,22 +409,22 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
     }
 
     /// Like [`Self::fits_queue`], for a queue that a [budget](budget::may_stop) can stop earlier.
-    fn fits_budget(&self, load: Load, name: Option<&str>) -> Option<String> {
+    fn fits_budget(&self, load: QueueSize, name: Option<&str>) -> Option<String> {
         self.fits_queue(load).filter(|_| !budget::may_stop(self.cx, name, self.period))
     }
 
     /// Describes why the drop reason `SlowConsumer` is false, if `load` is below a quarter of the send
     /// buffer. Only above that size does a backlog of QoS 0 messages persist.
-    fn fits_send_buffer(&self, load: Load) -> Option<String> {
+    fn fits_send_buffer(&self, load: QueueSize) -> Option<String> {
         let bytes = load.wire_bytes();
         let fits = bytes < self.cx.limit(|limits| limits.outbox_bytes_max) / 4;
         fits.then(|| format!("at most {bytes} bytes can have waited for the client"))
     }
 
     fn packet_bytes(&self) -> u64 {
-        match &self.cx.model.record(self.message.first().place).what {
-            What::Sent { packet: Packet::Publish(publish), .. } => exchanges::packet_bytes(publish),
-            What::Sent { packet: Packet::Connect(connect), .. } => {
+        match &self.cx.model.record(self.message.first().index).kind {
+            EventKind::Sent { packet: Packet::Publish(publish), .. } => exchanges::packet_bytes(publish),
+            EventKind::Sent { packet: Packet::Connect(connect), .. } => {
                 connect.will_message().as_ref().map_or(0, exchanges::packet_bytes)
             }
             _ => 0,

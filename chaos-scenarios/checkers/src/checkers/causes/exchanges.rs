@@ -4,20 +4,20 @@
 use crate::model::{Conn, Model, RecordIndex};
 use broker_core::TopicFilter;
 use bytestring::ByteString;
-use sim::history::{Packet, Publish, Qos, What};
+use sim::history::{EventKind, Packet, Publish, QoS};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub(super) const QUOTA_EXCEEDED: u8 = 0x97;
 
 /// A PUBLISH, PUBREL, SUBSCRIBE or UNSUBSCRIBE of the client.
-pub(super) struct Exchange<'a> {
+pub(super) struct RequestExchange<'a> {
     pub(super) sent: RecordIndex,
     pub(super) request: &'a Packet,
     /// The PUBACK, PUBREC, PUBCOMP, SUBACK or UNSUBACK. A QoS 0 publish never has one.
     pub(super) response: Option<(RecordIndex, &'a Packet)>,
 }
 
-impl<'a> Exchange<'a> {
+impl<'a> RequestExchange<'a> {
     pub(super) fn publish(&self) -> Option<&'a Publish> {
         match self.request {
             Packet::Publish(publish) => Some(publish),
@@ -33,7 +33,7 @@ impl<'a> Exchange<'a> {
 
 /// The packet type that must be sent in response to a request or a delivery.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Awaits {
+enum ExpectedResponse {
     PubAck,
     PubRec,
     PubComp,
@@ -43,9 +43,9 @@ enum Awaits {
 
 /// The traffic of one connection.
 #[derive(Default)]
-pub(super) struct Exchanges<'a> {
+pub(super) struct ConnectionExchanges<'a> {
     /// The client's requests with their responses, in the order of sending.
-    pub(super) list: Vec<Exchange<'a>>,
+    pub(super) list: Vec<RequestExchange<'a>>,
     /// The packet identifiers that the client acknowledged although the broker awaited no such
     /// acknowledgement.
     pub(super) unsolicited: BTreeSet<u16>,
@@ -55,21 +55,21 @@ pub(super) struct Exchanges<'a> {
     pub(super) has_misplaced_packet: bool,
 }
 
-impl<'a> Exchanges<'a> {
+impl<'a> ConnectionExchanges<'a> {
     pub(super) fn of(model: &Model<'a>, conn: &Conn<'a>) -> Self {
-        let mut exchanges = Exchanges::default();
-        let mut requests: BTreeMap<(Awaits, u16), VecDeque<usize>> = BTreeMap::new();
-        let mut deliveries: BTreeMap<(Awaits, u16), usize> = BTreeMap::new();
+        let mut exchanges = ConnectionExchanges::default();
+        let mut requests: BTreeMap<(ExpectedResponse, u16), VecDeque<usize>> = BTreeMap::new();
+        let mut deliveries: BTreeMap<(ExpectedResponse, u16), usize> = BTreeMap::new();
         let mut in_flight: Vec<u16> = Vec::new();
         let (mut was_challenged, mut awaits_auth) = (false, false);
-        for &place in &conn.places {
-            match &model.record(place).what {
-                What::Sent { packet, .. } => {
+        for &index in &conn.indexes {
+            match &model.record(index).kind {
+                EventKind::Sent { packet, .. } => {
                     if let Some(key) = awaited(packet) {
                         requests.entry(key).or_default().push_back(exchanges.list.len());
                     }
                     if awaited(packet).is_some() || matches!(packet, Packet::Publish(_)) {
-                        exchanges.list.push(Exchange { sent: place, request: packet, response: None });
+                        exchanges.list.push(RequestExchange { sent: index, request: packet, response: None });
                     }
                     if let Some(key) = answered(packet) {
                         match deliveries.get_mut(&key).filter(|count| **count > 0) {
@@ -78,27 +78,27 @@ impl<'a> Exchanges<'a> {
                         }
                     }
                     match packet {
-                        Packet::Publish(publish) if publish.qos != Qos::AtMostOnce => {
+                        Packet::Publish(publish) if publish.qos != QoS::AtMostOnce => {
                             in_flight.push(publish.id);
                         }
-                        Packet::Connect(_) if conn.connect.is_some_and(|(first, ..)| first == place) => {}
+                        Packet::Connect(_) if conn.connect.is_some_and(|(first, ..)| first == index) => {}
                         Packet::Auth { .. } if was_challenged && !awaits_auth => awaits_auth = true,
                         Packet::Connect(_) | Packet::Auth { .. } => exchanges.has_misplaced_packet = true,
                         _ => {}
                     }
                     exchanges.in_flight_max = exchanges.in_flight_max.max(in_flight.len());
                 }
-                What::Received { packet, .. } => {
+                EventKind::Received { packet, .. } => {
                     was_challenged |= matches!(packet, Packet::Auth { .. });
                     awaits_auth &= !matches!(packet, Packet::Auth { .. } | Packet::ConnAck(_));
                     if let Some(key) = awaited(packet) {
                         *deliveries.entry(key).or_default() += 1;
                     }
                     let Some(key) = answered(packet) else { continue };
-                    let Some(index) = requests.get_mut(&key).and_then(VecDeque::pop_front) else { continue };
-                    exchanges.list[index].response = Some((place, packet));
-                    let frees_quota = matches!(key.0, Awaits::PubAck | Awaits::PubComp)
-                        || exchanges.list[index].is_refused();
+                    let Some(nth) = requests.get_mut(&key).and_then(VecDeque::pop_front) else { continue };
+                    exchanges.list[nth].response = Some((index, packet));
+                    let frees_quota = matches!(key.0, ExpectedResponse::PubAck | ExpectedResponse::PubComp)
+                        || exchanges.list[nth].is_refused();
                     if let Some(position) = in_flight.iter().position(|id| frees_quota && *id == key.1) {
                         in_flight.swap_remove(position);
                     }
@@ -129,8 +129,8 @@ impl<'a> Exchanges<'a> {
 /// Whether the client sent arbitrary bytes (`Packet::Garbage`), which the broker may have parsed as any
 /// packet.
 pub(super) fn has_sent_garbage(model: &Model<'_>, conn: &Conn<'_>) -> bool {
-    let mut records = conn.places.iter().map(|place| &model.record(*place).what);
-    records.any(|what| matches!(what, What::Sent { packet: Packet::Garbage { .. }, .. }))
+    let mut records = conn.indexes.iter().map(|index| &model.record(*index).kind);
+    records.any(|kind| matches!(kind, EventKind::Sent { packet: Packet::Garbage { .. }, .. }))
 }
 
 /// Parses a filter. `$queue/FILTER` is a shared subscription.
@@ -155,25 +155,29 @@ pub(super) fn packet_bytes(publish: &Publish) -> u64 {
 }
 
 /// The type and packet identifier of the response that `packet` requires, if any.
-fn awaited(packet: &Packet) -> Option<(Awaits, u16)> {
+fn awaited(packet: &Packet) -> Option<(ExpectedResponse, u16)> {
     match packet {
-        Packet::Publish(publish) if publish.qos == Qos::AtLeastOnce => Some((Awaits::PubAck, publish.id)),
-        Packet::Publish(publish) if publish.qos == Qos::ExactlyOnce => Some((Awaits::PubRec, publish.id)),
-        Packet::PubRel(ack) => Some((Awaits::PubComp, ack.id)),
-        Packet::Subscribe(subscribe) => Some((Awaits::SubAck, subscribe.id)),
-        Packet::Unsubscribe(unsubscribe) => Some((Awaits::UnsubAck, unsubscribe.id)),
+        Packet::Publish(publish) if publish.qos == QoS::AtLeastOnce => {
+            Some((ExpectedResponse::PubAck, publish.id))
+        }
+        Packet::Publish(publish) if publish.qos == QoS::ExactlyOnce => {
+            Some((ExpectedResponse::PubRec, publish.id))
+        }
+        Packet::PubRel(ack) => Some((ExpectedResponse::PubComp, ack.id)),
+        Packet::Subscribe(subscribe) => Some((ExpectedResponse::SubAck, subscribe.id)),
+        Packet::Unsubscribe(unsubscribe) => Some((ExpectedResponse::UnsubAck, unsubscribe.id)),
         _ => None,
     }
 }
 
 /// The type and packet identifier of `packet`, if it is a response.
-fn answered(packet: &Packet) -> Option<(Awaits, u16)> {
+fn answered(packet: &Packet) -> Option<(ExpectedResponse, u16)> {
     match packet {
-        Packet::PubAck(ack) => Some((Awaits::PubAck, ack.id)),
-        Packet::PubRec(ack) => Some((Awaits::PubRec, ack.id)),
-        Packet::PubComp(ack) => Some((Awaits::PubComp, ack.id)),
-        Packet::SubAck(granted) => Some((Awaits::SubAck, granted.id)),
-        Packet::UnsubAck(granted) => Some((Awaits::UnsubAck, granted.id)),
+        Packet::PubAck(ack) => Some((ExpectedResponse::PubAck, ack.id)),
+        Packet::PubRec(ack) => Some((ExpectedResponse::PubRec, ack.id)),
+        Packet::PubComp(ack) => Some((ExpectedResponse::PubComp, ack.id)),
+        Packet::SubAck(granted) => Some((ExpectedResponse::SubAck, granted.id)),
+        Packet::UnsubAck(granted) => Some((ExpectedResponse::UnsubAck, granted.id)),
         _ => None,
     }
 }

@@ -1,39 +1,39 @@
 //! The causes of the refusals and counted drops that `backlog.when_full` adds.
 
 use super::budget;
-use super::conditions::Conditions;
+use super::conditions::FaultIndex;
 use super::period::Period;
 use crate::checkers::Violation;
-use crate::model::bridges::Bridges;
-use crate::model::{Conn, Model, RecordIndex, SessionLifetime, Sub};
+use crate::model::bridges::BridgeHistory;
+use crate::model::{Conn, Model, RecordIndex, SessionLifetime, SubscribedFilter};
 use broker_core::event::{DropReason, Event};
 use broker_core::time::Instant;
 use broker_core::{TopicFilter, TopicName};
-use sim::history::{Packet, Publish, Qos, What};
+use sim::history::{EventKind, Packet, Publish, QoS};
 use sim::scenario::{BrokerOption, FaultKind};
 
 const QUOTA_EXCEEDED: u8 = 0x97;
 
 /// Whether the nodes refuse publishes for a full queue, and `publish` may have met one in `period`.
-pub(super) fn may_refuse(cx: &Conditions<'_, '_>, publish: &Publish, period: Period) -> bool {
-    publish.qos != Qos::AtMostOnce && may_refuse_topic(cx, &publish.topic, period)
+pub(super) fn may_refuse(cx: &FaultIndex<'_, '_>, publish: &Publish, period: Period) -> bool {
+    publish.qos != QoS::AtMostOnce && may_refuse_topic(cx, &publish.topic, period)
 }
 
-fn may_refuse_topic(cx: &Conditions<'_, '_>, topic: &str, period: Period) -> bool {
+fn may_refuse_topic(cx: &FaultIndex<'_, '_>, topic: &str, period: Period) -> bool {
     let model = cx.model;
     let Ok(topic) = TopicName::parse(topic.into()) else { return false };
     if !model.scenario.refuses_when_full() {
         return false;
     }
-    model.sessions().any(|(life, subs, _)| {
-        let reliable = subs.iter().filter(|sub| sub.options.qos != Qos::AtMostOnce);
+    model.sessions().any(|(lifetime, subs, _)| {
+        let reliable = subs.iter().filter(|sub| sub.options.qos != QoS::AtMostOnce);
         reliable.filter(|sub| sub.matches(&topic) && model.at(sub.requested) <= period.until).any(|sub| {
             match sub.is_shared() {
                 true => may_be_full(cx, Some(&sub.options.filter), period),
                 false => {
-                    life.conns.iter().any(|it| model.conns[it].expiry_s().1 > 0)
-                        && may_be_full(cx, Some(life.client_id), period)
-                        && !fits_in_shard(cx, life.client_id, &topic, period)
+                    lifetime.conns.iter().any(|it| model.conns[it].expiry_s().1 > 0)
+                        && may_be_full(cx, Some(lifetime.client_id), period)
+                        && !fits_in_shard(cx, lifetime.client_id, &topic, period)
                 }
             }
         })
@@ -46,34 +46,34 @@ pub(in crate::checkers) fn may_refuse_operator(
     topic: &str,
     (from, until): (Instant, Instant),
 ) -> bool {
-    may_refuse_topic(&Conditions::new(model), topic, Period::new(from, until))
+    may_refuse_topic(&FaultIndex::new(model), topic, Period::new(from, until))
 }
 
 /// Whether a subscriber surely took the messages on `topic` in `period`, so that the default policy forbids their
 /// refusal. `sub` was in force throughout.
 pub(super) fn is_surely_taken(
-    cx: &Conditions<'_, '_>,
-    life: &SessionLifetime<'_>,
-    sub: &Sub<'_>,
+    cx: &FaultIndex<'_, '_>,
+    lifetime: &SessionLifetime<'_>,
+    sub: &SubscribedFilter<'_>,
     topic: &TopicName,
     period: Period,
 ) -> bool {
     let model = cx.model;
-    let mut conns = life.conns.iter().map(|it| &model.conns[it]);
-    let mut requests = model.subs_of(life.no).iter().filter(|other| other.filter == sub.filter);
+    let mut conns = lifetime.conns.iter().map(|it| &model.conns[it]);
+    let mut requests = model.subs_of(lifetime.no).iter().filter(|other| other.filter == sub.filter);
     let is_kept = conns.clone().all(|conn| conn.expiry_s().0 > 0)
         || (conns.all(|conn| conn.expiry_s().1 == 0) && !cx.is_disrupted(period));
     is_kept
-        && requests.all(|it| it.options.qos != Qos::AtMostOnce)
-        && !may_be_full(cx, Some(life.client_id), period)
+        && requests.all(|it| it.options.qos != QoS::AtMostOnce)
+        && !may_be_full(cx, Some(lifetime.client_id), period)
         && !sub.is_shared()
         && !model.scenario.has_option(BrokerOption::RefuseWhenFull)
-        && model.may_always_read(life.client_id, topic)
+        && model.may_always_read(lifetime.client_id, topic)
 }
 
 /// Whether `publish` could have overtaken an earlier one on its connection that a full queue has refused.
 pub(super) fn follows_refusal(
-    cx: &Conditions<'_, '_>,
+    cx: &FaultIndex<'_, '_>,
     conn: &Conn<'_>,
     publish: &Publish,
     sent: RecordIndex,
@@ -84,8 +84,8 @@ pub(super) fn follows_refusal(
         // A clean session's later publishes are exempt once its gateway knows of the refusal.
         (sent < answered || conn.expiry_s().1 > 0)
             && earlier.sent.iter().any(|sending| {
-                let period = Period::new(model.at(sending.place), model.at(answered));
-                sending.conn == conn.id && sending.place < sent && may_refuse(cx, publish, period)
+                let period = Period::new(model.at(sending.index), model.at(answered));
+                sending.conn == conn.id && sending.index < sent && may_refuse(cx, publish, period)
             })
     })
 }
@@ -93,7 +93,7 @@ pub(super) fn follows_refusal(
 /// Whether the queue of a bridge of the first site takes `topic`. That site is also judged on its own, with the
 /// bridge's rules but without the other sites.
 fn is_bridged(model: &Model<'_>, topic: &TopicName) -> bool {
-    if let Some(bridges) = Bridges::of(model) {
+    if let Some(bridges) = BridgeHistory::of(model) {
         return bridges.map(topic.as_str(), 0, 1).is_some();
     }
     let selects =
@@ -109,17 +109,20 @@ pub(in crate::checkers) fn may_have_refused(
     sent: RecordIndex,
     until: RecordIndex,
 ) -> bool {
-    let What::Sent { packet: Packet::Publish(publish), .. } = &model.record(sent).what else { return false };
+    let EventKind::Sent { packet: Packet::Publish(publish), .. } = &model.record(sent).kind else {
+        return false;
+    };
     model.scenario.refuses_when_full()
-        && may_refuse(&Conditions::new(model), publish, Period::new(model.at(sent), model.at(until)))
+        && may_refuse(&FaultIndex::new(model), publish, Period::new(model.at(sent), model.at(until)))
 }
 
-/// Checks the record `place`, if it reports that a full queue has dropped messages that were on disk.
-pub(super) fn unjustified_count(cx: &Conditions<'_, '_>, place: RecordIndex) -> Option<Violation> {
-    let record = cx.model.record(place);
-    let What::Broker {
-        event: Event::BacklogDropped { client_id, reason: DropReason::QueueFull, .. }, ..
-    } = &record.what
+/// Checks the record `index`, if it reports that a full queue has dropped messages that were on disk.
+pub(super) fn unjustified_count(cx: &FaultIndex<'_, '_>, index: RecordIndex) -> Option<Violation> {
+    let record = cx.model.record(index);
+    let EventKind::Broker {
+        event: Event::BacklogDropped { client_id, reason: DropReason::QueueFull, .. },
+        ..
+    } = &record.kind
     else {
         return None;
     };
@@ -128,13 +131,13 @@ pub(super) fn unjustified_count(cx: &Conditions<'_, '_>, place: RecordIndex) -> 
         && may_be_full(cx, Some(client_id), Period::new(Instant::ZERO, record.at));
     (!is_justified).then(|| {
         let what = format!("'{client_id}' lost stored messages, which needs `drop_oldest` and a full queue");
-        Violation::at(cx.model, place, what)
+        Violation::at(cx.model, index, what)
     })
 }
 
 /// Whether the queue of a client or group may have reached its limits or the disk budget. For a bridge's
 /// queue, everything sent so far counts.
-fn may_be_full(cx: &Conditions<'_, '_>, name: Option<&str>, period: Period) -> bool {
+fn may_be_full(cx: &FaultIndex<'_, '_>, name: Option<&str>, period: Period) -> bool {
     let (backlogs, bytes_max) = (cx.backlogs(), cx.limit(|limits| limits.queue_bytes_max));
     let load =
         name.and_then(|name| backlogs.of(name, period)).unwrap_or_else(|| backlogs.sent_by(period.until));
@@ -145,7 +148,7 @@ fn may_be_full(cx: &Conditions<'_, '_>, name: Option<&str>, period: Period) -> b
 
 /// Whether the queue of `client_id` in the shard of `topic` was within the limits, and no budget adds the
 /// other shards' queues to it.
-fn fits_in_shard<'a>(cx: &Conditions<'_, 'a>, client_id: &'a str, topic: &TopicName, period: Period) -> bool {
+fn fits_in_shard<'a>(cx: &FaultIndex<'_, 'a>, client_id: &'a str, topic: &TopicName, period: Period) -> bool {
     let scenario = cx.model.scenario;
     let load =
         cx.topic_shard(topic.as_str()).and_then(|shard| cx.backlogs().in_shard(client_id, shard, period));

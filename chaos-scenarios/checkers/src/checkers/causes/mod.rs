@@ -26,7 +26,7 @@ mod period;
 mod responses;
 
 use super::{Checker, Verdict};
-use conditions::Conditions;
+use conditions::FaultIndex;
 pub(super) use drops::first_unjustified_drop;
 pub(super) use full_queues::{may_have_refused, may_refuse_operator};
 
@@ -62,7 +62,7 @@ pub(super) const REFUSAL_JUSTIFIED: Checker = Checker {
     name: "RefusalJustified",
     statement: "a CONNECT is refused only for a cause that matches the reason code and holds at that time",
     clause: "MQTT-3.2.2-8; ours",
-    check: |model| Verdict::first(connections::first_unjustified_refusal(&Conditions::new(model))),
+    check: |model| Verdict::first(connections::first_unjustified_refusal(&FaultIndex::new(model))),
 };
 
 /// Exemptions:
@@ -81,7 +81,7 @@ pub(super) const NACK_JUSTIFIED: Checker = Checker {
     name: "NackJustified",
     statement: "a negative acknowledgement has a cause that matches its reason code and holds at that time, and a subscription is granted the requested QoS",
     clause: "MQTT-3.4.2-1, MQTT-3.9.3-2, MQTT-3.11.3-2; ours",
-    check: |model| Verdict::first(responses::first_unjustified(&Conditions::new(model))),
+    check: |model| Verdict::first(responses::first_unjustified(&FaultIndex::new(model))),
 };
 
 /// Exemptions:
@@ -111,7 +111,7 @@ pub(super) const CLOSE_JUSTIFIED: Checker = Checker {
     name: "CloseJustified",
     statement: "the broker closes a connection only for a cause that matches the reason code and holds at that time",
     clause: "MQTT-3.14.2-1, MQTT-4.13.1-1; ours",
-    check: |model| Verdict::first(connections::first_unjustified_close(&Conditions::new(model))),
+    check: |model| Verdict::first(connections::first_unjustified_close(&FaultIndex::new(model))),
 };
 
 /// Exemptions:
@@ -125,7 +125,7 @@ pub(super) const NODE_FAILURE_JUSTIFIED: Checker = Checker {
     name: "NodeFailureJustified",
     statement: "a node exits, refuses its disk or a peer, fences itself, reports a full disk, loses its lease or is replaced as leader only after a fault that explains it",
     clause: "ours",
-    check: |model| Verdict::first(nodes::first_unjustified(&Conditions::new(model))),
+    check: |model| Verdict::first(nodes::first_unjustified(&FaultIndex::new(model))),
 };
 
 #[cfg(test)]

@@ -1,50 +1,56 @@
 //! Checks that an injected fault explains each node that exits, rejects its data directory or a peer, or
 //! loses a lease or a leadership.
 
-use super::conditions::Conditions;
+use super::conditions::FaultIndex;
 use super::period::Period;
 use crate::checkers::Violation;
 use crate::model::{RecordIndex, SETTLING};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
-use sim::history::{NodeDown, What, group_name};
+use sim::history::{DownReason, EventKind, group_name};
 use sim::scenario::FaultKind;
 
 /// The first failure of a node that no fault explains.
-pub(super) fn first_unjustified(cx: &Conditions<'_, '_>) -> Option<Violation> {
-    cx.model.history.records.iter().enumerate().find_map(|(place, record)| {
+pub(super) fn first_unjustified(cx: &FaultIndex<'_, '_>) -> Option<Violation> {
+    cx.model.history.records.iter().enumerate().find_map(|(index, record)| {
         let at = record.at;
-        cx.model.cases.count("exits of nodes", None, matches!(record.what, What::NodeDown { .. }).into());
-        let what = match &record.what {
-            What::NodeDown { node, why: NodeDown::DiskFailed(error) } if !may_fail_io(cx, *node, place) => {
+        cx.model.cases.count(
+            "exits of nodes",
+            None,
+            matches!(record.kind, EventKind::NodeDown { .. }).into(),
+        );
+        let what = match &record.kind {
+            EventKind::NodeDown { node, why: DownReason::DiskFailed(error) }
+                if !may_fail_io(cx, *node, index) =>
+            {
                 format!("node {node} exited, and no disk fault explains that: {error}")
             }
-            What::NodeDown { node, why: NodeDown::Stopped }
+            EventKind::NodeDown { node, why: DownReason::Stopped }
                 if !cx.is_stopping(*node, Period::new(at, at)) =>
             {
                 format!("node {node} shut down, but it was neither stopped nor removed")
             }
-            What::NodeRefused { node, why } if !cx.has_lost_data(*node, at) => {
+            EventKind::NodeRefused { node, why } if !cx.has_lost_data(*node, at) => {
                 format!("node {node} refused to start, but no fault had damaged its disk: {why}")
             }
-            What::LogRead { node, unreadable_snapshots: 1.., .. } if !cx.has_lost_data(*node, at) => {
+            EventKind::LogRead { node, unreadable_snapshots: 1.., .. } if !cx.has_lost_data(*node, at) => {
                 format!("node {node} could not read a snapshot, but no fault had damaged its disk")
             }
-            What::LogRead { node, torn_tail: true, .. } if !has_crashed(cx, *node, place) => {
+            EventKind::LogRead { node, torn_tail: true, .. } if !has_crashed(cx, *node, index) => {
                 format!("node {node} discarded the end of its log, but its last process had not crashed")
             }
-            What::Broker { node, event } => unexplained_event(cx, *node, event, at)?,
+            EventKind::Broker { node, event } => unexplained_event(cx, *node, event, at)?,
             _ => return None,
         };
-        Some(Violation::at(cx.model, place, what))
+        Some(Violation::at(cx.model, index, what))
     })
 }
 
 /// Whether the disk of `node` can have been slow at `at`. A write can wait for several syncs, so syncs of
 /// 0.1 s count as slow.
-fn has_slow_disk(cx: &Conditions<'_, '_>, node: NodeId, at: Instant) -> bool {
-    let is_slowed = cx.model.ground.windows.iter().any(|window| match *window.kind {
+fn has_slow_disk(cx: &FaultIndex<'_, '_>, node: NodeId, at: Instant) -> bool {
+    let is_slowed = cx.model.faults.windows.iter().any(|window| match *window.kind {
         FaultKind::SlowSync { node: slow, extra_ms } if slow == node => {
             // The disk stays slow after the fault ends: a write that began during the fault keeps its delay,
             // and a node checks its disk only once a second.
@@ -63,13 +69,13 @@ fn has_slow_disk(cx: &Conditions<'_, '_>, node: NodeId, at: Instant) -> bool {
             .any(|spec| spec.node == node && spec.sync_us.max >= 100_000)
 }
 
-fn unexplained_event(cx: &Conditions<'_, '_>, node: NodeId, event: &Event, at: Instant) -> Option<String> {
-    let ground = &cx.model.ground;
-    let has_lost_data = |node| cx.has_lost_data(node, at) || ground.forgetful().is_some();
-    let is_old = |node| ground.starts_older(node, Period::ending(at, SETTLING).from);
+fn unexplained_event(cx: &FaultIndex<'_, '_>, node: NodeId, event: &Event, at: Instant) -> Option<String> {
+    let faults = &cx.model.faults;
+    let has_lost_data = |node| cx.has_lost_data(node, at) || faults.forgetful().is_some();
+    let is_old = |node| faults.starts_older(node, Period::ending(at, SETTLING).from);
     let recently = Period::ending(at, SETTLING);
     Some(match *event {
-        Event::NoRoom if !cx.lacks_disk_space(node, Period::ending(at, Duration::ZERO)) => {
+        Event::DiskFull if !cx.lacks_disk_space(node, Period::ending(at, Duration::ZERO)) => {
             format!("node {node} reported a full disk, but no fault explains that")
         }
         Event::DiskStalled if !has_slow_disk(cx, node, at) => {
@@ -80,10 +86,10 @@ fn unexplained_event(cx: &Conditions<'_, '_>, node: NodeId, event: &Event, at: I
                 "node {node} fenced itself after a report of node {by}, but no fault had destroyed its data"
             )
         }
-        Event::StrangerRefused { peer, .. } if !has_lost_data(peer) => {
+        Event::PeerIdentityRefused { peer, .. } if !has_lost_data(peer) => {
             format!("node {node} refused node {peer} for data loss, but no fault explains such a loss")
         }
-        Event::TakenForStranger { peer, .. } if !has_lost_data(node) => {
+        Event::IdentityRejected { peer, .. } if !has_lost_data(node) => {
             format!("node {peer} refused node {node} for data loss, but no fault explains such a loss")
         }
         Event::ProgramTooOld { .. } if !is_old(node) => {
@@ -114,9 +120,9 @@ fn unexplained_event(cx: &Conditions<'_, '_>, node: NodeId, event: &Event, at: I
 
 /// The period in which a fault can explain a gateway lease that expired at `at`. It reaches further back past
 /// each election in `shard`, because a new leader restarts all leases.
-fn lease_period(cx: &Conditions<'_, '_>, shard: ShardId, at: Instant) -> Period {
+fn lease_period(cx: &FaultIndex<'_, '_>, shard: ShardId, at: Instant) -> Period {
     let records = cx.model.history.records.iter().rev().filter(|record| {
-        matches!(record.what, What::Broker { event: Event::Leading { shard: led, .. }, .. } if led == shard)
+        matches!(record.kind, EventKind::Broker { event: Event::Leading { shard: led, .. }, .. } if led == shard)
     });
     records.fold(Period::ending(at, SETTLING), |period, record| {
         let is_within = period.overlaps(Period::new(record.at, record.at));
@@ -125,47 +131,47 @@ fn lease_period(cx: &Conditions<'_, '_>, shard: ShardId, at: Instant) -> Period 
 }
 
 /// Whether the election event `elected` follows a leadership transfer to `node` that began in `period`.
-fn was_transferred(cx: &Conditions<'_, '_>, elected: &Event, node: NodeId, period: Period) -> bool {
+fn was_transferred(cx: &FaultIndex<'_, '_>, elected: &Event, node: NodeId, period: Period) -> bool {
     cx.model.history.events().any(|(at, _, event)| {
         matches!((event, elected), (Event::HandingOver { shard, to }, Event::Leading { shard: led, .. }) if shard == led && *to == node)
             && period.overlaps(Period::new(at, at))
     })
 }
 
-/// Whether a fault explains that `node` exited with an I/O error at the history record `place`. Each injected
+/// Whether a fault explains that `node` exited with an I/O error at the history record `index`. Each injected
 /// error explains one exit. A full disk explains only a failed start, because a running node waits for space.
-fn may_fail_io(cx: &Conditions<'_, '_>, node: NodeId, place: RecordIndex) -> bool {
-    let (ground, at) = (&cx.model.ground, cx.model.at(place));
-    let errors = ground.windows.iter().filter(|window| {
+fn may_fail_io(cx: &FaultIndex<'_, '_>, node: NodeId, index: RecordIndex) -> bool {
+    let (faults, at) = (&cx.model.faults, cx.model.at(index));
+    let errors = faults.windows.iter().filter(|window| {
         matches!(window.kind, FaultKind::FailSync { .. } | FaultKind::FailWrite { .. })
             && window.kind.node() == Some(node)
             && window.from <= at
     });
     let was_running = |exit: RecordIndex| {
         let up =
-            ground.ups.iter().filter(|(up, whose)| *up < exit && *whose == node).map(|(up, _)| *up).max();
-        up > ground
+            faults.ups.iter().filter(|(up, whose)| *up < exit && *whose == node).map(|(up, _)| *up).max();
+        up > faults
             .downs
             .iter()
-            .filter(|down| down.place < exit && down.node == node)
-            .map(|down| down.place)
+            .filter(|down| down.index < exit && down.node == node)
+            .map(|down| down.index)
             .max()
     };
     let lacks_space = |exit: RecordIndex| {
         (!was_running(exit) || !cx.is_simulated)
             && cx.lacks_disk_space(node, Period::ending(cx.model.at(exit), Duration::ZERO))
     };
-    let exits = ground.downs.iter().filter(|down| {
+    let exits = faults.downs.iter().filter(|down| {
         down.node == node
-            && down.place <= place
-            && matches!(down.why, NodeDown::DiskFailed(_))
-            && !lacks_space(down.place)
+            && down.index <= index
+            && matches!(down.why, DownReason::DiskFailed(_))
+            && !lacks_space(down.index)
     });
     exits.count() <= errors.count()
 }
 
-/// Whether the last process of `node` before `place` can have left incomplete writes.
-fn has_crashed(cx: &Conditions<'_, '_>, node: NodeId, place: RecordIndex) -> bool {
-    let last = cx.model.ground.downs.iter().rfind(|down| down.node == node && down.place < place);
-    last.is_some_and(|down| *down.why != NodeDown::Stopped) || cx.has_lost_data(node, cx.model.at(place))
+/// Whether the last process of `node` before `index` can have left incomplete writes.
+fn has_crashed(cx: &FaultIndex<'_, '_>, node: NodeId, index: RecordIndex) -> bool {
+    let last = cx.model.faults.downs.iter().rfind(|down| down.node == node && down.index < index);
+    last.is_some_and(|down| *down.why != DownReason::Stopped) || cx.has_lost_data(node, cx.model.at(index))
 }

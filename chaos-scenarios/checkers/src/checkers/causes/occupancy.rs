@@ -1,14 +1,14 @@
 //! Whether the connections, sessions, subscriptions and retained messages that may exist in a period
 //! can have reached their limits.
 
-use super::conditions::Conditions;
+use super::conditions::FaultIndex;
 use super::period::Period;
-use crate::model::bridges::Bridges;
-use crate::model::{Conn, LATE_DETACH, Model, RecordIndex, Write};
+use crate::model::bridges::BridgeHistory;
+use crate::model::{Conn, LATE_DETACH, Model, RecordIndex, RetainedWrite};
 use broker_core::ids::ShardId;
 use broker_core::limits::Limits;
 use broker_core::time::{Duration, Instant};
-use sim::history::{Closer, Qos};
+use sim::history::{ClosedBy, QoS};
 use sim::scenario::FaultKind;
 use std::collections::BTreeSet;
 
@@ -16,19 +16,19 @@ use std::collections::BTreeSet;
 const EXPIRY_SLACK: Duration = Duration::from_secs(1);
 
 /// Whether the node of `conn` may have had more connections than its limit in `period`.
-pub(super) fn connections_are_full(cx: &Conditions<'_, '_>, conn: &Conn<'_>, period: Period) -> bool {
-    let (model, ground) = (cx.model, &cx.model.ground);
+pub(super) fn connections_are_full(cx: &FaultIndex<'_, '_>, conn: &Conn<'_>, period: Period) -> bool {
+    let (model, faults) = (cx.model, &cx.model.faults);
     let node = model.scenario.topology.nodes.iter().find(|spec| spec.node == conn.node);
     let limit = node.map_or(0, |spec| u64::from(spec.limits.connections_max));
     let open = model.conns.values().filter(|other| {
         let removed_at = || {
-            let at = other.removed_at(ground)?;
+            let at = other.removed_at(faults)?;
             // A connection that ends with DISCONNECT can keep its socket until that is committed.
             if other.left.is_some() { model.announced_at(other.node, at) } else { Some(at) }
         };
         let released =
             || released_at(model, other).map(|at| at + cx.transit).into_iter().chain(removed_at()).min();
-        let accepted_at = || ground.socket(other).map_or(Some(other.opened_at), |socket| socket.accepted_at);
+        let accepted_at = || faults.socket(other).map_or(Some(other.opened_at), |socket| socket.accepted_at);
         other.node == conn.node
             && accepted_at().is_some_and(|at| at <= period.until)
             && released().is_none_or(|at| at >= period.from)
@@ -40,7 +40,7 @@ pub(super) fn connections_are_full(cx: &Conditions<'_, '_>, conn: &Conn<'_>, per
 }
 
 /// Whether the sessions of other clients may have reached their limit in `period`.
-pub(super) fn sessions_are_full(cx: &Conditions<'_, '_>, conn: &Conn<'_>, period: Period) -> bool {
+pub(super) fn sessions_are_full(cx: &FaultIndex<'_, '_>, conn: &Conn<'_>, period: Period) -> bool {
     let (model, limit) = (cx.model, cx.limit(|limits| limits.sessions_max));
     if model.conns.len() as u64 + peer_slots(cx) < limit {
         return false;
@@ -69,7 +69,7 @@ fn may_be_same(one: Option<ShardId>, other: Option<ShardId>) -> bool {
 
 /// The connections and sessions that a federated node may hold for its peers and for migrations. In a
 /// cluster, each bridge has a connection and a session at both of its ends.
-fn peer_slots(cx: &Conditions<'_, '_>) -> u64 {
+fn peer_slots(cx: &FaultIndex<'_, '_>) -> u64 {
     let scenario = cx.model.scenario;
     if cx.is_federated() {
         (2 * scenario.topology.nodes.len() + scenario.clients.len()) as u64
@@ -79,7 +79,7 @@ fn peer_slots(cx: &Conditions<'_, '_>) -> u64 {
 }
 
 /// The scenario of the first site alone has no other site, but keeps the rules of its bridge.
-fn bridges(cx: &Conditions<'_, '_>) -> u64 {
+fn bridges(cx: &FaultIndex<'_, '_>) -> u64 {
     let scenario = cx.model.scenario;
     let has_rules = scenario.faults.iter().any(|fault| matches!(fault.kind, FaultKind::BridgeRules { .. }));
     scenario.bridge_count().max(has_rules.into()) as u64
@@ -87,16 +87,16 @@ fn bridges(cx: &Conditions<'_, '_>) -> u64 {
 
 /// The time by which the broker had certainly removed `conn`, so that it no longer counts against a limit.
 fn released_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
-    let detached_at = conn.closed.and_then(|(_, at, _)| conn.detached_at(&model.ground, at));
-    detached_at.or_else(|| conn.settled_at(&model.ground))
+    let detached_at = conn.closed.and_then(|(_, at, _)| conn.detached_at(&model.faults, at));
+    detached_at.or_else(|| conn.settled_at(&model.faults))
 }
 
 /// Whether the session that `conn` requested may still exist in `period`, given the expiry interval of
 /// `conn`.
-pub(super) fn may_hold_session(cx: &Conditions<'_, '_>, conn: &Conn<'_>, period: Period) -> bool {
-    let (model, ground) = (cx.model, &cx.model.ground);
+pub(super) fn may_hold_session(cx: &FaultIndex<'_, '_>, conn: &Conn<'_>, period: Period) -> bool {
+    let (model, faults) = (cx.model, &cx.model.faults);
     let is_refused = conn.accepted().is_none() && !conn.unanswered();
-    let requested_at = ground.socket(conn).map_or(Some(conn.opened_at), |socket| socket.first_read_at());
+    let requested_at = faults.socket(conn).map_or(Some(conn.opened_at), |socket| socket.first_read_at());
     if is_refused || requested_at.is_none_or(|at| at > period.until) || is_superseded(cx, conn, period.from) {
         return false;
     }
@@ -104,30 +104,30 @@ pub(super) fn may_hold_session(cx: &Conditions<'_, '_>, conn: &Conn<'_>, period:
     let Some(released_at) = released_at(model, conn).filter(|_| expiry_s != u32::MAX) else { return true };
     let is_orderly = conn.accepted().is_some()
         && conn.closed.is_some_and(|(_, at, by)| {
-            by == Closer::Client && at <= conn.kept_until && ground.calm(at, released_at)
+            by == ClosedBy::Client && at <= conn.kept_until && faults.calm(at, released_at)
         });
     // After a crash or a takeover, the expiry may start late.
     let late = if is_orderly { Duration::ZERO } else { 2 * LATE_DETACH };
-    let clock_error = ground.clock_slack_between(conn.alive_at, period.until);
+    let clock_error = faults.clock_slack_between(conn.alive_at, period.until);
     let expires_at = released_at + Duration::from_secs(expiry_s.into()) + late + EXPIRY_SLACK + clock_error;
     cx.with_stale_news(period, Duration::ZERO).from <= expires_at
 }
 
 /// Whether a later connection had surely replaced `conn` on every shard before `at`.
-pub(super) fn is_superseded(cx: &Conditions<'_, '_>, conn: &Conn<'_>, at: Instant) -> bool {
-    let (model, ground) = (cx.model, &cx.model.ground);
-    if cx.is_federated() || ground.forgetful().is_some() {
+pub(super) fn is_superseded(cx: &FaultIndex<'_, '_>, conn: &Conn<'_>, at: Instant) -> bool {
+    let (model, faults) = (cx.model, &cx.model.faults);
+    if cx.is_federated() || faults.forgetful().is_some() {
         return false;
     }
-    let Some(attached_by) = conn.accepted().map(|place| model.at(place)).or_else(|| conn.settled_at(ground))
+    let Some(attached_by) = conn.accepted().map(|index| model.at(index)).or_else(|| conn.settled_at(faults))
     else {
         return false;
     };
     let later = with_same_client_id(model, conn).filter(|other| other.opened_at > attached_by);
-    let accepted_at = later.filter_map(Conn::accepted).map(|place| model.at(place)).next();
+    let accepted_at = later.filter_map(Conn::accepted).map(|index| model.at(index)).next();
     accepted_at
         .filter(|accepted_at| *accepted_at < at)
-        .and_then(|at| ground.caught_up_at(at))
+        .and_then(|at| faults.caught_up_at(at))
         .is_some_and(|known| known < at)
 }
 
@@ -143,21 +143,21 @@ pub(super) fn with_same_client_id<'m, 'a>(
 /// Whether the subscriptions of the session of `conn`, other than `filter`, may have reached their
 /// limit between two records.
 pub(super) fn subscriptions_are_full(
-    cx: &Conditions<'_, '_>,
+    cx: &FaultIndex<'_, '_>,
     conn: &Conn<'_>,
     filter: &str,
     (from, until): (RecordIndex, RecordIndex),
 ) -> bool {
     let model = cx.model;
-    let Some(life) = model.life_of.get(&conn.id) else { return false };
+    let Some(lifetime) = model.lifetime_of.get(&conn.id) else { return false };
     // A migration or a lost disk write can bring back the subscriptions of any earlier session.
-    let may_return = cx.is_federated() || model.ground.forgetful().is_some();
-    let lives = model
-        .lives
+    let may_return = cx.is_federated() || model.faults.forgetful().is_some();
+    let lifetimes = model
+        .lifetimes
         .iter()
-        .filter(|other| other.no == *life || (may_return && Some(other.client_id) == conn.client_id()));
-    let held = lives
-        .flat_map(|life| model.subs_of(life.no))
+        .filter(|other| other.no == *lifetime || (may_return && Some(other.client_id) == conn.client_id()));
+    let held = lifetimes
+        .flat_map(|lifetime| model.subs_of(lifetime.no))
         .filter(|sub| sub.perhaps(if may_return { 0 } else { from }, until));
     let filters: BTreeSet<&str> =
         held.map(|sub| &sub.options.filter[..]).filter(|other| *other != filter).collect();
@@ -167,7 +167,7 @@ pub(super) fn subscriptions_are_full(
 /// Whether a retained message for `topic` may have exceeded the limits of the retained store between
 /// two records.
 pub(super) fn retained_store_is_full(
-    cx: &Conditions<'_, '_>,
+    cx: &FaultIndex<'_, '_>,
     topic: &str,
     (from, until): (RecordIndex, RecordIndex),
 ) -> bool {
@@ -199,10 +199,10 @@ pub(super) fn retained_store_is_full(
 fn retained_by_bridges(model: &Model<'_>, until: RecordIndex) -> Vec<u64> {
     /// An upper bound on the topics, the properties and the reason of a dead letter.
     const OVERHEAD_BYTES: u64 = 400;
-    let Some(bridges) = Bridges::of(model) else { return Vec::new() };
+    let Some(bridges) = BridgeHistory::of(model) else { return Vec::new() };
     let letters = model.published.values().filter(|message| {
         let home = bridges.site(message.tag.publisher);
-        message.first().place <= until
+        message.first().index <= until
             && bridges.map(message.topic.as_str(), home, usize::from(home == 0)).is_some()
             && bridges.may_be_rejected(message)
     });
@@ -215,24 +215,25 @@ fn retained_by_bridges(model: &Model<'_>, until: RecordIndex) -> Vec<u64> {
 /// cannot exceed the limit on their number. False if the nodes' limits differ, because a shard can then be
 /// above its current leader's limit.
 fn replaces_retained(
-    cx: &Conditions<'_, '_>,
+    cx: &FaultIndex<'_, '_>,
     topic: &str,
     (from, until): (RecordIndex, RecordIndex),
 ) -> bool {
     let (model, limit) = (cx.model, cx.limit(|limits| limits.retained_messages_max));
     let mut nodes = model.scenario.topology.nodes.iter();
     let has_one_limit = nodes.all(|node| u64::from(node.limits.retained_messages_max) == limit);
-    if !has_one_limit || cx.is_federated() || model.ground.forgetful().is_some() {
+    if !has_one_limit || cx.is_federated() || model.faults.forgetful().is_some() {
         return false;
     }
     let writes = model.writes.get(topic).map_or(&[][..], Vec::as_slice);
-    let is_permanent = |write: &Write| write.tag.is_some() && write.expiry_s.is_none();
+    let is_permanent = |write: &RetainedWrite| write.tag.is_some() && write.expiry_s.is_none();
     // Only a PUBACK of MQTT 5 proves that the message was stored: a PUBREC may answer a duplicate, and MQTT
     // 3.1.1 acknowledges a refused publish too.
-    let is_v5 =
-        |write: &Write| write.sent.iter().all(|(_, conn)| model.conns.get(conn).is_none_or(Conn::is_v5));
-    let is_stored = |write: &&Write| {
-        is_permanent(write) && write.qos == Qos::AtLeastOnce && is_v5(write) && write.surely_done(from)
+    let is_v5 = |write: &RetainedWrite| {
+        write.sent.iter().all(|(_, conn)| model.conns.get(conn).is_none_or(Conn::is_v5))
+    };
+    let is_stored = |write: &&RetainedWrite| {
+        is_permanent(write) && write.qos == QoS::AtLeastOnce && is_v5(write) && write.surely_done(from)
     };
     writes.iter().rev().find(is_stored).is_some_and(|stored| {
         let mut removals = writes.iter().filter(|write| !is_permanent(write) && write.first() < until);
@@ -248,13 +249,13 @@ fn has_reports(model: &Model<'_>) -> bool {
 /// Whether a topic may have had a retained message between the history records `from` and `until`, given its
 /// retained publishes (`writes`).
 fn may_be_retained(
-    cx: &Conditions<'_, '_>,
-    writes: &[Write],
+    cx: &FaultIndex<'_, '_>,
+    writes: &[RetainedWrite],
     (from, until): (RecordIndex, RecordIndex),
 ) -> bool {
     let model = cx.model;
     let mut stored = writes.iter().filter(|write| write.tag.is_some() && write.first() < until);
-    if cx.is_federated() || model.ground.forgetful().is_some() {
+    if cx.is_federated() || model.faults.forgetful().is_some() {
         return stored.next().is_some();
     }
     let delete = writes.iter().rev().find(|write| write.tag.is_none() && write.surely_done(from));
@@ -265,9 +266,9 @@ fn may_be_retained(
                 .tag
                 .and_then(|tag| model.published.get(&tag))
                 .is_some_and(|message| message.refused.is_some());
-        let is_expired = write.acknowledged.zip(write.expiry_s).is_some_and(|(place, expiry_s)| {
-            let clock_error = model.ground.clock_slack_between(model.at(write.first()), known_at);
-            model.at(place) + Duration::from_secs(expiry_s.into()) + clock_error < known_at
+        let is_expired = write.acknowledged.zip(write.expiry_s).is_some_and(|(index, expiry_s)| {
+            let clock_error = model.faults.clock_slack_between(model.at(write.first()), known_at);
+            model.at(index) + Duration::from_secs(expiry_s.into()) + clock_error < known_at
         });
         let is_deleted =
             write.acknowledged.is_some() && delete.is_some_and(|delete| write.surely_before(delete));

@@ -1,6 +1,6 @@
 //! Intervals of simulated time.
 
-use crate::model::Window;
+use crate::model::FaultWindow;
 use broker_core::time::{Duration, Instant};
 
 /// A closed interval of time.
@@ -34,7 +34,7 @@ impl Period {
         self.until.saturating_since(self.from)
     }
 
-    pub(super) fn of(window: &Window<'_>) -> Self {
+    pub(super) fn of(window: &FaultWindow<'_>) -> Self {
         Period { from: window.from, until: window.until.max(window.from) }
     }
 }

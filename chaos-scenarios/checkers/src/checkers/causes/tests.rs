@@ -15,8 +15,8 @@ use broker_core::ids::{NodeId, ShardId};
 use broker_core::limits::Limits;
 use broker_core::time::Instant;
 use sim::history::{
-    Ack, ClientNo, Closer, ConnAck, Connect, Disconnect, Granted, NodeDown, Packet, Publish, Subscription,
-    Unsubscribe, Version, What,
+    Ack, AckReasons, ClientIndex, ClosedBy, ConnAck, Connect, Disconnect, DownReason, EventKind, Packet,
+    Publish, Subscription, Unsubscribe, Version,
 };
 use sim::scenario::{AccessList, ClientSpec, FaultKind, Threshold};
 
@@ -25,7 +25,7 @@ const NODE: NodeId = NodeId(1);
 /// Marks `run` as simulated, starts its node, and lets 30 s pass so that startup excuses no refusal.
 fn started(mut run: HistoryBuilder) -> HistoryBuilder {
     run.scenario.phases.safety_ms = 100_000;
-    run.push(What::ExactTiming);
+    run.push(EventKind::ExactTiming);
     run.starts();
     run.wait_ms(30_000);
     run
@@ -49,22 +49,22 @@ fn refuse_connect(run: &mut HistoryBuilder, version: Version, reason: u8) {
     let client = run.scenario.client(ClientSpec::durable("refused", version));
     run.call(client, run.connect_of(client));
     run.got(client, Packet::ConnAck(ConnAck::bare(reason)));
-    run.closes(client, Closer::Broker);
+    run.closes(client, ClosedBy::Broker);
 }
 
-fn disconnect(run: &mut HistoryBuilder, client: ClientNo, reason: u8) {
+fn disconnect(run: &mut HistoryBuilder, client: ClientIndex, reason: u8) {
     run.got(client, Packet::Disconnect(Disconnect { reason, session_expiry_s: None }));
-    run.closes(client, Closer::Broker);
+    run.closes(client, ClosedBy::Broker);
 }
 
-fn answer_publish(run: &mut HistoryBuilder, client: ClientNo, retain: bool, reason: u8) {
+fn answer_publish(run: &mut HistoryBuilder, client: ClientIndex, retain: bool, reason: u8) {
     run.publishes_with(client, Publish { topic: "t".into(), qos: QOS1, id: 1, retain, ..Publish::default() });
     run.got(client, Packet::PubAck(Ack { id: 1, reason }));
 }
 
-fn answer_subscribe(run: &mut HistoryBuilder, client: ClientNo, reason: u8) {
+fn answer_subscribe(run: &mut HistoryBuilder, client: ClientIndex, reason: u8) {
     run.asks(client, Subscription::plain("t", QOS2), None);
-    run.got(client, Packet::SubAck(Granted { id: 900, reasons: vec![reason] }));
+    run.got(client, Packet::SubAck(AckReasons { id: 900, reasons: vec![reason] }));
 }
 
 #[test]
@@ -133,11 +133,11 @@ fn a_full_disk_justifies_refusals_only_until_it_has_space() {
     for (after_ms, is_justified) in [(1_000, true), (4_000, false)] {
         let mut run = single_node(Limits::default());
         let client = run.durable("client");
-        run.push(What::DiskSpace { node: NODE, bytes: 0 });
+        run.push(EventKind::DiskSpace { node: NODE, bytes: 0 });
         run.fault(FaultKind::DiskFull { node: NODE }, 1_000);
         run.wait_ms(after_ms);
         answer_publish(&mut run, client, false, 0x97);
-        run.push(What::Broker { node: NODE, event: Event::NoRoom });
+        run.push(EventKind::Broker { node: NODE, event: Event::DiskFull });
         assert_eq!([holds(&run, NACK_JUSTIFIED), holds(&run, NODE_FAILURE_JUSTIFIED)], [is_justified; 2]);
     }
 }
@@ -147,7 +147,7 @@ fn a_full_disk_justifies_no_refusal_while_the_preallocated_space_suffices() {
     for (bytes, is_justified) in [(100, true), (100_000, false)] {
         let mut run = single_node(Limits::default());
         let client = run.durable("client");
-        run.push(What::DiskSpace { node: NODE, bytes });
+        run.push(EventKind::DiskSpace { node: NODE, bytes });
         run.fault(FaultKind::DiskFull { node: NODE }, 1_000);
         answer_publish(&mut run, client, false, 0x97);
         assert_eq!(holds(&run, NACK_JUSTIFIED), is_justified);
@@ -260,7 +260,7 @@ fn an_existing_subscription_is_not_reported_as_missing() {
         assert_eq!(holds(&run, NACK_JUSTIFIED), filter != "t");
         let (mut run, client) = subscribed();
         run.sends(client, Packet::Unsubscribe(Unsubscribe { id: 5, filters: vec!["t".into()] }));
-        run.got(client, Packet::UnsubAck(Granted { id: 5, reasons: vec![0x11] }));
+        run.got(client, Packet::UnsubAck(AckReasons { id: 5, reasons: vec![0x11] }));
         assert_eq!(holds(&run, NACK_JUSTIFIED), filter != "t");
     }
 }
@@ -275,7 +275,7 @@ fn a_packet_identifier_is_known_until_its_first_pubrel() {
         if was_released {
             run.sends(client, Packet::PubRel(Ack::ok(3)));
         }
-        run.closes(client, Closer::Client);
+        run.closes(client, ClosedBy::Client);
         run.join(client);
         run.sends(client, Packet::PubRel(Ack::ok(3)));
         run.got(client, Packet::PubComp(Ack { id: 3, reason: 0x92 }));
@@ -320,7 +320,7 @@ fn a_close_in_mqtt_3_needs_a_cause_too() {
         run.wait_ms(2_000);
         run.sends(client, Packet::PingReq);
         run.wait_ms(silent_ms);
-        run.closes(client, Closer::Broker);
+        run.closes(client, ClosedBy::Broker);
         assert_eq!(holds(&run, CLOSE_JUSTIFIED), is_justified);
     }
 }
@@ -343,16 +343,16 @@ fn an_abandoned_connect_explains_a_takeover_only_if_it_could_reach_a_leader() {
         let mut run = cluster();
         for shard in run.scenario.leaders().into_keys() {
             let event = Event::LeaderKnown { shard, leader: NodeId(2), term: 2 };
-            run.push(What::Broker { node: NODE, event });
+            run.push(EventKind::Broker { node: NODE, event });
         }
         if !is_linked {
-            run.push(What::PeerDown { node: NODE, peer: NodeId(2) });
+            run.push(EventKind::PeerDown { node: NODE, peer: NodeId(2) });
         }
         let client = run.scenario.client(ClientSpec::durable("client", Version::V5));
         let conn = run.call(client, run.connect_of(client));
-        run.closes(client, Closer::Client);
+        run.closes(client, ClosedBy::Client);
         let event = Event::Disconnected { conn, client_id: None, code: 0x80, why: String::new() };
-        run.push(What::Broker { node: NODE, event });
+        run.push(EventKind::Broker { node: NODE, event });
         run.join(client);
         disconnect(&mut run, client, 0x8E);
         assert_eq!(holds(&run, CLOSE_JUSTIFIED), is_linked);
@@ -380,7 +380,7 @@ fn one_failed_sync_explains_one_exit() {
     let mut run = single_node(Limits::default());
     run.fault(FaultKind::FailSync { node: NODE }, 100);
     for is_justified in [true, false] {
-        run.goes_down(NodeDown::DiskFailed("sync failed".to_owned()), &[]);
+        run.goes_down(DownReason::DiskFailed("sync failed".to_owned()), &[]);
         run.starts();
         assert_eq!(holds(&run, NODE_FAILURE_JUSTIFIED), is_justified);
     }
@@ -388,13 +388,13 @@ fn one_failed_sync_explains_one_exit() {
 
 #[test]
 fn only_the_damaged_node_refuses_its_disk_or_fences_itself() {
-    let refused = What::NodeRefused { node: NODE, why: "bad checksum".to_owned() };
-    let fenced = What::Broker { node: NODE, event: Event::EmptyMemberFenced { by: NodeId(3) } };
-    for what in [refused, fenced] {
+    let refused = EventKind::NodeRefused { node: NODE, why: "bad checksum".to_owned() };
+    let fenced = EventKind::Broker { node: NODE, event: Event::EmptyMemberFenced { by: NodeId(3) } };
+    for kind in [refused, fenced] {
         for damaged in [NODE, NodeId(2)] {
             let mut run = cluster();
             run.fault(FaultKind::BitRot { node: damaged, bits: 1 }, 100);
-            run.push(what.clone());
+            run.push(kind.clone());
             assert_eq!(holds(&run, NODE_FAILURE_JUSTIFIED), damaged == NODE);
         }
     }
@@ -406,7 +406,7 @@ fn an_election_needs_a_recent_fault() {
         let mut run = cluster();
         run.fault(FaultKind::Isolate { node: NodeId(2) }, 100);
         run.wait_ms(after_ms);
-        run.push(What::Broker { node: NODE, event: Event::Leading { shard: ShardId(0), term: 5 } });
+        run.push(EventKind::Broker { node: NODE, event: Event::Leading { shard: ShardId(0), term: 5 } });
         assert_eq!(holds(&run, NODE_FAILURE_JUSTIFIED), is_justified);
     }
 }
@@ -435,7 +435,7 @@ fn the_disk_budget_stops_no_empty_queue() {
         let mut run = single_node(Limits { queue_bytes_max: 200, ..Limits::default() });
         let margin = FaultKind::LowThreshold { threshold: Threshold::BacklogMarginBytes, value: 4 << 20 };
         run.scenario.fault(0, 0, margin);
-        run.push(What::DiskSpace { node: NODE, bytes: 1_000 });
+        run.push(EventKind::DiskSpace { node: NODE, bytes: 1_000 });
         let (publisher, subscriber) = (run.durable("publisher"), run.durable("subscriber"));
         run.subscribes(subscriber, "t", QOS1);
         let first = run.says(publisher, "t", QOS1);
@@ -456,7 +456,7 @@ fn the_disk_budget_stops_a_short_queue_only_if_little_space_is_left() {
         let mut run = single_node(Limits { queue_bytes_max: 500, ..Limits::default() });
         let margin = FaultKind::LowThreshold { threshold: Threshold::BacklogMarginBytes, value: 4 << 20 };
         run.scenario.fault(0, 0, margin);
-        run.push(What::DiskSpace { node: NODE, bytes });
+        run.push(EventKind::DiskSpace { node: NODE, bytes });
         let (publisher, subscriber) = (run.durable("publisher"), run.durable("subscriber"));
         run.subscribes(subscriber, "t", QOS1);
         let first = run.says(publisher, "t", QOS1);
@@ -532,7 +532,7 @@ fn each_filter_of_a_clean_session_adds_the_retained_messages_to_the_hub_queue() 
         }
         let event =
             Event::Dropped { client_id: None, topic: "a/b".into(), payload, reason: DropReason::QueueFull };
-        run.push(What::Broker { node: NODE, event });
+        run.push(EventKind::Broker { node: NODE, event });
         assert_eq!(holds(&run, NO_SILENT_DROP), is_justified, "{count} filters, clean: {is_clean}");
     }
 }

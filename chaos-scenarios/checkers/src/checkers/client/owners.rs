@@ -3,7 +3,7 @@
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::{Conn, Model, RecordIndex};
 use broker_core::FeatureLevel;
-use sim::history::{ClientNo, What};
+use sim::history::{ClientIndex, EventKind};
 use sim::scenario::{Architecture, CleanStart, ClientSpec};
 use std::collections::BTreeMap;
 
@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 ///   hour.
 /// - Sessions that connected before every node reported feature level 2, which ties sessions to users, or on
 ///   a single node with an older version.
-pub(in crate::checkers) const OWNERS_ONLY: Checker = Checker {
+pub(in crate::checkers) const SESSION_OWNER_ENFORCED: Checker = Checker {
     number: 43,
-    name: "OwnersOnly",
+    name: "SessionOwnerEnforced",
     statement: "only the user who created a session can resume it or take it over, from feature level 2 on",
     clause: "ours",
     check: |model| Verdict::first(taken_by_another(model)),
@@ -22,21 +22,21 @@ pub(in crate::checkers) const OWNERS_ONLY: Checker = Checker {
 
 /// A client that was given the session of another user.
 fn taken_by_another(model: &Model<'_>) -> Option<Violation> {
-    let mut owners: BTreeMap<&str, (RecordIndex, ClientNo)> = BTreeMap::new();
+    let mut owners: BTreeMap<&str, (RecordIndex, ClientIndex)> = BTreeMap::new();
     let accepted = model.conns.values().filter_map(|conn| Some((conn.accepted()?, conn)));
     let mut accepted: Vec<(RecordIndex, &Conn<'_>)> = accepted.collect();
-    accepted.sort_by_key(|(place, _)| *place);
-    for (place, conn) in accepted {
+    accepted.sort_by_key(|(index, _)| *index);
+    for (index, conn) in accepted {
         let Some(client_id) = conn.client_id() else { continue };
         if let Some((earlier, owner)) =
             owners.get(client_id).filter(|(_, owner)| differ(model, *owner, conn.client))
         {
             let what =
                 format!("{} was given the session {client_id:?}, which belongs to {owner}", conn.client);
-            return Some(Violation::at(model, place, what).after([*earlier]));
+            return Some(Violation::at(model, index, what).after([*earlier]));
         }
-        if lives_on(spec(model, conn.client)) && belongs(model, conn) {
-            owners.insert(client_id, (place, conn.client));
+        if is_persistent(spec(model, conn.client)) && belongs(model, conn) {
+            owners.insert(client_id, (index, conn.client));
         }
     }
     let is_foreign = |conn: &&Conn<'_>| {
@@ -51,19 +51,19 @@ fn taken_by_another(model: &Model<'_>) -> Option<Violation> {
     None
 }
 
-fn spec<'m>(model: &Model<'m>, client: ClientNo) -> &'m ClientSpec {
+fn spec<'m>(model: &Model<'m>, client: ClientIndex) -> &'m ClientSpec {
     &model.scenario.clients[client.index()]
 }
 
 /// Whether two clients that share a client identifier authenticate as different users.
-pub(in crate::checkers) fn differ(model: &Model<'_>, one: ClientNo, other: ClientNo) -> bool {
+pub(in crate::checkers) fn differ(model: &Model<'_>, one: ClientIndex, other: ClientIndex) -> bool {
     let own = |client| model.scenario.is_stranger(client);
     one != other && (own(one) || own(other))
 }
 
 /// Whether the session outlives every run: its user never requests a clean start, and its expiry interval is
 /// longer than the client is ever offline.
-fn lives_on(spec: &ClientSpec) -> bool {
+fn is_persistent(spec: &ClientSpec) -> bool {
     spec.keeps_session() && spec.clean_start == CleanStart::Never && spec.session_expiry_s >= 3_600
 }
 
@@ -71,12 +71,12 @@ fn lives_on(spec: &ClientSpec) -> bool {
 fn belongs(model: &Model<'_>, conn: &Conn<'_>) -> bool {
     let Some((asked, at, _)) = conn.connect else { return false };
     if model.scenario.architecture == Architecture::Centralized {
-        return model.ground.program(conn.node, at) >= FeatureLevel::OWNED_SESSIONS;
+        return model.faults.program(conn.node, at) >= FeatureLevel::OWNED_SESSIONS;
     }
     let mut levels: BTreeMap<_, FeatureLevel> =
         model.scenario.topology.nodes.iter().map(|spec| (spec.node, FeatureLevel::FIRST)).collect();
     for record in &model.history.records[..asked] {
-        if let What::Cluster { node, level, .. } = record.what {
+        if let EventKind::Cluster { node, level, .. } = record.kind {
             levels.insert(node, level);
         }
     }

@@ -6,7 +6,7 @@ use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::availability::NEVER;
 use crate::model::{Conn, Model, RecordIndex, TAKEN_OVER};
 use broker_core::time::{Duration, Instant};
-use sim::history::{Closer, Packet, What};
+use sim::history::{ClosedBy, EventKind, Packet};
 use sim::scenario::{Architecture, FaultKind};
 
 /// Exemptions:
@@ -80,37 +80,39 @@ fn pairs<'m, 'a>(model: &'m Model<'a>) -> Vec<(&'m Conn<'a>, &'m Conn<'a>)> {
 
 fn one_connection(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Violation> {
     let taken = new.accepted()?;
-    let asked = new.connect.map_or(taken, |(place, _, _)| place);
-    if let Some((place, dismissed)) = old.dismissed.filter(|(place, _)| *place > taken) {
+    let asked = new.connect.map_or(taken, |(index, _, _)| index);
+    if let Some((index, dismissed)) = old.dismissed.filter(|(index, _)| *index > taken) {
         // A cluster node that lost its lease or its link closes its clients for that reason.
         let sooner =
-            model.ground.went_down(asked, place) || model.ground.disturbed(model.at(asked), model.at(place));
+            model.faults.went_down(asked, index) || model.faults.disturbed(model.at(asked), model.at(index));
         let is_other = dismissed.reason != TAKEN_OVER && old.is_v5();
         let is_judged = is_judged!(model, "reason codes of takeovers",
             is_other && sooner => "a node or link had a fault",
             is_other && (old.left.is_some() || !behaved(model, old)) => "the client left or misbehaved",
-            dismissed.reason == SERVER_BUSY && old.places.iter().any(|sent| may_have_refused(model, *sent, place))
+            dismissed.reason == SERVER_BUSY && old.indexes.iter().any(|sent| may_have_refused(model, *sent, index))
                 => "the client had to resend in order",
         );
         if is_judged && is_other {
             let what =
                 format!("the older connection was closed with 0x{:02X} instead of 0x8E", dismissed.reason);
-            return Some(Violation::at(model, place, what).after([asked, taken]));
+            return Some(Violation::at(model, index, what).after([asked, taken]));
         }
     }
-    let silent_link = model.ground.half_open(old.client, old.opened_at, model.ground.last_at);
+    let silent_link = model.faults.half_open(old.client, old.opened_at, model.faults.last_at);
     let is_judged = is_judged!(model, "takeovers",
         old.closed.is_none() && silent_link => "the older connection is half-open",
-        model.ground.end.is_none() || model.ground.healed.is_none() => "the run was cut short",
+        model.faults.end.is_none() || model.faults.healed.is_none() => "the run was cut short",
     );
     if is_judged && old.closed.is_none() {
         let what = "the older connection is still open at the end".to_owned();
         return Some(Violation::at(model, taken, what).after(old.accepted()));
     }
     match old.closed {
-        Some((place, _, Closer::Broker)) if old.is_v5() && old.dismissed.is_none() && old.left.is_none() => {
+        Some((index, _, ClosedBy::Broker))
+            if old.is_v5() && old.dismissed.is_none() && old.left.is_none() =>
+        {
             let what = "the older connection was closed without a DISCONNECT".to_owned();
-            Some(Violation::at(model, place, what).after([asked, taken]))
+            Some(Violation::at(model, index, what).after([asked, taken]))
         }
         _ => None,
     }
@@ -121,8 +123,8 @@ fn one_connection(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<V
 /// its keep alive.
 fn behaved(model: &Model<'_>, conn: &Conn<'_>) -> bool {
     let sent = |wanted: &dyn Fn(&Packet) -> bool| {
-        let packets = conn.places.iter().filter_map(|place| match &model.record(*place).what {
-            What::Sent { packet, .. } => Some(packet),
+        let packets = conn.indexes.iter().filter_map(|index| match &model.record(*index).kind {
+            EventKind::Sent { packet, .. } => Some(packet),
             _ => None,
         });
         packets.filter(|packet| wanted(packet)).count()
@@ -139,19 +141,19 @@ fn behaved(model: &Model<'_>, conn: &Conn<'_>) -> bool {
 /// The time from which the old connection must be fenced, after a takeover at `taken_at`. At first only the
 /// session's shard knows of the takeover, so this is when the old gateway is told or loses its lease.
 fn fenced_at(model: &Model<'_>, taken_at: Instant) -> Option<Instant> {
-    let told_at = model.ground.caught_up_at(taken_at);
+    let told_at = model.faults.caught_up_at(taken_at);
     told_at.into_iter().chain(lease_end(model, taken_at)).min()
 }
 
 /// Finds a connection that is still open when its gateway's lease has ended after a takeover.
 fn outlives_lease(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Violation> {
-    let (ground, taken) = (&model.ground, new.accepted()?);
-    let due_at = lease_end(model, model.at(taken))? + ground.healthy_delay();
-    let open_until = old.closed.map_or(ground.last_at, |(_, at, _)| at);
+    let (faults, taken) = (&model.faults, new.accepted()?);
+    let due_at = lease_end(model, model.at(taken))? + faults.healthy_delay();
+    let open_until = old.closed.map_or(faults.last_at, |(_, at, _)| at);
     let would_notice = || {
-        ground.is_up_throughout(old.node, model.at(old.accepted().unwrap_or(old.opened)), due_at)
-            && !ground.half_open(old.client, old.opened_at, due_at)
-            && ground.delayed_until(old.client, old.node, old.opened_at, due_at).is_none()
+        faults.is_up_throughout(old.node, model.at(old.accepted().unwrap_or(old.opened)), due_at)
+            && !faults.half_open(old.client, old.opened_at, due_at)
+            && faults.delayed_until(old.client, old.node, old.opened_at, due_at).is_none()
     };
     let is_late = open_until > due_at;
     let is_judged =
@@ -171,7 +173,7 @@ fn lease_end(model: &Model<'_>, taken_at: Instant) -> Option<Instant> {
     }
     let mut end = taken_at + FENCING_BOUND;
     // Faults are sorted by their start, so one pass finds all that extend the lease.
-    for window in model.ground.windows.iter().filter(|window| window.until > taken_at) {
+    for window in model.faults.windows.iter().filter(|window| window.until > taken_at) {
         if window.from > end {
             break;
         }
@@ -190,14 +192,16 @@ fn lease_end(model: &Model<'_>, taken_at: Instant) -> Option<Instant> {
 fn fencing(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Violation> {
     let taken = new.accepted()?;
     let fenced_at = fenced_at(model, model.at(taken)).unwrap_or(NEVER);
-    let later: Vec<RecordIndex> = old.places.iter().copied().filter(|place| *place > taken).collect();
-    for &place in &later {
-        let (What::Received { packet, .. } | What::Ignored { packet, .. }) = &model.record(place).what else {
+    let later: Vec<RecordIndex> = old.indexes.iter().copied().filter(|index| *index > taken).collect();
+    for &index in &later {
+        let (EventKind::Received { packet, .. } | EventKind::Ignored { packet, .. }) =
+            &model.record(index).kind
+        else {
             continue;
         };
         if let Packet::Publish(publish) = packet {
             let Some(message) = publish.tag().and_then(|tag| model.published.get(&tag)) else { continue };
-            let sent = message.first().place;
+            let sent = message.first().index;
             let is_judged = is_judged!(model, "messages that arrive after a takeover",
                 sent > taken && model.at(sent) < fenced_at => "the old gateway may not know of the takeover",
             );
@@ -206,23 +210,23 @@ fn fencing(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Violatio
                     "{} was delivered on a connection whose session had been taken over",
                     message.tag
                 );
-                return Some(Violation::at(model, place, what).about(message.tag).after([taken, sent]));
+                return Some(Violation::at(model, index, what).about(message.tag).after([taken, sent]));
             }
             continue;
         }
-        let mut earlier = old.places.iter().filter(|at| **at < taken || model.at(**at) < fenced_at);
+        let mut earlier = old.indexes.iter().filter(|at| **at < taken || model.at(**at) < fenced_at);
         let earlier_request = earlier.any(|at| is_answered_by(model, *at, packet));
-        let request = later.iter().find(|at| **at < place && is_answered_by(model, **at, packet));
+        let request = later.iter().find(|at| **at < index && is_answered_by(model, **at, packet));
         if let (false, Some(request)) = (earlier_request, request) {
             let what = "a request was answered on a connection whose session had been taken over".to_owned();
-            return Some(Violation::at(model, place, what).after([taken, *request]));
+            return Some(Violation::at(model, index, what).after([taken, *request]));
         }
     }
     None
 }
 
-fn is_answered_by(model: &Model<'_>, place: RecordIndex, answer: &Packet) -> bool {
-    let What::Sent { packet, .. } = &model.record(place).what else { return false };
+fn is_answered_by(model: &Model<'_>, index: RecordIndex, answer: &Packet) -> bool {
+    let EventKind::Sent { packet, .. } = &model.record(index).kind else { return false };
     match (packet, answer) {
         (Packet::Publish(request), Packet::PubAck(ack) | Packet::PubRec(ack)) => request.id == ack.id,
         (Packet::PubRel(request), Packet::PubComp(ack)) => request.id == ack.id,

@@ -7,12 +7,12 @@ use crate::checkers::timing::due_wills::{due_at, rivals};
 use crate::checkers::timing::presence::superseded_wills;
 use crate::checkers::{Checker, Violation, if_durable};
 use crate::model::availability::before;
-use crate::model::{Conn, Model, Published, RecordIndex, SessionLifetime};
+use crate::model::{Conn, Model, Publication, RecordIndex, SessionLifetime};
 use broker_core::Availability;
 use broker_core::auth::Action;
 use broker_core::event::Event;
 use broker_core::time::{Duration, Instant};
-use sim::history::{Disconnect, Qos, What};
+use sim::history::{Disconnect, EventKind, QoS};
 use sim::scenario::Architecture;
 
 /// Exemptions:
@@ -27,7 +27,7 @@ use sim::scenario::Architecture;
 ///   is accepted, or if the broker reports the will or the session's end before the client's second CONNECT.
 /// - A missing will message that has a recorded drop reason, may have expired, or was not due before the run
 ///   ended.
-/// - A retained will message that was recorded as superseded, which `PresenceCurrent` (checker 78) covers.
+/// - A retained will message that was recorded as superseded, which `NoStaleWill` (checker 78) covers.
 /// - A missing delivery with QoS 0, which is never resent, unless the subscriber was connected and no fault
 ///   was active from 2 s before the last answered request of the closed connection to 2 s after the will
 ///   message was due, and no disk ever filled up.
@@ -47,7 +47,7 @@ pub(in crate::checkers) const WILL_SENT: Checker = Checker {
     check: |model| {
         if_durable(model, || {
             let superseded = superseded_wills(model);
-            let judge = |(will, conn): (&Published<'_>, _)| {
+            let judge = |(will, conn): (&Publication<'_>, _)| {
                 let is_superseded = will.retain && superseded.contains_key(&will.tag);
                 twice(model, will)
                     .or_else(|| unsent(model, will, conn, is_superseded))
@@ -78,16 +78,16 @@ pub(in crate::checkers) const WILL_SUPPRESSED: Checker = Checker {
     },
 };
 
-fn wills<'m, 'a>(model: &'m Model<'a>) -> impl Iterator<Item = (&'m Published<'a>, &'m Conn<'a>)> {
+fn wills<'m, 'a>(model: &'m Model<'a>) -> impl Iterator<Item = (&'m Publication<'a>, &'m Conn<'a>)> {
     model.published.values().filter_map(|message| Some((message, &model.conns[&message.will_of?])))
 }
 
-fn twice(model: &Model<'_>, will: &Published<'_>) -> Option<Violation> {
+fn twice(model: &Model<'_>, will: &Publication<'_>) -> Option<Violation> {
     for (lifetime, subs, deliveries) in model.sessions() {
         let copies: Vec<RecordIndex> = deliveries
             .iter()
             .filter(|delivery| delivery.tag == Some(will.tag) && delivery.begins() && !delivery.retained)
-            .map(|delivery| delivery.place)
+            .map(|delivery| delivery.index)
             .collect();
         let groups = subs.iter().filter(|sub| sub.is_shared() && sub.matches(&will.topic)).count();
         if copies.len() > 1 + groups {
@@ -110,13 +110,13 @@ const LATENESS_MAX: Duration = Duration::from_secs(2);
 const IDLE: Duration = Duration::from_secs(1);
 
 /// A will message that reached an idle subscriber long after it was due.
-fn late(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Violation> {
+fn late(model: &Model<'_>, will: &Publication<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let due_at = due_at(model, will, conn).filter(|_| !model.scenario.is_throttled())?;
-    for lifetime in &model.lives {
-        let Some(place) = got(model, lifetime, will) else { continue };
-        let (reader, at) = (&model.conns[&model.record(place).what.conn()?], model.at(place));
+    for lifetime in &model.lifetimes {
+        let Some(index) = got(model, lifetime, will) else { continue };
+        let (reader, at) = (&model.conns[&model.record(index).kind.conn()?], model.at(index));
         let was_idle = || {
-            let busy = reader.places.iter().map(|place| model.at(*place));
+            let busy = reader.indexes.iter().map(|index| model.at(*index));
             let mut busy = busy.filter(|busy| due_at < *busy && *busy <= at);
             let conduct = &model.scenario.clients[reader.client.index()].conduct;
             let mut since = due_at;
@@ -124,8 +124,8 @@ fn late(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Viol
             busy.any(|until| idle(until) >= IDLE + Duration::from_millis(conduct.ack_ms.max))
         };
         let is_delayed = || {
-            let delayed = model.ground.delayed_until(reader.client, reader.node, due_at, at);
-            delayed.is_some() || model.ground.half_open(reader.client, reader.opened_at, at)
+            let delayed = model.faults.delayed_until(reader.client, reader.node, due_at, at);
+            delayed.is_some() || model.faults.half_open(reader.client, reader.opened_at, at)
         };
         let was_connected = reader.accepted().is_some_and(|accepted| model.at(accepted) < due_at);
         // A retained will message rightly arrives late if the client subscribed after it was due.
@@ -137,16 +137,16 @@ fn late(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Viol
         if at > due_at + LATENESS_MAX
             && !is_asked_later()
             && was_connected
-            && model.ground.calm(due_at, at)
+            && model.faults.calm(due_at, at)
             && !is_delayed()
             && was_idle()
         {
             let late_s = at.saturating_since(due_at).as_secs_f64();
             let what =
                 format!("the will {} on '{}' arrived {late_s:.1} s after it was due", will.tag, will.topic);
-            let closed = conn.closed.map(|(place, _, _)| place);
+            let closed = conn.closed.map(|(index, _, _)| index);
             return Some(
-                Violation::at(model, place, what).about(will.tag).after([will.first().place]).after(closed),
+                Violation::at(model, index, what).about(will.tag).after([will.first().index]).after(closed),
             );
         }
     }
@@ -155,11 +155,11 @@ fn late(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Viol
 
 fn unsent(
     model: &Model<'_>,
-    will: &Published<'_>,
+    will: &Publication<'_>,
     conn: &Conn<'_>,
     is_superseded: bool,
 ) -> Option<Violation> {
-    let due_at = due_at(model, will, conn).filter(|due_at| *due_at < model.ground.last_at);
+    let due_at = due_at(model, will, conn).filter(|due_at| *due_at < model.faults.last_at);
     let is_abnormal = conn.accepted().is_some() && conn.closed.is_some() && !conn.has_withdrawn_will();
     let is_delayed = conn.connect?.2.will.as_ref()?.delay_s > 0;
     let has_returned = || rivals(model, conn).any(|other| other.opened > conn.opened);
@@ -173,8 +173,8 @@ fn unsent(
             is_superseded => "a newer retained message superseded the will",
         );
     let due_at = due_at.filter(|_| is_judged)?;
-    let sent = will.first().place;
-    for lifetime in model.lives.iter().filter(|lifetime| lifetime.at_rest) {
+    let sent = will.first().index;
+    for lifetime in model.lifetimes.iter().filter(|lifetime| lifetime.at_rest) {
         let subs = model.subs_of(lifetime.no);
         let sub = subs.iter().find(|sub| {
             let local = sub.options.no_local && conn.client_id() == Some(lifetime.client_id);
@@ -183,12 +183,12 @@ fn unsent(
                 && sub.matches(&will.topic)
                 && !local
                 && surely.is_some_and(|qos| {
-                    qos.min(will.qos) != Qos::AtMostOnce || is_qos0_due(model, lifetime, will, conn, due_at)
+                    qos.min(will.qos) != QoS::AtMostOnce || is_qos0_due(model, lifetime, will, conn, due_at)
                 })
         });
         let Some(sub) = sub else { continue };
         let is_judged = is_judged!(model, "deliveries of due wills",
-            model.may_have_expired(will, model.ground.last_at) => "the will message may expire",
+            model.may_have_expired(will, model.faults.last_at) => "the will message may expire",
             !may_receive(model, lifetime, will) => "the will was dropped, or may be forbidden or too large",
         );
         if !is_judged || got(model, lifetime, will).is_some() {
@@ -202,9 +202,9 @@ fn unsent(
             lifetime.client_id,
             sub.options.filter
         );
-        let closed = conn.closed.map(|(place, _, _)| place);
-        let because = Violation::at(model, closed.unwrap_or(sent), what).about(will.tag);
-        return Some(because.after([sent]).after(sub.granted().map(|(place, _)| place)));
+        let closed = conn.closed.map(|(index, _, _)| index);
+        let violation = Violation::at(model, closed.unwrap_or(sent), what).about(will.tag);
+        return Some(violation.after([sent]).after(sub.granted().map(|(index, _)| index)));
     }
     None
 }
@@ -214,7 +214,7 @@ fn unsent(
 fn is_qos0_due(
     model: &Model<'_>,
     lifetime: &SessionLifetime<'_>,
-    will: &Published<'_>,
+    will: &Publication<'_>,
     conn: &Conn<'_>,
     due_at: Instant,
 ) -> bool {
@@ -232,57 +232,57 @@ fn is_qos0_due(
             && other.accepted().is_none_or(|accepted| accepted > conn.opened)
     };
     let same_client = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id));
-    let is_full_disk = |what: &What| matches!(what, What::Broker { event: Event::NoRoom, .. });
-    model.ground.end.is_some()
-        && model.ground.calm(from, until)
+    let is_full_disk = |kind: &EventKind| matches!(kind, EventKind::Broker { event: Event::DiskFull, .. });
+    model.faults.end.is_some()
+        && model.faults.calm(from, until)
         && lifetime.conns.iter().any(|reader| is_listening(&model.conns[reader]))
         && !same_client.into_iter().flatten().any(|other| is_rival(&model.conns[other]))
-        && !model.history.records.iter().any(|record| is_full_disk(&record.what))
+        && !model.history.records.iter().any(|record| is_full_disk(&record.kind))
 }
 
 /// Whether the session is eligible for the will message: the broker recorded no drop. If a drop may lack a
 /// record, the session must also be allowed to read the topic throughout, and set no Maximum Packet Size.
-fn may_receive(model: &Model<'_>, lifetime: &SessionLifetime<'_>, will: &Published<'_>) -> bool {
+fn may_receive(model: &Model<'_>, lifetime: &SessionLifetime<'_>, will: &Publication<'_>) -> bool {
     let allowed = lifetime.conns.iter().all(|conn| {
         let conn = &model.conns[conn];
         let limited = conn.connect.is_some_and(|(_, _, connect)| connect.packet_bytes_max.is_some());
         !limited && model.may(conn, Action::Subscribe, &will.topic) == Some(true)
     });
-    let records_drops = model.ground.has_exact_timing() && has_ordered_topics(model);
+    let records_drops = model.faults.has_exact_timing() && has_ordered_topics(model);
     (allowed || records_drops) && model.reasons(lifetime.client_id, will.tag).next().is_none()
 }
 
-fn got(model: &Model<'_>, lifetime: &SessionLifetime<'_>, will: &Published<'_>) -> Option<RecordIndex> {
+fn got(model: &Model<'_>, lifetime: &SessionLifetime<'_>, will: &Publication<'_>) -> Option<RecordIndex> {
     let mut deliveries = model.deliveries_of(lifetime.no).iter();
-    deliveries.find(|delivery| delivery.tag == Some(will.tag)).map(|delivery| delivery.place)
+    deliveries.find(|delivery| delivery.tag == Some(will.tag)).map(|delivery| delivery.index)
 }
 
-fn wrongly_sent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Violation> {
+fn wrongly_sent(model: &Model<'_>, will: &Publication<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let is_cancelled = suppressed(model, conn, RecordIndex::MAX).is_some();
     if is_cancelled || conn.has_withdrawn_will() {
         is_judged!(model, "cancelled wills", !is_cancelled => "the DISCONNECT may have been lost, or had an error");
     }
-    let (lifetime, place) =
-        model.lives.iter().find_map(|lifetime| Some((lifetime, got(model, lifetime, will)?)))?;
-    let (why, cause) = suppressed(model, conn, place)?;
+    let (lifetime, index) =
+        model.lifetimes.iter().find_map(|lifetime| Some((lifetime, got(model, lifetime, will)?)))?;
+    let (why, cause) = suppressed(model, conn, index)?;
     let what = format!(
         "the will {} on '{}' was delivered to '{}', although {why}",
         will.tag, will.topic, lifetime.client_id
     );
-    Some(Violation::at(model, place, what).about(will.tag).after([will.first().place, cause]))
+    Some(Violation::at(model, index, what).about(will.tag).after([will.first().index, cause]))
 }
 
 /// Why the will message of `conn` should not have been published, with the index of the history record that
 /// proves this. `seen` is the record at which a subscriber received the message.
 fn suppressed(model: &Model<'_>, conn: &Conn<'_>, seen: RecordIndex) -> Option<(&'static str, RecordIndex)> {
-    if let Some((place, ..)) = conn.connack.filter(|(_, _, connack)| connack.reason != 0) {
-        return Some(("its CONNECT was refused", place));
+    if let Some((index, ..)) = conn.connack.filter(|(_, _, connack)| connack.reason != 0) {
+        return Some(("its CONNECT was refused", index));
     }
     let accepted = conn.accepted()?;
-    if let Some((place, Disconnect { reason: 0, .. })) = conn.left
+    if let Some((index, Disconnect { reason: 0, .. })) = conn.left
         && conn.goodbye_heard
     {
-        return Some(("its client had sent DISCONNECT 0x00", place));
+        return Some(("its client had sent DISCONNECT 0x00", index));
     }
     if seen < accepted {
         return None;
@@ -293,14 +293,14 @@ fn suppressed(model: &Model<'_>, conn: &Conn<'_>, seen: RecordIndex) -> Option<(
     let next = list
         .iter()
         .map(|id| &model.conns[id])
-        .filter(|other| other.accepted().is_some_and(|place| place > accepted));
+        .filter(|other| other.accepted().is_some_and(|index| index > accepted));
     let next = next.min_by_key(|other| other.accepted())?;
     let (back, back_at, _) = next.connack?;
     // Only a resumed session cancels the will message. A new session ends the old one, which publishes it.
     let goes_on = next.resumed()
-        && model.life_of.get(&next.id) == model.life_of.get(&conn.id)
+        && model.lifetime_of.get(&next.id) == model.lifetime_of.get(&conn.id)
         && !may_have_second_session(model, conn, next, back_at);
-    let margin = model.ground.clock_slack_between(conn.alive_at, back_at) + Duration::from_secs(1);
+    let margin = model.faults.clock_slack_between(conn.alive_at, back_at) + Duration::from_secs(1);
     let in_time = conn.alive_at + delay > back_at + margin;
     let ended = conn.expiry_s().0;
     let kept = ended == u32::MAX || conn.alive_at + Duration::from_secs(ended.into()) > back_at + margin;
@@ -312,7 +312,7 @@ fn suppressed(model: &Model<'_>, conn: &Conn<'_>, seen: RecordIndex) -> Option<(
 /// the CONNACK that says so.
 fn may_have_second_session(model: &Model<'_>, conn: &Conn<'_>, next: &Conn<'_>, back_at: Instant) -> bool {
     let Architecture::Federated(federation) = model.scenario.architecture else { return false };
-    federation.apart.register == Availability::Serve
+    federation.partition_policy.register == Availability::Serve
         && next.node != conn.node
-        && model.ground.disturbed(conn.alive_at, back_at)
+        && model.faults.disturbed(conn.alive_at, back_at)
 }

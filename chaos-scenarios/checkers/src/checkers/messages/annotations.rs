@@ -4,12 +4,12 @@
 use super::if_ordered;
 use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Verdict, Violation};
-use crate::model::{Conn, Delivery, Model, Published, RecordIndex, SessionLifetime};
+use crate::model::{Conn, Delivery, Model, Publication, RecordIndex, SessionLifetime};
 use broker_core::FeatureLevel;
 use broker_core::ids::ConnId;
 use broker_core::internal::annotation::ARRIVAL_PROPERTY;
 use broker_core::time::{Duration, Instant};
-use sim::history::{Qos, Tag};
+use sim::history::{MessageId, QoS};
 use sim::scenario::FaultKind;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -52,9 +52,9 @@ pub(in crate::checkers) const QOS0_QUEUED: Checker = Checker {
 /// - Will messages, a message with a recorded drop reason, and one that may predate feature level 6.
 /// - A message that was sent within a second of the SUBACK, which its gateway may not have known of.
 /// - A session that is not connected and idle at the end.
-pub(in crate::checkers) const RECORDED: Checker = Checker {
+pub(in crate::checkers) const RECORDING_COMPLETE: Checker = Checker {
     number: 98,
-    name: "Recorded",
+    name: "RecordingComplete",
     statement: "a recording subscription receives every message that the broker has accepted, even with QoS 0 or after its expiry",
     clause: "ours",
     check: |model| if_ordered(model, first_unrecorded),
@@ -77,13 +77,13 @@ fn if_annotated(model: &Model<'_>, check: fn(&Model<'_>) -> Option<Violation>) -
 }
 
 /// For each message, the first record that proves that the broker has accepted it.
-fn acceptances(model: &Model<'_>) -> BTreeMap<Tag, RecordIndex> {
+fn acceptances(model: &Model<'_>) -> BTreeMap<MessageId, RecordIndex> {
     let acknowledged = model.published.values().filter_map(|it| Some((it.tag, it.acknowledged?)));
-    let delivered = model.deliveries.iter().flatten().filter_map(|it| Some((it.tag?, it.place)));
+    let delivered = model.deliveries.iter().flatten().filter_map(|it| Some((it.tag?, it.index)));
     let mut first = BTreeMap::new();
-    for (tag, place) in acknowledged.chain(delivered) {
-        let known = first.entry(tag).or_insert(place);
-        *known = place.min(*known);
+    for (tag, index) in acknowledged.chain(delivered) {
+        let known = first.entry(tag).or_insert(index);
+        *known = index.min(*known);
     }
     first
 }
@@ -93,7 +93,7 @@ fn first_wrong_time(model: &Model<'_>) -> Option<Violation> {
     let mut seen = BTreeMap::new();
     model.deliveries.iter().flatten().find_map(|delivery| {
         let (message, conn) = (model.published.get(&delivery.tag?)?, &model.conns[&delivery.conn]);
-        let (times, sent) = (arrival_times(delivery), message.first().place);
+        let (times, sent) = (arrival_times(delivery), message.first().index);
         let is_judged = is_judged!(model, "deliveries",
             !conn.is_v5() => "the subscriber uses MQTT 3.1.1",
             times.is_empty() && supported_from.is_none_or(|at| model.at(sent) < at)
@@ -101,7 +101,7 @@ fn first_wrong_time(model: &Model<'_>) -> Option<Violation> {
             times.is_empty() && conn.connect?.2.packet_bytes_max.is_some() => "the time may not fit",
         );
         // A resent message can be accepted again after its first delivery.
-        let accepted = if message.sent.len() > 1 { delivery.place } else { acceptances[&message.tag] };
+        let accepted = if message.sent.len() > 1 { delivery.index } else { acceptances[&message.tag] };
         let possible = possible_times(model, message, model.at(accepted));
         let problem = match times[..] {
             _ if !is_judged => return None,
@@ -115,7 +115,7 @@ fn first_wrong_time(model: &Model<'_>) -> Option<Violation> {
             _ => format!("{} arrival times", times.len()),
         };
         let what = format!("{} on '{}' was delivered with {problem}", message.tag, message.topic);
-        Some(Violation::at(model, delivery.place, what).about(message.tag).after([sent, accepted]))
+        Some(Violation::at(model, delivery.index, what).about(message.tag).after([sent, accepted]))
     })
 }
 
@@ -127,18 +127,18 @@ fn arrival_times<'a>(delivery: &Delivery<'a>) -> Vec<&'a str> {
 /// The readings of the nodes' wall clocks from the publication of `message` to `accepted_at`.
 fn possible_times(
     model: &Model<'_>,
-    message: &Published<'_>,
+    message: &Publication<'_>,
     accepted_at: Instant,
 ) -> Vec<RangeInclusive<u64>> {
     let (from, error_ms) = match message.will_of {
         Some(_) if may_hide_downtime(model, accepted_at) => (Instant::ZERO, WILL_ERROR_MS),
         Some(conn) => (earliest_will_at(model, &model.conns[&conn]), WILL_ERROR_MS),
-        None => (model.at(message.first().place), ROUNDING_MS),
+        None => (model.at(message.first().index), ROUNDING_MS),
     };
     // Between two readings of its wall clock, a node follows its monotonic clock.
-    let error_ms = error_ms + model.ground.clock_drift_between(Instant::ZERO, accepted_at).as_millis() as u64;
+    let error_ms = error_ms + model.faults.clock_drift_between(Instant::ZERO, accepted_at).as_millis() as u64;
     let settings = model.scenario.topology.nodes.iter().flat_map(|spec| {
-        let steps = model.ground.windows.iter().filter_map(move |window| match *window.kind {
+        let steps = model.faults.windows.iter().filter_map(move |window| match *window.kind {
             FaultKind::WallJump { node, by_ms } if node == spec.node && window.from <= accepted_at => {
                 Some(by_ms)
             }
@@ -157,34 +157,34 @@ fn possible_times(
 
 /// Whether a node has started by `at` with a wall clock that was set back.
 fn may_hide_downtime(model: &Model<'_>, at: Instant) -> bool {
-    model.ground.windows.iter().any(|window| {
+    model.faults.windows.iter().any(|window| {
         matches!(*window.kind, FaultKind::WallJump { node, by_ms: ..0 }
-            if window.from <= at && !model.ground.is_up_throughout(node, window.from, at))
+            if window.from <= at && !model.faults.is_up_throughout(node, window.from, at))
     })
 }
 
 /// The earliest time at which a shard can have published the will of `conn`.
 fn earliest_will_at(model: &Model<'_>, conn: &Conn<'_>) -> Instant {
-    let deletion = model.ground.possible_deletion(conn, conn.alive_at);
+    let deletion = model.faults.possible_deletion(conn, conn.alive_at);
     deletion.map_or(conn.alive_at, |deletion| deletion.submitted_at.max(conn.opened_at))
 }
 
 fn first_unqueued(model: &Model<'_>) -> Option<Violation> {
     let (supported_from, acceptances) = (model.supported_from(LEVEL), acceptances(model));
     model.sessions().find_map(|(session, subs, deliveries)| {
-        let received: BTreeSet<Tag> = deliveries.iter().filter_map(|delivery| delivery.tag).collect();
+        let received: BTreeSet<MessageId> = deliveries.iter().filter_map(|delivery| delivery.tag).collect();
         let (resumed, left_at) = (model.conns[session.conns.last()?].accepted()?, left_at(model, session));
         acceptances.iter().find_map(|(tag, accepted)| {
             let message = model.published.get(tag).filter(|it| it.will_of.is_none() && model.queues_qos0(it))?;
-            let sent = message.first().place;
+            let sent = message.first().index;
             let plain = subs.iter().filter(|sub| !sub.is_shared() && !sub.options.no_local);
             let matching = plain.filter(|sub| sub.matches(&message.topic));
             let qos = matching.filter_map(|sub| model.surely(session.no, sub, sent, *accepted)).max()?;
-            let is_due = qos.min(message.qos) == Qos::AtMostOnce && is_judged!(model, "QoS 0 messages",
+            let is_due = qos.min(message.qos) == QoS::AtMostOnce && is_judged!(model, "QoS 0 messages",
                 supported_from.is_none_or(|at| model.at(sent) < at) => "the feature level may be too low",
                 left_at.is_none_or(|at| model.at(sent) < at) => "the session may not have been absent",
                 !session.at_rest => crate::checkers::NOT_AT_REST,
-                model.may_have_expired(message, model.ground.last_at)
+                model.may_have_expired(message, model.faults.last_at)
                     || model.was_dropped_while_alive(session, *tag) => "the message may have been dropped",
             );
             (is_due && !received.contains(tag)).then(|| {
@@ -202,11 +202,11 @@ fn first_unrecorded(model: &Model<'_>) -> Option<Violation> {
     model.sessions().find_map(|(session, subs, deliveries)| {
         let sub = subs.iter().find(|sub| sub.is_recording())?;
         let known_from = model.at(sub.granted()?.0) + Duration::from_secs(1);
-        let received: BTreeSet<Tag> = deliveries.iter().filter_map(|delivery| delivery.tag).collect();
+        let received: BTreeSet<MessageId> = deliveries.iter().filter_map(|delivery| delivery.tag).collect();
         acceptances(model).into_iter().find_map(|(tag, accepted)| {
             let message =
                 model.published.get(&tag).filter(|it| it.will_of.is_none() && sub.matches(&it.topic))?;
-            let sent = message.first().place;
+            let sent = message.first().index;
             model.surely(session.no, sub, sent, accepted)?;
             let is_due = is_judged!(model, "recorded messages",
                 !model.records_at(sent) => "the feature level may be too low",
@@ -229,11 +229,11 @@ fn left_at(model: &Model<'_>, session: &SessionLifetime<'_>) -> Option<Instant> 
     let last_two: &[_; 2] = session.conns.last_chunk()?;
     // An unanswered CONNECT in between may have been sent a part of the queue.
     let (all, previous) = (&model.by_client_id[session.client_id], &model.conns[&last_two[0]]);
-    let read_at = |conn: &ConnId| model.ground.socket(&model.conns[conn])?.first_read_at();
+    let read_at = |conn: &ConnId| model.faults.socket(&model.conns[conn])?.first_read_at();
     let mut earlier = all.iter().rev().skip(2);
     let is_direct = all.ends_with(last_two) && earlier.all(|conn| read_at(conn) <= read_at(&previous.id));
-    let detached_at = previous.detached_at(&model.ground, Instant::ZERO);
-    detached_at.or_else(|| previous.settled_at(&model.ground)).filter(|_| is_direct)
+    let detached_at = previous.detached_at(&model.faults, Instant::ZERO);
+    detached_at.or_else(|| previous.settled_at(&model.faults)).filter(|_| is_direct)
 }
 
 #[cfg(test)]
@@ -242,14 +242,14 @@ mod tests {
     use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
     use broker_core::event::Event;
     use broker_core::ids::{NodeId, WriteId};
-    use sim::history::What;
+    use sim::history::EventKind;
 
     /// A display gets a reading at once, with its true time. A recorder returns a minute later, and gets the
     /// reading with one arrival time for each of `errors_ms`, or not at all.
     fn history(errors_ms: Option<&[i64]>) -> HistoryBuilder {
         let mut builder = HistoryBuilder::new();
         builder.starts();
-        builder.push(What::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
+        builder.push(EventKind::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
         builder.fault(FaultKind::AnnotateMessages { defaults: false }, 0);
         let [sensor, display, recorder] = ["sensor", "display", "recorder"].map(|name| builder.durable(name));
         builder.subscribes(display, "a", QOS1);

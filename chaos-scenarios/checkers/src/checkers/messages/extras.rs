@@ -1,13 +1,14 @@
 //! Checks that a session receives no unexplained duplicate, and no message from before its subscription.
 
 use super::if_ordered;
-use super::stability::Stability;
+use super::stability::UnstablePeriods;
 use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation};
 use crate::model::{
-    Began, Conn, Copy, Delivery, Model, Published, RecordIndex, SessionLifetime, Sub, TAKEN_OVER,
+    Conn, Delivery, DeliveryKind, Model, Publication, RecordIndex, SessionLifetime, SessionStart,
+    SubscribedFilter, TAKEN_OVER,
 };
-use sim::history::{Packet, Qos, What};
+use sim::history::{EventKind, Packet, QoS};
 use std::cell::LazyCell;
 
 /// Exemptions:
@@ -31,30 +32,33 @@ pub(in crate::checkers) const NO_EXTRA_DELIVERY: Checker = Checker {
 };
 
 fn first_extra(model: &Model<'_>) -> Option<Violation> {
-    let stability = LazyCell::new(|| Stability::new(model));
+    let stability = LazyCell::new(|| UnstablePeriods::new(model));
     model.sessions().find_map(|(session, subs, deliveries)| {
         deliveries.iter().filter(|delivery| !delivery.retained).find_map(|delivery| {
             let message = model.published.get(&delivery.tag?)?;
-            let is_special = |sub: &Sub<'_>| (sub.is_shared() || sub.carried) && sub.matches(&message.topic);
+            let is_special =
+                |sub: &SubscribedFilter<'_>| (sub.is_shared() || sub.carried) && sub.matches(&message.topic);
             let is_plain = is_judged!(model, "live deliveries",
                 message.sent.len() > 1 || message.will_of.is_some() => "the message is a will or was resent",
                 subs.iter().any(is_special) => "a shared or inherited subscription matches",
                 model.is_unlocked_copy(session, delivery) => "the message was locked after its first copy",
             );
             match delivery.copy {
-                Copy::First => {
+                DeliveryKind::First => {
                     predates_subscription(model, session, subs, message, delivery).filter(|_| is_plain)
                 }
-                Copy::Further { of } => is_plain.then(|| {
+                DeliveryKind::Further { of } => is_plain.then(|| {
                     let what = format!(
                         "'{}' received {} on '{}' twice, although it was published once",
                         session.client_id, message.tag, message.topic
                     );
-                    Violation::at(model, delivery.place, what)
+                    Violation::at(model, delivery.index, what)
                         .about(message.tag)
-                        .after([of, message.first().place])
+                        .after([of, message.first().index])
                 }),
-                Copy::Resend { of } => resent_after_takeover(model, &stability, session, delivery, of),
+                DeliveryKind::Resend { of } => {
+                    resent_after_takeover(model, &stability, session, delivery, of)
+                }
             }
         })
     })
@@ -63,21 +67,21 @@ fn first_extra(model: &Model<'_>) -> Option<Violation> {
 fn predates_subscription(
     model: &Model<'_>,
     session: &SessionLifetime<'_>,
-    subs: &[Sub<'_>],
-    message: &Published<'_>,
+    subs: &[SubscribedFilter<'_>],
+    message: &Publication<'_>,
     delivery: &Delivery<'_>,
 ) -> Option<Violation> {
     let acknowledged = message.acknowledged?;
     // Checker 26 reports a delivery that no subscription matches.
     let earliest = subs.iter().find(|sub| sub.matches(&message.topic))?;
-    let is_unknown_session = session.began == Began::Perhaps;
+    let is_unknown_session = session.began == SessionStart::Perhaps;
     (acknowledged < earliest.requested && !is_unknown_session).then(|| {
         let what = format!(
             "'{}' received {} on '{}' as a live message, although it was acknowledged before the session subscribed to '{}'",
             session.client_id, message.tag, message.topic, earliest.options.filter
         );
-        let causes = [message.first().place, acknowledged, earliest.requested];
-        Violation::at(model, delivery.place, what).about(message.tag).after(causes)
+        let causes = [message.first().index, acknowledged, earliest.requested];
+        Violation::at(model, delivery.index, what).about(message.tag).after(causes)
     })
 }
 
@@ -85,39 +89,42 @@ fn predates_subscription(
 /// a takeover waits until every shard has committed the old connection's acknowledgements.
 fn resent_after_takeover(
     model: &Model<'_>,
-    stability: &Stability,
+    stability: &UnstablePeriods,
     session: &SessionLifetime<'_>,
     resend: &Delivery<'_>,
     first: RecordIndex,
 ) -> Option<Violation> {
-    let old = &model.conns[&model.record(first).what.conn()?];
+    let old = &model.conns[&model.record(first).kind.conn()?];
     let (dismissed, _) = old.dismissed.filter(|(_, disconnect)| disconnect.reason == TAKEN_OVER)?;
-    let acknowledged = old.places.iter().copied().find(|index| {
-        let What::Sent { packet: Packet::PubAck(ack), .. } = &model.record(*index).what else { return false };
+    let acknowledged = old.indexes.iter().copied().find(|index| {
+        let EventKind::Sent { packet: Packet::PubAck(ack), .. } = &model.record(*index).kind else {
+            return false;
+        };
         *index > first && ack.id == resend.publish.id
     })?;
     // Judge only a single takeover, because a second CONNECT does not wait for one that is in progress.
     let is_next = model.by_client_id[session.client_id].windows(2).any(|pair| pair == [old.id, resend.conn]);
-    let is_extra = resend.publish.qos == Qos::AtLeastOnce
+    let is_extra = resend.publish.qos == QoS::AtLeastOnce
         && is_next
         && was_read(model, old, acknowledged)
-        && stability.holds(model.at(acknowledged), model.at(resend.place));
+        && stability.holds(model.at(acknowledged), model.at(resend.index));
     is_extra.then(|| {
         let what = format!(
             "PUBLISH {} was resent to '{}' after a takeover, although the broker had read its PUBACK on {}",
             resend.publish.id, session.client_id, old.id
         );
-        Violation::at(model, resend.place, what).about(resend.tag).after([first, acknowledged, dismissed])
+        Violation::at(model, resend.index, what).about(resend.tag).after([first, acknowledged, dismissed])
     })
 }
 
 /// Whether the broker answered a request or a ping that the client sent after the record `sent`.
 fn was_read(model: &Model<'_>, conn: &Conn<'_>, sent: RecordIndex) -> bool {
-    let indexes = conn.places.iter().copied();
+    let indexes = conn.indexes.iter().copied();
     let pings = indexes
         .clone()
-        .filter(|index| matches!(model.record(*index).what, What::Sent { packet: Packet::PingReq, .. }));
-    let answers = indexes
-        .filter(|index| matches!(model.record(*index).what, What::Received { packet: Packet::PingResp, .. }));
+        .filter(|index| matches!(model.record(*index).kind, EventKind::Sent { packet: Packet::PingReq, .. }));
+    let answers = indexes.filter(|index| {
+        matches!(model.record(*index).kind, EventKind::Received { packet: Packet::PingResp, .. })
+    });
     conn.alive_at > model.at(sent) || pings.zip(answers).any(|(ping, _)| ping > sent)
 }

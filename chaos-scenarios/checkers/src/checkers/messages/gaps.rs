@@ -1,13 +1,15 @@
 //! Checks for gaps: a session that receives a message has also received its publisher's earlier messages.
 
 use super::if_ordered;
-use super::stability::Stability;
+use super::stability::UnstablePeriods;
 use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation};
-use crate::model::{Copy, Delivery, Model, Published, RecordIndex, SessionLifetime, Sub};
+use crate::model::{
+    Delivery, DeliveryKind, Model, Publication, RecordIndex, SessionLifetime, SubscribedFilter,
+};
 use broker_core::auth::Action;
 use broker_core::time::Duration;
-use sim::history::{ClientNo, Qos, Tag};
+use sim::history::{ClientIndex, MessageId, QoS};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,18 +41,18 @@ const BUFFERED_MAX: usize = 200;
 fn first_gap(model: &Model<'_>) -> Option<Violation> {
     const MESSAGES: &str = "messages that precede a received one";
     let (predecessors, acknowledged) = (predecessors(model), acknowledged(model));
-    let stability = LazyCell::new(|| Stability::new(model));
+    let stability = LazyCell::new(|| UnstablePeriods::new(model));
     model.sessions().find_map(|(session, subs, deliveries)| {
-        let received: BTreeSet<Tag> = deliveries.iter().filter_map(|delivery| delivery.tag).collect();
-        let live = deliveries.iter().filter(|delivery| delivery.copy == Copy::First && !delivery.retained);
+        let received: BTreeSet<MessageId> = deliveries.iter().filter_map(|delivery| delivery.tag).collect();
+        let live = deliveries.iter().filter(|delivery| delivery.copy == DeliveryKind::First && !delivery.retained);
         // For each topic, the record up to which the acknowledged messages have been checked.
         let mut checked: BTreeMap<&str, RecordIndex> = BTreeMap::new();
         let known = live.filter_map(|delivery| Some((model.published.get(&delivery.tag?)?, delivery)));
         let mut pairs = known.flat_map(|(later, delivery)| {
             let topic = later.topic.as_str();
             let from = checked.get(topic).copied().unwrap_or(0);
-            let is_reliable = delivery.publish.qos != Qos::AtMostOnce;
-            let until = if is_reliable { from.max(later.first().place) } else { from };
+            let is_reliable = delivery.publish.qos != QoS::AtMostOnce;
+            let until = if is_reliable { from.max(later.first().index) } else { from };
             checked.insert(topic, until);
             let on_topic = acknowledged.range((topic, from)..(topic, until)).map(|(_, earlier)| *earlier);
             let previous = predecessors.get(&later.tag).copied();
@@ -61,12 +63,12 @@ fn first_gap(model: &Model<'_>) -> Option<Violation> {
                 model.cases.judged(MESSAGES);
                 return None;
             }
-            let (sub, qos) = claim(model, session, subs, missing, delivery.place)?;
+            let (sub, qos) = claim(model, session, subs, missing, delivery.index)?;
             let is_due = is_judged!(model, MESSAGES,
                 !is_accepted_before(model, missing, later) => "the acceptance order is unknown",
-                is_excused(model, session, missing, delivery.place)
+                is_excused(model, session, missing, delivery.index)
                     => "the message was dropped, or may have expired",
-                qos == Qos::AtMostOnce && !is_qos0_due(model, &stability, session, missing, later, delivery)
+                qos == QoS::AtMostOnce && !is_qos0_due(model, &stability, session, missing, later, delivery)
                     => "a QoS 0 message may be lost in a fault or a reconnect",
             );
             is_due.then(|| {
@@ -74,9 +76,9 @@ fn first_gap(model: &Model<'_>) -> Option<Violation> {
                     "'{}' received {} on '{}' but not the earlier {} (QoS {}), although its subscription to '{}' was in force for both",
                     session.client_id, later.tag, later.topic, missing.tag, qos as u8, sub.options.filter
                 );
-                Violation::at(model, delivery.place, what)
+                Violation::at(model, delivery.index, what)
                     .about(missing.tag)
-                    .after([missing.first().place, later.first().place])
+                    .after([missing.first().index, later.first().index])
                     .after(missing.acknowledged)
                     .after(sub.granted().map(|(index, _)| index))
                     .after(model.conns[&delivery.conn].accepted())
@@ -86,8 +88,8 @@ fn first_gap(model: &Model<'_>) -> Option<Violation> {
 }
 
 /// For each message, the previous message with the same publisher, topic and QoS.
-fn predecessors<'m, 'a>(model: &'m Model<'a>) -> BTreeMap<Tag, &'m Published<'a>> {
-    let mut latest: BTreeMap<(ClientNo, &str, Qos), &Published<'a>> = BTreeMap::new();
+fn predecessors<'m, 'a>(model: &'m Model<'a>) -> BTreeMap<MessageId, &'m Publication<'a>> {
+    let mut latest: BTreeMap<(ClientIndex, &str, QoS), &Publication<'a>> = BTreeMap::new();
     let messages = model.published.values().filter(|message| message.will_of.is_none());
     let pairs = messages.filter_map(|message| {
         let key = (message.tag.publisher, message.topic.as_str(), message.qos);
@@ -98,8 +100,8 @@ fn predecessors<'m, 'a>(model: &'m Model<'a>) -> BTreeMap<Tag, &'m Published<'a>
 
 /// The acknowledged messages, by topic and by the record of the acknowledgement. Empty outside the simulator,
 /// where the records of two clients can be out of order.
-fn acknowledged<'m, 'a>(model: &'m Model<'a>) -> BTreeMap<(&'m str, RecordIndex), &'m Published<'a>> {
-    let messages = model.published.values().filter(|_| model.ground.has_exact_timing());
+fn acknowledged<'m, 'a>(model: &'m Model<'a>) -> BTreeMap<(&'m str, RecordIndex), &'m Publication<'a>> {
+    let messages = model.published.values().filter(|_| model.faults.has_exact_timing());
     messages.filter_map(|message| Some(((message.topic.as_str(), message.acknowledged?), message))).collect()
 }
 
@@ -108,15 +110,16 @@ fn acknowledged<'m, 'a>(model: &'m Model<'a>) -> BTreeMap<(&'m str, RecordIndex)
 fn claim<'s, 'a>(
     model: &Model<'_>,
     session: &SessionLifetime<'_>,
-    subs: &'s [Sub<'a>],
-    message: &Published<'_>,
+    subs: &'s [SubscribedFilter<'a>],
+    message: &Publication<'_>,
     until: RecordIndex,
-) -> Option<(&'s Sub<'a>, Qos)> {
-    let sent = message.first().place;
+) -> Option<(&'s SubscribedFilter<'a>, QoS)> {
+    let sent = message.first().index;
     let matching = subs.iter().filter(|sub| sub.requested < until && sub.matches(&message.topic));
     // A later request for a filter replaces the earlier ones.
-    let latest: BTreeMap<&str, &Sub<'a>> = matching.map(|sub| (&sub.options.filter[..], sub)).collect();
-    let mut best: Option<(&Sub<'a>, Qos)> = None;
+    let latest: BTreeMap<&str, &SubscribedFilter<'a>> =
+        matching.map(|sub| (&sub.options.filter[..], sub)).collect();
+    let mut best: Option<(&SubscribedFilter<'a>, QoS)> = None;
     for sub in latest.into_values().filter(|sub| sub.unsubscribed.is_none_or(|ended| ended > sent)) {
         let (granted_at, qos) = sub.granted()?;
         let is_own = sub.options.no_local && message.client_id == Some(session.client_id);
@@ -131,26 +134,26 @@ fn claim<'s, 'a>(
 }
 
 /// Whether the broker surely accepted `message` before `later`, if it accepted `later` at all.
-fn is_accepted_before(model: &Model<'_>, message: &Published<'_>, later: &Published<'_>) -> bool {
+fn is_accepted_before(model: &Model<'_>, message: &Publication<'_>, later: &Publication<'_>) -> bool {
     let is_allowed = message
         .sent
         .iter()
         .all(|sending| model.may(&model.conns[&sending.conn], Action::Publish, &message.topic) == Some(true));
-    let is_answered_first = message.acknowledged.is_some_and(|index| index < later.first().place);
-    let is_accepted = message.qos == Qos::AtMostOnce || message.acknowledged.is_some();
+    let is_answered_first = message.acknowledged.is_some_and(|index| index < later.first().index);
+    let is_accepted = message.qos == QoS::AtMostOnce || message.acknowledged.is_some();
     is_allowed
         && message.refused.is_none()
         && (is_answered_first || (is_accepted && share_one_connection(message, later)))
 }
 
-fn share_one_connection(message: &Published<'_>, later: &Published<'_>) -> bool {
+fn share_one_connection(message: &Publication<'_>, later: &Publication<'_>) -> bool {
     message.sent.iter().chain(&later.sent).all(|sending| sending.conn == message.first().conn)
 }
 
 fn is_excused(
     model: &Model<'_>,
     session: &SessionLifetime<'_>,
-    message: &Published<'_>,
+    message: &Publication<'_>,
     until: RecordIndex,
 ) -> bool {
     model.may_have_expired(message, model.at(until)) || model.was_dropped_while_alive(session, message.tag)
@@ -160,36 +163,36 @@ fn is_excused(
 /// `later`, which arrived as `delivery`.
 fn is_qos0_due(
     model: &Model<'_>,
-    stability: &Stability,
+    stability: &UnstablePeriods,
     session: &SessionLifetime<'_>,
-    message: &Published<'_>,
-    later: &Published<'_>,
+    message: &Publication<'_>,
+    later: &Publication<'_>,
     delivery: &Delivery<'_>,
 ) -> bool {
-    let (sent, sent_at) = (message.first().place, model.at(message.first().place));
+    let (sent, sent_at) = (message.first().index, model.at(message.first().index));
     let subs = model.subs_of(session.no);
-    let is_buffered = |other: &&Published<'_>| {
-        (sent + 1..delivery.place).contains(&other.first().place)
-            && model.at(other.first().place) < sent_at + Duration::from_secs(1)
+    let is_buffered = |other: &&Publication<'_>| {
+        (sent + 1..delivery.index).contains(&other.first().index)
+            && model.at(other.first().index) < sent_at + Duration::from_secs(1)
             && subs.iter().any(|sub| sub.matches(&other.topic))
     };
     share_one_connection(message, later)
         && model.conns[&delivery.conn].accepted().is_some_and(|accepted| accepted < sent)
-        && stability.holds(sent_at, model.at(delivery.place))
+        && stability.holds(sent_at, model.at(delivery.index))
         && model.published.values().filter(is_buffered).count() + overtaken(model, message, delivery)
             < BUFFERED_MAX
 }
 
 /// The number of other publishers' earlier messages that the leader may have buffered after `message`, and
 /// that arrived with QoS 0 on the connection of `delivery`.
-fn overtaken(model: &Model<'_>, message: &Published<'_>, delivery: &Delivery<'_>) -> usize {
-    let sent = message.first().place;
+fn overtaken(model: &Model<'_>, message: &Publication<'_>, delivery: &Delivery<'_>) -> usize {
+    let sent = message.first().index;
     let all = || model.sessions().flat_map(|(_, _, deliveries)| deliveries);
-    let routed: BTreeSet<Tag> = all().filter(|it| it.place < sent).filter_map(|it| it.tag).collect();
+    let routed: BTreeSet<MessageId> = all().filter(|it| it.index < sent).filter_map(|it| it.tag).collect();
     all()
-        .filter(|it| it.conn == delivery.conn && it.publish.qos == Qos::AtMostOnce && !it.retained)
+        .filter(|it| it.conn == delivery.conn && it.publish.qos == QoS::AtMostOnce && !it.retained)
         .filter_map(|it| model.published.get(&it.tag?))
         .filter(|other| other.tag.publisher != message.tag.publisher)
-        .filter(|other| other.first().place < sent && !routed.contains(&other.tag))
+        .filter(|other| other.first().index < sent && !routed.contains(&other.tag))
         .count()
 }

@@ -4,7 +4,7 @@ use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::Model;
 use crate::model::admin::AdminRequest;
 use broker_core::internal::annotation::ARRIVAL_PROPERTY;
-use sim::history::{Packet, Publish, What};
+use sim::history::{EventKind, Packet, Publish};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 /// - `$SYS` messages, and messages whose topic alias cannot be resolved.
 /// - The properties of deliveries in MQTT 3.1.1, which has none.
 /// - The arrival time in a run with `annotate-messages`, which `ArrivalTime` (checker 93) judges.
-pub(in crate::checkers) const UNALTERED: Checker = Checker {
+pub(in crate::checkers) const MESSAGE_INTEGRITY: Checker = Checker {
     number: 76,
-    name: "Unaltered",
+    name: "MessageIntegrity",
     statement: "every delivery has the topic, payload, Payload Format Indicator, Content Type, Response Topic, Correlation Data and User Properties of an earlier PUBLISH or will",
     clause: "MQTT-3.3.2-4, MQTT-3.3.2-15, MQTT-3.3.2-16, MQTT-3.3.2-17, MQTT-3.3.2-20, MQTT-3.1.3-10",
     check: unaltered,
@@ -22,7 +22,7 @@ pub(in crate::checkers) const UNALTERED: Checker = Checker {
 
 fn unaltered(model: &Model<'_>) -> Verdict {
     let is_timestamped = model.scenario.annotates_messages();
-    let commands = model.ground.admin.requests.iter().filter_map(AdminRequest::message);
+    let commands = model.faults.admin.requests.iter().filter_map(AdminRequest::message);
     let commands: Vec<Publish> = commands
         .map(|message| Publish {
             payload: message.tag.map(|tag| tag.payload(0)).unwrap_or_default(),
@@ -37,18 +37,18 @@ fn unaltered(model: &Model<'_>) -> Verdict {
         sent.entry((&publish.payload, &publish.topic)).or_default().push(original);
     }
     for (index, record) in model.history.records.iter().enumerate() {
-        match &record.what {
-            What::Sent { packet: Packet::Publish(publish), .. } => {
+        match &record.kind {
+            EventKind::Sent { packet: Packet::Publish(publish), .. } => {
                 let original = (Cow::Borrowed(publish), "deliveries of requests with all properties");
                 sent.entry((&publish.payload, &publish.topic)).or_default().push(original);
             }
-            What::Sent { packet: Packet::Connect(connect), .. } => {
+            EventKind::Sent { packet: Packet::Connect(connect), .. } => {
                 if let Some((will, message)) = connect.will.as_ref().zip(connect.will_message()) {
                     let original = (Cow::Owned(message), "deliveries of wills with all properties");
                     sent.entry((&will.payload, &will.topic)).or_default().push(original);
                 }
             }
-            What::Received { conn, packet: Packet::Publish(delivered), .. }
+            EventKind::Received { conn, packet: Packet::Publish(delivered), .. }
                 if !delivered.is_report() && !delivered.topic.is_empty() =>
             {
                 model.cases.judged("deliveries");
@@ -110,7 +110,7 @@ pub(in crate::checkers) fn have_equal_properties(one: &Publish, other: &Publish)
 
 #[cfg(test)]
 mod tests {
-    use super::{Packet, Publish, UNALTERED};
+    use super::{MESSAGE_INTEGRITY, Packet, Publish};
     use crate::checkers::history_builder::{HistoryBuilder, QOS0};
     use sim::history::Connect;
 
@@ -133,11 +133,11 @@ mod tests {
             let payload = builder.says(alice, "a", QOS0).payload(0);
             let mut publish = Publish { topic: "a".into(), payload, ..Publish::default() };
             builder.got(bob, Packet::Publish(publish.clone()));
-            builder.holds(&[UNALTERED]);
+            builder.holds(&[MESSAGE_INTEGRITY]);
             alter(&mut publish);
             let has_property = !publish.user_properties.is_empty();
             builder.got(bob, Packet::Publish(publish));
-            let violation = builder.violation(UNALTERED);
+            let violation = builder.violation(MESSAGE_INTEGRITY);
             assert_eq!(violation.client, Some(bob));
             assert_eq!(violation.what.contains(r#"the property "k" = "v""#), has_property);
         }
@@ -152,9 +152,9 @@ mod tests {
         let mut message = connect.will_message().unwrap();
         builder.join_as(alice, connect, true);
         builder.got(bob, Packet::Publish(message.clone()));
-        builder.holds(&[UNALTERED]);
+        builder.holds(&[MESSAGE_INTEGRITY]);
         message.user_properties.pop().unwrap();
         builder.got(bob, Packet::Publish(message));
-        assert_eq!(builder.violation(UNALTERED).client, Some(bob));
+        assert_eq!(builder.violation(MESSAGE_INTEGRITY).client, Some(bob));
     }
 }

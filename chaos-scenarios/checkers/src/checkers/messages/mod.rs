@@ -12,13 +12,13 @@ mod integrity;
 mod observed_writes;
 mod stability;
 
-pub(super) use annotations::{ARRIVAL_TIME, QOS0_QUEUED, RECORDED};
+pub(super) use annotations::{ARRIVAL_TIME, QOS0_QUEUED, RECORDING_COMPLETE};
 pub use context::add_context;
 pub(super) use extras::NO_EXTRA_DELIVERY;
 pub(super) use gaps::NO_GAP;
-pub(super) use integrity::{UNALTERED, have_equal_properties, without_timestamp};
+pub(super) use integrity::{MESSAGE_INTEGRITY, have_equal_properties, without_timestamp};
 pub(super) use observed_writes::observed_writes;
-pub(super) use stability::Stability;
+pub(super) use stability::UnstablePeriods;
 
 use crate::checkers::{Verdict, Violation, if_durable};
 use crate::model::{Conn, Model};

@@ -1,10 +1,10 @@
 //! Infers when retained publishes took effect, including those that get no acknowledgement.
 
 use super::has_ordered_topics;
-use crate::model::{Model, RecordIndex, Write};
+use crate::model::{Model, RecordIndex, RetainedWrite};
 use broker_core::event::DropReason;
 use broker_core::ids::ConnId;
-use sim::history::Tag;
+use sim::history::MessageId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// With a lower limit on retained bytes, a retained QoS 0 message may be delivered but not stored.
@@ -16,7 +16,7 @@ const AMPLE_BYTES: u64 = 16 << 20;
 /// The broker delivers a retained message only after it has stored the message, and it commits the publishes
 /// of one connection to one topic in order. So a delivery proves a write, and so does the acknowledgement of
 /// a later publish. A write that was sent twice may take effect twice, and needs its own acknowledgement.
-pub(in crate::checkers) fn observed_writes<'a>(model: &Model<'a>) -> BTreeMap<&'a str, Vec<Write>> {
+pub(in crate::checkers) fn observed_writes<'a>(model: &Model<'a>) -> BTreeMap<&'a str, Vec<RetainedWrite>> {
     let mut writes = model.writes.clone();
     // MQTT 3.1.1 acknowledges a publish that exceeds the retained limits, so use the recorded drops instead.
     for write in writes.values_mut().flatten() {
@@ -31,16 +31,16 @@ pub(in crate::checkers) fn observed_writes<'a>(model: &Model<'a>) -> BTreeMap<&'
     if writes.is_empty() || !has_room || !has_ordered_topics(model) {
         return writes;
     }
-    let mut proofs: BTreeMap<Tag, RecordIndex> = later_acknowledgements(model);
+    let mut proofs: BTreeMap<MessageId, RecordIndex> = later_acknowledgements(model);
     for delivery in model.deliveries.iter().flatten() {
         if let Some(tag) =
             delivery.tag.filter(|tag| model.published.get(tag).is_some_and(|message| message.retain))
         {
-            let proof = proofs.entry(tag).or_insert(delivery.place);
-            *proof = delivery.place.min(*proof);
+            let proof = proofs.entry(tag).or_insert(delivery.index);
+            *proof = delivery.index.min(*proof);
         }
     }
-    let dropped: BTreeSet<Tag> = model.drops.keys().map(|(_, tag)| *tag).collect();
+    let dropped: BTreeSet<MessageId> = model.drops.keys().map(|(_, tag)| *tag).collect();
     for write in writes.values_mut().flatten().filter(|write| write.sent.len() == 1) {
         let proof = write.tag.filter(|tag| !dropped.contains(tag)).and_then(|tag| proofs.get(&tag));
         write.acknowledged = write.acknowledged.into_iter().chain(proof.copied()).min();
@@ -49,7 +49,7 @@ pub(in crate::checkers) fn observed_writes<'a>(model: &Model<'a>) -> BTreeMap<&'
 }
 
 /// For each retained message, the acknowledgement of the next publish on its connection and topic.
-fn later_acknowledgements(model: &Model<'_>) -> BTreeMap<Tag, RecordIndex> {
+fn later_acknowledgements(model: &Model<'_>) -> BTreeMap<MessageId, RecordIndex> {
     let mut next: BTreeMap<(ConnId, &str), RecordIndex> = BTreeMap::new();
     let mut proofs = BTreeMap::new();
     let sent_once =

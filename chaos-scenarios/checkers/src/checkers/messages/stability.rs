@@ -1,12 +1,12 @@
 //! Finds the periods in which leaders, links and nodes were stable, so that even QoS 0 messages must arrive.
 
 use crate::model::availability::DRAIN_TIMEOUT;
-use crate::model::{Model, Window};
+use crate::model::{FaultWindow, Model};
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
-use sim::history::What;
+use sim::history::EventKind;
 use sim::scenario::{BuggifyPoint, FaultKind};
 use std::collections::BTreeMap;
 
@@ -25,17 +25,17 @@ const HANDOVER_US_MAX: u64 = 800_000;
 const DRAINING_LEVEL: FeatureLevel = FeatureLevel::new(6);
 
 /// The periods in which a leader, a link or a node was unreliable.
-pub(in crate::checkers) struct Stability {
+pub(in crate::checkers) struct UnstablePeriods {
     unstable: Vec<(Instant, Instant)>,
 }
 
-impl Stability {
+impl UnstablePeriods {
     pub(in crate::checkers) fn new(model: &Model<'_>) -> Self {
-        let end = model.ground.last_at;
-        if !model.ground.has_exact_timing() || !is_fast_enough(model, 0) {
-            return Stability { unstable: vec![(Instant::ZERO, end)] };
+        let end = model.faults.last_at;
+        if !model.faults.has_exact_timing() || !is_fast_enough(model, 0) {
+            return UnstablePeriods { unstable: vec![(Instant::ZERO, end)] };
         }
-        let faults = model.ground.windows.iter().filter(|window| !is_harmless(model, window));
+        let faults = model.faults.windows.iter().filter(|window| !is_harmless(model, window));
         let mut unstable: Vec<_> = faults.map(|window| (window.from, window.until + AFTER_FAULT)).collect();
         // The start of each outage that is still in progress: of a node, or of its link to a peer.
         let mut outages: BTreeMap<(NodeId, Option<NodeId>), Instant> = BTreeMap::new();
@@ -45,8 +45,8 @@ impl Stability {
         // The meta group routes no messages.
         let is_routing = |shard: ShardId| usize::from(shard.0) < model.scenario.shards();
         for record in &model.history.records {
-            let from = match record.what {
-                What::Broker { event: Event::HandingOver { shard, .. }, .. } if is_routing(shard) => {
+            let from = match record.kind {
+                EventKind::Broker { event: Event::HandingOver { shard, .. }, .. } if is_routing(shard) => {
                     let drains = drains_from.is_some_and(|at| at <= record.at);
                     if let Some(until) = lossless_until(model, record.at).filter(|_| drains) {
                         transfers.insert(shard, until);
@@ -56,15 +56,15 @@ impl Stability {
                     transfers.remove(&shard);
                     record.at
                 }
-                What::Broker {
+                EventKind::Broker {
                     event: Event::Leading { shard, .. } | Event::LeaderKnown { shard, .. },
                     ..
                 } if transfers.get(&shard).is_some_and(|until| record.at <= *until) => continue,
-                What::NodeDown { node, .. } => *outages.entry((node, None)).or_insert(record.at),
-                What::PeerDown { node, peer } => *outages.entry((node, Some(peer))).or_insert(record.at),
-                What::NodeUp { node } => outages.remove(&(node, None)).unwrap_or(record.at),
-                What::PeerUp { node, peer } => outages.remove(&(node, Some(peer))).unwrap_or(record.at),
-                What::Broker {
+                EventKind::NodeDown { node, .. } => *outages.entry((node, None)).or_insert(record.at),
+                EventKind::PeerDown { node, peer } => *outages.entry((node, Some(peer))).or_insert(record.at),
+                EventKind::NodeUp { node } => outages.remove(&(node, None)).unwrap_or(record.at),
+                EventKind::PeerUp { node, peer } => outages.remove(&(node, Some(peer))).unwrap_or(record.at),
+                EventKind::Broker {
                     event: Event::Leading { shard, .. } | Event::LeaderKnown { shard, .. },
                     ..
                 } if is_routing(shard) => record.at,
@@ -73,7 +73,7 @@ impl Stability {
             unstable.push((from, record.at + AFTER_CHANGE));
         }
         unstable.extend(outages.into_values().map(|from| (from, end)));
-        Stability { unstable }
+        UnstablePeriods { unstable }
     }
 
     /// Whether all leaders, links and nodes were stable from `from` to `until`.
@@ -92,13 +92,13 @@ fn lossless_until(model: &Model<'_>, at: Instant) -> Option<Instant> {
 }
 
 /// Whether a fault leaves the links between nodes intact, and fast enough for a session to change gateways.
-fn is_harmless(model: &Model<'_>, window: &Window<'_>) -> bool {
+fn is_harmless(model: &Model<'_>, window: &FaultWindow<'_>) -> bool {
     match *window.kind {
         FaultKind::WallJump { .. }
         | FaultKind::Buggify { point: BuggifyPoint::EarlyLeadershipTransfer, .. } => true,
         FaultKind::PeerLatency { from, to, .. } => {
             let overlapping = model
-                .ground
+                .faults
                 .windows
                 .iter()
                 .filter(|other| other.from <= window.until && window.from <= other.until);

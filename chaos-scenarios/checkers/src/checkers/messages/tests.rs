@@ -6,20 +6,23 @@ use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
 use crate::checkers::retained::RETAINED_LATEST;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::{NodeId, WriteId};
-use sim::history::{ClientNo, Closer, Disconnect, Packet, Publish, Qos, Tag, What};
+use sim::history::{ClientIndex, ClosedBy, Disconnect, EventKind, MessageId, Packet, Publish, QoS};
 use sim::scenario::FaultKind;
 
 /// A history of this broker in the simulator, with a publisher and a durable subscriber.
-fn history() -> (HistoryBuilder, ClientNo, ClientNo) {
+fn history() -> (HistoryBuilder, ClientIndex, ClientIndex) {
     let mut builder = HistoryBuilder::new();
-    builder.push(What::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
-    builder.push(What::ExactTiming);
+    builder.push(EventKind::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
+    builder.push(EventKind::ExactTiming);
     let (publisher, subscriber) = (builder.durable("publisher"), builder.durable("subscriber"));
     (builder, publisher, subscriber)
 }
 
 /// Publishes two messages, of which the subscriber receives only the second. Returns the first.
-fn skip_one(qos: Qos, between: impl FnOnce(&mut HistoryBuilder, ClientNo, Tag)) -> (HistoryBuilder, Tag) {
+fn skip_one(
+    qos: QoS,
+    between: impl FnOnce(&mut HistoryBuilder, ClientIndex, MessageId),
+) -> (HistoryBuilder, MessageId) {
     let (mut builder, publisher, subscriber) = history();
     builder.subscribes(subscriber, "t", QOS1);
     let skipped = builder.says(publisher, "t", qos);
@@ -29,11 +32,11 @@ fn skip_one(qos: Qos, between: impl FnOnce(&mut HistoryBuilder, ClientNo, Tag)) 
     (builder, skipped)
 }
 
-fn retain_qos0(builder: &mut HistoryBuilder, client: ClientNo) -> Tag {
+fn retain_qos0(builder: &mut HistoryBuilder, client: ClientIndex) -> MessageId {
     builder.publishes_with(client, Publish { topic: "t".into(), retain: true, ..Publish::default() })
 }
 
-fn reads(builder: &mut HistoryBuilder, name: &str, tag: Tag) {
+fn reads(builder: &mut HistoryBuilder, name: &str, tag: MessageId) {
     let reader = builder.clean(name);
     builder.subscribes(reader, "t", QOS1);
     builder.takes_as(reader, Publish { retain: true, ..builder.copy(tag, 1) });
@@ -42,7 +45,7 @@ fn reads(builder: &mut HistoryBuilder, name: &str, tag: Tag) {
 #[test]
 fn the_end_of_a_session_does_not_excuse_an_earlier_gap() {
     let (mut builder, skipped) = skip_one(QOS1, |_, _, _| {});
-    builder.drops(ClientNo(1), skipped, DropReason::SessionEnded);
+    builder.drops(ClientIndex(1), skipped, DropReason::SessionEnded);
     assert_eq!(builder.violation(NO_GAP).message, Some(skipped));
 }
 
@@ -50,8 +53,8 @@ fn the_end_of_a_session_does_not_excuse_an_earlier_gap() {
 fn a_gap_is_found_although_the_session_unsubscribes_and_never_comes_to_rest() {
     for qos in [QOS0, QOS1] {
         let (mut builder, skipped) = skip_one(qos, |_, _, _| {});
-        builder.unsubscribes(ClientNo(1), "t");
-        builder.closes(ClientNo(1), Closer::Client);
+        builder.unsubscribes(ClientIndex(1), "t");
+        builder.closes(ClientIndex(1), ClosedBy::Client);
         assert_eq!(builder.violation(NO_GAP).message, Some(skipped));
     }
 }
@@ -80,7 +83,7 @@ fn a_node_fault_explains_a_gap_only_for_qos0() {
 fn only_messages_that_share_the_reconnect_buffer_explain_a_qos0_gap() {
     let flood = |builder: &mut HistoryBuilder, topic| {
         for _ in 0..200 {
-            builder.says(ClientNo(0), topic, QOS0);
+            builder.says(ClientIndex(0), topic, QOS0);
         }
     };
     let (mut builder, publisher, subscriber) = history();

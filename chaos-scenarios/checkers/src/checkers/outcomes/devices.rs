@@ -7,14 +7,14 @@
 use super::readings::{may_exceed_retained_limits, queue_limits};
 use crate::checkers::Violation;
 use crate::checkers::liveness::last_refusals;
-use crate::checkers::timing::owed_wills::WILL_DELIVERY;
-use crate::model::bridges::Bridges;
-use crate::model::{Conn, Model, RecordIndex, SessionLifetime, Sub, Write, held_until};
+use crate::checkers::timing::expected_wills::WILL_DELIVERY;
+use crate::model::bridges::BridgeHistory;
+use crate::model::{Conn, Model, RecordIndex, RetainedWrite, SessionLifetime, SubscribedFilter, held_until};
 use broker_core::FeatureLevel;
 use broker_core::TopicName;
 use broker_core::time::Instant;
-use quorate_ledger::{DeviceState, Devices, Misreport};
-use sim::history::{Qos, Tag, What};
+use quorate_ledger::{DeviceLedger, DeviceState, MisreportedDevice};
+use sim::history::{EventKind, MessageId, QoS};
 use sim::scenario::FaultKind;
 
 const VIEWS: &str = "views of a device's state";
@@ -27,10 +27,10 @@ const LATE_WILLS: FeatureLevel = FeatureLevel::new(4);
 
 pub(super) fn first_misreport(
     model: &Model<'_>,
-    bridges: Option<&Bridges<'_, '_>>,
+    bridges: Option<&BridgeHistory<'_, '_>>,
     end: RecordIndex,
 ) -> Option<Violation> {
-    let mut devices = Devices::default();
+    let mut devices = DeviceLedger::default();
     let is_administered =
         |kind: &FaultKind| matches!(kind, FaultKind::Admin { .. } | FaultKind::AdministerBridges { .. });
     let may_discard = !model.scenario.acl.is_empty()
@@ -49,16 +49,16 @@ pub(super) fn first_misreport(
     model.cases.count(VIEWS, None, devices.judged_views());
     let misreport = devices.misreports().into_iter().next()?;
     let writes = model.writes.get(misreport.device.as_str()).into_iter().flatten();
-    Some(Violation::at(model, end, misreport.to_string()).after(writes.map(Write::first)))
+    Some(Violation::at(model, end, misreport.to_string()).after(writes.map(RetainedWrite::first)))
 }
 
 /// Finds a client that still had no connection when the run ended.
 pub(super) fn first_trying(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
-    let What::End { restless } = &model.record(end).what else { return None };
-    if model.history.records.iter().any(|record| matches!(record.what, What::NodeRefused { .. })) {
+    let EventKind::End { restless } = &model.record(end).kind else { return None };
+    if model.history.records.iter().any(|record| matches!(record.kind, EventKind::NodeRefused { .. })) {
         return None;
     }
-    let mut devices = Devices::default();
+    let mut devices = DeviceLedger::default();
     for client in restless {
         let conns = || model.conns.values().filter(|conn| conn.client == *client);
         let is_connected = conns().any(|conn| conn.accepted().is_some() && conn.closed.is_none());
@@ -72,21 +72,22 @@ pub(super) fn first_trying(model: &Model<'_>, end: RecordIndex) -> Option<Violat
 
 /// Whether `violation` comes from [`first_trying`].
 pub(in crate::checkers) fn is_trying(violation: &Violation) -> bool {
-    violation.statement().ends_with(Misreport::TRYING)
+    violation.statement().ends_with(MisreportedDevice::TRYING)
 }
 
 /// The state of the device that makes `writes`, and its last announcement. `None` if a single broker could
 /// end in either state.
 fn true_state<'w>(
     model: &Model<'_>,
-    writes: &'w [Write],
+    writes: &'w [RetainedWrite],
     end: RecordIndex,
-) -> Option<(DeviceState, &'w Write)> {
+) -> Option<(DeviceState, &'w RetainedWrite)> {
     let announcement = writes.iter().rfind(|write| !write.will)?;
     let &[(sent, conn)] = &announcement.sent[..] else { return None };
     let conn = model.conns.get(&conn)?;
-    let is_plain =
-        |write: &Write| write.tag.is_some() && write.expiry_s.is_none() && write.qos != Qos::AtMostOnce;
+    let is_plain = |write: &RetainedWrite| {
+        write.tag.is_some() && write.expiry_s.is_none() && write.qos != QoS::AtMostOnce
+    };
     let mut earlier = writes.iter().filter(|write| !write.will && write.first() != sent);
     let wills =
         || writes.iter().filter(|write| write.will).map(|write| (write, &model.conns[&write.sent[0].1]));
@@ -100,14 +101,14 @@ fn true_state<'w>(
     if !is_determined {
         return None;
     }
-    let life = model.life(*model.life_of.get(&conn.id)?);
-    if life.at_rest && life.conns.last() == Some(&conn.id) {
+    let lifetime = model.lifetime(*model.lifetime_of.get(&conn.id)?);
+    if lifetime.at_rest && lifetime.conns.last() == Some(&conn.id) {
         let mut others = wills().filter(|(_, other)| other.id != conn.id);
         let is_alone = others.all(|(_, other)| has_ended_before(model, other, conn));
         return is_alone.then_some((DeviceState::Connected, announcement));
     }
     let published_at = will_published_at(model, conn).filter(|_| conn.left.is_none())?;
-    (published_at + WILL_DELIVERY <= model.ground.last_at).then_some((DeviceState::Dead, announcement))
+    (published_at + WILL_DELIVERY <= model.faults.last_at).then_some((DeviceState::Dead, announcement))
 }
 
 /// Whether `earlier` had certainly ended when `later` was opened, so that a single broker would have published
@@ -116,23 +117,23 @@ fn has_ended_before(model: &Model<'_>, earlier: &Conn<'_>, later: &Conn<'_>) -> 
     let Some(accepted) = earlier.accepted().filter(|accepted| *accepted < later.opened) else {
         return earlier.connack.is_some() && earlier.accepted().is_none() && !earlier.unanswered();
     };
-    let dates_wills = !model.ground.is_cluster()
+    let dates_wills = !model.faults.is_cluster()
         || model
             .level_reached_at(LATE_WILLS)
             .is_some_and(|at| at + WILL_DELIVERY <= held_until(model, earlier));
-    let mut downs = model.ground.downs.iter().filter(|down| down.node == earlier.node);
+    let mut downs = model.faults.downs.iter().filter(|down| down.node == earlier.node);
     earlier.client_id() == later.client_id()
-        || (dates_wills && downs.any(|down| (accepted..later.opened).contains(&down.place)))
-        || earlier.detached_at(&model.ground, Instant::ZERO).is_some_and(|at| at <= later.opened_at)
+        || (dates_wills && downs.any(|down| (accepted..later.opened).contains(&down.index)))
+        || earlier.detached_at(&model.faults, Instant::ZERO).is_some_and(|at| at <= later.opened_at)
 }
 
 /// The time by which the broker has certainly noticed the end of `conn`, and published its will message.
 fn will_published_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
-    let ground = &model.ground;
+    let faults = &model.faults;
     let accepted = conn.accepted()?;
-    let restart = ground.ups.iter().find(|(place, node)| *node == conn.node && *place > accepted);
-    let after_restart = restart.and_then(|(place, _)| ground.caught_up_at(model.at(*place)));
-    [after_restart, conn.detached_at(ground, Instant::ZERO), conn.settled_at(ground)]
+    let restart = faults.ups.iter().find(|(index, node)| *node == conn.node && *index > accepted);
+    let after_restart = restart.and_then(|(index, _)| faults.caught_up_at(model.at(*index)));
+    [after_restart, conn.detached_at(faults, Instant::ZERO), conn.settled_at(faults)]
         .into_iter()
         .flatten()
         .min()
@@ -140,13 +141,13 @@ fn will_published_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
 
 fn add_views(
     model: &Model<'_>,
-    bridges: Option<&Bridges<'_, '_>>,
+    bridges: Option<&BridgeHistory<'_, '_>>,
     topic: &str,
-    announcement: &Write,
-    devices: &mut Devices,
+    announcement: &RetainedWrite,
+    devices: &mut DeviceLedger,
 ) {
     let message = &model.published[&announcement.tag.expect("an announcement has a tag")];
-    let is_online = |tag: Option<Tag>| Some(model.published.get(&tag?)?.will_of.is_none());
+    let is_online = |tag: Option<MessageId>| Some(model.published.get(&tag?)?.will_of.is_none());
     let topic_at = |site| match bridges {
         Some(bridges) if site != bridges.site(announcement.client) => bridges
             .map(topic, bridges.site(announcement.client), site)
@@ -155,28 +156,35 @@ fn add_views(
     };
     for (site, retained) in bridges.iter().flat_map(|bridges| &bridges.retained) {
         if let Some(mapped) = topic_at(*site) {
-            let tag = retained.get(mapped.as_str()).and_then(|payload| Tag::parse(payload.as_bytes()));
+            let tag = retained.get(mapped.as_str()).and_then(|payload| MessageId::parse(payload.as_bytes()));
             devices.show(topic, &format!("the retained state of site {}", site + 1), is_online(tag));
         }
     }
-    for (life, subs, deliveries) in model.sessions().filter(|(life, ..)| life.at_rest) {
-        let site = bridges.map_or(0, |bridges| bridges.site(model.client_of(life)));
-        let Some(mapped) = topic_at(site).filter(|it| is_listener(model, life, subs, it)) else { continue };
+    for (lifetime, subs, deliveries) in model.sessions().filter(|(lifetime, ..)| lifetime.at_rest) {
+        let site = bridges.map_or(0, |bridges| bridges.site(model.client_of(lifetime)));
+        let Some(mapped) = topic_at(site).filter(|it| is_listener(model, lifetime, subs, it)) else {
+            continue;
+        };
         let last = deliveries.iter().rfind(|delivery| delivery.publish.topic == mapped.as_str());
-        devices.show(topic, &format!("'{}'", life.client_id), is_online(last.and_then(|it| it.tag)));
+        devices.show(topic, &format!("'{}'", lifetime.client_id), is_online(last.and_then(|it| it.tag)));
     }
 }
 
 /// Whether the session gets the retained message of `topic` and every later one, all with QoS 1 or 2.
-fn is_listener(model: &Model<'_>, life: &SessionLifetime<'_>, subs: &[Sub<'_>], topic: &TopicName) -> bool {
+fn is_listener(
+    model: &Model<'_>,
+    lifetime: &SessionLifetime<'_>,
+    subs: &[SubscribedFilter<'_>],
+    topic: &TopicName,
+) -> bool {
     let mut matching = subs.iter().filter(|sub| sub.matches(topic)).peekable();
-    let is_complete = |sub: &Sub<'_>| {
-        sub.granted().is_some_and(|(_, qos)| qos != Qos::AtMostOnce)
+    let is_complete = |sub: &SubscribedFilter<'_>| {
+        sub.granted().is_some_and(|(_, qos)| qos != QoS::AtMostOnce)
             && !(sub.carried || sub.is_shared() || sub.unsubscribing.is_some())
             && !sub.options.no_local
             && sub.options.retain_handling == 0
     };
-    let mut connects = life.conns.iter().filter_map(|conn| model.conns[conn].connect);
+    let mut connects = lifetime.conns.iter().filter_map(|conn| model.conns[conn].connect);
     matching.peek().is_some()
         && matching.all(is_complete)
         && connects.all(|(.., connect)| connect.packet_bytes_max.is_none())

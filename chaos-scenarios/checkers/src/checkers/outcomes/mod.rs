@@ -14,7 +14,7 @@ pub(crate) use readings::ledger;
 use super::messages::has_ordered_topics;
 use super::{Checker, Verdict, if_durable};
 use crate::model::Model;
-use crate::model::bridges::Bridges;
+use crate::model::bridges::BridgeHistory;
 
 /// Exemptions:
 /// - Runs that may lose acknowledged data, federated architectures, other brokers, and aborted runs.
@@ -27,9 +27,9 @@ use crate::model::bridges::Bridges;
 /// - A will message that no client has received, unless it was due as in `WillSent` or `WillOnTime`. A
 ///   subscription that was granted after the will's connection may have ended.
 /// - A device whose state topic has other writers, or whose last connections overlap.
-pub(super) const OUTCOMES: Checker = Checker {
+pub(super) const END_TO_END_OUTCOMES: Checker = Checker {
     number: 95,
-    name: "Outcomes",
+    name: "EndToEndOutcomes",
     statement: "after the heal, each acknowledged message and each due will has reached every session and group that it was owed to, each dead device is shown as offline and each connected one as online, and each client that keeps trying is connected",
     clause: "ours",
     check,
@@ -37,11 +37,11 @@ pub(super) const OUTCOMES: Checker = Checker {
 
 fn check(model: &Model<'_>) -> Verdict {
     if_durable(model, || {
-        let Some(end) = model.ground.end.filter(|_| has_ordered_topics(model)) else {
+        let Some(end) = model.faults.end.filter(|_| has_ordered_topics(model)) else {
             model.cases.exempt_run("another broker, a federated architecture, or an aborted run");
             return None;
         };
-        let bridges = Bridges::of(model);
+        let bridges = BridgeHistory::of(model);
         // A client without a connection is only a liveness failure, so it must not hide the others.
         devices::first_misreport(model, bridges.as_ref(), end)
             .or_else(|| readings::first_loss(model, bridges.as_ref(), end))

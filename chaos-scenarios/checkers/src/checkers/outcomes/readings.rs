@@ -1,16 +1,21 @@
 //! Translates the publishes and sessions of a history into the ledger's readings and consumers.
 
 use crate::checkers::Violation;
-use crate::checkers::timing::owed_wills::{OwedWill, WILL_DELIVERY, owed_wills};
-use crate::model::bridges::Bridges;
-use crate::model::{Conn, Down, Grant, Model, Published, RecordIndex, SessionLifetime, Sub, Window};
+use crate::checkers::timing::expected_wills::{ExpectedWill, WILL_DELIVERY, expected_wills};
+use crate::model::bridges::BridgeHistory;
+use crate::model::{
+    Conn, FaultWindow, Model, NodeOutage, Publication, RecordIndex, SessionLifetime, SubAckResult,
+    SubscribedFilter,
+};
 use broker_core::FeatureLevel;
 use broker_core::TopicName;
 use broker_core::auth::Action;
 use broker_core::limits::Limits;
 use broker_core::time::{Duration, Instant};
-use quorate_ledger::{Consumer, Exception, Fate, QueueLimits, Reading, Readings, Subscription};
-use sim::history::{ClientNo, Packet, Publish, Qos, Tag, What};
+use quorate_ledger::{
+    Consumer, FinalSessionState, LossExemption, QueueLimits, Reading, ReadingLedger, Subscription,
+};
+use sim::history::{ClientIndex, EventKind, MessageId, Packet, Publish, QoS};
 use sim::scenario::{BuggifyPoint, FaultKind, Threshold};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,15 +35,15 @@ const MESSAGE_OVERHEAD_BYTES: usize = 160;
 const USER_PROPERTY_OVERHEAD_BYTES: usize = 64;
 
 /// The ledger of a run. Its readings begin with `model.published`, and its consumers are `model.lives`.
-pub(crate) fn ledger(model: &Model<'_>, bridges: Option<&Bridges<'_, '_>>) -> Readings {
-    let translator = Translator {
+pub(crate) fn ledger(model: &Model<'_>, bridges: Option<&BridgeHistory<'_, '_>>) -> ReadingLedger {
+    let translator = LedgerBuilder {
         model,
         bridges,
         supported_from: model.supported_from(LEVEL),
         shares_limit_until: shares_limit_until(model),
-        wills: owed_wills(model),
+        wills: expected_wills(model),
     };
-    let indexes: BTreeMap<Tag, usize> = model.published.keys().copied().zip(0..).collect();
+    let indexes: BTreeMap<MessageId, usize> = model.published.keys().copied().zip(0..).collect();
     let mut published: Vec<Reading> =
         model.published.values().map(|message| translator.reading(message)).collect();
     let queue_limits = queue_limits(model);
@@ -46,13 +51,14 @@ pub(crate) fn ledger(model: &Model<'_>, bridges: Option<&Bridges<'_, '_>>) -> Re
         published.extend(translator.other_transmissions());
     }
     let topics: BTreeSet<&str> = published.iter().flat_map(|it| &it.topics).map(|(_, it)| &it[..]).collect();
-    let consumers = model.lives.iter().map(|life| translator.consumer(life, &indexes, &topics)).collect();
-    Readings { published, consumers, queue_limits }
+    let consumers =
+        model.lifetimes.iter().map(|lifetime| translator.consumer(lifetime, &indexes, &topics)).collect();
+    ReadingLedger { published, consumers, queue_limits }
 }
 
 pub(super) fn first_loss(
     model: &Model<'_>,
-    bridges: Option<&Bridges<'_, '_>>,
+    bridges: Option<&BridgeHistory<'_, '_>>,
     end: RecordIndex,
 ) -> Option<Violation> {
     let readings = ledger(model, bridges);
@@ -62,13 +68,17 @@ pub(super) fn first_loss(
         model.cases.count(DELIVERIES, Some(exception.text()), *count);
     }
     let loss = balance.losses.first()?;
-    let messages: Vec<&Published<'_>> = model.published.values().collect();
-    let (message, life) = (messages[loss.reading], &model.lives[loss.consumer]);
+    let messages: Vec<&Publication<'_>> = model.published.values().collect();
+    let (message, lifetime) = (messages[loss.reading], &model.lifetimes[loss.consumer]);
     let what =
         format!("{}; that is {}, one of {} lost", readings.describe(loss), message.tag, balance.losses.len());
-    let seen = message.acknowledged.unwrap_or(message.first().place);
-    let violation = Violation::at(model, seen, what).about(message.tag).after([message.first().place, end]);
-    Some(Violation { client: Some(model.client_of(life)), conn: life.conns.last().copied(), ..violation })
+    let seen = message.acknowledged.unwrap_or(message.first().index);
+    let violation = Violation::at(model, seen, what).about(message.tag).after([message.first().index, end]);
+    Some(Violation {
+        client: Some(model.client_of(lifetime)),
+        conn: lifetime.conns.last().copied(),
+        ..violation
+    })
 }
 
 /// The lowest queue limits of any node, unless disk space alone bounds the queues and is ample.
@@ -81,21 +91,21 @@ pub(super) fn queue_limits(model: &Model<'_>) -> Option<QueueLimits> {
     }
     // The limit of a queue falls with the free space, on disk or in the memory for the queues' index.
     let is_short =
-        |it: &Window<'_>| matches!(it.kind, FaultKind::SmallDisk { .. } | FaultKind::DiskFull { .. });
+        |it: &FaultWindow<'_>| matches!(it.kind, FaultKind::SmallDisk { .. } | FaultKind::DiskFull { .. });
     let has_small_index = model.scenario.threshold(Threshold::BacklogMemoryBytes).is_some();
-    let bytes = if has_small_index || model.ground.windows.iter().any(is_short) { 0 } else { bytes };
+    let bytes = if has_small_index || model.faults.windows.iter().any(is_short) { 0 } else { bytes };
     Some(QueueLimits { messages: messages.into(), bytes })
 }
 
 /// The time until which the clean sessions of a member can fill one common queue, which is a documented
 /// limitation below feature level 4. `None` if the limits are ample.
 fn shares_limit_until(model: &Model<'_>) -> Option<Instant> {
-    queue_limits(model).filter(|_| model.ground.is_cluster())?;
+    queue_limits(model).filter(|_| model.faults.is_cluster())?;
     let first = model.scenario.topology.nodes[0].node;
     let raised_at = model.level_reached_at(FeatureLevel::new(4));
     let known_at =
-        raised_at.and_then(|at| model.announced_at(first, at).or_else(|| model.ground.caught_up_at(at)));
-    Some(known_at.unwrap_or(model.ground.last_at))
+        raised_at.and_then(|at| model.announced_at(first, at).or_else(|| model.faults.caught_up_at(at)));
+    Some(known_at.unwrap_or(model.faults.last_at))
 }
 
 /// Whether the retained messages of the run can exceed the limits of any node.
@@ -117,38 +127,38 @@ fn since_start(at: Instant) -> Duration {
     at.saturating_since(Instant::ZERO)
 }
 
-struct Translator<'m, 'a> {
+struct LedgerBuilder<'m, 'a> {
     model: &'m Model<'a>,
-    bridges: Option<&'m Bridges<'m, 'a>>,
+    bridges: Option<&'m BridgeHistory<'m, 'a>>,
     supported_from: Option<Instant>,
     shares_limit_until: Option<Instant>,
-    wills: BTreeMap<Tag, OwedWill>,
+    wills: BTreeMap<MessageId, ExpectedWill>,
 }
 
-impl Translator<'_, '_> {
-    fn site(&self, client: ClientNo) -> usize {
+impl LedgerBuilder<'_, '_> {
+    fn site(&self, client: ClientIndex) -> usize {
         self.bridges.map_or(0, |bridges| bridges.site(client))
     }
 
-    fn reading(&self, message: &Published<'_>) -> Reading {
-        let (model, sent_at) = (self.model, self.model.at(message.first().place));
+    fn reading(&self, message: &Publication<'_>) -> Reading {
+        let (model, sent_at) = (self.model, self.model.at(message.first().index));
         let is_allowed = message.sent.iter().all(|sending| {
             model.may(&model.conns[&sending.conn], Action::Publish, &message.topic) == Some(true)
         });
         let exceptions = [
-            (!is_allowed, Exception::Forbidden),
-            (model.may_have_expired(message, model.ground.last_at), Exception::Expired),
-            (self.may_meet_shared_limit(message), Exception::QueueFull),
+            (!is_allowed, LossExemption::Forbidden),
+            (model.may_have_expired(message, model.faults.last_at), LossExemption::Expired),
+            (self.may_meet_shared_limit(message), LossExemption::QueueFull),
             (
                 message.retain
                     && !model.is_delivered_unretained(message)
                     && may_exceed_retained_limits(model),
-                Exception::RetainedFull,
+                LossExemption::RetainedFull,
             ),
         ];
-        let bytes = match &model.record(message.first().place).what {
-            What::Sent { packet: Packet::Publish(publish), .. } => size(publish),
-            What::Sent { packet: Packet::Connect(connect), .. } => {
+        let bytes = match &model.record(message.first().index).kind {
+            EventKind::Sent { packet: Packet::Publish(publish), .. } => size(publish),
+            EventKind::Sent { packet: Packet::Connect(connect), .. } => {
                 connect.will_message().as_ref().map_or(0, size)
             }
             _ => unreachable!("a message is sent in a PUBLISH or a CONNECT"),
@@ -158,7 +168,7 @@ impl Translator<'_, '_> {
         let will_at = self
             .wills
             .get(&message.tag)
-            .filter(|it| it.latest + WILL_DELIVERY <= model.ground.last_at)
+            .filter(|it| it.latest + WILL_DELIVERY <= model.faults.last_at)
             .map(|it| it.earliest);
         Reading {
             publisher: message.client_id.unwrap_or_default().to_owned(),
@@ -174,22 +184,22 @@ impl Translator<'_, '_> {
     }
 
     /// Whether `message` goes to a clean session while all those of its node share a low queue limit.
-    fn may_meet_shared_limit(&self, message: &Published<'_>) -> bool {
+    fn may_meet_shared_limit(&self, message: &Publication<'_>) -> bool {
         let model = self.model;
-        self.shares_limit_until.is_some_and(|until| model.at(message.first().place) <= until)
-            && model.sessions().any(|(life, subs, _)| {
-                !model.is_durable(life) && subs.iter().any(|sub| sub.matches(&message.topic))
+        self.shares_limit_until.is_some_and(|until| model.at(message.first().index) <= until)
+            && model.sessions().any(|(lifetime, subs, _)| {
+                !model.is_durable(lifetime) && subs.iter().any(|sub| sub.matches(&message.topic))
             })
     }
 
     /// The sites at which `message` is due. A bridge need not forward a message that the remote broker
     /// rejects, or one for which its queue may be full. It forwards the queued QoS 0 of its own site with
     /// QoS 1, but the remote broker's arrives at most once.
-    fn topics(&self, message: &Published<'_>, queues_qos0: bool) -> Vec<(usize, String)> {
+    fn topics(&self, message: &Publication<'_>, queues_qos0: bool) -> Vec<(usize, String)> {
         let home = self.site(message.tag.publisher);
         let mut topics = vec![(home, message.topic.to_string())];
         if let Some(bridges) = self.bridges
-            && (message.qos != Qos::AtMostOnce || (queues_qos0 && home == 0))
+            && (message.qos != QoS::AtMostOnce || (queues_qos0 && home == 0))
             && bridges.must_queue(message)
             && !bridges.may_be_rejected(message)
             && queue_limits(self.model).is_none()
@@ -203,12 +213,12 @@ impl Translator<'_, '_> {
 
     /// The retransmissions and the publishes without a tag. Nothing is owed for them, but they take room.
     fn other_transmissions(&self) -> impl Iterator<Item = Reading> {
-        self.model.history.records.iter().enumerate().filter_map(|(place, record)| {
-            let What::Sent { client, packet: Packet::Publish(publish), .. } = &record.what else {
+        self.model.history.records.iter().enumerate().filter_map(|(index, record)| {
+            let EventKind::Sent { client, packet: Packet::Publish(publish), .. } = &record.kind else {
                 return None;
             };
             let message = publish.tag().and_then(|tag| self.model.published.get(&tag));
-            message.is_none_or(|message| message.first().place != place).then(|| Reading {
+            message.is_none_or(|message| message.first().index != index).then(|| Reading {
                 topics: vec![(self.site(*client), publish.topic.to_string())],
                 bytes: size(publish),
                 ..Reading::default()
@@ -218,36 +228,41 @@ impl Translator<'_, '_> {
 
     fn consumer(
         &self,
-        life: &SessionLifetime<'_>,
-        indexes: &BTreeMap<Tag, usize>,
+        lifetime: &SessionLifetime<'_>,
+        indexes: &BTreeMap<MessageId, usize>,
         topics: &BTreeSet<&str>,
     ) -> Consumer {
         let model = self.model;
-        let conns = || life.conns.iter().map(|conn| &model.conns[conn]);
+        let conns = || lifetime.conns.iter().map(|conn| &model.conns[conn]);
         let restricted = topics.iter().take_while(|_| !model.scenario.acl.is_empty());
-        let tags = model.deliveries_of(life.no).iter().filter_map(|delivery| delivery.tag);
-        let successor = model.lives.get(life.no.0 + 1).filter(|next| next.previous == Some(life.no));
+        let tags = model.deliveries_of(lifetime.no).iter().filter_map(|delivery| delivery.tag);
+        let successor =
+            model.lifetimes.get(lifetime.no.0 + 1).filter(|next| next.previous == Some(lifetime.no));
         // An unanswered CONNECT may have resumed the session, and have been sent messages.
         let next = successor.and_then(|next| next.conns.first());
-        let attempts = model.by_client_id[life.client_id].iter().take_while(|conn| Some(*conn) != next);
+        let attempts = model.by_client_id[lifetime.client_id].iter().take_while(|conn| Some(*conn) != next);
         let attempts = || attempts.clone().map(|conn| &model.conns[conn]).chain(conns());
         // A group skips a message while none of its members may read it, including the absent ones.
-        let is_member = model.subs_of(life.no).iter().any(|sub| sub.is_shared());
+        let is_member = model.subs_of(lifetime.no).iter().any(|sub| sub.is_shared());
         let is_forbidden = |topic: &&&str| {
             TopicName::parse((**topic).into()).is_ok_and(|topic| {
                 attempts().any(|conn| model.may(conn, Action::Subscribe, &topic) != Some(true))
-                    || (is_member && !model.may_always_read(life.client_id, &topic))
+                    || (is_member && !model.may_always_read(lifetime.client_id, &topic))
             })
         };
-        let current = life.conns.last().filter(|_| life.at_rest);
+        let current = lifetime.conns.last().filter(|_| lifetime.at_rest);
         let broken =
             attempts().filter(|it| Some(&it.id) != current && (it.accepted().is_some() || it.unanswered()));
         Consumer {
-            name: life.client_id.to_owned(),
-            site: self.site(model.client_of(life)),
-            is_durable: model.is_durable(life),
-            fate: self.fate(life, successor.is_some()),
-            subscriptions: model.subs_of(life.no).iter().filter_map(|sub| self.subscription(sub)).collect(),
+            name: lifetime.client_id.to_owned(),
+            site: self.site(model.client_of(lifetime)),
+            is_durable: model.is_durable(lifetime),
+            fate: self.fate(lifetime, successor.is_some()),
+            subscriptions: model
+                .subs_of(lifetime.no)
+                .iter()
+                .filter_map(|sub| self.subscription(sub))
+                .collect(),
             received: tags.filter_map(|tag| indexes.get(&tag).copied()).collect(),
             last_break: broken.filter_map(|conn| self.detected_at(conn)).max(),
             forbidden: restricted.filter(is_forbidden).map(|topic| (*topic).to_owned()).collect(),
@@ -255,29 +270,29 @@ impl Translator<'_, '_> {
         }
     }
 
-    fn fate(&self, life: &SessionLifetime<'_>, is_replaced: bool) -> Fate {
-        let last = &self.model.conns[life.conns.last().expect("a lifetime has a connection")];
+    fn fate(&self, lifetime: &SessionLifetime<'_>, is_replaced: bool) -> FinalSessionState {
+        let last = &self.model.conns[lifetime.conns.last().expect("a lifetime has a connection")];
         let is_half_open =
-            self.model.ground.half_open(last.client, last.opened_at, self.model.ground.last_at);
-        if life.at_rest {
-            Fate::Connected
+            self.model.faults.half_open(last.client, last.opened_at, self.model.faults.last_at);
+        if lifetime.at_rest {
+            FinalSessionState::Connected
         } else if is_replaced || (last.expiry_s().1 == 0 && last.closed.is_some() && !is_half_open) {
-            Fate::Ended
+            FinalSessionState::Ended
         } else {
-            Fate::Pending
+            FinalSessionState::Pending
         }
     }
 
-    fn subscription(&self, sub: &Sub<'_>) -> Option<Subscription> {
-        if matches!(sub.answered, Some((_, Grant::Refused(_)))) {
+    fn subscription(&self, sub: &SubscribedFilter<'_>) -> Option<Subscription> {
+        if matches!(sub.answered, Some((_, SubAckResult::Refused(_)))) {
             return None;
         }
         // A publish at the very instant of the SUBACK may precede it.
-        let granted_at = |place| since_start(self.model.at(place)) + Duration::from_nanos(1);
+        let granted_at = |index| since_start(self.model.at(index)) + Duration::from_nanos(1);
         Some(Subscription {
             filter: sub.options.filter.to_string(),
             qos: sub.granted().map_or(sub.options.qos, |(_, qos)| qos) as u8,
-            granted_at: sub.granted().filter(|_| !sub.carried).map(|(place, _)| granted_at(place)),
+            granted_at: sub.granted().filter(|_| !sub.carried).map(|(index, _)| granted_at(index)),
             is_withdrawn: sub.unsubscribing.is_some(),
             no_local: sub.options.no_local,
         })
@@ -286,42 +301,42 @@ impl Translator<'_, '_> {
     /// The time by which the broker could detect the end of `conn`. `None` if the connection never reached a
     /// running node.
     fn detected_at(&self, conn: &Conn<'_>) -> Option<Duration> {
-        let (model, ground) = (self.model, &self.model.ground);
-        let downs = || ground.downs.iter().filter(|down| down.node == conn.node);
-        let until = conn.closed.map_or(ground.last_at, |(_, at, _)| at) + DETECTION_SHADOW;
-        let last_down = downs().rfind(|down| down.place < conn.opened);
-        let has_returned = |down: &Down<'_>| {
-            let mut ups = ground.ups.iter().filter(|(place, node)| *node == conn.node && *place > down.place);
-            ups.next().is_some_and(|(place, _)| model.at(*place) <= until)
+        let (model, faults) = (self.model, &self.model.faults);
+        let downs = || faults.downs.iter().filter(|down| down.node == conn.node);
+        let until = conn.closed.map_or(faults.last_at, |(_, at, _)| at) + DETECTION_SHADOW;
+        let last_down = downs().rfind(|down| down.index < conn.opened);
+        let has_returned = |down: &NodeOutage<'_>| {
+            let mut ups = faults.ups.iter().filter(|(index, node)| *node == conn.node && *index > down.index);
+            ups.next().is_some_and(|(index, _)| model.at(*index) <= until)
         };
         if conn.connack.is_none() && last_down.is_some_and(|down| !has_returned(down)) {
             return None;
         }
-        let crash = downs().find(|down| conn.accepted().is_some_and(|accepted| down.place > accepted));
+        let crash = downs().find(|down| conn.accepted().is_some_and(|accepted| down.index > accepted));
         let detected_at = crash
             .filter(|crash| self.is_isolated_failure(crash))
-            .map(|crash| crash.at + DETECTION + ground.healthy_delay());
-        let bounds = [detected_at, conn.detached_at(ground, Instant::ZERO), conn.settled_at(ground)];
+            .map(|crash| crash.at + DETECTION + faults.healthy_delay());
+        let bounds = [detected_at, conn.detached_at(faults, Instant::ZERO), conn.settled_at(faults)];
         Some(bounds.into_iter().flatten().min().map_or(Duration::MAX, since_start))
     }
 
     /// Whether nothing but the silence of the crashed member decides when the cluster detects its failure.
-    fn is_isolated_failure(&self, crash: &Down<'_>) -> bool {
-        let ground = &self.model.ground;
+    fn is_isolated_failure(&self, crash: &NodeOutage<'_>) -> bool {
+        let faults = &self.model.faults;
         let is_near = |from: Instant, until: Instant| {
             from <= crash.at + DETECTION_SHADOW && crash.at <= until + DETECTION_SHADOW
         };
-        let is_harmless = |window: &Window<'_>| match window.kind {
+        let is_harmless = |window: &FaultWindow<'_>| match window.kind {
             FaultKind::Buggify { point, .. } => {
                 !matches!(point, BuggifyPoint::RefuseProposal | BuggifyPoint::RefuseInternalProposal)
             }
             FaultKind::BridgedSites { .. } | FaultKind::BridgeRules { .. } => true,
             kind => kind.client().is_some(),
         };
-        let faults = ground.windows.iter().filter(|it| is_near(it.from, it.until) && !is_harmless(it));
+        let windows = faults.windows.iter().filter(|it| is_near(it.from, it.until) && !is_harmless(it));
         self.supported_from.is_some_and(|from| from <= crash.at)
-            && faults.count() <= 1
-            && ground.downs.iter().filter(|down| is_near(down.at, down.at)).count() == 1
+            && windows.count() <= 1
+            && faults.downs.iter().filter(|down| is_near(down.at, down.at)).count() == 1
     }
 }
 

@@ -1,15 +1,15 @@
-use super::OUTCOMES;
+use super::END_TO_END_OUTCOMES;
 use crate::checkers::history_builder::{HistoryBuilder, QOS1, QOS2};
 use crate::checkers::is_liveness_failure;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::{NodeId, WriteId};
-use sim::history::{Closer, Connect, What, Will};
+use sim::history::{ClosedBy, Connect, EventKind, Will};
 
 /// An empty history of a Quorate node.
 fn history() -> HistoryBuilder {
     let mut builder = HistoryBuilder::new();
     builder.starts();
-    builder.push(What::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
+    builder.push(EventKind::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
     builder
 }
 
@@ -26,7 +26,7 @@ fn a_drop_reason_is_no_excuse() {
             false => builder.drops(logger, tag, DropReason::QueueFull),
         }
         builder.ends();
-        assert_eq!(builder.verdict(OUTCOMES).violation().is_none(), is_delivered);
+        assert_eq!(builder.verdict(END_TO_END_OUTCOMES).violation().is_none(), is_delivered);
     }
 }
 
@@ -39,15 +39,15 @@ fn an_ended_member_excuses_only_qos_2_from_before_its_end() {
         [healthy, failed].into_iter().for_each(|member| builder.subscribes(member, "$share/g/a", QOS2));
         builder.wait_ms(10);
         if !is_published_first {
-            builder.closes(failed, Closer::Network);
+            builder.closes(failed, ClosedBy::Network);
             builder.wait_ms(2_000);
         }
         builder.says(sensor, "a", QOS2);
         if is_published_first {
-            builder.closes(failed, Closer::Network);
+            builder.closes(failed, ClosedBy::Network);
         }
         builder.ends();
-        assert_eq!(builder.verdict(OUTCOMES).violation().is_none(), is_published_first);
+        assert_eq!(builder.verdict(END_TO_END_OUTCOMES).violation().is_none(), is_published_first);
     }
 }
 
@@ -63,12 +63,12 @@ fn a_dead_device_must_be_shown_as_offline() {
         builder.join_as(device, connect, true);
         let online = builder.retains(device, "state");
         builder.takes(listener, online, 1);
-        builder.closes(device, Closer::Network);
+        builder.closes(device, ClosedBy::Network);
         if is_will_delivered {
             builder.takes(listener, offline, 2);
         }
         builder.ends();
-        let what = builder.verdict(OUTCOMES).violation().map(|it| it.what.clone());
+        let what = builder.verdict(END_TO_END_OUTCOMES).violation().map(|it| it.what.clone());
         let expected = "device 'state' has died, but 'listener' shows it as online";
         assert_eq!(what.as_deref(), (!is_will_delivered).then_some(expected));
     }
@@ -78,9 +78,9 @@ fn a_dead_device_must_be_shown_as_offline() {
 fn a_client_that_keeps_trying_must_be_connected() {
     let mut builder = history();
     let device = builder.durable("device");
-    builder.closes(device, Closer::Network);
+    builder.closes(device, ClosedBy::Network);
     builder.ends_with(&[device]);
-    assert!(builder.violation(OUTCOMES).what.contains("keeps trying"));
+    assert!(builder.violation(END_TO_END_OUTCOMES).what.contains("keeps trying"));
 }
 
 #[test]
@@ -94,9 +94,12 @@ fn a_client_that_keeps_trying_is_a_liveness_failure_that_hides_no_loss() {
         if is_delivered {
             builder.takes(logger, tag, 1);
         }
-        builder.closes(sensor, Closer::Network);
+        builder.closes(sensor, ClosedBy::Network);
         builder.ends_with(&[sensor]);
-        assert_eq!(is_liveness_failure(OUTCOMES.number, &builder.violation(OUTCOMES)), is_delivered);
+        assert_eq!(
+            is_liveness_failure(END_TO_END_OUTCOMES.number, &builder.violation(END_TO_END_OUTCOMES)),
+            is_delivered
+        );
     }
 }
 
@@ -109,12 +112,12 @@ fn a_will_is_owed_to_a_group() {
         builder.leaves(device, 0);
         let (tag, will) = builder.will(device, "state", 0);
         builder.join_as(device, Connect { will: Some(will), ..builder.connect_of(device) }, true);
-        builder.closes(device, Closer::Network);
+        builder.closes(device, ClosedBy::Network);
         if is_delivered {
             builder.takes(worker, tag, 1);
         }
         builder.wait_ms(2_000);
         builder.ends();
-        assert_eq!(builder.verdict(OUTCOMES).violation().is_none(), is_delivered);
+        assert_eq!(builder.verdict(END_TO_END_OUTCOMES).violation().is_none(), is_delivered);
     }
 }

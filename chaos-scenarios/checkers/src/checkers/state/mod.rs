@@ -11,7 +11,7 @@ use crate::model::Model;
 use broker_core::event::Event;
 use broker_core::ids::ShardId;
 use broker_core::membership::META;
-use sim::history::{StateInvariant, What};
+use sim::history::{EventKind, StateInvariant};
 
 /// The invariant number (see `docs/reference/invariants.md`) of the first checker in this module.
 const FIRST: u8 = 54;
@@ -120,7 +120,7 @@ pub(super) const RECOVERY_COMPLETE: Checker = Checker {
 pub(super) const MEMBERSHIP_AGREES: Checker = Checker {
     number: FIRST + 8,
     name: "MembershipAgrees",
-    statement: "each replica's Raft membership follows from the committed changes, a voter keeps its replica, a leader is a voter and promotes only caught-up learners, and each version of the cluster directory is the same on all nodes, follows from the earlier ones and marks a replica move as complete only after it is committed",
+    statement: "each replica's Raft membership follows from the committed changes, a voter keeps its replica, a leader is a voter and promotes only caught-up learners, and each version of the cluster metadata is the same on all nodes, follows from the earlier ones and marks a replica move as complete only after it is committed",
     clause: "ours",
     check: |model| finding(model, StateInvariant::MembershipAgrees),
 };
@@ -150,7 +150,7 @@ pub(super) const REPLICAS_CATCH_UP: Checker = Checker {
 pub(super) const NO_LEAK: Checker = Checker {
     number: FIRST + 10,
     name: "NoLeak",
-    statement: "after all faults end, no client request, request between shards, passed deadline, overdue compaction, replica move, leadership transfer or outdated directory, no state of a closed connection, removed replica or former gateway, and no queue restriction without its cause, stays for 4 s (1 s on a single node)",
+    statement: "after all faults end, no client request, request between shards, passed deadline, overdue compaction, replica move, leadership transfer or outdated metadata, no state of a closed connection, removed replica or former gateway, and no queue restriction without its cause, stays for 4 s (1 s on a single node)",
     clause: "ours",
     check: |model| finding(model, StateInvariant::NoLeak),
 };
@@ -167,11 +167,11 @@ pub fn is_liveness(number: u8) -> bool {
 
 fn finding(model: &Model<'_>, invariant: StateInvariant) -> Verdict {
     let records = &model.history.records;
-    is_judged!(model, "monitored runs", !model.ground.has_exact_timing() => "another engine than the simulator");
-    Verdict::first(records.iter().enumerate().find_map(|(index, record)| match &record.what {
-        What::StateViolation(violation) if violation.invariant == invariant => {
+    is_judged!(model, "monitored runs", !model.faults.has_exact_timing() => "another engine than the simulator");
+    Verdict::first(records.iter().enumerate().find_map(|(index, record)| match &record.kind {
+        EventKind::StateViolation(violation) if violation.invariant == invariant => {
             let groups = named_groups(&violation.message);
-            let context = (0..index).rev().filter(|earlier| is_context(&records[*earlier].what, &groups));
+            let context = (0..index).rev().filter(|earlier| is_context(&records[*earlier].kind, &groups));
             Some(Violation::at(model, index, violation.message.clone()).after(context.take(CONTEXT_RECORDS)))
         }
         _ => None,
@@ -190,12 +190,12 @@ fn named_groups(message: &str) -> Vec<ShardId> {
 
 /// Whether `what` is a crash, a restart, or an election or a snapshot transfer in one of `groups`. All groups
 /// count if `groups` is empty.
-fn is_context(what: &What, groups: &[ShardId]) -> bool {
-    match what {
-        What::NodeDown { .. } | What::LogRead { .. } => true,
-        What::Broker { event: Event::Leading { shard, .. } | Event::StateTaken { shard, .. }, .. } => {
-            groups.is_empty() || groups.contains(shard)
-        }
+fn is_context(kind: &EventKind, groups: &[ShardId]) -> bool {
+    match kind {
+        EventKind::NodeDown { .. } | EventKind::LogRead { .. } => true,
+        EventKind::Broker {
+            event: Event::Leading { shard, .. } | Event::StateTaken { shard, .. }, ..
+        } => groups.is_empty() || groups.contains(shard),
         _ => false,
     }
 }

@@ -6,7 +6,7 @@ use crate::checkers::history_builder::HistoryBuilder;
 use broker_core::ids::ShardId;
 use broker_core::membership::META;
 use broker_core::time::Instant;
-use sim::history::{StateInvariant, StateViolation, What};
+use sim::history::{EventKind, StateInvariant, StateViolation};
 
 #[test]
 fn each_state_invariant_has_its_own_checker() {
@@ -27,7 +27,7 @@ fn each_state_invariant_has_its_own_checker() {
         let mut builder = HistoryBuilder::new();
         builder
             .history
-            .push(Instant::ZERO, What::StateViolation(Box::new(StateViolation::new(invariant, "x"))));
+            .push(Instant::ZERO, EventKind::StateViolation(Box::new(StateViolation::new(invariant, "x"))));
         builder.ends();
         let violated = ALL.iter().filter(|checker| builder.verdict(**checker).violation().is_some());
         assert_eq!(violated.map(|checker| checker.name).collect::<Vec<_>>(), [format!("{invariant:?}")]);

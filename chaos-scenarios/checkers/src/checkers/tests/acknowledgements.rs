@@ -1,9 +1,9 @@
 use crate::checkers::acknowledgements::{ACK_ID_MATCHES, NACK_FINAL, WELL_FORMED};
-use crate::checkers::flow::ID_UNIQUE;
+use crate::checkers::flow::PACKET_ID_UNIQUE;
 use crate::checkers::history_builder::{HistoryBuilder, QOS1, QOS2};
 use broker_core::event::DropReason;
 use broker_core::ids::ConnId;
-use sim::history::{Ack, ClientNo, Closer, Granted, Packet, Publish, Subscription, What};
+use sim::history::{Ack, AckReasons, ClientIndex, ClosedBy, EventKind, Packet, Publish, Subscription};
 
 #[test]
 fn a_pubrel_after_a_refusal_is_found() {
@@ -28,7 +28,7 @@ fn a_pubrel_may_follow_a_lost_refusal_only_for_a_withheld_message() {
         builder.hears(bob, message, 1);
         builder.sends(bob, Packet::PubRec(Ack { id: 1, reason: 0x83 }));
         if reconnects {
-            builder.closes(bob, Closer::Network);
+            builder.closes(bob, ClosedBy::Network);
             builder.join_as(bob, builder.connect_of(bob), true);
         }
         if is_withheld {
@@ -49,7 +49,7 @@ fn an_identifier_that_was_refused_may_be_used_again() {
     builder.sends(bob, Packet::PubRec(Ack { id: 1, reason: 0x83 }));
     let message = builder.says(alice, "t", QOS2);
     builder.takes(bob, message, 1);
-    builder.holds(&[NACK_FINAL, ID_UNIQUE]);
+    builder.holds(&[NACK_FINAL, PACKET_ID_UNIQUE]);
 }
 
 #[test]
@@ -58,8 +58,8 @@ fn answers_to_nothing_are_found() {
         Packet::PubAck(Ack::ok(3)),
         Packet::PubRec(Ack::ok(3)),
         Packet::PubComp(Ack::ok(3)),
-        Packet::SubAck(Granted { id: 3, reasons: vec![0] }),
-        Packet::UnsubAck(Granted { id: 3, reasons: vec![0] }),
+        Packet::SubAck(AckReasons { id: 3, reasons: vec![0] }),
+        Packet::UnsubAck(AckReasons { id: 3, reasons: vec![0] }),
     ];
     for answer in answers {
         let mut builder = HistoryBuilder::new();
@@ -90,7 +90,7 @@ fn a_suback_with_too_many_reasons_is_found() {
     let mut builder = HistoryBuilder::new();
     let alice = builder.durable("alice");
     builder.asks(alice, Subscription::plain("t", QOS1), None);
-    builder.got(alice, Packet::SubAck(Granted { id: 900, reasons: vec![1, 1] }));
+    builder.got(alice, Packet::SubAck(AckReasons { id: 900, reasons: vec![1, 1] }));
     assert_eq!(builder.violation(ACK_ID_MATCHES).client, Some(alice));
 }
 
@@ -99,7 +99,7 @@ fn bytes_that_are_no_packet_are_found() {
     let mut builder = HistoryBuilder::new();
     builder.durable("alice");
     builder.holds(&[WELL_FORMED]);
-    builder.push(What::Undecodable { client: ClientNo(0), conn: ConnId(0), why: "flags".to_owned() });
+    builder.push(EventKind::Undecodable { client: ClientIndex(0), conn: ConnId(0), why: "flags".to_owned() });
     builder.violation(WELL_FORMED);
 }
 

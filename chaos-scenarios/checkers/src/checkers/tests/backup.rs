@@ -4,14 +4,16 @@ use super::{HistoryBuilder, QOS1, QOS2};
 use crate::checkers::backup::{RESTORE_ADDS_NOTHING, RESTORE_COMPLETES, RESTORE_LOSES_NOTHING};
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
-use sim::history::{BackupEvent, Packet, Publish, Qos, Record, SalvageReport, Subscription, Version, What};
-use sim::scenario::{Action, ClientSpec, FaultKind, PublishSpec, Scenario, When, WillSpec};
-use sim::{Production, RunOptions};
+use sim::history::{
+    BackupEvent, EventKind, Packet, Publish, QoS, Record, SalvageReport, Subscription, Version,
+};
+use sim::scenario::{Action, ClientSpec, FaultKind, PublishSpec, Scenario, Trigger, WillSpec};
+use sim::{CoreFactory, RunOptions};
 
 /// A salvaged node with two absent subscribers, a delayed will, and a session that expires after 3 s.
 fn salvaged() -> HistoryBuilder {
     let mut scenario = Scenario::single_node("salvage", 0);
-    let at = |ms| When::At(Instant::from_millis(ms));
+    let at = |ms| Trigger::At(Instant::from_millis(ms));
     for (client_id, filter) in [("logger", "log/#"), ("worker", "$share/g/jobs")] {
         let client = scenario.client(ClientSpec::durable(client_id, Version::V5));
         let filters = vec![Subscription::plain(filter, QOS2)];
@@ -42,15 +44,15 @@ fn salvaged() -> HistoryBuilder {
 /// Runs `scenario`, and asserts that the checkers of backups hold.
 fn simulate(scenario: Scenario) -> HistoryBuilder {
     let mut builder = HistoryBuilder::new();
-    builder.history = sim::run(&scenario, &Production, RunOptions::default()).history;
+    builder.history = sim::run(&scenario, &CoreFactory, RunOptions::default()).history;
     builder.scenario = scenario;
     builder.holds(&[RESTORE_COMPLETES, RESTORE_LOSES_NOTHING, RESTORE_ADDS_NOTHING]);
     builder
 }
 
 fn events(builder: &mut HistoryBuilder) -> impl Iterator<Item = &mut BackupEvent> {
-    builder.history.records.iter_mut().filter_map(|record| match &mut record.what {
-        What::Backup(event) => Some(event),
+    builder.history.records.iter_mut().filter_map(|record| match &mut record.kind {
+        EventKind::Backup(event) => Some(event),
         _ => None,
     })
 }
@@ -67,8 +69,10 @@ fn report(builder: &mut HistoryBuilder) -> &mut SalvageReport {
 
 /// Changes the first message that the restored node delivers on `topic`.
 fn alter(builder: &mut HistoryBuilder, topic: &str, change: fn(&mut Publish)) {
-    let delivery = target(builder).iter_mut().find_map(|record| match &mut record.what {
-        What::Received { packet: Packet::Publish(publish), .. } if publish.topic == topic => Some(publish),
+    let delivery = target(builder).iter_mut().find_map(|record| match &mut record.kind {
+        EventKind::Received { packet: Packet::Publish(publish), .. } if publish.topic == topic => {
+            Some(publish)
+        }
         _ => None,
     });
     change(delivery.expect("the message was restored"));
@@ -102,9 +106,9 @@ fn a_report_excuses_only_as_many_messages_as_it_counts_and_needs_a_cause() {
 fn a_lost_setting_is_found() {
     let mut builder = salvaged();
     let records = &mut builder.history.records;
-    let started = records.iter().position(|it| matches!(it.what, What::Backup(_))).expect("a salvage");
-    let what = What::Backup(BackupEvent::Settings(vec!["change/1".to_owned()]));
-    records.insert(started + 1, Record { at: records[started].at, what });
+    let started = records.iter().position(|it| matches!(it.kind, EventKind::Backup(_))).expect("a salvage");
+    let kind = EventKind::Backup(BackupEvent::Settings(vec!["change/1".to_owned()]));
+    records.insert(started + 1, Record { at: records[started].at, kind });
     assert!(builder.violation(RESTORE_LOSES_NOTHING).what.contains("setting change/1"));
 }
 
@@ -118,7 +122,7 @@ fn altered_messages_and_subscription_options_are_found() {
     finds("another payload", |it| it.payload = it.tag().expect("tagged").payload(99));
     finds("other properties", |it| it.expiry_s = None);
     finds("too long a lifetime", |it| it.expiry_s = Some(600));
-    finds("another QoS", |it| it.qos = Qos::AtMostOnce);
+    finds("another QoS", |it| it.qos = QoS::AtMostOnce);
     finds("another Subscription Identifier", |it| it.subscription_ids.clear());
 }
 
@@ -126,7 +130,7 @@ fn altered_messages_and_subscription_options_are_found() {
 fn a_session_that_outlives_its_expiry_is_found() {
     let mut builder = salvaged();
     for record in target(&mut builder) {
-        if let What::Received { packet: Packet::ConnAck(connack), .. } = &mut record.what {
+        if let EventKind::Received { packet: Packet::ConnAck(connack), .. } = &mut record.kind {
             connack.session_present = true;
         }
     }

@@ -1,16 +1,16 @@
 //! Tests the checkers whose rules differ in a cluster.
 
-use crate::checkers::client::sessions::{RESUME, SESSION_PRESENT_TRUE};
+use crate::checkers::client::sessions::{SESSION_PRESENT_ACCURATE, SESSION_RESUMED};
 use crate::checkers::client::subscriptions::UNSUBSCRIBE_STOPS;
 use crate::checkers::client::takeover::FENCING;
-use crate::checkers::delivery::{ACK_OWNED, SUBACK_EFFECTIVE};
+use crate::checkers::delivery::{NO_ACKNOWLEDGED_LOSS, SUBACK_EFFECTIVE};
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
 use crate::checkers::liveness::CONVERGES_CHECKER;
 use crate::checkers::qos2::QOS2_NO_DUPLICATE;
 use crate::checkers::resend::FIRST_SEND_DUP0;
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
-use sim::history::{Closer, ConnAck, Connect, Granted, NodeDown, Packet, Subscription, What};
+use sim::history::{AckReasons, ClosedBy, ConnAck, Connect, DownReason, EventKind, Packet, Subscription};
 use sim::scenario::FaultKind;
 
 const ELSEWHERE: NodeId = NodeId(3);
@@ -22,7 +22,7 @@ const LONG_PEACE_MS: u64 = 13_000;
 
 fn leads_elsewhere(builder: &mut HistoryBuilder) {
     let event = Event::Leading { shard: ShardId(0), term: 2 };
-    builder.push(What::Broker { node: ELSEWHERE, event });
+    builder.push(EventKind::Broker { node: ELSEWHERE, event });
 }
 
 #[test]
@@ -30,11 +30,11 @@ fn what_was_acknowledged_is_owed_to_a_connected_client_whatever_other_node_is_do
     let mut builder = HistoryBuilder::of_cluster();
     let (alice, bob) = (builder.durable("alice"), builder.clean("bob"));
     builder.subscribes(bob, "t", QOS1);
-    builder.push(What::NodeDown { node: ELSEWHERE, why: NodeDown::PowerLost });
+    builder.push(EventKind::NodeDown { node: ELSEWHERE, why: DownReason::PowerLost });
     let lost = builder.says(alice, "t", QOS1);
-    builder.push(What::NodeUp { node: ELSEWHERE });
+    builder.push(EventKind::NodeUp { node: ELSEWHERE });
     builder.ends();
-    assert_eq!(builder.violation(ACK_OWNED).message, Some(lost));
+    assert_eq!(builder.violation(NO_ACKNOWLEDGED_LOSS).message, Some(lost));
 }
 
 #[test]
@@ -42,18 +42,18 @@ fn a_clean_session_ends_with_its_own_node() {
     let mut builder = HistoryBuilder::of_cluster();
     let (alice, bob) = (builder.durable("alice"), builder.clean("bob"));
     builder.subscribes(bob, "t", QOS1);
-    builder.goes_down(NodeDown::Killed, &[alice, bob]);
+    builder.goes_down(DownReason::Killed, &[alice, bob]);
     builder.starts();
     builder.join(alice);
     builder.says(alice, "t", QOS1);
     builder.join(bob);
     builder.ends();
-    builder.holds(&[ACK_OWNED, SUBACK_EFFECTIVE]);
+    builder.holds(&[NO_ACKNOWLEDGED_LOSS, SUBACK_EFFECTIVE]);
 }
 
 #[test]
 fn qos_0_is_owed_while_nodes_are_left_in_peace() {
-    for (peace_ms, owed) in [(1_000, false), (PEACE_MS, true)] {
+    for (peace_ms, expected) in [(1_000, false), (PEACE_MS, true)] {
         let mut builder = HistoryBuilder::of_cluster();
         let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
         builder.subscribes(bob, "t", QOS0);
@@ -63,7 +63,7 @@ fn qos_0_is_owed_while_nodes_are_left_in_peace() {
         builder.ends();
         assert_eq!(
             builder.verdict(SUBACK_EFFECTIVE).violation().is_some(),
-            owed,
+            expected,
             "after {peace_ms} ms without faults"
         );
     }
@@ -81,7 +81,7 @@ fn a_takeover_may_be_news_to_a_shard_for_a_moment_and_no_longer() {
         let message = builder.says(alice, "t", QOS1);
         let copy = builder.copy(message, 4);
         builder.got_on(bob, old, Packet::Publish(copy));
-        builder.closes_conn(bob, old, Closer::Broker);
+        builder.closes_conn(bob, old, ClosedBy::Broker);
         builder.ends();
         assert_eq!(builder.verdict(FENCING).violation().is_some(), found, "{wait_ms} ms after the takeover");
     }
@@ -101,7 +101,7 @@ fn no_partition_excuses_serving_an_old_connection_beyond_the_lease() {
         let message = builder.says(alice, "t", QOS1);
         let copy = builder.copy(message, 4);
         builder.got_on(bob, old, Packet::Publish(copy));
-        builder.closes_conn(bob, old, Closer::Broker);
+        builder.closes_conn(bob, old, ClosedBy::Broker);
         builder.ends();
         assert_eq!(builder.verdict(FENCING).violation().is_some(), found, "after {lasts_ms} ms of {kind:?}");
     }
@@ -115,7 +115,7 @@ fn an_old_connection_is_closed_within_the_lease() {
         let old = builder.conn(bob);
         builder.join(bob);
         builder.fault(FaultKind::Isolate { node: NodeId(1) }, lasts_ms);
-        builder.closes_conn(bob, old, Closer::Broker);
+        builder.closes_conn(bob, old, ClosedBy::Broker);
         assert_eq!(builder.verdict(FENCING).violation().is_some(), found, "closed after {lasts_ms} ms");
     }
 }
@@ -126,7 +126,7 @@ fn a_first_copy_with_dup_is_excused_until_the_shard_knows_of_the_connection() {
         let mut builder = HistoryBuilder::of_cluster();
         let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
         builder.subscribes(bob, "t", QOS1);
-        builder.closes(bob, Closer::Network);
+        builder.closes(bob, ClosedBy::Network);
         builder.join(bob);
         builder.wait_ms(wait_ms);
         let message = builder.says(alice, "t", QOS1);
@@ -147,15 +147,15 @@ fn a_connect_that_was_put_off_may_still_be_carried_out() {
     for (reason, found) in [(0x88, false), (0x87, true)] {
         let mut builder = HistoryBuilder::of_cluster();
         let alice = builder.durable("alice");
-        builder.closes(alice, Closer::Network);
+        builder.closes(alice, ClosedBy::Network);
         let clean = Connect { clean_start: true, ..builder.connect_of(alice) };
         builder.call(alice, clean);
         builder.got(alice, Packet::ConnAck(ConnAck::bare(reason)));
-        builder.closes(alice, Closer::Broker);
+        builder.closes(alice, ClosedBy::Broker);
         let resume = builder.connect_of(alice);
         builder.join_as(alice, resume, false);
         builder.ends();
-        assert_eq!(builder.verdict(RESUME).violation().is_some(), found, "refused with {reason:#x}");
+        assert_eq!(builder.verdict(SESSION_RESUMED).violation().is_some(), found, "refused with {reason:#x}");
     }
 }
 
@@ -165,7 +165,7 @@ fn a_subscription_that_was_refused_for_want_of_time_may_have_been_in_force() {
         let mut builder = HistoryBuilder::of_cluster();
         let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
         builder.asks(bob, Subscription::plain("t", QOS1), None);
-        builder.got(bob, Packet::SubAck(Granted { id: 900, reasons: vec![reason] }));
+        builder.got(bob, Packet::SubAck(AckReasons { id: 900, reasons: vec![reason] }));
         let message = builder.says(alice, "t", QOS1);
         builder.takes(bob, message, 4);
         builder.ends();
@@ -183,13 +183,13 @@ fn a_session_has_ended_everywhere_when_nodes_were_left_in_peace_for_long() {
         let mut builder = HistoryBuilder::of_cluster();
         let alice = builder.clean("alice");
         builder.fault(FaultKind::Isolate { node: ELSEWHERE }, 10);
-        builder.closes(alice, Closer::Client);
+        builder.closes(alice, ClosedBy::Client);
         builder.wait_ms(peace_ms);
         let resume = Connect { clean_start: false, ..builder.connect_of(alice) };
         builder.join_as(alice, resume, true);
         builder.ends();
         assert_eq!(
-            builder.verdict(SESSION_PRESENT_TRUE).violation().is_some(),
+            builder.verdict(SESSION_PRESENT_ACCURATE).violation().is_some(),
             found,
             "after {peace_ms} ms without faults"
         );
@@ -200,9 +200,9 @@ fn a_session_has_ended_everywhere_when_nodes_were_left_in_peace_for_long() {
 fn every_node_that_went_down_has_to_come_back() {
     let mut builder = HistoryBuilder::of_cluster();
     builder.durable("alice");
-    builder.push(What::NodeDown { node: ELSEWHERE, why: NodeDown::Killed });
-    builder.push(What::NodeDown { node: NodeId(2), why: NodeDown::Killed });
-    builder.push(What::NodeUp { node: NodeId(2) });
+    builder.push(EventKind::NodeDown { node: ELSEWHERE, why: DownReason::Killed });
+    builder.push(EventKind::NodeDown { node: NodeId(2), why: DownReason::Killed });
+    builder.push(EventKind::NodeUp { node: NodeId(2) });
     builder.ends();
     assert!(builder.violation(CONVERGES_CHECKER).what.contains("node 3"));
 }
@@ -213,7 +213,7 @@ fn exactly_once_is_exactly_once_on_any_number_of_nodes() {
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
     builder.subscribes(bob, "t", QOS2);
     let message = builder.publishes(alice, "t", QOS2, 7);
-    builder.closes(alice, Closer::Network);
+    builder.closes(alice, ClosedBy::Network);
     builder.join(alice);
     builder.republishes(alice, message);
     builder.acknowledged(alice, message);

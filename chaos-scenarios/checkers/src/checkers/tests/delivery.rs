@@ -1,16 +1,16 @@
 use crate::checkers::Verdict;
-use crate::checkers::acknowledged_drops::TAKEN_OR_REFUSED;
+use crate::checkers::acknowledged_drops::QUEUED_OR_REFUSED;
 use crate::checkers::client::sessions::KEEP_UNTIL_EXPIRY;
 use crate::checkers::delivery::{
-    ACK_OWNED, NO_SILENT_DROP, QOS1_NEW_AFTER_ACK, QOS2_NEW_AFTER_COMP, RESUBSCRIBE_NO_LOSS,
-    RESUMED_ROUTABLE, SUBACK_EFFECTIVE,
+    NO_ACKNOWLEDGED_LOSS, NO_SILENT_DROP, QOS1_NEW_AFTER_ACK, QOS2_NEW_AFTER_COMP, RESUBSCRIBE_NO_LOSS,
+    RESUMED_SUBSCRIPTIONS_ACTIVE, SUBACK_EFFECTIVE,
 };
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
-use crate::model::{Missing, Model};
+use crate::model::{DeliveryStatus, Model};
 use broker_core::Durability;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::{NodeId, WriteId};
-use sim::history::{ClientNo, Closer, Connect, NodeDown, Publish, Subscription, Tag, What};
+use sim::history::{ClientIndex, ClosedBy, Connect, DownReason, EventKind, MessageId, Publish, Subscription};
 use sim::scenario::{BrokerOption, FaultKind};
 
 #[test]
@@ -20,12 +20,12 @@ fn a_message_lost_for_a_connected_subscriber_is_found() {
     builder.subscribes(bob, "t", QOS1);
     let lost = builder.says(alice, "t", QOS1);
     builder.ends();
-    assert_eq!(builder.violation(ACK_OWNED).message, Some(lost));
+    assert_eq!(builder.violation(NO_ACKNOWLEDGED_LOSS).message, Some(lost));
     assert_eq!(builder.violation(SUBACK_EFFECTIVE).message, Some(lost));
     builder.holds(&[
         QOS2_NEW_AFTER_COMP,
         QOS1_NEW_AFTER_ACK,
-        RESUMED_ROUTABLE,
+        RESUMED_SUBSCRIPTIONS_ACTIVE,
         KEEP_UNTIL_EXPIRY,
         RESUBSCRIBE_NO_LOSS,
     ]);
@@ -37,12 +37,12 @@ fn a_message_lost_in_a_crash_is_found() {
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
     builder.subscribes(bob, "t", QOS2);
     let lost = builder.says(alice, "t", QOS2);
-    builder.goes_down(NodeDown::PowerLost, &[alice, bob]);
+    builder.goes_down(DownReason::PowerLost, &[alice, bob]);
     builder.starts();
     builder.join(alice);
     builder.join(bob);
     builder.ends();
-    assert_eq!(builder.violation(ACK_OWNED).message, Some(lost));
+    assert_eq!(builder.violation(NO_ACKNOWLEDGED_LOSS).message, Some(lost));
 }
 
 #[test]
@@ -52,11 +52,11 @@ fn with_writes_in_the_background_a_crash_excuses_everything() {
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
     builder.subscribes(bob, "t", QOS1);
     builder.says(alice, "t", QOS1);
-    builder.goes_down(NodeDown::PowerLost, &[alice, bob]);
+    builder.goes_down(DownReason::PowerLost, &[alice, bob]);
     builder.starts();
     builder.join(bob);
     builder.ends();
-    assert!(matches!(builder.verdict(ACK_OWNED), Verdict::Unknown(_)));
+    assert!(matches!(builder.verdict(NO_ACKNOWLEDGED_LOSS), Verdict::Unknown(_)));
 }
 
 #[test]
@@ -68,7 +68,13 @@ fn what_was_not_acknowledged_or_not_surely_wanted_may_be_missing() {
     builder.asks(carol, Subscription::plain("t", QOS1), None);
     builder.says(alice, "t", QOS1);
     builder.ends();
-    builder.holds(&[ACK_OWNED, QOS1_NEW_AFTER_ACK, RESUMED_ROUTABLE, KEEP_UNTIL_EXPIRY, RESUBSCRIBE_NO_LOSS]);
+    builder.holds(&[
+        NO_ACKNOWLEDGED_LOSS,
+        QOS1_NEW_AFTER_ACK,
+        RESUMED_SUBSCRIPTIONS_ACTIVE,
+        KEEP_UNTIL_EXPIRY,
+        RESUBSCRIBE_NO_LOSS,
+    ]);
 }
 
 #[test]
@@ -92,7 +98,7 @@ fn a_message_lost_while_its_session_was_away_is_found() {
     builder.join(bob);
     builder.ends();
     assert_eq!(builder.violation(KEEP_UNTIL_EXPIRY).message, Some(lost));
-    builder.holds(&[RESUMED_ROUTABLE, SUBACK_EFFECTIVE]);
+    builder.holds(&[RESUMED_SUBSCRIPTIONS_ACTIVE, SUBACK_EFFECTIVE]);
 }
 
 #[test]
@@ -100,11 +106,11 @@ fn a_resumed_session_that_hears_nothing_is_found() {
     let mut builder = HistoryBuilder::new();
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
     builder.subscribes(bob, "t", QOS1);
-    builder.closes(bob, Closer::Network);
+    builder.closes(bob, ClosedBy::Network);
     builder.join(bob);
     let lost = builder.says(alice, "t", QOS1);
     builder.ends();
-    assert_eq!(builder.violation(RESUMED_ROUTABLE).message, Some(lost));
+    assert_eq!(builder.violation(RESUMED_SUBSCRIPTIONS_ACTIVE).message, Some(lost));
     builder.holds(&[KEEP_UNTIL_EXPIRY, SUBACK_EFFECTIVE]);
 }
 
@@ -115,15 +121,18 @@ fn qos_0_is_owed_while_nothing_is_at_fault() {
         let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
         builder.subscribes(bob, "t", QOS0);
         if resumed {
-            builder.closes(bob, Closer::Network);
+            builder.closes(bob, ClosedBy::Network);
             builder.join(bob);
         }
         let lost = builder.says(alice, "t", QOS0);
         builder.ends();
-        let (sees, does_not) =
-            if resumed { (RESUMED_ROUTABLE, SUBACK_EFFECTIVE) } else { (SUBACK_EFFECTIVE, RESUMED_ROUTABLE) };
+        let (sees, does_not) = if resumed {
+            (RESUMED_SUBSCRIPTIONS_ACTIVE, SUBACK_EFFECTIVE)
+        } else {
+            (SUBACK_EFFECTIVE, RESUMED_SUBSCRIPTIONS_ACTIVE)
+        };
         assert_eq!(builder.violation(sees).message, Some(lost));
-        builder.holds(&[ACK_OWNED, does_not]);
+        builder.holds(&[NO_ACKNOWLEDGED_LOSS, does_not]);
     }
 }
 
@@ -165,7 +174,7 @@ fn a_replacement_with_qos_0_excuses_what_was_under_way() {
     builder.subscribes(bob, "t", QOS0);
     builder.acknowledged(alice, lost);
     builder.ends();
-    builder.holds(&[ACK_OWNED, RESUBSCRIBE_NO_LOSS]);
+    builder.holds(&[NO_ACKNOWLEDGED_LOSS, RESUBSCRIBE_NO_LOSS]);
 }
 
 #[test]
@@ -182,7 +191,7 @@ fn a_true_reason_excuses_and_a_false_one_does_not() {
     builder.takes(bob, kept[0], 1);
     builder.takes(bob, kept[1], 2);
     builder.ends();
-    builder.holds(&[ACK_OWNED, NO_SILENT_DROP]);
+    builder.holds(&[NO_ACKNOWLEDGED_LOSS, NO_SILENT_DROP]);
     builder.scenario.topology.nodes[0].limits.queue_messages_max = 1_000;
     assert_eq!(builder.violation(NO_SILENT_DROP).message, Some(over));
 }
@@ -228,7 +237,7 @@ fn a_message_that_may_expire_needs_a_reason_and_a_true_one() {
     builder.drops(bob, lost, DropReason::Expired);
     builder.join(bob);
     builder.ends();
-    builder.holds(&[ACK_OWNED, NO_SILENT_DROP]);
+    builder.holds(&[NO_ACKNOWLEDGED_LOSS, NO_SILENT_DROP]);
 
     let mut builder = HistoryBuilder::new();
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
@@ -236,9 +245,9 @@ fn a_message_that_may_expire_needs_a_reason_and_a_true_one() {
     let long = Publish { topic: "t".into(), qos: QOS1, id: 3, expiry_s: Some(60), ..Publish::default() };
     let lost = builder.publishes_with(alice, long);
     builder.acknowledged(alice, lost);
-    builder.push(What::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
+    builder.push(EventKind::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
     builder.ends();
-    assert_eq!(builder.violation(ACK_OWNED).message, Some(lost));
+    assert_eq!(builder.violation(NO_ACKNOWLEDGED_LOSS).message, Some(lost));
     assert_eq!(builder.violation(NO_SILENT_DROP).message, Some(lost));
 }
 
@@ -251,10 +260,10 @@ fn without_the_brokers_own_account_reasons_are_unknown() {
 }
 
 /// A history of the simulator, in which the durable session of Bob has not received a message.
-fn undelivered() -> (HistoryBuilder, ClientNo, Tag) {
+fn undelivered() -> (HistoryBuilder, ClientIndex, MessageId) {
     let mut builder = HistoryBuilder::new();
-    builder.push(What::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
-    builder.push(What::ExactTiming);
+    builder.push(EventKind::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
+    builder.push(EventKind::ExactTiming);
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
     builder.subscribes(bob, "t", QOS1);
     let message = builder.says(alice, "t", QOS1);
@@ -267,10 +276,10 @@ fn a_counted_drop_excuses_no_message_behind_one_that_was_kept() {
         let (mut builder, bob, older) = undelivered();
         builder.fault(FaultKind::Configure { option: BrokerOption::DropOldest }, 1);
         builder.leaves(bob, 0);
-        let newer = builder.says(ClientNo(0), "t", QOS1);
+        let newer = builder.says(ClientIndex(0), "t", QOS1);
         let event =
             Event::BacklogDropped { client_id: "bob".into(), count: 1, reason: DropReason::QueueFull };
-        builder.push(What::Broker { node: NodeId(1), event });
+        builder.push(EventKind::Broker { node: NodeId(1), event });
         builder.join(bob);
         builder.takes(bob, if keeps_older { older } else { newer }, 1);
         builder.ends();
@@ -283,7 +292,7 @@ fn a_counted_drop_excuses_no_message_behind_one_that_was_kept() {
 fn a_full_durable_queue_drops_an_acknowledged_message_only_if_another_subscriber_takes_it() {
     for (has_taker, allows_drops) in [(false, false), (true, false), (false, true)] {
         let mut builder = HistoryBuilder::new();
-        builder.push(What::ExactTiming);
+        builder.push(EventKind::ExactTiming);
         builder.starts();
         if allows_drops {
             builder.fault(FaultKind::Configure { option: BrokerOption::DropNewest }, 1);
@@ -294,7 +303,7 @@ fn a_full_durable_queue_drops_an_acknowledged_message_only_if_another_subscriber
         let message = builder.says(alice, "t", QOS1);
         builder.drops(bob, message, DropReason::QueueFull);
         builder.ends();
-        let lost = builder.verdict(TAKEN_OR_REFUSED).violation().and_then(|violation| violation.message);
+        let lost = builder.verdict(QUEUED_OR_REFUSED).violation().and_then(|violation| violation.message);
         assert_eq!(lost, (!has_taker && !allows_drops).then_some(message));
     }
 }
@@ -318,7 +327,7 @@ fn the_queue_of_an_ended_session_needs_a_drop_record() {
             builder.drops(bob, message, reason);
         } else if record == "count" {
             let event = Event::BacklogDropped { client_id: "bob".into(), count: 1, reason };
-            builder.push(What::Broker { node: NodeId(1), event });
+            builder.push(EventKind::Broker { node: NodeId(1), event });
         }
         builder.ends();
         let lost = builder.verdict(NO_SILENT_DROP).violation().and_then(|violation| violation.message);
@@ -334,11 +343,15 @@ fn only_a_drop_within_the_group_excuses_its_message() {
         let carol = builder.durable("carol");
         builder.subscribes(bob, "$share/g/u", QOS1);
         builder.subscribes(carol, filter, QOS1);
-        let message = builder.says(ClientNo(0), "u", QOS1);
+        let message = builder.says(ClientIndex(0), "u", QOS1);
         builder.drops(carol, message, DropReason::QueueFull);
         builder.ends();
         let model = Model::new(&builder.scenario, &builder.history);
-        assert_eq!(model.owed.iter().any(|owed| owed.missing == Missing::Silently), is_lost, "{filter}");
+        assert_eq!(
+            model.expected.iter().any(|expected| expected.missing == DeliveryStatus::Silently),
+            is_lost,
+            "{filter}"
+        );
     }
 }
 
@@ -347,14 +360,14 @@ fn the_queue_of_an_ended_group_needs_a_drop_record() {
     let (mut builder, bob, first) = undelivered();
     builder.takes(bob, first, 1);
     builder.subscribes(bob, "$share/g/u", QOS1);
-    let message = builder.says(ClientNo(0), "u", QOS1);
+    let message = builder.says(ClientIndex(0), "u", QOS1);
     builder.unsubscribes(bob, "$share/g/u");
     builder.ends();
     assert_eq!(builder.violation(NO_SILENT_DROP).message, Some(message));
     let (client_id, topic) = (Some("$share/g/u".into()), "u".into());
     let event =
         Event::Dropped { client_id, topic, payload: message.payload(0), reason: DropReason::SessionEnded };
-    builder.push(What::Broker { node: NodeId(1), event });
+    builder.push(EventKind::Broker { node: NodeId(1), event });
     builder.holds(&[NO_SILENT_DROP]);
 }
 
@@ -365,7 +378,7 @@ fn a_message_counts_once_for_a_session_and_is_exempt_while_it_may_be_queued() {
         builder.takes(bob, first, 1);
         builder.subscribes(bob, "t", QOS1);
         builder.subscribes(bob, "#", QOS1);
-        let second = builder.says(ClientNo(0), "t", QOS1);
+        let second = builder.says(ClientIndex(0), "t", QOS1);
         builder.takes(bob, second, 2);
         if !stays {
             builder.leaves(bob, 0);
@@ -373,7 +386,7 @@ fn a_message_counts_once_for_a_session_and_is_exempt_while_it_may_be_queued() {
         builder.ends();
         let mut judged = Vec::new();
         let model = Model::new(&builder.scenario, &builder.history);
-        model.for_each_claim(|claim| judged.push(claim.owed.is_ok()));
+        model.for_each_claim(|claim| judged.push(claim.expected.is_ok()));
         assert_eq!(judged, [stays; 2]);
     }
 }
@@ -384,8 +397,8 @@ fn a_fault_of_another_client_does_not_excuse_a_lost_qos_0_message() {
         let (mut builder, bob, first) = undelivered();
         builder.takes(bob, first, 1);
         builder.durable("carol");
-        builder.says(ClientNo(0), "t", QOS0);
-        builder.fault(FaultKind::ClientStall { client: ClientNo(stalled) }, 500);
+        builder.says(ClientIndex(0), "t", QOS0);
+        builder.fault(FaultKind::ClientStall { client: ClientIndex(stalled) }, 500);
         builder.ends();
         assert_eq!(builder.verdict(SUBACK_EFFECTIVE).violation().is_some(), stalled == 2, "{stalled}");
     }

@@ -1,13 +1,13 @@
-use crate::checkers::client::access::ACL_ON_REPLAY;
-use crate::checkers::delivery::{ACK_OWNED, SUBACK_EFFECTIVE};
+use crate::checkers::client::access::ACL_ENFORCED;
+use crate::checkers::delivery::{NO_ACKNOWLEDGED_LOSS, SUBACK_EFFECTIVE};
 use crate::checkers::expiry::MESSAGE_EXPIRY;
 use crate::checkers::history_builder::{HistoryBuilder, QOS1};
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Closer, Publish, Tag};
+use sim::history::{ClientIndex, ClosedBy, MessageId, Publish};
 use sim::scenario::{AccessAction, AccessList, AccessRule};
 
 /// Alice sends Bob a message that expires in 5 s while he is offline. Bob reconnects after `away_ms`.
-fn bob_was_away(away_ms: u64) -> (HistoryBuilder, ClientNo, Tag) {
+fn bob_was_away(away_ms: u64) -> (HistoryBuilder, ClientIndex, MessageId) {
     let mut builder = HistoryBuilder::new();
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
     builder.subscribes(bob, "t", QOS1);
@@ -21,7 +21,7 @@ fn bob_was_away(away_ms: u64) -> (HistoryBuilder, ClientNo, Tag) {
     (builder, bob, message)
 }
 
-fn takes_with(builder: &mut HistoryBuilder, bob: ClientNo, message: Tag, left_s: Option<u32>) {
+fn takes_with(builder: &mut HistoryBuilder, bob: ClientIndex, message: MessageId, left_s: Option<u32>) {
     let publish = Publish { expiry_s: left_s, ..builder.copy(message, 1) };
     builder.takes_as(bob, publish);
 }
@@ -71,7 +71,7 @@ fn what_may_have_been_sent_on_a_connection_without_an_answer_does_not_expire() {
     let connect = builder.connect_of(bob);
     builder.call(bob, connect);
     builder.wait_ms(8_000);
-    builder.closes(bob, Closer::Network);
+    builder.closes(bob, ClosedBy::Network);
     builder.join(bob);
     let publish = Publish { expiry_s: Some(1), dup: true, ..builder.copy(message, 1) };
     builder.takes_as(bob, publish);
@@ -89,9 +89,9 @@ fn what_the_access_list_denies_is_found_on_both_sides() {
         let fine = builder.says(alice, "public", QOS1);
         let secret = builder.says(alice, "secret/x", QOS1);
         builder.takes(bob, fine, 1);
-        builder.holds(&[ACL_ON_REPLAY]);
+        builder.holds(&[ACL_ENFORCED]);
         builder.takes(bob, secret, 2);
-        assert_eq!(builder.violation(ACL_ON_REPLAY).message, Some(secret));
+        assert_eq!(builder.violation(ACL_ENFORCED).message, Some(secret));
     }
 }
 
@@ -109,5 +109,5 @@ fn what_the_access_list_denies_is_not_owed() {
     builder.subscribes(bob, "#", QOS1);
     builder.says(alice, "secret/x", QOS1);
     builder.ends();
-    builder.holds(&[ACK_OWNED, SUBACK_EFFECTIVE]);
+    builder.holds(&[NO_ACKNOWLEDGED_LOSS, SUBACK_EFFECTIVE]);
 }

@@ -1,12 +1,12 @@
-use crate::checkers::divergence::SINGLE_HISTORY;
+use crate::checkers::divergence::NO_DIVERGENCE;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
-use crate::checkers::levels::{LEVEL_OF_ALL, UNDERSTOOD};
+use crate::checkers::levels::{FEATURE_LEVEL_SUPPORTED, PEER_FRAMES_VALID};
 use crate::checkers::liveness::CONVERGES_CHECKER;
-use crate::checkers::order::ORDER;
+use crate::checkers::order::PUBLISH_ORDER;
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
-use sim::history::{NodeDown, What};
+use sim::history::{DownReason, EventKind};
 use sim::scenario::FaultKind;
 
 const HERE: NodeId = NodeId(1);
@@ -15,7 +15,7 @@ const ELSEWHERE: NodeId = NodeId(3);
 /// Records that the node reports this feature level and these members for its cluster.
 fn knows(builder: &mut HistoryBuilder, node: NodeId, level: FeatureLevel, members: &[u32]) {
     let members = members.iter().copied().map(NodeId).collect();
-    builder.push(What::Cluster { node, level, members });
+    builder.push(EventKind::Cluster { node, level, members });
 }
 
 /// A cluster that begins at feature level 1.
@@ -36,10 +36,10 @@ fn a_level_that_rises_before_every_member_knows_it_is_found() {
         }
         builder.fault(FaultKind::Upgrade { node: ELSEWHERE, orderly: true }, 50);
         if early {
-            assert!(builder.violation(LEVEL_OF_ALL).what.contains("version on node 3"));
+            assert!(builder.violation(FEATURE_LEVEL_SUPPORTED).what.contains("version on node 3"));
         } else {
             knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
-            builder.holds(&[LEVEL_OF_ALL]);
+            builder.holds(&[FEATURE_LEVEL_SUPPORTED]);
         }
     }
 }
@@ -51,7 +51,7 @@ fn a_level_may_rise_as_far_as_the_oldest_program_knows() {
         let mut builder = founded();
         knows(&mut builder, HERE, rises_to, &[1, 2, 3]);
         builder.fault(FaultKind::UpgradeFrom { node: ELSEWHERE, orderly: true, level }, 50);
-        assert_eq!(builder.verdict(LEVEL_OF_ALL).violation().is_none(), holds, "level {rises_to}");
+        assert_eq!(builder.verdict(FEATURE_LEVEL_SUPPORTED).violation().is_none(), holds, "level {rises_to}");
     }
 }
 
@@ -62,7 +62,7 @@ fn who_leaves_before_the_level_rises_or_joins_after_it_is_not_asked() {
         knows(&mut builder, HERE, FeatureLevel::NEWEST, rises_to);
         let node = if rises_to.contains(&3) { NodeId(4) } else { NodeId(3) };
         builder.fault(FaultKind::Upgrade { node, orderly: true }, 50);
-        builder.holds(&[LEVEL_OF_ALL]);
+        builder.holds(&[FEATURE_LEVEL_SUPPORTED]);
     }
 }
 
@@ -70,10 +70,10 @@ fn who_leaves_before_the_level_rises_or_joins_after_it_is_not_asked() {
 fn a_level_falls_back_only_where_writes_may_be_lost() {
     // The fsync that persists the feature level takes at most 3 ms.
     for (why, after_ms, may_fall) in [
-        (NodeDown::Killed, 3, true),
-        (NodeDown::Killed, 4, false),
-        (NodeDown::Stopped, 1, false),
-        (NodeDown::PowerLost, 4, true),
+        (DownReason::Killed, 3, true),
+        (DownReason::Killed, 4, false),
+        (DownReason::Stopped, 1, false),
+        (DownReason::PowerLost, 4, true),
     ] {
         let mut builder = founded();
         knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
@@ -81,7 +81,7 @@ fn a_level_falls_back_only_where_writes_may_be_lost() {
         builder.goes_down(why, &[]);
         builder.starts();
         knows(&mut builder, HERE, FeatureLevel::FIRST, &[1, 2, 3]);
-        assert_eq!(builder.verdict(LEVEL_OF_ALL).violation().is_none(), may_fall);
+        assert_eq!(builder.verdict(FEATURE_LEVEL_SUPPORTED).violation().is_none(), may_fall);
     }
 }
 
@@ -95,10 +95,10 @@ fn a_pause_delays_only_a_pending_write_of_its_own_node() {
         builder.wait_ms(before_ms);
         builder.fault(FaultKind::Pause { node }, 100);
         builder.wait_ms(after_ms);
-        builder.goes_down(NodeDown::Killed, &[]);
+        builder.goes_down(DownReason::Killed, &[]);
         builder.starts();
         knows(&mut builder, HERE, FeatureLevel::FIRST, &[1, 2, 3]);
-        assert_eq!(builder.verdict(LEVEL_OF_ALL).violation().is_none(), may_fall);
+        assert_eq!(builder.verdict(FEATURE_LEVEL_SUPPORTED).violation().is_none(), may_fall);
     }
 }
 
@@ -106,16 +106,16 @@ fn a_pause_delays_only_a_pending_write_of_its_own_node() {
 fn a_full_disk_delays_the_write_of_a_level_until_space_returns() {
     for space_returns in [false, true] {
         let mut builder = founded();
-        builder.push(What::Broker { node: HERE, event: Event::NoRoom });
+        builder.push(EventKind::Broker { node: HERE, event: Event::DiskFull });
         knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
         if space_returns {
-            builder.push(What::Broker { node: HERE, event: Event::RoomAgain });
+            builder.push(EventKind::Broker { node: HERE, event: Event::DiskSpaceRecovered });
         }
         builder.wait_ms(100);
-        builder.goes_down(NodeDown::Killed, &[]);
+        builder.goes_down(DownReason::Killed, &[]);
         builder.starts();
         knows(&mut builder, HERE, FeatureLevel::FIRST, &[1, 2, 3]);
-        assert_eq!(builder.verdict(LEVEL_OF_ALL).violation().is_some(), space_returns);
+        assert_eq!(builder.verdict(FEATURE_LEVEL_SUPPORTED).violation().is_some(), space_returns);
     }
 }
 
@@ -124,18 +124,21 @@ fn an_orderly_stop_discards_only_a_level_that_waits_for_disk_space() {
     for (is_full_at_write, is_full_at_stop) in [(true, true), (true, false), (false, true)] {
         let mut builder = founded();
         if is_full_at_write {
-            builder.push(What::Broker { node: HERE, event: Event::NoRoom });
+            builder.push(EventKind::Broker { node: HERE, event: Event::DiskFull });
         }
         knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
         builder.wait_ms(100);
         if is_full_at_write != is_full_at_stop {
-            let event = if is_full_at_stop { Event::NoRoom } else { Event::RoomAgain };
-            builder.push(What::Broker { node: HERE, event });
+            let event = if is_full_at_stop { Event::DiskFull } else { Event::DiskSpaceRecovered };
+            builder.push(EventKind::Broker { node: HERE, event });
         }
-        builder.goes_down(NodeDown::Stopped, &[]);
+        builder.goes_down(DownReason::Stopped, &[]);
         builder.starts();
         knows(&mut builder, HERE, FeatureLevel::FIRST, &[1, 2, 3]);
-        assert_eq!(builder.verdict(LEVEL_OF_ALL).violation().is_none(), is_full_at_write && is_full_at_stop);
+        assert_eq!(
+            builder.verdict(FEATURE_LEVEL_SUPPORTED).violation().is_none(),
+            is_full_at_write && is_full_at_stop
+        );
     }
 }
 
@@ -188,9 +191,9 @@ fn a_permanently_failed_member_keeps_the_level_from_rising_but_not_from_spreadin
 #[test]
 fn a_member_that_is_not_understood_is_found() {
     let mut builder = founded();
-    builder.holds(&[UNDERSTOOD]);
-    builder.push(What::Broker { node: HERE, event: Event::PeerFrameRefused { peer: ELSEWHERE } });
-    assert!(builder.violation(UNDERSTOOD).what.contains("rejected a frame from node 3"));
+    builder.holds(&[PEER_FRAMES_VALID]);
+    builder.push(EventKind::Broker { node: HERE, event: Event::PeerFrameRefused { peer: ELSEWHERE } });
+    assert!(builder.violation(PEER_FRAMES_VALID).what.contains("rejected a frame from node 3"));
 }
 
 #[test]
@@ -202,22 +205,26 @@ fn only_a_level_1_program_may_fail_to_decode_its_rejection() {
     ] {
         let mut builder = founded();
         let event = Event::PeerProgramTooOld { peer: HERE, level: FeatureLevel::NEWEST, newest };
-        builder.push(What::Broker { node: ELSEWHERE, event });
+        builder.push(EventKind::Broker { node: ELSEWHERE, event });
         for _ in 0..frames {
-            builder.push(What::Broker { node: HERE, event: Event::PeerFrameRefused { peer: ELSEWHERE } });
+            builder
+                .push(EventKind::Broker { node: HERE, event: Event::PeerFrameRefused { peer: ELSEWHERE } });
         }
-        assert_eq!(builder.verdict(UNDERSTOOD).violation().is_none(), holds, "{newest} {frames}");
+        assert_eq!(builder.verdict(PEER_FRAMES_VALID).violation().is_none(), holds, "{newest} {frames}");
     }
 }
 
 #[test]
 fn a_rejection_by_a_new_replica_mentions_the_missing_snapshot() {
     let (mut builder, shard) = (founded(), broker_core::ids::ShardId(0));
-    builder.push(What::Broker { node: ELSEWHERE, event: Event::Leading { shard, term: 9 } });
-    builder.push(What::Broker { node: HERE, event: Event::ReplicaBegun { shard } });
-    builder.push(What::Broker { node: HERE, event: Event::PeerFrameRefused { peer: ELSEWHERE } });
+    builder.push(EventKind::Broker { node: ELSEWHERE, event: Event::Leading { shard, term: 9 } });
+    builder.push(EventKind::Broker { node: HERE, event: Event::ReplicaBegun { shard } });
+    builder.push(EventKind::Broker { node: HERE, event: Event::PeerFrameRefused { peer: ELSEWHERE } });
     assert!(
-        builder.violation(UNDERSTOOD).what.contains("installed no snapshot in its new replica of shard 0")
+        builder
+            .violation(PEER_FRAMES_VALID)
+            .what
+            .contains("installed no snapshot in its new replica of shard 0")
     );
 }
 
@@ -230,9 +237,9 @@ fn reports_of_a_second_history_are_violations() {
     ];
     for event in events {
         let mut builder = founded();
-        assert!(builder.verdict(SINGLE_HISTORY).violation().is_none());
-        builder.push(What::Broker { node: HERE, event });
-        assert!(builder.violation(SINGLE_HISTORY).what.contains("node 3"));
+        assert!(builder.verdict(NO_DIVERGENCE).violation().is_none());
+        builder.push(EventKind::Broker { node: HERE, event });
+        assert!(builder.violation(NO_DIVERGENCE).what.contains("node 3"));
     }
 }
 
@@ -246,17 +253,23 @@ fn a_reelection_excuses_reordering_only_for_qos0_below_level_3() {
         knows(&mut builder, HERE, level, &[1, 2, 3]);
         for shard in builder.scenario.leaders().into_keys() {
             let event = Event::LeaderKnown { shard, leader: NodeId(2), term: 2 };
-            builder.push(What::Broker { node: HERE, event });
+            builder.push(EventKind::Broker { node: HERE, event });
         }
         let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
         builder.subscribes(bob, "t", qos);
         let [one, two] = [(); 2].map(|()| builder.says(alice, "t", qos));
         builder.takes(bob, two, 1);
         for shard in builder.scenario.leaders().into_keys() {
-            builder
-                .push(What::Broker { node: NodeId(next_leader), event: Event::Leading { shard, term: 4 } });
+            builder.push(EventKind::Broker {
+                node: NodeId(next_leader),
+                event: Event::Leading { shard, term: 4 },
+            });
         }
         builder.takes(bob, one, 2);
-        assert_eq!(builder.verdict(ORDER).violation().is_none(), holds, "{level:?} {qos:?} {next_leader}");
+        assert_eq!(
+            builder.verdict(PUBLISH_ORDER).violation().is_none(),
+            holds,
+            "{level:?} {qos:?} {next_leader}"
+        );
     }
 }

@@ -1,12 +1,12 @@
 use crate::checkers::Verdict;
-use crate::checkers::delivery::{ACK_OWNED, SUBACK_EFFECTIVE};
+use crate::checkers::delivery::{NO_ACKNOWLEDGED_LOSS, SUBACK_EFFECTIVE};
 use crate::checkers::history_builder::{HistoryBuilder, QOS1};
 use crate::checkers::liveness::{CONVERGES_CHECKER, KEEP_ALIVE};
 use broker_core::Durability;
 use broker_core::event::{Event, SessionEnd};
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
-use sim::history::{Closer, ConnAck, Connect, Disconnect, NodeDown, Packet, What};
+use sim::history::{ClosedBy, ConnAck, Connect, Disconnect, DownReason, EventKind, Packet};
 use sim::scenario::{AccessAction, AccessList, AccessRule, Direction, FaultKind};
 
 #[test]
@@ -23,7 +23,7 @@ fn an_exchange_that_may_be_forgotten_keeps_a_client_restless_for_good() {
     builder.scenario.topology.nodes[0].durability = Durability::Async;
     builder.starts();
     let alice = builder.durable("alice");
-    builder.goes_down(NodeDown::Killed, &[alice]);
+    builder.goes_down(DownReason::Killed, &[alice]);
     builder.starts();
     builder.join(alice);
     builder.ends_with(&[alice]);
@@ -36,12 +36,12 @@ fn what_went_with_a_session_that_was_replaced_unseen_is_not_waited_for() {
         let mut builder = HistoryBuilder::new();
         builder.starts();
         let alice = builder.durable("alice");
-        builder.closes(alice, Closer::Client);
+        builder.closes(alice, ClosedBy::Client);
         let connect = Connect { clean_start: true, ..builder.connect_of(alice) };
         let conn = if seen { builder.join_as(alice, connect, false) } else { builder.call(alice, connect) };
         let event = Event::Connected { conn, client_id: "alice".into(), protocol: 5, session_present: false };
-        builder.push(What::Broker { node: NodeId(1), event });
-        builder.closes(alice, Closer::Network);
+        builder.push(EventKind::Broker { node: NodeId(1), event });
+        builder.closes(alice, ClosedBy::Network);
         builder.join(alice);
         builder.ends_with(&[alice]);
         assert_eq!(
@@ -59,13 +59,13 @@ fn a_session_that_was_replaced_unseen_stays_so_until_the_client_hears_of_it() {
         let mut builder = HistoryBuilder::new();
         builder.starts();
         let alice = builder.durable("alice");
-        builder.closes(alice, Closer::Client);
+        builder.closes(alice, ClosedBy::Client);
         let conn = builder.call(alice, Connect { clean_start: true, ..builder.connect_of(alice) });
         let event = Event::Connected { conn, client_id: "alice".into(), protocol: 5, session_present: false };
-        builder.push(What::Broker { node: NodeId(1), event });
-        builder.closes(alice, Closer::Network);
+        builder.push(EventKind::Broker { node: NodeId(1), event });
+        builder.closes(alice, ClosedBy::Network);
         builder.join(alice);
-        builder.closes(alice, Closer::Client);
+        builder.closes(alice, ClosedBy::Client);
         builder.join_as(alice, builder.connect_of(alice), !told);
         builder.ends_with(&[alice]);
         assert_eq!(
@@ -83,16 +83,16 @@ fn what_went_with_a_session_that_ended_and_was_begun_unseen_is_not_waited_for() 
         let mut builder = HistoryBuilder::new();
         builder.starts();
         let alice = builder.durable("alice");
-        builder.closes(alice, Closer::Client);
+        builder.closes(alice, ClosedBy::Client);
         if asked_between {
             builder.call(alice, builder.connect_of(alice));
         }
         if ended {
             let event = Event::SessionEnded { client_id: "alice".into(), why: SessionEnd::Expired };
-            builder.push(What::Broker { node: NodeId(1), event });
+            builder.push(EventKind::Broker { node: NodeId(1), event });
         }
         if asked_between {
-            builder.closes(alice, Closer::Client);
+            builder.closes(alice, ClosedBy::Client);
         }
         builder.join(alice);
         builder.ends_with(&[alice]);
@@ -115,7 +115,7 @@ fn a_node_that_was_replaced_or_has_left_need_not_come_back() {
         let mut builder = HistoryBuilder::new();
         builder.starts();
         builder.fault(kind.clone(), 10);
-        builder.goes_down(NodeDown::PowerLost, &[]);
+        builder.goes_down(DownReason::PowerLost, &[]);
         builder.ends();
         let drained = matches!(kind, FaultKind::Drain { .. });
         assert_eq!(
@@ -162,12 +162,12 @@ fn a_history_without_an_end_cannot_be_judged() {
 fn a_node_that_stays_down_or_refuses_its_disk_is_found() {
     let mut builder = HistoryBuilder::new();
     builder.starts();
-    builder.goes_down(NodeDown::DiskFailed("full".to_owned()), &[]);
+    builder.goes_down(DownReason::DiskFailed("full".to_owned()), &[]);
     builder.ends();
     builder.violation(CONVERGES_CHECKER);
 
     let mut builder = HistoryBuilder::new();
-    builder.push(What::NodeRefused { node: NodeId(1), why: "damage at record 7".to_owned() });
+    builder.push(EventKind::NodeRefused { node: NodeId(1), why: "damage at record 7".to_owned() });
     builder.ends();
     builder.violation(CONVERGES_CHECKER);
 }
@@ -176,15 +176,15 @@ fn a_node_that_stays_down_or_refuses_its_disk_is_found() {
 fn a_node_that_refuses_a_rotten_disk_does_what_it_must() {
     let mut builder = HistoryBuilder::new();
     builder.fault(FaultKind::BitRot { node: NodeId(1), bits: 3 }, 10);
-    builder.push(What::NodeRefused { node: NodeId(1), why: "damage at record 7".to_owned() });
+    builder.push(EventKind::NodeRefused { node: NodeId(1), why: "damage at record 7".to_owned() });
     builder.ends();
     assert!(matches!(builder.verdict(CONVERGES_CHECKER), Verdict::Unknown(_)));
 }
 
-fn with_keep_alive(keep_alive_s: u16) -> (HistoryBuilder, sim::history::ClientNo) {
+fn with_keep_alive(keep_alive_s: u16) -> (HistoryBuilder, sim::history::ClientIndex) {
     let mut builder = HistoryBuilder::new();
     let alice = builder.durable("alice");
-    builder.closes(alice, Closer::Network);
+    builder.closes(alice, ClosedBy::Network);
     let connect = Connect { keep_alive_s, ..builder.connect_of(alice) };
     builder.join_as(alice, connect, true);
     (builder, alice)
@@ -197,7 +197,7 @@ fn a_silent_client_that_is_kept_is_found() {
     builder.sends(alice, Packet::PingReq);
     builder.holds(&[KEEP_ALIVE]);
     builder.wait_ms(6_000);
-    builder.closes(alice, Closer::Broker);
+    builder.closes(alice, ClosedBy::Broker);
     assert_eq!(builder.violation(KEEP_ALIVE).client, Some(alice));
 }
 
@@ -206,7 +206,7 @@ fn a_client_that_is_closed_in_time_is_no_finding() {
     let (mut builder, alice) = with_keep_alive(2);
     builder.wait_ms(3_000);
     builder.got(alice, Packet::Disconnect(Disconnect { reason: 0x8d, session_expiry_s: None }));
-    builder.closes(alice, Closer::Broker);
+    builder.closes(alice, ClosedBy::Broker);
     builder.holds(&[KEEP_ALIVE]);
 }
 
@@ -216,7 +216,7 @@ fn a_client_that_is_closed_too_soon_is_found() {
         let (mut builder, alice) = with_keep_alive(keep_alive_s);
         builder.wait_ms(2_000);
         builder.got(alice, Packet::Disconnect(Disconnect { reason: 0x8d, session_expiry_s: None }));
-        builder.closes(alice, Closer::Broker);
+        builder.closes(alice, ClosedBy::Broker);
         assert_eq!(builder.violation(KEEP_ALIVE).client, Some(alice));
     }
 }
@@ -227,13 +227,13 @@ fn a_queue_that_is_not_drained_in_time_is_found() {
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
     builder.subscribes(bob, "t", QOS1);
     let messages = [(); 3].map(|()| builder.says(alice, "t", QOS1));
-    builder.push(What::Healed);
+    builder.push(EventKind::Healed);
     builder.wait_ms(10_000);
     builder.takes(bob, messages[0], 1);
-    builder.push(What::End { restless: Vec::new() });
+    builder.push(EventKind::End { restless: Vec::new() });
     assert_eq!(builder.violation(CONVERGES_CHECKER).client, Some(bob));
     // The delivery checkers hold, because the missing messages may still arrive.
-    builder.holds(&[ACK_OWNED, SUBACK_EFFECTIVE]);
+    builder.holds(&[NO_ACKNOWLEDGED_LOSS, SUBACK_EFFECTIVE]);
 }
 
 #[test]
@@ -253,7 +253,7 @@ fn a_client_that_may_not_leave_its_will_has_its_answer() {
         let connect = Connect { will: Some(will), ..builder.connect_of(alice) };
         builder.call(alice, connect);
         builder.got(alice, Packet::ConnAck(ConnAck::bare(0x87)));
-        builder.closes(alice, Closer::Broker);
+        builder.closes(alice, ClosedBy::Broker);
         builder.ends_with(&[alice]);
         match denied {
             true => builder.holds(&[CONVERGES_CHECKER]),
@@ -271,7 +271,7 @@ fn a_client_that_stood_still_for_too_long_and_is_served_is_found() {
         if served {
             builder.says(alice, "t", QOS1);
         }
-        builder.closes(alice, Closer::Broker);
+        builder.closes(alice, ClosedBy::Broker);
         match still_ms > 3_000 && served {
             true => assert_eq!(builder.violation(KEEP_ALIVE).client, Some(alice)),
             false => builder.holds(&[KEEP_ALIVE]),

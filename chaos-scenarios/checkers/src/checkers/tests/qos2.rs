@@ -1,7 +1,7 @@
 use crate::checkers::expiry::NO_EXPIRY_INFLIGHT;
 use crate::checkers::history_builder::{HistoryBuilder, QOS1, QOS2};
-use crate::checkers::qos2::{NO_PUBLISH_AFTER_REL, OWED_PUBREL, QOS2_NO_DUPLICATE};
-use sim::history::{Ack, Closer, Packet, Publish};
+use crate::checkers::qos2::{NO_PUBLISH_AFTER_REL, PUBREL_RESENT, QOS2_NO_DUPLICATE};
+use sim::history::{Ack, ClosedBy, Packet, Publish};
 
 #[test]
 fn a_replay_that_is_delivered_again_is_found() {
@@ -10,7 +10,7 @@ fn a_replay_that_is_delivered_again_is_found() {
     builder.subscribes(bob, "t", QOS2);
     let message = builder.publishes(alice, "t", QOS2, 3);
     builder.takes(bob, message, 1);
-    builder.closes(alice, Closer::Network);
+    builder.closes(alice, ClosedBy::Network);
     builder.join(alice);
     builder.republishes(alice, message);
     builder.acknowledged(alice, message);
@@ -42,7 +42,7 @@ fn a_replay_on_a_new_session_of_the_publisher_is_a_new_message() {
     builder.subscribes(bob, "t", QOS2);
     let message = builder.publishes(alice, "t", QOS2, 3);
     builder.takes(bob, message, 1);
-    builder.closes(alice, Closer::Network);
+    builder.closes(alice, ClosedBy::Network);
     builder.join(alice);
     builder.republishes(alice, message);
     builder.takes(bob, message, 2);
@@ -59,7 +59,7 @@ fn a_publish_after_its_pubrel_is_found() {
     builder.hears(bob, message, 1);
     builder.sends(bob, Packet::PubRec(Ack::ok(1)));
     builder.got(bob, Packet::PubRel(Ack::ok(1)));
-    builder.closes(bob, Closer::Network);
+    builder.closes(bob, ClosedBy::Network);
     builder.join(bob);
     builder.holds(&[NO_PUBLISH_AFTER_REL]);
     let again = Publish { dup: true, ..builder.copy(message, 1) };
@@ -76,7 +76,7 @@ fn a_pubrel_that_never_comes_is_found() {
     builder.hears(bob, message, 1);
     builder.sends(bob, Packet::PubRec(Ack::ok(1)));
     builder.ends();
-    assert_eq!(builder.violation(OWED_PUBREL).message, Some(message));
+    assert_eq!(builder.violation(PUBREL_RESENT).message, Some(message));
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn a_pubrel_that_is_not_sent_again_is_found() {
         builder.sends(bob, Packet::PubRec(Ack::ok(1)));
         builder.got(bob, Packet::PubRel(Ack::ok(1)));
         builder.fault(sim::scenario::FaultKind::Reset { client: bob }, 0);
-        builder.closes(bob, Closer::Network);
+        builder.closes(bob, ClosedBy::Network);
         builder.join(bob);
         if again {
             builder.got(bob, Packet::PubRel(Ack::ok(1)));
@@ -99,7 +99,7 @@ fn a_pubrel_that_is_not_sent_again_is_found() {
         builder.ends();
         match again {
             true => builder.is_fine(),
-            false => assert_eq!(builder.violation(OWED_PUBREL).message, Some(message)),
+            false => assert_eq!(builder.violation(PUBREL_RESENT).message, Some(message)),
         }
     }
 }
@@ -125,7 +125,7 @@ fn a_begun_handshake_is_finished_even_if_its_message_expires() {
     let message = builder.publishes_with(alice, short);
     builder.acknowledged(alice, message);
     builder.hears(bob, message, 1);
-    builder.closes(bob, Closer::Network);
+    builder.closes(bob, ClosedBy::Network);
     builder.wait_ms(2_000);
     builder.join(bob);
     builder.ends();

@@ -1,8 +1,8 @@
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
-use crate::checkers::reports::NODES_TELL;
-use sim::history::{ClientNo, NodeDown, Packet, Publish};
+use crate::checkers::reports::SYS_MESSAGES_VALID;
+use sim::history::{ClientIndex, DownReason, Packet, Publish};
 
-fn told(builder: &mut HistoryBuilder, client: ClientNo, topic: &str, value: &str) {
+fn told(builder: &mut HistoryBuilder, client: ClientIndex, topic: &str, value: &str) {
     let payload = value.to_owned().into();
     builder.got(
         client,
@@ -10,7 +10,7 @@ fn told(builder: &mut HistoryBuilder, client: ClientNo, topic: &str, value: &str
     );
 }
 
-fn uptimes(builder: &mut HistoryBuilder, client: ClientNo, values: &[&str]) {
+fn uptimes(builder: &mut HistoryBuilder, client: ClientIndex, values: &[&str]) {
     for value in values {
         told(builder, client, "$SYS/brokers/1/uptime", value);
     }
@@ -24,7 +24,7 @@ fn an_old_report_behind_a_newer_one_is_found() {
     uptimes(&mut builder, watcher, &["0", "1", "1", "3"]);
     builder.is_fine();
     uptimes(&mut builder, watcher, &["2"]);
-    assert_eq!(builder.violation(NODES_TELL).client, Some(watcher));
+    assert_eq!(builder.violation(SYS_MESSAGES_VALID).client, Some(watcher));
 }
 
 #[test]
@@ -33,13 +33,13 @@ fn a_node_that_begins_anew_tells_so_once() {
     builder.starts();
     let watcher = builder.durable("watcher");
     uptimes(&mut builder, watcher, &["7"]);
-    builder.goes_down(NodeDown::Killed, &[watcher]);
+    builder.goes_down(DownReason::Killed, &[watcher]);
     builder.starts();
     builder.join(watcher);
     uptimes(&mut builder, watcher, &["0", "1"]);
-    builder.holds(&[NODES_TELL]);
+    builder.holds(&[SYS_MESSAGES_VALID]);
     uptimes(&mut builder, watcher, &["0"]);
-    builder.violation(NODES_TELL);
+    builder.violation(SYS_MESSAGES_VALID);
 }
 
 #[test]
@@ -54,12 +54,12 @@ fn what_no_node_can_have_told_is_found() {
         builder.starts();
         let watcher = builder.clean("watcher");
         told(&mut builder, watcher, topic, value);
-        builder.violation(NODES_TELL);
+        builder.violation(SYS_MESSAGES_VALID);
     }
     let mut builder = HistoryBuilder::new();
     builder.starts();
     let watcher = builder.clean("watcher");
     let publish = Publish { topic: "$SYS/brokers/1/uptime".into(), qos: QOS1, id: 1, ..Publish::default() };
     builder.takes_as(watcher, publish);
-    builder.violation(NODES_TELL);
+    builder.violation(SYS_MESSAGES_VALID);
 }

@@ -1,10 +1,12 @@
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
-use crate::checkers::order::ORDER;
+use crate::checkers::order::PUBLISH_ORDER;
 use crate::checkers::resend::{DUP_NOT_PROPAGATED, FIRST_SEND_DUP0, NO_OTHER_RESEND, RESEND_UNACKED};
-use sim::history::{Ack, ClientNo, Closer, NodeDown, Packet, Publish, Subscription, Tag, What};
+use sim::history::{
+    Ack, ClientIndex, ClosedBy, DownReason, EventKind, MessageId, Packet, Publish, Subscription,
+};
 
 /// Bob has not acknowledged two messages. He loses his connection and reconnects.
-fn bob_is_back() -> (HistoryBuilder, ClientNo, [Tag; 2]) {
+fn bob_is_back() -> (HistoryBuilder, ClientIndex, [MessageId; 2]) {
     let mut builder = HistoryBuilder::new();
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
     builder.subscribes(bob, "t", QOS2);
@@ -12,12 +14,12 @@ fn bob_is_back() -> (HistoryBuilder, ClientNo, [Tag; 2]) {
     builder.hears(bob, messages[0], 1);
     builder.hears(bob, messages[1], 2);
     builder.fault(sim::scenario::FaultKind::Reset { client: bob }, 0);
-    builder.closes(bob, Closer::Network);
+    builder.closes(bob, ClosedBy::Network);
     builder.join(bob);
     (builder, bob, messages)
 }
 
-fn again(builder: &mut HistoryBuilder, bob: ClientNo, tag: Tag, id: u16) {
+fn again(builder: &mut HistoryBuilder, bob: ClientIndex, tag: MessageId, id: u16) {
     let publish = Publish { dup: true, ..builder.copy(tag, id) };
     builder.takes_as(bob, publish);
 }
@@ -94,7 +96,7 @@ fn a_dup_flag_that_passes_through_is_found() {
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
     builder.subscribes(bob, "t", QOS1);
     let message = builder.publishes(alice, "t", QOS1, 3);
-    builder.closes(alice, Closer::Network);
+    builder.closes(alice, ClosedBy::Network);
     builder.join(alice);
     builder.republishes(alice, message);
     let publish = Publish { dup: true, ..builder.copy(message, 1) };
@@ -109,7 +111,7 @@ fn a_first_send_with_dup_is_found_unless_an_earlier_connection_may_have_carried_
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
     builder.subscribes(bob, "t", QOS1);
     let message = builder.says(alice, "t", QOS1);
-    builder.goes_down(NodeDown::Killed, &[alice, bob]);
+    builder.goes_down(DownReason::Killed, &[alice, bob]);
     builder.starts();
     builder.join(alice);
     builder.join(bob);
@@ -141,12 +143,12 @@ fn order_is_kept_and_a_repeated_run_is_legal() {
     builder.hears(bob, one, 1);
     builder.hears(bob, two, 2);
     builder.hears(bob, three, 3);
-    builder.closes(bob, Closer::Network);
+    builder.closes(bob, ClosedBy::Network);
     builder.join(bob);
     for (id, message) in [(1, one), (2, two), (3, three)] {
         again(&mut builder, bob, message, id);
     }
-    builder.holds(&[ORDER]);
+    builder.holds(&[PUBLISH_ORDER]);
 }
 
 #[test]
@@ -157,9 +159,9 @@ fn a_message_that_overtakes_another_is_found() {
     let [one, two, three] = [(); 3].map(|()| builder.says(alice, "t", QOS1));
     builder.takes(bob, one, 1);
     builder.takes(bob, three, 3);
-    builder.holds(&[ORDER]);
+    builder.holds(&[PUBLISH_ORDER]);
     builder.takes(bob, two, 2);
-    assert_eq!(builder.violation(ORDER).message, Some(two));
+    assert_eq!(builder.violation(PUBLISH_ORDER).message, Some(two));
 }
 
 #[test]
@@ -168,12 +170,12 @@ fn a_resend_does_not_excuse_being_overtaken_on_the_first_connection() {
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
     builder.subscribes(bob, "t", QOS1);
     let [one, two] = [1, 2].map(|id| builder.publishes(alice, "t", QOS1, id));
-    builder.closes(alice, Closer::Network);
+    builder.closes(alice, ClosedBy::Network);
     builder.join(alice);
     builder.republishes(alice, one);
     builder.takes(bob, two, 1);
     builder.takes(bob, one, 2);
-    assert_eq!(builder.violation(ORDER).message, Some(one));
+    assert_eq!(builder.violation(PUBLISH_ORDER).message, Some(one));
 }
 
 #[test]
@@ -190,12 +192,12 @@ fn a_copy_with_retain_is_the_first_live_copy_only_under_retain_as_published() {
         let (one, two) = (builder.publishes_with(alice, retained), builder.publishes(alice, "t", QOS1, 2));
         builder.subscribes(bob, "t", QOS1);
         builder.takes_as(bob, Publish { retain: true, ..builder.copy(one, 1) });
-        builder.closes(alice, Closer::Network);
+        builder.closes(alice, ClosedBy::Network);
         builder.join(alice);
         builder.republishes(alice, one);
         builder.takes(bob, two, 2);
         builder.takes(bob, one, 3);
-        assert_eq!(builder.verdict(ORDER).violation().is_none(), retain_as_published);
+        assert_eq!(builder.verdict(PUBLISH_ORDER).violation().is_none(), retain_as_published);
     }
 }
 
@@ -205,20 +207,20 @@ fn order_is_not_asked_of_what_was_sent_again_after_the_other() {
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
     builder.subscribes(bob, "t", QOS1);
     let one = builder.publishes(alice, "t", QOS1, 1);
-    builder.closes(alice, Closer::Network);
+    builder.closes(alice, ClosedBy::Network);
     builder.join(alice);
     let two = builder.publishes(alice, "t", QOS1, 2);
     builder.republishes(alice, one);
     builder.takes(bob, two, 1);
     builder.takes(bob, one, 2);
-    builder.holds(&[ORDER]);
+    builder.holds(&[PUBLISH_ORDER]);
 }
 
 #[test]
 fn a_message_that_was_queued_for_an_offline_session_has_no_dup() {
     let mut builder = HistoryBuilder::new();
     builder.starts();
-    builder.push(What::ExactTiming);
+    builder.push(EventKind::ExactTiming);
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
     builder.subscribes(bob, "t", QOS1);
     builder.leaves(bob, 0);

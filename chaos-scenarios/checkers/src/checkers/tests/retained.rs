@@ -1,18 +1,18 @@
 use crate::checkers::Verdict;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
-use crate::checkers::order::ORDER;
+use crate::checkers::order::PUBLISH_ORDER;
 use crate::checkers::retained::{RETAIN_HANDLING, RETAINED_LATEST};
 use broker_core::event::DropReason;
 use broker_core::time::Duration;
-use sim::history::{ClientNo, Closer, Granted, Packet, Publish, Subscribe, Subscription, Tag};
+use sim::history::{AckReasons, ClientIndex, ClosedBy, MessageId, Packet, Publish, Subscribe, Subscription};
 use sim::scenario::{AccessAction, AccessList, AccessRule};
 
-fn given(builder: &mut HistoryBuilder, client: ClientNo, tag: Tag, id: u16) {
+fn given(builder: &mut HistoryBuilder, client: ClientIndex, tag: MessageId, id: u16) {
     let publish = Publish { retain: true, ..builder.copy(tag, id) };
     builder.takes_as(client, publish);
 }
 
-fn clears(builder: &mut HistoryBuilder, client: ClientNo, topic: &str) {
+fn clears(builder: &mut HistoryBuilder, client: ClientIndex, topic: &str) {
     let publish = Publish { topic: topic.into(), qos: QOS1, id: 9, retain: true, ..Publish::default() };
     builder.sends(client, Packet::Publish(publish));
     builder.got(client, Packet::PubAck(sim::history::Ack::ok(9)));
@@ -43,7 +43,7 @@ fn a_write_that_is_resent_after_its_right_was_revoked_replaces_nothing() {
         let old = builder.retains(bob, "t");
         let retained = Publish { topic: "t".into(), qos: QOS1, id: 3, retain: true, ..Publish::default() };
         let new = builder.publishes_with(alice, retained);
-        builder.closes(alice, Closer::Network);
+        builder.closes(alice, ClosedBy::Network);
         let from = builder.history.records.last().unwrap().at + Duration::from_millis(500);
         let (client, filter) = (Some(alice), "t".to_owned());
         let rule = AccessRule { client, allow: !is_revoked, action: AccessAction::Publish, filter };
@@ -68,7 +68,7 @@ fn what_another_connection_of_a_session_sends_again_replaces_nothing() {
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
     let retained = |id, qos| Publish { topic: "t".into(), qos, id, retain: true, ..Publish::default() };
     let old = builder.publishes_with(alice, retained(11, QOS2));
-    builder.closes(alice, Closer::Network);
+    builder.closes(alice, ClosedBy::Network);
     let new = builder.publishes_with(bob, retained(8, QOS1));
     builder.acknowledged(bob, new);
     let other_alice = builder.durable("alice");
@@ -89,18 +89,18 @@ fn a_retained_message_behind_a_later_one_is_found() {
     builder.acknowledged(alice, passing);
     builder.takes(bob, passing, 1);
     given(&mut builder, bob, old, 2);
-    builder.holds(&[ORDER]);
+    builder.holds(&[PUBLISH_ORDER]);
     let new = builder.retains(alice, "t");
     builder.takes(bob, new, 3);
-    builder.holds(&[ORDER]);
+    builder.holds(&[PUBLISH_ORDER]);
     builder.subscribes(bob, "t", QOS1);
     given(&mut builder, bob, new, 4);
-    builder.holds(&[ORDER]);
+    builder.holds(&[PUBLISH_ORDER]);
     let other = builder.retains(alice, "t");
     let newest = builder.retains(alice, "t");
     builder.takes(bob, newest, 5);
     given(&mut builder, bob, other, 6);
-    assert_eq!(builder.violation(ORDER).message, Some(other));
+    assert_eq!(builder.violation(PUBLISH_ORDER).message, Some(other));
 }
 
 #[test]
@@ -209,14 +209,14 @@ fn retain_stays_only_as_it_was_asked_for() {
 }
 
 /// Bob subscribes while Alice's retained message is on its way.
-fn around_a_subscribe() -> (HistoryBuilder, ClientNo, Tag) {
+fn around_a_subscribe() -> (HistoryBuilder, ClientIndex, MessageId) {
     let mut builder = HistoryBuilder::new();
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
     let publish = Publish { topic: "t".into(), qos: QOS1, id: 8, retain: true, ..Publish::default() };
     let message = builder.publishes_with(alice, publish);
     builder.asks(bob, Subscription::plain("t", QOS1), None);
     builder.acknowledged(alice, message);
-    builder.got(bob, Packet::SubAck(Granted { id: 900, reasons: vec![1] }));
+    builder.got(bob, Packet::SubAck(AckReasons { id: 900, reasons: vec![1] }));
     (builder, bob, message)
 }
 
@@ -233,7 +233,7 @@ fn what_no_local_keeps_back_by_the_time_it_takes_effect_need_not_come() {
         let publish = Publish { topic: "t".into(), qos: QOS1, id: 8, retain: true, ..Publish::default() };
         let message = builder.publishes_with(alice, publish);
         for id in [1, 2] {
-            builder.got(alice, Packet::SubAck(Granted { id, reasons: vec![1] }));
+            builder.got(alice, Packet::SubAck(AckReasons { id, reasons: vec![1] }));
         }
         builder.acknowledged(alice, message);
         builder.ends();
@@ -272,7 +272,7 @@ fn no_local_keeps_a_sessions_own_retained_message_from_it() {
     let alice = builder.durable("alice");
     builder.asks(alice, Subscription { no_local: true, ..Subscription::plain("t", QOS1) }, None);
     builder.retains(alice, "t");
-    builder.got(alice, Packet::SubAck(Granted { id: 900, reasons: vec![1] }));
+    builder.got(alice, Packet::SubAck(AckReasons { id: 900, reasons: vec![1] }));
     builder.ends();
     builder.holds(&[RETAINED_LATEST, RETAIN_HANDLING]);
 }
@@ -287,7 +287,7 @@ fn no_local_excuses_a_missing_message_if_an_own_write_may_be_the_latest() {
         let own = builder.publishes_with(alice, publish);
         builder.asks(alice, Subscription { no_local, ..Subscription::plain("t", QOS1) }, None);
         builder.acknowledged(alice, own);
-        builder.got(alice, Packet::SubAck(Granted { id: 900, reasons: vec![1] }));
+        builder.got(alice, Packet::SubAck(AckReasons { id: 900, reasons: vec![1] }));
         builder.ends();
         assert_eq!(builder.verdict(RETAINED_LATEST).violation().is_none(), no_local);
     }

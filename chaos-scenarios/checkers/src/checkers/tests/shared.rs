@@ -1,16 +1,16 @@
-use crate::checkers::delivery::{ACK_OWNED, NO_SILENT_DROP};
+use crate::checkers::delivery::{NO_ACKNOWLEDGED_LOSS, NO_SILENT_DROP};
 use crate::checkers::history_builder::{HistoryBuilder, QOS1, QOS2};
-use crate::checkers::shared::SHARED_ONCE;
+use crate::checkers::shared::SHARED_DELIVERED_ONCE;
 use broker_core::FeatureLevel;
 use broker_core::event::DropReason;
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Closer, Connect, NodeDown, Qos, What};
+use sim::history::{ClientIndex, ClosedBy, Connect, DownReason, EventKind, QoS};
 use sim::scenario::{AccessAction, AccessList, AccessRule};
 
 const GROUP: &str = "$share/g/t";
 
-fn a_group(qos: Qos) -> (HistoryBuilder, [ClientNo; 3]) {
+fn a_group(qos: QoS) -> (HistoryBuilder, [ClientIndex; 3]) {
     let mut builder = HistoryBuilder::new();
     let (alice, bob, carol) = (builder.durable("alice"), builder.durable("bob"), builder.durable("carol"));
     builder.subscribes(bob, GROUP, qos);
@@ -25,8 +25,8 @@ fn one_member_is_enough_and_none_is_too_few() {
     builder.takes(carol, one, 1);
     let none = builder.says(alice, "t", QOS1);
     builder.ends();
-    builder.holds(&[SHARED_ONCE]);
-    assert_eq!(builder.violation(ACK_OWNED).message, Some(none));
+    builder.holds(&[SHARED_DELIVERED_ONCE]);
+    assert_eq!(builder.violation(NO_ACKNOWLEDGED_LOSS).message, Some(none));
 }
 
 #[test]
@@ -34,9 +34,9 @@ fn two_members_with_one_message_are_found() {
     let (mut builder, [alice, bob, carol]) = a_group(QOS2);
     let message = builder.says(alice, "t", QOS1);
     builder.takes(bob, message, 1);
-    builder.holds(&[SHARED_ONCE]);
+    builder.holds(&[SHARED_DELIVERED_ONCE]);
     builder.takes(carol, message, 1);
-    assert_eq!(builder.violation(SHARED_ONCE).message, Some(message));
+    assert_eq!(builder.violation(SHARED_DELIVERED_ONCE).message, Some(message));
 }
 
 #[test]
@@ -45,13 +45,13 @@ fn what_a_member_that_ended_did_not_acknowledge_may_go_to_another() {
         let (mut builder, [alice, bob, carol]) = a_group(QOS2);
         let message = builder.says(alice, "t", qos);
         builder.hears(bob, message, 1);
-        builder.closes(bob, Closer::Network);
+        builder.closes(bob, ClosedBy::Network);
         let clean = Connect { clean_start: true, ..builder.connect_of(bob) };
         builder.join_as(bob, clean, false);
         builder.takes(carol, message, 1);
         match legal {
-            true => builder.holds(&[SHARED_ONCE]),
-            false => assert_eq!(builder.violation(SHARED_ONCE).message, Some(message)),
+            true => builder.holds(&[SHARED_DELIVERED_ONCE]),
+            false => assert_eq!(builder.violation(SHARED_DELIVERED_ONCE).message, Some(message)),
         }
     }
 }
@@ -61,10 +61,10 @@ fn what_a_member_that_stays_has_not_acknowledged_yet_stays_with_it() {
     let (mut builder, [alice, bob, carol]) = a_group(QOS1);
     let message = builder.says(alice, "t", QOS1);
     builder.hears(bob, message, 1);
-    builder.closes(bob, Closer::Network);
+    builder.closes(bob, ClosedBy::Network);
     builder.join(bob);
     builder.takes(carol, message, 1);
-    assert_eq!(builder.violation(SHARED_ONCE).message, Some(message));
+    assert_eq!(builder.violation(SHARED_DELIVERED_ONCE).message, Some(message));
 }
 
 #[test]
@@ -74,11 +74,11 @@ fn what_a_member_acknowledged_is_not_given_away_when_it_leaves() {
     builder.takes(bob, message, 1);
     builder.unsubscribes(bob, GROUP);
     builder.takes(carol, message, 1);
-    assert_eq!(builder.violation(SHARED_ONCE).message, Some(message));
+    assert_eq!(builder.violation(SHARED_DELIVERED_ONCE).message, Some(message));
 
     // In a crash the broker may forget the acknowledgement.
-    builder.goes_down(NodeDown::Killed, &[bob, carol]);
-    builder.holds(&[SHARED_ONCE]);
+    builder.goes_down(DownReason::Killed, &[bob, carol]);
+    builder.holds(&[SHARED_DELIVERED_ONCE]);
 }
 
 #[test]
@@ -90,8 +90,8 @@ fn a_member_that_stood_still_may_read_late_what_was_given_to_another() {
     let message = builder.says(alice, "t", QOS1);
     builder.takes(carol, message, 1);
     builder.hears(bob, message, 1);
-    builder.closes(bob, Closer::Broker);
-    builder.holds(&[SHARED_ONCE]);
+    builder.closes(bob, ClosedBy::Broker);
+    builder.holds(&[SHARED_DELIVERED_ONCE]);
 }
 
 #[test]
@@ -100,26 +100,26 @@ fn a_member_that_ended_excuses_the_loss_of_qos_2_only() {
         let (mut builder, [alice, bob, _]) = a_group(qos);
         let message = builder.says(alice, "t", qos);
         builder.hears(bob, message, 1);
-        builder.closes(bob, Closer::Network);
+        builder.closes(bob, ClosedBy::Network);
         let clean = Connect { clean_start: true, ..builder.connect_of(bob) };
         builder.join_as(bob, clean, false);
         builder.drops(bob, message, DropReason::SessionEnded);
         builder.ends();
         match excused {
-            true => builder.holds(&[ACK_OWNED, NO_SILENT_DROP]),
+            true => builder.holds(&[NO_ACKNOWLEDGED_LOSS, NO_SILENT_DROP]),
             // A loss is not reported: the message reached one member of the group (Bob), although he did not
             // acknowledge it.
-            false => builder.holds(&[ACK_OWNED]),
+            false => builder.holds(&[NO_ACKNOWLEDGED_LOSS]),
         }
     }
     let (mut builder, [alice, bob, _]) = a_group(QOS1);
     let message = builder.says(alice, "t", QOS1);
-    builder.closes(bob, Closer::Network);
+    builder.closes(bob, ClosedBy::Network);
     let clean = Connect { clean_start: true, ..builder.connect_of(bob) };
     builder.join_as(bob, clean, false);
     builder.drops(bob, message, DropReason::SessionEnded);
     builder.ends();
-    assert_eq!(builder.violation(ACK_OWNED).message, Some(message));
+    assert_eq!(builder.violation(NO_ACKNOWLEDGED_LOSS).message, Some(message));
 }
 
 #[test]
@@ -129,15 +129,15 @@ fn an_unauthorized_member_excuses_a_loss_only_below_level_3() {
         let (action, filter) = (AccessAction::Subscribe, "t".to_owned());
         let rules = vec![AccessRule { client: Some(bob), allow: false, action, filter }];
         builder.scenario.acl.push(AccessList { from: Instant::ZERO, rules, otherwise: true });
-        let report = |level| What::Cluster { node: NodeId(1), level, members: vec![NodeId(1)] };
+        let report = |level| EventKind::Cluster { node: NodeId(1), level, members: vec![NodeId(1)] };
         builder.push(report(level));
         let message = builder.says(alice, "t", QOS1);
         builder.drops(bob, message, DropReason::NotAuthorized);
         builder.push(report(FeatureLevel::NEWEST));
         builder.ends();
         match level == FeatureLevel::NEWEST {
-            true => assert_eq!(builder.violation(ACK_OWNED).message, Some(message)),
-            false => builder.holds(&[ACK_OWNED, NO_SILENT_DROP]),
+            true => assert_eq!(builder.violation(NO_ACKNOWLEDGED_LOSS).message, Some(message)),
+            false => builder.holds(&[NO_ACKNOWLEDGED_LOSS, NO_SILENT_DROP]),
         }
     }
 }

@@ -1,12 +1,12 @@
 use crate::checkers::client::takeover::{FENCING, ONE_CONNECTION};
 use crate::checkers::history_builder::{HistoryBuilder, QOS1};
 use broker_core::ids::ConnId;
-use sim::history::{Ack, ClientNo, Closer, Disconnect, Packet};
+use sim::history::{Ack, ClientIndex, ClosedBy, Disconnect, Packet};
 
 const TAKEN_OVER: u8 = 0x8e;
 
 /// Alice takes over her own session.
-fn alice_twice() -> (HistoryBuilder, ClientNo, ConnId) {
+fn alice_twice() -> (HistoryBuilder, ClientIndex, ConnId) {
     let mut builder = HistoryBuilder::new();
     let alice = builder.durable("alice");
     let old = builder.conn(alice);
@@ -14,10 +14,10 @@ fn alice_twice() -> (HistoryBuilder, ClientNo, ConnId) {
     (builder, alice, old)
 }
 
-fn dismissed(builder: &mut HistoryBuilder, client: ClientNo, conn: ConnId, reason: u8) {
+fn dismissed(builder: &mut HistoryBuilder, client: ClientIndex, conn: ConnId, reason: u8) {
     let disconnect = Disconnect { reason, session_expiry_s: None };
     builder.got_on(client, conn, Packet::Disconnect(disconnect));
-    builder.closes_conn(client, conn, Closer::Broker);
+    builder.closes_conn(client, conn, ClosedBy::Broker);
 }
 
 #[test]
@@ -42,7 +42,7 @@ fn another_reason_or_none_is_found() {
     builder.violation(ONE_CONNECTION);
 
     let (mut builder, alice, old) = alice_twice();
-    builder.closes_conn(alice, old, Closer::Broker);
+    builder.closes_conn(alice, old, ClosedBy::Broker);
     builder.violation(ONE_CONNECTION);
 }
 
@@ -50,7 +50,11 @@ fn another_reason_or_none_is_found() {
 fn an_acknowledgement_after_the_takeover_is_found() {
     let (mut builder, alice, old) = alice_twice();
     let publish = sim::history::Publish { qos: QOS1, id: 3, topic: "t".into(), ..Default::default() };
-    builder.push(sim::history::What::Sent { client: alice, conn: old, packet: Packet::Publish(publish) });
+    builder.push(sim::history::EventKind::Sent {
+        client: alice,
+        conn: old,
+        packet: Packet::Publish(publish),
+    });
     builder.holds(&[FENCING]);
     builder.got_on(alice, old, Packet::PubAck(Ack::ok(3)));
     builder.violation(FENCING);
@@ -63,7 +67,11 @@ fn a_delivery_after_the_takeover_is_found() {
     builder.subscribes(alice, "t", QOS1);
     let message = builder.says(bob, "t", QOS1);
     let publish = builder.copy(message, 1);
-    builder.push(sim::history::What::Ignored { client: alice, conn: old, packet: Packet::Publish(publish) });
+    builder.push(sim::history::EventKind::Ignored {
+        client: alice,
+        conn: old,
+        packet: Packet::Publish(publish),
+    });
     assert_eq!(builder.violation(FENCING).message, Some(message));
 }
 

@@ -1,7 +1,7 @@
-use crate::checkers::delivery::HEARD_OUT;
+use crate::checkers::delivery::PROCESSED_BEFORE_DISCONNECT;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
 use crate::checkers::waiting::ANSWERED_IN_TIME;
-use sim::history::{Closer, ConnAck, Packet};
+use sim::history::{ClosedBy, ConnAck, Packet};
 use sim::scenario::FaultKind;
 
 #[test]
@@ -48,7 +48,7 @@ fn a_client_that_is_never_let_in_is_found() {
             if let Some(reason) = reason {
                 builder.got(alice, Packet::ConnAck(ConnAck::bare(reason)));
             }
-            builder.closes(alice, Closer::Client);
+            builder.closes(alice, ClosedBy::Client);
         }
         builder.ends();
         match reason {
@@ -77,8 +77,8 @@ fn what_was_sent_before_a_goodbye_must_arrive() {
             }
             builder.ends();
             match arrives {
-                true => builder.holds(&[HEARD_OUT]),
-                false => assert_eq!(builder.violation(HEARD_OUT).message, Some(message)),
+                true => builder.holds(&[PROCESSED_BEFORE_DISCONNECT]),
+                false => assert_eq!(builder.violation(PROCESSED_BEFORE_DISCONNECT).message, Some(message)),
             }
         }
     }

@@ -4,11 +4,11 @@ use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
 use broker_core::event::{DropReason, Event, SessionEnd};
 use broker_core::ids::{NodeId, WriteId};
 use broker_core::time::Duration;
-use sim::history::{ClientNo, Closer, ConnAck, Connect, NodeDown, Packet, Tag, What};
+use sim::history::{ClientIndex, ClosedBy, ConnAck, Connect, DownReason, EventKind, MessageId, Packet};
 use sim::scenario::{AccessAction, AccessList, AccessRule, FaultKind};
 
 /// Bob subscribes to the will topic, and Alice connects with a will message.
-fn alice_has_a_will(delay_s: u32) -> (HistoryBuilder, ClientNo, ClientNo, Tag) {
+fn alice_has_a_will(delay_s: u32) -> (HistoryBuilder, ClientIndex, ClientIndex, MessageId) {
     let mut builder = HistoryBuilder::new();
     builder.starts();
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
@@ -22,7 +22,7 @@ fn alice_has_a_will(delay_s: u32) -> (HistoryBuilder, ClientNo, ClientNo, Tag) {
 
 #[test]
 fn a_will_that_is_never_sent_is_found() {
-    for close in [Closer::Network, Closer::Client, Closer::Broker] {
+    for close in [ClosedBy::Network, ClosedBy::Client, ClosedBy::Broker] {
         let (mut builder, alice, _, will) = alice_has_a_will(0);
         builder.closes(alice, close);
         builder.ends();
@@ -37,18 +37,18 @@ fn a_will_that_is_never_sent_is_found() {
 #[test]
 fn a_will_that_its_subscriber_may_not_read_needs_a_drop_record() {
     let (mut builder, alice, _, will) = alice_has_a_will(0);
-    builder.push(What::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
-    builder.push(What::ExactTiming);
+    builder.push(EventKind::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
+    builder.push(EventKind::ExactTiming);
     let from = builder.history.records.last().unwrap().at;
     let rule =
         AccessRule { client: None, allow: false, action: AccessAction::Subscribe, filter: "w".to_owned() };
     builder.scenario.acl.push(AccessList { from, rules: vec![rule], otherwise: true });
-    builder.closes(alice, Closer::Client);
+    builder.closes(alice, ClosedBy::Client);
     builder.ends();
     assert_eq!(builder.violation(WILL_SENT).message, Some(will));
     let (client_id, reason) = (Some("bob".into()), DropReason::NotAuthorized);
     let event = Event::Dropped { client_id, topic: "w".into(), payload: will.payload(0), reason };
-    builder.push(What::Broker { node: NodeId(1), event });
+    builder.push(EventKind::Broker { node: NodeId(1), event });
     builder.holds(&[WILL_SENT]);
 }
 
@@ -80,7 +80,7 @@ fn a_qos0_will_is_owed_only_to_a_connected_subscriber() {
 fn a_will_that_a_crash_of_the_node_calls_for_is_sent_once() {
     for copies in [0, 1, 2] {
         let (mut builder, alice, bob, will) = alice_has_a_will(0);
-        builder.goes_down(NodeDown::PowerLost, &[alice, bob]);
+        builder.goes_down(DownReason::PowerLost, &[alice, bob]);
         builder.starts();
         builder.join(bob);
         for copy in 0..copies {
@@ -108,7 +108,7 @@ fn a_will_is_not_sent_after_an_orderly_goodbye() {
 fn a_goodbye_that_may_not_have_arrived_excuses_both() {
     let (mut builder, alice, bob, will) = alice_has_a_will(0);
     builder.leaves(alice, 0);
-    builder.goes_down(NodeDown::PowerLost, &[bob]);
+    builder.goes_down(DownReason::PowerLost, &[bob]);
     builder.starts();
     builder.join(bob);
     builder.takes(bob, will, 1);
@@ -119,7 +119,7 @@ fn a_goodbye_that_may_not_have_arrived_excuses_both() {
 #[test]
 fn a_will_is_not_sent_if_its_client_is_back_within_the_delay() {
     let (mut builder, alice, bob, will) = alice_has_a_will(5);
-    builder.closes(alice, Closer::Network);
+    builder.closes(alice, ClosedBy::Network);
     builder.wait_ms(1_000);
     builder.join(alice);
     builder.wait_ms(10_000);
@@ -131,7 +131,7 @@ fn a_will_is_not_sent_if_its_client_is_back_within_the_delay() {
 #[test]
 fn a_client_that_is_back_too_late_has_its_will_sent() {
     let (mut builder, alice, bob, will) = alice_has_a_will(2);
-    builder.closes(alice, Closer::Network);
+    builder.closes(alice, ClosedBy::Network);
     builder.wait_ms(4_000);
     builder.takes(bob, will, 1);
     builder.join(alice);
@@ -142,7 +142,7 @@ fn a_client_that_is_back_too_late_has_its_will_sent() {
 #[test]
 fn a_delayed_will_that_is_never_sent_is_found() {
     let (mut builder, alice, _, will) = alice_has_a_will(2);
-    builder.closes(alice, Closer::Network);
+    builder.closes(alice, ClosedBy::Network);
     builder.ends();
     assert_eq!(builder.violation(WILL_SENT).message, Some(will));
 }
@@ -178,15 +178,15 @@ fn only_a_second_session_at_another_federated_node_lets_the_will_be_sent() {
         let connect = Connect { will: Some(will), ..builder.connect_of(alice) };
         builder.join_as(alice, connect, true);
         if is_down {
-            builder.goes_down(NodeDown::PowerLost, &[alice, bob]);
+            builder.goes_down(DownReason::PowerLost, &[alice, bob]);
             builder.starts();
             builder.join(bob);
         } else {
-            builder.closes(alice, Closer::Network);
+            builder.closes(alice, ClosedBy::Network);
         }
         let back = builder.join(alice);
         for record in &mut builder.history.records {
-            if let What::Opened { conn, node, .. } = &mut record.what
+            if let EventKind::Opened { conn, node, .. } = &mut record.kind
                 && *conn == back
             {
                 *node = NodeId(back_at);
@@ -202,7 +202,7 @@ fn only_a_second_session_at_another_federated_node_lets_the_will_be_sent() {
 fn a_will_that_comes_long_after_its_delay_is_found_unless_there_was_more_to_receive() {
     for (waits_ms, is_late) in [(4_000, false), (10_000, true)] {
         let (mut builder, alice, bob, will) = alice_has_a_will(2);
-        builder.closes(alice, Closer::Network);
+        builder.closes(alice, ClosedBy::Network);
         builder.wait_ms(waits_ms);
         builder.takes(bob, will, 1);
         builder.ends();
@@ -217,7 +217,7 @@ fn a_will_that_comes_long_after_its_delay_is_found_unless_there_was_more_to_rece
 fn a_will_is_due_although_its_client_came_back_if_that_was_after_the_delay() {
     for (back_ms, is_due) in [(1_000, false), (8_000, true)] {
         let (mut builder, alice, _, will) = alice_has_a_will(2);
-        builder.closes(alice, Closer::Network);
+        builder.closes(alice, ClosedBy::Network);
         builder.wait_ms(back_ms);
         builder.join(alice);
         builder.ends();
@@ -241,7 +241,7 @@ fn the_will_of_a_refused_connect_is_found() {
         if let Some(reason) = reason {
             builder.got(alice, Packet::ConnAck(ConnAck::bare(reason)));
         }
-        builder.closes(alice, Closer::Broker);
+        builder.closes(alice, ClosedBy::Broker);
         builder.takes(bob, tag, 1);
         assert_eq!(
             builder.verdict(WILL_SUPPRESSED).violation().is_some(),
@@ -255,16 +255,16 @@ fn the_will_of_a_refused_connect_is_found() {
 fn a_will_is_not_due_if_its_right_is_revoked_before_the_gateway_closes_the_connection() {
     for (gateway_delay_ms, is_due) in [(100, true), (900, false)] {
         let (mut builder, alice, _, will) = alice_has_a_will(0);
-        builder.closes(alice, Closer::Client);
+        builder.closes(alice, ClosedBy::Client);
         let close = builder.history.records.last().unwrap();
-        let (conn, from) = (close.what.conn().unwrap(), close.at + Duration::from_millis(500));
+        let (conn, from) = (close.kind.conn().unwrap(), close.at + Duration::from_millis(500));
         let rule =
             AccessRule { client: None, allow: false, action: AccessAction::Publish, filter: "w".to_owned() };
         builder.scenario.acl.push(AccessList { from, rules: vec![rule], otherwise: true });
         builder.wait_ms(gateway_delay_ms);
         let event =
             Event::Disconnected { conn, client_id: Some("alice".into()), code: 0x80, why: String::new() };
-        builder.push(What::Broker { node: NodeId(1), event });
+        builder.push(EventKind::Broker { node: NodeId(1), event });
         builder.ends();
         match is_due {
             true => assert_eq!(builder.violation(WILL_SENT).message, Some(will)),
@@ -277,10 +277,10 @@ fn a_will_is_not_due_if_its_right_is_revoked_before_the_gateway_closes_the_conne
 fn a_later_connack_makes_a_will_due_unless_it_resumes_the_session_within_the_delay() {
     for (delay_s, resumes, is_due) in [(0, true, true), (60, false, true), (60, true, false)] {
         let (mut builder, alice, _, will) = alice_has_a_will(delay_s);
-        builder.push(What::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
+        builder.push(EventKind::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
         // The broker cannot notice this close.
         builder.fault(FaultKind::HalfOpen { client: alice }, 100);
-        builder.closes(alice, Closer::Client);
+        builder.closes(alice, ClosedBy::Client);
         builder.join_as(alice, Connect { clean_start: !resumes, ..builder.connect_of(alice) }, resumes);
         builder.ends();
         let missing = builder.verdict(WILL_SENT).violation().and_then(|violation| violation.message);
@@ -299,10 +299,10 @@ fn the_reported_end_of_a_session_makes_its_will_due() {
         let (tag, will) = builder.will(alice, "w", 3_600);
         let connect = Connect { client_id: "once".into(), will: Some(will), ..builder.connect_of(alice) };
         builder.join_as(alice, connect, false);
-        builder.closes(alice, Closer::Network);
+        builder.closes(alice, ClosedBy::Network);
         if has_ended {
             let event = Event::SessionEnded { client_id: "once".into(), why: SessionEnd::Expired };
-            builder.push(What::Broker { node: NodeId(1), event });
+            builder.push(EventKind::Broker { node: NodeId(1), event });
         }
         builder.ends();
         let missing = builder.verdict(WILL_SENT).violation().and_then(|violation| violation.message);

@@ -3,16 +3,16 @@
 use super::drain::slow_drain;
 use super::missing::{accepted, missing_delivery};
 use super::{
-    Acknowledged, client_delays, groups, idle_intervals, if_exact, pending_subscriptions, seconds,
+    AckedMessage, client_delays, groups, idle_intervals, if_exact, pending_subscriptions, seconds,
     transfer_time,
 };
 use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation};
-use crate::model::availability::{Availability, Scope, before, deadline};
-use crate::model::{Conn, Copy, Model, Published, RecordIndex, SessionLifetime};
+use crate::model::availability::{Availability, RequiredShards, before, deadline};
+use crate::model::{Conn, DeliveryKind, Model, Publication, RecordIndex, SessionLifetime};
 use broker_core::event::Event;
 use broker_core::time::{Duration, Instant};
-use sim::history::{Packet, Qos, Tag, What};
+use sim::history::{EventKind, MessageId, Packet, QoS};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,12 +41,12 @@ pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
     clause: "ours",
     check: |model| {
         if_exact(model, |availability| {
-            if let Some(why) = model.ground.forgetful() {
+            if let Some(why) = model.faults.forgetful() {
                 model.cases.exempt_run(why);
                 return None;
             }
             let (acknowledged, accepted) = (acknowledged(model), accepted(model));
-            let late = model.lives.iter().flat_map(|session| {
+            let late = model.lifetimes.iter().flat_map(|session| {
                 let late = late_delivery(model, availability, &acknowledged, session).into_iter();
                 late.chain(missing_delivery(model, availability, &accepted, session))
                     .chain(slow_drain(model, availability, session))
@@ -62,22 +62,24 @@ const RECONNECT_BUFFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The messages that the broker has accepted, in the order of their acknowledgement. A will message has no
 /// acknowledgement, so the last `WillSent` event of its client before its first delivery takes that role.
-fn acknowledged<'m, 'a>(model: &'m Model<'a>) -> Vec<Acknowledged<'m, 'a>> {
+fn acknowledged<'m, 'a>(model: &'m Model<'a>) -> Vec<AckedMessage<'m, 'a>> {
     let messages = model.published.values();
     let mut acknowledged: Vec<_> =
         messages.filter_map(|message| Some((message.acknowledged?, message))).collect();
     let mut reports: BTreeMap<&str, RecordIndex> = BTreeMap::new();
-    let mut arrived: BTreeSet<Tag> = BTreeSet::new();
-    let wills: BTreeMap<Tag, &Published<'a>> = model
+    let mut arrived: BTreeSet<MessageId> = BTreeSet::new();
+    let wills: BTreeMap<MessageId, &Publication<'a>> = model
         .published
         .values()
         .filter(|message| message.will_of.is_some())
         .map(|will| (will.tag, will))
         .collect();
-    for (place, record) in model.history.records.iter().enumerate().filter(|_| !wills.is_empty()) {
-        match &record.what {
-            What::Broker { event: Event::WillSent { client_id }, .. } => _ = reports.insert(client_id, place),
-            What::Received { packet: Packet::Publish(publish), .. } if !reports.is_empty() => {
+    for (index, record) in model.history.records.iter().enumerate().filter(|_| !wills.is_empty()) {
+        match &record.kind {
+            EventKind::Broker { event: Event::WillSent { client_id }, .. } => {
+                _ = reports.insert(client_id, index);
+            }
+            EventKind::Received { packet: Packet::Publish(publish), .. } if !reports.is_empty() => {
                 let will =
                     publish.tag().and_then(|tag| wills.get(&tag)).filter(|will| arrived.insert(will.tag));
                 acknowledged.extend(will.and_then(|will| {
@@ -88,55 +90,55 @@ fn acknowledged<'m, 'a>(model: &'m Model<'a>) -> Vec<Acknowledged<'m, 'a>> {
             _ => {}
         }
     }
-    acknowledged.sort_unstable_by_key(|(place, message)| (*place, message.tag));
+    acknowledged.sort_unstable_by_key(|(index, message)| (*index, message.tag));
     acknowledged
 }
 
 fn late_delivery(
     model: &Model<'_>,
     availability: &Availability,
-    acknowledged: &[Acknowledged<'_, '_>],
+    acknowledged: &[AckedMessage<'_, '_>],
     session: &SessionLifetime<'_>,
 ) -> Option<Violation> {
     const INTERVALS: &str = "idle times of subscribers";
     let bound = availability.budget.response();
     let arrivals = LazyCell::new(|| {
-        let mut arrivals: BTreeMap<Tag, (RecordIndex, bool)> = BTreeMap::new();
+        let mut arrivals: BTreeMap<MessageId, (RecordIndex, bool)> = BTreeMap::new();
         for delivery in model.deliveries_of(session.no) {
             if let Some(tag) = delivery.tag {
                 arrivals
                     .entry(tag)
-                    .or_insert((delivery.place, delivery.copy == Copy::First && !delivery.retained));
+                    .or_insert((delivery.index, delivery.copy == DeliveryKind::First && !delivery.retained));
             }
         }
         arrivals
     });
     // Messages before `next` have arrived, or never will.
     let began = model.conns[session.conns.first()?].opened;
-    let mut next = acknowledged.partition_point(|(place, _)| *place < began);
+    let mut next = acknowledged.partition_point(|(index, _)| *index < began);
     for conn in session.conns.iter().map(|conn| &model.conns[conn]) {
         for (from, until) in
             idle_intervals(model, conn).into_iter().filter(|(from, until)| *from + bound < *until)
         {
-            let is_pending = |message: &Published<'_>| {
-                arrivals.get(&message.tag).is_some_and(|(place, is_live)| {
+            let is_pending = |message: &Publication<'_>| {
+                arrivals.get(&message.tag).is_some_and(|(index, is_live)| {
                     *is_live
-                        && model.at(*place) >= until
+                        && model.at(*index) >= until
                         && !is_shared(model, session, message)
-                        && !model.was_withheld(session, message.tag, 0..*place)
+                        && !model.was_withheld(session, message.tag, 0..*index)
                 })
             };
             let candidates =
-                acknowledged[next..].iter().take_while(|(place, _)| model.at(*place) + bound < until);
+                acknowledged[next..].iter().take_while(|(index, _)| model.at(*index) + bound < until);
             next += candidates.take_while(|(_, message)| !is_pending(message)).count();
-            let Some(&(place, message)) =
-                acknowledged.get(next).filter(|(place, _)| model.at(*place) + bound < until)
+            let Some(&(index, message)) =
+                acknowledged.get(next).filter(|(index, _)| model.at(*index) + bound < until)
             else {
                 model.cases.judged(INTERVALS);
                 continue;
             };
-            let from = from.max(model.at(place));
-            let mut excused = availability.outages(conn.node, Scope::All, from);
+            let from = from.max(model.at(index));
+            let mut excused = availability.outages(conn.node, RequiredShards::All, from);
             excused.extend(client_delays(model, conn));
             excused.extend(pending_subscriptions(model, session, conn, |sub| sub.matches(&message.topic)));
             let due_at = deadline(
@@ -156,15 +158,15 @@ fn late_delivery(
                     session.client_id,
                     conn.node,
                     seconds(until),
-                    seconds(model.at(place)),
+                    seconds(model.at(index)),
                     seconds(due_at),
                     bound.as_secs_f64()
                 );
-                let arrival = arrivals.get(&message.tag).map(|(place, _)| *place);
+                let arrival = arrivals.get(&message.tag).map(|(index, _)| *index);
                 let violation = Violation::at(model, conn.accepted()?, what).about(message.tag);
                 return Some(Violation {
                     at: due_at,
-                    ..violation.after([message.first().place, place]).after(arrival)
+                    ..violation.after([message.first().index, index]).after(arrival)
                 });
             }
         }
@@ -179,19 +181,19 @@ fn wait_for_previous_gateway(
     availability: &Availability,
     session: &SessionLifetime<'_>,
     conn: &Conn<'_>,
-    message: &Published<'_>,
+    message: &Publication<'_>,
     until: Instant,
 ) -> Duration {
     let arrival = model.deliveries_of(session.no).iter().find(|delivery| delivery.tag == Some(message.tag));
     let began_at = model.conns[&session.conns[0]].opened_at;
     let may_wait = conn.resumed()
-        && arrival.is_some_and(|delivery| delivery.publish.qos == Qos::AtMostOnce)
+        && arrival.is_some_and(|delivery| delivery.publish.qos == QoS::AtMostOnce)
         && availability.impaired(began_at, until).next().is_some();
     if may_wait { availability.budget.timeout(RECONNECT_BUFFER_TIMEOUT) } else { Duration::ZERO }
 }
 
 /// Whether `message` matches a shared subscription of `session`. If so, the broker may first have assigned
 /// the message to another member.
-fn is_shared(model: &Model<'_>, session: &SessionLifetime<'_>, message: &Published<'_>) -> bool {
+fn is_shared(model: &Model<'_>, session: &SessionLifetime<'_>, message: &Publication<'_>) -> bool {
     model.subs_of(session.no).iter().any(|sub| sub.is_shared() && sub.matches(&message.topic))
 }

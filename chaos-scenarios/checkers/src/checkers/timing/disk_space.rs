@@ -8,7 +8,7 @@ use broker_core::codec::ReasonCode;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
-use sim::history::What;
+use sim::history::EventKind;
 use sim::scenario::{Architecture, CleanStart, FaultKind};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,9 +19,9 @@ use std::collections::{BTreeMap, BTreeSet};
 ///   space.
 /// - A leader whose disk has just become full may refuse publishes for up to 3 s, until it has transferred
 ///   its leadership.
-pub(in crate::checkers) const SMALL_MINORITY_TOLERATED: Checker = Checker {
+pub(in crate::checkers) const MINORITY_DISK_FULL_TOLERATED: Checker = Checker {
     number: 83,
-    name: "SmallMinorityTolerated",
+    name: "MinorityDiskFullTolerated",
     statement: "while a majority of the members has disk space, no durable session loses a message to a queue limit, no publish is refused for a quota, and within 3 s every member reports a full disk",
     clause: "ours",
     check: |model| {
@@ -53,8 +53,9 @@ pub(in crate::checkers) const BACKLOG_ISOLATED: Checker = Checker {
             let (small, nodes) = (small_disks(model)?, &model.scenario.topology.nodes);
             let is_large = small.values().all(|bytes| *bytes >= 6 * nodes[0].limits.queue_bytes_max);
             let subscribers = model.sessions().filter(|(_, subs, _)| !subs.is_empty());
-            let absent =
-                subscribers.filter(|(life, ..)| life.conns.len() > 1).map(|(life, ..)| life.client_id);
+            let absent = subscribers
+                .filter(|(lifetime, ..)| lifetime.conns.len() > 1)
+                .map(|(lifetime, ..)| lifetime.client_id);
             let [absent] = absent.collect::<Vec<_>>()[..] else { return None };
             (is_large && small.len() == nodes.len()).then_some(())?;
             model.cases.judged("runs with one backlog on small disks");
@@ -67,7 +68,7 @@ pub(in crate::checkers) const BACKLOG_ISOLATED: Checker = Checker {
 const NEWS: Duration = Duration::from_secs(3);
 
 /// A member, and the times at which its disk became full and had space again.
-type FullSpell = (NodeId, Instant, Instant);
+type DiskFullPeriod = (NodeId, Instant, Instant);
 
 /// The capacity of each disk that a `SmallDisk` fault limits. `None` if the disk space checkers skip this
 /// run.
@@ -84,14 +85,14 @@ fn small_disks(model: &Model<'_>) -> Option<BTreeMap<NodeId, u64>> {
     disks.collect::<Option<BTreeMap<_, _>>>().filter(|disks| is_judged && !disks.is_empty())
 }
 
-fn full_spells(model: &Model<'_>) -> Vec<FullSpell> {
-    let mut spells: Vec<FullSpell> = Vec::new();
+fn full_spells(model: &Model<'_>) -> Vec<DiskFullPeriod> {
+    let mut spells: Vec<DiskFullPeriod> = Vec::new();
     for record in &model.history.records {
-        match &record.what {
-            What::Broker { node, event: Event::NoRoom } => {
-                spells.push((*node, record.at, model.ground.last_at));
+        match &record.kind {
+            EventKind::Broker { node, event: Event::DiskFull } => {
+                spells.push((*node, record.at, model.faults.last_at));
             }
-            What::Broker { node, event: Event::RoomAgain } => {
+            EventKind::Broker { node, event: Event::DiskSpaceRecovered } => {
                 spells
                     .iter_mut()
                     .rfind(|spell| spell.0 == *node)
@@ -120,23 +121,23 @@ fn first_loss(
         .collect();
     let drops = model.drops.iter().filter_map(|((client_id, tag), reasons)| {
         let client_id = client_id.filter(|id| durable.contains(id) && is_protected(id))?;
-        let (place, _) = reasons.iter().find(|(_, reason)| *reason == DropReason::QueueFull)?;
-        Some(Violation::at(model, *place, format!("a queue limit made '{client_id}' lose {tag}")).about(*tag))
+        let (index, _) = reasons.iter().find(|(_, reason)| *reason == DropReason::QueueFull)?;
+        Some(Violation::at(model, *index, format!("a queue limit made '{client_id}' lose {tag}")).about(*tag))
     });
     let refusals = model.published.values().filter(|message| !message.retain).filter_map(|message| {
-        let (place, _) = message.refused.filter(|(_, code)| *code == ReasonCode::QuotaExceeded as u8)?;
+        let (index, _) = message.refused.filter(|(_, code)| *code == ReasonCode::QuotaExceeded as u8)?;
         let what = format!("{} was refused for a quota", message.tag);
-        (!may_refuse(model.at(place))).then(|| Violation::at(model, place, what).about(message.tag))
+        (!may_refuse(model.at(index))).then(|| Violation::at(model, index, what).about(message.tag))
     });
     drops.chain(refusals).min_by_key(|violation| violation.at)
 }
 
 /// The first member whose latest health report omits a disk that has been full for [`NEWS`].
-fn unreported(model: &Model<'_>, spells: &[FullSpell]) -> Option<Violation> {
+fn unreported(model: &Model<'_>, spells: &[DiskFullPeriod]) -> Option<Violation> {
     spells.iter().filter(|(_, from, until)| *from + NEWS < *until).find_map(|&(full, from, _)| {
         let due = model.history.records.iter().position(|record| record.at > from + NEWS)?;
-        let reports = model.history.records[..due].iter().filter_map(|record| match &record.what {
-            What::Health(health) => Some((health.node, health)),
+        let reports = model.history.records[..due].iter().filter_map(|record| match &record.kind {
+            EventKind::Health(health) => Some((health.node, health)),
             _ => None,
         });
         let latest: BTreeMap<_, _> = reports.collect();

@@ -4,10 +4,10 @@ use super::{if_exact, seconds};
 use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, before};
-use crate::model::{Model, Window};
+use crate::model::{FaultWindow, Model};
 use broker_core::FeatureLevel;
 use broker_core::time::Duration;
-use sim::history::What;
+use sim::history::EventKind;
 use sim::scenario::{Architecture, FaultKind};
 use std::collections::BTreeMap;
 
@@ -25,14 +25,18 @@ pub(in crate::checkers) const STALL_HANDLED_IN_TIME: Checker = Checker {
     clause: "ours",
     check: |model| {
         if_exact(model, |availability| {
-            model.ground.windows.iter().find_map(|window| unhandled_stall(model, availability, window))
+            model.faults.windows.iter().find_map(|window| unhandled_stall(model, availability, window))
         })
     },
 };
 
 const DEADLINE: Duration = Duration::from_secs(5);
 
-fn unhandled_stall(model: &Model<'_>, availability: &Availability, fault: &Window<'_>) -> Option<Violation> {
+fn unhandled_stall(
+    model: &Model<'_>,
+    availability: &Availability,
+    fault: &FaultWindow<'_>,
+) -> Option<Violation> {
     let FaultKind::SlowSync { node, extra_ms: 1_500.. } = *fault.kind else { return None };
     let Architecture::Ownership { replicas, .. } = model.scenario.architecture else { return None };
     let (nodes, calm_from) = (&model.scenario.topology.nodes, before(fault.from, Duration::from_secs(2)));
@@ -47,7 +51,7 @@ fn unhandled_stall(model: &Model<'_>, availability: &Availability, fault: &Windo
     // For each member, whether its latest health report still shows the stalled node as healthy or as a
     // leader.
     let mut reports = BTreeMap::new();
-    for (place, record) in
+    for (index, record) in
         model.history.records.iter().enumerate().take_while(|(_, record)| record.at < fault.until)
     {
         if record.at > due_at
@@ -58,9 +62,9 @@ fn unhandled_stall(model: &Model<'_>, availability: &Availability, fault: &Windo
                 seconds(record.at),
                 seconds(fault.from)
             );
-            return Some(Violation { client: None, conn: None, ..Violation::at(model, place, what) });
+            return Some(Violation { client: None, conn: None, ..Violation::at(model, index, what) });
         }
-        if let What::Health(health) = &record.what
+        if let EventKind::Health(health) = &record.kind
             && health.has_quorums()
         {
             let leads = health.groups.iter().any(|group| group.leader == Some(node));

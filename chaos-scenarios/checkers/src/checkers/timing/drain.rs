@@ -3,10 +3,10 @@
 
 use super::{client_delays, idle_intervals, seconds, transfer_time};
 use crate::checkers::Violation;
-use crate::model::availability::{Availability, NEVER, Scope, before};
-use crate::model::{Conn, Copy, Model, SessionLifetime};
+use crate::model::availability::{Availability, NEVER, RequiredShards, before};
+use crate::model::{Conn, DeliveryKind, Model, SessionLifetime};
 use broker_core::time::{Duration, Instant};
-use sim::history::Qos;
+use sim::history::QoS;
 
 /// The time in which the shards work off the requests that a fault has delayed.
 const AFTERMATH: Duration = Duration::from_secs(1);
@@ -38,10 +38,12 @@ fn slow_connection(
         return None;
     }
     let deliveries = model.deliveries_of(session.no).iter().filter(|delivery| {
-        delivery.conn == conn.id && delivery.copy == Copy::First && delivery.publish.qos != Qos::AtMostOnce
+        delivery.conn == conn.id
+            && delivery.copy == DeliveryKind::First
+            && delivery.publish.qos != QoS::AtMostOnce
     });
     let impairments = availability.impaired(before(conn.opened_at, AFTERMATH), NEVER);
-    let mut faults = availability.outages(conn.node, Scope::All, conn.opened_at);
+    let mut faults = availability.outages(conn.node, RequiredShards::All, conn.opened_at);
     faults.extend(client_delays(model, conn).chain(impairments.map(|one| (one.from, one.until))));
     let is_healthy = |(from, until): &&(Instant, Instant)| {
         !faults.iter().any(|(begin, end)| begin <= until && before(*from, AFTERMATH) <= *end)
@@ -54,11 +56,11 @@ fn slow_connection(
         .collect();
     deliveries.filter(|delivery| !delivery.retained).find_map(|delivery| {
         let message = model.published.get(&delivery.tag?)?;
-        let (queued_at, arrived_at) = (model.at(message.acknowledged?), model.at(delivery.place));
+        let (queued_at, arrived_at) = (model.at(message.acknowledged?), model.at(delivery.index));
         let first = excesses.partition_point(|(from, ..)| *from < queued_at);
         let during = excesses[first..].iter().take_while(|(_, until, _)| *until <= arrived_at);
         let (count, excess) = (during.clone().count(), during.map(|(.., excess)| *excess).sum::<Duration>());
-        let was_locked = || model.was_withheld(session, message.tag, 0..delivery.place);
+        let was_locked = || model.was_withheld(session, message.tag, 0..delivery.index);
         (count > 1 && excess > budget.response() && !was_locked()).then(|| {
             let what = format!(
                 "{} on '{}' was accepted at {} and reached '{}' at {}; meanwhile the idle subscriber waited {count} \
@@ -70,7 +72,7 @@ fn slow_connection(
                 seconds(arrived_at),
                 excess.as_secs_f64()
             );
-            Violation::at(model, delivery.place, what).about(message.tag).after(message.acknowledged)
+            Violation::at(model, delivery.index, what).about(message.tag).after(message.acknowledged)
         })
     })
 }

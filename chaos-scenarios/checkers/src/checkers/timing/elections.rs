@@ -48,7 +48,7 @@ fn late_election(model: &Model<'_>, availability: &Availability) -> Option<Viola
         );
         let due = model.history.records.partition_point(|record| record.at <= late.from + late.bound);
         let terms = late.term.map(|term| &leadership.terms[term]).into_iter().chain(leadership.successor(late.term));
-        let violation = Violation::at(model, due, what).after(terms.map(|term| term.place));
+        let violation = Violation::at(model, due, what).after(terms.map(|term| term.index));
         Some(Violation { client: None, conn: None, ..violation })
     })
 }
@@ -66,6 +66,6 @@ fn deposed_leader(model: &Model<'_>, availability: &Availability) -> Option<Viol
              began no leadership transfer",
             new.leader, new.number, old.leader, old.number
         );
-        Some(Violation::at(model, new.place, what).after([old.place]))
+        Some(Violation::at(model, new.index, what).after([old.index]))
     })
 }

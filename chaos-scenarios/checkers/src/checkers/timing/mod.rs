@@ -10,10 +10,10 @@ pub(super) mod disks;
 mod drain;
 pub(super) mod due_wills;
 pub(super) mod elections;
+pub(super) mod expected_wills;
 mod groups;
 mod missing;
 pub(super) mod narrow_links;
-pub(super) mod owed_wills;
 pub(super) mod packet_order;
 pub(super) mod presence;
 pub(super) mod requests;
@@ -23,15 +23,15 @@ mod tests;
 pub(super) mod timers;
 
 use super::{Verdict, Violation};
-use crate::model::availability::{Availability, Interval, NEVER, Scope, deadline};
-use crate::model::{Conn, Model, Published, RecordIndex, SessionLifetime, Sub, garbled_at};
+use crate::model::availability::{Availability, Interval, NEVER, RequiredShards, deadline};
+use crate::model::{Conn, Model, Publication, RecordIndex, SessionLifetime, SubscribedFilter, garbled_at};
 use broker_core::time::{Duration, Instant};
-use sim::history::{Packet, Qos, What};
+use sim::history::{EventKind, Packet, QoS};
 use sim::scenario::FaultKind;
 use std::collections::BTreeSet;
 
 /// A message and the record of its acknowledgement.
-type Acknowledged<'m, 'a> = (RecordIndex, &'m Published<'a>);
+type AckedMessage<'m, 'a> = (RecordIndex, &'m Publication<'a>);
 
 /// The bytes that a client's connection carries in one round trip.
 const STREAM_WINDOW_BYTES: u32 = 64 << 10;
@@ -47,7 +47,7 @@ fn if_exact(model: &Model<'_>, check: impl FnOnce(&Availability) -> Option<Viola
 
 /// The intervals in which a fault delayed the bytes of `conn`.
 fn client_delays<'m>(model: &'m Model<'_>, conn: &'m Conn<'_>) -> impl Iterator<Item = Interval> + 'm {
-    let own = model.ground.windows.iter().filter(|window| window.kind.client() == Some(conn.client));
+    let own = model.faults.windows.iter().filter(|window| window.kind.client() == Some(conn.client));
     own.filter_map(|window| match window.kind {
         FaultKind::Reset { .. }
         | FaultKind::ClientCrash { .. }
@@ -70,11 +70,11 @@ fn transfer_time(
     conn: &Conn<'_>,
     (from, until): Interval,
 ) -> Duration {
-    let first = conn.places.partition_point(|place| model.at(*place) < from);
-    let records = conn.places[first..].iter().map(|place| model.record(*place));
-    let sizes = records.take_while(|record| record.at <= until).map(|record| match &record.what {
-        What::Sent { packet: Packet::Publish(publish), .. }
-        | What::Received { packet: Packet::Publish(publish), .. } => publish.payload.len() as u64,
+    let first = conn.indexes.partition_point(|index| model.at(*index) < from);
+    let records = conn.indexes[first..].iter().map(|index| model.record(*index));
+    let sizes = records.take_while(|record| record.at <= until).map(|record| match &record.kind {
+        EventKind::Sent { packet: Packet::Publish(publish), .. }
+        | EventKind::Received { packet: Packet::Publish(publish), .. } => publish.payload.len() as u64,
         _ => 0,
     });
     let windows = (sizes.sum::<u64>() + model.payload_bytes_max) / u64::from(STREAM_WINDOW_BYTES);
@@ -84,10 +84,10 @@ fn transfer_time(
 
 /// Until when the client could expect responses and messages on `conn`.
 fn served_until(model: &Model<'_>, conn: &Conn<'_>) -> Instant {
-    let disconnects = [conn.left, conn.dismissed].into_iter().flatten().map(|(place, _)| model.at(place));
+    let disconnects = [conn.left, conn.dismissed].into_iter().flatten().map(|(index, _)| model.at(index));
     // A client learns nothing when its node loses power, or had no power when the connection was opened.
     let exit =
-        model.ground.socket(conn).and_then(|it| it.accepted_at.map_or(Some(conn.opened_at), |_| it.exit_at));
+        model.faults.socket(conn).and_then(|it| it.accepted_at.map_or(Some(conn.opened_at), |_| it.exit_at));
     let ends = [garbled_at(model, conn), exit].into_iter().flatten();
     disconnects.chain(ends).fold(conn.kept_until, Instant::min)
 }
@@ -104,16 +104,19 @@ fn idle_intervals(model: &Model<'_>, conn: &Conn<'_>) -> Vec<Interval> {
     let mut open: BTreeSet<u16> = BTreeSet::new();
     let mut idle_since: Option<Instant> = None;
     let mut intervals = Vec::new();
-    for record in conn.places.iter().map(|place| model.record(*place)).take_while(|record| record.at <= end) {
-        match &record.what {
-            What::Received { packet: Packet::ConnAck(_), .. } => {}
-            What::Received { packet: Packet::Publish(publish), .. } if publish.is_report() => continue,
-            What::Received { packet: Packet::Publish(publish), .. } => {
-                open.extend((publish.qos != Qos::AtMostOnce).then_some(publish.id));
+    for record in conn.indexes.iter().map(|index| model.record(*index)).take_while(|record| record.at <= end)
+    {
+        match &record.kind {
+            EventKind::Received { packet: Packet::ConnAck(_), .. } => {}
+            EventKind::Received { packet: Packet::Publish(publish), .. } if publish.is_report() => continue,
+            EventKind::Received { packet: Packet::Publish(publish), .. } => {
+                open.extend((publish.qos != QoS::AtMostOnce).then_some(publish.id));
             }
-            What::Received { packet: Packet::PubRel(release), .. } => _ = open.insert(release.id),
-            What::Sent { packet: Packet::PubAck(ack) | Packet::PubComp(ack), .. } => _ = open.remove(&ack.id),
-            What::Sent { packet: Packet::PubRec(ack), .. } if ack.is_error() => _ = open.remove(&ack.id),
+            EventKind::Received { packet: Packet::PubRel(release), .. } => _ = open.insert(release.id),
+            EventKind::Sent { packet: Packet::PubAck(ack) | Packet::PubComp(ack), .. } => {
+                _ = open.remove(&ack.id);
+            }
+            EventKind::Sent { packet: Packet::PubRec(ack), .. } if ack.is_error() => _ = open.remove(&ack.id),
             _ => continue,
         }
         intervals.extend(idle_since.map(|from| (from, record.at)));
@@ -136,7 +139,7 @@ pub(super) fn drained_at(
     conns.find_map(|conn| {
         let idle = idle_intervals(model, conn).into_iter().map(|(since, until)| (since.max(from), until));
         idle.filter(|(since, until)| *since + bound < *until).find_map(|(since, until)| {
-            let mut excused = availability.outages(conn.node, Scope::All, since);
+            let mut excused = availability.outages(conn.node, RequiredShards::All, since);
             excused.extend(client_delays(model, conn));
             excused.extend(pending_subscriptions(model, session, conn, |_| true));
             let length = bound + transfer_time(model, availability, conn, (since, until));
@@ -150,9 +153,10 @@ fn pending_subscriptions(
     model: &Model<'_>,
     session: &SessionLifetime<'_>,
     conn: &Conn<'_>,
-    is_selected: impl Fn(&Sub<'_>) -> bool,
+    is_selected: impl Fn(&SubscribedFilter<'_>) -> bool,
 ) -> Vec<Interval> {
     let subs = model.subs_of(session.no).iter().filter(|sub| sub.conn == conn.id && is_selected(sub));
-    let answered_at = |sub: &Sub<'_>| sub.answered.map_or(conn.kept_until, |(place, _)| model.at(place));
+    let answered_at =
+        |sub: &SubscribedFilter<'_>| sub.answered.map_or(conn.kept_until, |(index, _)| model.at(index));
     subs.map(|sub| (model.at(sub.requested), answered_at(sub))).collect()
 }

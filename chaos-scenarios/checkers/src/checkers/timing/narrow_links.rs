@@ -13,7 +13,7 @@ use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
 use broker_core::{FeatureLevel, TopicName};
-use sim::history::{Packet, What};
+use sim::history::{EventKind, Packet};
 use sim::scenario::{Architecture, FaultKind};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,9 +22,9 @@ use std::collections::{BTreeMap, BTreeSet};
 ///   4.
 /// - Runs with a fault other than a bandwidth limit, or with a link below 1 Mbit/s. `CloseJustified` (checker
 ///   52) covers runs without any fault.
-pub(in crate::checkers) const ISOLATED: Checker = Checker {
+pub(in crate::checkers) const NO_OVERLOAD_ON_SLOW_LINKS: Checker = Checker {
     number: 80,
-    name: "Isolated",
+    name: "NoOverloadOnSlowLinks",
     statement: "on low-bandwidth links, no message or burst makes a node disconnect a client as Server Busy; \
                 message loss is covered by checkers 1 and 2",
     clause: "ours",
@@ -32,15 +32,15 @@ pub(in crate::checkers) const ISOLATED: Checker = Checker {
 };
 
 /// Exemptions:
-/// - All exemptions of `Isolated` (checker 80) apply.
+/// - All exemptions of `NoOverloadOnSlowLinks` (checker 80) apply.
 /// - A shard processes requests in order, so a PUBLISH may wait behind the shard's bulk data: more than 64
 ///   KiB since the slowest link was last idle. The deadline then starts when that link could have carried all
 ///   messages so far. Each message counts as a request, a Raft append, a resend to a new leader, and a push
 ///   to each subscriber.
 /// - The deadline restarts at the response to an earlier request of the connection.
-pub(in crate::checkers) const SERVED_ON_NARROW_LINKS: Checker = Checker {
+pub(in crate::checkers) const SERVED_ON_SLOW_LINKS: Checker = Checker {
     number: 81,
-    name: "ServedOnNarrowLinks",
+    name: "ServedOnSlowLinks",
     statement: "on low-bandwidth links, a PUBLISH is answered at most 4 s later than on fast ones, whatever \
                 other shards transfer",
     clause: "ours",
@@ -55,15 +55,15 @@ pub(in crate::checkers) const SERVED_ON_NARROW_LINKS: Checker = Checker {
 };
 
 /// Exemptions:
-/// - All exemptions of `Isolated` (checker 80) apply.
+/// - All exemptions of `NoOverloadOnSlowLinks` (checker 80) apply.
 /// - Clusters with fewer than three members, or in which a member lacks a replica.
 /// - Runs are checked only if exactly the links of one member are limited, all to the same bandwidth of at
 ///   most 20 Mbit/s.
 /// - A message counts towards the backlog only if neither its gateway nor its shard's leader is the slow
 ///   member. Only such traffic lets a leader compare that member's links with faster ones.
-pub(in crate::checkers) const NARROW_MEMBER_HANDLED: Checker = Checker {
+pub(in crate::checkers) const SLOW_LINK_MEMBER_HANDLED: Checker = Checker {
     number: 82,
-    name: "NarrowMemberHandled",
+    name: "SlowLinkMemberHandled",
     statement: "if one member has low-bandwidth links and falls 7 s behind a leader, then within 10 s it \
                 leads no Raft group, and every member reports it as unhealthy; checker 69 then requires \
                 timely responses at the other members",
@@ -83,7 +83,7 @@ pub(in crate::checkers) const BROKEN_LINK_TOLERATED: Checker = Checker {
     clause: "ours",
     check: |model| {
         if_exact(model, |_| {
-            let [window] = &model.ground.windows[..] else { return None };
+            let [window] = &model.faults.windows[..] else { return None };
             let is_judged = matches!(window.kind, FaultKind::Bridge { .. })
                 && matches!(model.scenario.architecture, Architecture::Ownership { replicas: 3.., .. })
                 && model.scenario.topology.nodes.len() == 3
@@ -105,7 +105,7 @@ const BULK_BYTES: u64 = 64 << 10;
 const OVERHEAD_BYTES: u64 = 100;
 
 /// A message that a client has sent.
-struct Load {
+struct LinkLoad {
     at: Instant,
     gateway: NodeId,
     shard: ShardId,
@@ -121,12 +121,12 @@ type BusyPeriod = (Interval, BTreeMap<ShardId, u64>);
 fn narrowest_rate(model: &Model<'_>) -> Option<u64> {
     let has_lanes_at = model.level_reached_at(FeatureLevel::new(4))?;
     let earlier = model.history.records.iter().take_while(|record| record.at < has_lanes_at);
-    let earlier_bytes = earlier.map(|record| match &record.what {
-        What::Sent { packet: Packet::Publish(publish), .. } => publish.payload.len() as u64,
+    let earlier_bytes = earlier.map(|record| match &record.kind {
+        EventKind::Sent { packet: Packet::Publish(publish), .. } => publish.payload.len() as u64,
         _ => 0,
     });
     (earlier_bytes.sum::<u64>() <= BULK_BYTES).then_some(())?;
-    let rates = model.ground.windows.iter().map(|window| match window.kind {
+    let rates = model.faults.windows.iter().map(|window| match window.kind {
         FaultKind::PeerBandwidth { bytes_per_ms, .. } => *bytes_per_ms,
         _ => 0,
     });
@@ -139,26 +139,27 @@ fn transmission_time(bytes: u64, bytes_per_ms: u64) -> Duration {
 
 fn lost_connection(model: &Model<'_>) -> Option<Violation> {
     model.cases.count("connections", None, model.conns.len());
-    model.history.records.iter().enumerate().find_map(|(place, record)| {
-        let What::Broker { node, event: Event::Disconnected { conn, code, why, .. } } = &record.what else {
+    model.history.records.iter().enumerate().find_map(|(index, record)| {
+        let EventKind::Broker { node, event: Event::Disconnected { conn, code, why, .. } } = &record.kind
+        else {
             return None;
         };
         (*code == ReasonCode::ServerBusy as u8).then(|| {
             let what =
                 format!("node {node} closed connection {conn}, although it could reach a majority: {why}");
-            Violation { conn: Some(*conn), ..Violation::at(model, place, what) }
+            Violation { conn: Some(*conn), ..Violation::at(model, index, what) }
         })
     })
 }
 
-fn loads(model: &Model<'_>, availability: &Availability) -> Vec<Load> {
+fn loads(model: &Model<'_>, availability: &Availability) -> Vec<LinkLoad> {
     let loads = model.history.records.iter().filter_map(|record| {
-        let What::Sent { packet: Packet::Publish(publish), .. } = &record.what else { return None };
+        let EventKind::Sent { packet: Packet::Publish(publish), .. } = &record.kind else { return None };
         let topic = TopicName::parse(publish.topic.clone()).ok()?;
         let subscribers = model.sessions().filter(|(_, subs, _)| subs.iter().any(|sub| sub.matches(&topic)));
-        Some(Load {
+        Some(LinkLoad {
             at: record.at,
-            gateway: model.conns[&record.what.conn()?].node,
+            gateway: model.conns[&record.kind.conn()?].node,
             shard: availability.placement.topic_shard(&topic),
             payload_bytes: publish.payload.len() as u64,
             subscribers: subscribers.count() as u64,
@@ -167,7 +168,7 @@ fn loads(model: &Model<'_>, availability: &Availability) -> Vec<Load> {
     loads.collect()
 }
 
-fn busy_periods(loads: &[Load], bytes_per_ms: u64) -> Vec<BusyPeriod> {
+fn busy_periods(loads: &[LinkLoad], bytes_per_ms: u64) -> Vec<BusyPeriod> {
     let mut periods: Vec<BusyPeriod> = Vec::new();
     for load in loads {
         let ((from, until), mut shards) = periods
@@ -189,7 +190,7 @@ fn late_publish(
     let (bound, end) = (availability.budget.response() + QUEUEING, served_until(model, conn));
     let mut previous_answer = Instant::ZERO;
     for request in requests::of(model, conn) {
-        let answered_at = request.answered.map_or(end, |place| model.at(place).min(end));
+        let answered_at = request.answered.map_or(end, |index| model.at(index).min(end));
         let from = model.at(request.sent).max(previous_answer);
         // A publish waits for those before it, but for no other packet except CONNECT.
         if matches!(request.kind, RequestKind::Connect | RequestKind::Publish(_)) {
@@ -225,7 +226,7 @@ fn late_publish(
 fn narrow_member(model: &Model<'_>) -> Option<(NodeId, u64, Interval)> {
     let Architecture::Ownership { replicas, .. } = model.scenario.architecture else { return None };
     let nodes = || model.scenario.topology.nodes.iter().map(|spec| spec.node);
-    let (windows, rate) = (&model.ground.windows, narrowest_rate(model).filter(|rate| *rate <= 2_500)?);
+    let (windows, rate) = (&model.faults.windows, narrowest_rate(model).filter(|rate| *rate <= 2_500)?);
     let links = windows.iter().map(|window| match *window.kind {
         FaultKind::PeerBandwidth { from, to, bytes_per_ms } if bytes_per_ms == rate => Some((from, to)),
         _ => None,
@@ -244,7 +245,7 @@ fn unhandled_member(model: &Model<'_>, availability: &Availability) -> Option<Vi
     let (member, rate, (from, until)) = narrow_member(model)?;
     // For each leader, the earliest time at which its link to `member` can have sent all log entries so far.
     let mut free_at: BTreeMap<NodeId, Instant> = BTreeMap::new();
-    let overloads = |load: &Load| {
+    let overloads = |load: &LinkLoad| {
         let leader = availability.shards[usize::from(load.shard.0)].leader_at(load.at);
         leader.filter(|leader| *leader != member && load.gateway != member).is_some_and(|leader| {
             let free_at = free_at.entry(leader).or_default();
@@ -257,8 +258,8 @@ fn unhandled_member(model: &Model<'_>, availability: &Availability) -> Option<Vi
     let due_at = Some(overloaded_at + HANDLING).filter(|due_at| *due_at < until)?;
     let due = model.history.records.iter().position(|record| record.at > due_at)?;
     model.cases.judged("overloaded members");
-    let reports = model.history.records[..due].iter().filter_map(|record| match &record.what {
-        What::Health(health) => Some((health.node, health)),
+    let reports = model.history.records[..due].iter().filter_map(|record| match &record.kind {
+        EventKind::Health(health) => Some((health.node, health)),
         _ => None,
     });
     let latest: BTreeMap<_, _> = reports.collect();

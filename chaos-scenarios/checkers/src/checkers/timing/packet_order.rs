@@ -3,12 +3,14 @@
 use super::{client_delays, if_exact};
 use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation};
-use crate::model::availability::{Availability, NEVER, Scope, before};
+use crate::model::availability::{Availability, NEVER, RequiredShards, before};
 use crate::model::requests::{self, RequestKind};
-use crate::model::{Began, Conn, Copy, Delivery, Model, RecordIndex, SessionLifetime, Sub};
+use crate::model::{
+    Conn, Delivery, DeliveryKind, Model, RecordIndex, SessionLifetime, SessionStart, SubscribedFilter,
+};
 use broker_core::FeatureLevel;
 use broker_core::time::{Duration, Instant};
-use sim::history::{Packet, Qos, What};
+use sim::history::{EventKind, Packet, QoS};
 
 /// Exemptions:
 /// - Runs outside the simulator, and the federated architectures.
@@ -32,8 +34,11 @@ pub(in crate::checkers) const PACKET_ORDER: Checker = Checker {
     clause: "ours",
     check: |model| {
         if_exact(model, |availability| {
-            let mut conns = model.lives.iter().flat_map(|life| life.conns.iter().map(move |id| (life, id)));
-            conns.find_map(|(life, id)| misordered(model, availability, life, &model.conns[id]))
+            let mut conns = model
+                .lifetimes
+                .iter()
+                .flat_map(|lifetime| lifetime.conns.iter().map(move |id| (lifetime, id)));
+            conns.find_map(|(lifetime, id)| misordered(model, availability, lifetime, &model.conns[id]))
         })
     },
 };
@@ -50,48 +55,48 @@ const OVERHEAD_BYTES: u64 = 256;
 fn misordered(
     model: &Model<'_>,
     availability: &Availability,
-    life: &SessionLifetime<'_>,
+    lifetime: &SessionLifetime<'_>,
     conn: &Conn<'_>,
 ) -> Option<Violation> {
-    let supported_from = match model.ground.is_cluster() {
+    let supported_from = match model.faults.is_cluster() {
         true => model.level_reached_at(FeatureLevel::new(4))? + LEVEL_SPREAD,
         false => Instant::ZERO,
     };
-    let outages = availability.outages(conn.node, Scope::All, conn.opened_at).into_iter();
+    let outages = availability.outages(conn.node, RequiredShards::All, conn.opened_at).into_iter();
     let impairments = availability.impaired(before(conn.opened_at, AFTERMATH), NEVER);
     let impairments = impairments.filter(|one| one.from > Instant::ZERO).map(|one| (one.from, one.until));
     let faults: Vec<_> = outages.chain(client_delays(model, conn)).chain(impairments).collect();
-    let (requests, limited_from) = (requests::of(model, conn), flow_limited_from(model, life, conn));
-    let mut deliveries = model.deliveries_of(life.no).iter().filter(|delivery| delivery.conn == conn.id);
+    let (requests, limited_from) = (requests::of(model, conn), flow_limited_from(model, lifetime, conn));
+    let mut deliveries = model.deliveries_of(lifetime.no).iter().filter(|delivery| delivery.conn == conn.id);
     deliveries.find_map(|delivery| {
         let message = model.published.get(&delivery.tag?)?;
-        let subs = model.subs_of(life.no).iter();
+        let subs = model.subs_of(lifetime.no).iter();
         let subs: Vec<_> =
-            subs.filter(|it| it.requested < delivery.place && it.matches(&message.topic)).collect();
-        let is_new = life.began == Began::Anew && subs.iter().all(|sub| sub.conn == conn.id);
+            subs.filter(|it| it.requested < delivery.index && it.matches(&message.topic)).collect();
+        let is_new = lifetime.began == SessionStart::Anew && subs.iter().all(|sub| sub.conn == conn.id);
         let from = subs.first().filter(|_| is_new).map_or(conn.opened_at, |sub| model.at(sub.requested));
-        let (since, until) = (before(from, AFTERMATH), model.at(delivery.place));
+        let (since, until) = (before(from, AFTERMATH), model.at(delivery.index));
         if !is_judged!(model, "deliveries",
             from < supported_from => "the feature level may be too low",
             faults.iter().any(|(begin, end)| *begin <= until && since <= *end) => "a fault affected the connection",
         ) {
             return None;
         }
-        let violation = |what| Violation::at(model, delivery.place, what).about(message.tag);
-        let is_pending = |sub: &&Sub<'_>| {
-            sub.conn == conn.id && sub.answered.is_none_or(|(place, _)| place > delivery.place)
+        let violation = |what| Violation::at(model, delivery.index, what).about(message.tag);
+        let is_pending = |sub: &&SubscribedFilter<'_>| {
+            sub.conn == conn.id && sub.answered.is_none_or(|(index, _)| index > delivery.index)
         };
-        if life.began == Began::Anew && subs.iter().all(is_pending) && !may_fill_queue(model) {
-            let what = format!("{} reached '{}' before the SUBACK", message.tag, life.client_id);
+        if lifetime.began == SessionStart::Anew && subs.iter().all(is_pending) && !may_fill_queue(model) {
+            let what = format!("{} reached '{}' before the SUBACK", message.tag, lifetime.client_id);
             return Some(violation(what).after([subs.first()?.requested]));
         }
         let (due_from, kind) = due_from(model, conn, delivery, &subs, message.acknowledged)?;
         let later = requests.iter().filter(|it| it.sent > due_from && it.sent < limited_from);
         let mut later = later.filter(|it| !matches!(it.kind, RequestKind::Receipt(_)));
-        let request = later.find(|it| it.answered.is_some_and(|at| at < delivery.place.min(limited_from)))?;
+        let request = later.find(|it| it.answered.is_some_and(|at| at < delivery.index.min(limited_from)))?;
         let what = format!(
             "the answer to {} overtook the {kind} message {} for '{}'",
-            request.kind, message.tag, life.client_id
+            request.kind, message.tag, lifetime.client_id
         );
         Some(violation(what).after([due_from, request.answered?]))
     })
@@ -103,12 +108,12 @@ fn due_from(
     model: &Model<'_>,
     conn: &Conn<'_>,
     delivery: &Delivery<'_>,
-    subs: &[&Sub<'_>],
+    subs: &[&SubscribedFilter<'_>],
     acknowledged: Option<RecordIndex>,
 ) -> Option<(RecordIndex, &'static str)> {
     let is_exempt = subs.iter().any(|sub| sub.is_shared())
-        || matches!(delivery.copy, Copy::Further { .. })
-        || (conn.resumed() && (delivery.publish.qos == Qos::AtMostOnce || !model.ground.is_cluster()));
+        || matches!(delivery.copy, DeliveryKind::Further { .. })
+        || (conn.resumed() && (delivery.publish.qos == QoS::AtMostOnce || !model.faults.is_cluster()));
     match subs {
         _ if is_exempt => None,
         _ if !delivery.retained => (acknowledged? < conn.opened).then_some((conn.accepted()?, "queued")),
@@ -120,22 +125,22 @@ fn due_from(
 }
 
 /// The record from which flow control may have delayed a message on `conn`.
-fn flow_limited_from(model: &Model<'_>, life: &SessionLifetime<'_>, conn: &Conn<'_>) -> RecordIndex {
-    if model.drops.keys().any(|(client_id, _)| *client_id == Some(life.client_id)) {
+fn flow_limited_from(model: &Model<'_>, lifetime: &SessionLifetime<'_>, conn: &Conn<'_>) -> RecordIndex {
+    if model.drops.keys().any(|(client_id, _)| *client_id == Some(lifetime.client_id)) {
         return 0;
     }
     let node = model.scenario.topology.nodes.iter().find(|spec| spec.node == conn.node);
     let limits = &node.expect("a node of the topology").limits;
     let window = if conn.is_v5() { conn.receive_max() } else { WINDOW_V3 }.min(limits.inflight_max);
-    let window = if may_be_isolated(model, life, conn) { 1 } else { window };
+    let window = if may_be_isolated(model, lifetime, conn) { 1 } else { window };
     let (mut messages, mut bytes) = (0, 0);
-    let full = conn.places.iter().copied().find(|place| {
-        match &model.record(*place).what {
-            What::Received { packet: Packet::Publish(publish), .. } => {
-                messages += u16::from(publish.qos != Qos::AtMostOnce);
+    let full = conn.indexes.iter().copied().find(|index| {
+        match &model.record(*index).kind {
+            EventKind::Received { packet: Packet::Publish(publish), .. } => {
+                messages += u16::from(publish.qos != QoS::AtMostOnce);
                 bytes += publish.payload.len() as u64 + OVERHEAD_BYTES;
             }
-            What::Received { packet: Packet::PubRel(_), .. } => messages += 1,
+            EventKind::Received { packet: Packet::PubRel(_), .. } => messages += 1,
             _ => {}
         }
         messages >= window || bytes >= u64::from(limits.outbox_bytes_max / 4)
@@ -144,8 +149,8 @@ fn flow_limited_from(model: &Model<'_>, life: &SessionLifetime<'_>, conn: &Conn<
 }
 
 /// Whether the node may suspect that the session is stuck on a message.
-fn may_be_isolated(model: &Model<'_>, life: &SessionLifetime<'_>, conn: &Conn<'_>) -> bool {
-    let namesakes = || model.by_client_id[life.client_id].iter().map(|id| &model.conns[id]);
+fn may_be_isolated(model: &Model<'_>, lifetime: &SessionLifetime<'_>, conn: &Conn<'_>) -> bool {
+    let namesakes = || model.by_client_id[lifetime.client_id].iter().map(|id| &model.conns[id]);
     let earlier = namesakes().filter(|other| other.node == conn.node && other.opened < conn.opened);
     // A connection without a CONNACK may never have been attached, and then leaves the suspicion in place.
     let attached = earlier.clone().rfind(|other| other.accepted().is_some()).map_or(0, |other| other.opened);
@@ -155,11 +160,11 @@ fn may_be_isolated(model: &Model<'_>, life: &SessionLifetime<'_>, conn: &Conn<'_
     // The client need not have read the retransmission, but then a later connection repeats it.
     let ended = previous.closed.map_or(conn.opened, |(index, ..)| index);
     let later = namesakes().filter(|other| (first.opened..=conn.opened).contains(&other.opened));
-    later.flat_map(|other| &other.places).any(|index| match &model.record(*index).what {
-        What::Received { packet: Packet::Publish(publish), .. }
-        | What::Ignored { packet: Packet::Publish(publish), .. } => {
+    later.flat_map(|other| &other.indexes).any(|index| match &model.record(*index).kind {
+        EventKind::Received { packet: Packet::Publish(publish), .. }
+        | EventKind::Ignored { packet: Packet::Publish(publish), .. } => {
             let message = publish.tag().and_then(|tag| model.published.get(&tag));
-            publish.dup && message.is_none_or(|message| message.first().place < ended)
+            publish.dup && message.is_none_or(|message| message.first().index < ended)
         }
         _ => false,
     })

@@ -5,11 +5,11 @@ use super::{if_exact, seconds};
 use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, LEASE, before};
-use crate::model::{Conn, Copy, Model, Published, RecordIndex, Write, held_until};
+use crate::model::{Conn, DeliveryKind, Model, Publication, RecordIndex, RetainedWrite, held_until};
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::time::{Duration, Instant};
-use sim::history::{Tag, What};
+use sim::history::{EventKind, MessageId};
 use sim::scenario::FaultKind;
 use std::collections::BTreeMap;
 
@@ -24,14 +24,14 @@ use std::collections::BTreeMap;
 ///   than a lease do not count.
 /// - A retained message may suppress a will message even if it was published up to 7 s before the will's
 ///   connection was last known to work, or before an impairment at that time began.
-pub(in crate::checkers) const PRESENCE_CURRENT: Checker = Checker {
+pub(in crate::checkers) const NO_STALE_WILL: Checker = Checker {
     number: 78,
-    name: "PresenceCurrent",
+    name: "NoStaleWill",
     statement: "a retained will message does not replace, or arrive after, a retained message that another client published after the will was due; the will message is suppressed only for such a newer message",
     clause: "ours",
     check: |model| {
         if_exact(model, |availability| {
-            let is_retained_will = |message: &&Published<'_>| message.retain && message.will_of.is_some();
+            let is_retained_will = |message: &&Publication<'_>| message.retain && message.will_of.is_some();
             let superseded = superseded_wills(model);
             let mut wills = model.published.values().filter(is_retained_will);
             wills.find_map(|will| {
@@ -55,11 +55,11 @@ const LEVEL_DELAY: Duration = Duration::from_secs(2);
 
 /// For each will message that the broker suppressed in favour of a newer retained message, the first record
 /// that reports it.
-pub(in crate::checkers) fn superseded_wills(model: &Model<'_>) -> BTreeMap<Tag, RecordIndex> {
+pub(in crate::checkers) fn superseded_wills(model: &Model<'_>) -> BTreeMap<MessageId, RecordIndex> {
     let records = model.history.records.iter().enumerate().rev();
-    let reports = records.filter_map(|(place, record)| match &record.what {
-        What::Broker { event: Event::WillSuperseded { payload, .. }, .. } => {
-            Some((Tag::parse(payload)?, place))
+    let reports = records.filter_map(|(index, record)| match &record.kind {
+        EventKind::Broker { event: Event::WillSuperseded { payload, .. }, .. } => {
+            Some((MessageId::parse(payload)?, index))
         }
         _ => None,
     });
@@ -67,7 +67,10 @@ pub(in crate::checkers) fn superseded_wills(model: &Model<'_>) -> BTreeMap<Tag, 
 }
 
 /// The retained publishes of other clients to the topic of `will`.
-fn rival_writes<'m>(model: &'m Model<'_>, will: &'m Published<'_>) -> impl Iterator<Item = &'m Write> {
+fn rival_writes<'m>(
+    model: &'m Model<'_>,
+    will: &'m Publication<'_>,
+) -> impl Iterator<Item = &'m RetainedWrite> {
     let writes = model.writes.get(will.topic.as_str()).into_iter().flatten();
     writes.filter(|write| {
         !write.will && write.sent.iter().any(|(_, conn)| model.writer(*conn) != will.client_id)
@@ -77,25 +80,26 @@ fn rival_writes<'m>(model: &'m Model<'_>, will: &'m Published<'_>) -> impl Itera
 fn overwrites(
     model: &Model<'_>,
     availability: &Availability,
-    will: &Published<'_>,
+    will: &Publication<'_>,
     conn: &Conn<'_>,
 ) -> Option<Violation> {
     let (.., connect) = conn.connect?;
     let delay = Duration::from_secs(connect.will.as_ref()?.delay_s.min(conn.expiry_s().1).into());
-    let is_guaranteed = match model.ground.is_cluster() {
+    let is_guaranteed = match model.faults.is_cluster() {
         true => model.level_reached_at(FeatureLevel::new(4))? + LEVEL_DELAY <= held_until(model, conn),
         false => delay.is_zero(),
     };
-    if !is_guaranteed || model.ground.forgetful().is_some() {
+    if !is_guaranteed || model.faults.forgetful().is_some() {
         return None;
     }
     let writes = &model.writes[will.topic.as_str()];
     let copies = model.deliveries.iter().flatten().filter(|one| one.tag == Some(will.tag));
-    let published_at = model.at(copies.map(|one| one.place).min()?);
-    model.lives.iter().find_map(|life| {
-        let deliveries = model.deliveries_of(life.no);
-        let copy = deliveries.iter().find(|one| one.tag == Some(will.tag) && one.copy == Copy::First)?;
-        let seen_at = model.at(copy.place);
+    let published_at = model.at(copies.map(|one| one.index).min()?);
+    model.lifetimes.iter().find_map(|lifetime| {
+        let deliveries = model.deliveries_of(lifetime.no);
+        let copy =
+            deliveries.iter().find(|one| one.tag == Some(will.tag) && one.copy == DeliveryKind::First)?;
+        let seen_at = model.at(copy.index);
         let lost_at = lost_at(model, conn, seen_at)?;
         let due_at = lost_at + delay;
         let is_judged = is_judged!(model, "deliveries of retained wills",
@@ -104,27 +108,27 @@ fn overwrites(
         );
         let due_at = is_judged.then_some(due_at)?;
         let margin =
-            ON_TIME + availability.budget.response() + model.ground.clock_slack_between(due_at, seen_at);
+            ON_TIME + availability.budget.response() + model.faults.clock_slack_between(due_at, seen_at);
         // Whether the will message overwrote `write`: a later subscription read it as the retained message,
         // or a subscriber received it after `write`.
-        let precedes_copy = |write: &Write| match copy.retained {
-            true => model.subs_of(life.no).iter().all(|sub| {
+        let precedes_copy = |write: &RetainedWrite| match copy.retained {
+            true => model.subs_of(lifetime.no).iter().all(|sub| {
                 !sub.matches(&will.topic)
                     || (write.surely_done(sub.requested) && !sub.options.retain_as_published)
             }),
             false => {
-                let mut earlier = deliveries.iter().take_while(|one| one.place < copy.place);
+                let mut earlier = deliveries.iter().take_while(|one| one.index < copy.index);
                 write.tag.is_some() && earlier.any(|one| one.tag == write.tag)
             }
         };
         let newer = rival_writes(model, will).find(|write| {
             // After another will message, or a later publish of the will's own client, `write` is no longer
             // the newest state, so the will message may overwrite it.
-            let is_replaced = |other: &Write| {
+            let is_replaced = |other: &RetainedWrite| {
                 other.tag != Some(will.tag)
                     && (other.will || model.writer(other.sent[0].1) == will.client_id)
                     && !other.surely_before(write)
-                    && other.first() < copy.place
+                    && other.first() < copy.index
                     && (!other.will
                         || (held_until(model, &model.conns[&other.sent[0].1]) <= seen_at
                             && was_sent(model, other)))
@@ -138,28 +142,30 @@ fn overwrites(
         let what = format!(
             "'{}' was left with the will {} on '{}', which was due at {}, although another client had \
              written that topic at {}",
-            life.client_id,
+            lifetime.client_id,
             will.tag,
             will.topic,
             seconds(due_at),
             seconds(model.at(newer.first()))
         );
         Some(
-            Violation::at(model, copy.place, what).about(will.tag).after([will.first().place, newer.first()]),
+            Violation::at(model, copy.index, what).about(will.tag).after([will.first().index, newer.first()]),
         )
     })
 }
 
 /// Whether the will message `write` was published: a client received it, or the broker accepted its CONNECT
 /// and later reported `WillSent` for that client.
-fn was_sent(model: &Model<'_>, write: &Write) -> bool {
+fn was_sent(model: &Model<'_>, write: &RetainedWrite) -> bool {
     let conn = &model.conns[&write.sent[0].1];
-    let is_reported = |what: &What| match what {
-        What::Broker { event: Event::WillSent { client_id }, .. } => Some(&**client_id) == conn.client_id(),
+    let is_reported = |kind: &EventKind| match kind {
+        EventKind::Broker { event: Event::WillSent { client_id }, .. } => {
+            Some(&**client_id) == conn.client_id()
+        }
         _ => false,
     };
-    let later = conn.accepted().map_or(&[][..], |place| &model.history.records[place..]);
-    later.iter().any(|record| is_reported(&record.what))
+    let later = conn.accepted().map_or(&[][..], |index| &model.history.records[index..]);
+    later.iter().any(|record| is_reported(&record.kind))
         || model.sessions().any(|(_, _, deliveries)| deliveries.iter().any(|one| one.tag == write.tag))
 }
 
@@ -168,19 +174,19 @@ fn was_sent(model: &Model<'_>, write: &Write) -> bool {
 /// the time of the close.
 fn lost_at(model: &Model<'_>, conn: &Conn<'_>, until: Instant) -> Option<Instant> {
     let accepted_at = model.at(conn.accepted()?);
-    let crashes = model.ground.crashes().filter(|down| down.node == conn.node).map(|down| down.at);
+    let crashes = model.faults.crashes().filter(|down| down.node == conn.node).map(|down| down.at);
     let isolations = model
-        .ground
+        .faults
         .windows
         .iter()
         .filter(|window| matches!(window.kind, FaultKind::Isolate { node } if *node == conn.node));
     let failures = crashes.chain(isolations.map(|window| window.from));
     failures.filter(|at| (accepted_at..=until).contains(at)).min().or_else(|| {
         let mut records = model.history.records[conn.opened..].iter();
-        let is_close = |what: &What| {
-            matches!(what, What::Broker { event: Event::Disconnected { conn: id, .. }, .. } if *id == conn.id)
+        let is_close = |kind: &EventKind| {
+            matches!(kind, EventKind::Broker { event: Event::Disconnected { conn: id, .. }, .. } if *id == conn.id)
         };
-        records.find(|record| is_close(&record.what)).map(|record| record.at)
+        records.find(|record| is_close(&record.kind)).map(|record| record.at)
     })
 }
 
@@ -189,7 +195,7 @@ fn lost_at(model: &Model<'_>, conn: &Conn<'_>, until: Instant) -> Option<Instant
 fn may_delay_frames(model: &Model<'_>, availability: &Availability, from: Instant, until: Instant) -> bool {
     let from = before(from, AFTERMATH);
     let mut windows =
-        model.ground.windows.iter().filter(|window| window.from <= until && from <= window.until);
+        model.faults.windows.iter().filter(|window| window.from <= until && from <= window.until);
     windows.any(|window| match window.kind {
         FaultKind::Kill { .. }
         | FaultKind::PowerLoss { .. }
@@ -204,17 +210,17 @@ fn may_delay_frames(model: &Model<'_>, availability: &Availability, from: Instan
 fn wrongly_superseded(
     model: &Model<'_>,
     availability: &Availability,
-    will: &Published<'_>,
+    will: &Publication<'_>,
     conn: &Conn<'_>,
-    place: RecordIndex,
+    index: RecordIndex,
 ) -> Option<Violation> {
     model.cases.judged("superseded wills");
     let impairments = availability.impaired(before(conn.alive_at, LIVENESS_AGE), conn.alive_at);
     let healthy_until = impairments.map(|one| one.from).fold(conn.alive_at, Instant::min);
-    let slack = model.ground.clock_slack_between(Instant::ZERO, model.at(place));
-    let earliest = before(before(healthy_until, LIVENESS_AGE).max(model.at(will.first().place)), slack);
-    let is_newer = |write: &Write| {
-        write.first() < place && write.acknowledged.is_none_or(|done| model.at(done) >= earliest)
+    let slack = model.faults.clock_slack_between(Instant::ZERO, model.at(index));
+    let earliest = before(before(healthy_until, LIVENESS_AGE).max(model.at(will.first().index)), slack);
+    let is_newer = |write: &RetainedWrite| {
+        write.first() < index && write.acknowledged.is_none_or(|done| model.at(done) >= earliest)
     };
     (!rival_writes(model, will).any(is_newer)).then(|| {
         let what = format!(
@@ -223,6 +229,6 @@ fn wrongly_superseded(
             will.topic,
             seconds(earliest)
         );
-        Violation::at(model, place, what).about(will.tag).after([will.first().place])
+        Violation::at(model, index, what).about(will.tag).after([will.first().index])
     })
 }

@@ -4,14 +4,16 @@ use super::{client_delays, if_exact, seconds, served_until, transfer_time};
 use crate::checkers::cases::is_judged;
 use crate::checkers::causes::may_have_refused;
 use crate::checkers::{Checker, Violation};
-use crate::model::availability::{Availability, Effect, Interval, Scope, Target, before, deadline};
+use crate::model::availability::{
+    Availability, ImpairmentKind, ImpairmentTarget, Interval, RequiredShards, before, deadline,
+};
 use crate::model::requests::{self, Request, RequestKind};
 use crate::model::{Conn, Model};
 use broker_core::TopicName;
 use broker_core::event::Event;
 use broker_core::ids::ShardId;
 use broker_core::time::{Duration, Instant};
-use sim::history::{Packet, What};
+use sim::history::{EventKind, Packet};
 
 /// Exemptions:
 /// - Runs outside the simulator, and the federated architectures.
@@ -27,8 +29,9 @@ use sim::history::{Packet, What};
 ///   voters.
 /// - A member of a new cluster serves only once it has learned of the rise to feature level 6.
 /// - A link counts as failing until both of its nodes have noticed that it is down.
-/// - In a cluster, a clean session's SUBSCRIBE may wait for the hub queue to drain if its node delivers at
-///   least 4,096 retained messages to clean sessions at that time: one commit for every 1,024 of them.
+/// - In a cluster, a clean session's SUBSCRIBE may wait for the clean-session queue to drain if its node
+///   delivers at least 4,096 retained messages to clean sessions at that time: one commit for every 1,024 of
+///   them.
 /// - For 1 s after a resumed session's CONNACK or a SUBACK, a PUBLISH needs all shards, because its
 ///   acknowledgement must follow the queued or retained messages of every shard.
 /// - No response is due after a DISCONNECT, malformed bytes, the client's next connection, or the end of the
@@ -60,16 +63,16 @@ const BARRIER_TIMEOUT: Duration = Duration::from_millis(1_100);
 const UNLOGGED_TIMEOUT: Duration = Duration::from_secs(2);
 /// An MQTT 3.1.1 connection stays open for this long after a full queue has refused its publish.
 const LINGER_TIME: Duration = Duration::from_secs(1);
-/// A subscription may be deferred while its gateway's hub queue holds this many retained messages.
+/// A subscription may be deferred while its gateway's clean-session queue holds this many retained messages.
 const HUB_RETAINED_MAX: u32 = 4_096;
-/// A leader pushes this many messages of a hub queue beyond the gateway's committed progress.
+/// A leader pushes this many messages of a clean-session queue beyond the gateway's committed progress.
 const HUB_WINDOW: u32 = 1_024;
 
 fn late_request(model: &Model<'_>, availability: &Availability, conn: &Conn<'_>) -> Option<Violation> {
     let (budget, end) = (&availability.budget, served_until(model, conn));
     let mut previous_answer = Instant::ZERO;
     for request in requests::of(model, conn) {
-        let answered_at = request.answered.map_or(end, |place| model.at(place).min(end));
+        let answered_at = request.answered.map_or(end, |index| model.at(index).min(end));
         let from = model.at(request.sent).max(previous_answer);
         previous_answer = previous_answer.max(answered_at);
         let bound = if request.kind == RequestKind::Connect { budget.connack() } else { budget.response() };
@@ -112,7 +115,7 @@ fn late_request(model: &Model<'_>, availability: &Availability, conn: &Conn<'_>)
 
 /// The time for which the broker may leave a refused PUBLISH of an MQTT 3.1.1 client unanswered.
 fn lingering(model: &Model<'_>, availability: &Availability, conn: &Conn<'_>, request: &Request) -> Duration {
-    let until = conn.closed.map_or(model.history.records.len() - 1, |(place, ..)| place);
+    let until = conn.closed.map_or(model.history.records.len() - 1, |(index, ..)| index);
     let mut unanswered = requests::of(model, conn).into_iter().filter(|it| it.answered.is_none());
     let may_linger = !conn.is_v5()
         && request.answered.is_none()
@@ -131,8 +134,11 @@ fn due_at(
 ) -> Instant {
     let topic = published_topic(model, request.sent);
     let shards = topic.as_ref().and_then(|_| publish_shards(model, availability, conn, request));
-    let mut excused =
-        availability.outages(conn.node, shards.as_deref().map_or(Scope::All, Scope::Shards), from);
+    let mut excused = availability.outages(
+        conn.node,
+        shards.as_deref().map_or(RequiredShards::All, RequiredShards::Shards),
+        from,
+    );
     excused.extend(client_delays(model, conn));
     excused.extend(barrier_outages(model, availability, conn, request, from));
     let due_at = deadline(from, bound, excused.clone());
@@ -155,14 +161,15 @@ fn barrier_outages(
     request: &Request,
     from: Instant,
 ) -> Vec<Interval> {
-    let mut earlier = conn.places.iter().rev().filter(|place| request.answered.is_none_or(|at| **place < at));
-    let raised = earlier.find(|place| match &model.record(**place).what {
-        What::Received { packet: Packet::ConnAck(connack), .. } => connack.session_present,
-        what => matches!(what, What::Received { packet: Packet::SubAck(_), .. }),
+    let mut earlier =
+        conn.indexes.iter().rev().filter(|index| request.answered.is_none_or(|at| **index < at));
+    let raised = earlier.find(|index| match &model.record(**index).kind {
+        EventKind::Received { packet: Packet::ConnAck(connack), .. } => connack.session_present,
+        kind => matches!(kind, EventKind::Received { packet: Packet::SubAck(_), .. }),
     });
     let Some(&raised) = raised else { return Vec::new() };
     let end = model.at(raised) + availability.budget.timeout(BARRIER_TIMEOUT);
-    let outages = availability.outages(conn.node, Scope::All, from).into_iter();
+    let outages = availability.outages(conn.node, RequiredShards::All, from).into_iter();
     outages.filter(|(begin, _)| *begin < end).map(|(begin, until)| (begin, until.min(end))).collect()
 }
 
@@ -191,7 +198,7 @@ fn predecessor_backlog(
     let namesakes = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id));
     let others = namesakes.into_iter().flatten().map(|id| &model.conns[id]);
     let closed = others.filter(|other| {
-        other.node == conn.node && other.closed.is_some_and(|(place, ..)| place < connect.sent)
+        other.node == conn.node && other.closed.is_some_and(|(index, ..)| index < connect.sent)
     });
     let is_barrier = |request: &&Request| {
         matches!(request.kind, RequestKind::Subscribe(_) | RequestKind::Unsubscribe(_))
@@ -202,28 +209,28 @@ fn predecessor_backlog(
         if barriers == 0 {
             return Duration::ZERO;
         }
-        let end = model.history.records[other.opened..].iter().find(|record| match &record.what {
-            What::Broker { event: Event::Disconnected { conn: ended, .. }, .. } => *ended == other.id,
-            What::NodeDown { node, .. } => *node == other.node,
+        let end = model.history.records[other.opened..].iter().find(|record| match &record.kind {
+            EventKind::Broker { event: Event::Disconnected { conn: ended, .. }, .. } => *ended == other.id,
+            EventKind::NodeDown { node, .. } => *node == other.node,
             _ => false,
         });
-        let ended_at = end.map_or(model.ground.last_at, |record| record.at);
+        let ended_at = end.map_or(model.faults.last_at, |record| record.at);
         ended_at.saturating_since(model.at(connect.sent)).min(availability.budget.commit * 3 * barriers)
     };
     closed.map(wait).max().unwrap_or(Duration::ZERO)
 }
 
-/// The number of hub queue windows of retained messages that a SUBSCRIBE on `conn` may wait for, judging by the
-/// deliveries of its node in an interval.
+/// The number of clean-session queue windows of retained messages that a SUBSCRIBE on `conn` may wait for,
+/// judging by the deliveries of its node in an interval.
 fn retained_windows(model: &Model<'_>, conn: &Conn<'_>, (from, until): Interval) -> u32 {
-    let uses_hub = |other: &Conn<'_>| other.node == conn.node && other.expiry_s().0 == 0;
-    if !model.ground.is_cluster() || !uses_hub(conn) {
+    let uses_clean_queue = |other: &Conn<'_>| other.node == conn.node && other.expiry_s().0 == 0;
+    if !model.faults.is_cluster() || !uses_clean_queue(conn) {
         return 0;
     }
     let records = model.history.records[model.index_at(from)..].iter();
-    let retained = records.take_while(|record| record.at <= until).filter(|record| match &record.what {
-        What::Received { conn: id, packet: Packet::Publish(publish), .. } => {
-            publish.retain && model.conns.get(id).is_some_and(uses_hub)
+    let retained = records.take_while(|record| record.at <= until).filter(|record| match &record.kind {
+        EventKind::Received { conn: id, packet: Packet::Publish(publish), .. } => {
+            publish.retain && model.conns.get(id).is_some_and(uses_clean_queue)
         }
         _ => false,
     });
@@ -231,9 +238,11 @@ fn retained_windows(model: &Model<'_>, conn: &Conn<'_>, (from, until): Interval)
     if count < HUB_RETAINED_MAX { 0 } else { count / HUB_WINDOW }
 }
 
-fn published_topic(model: &Model<'_>, place: usize) -> Option<TopicName> {
-    match &model.record(place).what {
-        What::Sent { packet: Packet::Publish(publish), .. } => TopicName::parse(publish.topic.clone()).ok(),
+fn published_topic(model: &Model<'_>, index: usize) -> Option<TopicName> {
+    match &model.record(index).kind {
+        EventKind::Sent { packet: Packet::Publish(publish), .. } => {
+            TopicName::parse(publish.topic.clone()).ok()
+        }
         _ => None,
     }
 }
@@ -247,14 +256,14 @@ pub(super) fn publish_shards(
     conn: &Conn<'_>,
     request: &Request,
 ) -> Option<Vec<ShardId>> {
-    let earlier = conn.places.iter().take_while(|place| **place <= request.sent);
-    let topics = earlier.filter_map(|place| published_topic(model, *place));
+    let earlier = conn.indexes.iter().take_while(|index| **index <= request.sent);
+    let topics = earlier.filter_map(|index| published_topic(model, *index));
     let mut shards: Vec<ShardId> = topics.map(|topic| availability.placement.topic_shard(&topic)).collect();
     shards.push(availability.placement.session_shard(conn.client_id()?));
     shards.sort_unstable();
     shards.dedup();
-    let is_qos2 = matches!(&model.record(request.sent).what,
-        What::Sent { packet: Packet::Publish(publish), .. } if publish.qos == sim::history::Qos::ExactlyOnce);
+    let is_qos2 = matches!(&model.record(request.sent).kind,
+        EventKind::Sent { packet: Packet::Publish(publish), .. } if publish.qos == sim::history::QoS::ExactlyOnce);
     (!(is_qos2 && conn.resumed())).then_some(shards)
 }
 
@@ -271,10 +280,10 @@ fn may_wait_for_yield(
     let mut others = others.filter(|other| other.opened_at <= until).peekable();
     let is_busy = |other: &Conn<'_>| {
         let is_recent = other.closed.is_none_or(|(_, at, _)| at + YIELD_TIMEOUT >= from);
-        let is_pending = |request: &&Request| request.answered.is_none_or(|place| model.at(place) >= from);
+        let is_pending = |request: &&Request| request.answered.is_none_or(|index| model.at(index) >= from);
         is_recent && requests::of(model, other).iter().filter(is_pending).count() > 1
     };
-    model.ground.is_cluster()
+    model.faults.is_cluster()
         && others.peek().is_some()
         && (availability.impaired(from, until).next().is_some() || others.any(is_busy))
 }
@@ -290,13 +299,14 @@ fn may_lose_confirmation(
     let mut impairments = availability.impaired(from, until);
     let is_clean = |conn| model.conns[conn].expiry_s().0 == 0;
     // A partition can hide a crash or a close from the other node, which then keeps using the link.
-    let is_half_open = |target: Target| {
-        let Target::Link(node, peer) = target else { return false };
+    let is_half_open = |target: ImpairmentTarget| {
+        let ImpairmentTarget::Link(node, peer) = target else { return false };
         let mut current = availability.impaired(from, from);
-        !current.any(|one| one.effect == Effect::Down && one.target == Target::Link(peer, node))
+        !current
+            .any(|one| one.effect == ImpairmentKind::Down && one.target == ImpairmentTarget::Link(peer, node))
     };
     impairments.any(|one| {
-        one.effect != Effect::Down
+        one.effect != ImpairmentKind::Down
             || one.from >= before(from, availability.budget.commit)
             || is_half_open(one.target)
     }) && model.sessions().any(|(session, subscriptions, _)| {

@@ -6,14 +6,14 @@ use super::{client_delays, if_exact, seconds, served_until, transfer_time};
 use crate::checkers::cases::is_judged;
 use crate::checkers::health::LAG_MAX;
 use crate::checkers::{Checker, Violation};
-use crate::model::availability::{Availability, Effect, Interval};
+use crate::model::availability::{Availability, ImpairmentKind, Interval};
 use crate::model::requests::{self, RequestKind};
 use crate::model::{Conn, Model, RecordIndex, garbled_at};
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use broker_core::view::health::Health;
-use sim::history::{Packet, What};
+use sim::history::{EventKind, Packet};
 use sim::scenario::FaultKind;
 use std::collections::BTreeMap;
 
@@ -26,18 +26,18 @@ use std::collections::BTreeMap;
 ///   because only the proposer counts a drop, when it applies the entry.
 /// - A status that is not green within 15 s of a fault or an election, or at any time after a loss of data, a
 ///   small disk or a change of the membership.
-pub(in crate::checkers) const HARM_REPORTED: Checker = Checker {
+pub(in crate::checkers) const DEGRADATION_REPORTED: Checker = Checker {
     number: 96,
-    name: "HarmReported",
+    name: "DegradationReported",
     statement: "the status is never green on all nodes throughout a stall of 10 s, repeated refusals for 4 s, or the 4 s after a drop; after 15 s without faults, it is green",
     clause: "ours",
     check: |model| {
         if_exact(model, |availability| {
-            if !model.ground.is_cluster() {
+            if !model.faults.is_cluster() {
                 model.cases.exempt_run("a single node");
                 return None;
             }
-            let judge = Judge { model, availability, status: Status::read(model) };
+            let judge = StatusChecker { model, availability, status: UnhealthyPeriods::read(model) };
             let harm = judge.stall().or_else(|| judge.refusal()).or_else(|| judge.dropped_message());
             harm.or_else(|| judge.false_warning())
         })
@@ -59,47 +59,47 @@ const HARMS: &str = "stalls, refusals and drops";
 
 /// The times at which the cluster's status was not green.
 #[derive(Default)]
-struct Status<'a> {
+struct UnhealthyPeriods<'a> {
     /// Each health report that is not green, with its record and the time until which it was current.
     warnings: Vec<(RecordIndex, &'a Health, Instant)>,
     /// The intervals of those reports, of the alerts for incidents, and of pauses, in which probes time out.
     not_green: Vec<Interval>,
 }
 
-impl<'a> Status<'a> {
+impl<'a> UnhealthyPeriods<'a> {
     fn read(model: &Model<'a>) -> Self {
-        let mut status = Status::default();
+        let mut status = UnhealthyPeriods::default();
         let mut latest: BTreeMap<NodeId, (RecordIndex, &Health)> = BTreeMap::new();
         // A joining node is not ready, but has no report until it receives the cluster directory.
         let mut starting: BTreeMap<NodeId, Instant> = BTreeMap::new();
-        for (place, record) in model.history.records.iter().enumerate() {
-            let replaced = match &record.what {
-                What::NodeUp { node } if !latest.contains_key(node) => {
+        for (index, record) in model.history.records.iter().enumerate() {
+            let replaced = match &record.kind {
+                EventKind::NodeUp { node } if !latest.contains_key(node) => {
                     starting.insert(*node, record.at);
                     None
                 }
-                What::Health(health) => {
+                EventKind::Health(health) => {
                     status.not_green.extend(starting.remove(&health.node).map(|since| (since, record.at)));
-                    let previous = latest.insert(health.node, (place, health));
+                    let previous = latest.insert(health.node, (index, health));
                     if health.incidents() > previous.map_or(0, |(_, previous)| previous.incidents()) {
                         status.not_green.push((record.at, record.at + INCIDENT_ALERT));
                     }
                     previous
                 }
-                What::NodeDown { node, .. } => {
+                EventKind::NodeDown { node, .. } => {
                     status.not_green.push((starting.remove(node).unwrap_or(record.at), record.at));
                     latest.remove(node)
                 }
                 _ => None,
             };
-            status.warnings.extend(replaced.map(|(place, health)| (place, health, record.at)));
+            status.warnings.extend(replaced.map(|(index, health)| (index, health, record.at)));
         }
-        status.not_green.extend(starting.into_values().map(|since| (since, model.ground.last_at)));
-        let current = latest.into_values().map(|(place, health)| (place, health, model.ground.last_at));
+        status.not_green.extend(starting.into_values().map(|since| (since, model.faults.last_at)));
+        let current = latest.into_values().map(|(index, health)| (index, health, model.faults.last_at));
         status.warnings.extend(current);
         status.warnings.retain(|(_, health, _)| !health.is_green());
-        status.not_green.extend(status.warnings.iter().map(|(place, _, until)| (model.at(*place), *until)));
-        let pauses = model.ground.windows.iter().filter(|it| matches!(it.kind, FaultKind::Pause { .. }));
+        status.not_green.extend(status.warnings.iter().map(|(index, _, until)| (model.at(*index), *until)));
+        let pauses = model.faults.windows.iter().filter(|it| matches!(it.kind, FaultKind::Pause { .. }));
         status.not_green.extend(pauses.map(|pause| (pause.from, pause.until)));
         status
     }
@@ -117,20 +117,20 @@ struct Refusal<'m, 'a> {
     code: u8,
 }
 
-struct Judge<'m, 'a> {
+struct StatusChecker<'m, 'a> {
     model: &'m Model<'a>,
     availability: &'m Availability,
-    status: Status<'a>,
+    status: UnhealthyPeriods<'a>,
 }
 
-impl<'m, 'a> Judge<'m, 'a> {
+impl<'m, 'a> StatusChecker<'m, 'a> {
     /// A request that waits for [`LASTING`] under a green status, while its connection gets no response.
     fn stall(&self) -> Option<Violation> {
         let model = self.model;
         for conn in model.conns.values().filter(|conn| conn.accepted().is_some()) {
             let (end, mut previous_answer) = (served_until(model, conn), Instant::ZERO);
             for request in requests::of(model, conn) {
-                let until = request.answered.map_or(end, |place| model.at(place).min(end));
+                let until = request.answered.map_or(end, |index| model.at(index).min(end));
                 let from = model.at(request.sent).max(previous_answer);
                 previous_answer = previous_answer.max(until);
                 if request.kind == RequestKind::Connect || until < from + LASTING {
@@ -179,7 +179,7 @@ impl<'m, 'a> Judge<'m, 'a> {
         for conn in model.conns.values().filter(|conn| garbled_at(model, conn).is_none()) {
             for request in requests::of(model, conn) {
                 let Some(answered) = request.answered else { continue };
-                let What::Received { packet, .. } = &model.record(answered).what else { continue };
+                let EventKind::Received { packet, .. } = &model.record(answered).kind else { continue };
                 let (code, is_refusal) = match packet {
                     Packet::ConnAck(ack) => (ack.reason, SERVER_REFUSALS.contains(&ack.reason)),
                     Packet::PubAck(ack) | Packet::PubRec(ack) => (ack.reason, ack.reason == QUOTA_EXCEEDED),
@@ -200,8 +200,10 @@ impl<'m, 'a> Judge<'m, 'a> {
 
     /// Why `refusal` need not show in the health reports of `interval`.
     fn exemption(&self, refusal: &Refusal<'_, '_>, interval: Interval) -> Option<&'static str> {
-        let mut faults = self.model.ground.windows.iter();
-        if let What::Sent { packet: Packet::Publish(publish), .. } = &self.model.record(refusal.sent).what {
+        let mut faults = self.model.faults.windows.iter();
+        if let EventKind::Sent { packet: Packet::Publish(publish), .. } =
+            &self.model.record(refusal.sent).kind
+        {
             let is_particular = publish.retain
                 || publish.payload.len() > SMALL_PAYLOAD_BYTES
                 || faults.any(|fault| matches!(fault.kind, FaultKind::SmallDisk { .. }));
@@ -222,11 +224,11 @@ impl<'m, 'a> Judge<'m, 'a> {
         let model = self.model;
         model.drops.iter().find_map(|((_, tag), drops)| {
             // The later records are those of followers, and of replays.
-            let (place, reason) = *drops.first()?;
-            let sent_at = model.at(model.published.get(tag)?.first().place);
-            let interval = (model.at(place), model.at(place) + LAG_MAX);
+            let (index, reason) = *drops.first()?;
+            let sent_at = model.at(model.published.get(tag)?.first().index);
+            let interval = (model.at(index), model.at(index) + LAG_MAX);
             let is_harm = matches!(reason, DropReason::QueueFull | DropReason::SessionEnded);
-            if !is_harm || interval.1 > model.ground.last_at {
+            if !is_harm || interval.1 > model.faults.last_at {
                 return None;
             }
             let is_green = self.status.is_green_throughout(interval);
@@ -239,34 +241,34 @@ impl<'m, 'a> Judge<'m, 'a> {
                 is_green && has_new_leader() => "the leader may have changed",
                 is_green && self.has_slow_member(interval) => "a fault caused delays");
             (is_judged && is_green).then(|| {
-                self.unreported(place, &format!("a message was dropped ({reason:?})"), interval).about(*tag)
+                self.unreported(index, &format!("a message was dropped ({reason:?})"), interval).about(*tag)
             })
         })
     }
 
     /// A member that is not green for [`LASTING`], although nothing disturbs the cluster.
     fn false_warning(&self) -> Option<Violation> {
-        let ground = &self.model.ground;
+        let faults = &self.model.faults;
         let mut warnings = self.status.warnings.iter().filter(|(_, health, _)| health.is_member());
-        warnings.find_map(|&(place, health, until)| {
-            let quiet = lasting_parts((self.model.at(place), until)).find(|&(from, until)| {
-                ground.calm(from, until) && self.availability.impaired(from, until).next().is_none()
+        warnings.find_map(|&(index, health, until)| {
+            let quiet = lasting_parts((self.model.at(index), until)).find(|&(from, until)| {
+                faults.calm(from, until) && self.availability.impaired(from, until).next().is_none()
             });
             let may_persist = quiet.is_some_and(|(_, until)| {
-                let mut begun = ground.windows.iter().filter(|fault| fault.from <= until);
-                ground.forgetful().is_some() || begun.any(|fault| fault.changes_membership())
+                let mut begun = faults.windows.iter().filter(|fault| fault.from <= until);
+                faults.forgetful().is_some() || begun.any(|fault| fault.changes_membership())
             });
             let is_judged = is_judged!(self.model, "warnings", may_persist => "a fault has lasting effects");
             let (from, until) = quiet.filter(|_| is_judged)?;
             let (node, from, until) = (health.node, seconds(from), seconds(until));
             let what =
                 format!("node {node} was not green from {from} to {until}, although no fault was active");
-            Some(Violation::at(self.model, place, what))
+            Some(Violation::at(self.model, index, what))
         })
     }
 
     fn has_slow_member(&self, (from, until): Interval) -> bool {
-        self.availability.impaired(from, until).any(|one| one.effect == Effect::Slow)
+        self.availability.impaired(from, until).any(|one| one.effect == ImpairmentKind::Slow)
     }
 
     fn is_slowed(&self, conn: &Conn<'_>, interval: Interval) -> bool {
@@ -274,9 +276,9 @@ impl<'m, 'a> Judge<'m, 'a> {
             || client_delays(self.model, conn).any(|delay| overlap(delay, interval))
     }
 
-    fn unreported(&self, place: RecordIndex, harm: &str, (from, until): Interval) -> Violation {
+    fn unreported(&self, index: RecordIndex, harm: &str, (from, until): Interval) -> Violation {
         let what = format!("{harm}, but all nodes were green from {} to {}", seconds(from), seconds(until));
-        Violation::at(self.model, place, what)
+        Violation::at(self.model, index, what)
     }
 }
 

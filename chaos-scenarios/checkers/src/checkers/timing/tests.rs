@@ -1,6 +1,6 @@
 //! Tests the timing checkers on histories of a cluster with three nodes and one shard.
 
-use super::presence::PRESENCE_CURRENT;
+use super::presence::NO_STALE_WILL;
 use super::{deliveries, elections, packet_order, requests, timers};
 use crate::checkers::causes::CLOSE_JUSTIFIED;
 use crate::checkers::history_builder::{HistoryBuilder, QOS1};
@@ -12,8 +12,8 @@ use broker_core::event::{Event, SessionEnd};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
 use sim::history::{
-    ClientNo, Closer, ConnAck, Connect, Disconnect, Granted, NodeDown, Packet, Publish, Subscription, Tag,
-    Unsubscribe, What, Will,
+    AckReasons, ClientIndex, ClosedBy, ConnAck, Connect, Disconnect, DownReason, EventKind, MessageId,
+    Packet, Publish, Subscription, Unsubscribe, Will,
 };
 use sim::scenario::{ClientSpec, FaultKind, Scenario};
 
@@ -23,11 +23,11 @@ const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 fn cluster() -> HistoryBuilder {
     let mut run = HistoryBuilder::new();
     run.scenario = Scenario::cluster("timing", 0, 3, 1, 3);
-    run.push(What::Health(Box::default()));
+    run.push(EventKind::Health(Box::default()));
     for node in NODES {
-        run.push(What::NodeUp { node });
+        run.push(EventKind::NodeUp { node });
         for peer in NODES.into_iter().filter(|peer| *peer != node) {
-            run.push(What::PeerUp { node, peer });
+            run.push(EventKind::PeerUp { node, peer });
         }
     }
     run.wait_ms(1_000);
@@ -37,7 +37,7 @@ fn cluster() -> HistoryBuilder {
 }
 
 fn emit(run: &mut HistoryBuilder, node: u32, event: Event) {
-    run.push(What::Broker { node: NodeId(node), event });
+    run.push(EventKind::Broker { node: NodeId(node), event });
 }
 
 fn elect(run: &mut HistoryBuilder, node: u32, term: u64) {
@@ -45,26 +45,26 @@ fn elect(run: &mut HistoryBuilder, node: u32, term: u64) {
 }
 
 fn kill(run: &mut HistoryBuilder, node: u32) {
-    run.push(What::NodeDown { node: NodeId(node), why: NodeDown::Killed });
+    run.push(EventKind::NodeDown { node: NodeId(node), why: DownReason::Killed });
 }
 
 /// Starts a fault that lasts until the end of the run.
 fn inject(run: &mut HistoryBuilder, kind: FaultKind) {
     let fault = run.scenario.fault(0, 0, kind);
-    run.push(What::FaultStarted { fault });
+    run.push(EventKind::FaultStarted { fault });
 }
 
 /// Ends the run, and returns whether it violates the invariant of `checker`.
 fn violates(mut run: HistoryBuilder, checker: &Checker) -> bool {
-    run.push(What::Healed);
+    run.push(EventKind::Healed);
     let check = |run: &HistoryBuilder| run.verdict(*checker);
     assert_eq!(check(&run), Verdict::Holds, "runs outside the simulator must not be checked");
-    run.push(What::ExactTiming);
+    run.push(EventKind::ExactTiming);
     check(&run).violation().is_some()
 }
 
 /// A connected client with a session expiry and a will delay of 3 s.
-fn timed_client(run: &mut HistoryBuilder) -> ClientNo {
+fn timed_client(run: &mut HistoryBuilder) -> ClientIndex {
     let client = run.scenario.client(ClientSpec::durable("alice", sim::history::Version::V5));
     let will = Some(run.will(client, "will", 3).1);
     run.join_as(client, Connect { session_expiry_s: 3, will, ..run.connect_of(client) }, false);
@@ -107,15 +107,19 @@ fn a_node_in_a_healthy_majority_keeps_its_lease_whatever_the_leader_suffers() {
         (3, block(2, 1), true),
     ] {
         let mut run = cluster();
-        run.push(What::ExactTiming);
-        run.push(What::Cluster { node: NodeId(1), level: FeatureLevel::new(level), members: NODES.to_vec() });
+        run.push(EventKind::ExactTiming);
+        run.push(EventKind::Cluster {
+            node: NodeId(1),
+            level: FeatureLevel::new(level),
+            members: NODES.to_vec(),
+        });
         let client = run.durable("alice");
         run.wait_ms(5_000);
         inject(&mut run, fault.clone());
         run.wait_ms(18_000);
         run.got(client, Packet::Disconnect(Disconnect { reason: 0x89, session_expiry_s: None }));
-        run.closes(client, Closer::Broker);
-        run.push(What::Healed);
+        run.closes(client, ClosedBy::Broker);
+        run.push(EventKind::Healed);
         assert_eq!(
             run.verdict(CLOSE_JUSTIFIED).violation().is_none(),
             is_justified,
@@ -131,7 +135,7 @@ fn a_leaving_member_suspends_the_election_deadline_only_after_its_removal() {
         inject(&mut run, FaultKind::Leave { node: NodeId(3) });
         if is_removed {
             let (level, members) = (FeatureLevel::NEWEST, NODES[..2].to_vec());
-            run.push(What::Cluster { node: NodeId(1), level, members });
+            run.push(EventKind::Cluster { node: NodeId(1), level, members });
         }
         run.wait_ms(1_000);
         kill(&mut run, 2);
@@ -238,7 +242,7 @@ fn a_message_is_due_at_a_subscriber_that_has_no_open_exchange() {
         if arrives {
             run.takes(bob, message, 2);
         }
-        run.closes(bob, Closer::Client);
+        run.closes(bob, ClosedBy::Client);
         assert_eq!(violates(run, &deliveries::DELIVERED_IN_TIME), !is_busy, "{is_busy} {arrives}");
     }
 }
@@ -249,11 +253,15 @@ fn backlog_of_a_group_is_due_at_a_new_member_unless_another_can_hold_it() {
         [(4, true, false, true), (4, true, true, false), (4, false, false, false), (3, true, false, false)]
     {
         let mut run = cluster();
-        run.push(What::Cluster { node: NodeId(1), level: FeatureLevel::new(level), members: NODES.to_vec() });
+        run.push(EventKind::Cluster {
+            node: NodeId(1),
+            level: FeatureLevel::new(level),
+            members: NODES.to_vec(),
+        });
         let (alice, bob) = (run.durable("alice"), run.durable("bob"));
         run.subscribes(bob, "$share/g/t", QOS1);
         if is_absent {
-            run.closes(bob, Closer::Client);
+            run.closes(bob, ClosedBy::Client);
         }
         run.wait_ms(5_000);
         let message = run.says(alice, "t", QOS1);
@@ -263,7 +271,7 @@ fn backlog_of_a_group_is_due_at_a_new_member_unless_another_can_hold_it() {
             run.takes(carol, message, 1);
         }
         if !is_absent {
-            run.closes(bob, Closer::Client);
+            run.closes(bob, ClosedBy::Client);
         }
         run.wait_ms(5_000);
         run.join(bob);
@@ -288,8 +296,8 @@ fn timers_count_from_the_close_or_from_the_end_of_the_lease() {
             let mut run = cluster();
             let alice = timed_client(&mut run);
             match is_gateway_lost {
-                true => run.goes_down(NodeDown::Killed, &[alice]),
-                false => run.closes(alice, Closer::Client),
+                true => run.goes_down(DownReason::Killed, &[alice]),
+                false => run.closes(alice, ClosedBy::Client),
             }
             run.wait_ms(wait_ms);
             fire_timers(&mut run);
@@ -306,14 +314,14 @@ fn an_abandoned_connect_ends_a_will_delay_only_while_its_node_holds_pipelined_pa
         let conn = run.call(earlier, Connect { clean_start: true, ..run.connect_of(earlier) });
         match is_pipelined {
             true => run.leaves(earlier, 0),
-            false => run.closes(earlier, Closer::Client),
+            false => run.closes(earlier, ClosedBy::Client),
         }
         if !is_held {
             emit(&mut run, 1, Event::Disconnected { conn, client_id: None, code: 0, why: String::new() });
         }
         run.wait_ms(1_000);
         let alice = timed_client(&mut run);
-        run.closes(alice, Closer::Client);
+        run.closes(alice, ClosedBy::Client);
         run.wait_ms(500);
         emit(&mut run, 2, Event::WillSent { client_id: "alice".into() });
         let is_excused = is_pipelined && is_held;
@@ -334,7 +342,7 @@ fn skewed_wall_clocks_do_not_excuse_an_early_timer_after_a_failover() {
     let mut run = cluster();
     run.scenario.topology.nodes[2].wall_ms += 2_000;
     let alice = timed_client(&mut run);
-    run.closes(alice, Closer::Client);
+    run.closes(alice, ClosedBy::Client);
     kill(&mut run, 2);
     run.wait_ms(200);
     elect(&mut run, 3, 2);
@@ -351,7 +359,7 @@ fn a_clock_fault_excuses_only_the_timers_that_it_can_affect() {
     let model = Model::new(&run.scenario, &run.history);
     let skew_ms = |from_s: u64, until_s: u64| {
         let (from, until) = (Instant::from_millis(1_000 * from_s), Instant::from_millis(1_000 * until_s));
-        model.ground.clock_skew_between(from, until).as_millis()
+        model.faults.clock_skew_between(from, until).as_millis()
     };
     assert_eq!([skew_ms(2, 10), skew_ms(15, 20), skew_ms(32, 40)], [0, 501, 0]);
 }
@@ -366,7 +374,7 @@ fn a_wrong_clock_at_boot_is_an_excuse_only_on_a_majority() {
         run.wait_ms(7_000);
         (1..=3).for_each(|node| kill(&mut run, node));
         wrong.iter().for_each(|&node| inject(&mut run, FaultKind::WallJump { node, by_ms: 3_600_000 }));
-        assert_eq!(Model::new(&run.scenario, &run.history).ground.clock_slack().as_secs(), slack_s);
+        assert_eq!(Model::new(&run.scenario, &run.history).faults.clock_slack().as_secs(), slack_s);
     }
 }
 
@@ -379,9 +387,9 @@ fn outages_add_up_only_if_no_renewal_is_due_between_them() {
 
 /// A history in which the client `device` has a retained will message, and `listener` subscribes to its
 /// topic.
-fn retained_will() -> (HistoryBuilder, [ClientNo; 3], Tag) {
+fn retained_will() -> (HistoryBuilder, [ClientIndex; 3], MessageId) {
     let mut run = cluster();
-    run.push(What::Cluster { node: NODES[0], level: FeatureLevel::new(4), members: NODES.to_vec() });
+    run.push(EventKind::Cluster { node: NODES[0], level: FeatureLevel::new(4), members: NODES.to_vec() });
     run.wait_ms(3_000);
     let (listener, writer) = (run.durable("listener"), run.durable("writer"));
     run.subscribes(listener, "state", QOS1);
@@ -400,13 +408,13 @@ fn will_must_not_follow_a_write_from_after_it_was_due() {
     for (writes_after_ms, is_violation) in [(0, false), (2_000, true)] {
         let (mut run, [listener, writer, device], will) = retained_will();
         let conn = run.conn(device);
-        run.closes(device, Closer::Client);
+        run.closes(device, ClosedBy::Client);
         emit(&mut run, 1, Event::Disconnected { conn, client_id: None, code: 0x80, why: String::new() });
         run.wait_ms(writes_after_ms);
         let newer = run.retains(writer, "state");
         run.takes(listener, newer, 1);
         run.takes(listener, will, 2);
-        assert_eq!(violates(run, &PRESENCE_CURRENT), is_violation);
+        assert_eq!(violates(run, &NO_STALE_WILL), is_violation);
     }
 }
 
@@ -417,17 +425,17 @@ fn will_is_superseded_only_by_a_recent_write() {
         run.retains(writer, "state");
         run.wait_ms(written_before_ms);
         run.says(device, "reading", QOS1);
-        run.closes(device, Closer::Client);
+        run.closes(device, ClosedBy::Client);
         let (client_id, topic) = ("device".into(), "state".into());
         emit(&mut run, 2, Event::WillSuperseded { client_id, topic, payload: will.payload(0) });
-        assert_eq!(violates(run, &PRESENCE_CURRENT), is_violation);
+        assert_eq!(violates(run, &NO_STALE_WILL), is_violation);
     }
 }
 
 /// A history of a cluster that has been at feature level 4 for 2 s, and its connected client "operator".
-fn at_level_4() -> (HistoryBuilder, ClientNo) {
+fn at_level_4() -> (HistoryBuilder, ClientIndex) {
     let mut run = cluster();
-    run.push(What::Cluster { node: NODES[0], level: FeatureLevel::new(4), members: NODES.into() });
+    run.push(EventKind::Cluster { node: NODES[0], level: FeatureLevel::new(4), members: NODES.into() });
     run.wait_ms(2_000);
     let operator = run.durable("operator");
     (run, operator)
@@ -462,7 +470,7 @@ fn retained_message_lies_between_the_suback_and_the_next_response() {
         let (mut run, operator) = at_level_4();
         let (state, panel) = (run.retains(operator, "state"), run.clean("panel"));
         run.asks(panel, Subscription::plain("state", QOS1), None);
-        let mut packets = vec![Packet::SubAck(Granted { id: 900, reasons: vec![1] }), Packet::PingResp];
+        let mut packets = vec![Packet::SubAck(AckReasons { id: 900, reasons: vec![1] }), Packet::PingResp];
         packets.insert(position, Packet::Publish(Publish { retain: true, ..run.copy(state, 1) }));
         for packet in packets {
             if matches!(packet, Packet::PingResp) {
@@ -480,7 +488,7 @@ fn a_backlog_must_not_wait_for_a_timer_before_each_message() {
         let mut run = cluster();
         let [sensor, logger] = ["sensor", "logger"].map(|name| run.durable(name));
         run.subscribes(logger, "a", QOS1);
-        let backlog: Vec<Tag> = (0..20).map(|_| run.says(sensor, "a", QOS1)).collect();
+        let backlog: Vec<MessageId> = (0..20).map(|_| run.says(sensor, "a", QOS1)).collect();
         for (tag, id) in backlog.into_iter().zip(1..) {
             run.takes(logger, tag, id);
             run.wait_ms(pause_ms);

@@ -6,15 +6,15 @@ use super::{client_delays, if_exact, seconds};
 use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{
-    Availability, Effect, LEASE, LEASE_SURVIVES, NEVER, RENEWAL_INTERVAL, Scope, Target, before, coalesce,
-    deadline,
+    Availability, ImpairmentKind, ImpairmentTarget, LEASE, LEASE_SURVIVES, NEVER, RENEWAL_INTERVAL,
+    RequiredShards, before, coalesce, deadline,
 };
 use crate::model::{Conn, Model, RecordIndex, TAKEN_OVER, garbled_at, requests};
 use broker_core::auth::Action;
 use broker_core::event::{Event, SessionEnd};
 use broker_core::ids::{ConnId, NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
-use sim::history::{Closer, What};
+use sim::history::{ClosedBy, EventKind};
 use std::collections::BTreeMap;
 
 /// Exemptions:
@@ -26,7 +26,7 @@ pub(in crate::checkers) const WILL_ON_TIME: Checker = Checker {
     name: "WillOnTime",
     statement: "a will message is published when its delay is over and no earlier; the delay starts at the close, or within the lease if the gateway is lost, silent or restarted",
     clause: "MQTT-3.1.2-8, MQTT-3.1.3-9",
-    check: |model| if_exact(model, |availability| Timers::new(model, availability).check(Timer::Will)),
+    check: |model| if_exact(model, |availability| TimerChecker::new(model, availability).check(Timer::Will)),
 };
 
 /// Exemptions:
@@ -51,7 +51,9 @@ pub(in crate::checkers) const EXPIRES_ON_TIME: Checker = Checker {
     name: "ExpiresOnTime",
     statement: "a session ends when its expiry interval is over and no earlier; the interval starts at the close, or within the lease if the gateway is lost, silent or restarted",
     clause: "MQTT-3.1.2-23, MQTT-4.1.0-2",
-    check: |model| if_exact(model, |availability| Timers::new(model, availability).check(Timer::Expiry)),
+    check: |model| {
+        if_exact(model, |availability| TimerChecker::new(model, availability).check(Timer::Expiry))
+    },
 };
 
 /// The rounding error of the broker's expiry times: nodes record their clock offsets in steps of 0.1 s, and
@@ -75,7 +77,7 @@ pub(in crate::checkers) fn will_deadlines(model: &Model<'_>) -> BTreeMap<ConnId,
     };
     let Some(availability) = model.availability().or(first_site.as_ref()) else { return BTreeMap::new() };
     let is_remote = |id: &ConnId| model.scenario.site_of(model.conns[id].node) > 0;
-    let timers = Timers::new(model, availability);
+    let timers = TimerChecker::new(model, availability);
     let deadlines = model.conns.values().filter_map(|conn| {
         let ((_, delay), shard) = (timers.length(Timer::Will, conn)?, timers.shard(conn)?);
         if first_site.is_some() && model.by_client_id[conn.client_id()?].iter().any(is_remote) {
@@ -106,7 +108,7 @@ enum Timer {
     Expiry,
 }
 
-struct Timers<'m, 'a> {
+struct TimerChecker<'m, 'a> {
     model: &'m Model<'a>,
     availability: &'m Availability,
     /// The history records of the broker's `WillSent` and `SessionEnded` events, by timer and client
@@ -116,27 +118,28 @@ struct Timers<'m, 'a> {
     dropped: BTreeMap<(ShardId, NodeId), Vec<RecordIndex>>,
 }
 
-impl<'m, 'a> Timers<'m, 'a> {
+impl<'m, 'a> TimerChecker<'m, 'a> {
     fn new(model: &'m Model<'a>, availability: &'m Availability) -> Self {
-        let mut timers = Timers { model, availability, fired: BTreeMap::new(), dropped: BTreeMap::new() };
-        for (place, record) in model.history.records.iter().enumerate() {
-            let What::Broker { event, .. } = &record.what else { continue };
+        let mut timers =
+            TimerChecker { model, availability, fired: BTreeMap::new(), dropped: BTreeMap::new() };
+        for (index, record) in model.history.records.iter().enumerate() {
+            let EventKind::Broker { event, .. } = &record.kind else { continue };
             let key = match event {
                 Event::WillSent { client_id } => (Timer::Will, &**client_id),
                 Event::SessionEnded { client_id, .. } => (Timer::Expiry, &**client_id),
                 Event::GatewayDropped { shard, node } => {
-                    timers.dropped.entry((*shard, *node)).or_default().push(place);
+                    timers.dropped.entry((*shard, *node)).or_default().push(index);
                     continue;
                 }
                 _ => continue,
             };
-            timers.fired.entry(key).or_default().push(place);
+            timers.fired.entry(key).or_default().push(index);
         }
         timers
     }
 
     fn check(&self, timer: Timer) -> Option<Violation> {
-        if let Some(why) = self.model.ground.forgetful() {
+        if let Some(why) = self.model.faults.forgetful() {
             self.model.cases.exempt_run(why);
             return None;
         }
@@ -153,11 +156,11 @@ impl<'m, 'a> Timers<'m, 'a> {
         conn.accepted()?;
         let (shortest_s, longest_s) = conn.expiry_s();
         let limit_s = match timer {
-            Timer::Expiry if longest_s == 0 && !self.model.ground.is_cluster() => return None,
+            Timer::Expiry if longest_s == 0 && !self.model.faults.is_cluster() => return None,
             Timer::Expiry => u32::MAX,
             Timer::Will => {
                 let will = conn.connect?.2.will.as_ref()?;
-                let is_kept = !conn.has_withdrawn_will() && !self.model.ground.admin.is_banned(conn.id);
+                let is_kept = !conn.has_withdrawn_will() && !self.model.faults.admin.is_banned(conn.id);
                 (is_kept && self.model.allowed(conn, Action::Publish, &will.topic) == Some(true))
                     .then_some(will.delay_s)?
             }
@@ -170,7 +173,7 @@ impl<'m, 'a> Timers<'m, 'a> {
     /// opened.
     fn events(&self, timer: Timer, conn: &Conn<'a>) -> &[RecordIndex] {
         let all = conn.client_id().and_then(|client_id| self.fired.get(&(timer, client_id)));
-        all.map_or(&[], |all| &all[all.partition_point(|place| *place < conn.opened)..])
+        all.map_or(&[], |all| &all[all.partition_point(|index| *index < conn.opened)..])
     }
 
     /// The time of the first of these `reports` that the shard's current leader has made after it accepted
@@ -185,9 +188,9 @@ impl<'m, 'a> Timers<'m, 'a> {
         let mut records = reports.filter(|index| *index > accepted).map(|index| model.record(index));
         let first = records.find(|record| {
             let since = before(record.at, Duration::from_millis(1));
-            matches!(record.what, What::Broker { node, .. }
+            matches!(record.kind, EventKind::Broker { node, .. }
                 if [since, record.at].map(|at| self.leader_at(shard, at)) == [Some(node); 2]
-                    && model.ground.is_up_throughout(node, since, record.at))
+                    && model.faults.is_up_throughout(node, since, record.at))
         });
         Some(first?.at)
     }
@@ -199,21 +202,21 @@ impl<'m, 'a> Timers<'m, 'a> {
 
     fn early(&self, timer: Timer, conn: &Conn<'a>, length: Duration) -> Option<Violation> {
         let (model, accepted) = (self.model, conn.accepted()?);
-        let place = *self.events(timer, conn).iter().find(|place| **place > accepted)?;
-        let (at, shard) = (model.at(place), self.shard(conn)?);
-        let What::Broker { node, event } = &model.record(place).what else { return None };
+        let index = *self.events(timer, conn).iter().find(|index| **index > accepted)?;
+        let (at, shard) = (model.at(index), self.shard(conn)?);
+        let EventKind::Broker { node, event } = &model.record(index).kind else { return None };
         // Only the current leader's event shows when the timer fired. A former leader or a recovering node
         // may apply and report an old entry late.
         let mut outages = self
             .availability
-            .outages(*node, Scope::Shards(&[shard]), before(at, CLOCK_RESOLUTION))
+            .outages(*node, RequiredShards::Shards(&[shard]), before(at, CLOCK_RESOLUTION))
             .into_iter();
         let is_current = self.leader_at(shard, at) == Some(*node) && outages.all(|(from, _)| from > at);
         let is_timeout = !matches!(event, Event::SessionEnded { why, .. } if *why != SessionEnd::Expired);
         let ended_at = self.earliest_end(conn);
         let tolerance = self.clock_error(shard, ended_at.min(at), at) + CLOCK_RESOLUTION;
         let is_early = !length.is_zero() && at + tolerance < ended_at + length;
-        let is_timeout = is_timeout && model.ground.possible_deletion(conn, at).is_none();
+        let is_timeout = is_timeout && model.faults.possible_deletion(conn, at).is_none();
         (is_early && is_timeout && is_current && !self.has_rival(conn, at)).then(|| {
             let what = format!(
                 "{} at {}, but its connection lasted at least until {} and its {} is {} s",
@@ -223,7 +226,7 @@ impl<'m, 'a> Timers<'m, 'a> {
                 timer.name(),
                 length.as_secs()
             );
-            self.violation(conn, place, what)
+            self.violation(conn, index, what)
         })
     }
 
@@ -237,7 +240,7 @@ impl<'m, 'a> Timers<'m, 'a> {
         let (model, shard) = (self.model, self.shard(conn)?);
         let ended_at = self.earliest_end(conn);
         let fired = self.events(timer, conn).first().copied();
-        let fired_at = fired.map_or(model.ground.last_at, |place| model.at(place));
+        let fired_at = fired.map_or(model.faults.last_at, |index| model.at(index));
         if fired_at <= ended_at + longest || (!longest.is_zero() && self.has_rival(conn, ended_at + longest))
         {
             return None;
@@ -250,7 +253,7 @@ impl<'m, 'a> Timers<'m, 'a> {
         let deferral = if is_deferred { self.availability.budget.deferral } else { Duration::ZERO };
         let due_at = self.fires_by(shard, ended_at, detached_at + longest + deferral);
         let is_late = fired_at > due_at;
-        let deleted_at = model.ground.possible_deletion(conn, due_at).map_or(NEVER, |it| it.submitted_at);
+        let deleted_at = model.faults.possible_deletion(conn, due_at).map_or(NEVER, |it| it.submitted_at);
         let earliest = deleted_at.min(ended_at + shortest);
         let is_judged = is_judged!(model, "timers",
             is_late && !longest.is_zero() && self.has_rival(conn, due_at) => "the client may have returned",
@@ -265,14 +268,14 @@ impl<'m, 'a> Timers<'m, 'a> {
                 timer.name(),
                 longest.as_secs()
             );
-            let place = conn.closed.map_or(conn.opened, |(place, ..)| place);
-            Violation { at: due_at, ..self.violation(conn, place, what).after(fired) }
+            let index = conn.closed.map_or(conn.opened, |(index, ..)| index);
+            Violation { at: due_at, ..self.violation(conn, index, what).after(fired) }
         })
     }
 
-    fn violation(&self, conn: &Conn<'a>, place: RecordIndex, what: String) -> Violation {
-        let violation = Violation::at(self.model, place, what).after(conn.accepted());
-        let violation = violation.after(conn.closed.map(|(place, ..)| place));
+    fn violation(&self, conn: &Conn<'a>, index: RecordIndex, what: String) -> Violation {
+        let violation = Violation::at(self.model, index, what).after(conn.accepted());
+        let violation = violation.after(conn.closed.map(|(index, ..)| index));
         Violation { client: Some(conn.client), conn: Some(conn.id), ..violation }
     }
 
@@ -289,12 +292,14 @@ impl<'m, 'a> Timers<'m, 'a> {
 
     /// The earliest time at which the broker may have considered `conn` closed.
     fn earliest_end(&self, conn: &Conn<'a>) -> Instant {
-        let by_client = [conn.left.map(|(place, _)| self.model.at(place)), conn.closed.map(|(_, at, _)| at)];
-        let by_gateway = [conn.removed_at(&self.model.ground)];
+        let by_client = [conn.left.map(|(index, _)| self.model.at(index)), conn.closed.map(|(_, at, _)| at)];
+        let by_gateway = [conn.removed_at(&self.model.faults)];
         let end = by_client.into_iter().chain(by_gateway).flatten().fold(NEVER, Instant::min);
         // A gateway that is paused or slow closes its connections only after its lease has expired.
-        let stalls = self.availability.impaired(before(end.min(self.model.ground.last_at), AFTERMATH), end);
-        let stalls = stalls.filter(|one| one.target == Target::Node(conn.node) && one.effect != Effect::Down);
+        let stalls = self.availability.impaired(before(end.min(self.model.faults.last_at), AFTERMATH), end);
+        let stalls = stalls.filter(|one| {
+            one.target == ImpairmentTarget::Node(conn.node) && one.effect != ImpairmentKind::Down
+        });
         stalls.map(|one| one.from.max(conn.alive_at)).fold(end, Instant::min)
     }
 
@@ -303,8 +308,8 @@ impl<'m, 'a> Timers<'m, 'a> {
     fn has_rival(&self, conn: &Conn<'a>, until: Instant) -> bool {
         let model = self.model;
         let is_rival = |other: &Conn<'a>| {
-            let is_answered = other.connack.is_some_and(|(place, ..)| place < conn.opened) && !other.put_off;
-            let socket = model.ground.socket(other);
+            let is_answered = other.connack.is_some_and(|(index, ..)| index < conn.opened) && !other.put_off;
+            let socket = model.faults.socket(other);
             let is_abandoned = || {
                 socket.and_then(|socket| socket.eof_at).is_some_and(|at| at < conn.opened_at)
                     && !self.awaits_attach(other, conn.opened_at)
@@ -313,38 +318,38 @@ impl<'m, 'a> Timers<'m, 'a> {
                 && socket.and_then(|socket| socket.first_read_at()).is_some_and(|at| at <= until)
                 && !is_answered
                 && !is_abandoned()
-                && !other.is_abandoned_before(conn, &model.ground)
+                && !other.is_abandoned_before(conn, &model.faults)
         };
         let namesakes = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id));
-        self.model.ground.reported_close(conn.id).is_some_and(|close| {
+        self.model.faults.reported_close(conn.id).is_some_and(|close| {
             close.code == TAKEN_OVER
-                && (close.at <= until || model.ground.possible_deletion(conn, until).is_none())
+                && (close.at <= until || model.faults.possible_deletion(conn, until).is_none())
         }) || namesakes.into_iter().flatten().rev().any(|id| is_rival(&model.conns[id]))
     }
 
     /// Whether the gateway may still hold `conn` at `at`, to process the packets that were pipelined after
     /// an unanswered CONNECT.
     fn awaits_attach(&self, conn: &Conn<'a>, at: Instant) -> bool {
-        let records = conn.places.iter().map(|place| &self.model.record(*place).what);
-        let is_pipelined = records.filter(|what| matches!(what, What::Sent { .. })).nth(1).is_some();
-        let ended_at = conn.removed_at(&self.model.ground);
+        let records = conn.indexes.iter().map(|index| &self.model.record(*index).kind);
+        let is_pipelined = records.filter(|kind| matches!(kind, EventKind::Sent { .. })).nth(1).is_some();
+        let ended_at = conn.removed_at(&self.model.faults);
         conn.connack.is_none() && is_pipelined && ended_at.is_none_or(|ended_at| ended_at >= at)
     }
 
     /// The time by which the session's shard must have recorded the end of `conn`, and the reason.
     fn latest_detach(&self, conn: &Conn<'a>, shard: ShardId) -> Option<(Instant, &'static str)> {
         let (availability, budget) = (self.availability, &self.availability.budget);
-        let exit = conn.gateway_exit(&self.model.ground);
+        let exit = conn.gateway_exit(&self.model.faults);
         let mut bounds = Vec::new();
         if let Some(closed_at) = self.closed_by(conn) {
             // The shard records the disconnect only after the connection's pending requests.
             let requests = requests::of(self.model, conn);
             let pending = requests
                 .iter()
-                .filter(|one| one.answered.is_none_or(|place| self.model.at(place) >= closed_at));
+                .filter(|one| one.answered.is_none_or(|index| self.model.at(index) >= closed_at));
             let bound = budget.commits(3 + 3 * pending.count() as u32) + availability.queueing(closed_at);
             let recent = before(closed_at, LEASE);
-            let outages = availability.outages(conn.node, Scope::All, recent);
+            let outages = availability.outages(conn.node, RequiredShards::All, recent);
             let served_at = deadline(closed_at, bound, outages.clone());
             let earlier = outages.into_iter().filter(|(from, _)| *from < served_at).collect();
             let unrenewed = coalesce(earlier, RENEWAL_INTERVAL);
@@ -352,7 +357,7 @@ impl<'m, 'a> Timers<'m, 'a> {
                 .iter()
                 .all(|(from, _)| deadline(*from, bound, unrenewed.clone()) < *from + LEASE_SURVIVES);
             if exit.is_none_or(|exit| exit > served_at) {
-                bounds.push(match keeps_lease || !self.model.ground.is_cluster() {
+                bounds.push(match keeps_lease || !self.model.faults.is_cluster() {
                     true => (served_at, "its connection was closed"),
                     false => (
                         self.lease_end(shard, served_at, NEVER),
@@ -370,26 +375,27 @@ impl<'m, 'a> Timers<'m, 'a> {
         }
         let namesakes = self.model.by_client_id[conn.client_id()?].iter().map(|id| &self.model.conns[id]);
         let next = namesakes.filter(|next| Some(next.opened) > conn.accepted()).find_map(Conn::accepted);
-        bounds.extend(next.map(|place| (self.model.at(place), "its client had reconnected")));
+        bounds.extend(next.map(|index| (self.model.at(index), "its client had reconnected")));
         bounds.push((self.silent_lease_end(conn, shard), "its silent gateway's lease had to expire"));
-        bounds.into_iter().filter(|(at, _)| *at < self.model.ground.last_at).min()
+        bounds.into_iter().filter(|(at, _)| *at < self.model.faults.last_at).min()
     }
 
     /// The time by which the gateway must have closed `conn`.
     fn closed_by(&self, conn: &Conn<'a>) -> Option<Instant> {
-        let by_client = conn.closed.filter(|(.., by)| *by == Closer::Client).map(|(_, at, _)| {
-            let mut excused = self.availability.outages(conn.node, Scope::All, at);
+        let by_client = conn.closed.filter(|(.., by)| *by == ClosedBy::Client).map(|(_, at, _)| {
+            let mut excused = self.availability.outages(conn.node, RequiredShards::All, at);
             excused.extend(client_delays(self.model, conn));
             let pending = requests::of(self.model, conn).iter().filter(|one| one.answered.is_none()).count();
             deadline(at, self.availability.budget.response() * (1 + pending as u32), excused)
         });
-        by_client.into_iter().chain(self.model.ground.reported_close(conn.id).map(|close| close.at)).min()
+        by_client.into_iter().chain(self.model.faults.reported_close(conn.id).map(|close| close.at)).min()
     }
 
     /// The time by which all frames that `node` sent to other nodes before `at` have arrived.
     fn last_frame(&self, node: NodeId, at: Instant) -> Instant {
         let delaying = self.availability.impaired(at, at).filter(|one| {
-            matches!(one.target, Target::Link(a, b) if a == node || b == node) && one.effect != Effect::Down
+            matches!(one.target, ImpairmentTarget::Link(a, b) if a == node || b == node)
+                && one.effect != ImpairmentKind::Down
         });
         delaying.map(|one| one.until).fold(at, Instant::max)
     }
@@ -407,7 +413,8 @@ impl<'m, 'a> Timers<'m, 'a> {
         let leadership = &availability.shards[usize::from(shard.0)];
         let (leader, elected_at) = (leadership.terms[term].leader, leadership.terms[term].from);
         // A paused leader reads the gateway's last renewal when it resumes.
-        let pauses = availability.impaired(from, from).filter(|one| one.target == Target::Node(leader));
+        let pauses =
+            availability.impaired(from, from).filter(|one| one.target == ImpairmentTarget::Node(leader));
         let from = pauses.map(|one| one.until).fold(from.max(elected_at + LEASE_GRACE), Instant::max);
         let expired_at = from + budget.timeout(LEASE);
         let dropped_at = deadline(
@@ -427,15 +434,16 @@ impl<'m, 'a> Timers<'m, 'a> {
         let ends = leadership.terms.iter().enumerate().flat_map(|(index, term)| {
             let silences =
                 self.availability.impaired(accepted_at, NEVER).filter(move |one| match one.target {
-                    Target::Node(node) => node == conn.node && one.is_total(),
+                    ImpairmentTarget::Node(node) => node == conn.node && one.is_total(),
                     // Only the leader's end of the link proves that no frame arrives.
-                    Target::Link(..) => {
-                        one.target == Target::Link(term.leader, conn.node) && one.effect == Effect::Down
+                    ImpairmentTarget::Link(..) => {
+                        one.target == ImpairmentTarget::Link(term.leader, conn.node)
+                            && one.effect == ImpairmentKind::Down
                     }
                 });
             silences.filter_map(move |one| {
                 let from = self.last_frame(conn.node, one.from).min(one.from + 2 * AFTERMATH);
-                let from = if matches!(one.target, Target::Node(_)) { from } else { one.from };
+                let from = if matches!(one.target, ImpairmentTarget::Node(_)) { from } else { one.from };
                 self.lease_end_in(shard, index, from.max(accepted_at), one.until)
             })
         });
@@ -446,16 +454,16 @@ impl<'m, 'a> Timers<'m, 'a> {
     /// then considers all connections of the node's earlier processes closed.
     fn first_request_after(&self, node: NodeId, shard: ShardId, exit: Instant) -> Instant {
         let availability = self.availability;
-        if !self.model.ground.is_cluster() {
+        if !self.model.faults.is_cluster() {
             return deadline(
                 exit,
                 availability.budget.commits(2),
-                availability.outages(node, Scope::All, exit),
+                availability.outages(node, RequiredShards::All, exit),
             );
         }
         let later = self.model.conns.values().filter(|conn| conn.node == node && conn.opened_at > exit);
         let attached = later.filter(|conn| self.shard(conn) == Some(shard)).filter_map(Conn::accepted);
-        attached.min().map_or(NEVER, |place| self.model.at(place))
+        attached.min().map_or(NEVER, |index| self.model.at(index))
     }
 
     /// The latest time at which a will or expiry timer may fire, given outages and clock errors. The timer
@@ -463,7 +471,9 @@ impl<'m, 'a> Timers<'m, 'a> {
     fn fires_by(&self, shard: ShardId, started_at: Instant, due_at: Instant) -> Instant {
         let (availability, budget) = (self.availability, &self.availability.budget);
         let outages = match availability.shards.is_empty() {
-            true => availability.outages(self.model.scenario.topology.nodes[0].node, Scope::All, due_at),
+            true => {
+                availability.outages(self.model.scenario.topology.nodes[0].node, RequiredShards::All, due_at)
+            }
             false => availability.shard_outages(shard).to_vec(),
         };
         let bound = budget.commits(3) + budget.timeout(Duration::ZERO) + availability.queueing(due_at);
@@ -483,15 +493,15 @@ impl<'m, 'a> Timers<'m, 'a> {
     /// The largest error of the shard's expiry clock between two times. Wall clocks affect it only at an
     /// election.
     fn clock_error(&self, shard: ShardId, from: Instant, until: Instant) -> Duration {
-        let ground = &self.model.ground;
+        let faults = &self.model.faults;
         let may_jump = self.availability.shards.get(usize::from(shard.0)).is_none_or(|leadership| {
             let mut elections = leadership.terms.iter().map(|term| term.from);
-            elections.any(|at| (from..=until).contains(&at) && ground.may_have_read_wall_clock(at))
+            elections.any(|at| (from..=until).contains(&at) && faults.may_have_read_wall_clock(at))
         });
         if may_jump {
-            ground.clock_skew_between(from, until)
+            faults.clock_skew_between(from, until)
         } else {
-            ground.clock_drift_between(from, until)
+            faults.clock_drift_between(from, until)
         }
     }
 
@@ -510,7 +520,7 @@ impl<'m, 'a> Timers<'m, 'a> {
                 outages.filter(|(from, until)| *from <= new.from && before(new.from, AFTERMATH) <= *until);
             let lost_at = current.map(|(from, _)| *from).fold(new.from, Instant::min);
             let delays = self.availability.impaired(before(from, AFTERMATH), new.from).filter(|one| {
-                let has_recovered = one.until <= new.from || one.effect == Effect::Slow;
+                let has_recovered = one.until <= new.from || one.effect == ImpairmentKind::Slow;
                 has_recovered
                     && lost_at <= one.until.min(new.from) + CLOCK_REFRESH
                     && one.target.is_on_path(old.leader, new.leader)
@@ -525,13 +535,13 @@ impl<'m, 'a> Timers<'m, 'a> {
     /// that entry. No node then reports the event.
     fn may_lose_event(&self, shard: ShardId, from: Instant, until: Instant) -> bool {
         let Some(leadership) = self.availability.shards.get(usize::from(shard.0)) else {
-            return self.model.ground.downs.iter().any(|down| from < down.at && down.at <= until);
+            return self.model.faults.downs.iter().any(|down| from < down.at && down.at <= until);
         };
         leadership.terms.windows(2).filter(|pair| (from..=until).contains(&pair[1].from)).any(|pair| {
             let mut impairments = self.availability.impaired(from, from);
             !impairments.any(|one| {
-                let lasts = one.effect == Effect::Down || one.until >= pair[1].from;
-                one.target == Target::Node(pair[0].leader)
+                let lasts = one.effect == ImpairmentKind::Down || one.until >= pair[1].from;
+                one.target == ImpairmentTarget::Node(pair[0].leader)
                     && one.is_total()
                     && one.from > pair[0].from
                     && lasts

@@ -32,7 +32,7 @@ const TERMS_MAX: u64 = 5;
 
 /// The time that the broker may take while no fault affects an operation.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Budget {
+pub(crate) struct LatencyBudget {
     /// A round trip between a client and its node.
     pub(crate) client_round_trip: Duration,
     /// The longest time for one request to a shard: a round trip to the leader, one to its followers, and two
@@ -48,7 +48,7 @@ pub(crate) struct Budget {
     clock_rate_ppm: u32,
 }
 
-impl Budget {
+impl LatencyBudget {
     pub(crate) fn new(model: &Model<'_>) -> Self {
         let topology = &model.scenario.topology;
         let slowest =
@@ -57,15 +57,15 @@ impl Budget {
         let link_us = if has_links { topology.peers.latency_us.max } else { 0 };
         let burst_bytes = if has_links { 64 * model.payload_bytes_max } else { 0 };
         let transmission_us = 1_000 * burst_bytes / topology.peers.bytes_per_ms.max(1);
-        let lags = model.ground.windows.iter().map(|window| match window.kind {
+        let lags = model.faults.windows.iter().map(|window| match window.kind {
             FaultKind::ClockRate { ppm: ppm @ ..0, .. } => u64::from(ppm.unsigned_abs()),
             _ => 0,
         });
-        let mut kinds = model.ground.windows.iter().map(|window| window.kind);
+        let mut kinds = model.faults.windows.iter().map(|window| window.kind);
         let defers_syncs =
             kinds.any(|kind| matches!(kind, FaultKind::Buggify { point: BuggifyPoint::DeferredSync, .. }));
         let deferral_us = if defers_syncs { 1_000 * slowest(|node| node.lazy_sync_ms) } else { 0 };
-        Budget {
+        LatencyBudget {
             client_round_trip: Duration::from_micros(2 * topology.latency_us.max),
             commit: Duration::from_micros(
                 4 * link_us + 2 * slowest(|node| node.sync_us.max) + deferral_us + 500,

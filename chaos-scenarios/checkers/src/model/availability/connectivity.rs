@@ -1,7 +1,7 @@
 //! Splits a run into intervals in which no node or link fails or recovers, and finds the quorums that are
 //! possible in each.
 
-use super::impairments::{Effect, Impairment, Target};
+use super::impairments::{Impairment, ImpairmentKind, ImpairmentTarget};
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 
@@ -19,22 +19,22 @@ pub(super) fn members(mut set: NodeSet) -> impl Iterator<Item = usize> {
 
 /// For each node, the nodes that it is connected to, itself included. Empty for a failed node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Graph(Vec<NodeSet>);
+pub(super) struct ConnectivityGraph(Vec<NodeSet>);
 
-impl Graph {
+impl ConnectivityGraph {
     fn complete(nodes: usize) -> Self {
-        Graph(vec![NodeSet::MAX >> (NodeSet::BITS as usize - nodes); nodes])
+        ConnectivityGraph(vec![NodeSet::MAX >> (NodeSet::BITS as usize - nodes); nodes])
     }
 
-    fn remove(&mut self, nodes: &[NodeId], target: Target) {
+    fn remove(&mut self, nodes: &[NodeId], target: ImpairmentTarget) {
         let index = |node| nodes.iter().position(|known| *known == node).expect("a node of the topology");
         match target {
-            Target::Node(node) => {
+            ImpairmentTarget::Node(node) => {
                 let index = index(node);
                 self.0.iter_mut().for_each(|peers| *peers &= !(1 << index));
                 self.0[index] = 0;
             }
-            Target::Link(a, b) => {
+            ImpairmentTarget::Link(a, b) => {
                 let (a, b) = (index(a), index(b));
                 self.0[a] &= !(1 << b);
                 self.0[b] &= !(1 << a);
@@ -51,7 +51,7 @@ impl Graph {
     }
 
     /// Whether both graphs have the same edges among `set`.
-    pub(super) fn agrees_with(&self, other: &Graph, set: NodeSet) -> bool {
+    pub(super) fn agrees_with(&self, other: &ConnectivityGraph, set: NodeSet) -> bool {
         members(set).all(|node| self.0[node] & set == other.0[node] & set)
     }
 
@@ -69,13 +69,13 @@ impl Graph {
 
 /// An interval without a change of any node or link.
 #[derive(Debug)]
-pub(super) struct Segment {
+pub(super) struct StableInterval {
     pub(super) from: Instant,
     pub(super) until: Instant,
     /// The nodes and links that work without extra delay, and have had time to catch up.
-    pub(super) healthy: Graph,
+    pub(super) healthy: ConnectivityGraph,
     /// The nodes and links that may work.
-    pub(super) possible: Graph,
+    pub(super) possible: ConnectivityGraph,
     /// The nodes that are not members.
     pub(super) absent: NodeSet,
 }
@@ -88,15 +88,15 @@ pub(super) fn segments(
     catch_up: Duration,
     splits: impl Iterator<Item = Instant>,
     end: Instant,
-) -> Vec<Segment> {
+) -> Vec<StableInterval> {
     let changes = impairments.iter().flat_map(|one| [one.from, one.until, one.until + catch_up]);
     let mut times: Vec<Instant> =
         changes.chain(splits).filter(|at| *at < end).chain([Instant::ZERO, end]).collect();
     times.sort_unstable();
     times.dedup();
     let segment = |pair: &[Instant]| {
-        let complete = Graph::complete(nodes.len());
-        let mut segment = Segment {
+        let complete = ConnectivityGraph::complete(nodes.len());
+        let mut segment = StableInterval {
             from: pair[0],
             until: pair[1],
             healthy: complete.clone(),
@@ -107,8 +107,8 @@ pub(super) fn segments(
             segment.healthy.remove(nodes, one.target);
             if one.is_total() && pair[0] < one.until {
                 segment.possible.remove(nodes, one.target);
-                if one.effect == Effect::Absent {
-                    let index = nodes.iter().position(|node| one.target == Target::Node(*node));
+                if one.effect == ImpairmentKind::Absent {
+                    let index = nodes.iter().position(|node| one.target == ImpairmentTarget::Node(*node));
                     segment.absent |= index.map_or(0, |index| 1 << index);
                 }
             }
@@ -118,7 +118,7 @@ pub(super) fn segments(
     times.windows(2).map(segment).collect()
 }
 
-impl Segment {
+impl StableInterval {
     /// Whether `node` and its healthy peers form a fully connected majority of the voters, with no healthy
     /// link to any other node. Only then can every possible leader reach `node`, because nodes do not relay
     /// traffic.
@@ -138,27 +138,29 @@ pub(super) struct Quorum {
 
 impl Quorum {
     /// Whether `node` is connected to a quorum, itself included.
-    pub(super) fn is_reached_by(self, graph: &Graph, node: usize) -> bool {
+    pub(super) fn is_reached_by(self, graph: &ConnectivityGraph, node: usize) -> bool {
         (graph.peers(node) & self.voters).count_ones() >= self.size
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Graph, NodeId, Target};
+    use super::{ConnectivityGraph, ImpairmentTarget, NodeId};
 
     #[test]
     fn a_ring_of_five_has_no_connected_majority_but_a_bridge_has() {
         let nodes = [1, 2, 3, 4, 5].map(NodeId);
         let without = |links: &[(u32, u32)]| {
-            let mut graph = Graph::complete(5);
-            links.iter().for_each(|(a, b)| graph.remove(&nodes, Target::Link(NodeId(*a), NodeId(*b))));
+            let mut graph = ConnectivityGraph::complete(5);
+            links
+                .iter()
+                .for_each(|(a, b)| graph.remove(&nodes, ImpairmentTarget::Link(NodeId(*a), NodeId(*b))));
             graph
         };
         assert!(!without(&[(1, 3), (1, 4), (2, 4), (2, 5), (3, 5)]).has_clique(0b11111, 3));
         let mut bridge = without(&[(1, 4), (1, 5), (2, 4), (2, 5)]);
         assert!(bridge.has_clique(0b11111, 3));
-        bridge.remove(&nodes, Target::Node(NodeId(3)));
+        bridge.remove(&nodes, ImpairmentTarget::Node(NodeId(3)));
         assert!(!bridge.has_clique(0b11111, 3));
         assert!(!bridge.has_clique(0b00100, 1), "a failed node cannot form a quorum of one");
     }

@@ -4,7 +4,7 @@ use super::{Interval, NEVER};
 use crate::model::Model;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
-use sim::history::What;
+use sim::history::EventKind;
 
 /// The intervals in which `node` waited for that level: from a start until the node reported the level. A
 /// process that used a leader without such a report had the level on its disk.
@@ -12,12 +12,12 @@ pub(super) fn waits(model: &Model<'_>, node: NodeId) -> Vec<Interval> {
     let mut waits = Vec::new();
     let mut since = None;
     for record in &model.history.records {
-        match &record.what {
-            What::NodeUp { node: at } if *at == node => _ = since.get_or_insert(record.at),
-            What::Broker { node: at, event: Event::LevelRisen { .. } } if *at == node => {
+        match &record.kind {
+            EventKind::NodeUp { node: at } if *at == node => _ = since.get_or_insert(record.at),
+            EventKind::Broker { node: at, event: Event::LevelRisen { .. } } if *at == node => {
                 waits.extend(since.take().map(|since| (since, record.at)));
             }
-            What::Broker { node: at, event: Event::LeaderKnown { .. } } if *at == node => since = None,
+            EventKind::Broker { node: at, event: Event::LeaderKnown { .. } } if *at == node => since = None,
             _ => {}
         }
     }

@@ -1,12 +1,12 @@
 //! The ground truth about nodes and links. It comes from the injected faults and from the simulator's
 //! records of processes and links.
 
-use super::budget::{Budget, ELECTION_MAX, LINK_TIMEOUT};
-use crate::model::{Model, Window};
+use super::budget::{ELECTION_MAX, LINK_TIMEOUT, LatencyBudget};
+use crate::model::{FaultWindow, Model};
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
-use sim::history::{NodeDown, What};
+use sim::history::{DownReason, EventKind};
 use sim::scenario::{BuggifyPoint, FaultKind};
 use std::collections::BTreeMap;
 
@@ -26,25 +26,25 @@ const SMALL_PIECE_BYTES: usize = 4 << 10;
 
 /// The node or link that an impairment (a fault's effect) applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Target {
+pub(crate) enum ImpairmentTarget {
     Node(NodeId),
     /// Both directions between two nodes.
     Link(NodeId, NodeId),
 }
 
-impl Target {
+impl ImpairmentTarget {
     /// Whether the traffic between two nodes passes through this node or link.
     pub(crate) fn is_on_path(self, one: NodeId, other: NodeId) -> bool {
         match self {
-            Target::Node(node) => node == one || node == other,
-            Target::Link(a, b) => (a, b) == (one, other) || (a, b) == (other, one),
+            ImpairmentTarget::Node(node) => node == one || node == other,
+            ImpairmentTarget::Link(a, b) => (a, b) == (one, other) || (a, b) == (other, one),
         }
     }
 }
 
 /// How a fault affects a node or a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub(crate) enum ImpairmentKind {
     /// The node or link may work, but with an unbounded delay.
     Slow,
     /// The node or link does not work, and its peers may not know that.
@@ -58,8 +58,8 @@ pub(crate) enum Effect {
 /// An interval in which a node or a link does not work properly.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Impairment {
-    pub(crate) target: Target,
-    pub(crate) effect: Effect,
+    pub(crate) target: ImpairmentTarget,
+    pub(crate) effect: ImpairmentKind,
     pub(crate) from: Instant,
     pub(crate) until: Instant,
 }
@@ -71,25 +71,25 @@ impl Impairment {
 
     /// Whether the node or link certainly does not work.
     pub(crate) fn is_total(&self) -> bool {
-        self.effect != Effect::Slow
+        self.effect != ImpairmentKind::Slow
     }
 
     pub(super) fn is_slow_node(&self) -> bool {
-        matches!(self.target, Target::Node(_)) && !self.is_total()
+        matches!(self.target, ImpairmentTarget::Node(_)) && !self.is_total()
     }
 }
 
 /// All impairments of a run, unordered.
 pub(super) fn read(
     model: &Model<'_>,
-    budget: &Budget,
+    budget: &LatencyBudget,
     is_harmless: fn(&FaultKind) -> bool,
 ) -> Vec<Impairment> {
     let nodes = model.scenario.topology.nodes.iter().map(|spec| spec.node).collect();
-    let mut reader = Reader { model, budget, nodes, found: Vec::new() };
+    let mut reader = ImpairmentCollector { model, budget, nodes, found: Vec::new() };
     reader.read_processes();
     reader.read_links();
-    for window in model.ground.windows.iter().filter(|window| !is_harmless(window.kind)) {
+    for window in model.faults.windows.iter().filter(|window| !is_harmless(window.kind)) {
         reader.read_fault(window);
     }
     reader.read_snapshots();
@@ -98,15 +98,15 @@ pub(super) fn read(
     reader.found
 }
 
-struct Reader<'m, 'a> {
+struct ImpairmentCollector<'m, 'a> {
     model: &'m Model<'a>,
-    budget: &'m Budget,
+    budget: &'m LatencyBudget,
     nodes: Vec<NodeId>,
     found: Vec<Impairment>,
 }
 
-impl Reader<'_, '_> {
-    fn add(&mut self, target: Target, effect: Effect, from: Instant, until: Instant) {
+impl ImpairmentCollector<'_, '_> {
+    fn add(&mut self, target: ImpairmentTarget, effect: ImpairmentKind, from: Instant, until: Instant) {
         self.found.push(Impairment { target, effect, from, until });
     }
 
@@ -120,34 +120,38 @@ impl Reader<'_, '_> {
     fn read_processes(&mut self) {
         let model = self.model;
         for spec in &model.scenario.topology.nodes {
-            let (node, target) = (spec.node, Target::Node(spec.node));
+            let (node, target) = (spec.node, ImpairmentTarget::Node(spec.node));
             let start_after = |after| {
-                let start = model.ground.ups.iter().find(|(place, up)| *up == node && *place >= after);
-                start.map_or(NEVER, |(place, _)| model.at(*place))
+                let start = model.faults.ups.iter().find(|(index, up)| *up == node && *index >= after);
+                start.map_or(NEVER, |(index, _)| model.at(*index))
             };
             let mut started_at = start_after(0);
-            self.add(target, Effect::Down, Instant::ZERO, started_at);
+            self.add(target, ImpairmentKind::Down, Instant::ZERO, started_at);
             if spec.joins {
                 self.read_join(node);
             }
-            for down in model.ground.downs.iter().filter(|down| down.node == node) {
-                let is_stopped = *down.why == NodeDown::Stopped;
+            for down in model.faults.downs.iter().filter(|down| down.node == node) {
+                let is_stopped = *down.why == DownReason::Stopped;
                 let began_at = self.shutdown_requests(node).filter(|at| {
                     started_at < *at && *at <= down.at && (is_stopped || down.at <= *at + 2 * ELECTION_MAX)
                 });
                 if let Some(began_at) = began_at.min() {
-                    self.add(target, Effect::Slow, began_at, down.at);
+                    self.add(target, ImpairmentKind::Slow, began_at, down.at);
                 }
-                started_at = start_after(down.place);
-                let effect = if *down.why == NodeDown::PowerLost { Effect::Silent } else { Effect::Down };
+                started_at = start_after(down.index);
+                let effect = if *down.why == DownReason::PowerLost {
+                    ImpairmentKind::Silent
+                } else {
+                    ImpairmentKind::Down
+                };
                 // A stopped node stays a voter until its removal is committed.
-                let is_gone = is_stopped && started_at == NEVER && model.ground.is_gone_for_good(node);
+                let is_gone = is_stopped && started_at == NEVER && model.faults.is_gone_for_good(node);
                 match self.removed_at(node).filter(|_| is_gone) {
                     Some(removed_at) => {
                         if down.at < removed_at {
                             self.add(target, effect, down.at, removed_at);
                         }
-                        self.add(target, Effect::Absent, removed_at.max(down.at), NEVER);
+                        self.add(target, ImpairmentKind::Absent, removed_at.max(down.at), NEVER);
                     }
                     None => self.add(target, effect, down.at, started_at),
                 }
@@ -157,7 +161,7 @@ impl Reader<'_, '_> {
 
     /// The times at which a node may have been asked to shut down gracefully.
     fn shutdown_requests(&self, node: NodeId) -> impl Iterator<Item = Instant> {
-        let stops = self.model.ground.windows.iter().filter(move |window| {
+        let stops = self.model.faults.windows.iter().filter(move |window| {
             let stops =
                 matches!(window.kind, FaultKind::Stop { .. }) || window.kind.upgrades_from().is_some();
             stops && window.kind.node() == Some(node)
@@ -168,33 +172,38 @@ impl Reader<'_, '_> {
     /// Marks a joining node as absent until the operator adds it, and then as slow until it learns that it is
     /// a member.
     fn read_join(&mut self, node: NodeId) {
-        let added = self.model.ground.windows.iter().find(|window| {
+        let added = self.model.faults.windows.iter().find(|window| {
             matches!(window.kind, FaultKind::Join { node: new } | FaultKind::Replace { new, .. } if *new == node)
         });
         let added_at = added.map_or(NEVER, |window| window.from);
         let mut records = self.model.history.records.iter();
         let joined =
-            records.find(|record| matches!(record.what, What::Cluster { node: at, .. } if at == node));
-        self.add(Target::Node(node), Effect::Absent, Instant::ZERO, added_at);
-        self.add(Target::Node(node), Effect::Slow, added_at, joined.map_or(NEVER, |record| record.at));
+            records.find(|record| matches!(record.kind, EventKind::Cluster { node: at, .. } if at == node));
+        self.add(ImpairmentTarget::Node(node), ImpairmentKind::Absent, Instant::ZERO, added_at);
+        self.add(
+            ImpairmentTarget::Node(node),
+            ImpairmentKind::Slow,
+            added_at,
+            joined.map_or(NEVER, |record| record.at),
+        );
     }
 
     /// Marks a leaving node as slow from the time when any member reports its removal, because it then shuts
     /// down. Until then the node works normally.
     fn read_removal(&mut self, node: NodeId) {
         if let Some(at) = self.removed_at(node) {
-            self.add(Target::Node(node), Effect::Slow, at, NEVER);
+            self.add(ImpairmentTarget::Node(node), ImpairmentKind::Slow, at, NEVER);
         }
     }
 
     /// When a member first reported the removal of `node` that the operator had requested.
     fn removed_at(&self, node: NodeId) -> Option<Instant> {
-        let request = self.model.ground.windows.iter().find(|window| {
+        let request = self.model.faults.windows.iter().find(|window| {
             matches!(window.kind, FaultKind::Leave { node: old } | FaultKind::Replace { old, .. } if *old == node)
         })?;
         let mut records = self.model.history.records[self.model.index_at(request.from)..].iter();
         let removed = records.find(|record| {
-            matches!(&record.what, What::Cluster { members, .. } if !members.is_empty() && !members.contains(&node))
+            matches!(&record.kind, EventKind::Cluster { members, .. } if !members.is_empty() && !members.contains(&node))
         });
         Some(removed?.at)
     }
@@ -205,28 +214,28 @@ impl Reader<'_, '_> {
         let mut down_since: BTreeMap<(NodeId, NodeId), Instant> =
             ends.map(|end| (end, Instant::ZERO)).collect();
         for record in &self.model.history.records {
-            match record.what {
-                What::PeerDown { node, peer } => _ = down_since.entry((node, peer)).or_insert(record.at),
-                What::NodeDown { node, .. } => {
+            match record.kind {
+                EventKind::PeerDown { node, peer } => _ = down_since.entry((node, peer)).or_insert(record.at),
+                EventKind::NodeDown { node, .. } => {
                     for peer in self.nodes.iter().filter(|peer| **peer != node) {
                         down_since.entry((node, *peer)).or_insert(record.at);
                     }
                 }
-                What::PeerUp { node, peer } => {
+                EventKind::PeerUp { node, peer } => {
                     if let Some(from) = down_since.remove(&(node, peer)) {
-                        self.add(Target::Link(node, peer), Effect::Down, from, record.at);
+                        self.add(ImpairmentTarget::Link(node, peer), ImpairmentKind::Down, from, record.at);
                     }
                 }
                 _ => {}
             }
         }
         for ((node, peer), from) in down_since {
-            self.add(Target::Link(node, peer), Effect::Down, from, NEVER);
+            self.add(ImpairmentTarget::Link(node, peer), ImpairmentKind::Down, from, NEVER);
         }
     }
 
-    fn read_fault(&mut self, window: &Window<'_>) {
-        let Window { kind, from, until } = *window;
+    fn read_fault(&mut self, window: &FaultWindow<'_>) {
+        let FaultWindow { kind, from, until } = *window;
         let after = |extra_ms: u64| until + Duration::from_millis(2 * extra_ms);
         match *kind {
             // Nothing to add: the history's process and link records already show the effect of these faults.
@@ -254,26 +263,26 @@ impl Reader<'_, '_> {
             | FaultKind::Admin { .. }
             | FaultKind::SetReplicas { .. } => {}
             FaultKind::ClockRate { ppm, .. } if ppm.unsigned_abs() <= TOLERATED_DRIFT_PPM => {}
-            FaultKind::Pause { node } => self.add(Target::Node(node), Effect::Silent, from, until),
+            FaultKind::Pause { node } => self.add(ImpairmentTarget::Node(node), ImpairmentKind::Silent, from, until),
             FaultKind::SlowSync { node, extra_ms } => {
-                self.add(Target::Node(node), Effect::Slow, from, after(extra_ms));
+                self.add(ImpairmentTarget::Node(node), ImpairmentKind::Slow, from, after(extra_ms));
             }
-            FaultKind::DiskFull { node } => self.add(Target::Node(node), Effect::Slow, from, until + SPACE_CHECK),
+            FaultKind::DiskFull { node } => self.add(ImpairmentTarget::Node(node), ImpairmentKind::Slow, from, until + SPACE_CHECK),
             // A small disk has no effect until the first node runs out of space.
             FaultKind::SmallDisk { node, .. } => {
-                if let Some((at, ..)) = self.model.history.events().find(|(.., event)| **event == Event::NoRoom) {
-                    self.add(Target::Node(node), Effect::Slow, at.max(from), NEVER);
+                if let Some((at, ..)) = self.model.history.events().find(|(.., event)| **event == Event::DiskFull) {
+                    self.add(ImpairmentTarget::Node(node), ImpairmentKind::Slow, at.max(from), NEVER);
                 }
             }
             FaultKind::BitRot { node, .. }
             | FaultKind::Wipe { node }
-            | FaultKind::RestoreCopy { node } => self.add(Target::Node(node), Effect::Slow, from, NEVER),
+            | FaultKind::RestoreCopy { node } => self.add(ImpairmentTarget::Node(node), ImpairmentKind::Slow, from, NEVER),
             FaultKind::Leave { node } | FaultKind::Replace { old: node, .. } => self.read_removal(node),
             FaultKind::PeerLatency { from: a, to: b, extra_ms } => {
-                self.add(Target::Link(a, b), Effect::Slow, from, after(extra_ms));
+                self.add(ImpairmentTarget::Link(a, b), ImpairmentKind::Slow, from, after(extra_ms));
             }
             FaultKind::PeerBandwidth { from: a, to: b, .. } | FaultKind::PacketLoss { from: a, to: b, .. } => {
-                self.add(Target::Link(a, b), Effect::Slow, from, until);
+                self.add(ImpairmentTarget::Link(a, b), ImpairmentKind::Slow, from, until);
             }
             FaultKind::PeerBlock { .. }
             | FaultKind::Partition { .. }
@@ -282,7 +291,7 @@ impl Reader<'_, '_> {
             | FaultKind::MajoritiesRing { .. } => self.cut(window, |a, b| kind.cuts(a, b) || kind.cuts(b, a)),
             FaultKind::Flap { a, b, .. } => {
                 let closed_at = self.closed_between(a, b, until, until + LINK_TIMEOUT);
-                self.add(Target::Link(a, b), Effect::Slow, from, closed_at.unwrap_or(until));
+                self.add(ImpairmentTarget::Link(a, b), ImpairmentKind::Slow, from, closed_at.unwrap_or(until));
             }
             FaultKind::Clog { node } => self.cut(window, |a, b| a == node || b == node),
             FaultKind::IsolateLeader { shard, otherwise } => {
@@ -304,7 +313,7 @@ impl Reader<'_, '_> {
             // Any other fault counts as slowing down its node, or all nodes if the fault names none.
             _ => {
                 for node in kind.node().map_or_else(|| self.nodes.clone(), |node| vec![node]) {
-                    self.add(Target::Node(node), Effect::Slow, from, until + SPACE_CHECK);
+                    self.add(ImpairmentTarget::Node(node), ImpairmentKind::Slow, from, until + SPACE_CHECK);
                 }
             }
         }
@@ -314,7 +323,7 @@ impl Reader<'_, '_> {
     fn read_thresholds(&mut self) {
         if self.model.scenario.is_throttled() {
             for node in self.nodes.clone() {
-                self.add(Target::Node(node), Effect::Slow, Instant::ZERO, NEVER);
+                self.add(ImpairmentTarget::Node(node), ImpairmentKind::Slow, Instant::ZERO, NEVER);
             }
         }
     }
@@ -347,7 +356,7 @@ impl Reader<'_, '_> {
             for (taken_at, follower, event) in history.events() {
                 let Event::StateTaken { shard, from } = event else { continue };
                 if *from == node && (at..=until + SNAPSHOT_TRANSFER).contains(&taken_at) && is_in(shard.0) {
-                    self.add(Target::Node(follower), Effect::Slow, at, until.min(taken_at));
+                    self.add(ImpairmentTarget::Node(follower), ImpairmentKind::Slow, at, until.min(taken_at));
                 }
             }
             // The first time from `at` on at which the node leads the file's shard.
@@ -360,7 +369,7 @@ impl Reader<'_, '_> {
                 }
             }
             if let Some(from) = leads_from {
-                self.add(Target::Node(node), Effect::Slow, from, until);
+                self.add(ImpairmentTarget::Node(node), ImpairmentKind::Slow, from, until);
             }
         }
     }
@@ -370,7 +379,7 @@ impl Reader<'_, '_> {
         let mut nodes = self.model.scenario.topology.nodes.iter();
         let has_small_pieces = nodes.any(|spec| spec.groups.piece_bytes_max < SMALL_PIECE_BYTES);
         let is_hindered = has_small_pieces
-            || self.model.ground.windows.iter().any(|window| {
+            || self.model.faults.windows.iter().any(|window| {
                 matches!(
                     window.kind,
                     FaultKind::Buggify {
@@ -385,28 +394,29 @@ impl Reader<'_, '_> {
                 self.found.iter().filter(|one| one.target.is_on_path(node, *leader) && one.until <= at);
             let limit = if is_hindered { Instant::ZERO } else { super::before(at, SNAPSHOT_TRANSFER) };
             let from = earlier.map(|one| one.until).fold(limit, Instant::max);
-            self.add(Target::Node(node), Effect::Slow, from, at);
+            self.add(ImpairmentTarget::Node(node), ImpairmentKind::Slow, from, at);
         }
     }
 
     /// The first time in an interval at which either end closed a link.
     fn closed_between(&self, a: NodeId, b: NodeId, from: Instant, until: Instant) -> Option<Instant> {
         let closed = self.found.iter().filter(|one| {
-            let is_link = one.target == Target::Link(a, b) || one.target == Target::Link(b, a);
-            is_link && one.effect == Effect::Down && (from..=until).contains(&one.from)
+            let is_link =
+                one.target == ImpairmentTarget::Link(a, b) || one.target == ImpairmentTarget::Link(b, a);
+            is_link && one.effect == ImpairmentKind::Down && (from..=until).contains(&one.from)
         });
         closed.map(|one| one.from).min()
     }
 
     /// Adds the links that a fault cuts. A connection whose state a router has dropped stays dead after
     /// the fault, until it times out or is reset.
-    fn cut(&mut self, window: &Window<'_>, is_cut: impl Fn(NodeId, NodeId) -> bool) {
+    fn cut(&mut self, window: &FaultWindow<'_>, is_cut: impl Fn(NodeId, NodeId) -> bool) {
         let timeout_at = window.from + LINK_TIMEOUT + self.budget.commit;
         for (a, b) in self.links().into_iter().filter(|(a, b)| is_cut(*a, *b)) {
             // A paused node notices the timeout when it resumes.
             let pauses = self
                 .model
-                .ground
+                .faults
                 .windows
                 .iter()
                 .filter(|it| matches!(*it.kind, FaultKind::Pause { node } if node == a || node == b));
@@ -414,9 +424,9 @@ impl Reader<'_, '_> {
                 if pause.from <= at { at.max(pause.until + self.budget.commit) } else { at }
             });
             let closed_at = self.closed_between(a, b, window.from, timeout_at);
-            self.add(Target::Link(a, b), Effect::Silent, window.from, window.until);
+            self.add(ImpairmentTarget::Link(a, b), ImpairmentKind::Silent, window.from, window.until);
             if let Some(closed_at) = closed_at.filter(|closed_at| *closed_at > window.until) {
-                self.add(Target::Link(a, b), Effect::Slow, window.until, closed_at);
+                self.add(ImpairmentTarget::Link(a, b), ImpairmentKind::Slow, window.until, closed_at);
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The Raft terms of one shard: when its leader could commit, and when an election was due.
 
-use super::budget::{Budget, DRAIN_TIMEOUT, ELECTION_MAX, ELECTION_MIN};
-use super::connectivity::{NodeSet, Quorum, Segment, members};
+use super::budget::{DRAIN_TIMEOUT, ELECTION_MAX, ELECTION_MIN, LatencyBudget};
+use super::connectivity::{NodeSet, Quorum, StableInterval, members};
 use super::{Interval, extend};
 use crate::model::RecordIndex;
 use broker_core::ids::NodeId;
@@ -9,11 +9,11 @@ use broker_core::time::{Duration, Instant};
 
 /// A term in which a leader served.
 #[derive(Clone, Debug)]
-pub(crate) struct Term {
+pub(crate) struct LeaderTerm {
     pub(crate) number: u64,
     pub(crate) leader: NodeId,
     /// The index of the history record in which the leader reported that it had applied its first entry.
-    pub(crate) place: RecordIndex,
+    pub(crate) index: RecordIndex,
     pub(crate) from: Instant,
     /// When the leader's process ended, if it did.
     pub(crate) exited_at: Option<Instant>,
@@ -24,7 +24,7 @@ pub(crate) struct Term {
 /// An interval in which the shard needed a new leader and could elect one: the old leader had certainly
 /// lost its quorum, a majority of the voters was healthy and connected, and no voter or link changed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Vacancy {
+pub(crate) struct LeaderlessPeriod {
     /// The index of the term whose leader is gone. `None` before the first election.
     pub(crate) term: Option<usize>,
     pub(crate) from: Instant,
@@ -38,10 +38,10 @@ pub(crate) struct Vacancy {
 
 /// The leadership of one shard during a run.
 #[derive(Debug, Default)]
-pub(crate) struct Leadership {
+pub(crate) struct LeadershipHistory {
     /// The Raft terms that had a leader, in ascending order.
-    pub(crate) terms: Vec<Term>,
-    pub(crate) vacancies: Vec<Vacancy>,
+    pub(crate) terms: Vec<LeaderTerm>,
+    pub(crate) vacancies: Vec<LeaderlessPeriod>,
     /// The indexes of the terms whose leader deposed a healthy leader without a fault or a transfer.
     pub(crate) usurpers: Vec<usize>,
     /// The indexes of the terms that would be `usurpers`, but began while the old leader's replica was
@@ -53,24 +53,24 @@ pub(crate) struct Leadership {
     pub(super) outages: Vec<Interval>,
 }
 
-/// The inputs of [`Leadership::analyze`].
-pub(super) struct Conditions<'c> {
+/// The inputs of [`LeadershipHistory::analyze`].
+pub(super) struct LeadershipInputs<'c> {
     pub(super) nodes: &'c [NodeId],
-    pub(super) segments: &'c [Segment],
-    pub(super) budget: &'c Budget,
+    pub(super) segments: &'c [StableInterval],
+    pub(super) budget: &'c LatencyBudget,
     /// The time of the first membership change. From then on, the checker does not know which nodes are
     /// voters.
     pub(super) reconfigured_at: Instant,
-    pub(super) quorum: &'c dyn Fn(&Segment) -> Quorum,
+    pub(super) quorum: &'c dyn Fn(&StableInterval) -> Quorum,
     pub(super) time_of: &'c dyn Fn(RecordIndex) -> Instant,
 }
 
-impl Conditions<'_> {
+impl LeadershipInputs<'_> {
     fn index(&self, node: NodeId) -> usize {
         self.nodes.iter().position(|known| *known == node).expect("a node of the topology")
     }
 
-    fn between(&self, from: Instant, until: Instant) -> &[Segment] {
+    fn between(&self, from: Instant, until: Instant) -> &[StableInterval] {
         let first = self.segments.partition_point(|segment| segment.until <= from);
         let rest = &self.segments[first..];
         &rest[..rest.partition_point(|segment| segment.from < until)]
@@ -90,13 +90,13 @@ impl Conditions<'_> {
     }
 
     /// Whether all voters are healthy and connected to each other.
-    fn is_intact(&self, segment: &Segment) -> bool {
+    fn is_intact(&self, segment: &StableInterval) -> bool {
         let voters = (self.quorum)(segment).voters;
         segment.healthy.has_clique(voters, voters.count_ones())
     }
 }
 
-impl Leadership {
+impl LeadershipHistory {
     /// The index of the latest term that began at or before `at`.
     pub(crate) fn term_at(&self, at: Instant) -> Option<usize> {
         self.terms.partition_point(|term| term.from <= at).checked_sub(1)
@@ -109,21 +109,21 @@ impl Leadership {
     }
 
     /// The term after the one with index `term`.
-    pub(crate) fn successor(&self, term: Option<usize>) -> Option<&Term> {
+    pub(crate) fn successor(&self, term: Option<usize>) -> Option<&LeaderTerm> {
         self.terms.get(term.map_or(0, |term| term + 1))
     }
 
     /// The bound for the election that ends the term with index `term`.
-    fn election_bound(&self, term: Option<usize>, budget: &Budget) -> Duration {
+    fn election_bound(&self, term: Option<usize>, budget: &LatencyBudget) -> Duration {
         let number = term.map_or(0, |term| self.terms[term].number);
         budget.election(self.successor(term).map_or(1, |next| next.number - number))
     }
 
     /// Derives from the terms when the shard could not commit, when an election was due, and which elections
     /// had no cause.
-    pub(super) fn analyze(&mut self, conditions: &Conditions<'_>) {
+    pub(super) fn analyze(&mut self, conditions: &LeadershipInputs<'_>) {
         let mut without_quorum = Vec::new();
-        let mut previous: Option<&Segment> = None;
+        let mut previous: Option<&StableInterval> = None;
         for segment in conditions.segments {
             let quorum = (conditions.quorum)(segment);
             let leader = self.leader_at(segment.from).map(|leader| conditions.index(leader));
@@ -143,9 +143,9 @@ impl Leadership {
 
     fn note_vacancy(
         &mut self,
-        conditions: &Conditions<'_>,
-        previous: Option<&Segment>,
-        segment: &Segment,
+        conditions: &LeadershipInputs<'_>,
+        previous: Option<&StableInterval>,
+        segment: &StableInterval,
         leader: Option<usize>,
     ) {
         let (quorum, budget) = ((conditions.quorum)(segment), conditions.budget);
@@ -181,7 +181,7 @@ impl Leadership {
                     quorum.is_reached_by(&previous.healthy, old)
                         && segment.possible.peers(old) & !(1 << old) == 0
                 });
-                self.vacancies.push(Vacancy {
+                self.vacancies.push(LeaderlessPeriod {
                     term,
                     from: segment.from,
                     until: segment.until,
@@ -195,7 +195,7 @@ impl Leadership {
     /// Extends each loss of quorum into an outage that lasts until the next term, if that term begins soon:
     /// the leader may have stepped down, or an election may have begun. If the quorum is lost again first,
     /// the outage lasts until then.
-    fn add_aftermaths(&mut self, conditions: &Conditions<'_>, without_quorum: &[Interval]) {
+    fn add_aftermaths(&mut self, conditions: &LeadershipInputs<'_>, without_quorum: &[Interval]) {
         for (index, &(began_at, ended_at)) in without_quorum.iter().enumerate() {
             let Some(term) = self.term_at(ended_at).filter(|term| self.terms[*term].from < ended_at) else {
                 continue;
@@ -212,9 +212,9 @@ impl Leadership {
     /// Adds an outage for each leadership transfer in `term`, because a leader accepts no requests during
     /// one. Among healthy voters, a transfer takes a few commits. Otherwise it may time out, or cause an
     /// election.
-    fn add_transfers(&mut self, conditions: &Conditions<'_>, term: usize) {
+    fn add_transfers(&mut self, conditions: &LeadershipInputs<'_>, term: usize) {
         let budget = conditions.budget;
-        for at in self.terms[term].transfers.iter().map(|place| (conditions.time_of)(*place)) {
+        for at in self.terms[term].transfers.iter().map(|index| (conditions.time_of)(*index)) {
             let done_at = at + conditions.drain_delay(at) + budget.commits(4);
             let is_smooth = done_at < conditions.reconfigured_at
                 && conditions.between(at, done_at).iter().all(|segment| conditions.is_intact(segment));
@@ -233,13 +233,18 @@ impl Leadership {
     /// voter can reach a higher term only while the leader lacks a quorum, and deposes the leader as soon as
     /// both are connected again. So once the leader has been connected to all voters, only a fault or a
     /// leadership transfer may depose it.
-    fn add_deposition(&mut self, conditions: &Conditions<'_>, term: usize, without_quorum: &[Interval]) {
+    fn add_deposition(
+        &mut self,
+        conditions: &LeadershipInputs<'_>,
+        term: usize,
+        without_quorum: &[Interval],
+    ) {
         let Some(deposed_at) = self.successor(Some(term)).map(|next| next.from) else { return };
-        let Term { from, transfers, .. } = &self.terms[term];
+        let LeaderTerm { from, transfers, .. } = &self.terms[term];
         let bound = self.election_bound(Some(term), conditions.budget);
         let outage_ends =
             without_quorum.iter().filter(|(from, _)| *from < deposed_at).map(|(_, until)| *until);
-        let transfer_times = transfers.iter().map(|place| (conditions.time_of)(*place));
+        let transfer_times = transfers.iter().map(|index| (conditions.time_of)(*index));
         if transfer_times.clone().any(|at| deposed_at <= at + conditions.drain_delay(at) + bound) {
             return;
         }

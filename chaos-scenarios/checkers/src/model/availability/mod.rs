@@ -7,7 +7,7 @@
 //!                                                              ▼
 //!                                       outages of each shard, and of each path to its leader
 //! ```
-//! Outside these outages, an operation is bounded by the run's [`Budget`]. The broker's events only
+//! Outside these outages, an operation is bounded by the run's [`LatencyBudget`]. The broker's events only
 //! name the leader. A false or missing event excuses nothing: elections have their own bound.
 
 mod budget;
@@ -17,21 +17,21 @@ mod impairments;
 mod leadership;
 mod throttling;
 
-pub(crate) use budget::{Budget, DRAIN_TIMEOUT, LEASE, LEASE_SURVIVES, RENEWAL_INTERVAL};
-pub(crate) use impairments::{Effect, Impairment, NEVER, Target};
-pub(crate) use leadership::{Leadership, Term};
+pub(crate) use budget::{DRAIN_TIMEOUT, LEASE, LEASE_SURVIVES, LatencyBudget, RENEWAL_INTERVAL};
+pub(crate) use impairments::{Impairment, ImpairmentKind, ImpairmentTarget, NEVER};
+pub(crate) use leadership::{LeaderTerm, LeadershipHistory};
 
 use super::Model;
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
-use broker_core::membership::{Directory, Placement};
+use broker_core::membership::{ClusterMetadata, ShardMap};
 use broker_core::time::{Duration, Instant};
-use connectivity::{NodeSet, Quorum, Segment};
-use leadership::Conditions;
-use sim::history::What;
+use connectivity::{NodeSet, Quorum, StableInterval};
+use leadership::LeadershipInputs;
+use sim::history::EventKind;
 use sim::scenario::{Architecture, FaultKind};
 use std::collections::BTreeSet;
-use throttling::Throttling;
+use throttling::ThrottlingLoad;
 
 /// A time interval, as its start and its end.
 pub(crate) type Interval = (Instant, Instant);
@@ -77,7 +77,7 @@ pub(crate) fn deadline(mut from: Instant, length: Duration, mut excused: Vec<Int
 
 /// The shards that an operation needs.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Scope<'s> {
+pub(crate) enum RequiredShards<'s> {
     /// The operation needs these shards, but no links between their leaders.
     Shards(&'s [ShardId]),
     /// The operation needs all shards, and the links between their leaders.
@@ -87,15 +87,15 @@ pub(crate) enum Scope<'s> {
 /// The availability of a run's shards.
 #[derive(Debug)]
 pub(crate) struct Availability {
-    pub(crate) budget: Budget,
-    pub(crate) placement: Placement,
+    pub(crate) budget: LatencyBudget,
+    pub(crate) placement: ShardMap,
     pub(crate) impairments: Vec<Impairment>,
     /// The leadership of each shard. Empty for a single node.
-    pub(crate) shards: Vec<Leadership>,
+    pub(crate) shards: Vec<LeadershipHistory>,
     /// When the operator first changed the membership.
     pub(crate) reconfigured_at: Instant,
     nodes: Vec<NodeId>,
-    throttling: Option<Throttling>,
+    throttling: Option<ThrottlingLoad>,
     /// By node and shard: when the node, or its link to the shard's leader, was not healthy, or the node
     /// waited for the feature level at which it serves.
     unreachable: Vec<Vec<Vec<Interval>>>,
@@ -113,7 +113,7 @@ impl Model<'_> {
             0 => Availability::ignoring(self, |_| false),
             _ => None,
         };
-        self.ground.availability.get_or_init(analyze).as_ref()
+        self.faults.availability.get_or_init(analyze).as_ref()
     }
 
     /// The time by which all shards have learned of a change that the gateway `node` requested at `at`,
@@ -121,7 +121,7 @@ impl Model<'_> {
     pub(crate) fn announced_at(&self, node: NodeId, at: Instant) -> Option<Instant> {
         let availability = self.availability()?;
         let bound = availability.budget.commits(6) + availability.budget.deferral + availability.queueing(at);
-        Some(deadline(at, bound, availability.outages(node, Scope::All, at)))
+        Some(deadline(at, bound, availability.outages(node, RequiredShards::All, at)))
     }
 }
 
@@ -137,15 +137,15 @@ impl Availability {
                 let mut remote =
                     scenario.topology.nodes.iter().filter(|spec| scenario.site_of(spec.node) > 0);
                 remote.all(|spec| scenario.cluster_setup(spec).is_none())
-                    && model.history.records.iter().any(|record| matches!(record.what, What::Health(_)))
+                    && model.history.records.iter().any(|record| matches!(record.kind, EventKind::Health(_)))
             }
             Architecture::Federated(_) => false,
         };
-        if !is_supported || !model.ground.has_exact_timing() || nodes.len() > NodeSet::BITS as usize {
+        if !is_supported || !model.faults.has_exact_timing() || nodes.len() > NodeSet::BITS as usize {
             return None;
         }
-        let budget = Budget::new(model);
-        let changes = model.ground.windows.iter().filter(|window| window.changes_membership());
+        let budget = LatencyBudget::new(model);
+        let changes = model.faults.windows.iter().filter(|window| window.changes_membership());
         let mut availability = Availability {
             budget,
             placement: model.scenario.placement(),
@@ -153,7 +153,7 @@ impl Availability {
             shards: read_terms(model),
             reconfigured_at: changes.map(|window| window.from).min().unwrap_or(NEVER),
             nodes,
-            throttling: Throttling::new(model),
+            throttling: ThrottlingLoad::new(model),
             unreachable: Vec::new(),
             leaders_apart: Vec::new(),
             outside_majority: Vec::new(),
@@ -161,11 +161,11 @@ impl Availability {
         let terms = availability.shards.iter().flat_map(|shard| &shard.terms);
         let splits = terms.map(|term| term.from).chain([availability.reconfigured_at]);
         let (nodes, impairments) = (&availability.nodes, &availability.impairments);
-        let catch_up = if model.ground.is_cluster() { budget.catch_up() } else { budget.commit };
-        let segments = connectivity::segments(nodes, impairments, catch_up, splits, model.ground.last_at);
+        let catch_up = if model.faults.is_cluster() { budget.catch_up() } else { budget.commit };
+        let segments = connectivity::segments(nodes, impairments, catch_up, splits, model.faults.last_at);
         availability.analyze_shards(model, &segments);
         availability.analyze_paths(&segments);
-        if model.ground.is_cluster() {
+        if model.faults.is_cluster() {
             for (node, by_shard) in availability.nodes.iter().zip(&mut availability.unreachable) {
                 let waits = first_rise::waits(model, *node);
                 by_shard.iter_mut().for_each(|intervals| intervals.extend(&waits));
@@ -176,11 +176,11 @@ impl Availability {
 
     /// The intervals in which the node `gateway` may have been unable to use the shards of `scope`. Intervals
     /// that end by `from` are omitted.
-    pub(crate) fn outages(&self, gateway: NodeId, scope: Scope<'_>, from: Instant) -> Vec<Interval> {
+    pub(crate) fn outages(&self, gateway: NodeId, scope: RequiredShards<'_>, from: Instant) -> Vec<Interval> {
         let index = self.nodes.iter().position(|node| *node == gateway).expect("a node of the topology");
         let (shards, apart): (Vec<ShardId>, &[Interval]) = match scope {
-            Scope::Shards(shards) => (shards.to_vec(), &[]),
-            Scope::All => (self.placement.all().collect(), &self.leaders_apart),
+            RequiredShards::Shards(shards) => (shards.to_vec(), &[]),
+            RequiredShards::All => (self.placement.all().collect(), &self.leaders_apart),
         };
         let of_shards = shards.iter().flat_map(|shard| {
             self.shard_outages(*shard).iter().chain(&self.unreachable[index][usize::from(shard.0)])
@@ -244,20 +244,22 @@ impl Availability {
 
     /// The node and link failures or slowdowns that overlap an interval.
     pub(crate) fn impaired(&self, from: Instant, until: Instant) -> impl Iterator<Item = &Impairment> {
-        self.impairments.iter().filter(move |one| one.effect != Effect::Absent && one.overlaps(from, until))
+        self.impairments
+            .iter()
+            .filter(move |one| one.effect != ImpairmentKind::Absent && one.overlaps(from, until))
     }
 
-    fn analyze_shards(&mut self, model: &Model<'_>, segments: &[Segment]) {
+    fn analyze_shards(&mut self, model: &Model<'_>, segments: &[StableInterval]) {
         let founder = model.scenario.topology.nodes.iter().find(|spec| !spec.joins);
         let Some(setup) = founder.and_then(|spec| model.scenario.cluster_setup(spec)) else { return };
-        let counts = model.ground.windows.iter().filter_map(|window| match window.kind {
+        let counts = model.faults.windows.iter().filter_map(|window| match window.kind {
             FaultKind::SetReplicas { replicas } => Some(*replicas),
             _ => None,
         });
         let fewest_replicas = counts.fold(setup.replicas, u8::min).max(1).into();
         let founders = setup.founders.len() as u32;
         let policy = model.scenario.founding_key().placement_policy();
-        let directory = Directory::bootstrap_with(policy, setup.shards, setup.replicas, setup.founders);
+        let metadata = ClusterMetadata::bootstrap_with(policy, setup.shards, setup.replicas, setup.founders);
         let (nodes, reconfigured_at) = (&self.nodes, self.reconfigured_at);
         let set_of = |replicas: &[NodeId]| {
             nodes
@@ -273,8 +275,8 @@ impl Availability {
         let mut voter_sets = BTreeSet::new();
         self.outside_majority = vec![Vec::new(); nodes.len()];
         for (shard, leadership) in self.placement.all().zip(&mut self.shards) {
-            let assigned: NodeSet = set_of(&directory.assignments()[&shard].replicas);
-            let quorum = |segment: &Segment| {
+            let assigned: NodeSet = set_of(&metadata.assignments()[&shard].replicas);
+            let quorum = |segment: &StableInterval| {
                 if segment.from < reconfigured_at {
                     return Quorum { voters: assigned, size: assigned.count_ones() / 2 + 1 };
                 }
@@ -291,8 +293,8 @@ impl Availability {
                     intervals.extend(outside.map(|segment| (segment.from, segment.until)));
                 }
             }
-            let (budget, time_of) = (&self.budget, &|place| model.at(place));
-            leadership.analyze(&Conditions {
+            let (budget, time_of) = (&self.budget, &|index| model.at(index));
+            leadership.analyze(&LeadershipInputs {
                 nodes,
                 segments,
                 budget,
@@ -303,10 +305,10 @@ impl Availability {
         }
     }
 
-    fn analyze_paths(&mut self, segments: &[Segment]) {
+    fn analyze_paths(&mut self, segments: &[StableInterval]) {
         self.unreachable = vec![vec![Vec::new(); usize::from(self.placement.shards())]; self.nodes.len()];
         for segment in segments {
-            let leader = |shard: &Leadership| {
+            let leader = |shard: &LeadershipHistory| {
                 let leader = shard.leader_at(segment.from)?;
                 self.nodes.iter().position(|node| *node == leader)
             };
@@ -330,30 +332,32 @@ impl Availability {
 }
 
 /// The Raft terms of each shard, with their leaders, as the broker's events report them.
-fn read_terms(model: &Model<'_>) -> Vec<Leadership> {
+fn read_terms(model: &Model<'_>) -> Vec<LeadershipHistory> {
     let count = if model.scenario.has_leaders() { model.scenario.shards() } else { 0 };
-    let mut shards: Vec<Leadership> = (0..count).map(|_| Leadership::default()).collect();
-    for (place, record) in model.history.records.iter().enumerate() {
-        match record.what {
-            What::Broker { node, event: Event::Leading { shard, term: number } } => {
-                let Some(Leadership { terms, .. }) = shards.get_mut(usize::from(shard.0)) else { continue };
+    let mut shards: Vec<LeadershipHistory> = (0..count).map(|_| LeadershipHistory::default()).collect();
+    for (index, record) in model.history.records.iter().enumerate() {
+        match record.kind {
+            EventKind::Broker { node, event: Event::Leading { shard, term: number } } => {
+                let Some(LeadershipHistory { terms, .. }) = shards.get_mut(usize::from(shard.0)) else {
+                    continue;
+                };
                 if terms.last().is_none_or(|last| last.number < number) {
                     let (from, transfers) = (record.at, Vec::new());
-                    terms.push(Term { number, leader: node, place, from, exited_at: None, transfers });
+                    terms.push(LeaderTerm { number, leader: node, index, from, exited_at: None, transfers });
                 }
             }
-            What::Broker { node, event: Event::HandingOver { shard, .. } } => {
+            EventKind::Broker { node, event: Event::HandingOver { shard, .. } } => {
                 let term = shards.get_mut(usize::from(shard.0)).and_then(|shard| shard.terms.last_mut());
                 if let Some(term) = term.filter(|term| term.leader == node) {
-                    term.transfers.push(place);
+                    term.transfers.push(index);
                 }
             }
-            What::Broker { node, event: Event::ReplicaGivenUp { shard } } => {
+            EventKind::Broker { node, event: Event::ReplicaGivenUp { shard } } => {
                 if let Some(shard) = shards.get_mut(usize::from(shard.0)) {
                     shard.removals.push((node, record.at));
                 }
             }
-            What::NodeDown { node, .. } => {
+            EventKind::NodeDown { node, .. } => {
                 let current = shards.iter_mut().filter_map(|shard| shard.terms.last_mut());
                 for term in current.filter(|term| term.leader == node) {
                     term.exited_at.get_or_insert(record.at);

@@ -1,10 +1,10 @@
 //! The delay that a low limit on uncommitted entries adds under load.
 
 use super::before;
-use super::budget::{Budget, LEASE};
+use super::budget::{LEASE, LatencyBudget};
 use crate::model::Model;
 use broker_core::time::{Duration, Instant};
-use sim::history::{Packet, What};
+use sim::history::{EventKind, Packet};
 
 /// A limit on uncommitted bytes of at least this size delays no simulated workload.
 const AMPLE_BYTES: u64 = 1 << 20;
@@ -15,7 +15,7 @@ const REPORT_MESSAGES: u64 = 11;
 
 /// The load of a run whose leaders have a low limit on uncommitted bytes.
 #[derive(Debug)]
-pub(super) struct Throttling {
+pub(super) struct ThrottlingLoad {
     /// A leader at its limit accepts at least this many bytes in each replication round.
     bytes_per_round: u64,
     /// The size of the log entries for one `$SYS` report of every node. All nodes may report at once.
@@ -25,26 +25,26 @@ pub(super) struct Throttling {
     load: Vec<(Instant, u64)>,
 }
 
-impl Throttling {
+impl ThrottlingLoad {
     /// `None` if the limit on uncommitted bytes is too high to delay anything.
     pub(super) fn new(model: &Model<'_>) -> Option<Self> {
         let limits = model.scenario.topology.nodes.iter().map(|spec| spec.groups.uncommitted_bytes_max);
-        let limit = limits.min().filter(|limit| model.ground.is_cluster() && *limit < AMPLE_BYTES)?;
+        let limit = limits.min().filter(|limit| model.faults.is_cluster() && *limit < AMPLE_BYTES)?;
         let mut total = 0;
         let load = model.history.records.iter().filter_map(|record| {
-            let What::Sent { packet, .. } = &record.what else { return None };
+            let EventKind::Sent { packet, .. } = &record.kind else { return None };
             let payload = if let Packet::Publish(publish) = packet { publish.payload.len() } else { 0 };
             total += ENTRY_BYTES + payload as u64;
             Some((record.at, total))
         });
         let reporters = model.scenario.topology.nodes.iter().filter(|spec| spec.report_every_ms.is_some());
         let report_bytes = reporters.count() as u64 * REPORT_MESSAGES * ENTRY_BYTES;
-        Some(Throttling { bytes_per_round: limit.max(1), report_bytes, load: load.collect() })
+        Some(ThrottlingLoad { bytes_per_round: limit.max(1), report_bytes, load: load.collect() })
     }
 
     /// The time to commit the requests that may be queued at `at`. No request stays queued for longer than a
     /// gateway lease.
-    pub(super) fn delay(&self, budget: &Budget, at: Instant) -> Duration {
+    pub(super) fn delay(&self, budget: &LatencyBudget, at: Instant) -> Duration {
         let total = |until: Instant| {
             let sent = &self.load[..self.load.partition_point(|(at, _)| *at <= until)];
             sent.last().map_or(0, |(_, total)| *total)

@@ -6,7 +6,7 @@ use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
-use sim::history::{History, What};
+use sim::history::{EventKind, History};
 use sim::scenario::{Architecture, FaultKind, Scenario};
 
 /// How long a node must be up after its wall clock was set, so that it surely noticed and recorded
@@ -32,7 +32,7 @@ pub(super) struct ClockErrors {
     drifts: Vec<(Instant, Instant, u32)>,
     /// For each node, by how much its wall clock's initial skew can shift expiry times.
     skews: Vec<(NodeId, Duration)>,
-    steps: Vec<Step>,
+    steps: Vec<ClockJump>,
     pauses: Vec<(Instant, Instant)>,
     /// The forward jumps on restarted nodes, which may count as corrections of a downtime.
     corrections: Vec<(Instant, Duration)>,
@@ -40,7 +40,7 @@ pub(super) struct ClockErrors {
 
 /// A jump of a wall clock.
 #[derive(Debug)]
-struct Step {
+struct ClockJump {
     node: NodeId,
     at: Instant,
     /// By how much the jump can shift expiry times.
@@ -50,26 +50,26 @@ struct Step {
 }
 
 impl ClockErrors {
-    pub(super) fn new(ground: &FaultTimeline<'_>, history: &History, scenario: &Scenario) -> Self {
-        let mut errors = ClockErrors { skews: skews(ground, history, scenario), ..ClockErrors::default() };
-        for window in &ground.windows {
+    pub(super) fn new(faults: &FaultTimeline<'_>, history: &History, scenario: &Scenario) -> Self {
+        let mut errors = ClockErrors { skews: skews(faults, history, scenario), ..ClockErrors::default() };
+        for window in &faults.windows {
             match *window.kind {
                 FaultKind::WallJump { node, by_ms } => {
                     let (at, size) = (window.from, |limit_ms: u64| {
                         Duration::from_millis(by_ms.unsigned_abs().min(limit_ms))
                     });
-                    let outvoted_until = outvoted_until(ground, history, scenario, node, at);
-                    let error = size(if is_noticed(ground, history, node, at) { STEP_MS } else { u64::MAX });
+                    let outvoted_until = outvoted_until(faults, history, scenario, node, at);
+                    let error = size(if is_noticed(faults, history, node, at) { STEP_MS } else { u64::MAX });
                     // In a bare majority, a slow clock can hide the time since the last entry.
                     let remainder =
-                        size(TOLERANCE_MS + if by_ms > 0 { 0 } else { ground.last_at.as_millis() });
+                        size(TOLERANCE_MS + if by_ms > 0 { 0 } else { faults.last_at.as_millis() });
                     if by_ms > 0
                         && outvoted_until < NEVER
-                        && !ground.is_up_throughout(node, Instant::ZERO, at)
+                        && !faults.is_up_throughout(node, Instant::ZERO, at)
                     {
                         errors.corrections.push((at.max(outvoted_until), size(u64::MAX)));
                     }
-                    errors.steps.push(Step {
+                    errors.steps.push(ClockJump {
                         node,
                         at,
                         error,
@@ -126,17 +126,17 @@ impl ClockErrors {
 /// The initial skew of each node's wall clock, as far as it can shift expiry times. The skew matters after all
 /// replicas of a shard were down, because the next leader then reads its own wall clock. Once a node has recorded
 /// its offset from the shard's clock, at most `STEP_MS` of the skew remains.
-fn skews(ground: &FaultTimeline<'_>, history: &History, scenario: &Scenario) -> Vec<(NodeId, Duration)> {
+fn skews(faults: &FaultTimeline<'_>, history: &History, scenario: &Scenario) -> Vec<(NodeId, Duration)> {
     let nodes = &scenario.topology.nodes;
     let walls = nodes.iter().map(|node| node.wall_ms);
     let apart_ms = walls.clone().max().unwrap_or(0) - walls.min().unwrap_or(0);
     let is_new_member = |kind: &FaultKind| {
         matches!(kind, FaultKind::Join { .. } | FaultKind::Replace { .. } | FaultKind::Wipe { .. })
     };
-    let has_new_member = ground.windows.iter().any(|window| is_new_member(window.kind));
+    let has_new_member = faults.windows.iter().any(|window| is_new_member(window.kind));
     let skew = |node| {
         let is_recorded =
-            apart_ms == 0 || !has_new_member && is_noticed(ground, history, node, Instant::ZERO);
+            apart_ms == 0 || !has_new_member && is_noticed(faults, history, node, Instant::ZERO);
         Duration::from_millis(if is_recorded { apart_ms.min(STEP_MS) } else { apart_ms })
     };
     nodes.iter().map(|spec| (spec.node, skew(spec.node))).collect()
@@ -145,7 +145,7 @@ fn skews(ground: &FaultTimeline<'_>, history: &History, scenario: &Scenario) -> 
 /// The time until which the other replicas of every shard are a majority with reliable clocks, after that of
 /// `node` has jumped at `at`.
 fn outvoted_until(
-    ground: &FaultTimeline<'_>,
+    faults: &FaultTimeline<'_>,
     history: &History,
     scenario: &Scenario,
     node: NodeId,
@@ -159,9 +159,9 @@ fn outvoted_until(
         .collect();
     let is_replicated = matches!(scenario.architecture, Architecture::Ownership { replicas: 3.., .. });
     // The jump has no effect before a process or a new replica reads the clock.
-    let mut restarts = ground.outages.iter().filter(|(whose, _, up)| *whose == node && at <= *up);
+    let mut restarts = faults.outages.iter().filter(|(whose, _, up)| *whose == node && at <= *up);
     let read_at = match restarts.next() {
-        Some((_, down, _)) if !ground.may_have_new_replica(*down) => at.max(*down),
+        Some((_, down, _)) if !faults.may_have_new_replica(*down) => at.max(*down),
         _ => at,
     };
     let has_risen =
@@ -169,29 +169,29 @@ fn outvoted_until(
     if !is_replicated || nodes.len() < 3 || !nodes.iter().all(|spec| has_risen(spec.node)) {
         return Instant::ZERO;
     }
-    let weakening = ground.windows.iter().filter(|window| match *window.kind {
+    let weakening = faults.windows.iter().filter(|window| match *window.kind {
         FaultKind::WallJump { node: other, by_ms } => other != node && by_ms > 0,
         FaultKind::Wipe { .. } | FaultKind::SetReplicas { .. } => true,
         _ => false,
     });
     let mut later = history.records.iter().skip_while(|record| record.at < read_at);
     let old_member =
-        later.find(|it| matches!(it.what, What::Cluster { level, .. } if level < AGREEMENT_LEVEL));
+        later.find(|it| matches!(it.kind, EventKind::Cluster { level, .. } if level < AGREEMENT_LEVEL));
     weakening.map(|window| window.from).chain(old_member.map(|record| record.at)).fold(NEVER, Instant::min)
 }
 
 /// Whether the node was up and able to write for long enough after `at` to notice that its wall
 /// clock was set.
-fn is_noticed(ground: &FaultTimeline<'_>, history: &History, node: NodeId, at: Instant) -> bool {
-    let Some(able_at) = able_at(ground, history, node, at) else { return false };
+fn is_noticed(faults: &FaultTimeline<'_>, history: &History, node: NodeId, at: Instant) -> bool {
+    let Some(able_at) = able_at(faults, history, node, at) else { return false };
     let soon = able_at + NOTICED_BY_MEMBER_AFTER;
     let is_impaired =
         |kind: &FaultKind| kind.client().is_none() && !matches!(kind, FaultKind::WallJump { .. });
-    let is_healthy = ground.scenario.has_leaders()
-        && ground.scenario.site_of(node) == 0
-        && !ground.windows.iter().any(|window| window.overlaps(at, soon) && is_impaired(window.kind));
+    let is_healthy = faults.scenario.has_leaders()
+        && faults.scenario.site_of(node) == 0
+        && !faults.windows.iter().any(|window| window.overlaps(at, soon) && is_impaired(window.kind));
     let until = if is_healthy { soon } else { able_at + NOTICED_AFTER };
-    let hindered = ground.windows.iter().any(|window| {
+    let hindered = faults.windows.iter().any(|window| {
         let hinders = matches!(
             window.kind,
             FaultKind::Pause { node: whose }
@@ -201,14 +201,14 @@ fn is_noticed(ground: &FaultTimeline<'_>, history: &History, node: NodeId, at: I
         );
         hinders && window.from <= until && at <= window.until
     });
-    !hindered && ground.is_up_throughout(node, at, until)
+    !hindered && faults.is_up_throughout(node, at, until)
 }
 
 /// The first time, from `at` on, at which `node` can record the offset between its wall clock and a shard's
 /// clock. Both the node's build and its cluster need feature level 2 for that.
-fn able_at(ground: &FaultTimeline<'_>, history: &History, node: NodeId, at: Instant) -> Option<Instant> {
-    if !ground.is_cluster() {
-        return (ground.program(node, at) >= FeatureLevel::OWNED_SESSIONS).then_some(at);
+fn able_at(faults: &FaultTimeline<'_>, history: &History, node: NodeId, at: Instant) -> Option<Instant> {
+    if !faults.is_cluster() {
+        return (faults.program(node, at) >= FeatureLevel::OWNED_SESSIONS).then_some(at);
     }
     risen_at(history, node, FeatureLevel::OWNED_SESSIONS).map(|risen_at| risen_at.max(at))
 }

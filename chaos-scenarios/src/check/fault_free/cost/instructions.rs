@@ -5,7 +5,7 @@
 //! abruptly once, for example when a tree gains a level, so a third size must confirm the growth.
 
 use super::workload::{self, END_OF_PHASE};
-use crate::check::fault_free::Report;
+use crate::check::fault_free::CheckReport;
 use crate::input_file;
 use sim::scenario::Architecture;
 use std::cmp::Reverse;
@@ -36,9 +36,9 @@ const IGNORED: [&str; 9] = [
 ];
 
 /// The instructions that each function executed itself, by its name.
-type Profile = BTreeMap<String, u64>;
+type InstructionProfile = BTreeMap<String, u64>;
 /// The name and profile of each phase.
-type Phases = Vec<(String, Profile)>;
+type PhaseProfiles = Vec<(String, InstructionProfile)>;
 
 /// Runs the workload, and returns the name of each phase. Half of the operations are sequential, which
 /// exposes scans in each turn. The others are concurrent, which exposes scans of pending requests.
@@ -57,18 +57,19 @@ pub(in crate::check::fault_free) fn run_workload(
 /// If valgrind cannot run the command.
 pub(in crate::check::fault_free) fn check(
     workload: impl Fn(usize) -> Result<Command, String>,
-) -> Result<Report, String> {
+) -> Result<CheckReport, String> {
     compare(|size| profile(&workload(size)?))
 }
 
-fn compare(profile: impl Fn(usize) -> Result<Phases, String>) -> Result<Report, String> {
+fn compare(profile: impl Fn(usize) -> Result<PhaseProfiles, String>) -> Result<CheckReport, String> {
     let (small, medium) = (profile(SIZES[0])?, profile(SIZES[1])?);
-    let count =
-        |phases: &Phases, phase: usize, function: &str| phases[phase].1.get(function).copied().unwrap_or(0);
+    let count = |phases: &PhaseProfiles, phase: usize, function: &str| {
+        phases[phase].1.get(function).copied().unwrap_or(0)
+    };
     let mut lines = vec![format!("{:34}{:>12}{:>12}", "instructions at size", SIZES[0], SIZES[1])];
     let mut suspects = Vec::new();
     for (phase, (name, functions)) in medium.iter().enumerate() {
-        let total = |functions: &Profile| functions.values().sum::<u64>();
+        let total = |functions: &InstructionProfile| functions.values().sum::<u64>();
         lines.push(format!("{name:34}{:>12}{:>12}", total(&small[phase].1), total(functions)));
         let grown = functions.iter().filter(|(function, instructions)| {
             **instructions
@@ -77,7 +78,7 @@ fn compare(profile: impl Fn(usize) -> Result<Phases, String>) -> Result<Report, 
         });
         suspects.extend(grown.map(|(function, _)| (phase, function)));
     }
-    let large = if suspects.is_empty() { Phases::new() } else { profile(SIZES[2])? };
+    let large = if suspects.is_empty() { PhaseProfiles::new() } else { profile(SIZES[2])? };
     // Report the earliest failing phase, because later phases repeat its operations.
     let mut worst: Option<(Reverse<usize>, u64, String)> = None;
     for (phase, function) in suspects {
@@ -92,10 +93,10 @@ fn compare(profile: impl Fn(usize) -> Result<Phases, String>) -> Result<Report, 
                 worst.max(Some((Reverse(phase), counts[2], format!("{finding}; expected linear growth"))));
         }
     }
-    Ok(Report { lines, violation: worst.map(|(.., violation)| violation) })
+    Ok(CheckReport { lines, violation: worst.map(|(.., violation)| violation) })
 }
 
-fn profile(workload: &Command) -> Result<Phases, String> {
+fn profile(workload: &Command) -> Result<PhaseProfiles, String> {
     let folder =
         tempfile::tempdir().map_err(|error| format!("cannot create a folder for profiles: {error}"))?;
     let output = Command::new("valgrind")
@@ -120,8 +121,8 @@ fn profile(workload: &Command) -> Result<Phases, String> {
 }
 
 /// Sums the cost lines of each `fn=` block in callgrind's output format.
-fn parse(text: &str) -> Profile {
-    let mut profile = Profile::new();
+fn parse(text: &str) -> InstructionProfile {
+    let mut profile = InstructionProfile::new();
     let mut function = "";
     let mut lines = text.lines();
     while let Some(line) = lines.next() {
@@ -151,7 +152,7 @@ mod tests {
     fn a_profile_has_the_own_cost_of_each_function() {
         let text =
             "events: Ir\nfn=a\n0 5\ncfn=b\ncalls=1 0\n0 70\n+2 1\nfn=b\n0 30\nfn=b'2\n* 40\ntotals: 76\n";
-        assert_eq!(parse(text), Profile::from([("a".to_owned(), 6), ("b".to_owned(), 70)]));
+        assert_eq!(parse(text), InstructionProfile::from([("a".to_owned(), 6), ("b".to_owned(), 70)]));
     }
 
     /// The violation of a phase with a large linear function, and a function `scan` of the given cost.

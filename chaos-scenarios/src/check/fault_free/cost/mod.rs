@@ -7,11 +7,11 @@
 pub(super) mod instructions;
 mod workload;
 
-use super::{Report, testbed};
-use quorate_testbed::{Config, Schedule, Work};
+use super::{CheckReport, testbed};
+use quorate_testbed::{Config, NodeOrder, WorkCounters};
 use sim::panics::guarded;
 use sim::scenario::Architecture;
-use workload::Phase;
+use workload::PhaseCost;
 
 /// The two sizes of the workload.
 const SIZES: [usize; 2] = [20, 200];
@@ -20,10 +20,10 @@ const GROWTH_MAX: u64 = 20;
 /// The growth allowed for a phase in which no client does anything.
 const IDLE_GROWTH_MAX: u64 = 2;
 
-/// A counter of [`Work`], with its name and the smallest value from which growth is measured.
-type Counter = (&'static str, u64, fn(&Work) -> u64);
+/// A counter of [`WorkCounters`], with its name and the smallest value from which growth is measured.
+type CostCounter = (&'static str, u64, fn(&WorkCounters) -> u64);
 
-const COUNTERS: [Counter; 6] = [
+const COUNTERS: [CostCounter; 6] = [
     ("turns", 20, |work| work.turns),
     ("log records", 10, |work| work.records),
     ("bytes written", 1_000, |work| work.record_bytes),
@@ -34,17 +34,17 @@ const COUNTERS: [Counter; 6] = [
 
 /// The form of the workload that a seed selects.
 #[derive(Clone, Copy, Debug)]
-struct Variant {
+struct WorkloadVariant {
     burst: bool,
     snapshots: bool,
 }
 
-impl Variant {
+impl WorkloadVariant {
     fn of(seed: u64) -> Self {
-        Variant { burst: seed % 2 == 1, snapshots: seed % 4 >= 2 }
+        WorkloadVariant { burst: seed % 2 == 1, snapshots: seed % 4 >= 2 }
     }
 
-    fn run(self, architecture: Architecture, size: usize) -> Vec<Phase> {
+    fn run(self, architecture: Architecture, size: usize) -> Vec<PhaseCost> {
         let snapshot_log_bytes = if self.snapshots { 1 } else { u64::MAX };
         let config = Config { snapshot_log_bytes, ..config(architecture, 3) };
         workload::run(config, size, if self.burst { 0 } else { size })
@@ -54,24 +54,24 @@ impl Variant {
 fn config(architecture: Architecture, nodes: usize) -> Config {
     // Use only two shards, so that each holds much of the state and a linear scan of it stands out.
     let config = testbed::config(architecture, nodes, 2);
-    Config { schedule: Schedule::Batched, seed: 1, snapshot_log_bytes: u64::MAX, ..config }
+    Config { schedule: NodeOrder::Batched, seed: 1, snapshot_log_bytes: u64::MAX, ..config }
 }
 
 /// Compares the I/O and the turns of each phase at both sizes.
-pub(super) fn check_counts(architecture: Architecture, seed: u64) -> Report {
-    let variant = Variant::of(seed);
+pub(super) fn check_counts(architecture: Architecture, seed: u64) -> CheckReport {
+    let variant = WorkloadVariant::of(seed);
     match guarded(|| SIZES.map(|size| variant.run(architecture, size))) {
         // A snapshot is amortized over many phases, so only the total is meaningful.
         Ok([small, large]) if variant.snapshots => compare(variant, &[total(&small)], &[total(&large)]),
         Ok([small, large]) => compare(variant, &small, &large),
-        Err(panic) => Report { lines: Vec::new(), violation: Some(format!("panic: {panic}")) },
+        Err(panic) => CheckReport { lines: Vec::new(), violation: Some(format!("panic: {panic}")) },
     }
 }
 
-fn compare(variant: Variant, small: &[Phase], large: &[Phase]) -> Report {
+fn compare(variant: WorkloadVariant, small: &[PhaseCost], large: &[PhaseCost]) -> CheckReport {
     let header: String = COUNTERS.iter().map(|(name, ..)| format!("{name:>17}")).collect();
     let lines = vec![format!("{variant:?}, sizes {SIZES:?}"), format!("{:34}{header}", "phase")];
-    let mut report = Report { lines, violation: None };
+    let mut report = CheckReport { lines, violation: None };
     for (small, large) in small.iter().zip(large) {
         let growth_max = if small.name.starts_with("an idle second") { IDLE_GROWTH_MAX } else { GROWTH_MAX };
         let mut line = format!("{:34}", small.name);
@@ -91,11 +91,11 @@ fn compare(variant: Variant, small: &[Phase], large: &[Phase]) -> Report {
     report
 }
 
-fn total(phases: &[Phase]) -> Phase {
-    let sum = |count: fn(&Work) -> u64| phases.iter().map(|phase| count(&phase.work)).sum();
+fn total(phases: &[PhaseCost]) -> PhaseCost {
+    let sum = |count: fn(&WorkCounters) -> u64| phases.iter().map(|phase| count(&phase.work)).sum();
     let [turns, records, record_bytes, frames, frame_bytes, client_bytes] = COUNTERS.map(|it| sum(it.2));
-    let work = Work { turns, records, record_bytes, frames, frame_bytes, client_bytes };
-    Phase { name: "the workload with snapshots", work }
+    let work = WorkCounters { turns, records, record_bytes, frames, frame_bytes, client_bytes };
+    PhaseCost { name: "the workload with snapshots", work }
 }
 
 #[cfg(test)]
@@ -103,8 +103,8 @@ mod tests {
     use super::*;
 
     fn violation(name: &'static str, before: u64, after: u64) -> Option<String> {
-        let phase = |frames| [Phase { name, work: Work { frames, ..Work::default() } }];
-        compare(Variant::of(0), &phase(before), &phase(after)).violation
+        let phase = |frames| [PhaseCost { name, work: WorkCounters { frames, ..WorkCounters::default() } }];
+        compare(WorkloadVariant::of(0), &phase(before), &phase(after)).violation
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! A workload in which each phase performs one kind of operation `size` times, on a state that is
 //! also proportional to `size`. So the work of each phase should grow linearly with `size`.
 
-use crate::check::fault_free::testbed::{self, Observation};
+use crate::check::fault_free::testbed::{self, ConnectionEvent};
 use broker_core::RoutingPolicy;
 use broker_core::codec::packet::{
     Connect, Packet, Publish, QoS, Subscribe, SubscriptionOptions, Unsubscribe, Version,
@@ -11,7 +11,7 @@ use broker_core::time::Duration;
 use quorate_testbed::packets::{
     QOS0, QOS1, QOS2, ack, acknowledgement, disconnect, durable_for, subscription, will, with_will,
 };
-use quorate_testbed::{Config, Testbed, Work};
+use quorate_testbed::{Config, Testbed, WorkCounters};
 
 const SESSION_EXPIRY_S: u32 = 8;
 const WILL_DELAY_S: u32 = 5;
@@ -21,12 +21,12 @@ const MESSAGE_EXPIRY_S: u32 = 2;
 pub(super) const END_OF_PHASE: &str = "*end_of_phase*";
 
 /// Returns the topic of the client with an index.
-type Topic = fn(usize) -> String;
+type TopicFn = fn(usize) -> String;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Phase {
+pub(super) struct PhaseCost {
     pub(super) name: &'static str,
-    pub(super) work: Work,
+    pub(super) work: WorkCounters,
 }
 
 /// Runs all phases. Each of the first `sequential` operations of a phase completes before the next begins,
@@ -34,9 +34,10 @@ pub(super) struct Phase {
 ///
 /// # Panics
 /// If a phase does not have its intended effect, because its cost would then mean nothing.
-pub(super) fn run(config: Config, size: usize, sequential: usize) -> Vec<Phase> {
+pub(super) fn run(config: Config, size: usize, sequential: usize) -> Vec<PhaseCost> {
     let testbed = testbed::start(config);
-    let mut workload = Workload { testbed, size, sequential, last_id: 0, delivered: 0, phases: Vec::new() };
+    let mut workload =
+        CostWorkload { testbed, size, sequential, last_id: 0, delivered: 0, phases: Vec::new() };
     workload.phase("start", 0, |_| {});
     let clean = workload.connect_all("connect, clean", "clean", 0, 0, 0);
     let durable = workload.connect_all("connect, durable", "durable", SESSION_EXPIRY_S, 0, 0);
@@ -51,7 +52,7 @@ pub(super) fn run(config: Config, size: usize, sequential: usize) -> Vec<Phase> 
     workload.phases
 }
 
-struct Workload {
+struct CostWorkload {
     testbed: Testbed,
 
     size: usize,
@@ -59,10 +60,10 @@ struct Workload {
     last_id: u16,
     /// The messages that clients have received in the current phase.
     delivered: usize,
-    phases: Vec<Phase>,
+    phases: Vec<PhaseCost>,
 }
 
-impl Workload {
+impl CostWorkload {
     fn subscribe_and_publish(&mut self, clean: &[ConnId], durable: &[ConnId], hub: ConnId) {
         let size = self.size;
         self.subscribe_all("subscribe, exact, clean", clean, 0, |index| format!("clean/{index}"));
@@ -74,7 +75,7 @@ impl Workload {
         self.subscribe_all("subscribe, common topic, clean", clean, 0, |_| "news".to_owned());
         self.subscribe_all("subscribe, common topic, durable", durable, 0, |_| "news".to_owned());
         self.subscribe_all("subscribe, one session", &vec![hub; size], 0, |index| format!("hub/{index}"));
-        let publishes: [(&str, QoS, Topic); 6] = [
+        let publishes: [(&str, QoS, TopicFn); 6] = [
             ("publish QoS 0", QOS0, |index| format!("durable/{index}")),
             ("publish QoS 1, to clean", QOS1, |index| format!("x/{index}/clean")),
             ("publish QoS 1, to durable", QOS1, |index| format!("x/{index}/durable")),
@@ -251,7 +252,7 @@ impl Workload {
         self.finish();
         let delivered = std::mem::take(&mut self.delivered);
         assert!(delivered >= deliveries, "'{name}' delivered {delivered} of {deliveries} messages");
-        end_of_phase(&mut self.phases, Phase { name, work: std::mem::take(&mut self.testbed.work) });
+        end_of_phase(&mut self.phases, PhaseCost { name, work: std::mem::take(&mut self.testbed.work) });
     }
 
     fn wait(&mut self, seconds: u32) {
@@ -265,7 +266,7 @@ impl Workload {
             if observations.is_empty() {
                 return;
             }
-            for Observation { conn, packet, .. } in observations {
+            for ConnectionEvent { conn, packet, .. } in observations {
                 let reply = match packet {
                     Some((Packet::Publish(publish), _)) => {
                         self.delivered += 1;
@@ -292,6 +293,6 @@ fn message(topic: String, qos: QoS) -> Publish {
 
 /// Callgrind writes its counters, and resets them, on each call of this function.
 #[inline(never)]
-fn end_of_phase(phases: &mut Vec<Phase>, phase: Phase) {
+fn end_of_phase(phases: &mut Vec<PhaseCost>, phase: PhaseCost) {
     phases.push(phase);
 }

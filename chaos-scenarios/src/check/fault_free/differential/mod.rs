@@ -5,32 +5,32 @@
 
 mod workload;
 
-use super::Report;
+use super::CheckReport;
 use broker_core::internal::base::collect::CollectBTree as _;
-use sim::history::{History, Packet, Qos, Tag, What};
+use sim::history::{EventKind, History, MessageId, Packet, QoS};
 use sim::scenario::{Action, Architecture, Scenario};
-use sim::{Opener, Production, RunOptions};
+use sim::{BrokerFactory, CoreFactory, RunOptions};
 use std::collections::{BTreeMap, BTreeSet};
-use workload::{Receiver, Workload};
+use workload::{DifferentialWorkload, MessageReceiver};
 
 /// A delivered message with its topic, QoS and RETAIN flag.
-type Delivered<'h> = (Tag, &'h str, Qos, bool);
+type DeliveredMessage<'h> = (MessageId, &'h str, QoS, bool);
 
-/// Runs the workload of `seed` on a single node, and on a cluster whose cores `opener` opens.
+/// Runs the workload of `seed` on a single node, and on a cluster whose cores `factory` opens.
 ///
 /// # Errors
 /// If `architecture` has no replicated shards.
 pub fn compare_with_single_node(
     architecture: Architecture,
     seed: u64,
-    opener: &dyn Opener,
-) -> Result<Report, String> {
+    factory: &dyn BrokerFactory,
+) -> Result<CheckReport, String> {
     let Architecture::Ownership { shards, replicas } = architecture else {
         return Err("the differential check needs the architecture ownership or single-log".to_owned());
     };
-    let workload = Workload::new(seed, shards, replicas);
-    let single = sim::run(&on_single_node(&workload.scenario), &Production, RunOptions::default());
-    let cluster = sim::run(&workload.scenario, opener, RunOptions::default());
+    let workload = DifferentialWorkload::new(seed, shards, replicas);
+    let single = sim::run(&on_single_node(&workload.scenario), &CoreFactory, RunOptions::default());
+    let cluster = sim::run(&workload.scenario, factory, RunOptions::default());
     let (expected, actual) =
         (deliveries(&workload, &single.history), deliveries(&workload, &cluster.history));
     let (mut lines, mut problems) = (vec![workload.summary.clone()], Vec::new());
@@ -47,7 +47,7 @@ pub fn compare_with_single_node(
     }
     let violation = problems.first().map(|first| format!("{first} ({} differences in all)", problems.len()));
     lines.append(&mut problems);
-    Ok(Report { lines, violation })
+    Ok(CheckReport { lines, violation })
 }
 
 /// The same clients and steps on the first node alone.
@@ -64,12 +64,12 @@ pub(super) fn on_single_node(scenario: &Scenario) -> Scenario {
 }
 
 fn deliveries<'w, 'h>(
-    workload: &'w Workload,
+    workload: &'w DifferentialWorkload,
     history: &'h History,
-) -> BTreeMap<&'w Receiver, BTreeSet<Delivered<'h>>> {
+) -> BTreeMap<&'w MessageReceiver, BTreeSet<DeliveredMessage<'h>>> {
     let mut all: BTreeMap<_, _> = workload.receivers.values().map(|it| (it, BTreeSet::new())).collect_btree();
     for record in &history.records {
-        if let What::Received { client, packet: Packet::Publish(publish), .. } = &record.what {
+        if let EventKind::Received { client, packet: Packet::Publish(publish), .. } = &record.kind {
             let delivered = publish.tag().map(|tag| (tag, &*publish.topic, publish.qos, publish.retain));
             all.entry(&workload.receivers[client]).or_default().extend(delivered);
         }
@@ -78,9 +78,9 @@ fn deliveries<'w, 'h>(
 }
 
 fn compare(
-    Receiver(name): &Receiver,
-    expected: &BTreeSet<Delivered<'_>>,
-    actual: &BTreeSet<Delivered<'_>>,
+    MessageReceiver(name): &MessageReceiver,
+    expected: &BTreeSet<DeliveredMessage<'_>>,
+    actual: &BTreeSet<DeliveredMessage<'_>>,
 ) -> Option<String> {
     let (wanted, got) = (expected.len(), actual.len());
     if wanted == 0 {

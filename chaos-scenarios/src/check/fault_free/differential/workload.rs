@@ -6,8 +6,8 @@
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Qos, Subscription, Version};
-use sim::scenario::{Action, ClientSpec, Phases, PublishSpec, Scenario, When, WillSpec};
+use sim::history::{ClientIndex, QoS, Subscription, Version};
+use sim::scenario::{Action, ClientSpec, PhaseDurations, PublishSpec, Scenario, Trigger, WillSpec};
 use std::collections::BTreeMap;
 
 /// The workload starts once leadership has settled, because a leader change may lose QoS 0 messages.
@@ -18,16 +18,16 @@ const STREAM_FILL_MS: u64 = 80;
 const PAYLOAD_BYTES: u32 = 100;
 /// More than the size of any message.
 const MESSAGE_BYTES: u64 = 128;
-const RELIABLE: [Qos; 2] = [Qos::AtLeastOnce, Qos::ExactlyOnce];
-const ANY_QOS: [Qos; 3] = [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce];
+const RELIABLE: [QoS; 2] = [QoS::AtLeastOnce, QoS::ExactlyOnce];
+const ANY_QOS: [QoS; 3] = [QoS::AtMostOnce, QoS::AtLeastOnce, QoS::ExactlyOnce];
 
 /// A client, or all members of a shared subscription.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Receiver(pub(super) String);
+pub(super) struct MessageReceiver(pub(super) String);
 
-pub(super) struct Workload {
+pub(super) struct DifferentialWorkload {
     pub(super) scenario: Scenario,
-    pub(super) receivers: BTreeMap<ClientNo, Receiver>,
+    pub(super) receivers: BTreeMap<ClientIndex, MessageReceiver>,
     /// The deployment, in one line.
     pub(super) summary: String,
     rng: Rng,
@@ -38,7 +38,7 @@ pub(super) struct Workload {
     now_ms: u64,
 }
 
-impl Workload {
+impl DifferentialWorkload {
     /// `shards_max` limits the shards that the seed selects.
     pub(super) fn new(seed: u64, shards_max: u16, replicas: u8) -> Self {
         let mut rng = Rng::from_seed(seed).fork("differential");
@@ -61,13 +61,14 @@ impl Workload {
             if limits_bytes { "size" } else { "number" }
         );
         let (receivers, limit) = (BTreeMap::new(), u64::from(limit));
-        let mut workload = Workload { scenario, receivers, summary, rng, limit, gateways, now_ms: START_MS };
+        let mut workload =
+            DifferentialWorkload { scenario, receivers, summary, rng, limit, gateways, now_ms: START_MS };
         workload.command_crowd(devices);
         workload.subscribe_to_retained();
         workload.overflow_absent_sessions();
         workload.stream();
         workload.lose_connections();
-        workload.scenario.phases = Phases { safety_ms: workload.now_ms, ..Phases::default() };
+        workload.scenario.phases = PhaseDurations { safety_ms: workload.now_ms, ..PhaseDurations::default() };
         workload
     }
 
@@ -96,14 +97,14 @@ impl Workload {
             self.publish(0, writer, &format!("state/{number}"), &RELIABLE, true);
         }
         for number in 0..self.rng.between(280, 320) {
-            self.publish(0, writer, &format!("inventory/{number}"), &[Qos::AtLeastOnce], true);
+            self.publish(0, writer, &format!("inventory/{number}"), &[QoS::AtLeastOnce], true);
         }
         self.next_phase();
         for number in 0..30 {
             self.subscriber(&format!("dashboard{number}"), number % 3 == 0, "state/#", &ANY_QOS);
         }
         for (number, is_durable) in [false, true].into_iter().enumerate() {
-            self.subscriber(&format!("scanner{number}"), is_durable, "inventory/#", &[Qos::AtMostOnce]);
+            self.subscriber(&format!("scanner{number}"), is_durable, "inventory/#", &[QoS::AtMostOnce]);
             self.subscriber(&format!("auditor{number}"), is_durable, "inventory/#", &RELIABLE);
         }
         self.next_phase();
@@ -111,13 +112,13 @@ impl Workload {
 
     /// Sends offline sessions twice as many messages as their queues hold.
     fn overflow_absent_sessions(&mut self) {
-        let sleepers: Vec<ClientNo> = (0..10)
+        let sleepers: Vec<ClientIndex> = (0..10)
             .map(|number| self.subscriber(&format!("sleeper{number}"), true, "firmware", &RELIABLE))
             .collect();
         let updater = self.publisher("updater");
         sleepers.iter().for_each(|sleeper| self.step(PHASE_MS / 2, *sleeper, Action::Drop));
         self.next_phase();
-        (0..2 * self.limit).for_each(|_| self.publish(0, updater, "firmware", &[Qos::AtLeastOnce], false));
+        (0..2 * self.limit).for_each(|_| self.publish(0, updater, "firmware", &[QoS::AtLeastOnce], false));
         let connect = Action::Connect { clean_start: None, node: None };
         sleepers.iter().for_each(|sleeper| self.step(PHASE_MS / 2, *sleeper, connect.clone()));
         self.next_phase();
@@ -130,8 +131,8 @@ impl Workload {
         }
         for number in 0..2 {
             let filter = "$share/workers/readings";
-            let worker = self.subscriber(&format!("worker{number}"), true, filter, &[Qos::AtLeastOnce]);
-            self.receivers.insert(worker, Receiver("workers".to_owned()));
+            let worker = self.subscriber(&format!("worker{number}"), true, filter, &[QoS::AtLeastOnce]);
+            self.receivers.insert(worker, MessageReceiver("workers".to_owned()));
         }
         let sensor = self.publisher("sensor");
         self.next_phase();
@@ -140,7 +141,7 @@ impl Workload {
                 number * STREAM_FILL_MS / self.limit,
                 sensor,
                 "readings",
-                &[Qos::AtLeastOnce],
+                &[QoS::AtLeastOnce],
                 false,
             );
         }
@@ -168,7 +169,7 @@ impl Workload {
     }
 
     /// Adds a client that connects at the start of the phase.
-    fn client(&mut self, name: &str, is_durable: bool) -> ClientNo {
+    fn client(&mut self, name: &str, is_durable: bool) -> ClientIndex {
         let version = *self.rng.pick(&[Version::V311, Version::V5]);
         let mut spec =
             if is_durable { ClientSpec::durable(name, version) } else { ClientSpec::clean(name, version) };
@@ -178,26 +179,26 @@ impl Workload {
         self.scenario.client(spec)
     }
 
-    fn publisher(&mut self, name: &str) -> ClientNo {
+    fn publisher(&mut self, name: &str) -> ClientIndex {
         let is_durable = self.rng.chance(1, 2);
         self.client(name, is_durable)
     }
 
-    fn subscriber(&mut self, name: &str, is_durable: bool, filter: &str, qos: &[Qos]) -> ClientNo {
+    fn subscriber(&mut self, name: &str, is_durable: bool, filter: &str, qos: &[QoS]) -> ClientIndex {
         let client = self.client(name, is_durable);
         let filters = vec![Subscription::plain(filter, *self.rng.pick(qos))];
         self.step(0, client, Action::Subscribe { filters, subscription_id: None });
-        self.receivers.insert(client, Receiver(name.to_owned()));
+        self.receivers.insert(client, MessageReceiver(name.to_owned()));
         client
     }
 
-    fn publish(&mut self, delay_ms: u64, client: ClientNo, topic: &str, qos: &[Qos], retain: bool) {
+    fn publish(&mut self, delay_ms: u64, client: ClientIndex, topic: &str, qos: &[QoS], retain: bool) {
         let spec = PublishSpec::new(topic, *self.rng.pick(qos));
         let spec = PublishSpec { retain, payload_bytes: Some(PAYLOAD_BYTES), ..spec };
         self.step(delay_ms, client, Action::Publish(spec));
     }
 
-    fn step(&mut self, delay_ms: u64, client: ClientNo, action: Action) {
-        self.scenario.step(When::At(Instant::from_millis(self.now_ms + delay_ms)), client, action);
+    fn step(&mut self, delay_ms: u64, client: ClientIndex, action: Action) {
+        self.scenario.step(Trigger::At(Instant::from_millis(self.now_ms + delay_ms)), client, action);
     }
 }

@@ -1,16 +1,16 @@
 //! Explains a mismatch from the model's journal and the broker's internals.
 //!
-//! A failed script runs once more with an [`Inspector`], which records the core's probes and reads the
-//! state of the idle nodes in every round. It reports observations only, and never changes a verdict.
+//! A failed script runs once more with an [`MismatchInspector`], which records the core's probes and reads
+//! the state of the idle nodes in every round. It reports observations only, and never changes a verdict.
 
 use super::journal::MessageKey;
-use super::model::Model;
+use super::model::ReferenceModel;
 use crate::check::operations::describe_operation;
 use broker_core::codec::packet::Packet;
-use broker_core::ids::{ConnId, Index, ShardId};
+use broker_core::ids::{ConnId, LogIndex, ShardId};
 use broker_core::internal::inspect::StateView;
-use broker_core::internal::markers::{self, BuggifyPoint, Hooks, Installed, Marker};
-use broker_core::internal::probe::Probe;
+use broker_core::internal::markers::{self, BuggifyPoint, HooksGuard, Marker, SimulationHooks};
+use broker_core::internal::probe::ProbeEvent;
 use broker_core::internal::shard::{GatewayId, Op, ShardState};
 use broker_core::{Broker, TopicFilter};
 use chaos_checkers::checkers::CAUSE_SEPARATOR;
@@ -23,11 +23,11 @@ use std::rc::Rc;
 /// A list in an explanation shows this many items.
 const ITEMS_MAX: usize = 4;
 
-/// Collects the probes that an [`Inspector`] reads.
+/// Collects the probes that an [`MismatchInspector`] reads.
 #[derive(Default)]
-struct Recorder(RefCell<Vec<Probe>>);
+struct ProbeRecorder(RefCell<Vec<ProbeEvent>>);
 
-impl Hooks for Recorder {
+impl SimulationHooks for ProbeRecorder {
     fn reach(&self, _: Marker) {}
 
     fn buggify(&self, _: BuggifyPoint) -> bool {
@@ -39,8 +39,8 @@ impl Hooks for Recorder {
     }
 
     fn record(&self, probe: Box<dyn Any>) {
-        if let Ok(probe) = probe.downcast::<Probe>()
-            && matches!(*probe, Probe::Proposed { is_accepted: true, .. } | Probe::LeaseLost { .. })
+        if let Ok(probe) = probe.downcast::<ProbeEvent>()
+            && matches!(*probe, ProbeEvent::Proposed { is_accepted: true, .. } | ProbeEvent::LeaseLost { .. })
         {
             self.0.borrow_mut().push(*probe);
         }
@@ -49,16 +49,16 @@ impl Hooks for Recorder {
 
 /// The requests with which a gateway has changed a shard's reference count of one filter.
 #[derive(Clone, Copy, Debug, Default)]
-struct References {
+struct FilterRefCounts {
     acquired: usize,
     released: usize,
 }
 
-impl References {
+impl FilterRefCounts {
     /// Describes a wrong reference count, as a phrase such as "leaked a reference in shard 0's count ...".
     /// Returns `None` if exactly one reference is left for each of the gateway's `subscribers`.
     fn imbalance(self, shard: ShardId, filter: &str, subscribers: usize) -> Option<String> {
-        let References { acquired, released } = self;
+        let FilterRefCounts { acquired, released } = self;
         let error = match acquired.cmp(&(released + subscribers)) {
             std::cmp::Ordering::Equal => return None,
             std::cmp::Ordering::Less => "released a reference that it did not own, or failed to acquire one",
@@ -73,12 +73,12 @@ impl References {
 }
 
 /// Observes the broker's internals during the rerun of a failed script, to explain the mismatch.
-pub(super) struct Inspector {
-    recorder: Rc<Recorder>,
-    _installed: Installed,
+pub(super) struct MismatchInspector {
+    recorder: Rc<ProbeRecorder>,
+    _installed: HooksGuard,
     /// The sequence numbers of the gateways' requests so far, which identify a retransmission.
     proposed: BTreeSet<(GatewayId, ShardId, u64)>,
-    references: BTreeMap<(GatewayId, ShardId), BTreeMap<TopicFilter, References>>,
+    references: BTreeMap<(GatewayId, ShardId), BTreeMap<TopicFilter, FilterRefCounts>>,
     /// Whether a gateway lost its lease. That drops its references without a request, so the reference counts
     /// can no longer be checked.
     has_lost_lease: bool,
@@ -88,11 +88,11 @@ pub(super) struct Inspector {
     operations: Vec<String>,
 }
 
-impl Inspector {
+impl MismatchInspector {
     /// Records the probes of this thread until the inspector is dropped.
     pub(super) fn install() -> Self {
-        let recorder = Rc::new(Recorder::default());
-        Inspector {
+        let recorder = Rc::new(ProbeRecorder::default());
+        MismatchInspector {
             _installed: markers::install(recorder.clone()),
             recorder,
             proposed: BTreeSet::new(),
@@ -104,7 +104,7 @@ impl Inspector {
     }
 
     /// Reads the idle broker, before its packets are matched with the model `states`.
-    pub(super) fn begin_round(&mut self, testbed: &Testbed, states: &mut [Model]) {
+    pub(super) fn begin_round(&mut self, testbed: &Testbed, states: &mut [ReferenceModel]) {
         self.operations.clear();
         self.recorder.0.take().into_iter().for_each(|probe| self.count(probe));
         let wills = stored_wills(testbed);
@@ -116,8 +116,8 @@ impl Inspector {
         });
     }
 
-    fn count(&mut self, probe: Probe) {
-        let Probe::Proposed { shard, entry, .. } = probe else {
+    fn count(&mut self, probe: ProbeEvent) {
+        let ProbeEvent::Proposed { shard, entry, .. } = probe else {
             self.has_lost_lease = true;
             return;
         };
@@ -130,8 +130,8 @@ impl Inspector {
         self.operations.push(format!("node {} to shard {shard} ({operation})", gateway.node));
         let references = self.references.entry((gateway, shard)).or_default();
         match entry.op {
-            Op::Hear { filter, .. } => references.entry(filter).or_default().acquired += 1,
-            Op::Unhear { filter } => references.entry(filter).or_default().released += 1,
+            Op::SubscribeClean { filter, .. } => references.entry(filter).or_default().acquired += 1,
+            Op::UnsubscribeClean { filter } => references.entry(filter).or_default().released += 1,
             _ => {}
         }
     }
@@ -152,7 +152,12 @@ impl Inspector {
     }
 
     /// The suffix of the violation for a `packet` that `model` rejects, or for a rejected close.
-    pub(super) fn explain_unexpected(&self, model: &Model, conn: ConnId, packet: Option<&Packet>) -> String {
+    pub(super) fn explain_unexpected(
+        &self,
+        model: &ReferenceModel,
+        conn: ConnId,
+        packet: Option<&Packet>,
+    ) -> String {
         let message = match packet {
             Some(Packet::Publish(publish)) => Some(MessageKey::new(&publish.topic, &publish.payload)),
             _ => None,
@@ -161,16 +166,16 @@ impl Inspector {
     }
 
     /// The suffix of the violation for the first packet that `model` still owes to `conn`.
-    pub(super) fn explain_missing(&self, model: &Model, conn: ConnId, testbed: &Testbed) -> String {
+    pub(super) fn explain_missing(&self, model: &ReferenceModel, conn: ConnId, testbed: &Testbed) -> String {
         let node = testbed.nodes().find(|(_, node)| node.connected().iter().any(|it| it.conn == conn));
         let pending = node.map(|(id, node)| (id, node.outstanding_work())).filter(|(_, it)| !it.is_empty());
         let pending = pending.map(|(id, work)| format!("still pending at node {id}: {}", list(&work)));
-        self.explain(model, conn, model.owed_message(conn).as_ref(), pending)
+        self.explain(model, conn, model.expected_message(conn).as_ref(), pending)
     }
 
     fn explain(
         &self,
-        model: &Model,
+        model: &ReferenceModel,
         conn: ConnId,
         message: Option<&MessageKey>,
         pending: Option<String>,
@@ -196,7 +201,7 @@ impl Inspector {
 
 /// The wills in the most advanced replica of each shard, with their locations.
 fn stored_wills(testbed: &Testbed) -> Vec<(MessageKey, String)> {
-    let mut newest: BTreeMap<ShardId, (Index, &ShardState)> = BTreeMap::new();
+    let mut newest: BTreeMap<ShardId, (LogIndex, &ShardState)> = BTreeMap::new();
     for internals in testbed.nodes().filter_map(|(_, node)| node.internals()) {
         internals.visit_replicas(&mut |replica| {
             if let StateView::Shard(state) = replica.state

@@ -2,13 +2,13 @@
 
 /// A path through the tree of choices.
 #[derive(Debug, Default)]
-pub(super) struct Choices {
+pub(super) struct ChoicePath {
     /// The index taken at each choice, and the number of alternatives there.
     path: Vec<(usize, usize)>,
     depth: usize,
 }
 
-impl Choices {
+impl ChoicePath {
     /// Picks one of `alternatives`, or `None` if there are none.
     pub(super) fn pick<'a, T>(&mut self, alternatives: &'a [T]) -> Option<&'a T> {
         if alternatives.len() < 2 {
@@ -22,15 +22,15 @@ impl Choices {
     }
 
     /// Calls `function` once for each path, in depth-first order.
-    pub(super) fn explore<T>(mut function: impl FnMut(&mut Choices) -> T) -> impl Iterator<Item = T> {
-        let mut next = Some(Choices::default());
+    pub(super) fn explore<T>(mut function: impl FnMut(&mut ChoicePath) -> T) -> impl Iterator<Item = T> {
+        let mut next = Some(ChoicePath::default());
         std::iter::from_fn(move || {
             let mut choices = next.take()?;
             let outcome = function(&mut choices);
             while let Some((taken, count)) = choices.path.pop() {
                 if taken + 1 < count {
                     choices.path.push((taken + 1, count));
-                    next = Some(Choices { path: choices.path, depth: 0 });
+                    next = Some(ChoicePath { path: choices.path, depth: 0 });
                     break;
                 }
             }
@@ -41,11 +41,11 @@ impl Choices {
 
 #[cfg(test)]
 mod tests {
-    use super::Choices;
+    use super::ChoicePath;
 
     #[test]
     fn every_path_is_taken_once() {
-        let paths = Choices::explore(|choices| match choices.pick(&["a", "b", "c"]) {
+        let paths = ChoicePath::explore(|choices| match choices.pick(&["a", "b", "c"]) {
             Some(&"b") => format!("b{}", choices.pick(&[1, 2]).expect("there are alternatives")),
             other => other.expect("there are alternatives").to_string(),
         });

@@ -1,7 +1,7 @@
 //! The client side of a script: turns requests into packets, and answers the broker's packets.
 
 use super::model::{ASSIGNED, has_invalid_payload};
-use super::script::{Ending, Padding, Request};
+use super::script::{ConnectionEnd, PayloadPadding, Request};
 use broker_core::codec::packet::{
     Ack, Connect, Disconnect, Packet, Publish, PublishProperties, QoS, Subscribe, SubscribeFilter,
     SubscribeProperties, SubscriptionOptions, Unsubscribe, Version,
@@ -20,7 +20,7 @@ const WITHHELD_ID: PacketId = PacketId::new(u16::MAX).expect("the identifier is 
 const IDS: u16 = 128;
 
 /// One connection of a client.
-pub(super) struct Client {
+pub(super) struct ScriptedClient {
     pub(super) connect: Connect,
     pub(super) node: usize,
     /// The QoS 2 message whose PUBREL is withheld. It carries over to a resumed session.
@@ -40,13 +40,13 @@ pub(super) fn tag(payload: &Bytes, serial: &mut u32) -> Bytes {
     if payload.is_empty() { Bytes::new() } else { [serial.to_string().as_bytes(), payload].concat().into() }
 }
 
-impl Client {
+impl ScriptedClient {
     pub(super) fn new(mut connect: Connect, node: usize, manual_acks: bool) -> Self {
         if connect.version == Version::V3 {
             connect.properties = Default::default();
             connect.will.iter_mut().for_each(|will| will.properties = Default::default());
         }
-        Client {
+        ScriptedClient {
             connect,
             node,
             unreleased: None,
@@ -123,7 +123,7 @@ impl Client {
                         }
                     }
                     let is_tagged_once = *copies == 1 && !publish.payload.is_empty();
-                    if *padding == Some(Padding::LargestPacket)
+                    if *padding == Some(PayloadPadding::LargestPacket)
                         && is_tagged_once
                         && publish.id != Some(WITHHELD_ID)
                     {
@@ -168,9 +168,9 @@ impl Client {
     }
 
     /// The packet that ends the connection, or `None` if the client just closes it.
-    pub(super) fn last_packet(&self, ending: Ending, limits: &Limits) -> Option<Packet> {
+    pub(super) fn last_packet(&self, ending: ConnectionEnd, limits: &Limits) -> Option<Packet> {
         match ending {
-            Ending::Disconnect { with_will, session_expiry_s } => {
+            ConnectionEnd::Disconnect { with_will, session_expiry_s } => {
                 let mut packet = Disconnect::new(ReasonCode::NORMAL_DISCONNECTION);
                 if self.is_v5() {
                     packet.reason = if with_will { ReasonCode::DisconnectWithWill } else { packet.reason };
@@ -178,31 +178,34 @@ impl Client {
                 }
                 Some(Packet::Disconnect(packet))
             }
-            Ending::AliasAboveMaximum if self.is_v5() => {
+            ConnectionEnd::AliasAboveMaximum if self.is_v5() => {
                 let mut publish = Publish::new("a", "invalid alias");
                 publish.properties.topic_alias = NonZeroU16::new(limits.topic_alias_max + 1);
                 Some(Packet::Publish(publish))
             }
-            Ending::OversizedPacket => {
+            ConnectionEnd::OversizedPacket => {
                 let mut publish = Publish::new("a", "oversized");
                 self.pad(&mut publish, limits.packet_bytes_max as usize + 1);
                 Some(Packet::Publish(publish))
             }
-            Ending::UnmappedAlias if self.is_v5() => {
+            ConnectionEnd::UnmappedAlias if self.is_v5() => {
                 let mut aliases = (1..=limits.topic_alias_max).filter_map(NonZeroU16::new);
                 let mut publish = Publish::new("", "unmapped alias");
                 publish.properties.topic_alias =
                     Some(aliases.find(|it| !self.aliases_sent.contains_key(it))?);
                 Some(Packet::Publish(publish))
             }
-            Ending::SecondConnect => Some(Packet::Connect(Box::new(self.connect.clone()))),
-            Ending::SharedNoLocal if self.is_v5() => {
+            ConnectionEnd::SecondConnect => Some(Packet::Connect(Box::new(self.connect.clone()))),
+            ConnectionEnd::SharedNoLocal if self.is_v5() => {
                 let options = SubscriptionOptions { no_local: true, ..SubscriptionOptions::default() };
                 let filters = vec![SubscribeFilter { filter: "$share/g/#".into(), options }];
                 let id = PacketId::new(IDS + 1)?;
                 Some(Packet::Subscribe(Subscribe { id, properties: SubscribeProperties::default(), filters }))
             }
-            Ending::Close | Ending::AliasAboveMaximum | Ending::UnmappedAlias | Ending::SharedNoLocal => None,
+            ConnectionEnd::Close
+            | ConnectionEnd::AliasAboveMaximum
+            | ConnectionEnd::UnmappedAlias
+            | ConnectionEnd::SharedNoLocal => None,
         }
     }
 

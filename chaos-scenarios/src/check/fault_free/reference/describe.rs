@@ -1,6 +1,6 @@
 //! One-line descriptions of packets, for transcripts and violation messages.
 
-use crate::check::fault_free::testbed::Observation;
+use crate::check::fault_free::testbed::ConnectionEvent;
 use broker_core::codec::ReasonCode;
 use broker_core::codec::packet::{ConnAckProperties, Packet, Publish, RetainHandling, SubscribeFilter};
 use broker_core::time::Instant;
@@ -9,7 +9,7 @@ use std::fmt::Debug;
 /// The value of a field that is not set. Descriptions omit such fields.
 const ABSENT: &str = "absent";
 
-type Field = (&'static str, String);
+type NamedField = (&'static str, String);
 
 pub(super) fn packet(packet: &Packet) -> String {
     let reasons = |reasons: &[ReasonCode]| reasons.iter().map(|it| format!(" {it:?}")).collect::<String>();
@@ -67,7 +67,7 @@ pub(super) fn packet(packet: &Packet) -> String {
     format!("{}{details}", packet.packet_type().name())
 }
 
-pub(super) fn event(observation: &Observation) -> String {
+pub(super) fn event(observation: &ConnectionEvent) -> String {
     observation.packet.as_ref().map_or_else(|| "the close of its connection".to_owned(), |(it, _)| packet(it))
 }
 
@@ -88,7 +88,7 @@ pub(super) fn difference(expected: &Publish, observed: &Publish) -> String {
     sentences.collect::<Vec<_>>().join("; ")
 }
 
-fn publish_fields(publish: &Publish) -> [Field; 14] {
+fn publish_fields(publish: &Publish) -> [NamedField; 14] {
     let properties = &publish.properties;
     let text = String::from_utf8_lossy(&publish.payload);
     [
@@ -130,7 +130,7 @@ fn subscription(SubscribeFilter { filter, options }: &SubscribeFilter) -> String
     format!(" ['{filter}'{options}]")
 }
 
-fn list(fields: &[Field]) -> String {
+fn list(fields: &[NamedField]) -> String {
     let present = fields.iter().filter(|(_, value)| value != ABSENT);
     present.map(|(name, value)| format!(" {name}={value}")).collect()
 }

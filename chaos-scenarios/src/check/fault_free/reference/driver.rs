@@ -4,17 +4,17 @@
 //! is idle, and its packets are matched with the model. The model is nondeterministic, so the driver
 //! keeps every model state that explains the packets so far. A mismatch leaves no such state.
 
-use super::cause::Inspector;
-use super::choices::Choices;
-use super::client::{Client, tag};
+use super::cause::MismatchInspector;
+use super::choices::ChoicePath;
+use super::client::{ScriptedClient, tag};
 use super::describe::{self, event, seconds};
-use super::journal::Journal;
-use super::model::Model;
+use super::journal::ModelJournal;
+use super::model::ReferenceModel;
 use super::queue::TOLERANCE_MS;
-use super::quota::{self, Quota};
-use super::script::{LOW_SUBSCRIPTIONS_MAX, Operation, Padding, Request, Script};
-use super::sessions::{Differences, Sessions, shared_filter};
-use crate::check::fault_free::testbed::{self, Observation, RESTART_MAX};
+use super::quota::{self, QuotaKind};
+use super::script::{LOW_SUBSCRIPTIONS_MAX, PayloadPadding, Request, Script, ScriptOperation};
+use super::sessions::{ArchitectureDifferences, ModelSessions, shared_filter};
+use crate::check::fault_free::testbed::{self, ConnectionEvent, RESTART_MAX};
 use broker_core::RoutingPolicy;
 use broker_core::codec::packet::{
     Connect, Packet, Publish, PublishProperties, QoS, SubscribeFilter, Version,
@@ -22,7 +22,7 @@ use broker_core::codec::packet::{
 use broker_core::ids::ConnId;
 use broker_core::time::Instant;
 use bytestring::ByteString;
-use quorate_testbed::{Config, Schedule, Storage, Testbed};
+use quorate_testbed::{Config, DiskContents, NodeOrder, Testbed};
 use sim::scenario::Architecture;
 use std::collections::BTreeMap;
 
@@ -34,29 +34,29 @@ const PROGRESS_MS: u64 = 150;
 
 /// The reason why a script did not run to its end.
 #[derive(Debug)]
-pub(super) enum Stop {
+pub(super) enum StopReason {
     Mismatch(String),
     /// The model has too many states, because shared subscriptions can choose members in too many ways.
     TooManyStates,
 }
 
-pub(super) struct Driver<'a> {
+pub(super) struct ScriptDriver<'a> {
     architecture: Architecture,
     nodes: usize,
-    quota: Option<Quota>,
+    quota: Option<QuotaKind>,
     testbed: Testbed,
-    states: Vec<Model>,
-    clients: BTreeMap<ConnId, Client>,
+    states: Vec<ReferenceModel>,
+    clients: BTreeMap<ConnId, ScriptedClient>,
     /// The unreleased QoS 2 message of each client without a connection.
     unreleased: BTreeMap<ByteString, Option<Publish>>,
     serial: u32,
     /// Whether a client has acknowledged a delivery within the last [`PROGRESS_MS`].
     has_recent_ack: bool,
     transcript: Option<&'a mut Vec<String>>,
-    inspector: Option<Inspector>,
+    inspector: Option<MismatchInspector>,
 }
 
-impl<'a> Driver<'a> {
+impl<'a> ScriptDriver<'a> {
     /// Runs `script`, and appends all packets to `transcript` if there is one. An `inspector` appends the
     /// cause to a mismatch.
     pub(super) fn run(
@@ -64,8 +64,8 @@ impl<'a> Driver<'a> {
         seed: u64,
         script: &Script,
         transcript: Option<&'a mut Vec<String>>,
-        inspector: Option<Inspector>,
-    ) -> Result<(), Stop> {
+        inspector: Option<MismatchInspector>,
+    ) -> Result<(), StopReason> {
         let (deployment, quota) = (&script.deployment, script.deployment.quota);
         let mut limits = deployment.limits.clone();
         if let Some(quota) = quota {
@@ -73,28 +73,29 @@ impl<'a> Driver<'a> {
         }
         let mut config = testbed::config(architecture, deployment.nodes, deployment.shards);
         // The model's full queue drops the newest message. Only a node with files logs such a policy.
-        if quota.is_some_and(Quota::limits_queues) {
-            config.storage = Storage::Files;
+        if quota.is_some_and(QuotaKind::limits_queues) {
+            config.storage = DiskContents::Files;
             config.backlog.is_unlimited = false;
         }
         let testbed = testbed::start(Config {
-            schedule: Schedule::Shuffled,
+            schedule: NodeOrder::Shuffled,
             seed,
             limits: limits.clone(),
             snapshot_log_bytes: if deployment.snapshots { 1 } else { u64::MAX },
             ..config
         });
-        let differences = Differences {
+        let differences = ArchitectureDifferences {
             separate_nodes: policy(architecture).is_some(),
             local_groups: policy(architecture).is_some_and(|policy| policy != RoutingPolicy::Routes),
             local_dollar_topics: policy(architecture).is_some_and(|policy| policy != RoutingPolicy::Routes),
             shards: testbed.config.shape.shards,
         };
-        let mut sessions = Sessions::new(testbed.now.as_millis(), differences, quota);
-        sessions.journal = if inspector.is_some() { Journal::enabled() } else { Journal::default() };
-        let states = vec![Model::new(limits, sessions)];
+        let mut sessions = ModelSessions::new(testbed.now.as_millis(), differences, quota);
+        sessions.journal =
+            if inspector.is_some() { ModelJournal::enabled() } else { ModelJournal::default() };
+        let states = vec![ReferenceModel::new(limits, sessions)];
         let (clients, unreleased) = (BTreeMap::new(), BTreeMap::new());
-        let mut driver = Driver {
+        let mut driver = ScriptDriver {
             architecture,
             nodes: testbed.running().len(),
             quota,
@@ -109,35 +110,35 @@ impl<'a> Driver<'a> {
         };
         let result = script.operations.iter().try_for_each(|operation| driver.perform(operation));
         let result = result.and_then(|()| driver.audit());
-        if let (Err(Stop::TooManyStates), Some(lines)) = (&result, driver.transcript) {
+        if let (Err(StopReason::TooManyStates), Some(lines)) = (&result, driver.transcript) {
             lines.push(format!("the script ends early: the model has more than {STATES_MAX} states"));
         }
         result
     }
 
-    fn perform(&mut self, operation: &Operation) -> Result<(), Stop> {
+    fn perform(&mut self, operation: &ScriptOperation) -> Result<(), StopReason> {
         match operation {
-            Operation::Connect { node, packet, manual_acks } => {
+            ScriptOperation::Connect { node, packet, manual_acks } => {
                 self.connect(*node, (**packet).clone(), *manual_acks)
             }
-            Operation::Send { client, requests } => {
+            ScriptOperation::Send { client, requests } => {
                 let Some(conn) = self.pick(*client) else { return Ok(()) };
                 self.request(conn, requests)
             }
-            Operation::End { client, how } => {
+            ScriptOperation::End { client, how } => {
                 let Some(conn) = self.pick(*client) else { return Ok(()) };
                 match self.clients[&conn].last_packet(*how, &self.testbed.config.limits) {
                     Some(packet) => self.send(conn, &[packet]).and_then(|()| self.finish()),
                     None => self.close(conn),
                 }
             }
-            Operation::Wait { millis } => self.wait(*millis, 0),
-            Operation::Restart { node } => self.restart(*node),
+            ScriptOperation::Wait { millis } => self.wait(*millis, 0),
+            ScriptOperation::Restart { node } => self.restart(*node),
         }
     }
 
     /// Makes the remaining state visible: resumes every session, and reads all retained messages.
-    fn audit(&mut self) -> Result<(), Stop> {
+    fn audit(&mut self) -> Result<(), StopReason> {
         let client_ids: Vec<ByteString> =
             self.unreleased.keys().filter(|id| !id.is_empty()).cloned().collect();
         for (node, client_id) in client_ids.into_iter().enumerate() {
@@ -157,7 +158,7 @@ impl<'a> Driver<'a> {
         self.clients.keys().nth(client.checked_rem(self.clients.len())?).copied()
     }
 
-    fn connect(&mut self, node: usize, mut packet: Connect, manual_acks: bool) -> Result<(), Stop> {
+    fn connect(&mut self, node: usize, mut packet: Connect, manual_acks: bool) -> Result<(), StopReason> {
         let policy = policy(self.architecture);
         // In `flooding` and `tree`, a session exists only at its own node, so each client keeps to one.
         let home =
@@ -168,7 +169,8 @@ impl<'a> Driver<'a> {
         if policy == Some(RoutingPolicy::Routes)
             && self.states[0].sessions.receives_own_will(&packet.client_id)
         {
-            let is_moving = |old: &Client| old.connect.client_id == packet.client_id && old.node != node;
+            let is_moving =
+                |old: &ScriptedClient| old.connect.client_id == packet.client_id && old.node != node;
             if let Some((&conn, _)) = self.clients.iter().find(|(_, old)| is_moving(old)) {
                 self.close(conn)?;
             }
@@ -178,7 +180,7 @@ impl<'a> Driver<'a> {
             will.retain &=
                 is_replicated(self.architecture, will.topic.as_str(), will.properties.message_expiry_s);
         }
-        let mut client = Client::new(packet, node, manual_acks);
+        let mut client = ScriptedClient::new(packet, node, manual_acks);
         let packet = client.connect.clone();
         let previous = self.clients.values().find(|other| other.connect.client_id == packet.client_id);
         let stored = self.unreleased.entry(packet.client_id.clone()).or_default();
@@ -192,7 +194,7 @@ impl<'a> Driver<'a> {
         self.finish()
     }
 
-    fn request(&mut self, conn: ConnId, requests: &[Request]) -> Result<(), Stop> {
+    fn request(&mut self, conn: ConnId, requests: &[Request]) -> Result<(), StopReason> {
         let has_low_quota = self.testbed.config.limits.subscriptions_max == LOW_SUBSCRIPTIONS_MAX;
         let mut packets = Vec::new();
         for request in requests {
@@ -237,15 +239,15 @@ impl<'a> Driver<'a> {
         conn: ConnId,
         request: &mut Request,
         packets: &mut Vec<Packet>,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), StopReason> {
         match self.quota {
-            Some(Quota::Receive(max)) => {
+            Some(QuotaKind::Receive(max)) => {
                 return self.respect_receive_maximum(conn, usize::from(max), request, packets);
             }
             Some(quota) if quota.limits_queues() => self.flush(conn, packets)?,
             _ => {}
         }
-        if let Request::Publish { packet, padding: Some(Padding::FillQuota { excess }), .. } = request
+        if let Request::Publish { packet, padding: Some(PayloadPadding::FillQuota { excess }), .. } = request
             && let Some(free) = self.states[0].sessions.free_bytes(packet)
         {
             if !self.clients[&conn].is_v5() {
@@ -267,8 +269,8 @@ impl<'a> Driver<'a> {
         max: usize,
         request: &mut Request,
         packets: &mut Vec<Packet>,
-    ) -> Result<(), Stop> {
-        let free = |client: &Client, packets: &[Packet]| {
+    ) -> Result<(), StopReason> {
+        let free = |client: &ScriptedClient, packets: &[Packet]| {
             let unreleased = client.unreleased.as_ref().map(|publish| publish.id);
             let pending = packets.iter().filter(|packet| match packet {
                 Packet::Publish(publish) => publish.id.is_some() && Some(publish.id) != unreleased,
@@ -291,7 +293,7 @@ impl<'a> Driver<'a> {
         Ok(())
     }
 
-    fn flush(&mut self, conn: ConnId, packets: &mut Vec<Packet>) -> Result<(), Stop> {
+    fn flush(&mut self, conn: ConnId, packets: &mut Vec<Packet>) -> Result<(), StopReason> {
         self.send(conn, &std::mem::take(packets))?;
         self.finish()
     }
@@ -306,7 +308,7 @@ impl<'a> Driver<'a> {
         })
     }
 
-    fn send(&mut self, conn: ConnId, packets: &[Packet]) -> Result<(), Stop> {
+    fn send(&mut self, conn: ConnId, packets: &[Packet]) -> Result<(), StopReason> {
         if packets.is_empty() {
             return Ok(());
         }
@@ -316,7 +318,7 @@ impl<'a> Driver<'a> {
         self.update(|model, choices| packets.iter().for_each(|packet| model.handle(conn, packet, choices)))
     }
 
-    fn close(&mut self, conn: ConnId) -> Result<(), Stop> {
+    fn close(&mut self, conn: ConnId) -> Result<(), StopReason> {
         self.log(conn, || "closes its connection".to_owned());
         self.forget(conn);
         self.testbed.close(conn);
@@ -332,7 +334,7 @@ impl<'a> Driver<'a> {
 
     /// Waits for at least `millis`, and until no will or session expiry is due within the next
     /// `clear_ms` or so near that a timer may or may not have fired.
-    fn wait(&mut self, millis: u64, clear_ms: u64) -> Result<(), Stop> {
+    fn wait(&mut self, millis: u64, clear_ms: u64) -> Result<(), StopReason> {
         let mut deadlines: Vec<u64> = self.states[0].sessions.deadlines_ms().collect();
         deadlines.sort_unstable();
         let mut end_ms = self.testbed.now.as_millis() + millis;
@@ -346,7 +348,7 @@ impl<'a> Driver<'a> {
         self.finish()
     }
 
-    fn restart(&mut self, node: Option<usize>) -> Result<(), Stop> {
+    fn restart(&mut self, node: Option<usize>) -> Result<(), StopReason> {
         let count = self.nodes;
         let nodes: Vec<usize> = node.map_or_else(|| (0..count).collect(), |node| vec![node % count]);
         while let Some((&conn, _)) = self.clients.iter().find(|(_, client)| nodes.contains(&client.node)) {
@@ -362,7 +364,7 @@ impl<'a> Driver<'a> {
     }
 
     /// Runs rounds until no client has a reply left.
-    fn finish(&mut self) -> Result<(), Stop> {
+    fn finish(&mut self) -> Result<(), StopReason> {
         loop {
             let mut observations = testbed::observe(&mut self.testbed);
             self.inspector.iter_mut().for_each(|it| it.begin_round(&self.testbed, &mut self.states));
@@ -373,8 +375,8 @@ impl<'a> Driver<'a> {
             let replies = self.clients.iter_mut().map(|(conn, it)| (*conn, std::mem::take(&mut it.replies)));
             let replies: Vec<_> = replies.filter(|(_, packets)| !packets.is_empty()).collect();
             if replies.is_empty() {
-                let must_wait =
-                    std::mem::take(&mut self.has_recent_ack) && self.quota.is_some_and(Quota::limits_queues);
+                let must_wait = std::mem::take(&mut self.has_recent_ack)
+                    && self.quota.is_some_and(QuotaKind::limits_queues);
                 return if must_wait { self.wait(PROGRESS_MS, 0) } else { Ok(()) };
             }
             replies.iter().try_for_each(|(conn, packets)| self.send(*conn, packets))?;
@@ -382,7 +384,7 @@ impl<'a> Driver<'a> {
     }
 
     /// Passes the broker's packets to the clients, which normalize them.
-    fn receive(&mut self, observations: &mut [Observation]) -> Result<(), Stop> {
+    fn receive(&mut self, observations: &mut [ConnectionEvent]) -> Result<(), StopReason> {
         for observation in observations {
             let conn = observation.conn;
             self.log_at(observation.at, conn, || format!("< {}", event(observation)));
@@ -390,18 +392,18 @@ impl<'a> Driver<'a> {
                 (&mut observation.packet, self.clients.get_mut(&conn))
                 && let Err(objection) = client.receive(packet, *size)
             {
-                return Err(Stop::Mismatch(self.unexpected(observation, &objection)));
+                return Err(StopReason::Mismatch(self.unexpected(observation, &objection)));
             }
         }
         Ok(())
     }
 
     /// Keeps the model states that explain a round. If none does, reports the state that got furthest.
-    fn match_round(&mut self, observations: &[Observation]) -> Result<(), Stop> {
+    fn match_round(&mut self, observations: &[ConnectionEvent]) -> Result<(), StopReason> {
         let (mut states, inspector) = (Vec::new(), self.inspector.as_ref());
         let mut furthest: Option<(usize, String)> = None;
         for state in &self.states {
-            let outcomes = Choices::explore(|choices| {
+            let outcomes = ChoicePath::explore(|choices| {
                 let mut model = state.clone();
                 for (index, observation) in observations.iter().enumerate() {
                     let packet = observation.packet.as_ref().map(|(packet, _)| packet);
@@ -419,7 +421,7 @@ impl<'a> Driver<'a> {
             });
             for (count, outcome) in outcomes.enumerate() {
                 match outcome {
-                    _ if count > STATES_MAX => return Err(Stop::TooManyStates),
+                    _ if count > STATES_MAX => return Err(StopReason::TooManyStates),
                     Ok(model) => insert(&mut states, model)?,
                     Err(mismatch) => furthest = furthest.max(Some(mismatch)),
                 }
@@ -427,23 +429,23 @@ impl<'a> Driver<'a> {
         }
         self.states = states;
         match furthest.filter(|_| self.states.is_empty()) {
-            Some((_, mismatch)) => Err(Stop::Mismatch(mismatch)),
+            Some((_, mismatch)) => Err(StopReason::Mismatch(mismatch)),
             None => Ok(()),
         }
     }
 
     /// Replaces each model state with all its successors under `step`.
-    fn update(&mut self, step: impl Fn(&mut Model, &mut Choices)) -> Result<(), Stop> {
+    fn update(&mut self, step: impl Fn(&mut ReferenceModel, &mut ChoicePath)) -> Result<(), StopReason> {
         let mut states = Vec::new();
         for state in &self.states {
-            let successors = Choices::explore(|choices| {
+            let successors = ChoicePath::explore(|choices| {
                 let mut model = state.clone();
                 step(&mut model, choices);
                 model
             });
             for (count, model) in successors.enumerate() {
                 if count > STATES_MAX {
-                    return Err(Stop::TooManyStates);
+                    return Err(StopReason::TooManyStates);
                 }
                 insert(&mut states, model)?;
             }
@@ -452,7 +454,7 @@ impl<'a> Driver<'a> {
         Ok(())
     }
 
-    fn unexpected(&self, observation: &Observation, objection: &str) -> String {
+    fn unexpected(&self, observation: &ConnectionEvent, objection: &str) -> String {
         format!("{} received {}: {objection}", self.name(observation.conn), event(observation))
     }
 
@@ -487,9 +489,9 @@ fn is_replicated(architecture: Architecture, topic: &str, expiry_s: Option<u32>)
     policy(architecture).is_none() || !(topic.starts_with('$') || expiry_s == Some(0))
 }
 
-fn insert(states: &mut Vec<Model>, model: Model) -> Result<(), Stop> {
+fn insert(states: &mut Vec<ReferenceModel>, model: ReferenceModel) -> Result<(), StopReason> {
     if !states.contains(&model) {
         states.push(model);
     }
-    if states.len() > STATES_MAX { Err(Stop::TooManyStates) } else { Ok(()) }
+    if states.len() > STATES_MAX { Err(StopReason::TooManyStates) } else { Ok(()) }
 }

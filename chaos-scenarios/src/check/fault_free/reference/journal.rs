@@ -25,7 +25,7 @@ impl MessageKey {
 
 /// One step of a message through the model.
 #[derive(Debug)]
-pub(super) struct Note {
+pub(super) struct ModelNote {
     message: MessageKey,
     /// The session whose copy the step concerns; `None` if it concerns all copies.
     session: Option<ByteString>,
@@ -34,33 +34,33 @@ pub(super) struct Note {
     text: String,
 }
 
-impl Note {
+impl ModelNote {
     /// A note that applies to every session's copy of a message.
     pub(super) fn message(publish: &Publish, text: impl Into<String>) -> Self {
         let message = MessageKey::new(&publish.topic, &publish.payload);
-        Note { message, session: None, removes_will: false, text: text.into() }
+        ModelNote { message, session: None, removes_will: false, text: text.into() }
     }
 
     /// A note that applies only to the copy of the message for `session`.
     pub(super) fn copy(publish: &Publish, session: &ByteString, text: impl Into<String>) -> Self {
-        Note { session: Some(session.clone()), ..Note::message(publish, text) }
+        ModelNote { session: Some(session.clone()), ..ModelNote::message(publish, text) }
     }
 
     /// A note on how a will message was set.
     pub(super) fn will(will: &Will, text: impl Into<String>) -> Self {
         let message = MessageKey::new(will.topic.as_str(), &will.payload);
-        Note { message, session: None, removes_will: false, text: text.into() }
+        ModelNote { message, session: None, removes_will: false, text: text.into() }
     }
 
     /// A note that a will message was removed from its session.
     pub(super) fn will_removed(will: &Will, text: impl Into<String>) -> Self {
-        Note { removes_will: true, ..Note::will(will, text) }
+        ModelNote { removes_will: true, ..ModelNote::will(will, text) }
     }
 }
 
 #[derive(Clone, Debug, Default)]
-struct Entries {
-    notes: Vec<(u64, Rc<Note>)>,
+struct JournalContents {
+    notes: Vec<(u64, Rc<ModelNote>)>,
     /// The wills that the broker stored after the model had removed them, each with a description.
     stale_wills: Vec<(MessageKey, String)>,
     next_requests: Vec<String>,
@@ -69,27 +69,27 @@ struct Entries {
 
 /// The default journal is disabled, and evaluates none of its arguments.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Journal(Option<Box<Entries>>);
+pub(super) struct ModelJournal(Option<Box<JournalContents>>);
 
 /// Model states that differ only in their journals are the same state.
-impl PartialEq for Journal {
+impl PartialEq for ModelJournal {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-impl Eq for Journal {}
+impl Eq for ModelJournal {}
 
-impl Journal {
+impl ModelJournal {
     pub(super) fn enabled() -> Self {
-        Journal(Some(Box::default()))
+        ModelJournal(Some(Box::default()))
     }
 
     pub(super) fn is_enabled(&self) -> bool {
         self.0.is_some()
     }
 
-    pub(super) fn note(&mut self, at_ms: u64, note: impl FnOnce() -> Note) {
+    pub(super) fn note(&mut self, at_ms: u64, note: impl FnOnce() -> ModelNote) {
         if let Some(entries) = &mut self.0 {
             entries.notes.push((at_ms, Rc::new(note())));
         }

@@ -22,12 +22,12 @@ mod requests;
 mod script;
 mod sessions;
 
-use super::Report;
-use cause::Inspector;
-use driver::{Driver, Stop};
+use super::CheckReport;
+use cause::MismatchInspector;
+use driver::{ScriptDriver, StopReason};
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
-use script::{Operation, Request, Script};
+use script::{Request, Script, ScriptOperation};
 use sim::panics::guarded;
 use sim::scenario::Architecture;
 
@@ -36,12 +36,12 @@ const SHRINK_RUNS_MAX: u32 = 4_000;
 
 /// Runs the script of `seed`, and removes the unnecessary operations if it fails. With `verbose`, the
 /// remaining operations are simplified too, and a script that passes also has a transcript.
-pub(super) fn check(architecture: Architecture, seed: u64, verbose: bool) -> Report {
+pub(super) fn check(architecture: Architecture, seed: u64, verbose: bool) -> CheckReport {
     let run = |script: &Script, transcript: Option<&mut Vec<String>>| match guarded(|| {
-        Driver::run(architecture, seed, script, transcript, None)
+        ScriptDriver::run(architecture, seed, script, transcript, None)
     }) {
-        Ok(Ok(()) | Err(Stop::TooManyStates)) => None,
-        Ok(Err(Stop::Mismatch(mismatch))) => Some(mismatch),
+        Ok(Ok(()) | Err(StopReason::TooManyStates)) => None,
+        Ok(Err(StopReason::Mismatch(mismatch))) => Some(mismatch),
         Err(panic) => Some(format!("panic: {panic}")),
     };
     let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4));
@@ -58,7 +58,7 @@ pub(super) fn check(architecture: Architecture, seed: u64, verbose: bool) -> Rep
             script = remove_operations(unlimited, fails);
         }
     } else if !verbose {
-        return Report::default();
+        return CheckReport::default();
     }
     let mut lines = vec![format!("{:?}", script.deployment)];
     let mismatch = run(&script, Some(&mut lines));
@@ -68,7 +68,7 @@ pub(super) fn check(architecture: Architecture, seed: u64, verbose: bool) -> Rep
         let cause = diagnose(architecture, seed, &script, &mismatch).unwrap_or_default();
         format!("{mismatch}{quota} (after: {}){cause}", steps.join(", "))
     });
-    Report { lines, violation }
+    CheckReport { lines, violation }
 }
 
 /// Classifies a mismatch as a panic, a missing packet or an unexpected packet.
@@ -78,8 +78,9 @@ fn symptom(mismatch: &str) -> Option<&'static str> {
 
 /// Reruns a failed script with an inspector, and returns the suffix that explains its `mismatch`.
 fn diagnose(architecture: Architecture, seed: u64, script: &Script, mismatch: &str) -> Option<String> {
-    match guarded(|| Driver::run(architecture, seed, script, None, Some(Inspector::install()))) {
-        Ok(Err(Stop::Mismatch(explained))) => explained.strip_prefix(mismatch).map(str::to_owned),
+    match guarded(|| ScriptDriver::run(architecture, seed, script, None, Some(MismatchInspector::install())))
+    {
+        Ok(Err(StopReason::Mismatch(explained))) => explained.strip_prefix(mismatch).map(str::to_owned),
         // The rerun panicked or gave another mismatch, so the failure is reported without an explanation.
         _ => None,
     }
@@ -119,7 +120,7 @@ fn remove_operations(mut script: Script, fails: impl Fn(&Script) -> bool) -> Scr
     script
 }
 
-fn step_names(operation: &Operation) -> Vec<&'static str> {
+fn step_names(operation: &ScriptOperation) -> Vec<&'static str> {
     let request_name = |request: &Request| match request {
         Request::Publish { packet, .. } if packet.retain => "publish retained",
         Request::Publish { .. } => "publish",
@@ -131,11 +132,11 @@ fn step_names(operation: &Operation) -> Vec<&'static str> {
         Request::Ping => "ping",
     };
     match operation {
-        Operation::Connect { packet, .. } if packet.will.is_some() => vec!["connect with will"],
-        Operation::Connect { .. } => vec!["connect"],
-        Operation::Send { requests, .. } => requests.iter().map(request_name).collect(),
-        Operation::End { .. } => vec!["disconnect"],
-        Operation::Wait { .. } => vec!["wait"],
-        Operation::Restart { .. } => vec!["restart"],
+        ScriptOperation::Connect { packet, .. } if packet.will.is_some() => vec!["connect with will"],
+        ScriptOperation::Connect { .. } => vec!["connect"],
+        ScriptOperation::Send { requests, .. } => requests.iter().map(request_name).collect(),
+        ScriptOperation::End { .. } => vec!["disconnect"],
+        ScriptOperation::Wait { .. } => vec!["wait"],
+        ScriptOperation::Restart { .. } => vec!["restart"],
     }
 }

@@ -4,12 +4,12 @@
 //! the broker. Each client packet takes effect at once, and queues the responses that it requires.
 //! Each packet from the broker must then match a queued response or delivery.
 
-use super::choices::Choices;
+use super::choices::ChoicePath;
 use super::describe;
-use super::journal::{MessageKey, Note};
-use super::queue::{Message, Receiver, Stage};
+use super::journal::{MessageKey, ModelNote};
+use super::queue::{DeliveryStage, ModelMessage, Receiver};
 use super::requests;
-use super::sessions::{Sessions, Subscription, shared_filter};
+use super::sessions::{ModelSessions, Subscription, shared_filter};
 use broker_core::codec::packet::{
     Ack, ConnAck, ConnAckProperties, Connect, Disconnect, Packet, PayloadFormat, Publish, QoS, SubAck,
     Subscribe, UnsubAck, Unsubscribe, Version,
@@ -26,7 +26,7 @@ use std::rc::Rc;
 pub(super) const ASSIGNED: ByteString = ByteString::from_static("(assigned)");
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Connection {
+struct ModelConnection {
     connect: Rc<Connect>,
     node: usize,
     /// The key of the session; `None` once the broker must close the connection.
@@ -38,23 +38,23 @@ struct Connection {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Model {
+pub(super) struct ReferenceModel {
     limits: Rc<Limits>,
-    connections: BTreeMap<ConnId, Connection>,
-    pub(super) sessions: Sessions,
+    connections: BTreeMap<ConnId, ModelConnection>,
+    pub(super) sessions: ModelSessions,
 }
 
-impl Model {
-    pub(super) fn new(limits: Limits, sessions: Sessions) -> Self {
-        Model { limits: Rc::new(limits), connections: BTreeMap::new(), sessions }
+impl ReferenceModel {
+    pub(super) fn new(limits: Limits, sessions: ModelSessions) -> Self {
+        ReferenceModel { limits: Rc::new(limits), connections: BTreeMap::new(), sessions }
     }
 
     /// Handles the CONNECT of a new connection to `node`.
-    pub(super) fn connect(&mut self, conn: ConnId, node: usize, connect: &Connect, choices: &mut Choices) {
+    pub(super) fn connect(&mut self, conn: ConnId, node: usize, connect: &Connect, choices: &mut ChoicePath) {
         let (limits, properties) = (Rc::clone(&self.limits), &connect.properties);
         let is_v3 = connect.version == Version::V3;
         let receive_max = properties.receive_max.map_or(u16::MAX, NonZeroU16::get);
-        let mut connection = Connection {
+        let mut connection = ModelConnection {
             connect: Rc::new(connect.clone()),
             node,
             client_id: None,
@@ -149,16 +149,19 @@ impl Model {
         self.connections.get(&conn)?.client_id.as_ref()
     }
 
-    /// The message that [`Model::check_idle`] has reported as missing on `conn`, if it was a message.
-    pub(super) fn owed_message(&self, conn: ConnId) -> Option<MessageKey> {
+    /// The message that [`ReferenceModel::check_idle`] has reported as missing on `conn`, if it was a
+    /// message.
+    pub(super) fn expected_message(&self, conn: ConnId) -> Option<MessageKey> {
         self.connections.get(&conn).filter(|connection| connection.responses.is_empty())?;
         let deliveries = &self.sessions.all().get(self.client_id(conn)?)?.queue.deliveries;
-        let owed = deliveries.iter().find(|it| matches!(it.stage, Stage::Queued | Stage::Received))?;
-        Some(MessageKey::new(&owed.message.packet.topic, &owed.message.packet.payload))
+        let wanted = deliveries
+            .iter()
+            .find(|it| matches!(it.stage, DeliveryStage::Queued | DeliveryStage::Received))?;
+        Some(MessageKey::new(&wanted.message.packet.topic, &wanted.message.packet.payload))
     }
 
     /// Handles the loss of a connection.
-    pub(super) fn close(&mut self, conn: ConnId, choices: &mut Choices) {
+    pub(super) fn close(&mut self, conn: ConnId, choices: &mut ChoicePath) {
         self.sessions.journal.request(|| format!("the loss of connection {conn}"));
         if let Some(client_id) = self.connections.remove(&conn).and_then(|connection| connection.client_id) {
             self.sessions.detach(&client_id, false, choices);
@@ -166,7 +169,7 @@ impl Model {
     }
 
     /// Handles a client's packet after its CONNECT.
-    pub(super) fn handle(&mut self, conn: ConnId, packet: &Packet, choices: &mut Choices) {
+    pub(super) fn handle(&mut self, conn: ConnId, packet: &Packet, choices: &mut ChoicePath) {
         let connection = self.connection(conn);
         let Some(client_id) = connection.client_id.clone() else { return };
         let version = connection.receiver.version;
@@ -206,7 +209,7 @@ impl Model {
         conn: ConnId,
         client_id: &ByteString,
         publish: &Publish,
-        choices: &mut Choices,
+        choices: &mut ChoicePath,
     ) -> Option<Packet> {
         let mut packet = publish.clone();
         if let Some(alias) = packet.properties.topic_alias.take() {
@@ -226,7 +229,7 @@ impl Model {
                 return None;
             }
         }
-        self.sessions.note(|| Note::message(&packet, format!("connection {conn} published it")));
+        self.sessions.note(|| ModelNote::message(&packet, format!("connection {conn} published it")));
         let unreleased_id = packet.id.filter(|_| packet.qos == QoS::ExactlyOnce);
         let reason = if self.exceeds_topic_limits(&packet.topic) {
             ReasonCode::TopicNameInvalid
@@ -236,13 +239,14 @@ impl Model {
             ReasonCode::NotAuthorized
         } else if unreleased_id.is_some_and(|id| self.sessions.get(client_id).unreleased.contains(&id)) {
             // A resend is acknowledged, and not delivered again. [MQTT-4.3.3-10]
-            self.sessions.note(|| Note::message(&packet, "that QoS 2 resend was not routed [MQTT-4.3.3-10]"));
+            self.sessions
+                .note(|| ModelNote::message(&packet, "that QoS 2 resend was not routed [MQTT-4.3.3-10]"));
             ReasonCode::NoMatchingSubscribers
         } else if !self.admits_retained(conn, &mut packet, choices) {
             ReasonCode::QuotaExceeded
         } else {
             self.sessions.get(client_id).unreleased.extend(unreleased_id);
-            let message = Message {
+            let message = ModelMessage {
                 publisher: client_id.clone(),
                 published_ms: self.sessions.now_ms,
                 packet: packet.clone(),
@@ -253,7 +257,7 @@ impl Model {
             }
         };
         if reason.is_error() {
-            self.sessions.note(|| Note::message(&packet, format!("it was refused with {reason:?}")));
+            self.sessions.note(|| ModelNote::message(&packet, format!("it was refused with {reason:?}")));
         }
         let ack = Ack::new(publish.id?, reason);
         Some(if publish.qos == QoS::AtLeastOnce { Packet::PubAck(ack) } else { Packet::PubRec(ack) })
@@ -261,7 +265,7 @@ impl Model {
 
     /// Applies the retained limits. A publish beyond them is refused if its acknowledgement can say so, and
     /// otherwise loses its RETAIN flag.
-    fn admits_retained(&mut self, conn: ConnId, packet: &mut Publish, choices: &mut Choices) -> bool {
+    fn admits_retained(&mut self, conn: ConnId, packet: &mut Publish, choices: &mut ChoicePath) -> bool {
         if self.sessions.may_retain(packet, choices) {
             return true;
         }
@@ -270,7 +274,12 @@ impl Model {
     }
 
     /// Handles the filters in order, as if each had its own SUBSCRIBE. [MQTT-3.8.4-5]
-    fn subscribe(&mut self, client_id: &ByteString, subscribe: &Subscribe, choices: &mut Choices) -> Packet {
+    fn subscribe(
+        &mut self,
+        client_id: &ByteString,
+        subscribe: &Subscribe,
+        choices: &mut ChoicePath,
+    ) -> Packet {
         let reasons = subscribe.filters.iter().map(|request| {
             let subscriptions = &self.sessions.get(client_id).subscriptions;
             let others = subscriptions.len() - usize::from(subscriptions.contains_key(&request.filter));
@@ -313,7 +322,7 @@ impl Model {
         conn: ConnId,
         client_id: &ByteString,
         packet: &Disconnect,
-        choices: &mut Choices,
+        choices: &mut ChoicePath,
     ) {
         if let Some(expiry_s) = packet.properties.session_expiry_s {
             // Section 3.14.2.2.2: DISCONNECT cannot make a session outlive its connection.
@@ -327,14 +336,14 @@ impl Model {
             && let Some(will) = self.sessions.get(client_id).will.take()
         {
             let text = "a normal DISCONNECT, which discards the will [MQTT-3.14.4-3]";
-            self.sessions.note(|| Note::will_removed(&will, text));
+            self.sessions.note(|| ModelNote::will_removed(&will, text));
         }
         self.connection(conn).client_id = None;
         self.sessions.detach(client_id, false, choices);
     }
 
     /// Ends a connection from the broker's side.
-    fn evict(&mut self, conn: ConnId, reason: ReasonCode, choices: &mut Choices) {
+    fn evict(&mut self, conn: ConnId, reason: ReasonCode, choices: &mut ChoicePath) {
         let connection = self.connection(conn);
         if connection.receiver.version == Version::V5 {
             connection.responses.push(Packet::Disconnect(Disconnect::new(reason)));
@@ -350,7 +359,7 @@ impl Model {
         conn: ConnId,
         packet: Option<&Packet>,
         at_ms: u64,
-        choices: &mut Choices,
+        choices: &mut ChoicePath,
     ) -> Result<(), String> {
         let connection = self.connections.get_mut(&conn).ok_or("the connection is closed")?;
         let Some(packet) = packet else {
@@ -370,7 +379,8 @@ impl Model {
             (Packet::Publish(publish), Some(queue)) => {
                 queue.on_publish(publish, connection.receiver, at_ms, choices)?;
                 if let Some(client_id) = client_id {
-                    let note = || Note::copy(publish, client_id, format!("connection {conn} received it"));
+                    let note =
+                        || ModelNote::copy(publish, client_id, format!("connection {conn} received it"));
                     self.sessions.journal.note(at_ms, note);
                 }
                 Ok(())
@@ -380,7 +390,7 @@ impl Model {
                 // Responses of one type, except PUBCOMP, keep the order of their requests.
                 // [MQTT-4.6.0-2, -3]
                 let is_next = |response: &Packet| match (response, packet) {
-                    (Packet::PubComp(owed), Packet::PubComp(sent)) => owed.id == sent.id,
+                    (Packet::PubComp(wanted), Packet::PubComp(sent)) => wanted.id == sent.id,
                     _ => response.packet_type() == packet.packet_type(),
                 };
                 let index = connection.responses.iter().position(is_next).ok_or("no such packet is owed")?;
@@ -407,7 +417,7 @@ impl Model {
         })
     }
 
-    fn connection(&mut self, conn: ConnId) -> &mut Connection {
+    fn connection(&mut self, conn: ConnId) -> &mut ModelConnection {
         self.connections.get_mut(&conn).expect("scripts send only on open connections")
     }
 

@@ -8,7 +8,7 @@
 //!       connection ends                      connection ends
 //! ```
 
-use super::choices::Choices;
+use super::choices::ChoicePath;
 use super::{describe, quota};
 use broker_core::codec::packet::{Ack, Packet, Publish, PublishProperties, QoS, Version};
 use broker_core::codec::{ReasonCode, encoded_len};
@@ -27,14 +27,14 @@ const QOS2_WINDOW_V3: usize = 20;
 
 /// An application message.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Message {
+pub(super) struct ModelMessage {
     pub(super) publisher: ByteString,
     pub(super) published_ms: u64,
     /// The PUBLISH as sent, with its topic alias resolved.
     pub(super) packet: Publish,
 }
 
-impl Message {
+impl ModelMessage {
     /// The remaining lifetime at `now_ms`, which is negative after the expiry.
     pub(super) fn remaining_ms(&self, now_ms: u64) -> Option<i64> {
         let interval_s = self.packet.properties.message_expiry_s?;
@@ -43,7 +43,7 @@ impl Message {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum DeliveryStage {
     Queued,
     Sent,
     Received,
@@ -52,8 +52,8 @@ pub(super) enum Stage {
 
 /// One copy of a message for one session.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Delivery {
-    pub(super) message: Rc<Message>,
+pub(super) struct ModelDelivery {
+    pub(super) message: Rc<ModelMessage>,
     pub(super) qos: QoS,
     pub(super) retain: bool,
     /// In ascending order.
@@ -63,10 +63,10 @@ pub(super) struct Delivery {
     /// Whether the copy keeps its place among the messages of its topic.
     pub(super) ordered: bool,
     /// For a QoS 0 publish, the topic's retained message at routing time, which this copy may follow.
-    pub(super) older_retained: Option<Rc<Message>>,
+    pub(super) older_retained: Option<Rc<ModelMessage>>,
     /// Whether the broker may have dropped the copy already.
     pub(super) optional: bool,
-    pub(super) stage: Stage,
+    pub(super) stage: DeliveryStage,
     /// Set by the first transmission.
     pub(super) id: Option<PacketId>,
     /// The number of later QoS 1 and 2 deliveries that have ended since this copy was first sent.
@@ -81,7 +81,7 @@ pub(super) struct Receiver {
     pub(super) packet_bytes_max: usize,
 }
 
-impl Delivery {
+impl ModelDelivery {
     /// The PUBLISH for this copy. `observed` supplies the values that the broker may choose.
     fn packet(&self, version: Version, now_ms: u64, observed: Option<&Publish>) -> Publish {
         let original = &self.message.packet;
@@ -134,7 +134,7 @@ impl Delivery {
         self.optional || self.is_expired(now_ms, -(TOLERANCE_MS as i64)) || self.is_too_large(receiver)
     }
 
-    /// The reason why a copy that [`Queue::check_drained`] has removed was not owed.
+    /// The reason why a copy that [`DeliveryQueue::check_drained`] has removed was not owed.
     pub(super) fn drop_reason(&self, receiver: Receiver, now_ms: u64) -> &'static str {
         if self.is_too_large(receiver) {
             "it exceeded the client's Maximum Packet Size [MQTT-3.1.2-25]"
@@ -153,7 +153,7 @@ impl Delivery {
     /// Whether this delivery must be sent before `later`. [MQTT-4.6.0-5, -6] order messages by publication.
     /// So a QoS 0 publish, which a SUBSCRIBE does not wait for, may follow that subscription's copy of an
     /// older retained message.
-    fn precedes(&self, later: &Delivery) -> bool {
+    fn precedes(&self, later: &ModelDelivery) -> bool {
         (self.ordered && later.ordered)
             && (self.qos, &self.group) == (later.qos, &later.group)
             && self.message.packet.topic == later.message.packet.topic
@@ -165,8 +165,8 @@ impl Delivery {
 
 /// The unfinished deliveries of a session, in the order in which they were routed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Queue {
-    pub(super) deliveries: Vec<Delivery>,
+pub(super) struct DeliveryQueue {
+    pub(super) deliveries: Vec<ModelDelivery>,
     /// The identifier of the first message that the current connection has been sent again.
     first_resent: Option<PacketId>,
     /// Whether a connection has ended without acknowledging its first retransmission. The node then looks for
@@ -176,11 +176,12 @@ pub(super) struct Queue {
     isolated_until_ms: u64,
 }
 
-impl Queue {
+impl DeliveryQueue {
     /// The number and the total size of the QoS 1 and 2 messages that await PUBACK or PUBREC.
     pub(super) fn backlog(&self) -> (usize, u64) {
         let waiting = self.deliveries.iter().filter(|delivery| {
-            delivery.qos != QoS::AtMostOnce && matches!(delivery.stage, Stage::Queued | Stage::Sent)
+            delivery.qos != QoS::AtMostOnce
+                && matches!(delivery.stage, DeliveryStage::Queued | DeliveryStage::Sent)
         });
         (waiting.clone().count(), waiting.map(|delivery| quota::size(&delivery.message.packet)).sum())
     }
@@ -189,14 +190,14 @@ impl Queue {
     pub(super) fn acknowledge(&mut self, ack: &Ack, is_pubrec: bool) {
         if is_pubrec && !ack.reason.is_error() {
             let received = self.deliveries.iter_mut().filter(|delivery| delivery.id == Some(ack.id));
-            received.for_each(|delivery| delivery.stage = Stage::Received);
+            received.for_each(|delivery| delivery.stage = DeliveryStage::Received);
         } else {
             self.end(|delivery| delivery.id == Some(ack.id));
         }
     }
 
     /// Removes the deliveries that `has_ended` selects.
-    fn end(&mut self, has_ended: impl Fn(&Delivery) -> bool) {
+    fn end(&mut self, has_ended: impl Fn(&ModelDelivery) -> bool) {
         let mut count = 0;
         for index in (0..self.deliveries.len()).rev() {
             if has_ended(&self.deliveries[index]) {
@@ -211,8 +212,8 @@ impl Queue {
     /// `2 * window + 16` queue positions from the oldest unacknowledged delivery, including completed ones.
     fn span_end(&self, receiver: Receiver) -> Option<usize> {
         let positions = self.deliveries.iter().enumerate().filter(|(_, it)| it.qos != QoS::AtMostOnce);
-        let mut positions =
-            positions.skip_while(|(_, it)| !matches!(it.stage, Stage::Sent | Stage::Released));
+        let mut positions = positions
+            .skip_while(|(_, it)| !matches!(it.stage, DeliveryStage::Sent | DeliveryStage::Released));
         let (_, oldest) = positions.next()?;
         let free = (2 * receiver.window + 16).saturating_sub(1 + oldest.ended_later);
         positions.nth(free).map(|(index, _)| index)
@@ -222,12 +223,12 @@ impl Queue {
     pub(super) fn rewind(&mut self) {
         let first_resent = self.first_resent.take();
         self.may_be_stuck |=
-            self.deliveries.iter().any(|it| it.stage == Stage::Sent && it.id == first_resent);
+            self.deliveries.iter().any(|it| it.stage == DeliveryStage::Sent && it.id == first_resent);
         for delivery in &mut self.deliveries {
             delivery.optional |= delivery.qos == QoS::AtMostOnce;
             delivery.stage = match delivery.stage {
-                Stage::Queued | Stage::Sent => Stage::Queued,
-                Stage::Received | Stage::Released => Stage::Received,
+                DeliveryStage::Queued | DeliveryStage::Sent => DeliveryStage::Queued,
+                DeliveryStage::Received | DeliveryStage::Released => DeliveryStage::Received,
             };
         }
     }
@@ -242,13 +243,13 @@ impl Queue {
         observed: &Publish,
         receiver: Receiver,
         now_ms: u64,
-        choices: &mut Choices,
+        choices: &mut ChoicePath,
     ) -> Result<(), String> {
         let mut matches: Vec<usize> = Vec::new();
         let mut objections = Vec::new();
         for (index, delivery) in self.deliveries.iter().enumerate() {
             let original = &delivery.message.packet;
-            if original.payload != observed.payload || delivery.stage != Stage::Queued {
+            if original.payload != observed.payload || delivery.stage != DeliveryStage::Queued {
                 continue;
             }
             match self.check(index, observed, receiver, now_ms) {
@@ -267,9 +268,9 @@ impl Queue {
         }
         self.first_resent = self.first_resent.or(observed.id.filter(|_| observed.dup));
         let delivery = &mut self.deliveries[index];
-        (delivery.stage, delivery.id, delivery.optional) = (Stage::Sent, observed.id, false);
+        (delivery.stage, delivery.id, delivery.optional) = (DeliveryStage::Sent, observed.id, false);
         // [MQTT-3.3.4-9]
-        match self.count(&[Stage::Sent]) > receiver.window {
+        match self.count(&[DeliveryStage::Sent]) > receiver.window {
             true => Err(format!("the client's window of {} messages is already full", receiver.window)),
             false => Ok(()),
         }
@@ -279,8 +280,8 @@ impl Queue {
     fn check(&self, index: usize, observed: &Publish, receiver: Receiver, now_ms: u64) -> Result<(), String> {
         let delivery = &self.deliveries[index];
         let expected = delivery.packet(receiver.version, now_ms, Some(observed));
-        let is_overtaken = |earlier: &&Delivery| {
-            earlier.stage == Stage::Queued
+        let is_overtaken = |earlier: &&ModelDelivery| {
+            earlier.stage == DeliveryStage::Queued
                 && earlier.precedes(delivery)
                 && !earlier.may_be_dropped(receiver, now_ms)
         };
@@ -304,33 +305,35 @@ impl Queue {
 
     /// Matches a PUBREL from the broker.
     pub(super) fn on_release(&mut self, observed: &Ack, receiver: Receiver) -> Result<(), String> {
-        let is_owed = |delivery: &&mut Delivery| {
-            let is_dropped =
-                delivery.stage == Stage::Queued && (delivery.optional || delivery.is_too_large(receiver));
+        let is_expected = |delivery: &&mut ModelDelivery| {
+            let is_dropped = delivery.stage == DeliveryStage::Queued
+                && (delivery.optional || delivery.is_too_large(receiver));
             *observed == Ack::new(observed.id, ReasonCode::Success)
                 && delivery.id == Some(observed.id)
-                && (delivery.stage == Stage::Received || (is_dropped && delivery.needs_release()))
+                && (delivery.stage == DeliveryStage::Received || (is_dropped && delivery.needs_release()))
         };
-        let delivery = self.deliveries.iter_mut().find(is_owed).ok_or("no such PUBREL is owed")?;
-        delivery.stage = Stage::Released;
+        let delivery = self.deliveries.iter_mut().find(is_expected).ok_or("no such PUBREL is owed")?;
+        delivery.stage = DeliveryStage::Released;
         Ok(())
     }
 
     /// Checks that the broker has sent everything that the in-flight window and its send limit (span) allow.
     pub(super) fn check_drained(&mut self, receiver: Receiver, now_ms: u64) -> Result<(), String> {
-        let qos2_in_flight =
-            self.deliveries.iter().filter(|it| it.qos == QoS::ExactlyOnce && it.stage != Stage::Queued);
+        let qos2_in_flight = self
+            .deliveries
+            .iter()
+            .filter(|it| it.qos == QoS::ExactlyOnce && it.stage != DeliveryStage::Queued);
         let window = if now_ms < self.isolated_until_ms { 1 } else { receiver.window };
-        let is_full = self.count(&[Stage::Sent, Stage::Released]) >= window
+        let is_full = self.count(&[DeliveryStage::Sent, DeliveryStage::Released]) >= window
             || (receiver.version == Version::V3 && qos2_in_flight.count() >= QOS2_WINDOW_V3);
         let end = if is_full { Some(0) } else { self.span_end(receiver) };
         let mut blocked = self.deliveries.split_off(end.unwrap_or(self.deliveries.len()));
         // The broker may drop a blocked, oversized message now, or keep it for a later connection.
         for delivery in &mut blocked {
-            delivery.optional |= delivery.stage == Stage::Queued && delivery.is_too_large(receiver);
+            delivery.optional |= delivery.stage == DeliveryStage::Queued && delivery.is_too_large(receiver);
         }
         self.end(|it| {
-            it.stage == Stage::Queued && !it.needs_release() && it.may_be_dropped(receiver, now_ms)
+            it.stage == DeliveryStage::Queued && !it.needs_release() && it.may_be_dropped(receiver, now_ms)
         });
         let result = self.check_all_sent(receiver, now_ms);
         self.deliveries.append(&mut blocked);
@@ -341,15 +344,15 @@ impl Queue {
         for delivery in &self.deliveries {
             let packet = || describe::publish(&delivery.packet(receiver.version, now_ms, None));
             match delivery.stage {
-                Stage::Queued => return Err(packet()),
-                Stage::Received => return Err(format!("the PUBREL for {}", packet())),
-                Stage::Sent | Stage::Released => {}
+                DeliveryStage::Queued => return Err(packet()),
+                DeliveryStage::Received => return Err(format!("the PUBREL for {}", packet())),
+                DeliveryStage::Sent | DeliveryStage::Released => {}
             }
         }
         Ok(())
     }
 
-    fn count(&self, stages: &[Stage]) -> usize {
+    fn count(&self, stages: &[DeliveryStage]) -> usize {
         self.deliveries.iter().filter(|delivery| stages.contains(&delivery.stage)).count()
     }
 }
@@ -360,10 +363,10 @@ mod tests {
 
     const UNLIMITED: Receiver = Receiver { version: Version::V5, window: 1, packet_bytes_max: usize::MAX };
 
-    fn delivery(id: u16, stage: Stage) -> Delivery {
+    fn delivery(id: u16, stage: DeliveryStage) -> ModelDelivery {
         let packet = Publish::new("a", vec![0; 100]);
-        Delivery {
-            message: Rc::new(Message { publisher: "p".into(), published_ms: 0, packet }),
+        ModelDelivery {
+            message: Rc::new(ModelMessage { publisher: "p".into(), published_ms: 0, packet }),
             qos: QoS::ExactlyOnce,
             retain: false,
             subscription_ids: Vec::new(),
@@ -380,22 +383,27 @@ mod tests {
     #[test]
     fn a_message_is_owed_only_within_the_span_of_the_oldest_unacknowledged_delivery() {
         let receiver = Receiver { window: 2, ..UNLIMITED };
-        let is_owed = |dropped: usize| {
-            let mut queue = Queue { deliveries: vec![delivery(1, Stage::Sent)], ..Queue::default() };
-            queue.deliveries.resize(1 + dropped, Delivery { optional: true, ..delivery(0, Stage::Queued) });
+        let is_expected = |dropped: usize| {
+            let mut queue = DeliveryQueue {
+                deliveries: vec![delivery(1, DeliveryStage::Sent)],
+                ..DeliveryQueue::default()
+            };
+            queue
+                .deliveries
+                .resize(1 + dropped, ModelDelivery { optional: true, ..delivery(0, DeliveryStage::Queued) });
             queue.check_drained(receiver, 0).unwrap();
-            queue.deliveries.push(delivery(0, Stage::Queued));
+            queue.deliveries.push(delivery(0, DeliveryStage::Queued));
             queue.check_drained(receiver, 0).is_err()
         };
-        assert_eq!([18, 19].map(is_owed), [true, false]);
+        assert_eq!([18, 19].map(is_expected), [true, false]);
     }
 
     #[test]
     fn an_oversized_resend_behind_a_full_window_may_be_released_on_a_later_connection() {
         let pubrel = Ack::new(PacketId::new(2).unwrap(), ReasonCode::Success);
-        let mut queue = Queue {
-            deliveries: vec![delivery(1, Stage::Sent), delivery(2, Stage::Queued)],
-            ..Queue::default()
+        let mut queue = DeliveryQueue {
+            deliveries: vec![delivery(1, DeliveryStage::Sent), delivery(2, DeliveryStage::Queued)],
+            ..DeliveryQueue::default()
         };
         queue.check_drained(UNLIMITED, 0).unwrap();
         assert!(queue.on_release(&pubrel, UNLIMITED).is_err());

@@ -12,7 +12,7 @@ use std::fmt;
 const USER_PROPERTY_BYTES: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Quota {
+pub(super) enum QuotaKind {
     RetainedMessages(u32),
     RetainedBytes(u64),
     QueueMessages(u32),
@@ -22,49 +22,49 @@ pub(super) enum Quota {
     Receive(u16),
 }
 
-pub(super) fn quota() -> impl Strategy<Value = Quota> {
+pub(super) fn quota() -> impl Strategy<Value = QuotaKind> {
     prop_oneof![
-        (1..5_u32).prop_map(Quota::RetainedMessages),
-        (100..700_u64).prop_map(Quota::RetainedBytes),
-        (1..5_u32).prop_map(Quota::QueueMessages),
-        (100..700_u64).prop_map(Quota::QueueBytes),
-        (1..5_u32).prop_map(Quota::Sessions),
-        (1..3_u32).prop_map(Quota::Connections),
-        (2..5_u16).prop_map(Quota::Receive),
+        (1..5_u32).prop_map(QuotaKind::RetainedMessages),
+        (100..700_u64).prop_map(QuotaKind::RetainedBytes),
+        (1..5_u32).prop_map(QuotaKind::QueueMessages),
+        (100..700_u64).prop_map(QuotaKind::QueueBytes),
+        (1..5_u32).prop_map(QuotaKind::Sessions),
+        (1..3_u32).prop_map(QuotaKind::Connections),
+        (2..5_u16).prop_map(QuotaKind::Receive),
     ]
 }
 
-impl Quota {
+impl QuotaKind {
     pub(super) fn lower(self, limits: &mut Limits) {
         match self {
-            Quota::RetainedMessages(max) => limits.retained_messages_max = max,
-            Quota::RetainedBytes(max) => limits.retained_bytes_max = max,
-            Quota::QueueMessages(max) => limits.queue_messages_max = max,
-            Quota::QueueBytes(max) => limits.queue_bytes_max = max,
-            Quota::Sessions(max) => limits.sessions_max = max,
-            Quota::Connections(max) => limits.connections_max = max,
-            Quota::Receive(max) => limits.receive_max = max,
+            QuotaKind::RetainedMessages(max) => limits.retained_messages_max = max,
+            QuotaKind::RetainedBytes(max) => limits.retained_bytes_max = max,
+            QuotaKind::QueueMessages(max) => limits.queue_messages_max = max,
+            QuotaKind::QueueBytes(max) => limits.queue_bytes_max = max,
+            QuotaKind::Sessions(max) => limits.sessions_max = max,
+            QuotaKind::Connections(max) => limits.connections_max = max,
+            QuotaKind::Receive(max) => limits.receive_max = max,
         }
     }
 
     pub(super) fn is_per_shard(self) -> bool {
-        !matches!(self, Quota::Connections(_) | Quota::Receive(_))
+        !matches!(self, QuotaKind::Connections(_) | QuotaKind::Receive(_))
     }
 
     pub(super) fn limits_retained(self) -> bool {
-        matches!(self, Quota::RetainedMessages(_) | Quota::RetainedBytes(_))
+        matches!(self, QuotaKind::RetainedMessages(_) | QuotaKind::RetainedBytes(_))
     }
 
     pub(super) fn limits_queues(self) -> bool {
-        matches!(self, Quota::QueueMessages(_) | Quota::QueueBytes(_))
+        matches!(self, QuotaKind::QueueMessages(_) | QuotaKind::QueueBytes(_))
     }
 
     /// Whether `messages` with a total size of `bytes` exceed a quota of retained or queued messages.
     pub(super) fn is_exceeded_by(self, messages: usize, bytes: u64) -> bool {
         match self {
-            Quota::RetainedMessages(max) | Quota::QueueMessages(max) => messages > max as usize,
-            Quota::RetainedBytes(max) | Quota::QueueBytes(max) => bytes > max,
-            Quota::Sessions(_) | Quota::Connections(_) | Quota::Receive(_) => false,
+            QuotaKind::RetainedMessages(max) | QuotaKind::QueueMessages(max) => messages > max as usize,
+            QuotaKind::RetainedBytes(max) | QuotaKind::QueueBytes(max) => bytes > max,
+            QuotaKind::Sessions(_) | QuotaKind::Connections(_) | QuotaKind::Receive(_) => false,
         }
     }
 }
@@ -79,16 +79,16 @@ pub(super) fn size(publish: &Publish) -> u64 {
     (publish.topic.len() + publish.payload.len() + user.sum::<usize>() + extras) as u64
 }
 
-impl fmt::Display for Quota {
+impl fmt::Display for QuotaKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Quota::RetainedMessages(max) => write!(f, "retained_messages_max = {max}"),
-            Quota::RetainedBytes(max) => write!(f, "retained_bytes_max = {max}"),
-            Quota::QueueMessages(max) => write!(f, "queue_messages_max = {max}"),
-            Quota::QueueBytes(max) => write!(f, "queue_bytes_max = {max}"),
-            Quota::Sessions(max) => write!(f, "sessions_max = {max}"),
-            Quota::Connections(max) => write!(f, "connections_max = {max}"),
-            Quota::Receive(max) => write!(f, "receive_max = {max}"),
+            QuotaKind::RetainedMessages(max) => write!(f, "retained_messages_max = {max}"),
+            QuotaKind::RetainedBytes(max) => write!(f, "retained_bytes_max = {max}"),
+            QuotaKind::QueueMessages(max) => write!(f, "queue_messages_max = {max}"),
+            QuotaKind::QueueBytes(max) => write!(f, "queue_bytes_max = {max}"),
+            QuotaKind::Sessions(max) => write!(f, "sessions_max = {max}"),
+            QuotaKind::Connections(max) => write!(f, "connections_max = {max}"),
+            QuotaKind::Receive(max) => write!(f, "receive_max = {max}"),
         }
     }
 }

@@ -1,9 +1,9 @@
 //! Describes requests, acknowledgements and drops in the model's terms, for its journal.
 
 use super::describe;
-use super::journal::Note;
+use super::journal::ModelNote;
 use super::queue::Receiver;
-use super::sessions::Sessions;
+use super::sessions::ModelSessions;
 use broker_core::codec::ReasonCode;
 use broker_core::codec::packet::{Connect, Packet};
 use broker_core::ids::ConnId;
@@ -11,7 +11,7 @@ use bytestring::ByteString;
 
 /// Records a CONNECT and its will, before the model handles it.
 pub(super) fn note_connect(
-    sessions: &mut Sessions,
+    sessions: &mut ModelSessions,
     conn: ConnId,
     connect: &Connect,
     refusal: Option<ReasonCode>,
@@ -27,12 +27,12 @@ pub(super) fn note_connect(
     if let Some(will) = &connect.will {
         let delay_s = will.properties.delay_s.unwrap_or(0);
         let origin = || format!("connection {conn} set it as its will, with a delay of {delay_s} s");
-        sessions.note(|| Note::will(will, format!("{}, in a CONNECT that {outcome}", origin())));
+        sessions.note(|| ModelNote::will(will, format!("{}, in a CONNECT that {outcome}", origin())));
     }
 }
 
 /// Records a later packet of a connection, before the model handles it.
-pub(super) fn note_packet(sessions: &mut Sessions, client_id: &ByteString, packet: &Packet) {
+pub(super) fn note_packet(sessions: &mut ModelSessions, client_id: &ByteString, packet: &Packet) {
     if !sessions.journal.is_enabled() {
         return;
     }
@@ -51,13 +51,13 @@ pub(super) fn note_packet(sessions: &mut Sessions, client_id: &ByteString, packe
         let mut deliveries = sessions.get(client_id).queue.deliveries.iter();
         if let Some(message) = deliveries.find(|it| it.id == Some(ack.id)).map(|it| it.message.clone()) {
             let text = format!("the client answered {}", describe::packet(packet));
-            sessions.note(|| Note::copy(&message.packet, client_id, text));
+            sessions.note(|| ModelNote::copy(&message.packet, client_id, text));
         }
     }
 }
 
 /// Describes `filter` by the sessions that subscribe to it.
-fn holders(sessions: &Sessions, client_id: &ByteString, filter: &ByteString) -> String {
+fn holders(sessions: &ModelSessions, client_id: &ByteString, filter: &ByteString) -> String {
     let is_held = sessions.is_subscribed(client_id, filter);
     let others = sessions.all().keys().filter(|id| *id != client_id && sessions.is_subscribed(id, filter));
     let verb = if is_held { "holds" } else { "does not hold" };
@@ -66,7 +66,7 @@ fn holders(sessions: &Sessions, client_id: &ByteString, filter: &ByteString) -> 
 
 /// Checks that the queue of a connected session is drained, and records the copies that this drops.
 pub(super) fn check_drained(
-    sessions: &mut Sessions,
+    sessions: &mut ModelSessions,
     client_id: &ByteString,
     receiver: Receiver,
 ) -> Result<(), String> {
@@ -76,7 +76,8 @@ pub(super) fn check_drained(
     let result = queue.check_drained(receiver, now_ms);
     dropped.retain(|copy| queue.deliveries.iter().all(|kept| kept.message != copy.message));
     for copy in dropped {
-        sessions.note(|| Note::copy(&copy.message.packet, client_id, copy.drop_reason(receiver, now_ms)));
+        sessions
+            .note(|| ModelNote::copy(&copy.message.packet, client_id, copy.drop_reason(receiver, now_ms)));
     }
     result
 }

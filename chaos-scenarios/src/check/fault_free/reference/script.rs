@@ -3,7 +3,7 @@
 //! Every operation is valid in every state, because the driver resolves it against the current
 //! connections. So shrinking can delete any operation.
 
-use super::quota::{Quota, quota};
+use super::quota::{QuotaKind, quota};
 use super::sessions::shared_filter;
 use broker_core::TopicName;
 use broker_core::codec::packet::{
@@ -75,24 +75,24 @@ const CORRELATION_DATA: &[&[u8]] = &[b"\x00\xff", b"", b"id"];
 
 #[derive(Clone, Debug)]
 pub(super) struct Script {
-    pub(super) deployment: Deployment,
-    pub(super) operations: Vec<Operation>,
+    pub(super) deployment: NodeSettings,
+    pub(super) operations: Vec<ScriptOperation>,
 }
 
 /// The settings of the nodes. An architecture ignores the settings that it does not have.
 #[derive(Clone, Debug)]
-pub(super) struct Deployment {
+pub(super) struct NodeSettings {
     pub(super) nodes: usize,
     pub(super) shards: u16,
     pub(super) snapshots: bool,
     pub(super) limits: Limits,
     /// Lowers one of `limits`.
-    pub(super) quota: Option<Quota>,
+    pub(super) quota: Option<QuotaKind>,
 }
 
 /// `client` is an index into the open connections, modulo their number.
 #[derive(Clone, Debug)]
-pub(super) enum Operation {
+pub(super) enum ScriptOperation {
     /// Connects, and takes the session over if its client is connected. A client with `manual_acks`
     /// acknowledges deliveries only in [`Request::Acknowledge`].
     Connect {
@@ -107,7 +107,7 @@ pub(super) enum Operation {
     },
     End {
         client: usize,
-        how: Ending,
+        how: ConnectionEnd,
     },
     Wait {
         millis: u64,
@@ -126,7 +126,7 @@ pub(super) enum Request {
         packet: Box<Publish>,
         copies: usize,
         withhold_release: bool,
-        padding: Option<Padding>,
+        padding: Option<PayloadPadding>,
     },
     /// Resends the unreleased QoS 2 message.
     Resend,
@@ -149,7 +149,7 @@ pub(super) enum Request {
 
 /// Resizes a payload so that the message lies at the boundary of a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Padding {
+pub(super) enum PayloadPadding {
     /// The packet has exactly `packet_bytes_max` bytes.
     LargestPacket,
     /// The message exceeds the free bytes of the script's quota by `excess`.
@@ -165,7 +165,7 @@ impl Request {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Ending {
+pub(super) enum ConnectionEnd {
     Close,
     Disconnect { with_will: bool, session_expiry_s: Option<u32> },
     AliasAboveMaximum,
@@ -192,19 +192,21 @@ pub(super) fn script(has_quota: bool) -> impl Strategy<Value = Script> {
     )
 }
 
-impl Quota {
+impl QuotaKind {
     /// Makes `operation` more likely to reach the quota: most publishes become retained, or most clients
     /// withhold their acknowledgements.
-    fn adapt(self, operation: &mut Operation) {
+    fn adapt(self, operation: &mut ScriptOperation) {
         match operation {
-            Operation::Send { requests, .. } if self.limits_retained() => {
+            ScriptOperation::Send { requests, .. } if self.limits_retained() => {
                 for request in requests {
                     if let Request::Publish { packet, .. } = request {
                         packet.retain = !packet.retain;
                     }
                 }
             }
-            Operation::Connect { manual_acks, .. } if self.limits_queues() => *manual_acks = !*manual_acks,
+            ScriptOperation::Connect { manual_acks, .. } if self.limits_queues() => {
+                *manual_acks = !*manual_acks;
+            }
             _ => {}
         }
         self.restrict(operation);
@@ -213,13 +215,13 @@ impl Quota {
     /// Removes the features under which the length of a queue is unspecified: clean sessions share the
     /// queue of their gateway, expired and oversized messages are dropped lazily, retained messages are
     /// queued in any order, and any member of a group may get a message.
-    fn restrict(self, operation: &mut Operation) {
+    fn restrict(self, operation: &mut ScriptOperation) {
         if !self.limits_queues() {
             return;
         }
         match operation {
-            Operation::Connect { packet, .. } => make_durable(packet),
-            Operation::Send { requests, .. } => {
+            ScriptOperation::Connect { packet, .. } => make_durable(packet),
+            ScriptOperation::Send { requests, .. } => {
                 for request in requests {
                     match request {
                         Request::Publish { packet, .. } => {
@@ -235,10 +237,10 @@ impl Quota {
                     }
                 }
             }
-            Operation::End { how: Ending::Disconnect { session_expiry_s, .. }, .. } => {
+            ScriptOperation::End { how: ConnectionEnd::Disconnect { session_expiry_s, .. }, .. } => {
                 *session_expiry_s = session_expiry_s.filter(|expiry_s| *expiry_s > 0);
             }
-            Operation::End { .. } | Operation::Wait { .. } | Operation::Restart { .. } => {}
+            ScriptOperation::End { .. } | ScriptOperation::Wait { .. } | ScriptOperation::Restart { .. } => {}
         }
     }
 }
@@ -253,7 +255,7 @@ fn make_durable(connect: &mut Connect) {
     }
 }
 
-fn deployment() -> impl Strategy<Value = Deployment> {
+fn deployment() -> impl Strategy<Value = NodeSettings> {
     let limits = (
         select(&[256_u16, 256, 3][..]),
         select(&[1_000, 1_000, LOW_SUBSCRIPTIONS_MAX][..]),
@@ -280,32 +282,32 @@ fn deployment() -> impl Strategy<Value = Deployment> {
             }
         });
     (select(&[3_usize, 3, 4][..]), select(&[2_u16, 3, 5][..]), any::<bool>(), limits).prop_map(
-        |(nodes, shards, snapshots, limits)| Deployment { nodes, shards, snapshots, limits, quota: None },
+        |(nodes, shards, snapshots, limits)| NodeSettings { nodes, shards, snapshots, limits, quota: None },
     )
 }
 
-fn operation(shared: bool) -> impl Strategy<Value = Operation> {
+fn operation(shared: bool) -> impl Strategy<Value = ScriptOperation> {
     let requests = prop_oneof![3 => vec(request(shared), 1), 1 => vec(request(shared), 1..5)];
     let disconnect = (weighted(0.3), option::weighted(0.3, session_expiry_s()))
-        .prop_map(|(with_will, session_expiry_s)| Ending::Disconnect { with_will, session_expiry_s });
+        .prop_map(|(with_will, session_expiry_s)| ConnectionEnd::Disconnect { with_will, session_expiry_s });
     let ending = prop_oneof![
-        8 => Just(Ending::Close),
+        8 => Just(ConnectionEnd::Close),
         8 => disconnect,
-        1 => Just(Ending::AliasAboveMaximum),
-        1 => Just(Ending::OversizedPacket),
-        1 => select(&[Ending::UnmappedAlias, Ending::SecondConnect, Ending::SharedNoLocal][..]),
+        1 => Just(ConnectionEnd::AliasAboveMaximum),
+        1 => Just(ConnectionEnd::OversizedPacket),
+        1 => select(&[ConnectionEnd::UnmappedAlias, ConnectionEnd::SecondConnect, ConnectionEnd::SharedNoLocal][..]),
     ];
     prop_oneof![
-        36 => (0..12_usize, requests).prop_map(|(client, requests)| Operation::Send { client, requests }),
+        36 => (0..12_usize, requests).prop_map(|(client, requests)| ScriptOperation::Send { client, requests }),
         12 => connect(),
-        5 => (0..12_usize, ending).prop_map(|(client, how)| Operation::End { client, how }),
+        5 => (0..12_usize, ending).prop_map(|(client, how)| ScriptOperation::End { client, how }),
         3 => select(&[400_u64, 1_400, 1_400, 2_700, 5_300, 12_600][..])
-            .prop_map(|millis| Operation::Wait { millis }),
-        1 => option::of(0..4_usize).prop_map(|node| Operation::Restart { node }),
+            .prop_map(|millis| ScriptOperation::Wait { millis }),
+        1 => option::of(0..4_usize).prop_map(|node| ScriptOperation::Restart { node }),
     ]
 }
 
-fn connect() -> impl Strategy<Value = Operation> {
+fn connect() -> impl Strategy<Value = ScriptOperation> {
     let properties = (
         option::weighted(0.75, session_expiry_s()),
         option::weighted(0.4, select(&[1_u16, 2, 5, u16::MAX][..])),
@@ -340,7 +342,7 @@ fn connect() -> impl Strategy<Value = Operation> {
                 properties,
                 ..Connect::new(if is_v3 { Version::V3 } else { Version::V5 }, client_id)
             };
-            Operation::Connect { node, packet: Box::new(packet), manual_acks }
+            ScriptOperation::Connect { node, packet: Box::new(packet), manual_acks }
         },
     )
 }
@@ -376,8 +378,8 @@ fn request(shared: bool) -> impl Strategy<Value = Request> {
     let id = option::weighted(0.6, select(&[1_u32, 2, 3, 128, 70_000, 268_435_455][..]));
     let padding = prop_oneof![
         40 => Just(None),
-        20 => (0..2_u64).prop_map(|excess| Some(Padding::FillQuota { excess })),
-        1 => Just(Some(Padding::LargestPacket)),
+        20 => (0..2_u64).prop_map(|excess| Some(PayloadPadding::FillQuota { excess })),
+        1 => Just(Some(PayloadPadding::LargestPacket)),
     ];
     let message = (publish(), copies, weighted(0.3), padding);
     prop_oneof![

@@ -2,16 +2,16 @@
 
 mod groups;
 
-use super::choices::Choices;
-use super::journal::{Journal, Note};
-use super::queue::{Delivery, Message, Queue, Stage, TOLERANCE_MS};
-use super::quota::{self, Quota};
+use super::choices::ChoicePath;
+use super::journal::{ModelJournal, ModelNote};
+use super::queue::{DeliveryQueue, DeliveryStage, ModelDelivery, ModelMessage, TOLERANCE_MS};
+use super::quota::{self, QuotaKind};
 use broker_core::codec::packet::{
     Connect, Publish, PublishExtras, PublishProperties, QoS, RetainHandling, SubscriptionOptions, Will,
 };
 use broker_core::ids::PacketId;
 use bytestring::ByteString;
-use groups::{Owed, SPAN_MIN};
+use groups::{PendingGroupMessage, SPAN_MIN};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -22,9 +22,9 @@ pub(super) struct Subscription {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Session {
+pub(super) struct ModelSession {
     pub(super) subscriptions: BTreeMap<ByteString, Subscription>,
-    pub(super) queue: Queue,
+    pub(super) queue: DeliveryQueue,
     /// The identifiers of the client's QoS 2 publishes that await PUBREL.
     pub(super) unreleased: BTreeSet<PacketId>,
     pub(super) will: Option<Rc<Will>>,
@@ -39,7 +39,7 @@ pub(super) struct Session {
     share: usize,
 }
 
-impl Session {
+impl ModelSession {
     fn expires_ms(&self) -> Option<u64> {
         let since_ms = self.offline_since_ms.filter(|_| self.expiry_s != u32::MAX)?;
         Some(since_ms + u64::from(self.expiry_s) * 1_000)
@@ -54,7 +54,7 @@ impl Session {
 
     /// Queues a copy, and returns whether the broker must keep it. Section 3.1.2.4 leaves it to the
     /// broker whether an offline session gets QoS 0.
-    fn push(&mut self, mut delivery: Delivery) -> bool {
+    fn push(&mut self, mut delivery: ModelDelivery) -> bool {
         delivery.optional |= self.offline_since_ms.is_some() && delivery.qos == QoS::AtMostOnce;
         let is_kept = !delivery.optional;
         self.queued = SPAN_MIN.min(self.queued + usize::from(delivery.qos != QoS::AtMostOnce));
@@ -65,7 +65,7 @@ impl Session {
 
 /// The documented differences of an architecture from a single broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Differences {
+pub(super) struct ArchitectureDifferences {
     /// A node may answer 0x10 if only other nodes have subscribers.
     pub(super) separate_nodes: bool,
     /// Each node gives a message to one of its own members of a shared subscription.
@@ -77,41 +77,41 @@ pub(super) struct Differences {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Sessions {
+pub(super) struct ModelSessions {
     pub(super) now_ms: u64,
-    differences: Differences,
-    quota: Option<Quota>,
-    by_client: BTreeMap<ByteString, Session>,
-    retained: BTreeMap<ByteString, Rc<Message>>,
+    differences: ArchitectureDifferences,
+    quota: Option<QuotaKind>,
+    by_client: BTreeMap<ByteString, ModelSession>,
+    retained: BTreeMap<ByteString, Rc<ModelMessage>>,
     /// The queues of all groups.
-    waiting: Vec<Owed>,
-    pub(super) journal: Journal,
+    waiting: Vec<PendingGroupMessage>,
+    pub(super) journal: ModelJournal,
 }
 
-impl Sessions {
-    pub(super) fn new(now_ms: u64, differences: Differences, quota: Option<Quota>) -> Self {
+impl ModelSessions {
+    pub(super) fn new(now_ms: u64, differences: ArchitectureDifferences, quota: Option<QuotaKind>) -> Self {
         let (by_client, retained) = (BTreeMap::new(), BTreeMap::new());
-        Sessions {
+        ModelSessions {
             now_ms,
             differences,
             quota,
             by_client,
             retained,
             waiting: Vec::new(),
-            journal: Journal::default(),
+            journal: ModelJournal::default(),
         }
     }
 
-    pub(super) fn note(&mut self, note: impl FnOnce() -> Note) {
+    pub(super) fn note(&mut self, note: impl FnOnce() -> ModelNote) {
         self.journal.note(self.now_ms, note);
     }
 
     /// All sessions, by their client identifiers.
-    pub(super) fn all(&self) -> &BTreeMap<ByteString, Session> {
+    pub(super) fn all(&self) -> &BTreeMap<ByteString, ModelSession> {
         &self.by_client
     }
 
-    pub(super) fn get(&mut self, client_id: &ByteString) -> &mut Session {
+    pub(super) fn get(&mut self, client_id: &ByteString) -> &mut ModelSession {
         self.by_client.get_mut(client_id).expect("a connected client has a session")
     }
 
@@ -123,10 +123,10 @@ impl Sessions {
     /// The bytes that the quota leaves for `publish`: in the retained store, or in the fullest queue.
     pub(super) fn free_bytes(&self, publish: &Publish) -> Option<u64> {
         match self.quota? {
-            Quota::RetainedBytes(max) if publish.retain => {
+            QuotaKind::RetainedBytes(max) if publish.retain => {
                 max.checked_sub(self.retained_except(&publish.topic).1)
             }
-            Quota::QueueBytes(max) => {
+            QuotaKind::QueueBytes(max) => {
                 max.checked_sub(self.by_client.values().map(|session| session.queue.backlog().1).max()?)
             }
             _ => None,
@@ -141,12 +141,12 @@ impl Sessions {
 
     /// Whether the retained store has room for `publish`. A replacement reuses the room of its
     /// predecessor, a deletion needs none, and an expired message frees its room.
-    pub(super) fn may_retain(&mut self, publish: &Publish, choices: &mut Choices) -> bool {
+    pub(super) fn may_retain(&mut self, publish: &Publish, choices: &mut ChoicePath) -> bool {
         let needs_room = publish.retain && !publish.payload.is_empty();
         let Some(quota) = self.quota.filter(|quota| needs_room && quota.limits_retained()) else {
             return true;
         };
-        let fits = |sessions: &Sessions| {
+        let fits = |sessions: &ModelSessions| {
             let (messages, bytes) = sessions.retained_except(&publish.topic);
             !quota.is_exceeded_by(messages + 1, bytes + quota::size(publish))
         };
@@ -177,7 +177,7 @@ impl Sessions {
 
     /// Whether a client subscribes to the topic of its own will.
     pub(super) fn receives_own_will(&self, client_id: &ByteString) -> bool {
-        let Some(Session { will: Some(will), subscriptions, .. }) = self.by_client.get(client_id) else {
+        let Some(ModelSession { will: Some(will), subscriptions, .. }) = self.by_client.get(client_id) else {
             return false;
         };
         subscriptions
@@ -192,7 +192,7 @@ impl Sessions {
         node: usize,
         connect: &Connect,
         expiry_s: u32,
-        choices: &mut Choices,
+        choices: &mut ChoicePath,
     ) -> bool {
         // [MQTT-3.1.2-4]
         if connect.clean_start {
@@ -204,7 +204,8 @@ impl Sessions {
         if let Some(will) = std::mem::replace(&mut session.will, connect.will.clone().map(Rc::new)) {
             let kind = if connect.will.is_some() { "with another will" } else { "without a will" };
             let rule = "which cancels the previous connection's delayed will [MQTT-3.1.3-9]";
-            let note = || Note::will_removed(&will, format!("a CONNECT {kind} resumed the session, {rule}"));
+            let note =
+                || ModelNote::will_removed(&will, format!("a CONNECT {kind} resumed the session, {rule}"));
             self.journal.note(self.now_ms, note);
         }
         (session.expiry_s, session.offline_since_ms) = (expiry_s, None);
@@ -213,7 +214,7 @@ impl Sessions {
     }
 
     /// Ends the connection of a session.
-    pub(super) fn detach(&mut self, client_id: &ByteString, is_takeover: bool, choices: &mut Choices) {
+    pub(super) fn detach(&mut self, client_id: &ByteString, is_takeover: bool, choices: &mut ChoicePath) {
         let now_ms = self.now_ms;
         let session = self.get(client_id);
         session.offline_since_ms = Some(now_ms);
@@ -228,7 +229,7 @@ impl Sessions {
     }
 
     /// Publishes the wills and ends the sessions that are due by `end_ms`. [MQTT-3.1.2-8, MQTT-4.1.0-2]
-    pub(super) fn advance_to(&mut self, end_ms: u64, choices: &mut Choices) {
+    pub(super) fn advance_to(&mut self, end_ms: u64, choices: &mut ChoicePath) {
         loop {
             let deadlines =
                 self.by_client.iter().filter_map(|(id, session)| Some((session.deadline_ms()?, id)));
@@ -251,13 +252,15 @@ impl Sessions {
         self.now_ms = end_ms;
     }
 
-    fn end(&mut self, client_id: &ByteString, choices: &mut Choices) {
+    fn end(&mut self, client_id: &ByteString, choices: &mut ChoicePath) {
         if let Some(will) = self.by_client.get_mut(client_id).and_then(|session| session.will.take()) {
             self.publish_will(client_id, &will, choices);
         }
         let Some(session) = self.by_client.remove(client_id) else { return };
         for delivery in session.queue.deliveries {
-            self.note(|| Note::copy(&delivery.message.packet, client_id, "the session ended with its queue"));
+            self.note(|| {
+                ModelNote::copy(&delivery.message.packet, client_id, "the session ended with its queue")
+            });
             // Another member gets an unacknowledged message, except for QoS 2 that was sent.
             // [MQTT-4.8.2-4, -5]
             let may_move = match delivery.qos {
@@ -265,15 +268,15 @@ impl Sessions {
                 QoS::AtLeastOnce => true,
                 QoS::ExactlyOnce => delivery.id.is_none(),
             };
-            if let Some(owed) = Owed::returned(&delivery).filter(|_| may_move) {
-                self.dispatch(owed, session.scope, choices);
+            if let Some(expected) = PendingGroupMessage::returned(&delivery).filter(|_| may_move) {
+                self.dispatch(expected, session.scope, choices);
             }
         }
         self.refill(choices);
     }
 
-    fn publish_will(&mut self, client_id: &ByteString, will: &Will, choices: &mut Choices) {
-        self.note(|| Note::will_removed(will, "the will became due for publication [MQTT-3.1.2-8]"));
+    fn publish_will(&mut self, client_id: &ByteString, will: &Will, choices: &mut ChoicePath) {
+        self.note(|| ModelNote::will_removed(will, "the will became due for publication [MQTT-3.1.2-8]"));
         let source = will.properties.clone();
         let extras = PublishExtras {
             response_topic: source.response_topic,
@@ -291,7 +294,7 @@ impl Sessions {
         let mut packet = Publish { qos: will.qos, retain: will.retain, properties, ..plain };
         // A will message that does not fit into the retained store is still delivered, but not retained.
         packet.retain &= self.may_retain(&packet, choices);
-        let message = Message { publisher: client_id.clone(), published_ms: self.now_ms, packet };
+        let message = ModelMessage { publisher: client_id.clone(), published_ms: self.now_ms, packet };
         self.publish(&Rc::new(message), choices);
     }
 
@@ -316,7 +319,7 @@ impl Sessions {
                 _ => "queued it as a retained message",
             };
             let text = || format!("the subscription to '{filter}' {outcome}");
-            self.journal.note(self.now_ms, || Note::copy(&message.packet, client_id, text()));
+            self.journal.note(self.now_ms, || ModelNote::copy(&message.packet, client_id, text()));
         }
         if !sends_retained || inner.is_some() {
             return;
@@ -326,22 +329,22 @@ impl Sessions {
             // [MQTT-3.8.3-3] In a federation, only the node that took the publish knows the publisher.
             let is_local = new.options.no_local && copy.message.publisher == *client_id;
             if !is_local || self.differences.separate_nodes {
-                self.get(client_id).push(Delivery { retain: true, optional: is_local, ..copy });
+                self.get(client_id).push(ModelDelivery { retain: true, optional: is_local, ..copy });
             }
         }
     }
 
     /// Retains and routes a message. Returns whether a subscription wants it.
-    pub(super) fn publish(&mut self, message: &Rc<Message>, choices: &mut Choices) -> bool {
+    pub(super) fn publish(&mut self, message: &Rc<ModelMessage>, choices: &mut ChoicePath) -> bool {
         let Publish { topic, retain, payload, .. } = &message.packet;
         // [MQTT-3.3.1-5, -6, -7]
         if *retain && let Some(old) = self.retained.remove(topic) {
             let verb = if payload.is_empty() { "deleted" } else { "replaced" };
-            self.note(|| Note::message(&old.packet, format!("a later retained message {verb} it")));
+            self.note(|| ModelNote::message(&old.packet, format!("a later retained message {verb} it")));
         }
         if *retain && !payload.is_empty() {
             self.retained.insert(topic.clone(), Rc::clone(message));
-            self.note(|| Note::message(&message.packet, "it became the topic's retained message"));
+            self.note(|| ModelNote::message(&message.packet, "it became the topic's retained message"));
         }
         let older_retained = self.retained.get(topic).filter(|_| message.packet.qos == QoS::AtMostOnce);
         let older_retained = older_retained.cloned();
@@ -374,14 +377,14 @@ impl Sessions {
                 });
                 is_wanted |= (overflows || session.push(copy)) && session.scope == origin;
                 let text = if overflows { "the session's full queue dropped it" } else { "it was queued" };
-                self.journal.note(self.now_ms, || Note::copy(&message.packet, client_id, text));
+                self.journal.note(self.now_ms, || ModelNote::copy(&message.packet, client_id, text));
             } else {
                 let text = || unrouted(session, topic);
-                self.journal.note(self.now_ms, || Note::copy(&message.packet, client_id, text()));
+                self.journal.note(self.now_ms, || ModelNote::copy(&message.packet, client_id, text()));
             }
         }
         for (group, scope) in &groups {
-            let is_kept = self.dispatch(Owed::published(group, message), *scope, choices);
+            let is_kept = self.dispatch(PendingGroupMessage::published(group, message), *scope, choices);
             is_wanted |= is_kept == Some(true) && *scope == origin;
         }
         is_wanted
@@ -389,7 +392,7 @@ impl Sessions {
 }
 
 /// The reason why the non-shared subscriptions of `session` select no message of `topic`.
-fn unrouted(session: &Session, topic: &str) -> String {
+fn unrouted(session: &ModelSession, topic: &str) -> String {
     let filters = session.subscriptions.keys().filter(|filter| shared_filter(filter).is_none());
     match filters.clone().find(|filter| matches(filter, topic)) {
         Some(filter) => format!("No Local excluded it from the subscription to '{filter}' [MQTT-3.8.3-3]"),
@@ -402,12 +405,12 @@ fn unrouted(session: &Session, topic: &str) -> String {
 
 /// The single copy for overlapping subscriptions, with their highest QoS and all their identifiers.
 /// [MQTT-3.3.4-2, -4, MQTT-3.3.1-12, -13, MQTT-3.8.4-8]
-fn copy_for(message: &Rc<Message>, subscriptions: &[Subscription]) -> Option<Delivery> {
+fn copy_for(message: &Rc<ModelMessage>, subscriptions: &[Subscription]) -> Option<ModelDelivery> {
     let granted = subscriptions.iter().map(|subscription| subscription.options.qos).max()?;
     let mut subscription_ids: Vec<u32> =
         subscriptions.iter().filter_map(|subscription| subscription.id).collect();
     subscription_ids.sort_unstable();
-    Some(Delivery {
+    Some(ModelDelivery {
         message: Rc::clone(message),
         qos: granted.min(message.packet.qos),
         retain: message.packet.retain && subscriptions.iter().any(|it| it.options.retain_as_published),
@@ -416,7 +419,7 @@ fn copy_for(message: &Rc<Message>, subscriptions: &[Subscription]) -> Option<Del
         ordered: true,
         older_retained: None,
         optional: false,
-        stage: Stage::Queued,
+        stage: DeliveryStage::Queued,
         id: None,
         ended_later: 0,
     })
@@ -453,14 +456,14 @@ mod tests {
     #[test]
     fn a_retained_copy_may_pass_only_a_later_qos_0_publish() {
         let may_arrive_first = |qos, payloads: [&'static str; 2]| {
-            let (client, choices) = (ByteString::from("c"), &mut Choices::default());
+            let (client, choices) = (ByteString::from("c"), &mut ChoicePath::default());
             let subscription = Subscription { options: SubscriptionOptions::default(), id: None };
-            let mut sessions = Sessions::new(0, Differences::default(), None);
-            sessions.by_client.insert(client.clone(), Session::default());
+            let mut sessions = ModelSessions::new(0, ArchitectureDifferences::default(), None);
+            sessions.by_client.insert(client.clone(), ModelSession::default());
             sessions.subscribe(&client, &"#".into(), subscription);
             for payload in payloads {
                 let packet = Publish { qos, retain: payload == "retained", ..Publish::new("a", payload) };
-                let message = Message { publisher: client.clone(), published_ms: 0, packet };
+                let message = ModelMessage { publisher: client.clone(), published_ms: 0, packet };
                 sessions.publish(&Rc::new(message), choices);
             }
             sessions.subscribe(&client, &"+".into(), subscription);

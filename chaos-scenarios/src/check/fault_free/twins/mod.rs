@@ -7,13 +7,13 @@ mod outcomes;
 mod script;
 mod variation;
 
-use super::Report;
+use super::CheckReport;
 use super::differential::on_single_node;
-use outcomes::Outcomes;
+use outcomes::RunOutcomes;
 use script::Script;
 use sim::scenario::{Architecture, Scenario};
-use sim::{Opener, Production, RunOptions};
-use variation::Variation;
+use sim::{BrokerFactory, CoreFactory, RunOptions};
+use variation::ScenarioVariation;
 
 /// The factor by which a cluster may be slower than a single node. It adds a network round trip and a second
 /// sync to each commit.
@@ -21,24 +21,28 @@ const CLUSTER_SLOWDOWN_MAX: u32 = 6;
 /// The factor by which a variation may slow a cluster down.
 const VARIATION_SLOWDOWN_MAX: u32 = 3;
 
-/// Runs the script of `seed` on a single node, and twice on a cluster whose cores `opener` opens.
+/// Runs the script of `seed` on a single node, and twice on a cluster whose cores `factory` opens.
 ///
 /// # Errors
 /// If `architecture` has no replicated shards.
-pub fn compare_twins(architecture: Architecture, seed: u64, opener: &dyn Opener) -> Result<Report, String> {
+pub fn compare_twins(
+    architecture: Architecture,
+    seed: u64,
+    factory: &dyn BrokerFactory,
+) -> Result<CheckReport, String> {
     let Architecture::Ownership { shards, replicas } = architecture else {
         return Err("the twins check needs the architecture ownership or single-log".to_owned());
     };
     let script = Script::new(seed, shards, replicas);
-    let variation = Variation::new(&script);
-    let run = |name: &'static str, scenario: &Scenario, opener: &dyn Opener| {
-        Outcomes::new(name, &script, &sim::run(scenario, opener, RunOptions::default()))
+    let variation = ScenarioVariation::new(&script);
+    let run = |name: &'static str, scenario: &Scenario, factory: &dyn BrokerFactory| {
+        RunOutcomes::new(name, &script, &sim::run(scenario, factory, RunOptions::default()))
     };
-    let single = run("a single node", &on_single_node(&script.scenario), &Production);
-    let cluster = run("the cluster", &script.scenario, opener);
-    let varied = run("the varied cluster", &variation.scenario, opener);
+    let single = run("a single node", &on_single_node(&script.scenario), &CoreFactory);
+    let cluster = run("the cluster", &script.scenario, factory);
+    let varied = run("the varied cluster", &variation.scenario, factory);
     let mut differences =
-        [&single, &cluster, &varied].into_iter().flat_map(Outcomes::defects).collect::<Vec<_>>();
+        [&single, &cluster, &varied].into_iter().flat_map(RunOutcomes::defects).collect::<Vec<_>>();
     differences.extend(cluster.differences_from(&single, CLUSTER_SLOWDOWN_MAX, &[]));
     differences.extend(varied.differences_from(&cluster, VARIATION_SLOWDOWN_MAX, &variation.outages));
     let violation =
@@ -47,5 +51,5 @@ pub fn compare_twins(architecture: Architecture, seed: u64, opener: &dyn Opener)
     lines.extend(variation.changes.iter().map(|change| format!("variation: {change}")));
     lines.push(format!("{} outcomes compared", cluster.len()));
     lines.extend(differences);
-    Ok(Report { lines, violation })
+    Ok(CheckReport { lines, violation })
 }

@@ -1,10 +1,10 @@
 //! The outcomes of a run as its clients see them, and their comparison with those of another run.
 
-use super::script::{AFTER_CONNECT_MS, MEMBER_PREFIX, Pause, Script};
+use super::script::{AFTER_CONNECT_MS, MEMBER_PREFIX, RoundPause, Script};
 use broker_core::event::{DropReason, Event};
 use broker_core::time::{Duration, Instant};
-use sim::Outcome;
-use sim::history::{Closer, Packet, Publish, Qos, What};
+use sim::RunOutcome;
+use sim::history::{ClosedBy, EventKind, Packet, Publish, QoS};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The time by which an outcome may differ in any case: the resolution of the timers, and one commit.
@@ -13,7 +13,7 @@ const JITTER: Duration = Duration::from_millis(300);
 /// The name of the receiver that stands for all members of the shared subscription.
 const GROUP: &str = "the group";
 
-pub(super) struct Outcomes<'s> {
+pub(super) struct RunOutcomes<'s> {
     run: &'static str,
     script: &'s Script,
     /// The times of each outcome, by its description.
@@ -22,26 +22,30 @@ pub(super) struct Outcomes<'s> {
     defects: Vec<String>,
 }
 
-impl<'s> Outcomes<'s> {
+impl<'s> RunOutcomes<'s> {
     /// Collects the deliveries, answers, closes and drops of the run that reports call `run`.
-    pub(super) fn new(run: &'static str, script: &'s Script, outcome: &Outcome) -> Self {
-        let mut outcomes =
-            Outcomes { run, script, times: BTreeMap::new(), defects: Vec::from_iter(outcome.crash.clone()) };
+    pub(super) fn new(run: &'static str, script: &'s Script, outcome: &RunOutcome) -> Self {
+        let mut outcomes = RunOutcomes {
+            run,
+            script,
+            times: BTreeMap::new(),
+            defects: Vec::from_iter(outcome.crash.clone()),
+        };
         let (mut delivered, mut latest, mut resumed_at) = (BTreeSet::new(), BTreeMap::new(), BTreeMap::new());
         for record in &outcome.history.records {
-            let id = record.what.client().map_or("", |it| &script.scenario.clients[it.index()].client_id);
-            let description = match &record.what {
-                What::Opened { conn, .. } => {
+            let id = record.kind.client().map_or("", |it| &script.scenario.clients[it.index()].client_id);
+            let description = match &record.kind {
+                EventKind::Opened { conn, .. } => {
                     resumed_at.insert(*conn, record.at + Duration::from_millis(AFTER_CONNECT_MS));
                     continue;
                 }
                 // Whether an offline session keeps QoS 0 messages is optional. [MQTT-3.1.2-5]
-                What::Received { conn, packet: Packet::Publish(publish), .. }
-                    if publish.qos == Qos::AtMostOnce && record.at < resumed_at[conn] =>
+                EventKind::Received { conn, packet: Packet::Publish(publish), .. }
+                    if publish.qos == QoS::AtMostOnce && record.at < resumed_at[conn] =>
                 {
                     continue;
                 }
-                What::Received { packet: Packet::Publish(publish), .. } => {
+                EventKind::Received { packet: Packet::Publish(publish), .. } => {
                     let receiver = if id.starts_with(MEMBER_PREFIX) { GROUP } else { id };
                     let description = format!("{receiver} receives {}", describe(publish));
                     // After a fault, MQTT lets the broker send a message again.
@@ -57,22 +61,26 @@ impl<'s> Outcomes<'s> {
                     }
                     description
                 }
-                What::Received { packet, .. } => match describe_answer(packet) {
+                EventKind::Received { packet, .. } => match describe_answer(packet) {
                     Some(answer) => format!("{id} receives {answer}"),
                     None => continue,
                 },
-                What::Closed { by: Closer::Broker | Closer::Network, .. } => format!("{id} is disconnected"),
-                What::Broker {
+                EventKind::Closed { by: ClosedBy::Broker | ClosedBy::Network, .. } => {
+                    format!("{id} is disconnected")
+                }
+                EventKind::Broker {
                     event: Event::Dropped { reason, .. } | Event::BacklogDropped { reason, .. },
                     ..
                 } if !matches!(reason, DropReason::Expired | DropReason::SessionEnded) => {
                     format!("a message is dropped as {}", reason.name())
                 }
-                What::StateViolation(_) | What::Undecodable { .. } | What::NodeRefused { .. } => {
+                EventKind::StateViolation(_)
+                | EventKind::Undecodable { .. }
+                | EventKind::NodeRefused { .. } => {
                     outcomes.defects.push(record.to_string());
                     continue;
                 }
-                What::End { restless } if !restless.is_empty() => {
+                EventKind::End { restless } if !restless.is_empty() => {
                     outcomes.defects.push(record.to_string());
                     continue;
                 }
@@ -103,7 +111,7 @@ impl<'s> Outcomes<'s> {
         &self,
         reference: &Self,
         slowdown_max: u32,
-        outages: &[Pause],
+        outages: &[RoundPause],
     ) -> Vec<String> {
         let descriptions = BTreeSet::from_iter(self.times.keys().chain(reference.times.keys()));
         let mut differences = Vec::new();
@@ -132,8 +140,8 @@ impl<'s> Outcomes<'s> {
     }
 
     /// The latest time for an outcome that the reference run has at `expected`.
-    fn deadline(&self, expected: Instant, slowdown_max: u32, outages: &[Pause]) -> Instant {
-        let is_during = |pause: &&Pause| (pause.from_ms..pause.until_ms).contains(&expected.as_millis());
+    fn deadline(&self, expected: Instant, slowdown_max: u32, outages: &[RoundPause]) -> Instant {
+        let is_during = |pause: &&RoundPause| (pause.from_ms..pause.until_ms).contains(&expected.as_millis());
         if let Some(outage) = outages.iter().find(is_during) {
             return Instant::from_millis(outage.until_ms);
         }

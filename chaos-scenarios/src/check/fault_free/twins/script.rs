@@ -12,8 +12,8 @@
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Disconnect, Qos, Subscription, Version};
-use sim::scenario::{Action, CleanStart, ClientSpec, PublishSpec, Scenario, When, WillSpec};
+use sim::history::{ClientIndex, Disconnect, QoS, Subscription, Version};
+use sim::scenario::{Action, CleanStart, ClientSpec, PublishSpec, Scenario, Trigger, WillSpec};
 use std::collections::BTreeSet;
 
 /// The time until the first leaders are elected and balanced.
@@ -30,8 +30,8 @@ const TOPICS: [&str; 4] = ["a", "b", "a/x", "a/y/z"];
 const FILTERS: [&str; 7] = ["#", "#", "a", "+", "a/#", "+/x", "will/+"];
 /// The intervals that end within the first, second and third pause, in seconds.
 const INTERVALS_S: [u32; 3] = [5, 15, 25];
-const RELIABLE: [Qos; 2] = [Qos::AtLeastOnce, Qos::ExactlyOnce];
-const ANY_QOS: [Qos; 3] = [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce];
+const RELIABLE: [QoS; 2] = [QoS::AtLeastOnce, QoS::ExactlyOnce];
+const ANY_QOS: [QoS; 3] = [QoS::AtMostOnce, QoS::AtLeastOnce, QoS::ExactlyOnce];
 /// The reason code Disconnect with Will Message.
 const WITH_WILL: u8 = 0x04;
 /// The start of the identifiers of a shared subscription's members.
@@ -39,7 +39,7 @@ pub(super) const MEMBER_PREFIX: &str = "member";
 
 /// The time between the rounds of two periods.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Pause {
+pub(super) struct RoundPause {
     /// By this time, the last round is complete and synced.
     pub(super) from_ms: u64,
     pub(super) until_ms: u64,
@@ -49,18 +49,18 @@ pub(super) struct Pause {
 
 pub(super) struct Script {
     pub(super) scenario: Scenario,
-    pub(super) pauses: Vec<Pause>,
+    pub(super) pauses: Vec<RoundPause>,
     /// The only node without clients.
     pub(super) spare: NodeId,
     rng: Rng,
-    online: BTreeSet<ClientNo>,
+    online: BTreeSet<ClientIndex>,
     now_ms: u64,
 }
 
 /// Clients that share no topic with other clients.
-struct Room {
+struct IsolatedClients {
     prefix: String,
-    clients: Vec<ClientNo>,
+    clients: Vec<ClientIndex>,
 }
 
 impl Script {
@@ -77,7 +77,7 @@ impl Script {
         let spare = NodeId(rng.between(1, nodes.into()) as u32);
         let mut script =
             Script { scenario, pauses: Vec::new(), spare, rng, online: BTreeSet::new(), now_ms: START_MS };
-        let rooms: Vec<Room> = (0..ROOMS).map(|number| script.add_room(number)).collect();
+        let rooms: Vec<IsolatedClients> = (0..ROOMS).map(|number| script.add_room(number)).collect();
         let mut backlog = script.add_backlog();
         for period in 0..PERIODS {
             let start_ms = START_MS + period * PERIOD_MS;
@@ -119,7 +119,7 @@ impl Script {
         Instant::from_millis(START_MS + elapsed_ms / PERIOD_MS * PERIOD_MS + round * ROUND_MS).min(at)
     }
 
-    fn add_room(&mut self, number: usize) -> Room {
+    fn add_room(&mut self, number: usize) -> IsolatedClients {
         let prefix = format!("room{number}/");
         let clients = (0..ROOM_CLIENTS).map(|index| {
             let version = *self.rng.pick(&[Version::V311, Version::V5, Version::V5]);
@@ -136,7 +136,7 @@ impl Script {
             spec.will = self.rng.chance(2, 3).then(|| self.will(format!("{prefix}will/{index}")));
             self.add_client(spec)
         });
-        Room { clients: clients.collect(), prefix }
+        IsolatedClients { clients: clients.collect(), prefix }
     }
 
     fn will(&mut self, topic: String) -> WillSpec {
@@ -150,7 +150,7 @@ impl Script {
         self.rng.chance(1, 3).then(|| *self.rng.pick(&INTERVALS_S))
     }
 
-    fn add_client(&mut self, mut spec: ClientSpec) -> ClientNo {
+    fn add_client(&mut self, mut spec: ClientSpec) -> ClientIndex {
         (spec.nodes, spec.connect_at) = (vec![self.gateway()], None);
         spec.conduct.resubscribes = false;
         self.scenario.client(spec)
@@ -162,7 +162,7 @@ impl Script {
     }
 
     /// Lets one client of `room` act. The first rounds mostly connect and subscribe.
-    fn play_round(&mut self, room: &Room, round: u64) {
+    fn play_round(&mut self, room: &IsolatedClients, round: u64) {
         let is_opening = round < ROOM_CLIENTS as u64;
         let client = if is_opening { room.clients[round as usize] } else { *self.rng.pick(&room.clients) };
         if !self.online.contains(&client) {
@@ -192,7 +192,7 @@ impl Script {
     }
 
     /// Connects `client` to any gateway. A client that is online takes over its own session.
-    fn connect(&mut self, client: ClientNo) {
+    fn connect(&mut self, client: ClientIndex) {
         let spec = &self.scenario.clients[client.index()];
         let may_start_clean = spec.version == Version::V5 && spec.clean_start == CleanStart::Never;
         let is_worker = !spec.client_id.starts_with("room");
@@ -202,12 +202,12 @@ impl Script {
         self.online.insert(client);
     }
 
-    fn leave(&mut self, client: ClientNo, action: Action) {
+    fn leave(&mut self, client: ClientIndex, action: Action) {
         self.step(client, action);
         self.online.remove(&client);
     }
 
-    fn subscribe(&mut self, room: &Room, client: ClientNo) {
+    fn subscribe(&mut self, room: &IsolatedClients, client: ClientIndex) {
         let subscription = Subscription {
             no_local: self.rng.chance(1, 5),
             retain_as_published: self.rng.chance(1, 4),
@@ -219,7 +219,7 @@ impl Script {
     }
 
     /// Publishes to some topics of `room`. The messages of one topic have one QoS, so their order is defined.
-    fn publish(&mut self, room: &Room, client: ClientNo) {
+    fn publish(&mut self, room: &IsolatedClients, client: ClientIndex) {
         for topic in TOPICS {
             let qos = *self.rng.pick(&ANY_QOS);
             for _ in 0..self.rng.below(3) {
@@ -244,36 +244,36 @@ impl Script {
                 self.leave(client, Action::Disconnect(Disconnect::default()));
             }
         }
-        self.pauses.push(Pause { from_ms: self.now_ms + 1_000, until_ms, is_idle });
+        self.pauses.push(RoundPause { from_ms: self.now_ms + 1_000, until_ms, is_idle });
     }
 
     fn read_retained_messages(&mut self) {
         let reader = self.add_client(ClientSpec::clean("reader", Version::V5));
         self.connect(reader);
-        let filters = vec![Subscription::plain("#", Qos::AtLeastOnce)];
+        let filters = vec![Subscription::plain("#", QoS::AtLeastOnce)];
         self.step(reader, Action::Subscribe { filters, subscription_id: None });
     }
 
-    fn step(&mut self, client: ClientNo, action: Action) {
-        self.scenario.step(When::At(Instant::from_millis(self.now_ms)), client, action);
+    fn step(&mut self, client: ClientIndex, action: Action) {
+        self.scenario.step(Trigger::At(Instant::from_millis(self.now_ms)), client, action);
     }
 }
 
 /// A producer, and the consumers whose queues it fills while they are offline.
-struct Backlog {
-    producer: ClientNo,
+struct BacklogWorkload {
+    producer: ClientIndex,
     /// Each consumer with the filter that it has yet to subscribe to.
-    consumers: Vec<(ClientNo, Option<Subscription>)>,
+    consumers: Vec<(ClientIndex, Option<Subscription>)>,
 }
 
 impl Script {
-    fn add_backlog(&mut self) -> Backlog {
+    fn add_backlog(&mut self) -> BacklogWorkload {
         let qos = *self.rng.pick(&RELIABLE);
         let consumers = [
             ("archive".to_owned(), Subscription::plain("bulk/#", qos)),
-            ("sampler".to_owned(), Subscription::plain("bulk/0/t", Qos::AtLeastOnce)),
-            (format!("{MEMBER_PREFIX}0"), Subscription::plain("$share/all/bulk/#", Qos::AtLeastOnce)),
-            (format!("{MEMBER_PREFIX}1"), Subscription::plain("$share/all/bulk/#", Qos::AtLeastOnce)),
+            ("sampler".to_owned(), Subscription::plain("bulk/0/t", QoS::AtLeastOnce)),
+            (format!("{MEMBER_PREFIX}0"), Subscription::plain("$share/all/bulk/#", QoS::AtLeastOnce)),
+            (format!("{MEMBER_PREFIX}1"), Subscription::plain("$share/all/bulk/#", QoS::AtLeastOnce)),
         ];
         // Any member can get a message, so all of them must see the same properties.
         let version = *self.rng.pick(&[Version::V311, Version::V5]);
@@ -281,12 +281,12 @@ impl Script {
             (self.add_client(ClientSpec::durable(&name, version)), Some(subscription))
         });
         let producer = self.add_client(ClientSpec::durable("producer", Version::V5));
-        Backlog { producer, consumers: consumers.to_vec() }
+        BacklogWorkload { producer, consumers: consumers.to_vec() }
     }
 
     /// Consumers drain their queues during the first second of a period, and leave. Then the producer queues
     /// enough messages to fill several segments.
-    fn use_backlog(&mut self, backlog: &mut Backlog) {
+    fn use_backlog(&mut self, backlog: &mut BacklogWorkload) {
         let start_ms = self.now_ms;
         for (consumer, subscription) in &mut backlog.consumers {
             if subscription.is_none() && self.rng.chance(1, 3) {
@@ -317,9 +317,9 @@ impl Script {
     }
 }
 
-fn step_time(when: When) -> Instant {
+fn step_time(when: Trigger) -> Instant {
     match when {
-        When::At(at) => at,
-        When::After { .. } | When::Received { .. } => unreachable!("the script has only timed steps"),
+        Trigger::At(at) => at,
+        Trigger::After { .. } | Trigger::Received { .. } => unreachable!("the script has only timed steps"),
     }
 }

@@ -1,6 +1,6 @@
 //! Changes to a cluster that its clients must not notice: options, and faults during the script's pauses.
 
-use super::script::{Pause, Script};
+use super::script::{RoundPause, Script};
 use crate::generate::generator::cluster::upgrades::upgrade;
 use crate::generate::generator::low_threshold_range;
 use broker_core::ids::NodeId;
@@ -10,21 +10,21 @@ use sim::scenario::{BrokerOption, FaultKind, NodeSpec, Scenario, Threshold};
 /// The length of a fault. The cluster recovers in the rest of the pause.
 const FAULT_MS: u64 = 1_500;
 
-pub(super) struct Variation {
+pub(super) struct ScenarioVariation {
     /// The script's scenario with the changes.
     pub(super) scenario: Scenario,
     /// A description of each change.
     pub(super) changes: Vec<String>,
     /// The pauses with faults, during which a timer may fire late.
-    pub(super) outages: Vec<Pause>,
+    pub(super) outages: Vec<RoundPause>,
     rng: Rng,
     /// Whether a fault has changed the members or their versions. A run has at most one such fault.
     is_reconfigured: bool,
 }
 
-impl Variation {
+impl ScenarioVariation {
     pub(super) fn new(script: &Script) -> Self {
-        let mut variation = Variation {
+        let mut variation = ScenarioVariation {
             scenario: script.scenario.clone(),
             changes: Vec::new(),
             outages: Vec::new(),

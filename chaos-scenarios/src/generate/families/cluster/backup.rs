@@ -5,11 +5,11 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
-use crate::generate::generator::cluster::faults::ClusterFamilies;
+use crate::generate::generator::cluster::faults::ClusterFaultClasses;
 use crate::generate::generator::cluster::outage;
 use broker_core::ids::NodeId;
-use sim::history::{ClientNo, Qos};
-use sim::scenario::{FaultKind, Scenario, Span, Weights};
+use sim::history::{ClientIndex, QoS};
+use sim::scenario::{FaultKind, OpWeights, RandomRange, Scenario};
 
 pub(super) static FAMILY: ScenarioFamily = ScenarioFamily::new(
     "backup-and-restore",
@@ -33,7 +33,7 @@ fn make(seed: u64) -> Scenario {
     (0..builder.rng.between(1, 3)).for_each(|number| add_publisher(&mut builder, number, backup_ms));
     if builder.rng.chance(1, 2) {
         let crash_ms = backup_ms - builder.ms(1, 50);
-        for client in (0..builder.scenario.clients.len() as u32).map(ClientNo) {
+        for client in (0..builder.scenario.clients.len() as u32).map(ClientIndex) {
             builder.fault(crash_ms, SAFETY_MS, FaultKind::ClientCrash { client });
         }
     }
@@ -62,7 +62,7 @@ fn add_subscriber(builder: &mut ScenarioBuilder, number: u64, backup_ms: u64) {
     builder.spec(client).receive_max = *builder.rng.pick(&[None, Some(2), Some(20)]);
     match builder.rng.below(4) {
         0 => {}
-        1 => builder.spec(client).conduct.ack_ms = Span { min: 0, max: 200 },
+        1 => builder.spec(client).conduct.ack_ms = RandomRange { min: 0, max: 200 },
         2 => {
             let from_ms = backup_ms - builder.ms(50, 1_000);
             builder.fault(from_ms, backup_ms + 2_000, FaultKind::NoAck { client });
@@ -77,12 +77,12 @@ fn add_subscriber(builder: &mut ScenarioBuilder, number: u64, backup_ms: u64) {
 /// Adds a durable publisher. Large payloads make a shard's export span several chunks.
 fn add_publisher(builder: &mut ScenarioBuilder, number: u64, backup_ms: u64) {
     let client = builder.durable(&format!("publisher{number}"));
-    let weights = Weights { publish_qos1: 8, publish_qos2: 12, retain: 4, clear: 1, ..NOTHING };
+    let weights = OpWeights { publish_qos1: 8, publish_qos2: 12, retain: 4, clear: 1, ..NOTHING };
     builder.work(client, (300, backup_ms + 2_000), (5, 90), weights, &TOPICS);
     let max = *builder.rng.pick(&[100, 100, 100, 8_000]);
-    builder.spec(client).workload.as_mut().expect("set above").payload_bytes = Span { min: 0, max };
+    builder.spec(client).workload.as_mut().expect("set above").payload_bytes = RandomRange { min: 0, max };
     if builder.rng.chance(1, 2) {
-        builder.will(client, "lab/c/will", Qos::ExactlyOnce, 0);
+        builder.will(client, "lab/c/will", QoS::ExactlyOnce, 0);
     }
 }
 
@@ -98,7 +98,7 @@ pub(super) fn add_fault(builder: &mut ScenarioBuilder, from_ms: u64) {
             builder.fault(from_ms, from_ms + length_ms, kind);
         }
         _ => {
-            let families = ClusterFamilies::draw(&mut builder.rng);
+            let families = ClusterFaultClasses::draw(&mut builder.rng);
             for (from_ms, until_ms, kind) in families.fault(&mut builder.rng, &nodes, from_ms) {
                 builder.fault(from_ms, until_ms, kind);
             }

@@ -9,20 +9,22 @@ use crate::generate::generator::cluster;
 use broker_core::TopicName;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::limits::GroupLimits;
-use broker_core::membership::Placement;
+use broker_core::membership::ShardMap;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Qos, Subscription};
-use sim::scenario::{Action, Architecture, FaultKind, PublishSpec, Roams, Scenario, Span, Weights};
+use sim::history::{ClientIndex, QoS, Subscription};
+use sim::scenario::{
+    Action, Architecture, FailoverPolicy, FaultKind, OpWeights, PublishSpec, RandomRange, Scenario,
+};
 
 pub(super) const SPAN: ScenarioFamily = ScenarioFamily::new(
-    "more-than-a-span",
+    "push-window-overflow",
     "delivery stalls after one push window until the next publish, or reuses packet identifiers that are in flight",
     "ours",
     span,
 );
 
 pub(super) const BEHIND: ScenarioFamily = ScenarioFamily::new(
-    "far-behind",
+    "snapshot-catch-up",
     "a lagging replica installs a partial or mixed snapshot, and loses acknowledged data when it leads",
     "ours",
     behind,
@@ -36,21 +38,21 @@ pub(super) const LARGE: ScenarioFamily = ScenarioFamily::new(
 );
 
 pub(super) const FLOOD: ScenarioFamily = ScenarioFamily::new(
-    "flood-while-nobody-leads",
+    "leaderless-flood",
     "publishes pile up without bound while a shard has no leader, or the gateway never resumes reading",
     "ours",
     flood,
 );
 
 pub(super) const MINUTE: ScenarioFamily = ScenarioFamily::new(
-    "a-minute-later",
+    "state-expiry",
     "state that a shard discards after a minute reappears, or was still needed",
     "ours",
     minute,
 );
 
 pub(super) const CROWD: ScenarioFamily = ScenarioFamily::new(
-    "crowd-moves",
+    "mass-reconnect",
     "when many clients leave a node at once, some are never disconnected or get messages out of order",
     "ours",
     crowd,
@@ -66,7 +68,7 @@ const FILTERS: [&str; 15] = [
 /// its clean sessions, and at most 528 for a durable session. Each filter of a SUBSCRIBE receives all
 /// retained messages, so a few filters and messages are enough to exceed a span.
 fn span(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::in_cluster("more-than-a-span", seed);
+    let mut builder = ScenarioBuilder::in_cluster("push-window-overflow", seed);
     // With 64 shards each shard has so few packet identifiers that they wrap around.
     let shards = *builder.rng.pick(&[1, 1, 1, 2, 64]);
     builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
@@ -93,14 +95,14 @@ fn span(seed: u64) -> Scenario {
     inject_fault(&mut builder, shard, home, at_ms);
     if builder.rng.chance(1, 2) {
         let later_ms = builder.ms(at_ms + 100, 7_000);
-        builder.publish(later_ms, writer, &topics[0], Qos::AtLeastOnce);
+        builder.publish(later_ms, writer, &topics[0], QoS::AtLeastOnce);
     }
     // A later publish would advance a stalled queue of clean sessions by one send window (span), and so hide
     // the stall. These subscribers need several windows.
     for number in 0..*builder.rng.pick(&[0, 4, 4]) {
         let reader = builder.clean(&format!("more{number}"));
         builder.prefer_node(reader, home);
-        let filters = FILTERS.iter().map(|filter| Subscription::plain(*filter, Qos::AtLeastOnce)).collect();
+        let filters = FILTERS.iter().map(|filter| Subscription::plain(*filter, QoS::AtLeastOnce)).collect();
         builder.at(at_ms, reader, Action::Subscribe { filters, subscription_id: None });
     }
     builder.ends(7_500)
@@ -108,7 +110,7 @@ fn span(seed: u64) -> Scenario {
 
 /// Topics under `s/t/` that all belong to one shard, and that shard.
 pub(super) fn of_one_shard(shards: u16, count: usize) -> (ShardId, Vec<String>) {
-    let placement = Placement::new(shards);
+    let placement = ShardMap::new(shards);
     let shard_of = |topic: &String| {
         placement.topic_shard(&TopicName::parse(topic.as_str().into()).expect("the topic has no wildcard"))
     };
@@ -138,7 +140,7 @@ pub(super) fn inject_fault(builder: &mut ScenarioBuilder, shard: ShardId, home: 
 /// Takes each node down in turn, long enough to need a snapshot. The next outage then makes the quorum depend
 /// on the node that has just caught up.
 fn behind(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::in_cluster("far-behind", seed);
+    let mut builder = ScenarioBuilder::in_cluster("snapshot-catch-up", seed);
     let append_bytes_max = *builder.rng.pick(&[0, 200, 1_000, 1 << 20]);
     let limits = GroupLimits {
         kept_entries_max: *builder.rng.pick(&[0, 1, 5, 30]),
@@ -152,12 +154,12 @@ fn behind(seed: u64) -> Scenario {
     }
     for name in ["one", "two"] {
         let publisher = builder.durable(name);
-        let weights = Weights { retain: 1, ..RELIABLE };
+        let weights = OpWeights { retain: 1, ..RELIABLE };
         builder.work(publisher, (200, 11_000), (5, 80), weights, &["t/a", "t/b", "t/c", "t/d"]);
     }
     let (awake, sleeper) = (builder.durable("awake"), builder.durable("sleeper"));
     for subscriber in [awake, sleeper] {
-        builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+        builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
     }
     builder.away(sleeper, 700, 11_500);
     let nodes = builder.nodes.clone();
@@ -225,7 +227,7 @@ fn large(seed: u64) -> Scenario {
     }
     let late = builder.clean("late");
     builder.spec(late).connect_at = Some(Instant::from_millis(4_500));
-    builder.subscribe(4_500, late, "#", Qos::AtLeastOnce);
+    builder.subscribe(4_500, late, "#", QoS::AtLeastOnce);
     let (home, at_ms) = (builder.any_node(), builder.ms(3_500, 5_000));
     inject_fault(&mut builder, ShardId(0), home, at_ms);
     builder.ends(6_500)
@@ -234,7 +236,7 @@ fn large(seed: u64) -> Scenario {
 /// Exceeds the read-ahead limit: a node stops reading from a client when 4,096 of its packets wait for the
 /// log. QoS 0 messages wait for the log too if they follow a retained publish.
 fn flood(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::in_cluster("flood-while-nobody-leads", seed);
+    let mut builder = ScenarioBuilder::in_cluster("leaderless-flood", seed);
     let shards = *builder.rng.pick(&[1, 2]);
     builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
     let (shard, topics) = of_one_shard(shards, 2);
@@ -255,38 +257,38 @@ fn flood(seed: u64) -> Scenario {
     builder.at(
         begins_ms,
         publisher,
-        Action::Publish(PublishSpec::new(&topics[0], Qos::AtMostOnce).retained()),
+        Action::Publish(PublishSpec::new(&topics[0], QoS::AtMostOnce).retained()),
     );
     let span = (begins_ms + 5, begins_ms + builder.ms(450, 700));
-    let weights = Weights { publish_qos0: 1, ..NOTHING };
+    let weights = OpWeights { publish_qos0: 1, ..NOTHING };
     builder.work(publisher, span, (0, 0), weights, &[&topics[0]]);
     for _ in 0..5 {
         let at_ms = builder.ms(span.1, 6_000);
-        builder.publish(at_ms, publisher, &topics[1], Qos::AtLeastOnce);
+        builder.publish(at_ms, publisher, &topics[1], QoS::AtLeastOnce);
     }
     builder.ends(6_500)
 }
 
 /// Runs for over a minute, after which a shard forgets its publishers and the ended sessions of other shards.
 fn minute(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::in_cluster("a-minute-later", seed);
+    let mut builder = ScenarioBuilder::in_cluster("state-expiry", seed);
     let topics = ["t/a", "t/b", "t/c", "t/d"];
     let again_ms = 62_000 + builder.ms(0, 6_000);
     for name in ["one", "two", "three"] {
         let client = builder.durable_v5(name);
         builder.spec(client).session_expiry_s = *builder.rng.pick(&[2, 30, 3_600]);
-        builder.spec(client).roams = *builder.rng.pick(&[Roams::Stay, Roams::Next]);
+        builder.spec(client).failover = *builder.rng.pick(&[FailoverPolicy::Stay, FailoverPolicy::Next]);
         for topic in topics {
             let (at_ms, qos) = (builder.ms(300, 3_000), builder.any_qos());
             builder.publish(at_ms, client, topic, qos);
         }
-        builder.subscribe(50, client, "t/#", Qos::ExactlyOnce);
+        builder.subscribe(50, client, "t/#", QoS::ExactlyOnce);
         if builder.rng.chance(2, 3) {
             let gone_ms = builder.ms(1_000, 3_500);
             let back_ms = *builder.rng.pick(&[gone_ms + 500, again_ms - 1_000, again_ms + 500]);
             builder.away(client, gone_ms, back_ms);
         }
-        let weights = Weights { publish_qos0: 1, retain: 1, takeover: 1, drop: 1, ..RELIABLE };
+        let weights = OpWeights { publish_qos0: 1, retain: 1, takeover: 1, drop: 1, ..RELIABLE };
         builder.work(client, (again_ms, again_ms + 4_000), (10, 200), weights, &topics);
     }
     let shard = ShardId(u16::try_from(builder.rng.below(8)).expect("few shards"));
@@ -303,18 +305,18 @@ fn minute(seed: u64) -> Scenario {
 /// Exceeds three limits: a node disconnects 64 clients per tick, and a shard buffers 256 QoS 0 messages for a
 /// session that is being attached, and 16,384 for all such sessions together.
 fn crowd(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::in_cluster("crowd-moves", seed);
+    let mut builder = ScenarioBuilder::in_cluster("mass-reconnect", seed);
     let shards = *builder.rng.pick(&[1, 2]);
     builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
     let home = builder.any_node();
-    let crowd: Vec<ClientNo> =
+    let crowd: Vec<ClientIndex> =
         (0..builder.ms(66, 80)).map(|number| builder.durable(&format!("c{number}"))).collect();
     let moves_ms = builder.ms(3_000, 3_300);
     let most_are_away = builder.rng.chance(1, 2);
     for client in crowd {
         builder.prefer_node(client, home);
-        builder.spec(client).roams = Roams::Next;
-        builder.subscribe(50, client, "q/#", Qos::AtMostOnce);
+        builder.spec(client).failover = FailoverPolicy::Next;
+        builder.subscribe(50, client, "q/#", QoS::AtMostOnce);
         if most_are_away && builder.rng.chance(7, 8) {
             // These clients stay offline for longer than their messages are buffered.
             let back_ms = moves_ms + builder.ms(2_000, 3_000);
@@ -326,10 +328,10 @@ fn crowd(seed: u64) -> Scenario {
         publisher,
         (moves_ms, moves_ms + 500),
         (1, 1),
-        Weights { publish_qos0: 1, ..NOTHING },
+        OpWeights { publish_qos0: 1, ..NOTHING },
         &["q/a"],
     );
     builder.fault(moves_ms, 7_000, FaultKind::Drain { node: home });
-    builder.scenario.topology.latency_us = Span { min: 100, max: 300 };
+    builder.scenario.topology.latency_us = RandomRange { min: 100, max: 300 };
     builder.ends(7_500)
 }

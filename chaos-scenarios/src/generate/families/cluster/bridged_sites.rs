@@ -11,10 +11,10 @@ use crate::generate::generator::sites::add_swarm_faults;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Qos, Version};
+use sim::history::{ClientIndex, QoS, Version};
 use sim::scenario::{
     AccessAction, AccessList, AccessRule, Action, Architecture, BridgeCommand, BuggifyPoint, Direction,
-    FaultKind, NodeSpec, PublishSpec, Scenario, Span, Weights, When,
+    FaultKind, NodeSpec, OpWeights, PublishSpec, RandomRange, Scenario, Trigger,
 };
 
 pub(super) static FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -75,7 +75,7 @@ fn make(seed: u64) -> Scenario {
     let (remote_nodes, both_dial) = (remote.len() as u8, is_v5 && rng.chance(1, 2));
     scenario.fault(0, 0, FaultKind::BridgedSites { remote_nodes, client: link, both_dial });
     let (outgoing, incoming) = (OUTGOING.map(String::from).into(), INCOMING.map(String::from).into());
-    let qos = *rng.pick(&[Qos::AtLeastOnce, Qos::ExactlyOnce, Qos::ExactlyOnce, Qos::ExactlyOnce]);
+    let qos = *rng.pick(&[QoS::AtLeastOnce, QoS::ExactlyOnce, QoS::ExactlyOnce, QoS::ExactlyOnce]);
     scenario.fault(
         0,
         0,
@@ -116,20 +116,20 @@ fn add_nodes(builder: &mut ScenarioBuilder) -> [Vec<NodeId>; 2] {
 }
 
 /// Adds a subscriber, a publisher and a writer of retained messages to a site. Returns the writer.
-fn add_clients(builder: &mut ScenarioBuilder, site: usize, nodes: &[NodeId], prefix: &str) -> ClientNo {
+fn add_clients(builder: &mut ScenarioBuilder, site: usize, nodes: &[NodeId], prefix: &str) -> ClientIndex {
     builder.nodes = nodes.to_vec();
     let [subscriber, publisher, writer] =
         ["subscriber", "publisher", "writer"].map(|role| builder.durable(&format!("{role}{}", site + 1)));
-    builder.subscribe(20, subscriber, "#", Qos::ExactlyOnce);
-    builder.subscribe(20, subscriber, "$SYS/broker/connection/+/state", Qos::AtMostOnce);
+    builder.subscribe(20, subscriber, "#", QoS::ExactlyOnce);
+    builder.subscribe(20, subscriber, "$SYS/broker/connection/+/state", QoS::AtMostOnce);
 
-    let weights = Weights { publish_qos0: 1, publish_qos1: 4, publish_qos2: 12, ..NOTHING };
+    let weights = OpWeights { publish_qos0: 1, publish_qos1: 4, publish_qos2: 12, ..NOTHING };
     builder.work(publisher, (300, WORK_MS), (1, 300), weights, &[]);
     let expiry_percent = *builder.rng.pick(&[0, 0, 30]);
     let load = builder.spec(publisher).workload.as_mut().expect("the publisher has a workload");
     load.topics = TOPICS[site].map(|topic| format!("{prefix}{topic}")).into();
     (load.payload_bytes.max, load.expiry_percent, load.expiry_s) =
-        (300, expiry_percent, Span { min: 1, max: 8 });
+        (300, expiry_percent, RandomRange { min: 1, max: 8 });
     for _ in 0..3 {
         let mut spec = PublishSpec::new(&format!("{prefix}both/a"), builder.reliable());
         spec.user_properties =
@@ -138,7 +138,7 @@ fn add_clients(builder: &mut ScenarioBuilder, site: usize, nodes: &[NodeId], pre
         builder.at(at_ms, publisher, Action::Publish(spec));
     }
 
-    builder.work(writer, (300, WORK_MS), (1, 600), Weights { retain: 4, clear: 1, ..NOTHING }, &[]);
+    builder.work(writer, (300, WORK_MS), (1, 600), OpWeights { retain: 4, clear: 1, ..NOTHING }, &[]);
     let load = builder.spec(writer).workload.as_mut().expect("the writer has a workload");
     let topics =
         RETAINED[site].iter().flat_map(|parent| (0..3).map(move |n| format!("{prefix}{parent}/{n}")));
@@ -147,7 +147,7 @@ fn add_clients(builder: &mut ScenarioBuilder, site: usize, nodes: &[NodeId], pre
 }
 
 /// Adds the client that stands for the bridge, and faults that make the bridge reconnect with open exchanges.
-fn add_link(builder: &mut ScenarioBuilder) -> ClientNo {
+fn add_link(builder: &mut ScenarioBuilder) -> ClientIndex {
     let client = builder.durable("bridge");
     builder.spec(client).connect_at = None;
     builder.spec(client).keep_alive_s = *builder.rng.pick(&[2, 4, 10]);
@@ -184,7 +184,7 @@ fn add_commands(builder: &mut ScenarioBuilder) {
 }
 
 /// Denies the bridge a topic at the remote site for a while.
-fn forbid(builder: &mut ScenarioBuilder, link: ClientNo, filter: String) {
+fn forbid(builder: &mut ScenarioBuilder, link: ClientIndex, filter: String) {
     let rule = AccessRule { client: Some(link), allow: false, action: AccessAction::Publish, filter };
     for (from_ms, rules) in [(0, vec![rule]), (builder.ms(2_000, WORK_MS), Vec::new())] {
         builder.scenario.acl.push(AccessList { from: Instant::from_millis(from_ms), rules, otherwise: true });
@@ -193,23 +193,23 @@ fn forbid(builder: &mut ScenarioBuilder, link: ClientNo, filter: String) {
 
 /// Cuts the link once the nodes have recovered, when even retained QoS 0 messages must survive. Meanwhile
 /// `writer` replaces messages of each QoS by messages of each QoS, and a permanent message by one that expires.
-fn add_final_outage(scenario: &mut Scenario, rng: &mut Rng, client: ClientNo, writer: ClientNo) {
+fn add_final_outage(scenario: &mut Scenario, rng: &mut Rng, client: ClientIndex, writer: ClientIndex) {
     let from_ms = scenario.phases.safety_ms + RECOVERY_MS;
     scenario.phases.safety_ms = from_ms + OUTAGE_MS;
     scenario.fault(from_ms, from_ms, FaultKind::Reset { client });
     scenario.fault(from_ms + 1, from_ms + OUTAGE_MS, FaultKind::Stall { client, direction: Direction::Both });
     for number in 0..8 {
-        let qos = *rng.pick(&[Qos::AtMostOnce, Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce]);
+        let qos = *rng.pick(&[QoS::AtMostOnce, QoS::AtMostOnce, QoS::AtLeastOnce, QoS::ExactlyOnce]);
         let spec = PublishSpec::new(&format!("up/late/{}", number % 4), qos).retained();
         scenario.step(
-            When::At(Instant::from_millis(from_ms + 400 + 50 * number)),
+            Trigger::At(Instant::from_millis(from_ms + 400 + 50 * number)),
             writer,
             Action::Publish(spec),
         );
     }
-    let qos = *rng.pick(&[Qos::AtLeastOnce, Qos::ExactlyOnce]);
+    let qos = *rng.pick(&[QoS::AtLeastOnce, QoS::ExactlyOnce]);
     for (at_ms, expiry_s) in [(from_ms - 500, None), (from_ms + 200, Some(1))] {
         let spec = PublishSpec { expiry_s, ..PublishSpec::new("up/late/expiring", qos).retained() };
-        scenario.step(When::At(Instant::from_millis(at_ms)), writer, Action::Publish(spec));
+        scenario.step(Trigger::At(Instant::from_millis(at_ms)), writer, Action::Publish(spec));
     }
 }

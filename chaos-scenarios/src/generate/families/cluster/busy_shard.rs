@@ -2,8 +2,8 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
-use sim::history::Qos;
-use sim::scenario::{Action, Architecture, PublishSpec, Scenario, Span, Weights};
+use sim::history::QoS;
+use sim::scenario::{Action, Architecture, OpWeights, PublishSpec, RandomRange, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "busy-shard",
@@ -19,21 +19,21 @@ const BEGIN_MS: u64 = 28_000;
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("busy-shard", seed);
     builder.scenario.architecture = Architecture::Ownership { shards: 1, replicas: 3 };
-    builder.scenario.topology.peers.latency_us = Span { min: 20, max: 60 };
+    builder.scenario.topology.peers.latency_us = RandomRange { min: 20, max: 60 };
     for node in &mut builder.scenario.topology.nodes {
-        node.sync_us = Span { min: 20, max: 60 };
+        node.sync_us = RandomRange { min: 20, max: 60 };
     }
     for name in ["one", "two"] {
         let publisher = builder.durable(name);
-        let weights = Weights { publish_qos1: 1, ..NOTHING };
+        let weights = OpWeights { publish_qos1: 1, ..NOTHING };
         builder.work(publisher, (BEGIN_MS, BEGIN_MS + 2_600), (1, 1), weights, &["busy/a", "busy/b"]);
     }
     let (publisher, subscriber) = (builder.durable_v5("publisher"), builder.durable_v5("subscriber"));
-    builder.subscribe(50, subscriber, "brief", Qos::AtLeastOnce);
+    builder.subscribe(50, subscriber, "brief", QoS::AtLeastOnce);
     builder.leave(400, subscriber);
     for _ in 0..5 {
         let at_ms = BEGIN_MS + builder.ms(100, 300);
-        let spec = PublishSpec { expiry_s: Some(1), ..PublishSpec::new("brief", Qos::AtLeastOnce) };
+        let spec = PublishSpec { expiry_s: Some(1), ..PublishSpec::new("brief", QoS::AtLeastOnce) };
         builder.at(at_ms, publisher, Action::Publish(spec));
     }
     builder.connect(BEGIN_MS + 2_500, subscriber);

@@ -11,7 +11,7 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{SETTLED_MS, ScenarioBuilder};
 use crate::generate::generator::cluster;
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -31,15 +31,15 @@ fn make(seed: u64) -> Scenario {
     let (old, new, gateway) = (nodes[0], nodes[1], nodes[2]);
     let subscriber = builder.clean("subscriber");
     builder.prefer_node(subscriber, new);
-    builder.subscribe(50, subscriber, "t/#", Qos::AtLeastOnce);
+    builder.subscribe(50, subscriber, "t/#", QoS::AtLeastOnce);
     // With several topics, the leadership of some topic's shard is likely to move from `old` to `new`.
     for number in 0..8 {
         let (publisher, topic) = (builder.durable(&format!("publisher{number}")), format!("t/{number}"));
         builder.prefer_node(publisher, gateway);
-        let logged = PublishSpec::new(&topic, Qos::AtLeastOnce).retained();
+        let logged = PublishSpec::new(&topic, QoS::AtLeastOnce).retained();
         builder.at(STOP_MS - 200, publisher, Action::Publish(logged));
-        builder.publish(STOP_MS + 800, publisher, &topic, Qos::AtLeastOnce);
-        builder.publish(STOP_MS + 1_700, publisher, &topic, Qos::AtLeastOnce);
+        builder.publish(STOP_MS + 800, publisher, &topic, QoS::AtLeastOnce);
+        builder.publish(STOP_MS + 1_700, publisher, &topic, QoS::AtLeastOnce);
     }
     let latency = |from, to, extra_ms| FaultKind::PeerLatency { from, to, extra_ms };
     let (answer_ms, resend_ms, sync_ms) = (builder.ms(750, 850), builder.ms(100, 250), builder.ms(380, 470));

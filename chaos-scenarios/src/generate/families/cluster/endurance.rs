@@ -3,7 +3,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(crate) static ALL: [ScenarioFamily; 2] = [PACKET_LOSS, RESTARTS_IN_A_ROW];
@@ -68,7 +68,7 @@ fn with_traffic(mut builder: ScenarioBuilder, end_ms: u64) -> Scenario {
     }
     for name in ["three", "four"] {
         let subscriber = builder.durable(name);
-        builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+        builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
     }
     builder.ends(end_ms)
 }

@@ -3,8 +3,8 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use sim::history::Qos;
-use sim::scenario::{FaultKind, Scenario, Span};
+use sim::history::QoS;
+use sim::scenario::{FaultKind, RandomRange, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "forgotten-session",
@@ -30,9 +30,9 @@ fn make(seed: u64) -> Scenario {
         builder.fault(0, 10, FaultKind::SmallDisk { node, bytes: 6 * QUEUE_BYTES_MAX });
     }
     let (forgotten, logger) = (builder.durable("forgotten"), builder.durable("logger"));
-    builder.subscribe(20, forgotten, "#", Qos::AtLeastOnce);
+    builder.subscribe(20, forgotten, "#", QoS::AtLeastOnce);
     builder.away(forgotten, 500, END_MS);
-    builder.subscribe(20, logger, "#", Qos::AtLeastOnce);
+    builder.subscribe(20, logger, "#", QoS::AtLeastOnce);
     let topics: Vec<String> = (0..32).map(|number| format!("room{number}/image")).collect();
     let camera = builder.durable_v5("camera");
     builder.work(
@@ -42,6 +42,6 @@ fn make(seed: u64) -> Scenario {
         RELIABLE,
         &topics.iter().map(String::as_str).collect::<Vec<_>>(),
     );
-    builder.spec(camera).workload.as_mut().expect("set above").payload_bytes = Span::exactly(4_000);
+    builder.spec(camera).workload.as_mut().expect("set above").payload_bytes = RandomRange::exactly(4_000);
     builder.ends(END_MS + 3_000)
 }

@@ -2,27 +2,27 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "full-member",
+    "full-member-disk",
     "a member with a full disk keeps leading, counts towards a quorum, or does not recover when space returns",
     "ours",
     make,
 );
 
 fn make(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::in_cluster("full-member", seed);
+    let mut builder = ScenarioBuilder::in_cluster("full-member-disk", seed);
     for name in ["one", "two", "three"] {
         let publisher = builder.durable(name);
         builder.work(publisher, (200, 12_000), (5, 60), RELIABLE, &["t/a", "t/b", "t/c", "t/d"]);
         builder.spec(publisher).workload.as_mut().expect("set above").payload_bytes.max = 1_000;
     }
     let subscriber = builder.durable("subscriber");
-    builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+    builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
     let sleeper = builder.durable("sleeper");
-    builder.subscribe(50, sleeper, "t/#", Qos::AtLeastOnce);
+    builder.subscribe(50, sleeper, "t/#", QoS::AtLeastOnce);
     builder.away(sleeper, 700, 12_500);
     for _ in 0..builder.ms(1, 4) {
         let (node, from_ms) = (builder.any_node(), builder.ms(500, 8_000));

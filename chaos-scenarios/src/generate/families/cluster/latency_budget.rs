@@ -4,7 +4,7 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use broker_core::ids::ShardId;
-use sim::scenario::{BrokerOption, FaultKind, Scenario, Weights};
+use sim::scenario::{BrokerOption, FaultKind, OpWeights, Scenario};
 
 pub(super) static FAMILY: ScenarioFamily = ScenarioFamily::new(
     "latency-budget",
@@ -15,7 +15,7 @@ pub(super) static FAMILY: ScenarioFamily = ScenarioFamily::new(
 .of_one_version();
 
 const TOPICS: [&str; 3] = ["lab/a/t", "lab/b/t", "lab/c/t"];
-const READINGS: Weights = Weights { publish_qos0: 1, publish_qos1: 4, publish_qos2: 1, ..NOTHING };
+const READINGS: OpWeights = OpWeights { publish_qos0: 1, publish_qos1: 4, publish_qos2: 1, ..NOTHING };
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster(FAMILY.name, seed);

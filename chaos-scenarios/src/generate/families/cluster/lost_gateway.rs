@@ -5,8 +5,8 @@ use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Qos, Version};
-use sim::scenario::{Action, FaultKind, NodeSpec, PublishSpec, Scenario, Weights};
+use sim::history::{ClientIndex, QoS, Version};
+use sim::scenario::{Action, FaultKind, NodeSpec, OpWeights, PublishSpec, Scenario};
 
 pub(super) static FAMILY: ScenarioFamily = ScenarioFamily::new(
     "lost-gateway",
@@ -17,7 +17,7 @@ pub(super) static FAMILY: ScenarioFamily = ScenarioFamily::new(
 .of_one_version();
 
 const TOPICS: [&str; 3] = ["lab/a/t", "lab/b/t", "lab/c/t"];
-const READINGS: Weights = Weights { publish_qos0: 2, publish_qos1: 1, publish_qos2: 2, ..NOTHING };
+const READINGS: OpWeights = OpWeights { publish_qos0: 2, publish_qos1: 1, publish_qos2: 2, ..NOTHING };
 const CONNECT_MS: u64 = 2_500;
 const LOSS_MS: u64 = 6_000;
 const END_MS: u64 = LOSS_MS + 19_000;
@@ -44,7 +44,7 @@ fn make(seed: u64) -> Scenario {
     if let Some(client) = link {
         scenario.fault(0, 0, FaultKind::BridgedSites { remote_nodes: 1, client, both_dial: false });
         let (outgoing, incoming) = (vec!["state/#".into(), "lab/#".into()], vec!["state/#".into()]);
-        let (remote_prefix, qos) = (String::new(), Qos::AtLeastOnce);
+        let (remote_prefix, qos) = (String::new(), QoS::AtLeastOnce);
         scenario.fault(0, 0, FaultKind::BridgeRules { outgoing, incoming, remote_prefix, qos });
     }
     scenario
@@ -52,12 +52,12 @@ fn make(seed: u64) -> Scenario {
 
 /// Adds two loggers and a group at each QoS. One consumer of each pair fails with the node `lost`.
 fn add_consumers(builder: &mut ScenarioBuilder, lost: NodeId, healthy: NodeId, loss_ms: u64) {
-    let groups = [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce].map(|qos| (Some(qos as u8), qos));
+    let groups = [QoS::AtMostOnce, QoS::AtLeastOnce, QoS::ExactlyOnce].map(|qos| (Some(qos as u8), qos));
     for (group, qos) in groups.into_iter().chain([(None, builder.any_qos())]) {
         let filter = group.map_or("lab/#".to_owned(), |group| format!("$share/g{group}/lab/#"));
         for node in [healthy, lost] {
             let name = group.map_or(format!("logger{node}"), |group| format!("worker{group}-{node}"));
-            let is_clean = group.is_some() && qos != Qos::AtMostOnce && builder.rng.chance(1, 2);
+            let is_clean = group.is_some() && qos != QoS::AtMostOnce && builder.rng.chance(1, 2);
             let consumer = if is_clean { builder.clean(&name) } else { builder.durable(&name) };
             builder.prefer_node(consumer, node);
             builder.spec(consumer).receive_max = *builder.rng.pick(&[None, None, Some(2)]);
@@ -75,7 +75,7 @@ fn add_consumers(builder: &mut ScenarioBuilder, lost: NodeId, healthy: NodeId, l
 fn add_devices(builder: &mut ScenarioBuilder, lost: NodeId, healthy: NodeId, loss_ms: u64) {
     let listener = builder.durable("listener");
     builder.prefer_node(listener, healthy);
-    builder.subscribe(50, listener, "state/+", Qos::AtLeastOnce);
+    builder.subscribe(50, listener, "state/+", QoS::AtLeastOnce);
     for device in ["a", "b", "c"] {
         let client = boot(builder, &format!("{device}-1"), &format!("state/{device}"), lost, CONNECT_MS);
         builder.at(loss_ms + 1, client, Action::Drop);
@@ -84,25 +84,31 @@ fn add_devices(builder: &mut ScenarioBuilder, lost: NodeId, healthy: NodeId, los
     boot(builder, "a-2", "state/a", healthy, return_ms);
 }
 
-fn boot(builder: &mut ScenarioBuilder, client_id: &str, topic: &str, node: NodeId, at_ms: u64) -> ClientNo {
+fn boot(
+    builder: &mut ScenarioBuilder,
+    client_id: &str,
+    topic: &str,
+    node: NodeId,
+    at_ms: u64,
+) -> ClientIndex {
     let client = builder.clean(client_id);
-    builder.will(client, topic, Qos::AtLeastOnce, 0);
+    builder.will(client, topic, QoS::AtLeastOnce, 0);
     builder.prefer_node(client, node);
     let spec = builder.spec(client);
     spec.will.as_mut().expect("set above").retain = true;
     spec.connect_at = Some(Instant::from_millis(at_ms));
-    builder.at(at_ms + 1, client, Action::Publish(PublishSpec::new(topic, Qos::AtLeastOnce).retained()));
+    builder.at(at_ms + 1, client, Action::Publish(PublishSpec::new(topic, QoS::AtLeastOnce).retained()));
     client
 }
 
 /// Adds the node of the second site and its subscriber. Returns the client that stands for the bridge.
-fn add_site(builder: &mut ScenarioBuilder) -> ClientNo {
+fn add_site(builder: &mut ScenarioBuilder) -> ClientIndex {
     let nodes = &mut builder.scenario.topology.nodes;
     let node = NodeId(nodes.len() as u32 + 1);
     nodes.push(NodeSpec { node, ..nodes[0].clone() });
     builder.nodes = vec![node];
     let central = builder.durable("central");
-    builder.subscribe(50, central, "#", Qos::AtLeastOnce);
+    builder.subscribe(50, central, "#", QoS::AtLeastOnce);
     let link = builder.durable("bridge");
     // An MQTT 3.1.1 bridge fetches the remote broker's retained messages whenever it subscribes.
     let version = *builder.rng.pick(&[Version::V311, Version::V311, Version::V5]);

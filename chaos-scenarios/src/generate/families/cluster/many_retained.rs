@@ -4,8 +4,8 @@ use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use broker_core::ids::ShardId;
 use broker_core::time::Instant;
-use sim::history::Qos;
-use sim::scenario::{Action, Architecture, FaultKind, PublishSpec, Scenario, Threshold, Weights};
+use sim::history::QoS;
+use sim::scenario::{Action, Architecture, FaultKind, OpWeights, PublishSpec, Scenario, Threshold};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "many-retained",
@@ -29,7 +29,7 @@ fn make(seed: u64) -> Scenario {
         changer,
         (4_000, 7_000),
         (5, 50),
-        Weights { retain: 3, clear: 1, ..NOTHING },
+        OpWeights { retain: 3, clear: 1, ..NOTHING },
         &["m/3", "m/14", "m/15", "m/92"],
     );
     for number in 0..3 {
@@ -48,7 +48,7 @@ fn make(seed: u64) -> Scenario {
     }
     let last = builder.clean("last");
     builder.spec(last).connect_at = Some(Instant::from_millis(7_500));
-    builder.subscribe(7_500, last, "#", Qos::ExactlyOnce);
+    builder.subscribe(7_500, last, "#", QoS::ExactlyOnce);
     if builder.rng.chance(1, 2) {
         builder.fault(
             0,

@@ -4,7 +4,7 @@ use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use crate::generate::generator::cluster::{self, members};
 use broker_core::ids::NodeId;
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{Architecture, FaultKind, NodeSpec, Scenario};
 
 pub(super) const JOIN: ScenarioFamily = ScenarioFamily::new(
@@ -43,11 +43,11 @@ pub(super) const DRAIN: ScenarioFamily = ScenarioFamily::new(
 );
 
 pub(super) const CORRUPTED: ScenarioFamily = ScenarioFamily::new(
-    "rotten-disk-replaced",
+    "corrupt-disk-replaced",
     "a node keeps running on a corrupted disk, or makes the others lose data",
     "ours",
     |seed| {
-        let (mut builder, at_ms) = served("rotten-disk-replaced", seed);
+        let (mut builder, at_ms) = served("corrupt-disk-replaced", seed);
         let (node, bits) = (builder.any_node(), u32::try_from(builder.ms(1, 40)).expect("a small number"));
         builder.fault(at_ms, at_ms + 100, FaultKind::BitRot { node, bits });
         members::replace(&mut builder.scenario, at_ms + builder.rng.between(500, 3_000), node, true);
@@ -56,11 +56,11 @@ pub(super) const CORRUPTED: ScenarioFamily = ScenarioFamily::new(
 );
 
 pub(super) const WIPED: ScenarioFamily = ScenarioFamily::new(
-    "wiped-disk-comes-back",
+    "wiped-node-rejoins",
     "a wiped node rejoins under its old ID, votes twice in a term, and loses acknowledged data",
     "ours",
     |seed| {
-        let (mut builder, at_ms) = served("wiped-disk-comes-back", seed);
+        let (mut builder, at_ms) = served("wiped-node-rejoins", seed);
         let nodes = cluster::shuffled(&mut builder.rng, &builder.nodes.clone());
         let (up_to_date, wiped, absent) = (nodes[0], nodes[1], nodes[2]);
         // While `absent` is cut off, `up_to_date` and `wiped` store what is acknowledged. Then `wiped`
@@ -138,7 +138,7 @@ pub(super) const SETTINGS: ScenarioFamily = ScenarioFamily::new(
     |seed| {
         let mut builder = ScenarioBuilder::in_cluster("settings-change", seed);
         let client = builder.durable("one");
-        builder.subscribe(50, client, "t/#", Qos::AtLeastOnce);
+        builder.subscribe(50, client, "t/#", QoS::AtLeastOnce);
         builder.work(client, (200, END_MS), (200, 600), RELIABLE, &["t/a", "t/b"]);
         for _ in 0..builder.rng.between(10, 25) {
             let (node, at_ms, count) =
@@ -200,9 +200,9 @@ fn add_clients(builder: &mut ScenarioBuilder) {
     }
     for name in ["four", "five"] {
         let subscriber = builder.durable(name);
-        builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
-        builder.will(subscriber, "t/will", Qos::AtLeastOnce, 0);
+        builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
+        builder.will(subscriber, "t/will", QoS::AtLeastOnce, 0);
     }
     let passing = builder.clean("passing");
-    builder.subscribe(50, passing, "t/#", Qos::AtLeastOnce);
+    builder.subscribe(50, passing, "t/#", QoS::AtLeastOnce);
 }

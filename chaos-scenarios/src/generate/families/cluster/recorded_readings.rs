@@ -6,8 +6,8 @@ use super::backup::add_fault;
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use broker_core::internal::annotation::{ARRIVAL_PROPERTY, RECORDING_ID};
-use sim::history::{Qos, Subscription};
-use sim::scenario::{Action, FaultKind, PublishSpec, Scenario, Weights};
+use sim::history::{QoS, Subscription};
+use sim::scenario::{Action, FaultKind, OpWeights, PublishSpec, Scenario};
 
 pub(super) static FAMILY: ScenarioFamily = ScenarioFamily::new(
     "recorded-readings",
@@ -17,7 +17,8 @@ pub(super) static FAMILY: ScenarioFamily = ScenarioFamily::new(
 );
 
 const TOPICS: [&str; 3] = ["lab/a", "lab/b", "lab/c/1"];
-const READINGS: Weights = Weights { publish_qos0: 8, publish_qos1: 1, publish_qos2: 1, retain: 1, ..NOTHING };
+const READINGS: OpWeights =
+    OpWeights { publish_qos0: 8, publish_qos1: 1, publish_qos2: 1, retain: 1, ..NOTHING };
 /// The recorders leave from this time on, when the first elections are long over.
 const LEAVE_MS: u64 = 5_000;
 const RETURN_MS: u64 = 13_000;
@@ -58,11 +59,11 @@ fn make(seed: u64) -> Scenario {
 /// Adds a recorder with a recording subscription, and a reading that expires during its absence.
 fn add_recording_subscription(builder: &mut ScenarioBuilder) {
     let (recorder, gateway) = (builder.durable_v5("archive"), builder.durable_v5("gateway"));
-    let filters = vec![Subscription::plain("lab/#", Qos::AtLeastOnce)];
+    let filters = vec![Subscription::plain("lab/#", QoS::AtLeastOnce)];
     builder.at(50, recorder, Action::Subscribe { filters, subscription_id: Some(RECORDING_ID) });
     let (gone, back) = (LEAVE_MS + builder.ms(0, 1_000), RETURN_MS + builder.ms(0, 3_000));
     builder.away(recorder, gone, back);
-    let expiring = PublishSpec { expiry_s: Some(2), ..PublishSpec::new(TOPICS[0], Qos::AtLeastOnce) };
+    let expiring = PublishSpec { expiry_s: Some(2), ..PublishSpec::new(TOPICS[0], QoS::AtLeastOnce) };
     builder.at(gone + 500, gateway, Action::Publish(expiring));
 }
 
@@ -78,6 +79,6 @@ fn add_sensor(builder: &mut ScenarioBuilder, number: u8) {
         return;
     }
     let user_properties = vec![(ARRIVAL_PROPERTY.to_owned(), "1".to_owned())];
-    let forged = PublishSpec { user_properties, ..PublishSpec::new(TOPICS[0], Qos::AtLeastOnce) };
+    let forged = PublishSpec { user_properties, ..PublishSpec::new(TOPICS[0], QoS::AtLeastOnce) };
     builder.at(gone - 100, sensor, Action::Publish(forged));
 }

@@ -6,7 +6,7 @@ use broker_core::ids::NodeId;
 use sim::scenario::{Architecture, FaultKind, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "subscribed-in-between",
+    "subscribe-during-retry",
     "a message that waits for an unresponsive gateway reaches new subscribers after its publisher's later messages",
     "ours",
     make,
@@ -15,7 +15,7 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 const TOPICS: [&str; 2] = ["b/a", "b/b"];
 
 fn make(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::in_cluster("subscribed-in-between", seed);
+    let mut builder = ScenarioBuilder::in_cluster("subscribe-during-retry", seed);
     let shards = *builder.rng.pick(&[1, 2, 4]);
     builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
     let subscriber_node = builder.any_node();

@@ -3,18 +3,18 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use broker_core::time::Instant;
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "nodes-tell",
+    "sys-topics",
     "a node's $SYS messages are late, duplicated or reordered, or outlive the node",
     "ours",
     make,
 );
 
 fn make(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::in_cluster("nodes-tell", seed);
+    let mut builder = ScenarioBuilder::in_cluster("sys-topics", seed);
     let period_ms = *builder.rng.pick(&[300, 1_000]);
     for node in &mut builder.scenario.topology.nodes {
         node.report_every_ms = Some(period_ms);
@@ -24,7 +24,7 @@ fn make(seed: u64) -> Scenario {
     let (watcher, glance) = (builder.durable("watcher"), builder.clean("glance"));
     let qos = builder.any_qos();
     builder.subscribe(50, watcher, "$SYS/#", qos);
-    builder.subscribe(50, glance, "$SYS/brokers/+/uptime", Qos::ExactlyOnce);
+    builder.subscribe(50, glance, "$SYS/brokers/+/uptime", QoS::ExactlyOnce);
     if builder.rng.chance(1, 2) {
         let from_ms = builder.ms(1_000, 4_000);
         builder.away(watcher, from_ms, from_ms + 1_000);
@@ -39,7 +39,7 @@ fn make(seed: u64) -> Scenario {
     }
     let late = builder.clean("late");
     builder.spec(late).connect_at = Some(Instant::from_millis(7_000));
-    builder.subscribe(7_000, late, "$SYS/#", Qos::AtMostOnce);
+    builder.subscribe(7_000, late, "$SYS/#", QoS::AtMostOnce);
     builder.maybe_slow_disk();
     builder.ends(8_000)
 }

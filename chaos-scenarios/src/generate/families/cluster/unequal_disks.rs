@@ -4,8 +4,8 @@ use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use crate::generate::generator::cluster;
 use broker_core::ids::ShardId;
-use sim::history::Qos;
-use sim::scenario::{FaultKind, Scenario, Span};
+use sim::history::QoS;
+use sim::scenario::{FaultKind, RandomRange, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "unequal-disks",
@@ -19,7 +19,7 @@ fn make(seed: u64) -> Scenario {
     let disks = [(100, 500), (100, 500), (10_000, 40_000), (30_000, 120_000)];
     for index in 0..builder.nodes.len() {
         let (min, max) = *builder.rng.pick(&disks);
-        builder.scenario.topology.nodes[index].sync_us = Span { min, max };
+        builder.scenario.topology.nodes[index].sync_us = RandomRange { min, max };
     }
     for name in ["one", "two", "three"] {
         let publisher = builder.durable(name);
@@ -29,7 +29,7 @@ fn make(seed: u64) -> Scenario {
     // offline until all faults have ended.
     for name in ["four", "five"] {
         let sleeper = builder.durable(name);
-        builder.subscribe(50, sleeper, "t/#", Qos::ExactlyOnce);
+        builder.subscribe(50, sleeper, "t/#", QoS::ExactlyOnce);
         builder.away(sleeper, 700, 12_500);
     }
     let mut at_ms = builder.ms(1_000, 2_000);
@@ -84,18 +84,18 @@ fn in_a_sync(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::on_three_nodes(IN_A_SYNC.name, seed, &[1, 2]);
     let fast = builder.any_node();
     for node in builder.scenario.topology.nodes.iter_mut().filter(|node| node.node != fast) {
-        node.sync_us = Span { min: SYNC_MS * 950, max: SYNC_MS * 1_050 };
+        node.sync_us = RandomRange { min: SYNC_MS * 950, max: SYNC_MS * 1_050 };
     }
     let end_ms = 3_000 + ROUNDS * ROUND_MS;
     let sleeper = builder.durable("sleeper");
-    builder.subscribe(50, sleeper, "t/#", Qos::AtLeastOnce);
+    builder.subscribe(50, sleeper, "t/#", QoS::AtLeastOnce);
     builder.away(sleeper, 2_000, end_ms - 1_000);
     let publisher = builder.durable("publisher");
     for round in 0..ROUNDS {
         // Each round begins with idle disks. Its first message starts a sync, and the others wait for it.
         let at_ms = 3_000 + round * ROUND_MS;
         for number in 0..3 {
-            builder.publish(at_ms + number * SYNC_MS / 5, publisher, "t/a", Qos::AtLeastOnce);
+            builder.publish(at_ms + number * SYNC_MS / 5, publisher, "t/a", QoS::AtLeastOnce);
         }
         let fails_ms = at_ms + builder.ms(SYNC_MS / 2, 2 * SYNC_MS);
         for node in builder.nodes.clone() {

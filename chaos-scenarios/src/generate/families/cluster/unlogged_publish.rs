@@ -4,19 +4,19 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use broker_core::TopicName;
-use broker_core::membership::Placement;
-use sim::history::Qos;
-use sim::scenario::{Architecture, FaultKind, Scenario, Weights};
+use broker_core::membership::ShardMap;
+use sim::history::QoS;
+use sim::scenario::{Architecture, FaultKind, OpWeights, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "passing-messages",
+    "unlogged-publish-failover",
     "across a leader change, an acknowledged unlogged publish is lost, misses new subscribers, or is duplicated at QoS 2",
     "ours",
     scenario,
 );
 
 fn scenario(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::in_cluster("passing-messages", seed);
+    let mut builder = ScenarioBuilder::in_cluster("unlogged-publish-failover", seed);
     // Without any subscriber, an isolated leader can acknowledge a publish without reaching another gateway.
     // These seeds use one topic, so that the publishers wait for no other shard.
     let has_no_subscriber = builder.rng.chance(1, 2);
@@ -24,7 +24,7 @@ fn scenario(seed: u64) -> Scenario {
     let Architecture::Ownership { shards, .. } = builder.scenario.architecture else {
         unreachable!("`in_cluster` builds a cluster scenario")
     };
-    let placement = Placement::new(shards);
+    let placement = ShardMap::new(shards);
     // An isolated leader may overlap with its successor for a while. A client subscribes in that window.
     let mut meanwhile = Vec::new();
     for _ in 0..builder.ms(1, 3) {
@@ -51,7 +51,7 @@ fn scenario(seed: u64) -> Scenario {
                 if builder.rng.chance(1, 2) { builder.clean(&name) } else { builder.durable(&name) };
             builder.prefer_node(publisher, node);
             let retain = u16::from(builder.rng.chance(1, 4));
-            let weights = Weights { publish_qos1: 10, publish_qos2: 10, retain, ..NOTHING };
+            let weights = OpWeights { publish_qos1: 10, publish_qos2: 10, retain, ..NOTHING };
             builder.work(publisher, (200, 8_000), (2, 40), weights, topics);
         }
         // Some clients subscribe before the publishes begin, and some during them.
@@ -64,14 +64,14 @@ fn scenario(seed: u64) -> Scenario {
                 _ if !meanwhile.is_empty() && builder.rng.chance(1, 2) => *builder.rng.pick(&meanwhile),
                 _ => (builder.ms(500, 7_000), filter),
             };
-            let qos = *builder.rng.pick(&[Qos::AtLeastOnce, Qos::ExactlyOnce]);
+            let qos = *builder.rng.pick(&[QoS::AtLeastOnce, QoS::ExactlyOnce]);
             builder.subscribe(at_ms, subscriber, filter, qos);
         }
     }
     if builder.rng.chance(1, 3) {
         let keeper = builder.durable("keeper");
         let at_ms = builder.ms(1_000, 7_000);
-        builder.subscribe(at_ms, keeper, "t/a", Qos::AtLeastOnce);
+        builder.subscribe(at_ms, keeper, "t/a", QoS::AtLeastOnce);
     }
     builder.ends(9_000)
 }

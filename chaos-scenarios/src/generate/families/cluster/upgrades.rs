@@ -3,8 +3,8 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use crate::generate::generator::cluster::{self, members, upgrades};
-use sim::history::Qos;
-use sim::scenario::{Roams, Scenario, Weights};
+use sim::history::QoS;
+use sim::scenario::{FailoverPolicy, OpWeights, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "rolling-upgrade",
@@ -14,8 +14,8 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 );
 
 /// Publishes of every QoS, and publishes that set or clear a retained message.
-const ALL_KINDS: Weights =
-    Weights { publish_qos0: 2, publish_qos1: 3, publish_qos2: 3, retain: 1, clear: 1, ..NOTHING };
+const ALL_KINDS: OpWeights =
+    OpWeights { publish_qos0: 2, publish_qos1: 3, publish_qos2: 3, retain: 1, clear: 1, ..NOTHING };
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("rolling-upgrade", seed);
@@ -28,10 +28,10 @@ fn make(seed: u64) -> Scenario {
     }
     for name in ["three", "four"] {
         let subscriber = builder.durable(name);
-        builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
-        builder.will(subscriber, "t/will", Qos::AtLeastOnce, 1);
+        builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
+        builder.will(subscriber, "t/will", QoS::AtLeastOnce, 1);
         // The session moves between nodes, and perhaps from one version to another.
-        builder.spec(subscriber).roams = Roams::Random;
+        builder.spec(subscriber).failover = FailoverPolicy::Random;
         for _ in 0..2 {
             let (node, at_ms) = (builder.any_node(), builder.ms(1_000, end_ms));
             builder.connect_to(at_ms, subscriber, node);

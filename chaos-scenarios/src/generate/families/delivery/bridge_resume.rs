@@ -2,7 +2,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -20,7 +20,7 @@ fn make(seed: u64) -> Scenario {
     builder.spec(bridge).receive_max = Some(*builder.rng.pick(&[1, 2, 3, 5, 10]));
     builder.spec(bridge).conduct.ack_ms.max = builder.ms(0, 30);
     builder.spec(bridge).conduct.answers_in_order = builder.rng.chance(1, 2);
-    builder.subscribe(20, bridge, "t/#", Qos::ExactlyOnce);
+    builder.subscribe(20, bridge, "t/#", QoS::ExactlyOnce);
     builder.away(bridge, 300, 1_500);
     for _ in 0..builder.ms(3, 12) {
         let at_ms = builder.ms(1_600, 4_500);

@@ -2,7 +2,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use sim::scenario::{FaultKind, Scenario, Weights};
+use sim::scenario::{FaultKind, OpWeights, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "flapping-link",
@@ -14,7 +14,13 @@ pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily:
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("flapping-link", seed);
     let publisher = builder.durable("publisher");
-    builder.work(publisher, (100, 3_800), (2, 30), Weights { publish_qos0: 1, ..RELIABLE }, &["t/a", "t/b"]);
+    builder.work(
+        publisher,
+        (100, 3_800),
+        (2, 30),
+        OpWeights { publish_qos0: 1, ..RELIABLE },
+        &["t/a", "t/b"],
+    );
     let mut clients = vec![publisher];
     for name in ["one", "two"] {
         let subscriber = if builder.rng.chance(3, 4) { builder.durable(name) } else { builder.clean(name) };

@@ -2,7 +2,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{Direction, FaultKind, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -16,7 +16,7 @@ fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("lost-pubrel", seed);
     let publisher = builder.durable("publisher");
     let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t/+", Qos::ExactlyOnce);
+    builder.subscribe(20, subscriber, "t/+", QoS::ExactlyOnce);
     builder.work(publisher, (200, 4_000), (2, 50), RELIABLE, &["t/a", "t/b"]);
     builder.spec(subscriber).conduct.ack_ms.max = builder.ms(0, 40);
     for _ in 0..builder.ms(3, 10) {

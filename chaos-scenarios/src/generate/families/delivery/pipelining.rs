@@ -2,18 +2,18 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{ScenarioBuilder, subscribe_to};
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{Action, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "in-one-go",
+    "pipelined-packets",
     "a client misses its own publish that is pipelined after its SUBSCRIBE or before its UNSUBSCRIBE",
     "rmqtt's and mosquitto's own test suites",
     make,
 );
 
 fn make(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::new("in-one-go", seed);
+    let mut builder = ScenarioBuilder::new("pipelined-packets", seed);
     for name in ["one", "two", "three"] {
         let client = if builder.rng.chance(2, 3) { builder.clean(name) } else { builder.durable(name) };
         let mut at_ms = builder.ms(2_500, 3_500);
@@ -21,7 +21,7 @@ fn make(seed: u64) -> Scenario {
             let topic = format!("{name}/{round}");
             let qos = builder.any_qos();
             if builder.rng.chance(1, 2) {
-                builder.publish(at_ms, client, &format!("{name}/before"), Qos::AtLeastOnce);
+                builder.publish(at_ms, client, &format!("{name}/before"), QoS::AtLeastOnce);
             }
             builder.at(at_ms, client, subscribe_to(&topic, qos));
             for _ in 0..builder.rng.between(1, 3) {

@@ -2,7 +2,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::ScenarioBuilder;
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -20,9 +20,9 @@ fn make(seed: u64) -> Scenario {
     builder.spec(subscriber).receive_max = u16::try_from(receive_max).ok();
     builder.spec(publisher).conduct.inflight_max = 20;
     builder.spec(publisher).conduct.rising_ids = builder.rng.chance(1, 2);
-    builder.subscribe(20, subscriber, "t", Qos::ExactlyOnce);
+    builder.subscribe(20, subscriber, "t", QoS::ExactlyOnce);
     for number in 0..200 {
-        builder.publish(200 + number * 10, publisher, "t", Qos::ExactlyOnce);
+        builder.publish(200 + number * 10, publisher, "t", QoS::ExactlyOnce);
     }
     for _ in 0..builder.ms(0, 3) {
         let at_ms = builder.ms(300, 2_500);

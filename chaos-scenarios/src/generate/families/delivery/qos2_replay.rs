@@ -2,7 +2,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{EXACTLY_ONCE, ScenarioBuilder};
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -16,7 +16,7 @@ fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("qos2-replay", seed);
     let publisher = builder.durable("publisher");
     let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t", Qos::ExactlyOnce);
+    builder.subscribe(20, subscriber, "t", QoS::ExactlyOnce);
     builder.work(publisher, (200, 4_000), (1, 60), EXACTLY_ONCE, &["t"]);
     builder.spec(publisher).conduct.inflight_max = 8;
     builder.spec(publisher).conduct.double_pubrel_percent = if builder.rng.chance(1, 2) { 30 } else { 0 };

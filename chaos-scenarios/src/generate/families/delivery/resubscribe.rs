@@ -3,7 +3,7 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
 use sim::history::Subscription;
-use sim::scenario::{Scenario, Weights};
+use sim::scenario::{OpWeights, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "resubscribe",
@@ -19,7 +19,7 @@ fn make(seed: u64) -> Scenario {
     for name in ["one", "two"] {
         let subscriber =
             if builder.rng.chance(2, 3) { builder.durable_v5(name) } else { builder.clean(name) };
-        let weights = Weights { subscribe: 5, unsubscribe: builder.ms(0, 2) as u16, ..NOTHING };
+        let weights = OpWeights { subscribe: 5, unsubscribe: builder.ms(0, 2) as u16, ..NOTHING };
         builder.work(subscriber, (50, 3_800), (10, 200), weights, &[]);
         let ids = builder.rng.chance(1, 2);
         let qos = [builder.reliable(), builder.any_qos(), builder.reliable()];

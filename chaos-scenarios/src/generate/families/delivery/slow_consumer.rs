@@ -2,7 +2,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use sim::scenario::{FaultKind, Scenario, Weights};
+use sim::scenario::{FaultKind, OpWeights, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "slow-consumer",
@@ -19,7 +19,7 @@ fn make(seed: u64) -> Scenario {
             publisher,
             (100, 3_500),
             (1, 12),
-            Weights { publish_qos0: 4, ..RELIABLE },
+            OpWeights { publish_qos0: 4, ..RELIABLE },
             &["t/a", "t/b"],
         );
         builder.spec(publisher).workload.as_mut().expect("set above").payload_bytes.max = 4_000;

@@ -2,8 +2,8 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NODE, ScenarioBuilder};
-use sim::history::Qos;
-use sim::scenario::{Action, FaultKind, Milestone, PublishSpec, Scenario, When};
+use sim::history::QoS;
+use sim::scenario::{Action, FaultKind, PublishSpec, Scenario, StepProgress, Trigger};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "suback-route",
@@ -24,13 +24,13 @@ fn make(seed: u64) -> Scenario {
         let topic = format!("route/{number}");
         let filter = if builder.rng.chance(1, 2) { topic.clone() } else { "route/+".to_owned() };
         let at_ms = builder.ms(50, 1_500);
-        let asked = builder.subscribe(at_ms, subscriber, &filter, Qos::ExactlyOnce);
+        let asked = builder.subscribe(at_ms, subscriber, &filter, QoS::ExactlyOnce);
         let connected =
             builder.at(at_ms + 1_000, subscriber, Action::Connect { clean_start: None, node: None });
         for (step, count) in [(asked, 3), (connected, 3)] {
             for _ in 0..count {
                 let qos = builder.any_qos();
-                let when = When::After { step, milestone: Milestone::Done, delay_ms: 0 };
+                let when = Trigger::After { step, milestone: StepProgress::Done, delay_ms: 0 };
                 builder.scenario.step(when, publisher, Action::Publish(PublishSpec::new(&topic, qos)));
             }
         }

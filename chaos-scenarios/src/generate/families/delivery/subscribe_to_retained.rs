@@ -3,7 +3,7 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use sim::history::Subscription;
-use sim::scenario::{Action, FaultKind, Scenario, Threshold, Weights};
+use sim::scenario::{Action, FaultKind, OpWeights, Scenario, Threshold};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "subscribe-to-retained",
@@ -15,7 +15,7 @@ pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily:
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("subscribe-to-retained", seed);
     let writer = builder.durable("writer");
-    builder.work(writer, (50, 3_500), (1, 15), Weights { retain: 8, clear: 1, ..NOTHING }, &["r/a", "r/b"]);
+    builder.work(writer, (50, 3_500), (1, 15), OpWeights { retain: 8, clear: 1, ..NOTHING }, &["r/a", "r/b"]);
     for number in 0..builder.ms(4, 10) {
         let reader = if builder.rng.chance(1, 2) {
             builder.durable_v5(&format!("r{number}"))

@@ -4,7 +4,7 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{EXACTLY_ONCE, NODE, RELIABLE, ScenarioBuilder};
 use broker_core::ids::NodeId;
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{Direction, FaultKind, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -27,7 +27,7 @@ pub(in crate::generate::families) const IN_CLUSTER: ScenarioFamily = ScenarioFam
 
 fn refuse(mut builder: ScenarioBuilder, nodes: &[NodeId]) -> Scenario {
     let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t/#", Qos::ExactlyOnce);
+    builder.subscribe(20, subscriber, "t/#", QoS::ExactlyOnce);
     let client = builder.durable_v5("publisher");
     let weights = if builder.rng.chance(1, 2) { EXACTLY_ONCE } else { RELIABLE };
     builder.work(client, (300, 5_000), (20, 60), weights, &["t/a", "t/b"]);

@@ -3,7 +3,7 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use broker_core::Durability;
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::Scenario;
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -19,7 +19,7 @@ fn make(seed: u64) -> Scenario {
     let publisher = builder.durable("publisher");
     builder.work(publisher, (50, 3_000), (1, 20), RELIABLE, &["t/a", "t/b"]);
     let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t/#", Qos::ExactlyOnce);
+    builder.subscribe(20, subscriber, "t/#", QoS::ExactlyOnce);
     builder.scenario.topology.nodes[0].durability = Durability::Async;
     for _ in 0..builder.ms(1, 3) {
         let at_ms = builder.ms(300, 3_000);

@@ -4,8 +4,8 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
 use broker_core::ids::NodeId;
-use sim::history::Qos;
-use sim::scenario::{Action, FaultKind, PublishSpec, Scenario, Span};
+use sim::history::QoS;
+use sim::scenario::{Action, FaultKind, PublishSpec, RandomRange, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "backlog-fills-disk",
@@ -59,7 +59,7 @@ fn fill(mut builder: ScenarioBuilder, small: &[NodeId]) -> Scenario {
     // Retained messages remain after the backlog has drained, so that the last snapshot is large.
     let keeper = builder.durable_v5("keeper");
     for number in 0..*builder.rng.pick(&[0, 30]) {
-        let spec = PublishSpec::new(&format!("kept/{number}"), Qos::AtLeastOnce);
+        let spec = PublishSpec::new(&format!("kept/{number}"), QoS::AtLeastOnce);
         let spec = PublishSpec { retain: true, payload_bytes: Some(MESSAGE_BYTES), ..spec };
         builder.at(100 + 10 * number, keeper, Action::Publish(spec));
     }
@@ -67,7 +67,7 @@ fn fill(mut builder: ScenarioBuilder, small: &[NodeId]) -> Scenario {
         let publisher = builder.durable(name);
         builder.work(publisher, (600, FILLED_MS), (10, 20), RELIABLE, &TOPICS);
         let workload = builder.spec(publisher).workload.as_mut().expect("set above");
-        workload.payload_bytes = Span::exactly(MESSAGE_BYTES.into());
+        workload.payload_bytes = RandomRange::exactly(MESSAGE_BYTES.into());
     }
     if builder.rng.chance(1, 3) {
         for &node in small {
@@ -82,7 +82,7 @@ fn fill(mut builder: ScenarioBuilder, small: &[NodeId]) -> Scenario {
         }
     }
     for topic in TOPICS {
-        builder.publish(RECOVERED_MS, keeper, topic, Qos::AtLeastOnce);
+        builder.publish(RECOVERED_MS, keeper, topic, QoS::AtLeastOnce);
     }
     builder.ends(RECOVERED_MS + 500)
 }

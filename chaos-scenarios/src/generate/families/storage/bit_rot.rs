@@ -2,7 +2,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily =
@@ -14,7 +14,7 @@ fn make(seed: u64) -> Scenario {
     let publisher = builder.durable("publisher");
     builder.work(publisher, (50, 2_500), (1, 15), RELIABLE, &["t/a", "t/b"]);
     let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t/#", Qos::ExactlyOnce);
+    builder.subscribe(20, subscriber, "t/#", QoS::ExactlyOnce);
     let (gone, back) = (builder.ms(200, 800), builder.ms(1_500, 2_500));
     builder.away(subscriber, gone, back);
     let from_ms = builder.ms(800, 1_500);

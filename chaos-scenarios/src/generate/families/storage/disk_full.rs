@@ -2,7 +2,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -18,7 +18,7 @@ fn make(seed: u64) -> Scenario {
     builder.work(publisher, (50, 4_000), (1, 15), RELIABLE, &["t/a", "t/b"]);
     builder.spec(publisher).workload.as_mut().expect("set above").payload_bytes.max = 2_000;
     let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t/#", Qos::ExactlyOnce);
+    builder.subscribe(20, subscriber, "t/#", QoS::ExactlyOnce);
     builder.scenario.topology.nodes[0].segment_bytes = 16 << 10;
     builder.scenario.topology.nodes[0].snapshot_log_bytes = 16 << 10;
     for _ in 0..builder.ms(1, 4) {

@@ -2,28 +2,28 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "room-again",
+    "disk-full-recovery",
     "a temporarily full disk stops the node, loses acknowledged data, or is considered full forever",
     "ours",
     make,
 );
 
 fn make(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::new("room-again", seed);
+    let mut builder = ScenarioBuilder::new("disk-full-recovery", seed);
     for name in ["one", "two"] {
         let publisher = builder.durable(name);
         builder.work(publisher, (50, 9_000), (2, 40), RELIABLE, &["t/a", "t/b"]);
         builder.spec(publisher).workload.as_mut().expect("set above").payload_bytes.max = 1_000;
     }
     let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t/#", Qos::ExactlyOnce);
+    builder.subscribe(20, subscriber, "t/#", QoS::ExactlyOnce);
     // This client's queue fills. The client fetches its messages while the disk is full, or afterwards.
     let sleeper = builder.durable("sleeper");
-    builder.subscribe(20, sleeper, "t/#", Qos::AtLeastOnce);
+    builder.subscribe(20, sleeper, "t/#", QoS::AtLeastOnce);
     let (from_ms, until_ms) = (builder.ms(200, 1_000), builder.ms(2_000, 9_000));
     builder.away(sleeper, from_ms, until_ms);
     let node = &mut builder.scenario.topology.nodes[0];

@@ -2,7 +2,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
-use sim::scenario::{FaultKind, Scenario, Span};
+use sim::scenario::{FaultKind, RandomRange, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "expiry-over-restart",
@@ -17,7 +17,7 @@ fn make(seed: u64) -> Scenario {
     builder.work(publisher, (200, 3_000), (10, 60), RELIABLE, &["t"]);
     let load = builder.spec(publisher).workload.as_mut().expect("set above");
     load.expiry_percent = 80;
-    load.expiry_s = Span { min: 1, max: 6 };
+    load.expiry_s = RandomRange { min: 1, max: 6 };
     for name in ["one", "two"] {
         let subscriber = builder.durable_v5(name);
         let qos = builder.reliable();

@@ -2,7 +2,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 const NAME: &str = "long-backlog";
@@ -42,7 +42,7 @@ fn with_backlog(mut builder: ScenarioBuilder) -> Scenario {
     let alarm = builder.durable("alarm");
     builder.work(alarm, (300, 4_000), (100, 300), RELIABLE, &["lab/1/door/open"]);
     let viewer = builder.clean("viewer");
-    builder.subscribe(50, viewer, "lab/2/+", Qos::AtLeastOnce);
+    builder.subscribe(50, viewer, "lab/2/+", QoS::AtLeastOnce);
     // The few messages for "guard" stay queued after "logger" has drained, which leaves sparse segments.
     for (name, filter, back) in
         [("logger", "lab/#", (3_000, 6_000)), ("guard", "lab/1/door/#", (8_000, 11_000))]

@@ -3,8 +3,8 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use broker_core::time::Instant;
-use sim::history::Qos;
-use sim::scenario::{Scenario, Weights};
+use sim::history::QoS;
+use sim::scenario::{OpWeights, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "retained-power-loss",
@@ -18,7 +18,7 @@ fn make(seed: u64) -> Scenario {
     let topics = ["r/a", "r/b", "r/c"];
     for name in ["one", "two"] {
         let writer = builder.durable(name);
-        builder.work(writer, (100, 3_200), (5, 60), Weights { retain: 3, clear: 1, ..NOTHING }, &topics);
+        builder.work(writer, (100, 3_200), (5, 60), OpWeights { retain: 3, clear: 1, ..NOTHING }, &topics);
     }
     for number in 0..builder.ms(3, 6) {
         let reader = builder.clean(&format!("reader{number}"));
@@ -28,7 +28,7 @@ fn make(seed: u64) -> Scenario {
         builder.subscribe(at_ms, reader, "r/+", qos);
     }
     let last = builder.durable("last");
-    builder.subscribe(4_300, last, "#", Qos::ExactlyOnce);
+    builder.subscribe(4_300, last, "#", QoS::ExactlyOnce);
     for _ in 0..builder.ms(1, 4) {
         let at_ms = builder.ms(300, 3_500);
         builder.crash(at_ms);

@@ -2,7 +2,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -19,7 +19,7 @@ fn make(seed: u64) -> Scenario {
     for name in ["one", "two", "three"] {
         let client = builder.durable_v5(name);
         builder.spec(client).session_expiry_s = 1 + u32::try_from(builder.rng.below(3)).expect("below three");
-        builder.subscribe(50, client, "t", Qos::AtLeastOnce);
+        builder.subscribe(50, client, "t", QoS::AtLeastOnce);
         let gone = builder.ms(300, 2_000);
         // The client returns before its session expires, at about that time, or so late that the session has
         // expired even if a crash has extended it.
@@ -53,7 +53,7 @@ fn long_outage(builder: &mut ScenarioBuilder) {
     for name in ["four", "five"] {
         let client = builder.durable_v5(name);
         builder.spec(client).session_expiry_s = 1 + u32::try_from(builder.rng.below(2)).expect("below two");
-        builder.subscribe(50, client, "t", Qos::AtLeastOnce);
+        builder.subscribe(50, client, "t", QoS::AtLeastOnce);
         builder.spec(client).conduct.backoff.first_ms = 28_000;
         builder.spec(client).conduct.backoff.max_ms = 28_000;
     }

@@ -2,7 +2,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -23,7 +23,7 @@ fn make(seed: u64) -> Scenario {
         builder.will(subscriber, "t/will", qos, 0);
     }
     let passing = builder.clean("passing");
-    builder.subscribe(20, passing, "t/#", Qos::AtLeastOnce);
+    builder.subscribe(20, passing, "t/#", QoS::AtLeastOnce);
     for _ in 0..builder.ms(1, 4) {
         let from_ms = builder.ms(300, 3_800);
         let until_ms = from_ms + builder.ms(50, 800);

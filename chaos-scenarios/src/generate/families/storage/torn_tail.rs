@@ -2,8 +2,8 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
-use sim::history::Qos;
-use sim::scenario::{FaultKind, Scenario, Weights};
+use sim::history::QoS;
+use sim::scenario::{FaultKind, OpWeights, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "torn-tail",
@@ -15,10 +15,10 @@ pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily:
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("torn-tail", seed);
     let publisher = builder.durable("publisher");
-    builder.work(publisher, (50, 4_000), (1, 12), Weights { retain: 1, ..RELIABLE }, &["t/a", "t/b"]);
+    builder.work(publisher, (50, 4_000), (1, 12), OpWeights { retain: 1, ..RELIABLE }, &["t/a", "t/b"]);
     builder.spec(publisher).workload.as_mut().expect("set above").payload_bytes.max = 3_000;
     let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t/#", Qos::ExactlyOnce);
+    builder.subscribe(20, subscriber, "t/#", QoS::ExactlyOnce);
     builder.scenario.topology.nodes[0].segment_bytes = *builder.rng.pick(&[8 << 10, 32 << 10, 128 << 10]);
     builder.scenario.topology.nodes[0].snapshot_log_bytes = *builder.rng.pick(&[8 << 10, 64 << 10]);
     let mut at_ms = 200;

@@ -3,8 +3,8 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NODE, NOTHING, ScenarioBuilder};
 use crate::generate::generator::cluster::upgrades;
-use sim::history::Qos;
-use sim::scenario::{Scenario, Weights};
+use sim::history::QoS;
+use sim::scenario::{OpWeights, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "upgrade",
@@ -16,7 +16,7 @@ pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily:
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("upgrade", seed);
     let weights =
-        Weights { publish_qos0: 1, publish_qos1: 3, publish_qos2: 3, retain: 2, clear: 1, ..NOTHING };
+        OpWeights { publish_qos0: 1, publish_qos1: 3, publish_qos2: 3, retain: 2, clear: 1, ..NOTHING };
     for name in ["one", "two"] {
         let publisher = builder.durable(name);
         builder.work(publisher, (100, 4_000), (5, 60), weights, &["t/a", "t/b", "t/c"]);
@@ -36,8 +36,8 @@ fn make(seed: u64) -> Scenario {
     // Messages are queued for this client while it is away, and its delayed will depends on its
     // return.
     let absent = builder.durable("absent");
-    builder.subscribe(20, absent, "t/#", Qos::ExactlyOnce);
-    builder.will(absent, "t/will", Qos::AtLeastOnce, 2);
+    builder.subscribe(20, absent, "t/#", QoS::ExactlyOnce);
+    builder.will(absent, "t/will", QoS::AtLeastOnce, 2);
     let (gone_ms, back_ms) = (builder.ms(200, 1_200), builder.ms(2_500, 5_000));
     builder.away(absent, gone_ms, back_ms);
     let (down_ms, orderly) = (builder.ms(10, 800), builder.rng.chance(1, 2));
@@ -52,6 +52,6 @@ fn make(seed: u64) -> Scenario {
     }
     // A client that connects last receives the retained messages.
     let last = builder.clean("last");
-    builder.subscribe(5_200, last, "#", Qos::ExactlyOnce);
+    builder.subscribe(5_200, last, "#", QoS::ExactlyOnce);
     builder.ends(5_500)
 }

@@ -6,7 +6,7 @@ use sim::scenario::FaultKind;
 
 /// Which families of faults a scenario has.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ClusterFamilies {
+pub(crate) struct ClusterFaultClasses {
     splits: bool,
     links: bool,
     leaders: bool,
@@ -14,7 +14,7 @@ pub(crate) struct ClusterFamilies {
 }
 
 /// The beginning, the end and the kind of a fault.
-type Timed = (u64, u64, FaultKind);
+type TimedFault = (u64, u64, FaultKind);
 
 /// The fault kinds that a campaign must inject.
 #[cfg(test)]
@@ -34,9 +34,9 @@ pub(super) const NAMES: [&str; 13] = [
     "power loss",
 ];
 
-impl ClusterFamilies {
+impl ClusterFaultClasses {
     pub(crate) fn draw(rng: &mut Rng) -> Self {
-        ClusterFamilies {
+        ClusterFaultClasses {
             splits: rng.chance(1, 2),
             links: rng.chance(1, 2),
             leaders: rng.chance(1, 2),
@@ -46,19 +46,22 @@ impl ClusterFamilies {
 
     /// Draws one fault, or several simultaneous ones, from one of the families, beginning at
     /// `from_ms`. Empty if all families are off.
-    pub(crate) fn fault(self, rng: &mut Rng, nodes: &[NodeId], from_ms: u64) -> Vec<Timed> {
-        let families =
-            [(self.splits, Family::Split), (self.links, Family::Link), (self.leaders, Family::Leader)];
-        let families = families.into_iter().chain([(self.blackouts, Family::Blackout)]);
-        let on: Vec<Family> = families.filter(|(on, _)| *on).map(|(_, family)| family).collect();
+    pub(crate) fn fault(self, rng: &mut Rng, nodes: &[NodeId], from_ms: u64) -> Vec<TimedFault> {
+        let families = [
+            (self.splits, NetworkFaultClass::Split),
+            (self.links, NetworkFaultClass::Link),
+            (self.leaders, NetworkFaultClass::Leader),
+        ];
+        let families = families.into_iter().chain([(self.blackouts, NetworkFaultClass::Blackout)]);
+        let on: Vec<NetworkFaultClass> = families.filter(|(on, _)| *on).map(|(_, family)| family).collect();
         if on.is_empty() {
             return Vec::new();
         }
         let kind = match rng.pick(&on) {
-            Family::Blackout => return blackout(rng, nodes, from_ms),
-            Family::Split => split(rng, nodes),
-            Family::Link => link(rng, nodes),
-            Family::Leader => leader(rng, nodes),
+            NetworkFaultClass::Blackout => return blackout(rng, nodes, from_ms),
+            NetworkFaultClass::Split => split(rng, nodes),
+            NetworkFaultClass::Link => link(rng, nodes),
+            NetworkFaultClass::Leader => leader(rng, nodes),
         };
         // The duration: a moment, about one election, or longer than the timeout of a silent link.
         let lasts_ms = *rng.pick(&[20, 300, 1_500, 3_000, 5_000]);
@@ -66,7 +69,7 @@ impl ClusterFamilies {
     }
 }
 
-enum Family {
+enum NetworkFaultClass {
     Split,
     Link,
     Leader,
@@ -129,7 +132,7 @@ pub(crate) fn outage(rng: &mut Rng, nodes: &[NodeId]) -> FaultKind {
 }
 
 /// All nodes lose power almost at once, and come back one after another.
-pub(crate) fn blackout(rng: &mut Rng, nodes: &[NodeId], from_ms: u64) -> Vec<Timed> {
+pub(crate) fn blackout(rng: &mut Rng, nodes: &[NodeId], from_ms: u64) -> Vec<TimedFault> {
     let spread_ms = *rng.pick(&[1, 30]);
     let lasts_ms = *rng.pick(&[100, 1_000, 3_000]);
     let power_off = |node: &NodeId| {

@@ -3,7 +3,7 @@
 use super::Scenario;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
-use sim::scenario::{Architecture, FaultKind, NodeSpec, Roams};
+use sim::scenario::{Architecture, FailoverPolicy, FaultKind, NodeSpec};
 
 /// The names of the faults that are membership changes.
 #[cfg(test)]
@@ -95,8 +95,8 @@ fn newcomer(scenario: &mut Scenario) -> NodeId {
 
 /// Lets clients fail over when their node has left.
 pub(crate) fn roam(scenario: &mut Scenario) {
-    for client in scenario.clients.iter_mut().filter(|client| client.roams == Roams::Stay) {
-        client.roams = Roams::Next;
+    for client in scenario.clients.iter_mut().filter(|client| client.failover == FailoverPolicy::Stay) {
+        client.failover = FailoverPolicy::Next;
     }
 }
 

@@ -1,8 +1,8 @@
 //! The trait that bridges the cluster to a second site.
 
-use super::builder::Builder;
+use super::builder::SwarmBuilder;
 use broker_core::ids::NodeId;
-use sim::history::{ClientNo, Qos};
+use sim::history::{ClientIndex, QoS};
 use sim::scenario::{AccessAction, AccessRule, BridgeCommand, FaultKind, NodeSpec, PublishSpec};
 
 /// The packet limit of the second site. The random workloads stay below it.
@@ -10,7 +10,7 @@ const PACKET_BYTES_MAX: u32 = 1_000;
 
 /// Forwards some of the base topics to a single broker, which rejects large messages and sends commands back.
 /// Only one client of the cluster receives the commands, so all checkers can judge the others.
-pub(super) fn bridge(builder: &mut Builder<'_>) {
+pub(super) fn bridge(builder: &mut SwarmBuilder<'_>) {
     let nodes = &builder.scenario.topology.nodes;
     let node = NodeId(nodes.last().expect("a cluster has nodes").node.0 + 1);
     let mut remote = NodeSpec { node, wall_ms: nodes[0].wall_ms, ..NodeSpec::default() };
@@ -36,8 +36,8 @@ pub(super) fn bridge(builder: &mut Builder<'_>) {
     let spec = builder.spec(link);
     (spec.connect_at, spec.keep_alive_s) = (None, 4);
     let (actuator, camera) = (builder.add_v5_client("actuator", true), builder.add_v5_client("camera", true));
-    builder.subscribe(builder.base.min, central, "#", Qos::ExactlyOnce);
-    builder.subscribe(builder.base.min, actuator, "$down/#", Qos::ExactlyOnce);
+    builder.subscribe(builder.base.min, central, "#", QoS::ExactlyOnce);
+    builder.subscribe(builder.base.min, actuator, "$down/#", QoS::ExactlyOnce);
     for bytes in [0, 0, PACKET_BYTES_MAX + 1] {
         let (at_ms, qos) = (builder.within(builder.busy), builder.reliable_qos());
         builder.publish(at_ms, central, PublishSpec::new("$down/t", qos));
@@ -58,7 +58,7 @@ pub(super) fn bridge(builder: &mut Builder<'_>) {
     builder.fault(at_ms, 0, kind);
 }
 
-fn add_remote_client(builder: &mut Builder<'_>, role: &str, node: NodeId) -> ClientNo {
+fn add_remote_client(builder: &mut SwarmBuilder<'_>, role: &str, node: NodeId) -> ClientIndex {
     let client = builder.add_client(role, true);
     builder.spec(client).nodes = vec![node];
     client

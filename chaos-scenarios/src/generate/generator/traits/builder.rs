@@ -5,9 +5,10 @@ use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::base::rng::Rng;
 use broker_core::limits::Limits;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Disconnect, Qos, Subscription, Version};
+use sim::history::{ClientIndex, Disconnect, QoS, Subscription, Version};
 use sim::scenario::{
-    Action, ClientSpec, FaultKind, Milestone, PublishSpec, Roams, Scenario, Span, Weights, When, Workload,
+    Action, ClientSpec, FailoverPolicy, FaultKind, OpWeights, PublishSpec, RandomRange, Scenario,
+    StepProgress, Trigger, Workload,
 };
 
 /// Filters that match some of the swarm's topics.
@@ -19,7 +20,7 @@ const OPERATIONS_PER_MS_MAX: u64 = 10;
 /// The factor by which the dense swarm lengthens the pauses of the traits' workloads.
 const DENSE_SLOWDOWN: u64 = 3;
 
-pub(super) struct Builder<'a> {
+pub(super) struct SwarmBuilder<'a> {
     pub(super) scenario: &'a mut Scenario,
     /// The random stream of the swarm trait (an optional scenario ingredient) that is being applied.
     pub(super) rng: Rng,
@@ -28,9 +29,9 @@ pub(super) struct Builder<'a> {
     /// The topics of the base workloads.
     pub(super) topics: Vec<String>,
     /// The period of the base workloads and faults, in milliseconds.
-    pub(super) base: Span,
+    pub(super) base: RandomRange,
     /// The period of the traffic that traits add, in milliseconds.
-    pub(super) busy: Span,
+    pub(super) busy: RandomRange,
     /// The number of clients in the base scenario.
     pub(super) base_clients: usize,
     /// Whether no durable session may subscribe to `topics`, so that publishes bypass the log.
@@ -38,22 +39,22 @@ pub(super) struct Builder<'a> {
     /// Whether many traits share the run, so that each must add little traffic.
     pub(super) is_dense: bool,
     /// The period of the steady message stream, once `stream` has added its publishers.
-    stream: Option<Span>,
+    stream: Option<RandomRange>,
     /// An upper bound on the deliveries that traits have added for one subscriber.
     pub(super) added_messages: u64,
 }
 
-impl<'a> Builder<'a> {
+impl<'a> SwarmBuilder<'a> {
     pub(super) fn new(scenario: &'a mut Scenario, start_ms: u64, rng: Rng) -> Self {
         let founders = scenario.topology.nodes.iter().filter(|spec| !spec.joins);
         let workload = scenario.clients.iter().find_map(|client| client.workload.as_ref());
-        let base = Span { min: start_ms, max: scenario.phases.safety_ms };
-        Builder {
+        let base = RandomRange { min: start_ms, max: scenario.phases.safety_ms };
+        SwarmBuilder {
             rng,
             nodes: founders.map(|spec| spec.node).collect(),
             topics: workload.expect("each base client has a workload").topics.clone(),
             base,
-            busy: Span { min: base.min + 500, max: base.max - 500 },
+            busy: RandomRange { min: base.min + 500, max: base.max - 500 },
             base_clients: scenario.clients.len(),
             is_clean_only: false,
             is_dense: false,
@@ -101,7 +102,7 @@ impl<'a> Builder<'a> {
         self.rng.pick(items).clone()
     }
 
-    pub(super) fn within(&mut self, span: Span) -> u64 {
+    pub(super) fn within(&mut self, span: RandomRange) -> u64 {
         self.rng.between(span.min, span.max)
     }
 
@@ -121,17 +122,17 @@ impl<'a> Builder<'a> {
         self.pick(&FILTERS)
     }
 
-    pub(super) fn any_qos(&mut self) -> Qos {
-        self.pick(&[Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce])
+    pub(super) fn any_qos(&mut self) -> QoS {
+        self.pick(&[QoS::AtMostOnce, QoS::AtLeastOnce, QoS::ExactlyOnce])
     }
 
     /// QoS 1 or 2.
-    pub(super) fn reliable_qos(&mut self) -> Qos {
-        self.pick(&[Qos::AtLeastOnce, Qos::ExactlyOnce])
+    pub(super) fn reliable_qos(&mut self) -> QoS {
+        self.pick(&[QoS::AtLeastOnce, QoS::ExactlyOnce])
     }
 
-    pub(super) fn any_base_client(&mut self) -> ClientNo {
-        ClientNo(u32::try_from(self.rng.below(self.base_clients as u64)).expect("clients are few"))
+    pub(super) fn any_base_client(&mut self) -> ClientIndex {
+        ClientIndex(u32::try_from(self.rng.below(self.base_clients as u64)).expect("clients are few"))
     }
 
     pub(super) fn has_fault(&self, is_wanted: impl Fn(&FaultKind) -> bool) -> bool {
@@ -157,7 +158,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Adds a client that connects when the base workloads begin. Its identifier is `role` and its number.
-    pub(super) fn add_client(&mut self, role: &str, is_durable: bool) -> ClientNo {
+    pub(super) fn add_client(&mut self, role: &str, is_durable: bool) -> ClientIndex {
         let version = self.pick(&[Version::V5, Version::V5, Version::V311]);
         let client_id = format!("{role}{}", self.scenario.clients.len());
         let mut spec = match is_durable {
@@ -175,13 +176,13 @@ impl<'a> Builder<'a> {
     }
 
     /// Adds a client with a durable or a clean session.
-    pub(super) fn add_any_client(&mut self, role: &str) -> ClientNo {
+    pub(super) fn add_any_client(&mut self, role: &str) -> ClientIndex {
         let is_durable = self.rng.chance(1, 2) && !self.is_clean_only;
         self.add_client(role, is_durable)
     }
 
-    /// Like [`Builder::add_client`], for a client that needs MQTT 5.0.
-    pub(super) fn add_v5_client(&mut self, role: &str, is_durable: bool) -> ClientNo {
+    /// Like [`SwarmBuilder::add_client`], for a client that needs MQTT 5.0.
+    pub(super) fn add_v5_client(&mut self, role: &str, is_durable: bool) -> ClientIndex {
         let client = self.add_client(role, is_durable);
         self.spec(client).version = Version::V5;
         client
@@ -192,38 +193,38 @@ impl<'a> Builder<'a> {
         self.scenario.topology.nodes.iter_mut().for_each(|node| change(&mut node.limits));
     }
 
-    pub(super) fn spec(&mut self, client: ClientNo) -> &mut ClientSpec {
+    pub(super) fn spec(&mut self, client: ClientIndex) -> &mut ClientSpec {
         &mut self.scenario.clients[client.index()]
     }
 
     /// Makes a client stay at `node` unless that node rejects it.
-    pub(super) fn pin(&mut self, client: ClientNo, node: NodeId) {
+    pub(super) fn pin(&mut self, client: ClientIndex, node: NodeId) {
         let spec = self.spec(client);
         let index = spec.nodes.iter().position(|known| *known == node);
         spec.nodes.rotate_left(index.expect("an added client knows all nodes"));
-        spec.roams = Roams::Stay;
+        spec.failover = FailoverPolicy::Stay;
     }
 
-    pub(super) fn at(&mut self, at_ms: u64, client: ClientNo, action: Action) {
-        self.scenario.step(When::At(Instant::from_millis(at_ms)), client, action);
+    pub(super) fn at(&mut self, at_ms: u64, client: ClientIndex, action: Action) {
+        self.scenario.step(Trigger::At(Instant::from_millis(at_ms)), client, action);
     }
 
-    pub(super) fn connect(&mut self, at_ms: u64, client: ClientNo) {
+    pub(super) fn connect(&mut self, at_ms: u64, client: ClientIndex) {
         self.at(at_ms, client, Action::Connect { clean_start: None, node: None });
     }
 
     /// Closes the client's connection, with or without DISCONNECT.
-    pub(super) fn leave(&mut self, at_ms: u64, client: ClientNo) {
+    pub(super) fn leave(&mut self, at_ms: u64, client: ClientIndex) {
         let action = self.pick(&[Action::Drop, Action::Disconnect(Disconnect::default())]);
         self.at(at_ms, client, action);
     }
 
-    pub(super) fn subscribe(&mut self, at_ms: u64, client: ClientNo, filter: &str, qos: Qos) {
+    pub(super) fn subscribe(&mut self, at_ms: u64, client: ClientIndex, filter: &str, qos: QoS) {
         let filters = vec![Subscription::plain(filter, qos)];
         self.at(at_ms, client, Action::Subscribe { filters, subscription_id: None });
     }
 
-    pub(super) fn publish(&mut self, at_ms: u64, client: ClientNo, spec: PublishSpec) {
+    pub(super) fn publish(&mut self, at_ms: u64, client: ClientIndex, spec: PublishSpec) {
         self.added_messages += 1;
         self.at(at_ms, client, Action::Publish(spec));
     }
@@ -233,15 +234,15 @@ impl<'a> Builder<'a> {
     pub(super) fn publish_after(
         &mut self,
         at_ms: u64,
-        client: ClientNo,
+        client: ClientIndex,
         request: Action,
-        publisher: ClientNo,
+        publisher: ClientIndex,
     ) {
-        let step = self.scenario.step(When::At(Instant::from_millis(at_ms)), client, request);
-        let qos = self.pick(&[Qos::AtMostOnce, Qos::AtMostOnce, Qos::AtLeastOnce]);
+        let step = self.scenario.step(Trigger::At(Instant::from_millis(at_ms)), client, request);
+        let qos = self.pick(&[QoS::AtMostOnce, QoS::AtMostOnce, QoS::AtLeastOnce]);
         for topic in [self.topics[0].clone(), self.any_topic()] {
             for delay_ms in [0, 250] {
-                let when = When::After { step, milestone: Milestone::Done, delay_ms };
+                let when = Trigger::After { step, milestone: StepProgress::Done, delay_ms };
                 self.scenario.step(when, publisher, Action::Publish(PublishSpec::new(&topic, qos)));
                 self.added_messages += 1;
             }
@@ -251,13 +252,13 @@ impl<'a> Builder<'a> {
     /// Gives a client random operations during `period`, on the base topics.
     pub(super) fn work(
         &mut self,
-        client: ClientNo,
-        period: Span,
-        pause_ms: Span,
-        weights: Weights,
+        client: ClientIndex,
+        period: RandomRange,
+        pause_ms: RandomRange,
+        weights: OpWeights,
     ) -> &mut Workload {
         let slowdown = if self.is_dense { DENSE_SLOWDOWN } else { 1 };
-        let pause_ms = Span { min: pause_ms.min * slowdown, max: pause_ms.max * slowdown };
+        let pause_ms = RandomRange { min: pause_ms.min * slowdown, max: pause_ms.max * slowdown };
         self.added_messages += 2 * (period.max - period.min) / (pause_ms.min + pause_ms.max).max(1);
         let workload = Workload {
             from: Instant::from_millis(period.min),
@@ -268,33 +269,34 @@ impl<'a> Builder<'a> {
             subscriptions: Vec::new(),
             initial: 0,
             subscription_ids: false,
-            payload_bytes: Span { min: 0, max: 40 },
+            payload_bytes: RandomRange { min: 0, max: 40 },
             expiry_percent: 0,
-            expiry_s: Span::default(),
+            expiry_s: RandomRange::default(),
         };
         self.spec(client).workload.insert(workload)
     }
 
     /// Returns a period in which publishers send a dense stream of messages, so that even a short race window
     /// contains a message. The first call adds the publishers.
-    pub(super) fn stream(&mut self) -> Span {
+    pub(super) fn stream(&mut self) -> RandomRange {
         if let Some(period) = self.stream {
             return period;
         }
         let length_ms = 3_000.min(self.busy.max - self.busy.min);
         let from_ms = self.rng.between(self.busy.min, self.busy.max - length_ms);
-        let period = Span { min: from_ms, max: from_ms + length_ms };
+        let period = RandomRange { min: from_ms, max: from_ms + length_ms };
         let (qos0, reliable) = self.pick(&[(20, 0), (20, 1), (10, 5), (0, 10)]);
         let retain = self.pick(&[0, 0, 1, 6]);
-        let weights = Weights {
+        let weights = OpWeights {
             publish_qos0: qos0,
             publish_qos1: reliable,
             publish_qos2: reliable,
             retain,
-            ..Weights::default()
+            ..OpWeights::default()
         };
         // QoS 0 needs no log entry, so it is cheaper to simulate.
-        let pause_ms = if reliable > 1 { Span { min: 2, max: 50 } } else { Span { min: 1, max: 20 } };
+        let pause_ms =
+            if reliable > 1 { RandomRange { min: 2, max: 50 } } else { RandomRange { min: 1, max: 20 } };
         for _ in 0..self.rng.between(1, 2) {
             let publisher = self.add_any_client("stream");
             self.work(publisher, period, pause_ms, weights);

@@ -1,34 +1,34 @@
 //! Traits in which the operator administers clients, sessions, messages, settings and members.
 
-use super::builder::Builder;
+use super::builder::SwarmBuilder;
 use crate::generate::generator::cluster::{members, upgrades};
 use broker_core::ids::NodeId;
-use sim::history::ClientNo;
-use sim::scenario::{AdminCommand, FaultKind, Span, Weights, WillSpec};
+use sim::history::ClientIndex;
+use sim::scenario::{FaultKind, OpWeights, OperatorCommand, RandomRange, WillSpec};
 
 /// Issues administrative commands of all kinds.
-pub(super) fn admin_commands(builder: &mut Builder<'_>) {
+pub(super) fn admin_commands(builder: &mut SwarmBuilder<'_>) {
     let managed = add_managed_client(builder);
     // If the session of an owner were deleted, the other user could take the identifier for good.
     let scenario = &*builder.scenario;
-    let clients = || (0..).map(ClientNo).zip(&scenario.clients);
+    let clients = || (0..).map(ClientIndex).zip(&scenario.clients);
     let is_contested =
         |id: &str| clients().any(|(no, spec)| spec.client_id == id && scenario.is_stranger(no));
     let targets = clients().filter(|(_, spec)| !spec.client_id.is_empty() && !is_contested(&spec.client_id));
-    let targets: Vec<ClientNo> = targets.map(|(client, _)| client).collect();
+    let targets: Vec<ClientIndex> = targets.map(|(client, _)| client).collect();
     for _ in 0..builder.rng.between(if builder.is_dense { 14 } else { 4 }, 16) {
         let client = if builder.rng.chance(1, 3) { managed } else { builder.pick(&targets) };
         let (topic, qos, retain) = (builder.any_topic(), builder.any_qos(), builder.rng.chance(1, 2));
         let command = match builder.rng.below(14) {
-            0..3 => AdminCommand::DeleteSession(client),
-            3 => AdminCommand::DeleteSessionsOf(client),
-            4 => AdminCommand::Kick(client),
-            5 => AdminCommand::Ban(client),
-            6 | 7 => AdminCommand::Redirect(client),
-            8 | 9 => AdminCommand::Publish { topic, qos, retain },
-            10 | 11 => AdminCommand::DeleteRetained(topic),
-            12 if builder.is_cluster() => AdminCommand::SetAddress,
-            _ => AdminCommand::List,
+            0..3 => OperatorCommand::DeleteSession(client),
+            3 => OperatorCommand::DeleteSessionsOf(client),
+            4 => OperatorCommand::Kick(client),
+            5 => OperatorCommand::Ban(client),
+            6 | 7 => OperatorCommand::Redirect(client),
+            8 | 9 => OperatorCommand::Publish { topic, qos, retain },
+            10 | 11 => OperatorCommand::DeleteRetained(topic),
+            12 if builder.is_cluster() => OperatorCommand::SetAddress,
+            _ => OperatorCommand::List,
         };
         let (at_ms, node) = time_and_node(builder);
         builder.fault(at_ms, 0, FaultKind::Admin { node, command });
@@ -36,17 +36,17 @@ pub(super) fn admin_commands(builder: &mut Builder<'_>) {
 }
 
 /// Lets nodes move the clients that they list as candidates for balancing, and list their state.
-pub(super) fn balancing(builder: &mut Builder<'_>) {
+pub(super) fn balancing(builder: &mut SwarmBuilder<'_>) {
     for _ in 0..builder.rng.between(2, 5) {
         let (at_ms, node) = time_and_node(builder);
-        builder.fault(at_ms, 0, FaultKind::Admin { node, command: AdminCommand::Balance });
+        builder.fault(at_ms, 0, FaultKind::Admin { node, command: OperatorCommand::Balance });
     }
     let (at_ms, node) = time_and_node(builder);
-    builder.fault(at_ms, 0, FaultKind::Admin { node, command: AdminCommand::List });
+    builder.fault(at_ms, 0, FaultKind::Admin { node, command: OperatorCommand::List });
 }
 
 /// Changes the replicated settings. Members must fetch a large change, which is not broadcast.
-pub(super) fn settings_changes(builder: &mut Builder<'_>) {
+pub(super) fn settings_changes(builder: &mut SwarmBuilder<'_>) {
     for _ in 0..builder.rng.between(2, 8) {
         let (count, bytes) = builder.pick(&[(1, 20), (2, 20), (7, 20), (1, 9_000)]);
         let (at_ms, node) = time_and_node(builder);
@@ -55,7 +55,7 @@ pub(super) fn settings_changes(builder: &mut Builder<'_>) {
 }
 
 /// Adds a member whose version is too old for the cluster's feature level, and upgrades it soon after.
-pub(super) fn outdated_new_member(builder: &mut Builder<'_>) {
+pub(super) fn outdated_new_member(builder: &mut SwarmBuilder<'_>) {
     let is_excluded = |kind: &FaultKind| {
         kind.upgrades_from().is_some()
             || matches!(
@@ -77,7 +77,7 @@ pub(super) fn outdated_new_member(builder: &mut Builder<'_>) {
 }
 
 /// Adds a durable subscriber with a will, which publishes steadily and is offline for a while.
-fn add_managed_client(builder: &mut Builder<'_>) -> ClientNo {
+fn add_managed_client(builder: &mut SwarmBuilder<'_>) -> ClientIndex {
     let (client, base) = (builder.add_client("managed", true), builder.base);
     let (qos, delay_s) = (builder.reliable_qos(), builder.pick(&[0, 2, 60]));
     let spec = builder.spec(client);
@@ -89,16 +89,21 @@ fn add_managed_client(builder: &mut Builder<'_>) -> ClientNo {
         builder.subscribe(base.min, client, &filter, qos);
         builder.subscribe(back_ms, client, &filter, qos);
     }
-    let weights = Weights { publish_qos1: 2, publish_qos2: 1, retain: 1, ..Weights::default() };
-    builder.work(client, Span { min: base.min, max: left_ms }, Span { min: 20, max: 400 }, weights);
+    let weights = OpWeights { publish_qos1: 2, publish_qos2: 1, retain: 1, ..OpWeights::default() };
+    builder.work(
+        client,
+        RandomRange { min: base.min, max: left_ms },
+        RandomRange { min: 20, max: 400 },
+        weights,
+    );
     builder.leave(left_ms, client);
     builder.connect(back_ms, client);
     client
 }
 
 /// Draws the time of a command, in half of the cases just before a fault, and any node, which may join later.
-fn time_and_node(builder: &mut Builder<'_>) -> (u64, NodeId) {
-    let Span { min, max } = builder.base;
+fn time_and_node(builder: &mut SwarmBuilder<'_>) -> (u64, NodeId) {
+    let RandomRange { min, max } = builder.base;
     let starts = builder.scenario.faults.iter().map(|fault| fault.from.as_millis());
     let starts: Vec<u64> = starts.filter(|at_ms| (min + 50..max).contains(at_ms)).collect();
     let at_ms = match starts.is_empty() || builder.rng.chance(1, 2) {

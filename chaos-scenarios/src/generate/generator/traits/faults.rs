@@ -1,15 +1,15 @@
 //! Traits that add faults and administrative commands.
 
-use super::builder::Builder;
+use super::builder::SwarmBuilder;
 use crate::generate::generator::cluster::{self, members};
 use broker_core::TopicName;
-use broker_core::membership::Placement;
+use broker_core::membership::ShardMap;
 use broker_core::time::Instant;
-use sim::history::Qos;
-use sim::scenario::{Action, Direction, Fault, FaultKind, PublishSpec, Span, Weights, When};
+use sim::history::QoS;
+use sim::scenario::{Action, Direction, Fault, FaultKind, OpWeights, PublishSpec, RandomRange, Trigger};
 
 /// Slows some links by less than any timeout, so that messages on different paths overtake each other.
-pub(super) fn unequal_links(builder: &mut Builder<'_>) {
+pub(super) fn unequal_links(builder: &mut SwarmBuilder<'_>) {
     let busy_from = Instant::from_millis(builder.busy.min);
     let is_slowed =
         |fault: &Fault| fault.from == busy_from && matches!(fault.kind, FaultKind::PeerLatency { .. });
@@ -19,14 +19,14 @@ pub(super) fn unequal_links(builder: &mut Builder<'_>) {
     // The links of a busy shard's leader matter most.
     let topic = TopicName::parse(builder.topics[0].as_str().into()).expect("a topic has no wildcard");
     let shards = u16::try_from(builder.scenario.shards()).expect("shards are few");
-    let leader = builder.scenario.leaders()[&Placement::new(shards).topic_shard(&topic)];
+    let leader = builder.scenario.leaders()[&ShardMap::new(shards).topic_shard(&topic)];
     let (is_outgoing, extra_ms) = (builder.rng.chance(1, 5), builder.rng.between(30, 80));
     let mut peers = cluster::shuffled(&mut builder.rng, &builder.nodes);
     peers.retain(|peer| *peer != leader);
     if !is_outgoing {
         peers.truncate(peers.len() / 2);
     }
-    let Span { min, max } = builder.busy;
+    let RandomRange { min, max } = builder.busy;
     for peer in peers {
         let (from, to) = if is_outgoing { (leader, peer) } else { (peer, leader) };
         builder.fault(min, max - min, FaultKind::PeerLatency { from, to, extra_ms });
@@ -34,7 +34,7 @@ pub(super) fn unequal_links(builder: &mut Builder<'_>) {
 }
 
 /// Loses packets on all links of a node, in half of the seeds while that node reconnects.
-pub(super) fn packet_loss(builder: &mut Builder<'_>) {
+pub(super) fn packet_loss(builder: &mut SwarmBuilder<'_>) {
     if !builder.is_cluster() {
         return;
     }
@@ -51,7 +51,7 @@ pub(super) fn packet_loss(builder: &mut Builder<'_>) {
 }
 
 /// Restarts one node after another. Each restart interrupts peer handshakes, elections or normal service.
-pub(super) fn restarts_in_a_row(builder: &mut Builder<'_>) {
+pub(super) fn restarts_in_a_row(builder: &mut SwarmBuilder<'_>) {
     let order = cluster::shuffled(&mut builder.rng, &builder.nodes);
     let (mut at_ms, pause_ms) = (builder.base.min + 500, builder.pick(&[50, 300, 1_500]));
     for node in order.into_iter().cycle().take(builder.pick(&[3, 6, 10])) {
@@ -65,7 +65,7 @@ pub(super) fn restarts_in_a_row(builder: &mut Builder<'_>) {
 
 /// A leader loses power and stays down. Other nodes lose power at about the same time, return soon, and
 /// must elect a leader from the data that they had synced.
-pub(super) fn correlated_power_loss(builder: &mut Builder<'_>) {
+pub(super) fn correlated_power_loss(builder: &mut SwarmBuilder<'_>) {
     if !builder.is_cluster() {
         return;
     }
@@ -85,7 +85,7 @@ pub(super) fn correlated_power_loss(builder: &mut Builder<'_>) {
 }
 
 /// Fills the disks of some nodes for seconds.
-pub(super) fn full_disks(builder: &mut Builder<'_>) {
+pub(super) fn full_disks(builder: &mut SwarmBuilder<'_>) {
     for _ in 0..builder.rng.between(1, builder.nodes.len() as u64) {
         let (node, at_ms) = (builder.any_node(), builder.within(builder.base));
         let length_ms = builder.rng.between(500, 5_000);
@@ -94,7 +94,7 @@ pub(super) fn full_disks(builder: &mut Builder<'_>) {
 }
 
 /// Gives some nodes disks of a fixed capacity, and fills them with the queue of an absent subscriber.
-pub(super) fn small_disks(builder: &mut Builder<'_>) {
+pub(super) fn small_disks(builder: &mut SwarmBuilder<'_>) {
     // The queues of the base clients must fit.
     if builder.has_large_payloads() {
         return;
@@ -110,17 +110,17 @@ pub(super) fn small_disks(builder: &mut Builder<'_>) {
     let (start_ms, qos) = (builder.base.min, builder.reliable_qos());
     builder.subscribe(start_ms, subscriber, "$backlog/+", qos);
     builder.leave(start_ms + 500, subscriber);
-    let weights = Weights { publish_qos1: 1, publish_qos2: 1, ..Weights::default() };
-    let period = Span { min: start_ms + 600, max: start_ms + 3_600 };
-    let workload = builder.work(publisher, period, Span { min: 10, max: 20 }, weights);
+    let weights = OpWeights { publish_qos1: 1, publish_qos2: 1, ..OpWeights::default() };
+    let period = RandomRange { min: start_ms + 600, max: start_ms + 3_600 };
+    let workload = builder.work(publisher, period, RandomRange { min: 10, max: 20 }, weights);
     workload.topics = ["$backlog/a", "$backlog/b", "$backlog/c"].map(str::to_owned).to_vec();
-    workload.payload_bytes = Span::exactly(4_000);
+    workload.payload_bytes = RandomRange::exactly(4_000);
     let at_ms = builder.rng.between(period.max, builder.end_ms());
     builder.connect(at_ms, subscriber);
 }
 
 /// One member loses its disk, or fails for good. The operator replaces a member with a bad disk.
-pub(super) fn lost_disk(builder: &mut Builder<'_>) {
+pub(super) fn lost_disk(builder: &mut SwarmBuilder<'_>) {
     if !builder.is_cluster() || builder.has_fault(reduces_redundancy) {
         return;
     }
@@ -146,7 +146,7 @@ pub(super) fn lost_disk(builder: &mut Builder<'_>) {
 }
 
 /// Lets the operator issue several commands in quick succession. The cluster may refuse some of them.
-pub(super) fn administration(builder: &mut Builder<'_>) {
+pub(super) fn administration(builder: &mut SwarmBuilder<'_>) {
     if !builder.is_cluster() {
         return;
     }
@@ -172,7 +172,7 @@ pub(super) fn administration(builder: &mut Builder<'_>) {
 }
 
 /// Drains a member for a while.
-pub(super) fn drain(builder: &mut Builder<'_>) {
+pub(super) fn drain(builder: &mut SwarmBuilder<'_>) {
     let (node, at_ms) = (builder.any_node(), builder.rng.between(builder.base.min, builder.base.max - 2_000));
     if !keeps_failed_member(builder) {
         add_fourth_member(builder, at_ms - 1_500);
@@ -181,7 +181,7 @@ pub(super) fn drain(builder: &mut Builder<'_>) {
 }
 
 /// Raises the replica count to four, if necessary with a new member.
-pub(super) fn replica_count(builder: &mut Builder<'_>) {
+pub(super) fn replica_count(builder: &mut SwarmBuilder<'_>) {
     let at_ms = builder.rng.between(builder.base.min, builder.base.max - 2_000);
     if keeps_failed_member(builder) {
         return;
@@ -190,14 +190,14 @@ pub(super) fn replica_count(builder: &mut Builder<'_>) {
     builder.fault(at_ms + 1_500, 0, FaultKind::SetReplicas { replicas: 4 });
 }
 
-fn add_fourth_member(builder: &mut Builder<'_>, at_ms: u64) {
+fn add_fourth_member(builder: &mut SwarmBuilder<'_>, at_ms: u64) {
     if builder.nodes.len() < 4 && !builder.has_fault(|kind| matches!(kind, FaultKind::Join { .. })) {
         members::join(builder.scenario, at_ms);
     }
 }
 
 /// Replaces a healthy member.
-pub(super) fn replacement(builder: &mut Builder<'_>) {
+pub(super) fn replacement(builder: &mut SwarmBuilder<'_>) {
     let (node, at_ms) = (builder.any_node(), builder.within(builder.base));
     if !keeps_failed_member(builder) && !builder.has_fault(reduces_redundancy) {
         members::replace(builder.scenario, at_ms, node, false);
@@ -205,13 +205,13 @@ pub(super) fn replacement(builder: &mut Builder<'_>) {
 }
 
 /// Whether a member fails for good and is not replaced. Replicas cannot move to it.
-fn keeps_failed_member(builder: &Builder<'_>) -> bool {
+fn keeps_failed_member(builder: &SwarmBuilder<'_>) -> bool {
     builder.has_fault(|kind| matches!(kind, FaultKind::PermanentFailure { .. }))
         && !builder.has_fault(|kind| matches!(kind, FaultKind::Replace { lost: true, .. }))
 }
 
 /// Lets some nodes run low on memory.
-pub(super) fn memory_pressure(builder: &mut Builder<'_>) {
+pub(super) fn memory_pressure(builder: &mut SwarmBuilder<'_>) {
     for _ in 0..builder.rng.between(1, 4) {
         let (node, at_ms, exhausted) =
             (builder.any_node(), builder.within(builder.base), builder.rng.chance(2, 3));
@@ -222,11 +222,11 @@ pub(super) fn memory_pressure(builder: &mut Builder<'_>) {
 }
 
 /// Throttles the clients of all nodes.
-pub(super) fn rate_limits(builder: &mut Builder<'_>) {
+pub(super) fn rate_limits(builder: &mut SwarmBuilder<'_>) {
     // A single packet must not exhaust the byte rate for seconds.
     let bytes_per_s = if builder.has_large_payloads() { 1 << 20 } else { 4_000 };
     let (publishes_per_s, bytes_per_s) = builder.pick(&[(3, 0), (20, 0), (0, bytes_per_s)]);
-    let Span { min, max } = builder.base;
+    let RandomRange { min, max } = builder.base;
     for node in builder.nodes.clone() {
         builder.fault(min, max - min, FaultKind::RateLimit { node, publishes_per_s, bytes_per_s });
     }
@@ -234,14 +234,14 @@ pub(super) fn rate_limits(builder: &mut Builder<'_>) {
         // The light workloads stay below the rates.
         let (client, at_ms) = (builder.add_any_client("chatty"), builder.rng.between(min, max - 3_000));
         for _ in 0..publishes_per_s + 4 {
-            builder.publish(at_ms, client, PublishSpec::new("$chatter", Qos::AtMostOnce));
+            builder.publish(at_ms, client, PublishSpec::new("$chatter", QoS::AtMostOnce));
         }
     }
 }
 
 /// Lets some base clients authenticate with AUTH packets.
-pub(super) fn enhanced_authentication(builder: &mut Builder<'_>) {
-    let Span { min, max } = builder.base;
+pub(super) fn enhanced_authentication(builder: &mut SwarmBuilder<'_>) {
+    let RandomRange { min, max } = builder.base;
     for _ in 0..3 {
         let client = builder.any_base_client();
         builder.fault(min, max - min, FaultKind::EnhancedAuth { client });
@@ -249,17 +249,18 @@ pub(super) fn enhanced_authentication(builder: &mut Builder<'_>) {
 }
 
 /// Lets a subscriber stop reading, or read slowly, until the node's socket and send buffer are full.
-pub(super) fn full_sockets(builder: &mut Builder<'_>) {
+pub(super) fn full_sockets(builder: &mut SwarmBuilder<'_>) {
     let (publisher, client) = (builder.add_any_client("bulk"), builder.add_any_client("slow"));
     let qos = builder.any_qos();
     builder.subscribe(builder.base.min, client, "$bulk/t", qos);
     // The keep alive ends a half-open connection.
     builder.spec(client).keep_alive_s = 3;
     let from_ms = builder.rng.between(builder.base.min + 500, builder.base.max - 1_500);
-    let weights = Weights { publish_qos0: 2, publish_qos1: 1, publish_qos2: 1, ..Weights::default() };
-    let period = Span { min: from_ms, max: from_ms + 1_000 };
-    let workload = builder.work(publisher, period, Span { min: 10, max: 30 }, weights);
-    (workload.topics, workload.payload_bytes) = (vec!["$bulk/t".to_owned()], Span { min: 2_000, max: 8_000 });
+    let weights = OpWeights { publish_qos0: 2, publish_qos1: 1, publish_qos2: 1, ..OpWeights::default() };
+    let period = RandomRange { min: from_ms, max: from_ms + 1_000 };
+    let workload = builder.work(publisher, period, RandomRange { min: 10, max: 30 }, weights);
+    (workload.topics, workload.payload_bytes) =
+        (vec!["$bulk/t".to_owned()], RandomRange { min: 2_000, max: 8_000 });
     let kind = builder.pick(&[
         FaultKind::Stall { client, direction: Direction::ToClient },
         FaultKind::SlowReader { client, bytes_per_10ms: 500 },
@@ -271,7 +272,7 @@ pub(super) fn full_sockets(builder: &mut Builder<'_>) {
 
 /// After all other faults, restarts one member from a recent copy of its data directory. The member has
 /// forgotten entries and votes, so its groups are safe only while their other replicas are intact.
-pub(super) fn restored_copy(builder: &mut Builder<'_>) {
+pub(super) fn restored_copy(builder: &mut SwarmBuilder<'_>) {
     let is_weakened = |kind: &FaultKind| {
         reduces_redundancy(kind)
             || matches!(kind, FaultKind::PermanentFailure { .. } | FaultKind::SmallDisk { .. })
@@ -287,21 +288,23 @@ pub(super) fn restored_copy(builder: &mut Builder<'_>) {
     // The other replicas elect their leaders before the member returns.
     builder.fault(copied_ms + age_ms, 5_000, crash);
     let publisher = builder.add_any_client("writer");
-    let weights = Weights { publish_qos1: 2, publish_qos2: 1, retain: 1, ..Weights::default() };
+    let weights = OpWeights { publish_qos1: 2, publish_qos2: 1, retain: 1, ..OpWeights::default() };
     builder.work(
         publisher,
-        Span { min: copied_ms, max: builder.end_ms() + 1_000 },
-        Span { min: 20, max: 200 },
+        RandomRange { min: copied_ms, max: builder.end_ms() + 1_000 },
+        RandomRange { min: 20, max: 200 },
         weights,
     );
     builder.extend_to(builder.end_ms() + 1_000);
 }
 
 /// Injects short faults around scripted client requests, while the cluster is still processing them.
-pub(super) fn faults_at_requests(builder: &mut Builder<'_>) {
+pub(super) fn faults_at_requests(builder: &mut SwarmBuilder<'_>) {
     let requests = builder.scenario.steps.iter().filter_map(|step| match (step.when, &step.action) {
         (_, Action::Publish(_)) => None,
-        (When::At(at), _) if at.as_millis() > builder.base.min + 400 => Some((at.as_millis(), step.client)),
+        (Trigger::At(at), _) if at.as_millis() > builder.base.min + 400 => {
+            Some((at.as_millis(), step.client))
+        }
         _ => None,
     });
     let requests: Vec<_> = requests.collect();

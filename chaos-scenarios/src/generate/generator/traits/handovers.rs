@@ -5,14 +5,16 @@
 //! the other paths are fast. The trait therefore slows only a few directed links at a time, and draws new
 //! ones in each round. It runs after the other faults, when even QoS 0 must be delivered.
 
-use super::builder::Builder;
+use super::builder::SwarmBuilder;
 use crate::generate::generator::cluster;
 use broker_core::TopicName;
 use broker_core::ids::{NodeId, ShardId};
-use broker_core::membership::Placement;
+use broker_core::membership::ShardMap;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Qos};
-use sim::scenario::{Action, FaultKind, Milestone, PublishSpec, Roams, Span, Weights, When, WillSpec};
+use sim::history::{ClientIndex, QoS};
+use sim::scenario::{
+    Action, FailoverPolicy, FaultKind, OpWeights, PublishSpec, RandomRange, StepProgress, Trigger, WillSpec,
+};
 
 const ROUNDS: u64 = 5;
 const ROUND_MS: u64 = 500;
@@ -32,21 +34,21 @@ const INTERRUPTION_MS: u64 = 200;
 
 /// A topic, with the node that leads its shard in a new cluster.
 #[derive(Clone)]
-struct Topic {
+struct TopicWithLeader {
     name: String,
     shard: ShardId,
     leader: NodeId,
 }
 
 /// Appends rounds of session moves and subscription changes, if the cluster's links and disks are fast.
-pub(super) fn handovers_over_slow_links(builder: &mut Builder<'_>) {
+pub(super) fn handovers_over_slow_links(builder: &mut SwarmBuilder<'_>) {
     if !is_suitable(builder) {
         return;
     }
     let faults_end_ms = builder.scenario.faults.iter().map(|fault| fault.until.as_millis()).max();
     let recovered_ms = faults_end_ms.unwrap_or(0).max(builder.base.max) + RECOVERY_MS;
     let from_ms = recovered_ms.max(builder.end_ms() + SETUP_MS);
-    let period = Span { min: from_ms, max: from_ms + ROUNDS * ROUND_MS };
+    let period = RandomRange { min: from_ms, max: from_ms + ROUNDS * ROUND_MS };
     builder.extend_to(period.max + INTERRUPTION_MS);
     let topics = topics_of_different_leaders(builder);
     for round_ms in rounds(period) {
@@ -70,7 +72,7 @@ pub(super) fn handovers_over_slow_links(builder: &mut Builder<'_>) {
 }
 
 /// Whether slow links can reorder requests: that needs several shards, and otherwise fast links and disks.
-fn is_suitable(builder: &Builder<'_>) -> bool {
+fn is_suitable(builder: &SwarmBuilder<'_>) -> bool {
     let topology = &builder.scenario.topology;
     builder.is_cluster()
         && builder.scenario.shards() > 1
@@ -80,17 +82,17 @@ fn is_suitable(builder: &Builder<'_>) -> bool {
 }
 
 /// The start of each round, in milliseconds.
-fn rounds(period: Span) -> impl Iterator<Item = u64> {
+fn rounds(period: RandomRange) -> impl Iterator<Item = u64> {
     (0..ROUNDS).map(move |round| period.min + round * ROUND_MS)
 }
 
 /// A time in the round at which a request crosses the slow links, and completes before the next round.
-fn request_time(builder: &mut Builder<'_>, round_ms: u64) -> u64 {
+fn request_time(builder: &mut SwarmBuilder<'_>, round_ms: u64) -> u64 {
     round_ms + builder.rng.between(100, 250)
 }
 
 /// Slows links to `leader`, links from `leader`, or links between any nodes. Each link has its own delay.
-fn slow_some_links(builder: &mut Builder<'_>, round_ms: u64, leader: NodeId) {
+fn slow_some_links(builder: &mut SwarmBuilder<'_>, round_ms: u64, leader: NodeId) {
     let nodes = builder.nodes.clone();
     let pairs = nodes.iter().flat_map(|from| nodes.iter().map(move |to| (*from, *to)));
     let shape = builder.rng.below(4);
@@ -108,59 +110,66 @@ fn slow_some_links(builder: &mut Builder<'_>, round_ms: u64, leader: NodeId) {
 }
 
 /// Up to three topics whose shards have different leaders.
-fn topics_of_different_leaders(builder: &mut Builder<'_>) -> Vec<Topic> {
-    let placement = Placement::new(u16::try_from(builder.scenario.shards()).expect("shards are few"));
+fn topics_of_different_leaders(builder: &mut SwarmBuilder<'_>) -> Vec<TopicWithLeader> {
+    let placement = ShardMap::new(u16::try_from(builder.scenario.shards()).expect("shards are few"));
     let (leaders, first) = (builder.scenario.leaders(), builder.rng.below(100));
-    let mut topics: Vec<Topic> = Vec::new();
+    let mut topics: Vec<TopicWithLeader> = Vec::new();
     for name in (first..first + 20).map(|number| format!("$handover/{number}")) {
         let parsed = TopicName::parse(name.as_str().into()).expect("a topic has no wildcard");
         let shard = placement.topic_shard(&parsed);
         let leader = leaders[&shard];
         if topics.len() < 3 && topics.iter().all(|other| other.leader != leader) {
-            topics.push(Topic { name, shard, leader });
+            topics.push(TopicWithLeader { name, shard, leader });
         }
     }
     topics
 }
 
 /// Adds a client that connects shortly before the first round.
-fn add_client(builder: &mut Builder<'_>, period: Span, role: &str, is_durable: bool) -> ClientNo {
+fn add_client(
+    builder: &mut SwarmBuilder<'_>,
+    period: RandomRange,
+    role: &str,
+    is_durable: bool,
+) -> ClientIndex {
     let client = builder.add_client(role, is_durable);
     builder.spec(client).connect_at = Some(Instant::from_millis(period.min - SETUP_MS));
     client
 }
 
 /// Adds a publisher that retains a message on `topic`, and then sends mostly QoS 0. Some change nodes.
-fn add_stream(builder: &mut Builder<'_>, period: Span, topic: &Topic) {
+fn add_stream(builder: &mut SwarmBuilder<'_>, period: RandomRange, topic: &TopicWithLeader) {
     let is_durable = builder.rng.chance(1, 2);
     let publisher = add_client(builder, period, "stream", is_durable);
     if builder.rng.chance(2, 3) {
         // Messages published at the leader cross no slow link, so they overtake other nodes' requests.
         builder.pin(publisher, topic.leader);
     }
-    let retained = PublishSpec::new(&topic.name, Qos::AtLeastOnce).retained();
+    let retained = PublishSpec::new(&topic.name, QoS::AtLeastOnce).retained();
     builder.publish(period.min - SETUP_MS, publisher, retained);
     let (publish_qos1, publish_qos2, retain) =
         builder.pick(&[(0, 0, 0), (8, 0, 0), (8, 0, 0), (0, 6, 0), (0, 0, 8)]);
-    let weights = Weights {
+    let weights = OpWeights {
         publish_qos0: 20,
         publish_qos1,
         publish_qos2,
         retain,
         takeover: builder.pick(&[0, 0, 0, 1]),
-        ..Weights::default()
+        ..OpWeights::default()
     };
     builder.spec(publisher).conduct.double_pubrel_percent = builder.pick(&[0, 50]);
-    let period = Span { min: period.min, max: period.max + INTERRUPTION_MS };
-    builder.work(publisher, period, Span { min: 5, max: 40 }, weights).topics = vec![topic.name.clone()];
+    let period = RandomRange { min: period.min, max: period.max + INTERRUPTION_MS };
+    builder.work(publisher, period, RandomRange { min: 5, max: 40 }, weights).topics =
+        vec![topic.name.clone()];
 }
 
 /// Adds a durable subscriber that reconnects in each round, to the same node or to another one.
-fn add_moving_subscriber(builder: &mut Builder<'_>, period: Span) {
+fn add_moving_subscriber(builder: &mut SwarmBuilder<'_>, period: RandomRange) {
     let client = add_client(builder, period, "moving", true);
-    let qos = builder.pick(&[Qos::AtMostOnce, Qos::AtLeastOnce, Qos::AtLeastOnce, Qos::ExactlyOnce]);
+    let qos = builder.pick(&[QoS::AtMostOnce, QoS::AtLeastOnce, QoS::AtLeastOnce, QoS::ExactlyOnce]);
     builder.subscribe(period.min - SETUP_MS, client, FILTER, qos);
-    builder.spec(client).roams = builder.pick(&[Roams::Stay, Roams::Next, Roams::Random]);
+    builder.spec(client).failover =
+        builder.pick(&[FailoverPolicy::Stay, FailoverPolicy::Next, FailoverPolicy::Random]);
     if builder.rng.chance(1, 3) {
         // With a will message, the CONNACK of the next connection waits for the shard of the will topic.
         let (topic, qos) = (format!("will/{}", builder.spec(client).client_id), builder.reliable_qos());
@@ -184,7 +193,7 @@ fn add_moving_subscriber(builder: &mut Builder<'_>, period: Span) {
 }
 
 /// Adds subscribers at different nodes, mostly with clean sessions, that subscribe and unsubscribe in turn.
-fn add_changing_subscribers(builder: &mut Builder<'_>, period: Span) {
+fn add_changing_subscribers(builder: &mut SwarmBuilder<'_>, period: RandomRange) {
     for node in cluster::shuffled(&mut builder.rng, &builder.nodes).into_iter().take(3) {
         let is_durable = builder.rng.chance(1, 5);
         let client = add_client(builder, period, "changing", is_durable);
@@ -204,28 +213,28 @@ fn add_changing_subscribers(builder: &mut Builder<'_>, period: Span) {
 }
 
 /// Adds a durable subscriber that misses more QoS 0 messages than a leader buffers, and then returns.
-fn add_returning_subscriber(builder: &mut Builder<'_>, period: Span) {
+fn add_returning_subscriber(builder: &mut SwarmBuilder<'_>, period: RandomRange) {
     let client = add_client(builder, period, "returning", true);
     let publisher = add_client(builder, period, "burst", false);
     let topic = format!("$missed/{}", builder.rng.below(100));
-    builder.subscribe(period.min - SETUP_MS, client, &topic, Qos::AtMostOnce);
+    builder.subscribe(period.min - SETUP_MS, client, &topic, QoS::AtMostOnce);
     builder.leave(period.min, client);
     let round_ms = period.min + ROUND_MS * builder.rng.between(1, ROUNDS - 2);
-    let publish = Action::Publish(PublishSpec::new(&topic, Qos::AtMostOnce));
+    let publish = Action::Publish(PublishSpec::new(&topic, QoS::AtMostOnce));
     for _ in 0..270 {
         builder.at(round_ms - 100, publisher, publish.clone());
     }
-    let at = When::At(Instant::from_millis(request_time(builder, round_ms)));
+    let at = Trigger::At(Instant::from_millis(request_time(builder, round_ms)));
     let step = builder.scenario.step(at, client, Action::Connect { clean_start: None, node: None });
     for delay_ms in [0, 250] {
-        let when = When::After { step, milestone: Milestone::Done, delay_ms };
+        let when = Trigger::After { step, milestone: StepProgress::Done, delay_ms };
         builder.scenario.step(when, publisher, publish.clone());
     }
 }
 
 /// After the last round, cuts a gateway off from the leader of `topic`, or crashes that leader. Clients of the
 /// gateway subscribe meanwhile, while messages for an earlier subscriber are queued.
-fn interrupt(builder: &mut Builder<'_>, period: Span, topic: &Topic) {
+fn interrupt(builder: &mut SwarmBuilder<'_>, period: RandomRange, topic: &TopicWithLeader) {
     let others: Vec<NodeId> = builder.nodes.iter().copied().filter(|node| *node != topic.leader).collect();
     let gateway = builder.pick(&others);
     let length_ms = 2 * INTERRUPTION_MS;
@@ -234,7 +243,7 @@ fn interrupt(builder: &mut Builder<'_>, period: Span, topic: &Topic) {
         _ => FaultKind::Flap { a: gateway, b: topic.leader, period_ms: length_ms },
     };
     builder.fault(period.max, length_ms, kind);
-    let during = Span { min: period.max, max: period.max + INTERRUPTION_MS };
+    let during = RandomRange { min: period.max, max: period.max + INTERRUPTION_MS };
     for at_ms in [period.max - ROUND_MS, builder.within(during), builder.within(during)] {
         let (client, qos) = (add_client(builder, period, "late", false), builder.any_qos());
         builder.pin(client, gateway);

@@ -1,10 +1,10 @@
 //! Traits that let sessions, wills, messages and leases reach their deadlines.
 
-use super::builder::Builder;
+use super::builder::SwarmBuilder;
 use crate::generate::generator::cluster;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Disconnect, Qos, Version};
-use sim::scenario::{Action, Backoff, ClientSpec, FaultKind, PublishSpec, Span, WillSpec};
+use sim::history::{ClientIndex, Disconnect, QoS, Version};
+use sim::scenario::{Action, Backoff, ClientSpec, FaultKind, PublishSpec, RandomRange, WillSpec};
 
 /// The time from the start of a node's outage until the shards have expired its gateway lease and elected new
 /// leaders, in milliseconds.
@@ -22,25 +22,25 @@ const EXPIRIES_S: &[u32] = &[0, 1, 3, 3, 6, 6, 12, 3_600];
 
 /// The outage of a node, some of whose clients do not reconnect on their own.
 #[derive(Clone, Copy)]
-struct Outage {
+struct NodeOutage {
     /// When these clients connect, in milliseconds.
     connect_ms: u64,
     from_ms: u64,
     /// The number of these clients.
-    clients: Span,
+    clients: RandomRange,
     /// The choices for the length of the outage.
     lengths_ms: &'static [u64],
     /// The choices for the session expiry intervals of these clients.
     expiries_s: &'static [u32],
 }
 
-impl Outage {
+impl NodeOutage {
     /// An outage of any length. The clients connect early in the run.
-    fn starting_at(builder: &Builder<'_>, from_ms: u64) -> Self {
-        Outage {
+    fn starting_at(builder: &SwarmBuilder<'_>, from_ms: u64) -> Self {
+        NodeOutage {
             connect_ms: (from_ms - 1_000).min(builder.base.min + 3_000),
             from_ms,
-            clients: Span { min: 1, max: 3 },
+            clients: RandomRange { min: 1, max: 3 },
             lengths_ms: &[300, 300, 2_000, 6_000, 11_000, 15_000, 19_000],
             expiries_s: EXPIRIES_S,
         }
@@ -48,7 +48,7 @@ impl Outage {
 }
 
 /// Gives the base clients short session expiry intervals, and expiring messages and wills.
-pub(super) fn short_expiry(builder: &mut Builder<'_>) {
+pub(super) fn short_expiry(builder: &mut SwarmBuilder<'_>) {
     for index in 0..builder.base_clients {
         let (expiry_s, message_s) = (builder.pick(&[1, 2, 3, 5, 8]), builder.pick(&[2, 5, 20]));
         let (is_short, will_s) = (builder.rng.chance(2, 3), builder.pick(&[None, Some(1), Some(10)]));
@@ -60,14 +60,14 @@ pub(super) fn short_expiry(builder: &mut Builder<'_>) {
         }
         spec.will.iter_mut().for_each(|will| will.expiry_s = will_s);
         if let Some(workload) = &mut spec.workload {
-            (workload.expiry_percent, workload.expiry_s) = (40, Span { min: 1, max: message_s });
+            (workload.expiry_percent, workload.expiry_s) = (40, RandomRange { min: 1, max: message_s });
         }
     }
 }
 
 /// Appends a period without requests, after which the base clients publish again. Retained messages
 /// with an expiry interval show how much time each shard has counted.
-pub(super) fn idle_period(builder: &mut Builder<'_>) {
+pub(super) fn idle_period(builder: &mut SwarmBuilder<'_>) {
     // Shards forget publishers and ended sessions after a minute.
     let length_ms = builder.pick(&[6_000, 6_000, 12_000, 12_000, 12_000, 20_000, 20_000, 63_000]);
     let (from_ms, until_ms) = (builder.end_ms(), builder.end_ms() + length_ms);
@@ -76,13 +76,13 @@ pub(super) fn idle_period(builder: &mut Builder<'_>) {
     builder.spec(writer).version = Version::V5;
     for number in 0..3 {
         let expiry_s = Some(builder.pick(&[3, 10, 600, 600]));
-        let spec = PublishSpec::new(&format!("timer/{number}"), Qos::AtLeastOnce).retained();
+        let spec = PublishSpec::new(&format!("timer/{number}"), QoS::AtLeastOnce).retained();
         let at_ms = builder.within(builder.base);
         builder.publish(at_ms, writer, PublishSpec { expiry_s, ..spec });
     }
     if builder.rng.chance(1, 2) {
         // Start the outage at the end of the idle period, when the shards' last log entries are old.
-        let outage = Outage::starting_at(builder, until_ms - 1_000);
+        let outage = NodeOutage::starting_at(builder, until_ms - 1_000);
         return abandon_clients(builder, outage);
     }
     for _ in 0..builder.rng.below(3) {
@@ -103,40 +103,40 @@ pub(super) fn idle_period(builder: &mut Builder<'_>) {
 
 /// Takes a node out, often for longer than its lease as a gateway. Some of its clients do not reconnect,
 /// so only the broker can end their connections.
-pub(super) fn outage_with_absent_clients(builder: &mut Builder<'_>) {
+pub(super) fn outage_with_absent_clients(builder: &mut SwarmBuilder<'_>) {
     let from_ms = builder.rng.between(builder.base.min + 1_500, builder.end_ms() - 1_000);
-    let outage = Outage::starting_at(builder, from_ms);
+    let outage = NodeOutage::starting_at(builder, from_ms);
     abandon_clients(builder, outage);
 }
 
 /// Takes down a gateway of an idle cluster, with sessions whose expiry interval exceeds the gateway's lease.
 /// Shorter sessions expire when the lease ends, so they cannot show when the shards started their timers.
-pub(super) fn outage_of_an_idle_cluster(builder: &mut Builder<'_>) {
+pub(super) fn outage_of_an_idle_cluster(builder: &mut SwarmBuilder<'_>) {
     if !builder.is_cluster() {
         return;
     }
     // The clients connect after the earlier faults, which would end their connections for good.
     let connect_ms = builder.end_ms() + 1_500;
-    let outage = Outage {
+    let outage = NodeOutage {
         connect_ms,
         // Stay idle for over 10 s: a shard assumes that a lost gateway lived that long after its last entry.
         from_ms: connect_ms + builder.pick(&[16_000, 22_000]),
         // With several clients, at least one session's shard probably keeps its leader through the outage.
-        clients: Span { min: 3, max: 5 },
+        clients: RandomRange { min: 3, max: 5 },
         lengths_ms: &[12_000, 19_000],
         expiries_s: &[12, 12, 15],
     };
     abandon_clients(builder, outage);
     // The base clients are away meanwhile, because a reconnect after the outage would log an entry.
-    for client in (0..).map(ClientNo).take(builder.base_clients) {
+    for client in (0..).map(ClientIndex).take(builder.base_clients) {
         builder.leave(connect_ms, client);
         builder.connect(builder.end_ms(), client);
     }
 }
 
 /// Adds an outage of a random node, and clients of that node that do not reconnect.
-fn abandon_clients(builder: &mut Builder<'_>, outage: Outage) {
-    let Outage { connect_ms, from_ms, clients, lengths_ms, expiries_s } = outage;
+fn abandon_clients(builder: &mut SwarmBuilder<'_>, outage: NodeOutage) {
+    let NodeOutage { connect_ms, from_ms, clients, lengths_ms, expiries_s } = outage;
     let node = builder.any_node();
     let length_ms = builder.pick(lengths_ms);
     let crash = builder.crash_of(node);
@@ -166,12 +166,12 @@ fn abandon_clients(builder: &mut Builder<'_>, outage: Outage) {
         }
         builder.extend_to(noticed_ms + deadline_ms + OBSERVATION_MS);
     }
-    restart_shards(builder, Span { min: from_ms, max: builder.end_ms() - OBSERVATION_MS });
+    restart_shards(builder, RandomRange { min: from_ms, max: builder.end_ms() - OBSERVATION_MS });
 }
 
 /// Adds clients that disconnect, and return just before their will or session deadline, after it, or only
 /// when all faults have ended.
-pub(super) fn departures(builder: &mut Builder<'_>) {
+pub(super) fn departures(builder: &mut SwarmBuilder<'_>) {
     let mut first_ms = builder.end_ms();
     let latest_ms = (builder.end_ms() - OBSERVATION_MS).max(builder.base.min + 1_000);
     for _ in 0..builder.rng.between(1, 4) {
@@ -192,12 +192,12 @@ pub(super) fn departures(builder: &mut Builder<'_>) {
         builder.extend_to(left_ms + deadline_ms + OBSERVATION_MS);
         first_ms = first_ms.min(left_ms);
     }
-    restart_shards(builder, Span { min: first_ms, max: first_ms + 2_000 });
+    restart_shards(builder, RandomRange { min: first_ms, max: first_ms + 2_000 });
 }
 
 /// Resumes a durable session with a short expiry interval, and takes it over while its gateway is
 /// unreachable. The other clients keep their CONNECT options for the whole run.
-pub(super) fn shortened_session(builder: &mut Builder<'_>) {
+pub(super) fn shortened_session(builder: &mut SwarmBuilder<'_>) {
     if !builder.is_cluster() || builder.is_clean_only {
         return;
     }
@@ -219,7 +219,7 @@ pub(super) fn shortened_session(builder: &mut Builder<'_>) {
 /// Makes the wall clocks of some or all members jump forward or back. Will delay and session expiry timers
 /// run either during the jump, or during a later restart that must apply the recorded jump. Does nothing on a
 /// single node, where the base scenario's clock jumps already cover this.
-pub(super) fn clock_steps(builder: &mut Builder<'_>) {
+pub(super) fn clock_steps(builder: &mut SwarmBuilder<'_>) {
     if !builder.is_cluster() {
         return;
     }
@@ -252,20 +252,20 @@ pub(super) fn clock_steps(builder: &mut Builder<'_>) {
 }
 
 /// Adds a subscriber to all will messages. No client fault targets it, and it never leaves.
-pub(super) fn will_observer(builder: &mut Builder<'_>) {
+pub(super) fn will_observer(builder: &mut SwarmBuilder<'_>) {
     let is_unlogged = builder.is_clean_only && builder.topics.iter().any(|topic| topic.starts_with("will/"));
     if builder.scenario.clients.iter().any(|client| client.will.is_some()) {
         let observer = builder.add_client("observer", !is_unlogged);
         // The keep alive makes the observer leave a node that has lost power.
         let spec = builder.spec(observer);
         (spec.keep_alive_s, spec.connect_at) = (2, Some(Instant::ZERO));
-        builder.subscribe(0, observer, "will/#", Qos::ExactlyOnce);
+        builder.subscribe(0, observer, "will/#", QoS::ExactlyOnce);
     }
 }
 
 /// Adds a client with a will and one of the session expiry intervals `expiries_s`. Returns the time from its
 /// departure to its last deadline, in milliseconds.
-fn add_expiring_client(builder: &mut Builder<'_>, expiries_s: &[u32]) -> (ClientNo, u64) {
+fn add_expiring_client(builder: &mut SwarmBuilder<'_>, expiries_s: &[u32]) -> (ClientIndex, u64) {
     let client = builder.add_client("absent", true);
     let (expiry_s, delay_s) = (builder.pick(expiries_s), builder.pick(&[0, 0, 1, 3, 6]));
     let (qos, retain) = (builder.reliable_qos(), builder.rng.chance(1, 3));
@@ -282,7 +282,7 @@ fn add_expiring_client(builder: &mut Builder<'_>, expiries_s: &[u32]) -> (Client
 }
 
 /// In one seed of three, restarts all nodes during `period`, so that deadlines must survive recovery.
-fn restart_shards(builder: &mut Builder<'_>, period: Span) {
+fn restart_shards(builder: &mut SwarmBuilder<'_>, period: RandomRange) {
     if builder.rng.chance(1, 3) {
         let at_ms = builder.within(period);
         for (from_ms, until_ms, kind) in cluster::blackout(&mut builder.rng, &builder.nodes, at_ms) {

@@ -1,21 +1,21 @@
 //! Traits that lower one limit each, and add a client that exceeds it.
 
-use super::builder::Builder;
+use super::builder::SwarmBuilder;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Qos, Subscription, Version};
+use sim::history::{ClientIndex, QoS, Subscription, Version};
 use sim::scenario::{
-    AccessAction, AccessList, AccessRule, Action, Direction, FaultKind, Misdeed, PublishSpec,
+    AccessAction, AccessList, AccessRule, Action, Direction, FaultKind, ProtocolViolation, PublishSpec,
 };
 
-pub(super) fn topic_limits(builder: &mut Builder<'_>) {
+pub(super) fn topic_limits(builder: &mut SwarmBuilder<'_>) {
     builder.set_limits(|limits| (limits.topic_levels_max, limits.topic_bytes_max) = (8, 100));
     let (client, at_ms) = (builder.add_any_client("deep"), builder.within(builder.busy));
     let filter = builder.pick(&["t/".repeat(8) + "t", "t".repeat(101)]);
-    builder.subscribe(at_ms, client, &filter, Qos::AtLeastOnce);
+    builder.subscribe(at_ms, client, &filter, QoS::AtLeastOnce);
 }
 
 /// Only MQTT 3.1.1 clients can exceed the limit, because the others learn it from their CONNACK.
-pub(super) fn packet_limit(builder: &mut Builder<'_>) {
+pub(super) fn packet_limit(builder: &mut SwarmBuilder<'_>) {
     let sizes = builder.scenario.steps.iter().filter_map(|step| match &step.action {
         Action::Publish(spec) => spec.payload_bytes,
         _ => None,
@@ -25,24 +25,24 @@ pub(super) fn packet_limit(builder: &mut Builder<'_>) {
     builder.set_limits(|limits| limits.packet_bytes_max = bytes);
     let (client, at_ms) = (builder.add_client("oversized", false), builder.within(builder.busy));
     builder.spec(client).version = Version::V311;
-    let spec = PublishSpec { payload_bytes: Some(bytes), ..PublishSpec::new("$oversized", Qos::AtMostOnce) };
+    let spec = PublishSpec { payload_bytes: Some(bytes), ..PublishSpec::new("$oversized", QoS::AtMostOnce) };
     builder.publish(at_ms, client, spec);
 }
 
-pub(super) fn client_id_limit(builder: &mut Builder<'_>) {
+pub(super) fn client_id_limit(builder: &mut SwarmBuilder<'_>) {
     builder.set_limits(|limits| limits.client_id_bytes_max = 64);
     let at_ms = builder.within(builder.busy);
     add_visitor(builder, "x".repeat(65), at_ms);
 }
 
-pub(super) fn subscription_limit(builder: &mut Builder<'_>) {
+pub(super) fn subscription_limit(builder: &mut SwarmBuilder<'_>) {
     builder.set_limits(|limits| limits.subscriptions_max = 4);
     let (client, at_ms) = (builder.add_any_client("greedy"), builder.within(builder.busy));
-    let filters = (0..5).map(|number| Subscription::plain(format!("$greedy/{number}"), Qos::AtLeastOnce));
+    let filters = (0..5).map(|number| Subscription::plain(format!("$greedy/{number}"), QoS::AtLeastOnce));
     builder.at(at_ms, client, Action::Subscribe { filters: filters.collect(), subscription_id: None });
 }
 
-pub(super) fn retained_limit(builder: &mut Builder<'_>) {
+pub(super) fn retained_limit(builder: &mut SwarmBuilder<'_>) {
     builder.set_limits(|limits| limits.retained_bytes_max = 6_000);
     let (client, at_ms) = (builder.add_any_client("hoarder"), builder.within(builder.busy));
     let spec = PublishSpec::new("$hoard/t", builder.any_qos()).retained();
@@ -50,29 +50,29 @@ pub(super) fn retained_limit(builder: &mut Builder<'_>) {
 }
 
 /// Lowers the number of unacknowledged messages in both directions.
-pub(super) fn in_flight_limits(builder: &mut Builder<'_>) {
+pub(super) fn in_flight_limits(builder: &mut SwarmBuilder<'_>) {
     let windows = (builder.pick(&[3, 6]), builder.pick(&[2, 4]));
     builder.set_limits(|limits| (limits.receive_max, limits.inflight_max) = windows);
     let (client, at_ms) = (builder.add_v5_client("hasty", true), builder.within(builder.busy));
-    builder.at(at_ms, client, Action::Misdeed(Misdeed::TooManyInFlight));
+    builder.at(at_ms, client, Action::Misdeed(ProtocolViolation::TooManyInFlight));
 }
 
 /// Grants sessions a shorter expiry interval than most clients request. It still outlasts the run.
-pub(super) fn session_expiry_limit(builder: &mut Builder<'_>) {
+pub(super) fn session_expiry_limit(builder: &mut SwarmBuilder<'_>) {
     builder.set_limits(|limits| limits.session_expiry_max_s = 3_600);
     let client = builder.add_v5_client("lasting", true);
     builder.spec(client).session_expiry_s = u32::MAX;
 }
 
 /// MQTT 3.1.1 cannot override a keep alive, so such clients request a valid one.
-pub(super) fn keep_alive_limit(builder: &mut Builder<'_>) {
+pub(super) fn keep_alive_limit(builder: &mut SwarmBuilder<'_>) {
     builder.set_limits(|limits| limits.keep_alive_max_s = 10);
     let old = builder.scenario.clients.iter_mut().filter(|client| client.version == Version::V311);
     old.filter(|client| client.keep_alive_s == 0).for_each(|client| client.keep_alive_s = 10);
 }
 
 /// Lets one node accept fewer clients than its share. The others move to the next node.
-pub(super) fn connection_limit(builder: &mut Builder<'_>) {
+pub(super) fn connection_limit(builder: &mut SwarmBuilder<'_>) {
     let (node, share) = (builder.any_node(), builder.scenario.clients.len() / builder.nodes.len());
     for spec in builder.scenario.topology.nodes.iter_mut().filter(|spec| spec.node == node) {
         spec.limits.connections_max = u32::try_from(share / 2 + 1).expect("clients are few");
@@ -80,7 +80,7 @@ pub(super) fn connection_limit(builder: &mut Builder<'_>) {
 }
 
 /// Lets the fullest shard hold just the sessions of the run. For a moment, more clients than that try it.
-pub(super) fn session_limit(builder: &mut Builder<'_>) {
+pub(super) fn session_limit(builder: &mut SwarmBuilder<'_>) {
     let (placement, clients) = (builder.scenario.placement(), &builder.scenario.clients);
     let at_home = |shard| clients.iter().filter(move |it| placement.session_shard(&it.client_id) == shard);
     let shards = clients.iter().map(|it| placement.session_shard(&it.client_id));
@@ -98,22 +98,22 @@ pub(super) fn session_limit(builder: &mut Builder<'_>) {
 }
 
 /// Sends a stalled subscriber more than its socket, its send buffer and its queue hold.
-pub(super) fn buffer_limits(builder: &mut Builder<'_>) {
+pub(super) fn buffer_limits(builder: &mut SwarmBuilder<'_>) {
     builder.set_limits(|limits| {
         (limits.outbox_bytes_max, limits.queue_bytes_max) = (4 << 10, limits.queue_bytes_max.min(16 << 10));
     });
     let (publisher, client) = (builder.add_any_client("bulk"), builder.add_any_client("stalled"));
-    builder.subscribe(builder.base.min, client, "$stalled/t", Qos::AtLeastOnce);
+    builder.subscribe(builder.base.min, client, "$stalled/t", QoS::AtLeastOnce);
     let at_ms = builder.rng.between(builder.base.min + 500, builder.base.max - 1_500);
     builder.fault(at_ms, 1_500, FaultKind::Stall { client, direction: Direction::ToClient });
-    for qos in [Qos::AtMostOnce; 6].into_iter().chain([Qos::AtLeastOnce]) {
+    for qos in [QoS::AtMostOnce; 6].into_iter().chain([QoS::AtLeastOnce]) {
         let spec = PublishSpec { payload_bytes: Some(17_000), ..PublishSpec::new("$stalled/t", qos) };
         builder.publish(at_ms + 1, publisher, spec);
     }
 }
 
 /// Denies a client a topic for the whole run, or from some time on.
-pub(super) fn access_rules(builder: &mut Builder<'_>) {
+pub(super) fn access_rules(builder: &mut SwarmBuilder<'_>) {
     let (client, topic) = (builder.add_any_client("restricted"), builder.any_topic());
     let at_ms = builder.within(builder.busy);
     let from = Instant::from_millis(builder.pick(&[0, at_ms - 200]));
@@ -132,7 +132,7 @@ pub(super) fn access_rules(builder: &mut Builder<'_>) {
 
 /// Adds a client that tries to connect for a moment, and then gives up. With MQTT 3.1.1, it would return
 /// when the faults end, and be refused forever.
-pub(super) fn add_visitor(builder: &mut Builder<'_>, client_id: String, at_ms: u64) -> ClientNo {
+pub(super) fn add_visitor(builder: &mut SwarmBuilder<'_>, client_id: String, at_ms: u64) -> ClientIndex {
     let client = builder.add_v5_client("", false);
     let spec = builder.spec(client);
     (spec.client_id, spec.keep_alive_s, spec.connect_at) = (client_id, 2, Some(Instant::from_millis(at_ms)));

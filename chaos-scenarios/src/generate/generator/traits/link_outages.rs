@@ -5,14 +5,16 @@
 //! gateway keeps the clients that do not depend on that leader. The trait runs after the other faults, so
 //! that none of them repairs the damage.
 
-use super::builder::Builder;
+use super::builder::SwarmBuilder;
 use crate::generate::generator::cluster;
 use broker_core::TopicName;
 use broker_core::ids::NodeId;
-use broker_core::membership::Placement;
+use broker_core::membership::ShardMap;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Qos, Subscription, Version};
-use sim::scenario::{Action, FaultKind, Milestone, PublishSpec, Span, Weights, When, WillSpec};
+use sim::history::{ClientIndex, QoS, Subscription, Version};
+use sim::scenario::{
+    Action, FaultKind, OpWeights, PublishSpec, RandomRange, StepProgress, Trigger, WillSpec,
+};
 
 /// Ranges of outage durations that a gateway's lease survives, in milliseconds. They are split at the
 /// timeouts for a confirmation (0.5 s), a takeover (1 s), a retransmission (2 s) and a silent link (3 s).
@@ -31,9 +33,9 @@ const SETUP_MS: u64 = 800;
 const STEADY_MESSAGES: u64 = 10;
 
 /// The outage of one link, with the nodes and topics that its clients use.
-struct Outage {
+struct LinkOutage {
     /// The period in milliseconds.
-    period: Span,
+    period: RandomRange,
     gateway: NodeId,
     /// The nodes that stay connected to both ends of the link.
     others: Vec<NodeId>,
@@ -44,7 +46,7 @@ struct Outage {
 }
 
 /// Appends a short and a long outage, in any order. Each has its own link, topics and clients.
-pub(super) fn single_link_outages(builder: &mut Builder<'_>) {
+pub(super) fn single_link_outages(builder: &mut SwarmBuilder<'_>) {
     // The heartbeats of a larger cluster make the outages expensive to simulate.
     if !(3..=5).contains(&builder.nodes.len()) || builder.scenario.shards() > 8 {
         return;
@@ -70,16 +72,16 @@ pub(super) fn single_link_outages(builder: &mut Builder<'_>) {
 
 /// Cuts one or both directions of a link. A reset at the start tells both ends at once, and a reset at the
 /// end discards the frames that they have sent meanwhile. Without a reset, these frames may arrive late.
-fn cut_link(builder: &mut Builder<'_>, length_ms: u64) -> Outage {
+fn cut_link(builder: &mut SwarmBuilder<'_>, length_ms: u64) -> LinkOutage {
     let faults_end_ms = builder.scenario.faults.iter().map(|fault| fault.until.as_millis()).max();
     let recovered_ms = faults_end_ms.unwrap_or(0).max(builder.base.max) + RECOVERY_MS;
     let from_ms = recovered_ms.max(builder.end_ms()) + SETUP_MS;
-    let period = Span { min: from_ms, max: from_ms + length_ms };
+    let period = RandomRange { min: from_ms, max: from_ms + length_ms };
     let prefix = format!("$link{}", builder.scenario.clients.len());
     // The names have a random order, so that the first topic may have any position in a sorted set.
     let name = |position: u64| format!("{prefix}/{}", 10 * builder.rng.below(100) + position);
     let topics: Vec<String> = (0..4).map(name).collect();
-    let placement = Placement::new(u16::try_from(builder.scenario.shards()).expect("shards are few"));
+    let placement = ShardMap::new(u16::try_from(builder.scenario.shards()).expect("shards are few"));
     let topic = TopicName::parse(topics[0].as_str().into()).expect("a topic has no wildcard");
     let leader = builder.scenario.leaders()[&placement.topic_shard(&topic)];
     let mut others = cluster::shuffled(&mut builder.rng, &builder.nodes);
@@ -93,11 +95,11 @@ fn cut_link(builder: &mut Builder<'_>, length_ms: u64) -> Outage {
         builder.fault(at_ms, 0, FaultKind::PeerReset { a: gateway, b: leader });
     }
     builder.extend_to(period.max + RECOVERY_MS + SETUP_MS);
-    Outage { period, gateway, others, prefix, topics }
+    LinkOutage { period, gateway, others, prefix, topics }
 }
 
 /// A random time for a client's request: just before the link fails, during the outage, or just after it.
-fn request_time(builder: &mut Builder<'_>, outage: &Outage) -> u64 {
+fn request_time(builder: &mut SwarmBuilder<'_>, outage: &LinkOutage) -> u64 {
     match builder.rng.below(6) {
         0 => outage.period.min - builder.rng.below(5),
         1 => outage.period.max + builder.rng.below(300),
@@ -106,7 +108,7 @@ fn request_time(builder: &mut Builder<'_>, outage: &Outage) -> u64 {
 }
 
 /// Adds a client that connects to `node` shortly before the outage.
-fn add_client(builder: &mut Builder<'_>, outage: &Outage, role: &str, node: NodeId) -> ClientNo {
+fn add_client(builder: &mut SwarmBuilder<'_>, outage: &LinkOutage, role: &str, node: NodeId) -> ClientIndex {
     let is_durable = builder.rng.chance(1, 3);
     let client = builder.add_client(role, is_durable);
     builder.pin(client, node);
@@ -115,13 +117,13 @@ fn add_client(builder: &mut Builder<'_>, outage: &Outage, role: &str, node: Node
 }
 
 /// Adds a publisher that the outage does not affect. After the recovery, it publishes on each topic.
-fn add_steady_publisher(builder: &mut Builder<'_>, outage: &Outage) {
+fn add_steady_publisher(builder: &mut SwarmBuilder<'_>, outage: &LinkOutage) {
     let node = builder.pick(&outage.others);
     let client = add_client(builder, outage, "steady", node);
-    let period = Span { min: outage.period.min - 100, max: outage.period.max + 500 };
-    let pause_ms = Span { min: 1, max: 2 * (period.max - period.min) / STEADY_MESSAGES };
+    let period = RandomRange { min: outage.period.min - 100, max: outage.period.max + 500 };
+    let pause_ms = RandomRange { min: 1, max: 2 * (period.max - period.min) / STEADY_MESSAGES };
     let weights =
-        Weights { publish_qos0: 1, publish_qos1: 2, publish_qos2: 1, retain: 1, ..Weights::default() };
+        OpWeights { publish_qos0: 1, publish_qos1: 2, publish_qos2: 1, retain: 1, ..OpWeights::default() };
     builder.work(client, period, pause_ms, weights).topics.clone_from(&outage.topics);
     for topic in &outage.topics {
         let qos = builder.reliable_qos();
@@ -131,7 +133,7 @@ fn add_steady_publisher(builder: &mut Builder<'_>, outage: &Outage) {
 
 /// Adds a subscriber at the gateway whose filters belong to different shards. One filter may be shared, and
 /// one may be added or removed during the outage.
-fn add_subscriber(builder: &mut Builder<'_>, outage: &Outage) {
+fn add_subscriber(builder: &mut SwarmBuilder<'_>, outage: &LinkOutage) {
     let client = add_client(builder, outage, "resident", outage.gateway);
     let mut filters = outage.topics.clone();
     let first = builder.rng.below(filters.len() as u64);
@@ -142,9 +144,9 @@ fn add_subscriber(builder: &mut Builder<'_>, outage: &Outage) {
         // Messages from the queues of different shards compete for a small window.
         let spec = builder.spec(client);
         (spec.version, spec.receive_max) = (Version::V5, Some(1));
-        spec.conduct.ack_ms = Span { min: 0, max: 100 };
+        spec.conduct.ack_ms = RandomRange { min: 0, max: 100 };
     }
-    let qos = builder.pick(&[Qos::AtMostOnce, Qos::AtLeastOnce, Qos::AtLeastOnce, Qos::ExactlyOnce]);
+    let qos = builder.pick(&[QoS::AtMostOnce, QoS::AtLeastOnce, QoS::AtLeastOnce, QoS::ExactlyOnce]);
     let subscriptions = filters.iter().map(|filter| Subscription::plain(filter.as_str(), qos)).collect();
     let subscribe = Action::Subscribe { filters: subscriptions, subscription_id: None };
     builder.at(outage.period.min - SETUP_MS, client, subscribe);
@@ -161,7 +163,7 @@ fn add_subscriber(builder: &mut Builder<'_>, outage: &Outage) {
 
 /// Adds a client that takes its session over from the gateway or to it, or that leaves the gateway. The old
 /// connection is silent, so only the broker can notice that it must end.
-fn add_moving_client(builder: &mut Builder<'_>, outage: &Outage) {
+fn add_moving_client(builder: &mut SwarmBuilder<'_>, outage: &LinkOutage) {
     let (gateway, other) = (outage.gateway, builder.pick(&outage.others));
     let away = (gateway, Some(other));
     let (from, to) = builder.pick(&[away, away, away, (other, Some(gateway)), (gateway, None)]);
@@ -182,7 +184,7 @@ fn add_moving_client(builder: &mut Builder<'_>, outage: &Outage) {
 }
 
 /// Adds a publisher that sends a message to the cut-off gateway, and then publishes again at another node.
-fn add_moving_publisher(builder: &mut Builder<'_>, outage: &Outage) {
+fn add_moving_publisher(builder: &mut SwarmBuilder<'_>, outage: &LinkOutage) {
     let client = add_client(builder, outage, "sender", outage.gateway);
     let mut spec = PublishSpec::new(&outage.topics[0], builder.any_qos());
     spec.retain = builder.rng.chance(1, 2);
@@ -191,13 +193,13 @@ fn add_moving_publisher(builder: &mut Builder<'_>, outage: &Outage) {
     builder.publish(at_ms, client, spec.clone());
     let connect = Action::Connect { clean_start: None, node: Some(builder.pick(&outage.others)) };
     let moved_at = Instant::from_millis(at_ms + builder.pick(&[1, 20, 300]));
-    let step = builder.scenario.step(When::At(moved_at), client, connect);
-    let when = When::After { step, milestone: Milestone::Done, delay_ms: 0 };
+    let step = builder.scenario.step(Trigger::At(moved_at), client, connect);
+    let when = Trigger::After { step, milestone: StepProgress::Done, delay_ms: 0 };
     builder.scenario.step(when, client, Action::Publish(spec));
 }
 
 /// Adds a client that connects to the gateway after the outage, and reads the retained messages.
-fn add_late_subscriber(builder: &mut Builder<'_>, outage: &Outage) {
+fn add_late_subscriber(builder: &mut SwarmBuilder<'_>, outage: &LinkOutage) {
     let client = add_client(builder, outage, "latecomer", outage.gateway);
     let at_ms = outage.period.max + builder.pick(&[0, 500, RECOVERY_MS - SETUP_MS]);
     builder.spec(client).connect_at = Some(Instant::from_millis(at_ms));

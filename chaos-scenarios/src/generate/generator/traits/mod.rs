@@ -29,19 +29,19 @@ mod traffic;
 pub(crate) use sizes::low_threshold_range;
 
 use broker_core::internal::base::rng::Rng;
-use builder::Builder;
+use builder::SwarmBuilder;
 use sim::scenario::Scenario;
 
 /// The name of a trait, the inverse of its probability in the sparse swarms, its percentage in the dense
 /// swarm, and its implementation.
-type Trait = (&'static str, u64, u64, fn(&mut Builder<'_>));
+type SwarmTrait = (&'static str, u64, u64, fn(&mut SwarmBuilder<'_>));
 
 /// Keeps a trait out of a swarm. Regression seeds depend on the draws of the sparse swarms.
 const NEVER: u64 = 0;
 
 /// All traits, in the order in which they apply. A trait sees the clients, steps and time that earlier
 /// traits have added.
-const TRAITS: &[Trait] = &[
+const TRAITS: &[SwarmTrait] = &[
     ("clean sessions only", 7, 1, settings::clean_sessions_only),
     ("many topics", 4, 25, settings::many_topics),
     ("many shards", 40, 1, settings::many_shards),
@@ -155,7 +155,7 @@ const FLOOD_OPERATIONS: u64 = 1_200;
 /// Adds the traits of the scenario's seed. The base workloads begin at `start_ms`.
 pub(super) fn apply(scenario: &mut Scenario, start_ms: u64) {
     let root = Rng::from_seed(scenario.seed).fork("traits");
-    let mut builder = Builder::new(scenario, start_ms, root.clone());
+    let mut builder = SwarmBuilder::new(scenario, start_ms, root.clone());
     let is_flooded = builder.base_operations() > FLOOD_OPERATIONS;
     for (name, one_in, _, add) in drawn(&root) {
         builder.rng = root.fork(name);
@@ -170,7 +170,7 @@ pub(super) fn apply(scenario: &mut Scenario, start_ms: u64) {
 /// Like [`apply`], with the probabilities of the dense swarm.
 pub(super) fn apply_densely(scenario: &mut Scenario, start_ms: u64) {
     let root = Rng::from_seed(scenario.seed).fork("dense traits");
-    let mut builder = Builder::new(scenario, start_ms, root.clone());
+    let mut builder = SwarmBuilder::new(scenario, start_ms, root.clone());
     builder.is_dense = true;
     for (name, _, percent, add) in TRAITS {
         builder.rng = root.fork(name);
@@ -181,7 +181,7 @@ pub(super) fn apply_densely(scenario: &mut Scenario, start_ms: u64) {
     builder.finish();
 }
 
-fn drawn(root: &Rng) -> impl Iterator<Item = &'static Trait> + use<> {
+fn drawn(root: &Rng) -> impl Iterator<Item = &'static SwarmTrait> + use<> {
     let switches = root.fork("switches");
     TRAITS.iter().filter(move |(name, one_in, ..)| *one_in != NEVER && switches.fork(name).chance(1, *one_in))
 }

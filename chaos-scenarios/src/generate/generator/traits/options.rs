@@ -1,27 +1,27 @@
 //! Traits that set one option of the broker each, and add the clients that notice it.
 
-use super::builder::Builder;
+use super::builder::SwarmBuilder;
 use super::limits::add_visitor;
 use broker_core::time::Instant;
-use sim::history::{Qos, Version};
+use sim::history::{QoS, Version};
 use sim::scenario::{
     AccessAction, AccessRule, Action, BrokerOption, BuggifyPoint, FaultKind, PublishSpec, WillSpec,
 };
 
 /// Gives a shard key to a cluster that starts with older versions. It would otherwise use whole topics.
-pub(super) fn shard_key(builder: &mut Builder<'_>) {
+pub(super) fn shard_key(builder: &mut SwarmBuilder<'_>) {
     if builder.has_upgrade() {
         set(builder, BrokerOption::ShardKey);
     }
 }
 
 /// Paces the event loops of the nodes.
-pub(super) fn latency_budget(builder: &mut Builder<'_>) {
+pub(super) fn latency_budget(builder: &mut SwarmBuilder<'_>) {
     set(builder, BrokerOption::LatencyBudget);
 }
 
 /// Lets the members of a cluster gather the writes that nobody waits for, as on an SD card.
-pub(super) fn long_sync_delay(builder: &mut Builder<'_>) {
+pub(super) fn long_sync_delay(builder: &mut SwarmBuilder<'_>) {
     // That fault delays the awaited syncs for as long too.
     let defers_awaited_syncs = builder
         .has_fault(|kind| matches!(kind, FaultKind::Buggify { point: BuggifyPoint::DeferredSync, .. }));
@@ -31,7 +31,7 @@ pub(super) fn long_sync_delay(builder: &mut Builder<'_>) {
 }
 
 /// Sends QoS 0 to a subscriber that stays, and to one that is away for a while.
-pub(super) fn upgraded_qos0(builder: &mut Builder<'_>) {
+pub(super) fn upgraded_qos0(builder: &mut SwarmBuilder<'_>) {
     set(builder, BrokerOption::UpgradeQos0);
     let (sensor, away) = (builder.add_any_client("gauge"), builder.add_client("recorder", true));
     for client in [sensor, away] {
@@ -41,12 +41,12 @@ pub(super) fn upgraded_qos0(builder: &mut Builder<'_>) {
     let left_ms = builder.within(builder.busy);
     builder.leave(left_ms, away);
     for at_ms in [left_ms - 1, builder.within(builder.busy), builder.busy.max, builder.end_ms() - 1] {
-        builder.publish(at_ms, sensor, PublishSpec::new("$upgraded/t", Qos::AtMostOnce));
+        builder.publish(at_ms, sensor, PublishSpec::new("$upgraded/t", QoS::AtMostOnce));
     }
 }
 
 /// Adds a publisher and a will with a forbidden character. Some runs lack the option, and must accept them.
-pub(super) fn control_characters(builder: &mut Builder<'_>) {
+pub(super) fn control_characters(builder: &mut SwarmBuilder<'_>) {
     if builder.rng.chance(7, 8) {
         set(builder, BrokerOption::RefuseControlCharacters);
     }
@@ -56,7 +56,7 @@ pub(super) fn control_characters(builder: &mut Builder<'_>) {
         true => builder.add_v5_client("garbled", true),
         false => builder.add_client("garbled", false),
     };
-    builder.subscribe(builder.base.min, client, "$text/+", Qos::AtLeastOnce);
+    builder.subscribe(builder.base.min, client, "$text/+", QoS::AtLeastOnce);
     for topic in [topic, "$text/\u{a1}", topic] {
         let (at_ms, qos) = (builder.within(builder.busy), builder.any_qos());
         builder.publish(at_ms, client, PublishSpec::new(topic, qos));
@@ -69,7 +69,7 @@ pub(super) fn control_characters(builder: &mut Builder<'_>) {
 
 /// In a run with access rules, adds a client that subscribes to more than it may read. Some runs lack the
 /// option, and must refuse that.
-pub(super) fn wide_subscriptions(builder: &mut Builder<'_>) {
+pub(super) fn wide_subscriptions(builder: &mut SwarmBuilder<'_>) {
     let Some(first) = builder.scenario.acl.first() else { return };
     let at_ms = builder.base.min.max(first.from.as_millis() + 1);
     if builder.rng.chance(7, 8) {
@@ -99,7 +99,7 @@ pub(super) fn wide_subscriptions(builder: &mut Builder<'_>) {
 }
 
 /// Names each session after its user, unless a client has no user name or that of another session.
-pub(super) fn user_names_as_ids(builder: &mut Builder<'_>) {
+pub(super) fn user_names_as_ids(builder: &mut SwarmBuilder<'_>) {
     if !builder.has_fault(|kind| matches!(kind, FaultKind::Stranger { .. }))
         && builder.scenario.clients.iter().all(|client| !client.client_id.is_empty())
     {
@@ -108,7 +108,7 @@ pub(super) fn user_names_as_ids(builder: &mut Builder<'_>) {
 }
 
 /// Adds two clients whose identifiers only `%u` can allow. One of them has another user name.
-pub(super) fn client_id_prefixes(builder: &mut Builder<'_>) {
+pub(super) fn client_id_prefixes(builder: &mut SwarmBuilder<'_>) {
     if builder.scenario.has_option(BrokerOption::UserNameAsClientId) {
         return;
     }
@@ -121,7 +121,7 @@ pub(super) fn client_id_prefixes(builder: &mut Builder<'_>) {
 
 /// Chooses the handling of full queues, and sends an absent subscriber more than its queue holds. Another
 /// subscriber may take the messages.
-pub(super) fn full_queue(builder: &mut Builder<'_>) {
+pub(super) fn full_queue(builder: &mut SwarmBuilder<'_>) {
     use BrokerOption::{DropNewest, DropOldest, RefuseWhenFull};
     let option = builder.pick(&[None, None, Some(DropNewest), Some(DropOldest), Some(RefuseWhenFull)]);
     option.into_iter().for_each(|option| set(builder, option));
@@ -131,11 +131,11 @@ pub(super) fn full_queue(builder: &mut Builder<'_>) {
         use_v5_above(builder, bytes_max / 2);
     }
     let (publisher, client) = (builder.add_any_client("filler"), builder.add_client("overfull", true));
-    builder.subscribe(builder.base.min, client, "$full/t", Qos::AtLeastOnce);
+    builder.subscribe(builder.base.min, client, "$full/t", QoS::AtLeastOnce);
     builder.leave(builder.base.min + 1_000, client);
     if builder.rng.chance(1, 2) {
         let taker = builder.add_any_client("taker");
-        builder.subscribe(builder.base.min, taker, "$full/t", Qos::AtLeastOnce);
+        builder.subscribe(builder.base.min, taker, "$full/t", QoS::AtLeastOnce);
     }
     let payload_bytes = Some(u32::try_from(bytes_max / 3).expect("the limit is low"));
     for _ in 0..6 {
@@ -147,7 +147,7 @@ pub(super) fn full_queue(builder: &mut Builder<'_>) {
 
 /// Gives MQTT 5.0 to the publishers of larger payloads than `bytes`. With MQTT 3.1.1, they would
 /// forever resend a message that fits no queue. A real node refuses a queue limit below the packet limit.
-fn use_v5_above(builder: &mut Builder<'_>, bytes: u64) {
+fn use_v5_above(builder: &mut SwarmBuilder<'_>, bytes: u64) {
     let scenario = &mut *builder.scenario;
     for step in &scenario.steps {
         if matches!(&step.action, Action::Publish(spec) if spec.payload_bytes.map(u64::from) > Some(bytes)) {
@@ -161,6 +161,6 @@ fn use_v5_above(builder: &mut Builder<'_>, bytes: u64) {
     }
 }
 
-fn set(builder: &mut Builder<'_>, option: BrokerOption) {
+fn set(builder: &mut SwarmBuilder<'_>, option: BrokerOption) {
     builder.fault(0, 0, FaultKind::Configure { option });
 }

@@ -1,14 +1,14 @@
 //! Traits that change the configuration of nodes and base clients.
 
-use super::builder::Builder;
+use super::builder::SwarmBuilder;
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::limits::GroupLimits;
 use sim::history::Version;
-use sim::scenario::{Architecture, CleanStart, FaultKind, Span};
+use sim::scenario::{Architecture, CleanStart, FaultKind, RandomRange};
 use std::collections::BTreeSet;
 
 /// Removes the durable and shared subscriptions, so that QoS 1 and 2 publishes bypass the log.
-pub(super) fn clean_sessions_only(builder: &mut Builder<'_>) {
+pub(super) fn clean_sessions_only(builder: &mut SwarmBuilder<'_>) {
     builder.is_clean_only = true;
     for index in 0..builder.base_clients {
         let stays_durable = builder.rng.chance(1, 4) && index > 1;
@@ -25,7 +25,7 @@ pub(super) fn clean_sessions_only(builder: &mut Builder<'_>) {
 }
 
 /// Spreads the base workloads over enough topics to reach every shard.
-pub(super) fn many_topics(builder: &mut Builder<'_>) {
+pub(super) fn many_topics(builder: &mut SwarmBuilder<'_>) {
     for number in 0..builder.pick(&[4, 12]) {
         let prefix = builder.pick(&["a", "a", "b", "a/b/c"]);
         builder.topics.push(format!("{prefix}/t{number}"));
@@ -36,7 +36,7 @@ pub(super) fn many_topics(builder: &mut Builder<'_>) {
 }
 
 /// Raises the shard count to 16 or 64. With 64, each shard has only 1,008 packet identifiers per session.
-pub(super) fn many_shards(builder: &mut Builder<'_>) {
+pub(super) fn many_shards(builder: &mut SwarmBuilder<'_>) {
     let count = builder.pick(&[16, 16, 64]);
     if let Architecture::Ownership { shards, .. } = &mut builder.scenario.architecture {
         *shards = count;
@@ -44,7 +44,7 @@ pub(super) fn many_shards(builder: &mut Builder<'_>) {
 }
 
 /// Makes leaders compact their logs early, and send entries and snapshots in small pieces.
-pub(super) fn low_replication_limits(builder: &mut Builder<'_>) {
+pub(super) fn low_replication_limits(builder: &mut SwarmBuilder<'_>) {
     // A leader accepts at most `uncommitted_bytes_max` in each tick, so heavy workloads need higher limits.
     let scale: u16 = if builder.has_large_payloads() || builder.base_operations() > 1_500 { 50 } else { 1 };
     let mut limits = None;
@@ -65,7 +65,7 @@ pub(super) fn low_replication_limits(builder: &mut Builder<'_>) {
 }
 
 /// Makes nodes take snapshots very often, and varies how long non-urgent writes wait for their sync.
-pub(super) fn small_files(builder: &mut Builder<'_>) {
+pub(super) fn small_files(builder: &mut SwarmBuilder<'_>) {
     let (snapshot_log_bytes, lazy_sync_ms) =
         (builder.pick(&[512, 2 << 10]), builder.pick(&[1, 50, 200, 500]));
     for node in &mut builder.scenario.topology.nodes {
@@ -74,16 +74,16 @@ pub(super) fn small_files(builder: &mut Builder<'_>) {
 }
 
 /// Gives each node a fast or a slow disk.
-pub(super) fn unequal_disks(builder: &mut Builder<'_>) {
+pub(super) fn unequal_disks(builder: &mut SwarmBuilder<'_>) {
     for index in 0..builder.scenario.topology.nodes.len() {
         let (min, max) = builder.pick(&[(100, 500), (100, 500), (10_000, 40_000), (30_000, 100_000)]);
-        builder.scenario.topology.nodes[index].sync_us = Span { min, max };
+        builder.scenario.topology.nodes[index].sync_us = RandomRange { min, max };
     }
 }
 
 /// Lowers some quotas. The quotas on sessions and connections just suffice for all clients, so a leaked
 /// slot locks a client out.
-pub(super) fn low_quotas(builder: &mut Builder<'_>) {
+pub(super) fn low_quotas(builder: &mut SwarmBuilder<'_>) {
     let mut limits = builder.scenario.topology.nodes[0].limits.clone();
     let clients = &builder.scenario.clients;
     // Leaves room for clients that are added later: the subscriber to all wills, and one reader per node.
@@ -120,7 +120,7 @@ pub(super) fn low_quotas(builder: &mut Builder<'_>) {
 }
 
 /// Sets the wall clocks seconds, hours or months apart, and corrects some of them during the run.
-pub(super) fn clock_skew(builder: &mut Builder<'_>) {
+pub(super) fn clock_skew(builder: &mut SwarmBuilder<'_>) {
     let unit_ms: u64 = builder.pick(&[700, 2_500, 2_500, 30_000, 3_600_000, 30 * 86_400_000]);
     for index in 0..builder.scenario.topology.nodes.len() {
         let (behind_ms, is_corrected) = (builder.rng.below(3) * unit_ms, builder.rng.chance(1, 3));
@@ -136,7 +136,7 @@ pub(super) fn clock_skew(builder: &mut Builder<'_>) {
 }
 
 /// Makes the nodes store arrival times. In two of three runs, they also deliver these times and queue QoS 0.
-pub(super) fn annotations(builder: &mut Builder<'_>) {
+pub(super) fn annotations(builder: &mut SwarmBuilder<'_>) {
     let defaults = builder.rng.chance(1, 3);
     builder.fault(0, 0, FaultKind::AnnotateMessages { defaults });
 }

@@ -1,11 +1,11 @@
 //! Traits that lower the broker's sizes and thresholds, so that small workloads reach them.
 
-use super::builder::Builder;
+use super::builder::SwarmBuilder;
 use broker_core::TopicName;
 use broker_core::limits::Limits;
-use broker_core::membership::Placement;
-use sim::history::{ClientNo, Qos, Subscription, Version};
-use sim::scenario::{Action, FaultKind, PublishSpec, Span, Threshold, Weights};
+use broker_core::membership::ShardMap;
+use sim::history::{ClientIndex, QoS, Subscription, Version};
+use sim::scenario::{Action, FaultKind, OpWeights, PublishSpec, RandomRange, Threshold};
 
 /// The topic of most queued messages.
 const BUSY_TOPIC: &str = "queued/x/a";
@@ -18,7 +18,7 @@ const OPERATIONS_MAX: u64 = 1_200;
 
 /// Lowers each threshold of the core with a probability of a half. Those that limit throughput suspend the
 /// deadlines, so they share a quarter of these runs.
-pub(super) fn low_thresholds(builder: &mut Builder<'_>) {
+pub(super) fn low_thresholds(builder: &mut SwarmBuilder<'_>) {
     let is_heavy = is_heavy(builder);
     let may_throttle = builder.rng.chance(1, 4) && !is_heavy;
     for &threshold in Threshold::ALL {
@@ -34,28 +34,28 @@ pub(super) fn low_thresholds(builder: &mut Builder<'_>) {
         }
     }
     if may_throttle {
-        fill_hub_queue(builder);
+        fill_clean_queue(builder);
         read_retained_in_batches(builder);
     }
 }
 
 /// Sends a burst to a clean session, and then asks for one retained message several times at once.
-fn fill_hub_queue(builder: &mut Builder<'_>) {
+fn fill_clean_queue(builder: &mut SwarmBuilder<'_>) {
     let (client, at_ms) = (builder.add_client("burst", false), builder.base.max - 300);
-    builder.subscribe(builder.base.min, client, "hub/x/#", Qos::AtLeastOnce);
+    builder.subscribe(builder.base.min, client, "hub/x/#", QoS::AtLeastOnce);
     for _ in 0..16 {
-        builder.publish(at_ms - 500, client, PublishSpec::new("hub/x/t", Qos::AtLeastOnce).retained());
+        builder.publish(at_ms - 500, client, PublishSpec::new("hub/x/t", QoS::AtLeastOnce).retained());
     }
     let filters = ["hub/x/t", "hub/x/+", "hub/+/t", "hub/+/+", "hub/#"];
-    let filters = filters.map(|filter| Subscription::plain(filter, Qos::AtLeastOnce)).to_vec();
+    let filters = filters.map(|filter| Subscription::plain(filter, QoS::AtLeastOnce)).to_vec();
     builder.at(at_ms, client, Action::Subscribe { filters, subscription_id: None });
 }
 
 /// Subscribes to more retained messages than a lowered batch holds, while their topics get further messages.
-fn read_retained_in_batches(builder: &mut Builder<'_>) {
+fn read_retained_in_batches(builder: &mut SwarmBuilder<'_>) {
     const TOPICS: u64 = 10;
     let any_qos =
-        |builder: &mut Builder<'_>| builder.pick(&[Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce]);
+        |builder: &mut SwarmBuilder<'_>| builder.pick(&[QoS::AtMostOnce, QoS::AtLeastOnce, QoS::ExactlyOnce]);
     let (writer, qos) = (builder.add_client("states", false), any_qos(builder));
     let state = |number: u64| PublishSpec::new(&format!("states/x/{number}"), qos);
     for number in 0..TOPICS {
@@ -79,11 +79,11 @@ pub(crate) fn low_threshold_range(threshold: Threshold) -> Option<(u64, u64)> {
         T::MessageSegmentBytes | T::BacklogMarginBytes | T::BacklogMemoryBytes => return None,
         T::SealsPerEntry | T::SegmentWrites | T::SnapshotWindow | T::ProgressBatchSessions => (1, 2),
         T::SegmentPages | T::SegmentReads | T::VerifyFiles | T::FetchFiles | T::SharedSkips => (1, 4),
-        T::AppendsInFlight | T::PendingRequests | T::HubRetainedMessages | T::HeldPackets => (1, 4),
+        T::AppendsInFlight | T::PendingRequests | T::CleanRetainedMessages | T::HeldPackets => (1, 4),
         T::SparseFactor => (2, 2),
         T::ReadAheadMessages | T::QueueHeadSlots | T::SnapshotItemSlots | T::UncommittedPackets => (1, 12),
         T::ExpiryGap | T::QueueBlockSlots | T::UnsyncedReadies | T::CaughtUpEntries => (2, 16),
-        T::HubQueueMessages => (4, 12),
+        T::CleanQueueMessages => (4, 12),
         T::RetainedBatchMessages => (1, 3),
         T::SweepFiles | T::ExpiryWork => (4, 64),
         T::EarlyBytes | T::SharedPayloadBytes => (1, 64),
@@ -98,7 +98,7 @@ pub(crate) fn low_threshold_range(threshold: Threshold) -> Option<(u64, u64)> {
 
 /// Makes a few messages fill a segment, and queues messages for subscribers that are absent or slow. All of
 /// them drain their queues, at the latest when the faults end.
-pub(super) fn backlog_on_disk(builder: &mut Builder<'_>) {
+pub(super) fn backlog_on_disk(builder: &mut SwarmBuilder<'_>) {
     if builder.is_clean_only || builder.has_small_disks() || is_heavy(builder) {
         return;
     }
@@ -109,7 +109,7 @@ pub(super) fn backlog_on_disk(builder: &mut Builder<'_>) {
         lower(builder, Threshold::SparseFactor, 2);
     }
     let from_ms = builder.base.min + 700;
-    let period = Span { min: from_ms, max: from_ms + (builder.base.max - from_ms) / 2 };
+    let period = RandomRange { min: from_ms, max: from_ms + (builder.base.max - from_ms) / 2 };
     add_producer(builder, period);
 
     let filter = builder.pick(&["queued/#", "queued/#", "#"]);
@@ -117,7 +117,7 @@ pub(super) fn backlog_on_disk(builder: &mut Builder<'_>) {
     if builder.rng.chance(3, 4) {
         let at_ms = builder.rng.between(period.max - 1_000, period.max + 1_000);
         builder.connect(at_ms, absent);
-        builder.spec(absent).conduct.ack_ms = Span { min: 0, max: 30 };
+        builder.spec(absent).conduct.ack_ms = RandomRange { min: 0, max: 30 };
         add_absent_subscriber(builder, RARE_TOPIC);
     }
     if builder.rng.chance(2, 3) {
@@ -139,7 +139,7 @@ pub(super) fn backlog_on_disk(builder: &mut Builder<'_>) {
 }
 
 /// Flips bits in the message segments of one member. The other replicas must supply intact copies.
-pub(super) fn damaged_segments(builder: &mut Builder<'_>) {
+pub(super) fn damaged_segments(builder: &mut SwarmBuilder<'_>) {
     if !builder.is_cluster() || may_lose_copies(builder) {
         return;
     }
@@ -153,7 +153,7 @@ pub(super) fn damaged_segments(builder: &mut Builder<'_>) {
 
 /// Appends a period in which a member misses new segments. It returns with a link only to their shard's
 /// leader, whose files are damaged by then. So these two ask each other for files that neither can supply.
-pub(super) fn damage_behind_a_snapshot(builder: &mut Builder<'_>) {
+pub(super) fn damage_behind_a_snapshot(builder: &mut SwarmBuilder<'_>) {
     let has_segments = builder.scenario.threshold(Threshold::MessageSegmentBytes).is_some();
     let has_damage = builder.has_fault(|kind| matches!(kind, FaultKind::SegmentRot { .. }));
     let has_spare_copy = builder.nodes.len() >= 3 && !has_damage && !may_lose_copies(builder);
@@ -164,7 +164,7 @@ pub(super) fn damage_behind_a_snapshot(builder: &mut Builder<'_>) {
     if !has_segments || !has_spare_copy || !admits_clients || builder.has_small_disks() {
         return;
     }
-    let placement = Placement::new(u16::try_from(builder.scenario.shards()).expect("shards are few"));
+    let placement = ShardMap::new(u16::try_from(builder.scenario.shards()).expect("shards are few"));
     let topic = TopicName::parse(BUSY_TOPIC.into()).expect("a topic has no wildcard");
     let Some(leader) = builder.scenario.leaders().remove(&placement.topic_shard(&topic)) else { return };
     // A leader asks its peers in the order of their IDs, so it asks the lagging member first.
@@ -176,7 +176,7 @@ pub(super) fn damage_behind_a_snapshot(builder: &mut Builder<'_>) {
     let from_ms = builder.end_ms() + 3_000;
     builder.scenario.topology.nodes.iter_mut().for_each(|node| node.groups.kept_entries_max = 5);
     add_absent_subscriber(builder, "queued/#");
-    add_producer(builder, Span { min: from_ms, max: from_ms + 1_500 });
+    add_producer(builder, RandomRange { min: from_ms, max: from_ms + 1_500 });
     builder.fault(from_ms, 2_000, FaultKind::Kill { node: lagging });
     builder.fault(from_ms + 2_000, 0, FaultKind::SegmentRot { node: leader, bits: 10 });
     for to in others {
@@ -185,7 +185,7 @@ pub(super) fn damage_behind_a_snapshot(builder: &mut Builder<'_>) {
 }
 
 /// Whether a fault may destroy or remove the only intact copy of a damaged segment.
-fn may_lose_copies(builder: &Builder<'_>) -> bool {
+fn may_lose_copies(builder: &SwarmBuilder<'_>) -> bool {
     // A single drained member leaves at least two replicas, of which one is intact.
     let drains = builder.scenario.faults.iter().filter(|fault| matches!(fault.kind, FaultKind::Drain { .. }));
     drains.count() > usize::from(builder.is_dense)
@@ -205,7 +205,7 @@ fn may_lose_copies(builder: &Builder<'_>) -> bool {
 
 /// Gives all nodes disks whose free space is near the margin, and a low queue limit that applies below it.
 /// In a quarter of the runs, the indexes of a few segments exhaust the memory budget instead.
-pub(super) fn disk_budget(builder: &mut Builder<'_>) {
+pub(super) fn disk_budget(builder: &mut SwarmBuilder<'_>) {
     if builder.scenario.threshold(Threshold::MessageSegmentBytes).is_none() {
         return;
     }
@@ -223,32 +223,32 @@ pub(super) fn disk_budget(builder: &mut Builder<'_>) {
     }
 }
 
-fn add_producer(builder: &mut Builder<'_>, period: Span) {
+fn add_producer(builder: &mut SwarmBuilder<'_>, period: RandomRange) {
     let (producer, expiry_percent) = (builder.add_any_client("producer"), builder.pick(&[0, 30, 30, 80]));
     builder.spec(producer).version = Version::V5;
     // Each shard seals its own messages, so they share few topics.
     let mut topics = vec![BUSY_TOPIC.to_owned(); 4];
     topics.extend(["queued/x/b", RARE_TOPIC].map(str::to_owned));
     let pause_ms = (period.max - period.min) / 50;
-    let weights = Weights { publish_qos1: 3, publish_qos2: 1, ..Weights::default() };
-    let workload = builder.work(producer, period, Span { min: 0, max: 2 * pause_ms }, weights);
+    let weights = OpWeights { publish_qos1: 3, publish_qos2: 1, ..OpWeights::default() };
+    let workload = builder.work(producer, period, RandomRange { min: 0, max: 2 * pause_ms }, weights);
     (workload.topics, workload.expiry_percent) = (topics, expiry_percent);
-    workload.expiry_s = Span { min: 1, max: 3 };
+    workload.expiry_s = RandomRange { min: 1, max: 3 };
 }
 
-fn add_absent_subscriber(builder: &mut Builder<'_>, filter: &str) -> ClientNo {
+fn add_absent_subscriber(builder: &mut SwarmBuilder<'_>, filter: &str) -> ClientIndex {
     let (client, qos) = (builder.add_client("absent", true), builder.reliable_qos());
     builder.subscribe(builder.base.min, client, filter, qos);
     builder.leave(builder.base.min + 700, client);
     client
 }
 
-fn is_heavy(builder: &Builder<'_>) -> bool {
+fn is_heavy(builder: &SwarmBuilder<'_>) -> bool {
     let steps = builder.scenario.steps.len() as u64;
     builder.base_operations() + steps > OPERATIONS_MAX || builder.has_large_payloads()
 }
 
-fn lower(builder: &mut Builder<'_>, threshold: Threshold, value: u64) {
+fn lower(builder: &mut SwarmBuilder<'_>, threshold: Threshold, value: u64) {
     let value = u32::try_from(value).expect("lowered thresholds are small");
     builder.fault(0, 0, FaultKind::LowThreshold { threshold, value });
 }

@@ -1,13 +1,13 @@
 //! Traits that add subscribers.
 
-use super::builder::Builder;
+use super::builder::SwarmBuilder;
 use broker_core::time::Instant;
-use sim::history::{Qos, Subscription, Version};
-use sim::scenario::{Action, CleanStart, FaultKind, PublishSpec, Roams, Span, Weights};
+use sim::history::{QoS, Subscription, Version};
+use sim::scenario::{Action, CleanStart, FailoverPolicy, FaultKind, OpWeights, PublishSpec, RandomRange};
 
 /// Adds a durable subscriber that is offline for most of the run. Clients cannot notice the loss of a message
 /// that was already delivered, so only a long queue shows that a fault has lost data.
-pub(super) fn offline_subscriber(builder: &mut Builder<'_>) {
+pub(super) fn offline_subscriber(builder: &mut SwarmBuilder<'_>) {
     if builder.is_clean_only {
         return;
     }
@@ -23,7 +23,7 @@ pub(super) fn offline_subscriber(builder: &mut Builder<'_>) {
 }
 
 /// Adds durable subscribers that move from node to node during a message stream.
-pub(super) fn roaming_subscribers(builder: &mut Builder<'_>) {
+pub(super) fn roaming_subscribers(builder: &mut SwarmBuilder<'_>) {
     if builder.is_clean_only {
         return;
     }
@@ -32,10 +32,10 @@ pub(super) fn roaming_subscribers(builder: &mut Builder<'_>) {
         let client = builder.add_client("roaming", true);
         let (filter, qos) = (
             builder.any_filter(),
-            builder.pick(&[Qos::AtLeastOnce, Qos::AtLeastOnce, Qos::ExactlyOnce, Qos::AtMostOnce]),
+            builder.pick(&[QoS::AtLeastOnce, QoS::AtLeastOnce, QoS::ExactlyOnce, QoS::AtMostOnce]),
         );
         builder.subscribe(builder.base.min, client, filter, qos);
-        builder.spec(client).roams = builder.pick(&[Roams::Next, Roams::Random]);
+        builder.spec(client).failover = builder.pick(&[FailoverPolicy::Next, FailoverPolicy::Random]);
         if number == 0 || builder.rng.chance(1, 2) {
             for at_ms in (period.min + 200..period.max).step_by(450) {
                 // The PINGRESP proves that the broker has read the client's earlier acknowledgements.
@@ -51,15 +51,15 @@ pub(super) fn roaming_subscribers(builder: &mut Builder<'_>) {
                 );
             }
         } else {
-            let weights = Weights { takeover: 4, drop: 1, disconnect: 1, ping: 6, ..Weights::default() };
-            builder.work(client, period, Span { min: 5, max: 150 }, weights);
+            let weights = OpWeights { takeover: 4, drop: 1, disconnect: 1, ping: 6, ..OpWeights::default() };
+            builder.work(client, period, RandomRange { min: 5, max: 150 }, weights);
         }
     }
 }
 
 /// Adds clients that subscribe in the middle of a message stream, and may leave again. Some share a node
 /// with an earlier subscriber, whose messages are already on their way.
-pub(super) fn short_lived_subscribers(builder: &mut Builder<'_>) {
+pub(super) fn short_lived_subscribers(builder: &mut SwarmBuilder<'_>) {
     let (period, home) = (builder.stream(), builder.any_node());
     let (publisher, is_crowded) = (builder.add_client("prompt", false), builder.rng.chance(1, 2));
     if builder.rng.chance(2, 3) {
@@ -67,7 +67,7 @@ pub(super) fn short_lived_subscribers(builder: &mut Builder<'_>) {
             builder.publish(
                 period.min - 400,
                 publisher,
-                PublishSpec::new(topic, Qos::AtLeastOnce).retained(),
+                PublishSpec::new(topic, QoS::AtLeastOnce).retained(),
             );
         }
     }
@@ -95,7 +95,7 @@ pub(super) fn short_lived_subscribers(builder: &mut Builder<'_>) {
 
 /// Adds a shared group whose members have no other subscription, so that each delivery belongs to the group.
 /// In half of the seeds, no other client subscribes to the group's topics by name.
-pub(super) fn shared_group(builder: &mut Builder<'_>) {
+pub(super) fn shared_group(builder: &mut SwarmBuilder<'_>) {
     if builder.is_clean_only {
         return;
     }
@@ -104,8 +104,8 @@ pub(super) fn shared_group(builder: &mut Builder<'_>) {
     if builder.rng.chance(1, 2) {
         filter = "jobs/+";
         let publisher = builder.add_any_client("producer");
-        let weights = Weights { publish_qos1: 2, publish_qos2: 1, ..Weights::default() };
-        let workload = builder.work(publisher, period, Span { min: 10, max: 150 }, weights);
+        let weights = OpWeights { publish_qos1: 2, publish_qos2: 1, ..OpWeights::default() };
+        let workload = builder.work(publisher, period, RandomRange { min: 10, max: 150 }, weights);
         workload.topics = vec!["jobs/a".to_owned(), "jobs/b".to_owned()];
     }
     let qos = builder.reliable_qos();
@@ -113,17 +113,17 @@ pub(super) fn shared_group(builder: &mut Builder<'_>) {
         let client =
             if number == 0 { builder.add_client("member", true) } else { builder.add_any_client("member") };
         builder.subscribe(builder.base.min, client, &format!("$share/workers/{filter}"), qos);
-        builder.spec(client).conduct.ack_ms = Span { min: 0, max: builder.pick(&[0, 0, 30, 300]) };
+        builder.spec(client).conduct.ack_ms = RandomRange { min: 0, max: builder.pick(&[0, 0, 30, 300]) };
         if number > 0 {
             let weights =
-                Weights { takeover: 2, drop: 1, disconnect: 1, forget: 1, ping: 5, ..Weights::default() };
-            builder.work(client, period, Span { min: 50, max: 800 }, weights);
+                OpWeights { takeover: 2, drop: 1, disconnect: 1, forget: 1, ping: 5, ..OpWeights::default() };
+            builder.work(client, period, RandomRange { min: 50, max: 800 }, weights);
         }
     }
 }
 
 /// Connects more clients to one node than that node disconnects in one tick, and then takes the node out.
-pub(super) fn crowd(builder: &mut Builder<'_>) {
+pub(super) fn crowd(builder: &mut SwarmBuilder<'_>) {
     let (node, topic) = (builder.any_node(), builder.any_topic());
     for number in 0..builder.rng.between(66, 80) {
         let client = builder.add_any_client("crowd");
@@ -139,7 +139,7 @@ pub(super) fn crowd(builder: &mut Builder<'_>) {
 }
 
 /// Lets another user ask for the session of a durable subscriber.
-pub(super) fn other_user(builder: &mut Builder<'_>) {
+pub(super) fn other_user(builder: &mut SwarmBuilder<'_>) {
     // Sessions have no owner below feature level 2, which a cluster reaches once all members have met.
     let is_early = builder.is_cluster() && builder.base.min == 0;
     if is_early || builder.is_clean_only {
@@ -148,7 +148,7 @@ pub(super) fn other_user(builder: &mut Builder<'_>) {
     let (owner, other) = (builder.add_client("owner", true), builder.add_client("other", true));
     let (topic, qos) = (builder.any_topic(), builder.reliable_qos());
     builder.subscribe(builder.base.min, owner, &topic, qos);
-    let period = Span { min: builder.base.min + 2_200, max: builder.base.max };
+    let period = RandomRange { min: builder.base.min + 2_200, max: builder.base.max };
     let left_ms = builder.within(period);
     builder.leave(left_ms, owner);
     let client_id = builder.spec(owner).client_id.clone();
@@ -171,7 +171,7 @@ pub(super) fn other_user(builder: &mut Builder<'_>) {
 }
 
 /// Lets the nodes publish their statistics, and adds a subscriber to them.
-pub(super) fn node_statistics(builder: &mut Builder<'_>) {
+pub(super) fn node_statistics(builder: &mut SwarmBuilder<'_>) {
     let period_ms = builder.pick(&[1_000, 3_000]);
     builder.scenario.topology.nodes.iter_mut().for_each(|node| node.report_every_ms = Some(period_ms));
     let (client, qos) = (builder.add_any_client("monitor"), builder.any_qos());
@@ -180,7 +180,7 @@ pub(super) fn node_statistics(builder: &mut Builder<'_>) {
 
 /// Ends the run with a new subscriber at each node, which reads all retained messages. When the faults end,
 /// every durable session is resumed too.
-pub(super) fn probes(builder: &mut Builder<'_>) {
+pub(super) fn probes(builder: &mut SwarmBuilder<'_>) {
     let at_ms = builder.end_ms() + if builder.is_cluster() { 1_500 } else { 300 };
     for node in builder.nodes.clone() {
         let is_durable = builder.rng.chance(1, 4);
@@ -188,7 +188,7 @@ pub(super) fn probes(builder: &mut Builder<'_>) {
         builder.pin(probe, node);
         let spec = builder.spec(probe);
         (spec.version, spec.connect_at) = (Version::V5, Some(Instant::from_millis(at_ms)));
-        builder.subscribe(at_ms, probe, "#", Qos::AtLeastOnce);
+        builder.subscribe(at_ms, probe, "#", QoS::AtLeastOnce);
     }
     builder.extend_to(at_ms + 1);
 }

@@ -1,8 +1,8 @@
 //! Tests of the swarm traits.
 
-use super::{Builder, NEVER, Rng, TRAITS, drawn};
+use super::{NEVER, Rng, SwarmBuilder, TRAITS, drawn};
 use crate::generate::generator::{cluster_scenario, scenario};
-use sim::scenario::{Action, Fault, FaultKind, Span, Weights, When};
+use sim::scenario::{Action, Fault, FaultKind, OpWeights, RandomRange, Trigger};
 use std::collections::BTreeSet;
 
 #[test]
@@ -27,7 +27,7 @@ fn each_scenario_is_valid_and_ends_with_a_probe_at_each_founder() {
             let probed = scenario.steps.iter().filter_map(|step| {
                 let client = &scenario.clients[step.client.index()];
                 let is_late =
-                    matches!(step.when, When::At(at) if last_fault < at && at < scenario.phases.heal_at());
+                    matches!(step.when, Trigger::At(at) if last_fault < at && at < scenario.phases.heal_at());
                 let is_probe =
                     client.client_id.starts_with("probe") && matches!(step.action, Action::Subscribe { .. });
                 (is_late && is_probe).then(|| client.nodes[0])
@@ -43,7 +43,7 @@ fn only_slow_links_disturb_the_moving_subscribers() {
     let mut count = 0;
     for scenario in (0..200).map(cluster_scenario) {
         let moves = scenario.steps.iter().filter_map(|step| match (step.when, &step.action) {
-            (When::At(at), Action::Connect { .. }) => {
+            (Trigger::At(at), Action::Connect { .. }) => {
                 scenario.clients[step.client.index()].client_id.starts_with("moving").then_some(at)
             }
             _ => None,
@@ -84,8 +84,8 @@ fn link_outages_have_every_length_and_overlap_no_other_fault() {
 #[test]
 fn a_workload_without_pauses_counts_at_its_real_rate() {
     let mut scenario = scenario(0);
-    let mut builder = Builder::new(&mut scenario, 0, Rng::from_seed(0));
+    let mut builder = SwarmBuilder::new(&mut scenario, 0, Rng::from_seed(0));
     let (before, client) = (builder.base_operations(), builder.add_client("flood", false));
-    builder.work(client, Span { min: 0, max: 500 }, Span::exactly(0), Weights::default());
+    builder.work(client, RandomRange { min: 0, max: 500 }, RandomRange::exactly(0), OpWeights::default());
     assert_eq!(builder.base_operations() - before, 5_000);
 }

@@ -1,8 +1,8 @@
 //! Traits that add publishers and requests.
 
-use super::builder::Builder;
+use super::builder::SwarmBuilder;
 use sim::history::{Disconnect, Subscription, Version};
-use sim::scenario::{Action, Architecture, PublishSpec, Span, Weights, WillSpec};
+use sim::scenario::{Action, Architecture, OpWeights, PublishSpec, RandomRange, WillSpec};
 
 /// Each of these filters matches every topic under `r/t/`.
 const RETAINED_FILTERS: [&str; 12] =
@@ -10,15 +10,15 @@ const RETAINED_FILTERS: [&str; 12] =
 
 /// Moves the traffic of later traits to a period after the last fault. The recovered cluster must then
 /// deliver even QoS 0.
-pub(super) fn fault_free_period(builder: &mut Builder<'_>) {
+pub(super) fn fault_free_period(builder: &mut SwarmBuilder<'_>) {
     let from_ms = builder.end_ms() + if builder.is_cluster() { 4_000 } else { 2_500 };
-    builder.busy = Span { min: from_ms, max: from_ms + 3_000 };
+    builder.busy = RandomRange { min: from_ms, max: from_ms + 3_000 };
     builder.extend_to(builder.busy.max);
     if builder.is_cluster() && builder.rng.chance(2, 3) {
         // Use fast links and several shards, so that a link that is slowed later can reorder messages.
         let topology = &mut builder.scenario.topology;
         (topology.latency_us, topology.peers.latency_us) =
-            (Span { min: 100, max: 1_000 }, Span { min: 50, max: 500 });
+            (RandomRange { min: 100, max: 1_000 }, RandomRange { min: 50, max: 500 });
         if let Architecture::Ownership { shards, .. } = &mut builder.scenario.architecture {
             *shards = 4.max(*shards);
         }
@@ -35,7 +35,7 @@ pub(super) fn fault_free_period(builder: &mut Builder<'_>) {
 
 /// Lets base clients subscribe to and unsubscribe from several filters in one packet, with publishes
 /// right before and after.
-pub(super) fn batched_requests(builder: &mut Builder<'_>) {
+pub(super) fn batched_requests(builder: &mut SwarmBuilder<'_>) {
     for _ in 0..builder.rng.between(2, 8) {
         let (client, at_ms) = (builder.any_base_client(), builder.within(builder.busy));
         if builder.is_clean_only && builder.spec(client).keeps_session() {
@@ -67,7 +67,7 @@ pub(super) fn batched_requests(builder: &mut Builder<'_>) {
 }
 
 /// Sends many messages at once, without waiting for acknowledgements.
-pub(super) fn bursts(builder: &mut Builder<'_>) {
+pub(super) fn bursts(builder: &mut SwarmBuilder<'_>) {
     let publisher = builder.add_any_client("burst");
     let (inflight_max, rising_ids) = (builder.pick(&[20, 500]), builder.rng.chance(1, 2));
     let conduct = &mut builder.spec(publisher).conduct;
@@ -84,25 +84,25 @@ pub(super) fn bursts(builder: &mut Builder<'_>) {
 
 /// Floods one topic with more messages than a queue's send window (span) holds, or than a node reads from a
 /// client while it waits for its log.
-pub(super) fn flood(builder: &mut Builder<'_>) {
+pub(super) fn flood(builder: &mut SwarmBuilder<'_>) {
     let (publisher, subscriber) = (builder.add_any_client("flood"), builder.add_any_client("sink"));
     builder.spec(publisher).conduct.inflight_max = 300;
     let (topic, qos) = ("$flood/t", builder.reliable_qos());
     builder.subscribe(builder.base.min, subscriber, topic, qos);
     builder.spec(subscriber).conduct.answers_in_order = builder.rng.chance(1, 2);
-    builder.spec(subscriber).conduct.ack_ms = Span { min: 0, max: builder.pick(&[0, 5, 40]) };
+    builder.spec(subscriber).conduct.ack_ms = RandomRange { min: 0, max: builder.pick(&[0, 5, 40]) };
     let from_ms = builder.rng.between(builder.busy.min, builder.busy.max - 2_000);
     let (weights, length_ms, pause_ms) = builder.pick(&[
-        (Weights { publish_qos1: 1, publish_qos2: 1, ..Weights::default() }, 1_500, 1),
+        (OpWeights { publish_qos1: 1, publish_qos2: 1, ..OpWeights::default() }, 1_500, 1),
         // QoS 0 publishes that follow a retained publish wait for the log too.
-        (Weights { publish_qos0: 200, retain: 1, ..Weights::default() }, 500, 0),
+        (OpWeights { publish_qos0: 200, retain: 1, ..OpWeights::default() }, 500, 0),
     ]);
-    let period = Span { min: from_ms, max: from_ms + length_ms };
-    builder.work(publisher, period, Span::exactly(pause_ms), weights).topics = vec![topic.to_owned()];
+    let period = RandomRange { min: from_ms, max: from_ms + length_ms };
+    builder.work(publisher, period, RandomRange::exactly(pause_ms), weights).topics = vec![topic.to_owned()];
 }
 
 /// Publishes messages that exceed a frame, a segment or a socket buffer.
-pub(super) fn large_payloads(builder: &mut Builder<'_>) {
+pub(super) fn large_payloads(builder: &mut SwarmBuilder<'_>) {
     if builder.has_small_disks() {
         return;
     }
@@ -120,9 +120,9 @@ pub(super) fn large_payloads(builder: &mut Builder<'_>) {
 
 /// Retains messages on many topics. Each filter of a SUBSCRIBE receives all of them, so a few filters exceed
 /// a queue's send window (span).
-pub(super) fn many_retained_messages(builder: &mut Builder<'_>) {
+pub(super) fn many_retained_messages(builder: &mut SwarmBuilder<'_>) {
     let (writer, count) = (builder.add_any_client("writer"), builder.pick(&[20, 20, 100]));
-    let written = Span { min: builder.base.min, max: builder.base.min + 1_000 };
+    let written = RandomRange { min: builder.base.min, max: builder.base.min + 1_000 };
     for number in 0..count {
         let (at_ms, qos) = (builder.within(written), builder.any_qos());
         builder.publish(at_ms, writer, PublishSpec::new(&format!("r/t/{number}"), qos).retained());
@@ -141,7 +141,7 @@ pub(super) fn many_retained_messages(builder: &mut Builder<'_>) {
 }
 
 /// Adds devices that send CONNECT, their messages and DISCONNECT without waiting for any response.
-pub(super) fn pipelining_devices(builder: &mut Builder<'_>) {
+pub(super) fn pipelining_devices(builder: &mut SwarmBuilder<'_>) {
     for _ in 0..builder.rng.between(1, 2) {
         let (device, node) = (builder.add_client("device", false), builder.any_node());
         let mut at_ms = builder.rng.between(builder.busy.min, builder.busy.max - 2_000);
@@ -164,21 +164,21 @@ pub(super) fn pipelining_devices(builder: &mut Builder<'_>) {
 
 /// Adds a client whose messages and wills carry all MQTT 5.0 properties, because their topics end with
 /// `/request`. One subscriber receives them live, and another one as retained messages.
-pub(super) fn message_properties(builder: &mut Builder<'_>) {
+pub(super) fn message_properties(builder: &mut SwarmBuilder<'_>) {
     let publisher = builder.add_any_client("requester");
     let (qos, retain) = (builder.any_qos(), builder.rng.chance(1, 3));
     let spec = builder.spec(publisher);
     spec.version = Version::V5;
     spec.will = Some(WillSpec { topic: "will/request".to_owned(), qos, retain, delay_s: 0, expiry_s: None });
-    let weights = Weights {
+    let weights = OpWeights {
         publish_qos0: 2,
         publish_qos1: 2,
         publish_qos2: 2,
         retain: 2,
         drop: 1,
-        ..Weights::default()
+        ..OpWeights::default()
     };
-    builder.work(publisher, builder.base, Span { min: 100, max: 600 }, weights).topics =
+    builder.work(publisher, builder.base, RandomRange { min: 100, max: 600 }, weights).topics =
         vec!["a/request".to_owned()];
     for at_ms in [builder.base.min, builder.within(builder.base)] {
         let (subscriber, qos) = (builder.add_any_client("responder"), builder.any_qos());
@@ -190,13 +190,13 @@ pub(super) fn message_properties(builder: &mut Builder<'_>) {
 /// Adds topics that only clean sessions subscribe to, so that their publishes bypass the log during the base
 /// faults. If all subscribers are at one gateway, it may acknowledge for the leader. A subscriber at a second
 /// gateway comes and goes, and retained messages switch the publishers between the logged and unlogged paths.
-pub(super) fn unlogged_traffic(builder: &mut Builder<'_>) {
+pub(super) fn unlogged_traffic(builder: &mut SwarmBuilder<'_>) {
     if !builder.is_cluster() || !builder.scenario.has_leaders() {
         return;
     }
     let length_ms = 3_000.min(builder.base.max - builder.base.min - 500);
     let from_ms = builder.rng.between(builder.base.min + 500, builder.base.max - length_ms);
-    let period = Span { min: from_ms, max: from_ms + length_ms };
+    let period = RandomRange { min: from_ms, max: from_ms + length_ms };
     let (subscriber, home, qos) =
         (builder.add_client("listener", false), builder.any_node(), builder.reliable_qos());
     builder.pin(subscriber, home);
@@ -208,21 +208,21 @@ pub(super) fn unlogged_traffic(builder: &mut Builder<'_>) {
         builder.at(leaves_ms, late, Action::Unsubscribe { filters: vec!["$unlogged/+".to_owned()] });
     }
     let others: Vec<_> = builder.nodes.iter().copied().filter(|node| *node != home).collect();
-    let weights = Weights {
+    let weights = OpWeights {
         publish_qos1: 10,
         publish_qos2: 10,
         retain: builder.pick(&[0, 0, 1]),
-        ..Weights::default()
+        ..OpWeights::default()
     };
     let topics = ["$unlogged/a", "$unlogged/b", "$unlogged/c"].map(str::to_owned);
     for _ in 0..2 {
         let (publisher, node) = (builder.add_client("unlogged", false), builder.pick(&others));
         builder.pin(publisher, node);
-        builder.work(publisher, period, Span { min: 0, max: 80 }, weights).topics = topics.to_vec();
+        builder.work(publisher, period, RandomRange { min: 0, max: 80 }, weights).topics = topics.to_vec();
     }
 }
 
-fn any_publish(builder: &mut Builder<'_>) -> PublishSpec {
+fn any_publish(builder: &mut SwarmBuilder<'_>) -> PublishSpec {
     let (topic, qos) = (builder.any_topic(), builder.any_qos());
     let mut spec = PublishSpec { retain: builder.rng.chance(1, 6), ..PublishSpec::new(&topic, qos) };
     if builder.rng.chance(1, 6) {

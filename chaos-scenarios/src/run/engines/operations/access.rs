@@ -3,9 +3,9 @@
 use super::cases::Case;
 use super::client::{Connection, RESPONSE_MS, api, durable, get, http, login, tls_net, within};
 use super::files::{self, ADMIN_TOKEN};
-use super::model::{Applied, BanTarget, CERTIFICATES, TOPICS, USERS, View};
+use super::model::{AppliedVersions, BanTarget, CERTIFICATES, PossibleNodeState, TOPICS, USERS};
 use super::topology::{GUEST_PORT, MQTT_PORT, NAT_PORT, PEERS_PORT, SETTLE_MS, TLS_PORT, address};
-use super::world::{Probe, World, pause};
+use super::world::{NodeProbe, World, pause};
 use broker_core::codec::packet::Connect;
 use broker_core::codec::{QoS, ReasonCode};
 use quorate_admin::admin_client::request_from_any_node;
@@ -44,7 +44,7 @@ impl Login {
         Login { client: format!("{task}-user-{user}"), user, password, bans: vec![BanTarget::User(user)] }
     }
 
-    fn expectation(&self, view: &View<'_>) -> Case {
+    fn expectation(&self, view: &PossibleNodeState<'_>) -> Case {
         match view.password(self.user) {
             None => Case::UnknownUser,
             Some(password) if password != self.password => Case::OldPassword,
@@ -54,7 +54,7 @@ impl Login {
     }
 
     /// Whether an open connection must end. A new password in a file leaves it open.
-    fn is_evicted(&self, view: &View<'_>) -> bool {
+    fn is_evicted(&self, view: &PossibleNodeState<'_>) -> bool {
         let is_replaced =
             view.settings.users.get(&self.user).is_some_and(|password| *password != Some(self.password));
         is_replaced || view.password(self.user).is_none() || view.bans_any(&self.bans)
@@ -63,7 +63,7 @@ impl Login {
     async fn connect(
         &self,
         world: &World,
-        probe: Probe,
+        probe: NodeProbe,
         session: fn(Connect) -> Connect,
     ) -> Option<Connection> {
         let port = if self.bans.contains(&BanTarget::Guests) { GUEST_PORT } else { MQTT_PORT };
@@ -96,8 +96,8 @@ impl Login {
 }
 
 /// Holds the node to the changes that it has confirmed before a restart, too.
-fn confirmed(probe: Probe) -> Probe {
-    Probe { applied: Applied { settings: probe.applied.confirmed, ..probe.applied }, ..probe }
+fn confirmed(probe: NodeProbe) -> NodeProbe {
+    NodeProbe { applied: AppliedVersions { settings: probe.applied.confirmed, ..probe.applied }, ..probe }
 }
 
 /// One of the user's latest passwords, or the one in a file, which the settings may override.
@@ -129,7 +129,7 @@ async fn log_in_repeatedly(world: Rc<World>, task: usize) {
 async fn stay_connected(
     world: &World,
     login: &Login,
-    opened: Probe,
+    opened: NodeProbe,
     connection: &mut Connection,
     rounds: u32,
 ) {
@@ -150,8 +150,9 @@ async fn stay_connected(
             if is_open { "still served by" } else { "no longer served by" },
             probe.node
         );
-        let access =
-            |view: &View<'_>| (login.is_evicted(view), view.settings.users.get(&login.user).copied());
+        let access = |view: &PossibleNodeState<'_>| {
+            (login.is_evicted(view), view.settings.users.get(&login.user).copied())
+        };
         if world.certain(probe, &|view| login.is_evicted(view)) == Some(true) {
             world.check(Case::ConnectionEnds, !is_open, &observed);
         } else if world.is_undisturbed(opened) && matches!(world.certain(opened, &access), Some((false, _))) {
@@ -170,7 +171,7 @@ async fn use_topic(
     node: usize,
     connection: &mut Connection,
     topic: usize,
-    subscribed: &mut Option<Probe>,
+    subscribed: &mut Option<NodeProbe>,
 ) -> Option<()> {
     let (probe, name) = (world.probe(node), format!("topic-{topic}/{}", login.client));
     let allows = |probe, action| world.certain(probe, &|view| view.allows(login.user, action, topic));
@@ -210,7 +211,7 @@ async fn use_topic(
 /// Leaves a durable session of `user`, which must last exactly as long as the user.
 async fn keep_session(world: Rc<World>, user: usize) {
     let probe_all = || Vec::from_iter(world.members().into_iter().map(|node| world.probe(node)));
-    let exists = |probe: &Probe| world.certain(*probe, &|view| view.password(user).is_some());
+    let exists = |probe: &NodeProbe| world.certain(*probe, &|view| view.password(user).is_some());
     while world.continues_after(1_000, 3_000).await {
         let (mut created, probe) = (probe_all(), world.probe(world.any_node()));
         if exists(&probe) != Some(true) || !world.is_undisturbed(probe) {
@@ -308,7 +309,7 @@ async fn check_nodes(world: Rc<World>) {
     }
 }
 
-async fn check_token(world: &World, probe: Probe) {
+async fn check_token(world: &World, probe: NodeProbe) {
     let token = world.between(0, 1);
     if let Some((status, _)) = http(probe.node, &files::token(token), "GET /api/v1/whoami", "json", &[]).await
         && let Some(current) = world.certain(probe, &|view| view.files.token)
@@ -321,7 +322,7 @@ async fn check_token(world: &World, probe: Probe) {
     }
 }
 
-async fn check_address_limit(world: &World, probe: Probe) {
+async fn check_address_limit(world: &World, probe: NodeProbe) {
     let mut open = Vec::new();
     for number in 0..3 {
         open.extend(
@@ -340,7 +341,7 @@ async fn check_address_limit(world: &World, probe: Probe) {
 }
 
 /// Logs all users in at another node. The probed node must then admit them without a slow check.
-async fn check_cache(world: &Rc<World>, probe: Probe) {
+async fn check_cache(world: &Rc<World>, probe: NodeProbe) {
     let (other, mut verified) = (world.probe(world.any_node()), Vec::new());
     for user in 0..USERS {
         let login = Login::current(world, other.node, "cache", user);
@@ -400,7 +401,7 @@ async fn check_cache(world: &Rc<World>, probe: Probe) {
     }
 }
 
-async fn check_destinations(world: &World, probe: Probe) {
+async fn check_destinations(world: &World, probe: NodeProbe) {
     if let Some(listed) = get(probe.node, "/alerts/destinations").await
         && let Some(has_chat) = world.certain(probe, &|view| view.files.has_chat)
     {
@@ -413,10 +414,10 @@ async fn check_destinations(world: &World, probe: Probe) {
 }
 
 /// Fetches the files for a new member, as `quorate join` does.
-async fn check_invitation(world: &World, probe: Probe) {
+async fn check_invitation(world: &World, probe: NodeProbe) {
     let (expires_at_s, peers) = (u32::MAX.into(), address(probe.node, PEERS_PORT));
     let secret = Secret::from_bytes(files::SECRET).invitation(expires_at_s);
-    let identity = Identity { cluster: "lab".to_owned(), node: INVITED, life: expires_at_s, secret };
+    let identity = Identity { cluster: "lab".to_owned(), node: INVITED, boot_epoch: expires_at_s, secret };
     let read = || {
         ["passwords", "quorate.toml"].map(|name| {
             quorate_common::text_file::read(&files::path(world, probe.node, name), 1 << 20)
@@ -429,12 +430,12 @@ async fn check_invitation(world: &World, probe: Probe) {
         &identity,
         &peers.into(),
         peers,
-        &AdminRequest::Papers,
+        &AdminRequest::JoinBundle,
     )
     .await;
     let rules = |text: &str| text.matches("topic-").count();
     if world.is_undisturbed(probe) && read() == [&*passwords, &*config] && rules(&config) > 0 {
-        let is_current = matches!(response, Ok(AdminResponse::Papers(bundle))
+        let is_current = matches!(response, Ok(AdminResponse::JoinBundle(bundle))
             if bundle.passwords == Some(passwords)
                 && bundle.rules.lines().next().map(rules) == Some(rules(&config)));
         world.check(Case::Invitation, is_current, &format!("node {} sends other files or none", probe.node));

@@ -12,7 +12,7 @@ use std::rc::Rc;
 use tokio::task::spawn_local;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cause {
+pub(super) enum Certainty {
     Absent,
     /// Some node can rightly see the cause.
     Possible,
@@ -20,12 +20,12 @@ pub(super) enum Cause {
     Certain,
 }
 
-impl fmt::Display for Cause {
+impl fmt::Display for Certainty {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Cause::Absent => "absent",
-            Cause::Possible => "possible",
-            Cause::Certain => "certain",
+            Certainty::Absent => "absent",
+            Certainty::Possible => "possible",
+            Certainty::Certain => "certain",
         })
     }
 }
@@ -36,16 +36,16 @@ pub(super) fn start(world: &Rc<World>) {
 }
 
 /// The current cause of each alert, by name and subject. An alert that is not listed has none.
-pub(super) fn sample(world: &World) -> Vec<(String, Cause)> {
+pub(super) fn sample(world: &World) -> Vec<(String, Certainty)> {
     let (topology, traffic, now) = (world.topology.borrow(), world.traffic.borrow(), world.now());
     let mut causes = Vec::new();
     let mut add = |alert: &str, is_possible: bool, is_certain: bool| {
         let cause = if is_certain {
-            Cause::Certain
+            Certainty::Certain
         } else if is_possible {
-            Cause::Possible
+            Certainty::Possible
         } else {
-            Cause::Absent
+            Certainty::Absent
         };
         causes.push((alert.to_owned(), cause));
     };

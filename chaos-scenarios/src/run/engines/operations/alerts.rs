@@ -1,11 +1,11 @@
 //! Compares the notifications that the webhooks receive with the causes of the alerts.
 
-use super::alert_causes::{self, Cause};
+use super::alert_causes::{self, Certainty};
 use super::cases::Case;
 use super::client::{get, items};
 use super::files::RELAY;
-use super::webhook::{self, FILE, FLAKY, Post, STEADY, TEMPORARY};
-use super::world::{Probe, World, pause};
+use super::webhook::{self, FILE, FLAKY, STEADY, TEMPORARY, WebhookPost};
+use super::world::{NodeProbe, World, pause};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -24,7 +24,7 @@ const RETAINED_SCAN_MS: u64 = 20_000;
 const QUEUE_MS: u64 = 4_000;
 
 /// The documented timing of an alert.
-struct Timing {
+struct AlertTiming {
     /// How old a node's knowledge of the cause can be.
     lag: u64,
     /// How long the cause must hold before the alert fires.
@@ -33,7 +33,7 @@ struct Timing {
     resolve: u64,
 }
 
-fn timing(alert: &str) -> Timing {
+fn timing(alert: &str) -> AlertTiming {
     let (lag, fire, resolve) = match alert.split(' ').next() {
         Some("node_down" | "no_quorum") => (1_000, 10_000, 10_000),
         Some("settings_differ" | "clock_differs") => (6_000, 10_000, 10_000),
@@ -41,22 +41,26 @@ fn timing(alert: &str) -> Timing {
         Some("session_stuck") => (11_000, 0, 15_000),
         _ => (1_000, 0, 10_000),
     };
-    Timing { lag, fire, resolve }
+    AlertTiming { lag, fire, resolve }
 }
 
-struct Judge {
+struct AlertChecker {
     world: Rc<World>,
     /// The changes of each alert's cause, with their times.
-    causes: BTreeMap<String, Vec<(u64, Cause)>>,
+    causes: BTreeMap<String, Vec<(u64, Certainty)>>,
     /// Recent probes of all members, oldest first.
-    probes: Vec<Probe>,
+    probes: Vec<NodeProbe>,
     /// The destination, the alert and the start of each period of its cause that has been counted as a case.
     counted: BTreeSet<(&'static str, String, u64)>,
 }
 
 pub(super) async fn run(world: Rc<World>) {
-    let mut judge =
-        Judge { world: world.clone(), causes: BTreeMap::new(), probes: Vec::new(), counted: BTreeSet::new() };
+    let mut judge = AlertChecker {
+        world: world.clone(),
+        causes: BTreeMap::new(),
+        probes: Vec::new(),
+        counted: BTreeSet::new(),
+    };
     let (mut judged, mut followed_up) = (0, 0);
     for round in 0_u64.. {
         pause(SAMPLE_MS).await;
@@ -80,14 +84,14 @@ pub(super) async fn run(world: Rc<World>) {
     }
 }
 
-impl Judge {
+impl AlertChecker {
     fn sample(&mut self) {
         let (world, now) = (&self.world, self.world.now());
         let mut current: BTreeMap<_, _> =
-            self.causes.keys().map(|alert| (alert.clone(), Cause::Absent)).collect();
+            self.causes.keys().map(|alert| (alert.clone(), Certainty::Absent)).collect();
         current.extend(alert_causes::sample(world));
         for (alert, cause) in current {
-            let changes = self.causes.entry(alert.clone()).or_insert_with(|| vec![(0, Cause::Absent)]);
+            let changes = self.causes.entry(alert.clone()).or_insert_with(|| vec![(0, Certainty::Absent)]);
             if changes.last().is_some_and(|(_, last)| *last != cause) {
                 world.note(&format!("the cause of {alert} is {cause}"));
                 changes.push((now, cause));
@@ -98,8 +102,8 @@ impl Judge {
     }
 
     /// Whether the cause of `alert` was `cause` during the whole `length` before `until`.
-    fn was_always(&self, alert: &str, cause: Cause, until: u64, length: u64) -> bool {
-        let Some(changes) = self.causes.get(alert) else { return cause == Cause::Absent };
+    fn was_always(&self, alert: &str, cause: Certainty, until: u64, length: u64) -> bool {
+        let Some(changes) = self.causes.get(alert) else { return cause == Certainty::Absent };
         changes
             .iter()
             .rfind(|(at, _)| *at <= until + SAMPLE_MS)
@@ -113,12 +117,12 @@ impl Judge {
         })
     }
 
-    fn is_sender_running(&self, post: &Post) -> bool {
+    fn is_sender_running(&self, post: &WebhookPost) -> bool {
         self.world.topology.borrow().hosts[post.node].stopped_at <= post.started_at
     }
 
-    fn check_post(&self, post: &Post, earlier: &[Post]) {
-        let (world, Post { alert, at, node, destination, is_active, .. }) = (&self.world, post);
+    fn check_post(&self, post: &WebhookPost, earlier: &[WebhookPost]) {
+        let (world, WebhookPost { alert, at, node, destination, is_active, .. }) = (&self.world, post);
         let observed = format!(
             "node {node} tells {destination} that {alert} is {}",
             if *is_active { "active" } else { "over" }
@@ -130,7 +134,7 @@ impl Judge {
                 &format!("{observed}, after its removal"),
             );
         }
-        let Timing { lag, fire, resolve } = timing(alert);
+        let AlertTiming { lag, fire, resolve } = timing(alert);
         let accepted = |name: &'static str| {
             earlier.iter().filter(move |other| {
                 other.destination == name && other.alert == *alert && other.retry_at.is_none()
@@ -157,11 +161,11 @@ impl Judge {
         if *is_active {
             let lacks_cause = [*at, at.saturating_sub(fire)]
                 .into_iter()
-                .any(|at| self.was_always(alert, Cause::Absent, at, lag));
+                .any(|at| self.was_always(alert, Certainty::Absent, at, lag));
             world.check(Case::Fired, !lacks_cause, &observed);
         } else if is_calm {
             let has_cause =
-                self.was_always(alert, Cause::Certain, at.saturating_sub(resolve), lag + EVALUATION_MS);
+                self.was_always(alert, Certainty::Certain, at.saturating_sub(resolve), lag + EVALUATION_MS);
             world.check(Case::Resolved, !has_cause, &observed);
         }
         // A node's own alert keeps its start across a restart, if the node had the time to save it.
@@ -184,10 +188,10 @@ impl Judge {
             .into_iter()
             .flatten()
             .enumerate()
-            .filter(|(_, (_, cause))| *cause == Cause::Absent)
+            .filter(|(_, (_, cause))| *cause == Certainty::Absent)
             .filter_map(absent_until)
             .filter(|began| {
-                self.was_always(alert, Cause::Absent, began.saturating_sub(2 * SAMPLE_MS), resolve + lag)
+                self.was_always(alert, Certainty::Absent, began.saturating_sub(2 * SAMPLE_MS), resolve + lag)
             })
             .last()
             .unwrap_or(0);
@@ -214,7 +218,7 @@ impl Judge {
         }
     }
 
-    fn check_retry(&self, post: &Post, later: &[Post]) {
+    fn check_retry(&self, post: &WebhookPost, later: &[WebhookPost]) {
         let Some(due) = post.retry_at else { return };
         let next = later.iter().find(|other| other.destination == FLAKY && other.has_source_of(post));
         if next.is_some() || self.is_sender_running(post) {
@@ -227,7 +231,7 @@ impl Judge {
 
     /// Extends the `usual` deadline for firing `alert`, which has these `posts` at one destination. `None`
     /// if no node can know that a notification is due.
-    fn firing_due(&self, alert: &str, posts: &[&Post], usual: u64) -> Option<u64> {
+    fn firing_due(&self, alert: &str, posts: &[&WebhookPost], usual: u64) -> Option<u64> {
         let topology = self.world.topology.borrow();
         let last = posts.last().filter(|last| !last.is_active);
         let mut due = usual;
@@ -261,7 +265,7 @@ impl Judge {
 
     /// The time that a successor needs to resolve the alert of `last`, whose cause ended at `ended`. `None`
     /// if no running node has to resolve it.
-    fn handover_time(&self, last: &Post, ended: u64) -> Option<u64> {
+    fn handover_time(&self, last: &WebhookPost, ended: u64) -> Option<u64> {
         let topology = self.world.topology.borrow();
         let (sender, members) = (&topology.hosts[last.node], topology.members());
         let crashed_within = |ms| sender.crashes.iter().any(|at| (last.at..last.at + ms).contains(at));
@@ -288,7 +292,7 @@ impl Judge {
     }
 
     /// Checks that the last notification of each alert at `destination` matches a cause that has lasted.
-    fn check_states(&mut self, destination: &'static str, posts: &[Post]) {
+    fn check_states(&mut self, destination: &'static str, posts: &[WebhookPost]) {
         let (world, now) = (self.world.clone(), self.world.now());
         let topology = world.topology.borrow();
         let is_relayed = destination == FILE && world.has(RELAY);
@@ -299,7 +303,7 @@ impl Judge {
             return;
         }
         for (alert, changes) in &self.causes {
-            let (Some(&(since, cause)), Timing { lag, fire, resolve }) = (changes.last(), timing(alert))
+            let (Some(&(since, cause)), AlertTiming { lag, fire, resolve }) = (changes.last(), timing(alert))
             else {
                 continue;
             };
@@ -316,8 +320,8 @@ impl Judge {
                 .filter(|post| post.alert == *alert && post.at + 60_000 > since)
                 .all(|post| self.is_sender_running(post) && last.is_none_or(|last| last.has_source_of(post)));
             let is_resent = match alert.starts_with("topic_silent") {
-                true => cause == Cause::Certain && last.is_none_or(|last| last.at < since),
-                false => cause == Cause::Absent,
+                true => cause == Certainty::Certain && last.is_none_or(|last| last.at < since),
+                false => cause == Certainty::Absent,
             };
             if is_delayed || (destination == FLAKY && !has_one_sender && !is_resent) {
                 continue;
@@ -327,13 +331,13 @@ impl Judge {
                 + EVALUATION_MS
                 + if is_relayed { 2 * EVALUATION_MS } else { 0 };
             let case = match (cause, last) {
-                (Cause::Certain, _) => {
+                (Certainty::Certain, _) => {
                     let Some(firing_due) = self.firing_due(alert, &all, due + fire) else { continue };
                     due = firing_due;
                     Case::Active
                 }
                 // A removed destination misses the resolution.
-                (Cause::Absent, Some(last)) if destination != TEMPORARY => {
+                (Certainty::Absent, Some(last)) if destination != TEMPORARY => {
                     let Some(handover) = self.handover_time(last, since) else { continue };
                     due += resolve.max(handover);
                     if self.is_sender_running(last) { Case::Inactive } else { Case::Inherited }

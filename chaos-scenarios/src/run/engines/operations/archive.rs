@@ -7,7 +7,7 @@ use super::host::EPOCH_MS;
 use super::topology::{FOUNDERS, JOINER, MQTT_PORT, SETTLE_MS};
 use super::world::{World, pause};
 use broker_core::codec::packet::Publish;
-use quorate_ledger::{Arrival, Sequence};
+use quorate_ledger::{ArrivalOrder, SequenceTracker};
 use serde_json::{Value, json};
 use std::cell::{Cell, RefCell};
 use std::path::Path;
@@ -22,7 +22,7 @@ const LATE: usize = 3;
 /// The time after a change of the topology in which a copy is most likely to be stale.
 const RECOVERY_MS: u64 = 2_500;
 
-pub(super) struct Workload {
+pub(super) struct ArchiveWorkload {
     world: Rc<World>,
     /// The number of readings that each meter has sent. It sends each one once.
     sent: RefCell<[u64; TOPICS.len()]>,
@@ -32,10 +32,10 @@ pub(super) struct Workload {
     deleted_at: Cell<Option<u64>>,
 }
 
-impl Workload {
+impl ArchiveWorkload {
     /// Starts the tasks, in every other run.
     pub(super) fn start(world: &Rc<World>) -> Option<Rc<Self>> {
-        let workload = world.has("archive").then(|| Workload {
+        let workload = world.has("archive").then(|| ArchiveWorkload {
             world: world.clone(),
             sent: RefCell::default(),
             owed: RefCell::default(),
@@ -201,12 +201,12 @@ impl Workload {
             world.check(Case::Answered, is_answered, &observed);
         }
         let (_, body) = response.filter(|(status, _)| *status == 200)?;
-        let (mut received, mut faults) = (TOPICS.map(|_| Sequence::default()), Vec::new());
+        let (mut received, mut faults) = (TOPICS.map(|_| SequenceTracker::default()), Vec::new());
         for row in serde_json::Deserializer::from_slice(&body).into_iter::<Value>() {
             let row = row.unwrap_or_default();
             let reading = TOPICS.iter().position(|topic| row["topic"] == *topic).zip(row["payload"].as_u64());
             match reading.filter(|(meter, number)| *number < self.sent.borrow()[*meter]) {
-                Some((meter, number)) if received[meter].receive(number) != Arrival::Duplicate => {}
+                Some((meter, number)) if received[meter].receive(number) != ArrivalOrder::Duplicate => {}
                 Some((meter, number)) => {
                     faults.push(format!("repeats reading {number} of {}", TOPICS[meter]));
                 }

@@ -18,7 +18,7 @@ use tokio::task::spawn_local;
 const MISSING_MS: u64 = 35_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum ClientBehaviour {
     /// Follows the Server Reference.
     Follows,
     /// Follows it, but too late.
@@ -31,39 +31,46 @@ enum Kind {
     Qos0,
 }
 
-impl fmt::Display for Kind {
+impl fmt::Display for ClientBehaviour {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Kind::Follows => "follows the reference",
-            Kind::Late => "follows it late",
-            Kind::Returns => "returns to its node",
-            Kind::Undeclared => "not declared movable",
-            Kind::CleanSession => "has a clean session",
-            Kind::Will => "has a will",
-            Kind::Qos0 => "uses QoS 0",
+            ClientBehaviour::Follows => "follows the reference",
+            ClientBehaviour::Late => "follows it late",
+            ClientBehaviour::Returns => "returns to its node",
+            ClientBehaviour::Undeclared => "not declared movable",
+            ClientBehaviour::CleanSession => "has a clean session",
+            ClientBehaviour::Will => "has a will",
+            ClientBehaviour::Qos0 => "uses QoS 0",
         })
     }
 }
 
-struct Move {
+struct ClientMove {
     client: String,
     from: usize,
     at: u64,
     is_pending: bool,
 }
 
-pub(super) struct Fleet {
+pub(super) struct ClientFleet {
     world: Rc<World>,
-    moves: RefCell<Vec<Move>>,
+    moves: RefCell<Vec<ClientMove>>,
 }
 
-impl Fleet {
+impl ClientFleet {
     pub(super) fn start(world: &Rc<World>) -> Rc<Self> {
         let (fleet, home) =
-            (Rc::new(Fleet { world: world.clone(), moves: RefCell::default() }), world.any_node());
-        let kinds = [Kind::Undeclared, Kind::CleanSession, Kind::Will, Kind::Qos0, Kind::Returns, Kind::Late];
-        for (number, kind) in kinds.into_iter().chain([Kind::Follows; 6]).enumerate() {
-            let prefix = if kind == Kind::Undeclared { "other" } else { "fleet" };
+            (Rc::new(ClientFleet { world: world.clone(), moves: RefCell::default() }), world.any_node());
+        let kinds = [
+            ClientBehaviour::Undeclared,
+            ClientBehaviour::CleanSession,
+            ClientBehaviour::Will,
+            ClientBehaviour::Qos0,
+            ClientBehaviour::Returns,
+            ClientBehaviour::Late,
+        ];
+        for (number, kind) in kinds.into_iter().chain([ClientBehaviour::Follows; 6]).enumerate() {
+            let prefix = if kind == ClientBehaviour::Undeclared { "other" } else { "fleet" };
             spawn_local(fleet.clone().client(format!("{prefix}-{number}"), kind, home));
         }
         if !world.has(AUTOMATIC_BALANCING) {
@@ -79,29 +86,35 @@ impl Fleet {
         fleet
     }
 
-    async fn client(self: Rc<Self>, client: String, kind: Kind, home: usize) {
+    async fn client(self: Rc<Self>, client: String, kind: ClientBehaviour, home: usize) {
         let (world, mut node) = (&*self.world, home);
         let mut connect = durable(login(&client, "device", 0));
-        connect.clean_start = kind == Kind::CleanSession;
-        connect.will = (kind == Kind::Will).then(|| Will {
+        connect.clean_start = kind == ClientBehaviour::CleanSession;
+        connect.will = (kind == ClientBehaviour::Will).then(|| Will {
             qos: QoS::AtLeastOnce,
             retain: false,
             topic: TopicName::parse("will".into()).expect("the topic is valid"),
             payload: "gone".into(),
             properties: WillProperties::default(),
         });
-        let mut movable_until =
-            if matches!(kind, Kind::Undeclared | Kind::CleanSession | Kind::Will) { 0 } else { u64::MAX };
+        let mut movable_until = if matches!(
+            kind,
+            ClientBehaviour::Undeclared | ClientBehaviour::CleanSession | ClientBehaviour::Will
+        ) {
+            0
+        } else {
+            u64::MAX
+        };
         loop {
             let Ok(mut connection) = Connection::open(world, node, MQTT_PORT, connect.clone()).await else {
                 // The node may have seen the client, although the client has not seen the answer.
                 self.on_reconnect(&client);
                 pause(world.between(1_000, 4_000)).await;
-                node = if kind == Kind::Returns { home } else { world.any_node() };
+                node = if kind == ClientBehaviour::Returns { home } else { world.any_node() };
                 continue;
             };
             self.on_reconnect(&client);
-            if kind == Kind::Qos0
+            if kind == ClientBehaviour::Qos0
                 && movable_until == u64::MAX
                 && connection.subscribe("commands", QoS::AtMostOnce).await.is_some()
             {
@@ -115,9 +128,9 @@ impl Fleet {
                 .find(|node| address(*node, MQTT_PORT).to_string() == *reference)
                 .expect("the reference is configured");
             self.on_move(&client, kind, world.now() < movable_until, node, target);
-            let end = world.now() + if kind == Kind::Late { 2 * MISSING_MS } else { 0 };
+            let end = world.now() + if kind == ClientBehaviour::Late { 2 * MISSING_MS } else { 0 };
             while world.continues_after(50, 1_500).await && world.now() < end {}
-            node = if kind == Kind::Returns { home } else { target };
+            node = if kind == ClientBehaviour::Returns { home } else { target };
         }
     }
 
@@ -129,7 +142,7 @@ impl Fleet {
             .for_each(|moved| moved.is_pending = false);
     }
 
-    fn on_move(&self, client: &str, kind: Kind, is_movable: bool, from: usize, to: usize) {
+    fn on_move(&self, client: &str, kind: ClientBehaviour, is_movable: bool, from: usize, to: usize) {
         let (world, mut moves) = (&self.world, self.moves.borrow_mut());
         let (topology, now) = (world.topology.borrow(), world.now());
         let earlier =
@@ -138,7 +151,7 @@ impl Fleet {
         let objections = [
             (!is_movable, "it must stay"),
             (
-                kind == Kind::Returns && earlier().any(|moved| moved.client == client),
+                kind == ClientBehaviour::Returns && earlier().any(|moved| moved.client == client),
                 "it has come back before",
             ),
             (to == from || (is_calm && !topology.has_quorum(to)), "that node cannot take it"),
@@ -159,7 +172,7 @@ impl Fleet {
             objection.is_none(),
             &format!("{observed}, although {}", objection.unwrap_or_default()),
         );
-        moves.push(Move { client: client.to_owned(), from, at: now, is_pending: true });
+        moves.push(ClientMove { client: client.to_owned(), from, at: now, is_pending: true });
     }
 
     /// Connects a crowd to one node while the other clients stay put. It must spread out, and then rest.
@@ -167,7 +180,7 @@ impl Fleet {
         let (world, home) = (&self.world, self.world.any_node());
         pause(12_000).await;
         for number in 0..12 {
-            spawn_local(self.clone().client(format!("fleet-crowd-{number}"), Kind::Follows, home));
+            spawn_local(self.clone().client(format!("fleet-crowd-{number}"), ClientBehaviour::Follows, home));
         }
         pause(34_000).await;
         let moves = self.moves.borrow().len();

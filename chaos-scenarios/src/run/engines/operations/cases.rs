@@ -13,7 +13,7 @@ macro_rules! cases {
             /// All cases, each with the number of times that an average run must judge it.
             pub const MINIMUMS: &[(Case, u32)] = &[$($((Case::$case, $minimum),)*)*];
 
-            /// The name of this case among the situations of a run.
+            /// The name of this case among the coverage points of a run.
             pub fn statement(self) -> &'static str {
                 match self {
                     $($(Case::$case => $statement,)*)*

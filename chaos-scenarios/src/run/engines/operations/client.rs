@@ -1,7 +1,7 @@
 //! MQTT 5.0 connections and HTTP requests on the simulated network.
 
 use super::files::{self, ADMIN_TOKEN};
-use super::model::Files;
+use super::model::NodeFiles;
 use super::topology::{HTTP_PORT, address};
 use super::world::World;
 use broker_core::auth::Password;
@@ -11,11 +11,11 @@ use broker_core::ids::PacketId;
 use hyper::Request;
 use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, HOST};
 use quorate_admin::admin_api::client::send_once;
-use quorate_common::config::Source;
+use quorate_common::config::ConfigSource;
 use quorate_node::mqtt_client::{MqttClient, subscribe_packet};
 use quorate_node::production::ProductionNet;
-use quorate_node::simulation::{self, Socket};
-use quorate_node::transport::tls::Keys;
+use quorate_node::simulation::{self, SimSocket};
+use quorate_node::transport::tls::TlsKeys;
 use quorate_node::transport::{SecureNet, TokioNet};
 use serde_json::Value;
 use std::time::Duration;
@@ -29,15 +29,16 @@ pub(super) async fn within<T>(ms: u64, future: impl Future<Output = T>) -> Optio
     timeout(Duration::from_millis(ms), future).await.ok()
 }
 
-async fn dial(node: usize, port: u16) -> Option<Box<dyn Socket>> {
+async fn dial(node: usize, port: u16) -> Option<Box<dyn SimSocket>> {
     within(1_000, simulation::host()?.connect(address(node, port))).await?.ok()
 }
 
 /// A network whose connections use TLS with this client certificate.
 pub(super) fn tls_net(world: &World, certificate: &str) -> ProductionNet {
-    let text = files::configuration(world, 1, &Files::default(), certificate, true);
-    let config = Source::from_text("client.toml".as_ref(), text).parse().expect("the configuration is valid");
-    SecureNet::new(TokioNet, Keys::load(&config).expect("the certificate is valid"))
+    let text = files::configuration(world, 1, &NodeFiles::default(), certificate, true);
+    let config =
+        ConfigSource::from_text("client.toml".as_ref(), text).parse().expect("the configuration is valid");
+    SecureNet::new(TokioNet, TlsKeys::load(&config).expect("the certificate is valid"))
 }
 
 /// Returns the status and the body of the response to `request`, which is a method and a path.
@@ -89,26 +90,26 @@ pub(super) fn durable(mut connect: Connect) -> Connect {
 }
 
 pub(super) struct Connection {
-    pub(super) client: MqttClient<Box<dyn Socket>>,
+    pub(super) client: MqttClient<Box<dyn SimSocket>>,
     /// The messages that have arrived while this client waited for a response.
     pub(super) received: Vec<Publish>,
     pub(super) is_closed: bool,
 }
 
 /// A connection, or the reason code of its refusal if there was one.
-pub(super) type Attempt = Result<Connection, Option<ReasonCode>>;
+pub(super) type ConnectAttempt = Result<Connection, Option<ReasonCode>>;
 
 impl Connection {
-    pub(super) async fn open(world: &World, node: usize, port: u16, connect: Connect) -> Attempt {
+    pub(super) async fn open(world: &World, node: usize, port: u16, connect: Connect) -> ConnectAttempt {
         Self::over(world, node, dial(node, port).await.ok_or(None)?, connect).await
     }
 
     pub(super) async fn over(
         world: &World,
         node: usize,
-        stream: Box<dyn Socket>,
+        stream: Box<dyn SimSocket>,
         connect: Connect,
-    ) -> Attempt {
+    ) -> ConnectAttempt {
         world.log.borrow_mut().connections += 1;
         world.traffic.borrow_mut().logins[node].0 += 1;
         let client = connect.client_id.clone();

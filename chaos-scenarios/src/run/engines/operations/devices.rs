@@ -3,7 +3,7 @@
 use super::cases::Case;
 use super::client::{Connection, get, items, login};
 use super::topology::MQTT_PORT;
-use super::world::{Probe, World, pause};
+use super::world::{NodeProbe, World, pause};
 use broker_core::codec::packet::Publish;
 use serde_json::Value;
 use std::cell::RefCell;
@@ -22,7 +22,7 @@ const ROUTE: &str = "/devices?search=sensor-&limit=1000";
 
 /// The truth about a device. Each has a single connection.
 #[derive(Clone, Default)]
-struct Device {
+struct ExpectedDevice {
     node: usize,
     connected_at: u64,
     closed_at: Option<u64>,
@@ -32,10 +32,10 @@ struct Device {
     copies: Option<(Vec<usize>, u64)>,
 }
 
-type Devices = Rc<RefCell<BTreeMap<String, Device>>>;
+type ExpectedDevices = Rc<RefCell<BTreeMap<String, ExpectedDevice>>>;
 
 pub(super) fn start(world: &Rc<World>) {
-    let devices = Devices::default();
+    let devices = ExpectedDevices::default();
     for number in 0..3 {
         spawn_local(sensor(world.clone(), devices.clone(), number));
     }
@@ -43,7 +43,7 @@ pub(super) fn start(world: &Rc<World>) {
 }
 
 /// Publishes to one watched topic. Each connection has a new client identifier, and thus its own record.
-async fn sensor(world: Rc<World>, devices: Devices, number: usize) {
+async fn sensor(world: Rc<World>, devices: ExpectedDevices, number: usize) {
     let topic = format!("sensor/{number}");
     for serial in 0.. {
         while world.are_sensors_offline.get() {
@@ -56,9 +56,10 @@ async fn sensor(world: Rc<World>, devices: Devices, number: usize) {
             pause(500).await;
             continue;
         };
-        let update =
-            |change: &dyn Fn(&mut Device)| change(devices.borrow_mut().entry(client.clone()).or_default());
-        update(&|device| *device = Device { node, connected_at, ..Device::default() });
+        let update = |change: &dyn Fn(&mut ExpectedDevice)| {
+            change(devices.borrow_mut().entry(client.clone()).or_default());
+        };
+        update(&|device| *device = ExpectedDevice { node, connected_at, ..ExpectedDevice::default() });
         let end = world.now() + world.between(5_000, 30_000);
         while world.now() < end || world.is_ending.get() {
             if world.are_sensors_offline.get() {
@@ -103,7 +104,7 @@ async fn delete_retained(world: &World, topic: &str) {
     connection.close().await;
 }
 
-async fn check_records(world: Rc<World>, devices: Devices) {
+async fn check_records(world: Rc<World>, devices: ExpectedDevices) {
     loop {
         // Queries are rare, because each one also makes its node copy the records.
         for _ in 0..world.between(4, 12) {
@@ -152,7 +153,7 @@ async fn check_records(world: Rc<World>, devices: Devices) {
                 }
                 _ => {}
             }
-            let Device { node, acknowledged, closed_at, .. } = after;
+            let ExpectedDevice { node, acknowledged, closed_at, .. } = after;
             let truth =
                 format!("{client} ({acknowledged} messages at node {node}, closed at {closed_at:?} ms)");
             world.check(Case::DeviceRecord, holds, &format!("node {} lists {truth} as {record}", probe.node));
@@ -162,7 +163,12 @@ async fn check_records(world: Rc<World>, devices: Devices) {
 
 /// Checks that another node knows as much about the last devices of a lost node as the one that has
 /// `listed` them.
-async fn compare_survivors(world: &World, probe: Probe, listed: &Value, devices: &BTreeMap<String, Device>) {
+async fn compare_survivors(
+    world: &World,
+    probe: NodeProbe,
+    listed: &Value,
+    devices: &BTreeMap<String, ExpectedDevice>,
+) {
     if world.topology.borrow().is_whole() {
         return;
     }
@@ -191,7 +197,7 @@ async fn compare_survivors(world: &World, probe: Probe, listed: &Value, devices:
     }
 }
 
-fn note_copies(world: &World, device: &mut Device) {
+fn note_copies(world: &World, device: &mut ExpectedDevice) {
     let topology = world.topology.borrow();
     let Some(closed_at) = device.closed_at else { return };
     if device.copies.is_none()

@@ -1,6 +1,6 @@
 //! Writes the nodes' configuration, password, token and certificate files.
 
-use super::model::{CERTIFICATES, Files, Rule};
+use super::model::{AccessRule, CERTIFICATES, NodeFiles};
 use super::topology::{
     FOUNDERS, GUEST_PORT, HTTP_PORT, JOINER, MQTT_PORT, NAT_PORT, PEERS_PORT, TLS_PORT, address,
 };
@@ -43,7 +43,7 @@ pub(super) fn write_one(world: &World, node: usize, name: &str, text: &str) {
     fs::write(path(world, node, name), text).expect("the temporary directory is writable");
 }
 
-pub(super) fn write(world: &World, node: usize, files: &Files) {
+pub(super) fn write(world: &World, node: usize, files: &NodeFiles) {
     write_one(world, node, "quorate.toml", &configuration(world, node, files, "node", world.has(MEMBER_TLS)));
     write_one(world, node, "passwords", &passwords(world, files));
     write_one(world, node, "token", &token(files.token));
@@ -57,7 +57,7 @@ pub(super) fn hash(world: &World, password: u64) -> String {
 }
 
 /// The password file. The user `device` never changes, and may do everything.
-pub(super) fn passwords(world: &World, files: &Files) -> String {
+pub(super) fn passwords(world: &World, files: &NodeFiles) -> String {
     let users =
         files.users.iter().map(|(user, password)| format!("user-{user}:{}\n", hash(world, *password)));
     users.chain([format!("device:{}\n", hash(world, 0))]).collect()
@@ -66,7 +66,7 @@ pub(super) fn passwords(world: &World, files: &Files) -> String {
 pub(super) fn configuration(
     world: &World,
     node: usize,
-    files: &Files,
+    files: &NodeFiles,
     certificate: &str,
     has_member_tls: bool,
 ) -> String {
@@ -126,7 +126,7 @@ pub(super) fn configuration(
         filter = '#'\n"
     );
     text.extend(files.has_chat.then(|| format!("[webhooks]\nslack = '{}'\n", webhook::url(webhook::CHAT))));
-    for Rule { user, topic, action, access } in &files.rules {
+    for AccessRule { user, topic, action, access } in &files.rules {
         text += &format!("[[acl]]\naccess = '{access}'\naction = '{action}'\nfilter = 'topic-{topic}/#'\n");
         text.extend(user.map(|user| format!("user = 'user-{user}'\n")));
     }

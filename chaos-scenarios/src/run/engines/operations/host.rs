@@ -3,10 +3,10 @@
 use super::cases::Case;
 use super::files;
 use super::topology::client_address;
-use super::webhook::{self, Post};
-use super::world::{Command, World};
+use super::webhook::{self, WebhookPost};
+use super::world::{SimulatorCommand, World};
 use quorate_node::node::run::ShutdownSignal;
-use quorate_node::simulation::{Acceptor, DISK_BYTES, Host, Pending, Socket};
+use quorate_node::simulation::{DISK_BYTES, NetFuture, SimListener, SimSocket, VirtualHost};
 use quorate_node::transport::{Listener, Net, Stream};
 use quorate_server::serve::{ServeArgs, run_simulated};
 use std::io;
@@ -25,7 +25,7 @@ pub(super) struct SimulatedHost<N> {
     pub(super) current: Box<dyn Fn() -> usize>,
 }
 
-impl<N: Net> Host for SimulatedHost<N> {
+impl<N: Net> VirtualHost for SimulatedHost<N> {
     fn wall(&self) -> Duration {
         let offset_ms = self.world.topology.borrow().hosts[(self.current)()].clock_offset_ms;
         Duration::from_millis((EPOCH_MS + self.world.now()).saturating_add_signed(offset_ms))
@@ -47,11 +47,13 @@ impl<N: Net> Host for SimulatedHost<N> {
         DISK_BYTES / if self.world.topology.borrow().hosts[(self.current)()].has_low_disk { 12 } else { 2 }
     }
 
-    fn bind(&self, address: SocketAddr) -> Pending<'_, Box<dyn Acceptor>> {
-        Box::pin(async move { Ok(Box::new(Port(self.net.bind(address).await?, address.port())) as _) })
+    fn bind(&self, address: SocketAddr) -> NetFuture<'_, Box<dyn SimListener>> {
+        Box::pin(async move {
+            Ok(Box::new(SimulatedListener(self.net.bind(address).await?, address.port())) as _)
+        })
     }
 
-    fn connect(&self, address: SocketAddr) -> Pending<'_, Box<dyn Socket>> {
+    fn connect(&self, address: SocketAddr) -> NetFuture<'_, Box<dyn SimSocket>> {
         Box::pin(async move { Ok(Box::new(self.net.connect(address).await?) as _) })
     }
 
@@ -68,7 +70,7 @@ impl<N: Net> Host for SimulatedHost<N> {
             if is_active { "active" } else { "over" }
         );
         let started_at = world.topology.borrow().hosts[node].started_at;
-        let post = Post {
+        let post = WebhookPost {
             at: world.now(),
             node,
             started_at,
@@ -85,15 +87,15 @@ impl<N: Net> Host for SimulatedHost<N> {
     }
 }
 
-struct Port<L>(L, u16);
+struct SimulatedListener<L>(L, u16);
 
-impl<L: Listener<Stream: Stream>> Acceptor for Port<L> {
+impl<L: Listener<Stream: Stream>> SimListener for SimulatedListener<L> {
     /// A node would look for a specific address among those of the real host.
     fn address(&self) -> io::Result<SocketAddr> {
         Ok((Ipv4Addr::UNSPECIFIED, self.1).into())
     }
 
-    fn next(&mut self) -> Pending<'_, (Box<dyn Socket>, SocketAddr)> {
+    fn next(&mut self) -> NetFuture<'_, (Box<dyn SimSocket>, SocketAddr)> {
         Box::pin(async {
             let (stream, peer) = self.0.accept().await?;
             Ok((Box::new(stream) as _, client_address(self.1, peer)))
@@ -109,7 +111,7 @@ pub(super) async fn process(world: Rc<World>, node: usize) {
         let result = run_simulated(args, Box::new(StopRequest(world.clone(), node))).await;
         world.check(Case::Lifecycle, result.is_ok(), &format!("node {node} exits with {result:?}"));
         world.topology.borrow_mut().hosts[node].is_up = false;
-        world.commands.borrow_mut().push(Command::Kill(node));
+        world.commands.borrow_mut().push(SimulatorCommand::Kill(node));
     }
     std::future::pending::<()>().await;
 }

@@ -2,7 +2,7 @@
 
 use super::host::{self, SimulatedHost};
 use super::topology::{JOINER, address};
-use super::world::{Command, World, pause};
+use super::world::{SimulatorCommand, World, pause};
 use crate::run::engines::panics;
 use madsim::net::NetSim;
 use madsim::runtime::{Handle, Runtime};
@@ -60,12 +60,12 @@ async fn supervise<F: Future<Output = ()> + 'static>(world: &Rc<World>, drive: f
         world.clock.set(TimeHandle::current().elapsed().as_millis() as u64);
         for command in world.commands.take() {
             match command {
-                Command::Start(node) => handle.restart(hosts[node]),
-                Command::Kill(node) => handle.kill(hosts[node]),
-                Command::Cut(a, b) => {
+                SimulatorCommand::Start(node) => handle.restart(hosts[node]),
+                SimulatorCommand::Kill(node) => handle.kill(hosts[node]),
+                SimulatorCommand::Cut(a, b) => {
                     [(a, b), (b, a)].into_iter().for_each(|(from, to)| net.clog_link(hosts[from], hosts[to]))
                 }
-                Command::Repair(a, b) => [(a, b), (b, a)]
+                SimulatorCommand::Repair(a, b) => [(a, b), (b, a)]
                     .into_iter()
                     .for_each(|(from, to)| net.unclog_link(hosts[from], hosts[to])),
             }

@@ -28,7 +28,7 @@ pub use cases::Case;
 
 use super::subprocess::RunReport;
 use super::{Engine, panics};
-use crate::check::trial::Trial;
+use crate::check::trial::TrialResult;
 use crate::generate::families::ScenarioFamily;
 use sim::TraceHash;
 use sim::scenario::Scenario;
@@ -66,7 +66,8 @@ pub(crate) fn check_engine(scenario: &str, engine: Engine) -> Result<(), String>
     }
 }
 
-/// Runs `seed` until its end or its first violation. The situations of the trial count the judged [`Case`]s.
+/// Runs `seed` until its end or its first violation. The coverage points of the trial count the judged
+/// [`Case`]s.
 ///
 /// # Panics
 /// If the temporary directory is not writable.
@@ -77,7 +78,7 @@ pub fn run(seed: u64) -> RunReport {
     // Abandoned tasks can still hold the world.
     std::fs::remove_dir_all(world.folder.path()).expect("the temporary directory is writable");
     let log = world.log.take();
-    let trial = Trial {
+    let trial = TrialResult {
         trace: TraceHash(xxhash_rust::xxh64::xxh64(log.lines.join("\n").as_bytes(), 0)),
         simulated_ms: world.now(),
         messages: log.published + log.delivered,
@@ -85,9 +86,9 @@ pub fn run(seed: u64) -> RunReport {
         connections: log.connections,
         faults: log.faults,
         broken: log.violation.into_iter().collect(),
-        situations: log.cases,
+        coverage_points: log.cases,
         crash,
-        ..Trial::broken_off(&FAMILY, seed, String::new())
+        ..TrialResult::broken_off(&FAMILY, seed, String::new())
     };
     RunReport { trial, promised: Vec::new(), lines: Some(log.lines) }
 }
@@ -102,8 +103,8 @@ async fn drive(world: Rc<World>) {
     access::start(&world);
     alert_causes::start(&world);
     devices::start(&world);
-    let archive = archive::Workload::start(&world);
-    let fleet = balancing::Fleet::start(&world);
+    let archive = archive::ArchiveWorkload::start(&world);
+    let fleet = balancing::ClientFleet::start(&world);
     nemesis::run(&world, FAULTS_END_MS).await;
     world.note("the faults and changes end");
     world.is_ending.set(true);

@@ -14,7 +14,7 @@ pub(super) const TOPICS: usize = 2;
 pub(super) const CERTIFICATES: usize = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Rule {
+pub(super) struct AccessRule {
     pub(super) user: Option<usize>,
     pub(super) topic: usize,
     pub(super) action: &'static str,
@@ -34,8 +34,8 @@ pub(super) enum BanTarget {
 pub(super) struct Settings {
     /// `None` marks a removed user.
     pub(super) users: BTreeMap<usize, Option<u64>>,
-    pub(super) rules: [Vec<Rule>; TOPICS],
-    /// Each ban's index in [`Model::ban_ends`].
+    pub(super) rules: [Vec<AccessRule>; TOPICS],
+    /// Each ban's index in [`SettingsModel::ban_ends`].
     pub(super) bans: BTreeMap<BanTarget, usize>,
     pub(super) revoked: BTreeSet<usize>,
     pub(super) address_limit: Option<u64>,
@@ -44,22 +44,22 @@ pub(super) struct Settings {
 
 /// The reloadable content of one node's files.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Files {
+pub(super) struct NodeFiles {
     pub(super) users: BTreeMap<usize, u64>,
-    pub(super) rules: Vec<Rule>,
+    pub(super) rules: Vec<AccessRule>,
     pub(super) address_limit: u64,
     pub(super) token: u64,
     pub(super) has_chat: bool,
 }
 
-impl fmt::Display for Rule {
+impl fmt::Display for AccessRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let user = self.user.map_or_else(|| "everyone".to_owned(), |user| format!("user-{user}"));
         write!(f, "{} {} on topic-{}/# for {user}", self.access, self.action, self.topic)
     }
 }
 
-impl fmt::Display for Files {
+impl fmt::Display for NodeFiles {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (user, password) in &self.users {
             write!(f, "user-{user} with password {password}, ")?;
@@ -74,7 +74,7 @@ impl fmt::Display for Files {
 
 /// The oldest versions that a node can have.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Applied {
+pub(super) struct AppliedVersions {
     pub(super) settings: usize,
     pub(super) files: usize,
     /// Like `settings`, but kept across restarts: a node that is catching up may refuse too much, but must
@@ -82,12 +82,12 @@ pub(super) struct Applied {
     pub(super) confirmed: usize,
 }
 
-pub(super) struct Model {
+pub(super) struct SettingsModel {
     pub(super) settings: Vec<Settings>,
     /// The newest version of the settings that is known to be committed.
     pub(super) committed: usize,
-    pub(super) files: [Vec<Files>; JOINER + 1],
-    pub(super) applied: [Applied; JOINER + 1],
+    pub(super) files: [Vec<NodeFiles>; JOINER + 1],
+    pub(super) applied: [AppliedVersions; JOINER + 1],
     /// The earliest and the latest time at which each ban can end.
     pub(super) ban_ends: Vec<(u64, u64)>,
     /// All passwords that each user has had.
@@ -95,13 +95,13 @@ pub(super) struct Model {
 }
 
 /// One state in which a node can be.
-pub(super) struct View<'a> {
+pub(super) struct PossibleNodeState<'a> {
     pub(super) settings: &'a Settings,
-    pub(super) files: &'a Files,
+    pub(super) files: &'a NodeFiles,
     is_ban_active: &'a dyn Fn(usize) -> bool,
 }
 
-impl View<'_> {
+impl PossibleNodeState<'_> {
     pub(super) fn password(&self, user: usize) -> Option<u64> {
         self.settings.users.get(&user).copied().unwrap_or_else(|| self.files.users.get(&user).copied())
     }
@@ -114,7 +114,7 @@ impl View<'_> {
     }
 
     pub(super) fn allows(&self, user: usize, action: &str, topic: usize) -> bool {
-        let matches = |rule: &&Rule| {
+        let matches = |rule: &&AccessRule| {
             rule.topic == topic
                 && rule.user.is_none_or(|only| only == user)
                 && [action, "all"].contains(&rule.action)
@@ -127,16 +127,16 @@ impl View<'_> {
     }
 }
 
-impl Model {
+impl SettingsModel {
     pub(super) fn new() -> Self {
-        let files = Files {
+        let files = NodeFiles {
             users: (1..USERS).map(|user| (user, 0)).collect(),
             rules: (0..TOPICS)
-                .map(|topic| Rule { user: None, topic, action: "all", access: "allow" })
+                .map(|topic| AccessRule { user: None, topic, action: "all", access: "allow" })
                 .collect(),
-            ..Files::default()
+            ..NodeFiles::default()
         };
-        Model {
+        SettingsModel {
             settings: vec![Settings::default()],
             committed: 0,
             files: std::array::from_fn(|_| vec![files.clone()]),
@@ -152,13 +152,13 @@ impl Model {
         password
     }
 
-    pub(super) fn newest_files(&self, node: usize) -> &Files {
+    pub(super) fn newest_files(&self, node: usize) -> &NodeFiles {
         self.files[node].last().expect("a node starts with files")
     }
 
     /// Records that `node` has applied this version of the settings.
     pub(super) fn confirm(&mut self, node: usize, version: usize) {
-        let Applied { settings, confirmed, .. } = &mut self.applied[node];
+        let AppliedVersions { settings, confirmed, .. } = &mut self.applied[node];
         (*settings, *confirmed) = (version.max(*settings), version.max(*confirmed));
     }
 
@@ -166,9 +166,9 @@ impl Model {
     pub(super) fn possible<T: PartialEq>(
         &self,
         node: usize,
-        applied: Applied,
+        applied: AppliedVersions,
         (from, until): (u64, u64),
-        read: &dyn Fn(&View<'_>) -> T,
+        read: &dyn Fn(&PossibleNodeState<'_>) -> T,
     ) -> Vec<T> {
         let bounds: [&dyn Fn(usize) -> bool; 2] =
             [&|ban| until < self.ban_ends[ban].0, &|ban| from < self.ban_ends[ban].1];
@@ -176,7 +176,7 @@ impl Model {
         for settings in &self.settings[applied.settings..] {
             for files in &self.files[node][applied.files..] {
                 for is_ban_active in bounds {
-                    let value = read(&View { settings, files, is_ban_active });
+                    let value = read(&PossibleNodeState { settings, files, is_ban_active });
                     if !values.contains(&value) {
                         values.push(value);
                     }

@@ -4,9 +4,9 @@ use super::cases::Case;
 use super::client::{get, http, items};
 use super::files::{self, ADMIN_TOKEN};
 use super::topology::{JOINER, PEERS_PORT, SETTLE_MS, address};
-use super::world::{Command, World, node_list, pause};
+use super::world::{SimulatorCommand, World, node_list, pause};
 use broker_core::ids::NodeId;
-use broker_core::membership::{Change, Member};
+use broker_core::membership::{Member, MemberChange};
 use quorate_common::config::REJOIN_ID_STEP;
 use quorate_node::peer::admin_protocol::{AdminRequest, AdminResponse, decode, encode};
 use quorate_node::peer::frames::HEADER_BYTES;
@@ -146,7 +146,7 @@ pub(super) fn start(world: &World, node: usize) {
     (model.applied[node].files, model.applied[node].settings) = (model.files[node].len() - 1, 0);
     host.is_listed |= host.id == 0 && node != JOINER;
     (host.id, host.is_up, host.started_at) = (host.id.max(node as u32), true, world.now());
-    world.commands.borrow_mut().push(Command::Start(node));
+    world.commands.borrow_mut().push(SimulatorCommand::Start(node));
 }
 
 fn stop(world: &World, node: usize, is_crash: bool) {
@@ -157,7 +157,7 @@ fn stop(world: &World, node: usize, is_crash: bool) {
     if is_crash {
         (host.is_up, host.crashed_at) = (false, world.now());
         host.crashes.push(world.now());
-        world.commands.borrow_mut().push(Command::Kill(node));
+        world.commands.borrow_mut().push(SimulatorCommand::Kill(node));
     } else {
         host.must_stop = true;
         host.stop_waker.take().into_iter().for_each(std::task::Waker::wake);
@@ -191,7 +191,7 @@ async fn partition(world: &World, node: usize, others: &[usize]) {
     world.note(&format!("fault: node {node} loses its links to nodes {}", node_list(others)));
     disturb(world);
     world.topology.borrow_mut().cuts.extend(others.iter().map(|other| (node.min(*other), node.max(*other))));
-    world.commands.borrow_mut().extend(others.iter().map(|other| Command::Cut(node, *other)));
+    world.commands.borrow_mut().extend(others.iter().map(|other| SimulatorCommand::Cut(node, *other)));
     // A node that starts in isolation has only its own disk to go by.
     if others.len() > 1 && world.one_in(3) {
         outage(world, &[node], true, 500).await;
@@ -200,7 +200,7 @@ async fn partition(world: &World, node: usize, others: &[usize]) {
     world.note("fault ends: the links work again");
     disturb(world);
     world.topology.borrow_mut().cuts.clear();
-    world.commands.borrow_mut().extend(others.iter().map(|other| Command::Repair(node, *other)));
+    world.commands.borrow_mut().extend(others.iter().map(|other| SimulatorCommand::Repair(node, *other)));
 }
 
 async fn join(world: &World) {
@@ -210,7 +210,7 @@ async fn join(world: &World) {
     start(world, JOINER);
     let node = NodeId(JOINER as u32);
     let member = Member::plain(node, address(JOINER, PEERS_PORT).to_string());
-    let body = encode(&AdminRequest::Change(Change::Join { node, member })).slice(HEADER_BYTES..);
+    let body = encode(&AdminRequest::Change(MemberChange::Join { node, member })).slice(HEADER_BYTES..);
     let request = format!("POST /api/v1/members/change?node={}", world.topology.borrow().hosts[2].id);
     complete(world, "the admission", async || {
         let response = http(world.any_node(), ADMIN_TOKEN, &request, "octet-stream", &body).await;

@@ -3,7 +3,7 @@
 use super::cases::Case;
 use super::client::{api, get, items};
 use super::devices::SILENCE_MS;
-use super::model::{API_USERS, BanTarget, CERTIFICATES, Files, Rule, Settings, TOPICS, USERS};
+use super::model::{API_USERS, AccessRule, BanTarget, CERTIFICATES, NodeFiles, Settings, TOPICS, USERS};
 use super::topology::{GUEST_NETWORK, JOINER};
 use super::world::{World, node_list, pause};
 use super::{files, webhook};
@@ -16,11 +16,11 @@ use tokio::task::spawn_local;
 const CLOCK_ERROR_MS: u64 = 1_000;
 
 #[derive(Clone, Copy, Debug)]
-enum Change {
+enum SettingsChange {
     SetPassword { user: usize, password: u64 },
     RemoveUser(usize),
     UnsetUser(usize),
-    AddRule { rule: Rule, is_first: bool },
+    AddRule { rule: AccessRule, is_first: bool },
     RemoveRule { topic: usize, index: usize },
     Ban { target: BanTarget, number: usize, seconds: Option<u64> },
     Unban(BanTarget),
@@ -32,27 +32,31 @@ enum Change {
     WatchSensors,
 }
 
-impl fmt::Display for Change {
+impl fmt::Display for SettingsChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
-            Change::SetPassword { user, password } => write!(f, "give user-{user} password {password}"),
-            Change::RemoveUser(user) => write!(f, "remove user-{user}"),
-            Change::UnsetUser(user) => write!(f, "remove the override of user-{user}"),
-            Change::AddRule { rule, is_first: true } => write!(f, "prepend the rule \"{rule}\""),
-            Change::AddRule { rule, is_first: false } => write!(f, "append the rule \"{rule}\""),
-            Change::RemoveRule { topic, index } => write!(f, "remove rule {} of topic-{topic}/#", index + 1),
-            Change::Ban { target, seconds: None, .. } => write!(f, "ban {}", ban_field(target).1),
-            Change::Ban { target, seconds: Some(seconds), .. } => {
+            SettingsChange::SetPassword { user, password } => {
+                write!(f, "give user-{user} password {password}")
+            }
+            SettingsChange::RemoveUser(user) => write!(f, "remove user-{user}"),
+            SettingsChange::UnsetUser(user) => write!(f, "remove the override of user-{user}"),
+            SettingsChange::AddRule { rule, is_first: true } => write!(f, "prepend the rule \"{rule}\""),
+            SettingsChange::AddRule { rule, is_first: false } => write!(f, "append the rule \"{rule}\""),
+            SettingsChange::RemoveRule { topic, index } => {
+                write!(f, "remove rule {} of topic-{topic}/#", index + 1)
+            }
+            SettingsChange::Ban { target, seconds: None, .. } => write!(f, "ban {}", ban_field(target).1),
+            SettingsChange::Ban { target, seconds: Some(seconds), .. } => {
                 write!(f, "ban {} for {seconds} s", ban_field(target).1)
             }
-            Change::Unban(target) => write!(f, "unban {}", ban_field(target).1),
-            Change::Revoke(number) => write!(f, "revoke cert-{number}"),
-            Change::Unrevoke(number) => write!(f, "remove the revocation of cert-{number}"),
-            Change::AddressLimit(Some(limit)) => write!(f, "set the address limit to {limit}"),
-            Change::AddressLimit(None) => f.write_str("unset the address limit"),
-            Change::AddWebhook(name) => write!(f, "add the webhook {name}"),
-            Change::RemoveWebhook => write!(f, "remove the webhook {}", webhook::TEMPORARY),
-            Change::WatchSensors => f.write_str("watch the sensors"),
+            SettingsChange::Unban(target) => write!(f, "unban {}", ban_field(target).1),
+            SettingsChange::Revoke(number) => write!(f, "revoke cert-{number}"),
+            SettingsChange::Unrevoke(number) => write!(f, "remove the revocation of cert-{number}"),
+            SettingsChange::AddressLimit(Some(limit)) => write!(f, "set the address limit to {limit}"),
+            SettingsChange::AddressLimit(None) => f.write_str("unset the address limit"),
+            SettingsChange::AddWebhook(name) => write!(f, "add the webhook {name}"),
+            SettingsChange::RemoveWebhook => write!(f, "remove the webhook {}", webhook::TEMPORARY),
+            SettingsChange::WatchSensors => f.write_str("watch the sensors"),
         }
     }
 }
@@ -60,8 +64,8 @@ impl fmt::Display for Change {
 /// The number of independent parts of the settings. Changes of different parts commute.
 const PARTS: usize = API_USERS + TOPICS + 4;
 
-impl Change {
-    fn draw(world: &World, part: usize, settings: &Settings) -> Change {
+impl SettingsChange {
+    fn draw(world: &World, part: usize, settings: &Settings) -> SettingsChange {
         if part < API_USERS {
             let user = part;
             let has_entry = |node| {
@@ -69,23 +73,26 @@ impl Change {
             };
             let is_in_files = world.members().into_iter().all(has_entry);
             return match (settings.users.get(&user), world.below(4)) {
-                (Some(None), 0 | 1) => Change::UnsetUser(user),
-                (Some(Some(_)), 0 | 1) if is_in_files => Change::UnsetUser(user),
-                (Some(Some(_)), 1 | 2) => Change::RemoveUser(user),
-                (None, 0 | 1) if is_in_files => Change::RemoveUser(user),
-                _ => Change::SetPassword { user, password: world.model.borrow_mut().new_password(user) },
+                (Some(None), 0 | 1) => SettingsChange::UnsetUser(user),
+                (Some(Some(_)), 0 | 1) if is_in_files => SettingsChange::UnsetUser(user),
+                (Some(Some(_)), 1 | 2) => SettingsChange::RemoveUser(user),
+                (None, 0 | 1) if is_in_files => SettingsChange::RemoveUser(user),
+                _ => SettingsChange::SetPassword {
+                    user,
+                    password: world.model.borrow_mut().new_password(user),
+                },
             };
         }
         let topic = part - API_USERS;
         if let Some(rules) = settings.rules.get(topic) {
             return match world.below(3) {
-                index if index < rules.len() => Change::RemoveRule { topic, index },
-                _ => Change::AddRule { rule: draw_rule(world, topic), is_first: world.one_in(2) },
+                index if index < rules.len() => SettingsChange::RemoveRule { topic, index },
+                _ => SettingsChange::AddRule { rule: draw_rule(world, topic), is_first: world.one_in(2) },
             };
         }
         match (topic - TOPICS, world.below(CERTIFICATES)) {
             (0, _) => match settings.bans.keys().nth(world.below(3)) {
-                Some(target) => Change::Unban(*target),
+                Some(target) => SettingsChange::Unban(*target),
                 None => {
                     let user = world.below(USERS);
                     let target =
@@ -96,33 +103,33 @@ impl Change {
                         seconds.map_or(u64::MAX, |seconds| world.now() + 1_000 * seconds - CLOCK_ERROR_MS),
                         u64::MAX,
                     ));
-                    Change::Ban { target, number: ends.len() - 1, seconds }
+                    SettingsChange::Ban { target, number: ends.len() - 1, seconds }
                 }
             },
-            (1, number) if settings.revoked.contains(&number) => Change::Unrevoke(number),
-            (1, number) => Change::Revoke(number),
-            (2, _) => Change::AddressLimit(world.pick(&[None, None, Some(0), Some(1), Some(2)])),
-            (_, 0) if settings.has_temporary_webhook => Change::RemoveWebhook,
-            _ => Change::AddWebhook(webhook::TEMPORARY),
+            (1, number) if settings.revoked.contains(&number) => SettingsChange::Unrevoke(number),
+            (1, number) => SettingsChange::Revoke(number),
+            (2, _) => SettingsChange::AddressLimit(world.pick(&[None, None, Some(0), Some(1), Some(2)])),
+            (_, 0) if settings.has_temporary_webhook => SettingsChange::RemoveWebhook,
+            _ => SettingsChange::AddWebhook(webhook::TEMPORARY),
         }
     }
 
     fn apply(self, mut settings: Settings) -> Settings {
         match self {
-            Change::SetPassword { user, password } => _ = settings.users.insert(user, Some(password)),
-            Change::RemoveUser(user) => _ = settings.users.insert(user, None),
-            Change::UnsetUser(user) => _ = settings.users.remove(&user),
-            Change::AddRule { rule, is_first: true } => settings.rules[rule.topic].insert(0, rule),
-            Change::AddRule { rule, is_first: false } => settings.rules[rule.topic].push(rule),
-            Change::RemoveRule { topic, index } => _ = settings.rules[topic].remove(index),
-            Change::Ban { target, number, .. } => _ = settings.bans.insert(target, number),
-            Change::Unban(target) => _ = settings.bans.remove(&target),
-            Change::Revoke(number) => _ = settings.revoked.insert(number),
-            Change::Unrevoke(number) => _ = settings.revoked.remove(&number),
-            Change::AddressLimit(limit) => settings.address_limit = limit,
-            Change::AddWebhook(name) => settings.has_temporary_webhook |= name == webhook::TEMPORARY,
-            Change::RemoveWebhook => settings.has_temporary_webhook = false,
-            Change::WatchSensors => {}
+            SettingsChange::SetPassword { user, password } => _ = settings.users.insert(user, Some(password)),
+            SettingsChange::RemoveUser(user) => _ = settings.users.insert(user, None),
+            SettingsChange::UnsetUser(user) => _ = settings.users.remove(&user),
+            SettingsChange::AddRule { rule, is_first: true } => settings.rules[rule.topic].insert(0, rule),
+            SettingsChange::AddRule { rule, is_first: false } => settings.rules[rule.topic].push(rule),
+            SettingsChange::RemoveRule { topic, index } => _ = settings.rules[topic].remove(index),
+            SettingsChange::Ban { target, number, .. } => _ = settings.bans.insert(target, number),
+            SettingsChange::Unban(target) => _ = settings.bans.remove(&target),
+            SettingsChange::Revoke(number) => _ = settings.revoked.insert(number),
+            SettingsChange::Unrevoke(number) => _ = settings.revoked.remove(&number),
+            SettingsChange::AddressLimit(limit) => settings.address_limit = limit,
+            SettingsChange::AddWebhook(name) => settings.has_temporary_webhook |= name == webhook::TEMPORARY,
+            SettingsChange::RemoveWebhook => settings.has_temporary_webhook = false,
+            SettingsChange::WatchSensors => {}
         }
         settings
     }
@@ -132,7 +139,7 @@ impl Change {
     async fn attempt(self, world: &World, node: usize, before: &Settings) -> Option<(u16, Value)> {
         let delete = |route: String| ("DELETE", route, Value::Null);
         let (method, route, body) = match self {
-            Change::SetPassword { user, password } => {
+            SettingsChange::SetPassword { user, password } => {
                 let name = format!("user-{user}");
                 let body = json!({ "name": name, "password": password.to_string() });
                 match api(node, "PUT", "/user/password", &body).await? {
@@ -145,9 +152,10 @@ impl Change {
                     response => return Some(response),
                 }
             }
-            Change::RemoveUser(user) => delete(format!("/user?name=user-{user}")),
-            Change::UnsetUser(user) => delete(format!("/user/override?name=user-{user}")),
-            Change::AddRule { rule: Rule { topic, .. }, .. } | Change::RemoveRule { topic, .. } => {
+            SettingsChange::RemoveUser(user) => delete(format!("/user?name=user-{user}")),
+            SettingsChange::UnsetUser(user) => delete(format!("/user/override?name=user-{user}")),
+            SettingsChange::AddRule { rule: AccessRule { topic, .. }, .. }
+            | SettingsChange::RemoveRule { topic, .. } => {
                 let (filter, listed) = (format!("topic-{topic}/#"), get(node, "/acl").await?);
                 let rules = Vec::from_iter(
                     items(&listed["items"])
@@ -156,8 +164,10 @@ impl Change {
                 );
                 match self {
                     _ if rules.len() != before.rules[topic].len() => return Some((404, listed)),
-                    Change::RemoveRule { index, .. } => delete(format!("/acl?id={}", rules[index]["id"])),
-                    Change::AddRule { rule: Rule { user, action, access, .. }, is_first } => {
+                    SettingsChange::RemoveRule { index, .. } => {
+                        delete(format!("/acl?id={}", rules[index]["id"]))
+                    }
+                    SettingsChange::AddRule { rule: AccessRule { user, action, access, .. }, is_first } => {
                         let (user, position) =
                             (user.map(|user| format!("user-{user}")), is_first.then_some(1));
                         let body = json!({
@@ -169,37 +179,39 @@ impl Change {
                     _ => unreachable!("the change concerns a rule"),
                 }
             }
-            Change::Ban { target, seconds, .. } => {
+            SettingsChange::Ban { target, seconds, .. } => {
                 let (field, value) = ban_field(target);
                 ("POST", "/bans".into(), json!({ field: value, "duration_s": seconds }))
             }
-            Change::Unban(target) => {
+            SettingsChange::Unban(target) => {
                 let (field, value) = ban_field(target);
                 delete(format!("/bans?{field}={value}"))
             }
-            Change::Revoke(number) => {
+            SettingsChange::Revoke(number) => {
                 let path = world.folder.path().join(format!("cert-{number}.crt"));
                 let pem =
                     quorate_common::text_file::read(&path, 1 << 20).expect("the certificate was issued");
                 ("POST", "/revocations".into(), json!({ "certificate": pem }))
             }
-            Change::Unrevoke(number) => {
+            SettingsChange::Unrevoke(number) => {
                 let (name, listed) = (format!("cert-{number}"), get(node, "/revocations").await?);
                 let found =
                     items(&listed["items"]).iter().find(|item| item["subject"].to_string().contains(&name));
                 let Some(found) = found else { return Some((404, Value::Null)) };
                 delete(format!("/revocations?fingerprint={}", found["fingerprint"].as_str()?))
             }
-            Change::AddressLimit(value) => {
+            SettingsChange::AddressLimit(value) => {
                 ("PUT", "/limits".into(), json!({ "name": "connections_per_address_max", "value": value }))
             }
-            Change::AddWebhook(name) => (
+            SettingsChange::AddWebhook(name) => (
                 "PUT",
                 format!("/alerts/destination?name={name}"),
                 json!({ "kind": "webhook", "url": webhook::url(name) }),
             ),
-            Change::RemoveWebhook => delete(format!("/alerts/destination?name={}", webhook::TEMPORARY)),
-            Change::WatchSensors => (
+            SettingsChange::RemoveWebhook => {
+                delete(format!("/alerts/destination?name={}", webhook::TEMPORARY))
+            }
+            SettingsChange::WatchSensors => (
                 "PUT",
                 "/silence/rules".into(),
                 json!({ "filter": "sensor/+", "after_s": SILENCE_MS / 1_000 }),
@@ -226,7 +238,7 @@ impl Change {
             let observed = format!("node {node} answers the request to {self} with {status}");
             world.note(&observed);
             let may_be_done = is_retry
-                || matches!(self, Change::Unban(target)
+                || matches!(self, SettingsChange::Unban(target)
                     if world.certain(probe, &|view| view.bans_any(&[target])
                         || !view.settings.bans.contains_key(&target)) != Some(true));
             let is_done = status == 200 || (status == 404 && may_be_done);
@@ -234,7 +246,7 @@ impl Change {
                 world.check(Case::Change, is_done, &format!("{observed} {body}"));
             }
             if is_done {
-                if let Change::Ban { number, seconds: Some(seconds), .. } = self {
+                if let SettingsChange::Ban { number, seconds: Some(seconds), .. } = self {
                     world.model.borrow_mut().ban_ends[number].1 =
                         world.now() + 1_000 * seconds + CLOCK_ERROR_MS;
                 }
@@ -262,14 +274,14 @@ fn ban_field(target: BanTarget) -> (&'static str, String) {
     }
 }
 
-fn draw_rule(world: &World, topic: usize) -> Rule {
+fn draw_rule(world: &World, topic: usize) -> AccessRule {
     let (user, action) =
         (world.one_in(2).then(|| world.below(USERS)), world.pick(&["publish", "subscribe", "all"]));
-    Rule { user, topic, action, access: world.pick(&["allow", "deny"]) }
+    AccessRule { user, topic, action, access: world.pick(&["allow", "deny"]) }
 }
 
 /// Commits `changes` concurrently. They must commute.
-async fn change_settings(world: &Rc<World>, changes: &[Change]) {
+async fn change_settings(world: &Rc<World>, changes: &[SettingsChange]) {
     let (first, began) = (world.model.borrow().committed, world.now());
     let mut tasks = Vec::new();
     for change in changes {
@@ -299,7 +311,11 @@ pub(super) async fn set_up(world: &Rc<World>) {
     pause(3_000).await;
     change_settings(
         world,
-        &[Change::AddWebhook(webhook::STEADY), Change::AddWebhook(webhook::FLAKY), Change::WatchSensors],
+        &[
+            SettingsChange::AddWebhook(webhook::STEADY),
+            SettingsChange::AddWebhook(webhook::FLAKY),
+            SettingsChange::WatchSensors,
+        ],
     )
     .await;
 }
@@ -332,7 +348,7 @@ pub(super) async fn run(world: Rc<World>) {
         parts.truncate(if parts[0] == parts[1] || world.one_in(2) { 1 } else { 2 });
         change_settings(
             &world,
-            &Vec::from_iter(parts.into_iter().map(|part| Change::draw(&world, part, &settings))),
+            &Vec::from_iter(parts.into_iter().map(|part| SettingsChange::draw(&world, part, &settings))),
         )
         .await;
     }
@@ -376,7 +392,7 @@ async fn edit_files(world: &World) -> bool {
 
 /// Gives one node the users and rules of `new`, with an error in one of the two files. Neither may take
 /// effect.
-async fn reload_invalid(world: &World, new: &Files) {
+async fn reload_invalid(world: &World, new: &NodeFiles) {
     let node = world.any_node();
     // A node that is still starting would exit.
     if !world.is_undisturbed(world.probe(node)) {
@@ -385,7 +401,7 @@ async fn reload_invalid(world: &World, new: &Files) {
     let (old, name) =
         (world.model.borrow().newest_files(node).clone(), world.pick(&["passwords", "quorate.toml"]));
     world.note(&format!("the operator damages {name} of node {node}"));
-    files::write(world, node, &Files { users: new.users.clone(), rules: new.rules.clone(), ..old });
+    files::write(world, node, &NodeFiles { users: new.users.clone(), rules: new.rules.clone(), ..old });
     files::write_one(world, node, name, "an invalid line");
     reload(world, Some(node)).await;
     files::write(world, node, &old);

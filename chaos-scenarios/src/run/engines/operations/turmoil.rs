@@ -2,7 +2,7 @@
 
 use super::host::{self, SimulatedHost};
 use super::topology::{JOINER, address};
-use super::world::{Command, World};
+use super::world::{SimulatorCommand, World};
 use crate::run::engines::panics;
 use crate::run::engines::turmoil::net::TurmoilNet;
 use quorate_node::simulation;
@@ -60,16 +60,16 @@ pub(super) fn run<F: Future<Output = ()> + 'static>(
         world.clock.set(sim.elapsed().as_millis() as u64);
         for command in world.commands.take() {
             match command {
-                Command::Start(node) => {
+                SimulatorCommand::Start(node) => {
                     net.without_process.borrow_mut().remove(&ip(node));
                     sim.bounce(ip(node));
                 }
-                Command::Kill(node) => {
+                SimulatorCommand::Kill(node) => {
                     net.without_process.borrow_mut().insert(ip(node));
                     sim.crash(ip(node));
                 }
-                Command::Cut(a, b) => sim.partition(ip(a), ip(b)),
-                Command::Repair(a, b) => sim.repair(ip(a), ip(b)),
+                SimulatorCommand::Cut(a, b) => sim.partition(ip(a), ip(b)),
+                SimulatorCommand::Repair(a, b) => sim.repair(ip(a), ip(b)),
             }
         }
     }

@@ -24,7 +24,7 @@ pub(super) fn url(destination: &str) -> String {
 
 /// One attempt to deliver a notification.
 #[derive(Clone, Debug)]
-pub(super) struct Post {
+pub(super) struct WebhookPost {
     pub(super) at: u64,
     pub(super) node: usize,
     /// The start of the sending process.
@@ -38,9 +38,9 @@ pub(super) struct Post {
     pub(super) retry_at: Option<u64>,
 }
 
-impl Post {
+impl WebhookPost {
     /// Whether one process has sent both for the same alert.
-    pub(super) fn has_source_of(&self, other: &Post) -> bool {
+    pub(super) fn has_source_of(&self, other: &WebhookPost) -> bool {
         (self.node, self.started_at, &self.alert) == (other.node, other.started_at, &other.alert)
     }
 }
@@ -52,20 +52,20 @@ pub(super) fn parse(alert: &Value) -> (String, bool) {
     (format!("{name} {about}").trim_end().to_owned(), alert["state"] == "active")
 }
 
-pub(super) struct Webhook {
+pub(super) struct MockWebhook {
     rng: Rng,
     /// Whether the flaky destination fails as long as it can.
     pub(super) is_down: bool,
-    pub(super) posts: Vec<Post>,
+    pub(super) posts: Vec<WebhookPost>,
 }
 
-impl Webhook {
+impl MockWebhook {
     pub(super) fn new(seed: u64) -> Self {
-        Webhook { rng: Rng::from_seed(seed).fork("webhook"), is_down: false, posts: Vec::new() }
+        MockWebhook { rng: Rng::from_seed(seed).fork("webhook"), is_down: false, posts: Vec::new() }
     }
 
     /// Records `post`, and returns the status and the `Retry-After` of the response.
-    pub(super) fn receive(&mut self, mut post: Post) -> (u16, u64) {
+    pub(super) fn receive(&mut self, mut post: WebhookPost) -> (u16, u64) {
         let earlier =
             self.posts.iter().rev().filter(|other| other.destination == FLAKY && other.has_source_of(&post));
         let failures = earlier.take_while(|other| other.retry_at.is_some()).count();

@@ -1,9 +1,9 @@
 //! The state that the tasks of a run share. All times are milliseconds since the start of the run.
 
 use super::cases::Case;
-use super::model::{Applied, Model, View};
+use super::model::{AppliedVersions, PossibleNodeState, SettingsModel};
 use super::topology::{JOINER, SETTLE_MS, Topology};
-use super::webhook::Webhook;
+use super::webhook::MockWebhook;
 use crate::check::trial::ViolatedInvariant;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
@@ -14,7 +14,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 /// A request to the simulator.
-pub(super) enum Command {
+pub(super) enum SimulatorCommand {
     Start(usize),
     Kill(usize),
     Cut(usize, usize),
@@ -23,7 +23,7 @@ pub(super) enum Command {
 
 /// The result of a run so far.
 #[derive(Default)]
-pub(super) struct Log {
+pub(super) struct RunLog {
     pub(super) lines: Vec<String>,
     pub(super) cases: BTreeMap<&'static str, u32>,
     pub(super) faults: BTreeMap<&'static str, u64>,
@@ -36,7 +36,7 @@ pub(super) struct Log {
 
 /// The clients' actions that can cause an alert.
 #[derive(Default)]
-pub(super) struct Traffic {
+pub(super) struct ClientTraffic {
     /// When the last message on each watched topic can have arrived, and when the last acknowledged one was
     /// sent.
     pub(super) topics: BTreeMap<String, (u64, u64)>,
@@ -55,12 +55,12 @@ pub(super) struct World {
     pub(super) folder: TempDir,
     pub(super) clock: Cell<u64>,
     rng: RefCell<Rng>,
-    pub(super) log: RefCell<Log>,
-    pub(super) commands: RefCell<Vec<Command>>,
+    pub(super) log: RefCell<RunLog>,
+    pub(super) commands: RefCell<Vec<SimulatorCommand>>,
     pub(super) topology: RefCell<Topology>,
-    pub(super) model: RefCell<Model>,
-    pub(super) webhook: RefCell<Webhook>,
-    pub(super) traffic: RefCell<Traffic>,
+    pub(super) model: RefCell<SettingsModel>,
+    pub(super) webhook: RefCell<MockWebhook>,
+    pub(super) traffic: RefCell<ClientTraffic>,
     /// Password hashes are salted, so all files must use the same ones.
     pub(super) hashes: RefCell<BTreeMap<u64, String>>,
     /// The node that has last begun a change or a notification. The nemesis aims at it.
@@ -73,10 +73,10 @@ pub(super) struct World {
 
 /// The knowledge about a node at the start of an operation.
 #[derive(Clone, Copy)]
-pub(super) struct Probe {
+pub(super) struct NodeProbe {
     pub(super) node: usize,
     pub(super) at: u64,
-    pub(super) applied: Applied,
+    pub(super) applied: AppliedVersions,
 }
 
 pub(super) async fn pause(ms: u64) {
@@ -93,8 +93,8 @@ impl World {
             log: RefCell::default(),
             commands: RefCell::default(),
             topology: RefCell::default(),
-            model: RefCell::new(Model::new()),
-            webhook: RefCell::new(Webhook::new(seed)),
+            model: RefCell::new(SettingsModel::new()),
+            webhook: RefCell::new(MockWebhook::new(seed)),
             traffic: RefCell::default(),
             hashes: RefCell::default(),
             busy_node: Cell::new(None),
@@ -148,25 +148,34 @@ impl World {
         self.now() - self.topology.borrow().changed_at
     }
 
-    pub(super) fn probe(&self, node: usize) -> Probe {
-        Probe { node, at: self.now(), applied: self.model.borrow().applied[node] }
+    pub(super) fn probe(&self, node: usize) -> NodeProbe {
+        NodeProbe { node, at: self.now(), applied: self.model.borrow().applied[node] }
     }
 
     /// Whether the node had to serve its clients during the whole operation.
-    pub(super) fn is_undisturbed(&self, probe: Probe) -> bool {
+    pub(super) fn is_undisturbed(&self, probe: NodeProbe) -> bool {
         let topology = self.topology.borrow();
         topology.changed_at + SETTLE_MS <= probe.at && topology.has_quorum(probe.node)
     }
 
     /// The values of `read` in all states that the node can have had during the operation.
-    pub(super) fn possible<T: PartialEq>(&self, probe: Probe, read: &dyn Fn(&View<'_>) -> T) -> Vec<T> {
+    pub(super) fn possible<T: PartialEq>(
+        &self,
+        probe: NodeProbe,
+        read: &dyn Fn(&PossibleNodeState<'_>) -> T,
+    ) -> Vec<T> {
         let has_restarted = self.topology.borrow().hosts[probe.node].started_at >= probe.at;
-        let applied = if has_restarted { Applied { settings: 0, ..probe.applied } } else { probe.applied };
+        let applied =
+            if has_restarted { AppliedVersions { settings: 0, ..probe.applied } } else { probe.applied };
         self.model.borrow().possible(probe.node, applied, (probe.at, self.now()), read)
     }
 
     /// The value of `read`, if it is the same in all those states.
-    pub(super) fn certain<T: PartialEq>(&self, probe: Probe, read: &dyn Fn(&View<'_>) -> T) -> Option<T> {
+    pub(super) fn certain<T: PartialEq>(
+        &self,
+        probe: NodeProbe,
+        read: &dyn Fn(&PossibleNodeState<'_>) -> T,
+    ) -> Option<T> {
         let mut values = self.possible(probe, read);
         values.pop().filter(|_| values.is_empty())
     }
@@ -186,9 +195,9 @@ impl World {
         }
         let (what, at) =
             (format!("expected that {}, but {observed}", case.statement()), Instant::from_millis(self.now()));
-        let because = Violation { what, client: None, conn: None, at, message: None, causes: Vec::new() };
+        let violation = Violation { what, client: None, conn: None, at, message: None, causes: Vec::new() };
         let (number, name) = case.invariant();
-        self.log.borrow_mut().violation = Some(ViolatedInvariant { number, name, because });
+        self.log.borrow_mut().violation = Some(ViolatedInvariant { number, name, violation });
     }
 }
 

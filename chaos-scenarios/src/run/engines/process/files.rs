@@ -37,7 +37,7 @@ pub(in crate::run::engines) fn check_file_with(
     // Seeds change only the times of a file's faults.
     check_scenario(&family.scenario(0), runner, check_fault)
         .map_err(|problem| format!("{name}: {problem}"))?;
-    if family.mistake != SeededBug::None {
+    if family.seeded_bug != SeededBug::None {
         return Err(format!("{name}: `seeded_bug` works only in the simulator"));
     }
     Ok(())

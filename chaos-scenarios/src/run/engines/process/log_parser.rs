@@ -9,30 +9,30 @@ use broker_core::membership::IdentityMismatch;
 use bytes::Bytes;
 use bytestring::ByteString;
 use serde_json::Value;
-use sim::history::What;
+use sim::history::EventKind;
 
 /// A line that is not a log record, such as a panic message.
 #[derive(Debug)]
 pub(super) struct NotALogRecord;
 
 /// Parses a line of `node`'s JSON log. Returns `None` if the history has no use for the line.
-pub(super) fn read(node: NodeId, line: &str) -> Result<Option<What>, NotALogRecord> {
+pub(super) fn read(node: NodeId, line: &str) -> Result<Option<EventKind>, NotALogRecord> {
     let value: Value = serde_json::from_str(line).map_err(|_| NotALogRecord)?;
-    Ok(Fields(&value).what(node))
+    Ok(LogFields(&value).kind(node))
 }
 
-struct Fields<'a>(&'a Value);
+struct LogFields<'a>(&'a Value);
 
-impl Fields<'_> {
-    fn what(&self, node: NodeId) -> Option<What> {
+impl LogFields<'_> {
+    fn kind(&self, node: NodeId) -> Option<EventKind> {
         let message = self.text("message")?;
         if message == "linked with a member" {
-            return Some(What::PeerUp { node, peer: self.node("peer")? });
+            return Some(EventKind::PeerUp { node, peer: self.node("peer")? });
         }
         if message.starts_with("lost the link with a member") {
-            return Some(What::PeerDown { node, peer: self.node("peer")? });
+            return Some(EventKind::PeerDown { node, peer: self.node("peer")? });
         }
-        self.event(message).map(|event| What::Broker { node, event })
+        self.event(message).map(|event| EventKind::Broker { node, event })
     }
 
     fn event(&self, message: &str) -> Option<Event> {
@@ -71,8 +71,8 @@ impl Fields<'_> {
                 Event::HandingOver { shard: self.shard()?, to: self.node("to")? }
             }
             "added a shard replica to this node" => Event::ReplicaBegun { shard: self.shard()? },
-            "the disk has free space again; writes are accepted" => Event::RoomAgain,
-            full if full.starts_with("the disk is full") => Event::NoRoom,
+            "the disk has free space again; writes are accepted" => Event::DiskSpaceRecovered,
+            full if full.starts_with("the disk is full") => Event::DiskFull,
             "removed a shard replica from this node" => Event::ReplicaGivenUp { shard: self.shard()? },
             "installed a shard snapshot from the leader" => {
                 Event::StateTaken { shard: self.shard()?, from: self.node("from")? }
@@ -84,7 +84,7 @@ impl Fields<'_> {
             refused if refused.starts_with("refused the node that claims to be member") => {
                 let all = [IdentityMismatch::OtherFolder, IdentityMismatch::OlderFolder];
                 let why = all.into_iter().find(|why| refused.contains(&why.to_string()))?;
-                Event::StrangerRefused { peer: self.node("peer")?, why }
+                Event::PeerIdentityRefused { peer: self.node("peer")?, why }
             }
             _ => return None,
         })
@@ -163,9 +163,9 @@ mod tests {
             Event::ReplicaGivenUp { shard },
             Event::StateTaken { shard, from: node },
             Event::Snapshot { upto: Lsn(5) },
-            Event::StrangerRefused { peer: node, why: IdentityMismatch::OlderFolder },
-            Event::NoRoom,
-            Event::RoomAgain,
+            Event::PeerIdentityRefused { peer: node, why: IdentityMismatch::OlderFolder },
+            Event::DiskFull,
+            Event::DiskSpaceRecovered,
         ];
         let captured = CapturedLog::default();
         let writer = captured.clone();
@@ -178,7 +178,7 @@ mod tests {
         let text =
             String::from_utf8(captured.0.lock().expect("the lock is not poisoned").clone()).expect("JSON");
         let parsed = text.lines().map(|line| match read(node, line) {
-            Ok(Some(What::Broker { event, .. })) => event,
+            Ok(Some(EventKind::Broker { event, .. })) => event,
             other => panic!("{line} is {other:?}"),
         });
         assert_eq!(parsed.collect::<Vec<_>>(), events);

@@ -3,8 +3,8 @@
 
 use super::nodes::ProcessNodes;
 use super::{ProcessOptions, files, setup};
-use crate::run::engines::emulation::Emulation;
-use crate::run::engines::measurement::{Measured, Measurement};
+use crate::run::engines::emulation::EmulationSettings;
+use crate::run::engines::measurement::{MeasuredRun, MeasurementSetup};
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
 use quorate_common::config::Config;
@@ -14,7 +14,7 @@ use std::io;
 use std::net::Ipv4Addr;
 
 /// Checks that this host can run the scenario as it is.
-pub(crate) fn check(scenario: &Scenario, measurement: Measurement<'_>) -> Result<(), String> {
+pub(crate) fn check(scenario: &Scenario, measurement: MeasurementSetup<'_>) -> Result<(), String> {
     if scenario.topology.nodes.len() >= usize::from(setup::RELAY_HOST_OFFSET) {
         return Err(format!("one host runs at most {} nodes", setup::RELAY_HOST_OFFSET - 1));
     }
@@ -27,12 +27,16 @@ pub(crate) fn check(scenario: &Scenario, measurement: Measurement<'_>) -> Result
         } => Ok(()),
         _ => files::check_fault(kind),
     })?;
-    let quotas = loopback::check_available().and_then(|()| Quotas::new(scenario, Some(measurement)));
+    let quotas = loopback::check_available().and_then(|()| CpuQuotas::new(scenario, Some(measurement)));
     quotas.map(drop).map_err(|error| error.to_string())
 }
 
 /// Runs a scenario that [`check`] has accepted.
-pub(crate) fn run(scenario: &Scenario, measurement: Measurement<'_>, options: &ProcessOptions) -> Measured {
+pub(crate) fn run(
+    scenario: &Scenario,
+    measurement: MeasurementSetup<'_>,
+    options: &ProcessOptions,
+) -> MeasuredRun {
     let mut scenario = scenario.clone();
     scenario.topology.nodes.iter_mut().for_each(setup::fit_options);
     super::perform_with(&scenario, false, options, Some(measurement))
@@ -40,8 +44,9 @@ pub(crate) fn run(scenario: &Scenario, measurement: Measurement<'_>, options: &P
 
 /// Whether the links between nodes pass through relays, which also count their traffic. A relay costs time, so
 /// links that need none are direct.
-pub(crate) fn uses_relays(scenario: &Scenario, measurement: Measurement<'_>) -> bool {
-    Emulation::with_sites(&scenario.topology, &measurement.environment.wan) != Emulation::default()
+pub(crate) fn uses_relays(scenario: &Scenario, measurement: MeasurementSetup<'_>) -> bool {
+    EmulationSettings::with_sites(&scenario.topology, &measurement.environment.wan)
+        != EmulationSettings::default()
         || scenario.faults.iter().any(|fault| fault.kind.client().is_none())
 }
 
@@ -49,7 +54,7 @@ pub(crate) fn uses_relays(scenario: &Scenario, measurement: Measurement<'_>) -> 
 pub(super) fn configure(
     config: &mut Config,
     scenario: &Scenario,
-    measurement: Measurement<'_>,
+    measurement: MeasurementSetup<'_>,
     net: Ipv4Addr,
 ) {
     config.latency_budget_ms = u32::try_from(scenario.latency_budget().as_millis()).unwrap_or(u32::MAX);
@@ -66,15 +71,15 @@ pub(super) fn configure(
 }
 
 /// The CPU quotas of the nodes, if the run has any. They must outlive the processes.
-pub(super) struct Quotas {
+pub(super) struct CpuQuotas {
     from: Instant,
     /// The quota of each node, and the process that it applies to.
     nodes: Vec<(CpuQuota, Option<u32>)>,
 }
 
-impl Quotas {
-    pub(super) fn new(scenario: &Scenario, measurement: Option<Measurement<'_>>) -> io::Result<Self> {
-        let mut quotas = Quotas { from: Instant::ZERO, nodes: Vec::new() };
+impl CpuQuotas {
+    pub(super) fn new(scenario: &Scenario, measurement: Option<MeasurementSetup<'_>>) -> io::Result<Self> {
+        let mut quotas = CpuQuotas { from: Instant::ZERO, nodes: Vec::new() };
         if let Some(cpu) = measurement.and_then(|it| it.environment.cpu.as_ref())
             && let Some((quota, period)) = cpu.quota
         {

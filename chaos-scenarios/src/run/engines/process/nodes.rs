@@ -2,16 +2,16 @@
 
 use super::log_parser::{self, NotALogRecord};
 use super::reconnect_loop::ReconnectLoopDetector;
-use super::volume::Volume;
+use super::volume::DataVolume;
 use crate::run::engines::run_context::SharedRunContext;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 use quorate_node::os::child::{ChildEvent, ChildEvents};
 use quorate_process::{Cluster, Signal, StatusLine, WallClock};
-use sim::conductor::Cue;
-use sim::history::{NodeDown, What};
+use sim::history::{DownReason, EventKind};
 use sim::scenario::{FaultKind, NodeSpec, Scenario};
+use sim::scenario_driver::EngineCommand;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::task::{Context, Poll};
@@ -39,7 +39,7 @@ pub(super) struct ProcessNodes {
 /// The part that a node of the cluster plays in the scenario.
 pub(super) struct ProcessNode {
     pub(super) spec: NodeSpec,
-    pub(super) volume: Volume,
+    pub(super) volume: DataVolume,
     /// Whether the node's disk may fill up in this run. Then the node may fail.
     pub(super) may_fail: bool,
     /// Whether the node is standalone, and so waits for no other members.
@@ -122,7 +122,7 @@ impl ProcessNodes {
                 }
                 state.events = Some(ChildEvents::of(real.start_piped()?)?);
             }
-            let is_paused = self.run_context.ground(spec.node).paused;
+            let is_paused = self.run_context.node_faults(spec.node).paused;
             if state.events.is_some() && is_paused != state.is_paused {
                 real.signal(if is_paused { Signal::STOP } else { Signal::CONT })?;
                 state.is_paused = is_paused;
@@ -152,11 +152,11 @@ impl ProcessNodes {
         Ok(())
     }
 
-    /// Applies a fault action (`Cue`) of the scenario to the node processes.
-    pub(super) fn apply_cue(&mut self, cue: &Cue) -> io::Result<()> {
+    /// Applies a fault action (`EngineCommand`) of the scenario to the node processes.
+    pub(super) fn apply_command(&mut self, command: &EngineCommand) -> io::Result<()> {
         let now = self.run_context.now();
-        match cue {
-            Cue::Begin(kind) => {
+        match command {
+            EngineCommand::Begin(kind) => {
                 let Some(index) = kind.node().and_then(|node| self.index_of(node)) else { return Ok(()) };
                 match kind {
                     FaultKind::Kill { .. } | FaultKind::PowerLoss { .. } => self.kill(index)?,
@@ -177,7 +177,7 @@ impl ProcessNodes {
                     _ => {}
                 }
             }
-            Cue::End(
+            EngineCommand::End(
                 FaultKind::Kill { node }
                 | FaultKind::PowerLoss { node }
                 | FaultKind::Wipe { node }
@@ -188,7 +188,7 @@ impl ProcessNodes {
                     self.nodes[index].state.schedule_start(now);
                 }
             }
-            Cue::Heal => self.nodes.iter_mut().for_each(|node| node.state.schedule_start(now)),
+            EngineCommand::Heal => self.nodes.iter_mut().for_each(|node| node.state.schedule_start(now)),
             _ => {}
         }
         Ok(())
@@ -226,7 +226,7 @@ impl ProcessNodes {
             state.ending = Some(ProcessEnd::Killed);
         }
         if mem::take(&mut state.serves) {
-            self.run_context.node_down(spec.node, NodeDown::Killed);
+            self.run_context.node_down(spec.node, DownReason::Killed);
         }
         Ok(())
     }
@@ -244,13 +244,13 @@ impl ProcessNodes {
     fn on_log_line(&mut self, index: usize, line: String) -> io::Result<()> {
         let ProcessNode { spec, state, .. } = &mut self.nodes[index];
         match log_parser::read(spec.node, &line) {
-            Ok(Some(what)) => {
-                if let What::PeerDown { node, peer } = what
+            Ok(Some(kind)) => {
+                if let EventKind::PeerDown { node, peer } = kind
                     && let Some(message) = self.links.lost(self.run_context.now(), node, peer)
                 {
                     self.finding.get_or_insert(message);
                 }
-                self.run_context.record(what);
+                self.run_context.record(kind);
             }
             Ok(None) if line.contains(HAS_LEFT) => {
                 state.is_retired = true;
@@ -281,7 +281,7 @@ impl ProcessNode {
         if let StatusLine::Listening { kind: "mqtt" | "mqtts", .. } = status {
             if self.state.ending != Some(ProcessEnd::Killed) {
                 self.state.serves = true;
-                run_context.record(What::NodeUp { node: self.spec.node });
+                run_context.record(EventKind::NodeUp { node: self.spec.node });
             }
             self.state.was_ready |= self.is_alone || self.spec.joins;
         }
@@ -296,22 +296,22 @@ impl ProcessNode {
         let served = mem::take(&mut state.serves);
         if state.is_corrupted && message.contains(REFUSES) {
             state.is_retired = true;
-            run_context.record(What::NodeRefused { node, why: message });
+            run_context.record(EventKind::NodeRefused { node, why: message });
             return None;
         }
         let (why, finding) = match state.ending.take() {
-            _ if message.contains("panicked at") => (NodeDown::Panicked(message.clone()), true),
+            _ if message.contains("panicked at") => (DownReason::Panicked(message.clone()), true),
             Some(ProcessEnd::Killed) => return None,
             // A process that has just started may not handle signals yet, so SIGTERM may kill it.
             Some(ProcessEnd::Stopped) if ["with status 0", "by signal 15"].contains(&how) => {
-                (NodeDown::Stopped, false)
+                (DownReason::Stopped, false)
             }
-            _ => (NodeDown::DiskFailed(message.clone()), !self.may_fail),
+            _ => (DownReason::DiskFailed(message.clone()), !self.may_fail),
         };
         if served {
             run_context.node_down(node, why.clone());
         }
-        if why != NodeDown::Stopped && !state.is_retired {
+        if why != DownReason::Stopped && !state.is_retired {
             state.start_at = Some(run_context.now() + Duration::from_millis(self.spec.restart_ms));
         }
         finding.then(|| format!("node {node} ended {how}: {message}"))

@@ -17,7 +17,7 @@ const ATTEMPTS: usize = 6;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The operator and the changes that it has yet to make.
-pub(super) struct Operator {
+pub(super) struct MembershipOperator {
     program: PathBuf,
     /// The configuration files of the members that the cluster began with.
     configurations: Vec<PathBuf>,
@@ -25,9 +25,9 @@ pub(super) struct Operator {
     waker: RefCell<Waker>,
 }
 
-impl Operator {
+impl MembershipOperator {
     pub(super) fn new(program: PathBuf, configurations: Vec<PathBuf>) -> Self {
-        Operator {
+        MembershipOperator {
             program,
             configurations,
             pending: RefCell::default(),

@@ -10,7 +10,7 @@ use bytes::{Buf as _, Bytes};
 use quorate_node::transport::{Listener, Net as _, TokioNet};
 use quorate_node::util::deadline_timer::DeadlineTimer;
 use sans_io_sim::fault::retransmission_delay;
-use sim::conductor::LinkFaults;
+use sim::scenario_driver::LinkFaults;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -34,10 +34,10 @@ const SYN_TIMEOUT_FACTOR: u32 = 5;
 
 /// All relays, by source and destination node.
 #[derive(Default)]
-pub(in crate::run) struct Relays(BTreeMap<(NodeId, NodeId), Rc<Relay>>);
+pub(in crate::run) struct LinkRelays(BTreeMap<(NodeId, NodeId), Rc<LinkRelay>>);
 
 /// The fault state of the traffic from one node to another.
-struct Relay {
+struct LinkRelay {
     faults: Cell<LinkFaults>,
     /// The share of packets that is lost.
     loss_percent: Cell<u8>,
@@ -52,12 +52,12 @@ struct Relay {
 
 type FrameObserver = Box<dyn Fn(&[u8])>;
 
-impl Relays {
+impl LinkRelays {
     /// Creates fault-free relays between all of these nodes.
     pub(in crate::run) fn between(nodes: &[NodeId], rng: &Rng) -> Self {
         let pairs = nodes.iter().flat_map(|from| nodes.iter().map(|to| (*from, *to)));
-        let relay = |(from, to)| ((from, to), Rc::new(Relay::new(rng.fork(&format!("{from} to {to}")))));
-        Relays(pairs.filter(|(from, to)| from != to).map(relay).collect())
+        let relay = |(from, to)| ((from, to), Rc::new(LinkRelay::new(rng.fork(&format!("{from} to {to}")))));
+        LinkRelays(pairs.filter(|(from, to)| from != to).map(relay).collect())
     }
 
     /// Sets each relay's link faults and packet loss to the result of `faults`.
@@ -104,16 +104,24 @@ impl Relays {
         let (forward, reverse) = (self.0[&(from, to)].clone(), self.0[&(to, from)].clone());
         spawn_local(async move {
             while let Ok((stream, _)) = Listener::accept(&mut listener).await {
-                spawn_local(Link::run(stream, address, forward.clone(), reverse.clone()));
+                spawn_local(RelayedLink::run(stream, address, forward.clone(), reverse.clone()));
             }
         });
     }
 }
 
-impl Relay {
+impl LinkRelay {
     fn new(rng: Rng) -> Self {
         let (faults, loss_percent, resets, relayed_bytes, wakers, frame_observer) = Default::default();
-        Relay { faults, loss_percent, rng: RefCell::new(rng), resets, relayed_bytes, wakers, frame_observer }
+        LinkRelay {
+            faults,
+            loss_percent,
+            rng: RefCell::new(rng),
+            resets,
+            relayed_bytes,
+            wakers,
+            frame_observer,
+        }
     }
 
     /// Draws the time that retransmissions add to the next packet.
@@ -136,21 +144,30 @@ impl Relay {
 }
 
 /// One connection between two nodes.
-struct Link {
-    forward: Direction,
-    reverse: Direction,
+struct RelayedLink {
+    forward: RelayDirection,
+    reverse: RelayDirection,
     resets: u64,
 }
 
-impl Link {
+impl RelayedLink {
     /// Relays a connection that a node has opened, until the connection ends.
-    async fn run(mut inbound: TcpStream, address: SocketAddr, forward: Rc<Relay>, reverse: Rc<Relay>) {
+    async fn run(
+        mut inbound: TcpStream,
+        address: SocketAddr,
+        forward: Rc<LinkRelay>,
+        reverse: Rc<LinkRelay>,
+    ) {
         let resets = forward.resets.get();
         let syn_delay = (forward.loss_delay() + reverse.loss_delay()) * SYN_TIMEOUT_FACTOR;
         if !syn_delay.is_zero() {
             sleep(syn_delay).await;
         }
-        let mut link = Link { forward: Direction::new(forward), reverse: Direction::new(reverse), resets };
+        let mut link = RelayedLink {
+            forward: RelayDirection::new(forward),
+            reverse: RelayDirection::new(reverse),
+            resets,
+        };
         // If the node gives up while the link is blocked, its peer never sees the connection.
         let gets_through = poll_fn(|context| {
             link.forward.read_from(&mut inbound, context);
@@ -203,8 +220,8 @@ fn is_closed(faults: LinkFaults) -> bool {
 }
 
 /// One direction of a connection.
-struct Direction {
-    relay: Rc<Relay>,
+struct RelayDirection {
+    relay: Rc<LinkRelay>,
     /// The bytes in flight, and the earliest time at which they arrive.
     in_flight: VecDeque<(Instant, Bytes)>,
     bytes: usize,
@@ -219,10 +236,10 @@ struct Direction {
     frames: FrameReader,
 }
 
-impl Direction {
-    fn new(relay: Rc<Relay>) -> Self {
+impl RelayDirection {
+    fn new(relay: Rc<LinkRelay>) -> Self {
         let (in_flight, now, frames) = (VecDeque::new(), Instant::now(), FrameReader::default());
-        Direction {
+        RelayDirection {
             relay,
             in_flight,
             bytes: 0,

@@ -3,11 +3,11 @@
 use broker_core::ids::NodeId;
 use broker_core::{ClusterSetup, Durability, Federation};
 use quorate_common::config::{
-    ArchitectureOption, ClusterOptions, Config, Discovery, DurabilityOption, LogFormat, LogLevel, LogOptions,
-    MemberNames, MemberOption, NetOptions, StorageOptions,
+    ArchitectureOption, ClusterOptions, Config, DiscoveryMethod, DurabilityOption, LogFormat, LogLevel,
+    LogOptions, MemberNames, MemberOption, NetOptions, StorageOptions,
 };
 use quorate_process::loopback::{CLIENTS_PORT, MEMBERS_PORT, host_of};
-use sim::scenario::{Architecture, FaultKind, NodeSpec, Scenario, Span};
+use sim::scenario::{Architecture, FaultKind, NodeSpec, RandomRange, Scenario};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
@@ -16,7 +16,7 @@ const SEGMENT_BYTES_MIN: u64 = 64 << 10;
 /// How long a node may take to stop, in milliseconds.
 const SHUTDOWN_TIMEOUT_MS: u32 = 5_000;
 /// The latency of a process wake-up, a small transfer or an fsync on a loaded host, in microseconds.
-const BUSY_HOST_LATENCY_US: Span = Span { min: 50, max: 25_000 };
+const BUSY_HOST_LATENCY_US: RandomRange = RandomRange { min: 50, max: 25_000 };
 /// The relays of a node listen on their own loopback address, whose last byte is the node's number plus this.
 pub(super) const RELAY_HOST_OFFSET: u8 = 100;
 
@@ -88,8 +88,9 @@ fn number(node: NodeId) -> u8 {
 
 fn federated_option(federation: Federation) -> ArchitectureOption {
     let mut options = ArchitectureOption::all().map(|(_, option)| option);
-    let found =
-        options.find(|option| option.federation(federation.forward, federation.apart) == Some(federation));
+    let found = options.find(|option| {
+        option.federation(federation.forward, federation.partition_policy) == Some(federation)
+    });
     found.expect("every routing policy has an option")
 }
 
@@ -119,12 +120,12 @@ pub(super) fn configuration(scenario: &Scenario, spec: &NodeSpec, net: Ipv4Addr,
                     None => federation.map_or(ArchitectureOption::Ownership, federated_option),
                 },
                 forward: federation.map(|it| it.forward).unwrap_or_default(),
-                during_partition: federation.map(|it| it.apart).unwrap_or_default(),
+                during_partition: federation.map(|it| it.partition_policy).unwrap_or_default(),
                 listen: members_address(net, spec.node),
                 joins: spec.joins,
                 members: members.collect(),
                 names: MemberNames::default(),
-                discover: Discovery::default(),
+                discover: DiscoveryMethod::default(),
                 announce: false,
                 secret_file: None,
                 ca: None,

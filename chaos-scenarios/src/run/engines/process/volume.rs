@@ -20,17 +20,17 @@ pub(in crate::run::engines) fn can_mount() -> bool {
 }
 
 /// A node's data volume. Dropping it unmounts its file system, if it has one.
-pub(super) struct Volume {
+pub(super) struct DataVolume {
     folder: PathBuf,
     is_mounted: bool,
     is_full: bool,
 }
 
-impl Volume {
+impl DataVolume {
     /// Creates `folder` as an empty volume.
     pub(super) fn new(folder: PathBuf) -> io::Result<Self> {
         fs::create_dir(&folder)?;
-        Ok(Volume { folder, is_mounted: false, is_full: false })
+        Ok(DataVolume { folder, is_mounted: false, is_full: false })
     }
 
     /// Mounts a file system of this size at the volume's folder.
@@ -84,7 +84,7 @@ impl Volume {
     }
 }
 
-impl Drop for Volume {
+impl Drop for DataVolume {
     fn drop(&mut self) {
         if self.is_mounted {
             // Unmount lazily: a process that is about to end may still have files open there.

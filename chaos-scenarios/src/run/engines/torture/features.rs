@@ -4,7 +4,7 @@ use broker_core::Durability;
 use broker_core::codec::Packet;
 use broker_core::codec::{Frame, PacketType, decode_connect, encode};
 use bytes::{Bytes, BytesMut};
-use sim::history::{Qos, Version};
+use sim::history::{QoS, Version};
 use sim::scenario::{Action, Scenario};
 
 /// Invariant `NoOtherResend`. MQTT 3.1.1 allows retransmission within a connection.
@@ -86,7 +86,7 @@ pub(super) fn anonymous(packet: Bytes) -> Bytes {
 }
 
 fn limit_to_qos1(scenario: &mut Scenario) {
-    let limit = |qos: &mut Qos| *qos = Qos::AtLeastOnce.min(*qos);
+    let limit = |qos: &mut QoS| *qos = QoS::AtLeastOnce.min(*qos);
     scenario
         .clients
         .iter_mut()

@@ -1,6 +1,6 @@
 //! A node of a third-party broker: its process, or the commands that control it.
 
-use super::recipe::{self, Placeholders, Recipe};
+use super::recipe::{self, Recipe, RecipePlaceholders};
 use crate::run::engines::run_context::SharedRunContext;
 use broker_core::codec::packet::Connect;
 use broker_core::codec::{self, Packet};
@@ -8,8 +8,8 @@ use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use quorate_common::text_file;
 use quorate_node::mqtt_client::MqttClient;
-use quorate_process::{Process, Signal, log_to};
-use sim::history::{NodeDown, Version, What};
+use quorate_process::{ChildProcess, Signal, log_to};
+use sim::history::{DownReason, EventKind, Version};
 use std::fs::{self, File};
 use std::io;
 use std::net::{SocketAddr, TcpStream};
@@ -28,7 +28,7 @@ const OUTPUT: &str = "output.log";
 const SHOWN_BYTES_MAX: u64 = 64 << 10;
 
 /// A node.
-pub(super) struct Host {
+pub(super) struct BrokerHost {
     node: NodeId,
     /// The addresses for clients that speak 5.0 and for clients that speak 3.1.1, in this order.
     addresses: [SocketAddr; 2],
@@ -37,7 +37,7 @@ pub(super) struct Host {
     pause: Option<String>,
     resume: Option<String>,
     folder: PathBuf,
-    process: Option<Process>,
+    process: Option<ChildProcess>,
     /// Whether the node was started and has not been killed since.
     should_run: bool,
     /// Whether the node must not be started again.
@@ -51,9 +51,9 @@ pub(super) struct Host {
     pub(super) finding: Option<String>,
 }
 
-impl Host {
+impl BrokerHost {
     /// Creates the node's folder and its files.
-    pub(super) fn new(recipe: &Recipe, placeholders: Placeholders<'_>) -> io::Result<Self> {
+    pub(super) fn new(recipe: &Recipe, placeholders: RecipePlaceholders<'_>) -> io::Result<Self> {
         fs::create_dir_all(placeholders.dir)?;
         for (name, content) in &recipe.files {
             fs::write(placeholders.dir.join(name), placeholders.fill(content))?;
@@ -68,7 +68,7 @@ impl Host {
             if is_taken { Err(io::Error::other(message)) } else { Ok(address) }
         };
         let fill = |command: &Option<String>| command.as_ref().map(|command| placeholders.fill(command));
-        Ok(Host {
+        Ok(BrokerHost {
             node: NodeId(placeholders.node.into()),
             addresses: [address(Version::V5)?, address(Version::V311)?],
             start: placeholders.fill(&recipe.start),
@@ -140,14 +140,14 @@ impl Host {
                 }
             }
             self.start_at = Some(now + RESTART_DELAY);
-            run_context.node_down(self.node, NodeDown::DiskFailed(message.clone()));
+            run_context.node_down(self.node, DownReason::DiskFailed(message.clone()));
             self.finding.get_or_insert(message);
         }
         if self.should_run && !self.serves && self.addresses.iter().all(listens) {
             (self.serves, self.has_served) = (true, true);
-            run_context.record(What::NodeUp { node: self.node });
+            run_context.record(EventKind::NodeUp { node: self.node });
         }
-        let is_paused = run_context.ground(self.node).paused;
+        let is_paused = run_context.node_faults(self.node).paused;
         if self.should_run && is_paused != self.is_paused {
             self.is_paused = is_paused;
             let (command, signal) =
@@ -168,7 +168,7 @@ impl Host {
         }
         self.end()?;
         if std::mem::take(&mut self.serves) {
-            run_context.node_down(self.node, NodeDown::Killed);
+            run_context.node_down(self.node, DownReason::Killed);
         }
         Ok(())
     }
@@ -188,7 +188,7 @@ impl Host {
     }
 }
 
-impl Drop for Host {
+impl Drop for BrokerHost {
     fn drop(&mut self) {
         // However the run ends, no process may be left. Errors are ignored, because a node that is
         // already gone cannot be ended.
@@ -201,8 +201,8 @@ fn listens(address: &SocketAddr) -> bool {
 }
 
 /// Starts a command that keeps running.
-fn serve(command: &str, folder: &Path) -> io::Result<Process> {
-    Process::spawn_group(&mut shell(&format!("exec {command}"), folder)?)
+fn serve(command: &str, folder: &Path) -> io::Result<ChildProcess> {
+    ChildProcess::spawn_group(&mut shell(&format!("exec {command}"), folder)?)
 }
 
 /// Runs a command to its end.

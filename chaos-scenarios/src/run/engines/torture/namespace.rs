@@ -124,7 +124,7 @@ mod tests {
     use super::Namespace;
     use crate::check::trial;
     use crate::generate::scenario_file::ScenarioFile;
-    use sim::history::{Packet, What};
+    use sim::history::{EventKind, Packet};
 
     #[test]
     fn clients_send_nothing_outside_the_namespace() {
@@ -145,7 +145,7 @@ mod tests {
         Namespace { clients: "x".to_owned(), topics: "lab/x".to_owned() }.of_run(7).apply(&mut scenario);
         let mut names = std::collections::BTreeSet::new();
         for record in trial::perform(&scenario).history.records {
-            let What::Sent { packet, .. } = record.what else { continue };
+            let EventKind::Sent { packet, .. } = record.kind else { continue };
             match packet {
                 Packet::Connect(it) => {
                     names.extend(it.will.map(|it| it.topic).into_iter().chain([it.client_id]));

@@ -4,7 +4,7 @@ use super::features::Feature;
 use super::namespace;
 use super::recipe::Recipe;
 use super::{FAMILIES, PARTITION_FAMILY, PAUSE_FAMILY};
-use crate::check::trial::{self, Trial};
+use crate::check::trial::{self, TrialResult};
 use crate::explain::shrink::with_nodes;
 use crate::generate::families::ScenarioFamily;
 use crate::run::engines::{Engine, process};
@@ -13,9 +13,9 @@ use broker_core::ids::NodeId;
 use broker_core::internal::annotation::ARRIVAL_PROPERTY;
 use chaos_checkers::checkers::CONVERGES;
 use quorate_common::escape::plain;
-use sim::Outcome;
-use sim::history::{History, Packet, What};
-use sim::measure::Environment;
+use sim::RunOutcome;
+use sim::history::{EventKind, History, Packet};
+use sim::measure::MeasurementEnvironment;
 use sim::scenario::{FaultKind, NodeSpec, Scenario};
 
 /// The keep alive for clients that have none of their own, in seconds.
@@ -27,7 +27,7 @@ const QUORATE_ONLY: [u8; 14] = [2, 33, 36, 39, 41, 46, 50, 51, 52, 53, 69, 70, 7
 
 /// The faults of nodes and links that a recipe can inject.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Capabilities {
+pub(super) struct FaultCapabilities {
     pub(super) kill: bool,
     pub(super) pause: bool,
     pub(super) block: bool,
@@ -37,7 +37,7 @@ pub(super) struct Capabilities {
     pub(super) moves_faults: bool,
 }
 
-impl Capabilities {
+impl FaultCapabilities {
     /// Checks that the fault can be injected. The error says what to do.
     fn check(self, kind: &FaultKind) -> Result<(), &'static str> {
         let require = |is_available: bool, advice| if is_available { Ok(()) } else { Err(advice) };
@@ -68,7 +68,7 @@ impl Capabilities {
 /// inject. A scenario file with such a fault is refused.
 pub(super) fn scenario(
     recipe: &Recipe,
-    capabilities: Capabilities,
+    capabilities: FaultCapabilities,
     family: &ScenarioFamily,
     seed: u64,
 ) -> Result<Scenario, String> {
@@ -110,9 +110,9 @@ pub(super) fn scenario(
 /// be for another experiment.
 pub(super) fn experiment(
     recipe: &Recipe,
-    capabilities: Capabilities,
+    capabilities: FaultCapabilities,
     scenario: &Scenario,
-    environment: &Environment,
+    environment: &MeasurementEnvironment,
 ) -> Result<Scenario, String> {
     if environment.cpu.as_ref().is_some_and(|cpu| cpu.quota.is_some()) {
         return Err(
@@ -206,8 +206,8 @@ fn check_file(recipe: &Recipe, scenario: &Scenario) -> Result<(), String> {
 /// `messages.arrival_property` is set, which a recipe does not reveal.
 fn remove_arrival_times(history: &mut History) {
     for record in &mut history.records {
-        if let What::Sent { packet: Packet::Publish(publish), .. }
-        | What::Received { packet: Packet::Publish(publish), .. } = &mut record.what
+        if let EventKind::Sent { packet: Packet::Publish(publish), .. }
+        | EventKind::Received { packet: Packet::Publish(publish), .. } = &mut record.kind
         {
             publish.user_properties.retain(|(name, _)| name != ARRIVAL_PROPERTY);
         }
@@ -219,8 +219,8 @@ pub(super) fn judge(
     recipe: &Recipe,
     family: &ScenarioFamily,
     scenario: &Scenario,
-    outcome: &mut Outcome,
-) -> Trial {
+    outcome: &mut RunOutcome,
+) -> TrialResult {
     remove_arrival_times(&mut outcome.history);
     let is_volatile = recipe.missing_features().any(|feature| feature == Feature::Persistence);
     let family = if is_volatile { family.may_forget() } else { *family };
@@ -230,6 +230,6 @@ pub(super) fn judge(
         trial.broken.retain(|broken| !feature.invariants().contains(&broken.number));
     }
     // Convergence is checked for clients only: leadership is not observable here.
-    trial.broken.retain(|broken| broken.number != CONVERGES || broken.because.client.is_some());
+    trial.broken.retain(|broken| broken.number != CONVERGES || broken.violation.client.is_some());
     trial
 }

@@ -89,7 +89,7 @@ fn default_address() -> String {
 
 /// The values of the placeholders in a recipe.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Placeholders<'a> {
+pub(super) struct RecipePlaceholders<'a> {
     pub(super) node: u8,
     pub(super) net: Ipv4Addr,
     pub(super) dir: &'a Path,
@@ -152,7 +152,7 @@ impl Recipe {
     }
 }
 
-impl Placeholders<'_> {
+impl RecipePlaceholders<'_> {
     pub(super) fn fill(&self, text: &str) -> String {
         let [a, b, c, _] = self.net.octets();
         let net = format!("{a}.{b}.{c}");

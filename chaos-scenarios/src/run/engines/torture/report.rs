@@ -1,9 +1,9 @@
 //! The report and the history files of `chaos torture`.
 
-use super::Attempt;
+use super::RunAttempt;
 use crate::explain::report::history;
 use crate::generate::families;
-use chaos_checkers::impact::{self, Impact};
+use chaos_checkers::impact::{self, FaultImpact};
 use chaos_checkers::model::Model;
 use quorate_common::escape::plain;
 use quorate_common::escape::shell_word;
@@ -16,10 +16,10 @@ use std::path::Path;
 use std::time::Duration;
 
 /// A seed, whether it ran with its faults, and the result.
-pub type Run = (u64, bool, Result<Attempt, String>);
+pub type ReportedRun = (u64, bool, Result<RunAttempt, String>);
 
 /// The broker that a report is about.
-pub struct Subject<'a> {
+pub struct BrokerUnderTest<'a> {
     /// The recipe, as the command line names it.
     pub file: &'a str,
     /// The broker's name.
@@ -34,7 +34,7 @@ pub struct Subject<'a> {
 
 /// The violations of one invariant.
 #[derive(Default)]
-struct Finding {
+struct InvariantFinding {
     /// How many runs with faults violated the invariant.
     with_faults: u64,
     /// How many runs without faults violated the invariant.
@@ -49,13 +49,13 @@ pub(crate) fn plain_lines(text: &str) -> String {
 }
 
 /// Writes each run's history to a file in `folder`.
-pub(crate) fn store_histories(folder: &Path, attempts: &[Run]) -> io::Result<()> {
+pub(crate) fn store_histories(folder: &Path, attempts: &[ReportedRun]) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     for (seed, with_faults, attempt) in attempts {
         let Ok(attempt) = attempt else { continue };
         let how = if *with_faults { "" } else { "-without-faults" };
         // The name of a scenario file's family is a path, which could lead out of the folder.
-        let name = match families::find(attempt.trial.story) {
+        let name = match families::find(attempt.trial.family) {
             Some(family) => family.name.to_owned(),
             None => attempt.scenario.name.replace('/', "-"),
         };
@@ -69,12 +69,12 @@ pub(crate) fn store_histories(folder: &Path, attempts: &[Run]) -> io::Result<()>
 
 /// The outages and losses by kind of fault and node. It is a code block, because scripts take each row of a
 /// Markdown table for an invariant.
-fn impact_table(attempts: &[Run]) -> String {
+fn impact_table(attempts: &[ReportedRun]) -> String {
     let mut faults: BTreeMap<String, (Vec<Duration>, u64)> = BTreeMap::new();
     for attempt in attempts.iter().filter_map(|(.., attempt)| attempt.as_ref().ok()) {
         let (impacts, unexplained) =
             impact::of_faults(&Model::new(&attempt.scenario, &attempt.outcome.history));
-        for Impact { fault, outage, lost } in impacts {
+        for FaultImpact { fault, outage, lost } in impacts {
             let node = fault.node().map(|node| format!(", node {}", node.0)).unwrap_or_default();
             let (outages, total) = faults.entry(format!("{}{node}", fault.name())).or_default();
             outages.push(outage);
@@ -100,9 +100,9 @@ fn impact_table(attempts: &[Run]) -> String {
 }
 
 /// The report as a page of Markdown.
-pub(crate) fn markdown(subject: &Subject<'_>, attempts: &[Run]) -> Result<String, String> {
+pub(crate) fn markdown(subject: &BrokerUnderTest<'_>, attempts: &[ReportedRun]) -> Result<String, String> {
     let file = shell_word(subject.file);
-    let mut findings: BTreeMap<(u8, &'static str), Finding> = BTreeMap::new();
+    let mut findings: BTreeMap<(u8, &'static str), InvariantFinding> = BTreeMap::new();
     let (mut runs, mut faults, mut published) = (0, BTreeMap::new(), 0);
     let replay_command = |family: &str, seed: u64| {
         format!("`chaos torture {file} --scenario {} --from {seed} --seeds 1`", shell_word(family))
@@ -115,21 +115,21 @@ pub(crate) fn markdown(subject: &Subject<'_>, attempts: &[Run]) -> Result<String
         if example.as_ref().is_none_or(|(of_faults, ..)| *of_faults && !with_faults)
             && let Some(explanation) = attempt.account()
         {
-            example = Some((*with_faults, replay_command(trial.story, *seed), explanation));
+            example = Some((*with_faults, replay_command(trial.family, *seed), explanation));
         }
         runs += u64::from(*with_faults);
         published += trial.published;
         for (name, times) in &trial.faults {
             *faults.entry(*name).or_insert(0) += times;
         }
-        let broken = trial.broken.iter().map(|broken| (broken.number, broken.name, &broken.because.what));
+        let broken = trial.broken.iter().map(|broken| (broken.number, broken.name, &broken.violation.what));
         let crash = trial.crash.iter().map(|message| (0, "no unexpected exit", message));
         for (number, name, why) in broken.chain(crash) {
             let finding = findings.entry((number, name)).or_default();
             match with_faults {
                 true => {
                     finding.with_faults += 1;
-                    finding.first.get_or_insert_with(|| (trial.story, *seed, plain(why).into_owned()));
+                    finding.first.get_or_insert_with(|| (trial.family, *seed, plain(why).into_owned()));
                 }
                 false => finding.without_faults += 1,
             }
@@ -158,7 +158,7 @@ pub(crate) fn markdown(subject: &Subject<'_>, attempts: &[Run]) -> Result<String
         "| invariant | runs that violated it | without any fault | first failing run | cause \
          |\n|---|---:|---:|---|---|\n",
     );
-    for ((number, name), Finding { with_faults, without_faults, first }) in findings {
+    for ((number, name), InvariantFinding { with_faults, without_faults, first }) in findings {
         let (replay_command, why) =
             first.map_or_else(Default::default, |(family, seed, why)| (replay_command(family, seed), why));
         let _ = writeln!(

@@ -1,26 +1,26 @@
 //! The places of the nodes, the clients and the fault in one run.
 
-use super::spread::{Spread, fraction, golden};
-use super::{Geography, GroupRules, Popularity};
-use crate::study::deployment::{Clients, Deployment, Topic};
-use crate::study::experiment::{FaultClass, FaultTarget, Layout, Link, SiteMap};
+use super::spread::{SeededSampler, fraction, golden};
+use super::{ClientGroupPlacement, SiteTopology, ZipfDistribution};
+use crate::study::deployment::{ClientGroup, Deployment, TopicTemplate};
+use crate::study::experiment::{FaultClass, FaultTarget, Link, NodeLayout, SiteMap};
 use broker_core::ids::NodeId;
 use broker_core::internal::topic::SubscriptionTrie;
 use broker_core::{TopicFilter, TopicName};
 use sans_io_sim::Rng;
 use std::collections::BTreeMap;
 
-/// Sites are numbered as in the [`Layout`], so node 1 is at site 0.
-pub(crate) struct Arrangement {
+/// Sites are numbered as in the [`NodeLayout`], so node 1 is at site 0.
+pub(crate) struct SitePlacement {
     pub(crate) map: SiteMap,
     pub(crate) target: FaultTarget,
     /// The clients of each group.
-    pub(crate) groups: Vec<Vec<Itinerary>>,
+    pub(crate) groups: Vec<Vec<ClientOverrides>>,
     pub(crate) warm_up_ms: u64,
 }
 
 /// The properties of one client that differ from those of the rest of its group.
-pub(crate) struct Itinerary {
+pub(crate) struct ClientOverrides {
     /// The values of `{n}` and `{site}` in its topics.
     pub(crate) placeholders: (u64, u32),
     /// Its rank in the group, from 0 to 1, which decides when it connects.
@@ -33,7 +33,7 @@ pub(crate) struct Itinerary {
     pub(crate) moves: Vec<(f64, usize)>,
 }
 
-impl Itinerary {
+impl ClientOverrides {
     pub(crate) fn site_at(&self, second: f64) -> usize {
         let past = &self.moves[..self.moves.partition_point(|(at, _)| *at <= second)];
         past.last().map_or(self.site, |(_, site)| *site)
@@ -41,18 +41,20 @@ impl Itinerary {
 
     /// Fills a template that has been validated.
     pub(crate) fn topic(&self, template: &str) -> String {
-        Topic::parse(template).expect("the file was checked").of(self.placeholders.0, self.placeholders.1)
+        TopicTemplate::parse(template)
+            .expect("the file was checked")
+            .of(self.placeholders.0, self.placeholders.1)
     }
 }
 
-impl Arrangement {
+impl SitePlacement {
     /// The clients take the sites in turn, from the site `rotation` on. A fault hits the first node or the last
     /// site.
-    pub(crate) fn in_turn(deployment: &Deployment, layout: &Layout, rotation: u32) -> Self {
+    pub(crate) fn in_turn(deployment: &Deployment, layout: &NodeLayout, rotation: u32) -> Self {
         let mut indices = 0_u32..;
         let mut client = |number: u64| {
             let index = indices.next().expect("the clients are limited");
-            Itinerary {
+            ClientOverrides {
                 placeholders: (number, index % deployment.nodes + 1),
                 rank: golden(number),
                 ping_phase: 1.0,
@@ -62,18 +64,18 @@ impl Arrangement {
         };
         let groups =
             deployment.clients.iter().map(|group| (0..group.count).map(&mut client).collect()).collect();
-        Arrangement { map: layout.uniform_map(), target: FaultTarget::first(layout), groups, warm_up_ms: 0 }
+        SitePlacement { map: layout.uniform_map(), target: FaultTarget::first(layout), groups, warm_up_ms: 0 }
     }
 }
 
-impl Geography {
+impl SiteTopology {
     /// The arrangement of `seed`.
-    pub(crate) fn arrange(&self, deployment: &Deployment, layout: &Layout, seed: u64) -> Arrangement {
+    pub(crate) fn arrange(&self, deployment: &Deployment, layout: &NodeLayout, seed: u64) -> SitePlacement {
         let mut arrangement = self.arrange_without_locality(deployment, layout, seed);
         let (groups, map) = (&mut arrangement.groups, &arrangement.map);
         for (index, (group, rules)) in deployment.clients.iter().zip(&self.groups).enumerate() {
             let Some(percent) = rules.locality_percent else { continue };
-            let spread = Spread { seed, purpose: &format!("locality of {}", group.name) };
+            let spread = SeededSampler { seed, purpose: &format!("locality of {}", group.name) };
             let publishers = pick_publishers(deployment, groups, index, &mut spread.rng("publishers"));
             let (ranks, mut rng) = (spread.fractions(publishers.len(), "ranks"), spread.rng("sites"));
             let sites: Vec<usize> = (0..self.sites.len()).collect();
@@ -92,32 +94,32 @@ impl Geography {
         arrangement
     }
 
-    /// Like [`Geography::arrange`], in a time that does not grow with the subscribers of each publisher.
+    /// Like [`SiteTopology::arrange`], in a time that does not grow with the subscribers of each publisher.
     pub(crate) fn arrange_without_locality(
         &self,
         deployment: &Deployment,
-        layout: &Layout,
+        layout: &NodeLayout,
         seed: u64,
-    ) -> Arrangement {
+    ) -> SitePlacement {
         let map = self.site_map(layout, seed);
         let target = self.fault_target(&map, seed);
-        let anchor = match deployment.trouble.unwrap_or(FaultClass::None) {
+        let anchor = match deployment.fault.unwrap_or(FaultClass::None) {
             FaultClass::SiteCut => Some(target.site),
             FaultClass::None | FaultClass::RollingRestart => (!self.is_named()).then_some(0),
             _ => target.nodes.first().map(|node| map.site_of(*node)),
         };
         let place = |(group, rules)| place_group(group, rules, deployment.seconds as f64, &map, anchor, seed);
         let groups = deployment.clients.iter().zip(&self.groups).map(place).collect();
-        Arrangement { map, target, groups, warm_up_ms: self.warm_up_ms }
+        SitePlacement { map, target, groups, warm_up_ms: self.warm_up_ms }
     }
 
     /// Numbers the sites and the nodes. The numbers matter: node 1 is the central broker, the hub or the root.
-    fn site_map(&self, layout: &Layout, seed: u64) -> SiteMap {
+    fn site_map(&self, layout: &NodeLayout, seed: u64) -> SiteMap {
         let (with_nodes, without): (Vec<usize>, Vec<usize>) =
             (0..self.sites.len()).partition(|site| self.sites[*site].nodes > 0);
         let others = Vec::from_iter(with_nodes.into_iter().filter(|site| Some(*site) != self.hub));
         let mut order = Vec::from_iter(self.hub);
-        order.extend(Spread { seed, purpose: "sites" }.order(&others, None));
+        order.extend(SeededSampler { seed, purpose: "sites" }.order(&others, None));
         order.extend(without);
         let mut map = layout.uniform_map();
         map.sites = order.iter().map(|site| (*site, self.sites[*site].name.clone())).collect();
@@ -141,7 +143,7 @@ impl Geography {
 
     fn fault_target(&self, map: &SiteMap, seed: u64) -> FaultTarget {
         let (spread, pinned) =
-            (Spread { seed, purpose: "fault" }, self.trouble_site.map(|site| map.index_of(site)));
+            (SeededSampler { seed, purpose: "fault" }, self.fault_site.map(|site| map.index_of(site)));
         let (there, elsewhere): (Vec<NodeId>, Vec<NodeId>) =
             map.nodes().partition(|node| pinned.is_none_or(|site| site == map.site_of(*node)));
         let mut nodes = spread.order(&there, None);
@@ -160,14 +162,15 @@ impl Geography {
 }
 
 fn place_group(
-    group: &Clients,
-    rules: &GroupRules,
+    group: &ClientGroup,
+    rules: &ClientGroupPlacement,
     seconds: f64,
     map: &SiteMap,
     anchor: Option<usize>,
     seed: u64,
-) -> Vec<Itinerary> {
-    let (spread, count) = (Spread { seed, purpose: &format!("group {}", group.name) }, group.count as usize);
+) -> Vec<ClientOverrides> {
+    let (spread, count) =
+        (SeededSampler { seed, purpose: &format!("group {}", group.name) }, group.count as usize);
     let listed = if rules.sites.is_empty() { (0..map.sites.len()).collect() } else { rules.sites.clone() };
     let allowed: Vec<usize> = listed.into_iter().map(|site| map.index_of(site)).collect();
     let numbers = match rules.popularity {
@@ -187,7 +190,7 @@ fn place_group(
             }
         }
         let placeholders = (numbers[index], map.number(site));
-        Itinerary { placeholders, rank: ranks[index], ping_phase: ping_phases[index], site, moves }
+        ClientOverrides { placeholders, rank: ranks[index], ping_phase: ping_phases[index], site, moves }
     };
     spread.evenly(count, &allowed, anchor).into_iter().enumerate().map(itinerary).collect()
 }
@@ -201,7 +204,7 @@ fn another(sites: &[usize], current: usize, rng: &mut Rng) -> usize {
 /// For each client of the group `subscribers`, the group and the number of a random publisher that it receives.
 fn pick_publishers(
     deployment: &Deployment,
-    groups: &[Vec<Itinerary>],
+    groups: &[Vec<ClientOverrides>],
     subscribers: usize,
     rng: &mut Rng,
 ) -> Vec<Option<(usize, usize)>> {
@@ -230,7 +233,7 @@ fn pick_publishers(
     picked.into_iter().map(|(_, kept)| kept).collect()
 }
 
-impl Popularity {
+impl ZipfDistribution {
     /// The number at each of `quantiles`.
     fn draw(self, quantiles: &[f64]) -> Vec<u64> {
         let mut total = 0.0;

@@ -1,7 +1,7 @@
 //! Reads the geography from the keys of a site file.
 
-use super::{DELAY_MS_MAX, Geography, GroupRules, NamedLink, Popularity, Site, link_file};
-use crate::study::deployment::{ARRIVAL_MS, Clients, Deployment, NODES_MAX};
+use super::{ClientGroupPlacement, DELAY_MS_MAX, NamedLink, Site, SiteTopology, ZipfDistribution, link_file};
+use crate::study::deployment::{ARRIVAL_MS, ClientGroup, Deployment, NODES_MAX};
 use crate::study::experiment::{FaultClass, Link};
 use quorate_common::duration::{MILLISECOND, parse_exact};
 use serde::Deserialize;
@@ -44,7 +44,7 @@ struct LinkTable {
     loss: u8,
 }
 
-impl Geography {
+impl SiteTopology {
     /// Parses a site file from the folder `dir`. `delay_ms` is its `delay`, and `scale` changes its clients.
     pub(crate) fn parse(
         mut file: Table,
@@ -57,15 +57,15 @@ impl Geography {
         let group_keys: Vec<Table> =
             tables.filter_map(Value::as_table_mut).map(|it| remove_keys(it, &GROUP_KEYS)).collect();
         let delay_ms = delay_ms.or_else(|| file.get("apart_ms")?.as_integer()?.try_into().ok());
-        let named = Geography::named(&mut keys, dir, delay_ms)?;
+        let named = SiteTopology::named(&mut keys, dir, delay_ms)?;
         if let Some(named) = &named
             && file.insert("nodes".to_owned(), Value::Integer(named.sites.len() as i64)).is_some()
         {
             return Err("the sites have the nodes; remove `nodes`, or set it in a [[sites]] table".to_owned());
         }
         let mut model = scale(Deployment::from_table(file)?)?;
-        model.apart_ms = if named.is_some() { 0 } else { delay_ms.unwrap_or(0) };
-        let mut geography = named.unwrap_or_else(|| Geography::uniform(&model));
+        model.site_latency_ms = if named.is_some() { 0 } else { delay_ms.unwrap_or(0) };
+        let mut geography = named.unwrap_or_else(|| SiteTopology::uniform(&model));
         geography.read_rules(keys, group_keys, &model)?;
         Ok((model, geography))
     }
@@ -87,7 +87,7 @@ impl Geography {
             None if links.is_empty() => return Ok(None),
             None => sites_of(&links),
         };
-        let mut geography = Geography { sites, link_file, ..Geography::default() };
+        let mut geography = SiteTopology { sites, link_file, ..SiteTopology::default() };
         geography.check_sites()?;
         geography.set_links(links)?;
         if !geography.add_missing_links(delay_ms)? && !uses_delay && delay_ms.is_some() {
@@ -164,25 +164,26 @@ impl Geography {
         let site = |key: &str| {
             keys.get(key).map(|value| self.site(value).map_err(|why| format!("`{key}`: {why}"))).transpose()
         };
-        (self.hub, self.trouble_site) = (site("hub")?, site("fault_site")?);
-        let needs_node = !matches!(deployment.trouble, None | Some(FaultClass::None | FaultClass::SiteCut));
-        for (key, site) in [("hub", self.hub), ("fault_site", self.trouble_site.filter(|_| needs_node))] {
+        (self.hub, self.fault_site) = (site("hub")?, site("fault_site")?);
+        let needs_node = !matches!(deployment.fault, None | Some(FaultClass::None | FaultClass::SiteCut));
+        for (key, site) in [("hub", self.hub), ("fault_site", self.fault_site.filter(|_| needs_node))] {
             if let Some(Site { name, nodes: 0 }) = site.map(|site| &self.sites[site]) {
                 return Err(format!("`{key}` needs a site with a node, and {name:?} has none"));
             }
         }
-        if self.trouble_site.is_some()
-            && matches!(deployment.trouble, Some(FaultClass::LeaderCrash | FaultClass::RollingRestart))
+        if self.fault_site.is_some()
+            && matches!(deployment.fault, Some(FaultClass::LeaderCrash | FaultClass::RollingRestart))
         {
             return Err("this `fault` selects its own nodes; remove `fault_site`".to_owned());
         }
-        let longest_ms = self.links.values().map(|link| link.delay_ms).fold(deployment.apart_ms, u64::max);
+        let longest_ms =
+            self.links.values().map(|link| link.delay_ms).fold(deployment.site_latency_ms, u64::max);
         self.warm_up_ms = match take::<String>(&mut keys, "warm_up")? {
             Some(text) => millis("warm_up", &text, WARM_UP_MS_MAX)?,
             None => ARRIVAL_MS + SETTLE_MS + SETTLE_DELAYS * longest_ms,
         };
         self.locality_percent = take_number(&mut keys, "locality", 0.0, 100.0)?;
-        let parse = |(keys, group): (Table, &Clients)| {
+        let parse = |(keys, group): (Table, &ClientGroup)| {
             self.group_rules(keys, group).map_err(|why| format!("in the [[clients]] '{}', {why}", group.name))
         };
         self.groups = group_keys.into_iter().zip(&deployment.clients).map(parse).collect::<Result<_, _>>()?;
@@ -193,7 +194,7 @@ impl Geography {
                     .to_owned(),
             );
         }
-        let moves = |(rules, group): (&GroupRules, &Clients)| {
+        let moves = |(rules, group): (&ClientGroupPlacement, &ClientGroup)| {
             Some((group.count * deployment.seconds) as f64 / rules.move_every_s?)
         };
         if self.groups.iter().zip(&deployment.clients).filter_map(moves).sum::<f64>() > MOVES_MAX {
@@ -202,7 +203,7 @@ impl Geography {
         Ok(())
     }
 
-    fn group_rules(&self, mut keys: Table, group: &Clients) -> Result<GroupRules, String> {
+    fn group_rules(&self, mut keys: Table, group: &ClientGroup) -> Result<ClientGroupPlacement, String> {
         let listed = match keys.remove("site") {
             Some(Value::Array(sites)) if sites.is_empty() => return Err("`site` is empty".to_owned()),
             Some(Value::Array(sites)) => sites,
@@ -229,7 +230,7 @@ impl Geography {
         }
         let (topics, skew) = (take::<u64>(&mut keys, "topics")?, take_number(&mut keys, "skew", 0.0, 10.0)?);
         let popularity = (topics.is_some() || skew.is_some())
-            .then(|| Popularity { topics: topics.unwrap_or(group.count), skew: skew.unwrap_or(0.0) });
+            .then(|| ZipfDistribution { topics: topics.unwrap_or(group.count), skew: skew.unwrap_or(0.0) });
         if popularity.is_some_and(|it| !(1..=TOPICS_MAX).contains(&it.topics)) {
             return Err(format!("`topics` must be from 1 to {TOPICS_MAX}"));
         }
@@ -238,7 +239,7 @@ impl Geography {
                 "`topics` and `skew` draw the value of {n}, which no topic of the group contains".to_owned()
             );
         }
-        Ok(GroupRules { sites, locality_percent, move_every_s, popularity })
+        Ok(ClientGroupPlacement { sites, locality_percent, move_every_s, popularity })
     }
 
     /// The site that `value` names. Sites without names have their numbers.

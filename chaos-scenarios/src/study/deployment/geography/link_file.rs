@@ -14,7 +14,7 @@ const COLUMNS: [&str; 5] = ["from", "to", "delay_ms", "kbit_per_s", "loss"];
 const REMARKS: [&str; 3] = ["comment", "note", "remark"];
 
 /// The values from one site to another.
-struct Row {
+struct LinkRow {
     from: String,
     to: String,
     delay_ms: f64,
@@ -74,7 +74,7 @@ fn parse(text: &str) -> Result<Vec<NamedLink>, String> {
     merge_directions(&rows)
 }
 
-fn list_row(header: &csv::StringRecord, record: &csv::StringRecord) -> Result<Row, String> {
+fn list_row(header: &csv::StringRecord, record: &csv::StringRecord) -> Result<LinkRow, String> {
     let mut cells = [""; COLUMNS.len()];
     let is_remark = |name: &str| REMARKS.contains(&name.to_lowercase().trim_end_matches('s'));
     for (name, cell) in header.iter().zip(record).filter(|(name, _)| !name.is_empty() && !is_remark(name)) {
@@ -86,7 +86,7 @@ fn list_row(header: &csv::StringRecord, record: &csv::StringRecord) -> Result<Ro
     if kbit_per_s.rsplit_once('.').is_some_and(|(_, digits)| digits.len() == 3) {
         return Err(format!("the point in {kbit_per_s:?} is ambiguous; write kbit_per_s as a whole number"));
     }
-    Ok(Row {
+    Ok(LinkRow {
         from: from.to_owned(),
         to: to.to_owned(),
         delay_ms: number(delay_ms)?.ok_or("delay_ms is missing")?,
@@ -96,7 +96,7 @@ fn list_row(header: &csv::StringRecord, record: &csv::StringRecord) -> Result<Ro
 }
 
 /// The diagonal and the empty cells are skipped.
-fn matrix_rows(header: &csv::StringRecord, record: &csv::StringRecord) -> Result<Vec<Row>, String> {
+fn matrix_rows(header: &csv::StringRecord, record: &csv::StringRecord) -> Result<Vec<LinkRow>, String> {
     let (from, mut rows) = (&record[0], Vec::new());
     let diagonal = header.iter().zip(record).skip(1).find(|(to, _)| *to == from).map(|(_, cell)| cell);
     // A list without a header begins with a delay, and has the name of a site where a matrix has its diagonal.
@@ -110,7 +110,7 @@ fn matrix_rows(header: &csv::StringRecord, record: &csv::StringRecord) -> Result
         ));
     }
     for (to, cell) in header.iter().zip(record).skip(1).filter(|(to, _)| *to != from) {
-        let row = |delay_ms| Row {
+        let row = |delay_ms| LinkRow {
             from: from.to_owned(),
             to: to.to_owned(),
             delay_ms,
@@ -135,7 +135,7 @@ fn number(cell: &str) -> Result<Option<f64>, String> {
 }
 
 /// A link that is given in both directions gets their mean delay, the lower bandwidth and the higher loss.
-fn merge_directions(rows: &[Row]) -> Result<Vec<NamedLink>, String> {
+fn merge_directions(rows: &[LinkRow]) -> Result<Vec<NamedLink>, String> {
     let mut directed = BTreeMap::new();
     for (index, row) in rows.iter().enumerate() {
         if directed.insert((&row.from, &row.to), index).is_some() {

@@ -1,16 +1,17 @@
 //! The sites of a site file, the links between them, and the rules that place its clients.
 //! `docs/guide/geography.md` describes the keys.
 //!
-//! A [`Geography`] holds what the file states. For each seed, an [`Arrangement`] decides all that it leaves open.
+//! A [`SiteTopology`] holds what the file states. For each seed, an [`SitePlacement`] decides all that it
+//! leaves open.
 
 mod arrangement;
 mod file;
 mod link_file;
 mod spread;
 
-pub(crate) use arrangement::{Arrangement, Itinerary};
+pub(crate) use arrangement::{ClientOverrides, SitePlacement};
 pub(crate) use file::{GROUP_KEYS, KEYS};
-pub(crate) use spread::Spread;
+pub(crate) use spread::SeededSampler;
 
 use super::Deployment;
 use crate::study::experiment::Link;
@@ -27,15 +28,15 @@ struct NamedLink {
 
 /// The indices of sites are their positions in the file.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Geography {
+pub(crate) struct SiteTopology {
     sites: Vec<Site>,
     /// The link of each pair of named sites, with the lower index first. Empty if all sites are alike.
     links: BTreeMap<(usize, usize), Link>,
     /// The site of node 1.
     hub: Option<usize>,
-    trouble_site: Option<usize>,
+    fault_site: Option<usize>,
     /// One entry for each group of clients.
-    groups: Vec<GroupRules>,
+    groups: Vec<ClientGroupPlacement>,
     /// The file's own `locality`.
     pub(crate) locality_percent: Option<f64>,
     /// The time in which clients work before the measurement starts.
@@ -52,30 +53,30 @@ struct Site {
 
 /// Where the clients of one group are, and which topics they use.
 #[derive(Clone, Debug, Default)]
-struct GroupRules {
+struct ClientGroupPlacement {
     /// The sites at which the clients can be. Empty for all.
     sites: Vec<usize>,
     /// The share of the clients that are at the site of one of their publishers.
     locality_percent: Option<f64>,
     /// The mean time between two moves of a client.
     move_every_s: Option<f64>,
-    popularity: Option<Popularity>,
+    popularity: Option<ZipfDistribution>,
 }
 
 /// Zipf's law: the number `k`, from 0, is drawn in proportion to `(k + 1)` to the power of `-skew`.
 #[derive(Clone, Copy, Debug)]
-struct Popularity {
+struct ZipfDistribution {
     topics: u64,
     skew: f64,
 }
 
-impl Geography {
+impl SiteTopology {
     /// Sites that are all alike, and no warm-up.
     pub(crate) fn uniform(deployment: &Deployment) -> Self {
-        Geography {
+        SiteTopology {
             sites: (1..=deployment.nodes).map(|number| Site { name: number.to_string(), nodes: 1 }).collect(),
-            groups: vec![GroupRules::default(); deployment.clients.len()],
-            ..Geography::default()
+            groups: vec![ClientGroupPlacement::default(); deployment.clients.len()],
+            ..SiteTopology::default()
         }
     }
 

@@ -6,12 +6,12 @@ use sans_io_sim::Rng;
 const GOLDEN: f64 = 0.618_033_988_749_895;
 
 /// The random choices of one seed for one purpose. They do not depend on the order of a file's tables.
-pub(crate) struct Spread<'a> {
+pub(crate) struct SeededSampler<'a> {
     pub(crate) seed: u64,
     pub(crate) purpose: &'a str,
 }
 
-impl Spread<'_> {
+impl SeededSampler<'_> {
     pub(super) fn rng(&self, stream: &str) -> Rng {
         Rng::from_seed(self.seed).fork(self.purpose).fork(stream)
     }
@@ -73,19 +73,19 @@ fn shuffle<T>(items: &mut [T], rng: &mut Rng) {
 
 #[cfg(test)]
 mod tests {
-    use super::Spread;
+    use super::SeededSampler;
 
     #[test]
     fn a_single_client_meets_the_fault_once_in_each_block_of_seeds() {
         let sites = [0, 1, 2, 3];
         for block in 0..20 {
             let seeds = || 4 * block..4 * block + 4;
-            let failing = |seed| Spread { seed, purpose: "fault" }.order(&sites, None)[0];
+            let failing = |seed| SeededSampler { seed, purpose: "fault" }.order(&sites, None)[0];
             let mut failed: Vec<_> = seeds().map(failing).collect();
             failed.sort_unstable();
             assert_eq!(failed, sites);
             let is_hit = |seed: &u64| {
-                Spread { seed: *seed, purpose: "logger" }.evenly(1, &sites, Some(failing(*seed)))
+                SeededSampler { seed: *seed, purpose: "logger" }.evenly(1, &sites, Some(failing(*seed)))
                     == [failing(*seed)]
             };
             assert_eq!(seeds().filter(is_hit).count(), 1);

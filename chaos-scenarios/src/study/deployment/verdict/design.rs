@@ -1,7 +1,7 @@
 //! The designs that a verdict can recommend: an architecture, a size, and changes to the clients.
 
-use crate::study::deployment::file::{Clients, Deployment, NODES_MAX, Session};
-use crate::study::experiment::{Costs, FaultClass, Layout, Variant};
+use crate::study::deployment::file::{ClientGroup, Deployment, NODES_MAX, SessionKind};
+use crate::study::experiment::{CpuCosts, FaultClass, NodeLayout, Variant};
 use sim::scenario::Architecture;
 
 /// The cluster sizes that are tried.
@@ -12,13 +12,13 @@ const KEEP_ALIVES_S: [u16; 2] = [10, 3];
 #[derive(Clone, Copy)]
 pub(super) struct Design {
     pub(super) variant: Variant,
-    pub(super) layout: Layout,
-    pub(super) tuning: Tuning,
+    pub(super) layout: NodeLayout,
+    pub(super) tuning: ClientTuning,
 }
 
 /// Changes to the clients of the deployment file.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Tuning {
+pub(super) struct ClientTuning {
     pub(super) durable_publishers: bool,
     pub(super) durable_subscribers: bool,
     pub(super) keep_alive_s: Option<u16>,
@@ -47,7 +47,7 @@ impl Design {
     pub(super) fn all(
         deployment: &Deployment,
         failures: &[FaultClass],
-        costs_us: Costs,
+        costs_us: CpuCosts,
     ) -> Result<Vec<Design>, String> {
         let (down, has_cut) = (nodes_down(failures), failures.contains(&FaultClass::SiteCut));
         let has_sites = deployment.has_separate_sites() || has_cut;
@@ -57,8 +57,10 @@ impl Design {
             {
                 // Without separate sites, each node is a site, so that clients are spread over all nodes.
                 let sites = if has_sites { deployment.nodes } else { cluster_nodes };
-                let mut layout =
-                    Layout { cluster_nodes, ..Layout::new(variant, sites, deployment.apart_ms, costs_us) };
+                let mut layout = NodeLayout {
+                    cluster_nodes,
+                    ..NodeLayout::new(variant, sites, deployment.site_latency_ms, costs_us)
+                };
                 if let Architecture::Ownership { replicas, .. } = &mut layout.architecture
                     && down == 2
                 {
@@ -66,7 +68,7 @@ impl Design {
                 }
                 if layout.nodes() <= NODES_MAX {
                     let index = designs.partition_point(|other| other.layout.nodes() <= layout.nodes());
-                    designs.insert(index, Design { variant, layout, tuning: Tuning::default() });
+                    designs.insert(index, Design { variant, layout, tuning: ClientTuning::default() });
                 }
             }
         };
@@ -104,30 +106,30 @@ impl Design {
     }
 }
 
-impl Tuning {
-    pub(super) fn changes_session(self, group: &Clients) -> bool {
+impl ClientTuning {
+    pub(super) fn changes_session(self, group: &ClientGroup) -> bool {
         let is_chosen = self.durable_publishers && group.publish.is_some()
             || self.durable_subscribers && !group.subscribe.is_empty();
         is_chosen && group.qos > 0 && !group.keeps_session()
     }
 
-    pub(super) fn changes_keep_alive(self, group: &Clients) -> bool {
+    pub(super) fn changes_keep_alive(self, group: &ClientGroup) -> bool {
         self.keep_alive_s.is_some_and(|seconds| !(1..=seconds).contains(&group.keep_alive_s))
     }
 
     /// This tuning with each shorter keep-alive, longest first.
-    pub(super) fn shorter_keep_alives(self) -> impl Iterator<Item = Tuning> {
+    pub(super) fn shorter_keep_alives(self) -> impl Iterator<Item = ClientTuning> {
         KEEP_ALIVES_S
             .into_iter()
             .filter(move |seconds| self.keep_alive_s.is_none_or(|current| *seconds < current))
-            .map(move |seconds| Tuning { keep_alive_s: Some(seconds), ..self })
+            .map(move |seconds| ClientTuning { keep_alive_s: Some(seconds), ..self })
     }
 
     pub(super) fn apply(self, deployment: &Deployment) -> Deployment {
         let mut tuned = deployment.clone();
         for group in &mut tuned.clients {
             if self.changes_session(group) {
-                group.session = Session::Kept;
+                group.session = SessionKind::Kept;
             }
             if let Some(seconds) = self.keep_alive_s.filter(|_| self.changes_keep_alive(group)) {
                 group.keep_alive_s = seconds;

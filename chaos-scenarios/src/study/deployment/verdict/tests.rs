@@ -1,7 +1,7 @@
-use super::Effort;
+use super::SearchBudget;
 use crate::study::deployment::Deployment;
-use crate::study::experiment::Costs;
-use sim::measure::Operations;
+use crate::study::experiment::CpuCosts;
+use sim::measure::PerOperation;
 
 /// The recorder's index is odd and no multiple of three, so the file does not place it at the faulty node.
 const LAB: &str = "about = ''\nnodes = 3\nseconds = 12\n\
@@ -10,10 +10,11 @@ const LAB: &str = "about = ''\nnodes = 3\nseconds = 12\n\
 
 #[track_caller]
 fn expect(file: &str, cost_us: f64, parts: &[&str]) -> String {
-    let cpu_us = Operations::from_array(Operations::default().to_array().map(|_| cost_us));
-    let costs_us = Costs { cpu_us, ..Costs::default() };
+    let cpu_us = PerOperation::from_array(PerOperation::default().to_array().map(|_| cost_us));
+    let costs_us = CpuCosts { cpu_us, ..CpuCosts::default() };
     let model = Deployment::parse(&format!("profile = 'generic'\n{file}")).expect("the file is valid");
-    let (text, candidates) = super::verdict(&model, costs_us, Effort { first_seed: 0, seeds: 1, jobs: 1 });
+    let (text, candidates) =
+        super::verdict(&model, costs_us, SearchBudget { first_seed: 0, seeds: 1, jobs: 1 });
     assert!(parts.iter().all(|part| text.contains(part)), "{parts:?}:\n{text}");
     let passed = candidates.iter().position(|candidate| candidate.meets_targets);
     assert_eq!(passed, text.contains("Choose").then(|| candidates.len() - 1), "{candidates:?}");

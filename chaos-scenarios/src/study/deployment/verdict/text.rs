@@ -1,15 +1,15 @@
 //! Formats the result of the search, with one statement on each line.
 
 use super::design::{Design, nodes_down};
-use super::trial::{Condition, Evaluator, HEADROOM, Miss, Target, Trial};
-use crate::study::deployment::file::{Clients, Deployment};
-use crate::study::deployment::targets::Targets;
+use super::trial::{DesignEvaluator, DesignTrial, HEADROOM, MissedTarget, ServiceTarget, TestCondition};
+use crate::study::deployment::file::{ClientGroup, Deployment};
+use crate::study::deployment::targets::ServiceTargets;
 use crate::study::experiment::page::format_value;
-use crate::study::experiment::{Estimate, Estimates, FaultClass, Metric, estimates, significant};
+use crate::study::experiment::{Estimate, FaultClass, Metric, MetricEstimates, estimates, significant};
 use quorate_common::noun::counted;
 
 /// The verdict on `trials`, of which only the last can have met the targets.
-pub(super) fn verdict(evaluator: &Evaluator<'_>, trials: &[Trial]) -> String {
+pub(super) fn verdict(evaluator: &DesignEvaluator<'_>, trials: &[DesignTrial]) -> String {
     let mut lines = vec![targets(evaluator)];
     match trials.last().filter(|trial| trial.miss.is_none()) {
         Some(chosen) => recommend(evaluator, chosen, trials, &mut lines),
@@ -28,42 +28,44 @@ pub(super) fn verdict(evaluator: &Evaluator<'_>, trials: &[Trial]) -> String {
 }
 
 /// The last column of the trial's row.
-pub(super) fn outcome(trial: &Trial) -> String {
-    let Some(Miss { target, value }) = trial.miss else { return "meets all".to_owned() };
+pub(super) fn outcome(trial: &DesignTrial) -> String {
+    let Some(MissedTarget { target, value }) = trial.miss else { return "meets all".to_owned() };
     let missed = match target {
-        Target::Loss => "misses loss_percent",
-        Target::Throughput => &format!("falls behind ({} %)", figure(value)),
-        Target::SharedSubscriptions => "splits $share",
-        Target::Qos0Loss => "misses qos0_loss_percent",
-        Target::Delay => "misses delay_s",
-        Target::Latency | Target::LocalLatency => &format!("misses latency_ms ({})", figure(value)),
+        ServiceTarget::Loss => "misses loss_percent",
+        ServiceTarget::Throughput => &format!("falls behind ({} %)", figure(value)),
+        ServiceTarget::SharedSubscriptions => "splits $share",
+        ServiceTarget::Qos0Loss => "misses qos0_loss_percent",
+        ServiceTarget::Delay => "misses delay_s",
+        ServiceTarget::Latency | ServiceTarget::LocalLatency => {
+            &format!("misses latency_ms ({})", figure(value))
+        }
     };
     let condition = match trial.last().condition {
-        Condition::Fault(FaultClass::None) => "no fault",
-        Condition::Fault(fault) => fault.name(),
-        Condition::LoadTest => "load test",
+        TestCondition::Fault(FaultClass::None) => "no fault",
+        TestCondition::Fault(fault) => fault.name(),
+        TestCondition::LoadTest => "load test",
     };
     format!("{condition}: {missed}")
 }
 
 /// The runs of the chosen design that the verdict quotes in addition to its worst figures.
-pub(super) fn quoted_runs(trial: &Trial) -> Vec<(String, Estimates)> {
+pub(super) fn quoted_runs(trial: &DesignTrial) -> Vec<(String, MetricEstimates)> {
     let runs = trial.runs.iter().filter(|_| trial.miss.is_none());
     let rows = runs.filter_map(|run| {
         let name = match run.condition {
-            Condition::Fault(FaultClass::None) => "no fault".to_owned(),
-            Condition::LoadTest => {
+            TestCondition::Fault(FaultClass::None) => "no fault".to_owned(),
+            TestCondition::LoadTest => {
                 format!("load test, steady p99 {} ms", cell(*run.sample.get(&Metric::SteadyP99Ms)?))
             }
-            Condition::Fault(_) => return None,
+            TestCondition::Fault(_) => return None,
         };
         Some((name, estimates(std::slice::from_ref(&run.sample))))
     });
     rows.collect()
 }
 
-fn targets(evaluator: &Evaluator<'_>) -> String {
-    let Targets { loss_percent, qos0_loss_percent, latency_ms, delay_s, .. } = evaluator.targets;
+fn targets(evaluator: &DesignEvaluator<'_>) -> String {
+    let ServiceTargets { loss_percent, qos0_loss_percent, latency_ms, delay_s, .. } = evaluator.targets;
     let failures: Vec<&str> = evaluator.failures.iter().map(|failure| failure.name()).collect();
     let qos0 =
         if *qos0_loss_percent < 100.0 { &format!(", qos0_loss_percent = {qos0_loss_percent}") } else { "" };
@@ -73,7 +75,12 @@ fn targets(evaluator: &Evaluator<'_>) -> String {
     )
 }
 
-fn recommend(evaluator: &Evaluator<'_>, chosen: &Trial, trials: &[Trial], lines: &mut Vec<String>) {
+fn recommend(
+    evaluator: &DesignEvaluator<'_>,
+    chosen: &DesignTrial,
+    trials: &[DesignTrial],
+    lines: &mut Vec<String>,
+) {
     let (design, worst) = (&chosen.design, chosen.figures());
     let machines = design.layout.nodes();
     lines.push(format!("Choose {}.", name(design)));
@@ -107,7 +114,7 @@ fn recommend(evaluator: &Evaluator<'_>, chosen: &Trial, trials: &[Trial], lines:
         let run = chosen.runs.iter().find(|run| run.condition == condition);
         run.and_then(|run| run.sample.get(&metric)).map_or("-".to_owned(), |value| cell(*value))
     };
-    let fault_free = Condition::Fault(FaultClass::None);
+    let fault_free = TestCondition::Fault(FaultClass::None);
     lines.push(format!(
         "The price is {} with one core, {} kB/s of cluster traffic, and a median \
          latency of {} ms.",
@@ -118,7 +125,7 @@ fn recommend(evaluator: &Evaluator<'_>, chosen: &Trial, trials: &[Trial], lines:
     lines.push(format!(
         "In the load test, with {}{HEADROOM} times the CPU costs, the steady p99 is {} ms.",
         ["", "one node down and ", "two nodes down and "][nodes_down(&evaluator.failures) as usize],
-        value(Condition::LoadTest, Metric::SteadyP99Ms),
+        value(TestCondition::LoadTest, Metric::SteadyP99Ms),
     ));
     if design.replicas().is_none() {
         lines.push("Sessions are not replicated: a lost disk takes its queued messages with it.".to_owned());
@@ -129,8 +136,8 @@ fn recommend(evaluator: &Evaluator<'_>, chosen: &Trial, trials: &[Trial], lines:
 }
 
 /// The trial with the least severe miss, among those with fewer than `machines`.
-fn closest(trials: &[Trial], machines: u32) -> Option<(&Trial, Miss)> {
-    let rank = |miss: Miss| (miss.target, -miss.value);
+fn closest(trials: &[DesignTrial], machines: u32) -> Option<(&DesignTrial, MissedTarget)> {
+    let rank = |miss: MissedTarget| (miss.target, -miss.value);
     trials
         .iter()
         .filter(|trial| trial.design.layout.nodes() < machines)
@@ -149,7 +156,7 @@ fn name(design: &Design) -> String {
         _ if layout.is_bridged => {
             format!("a bridged `ownership` cluster of {nodes} nodes{replicas} at each site")
         }
-        _ if layout.apart_ms > 0 && layout.sites > 1 => {
+        _ if layout.site_latency_ms > 0 && layout.sites > 1 => {
             format!("`{architecture}` on {nodes} nodes{replicas} across {} sites", nodes.min(layout.sites))
         }
         _ => format!("`{architecture}` on {nodes} nodes{replicas}"),
@@ -159,7 +166,7 @@ fn name(design: &Design) -> String {
 /// The changes to the clients, as keys of the deployment file.
 fn settings(deployment: &Deployment, Design { tuning, .. }: &Design) -> Option<String> {
     let mut settings = Vec::new();
-    let mut add = |setting: &str, is_changed: &dyn Fn(&Clients) -> bool| {
+    let mut add = |setting: &str, is_changed: &dyn Fn(&ClientGroup) -> bool| {
         let groups = deployment.clients.iter().filter(|group| is_changed(group));
         let names: Vec<String> = groups.map(|group| format!("`{}`", group.name.escape_debug())).collect();
         match names.len() {
@@ -177,7 +184,7 @@ fn settings(deployment: &Deployment, Design { tuning, .. }: &Design) -> Option<S
     (!settings.is_empty()).then(|| settings.join(", and "))
 }
 
-fn harm(trial: &Trial, Miss { target, value }: Miss) -> String {
+fn harm(trial: &DesignTrial, MissedTarget { target, value }: MissedTarget) -> String {
     let (run, shown) = (trial.last(), figure(value));
     let losses = |lost: Metric, kind: &str| {
         let share = |metric: Metric| run.sample.get(&metric).copied().filter(|it| *it > 0.0).map(cell);
@@ -188,32 +195,34 @@ fn harm(trial: &Trial, Miss { target, value }: Miss) -> String {
         parts.into_iter().flatten().collect::<Vec<_>>().join(" and ")
     };
     let harm = match target {
-        Target::Loss => losses(Metric::LostPercent, "QoS 1 and 2"),
-        Target::Throughput => format!("fails to make {shown} % of the deliveries"),
-        Target::SharedSubscriptions => {
+        ServiceTarget::Loss => losses(Metric::LostPercent, "QoS 1 and 2"),
+        ServiceTarget::Throughput => format!("fails to make {shown} % of the deliveries"),
+        ServiceTarget::SharedSubscriptions => {
             format!("serves shared subscriptions at each site, with {shown} % duplicates")
         }
-        Target::Qos0Loss => losses(Metric::LostQos0Percent, "QoS 0"),
-        Target::Delay => format!("delays a reading by {} s", figure(value / 1_000.0)),
-        Target::Latency => format!("has a steady p99 of {shown} ms"),
-        Target::LocalLatency => format!("has a steady p99 of {shown} ms within a site"),
+        ServiceTarget::Qos0Loss => losses(Metric::LostQos0Percent, "QoS 0"),
+        ServiceTarget::Delay => format!("delays a reading by {} s", figure(value / 1_000.0)),
+        ServiceTarget::Latency => format!("has a steady p99 of {shown} ms"),
+        ServiceTarget::LocalLatency => format!("has a steady p99 of {shown} ms within a site"),
     };
     match run.condition {
-        Condition::Fault(FaultClass::None) => format!("{harm} without a fault"),
-        Condition::Fault(FaultClass::SlowLink) => format!("{harm} with a slow link"),
-        Condition::Fault(fault) => format!("{harm} when {}", fault.words()),
-        Condition::LoadTest => format!("{harm} in the load test"),
+        TestCondition::Fault(FaultClass::None) => format!("{harm} without a fault"),
+        TestCondition::Fault(FaultClass::SlowLink) => format!("{harm} with a slow link"),
+        TestCondition::Fault(fault) => format!("{harm} when {}", fault.words()),
+        TestCondition::LoadTest => format!("{harm} in the load test"),
     }
 }
 
-fn remedy(target: Target) -> &'static str {
+fn remedy(target: ServiceTarget) -> &'static str {
     match target {
-        Target::Loss => "Raise `loss_percent`, or publish less often: a client's buffer is limited.",
-        Target::Throughput => "Lower the load, or spread the busiest topic or subscriber.",
-        Target::SharedSubscriptions => "Give each site a shared subscription to its own topics.",
-        Target::Qos0Loss => "Raise `qos0_loss_percent`, or use `qos = 1`.",
-        Target::Delay => "Raise `delay_s`: clients need time to notice a failed node, and to try the next.",
-        Target::Latency | Target::LocalLatency => {
+        ServiceTarget::Loss => "Raise `loss_percent`, or publish less often: a client's buffer is limited.",
+        ServiceTarget::Throughput => "Lower the load, or spread the busiest topic or subscriber.",
+        ServiceTarget::SharedSubscriptions => "Give each site a shared subscription to its own topics.",
+        ServiceTarget::Qos0Loss => "Raise `qos0_loss_percent`, or use `qos = 1`.",
+        ServiceTarget::Delay => {
+            "Raise `delay_s`: clients need time to notice a failed node, and to try the next."
+        }
+        ServiceTarget::Latency | ServiceTarget::LocalLatency => {
             "Raise `latency_ms`, keep traffic within a site, or spread the busiest topic or subscriber."
         }
     }

@@ -15,9 +15,9 @@ pub(super) const WORKER_FLAG: &str = "--idle-worker";
 const CONNACK: [u8; 4] = [0x20, 2, 0, 0];
 
 /// A worker process. Dropping it closes its connections.
-pub(super) struct Worker(Child);
+pub(super) struct WorkerProcess(Child);
 
-impl Worker {
+impl WorkerProcess {
     /// Returns once the broker at `address` has accepted `count` clients.
     pub(super) fn start(address: &str, count: u32) -> Result<Self> {
         let spawn_error = |source| Error::Spawn { command: format!("xtask measure {WORKER_FLAG}"), source };
@@ -28,7 +28,7 @@ impl Worker {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn();
-        let mut worker = Worker(child.map_err(spawn_error)?);
+        let mut worker = WorkerProcess(child.map_err(spawn_error)?);
         let stdout = worker.0.stdout.take().expect("stdout is piped");
         match BufReader::new(stdout).read_line(&mut String::new()).map_err(spawn_error)? {
             0 => Err(Error::Check(format!(
@@ -39,7 +39,7 @@ impl Worker {
     }
 }
 
-impl Drop for Worker {
+impl Drop for WorkerProcess {
     fn drop(&mut self) {
         // `wait` closes the worker's standard input, which ends it.
         let _ = self.0.wait();

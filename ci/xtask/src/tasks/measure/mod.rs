@@ -3,13 +3,13 @@
 mod idle_clients;
 mod testbed;
 
-use super::Task;
+use super::Subcommand;
 use crate::error::{Error, Result};
 use crate::{args, cargo};
 use std::num::NonZeroU32;
 use testbed::{CLUSTER, STANDALONE, Testbed, addresses};
 
-pub(super) const TASK: Task = Task { name: "measure", help: HELP, run };
+pub(super) const TASK: Subcommand = Subcommand { name: "measure", help: HELP, run };
 
 const HELP: &str = "\
 Measures the figures of docs/reference/performance.md with `quorate bench`.
@@ -107,7 +107,7 @@ fn idle(testbed: &mut Testbed, clients: u32) -> Result<()> {
     let mut workers = Vec::new();
     for address in addresses(&hosts) {
         eprintln!("connecting {clients} clients to {address}");
-        workers.push(idle_clients::Worker::start(&address, clients)?);
+        workers.push(idle_clients::WorkerProcess::start(&address, clients)?);
     }
     testbed.wait_until_serving(&CLUSTER)?;
     let clients = i64::from(clients);

@@ -5,15 +5,15 @@ mod suite;
 use crate::args::{self, Args};
 use crate::error::{Error, Result};
 use crate::process::{self, CommandExt};
-use crate::sample::{self, Sample};
-use crate::sandbox::{Change, Fate, Sandbox};
+use crate::sample::{self, SampleOptions};
+use crate::sandbox::{BuildSandbox, BuildStrategy, SourceChange};
 use crate::{cargo, files, markdown};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
 use std::path::PathBuf;
-use suite::{Suite, Verdict};
+use suite::{MutantVerdict, TestSuite};
 
 pub(super) const HELP: &str = "\
 Runs mutation tests on the core and records the surviving mutants.
@@ -40,10 +40,10 @@ const NOT_MUTATED: &[&str] =
 
 pub(super) fn run(args: &[String]) -> Result<()> {
     let mut args = Args(args.to_vec());
-    let sample = Sample::parse(&mut args)?;
+    let sample = SampleOptions::parse(&mut args)?;
     let [] = args::positional(&args.0)?;
     let previous = markdown::section(PAGE, SECTION)?;
-    let (sandbox, commit) = (Sandbox::open("mutants")?, sample::commit()?);
+    let (sandbox, commit) = (BuildSandbox::open("mutants")?, sample::commit()?);
     let listing = cargo::list_mutants(MUTATED, NOT_MUTATED).read()?;
     let mut listed: Vec<Value> =
         serde_json::from_str(&listing).map_err(|error| Error::format("cargo mutants", error.to_string()))?;
@@ -61,26 +61,27 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     files::write(&list, Value::from(listed).to_string())?;
     let mutants = sandbox.mutate_switched(&list)?;
 
-    let (detected, unviable) = (Journal(journals.join("noticed")), Journal(journals.join("refused")));
+    let (detected, unviable) =
+        (MutantJournal(journals.join("noticed")), MutantJournal(journals.join("refused")));
     let known = &detected.names()? | &unviable.names()?;
-    let untested = |fate| -> Vec<&Change> {
+    let untested = |fate| -> Vec<&SourceChange> {
         mutants.iter().filter(|mutant| mutant.fate == fate && !known.contains(&mutant.name)).collect()
     };
-    untested(Fate::Refused).iter().try_for_each(|mutant| unviable.add(mutant))?;
-    let suite = Suite::measure(&sandbox)?;
-    let judge = |mutant: &Change| {
+    untested(BuildStrategy::Refused).iter().try_for_each(|mutant| unviable.add(mutant))?;
+    let suite = TestSuite::measure(&sandbox)?;
+    let judge = |mutant: &SourceChange| {
         match suite.judge(mutant)? {
-            Verdict::Detected(test) => {
+            MutantVerdict::Detected(test) => {
                 println!("detected: {} ({test})", mutant.name);
                 detected.add(mutant)?;
             }
-            Verdict::Survived => println!("survived: {}", mutant.name),
-            Verdict::Unreached => println!("survived: {} (not reached)", mutant.name),
+            MutantVerdict::Survived => println!("survived: {}", mutant.name),
+            MutantVerdict::Unreached => println!("survived: {} (not reached)", mutant.name),
         }
         Ok(())
     };
-    process::parallel_map(&untested(Fate::Switched), |&mutant| judge(mutant))?;
-    for mutant in untested(Fate::Alone) {
+    process::parallel_map(&untested(BuildStrategy::Switched), |&mutant| judge(mutant))?;
+    for mutant in untested(BuildStrategy::Alone) {
         sandbox.mutate(&list, mutant)?;
         match suite::rebuild(&sandbox) {
             Err(Error::Command { stderr, .. }) if cargo::core_failed_to_compile(&stderr) => {
@@ -93,7 +94,7 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     let (detected, unviable) = (detected.names()?, unviable.names()?);
     let viable: Vec<&str> = mutants
         .iter()
-        .filter(|mutant| mutant.fate != Fate::Refused && !unviable.contains(&mutant.name))
+        .filter(|mutant| mutant.fate != BuildStrategy::Refused && !unviable.contains(&mutant.name))
         .map(|mutant| mutant.name.as_str())
         .collect();
     let survivors: Vec<&str> = viable.iter().copied().filter(|name| !detected.contains(*name)).collect();
@@ -107,9 +108,9 @@ pub(super) fn run(args: &[String]) -> Result<()> {
 }
 
 /// A file of mutant names, one on each line, that lets a later run continue where this one stopped.
-struct Journal(PathBuf);
+struct MutantJournal(PathBuf);
 
-impl Journal {
+impl MutantJournal {
     fn names(&self) -> Result<BTreeSet<String>> {
         if !self.0.exists() {
             return Ok(BTreeSet::new());
@@ -117,7 +118,7 @@ impl Journal {
         Ok(files::read(&self.0)?.lines().map(str::to_owned).collect())
     }
 
-    fn add(&self, mutant: &Change) -> Result<()> {
+    fn add(&self, mutant: &SourceChange) -> Result<()> {
         let file = File::options().append(true).create(true).open(&self.0);
         file.and_then(|mut file| file.write_all(format!("{}\n", mutant.name).as_bytes()))
             .map_err(Error::file(&self.0))
@@ -132,7 +133,7 @@ fn score(all: usize, viable: usize, survivors: usize) -> String {
     )
 }
 
-fn sample_score(sample: &Sample, population: usize, viable: usize, survivors: usize) -> String {
+fn sample_score(sample: &SampleOptions, population: usize, viable: usize, survivors: usize) -> String {
     let (low, high) = sample::confidence_interval(viable - survivors, viable);
     let (low, high, options) = (low.floor(), high.ceil(), sample.options());
     let score = score(population.min(sample.size), viable, survivors);
@@ -184,7 +185,7 @@ mod tests {
         let expected = "a sample of the 900 mutants (`--sample 120 --sample-key k`).\n\
                         120 mutants, of which 100 compile. 95 of these are detected, or 95 %; 5 survive.\n\
                         The 95 % confidence interval of the score is 88 % to 98 %.\n";
-        assert_eq!(sample_score(&Sample { size: 120, key: "k".into() }, 900, 100, 5), expected);
+        assert_eq!(sample_score(&SampleOptions { size: 120, key: "k".into() }, 900, 100, 5), expected);
     }
 
     #[test]

@@ -5,9 +5,9 @@
 
 use crate::cargo;
 use crate::error::{Error, Result};
-use crate::process::{self, Captured, CommandExt};
-use crate::sandbox::{CHANGE_VARIABLE, Change, Fate, Sandbox};
-use crate::search::Stage;
+use crate::process::{self, CapturedOutput, CommandExt};
+use crate::sandbox::{BuildSandbox, BuildStrategy, CHANGE_VARIABLE, SourceChange};
+use crate::search::SearchStage;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -39,33 +39,33 @@ const HANG_MARGIN: Duration = Duration::from_secs(10);
 
 /// One test, or one batch of seeds.
 #[derive(Debug, PartialEq)]
-struct Test {
+struct TestCase {
     program: PathBuf,
     dir: PathBuf,
     args: Vec<String>,
 }
 
-struct Baseline {
-    test: Test,
+struct TestBaseline {
+    test: TestCase,
     duration: Duration,
     /// The numbers of the mutants that the test reaches.
     reached: BTreeSet<String>,
 }
 
 /// The tests with their baselines, the fastest first.
-pub(super) struct Suite(Vec<Baseline>);
+pub(super) struct TestSuite(Vec<TestBaseline>);
 
 /// The result of the suite for one mutant.
-pub(super) enum Verdict {
+pub(super) enum MutantVerdict {
     /// The arguments of the first test that failed.
     Detected(String),
     Survived,
     Unreached,
 }
 
-impl Suite {
+impl TestSuite {
     /// Builds the tests from the sandbox's sources, and runs each without a mutant.
-    pub(super) fn measure(sandbox: &Sandbox) -> Result<Self> {
+    pub(super) fn measure(sandbox: &BuildSandbox) -> Result<Self> {
         let tests = build(sandbox)?;
         eprintln!("running {} tests without a mutant", tests.len());
         let results = process::parallel_map(&tests, |test| {
@@ -74,34 +74,34 @@ impl Suite {
             let reached = output.stderr.lines().filter_map(|line| line.strip_prefix(REACHED_PREFIX));
             Ok((start.elapsed(), reached.map(str::to_owned).collect()))
         })?;
-        let baseline = |(test, (duration, reached))| Baseline { test, duration, reached };
-        let mut baselines: Vec<Baseline> = tests.into_iter().zip(results).map(baseline).collect();
+        let baseline = |(test, (duration, reached))| TestBaseline { test, duration, reached };
+        let mut baselines: Vec<TestBaseline> = tests.into_iter().zip(results).map(baseline).collect();
         baselines.sort_by_key(|baseline| baseline.duration);
-        Ok(Suite(baselines))
+        Ok(TestSuite(baselines))
     }
 
     /// Runs the tests that may detect `mutant`, until one fails. A mutant without a run-time switch must have
     /// been applied and [built](rebuild).
-    pub(super) fn judge(&self, mutant: &Change) -> Result<Verdict> {
-        let is_switched = mutant.fate == Fate::Switched;
-        let mut verdict = Verdict::Unreached;
-        for Baseline { test, duration, reached } in &self.0 {
+    pub(super) fn judge(&self, mutant: &SourceChange) -> Result<MutantVerdict> {
+        let is_switched = mutant.fate == BuildStrategy::Switched;
+        let mut verdict = MutantVerdict::Unreached;
+        for TestBaseline { test, duration, reached } in &self.0 {
             if is_switched && !reached.contains(&mutant.number) {
                 continue;
             }
             if !test.run(&mutant.number, *duration * HANG_FACTOR + HANG_MARGIN)?.status.success() {
-                return Ok(Verdict::Detected(test.args.join(" ")));
+                return Ok(MutantVerdict::Detected(test.args.join(" ")));
             }
-            verdict = Verdict::Survived;
+            verdict = MutantVerdict::Survived;
         }
         Ok(verdict)
     }
 }
 
-impl Test {
+impl TestCase {
     /// Runs the test with limits on CPU time and memory. Unlike a limit on elapsed time, these do not turn a
     /// busy host into a detection.
-    fn run(&self, change: &str, cpu_time_max: Duration) -> Result<Captured> {
+    fn run(&self, change: &str, cpu_time_max: Duration) -> Result<CapturedOutput> {
         let limits = format!("ulimit -v 16000000 && ulimit -t {}", cpu_time_max.as_secs());
         Command::new("sh")
             .args(["-c", &format!("{limits} && exec \"$0\" \"$@\"")])
@@ -117,11 +117,11 @@ impl Test {
 }
 
 /// Builds the test executables and `chaos` from the sandbox's sources.
-pub(super) fn rebuild(sandbox: &Sandbox) -> Result<()> {
+pub(super) fn rebuild(sandbox: &BuildSandbox) -> Result<()> {
     build(sandbox).map(drop)
 }
 
-fn build(sandbox: &Sandbox) -> Result<Vec<Test>> {
+fn build(sandbox: &BuildSandbox) -> Result<Vec<TestCase>> {
     let artifacts = sandbox.enter(cargo::build_core_tests_as_json()).capture()?.success()?.stdout;
     let mut tests = Vec::new();
     for Executable { path, dir, is_test } in artifacts.lines().filter_map(Executable::parse) {
@@ -134,7 +134,7 @@ fn build(sandbox: &Sandbox) -> Result<Vec<Test>> {
             false if path.ends_with("chaos") => campaign_batches(),
             _ => Vec::new(),
         };
-        tests.extend(args.into_iter().map(|args| Test { program: path.clone(), dir: dir.clone(), args }));
+        tests.extend(args.into_iter().map(|args| TestCase { program: path.clone(), dir: dir.clone(), args }));
     }
     if tests.is_empty() { Err(Error::format("cargo test --no-run", "no tests")) } else { Ok(tests) }
 }
@@ -142,7 +142,7 @@ fn build(sandbox: &Sandbox) -> Result<Vec<Test>> {
 fn campaign_batches() -> Vec<Vec<String>> {
     let batches = CAMPAIGNS.into_iter().flat_map(|(selection, seeds)| {
         (0..seeds / BATCH_SEEDS).map(|batch| {
-            let stage = Stage::new(selection, batch * BATCH_SEEDS..(batch + 1) * BATCH_SEEDS);
+            let stage = SearchStage::new(selection, batch * BATCH_SEEDS..(batch + 1) * BATCH_SEEDS);
             [stage.arguments(), vec!["--until-failure".to_owned()]].concat()
         })
     });
@@ -183,18 +183,23 @@ mod tests {
 
     #[test]
     fn only_tests_that_reach_a_mutant_judge_it() {
-        let baseline = |script: &str, reached: &[&str]| Baseline {
-            test: Test { program: "sh".into(), dir: "/".into(), args: vec!["-c".into(), script.into()] },
+        let baseline = |script: &str, reached: &[&str]| TestBaseline {
+            test: TestCase { program: "sh".into(), dir: "/".into(), args: vec!["-c".into(), script.into()] },
             duration: Duration::ZERO,
             reached: reached.iter().map(|&number| number.to_owned()).collect(),
         };
-        let suite = Suite(vec![baseline("[ $QUORATE_CHANGE != 1 ]", &["1", "2"]), baseline("false", &["4"])]);
+        let suite =
+            TestSuite(vec![baseline("[ $QUORATE_CHANGE != 1 ]", &["1", "2"]), baseline("false", &["4"])]);
         let judge = |number: &str, fate| {
-            suite.judge(&Change { number: number.to_owned(), fate, name: String::new() }).unwrap()
+            suite.judge(&SourceChange { number: number.to_owned(), fate, name: String::new() }).unwrap()
         };
-        assert!(matches!(judge("1", Fate::Switched), Verdict::Detected(test) if test.contains("!= 1")));
-        assert!(matches!(judge("2", Fate::Switched), Verdict::Survived));
-        assert!(matches!(judge("3", Fate::Switched), Verdict::Unreached));
-        assert!(matches!(judge("3", Fate::Alone), Verdict::Detected(test) if test == "-c false"));
+        assert!(
+            matches!(judge("1", BuildStrategy::Switched), MutantVerdict::Detected(test) if test.contains("!= 1"))
+        );
+        assert!(matches!(judge("2", BuildStrategy::Switched), MutantVerdict::Survived));
+        assert!(matches!(judge("3", BuildStrategy::Switched), MutantVerdict::Unreached));
+        assert!(
+            matches!(judge("3", BuildStrategy::Alone), MutantVerdict::Detected(test) if test == "-c false")
+        );
     }
 }

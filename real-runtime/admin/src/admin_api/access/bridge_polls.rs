@@ -1,6 +1,6 @@
 //! Polls the members for their reports on each bridge. The reports determine which member runs the bridge.
 
-use crate::admin_api::state::Server;
+use crate::admin_api::state::ApiServer;
 use broker_core::internal::bridge::MemberReport;
 use quorate_node::node::Node;
 use quorate_node::node::member_calls::MemberCall;
@@ -31,7 +31,7 @@ impl MemberCall for AwaitBridgeSubscriptions {
     type Response = ();
 }
 
-pub(super) fn register(server: &Server) {
+pub(super) fn register(server: &ApiServer) {
     let calls = server.cluster.node().borrow().member_calls();
     let node = server.cluster.node().clone();
     calls.register(async move |ReportBridges(names)| Ok(node.borrow_mut().report_bridges(&names)));
@@ -43,7 +43,7 @@ pub(super) fn register(server: &Server) {
 }
 
 /// Polls all members periodically, as long as this node has a bridge configured.
-pub(super) async fn run(server: Rc<Server>) {
+pub(super) async fn run(server: Rc<ApiServer>) {
     loop {
         sleep(POLL_INTERVAL).await;
         let request = ReportBridges(server.cluster.node().borrow().bridge_names());

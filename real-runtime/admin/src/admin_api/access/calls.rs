@@ -1,6 +1,6 @@
 //! The calls between members (RPCs) for administering users, rules and security settings.
 
-use crate::admin_api::state::Server;
+use crate::admin_api::state::ApiServer;
 use broker_core::internal::base::collect::CollectBTree as _;
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::access::NodeReload;
@@ -72,7 +72,7 @@ impl MemberCall for ReloadFiles {
     type Response = NodeReload;
 }
 
-pub(super) fn register(server: &Rc<Server>) {
+pub(super) fn register(server: &Rc<ApiServer>) {
     let calls = server.cluster.node().borrow().member_calls();
     let node = server.cluster.node().clone();
     calls.register(async move |AwaitRevision(revision)| {
@@ -91,14 +91,14 @@ pub(super) fn register(server: &Rc<Server>) {
     calls.register(async move |SecurityDigests| Ok(security_digests(&shared)));
 }
 
-fn find_users(server: &Server, mut names: BTreeSet<String>) -> FoundUsers {
+fn find_users(server: &ApiServer, mut names: BTreeSet<String>) -> FoundUsers {
     let node = server.cluster.node().borrow();
     let (settings, accepts_certificates) = (node.settings(), server.listeners().have_certificate_users());
     names.retain(|name| users::exists(node.file_access(), &settings, name));
     FoundUsers { with_password: names, accepts_certificates }
 }
 
-fn security_digests(server: &Server) -> BTreeMap<String, String> {
+fn security_digests(server: &ApiServer) -> BTreeMap<String, String> {
     let [passwords, acl] = server.cluster.node().borrow().file_digests().clone();
     let [client_ca, cluster_ca] = [PeerKind::Clients(ListenerSource::Shorthand), PeerKind::Members]
         .map(|kind| server.keys.trust_digest(kind));
@@ -130,7 +130,7 @@ fn security_digests(server: &Server) -> BTreeMap<String, String> {
 
 /// Digests of the protocol, login policy and trusted CAs of each `[[listener]]` table, by port, for
 /// comparison with other members. Members need not have the same ports.
-fn listener_digests(server: &Server) -> impl Iterator<Item = (String, String)> {
+fn listener_digests(server: &ApiServer) -> impl Iterator<Item = (String, String)> {
     let mut ports: BTreeMap<u16, BTreeSet<String>> = BTreeMap::new();
     for listener in server.listeners().iter().filter(|listener| listener.source != ListenerSource::Shorthand)
     {

@@ -1,7 +1,7 @@
 //! Compares the files and security settings of the members, for the alert `settings_differ`.
 
 use super::calls::SecurityDigests;
-use crate::admin_api::state::Server;
+use crate::admin_api::state::ApiServer;
 use broker_core::ids::NodeId;
 use quorate_common::noun::plural;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ const COMPARISON_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Periodically compares the members' security settings, and stores the differences in the local node for its
 /// alerts. Members that do not respond are left out.
-pub(super) async fn watch(server: Rc<Server>) {
+pub(super) async fn watch(server: Rc<ApiServer>) {
     loop {
         sleep(COMPARISON_INTERVAL).await;
         let responses = server.cluster.call_all(&SecurityDigests).await;

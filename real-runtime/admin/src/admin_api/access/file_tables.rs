@@ -2,7 +2,7 @@
 //! `settings_differ`. Also collects each member's alerts and clock.
 
 use super::drift::node_list;
-use crate::admin_api::state::Server;
+use crate::admin_api::state::ApiServer;
 use crate::alerts::clock_offsets;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
@@ -10,7 +10,7 @@ use quorate_common::admin_types::to_json;
 use quorate_common::config::definitions::DestinationOptions;
 use quorate_node::access::definitions::{BRIDGE_PREFIX, DESTINATION_PREFIX, is_replicated};
 use quorate_node::node::member_calls::MemberCall;
-use quorate_node::observability::alert_routing::{MemberAlerts, TableDifference};
+use quorate_node::observability::alert_routing::{ConfigDifference, MemberAlerts};
 use quorate_node::observability::alert_tracker::AlertHost as _;
 use quorate_node::util::clock;
 use serde::{Deserialize, Serialize};
@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep};
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The digests of the bridges, or of the alert destinations, in one member's configuration file, by name.
-type Digests = BTreeMap<String, String>;
+type ConfigDigests = BTreeMap<String, String>;
 
 /// Asks a member for the bridges and alert destinations in its configuration file.
 #[derive(Serialize, Deserialize)]
@@ -32,23 +32,23 @@ pub(in crate::admin_api) struct ListFileTables;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(in crate::admin_api) struct FileTables {
-    pub(in crate::admin_api) bridges: Digests,
-    pub(in crate::admin_api) destinations: Digests,
+pub(in crate::admin_api) struct ConfigFileTables {
+    pub(in crate::admin_api) bridges: ConfigDigests,
+    pub(in crate::admin_api) destinations: ConfigDigests,
     alerts: MemberAlerts,
 }
 
 impl MemberCall for ListFileTables {
     const NAME: &'static str = "file_tables";
-    type Response = FileTables;
+    type Response = ConfigFileTables;
 }
 
-pub(super) fn register(server: &Rc<Server>) {
+pub(super) fn register(server: &Rc<ApiServer>) {
     let shared = server.clone();
     server.cluster.node().borrow().member_calls().register(async move |ListFileTables| Ok(list(&shared)));
 }
 
-fn list(server: &Server) -> FileTables {
+fn list(server: &ApiServer) -> ConfigFileTables {
     let digest =
         |value: Value| Sha256::digest(value.to_string()).iter().map(|byte| format!("{byte:02x}")).collect();
     let mut node = server.cluster.node().borrow_mut();
@@ -85,12 +85,12 @@ fn list(server: &Server) -> FileTables {
         observed,
         wall_ms: Some(clock::wall().as_millis()),
     };
-    FileTables { bridges, destinations: destinations.collect_btree(), alerts }
+    ConfigFileTables { bridges, destinations: destinations.collect_btree(), alerts }
 }
 
 /// Periodically compares the members' bridges and alert destinations, and stores the differences in the local
 /// node for its alerts. Members that do not respond are not compared.
-pub(super) async fn watch(server: Rc<Server>) {
+pub(super) async fn watch(server: Rc<ApiServer>) {
     loop {
         sleep(COMPARISON_INTERVAL).await;
         let asked_at = Instant::now();
@@ -112,7 +112,7 @@ pub(super) async fn watch(server: Rc<Server>) {
         }
         let settings = node.settings();
         let mut found = Vec::new();
-        let mut compare = |kind, command, prefix, digests: fn(&FileTables) -> &Digests| {
+        let mut compare = |kind, command, prefix, digests: fn(&ConfigFileTables) -> &ConfigDigests| {
             let members: Vec<_> = responses
                 .iter()
                 .filter_map(|(node, tables)| Some((*node, digests(tables.as_ref().ok()?))))
@@ -129,7 +129,7 @@ pub(super) async fn watch(server: Rc<Server>) {
                     "the {kind} {name} {problem}; {remedy}make the files equal and run `quorate config reload`"
                 );
                 if !is_replicated(&settings, prefix, name) {
-                    found.push(TableDifference { about: format!("{kind} {name}"), text });
+                    found.push(ConfigDifference { about: format!("{kind} {name}"), text });
                 }
             }
         };
@@ -146,7 +146,7 @@ pub(super) async fn watch(server: Rc<Server>) {
 
 /// Finds the bridges or alert destinations that differ between members, or that some members lack. Returns
 /// the name of each, with a description of the difference.
-fn differences<'m>(members: &[(NodeId, &'m Digests)]) -> Vec<(&'m str, String)> {
+fn differences<'m>(members: &[(NodeId, &'m ConfigDigests)]) -> Vec<(&'m str, String)> {
     let names: BTreeSet<&str> =
         members.iter().flat_map(|(_, digests)| digests.keys().map(String::as_str)).collect_btree();
     let describe = |name: &'m str| {
@@ -165,13 +165,13 @@ fn differences<'m>(members: &[(NodeId, &'m Digests)]) -> Vec<(&'m str, String)> 
 
 #[cfg(test)]
 mod tests {
-    use super::{Digests, NodeId, differences};
+    use super::{ConfigDigests, NodeId, differences};
 
     #[test]
     fn missing_and_different_tables_are_reported() {
         let tables: [&[(&str, &str)]; 3] =
             [&[("a", "x"), ("b", "x"), ("c", "x")], &[("a", "x"), ("b", "y")], &[("a", "x")]];
-        let digests: [Digests; 3] = tables
+        let digests: [ConfigDigests; 3] = tables
             .map(|tables| tables.iter().map(|(name, digest)| ((*name).into(), (*digest).into())).collect());
         let members: Vec<_> = (1..).map(NodeId).zip(&digests).collect();
         let expected = [

@@ -9,7 +9,7 @@ pub(super) mod password_tags;
 mod sealed;
 pub(super) mod session_cleanup;
 
-use super::state::Server;
+use super::state::ApiServer;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::task::spawn_local;
@@ -19,7 +19,7 @@ use tokio::time::sleep;
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Registers the handlers of RPCs from other members, and spawns the background tasks.
-pub(super) fn start(server: &Rc<Server>) {
+pub(super) fn start(server: &Rc<ApiServer>) {
     calls::register(server);
     file_tables::register(server);
     bridge_polls::register(server);
@@ -34,7 +34,7 @@ pub(super) fn start(server: &Rc<Server>) {
 }
 
 /// Keeps the read rules of disconnected sessions current, also after a restart or a change of leader.
-async fn review_absent_sessions(server: Rc<Server>) {
+async fn review_absent_sessions(server: Rc<ApiServer>) {
     loop {
         sleep(REVIEW_INTERVAL).await;
         server.cluster.node().borrow_mut().review_absent_sessions();

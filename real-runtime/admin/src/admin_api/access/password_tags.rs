@@ -7,13 +7,13 @@
 //! Tags are encrypted even without TLS, with a key from an ephemeral X25519 exchange and the cluster secret. So a
 //! recording of the links reveals only their approximate number, even to somebody who knows the secret.
 
-use super::sealed::{KeyPair, PublicKey, Sealed};
+use super::sealed::{KeyPair, PublicKey, SealedMessage};
 use crate::admin_api::member_handlers::register;
-use crate::admin_api::state::Server;
+use crate::admin_api::state::ApiServer;
 use broker_core::ids::NodeId;
 use futures_util::future::join_all;
 use quorate_common::secret::Secret;
-use quorate_node::auth::{PasswordCache, TagCursor, TagPage};
+use quorate_node::auth::{PasswordCache, PasswordTagCursor, PasswordTagPage};
 use quorate_node::node::member_calls::MemberCall;
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
@@ -30,33 +30,33 @@ const FIRST_PULL_INTERVAL: Duration = Duration::from_millis(25);
 const PULL_INTERVAL: Duration = Duration::from_secs(1);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Asks for the next page of a member's password cache: a [`TagPage`], encoded with postcard. The response is
-/// `None` if the cache has no new entries.
+/// Asks for the next page of a member's password cache: a [`PasswordTagPage`], encoded with postcard. The
+/// response is `None` if the cache has no new entries.
 #[derive(Serialize, Deserialize)]
 struct GetPasswordTags {
-    after: TagCursor,
+    after: PasswordTagCursor,
     recipient: PublicKey,
 }
 
 impl MemberCall for GetPasswordTags {
     const NAME: &'static str = "password_tags";
-    type Response = Option<Sealed>;
+    type Response = Option<SealedMessage>;
 }
 
 /// Keeps this node's password cache up to date with those of the other members.
 pub struct PasswordTagSync {
-    server: Rc<Server>,
+    server: Rc<ApiServer>,
     secret: Secret,
-    members: RefCell<BTreeMap<NodeId, Progress>>,
+    members: RefCell<BTreeMap<NodeId, SyncProgress>>,
 }
 
 /// How far this node has copied one member's password cache.
 #[derive(Clone, Default)]
-struct Progress {
-    cursor: TagCursor,
+struct SyncProgress {
+    cursor: PasswordTagCursor,
     /// The cursor from which to fetch again after the users change: the first page in which an entry was
     /// skipped because this node has a different password hash for the entry's user.
-    skipped: Option<TagCursor>,
+    skipped: Option<PasswordTagCursor>,
     /// The local password cache into which the entries before `cursor` were imported. Detects its
     /// replacement.
     cache: Weak<PasswordCache>,
@@ -65,7 +65,7 @@ struct Progress {
 impl PasswordTagSync {
     /// Registers the call that serves this node's password cache and, in a cluster, spawns the task that
     /// copies the other members' caches.
-    pub(in crate::admin_api) fn start(server: &Rc<Server>, secret: Secret) -> Rc<Self> {
+    pub(in crate::admin_api) fn start(server: &Rc<ApiServer>, secret: Secret) -> Rc<Self> {
         let sync = Rc::new(PasswordTagSync {
             server: server.clone(),
             secret: secret.clone(),
@@ -73,7 +73,8 @@ impl PasswordTagSync {
         });
         register(server.cluster.node(), async move |GetPasswordTags { after, recipient }, node| {
             let page = node.borrow().password_cache().and_then(|cache| cache.export(after));
-            Ok(page.and_then(|page| Sealed::new(postcard::to_allocvec(&page).ok()?, recipient, &secret)))
+            Ok(page
+                .and_then(|page| SealedMessage::new(postcard::to_allocvec(&page).ok()?, recipient, &secret)))
         });
         if server.config.cluster.is_some() {
             spawn_local(sync.clone().run());
@@ -104,7 +105,7 @@ impl PasswordTagSync {
 
     /// Imports the next page of the password cache of `member`. Returns `None` if there is no new page, or on
     /// a failure, which the next round retries.
-    async fn pull_page(&self, member: NodeId) -> Option<TagPage> {
+    async fn pull_page(&self, member: NodeId) -> Option<PasswordTagPage> {
         let cluster = &self.server.cluster;
         let cache = cluster.node().borrow().password_cache()?;
         let progress = self.members.borrow().get(&member).cloned().unwrap_or_default();
@@ -117,9 +118,9 @@ impl PasswordTagSync {
         };
         let key = KeyPair::generate()?;
         let response = cluster.read_one(member, &GetPasswordTags { after, recipient: key.public }).await;
-        let page: TagPage = postcard::from_bytes(&response.ok()??.open(key, &self.secret)?).ok()?;
+        let page: PasswordTagPage = postcard::from_bytes(&response.ok()??.open(key, &self.secret)?).ok()?;
         let skipped = skipped.or((!cache.import(&page)).then_some(after));
-        self.members.borrow_mut().insert(member, Progress { cursor: page.next, skipped, cache: current });
+        self.members.borrow_mut().insert(member, SyncProgress { cursor: page.next, skipped, cache: current });
         Some(page)
     }
 }

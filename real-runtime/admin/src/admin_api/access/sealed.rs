@@ -22,7 +22,7 @@ pub(super) struct KeyPair {
 
 /// An encrypted message.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Sealed {
+pub(super) struct SealedMessage {
     sender: PublicKey,
     /// The encrypted message, in base64.
     ciphertext: String,
@@ -52,14 +52,14 @@ impl KeyPair {
     }
 }
 
-impl Sealed {
+impl SealedMessage {
     /// Encrypts `message`. `None` if `recipient` is invalid or the random number generator fails.
     pub(super) fn new(mut message: Vec<u8>, recipient: PublicKey, secret: &Secret) -> Option<Self> {
         let own = KeyPair::generate()?;
         let sender = own.public;
         let (key, nonce) = own.agree(recipient, [sender, recipient], secret)?;
         key.seal_in_place_append_tag(nonce, Aad::empty(), &mut message).ok()?;
-        Some(Sealed { sender, ciphertext: STANDARD.encode(message) })
+        Some(SealedMessage { sender, ciphertext: STANDARD.encode(message) })
     }
 
     /// Decrypts the message. `None` if it was altered, or sealed for another recipient or secret.
@@ -73,14 +73,14 @@ impl Sealed {
 
 #[cfg(test)]
 mod tests {
-    use super::{KeyPair, Sealed, Secret};
+    use super::{KeyPair, SealedMessage, Secret};
 
     #[test]
     fn only_the_recipient_with_the_same_secret_opens_an_unaltered_message() {
         for secret in [&Secret::none(), &Secret::from_bytes("0123456789abcdef")] {
             let seal = || {
                 let key = KeyPair::generate().expect("a key");
-                (Sealed::new(b"tags".to_vec(), key.public, secret).expect("a valid key"), key)
+                (SealedMessage::new(b"tags".to_vec(), key.public, secret).expect("a valid key"), key)
             };
             let (sealed, key) = seal();
             assert_eq!(sealed.open(key, secret), Some(b"tags".to_vec()));
@@ -90,7 +90,7 @@ mod tests {
             let (mut sealed, key) = seal();
             sealed.ciphertext.insert_str(0, "AAAA");
             assert_eq!(sealed.open(key, secret), None);
-            assert!(Sealed::new(Vec::new(), [0; 32], secret).is_none(), "a low-order key is refused");
+            assert!(SealedMessage::new(Vec::new(), [0; 32], secret).is_none(), "a low-order key is refused");
         }
     }
 }

@@ -6,8 +6,8 @@
 //! identifier, and no member knows the owner.
 
 use super::calls::{FindUsers, FoundUsers};
-use crate::admin_api::state::Server;
-use broker_core::internal::admin::{AdminError, Command, Outcome, Settings};
+use crate::admin_api::state::ApiServer;
+use broker_core::internal::admin::{AdminCommand, AdminError, AdminOutcome, Settings};
 use broker_core::internal::base::collect::CollectBTree as _;
 use quorate_common::escape::plain;
 use quorate_node::access::users;
@@ -30,7 +30,7 @@ pub(in crate::admin_api) async fn purge(node: &ProductionNode, name: &str) -> Re
         // The user was added again, or another member has finished the deletion.
         return Ok(0);
     }
-    let sessions = delete_sessions(node, name, Command::DeleteSessionsOf { user: name.into() }).await?;
+    let sessions = delete_sessions(node, name, AdminCommand::DeleteSessionsOf { user: name.into() }).await?;
     Node::update_settings(node, |_, settings| {
         let is_own = claim_of(settings, name) == claim;
         Ok((is_own.then(|| users::end_purge(name)).into_iter().collect(), sessions))
@@ -40,7 +40,7 @@ pub(in crate::admin_api) async fn purge(node: &ProductionNode, name: &str) -> Re
 
 /// Finishes deleting the sessions of removed users if the replicated marker of a pending deletion has not
 /// changed for [`RETRY_INTERVAL`], because the member that began the deletion may have failed.
-pub(super) async fn resume_purges(server: Rc<Server>) {
+pub(super) async fn resume_purges(server: Rc<ApiServer>) {
     let node = server.cluster.node();
     loop {
         let earlier = node.borrow().settings();
@@ -77,7 +77,7 @@ fn claim_of(settings: &Settings, name: &str) -> Option<u64> {
 
 /// Deletes the sessions that block another user's clean start, if no member knows their owners. The refused client
 /// repeats its CONNECT, so a failed attempt needs no retry.
-pub(super) async fn release_client_ids(server: Rc<Server>) {
+pub(super) async fn release_client_ids(server: Rc<ApiServer>) {
     let node = server.cluster.node();
     loop {
         let sessions = poll_fn(|context| node.borrow_mut().poll_ownerless_sessions(context)).await;
@@ -92,7 +92,7 @@ pub(super) async fn release_client_ids(server: Rc<Server>) {
                 continue;
             }
             let command =
-                Command::DeleteOwnedSession { client_id: client_id.into(), user: name.as_str().into() };
+                AdminCommand::DeleteOwnedSession { client_id: client_id.into(), user: name.as_str().into() };
             if let Err(error) = delete_sessions(node, &name, command).await {
                 log_postponed(&name, &error);
                 break;
@@ -106,9 +106,13 @@ fn exists(node: &ProductionNode, name: &str) -> bool {
     users::exists(node.file_access(), &node.settings(), name)
 }
 
-async fn delete_sessions(node: &ProductionNode, name: &str, command: Command) -> Result<u64, AdminError> {
+async fn delete_sessions(
+    node: &ProductionNode,
+    name: &str,
+    command: AdminCommand,
+) -> Result<u64, AdminError> {
     let outcome = Node::execute_command(node, command).await?;
-    let Outcome::Deleted { sessions } = outcome else { return Err(AdminError::Undecided) };
+    let AdminOutcome::Deleted { sessions } = outcome else { return Err(AdminError::Undecided) };
     if sessions > 0 {
         tracing::info!(
             name: "user_sessions_deleted", target: "auth",

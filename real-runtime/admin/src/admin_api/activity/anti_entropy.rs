@@ -1,11 +1,11 @@
 //! Pulls the changed records from the other members.
 
-use super::reporter_election::{Ballot, elect};
+use super::reporter_election::{ReporterBallot, elect};
 use super::{clock_sync, cluster_time_ms, export, import, records};
-use crate::admin_api::cluster::Cluster;
+use crate::admin_api::cluster::ClusterApi;
 use crate::admin_api::member_handlers::register;
 use broker_core::ids::NodeId;
-use broker_core::internal::activity::Cursor;
+use broker_core::internal::activity::SyncCursor;
 use futures_util::future::join_all;
 use quorate_node::node::member_calls::MemberCall;
 use quorate_node::observability::alert_tracker::AlertHost as _;
@@ -26,7 +26,7 @@ const TIMES_DIFFER: &str = "the members have not agreed on the time yet";
 
 /// The devices whose latest traffic a pull must include.
 #[derive(Clone, Serialize, Deserialize)]
-pub(in crate::admin_api) enum Flush {
+pub(in crate::admin_api) enum FlushScope {
     Nothing,
     Device(String),
     All,
@@ -34,28 +34,28 @@ pub(in crate::admin_api) enum Flush {
 
 #[derive(Serialize, Deserialize)]
 struct PullActivity {
-    cursor: Cursor,
-    flush: Flush,
+    cursor: SyncCursor,
+    flush: FlushScope,
     /// The caller's cluster time.
     time_ms: u64,
 }
 
 impl MemberCall for PullActivity {
     const NAME: &'static str = "pull_activity";
-    type Response = (Cursor, String, Ballot);
+    type Response = (SyncCursor, String, ReporterBallot);
 }
 
 /// This node's position in the records of each other member.
 #[derive(Default)]
 pub(in crate::admin_api) struct AntiEntropy {
-    cursors: RefCell<BTreeMap<NodeId, Cursor>>,
+    cursors: RefCell<BTreeMap<NodeId, SyncCursor>>,
     stale: RefCell<Vec<NodeId>>,
 }
 
 impl AntiEntropy {
     /// Answers the other members' requests, and pulls periodically. Never returns.
-    pub(in crate::admin_api) async fn run(&self, cluster: &Cluster<ProductionNet>) {
-        let (node, ballot) = (cluster.node(), Rc::new(Cell::new(Ballot::default())));
+    pub(in crate::admin_api) async fn run(&self, cluster: &ClusterApi<ProductionNet>) {
+        let (node, ballot) = (cluster.node(), Rc::new(Cell::new(ReporterBallot::default())));
         let last_ballot = ballot.clone();
         clock_sync::serve(node);
         register(node, async move |PullActivity { mut cursor, flush, time_ms }, node| {
@@ -65,9 +65,9 @@ impl AntiEntropy {
             }
             let now_ms = cluster_time_ms(&node);
             match flush {
-                Flush::Nothing => {}
-                Flush::Device(client) => records(&node).devices.flush_device(&client),
-                Flush::All => records(&node).devices.flush(now_ms, true),
+                FlushScope::Nothing => {}
+                FlushScope::Device(client) => records(&node).devices.flush_device(&client),
+                FlushScope::All => records(&node).devices.flush(now_ms, true),
             }
             let page = export(&node, &mut cursor);
             Ok((cursor, page, last_ballot.get()))
@@ -85,7 +85,7 @@ impl AntiEntropy {
                 self.cursors.borrow_mut().clear();
             }
             records(node).devices.flush(started_ms, false);
-            let results = self.pull_all(cluster, &responsive, &Flush::Nothing).await;
+            let results = self.pull_all(cluster, &responsive, &FlushScope::Nothing).await;
             let has_failed = responsive.len() < peers.len() || results.iter().any(Result::is_err);
             failed_rounds = if has_failed { failed_rounds.saturating_add(1) } else { 0 };
             if !(1..FAILED_ROUNDS_MAX).contains(&failed_rounds) {
@@ -108,7 +108,11 @@ impl AntiEntropy {
     }
 
     /// Brings this node's records up to date for a query. Returns whether all members have responded.
-    pub(in crate::admin_api) async fn refresh(&self, cluster: &Cluster<ProductionNet>, flush: Flush) -> bool {
+    pub(in crate::admin_api) async fn refresh(
+        &self,
+        cluster: &ClusterApi<ProductionNet>,
+        flush: FlushScope,
+    ) -> bool {
         let peers = cluster.connected_peers();
         let results = self.pull_all(cluster, &peers, &flush).await;
         let failed = peers.iter().zip(&results).filter(|(_, result)| result.is_err());
@@ -123,24 +127,24 @@ impl AntiEntropy {
 
     async fn pull_all(
         &self,
-        cluster: &Cluster<ProductionNet>,
+        cluster: &ClusterApi<ProductionNet>,
         peers: &[NodeId],
-        flush: &Flush,
-    ) -> Vec<Result<Ballot, String>> {
+        flush: &FlushScope,
+    ) -> Vec<Result<ReporterBallot, String>> {
         join_all(peers.iter().map(|peer| self.pull(cluster, *peer, flush))).await
     }
 
     /// Completes an interrupted or concurrent scan, and then a new one.
     async fn pull(
         &self,
-        cluster: &Cluster<ProductionNet>,
+        cluster: &ClusterApi<ProductionNet>,
         peer: NodeId,
-        flush: &Flush,
-    ) -> Result<Ballot, String> {
+        flush: &FlushScope,
+    ) -> Result<ReporterBallot, String> {
         let (mut cursor, mut has_begun) = (*self.cursors.borrow_mut().entry(peer).or_default(), false);
         loop {
             has_begun |= !cursor.has_more();
-            let flush = if cursor.has_more() { Flush::Nothing } else { flush.clone() };
+            let flush = if cursor.has_more() { FlushScope::Nothing } else { flush.clone() };
             let time_ms = cluster_time_ms(cluster.node());
             let steps = records(cluster.node()).clock.steps();
             let (next, page, ballot) =

@@ -1,7 +1,7 @@
 //! Exchanges the members' wall clocks, from which the core derives cluster time.
 
 use super::records;
-use crate::admin_api::cluster::Cluster;
+use crate::admin_api::cluster::ClusterApi;
 use crate::admin_api::member_handlers::register;
 use broker_core::ids::NodeId;
 use broker_core::internal::activity::ClockSample;
@@ -28,7 +28,7 @@ pub(super) fn serve(node: &ProductionNode) {
 }
 
 /// Reads the clocks that `peer` knows. Returns `peer` if it has responded.
-pub(super) async fn read(cluster: &Cluster<ProductionNet>, peer: NodeId) -> Option<NodeId> {
+pub(super) async fn read(cluster: &ClusterApi<ProductionNet>, peer: NodeId) -> Option<NodeId> {
     let asked_at = cluster.node().borrow().now();
     let samples = cluster.read_one(peer, &ReadClocks).await.ok()?;
     let now = cluster.node().borrow().now();
@@ -37,7 +37,7 @@ pub(super) async fn read(cluster: &Cluster<ProductionNet>, peer: NodeId) -> Opti
 }
 
 /// Sets cluster time from the known clocks. Returns whether it was stepped.
-pub(super) fn synchronize(cluster: &Cluster<ProductionNet>) -> bool {
+pub(super) fn synchronize(cluster: &ClusterApi<ProductionNet>) -> bool {
     let (node, members) = (cluster.node(), cluster.member_count());
     let now = node.borrow().now();
     let Some(by_ms) = records(node).synchronize(now, clock::wall().as_millis(), members) else {

@@ -8,12 +8,12 @@ mod reporter_election;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use broker_core::internal::activity::{Activity, Cursor, InvalidPage};
+use broker_core::internal::activity::{ActivityTracker, InvalidPage, SyncCursor};
 use quorate_node::production::ProductionNode;
 use std::cell::RefMut;
 
 /// Borrows the records of a node that `quorate serve` has opened.
-pub(super) fn records(node: &ProductionNode) -> RefMut<'_, Activity> {
+pub(super) fn records(node: &ProductionNode) -> RefMut<'_, ActivityTracker> {
     RefMut::map(node.borrow_mut(), |node| node.activity().expect("a serving node records activity"))
 }
 
@@ -23,7 +23,7 @@ pub(super) fn cluster_time_ms(node: &ProductionNode) -> u64 {
 }
 
 /// The page at `cursor`, in Base64.
-fn export(node: &ProductionNode, cursor: &mut Cursor) -> String {
+fn export(node: &ProductionNode, cursor: &mut SyncCursor) -> String {
     STANDARD.encode(records(node).export(cursor))
 }
 

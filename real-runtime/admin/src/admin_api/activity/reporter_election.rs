@@ -7,35 +7,40 @@ use std::cmp::Reverse;
 
 /// The lowest candidate wins. The number of rules comes first, because a member whose settings lack a rule
 /// would resolve that rule's alerts.
-type Candidate = (Reverse<usize>, NodeId);
+type ReporterCandidate = (Reverse<usize>, NodeId);
 
 /// A member's result of its last round, which it sends to the others.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Ballot {
+pub(super) struct ReporterBallot {
     /// `None` in a minority, which cannot tell whether the devices publish at the other members.
-    own: Option<Candidate>,
+    own: Option<ReporterCandidate>,
     /// The best candidate that the member reaches directly. Both ends of a broken link thus agree.
-    best: Option<Candidate>,
+    best: Option<ReporterCandidate>,
     /// The number of members that have responded to it.
     pub(super) peers: usize,
 }
 
 /// Returns the ballot of the member `own`, and whether it is the reporter.
-pub(super) fn elect(own: NodeId, rules: usize, members: usize, responses: &[Ballot]) -> (Ballot, bool) {
+pub(super) fn elect(
+    own: NodeId,
+    rules: usize,
+    members: usize,
+    responses: &[ReporterBallot],
+) -> (ReporterBallot, bool) {
     let candidate = (2 * (responses.len() + 1) > members).then_some((Reverse(rules), own));
     let best = responses.iter().filter_map(|ballot| ballot.own).chain(candidate).min();
     let mut rivals = responses.iter().flat_map(|ballot| [ballot.own, ballot.best]).flatten();
     let has_won = candidate.is_some_and(|candidate| rivals.all(|rival| rival.1 == own || candidate < rival));
-    (Ballot { own: candidate, best, peers: responses.len() }, has_won)
+    (ReporterBallot { own: candidate, best, peers: responses.len() }, has_won)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Ballot, NodeId, elect};
+    use super::{NodeId, ReporterBallot, elect};
 
     #[test]
     fn one_member_of_the_majority_reports() {
-        let mut ballots = [Ballot::default(); 3];
+        let mut ballots = [ReporterBallot::default(); 3];
         let mut reporters = |rules: [usize; 3], links: &[[usize; 2]]| {
             let mut round = || {
                 let earlier = ballots;

@@ -1,13 +1,13 @@
 //! Tells the shards whether this node's copy is stopped, so that they refuse the readings that nobody else takes.
 
 use super::TICK;
-use crate::admin_api::state::Server;
+use crate::admin_api::state::ApiServer;
 use broker_core::internal::admin::AdminError;
 use quorate_node::access::archive;
 use quorate_node::node::Node;
 use std::rc::Rc;
 
-pub(super) async fn run(server: Rc<Server>) {
+pub(super) async fn run(server: Rc<ApiServer>) {
     let (node, own) = (server.cluster.node(), server.cluster.own_id());
     loop {
         let is_stopped = server.archive.copy.state().is_stopped;

@@ -1,10 +1,10 @@
 //! Barriers, after which a copy has every reading that was acknowledged before, or a gap in its place.
 
 use super::{TICK, now_ms};
-use crate::admin_api::archive_state::barriers::{Barriers, Feed};
-use crate::admin_api::state::Server;
+use crate::admin_api::archive_state::barriers::{ArchiveBarriers, ArchiveSubscription};
+use crate::admin_api::state::ApiServer;
 use broker_core::ids::ShardId;
-use broker_core::internal::admin::{Command, Outcome};
+use broker_core::internal::admin::{AdminCommand, AdminOutcome};
 use futures_util::future::join_all;
 use quorate_node::node::Node;
 use std::rc::Rc;
@@ -17,7 +17,7 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Forgets a barrier when its future completes or is dropped.
-struct PendingGuard<'b>(&'b Barriers, u64);
+struct PendingGuard<'b>(&'b ArchiveBarriers, u64);
 
 impl Drop for PendingGuard<'_> {
     fn drop(&mut self) {
@@ -26,7 +26,7 @@ impl Drop for PendingGuard<'_> {
 }
 
 /// Passes a barrier after each connect, and then at intervals.
-pub(super) async fn run(server: Rc<Server>) {
+pub(super) async fn run(server: Rc<ApiServer>) {
     let barriers = &server.archive.barriers;
     loop {
         if barriers.has_feed() && barriers.lag().is_none_or(|lag| lag >= INTERVAL) {
@@ -41,7 +41,7 @@ pub(super) async fn run(server: Rc<Server>) {
 ///
 /// # Errors
 /// The reason why the copy may lack recent readings.
-pub(super) async fn pass(server: &Server, limit: Duration) -> Result<(), String> {
+pub(super) async fn pass(server: &ApiServer, limit: Duration) -> Result<(), String> {
     let deadline = Instant::now() + limit;
     loop {
         match attempt(server, deadline).await {
@@ -53,7 +53,7 @@ pub(super) async fn pass(server: &Server, limit: Duration) -> Result<(), String>
     }
 }
 
-async fn attempt(server: &Server, deadline: Instant) -> Result<(), String> {
+async fn attempt(server: &ApiServer, deadline: Instant) -> Result<(), String> {
     let (archive, barriers) = (&server.archive, &server.archive.barriers);
     if server.holder_policy().is_none() {
         return Err("the node is not a holder".to_owned());
@@ -65,7 +65,11 @@ async fn attempt(server: &Server, deadline: Instant) -> Result<(), String> {
         .map_err(|_| "the settings cannot be read, so the cluster may lack a quorum")?
         .map_err(|error| format!("the settings cannot be read: {error}"))?;
     let policy = server.holder_policy().ok_or("the node is not a holder")?;
-    let feed = barriers.feed.borrow().clone().filter(|feed| Feed::has_filters(&feed.filters, &policy));
+    let feed = barriers
+        .feed
+        .borrow()
+        .clone()
+        .filter(|feed| ArchiveSubscription::has_filters(&feed.filters, &policy));
     let feed = feed.ok_or("the copy is not connected to its queue")?;
     // A marker of an earlier process can still be in the queue.
     let token = super::random_u64()?;
@@ -75,14 +79,14 @@ async fn attempt(server: &Server, deadline: Instant) -> Result<(), String> {
     let mark = |shard: &ShardId| {
         Node::execute_command(
             server.cluster.node(),
-            Command::MarkArchive { shard: *shard, session: feed.session, token },
+            AdminCommand::MarkArchive { shard: *shard, session: feed.session, token },
         )
     };
     let outcomes = timeout_at(deadline, join_all(feed.shards.iter().map(mark))).await;
     let outcomes = outcomes.map_err(|_| "a shard does not respond, so the cluster may lack a quorum")?;
     for (outcome, shard) in outcomes.into_iter().zip(&feed.shards) {
         if outcome.map_err(|error| format!("shard {shard}: {error}"))?
-            != (Outcome::Marked { has_queue: true })
+            != (AdminOutcome::Marked { has_queue: true })
         {
             return Err("the copy's queue has been deleted".to_owned());
         }

@@ -3,16 +3,16 @@
 use super::barrier;
 use super::maintenance::await_deletions;
 use super::queries::{CancelQuery, ReadQuery, StartQuery};
-use super::routing::Prepare;
-use crate::admin_api::state::Server;
+use super::routing::PrepareQuery;
+use crate::admin_api::state::ApiServer;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quorate_common::admin_types::archive::{
-    ArchiveGap, ArchivePolicy, CopyStatus, Deletion, Imported, ReadingCount,
+    ArchiveGap, ArchivePolicy, CopyStatus, Deletion, ImportResult, ReadingCount,
 };
 use quorate_common::filter_sets::covers;
 use quorate_node::node::member_calls::MemberCall;
-use quorate_recorder::archive::{ArchiveError, Digest, Inventory, RowPage, RowRange, Store};
+use quorate_recorder::archive::{ArchiveError, ArchiveInventory, Digest, RowPage, RowRange, Store};
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -34,7 +34,7 @@ macro_rules! member_calls {
             type Response = $response;
         })*
 
-        pub(super) fn register(server: &Rc<Server>) {
+        pub(super) fn register(server: &Rc<ApiServer>) {
             let calls = server.cluster.node().borrow().member_calls();
             $({
                 let server = Rc::downgrade(server);
@@ -48,14 +48,14 @@ member_calls! {
     FetchStatus "archive_status" -> Option<CopyStatus>,
     FetchInventory "archive_inventory" -> InventoryResponse,
     FetchRows "archive_rows" -> String,
-    ImportRows "archive_import" -> Option<Imported>,
+    ImportRows "archive_import" -> Option<ImportResult>,
     ImportCoverage "archive_coverage" -> (),
     FetchTime "archive_time" -> i64,
-    PassBarrier "archive_barrier" -> bool,
+    AwaitBarrier "archive_barrier" -> bool,
     AwaitPurge "archive_await_purge" -> bool,
     CountExcluded "archive_count" -> ReadingCount,
     ClearLastValues "archive_clear_last_values" -> (),
-    Prepare "archive_prepare" -> Option<super::routing::Readiness>,
+    PrepareQuery "archive_prepare" -> Option<super::routing::CopyReadiness>,
     StartQuery "archive_start_query" -> Result<(), super::queries::QueryFailure>,
     ReadQuery "archive_read_query" -> super::queries::EncodedChunk,
     CancelQuery "archive_cancel_query" -> (),
@@ -68,7 +68,7 @@ pub(super) struct FetchStatus {
 }
 
 impl FetchStatus {
-    async fn run(self, server: &Server) -> Result<Option<CopyStatus>, String> {
+    async fn run(self, server: &ApiServer) -> Result<Option<CopyStatus>, String> {
         // The status itself reports a copy that lags or fails.
         if self.is_exact && server.holder_policy().is_some() {
             let flush = async {
@@ -86,7 +86,7 @@ impl FetchStatus {
 pub(super) struct FetchTime;
 
 impl FetchTime {
-    async fn run(self, _: &Server) -> Result<i64, String> {
+    async fn run(self, _: &ApiServer) -> Result<i64, String> {
         Ok(super::now_ms())
     }
 }
@@ -100,7 +100,7 @@ pub(in crate::admin_api) struct FetchInventory {
 
 #[derive(Serialize, Deserialize)]
 pub(in crate::admin_api) struct InventoryResponse {
-    pub(in crate::admin_api) inventory: Inventory,
+    pub(in crate::admin_api) inventory: ArchiveInventory,
     pub(super) has_passed_barrier: bool,
     pub(super) is_settled_equal: bool,
     pub(super) is_complete: bool,
@@ -109,7 +109,7 @@ pub(in crate::admin_api) struct InventoryResponse {
 }
 
 impl FetchInventory {
-    async fn run(self, server: &Server) -> Result<InventoryResponse, String> {
+    async fn run(self, server: &ApiServer) -> Result<InventoryResponse, String> {
         let is_whole = self.unless_settled.is_none();
         let began_ms = super::now_ms();
         let has_passed_barrier = is_whole && barrier::pass(server, BARRIER_TIMEOUT).await.is_ok();
@@ -149,7 +149,7 @@ impl FetchInventory {
 pub(in crate::admin_api) struct FetchRows(pub(in crate::admin_api) RowRange);
 
 impl FetchRows {
-    async fn run(self, server: &Server) -> Result<String, String> {
+    async fn run(self, server: &ApiServer) -> Result<String, String> {
         server.read_archive(move |view| encode_page(&view.page(&self.0, &|_| true)?.encode())).await
     }
 }
@@ -174,7 +174,7 @@ pub(super) fn decode_page(text: &str) -> Result<RowPage, ArchiveError> {
 pub(in crate::admin_api) struct ImportRows(pub(in crate::admin_api) String);
 
 impl ImportRows {
-    async fn run(self, server: &Server) -> Result<Option<Imported>, String> {
+    async fn run(self, server: &ApiServer) -> Result<Option<ImportResult>, String> {
         if server.holder_policy().is_none() {
             return Ok(None);
         }
@@ -190,7 +190,7 @@ pub(in crate::admin_api) struct ImportCoverage {
 }
 
 impl ImportCoverage {
-    async fn run(self, server: &Server) -> Result<(), String> {
+    async fn run(self, server: &ApiServer) -> Result<(), String> {
         // A new copy records its first gap only when it subscribes.
         barrier::pass(server, BARRIER_TIMEOUT).await?;
         let apply = move |store: &mut Store| match self.is_foreign {
@@ -204,10 +204,10 @@ impl ImportCoverage {
 /// Waits until a holder has the subscriptions of the policy, and has stored its queue. Returns whether its copy is
 /// then complete.
 #[derive(Serialize, Deserialize)]
-pub(super) struct PassBarrier;
+pub(super) struct AwaitBarrier;
 
-impl PassBarrier {
-    async fn run(self, server: &Server) -> Result<bool, String> {
+impl AwaitBarrier {
+    async fn run(self, server: &ApiServer) -> Result<bool, String> {
         barrier::pass(server, BARRIER_TIMEOUT / 2).await.map(|()| server.archive_problem().is_none())
     }
 }
@@ -217,7 +217,7 @@ impl PassBarrier {
 pub(in crate::admin_api) struct AwaitPurge;
 
 impl AwaitPurge {
-    async fn run(self, server: &Server) -> Result<bool, String> {
+    async fn run(self, server: &ApiServer) -> Result<bool, String> {
         await_deletions(server, PURGE_TIMEOUT, |summary| summary.has_open_deletions).await
     }
 }
@@ -230,7 +230,7 @@ pub(in crate::admin_api) struct CountExcluded {
 }
 
 impl CountExcluded {
-    async fn run(self, server: &Server) -> Result<ReadingCount, String> {
+    async fn run(self, server: &ApiServer) -> Result<ReadingCount, String> {
         // The count runs on a thread of its own, outside the runtime's clock.
         let began = Instant::now();
         let is_late = move || began.elapsed() >= COUNT_TIMEOUT;
@@ -243,7 +243,7 @@ impl CountExcluded {
 pub(in crate::admin_api) struct ClearLastValues(pub(in crate::admin_api) Deletion);
 
 impl ClearLastValues {
-    async fn run(self, server: &Server) -> Result<(), String> {
+    async fn run(self, server: &ApiServer) -> Result<(), String> {
         let Deletion { filter, since_ms, until_ms, .. } = self.0;
         if let Some(activity) = server.cluster.node().borrow_mut().activity() {
             activity.topics.clear_values(&|topic, time_ms| {

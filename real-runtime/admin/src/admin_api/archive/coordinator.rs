@@ -1,11 +1,11 @@
 //! Changes the policy without an operator: its holders, the start of its filters, and its time of retention.
 //! Also deletes the queues that no copy needs.
 
-use super::calls::{FetchStatus, FetchTime, PassBarrier};
+use super::calls::{AwaitBarrier, FetchStatus, FetchTime};
 use super::{TICK, now_ms};
-use crate::admin_api::state::Server;
+use crate::admin_api::state::ApiServer;
 use broker_core::ids::NodeId;
-use broker_core::internal::admin::{AdminError, Command};
+use broker_core::internal::admin::{AdminCommand, AdminError};
 use broker_core::internal::archive::session_name;
 use broker_core::membership::{Member, MemberState};
 use quorate_common::admin_types::archive::{ArchiveFilter, ArchivePolicy, CopyStatus};
@@ -28,9 +28,9 @@ const SUBSCRIBE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const QUEUE_BYTES_MIN: u64 = 1 << 20;
 const MESSAGE_OVERHEAD_BYTES: u64 = 64;
 
-type Members = BTreeMap<NodeId, Member>;
+type MembersById = BTreeMap<NodeId, Member>;
 
-pub(super) async fn run(server: Rc<Server>) {
+pub(super) async fn run(server: Rc<ApiServer>) {
     let mut advanced_at = Instant::now();
     loop {
         // A failed change is planned again in the next round.
@@ -49,13 +49,13 @@ pub(super) async fn run(server: Rc<Server>) {
     }
 }
 
-fn members(server: &Server) -> Members {
+fn members(server: &ApiServer) -> MembersById {
     let own = server.cluster.own_id();
-    let members = server.cluster.node().borrow().directory().map(|directory| directory.members().clone());
+    let members = server.cluster.node().borrow().metadata().map(|metadata| metadata.members().clone());
     members.unwrap_or_else(|| [(own, Member::plain(own, ""))].into())
 }
 
-fn is_coordinator(server: &Server) -> bool {
+fn is_coordinator(server: &ApiServer) -> bool {
     let (own, peers) = (server.cluster.own_id(), server.cluster.connected_peers());
     let is_eligible = |(node, member): &(NodeId, Member)| {
         member.standing != MemberState::Leaving && (*node == own || peers.contains(node))
@@ -63,7 +63,7 @@ fn is_coordinator(server: &Server) -> bool {
     members(server).into_iter().find(is_eligible).is_some_and(|(node, _)| node == own)
 }
 
-async fn coordinate(server: &Server, advanced_at: &mut Instant) -> Result<(), AdminError> {
+async fn coordinate(server: &ApiServer, advanced_at: &mut Instant) -> Result<(), AdminError> {
     let Some(policy) = server.archive_policy() else {
         let filters = &server.config.archive.initial_filters;
         if filters.is_empty() || server.archive_obstacle().is_some() {
@@ -121,19 +121,19 @@ async fn coordinate(server: &Server, advanced_at: &mut Instant) -> Result<(), Ad
 }
 
 /// The times of the members that respond, except for clocks that were never set.
-pub(in crate::admin_api) async fn clocks_ms(server: &Server) -> impl Iterator<Item = i64> + use<> {
+pub(in crate::admin_api) async fn clocks_ms(server: &ApiServer) -> impl Iterator<Item = i64> + use<> {
     let times = server.cluster.read_all(&FetchTime).await.responses.into_iter().map(|(_, time_ms)| time_ms);
     times.filter(|time_ms| *time_ms >= PLAUSIBLE_FROM_MS)
 }
 
 /// The earliest of [`clocks_ms`].
-pub(in crate::admin_api) async fn slowest_clock_ms(server: &Server) -> i64 {
+pub(in crate::admin_api) async fn slowest_clock_ms(server: &ApiServer) -> i64 {
     let known_ms = || server.archive_policy().map_or(0, |policy| policy.retention_ms);
     clocks_ms(server).await.min().unwrap_or_else(known_ms)
 }
 
 /// A policy without filters, for a new data set.
-pub(in crate::admin_api) fn new_policy(server: &Server) -> ArchivePolicy {
+pub(in crate::admin_api) fn new_policy(server: &ApiServer) -> ArchivePolicy {
     let (own, peers) = (server.cluster.own_id(), server.cluster.connected_peers());
     ArchivePolicy {
         // The time is unique enough if the system has no random numbers.
@@ -147,7 +147,7 @@ pub(in crate::admin_api) fn new_policy(server: &Server) -> ArchivePolicy {
 }
 
 /// Commits `change`, which runs again after a concurrent change.
-async fn update(server: &Server, change: &dyn Fn(&mut Option<ArchivePolicy>)) -> Result<(), AdminError> {
+async fn update(server: &ApiServer, change: &dyn Fn(&mut Option<ArchivePolicy>)) -> Result<(), AdminError> {
     Node::update_settings(server.cluster.node(), |_, settings| {
         let before = archive::policy(settings);
         let mut after = before.clone();
@@ -158,14 +158,14 @@ async fn update(server: &Server, change: &dyn Fn(&mut Option<ArchivePolicy>)) ->
 }
 
 /// The status of each holder that responds.
-pub(in crate::admin_api) async fn statuses(server: &Server, is_exact: bool) -> BTreeMap<u32, CopyStatus> {
+pub(in crate::admin_api) async fn statuses(server: &ApiServer, is_exact: bool) -> BTreeMap<u32, CopyStatus> {
     let responses = server.cluster.read_all(&FetchStatus { is_exact }).await.responses;
     responses.into_iter().filter_map(|(node, status)| Some((node.0, status?))).collect()
 }
 
 /// Records the start of each new filter, once the reachable holders have subscribed. Returns whether all filters
 /// are in effect.
-pub(in crate::admin_api) async fn confirm_filters(server: &Server) -> Result<bool, AdminError> {
+pub(in crate::admin_api) async fn confirm_filters(server: &ApiServer) -> Result<bool, AdminError> {
     let has_new = |policy: &Rc<ArchivePolicy>| policy.filters.iter().any(|filter| filter.since_ms.is_none());
     let began = Instant::now();
     while let Some(policy) = server.archive_policy().filter(has_new) {
@@ -204,8 +204,8 @@ pub(in crate::admin_api) async fn confirm_filters(server: &Server) -> Result<boo
 /// Waits until no queue gets the readings of a removed filter. Returns the holders whose queues still do.
 ///
 /// An absent holder cannot unsubscribe, so it loses its session, and later fetches the readings of a complete copy.
-pub(in crate::admin_api) async fn confirm_removal(server: &Server) -> Result<Vec<NodeId>, AdminError> {
-    let responses = server.cluster.call_all(&PassBarrier).await;
+pub(in crate::admin_api) async fn confirm_removal(server: &ApiServer) -> Result<Vec<NodeId>, AdminError> {
+    let responses = server.cluster.call_all(&AwaitBarrier).await;
     let passed: BTreeMap<NodeId, bool> =
         responses.into_iter().filter_map(|(node, it)| Some((node, it.ok()?))).collect();
     let mut absent = Vec::from_iter(server.archive_policy().iter().flat_map(|policy| super::holders(policy)));
@@ -218,15 +218,15 @@ pub(in crate::admin_api) async fn confirm_removal(server: &Server) -> Result<Vec
     Ok(absent)
 }
 
-async fn delete_session(server: &Server, holder: NodeId) -> Result<(), AdminError> {
-    let command = Command::DeleteSession { client_id: session_name(holder).into() };
+async fn delete_session(server: &ApiServer, holder: NodeId) -> Result<(), AdminError> {
+    let command = AdminCommand::DeleteSession { client_id: session_name(holder).into() };
     Node::execute_command(server.cluster.node(), command).await.map(drop)
 }
 
 /// The next holders. A member that no longer serves keeps its copy until another one is complete.
 fn plan_holders(
     current: &[u32],
-    members: &Members,
+    members: &MembersById,
     is_complete: &dyn Fn(u32) -> bool,
     is_reachable: &dyn Fn(NodeId) -> bool,
 ) -> Vec<u32> {
@@ -262,7 +262,7 @@ fn plan_holders(
 
 /// Deletes the sessions of former holders. Also deletes a queue that takes more than the rest of a budget, if its
 /// holder can fetch the readings from a complete copy.
-async fn limit_queues(server: &Server) -> Result<(), AdminError> {
+async fn limit_queues(server: &ApiServer) -> Result<(), AdminError> {
     let node = server.cluster.node();
     let Some(policy) = server.archive_policy() else { return Ok(()) };
     let queues = node.borrow_mut().archive_queues();
@@ -293,7 +293,7 @@ async fn limit_queues(server: &Server) -> Result<(), AdminError> {
 }
 
 /// Whether the copy of `holder` is absent or incomplete, while another one is complete.
-async fn can_repair(server: &Server, holder: NodeId) -> bool {
+async fn can_repair(server: &ApiServer, holder: NodeId) -> bool {
     let mut complete = statuses(server, false).await;
     complete.retain(|_, status| status.problem.is_none());
     !complete.is_empty() && !complete.contains_key(&holder.0)

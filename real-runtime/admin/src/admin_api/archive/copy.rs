@@ -1,21 +1,21 @@
 //! Runs the work on this node's file outside the event loop, and reopens the file after a failure.
 
 use super::now_ms;
-use crate::admin_api::archive_state::budget::Usage;
-use crate::admin_api::archive_state::copy::{BrokerSpace, CopyState, Location};
-use crate::admin_api::state::Server;
+use crate::admin_api::archive_state::budget::FileUsage;
+use crate::admin_api::archive_state::copy::{ArchiveLocation, BrokerDiskUsage, CopyState};
+use crate::admin_api::state::ApiServer;
 use quorate_common::admin_types::archive::ArchivePolicy;
 use quorate_node::simulation;
 use quorate_node::storage::file_disk::sync_ancestors;
 use quorate_node::util::tasks::{spawn_background, spawn_blocking};
-use quorate_recorder::archive::{self, ArchiveError, Durability, Store, View};
+use quorate_recorder::archive::{self, ArchiveError, ArchiveReader, Store, SyncMode};
 use std::fs::{DirBuilder, File};
 use std::io::ErrorKind;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::Path;
 use tokio::sync::oneshot;
 
-impl Server {
+impl ApiServer {
     /// Runs `job` on the store, under the current policy. Only a holder creates the file.
     ///
     /// # Errors
@@ -29,12 +29,12 @@ impl Server {
         Ok(result.try_recv().expect("the job has succeeded"))
     }
 
-    async fn run_job(&self, job: Job) -> Result<(), String> {
+    async fn run_job(&self, job: StoreJob) -> Result<(), String> {
         let copy = &self.archive.copy;
         let mut slot = copy.store.clone().lock_owned().await;
         let policy = ArchivePolicy::clone(&*self.archive_policy().ok_or("the cluster has no archive")?);
         let (location, is_holder, now_ms) = (copy.location.clone(), self.holder_policy().is_some(), now_ms());
-        let durability = if simulation::is_active() { Durability::Simulated } else { Durability::Live };
+        let durability = if simulation::is_active() { SyncMode::Simulated } else { SyncMode::Live };
         let (path, broker) = (location.path(&policy), self.broker_space());
         let work = spawn_blocking(move || {
             let path = location.path(&policy);
@@ -44,7 +44,7 @@ impl Server {
                 }
                 let Some(store) = &mut *slot else { return Ok(None) };
                 store.check_in_place()?;
-                let usage = Usage {
+                let usage = FileUsage {
                     bytes: store.bytes(),
                     is_stopped: store.is_stopped(),
                     is_discarding: store.is_discarding(),
@@ -88,11 +88,11 @@ impl Server {
         result.map_err(|error| error.to_string())
     }
 
-    fn broker_space(&self) -> BrokerSpace {
+    fn broker_space(&self) -> BrokerDiskUsage {
         let own = self.cluster.own_id();
         let mut node = self.cluster.node().borrow_mut();
         let queue_bytes = node.archive_queues().get(&own).map_or(0, |(_, bytes)| *bytes);
-        BrokerSpace { unreserved_bytes: node.unreserved_disk_bytes(), queue_bytes }
+        BrokerDiskUsage { unreserved_bytes: node.unreserved_disk_bytes(), queue_bytes }
     }
 
     fn on_archive_error(&self, path: &Path, error: &ArchiveError) -> String {
@@ -109,7 +109,7 @@ impl Server {
     /// Runs `read` on a view of the file, on a thread of low priority. Damage makes the store replace the file.
     pub(super) async fn read_archive<T: Send + 'static>(
         &self,
-        read: impl FnOnce(&View) -> Result<T, ArchiveError> + Send + 'static,
+        read: impl FnOnce(&ArchiveReader) -> Result<T, ArchiveError> + Send + 'static,
     ) -> Result<T, String> {
         let path =
             self.archive.copy.location.path(&*self.archive_policy().ok_or("the cluster has no archive")?);
@@ -117,7 +117,7 @@ impl Server {
         let inode = |path: &Path| path.metadata().map(|file| file.ino()).ok();
         let work = move || {
             let read_from = inode(&path);
-            drop(sender.send((View::open(&path).and_then(|view| read(&view)), path, read_from)));
+            drop(sender.send((ArchiveReader::open(&path).and_then(|view| read(&view)), path, read_from)));
         };
         spawn_background("archive-read", work).map_err(|error| format!("cannot start a thread: {error}"))?;
         match result.await.map_err(|_| "a thread has failed; this is a bug in Quorate, please report it")? {
@@ -135,13 +135,13 @@ impl Server {
     }
 }
 
-type Job = Box<dyn FnOnce(&mut Store) -> Result<(), ArchiveError> + Send>;
+type StoreJob = Box<dyn FnOnce(&mut Store) -> Result<(), ArchiveError> + Send>;
 
 fn open(
-    location: &Location,
+    location: &ArchiveLocation,
     path: &Path,
-    durability: Durability,
-    broker: BrokerSpace,
+    durability: SyncMode,
+    broker: BrokerDiskUsage,
     now_ms: i64,
 ) -> Result<Store, ArchiveError> {
     // The parents are not created, because they may be on a disk that is not mounted.
@@ -150,9 +150,9 @@ fn open(
         _ => {}
     }
     location.remove_downloads()?;
-    let budget = |bytes| location.budget(Usage { bytes, ..Usage::default() }, broker).bytes;
+    let budget = |bytes| location.budget(FileUsage { bytes, ..FileUsage::default() }, broker).bytes;
     let store = archive::open_or_salvage(path, durability, &budget, now_ms)?;
-    if durability == Durability::Live {
+    if durability == SyncMode::Live {
         File::open(&location.directory)?.sync_all()?;
         sync_ancestors(&location.directory)?;
     }

@@ -1,12 +1,12 @@
 //! Derives the status of this node's copy, and the archive's alerts.
 
 use super::{TICK, barrier, holders, now_ms};
-use crate::admin_api::state::Server;
+use crate::admin_api::state::ApiServer;
 use quorate_common::admin_types::archive::{ArchiveGap, ArchivePolicy, CopyStatus, GapReason};
 use quorate_common::duration;
 use quorate_common::noun::counted;
 use quorate_common::quantity::format_bytes;
-use quorate_node::observability::alert_tracker::{Condition, Scope};
+use quorate_node::observability::alert_tracker::{AlertScope, Condition};
 use quorate_recorder::archive::{self, HOUR_MS, Summary};
 use quorate_recorder::export::describe_utc;
 use std::rc::Rc;
@@ -28,7 +28,7 @@ pub(super) fn is_unresolved(gap: &ArchiveGap) -> bool {
     !gap.is_final && gap.reason != GapReason::Starting
 }
 
-impl Server {
+impl ApiServer {
     /// Why this holder's copy may lack readings that another one has.
     pub(super) fn archive_problem(&self) -> Option<String> {
         let (state, observed) = (self.archive.copy.state(), self.archive.observations.borrow());
@@ -74,7 +74,7 @@ impl Server {
     }
 }
 
-pub(super) async fn run(server: Rc<Server>) {
+pub(super) async fn run(server: Rc<ApiServer>) {
     loop {
         let status = server.copy_status();
         let conditions = server.archive_policy().map(|policy| conditions(&server, &policy, status.as_ref()));
@@ -87,7 +87,7 @@ pub(super) async fn run(server: Rc<Server>) {
     }
 }
 
-fn conditions(server: &Server, policy: &ArchivePolicy, status: Option<&CopyStatus>) -> Vec<Condition> {
+fn conditions(server: &ApiServer, policy: &ArchivePolicy, status: Option<&CopyStatus>) -> Vec<Condition> {
     let (own, peers) = (server.cluster.own_id(), server.cluster.connected_peers());
     let delayed = |alert, node, text| Condition {
         delay: ALERT_DELAY,
@@ -95,7 +95,7 @@ fn conditions(server: &Server, policy: &ArchivePolicy, status: Option<&CopyStatu
     };
     let missing = holders(policy).filter(|holder| *holder != own && !peers.contains(holder)).map(|holder| {
         let text = format!("the archive lacks the copy of node {holder}; start that node, or replace it");
-        Condition { scope: Scope::Cluster, ..delayed("archive_copy_missing", holder, text) }
+        Condition { scope: AlertScope::Cluster, ..delayed("archive_copy_missing", holder, text) }
     });
     let mut conditions = Vec::from_iter(missing);
     let Some(status) = status else { return conditions };

@@ -1,7 +1,7 @@
 //! Merges, purges and scrubs this node's file, also at a former holder.
 
 use super::{TICK, barrier};
-use crate::admin_api::state::Server;
+use crate::admin_api::state::ApiServer;
 use quorate_common::admin_types::archive::{ArchivePolicy, GapReason};
 use quorate_recorder::archive::{Store, Summary, damaged_path};
 use std::fs;
@@ -18,7 +18,7 @@ const SCRUB_PAUSE_MIN: Duration = Duration::from_secs(60);
 /// The pause is this many times as long as the pass.
 const SCRUB_PAUSE_FACTOR: u32 = 50;
 
-pub(super) async fn run(server: Rc<Server>) {
+pub(super) async fn run(server: Rc<ApiServer>) {
     let (archive, mut merged_at, mut applied) = (&server.archive, Instant::now(), None);
     loop {
         let can_finish =
@@ -40,7 +40,7 @@ pub(super) async fn run(server: Rc<Server>) {
 }
 
 /// Ends the open deletions, once the queue has none of their readings. The next round repeats a failure.
-async fn finish_deletions(server: &Server) {
+async fn finish_deletions(server: &ApiServer) {
     let has_open = server.archive.copy.state().summary.has_open_deletions;
     let Some(policy) = server.archive_policy().filter(|_| has_open) else { return };
     if server.holder_policy().is_none() || barrier::pass(server, CHECK_INTERVAL).await.is_ok() {
@@ -51,7 +51,7 @@ async fn finish_deletions(server: &Server) {
 
 /// Returns whether the file's deletions have ceased to be `is_pending` within `limit`.
 pub(super) async fn await_deletions(
-    server: &Server,
+    server: &ApiServer,
     limit: Duration,
     is_pending: fn(&Summary) -> bool,
 ) -> Result<bool, String> {
@@ -64,7 +64,7 @@ pub(super) async fn await_deletions(
 }
 
 /// Deletes a salvaged file once other copies have replaced all that it has lost.
-async fn remove_damaged_file(server: &Server) {
+async fn remove_damaged_file(server: &ApiServer) {
     let Some(policy) = server.holder_policy().filter(|_| server.archive_problem().is_none()) else { return };
     let is_loss = |reason| matches!(reason, GapReason::Damaged | GapReason::NoCopy);
     if server.archive.copy.state().summary.gaps.iter().any(|gap| is_loss(gap.reason)) {
@@ -83,7 +83,7 @@ async fn remove_damaged_file(server: &Server) {
 }
 
 /// Verifies all rows, again and again.
-pub(super) async fn scrub(server: Rc<Server>) {
+pub(super) async fn scrub(server: Rc<ApiServer>) {
     let (archive, mut pause) = (&server.archive, SCRUB_PAUSE_MIN);
     loop {
         let is_urgent =

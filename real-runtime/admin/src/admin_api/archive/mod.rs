@@ -23,7 +23,7 @@ pub(super) mod routing;
 
 use super::archive_state::TICK;
 use super::archive_state::copy::ArchiveFile;
-use super::state::Server;
+use super::state::ApiServer;
 use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::internal::admin::AdminError;
@@ -42,7 +42,7 @@ use tokio::time::timeout;
 /// The longest wait of a start for `archive.initial_filters`.
 const INITIAL_FILTERS_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl Server {
+impl ApiServer {
     /// The policy, if the cluster has an archive and can keep one.
     pub(super) fn archive_policy(&self) -> Option<Rc<ArchivePolicy>> {
         let settings = self.cluster.node().borrow().settings();
@@ -68,8 +68,8 @@ impl Server {
             );
         }
         let node = self.cluster.node().borrow();
-        node.directory()
-            .is_some_and(|directory| directory.level() < FeatureLevel::OLDEST_SERVED)
+        node.metadata()
+            .is_some_and(|metadata| metadata.level() < FeatureLevel::OLDEST_SERVED)
             .then_some("the cluster does not serve yet; start a majority of the members")
     }
 
@@ -80,7 +80,7 @@ impl Server {
 }
 
 /// Starts the tasks. They sleep until the cluster has an archive.
-pub(super) fn start(server: &Rc<Server>) -> ArchiveFile {
+pub(super) fn start(server: &Rc<ApiServer>) -> ArchiveFile {
     calls::register(server);
     let (server, file) = (server.clone(), server.archive.copy.file());
     spawn_local(async move {

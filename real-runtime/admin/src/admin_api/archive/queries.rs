@@ -1,11 +1,11 @@
 //! Runs queries on threads of low priority, and streams their output to this node or to another member.
 
-use crate::admin_api::archive_state::copy::Location;
-use crate::admin_api::archive_state::queries::{Chunk, Forwarded};
-use crate::admin_api::state::Server;
+use crate::admin_api::archive_state::copy::ArchiveLocation;
+use crate::admin_api::archive_state::queries::{ChunkBuffer, QueryChunk};
+use crate::admin_api::state::ApiServer;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use broker_core::auth::{Action, Permissions, Rule};
+use broker_core::auth::{AclEntry, Action, Permissions};
 use broker_core::ids::NodeId;
 use broker_core::{TopicFilter, TopicName};
 use bytes::Bytes;
@@ -14,8 +14,8 @@ use quorate_common::admin_types::archive::{
 };
 use quorate_node::simulation;
 use quorate_node::util::tasks::spawn_background;
-use quorate_recorder::archive::{ArchiveError, RowRange, View};
-use quorate_recorder::export::{self, Request};
+use quorate_recorder::archive::{ArchiveError, ArchiveReader, RowRange};
+use quorate_recorder::export::{self, ExportRequest};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
@@ -39,7 +39,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// A query with the rights of its user.
 #[derive(Clone, Serialize, Deserialize)]
-pub(in crate::admin_api) struct Query {
+pub(in crate::admin_api) struct ArchiveQuery {
     kind: QueryKind,
     /// The rules for subscriptions, each with whether it allows, and the decision without a matching rule.
     rules: (Vec<(TopicFilter, bool)>, bool),
@@ -65,12 +65,12 @@ pub(in crate::admin_api) enum QueryFailure {
 }
 
 /// A chunk in Base64, or none yet.
-pub(super) type EncodedChunk = Option<Chunk<String>>;
+pub(super) type EncodedChunk = Option<QueryChunk<String>>;
 
-impl Query {
+impl ArchiveQuery {
     pub(in crate::admin_api) fn new(kind: QueryKind, permissions: &Permissions, now: SystemTime) -> Self {
         let rules = permissions.rules.iter().filter(|rule| rule.action == Action::Subscribe);
-        Query {
+        ArchiveQuery {
             kind,
             rules: (rules.map(|rule| (rule.filter.clone(), rule.allow)).collect(), permissions.otherwise),
             now,
@@ -81,7 +81,7 @@ impl Query {
     ///
     /// # Errors
     /// If a parameter is invalid.
-    pub(in crate::admin_api) fn request(&self, path: PathBuf) -> Result<Request, String> {
+    pub(in crate::admin_api) fn request(&self, path: PathBuf) -> Result<ExportRequest, String> {
         let with = |selection| ExportQuery { selection, ..ExportQuery::default() };
         let query = match &self.kind {
             QueryKind::Export(query) => query.clone(),
@@ -94,12 +94,17 @@ impl Query {
             }),
             QueryKind::Topics(_) => ExportQuery::default(),
         };
-        Request::new(path, &query, self.now).map_err(|error| error.to_string())
+        ExportRequest::new(path, &query, self.now).map_err(|error| error.to_string())
     }
 
     /// Writes the response to `output`, and returns the warnings.
-    fn run(&self, path: &Path, scratch: &Scratch, output: &mut Output) -> Result<Vec<String>, String> {
-        let rule = |(filter, allow): &(TopicFilter, bool)| Rule {
+    fn run(
+        &self,
+        path: &Path,
+        scratch: &ScratchFile,
+        output: &mut QueryOutput,
+    ) -> Result<Vec<String>, String> {
+        let rule = |(filter, allow): &(TopicFilter, bool)| AclEntry {
             allow: *allow,
             action: Action::Subscribe,
             filter: filter.clone(),
@@ -115,7 +120,7 @@ impl Query {
         let sender = output.0.clone();
         let is_wanted = || !sender.is_closed();
         let mut output = BufWriter::with_capacity(CHUNK_BYTES, output);
-        let view = || View::open(path);
+        let view = || ArchiveReader::open(path);
         let result = match &self.kind {
             QueryKind::Export(query) => {
                 let warnings = export::run_in_node(&request, &is_visible, &mut output, query.terminal);
@@ -169,24 +174,24 @@ fn write_json(output: &mut impl Write, value: &impl Serialize) -> Result<Vec<Str
 }
 
 /// The temporary file of one query.
-struct Scratch {
+struct ScratchFile {
     path: PathBuf,
-    location: Location,
+    location: ArchiveLocation,
     queries_max: u16,
 }
 
-impl Scratch {
+impl ScratchFile {
     fn bytes_max(&self) -> u64 {
         self.location.temporary_bytes_max(self.queries_max)
     }
 }
 
 /// The sending end of a query, on its thread.
-struct Output(mpsc::Sender<Chunk>);
+struct QueryOutput(mpsc::Sender<QueryChunk>);
 
-impl Output {
+impl QueryOutput {
     /// Waits until the client has room for `chunk`. A stalled client must not keep its slot for ever.
-    fn send(&self, mut chunk: Chunk) -> io::Result<()> {
+    fn send(&self, mut chunk: QueryChunk) -> io::Result<()> {
         let mut waited = Duration::ZERO;
         loop {
             match self.0.try_send(chunk) {
@@ -201,10 +206,10 @@ impl Output {
     }
 }
 
-impl Write for Output {
+impl Write for QueryOutput {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let part = &bytes[..bytes.len().min(CHUNK_BYTES)];
-        self.send(Chunk::Data(Bytes::copy_from_slice(part))).map(|()| part.len())
+        self.send(QueryChunk::Data(Bytes::copy_from_slice(part))).map(|()| part.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -213,7 +218,7 @@ impl Write for Output {
 }
 
 /// Starts `query` on this node's copy.
-async fn start(server: &Server, query: Query) -> Result<mpsc::Receiver<Chunk>, QueryFailure> {
+async fn start(server: &ApiServer, query: ArchiveQuery) -> Result<mpsc::Receiver<QueryChunk>, QueryFailure> {
     let (queries, location) = (&server.archive.queries, server.archive.copy.location.clone());
     let queries_max = server.config.archive.queries_max;
     let policy = server
@@ -228,12 +233,12 @@ async fn start(server: &Server, query: Query) -> Result<mpsc::Receiver<Chunk>, Q
     };
     let number = queries.started.replace_with(|number| *number + 1);
     let path = location.path(&policy);
-    let scratch = Scratch { path: location.download_path(number), location, queries_max };
+    let scratch = ScratchFile { path: location.download_path(number), location, queries_max };
     // A simulation has one thread, which must not block.
     let (sender, chunks) = mpsc::channel(if simulation::is_active() { 1 << 20 } else { CHUNKS_MAX });
     let work = move || {
-        let mut output = Output(sender);
-        let end = query.run(&path, &scratch, &mut output).map_or_else(Chunk::Failed, Chunk::End);
+        let mut output = QueryOutput(sender);
+        let end = query.run(&path, &scratch, &mut output).map_or_else(QueryChunk::Failed, QueryChunk::End);
         drop(slot);
         // The client may have gone.
         _ = output.send(end);
@@ -244,23 +249,24 @@ async fn start(server: &Server, query: Query) -> Result<mpsc::Receiver<Chunk>, Q
         .map_err(|error| QueryFailure::Unavailable(format!("cannot start a thread: {error}")))
 }
 
-async fn receive(server: &Server, chunks: &mut mpsc::Receiver<Chunk>) -> Chunk {
-    let ended =
-        || Chunk::Failed("the client has paused for too long, or the query's thread has failed".to_owned());
+async fn receive(server: &ApiServer, chunks: &mut mpsc::Receiver<QueryChunk>) -> QueryChunk {
+    let ended = || {
+        QueryChunk::Failed("the client has paused for too long, or the query's thread has failed".to_owned())
+    };
     let chunk = chunks.recv().await.unwrap_or_else(ended);
-    if matches!(chunk, Chunk::Failed(_)) {
+    if matches!(chunk, QueryChunk::Failed(_)) {
         server.archive.copy.is_suspect.set(true);
     }
     chunk
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct StartQuery(u64, Query);
+pub(super) struct StartQuery(u64, ArchiveQuery);
 
 impl StartQuery {
-    pub(super) async fn run(self, server: &Server) -> Result<Result<(), QueryFailure>, String> {
+    pub(super) async fn run(self, server: &ApiServer) -> Result<Result<(), QueryFailure>, String> {
         Ok(start(server, self.1).await.map(|chunks| {
-            let forwarded = Rc::new(Mutex::new(Forwarded { chunks, last: None }));
+            let forwarded = Rc::new(Mutex::new(ChunkBuffer { chunks, last: None }));
             server.archive.queries.forwarded.borrow_mut().insert(self.0, (Instant::now(), forwarded));
         }))
     }
@@ -273,7 +279,7 @@ pub(super) struct ReadQuery {
 }
 
 impl ReadQuery {
-    pub(super) async fn run(self, server: &Server) -> Result<EncodedChunk, String> {
+    pub(super) async fn run(self, server: &ApiServer) -> Result<EncodedChunk, String> {
         let found =
             server.archive.queries.forwarded.borrow_mut().get_mut(&self.id).map(|(read_at, forwarded)| {
                 *read_at = Instant::now();
@@ -295,9 +301,9 @@ impl ReadQuery {
             .ok_or("a chunk was skipped")?
             .1
         {
-            Chunk::Data(bytes) => Ok(Some(Chunk::Data(STANDARD.encode(bytes)))),
-            Chunk::End(warnings) => Ok(Some(Chunk::End(warnings))),
-            Chunk::Failed(error) => Ok(Some(Chunk::Failed(error))),
+            QueryChunk::Data(bytes) => Ok(Some(QueryChunk::Data(STANDARD.encode(bytes)))),
+            QueryChunk::End(warnings) => Ok(Some(QueryChunk::End(warnings))),
+            QueryChunk::Failed(error) => Ok(Some(QueryChunk::Failed(error))),
         }
     }
 }
@@ -306,7 +312,7 @@ impl ReadQuery {
 pub(super) struct CancelQuery(u64);
 
 impl CancelQuery {
-    pub(super) async fn run(self, server: &Server) -> Result<(), String> {
+    pub(super) async fn run(self, server: &ApiServer) -> Result<(), String> {
         server.archive.queries.forwarded.borrow_mut().remove(&self.0);
         Ok(())
     }
@@ -314,54 +320,54 @@ impl CancelQuery {
 
 /// The output of a query at any member. Dropping it ends the query.
 pub(in crate::admin_api) struct QueryStream {
-    server: Rc<Server>,
-    source: Source,
+    server: Rc<ApiServer>,
+    source: QuerySource,
 }
 
-enum Source {
-    Own(mpsc::Receiver<Chunk>),
+enum QuerySource {
+    Own(mpsc::Receiver<QueryChunk>),
     Member(NodeId, ReadQuery),
 }
 
 impl QueryStream {
     pub(in crate::admin_api) async fn start(
-        server: Rc<Server>,
+        server: Rc<ApiServer>,
         node: NodeId,
-        query: Query,
+        query: ArchiveQuery,
     ) -> Result<Self, QueryFailure> {
         if node == server.cluster.own_id() {
-            return Ok(QueryStream { source: Source::Own(start(&server, query).await?), server });
+            return Ok(QueryStream { source: QuerySource::Own(start(&server, query).await?), server });
         }
         let unavailable = |error| QueryFailure::Unavailable(format!("node {node} cannot answer: {error}"));
         let id = super::random_u64().map_err(unavailable)?;
         server.cluster.call_one(node, &StartQuery(id, query), CALL_TIMEOUT).await.map_err(unavailable)??;
-        Ok(QueryStream { source: Source::Member(node, ReadQuery { id, number: 0 }), server })
+        Ok(QueryStream { source: QuerySource::Member(node, ReadQuery { id, number: 0 }), server })
     }
 
     /// The next chunk. Only data is followed by another one.
-    pub(in crate::admin_api) async fn next(&mut self) -> Chunk {
+    pub(in crate::admin_api) async fn next(&mut self) -> QueryChunk {
         let (node, read) = match &mut self.source {
-            Source::Own(chunks) => return receive(&self.server, chunks).await,
-            Source::Member(node, read) => (*node, read),
+            QuerySource::Own(chunks) => return receive(&self.server, chunks).await,
+            QuerySource::Member(node, read) => (*node, read),
         };
         loop {
             let chunk = match self.server.cluster.call_one(node, &*read, CALL_TIMEOUT).await {
                 Ok(None) => continue,
-                Ok(Some(Chunk::Data(text))) => {
-                    STANDARD.decode(text).map(|it| Chunk::Data(it.into())).map_err(|it| it.to_string())
+                Ok(Some(QueryChunk::Data(text))) => {
+                    STANDARD.decode(text).map(|it| QueryChunk::Data(it.into())).map_err(|it| it.to_string())
                 }
-                Ok(Some(Chunk::End(warnings))) => Ok(Chunk::End(warnings)),
-                Ok(Some(Chunk::Failed(error))) | Err(error) => Err(error),
+                Ok(Some(QueryChunk::End(warnings))) => Ok(QueryChunk::End(warnings)),
+                Ok(Some(QueryChunk::Failed(error))) | Err(error) => Err(error),
             };
             read.number += 1;
-            return chunk.unwrap_or_else(|error| Chunk::Failed(format!("node {node}: {error}")));
+            return chunk.unwrap_or_else(|error| QueryChunk::Failed(format!("node {node}: {error}")));
         }
     }
 }
 
 impl Drop for QueryStream {
     fn drop(&mut self) {
-        if let Source::Member(node, ReadQuery { id, .. }) = self.source {
+        if let QuerySource::Member(node, ReadQuery { id, .. }) = self.source {
             // No task can be spawned here, because the runtime may be shutting down.
             self.server.archive.queries.abandoned.borrow_mut().push((node, id));
             self.server.archive.changed.notify_waiters();
@@ -370,7 +376,7 @@ impl Drop for QueryStream {
 }
 
 /// Tells the members of the forwarded queries that have ended here.
-pub(super) async fn cancel_abandoned(server: Rc<Server>) {
+pub(super) async fn cancel_abandoned(server: Rc<ApiServer>) {
     loop {
         for (node, id) in server.archive.queries.abandoned.take() {
             let server = server.clone();

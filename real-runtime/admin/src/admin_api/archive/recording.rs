@@ -1,18 +1,18 @@
 //! Keeps a holder's session subscribed, and acknowledges each delivery after its commit.
 
 use super::{TICK, now_ms};
-use crate::admin_api::archive_state::barriers::Feed;
-use crate::admin_api::state::Server;
+use crate::admin_api::archive_state::barriers::ArchiveSubscription;
+use crate::admin_api::state::ApiServer;
 use broker_core::TopicFilter;
 use broker_core::codec::packet::{RetainHandling, SubscriptionOptions, Unsubscribe};
 use broker_core::codec::{Packet, QoS, ReasonCode};
-use broker_core::ids::{Incarnation, PacketId, ShardId};
+use broker_core::ids::{PacketId, SessionId, ShardId};
 use broker_core::internal::annotation::RECORDING_ID;
 use broker_core::internal::archive::{ArchiveDelivery, BARRIER_TOPIC};
 use futures_util::future::{Either, select};
 use quorate_common::admin_types::archive::{ArchiveFilter, ArchivePolicy};
 use quorate_node::mqtt_client::subscribe_packet;
-use quorate_node::node::archive_connection::{ArchiveConnection, Received};
+use quorate_node::node::archive_connection::{ArchiveConnection, ReceivedEvents};
 use quorate_node::production::ProductionNet;
 use quorate_node::transport::Net;
 use quorate_recorder::archive::QueueEvent;
@@ -31,7 +31,7 @@ const COMMIT_BYTES: u64 = 2 << 20;
 /// The delay after a failure doubles from the first value to the second.
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(4));
 
-pub(super) async fn run(server: Rc<Server>) {
+pub(super) async fn run(server: Rc<ApiServer>) {
     let mut delay = RETRY_DELAYS.0;
     loop {
         if server.holder_policy().is_none() {
@@ -49,16 +49,16 @@ pub(super) async fn run(server: Rc<Server>) {
 }
 
 /// Runs one connection, until it fails or this node is no longer a holder.
-async fn record(server: &Server) -> Result<(), String> {
+async fn record(server: &ApiServer) -> Result<(), String> {
     server.write_archive(|_| Ok(())).await?;
     let connection = ArchiveConnection::open(server.cluster.node()).ok_or("the node is stopping")?;
-    let mut recording = Recording {
+    let mut recording = RecordingTask {
         server,
         connection,
         session: None,
         requested: None,
         subscribed: None,
-        batch: Batch::default(),
+        batch: CommitBatch::default(),
     };
     while let Some(policy) = server.holder_policy() {
         recording.subscribe(&policy);
@@ -70,7 +70,7 @@ async fn record(server: &Server) -> Result<(), String> {
             if let Either::Left((received, _)) = select(poll, wait).await {
                 received
             } else {
-                Received::default()
+                ReceivedEvents::default()
             }
         };
         received.packets.into_iter().try_for_each(|packet| recording.on_packet(packet))?;
@@ -88,20 +88,21 @@ async fn record(server: &Server) -> Result<(), String> {
     Ok(())
 }
 
-struct Recording<'s> {
-    server: &'s Server,
+struct RecordingTask<'s> {
+    server: &'s ApiServer,
     connection: ArchiveConnection<<ProductionNet as Net>::Stream>,
-    session: Option<Incarnation>,
+    session: Option<SessionId>,
     /// The filters of the requests in flight, and the number of their missing responses.
     requested: Option<(Vec<ArchiveFilter>, usize)>,
     subscribed: Option<Vec<ArchiveFilter>>,
-    batch: Batch,
+    batch: CommitBatch,
 }
 
-impl Recording<'_> {
+impl RecordingTask<'_> {
     /// Brings the subscriptions up to date.
     fn subscribe(&mut self, policy: &ArchivePolicy) {
-        let is_current = self.subscribed.as_ref().is_some_and(|filters| Feed::has_filters(filters, policy));
+        let is_current =
+            self.subscribed.as_ref().is_some_and(|filters| ArchiveSubscription::has_filters(filters, policy));
         if self.session.is_none() || self.requested.is_some() || is_current {
             return;
         }
@@ -161,7 +162,8 @@ impl Recording<'_> {
     }
 
     async fn commit(&mut self) -> Result<(), String> {
-        let Batch { mut events, ids, bytes, markers, has_subscribed, .. } = std::mem::take(&mut self.batch);
+        let CommitBatch { mut events, ids, bytes, markers, has_subscribed, .. } =
+            std::mem::take(&mut self.batch);
         let (archive, now_ms) = (&self.server.archive, now_ms());
         events.extend(archive.barriers.take_synced_ms().map(QueueEvent::Synced));
         self.server.write_archive(move |store| store.record(events, now_ms)).await?;
@@ -171,7 +173,7 @@ impl Recording<'_> {
             let parsed =
                 Vec::from_iter(filters.iter().flat_map(|it| TopicFilter::parse(&it.filter.as_str().into())));
             let shards = self.server.cluster.node().borrow_mut().shards_of(&parsed);
-            archive.barriers.set_feed(Some(Feed { session, filters, shards }));
+            archive.barriers.set_feed(Some(ArchiveSubscription { session, filters, shards }));
         }
         if has_subscribed || !markers.is_empty() {
             archive.barriers.on_stored(&markers);
@@ -183,7 +185,7 @@ impl Recording<'_> {
 
 /// The events of the next commit.
 #[derive(Default)]
-struct Batch {
+struct CommitBatch {
     events: Vec<QueueEvent>,
     ids: Vec<PacketId>,
     bytes: u64,
@@ -193,7 +195,7 @@ struct Batch {
     due_at: Option<Instant>,
 }
 
-impl Batch {
+impl CommitBatch {
     fn add(&mut self, delivery: ArchiveDelivery) {
         let message = &delivery.message;
         let token = message.payload[..].try_into().ok().filter(|_| message.topic.as_str() == BARRIER_TOPIC);

@@ -3,10 +3,10 @@
 use super::calls::{FetchInventory, FetchRows, decode_page};
 use super::health::is_unresolved;
 use super::{TICK, holders, now_ms};
-use crate::admin_api::state::Server;
+use crate::admin_api::state::ApiServer;
 use broker_core::ids::NodeId;
 use quorate_common::admin_types::archive::{ArchiveGap, ArchivePolicy, GapReason, LATEST_MS};
-use quorate_recorder::archive::{Digest, HOUR_MS, Inventory, RowPage, Store};
+use quorate_recorder::archive::{ArchiveInventory, Digest, HOUR_MS, RowPage, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const DELETING: &str = "a deletion is in progress";
 
 #[derive(Default)]
-struct Repair {
+struct RepairState {
     /// The version of the gaps that `compared` refers to.
     gap_version: Option<u64>,
     /// The members from which this copy has fetched all hours since its last new gap.
@@ -32,12 +32,12 @@ struct Repair {
     fetched: BTreeMap<(NodeId, i64), Digest>,
 }
 
-pub(super) async fn run(server: Rc<Server>) {
-    let (archive, mut repair, mut last_round) = (&server.archive, Repair::default(), Instant::now());
+pub(super) async fn run(server: Rc<ApiServer>) {
+    let (archive, mut repair, mut last_round) = (&server.archive, RepairState::default(), Instant::now());
     loop {
         archive.wait(TICK).await;
         let Some(policy) = server.holder_policy().filter(|_| archive.barriers.lag().is_some()) else {
-            repair = Repair::default();
+            repair = RepairState::default();
             continue;
         };
         let summary = archive.copy.state().summary.clone();
@@ -49,7 +49,7 @@ pub(super) async fn run(server: Rc<Server>) {
         let has_open_gap = summary.gaps.iter().any(|gap| !gap.is_final);
         let is_new = repair.gap_version != Some(summary.gap_version);
         if is_new {
-            repair = Repair { gap_version: Some(summary.gap_version), ..Repair::default() };
+            repair = RepairState { gap_version: Some(summary.gap_version), ..RepairState::default() };
         }
         if has_open_gap && (is_new || last_round.elapsed() >= RETRY_INTERVAL)
             || last_round.elapsed() >= INTERVAL
@@ -61,11 +61,11 @@ pub(super) async fn run(server: Rc<Server>) {
     }
 }
 
-impl Repair {
+impl RepairState {
     /// Compares this copy with each member. Fails if a holder could not be compared.
     async fn round(
         &mut self,
-        server: &Server,
+        server: &ApiServer,
         policy: &ArchivePolicy,
         has_open_gap: bool,
     ) -> Result<(), String> {
@@ -91,12 +91,12 @@ impl Repair {
 
     /// Fetches the differing hours: all if `is_whole`, and otherwise the settled ones. Returns whether the settled
     /// hours are then equal.
-    async fn compare(&mut self, server: &Server, member: NodeId, is_whole: bool) -> Result<bool, String> {
+    async fn compare(&mut self, server: &ApiServer, member: NodeId, is_whole: bool) -> Result<bool, String> {
         let settled_hours = (now_ms() - SETTLE_MS) / HOUR_MS;
-        let settled = |inventory: &Inventory| {
+        let settled = |inventory: &ArchiveInventory| {
             let hours =
                 inventory.hours.range(..settled_hours).map(|(hour, digest)| (*hour, *digest)).collect();
-            Inventory { hours, ..Inventory::default() }.total()
+            ArchiveInventory { hours, ..ArchiveInventory::default() }.total()
         };
         let own = server.write_archive(move |store| Ok(store.inventory(true))).await?;
         let request = FetchInventory { unless_settled: (!is_whole).then(|| (settled_hours, settled(&own))) };
@@ -159,7 +159,7 @@ impl Repair {
     }
 
     /// Intersects the gaps with `theirs`. A newer gap needs another round.
-    async fn reconcile(&self, server: &Server, theirs: Vec<ArchiveGap>) -> Result<(), String> {
+    async fn reconcile(&self, server: &ApiServer, theirs: Vec<ArchiveGap>) -> Result<(), String> {
         let gap_version = self.gap_version;
         server
             .write_archive(move |store| match Some(store.gap_version()) == gap_version {
@@ -170,7 +170,7 @@ impl Repair {
     }
 
     /// Makes the open gaps final, unless there is a newer one, and keeps the latest for its alert.
-    async fn finalize_gaps(&self, server: &Server) -> Result<(), String> {
+    async fn finalize_gaps(&self, server: &ApiServer) -> Result<(), String> {
         let gap_version = self.gap_version;
         let finalize = move |store: &mut Store| {
             if Some(store.gap_version()) != gap_version {

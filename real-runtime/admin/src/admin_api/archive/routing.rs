@@ -3,7 +3,7 @@
 use super::barrier;
 use super::health::is_unresolved;
 use super::maintenance::await_deletions;
-use crate::admin_api::state::Server;
+use crate::admin_api::state::ApiServer;
 use broker_core::ids::NodeId;
 use quorate_common::admin_types::archive::{ArchiveGap, GapReason};
 use quorate_recorder::archive::{Store, cause};
@@ -23,14 +23,14 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Makes a holder's copy current for a query of this period.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(super) struct Prepare {
+pub(super) struct PrepareQuery {
     since_ms: i64,
     until_ms: i64,
 }
 
 /// The ability of one copy to answer a query. A better copy is less.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Readiness {
+pub(super) struct CopyReadiness {
     has_lack: bool,
     /// The length of the open gaps in the period. Any other open gap counts as 1, because its readings can have any
     /// arrival time.
@@ -39,12 +39,12 @@ pub(super) struct Readiness {
     lack: Option<String>,
 }
 
-impl Prepare {
-    pub(super) async fn run(self, server: &Server) -> Result<Option<Readiness>, String> {
+impl PrepareQuery {
+    pub(super) async fn run(self, server: &ApiServer) -> Result<Option<CopyReadiness>, String> {
         self.within(server, BARRIER_TIMEOUT).await
     }
 
-    async fn within(self, server: &Server, limit: Duration) -> Result<Option<Readiness>, String> {
+    async fn within(self, server: &ApiServer, limit: Duration) -> Result<Option<CopyReadiness>, String> {
         if server.holder_policy().is_none() {
             return Ok(None);
         }
@@ -80,12 +80,12 @@ impl Prepare {
         } else {
             inventory.gaps.iter().filter(|gap| is_unresolved(gap)).map(|gap| overlap_ms(&gap).max(1)).sum()
         };
-        Ok(Some(Readiness { has_lack: lack.is_some(), open_ms, lack }))
+        Ok(Some(CopyReadiness { has_lack: lack.is_some(), open_ms, lack }))
     }
 }
 
 /// The copy that answers a query.
-pub(in crate::admin_api) struct Choice {
+pub(in crate::admin_api) struct ChosenCopy {
     pub(in crate::admin_api) node: NodeId,
     /// The readings that the answer may lack, beyond the gaps that it reports.
     pub(in crate::admin_api) lack: Option<String>,
@@ -95,23 +95,25 @@ pub(in crate::admin_api) struct Choice {
 ///
 /// # Errors
 /// If no copy responds.
-pub(in crate::admin_api) async fn choose(server: &Server, range: TimeRange) -> Result<Choice, String> {
+pub(in crate::admin_api) async fn choose(server: &ApiServer, range: TimeRange) -> Result<ChosenCopy, String> {
     let began = Instant::now();
     loop {
         match choose_now(server, range).await {
-            Ok(Choice { lack: Some(_), .. }) if began.elapsed() < REPAIR_TIMEOUT => sleep(RETRY_DELAY).await,
+            Ok(ChosenCopy { lack: Some(_), .. }) if began.elapsed() < REPAIR_TIMEOUT => {
+                sleep(RETRY_DELAY).await;
+            }
             result => return result,
         }
     }
 }
 
-async fn choose_now(server: &Server, range: TimeRange) -> Result<Choice, String> {
+async fn choose_now(server: &ApiServer, range: TimeRange) -> Result<ChosenCopy, String> {
     let (own, prepare) =
-        (server.cluster.own_id(), Prepare { since_ms: range.since_ms, until_ms: range.until_ms });
+        (server.cluster.own_id(), PrepareQuery { since_ms: range.since_ms, until_ms: range.until_ms });
     // The salvage of a large file keeps this copy busy for minutes.
     let readiness = timeout(BARRIER_TIMEOUT, prepare.within(server, OWN_TIMEOUT)).await;
-    if let Ok(Ok(Some(Readiness { has_lack: false, open_ms: 0, .. }))) = readiness {
-        return Ok(Choice { node: own, lack: None });
+    if let Ok(Ok(Some(CopyReadiness { has_lack: false, open_ms: 0, .. }))) = readiness {
+        return Ok(ChosenCopy { node: own, lack: None });
     }
     let (mut ready, mut errors) = (Vec::new(), Vec::new());
     for (node, response) in server.cluster.call_all_within(&prepare, CALL_TIMEOUT).await {
@@ -120,7 +122,7 @@ async fn choose_now(server: &Server, range: TimeRange) -> Result<Choice, String>
             Err(error) => errors.push(format!("node {node}: {error}")),
         }
     }
-    let best = ready.into_iter().min().map(|(readiness, _, node)| Choice { node, lack: readiness.lack });
+    let best = ready.into_iter().min().map(|(readiness, _, node)| ChosenCopy { node, lack: readiness.lack });
     best.ok_or_else(|| {
         format!("no copy of the archive can answer ({}); see `quorate archive`", errors.join("; "))
     })

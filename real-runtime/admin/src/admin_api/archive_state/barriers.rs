@@ -1,6 +1,6 @@
 //! The connection that feeds this node's copy, and the barriers that it has passed.
 
-use broker_core::ids::{Incarnation, ShardId};
+use broker_core::ids::{SessionId, ShardId};
 use quorate_common::admin_types::archive::{ArchiveFilter, ArchivePolicy};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,14 +10,14 @@ use tokio::time::Instant;
 
 /// A connection whose subscriptions are stored.
 #[derive(Debug)]
-pub(in crate::admin_api) struct Feed {
-    pub(in crate::admin_api) session: Incarnation,
+pub(in crate::admin_api) struct ArchiveSubscription {
+    pub(in crate::admin_api) session: SessionId,
     pub(in crate::admin_api) filters: Vec<ArchiveFilter>,
     /// The shards in which the filters can match.
     pub(in crate::admin_api) shards: Vec<ShardId>,
 }
 
-impl Feed {
+impl ArchiveSubscription {
     /// Whether subscriptions to `filters` are exactly those of `policy`.
     pub(in crate::admin_api) fn has_filters(filters: &[ArchiveFilter], policy: &ArchivePolicy) -> bool {
         let keys = |filters: &[ArchiveFilter]| {
@@ -28,8 +28,8 @@ impl Feed {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::admin_api) struct Barriers {
-    pub(in crate::admin_api) feed: RefCell<Option<Rc<Feed>>>,
+pub(in crate::admin_api) struct ArchiveBarriers {
+    pub(in crate::admin_api) feed: RefCell<Option<Rc<ArchiveSubscription>>>,
     /// The shards whose markers each barrier in progress lacks.
     pub(in crate::admin_api) pending: RefCell<BTreeMap<u64, BTreeSet<ShardId>>>,
     /// The start of the last barrier that the current feed has passed.
@@ -38,8 +38,8 @@ pub(in crate::admin_api) struct Barriers {
     pub(in crate::admin_api) synced_ms: Cell<Option<i64>>,
 }
 
-impl Barriers {
-    pub(in crate::admin_api) fn set_feed(&self, feed: Option<Feed>) {
+impl ArchiveBarriers {
+    pub(in crate::admin_api) fn set_feed(&self, feed: Option<ArchiveSubscription>) {
         self.feed.replace(feed.map(Rc::new));
         self.passed_at.set(None);
         self.synced_ms.set(None);
@@ -64,7 +64,7 @@ impl Barriers {
         }
     }
 
-    pub(in crate::admin_api) fn is_current(&self, feed: &Rc<Feed>) -> bool {
+    pub(in crate::admin_api) fn is_current(&self, feed: &Rc<ArchiveSubscription>) -> bool {
         self.feed.borrow().as_ref().is_some_and(|current| Rc::ptr_eq(current, feed))
     }
 }

@@ -19,7 +19,7 @@ const RESUME_SHARE: u64 = 20;
 
 /// The disk of a copy at one moment.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::admin_api) struct Disk {
+pub(in crate::admin_api) struct DiskSample {
     pub(super) total_bytes: u64,
     pub(super) free_bytes: u64,
     /// The size of the copy's queue, if that is on another disk and will move to this one.
@@ -31,7 +31,7 @@ pub(in crate::admin_api) struct Disk {
 
 /// The state of a copy's file.
 #[derive(Clone, Copy, Debug, Default)]
-pub(in crate::admin_api) struct Usage {
+pub(in crate::admin_api) struct FileUsage {
     pub(in crate::admin_api) bytes: u64,
     pub(in crate::admin_api) is_stopped: bool,
     pub(in crate::admin_api) is_discarding: bool,
@@ -39,7 +39,7 @@ pub(in crate::admin_api) struct Usage {
 
 /// The limits of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::admin_api) struct Budget {
+pub(in crate::admin_api) struct ArchiveBudget {
     /// The size at which the copy stops, or reaches its explicit limit.
     pub(in crate::admin_api) bytes: u64,
     /// The size from which even the readings of its queue are discarded.
@@ -48,19 +48,19 @@ pub(in crate::admin_api) struct Budget {
     pub(in crate::admin_api) is_stopped: bool,
 }
 
-impl Disk {
+impl DiskSample {
     /// The space by which files may grow before the copy stops.
     pub(super) fn room(self) -> u64 {
         self.above_stop().min(self.log_room_bytes)
     }
 
-    pub(super) fn budget(self, usage: Usage, size_max_bytes: Option<u64>) -> Budget {
+    pub(super) fn budget(self, usage: FileUsage, size_max_bytes: Option<u64>) -> ArchiveBudget {
         let limit = size_max_bytes.unwrap_or(u64::MAX);
         let resumed_limit = if usage.is_discarding { limit - limit / RESUME_SHARE } else { limit };
         // The hysteresis covers the log's segments, which come and go.
         let needed = if usage.is_stopped { self.stop_bytes() / 2 } else { 0 };
         let above_floor = self.free_bytes.saturating_sub(self.stop_bytes() / FLOOR_SHARE);
-        Budget {
+        ArchiveBudget {
             bytes: limit.min(usage.bytes.saturating_add(self.room())),
             discard_bytes: resumed_limit.min(usage.bytes.saturating_add(above_floor)),
             is_stopped: (self.above_stop() <= needed || self.log_room_bytes == 0) && usage.bytes < limit,
@@ -78,18 +78,19 @@ impl Disk {
 
 #[cfg(test)]
 mod tests {
-    use super::{Budget, Disk, Usage};
+    use super::{ArchiveBudget, DiskSample, FileUsage};
 
-    const USAGE: Usage = Usage { bytes: 9_000 << 20, is_stopped: false, is_discarding: false };
+    const USAGE: FileUsage = FileUsage { bytes: 9_000 << 20, is_stopped: false, is_discarding: false };
 
-    fn budget(free_mib: u64, usage: Usage, limit_mib: Option<u64>) -> (u64, u64, bool) {
-        let disk = Disk {
+    fn budget(free_mib: u64, usage: FileUsage, limit_mib: Option<u64>) -> (u64, u64, bool) {
+        let disk = DiskSample {
             total_bytes: 10 << 30,
             free_bytes: free_mib << 20,
             incoming_bytes: 0,
             log_room_bytes: u64::MAX,
         };
-        let Budget { bytes, discard_bytes, is_stopped } = disk.budget(usage, limit_mib.map(|mib| mib << 20));
+        let ArchiveBudget { bytes, discard_bytes, is_stopped } =
+            disk.budget(usage, limit_mib.map(|mib| mib << 20));
         (bytes >> 20, discard_bytes >> 20, is_stopped)
     }
 
@@ -97,14 +98,17 @@ mod tests {
     fn a_copy_stops_before_it_has_to_discard_and_resumes_with_a_margin() {
         assert_eq!(budget(164, USAGE, None), (9_100, 9_148, false));
         assert_eq!(budget(64, USAGE, None), (9_000, 9_048, true));
-        let stopped = Usage { is_stopped: true, ..USAGE };
+        let stopped = FileUsage { is_stopped: true, ..USAGE };
         assert_eq!([96, 97].map(|free_mib| budget(free_mib, stopped, None).2), [true, false]);
     }
 
     #[test]
     fn an_explicit_limit_discards_instead_of_stopping() {
         assert_eq!(budget(1_000, USAGE, Some(9_000)), (9_000, 9_000, false));
-        assert_eq!(budget(20, Usage { is_discarding: true, ..USAGE }, Some(9_000)), (9_000, 8_550, false));
+        assert_eq!(
+            budget(20, FileUsage { is_discarding: true, ..USAGE }, Some(9_000)),
+            (9_000, 8_550, false)
+        );
         assert!(budget(64, USAGE, Some(20_000)).2, "the disk is full first");
     }
 }

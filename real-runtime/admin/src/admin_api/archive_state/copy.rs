@@ -1,6 +1,6 @@
 //! The place, the budget and the state of this node's file.
 
-use super::budget::{Budget, Disk, Usage};
+use super::budget::{ArchiveBudget, DiskSample, FileUsage};
 use quorate_common::admin_types::archive::ArchivePolicy;
 use quorate_common::config::Config;
 use quorate_node::os::host_stats::HostStats;
@@ -18,7 +18,7 @@ const DOWNLOAD_PREFIX: &str = "download-";
 
 /// The place of the file, and the rules for its size.
 #[derive(Clone, Debug)]
-pub(in crate::admin_api) struct Location {
+pub(in crate::admin_api) struct ArchiveLocation {
     pub(in crate::admin_api) directory: PathBuf,
     data: PathBuf,
     size_max_bytes: Option<u64>,
@@ -26,14 +26,14 @@ pub(in crate::admin_api) struct Location {
 
 /// The state of the broker on which the budget depends.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::admin_api) struct BrokerSpace {
+pub(in crate::admin_api) struct BrokerDiskUsage {
     /// The space that the log has for new messages.
     pub(in crate::admin_api) unreserved_bytes: u64,
     /// The size of this copy's queue.
     pub(in crate::admin_api) queue_bytes: u64,
 }
 
-impl Location {
+impl ArchiveLocation {
     pub(in crate::admin_api) fn path(&self, policy: &ArchivePolicy) -> PathBuf {
         self.directory.join(archive::file_name(&policy.id))
     }
@@ -54,22 +54,24 @@ impl Location {
         Ok(())
     }
 
-    pub(in crate::admin_api) fn budget(&self, usage: Usage, broker: BrokerSpace) -> Budget {
+    pub(in crate::admin_api) fn budget(&self, usage: FileUsage, broker: BrokerDiskUsage) -> ArchiveBudget {
         self.disk(broker).budget(usage, self.size_max_bytes)
     }
 
     /// The size that one of `count` temporary files may have. Together they leave half of the room to the copy.
     pub(in crate::admin_api) fn temporary_bytes_max(&self, count: u16) -> u64 {
-        self.disk(BrokerSpace { unreserved_bytes: u64::MAX, queue_bytes: 0 }).room() / 2 / u64::from(count)
+        self.disk(BrokerDiskUsage { unreserved_bytes: u64::MAX, queue_bytes: 0 }).room()
+            / 2
+            / u64::from(count)
     }
 
-    fn disk(&self, broker: BrokerSpace) -> Disk {
+    fn disk(&self, broker: BrokerDiskUsage) -> DiskSample {
         let device = |path: &Path| path.metadata().map(|directory| directory.dev()).ok();
         let [own, log] = [&self.directory, &self.data].map(|path| HostStats::sample_disk(path));
         // The subvolumes of one disk have different device numbers, but the same size.
         let is_shared =
             device(&self.directory) == device(&self.data) || own.disk_total_bytes == log.disk_total_bytes;
-        Disk {
+        DiskSample {
             total_bytes: own.disk_total_bytes.unwrap_or(0),
             free_bytes: own.disk_free_bytes.unwrap_or(0),
             incoming_bytes: if is_shared { 0 } else { broker.queue_bytes },
@@ -91,8 +93,8 @@ pub(in crate::admin_api) struct CopyState {
 }
 
 /// This node's file. Jobs run one at a time, in the order of their submission.
-pub(in crate::admin_api) struct LocalCopy {
-    pub(in crate::admin_api) location: Location,
+pub(in crate::admin_api) struct LocalArchive {
+    pub(in crate::admin_api) location: ArchiveLocation,
     pub(in crate::admin_api) store: Arc<Mutex<Option<Store>>>,
     pub(in crate::admin_api) state: RefCell<CopyState>,
     /// Makes the epochs of this process differ from those of an earlier one. It is drawn on first use.
@@ -101,14 +103,14 @@ pub(in crate::admin_api) struct LocalCopy {
     pub(in crate::admin_api) is_suspect: Cell<bool>,
 }
 
-impl LocalCopy {
+impl LocalArchive {
     pub(in crate::admin_api) fn new(config: &Config) -> Self {
-        let location = Location {
+        let location = ArchiveLocation {
             directory: config.data.join(&config.archive.directory),
             data: config.data.clone(),
             size_max_bytes: Some(u64::from(config.archive.size_max_mib) << 20).filter(|bytes| *bytes > 0),
         };
-        LocalCopy {
+        LocalArchive {
             location,
             store: Arc::default(),
             state: RefCell::default(),

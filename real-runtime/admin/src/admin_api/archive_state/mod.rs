@@ -21,7 +21,7 @@ pub(super) const TICK: Duration = Duration::from_secs(1);
 
 /// The latest results of the tasks.
 #[derive(Debug, Default)]
-pub(super) struct Observations {
+pub(super) struct TaskResults {
     pub(super) connection_error: Option<String>,
     pub(super) barrier_error: Option<String>,
     pub(super) repair_error: Option<String>,
@@ -32,24 +32,24 @@ pub(super) struct Observations {
 }
 
 /// The state of the archive's tasks at one node.
-pub(super) struct Archive {
+pub(super) struct ArchiveState {
     /// The policy, and the revision of the settings that it was read from.
     pub(super) policy: RefCell<(Option<u64>, Option<Rc<ArchivePolicy>>)>,
-    pub(super) copy: copy::LocalCopy,
-    pub(super) barriers: barriers::Barriers,
-    pub(super) queries: queries::Queries,
-    pub(super) observations: RefCell<Observations>,
+    pub(super) copy: copy::LocalArchive,
+    pub(super) barriers: barriers::ArchiveBarriers,
+    pub(super) queries: queries::RunningQueries,
+    pub(super) observations: RefCell<TaskResults>,
     /// Notified when the policy, the connection or the gaps have changed, or a barrier has advanced.
     pub(super) changed: Notify,
 }
 
-impl Archive {
+impl ArchiveState {
     pub(super) fn new(config: &Config) -> Self {
-        Archive {
+        ArchiveState {
             policy: RefCell::default(),
-            copy: copy::LocalCopy::new(config),
-            barriers: barriers::Barriers::default(),
-            queries: queries::Queries::new(config.archive.queries_max),
+            copy: copy::LocalArchive::new(config),
+            barriers: barriers::ArchiveBarriers::default(),
+            queries: queries::RunningQueries::new(config.archive.queries_max),
             observations: RefCell::default(),
             changed: Notify::new(),
         }

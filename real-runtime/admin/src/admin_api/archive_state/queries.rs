@@ -16,33 +16,33 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The next part of a query's output. `End` has the warnings.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::admin_api) enum Chunk<T = Bytes> {
+pub(in crate::admin_api) enum QueryChunk<T = Bytes> {
     Data(T),
     End(Vec<String>),
     Failed(String),
 }
 
 /// The queries of this node's copy.
-pub(in crate::admin_api) struct Queries {
+pub(in crate::admin_api) struct RunningQueries {
     pub(in crate::admin_api) slots: Arc<Semaphore>,
     pub(in crate::admin_api) started: RefCell<u64>,
     /// The queries that other members forward, by the member's ID for them.
-    pub(in crate::admin_api) forwarded: RefCell<BTreeMap<u64, (Instant, SharedForwarded)>>,
+    pub(in crate::admin_api) forwarded: RefCell<BTreeMap<u64, (Instant, SharedChunkBuffer)>>,
     /// The queries that this node has forwarded and no longer reads.
     pub(in crate::admin_api) abandoned: RefCell<Vec<(NodeId, u64)>>,
 }
 
-type SharedForwarded = Rc<Mutex<Forwarded>>;
+type SharedChunkBuffer = Rc<Mutex<ChunkBuffer>>;
 
-pub(in crate::admin_api) struct Forwarded {
-    pub(in crate::admin_api) chunks: mpsc::Receiver<Chunk>,
+pub(in crate::admin_api) struct ChunkBuffer {
+    pub(in crate::admin_api) chunks: mpsc::Receiver<QueryChunk>,
     /// The last chunk and its number, because a call can be repeated.
-    pub(in crate::admin_api) last: Option<(u64, Chunk)>,
+    pub(in crate::admin_api) last: Option<(u64, QueryChunk)>,
 }
 
-impl Queries {
+impl RunningQueries {
     pub(in crate::admin_api) fn new(queries_max: u16) -> Self {
-        Queries {
+        RunningQueries {
             slots: Arc::new(Semaphore::new(queries_max.into())),
             started: 0.into(),
             forwarded: RefCell::default(),

@@ -1,10 +1,10 @@
 //! The calls between members that make up one round of balancing clients over the nodes.
 
 use broker_core::codec::QoS;
-use broker_core::internal::admin::browse::Browser;
+use broker_core::internal::admin::browse::NodeBrowser;
 use broker_core::internal::base::collect::CollectBTree as _;
 use quorate_common::admin_types::v1::balancing::{ClientMoves, NodeBalance};
-use quorate_common::config::Network;
+use quorate_common::config::IpNetwork;
 use quorate_node::node::member_calls::MemberCall;
 use quorate_node::node::member_calls::ShardRead;
 use serde::{Deserialize, Serialize};
@@ -13,38 +13,38 @@ use std::net::SocketAddr;
 
 /// The operator's declaration of which clients can reconnect to another node, and so may be moved.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(in crate::admin_api) struct Declaration {
+pub(in crate::admin_api) struct MovableClients {
     pub(in crate::admin_api) prefixes: Vec<String>,
-    pub(in crate::admin_api) addresses: Vec<Network>,
+    pub(in crate::admin_api) addresses: Vec<IpNetwork>,
 }
 
-impl Declaration {
+impl MovableClients {
     pub(super) fn includes(&self, client: &str, address: &str) -> bool {
         let contains =
-            |network: &Network| address.parse().is_ok_and(|at: SocketAddr| network.contains(at.ip()));
+            |network: &IpNetwork| address.parse().is_ok_and(|at: SocketAddr| network.contains(at.ip()));
         self.prefixes.iter().any(|prefix| client.starts_with(prefix)) || self.addresses.iter().any(contains)
     }
 }
 
-/// Asks a member for its client load. With a [`Declaration`] of which clients may be moved, the member also
-/// counts its movable clients.
+/// Asks a member for its client load. With a [`MovableClients`] of which clients may be moved, the member
+/// also counts its movable clients.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Survey(pub(super) Option<Declaration>);
+pub(super) struct GetClientLoad(pub(super) Option<MovableClients>);
 
-impl MemberCall for Survey {
+impl MemberCall for GetClientLoad {
     const NAME: &'static str = "balancing.survey";
     type Response = NodeBalance;
 }
 
 /// Asks a member to move its next batch of clients to other nodes. Returns the number of clients moved.
 #[derive(Serialize, Deserialize)]
-pub(super) struct MoveBatch {
-    pub(super) declaration: Declaration,
+pub(super) struct MoveClientBatch {
+    pub(super) declaration: MovableClients,
     pub(super) plan: Vec<ClientMoves>,
     pub(super) server_references: BTreeMap<u32, String>,
 }
 
-impl MemberCall for MoveBatch {
+impl MemberCall for MoveClientBatch {
     const NAME: &'static str = "balancing.move";
     type Response = u64;
 }
@@ -65,7 +65,7 @@ impl ShardRead for FindSessions {
 }
 
 impl FindSessions {
-    pub(super) fn run(self, browser: &Browser<'_>) -> BTreeMap<String, FoundSession> {
+    pub(super) fn run(self, browser: &NodeBrowser<'_>) -> BTreeMap<String, FoundSession> {
         let find = |client: String| {
             let (session, subscriptions) = browser.session(&client)?;
             let found = FoundSession {

@@ -1,9 +1,9 @@
 //! One member's part in balancing clients over the nodes: finds out which of its clients may be moved, and
 //! disconnects some of them so that they reconnect to other nodes.
 
-use super::calls::{Declaration, FindSessions, FoundSession, MoveBatch, Survey};
-use super::tracker::Tracker;
-use crate::admin_api::state::Server;
+use super::calls::{FindSessions, FoundSession, GetClientLoad, MovableClients, MoveClientBatch};
+use super::tracker::MoveTracker;
+use crate::admin_api::state::ApiServer;
 use broker_core::ids::ConnId;
 use broker_core::internal::admin::browse::{ReconnectRisk, RedirectEntry};
 use broker_core::internal::base::collect::CollectBTree as _;
@@ -14,26 +14,26 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-pub(super) struct Member {
-    pub(super) server: Rc<Server>,
+pub(super) struct MemberBalancer {
+    pub(super) server: Rc<ApiServer>,
     pub(super) own: u32,
-    configured: Declaration,
-    tracker: RefCell<Tracker>,
+    configured: MovableClients,
+    tracker: RefCell<MoveTracker>,
 }
 
-impl Member {
-    pub(super) fn new(server: Rc<Server>) -> Self {
+impl MemberBalancer {
+    pub(super) fn new(server: Rc<ApiServer>) -> Self {
         let options = server.config.balancing.clone();
-        let configured = Declaration { prefixes: options.prefixes, addresses: options.addresses };
-        Member { own: server.cluster.own_id().0, server, configured, tracker: RefCell::default() }
+        let configured = MovableClients { prefixes: options.prefixes, addresses: options.addresses };
+        MemberBalancer { own: server.cluster.own_id().0, server, configured, tracker: RefCell::default() }
     }
 
     pub(super) fn has_pending_moves(&self) -> bool {
         !self.tracker.borrow().pending().is_empty()
     }
 
-    pub(super) async fn survey(&self, Survey(declaration): Survey) -> NodeBalance {
-        let Server { cluster, config, .. } = &*self.server;
+    pub(super) async fn survey(&self, GetClientLoad(declaration): GetClientLoad) -> NodeBalance {
+        let ApiServer { cluster, config, .. } = &*self.server;
         let mut load = NodeBalance {
             node: self.own,
             clients_max: config.limits.connections_max.into(),
@@ -79,7 +79,7 @@ impl Member {
         }
     }
 
-    pub(super) async fn move_batch(&self, batch: MoveBatch) -> u64 {
+    pub(super) async fn move_batch(&self, batch: MoveClientBatch) -> u64 {
         let batch_max = self.server.config.balancing.moves_per_second_max.into();
         let count = self.tracker.borrow_mut().start_batch(clock::instant(), batch_max);
         let own = batch.plan.iter().filter(|moves| moves.from == self.own);
@@ -110,7 +110,7 @@ impl Member {
 
     /// The `count` oldest movable connections. A client that uses QoS 0 must not be moved, and such use is
     /// most likely to have been observed on an old connection.
-    fn candidates(&self, declaration: &Declaration, count: usize) -> BTreeMap<ConnId, String> {
+    fn candidates(&self, declaration: &MovableClients, count: usize) -> BTreeMap<ConnId, String> {
         let mut candidates = BTreeMap::new();
         self.for_each_client(|entry| {
             if candidates.len() < count && self.pin_reason(entry, declaration).is_none() {
@@ -120,7 +120,7 @@ impl Member {
         candidates
     }
 
-    fn pin_reason(&self, entry: RedirectEntry<'_>, declaration: &Declaration) -> Option<PinReason> {
+    fn pin_reason(&self, entry: RedirectEntry<'_>, declaration: &MovableClients) -> Option<PinReason> {
         if ![&self.configured, declaration].iter().any(|one| one.includes(entry.client, entry.address)) {
             return Some(PinReason::Undeclared);
         }

@@ -11,14 +11,14 @@ mod plan;
 mod tests;
 mod tracker;
 
-pub(super) use calls::Declaration;
+pub(super) use calls::MovableClients;
 pub use tracker::ROUND_INTERVAL;
 
-use super::state::Server;
+use super::state::ApiServer;
 use broker_core::internal::base::collect::CollectBTree as _;
-use calls::{FindSessions, MoveBatch, Survey};
-use member::Member;
-use plan::Planner;
+use calls::{FindSessions, GetClientLoad, MoveClientBatch};
+use member::MemberBalancer;
+use plan::BalancePlanner;
 use quorate_common::admin_types::v1::balancing::{BalanceReport, NodeBalance};
 use quorate_node::node::member_calls::MemberCall;
 use std::rc::Rc;
@@ -31,10 +31,10 @@ use tokio::time::sleep;
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Registers the handlers of the balancing RPCs, and spawns this member's background balancing task.
-pub(super) fn start(server: &Rc<Server>) {
-    let member = Rc::new(Member::new(server.clone()));
-    register(&member, async |call: Survey, member| Ok(member.survey(call).await));
-    register(&member, async |call: MoveBatch, member| Ok(member.move_batch(call).await));
+pub(super) fn start(server: &Rc<ApiServer>) {
+    let member = Rc::new(MemberBalancer::new(server.clone()));
+    register(&member, async |call: GetClientLoad, member| Ok(member.survey(call).await));
+    register(&member, async |call: MoveClientBatch, member| Ok(member.move_batch(call).await));
     super::member_handlers::register_shard_read(server.cluster.node(), |call: FindSessions, browser| {
         Ok(call.run(browser))
     });
@@ -42,8 +42,8 @@ pub(super) fn start(server: &Rc<Server>) {
 }
 
 fn register<C: MemberCall>(
-    member: &Rc<Member>,
-    handler: impl AsyncFn(C, Rc<Member>) -> Result<C::Response, String> + 'static,
+    member: &Rc<MemberBalancer>,
+    handler: impl AsyncFn(C, Rc<MemberBalancer>) -> Result<C::Response, String> + 'static,
 ) {
     // The node owns its handlers, so a strong reference would form a cycle.
     let weak = Rc::downgrade(member);
@@ -53,19 +53,23 @@ fn register<C: MemberCall>(
 
 /// Runs one round of client balancing: collects all members' loads, plans moves, and moves one batch of
 /// clients.
-pub(super) async fn run_round(server: &Server, declaration: Declaration, is_dry_run: bool) -> BalanceReport {
+pub(super) async fn run_round(
+    server: &ApiServer,
+    declaration: MovableClients,
+    is_dry_run: bool,
+) -> BalanceReport {
     let nodes = survey(server, Some(declaration.clone())).await;
     let batch = next_batch(&nodes, declaration);
     let moved = match is_dry_run || batch.plan.is_empty() {
         true => 0,
         false => server.cluster.call_all(&batch).await.into_values().flatten().sum(),
     };
-    BalanceReport { is_balanced: Planner::new(&nodes).is_balanced(), nodes, plan: batch.plan, moved }
+    BalanceReport { is_balanced: BalancePlanner::new(&nodes).is_balanced(), nodes, plan: batch.plan, moved }
 }
 
 /// Tracks where the member's moved clients reconnect and, if automatic balancing is on, moves clients while
 /// the member is overloaded.
-async fn watch(member: Rc<Member>) {
+async fn watch(member: Rc<MemberBalancer>) {
     let server = &*member.server;
     let mut was_overloaded = false;
     loop {
@@ -76,7 +80,7 @@ async fn watch(member: Rc<Member>) {
         if !server.config.balancing.automatic || server.cluster.is_federated() {
             continue;
         }
-        let is_overloaded = Planner::new(&survey(server, None).await).is_overloaded(member.own);
+        let is_overloaded = BalancePlanner::new(&survey(server, None).await).is_overloaded(member.own);
         if was_overloaded && is_overloaded {
             shed(&member).await;
         }
@@ -85,10 +89,10 @@ async fn watch(member: Rc<Member>) {
 }
 
 /// Moves batches of clients away from this member only, until the plan has no more moves from it.
-async fn shed(member: &Member) {
+async fn shed(member: &MemberBalancer) {
     loop {
-        let nodes = survey(&member.server, Some(Declaration::default())).await;
-        let batch = next_batch(&nodes, Declaration::default());
+        let nodes = survey(&member.server, Some(MovableClients::default())).await;
+        let batch = next_batch(&nodes, MovableClients::default());
         if !batch.plan.iter().any(|moves| moves.from == member.own) {
             return;
         }
@@ -98,13 +102,17 @@ async fn shed(member: &Member) {
 }
 
 /// Collects the client loads of all members. A member that does not respond is reported as not ready.
-async fn survey(server: &Server, declaration: Option<Declaration>) -> Vec<NodeBalance> {
-    let responses = server.cluster.call_all(&Survey(declaration)).await.into_iter();
+async fn survey(server: &ApiServer, declaration: Option<MovableClients>) -> Vec<NodeBalance> {
+    let responses = server.cluster.call_all(&GetClientLoad(declaration)).await.into_iter();
     let unready = |node, why| NodeBalance { node, unready: Some(why), ..NodeBalance::default() };
     responses.map(|(node, response)| response.unwrap_or_else(|why| unready(node.0, why))).collect()
 }
 
-fn next_batch(nodes: &[NodeBalance], declaration: Declaration) -> MoveBatch {
+fn next_batch(nodes: &[NodeBalance], declaration: MovableClients) -> MoveClientBatch {
     let references = nodes.iter().filter_map(|node| Some((node.node, node.server_reference.clone()?)));
-    MoveBatch { declaration, plan: Planner::new(nodes).plan(), server_references: references.collect_btree() }
+    MoveClientBatch {
+        declaration,
+        plan: BalancePlanner::new(nodes).plan(),
+        server_references: references.collect_btree(),
+    }
 }

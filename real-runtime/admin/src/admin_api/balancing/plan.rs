@@ -8,36 +8,39 @@ const TOLERANCE_PERCENT: u64 = 10;
 
 /// Plans client moves from the client counts of the ready nodes. A moved client that has not reconnected yet
 /// counts towards its target node.
-pub(super) struct Planner {
-    loads: BTreeMap<u32, Load>,
+pub(super) struct BalancePlanner {
+    loads: BTreeMap<u32, NodeLoad>,
     tolerance: u64,
 }
 
 #[derive(Clone, Copy)]
-struct Load {
+struct NodeLoad {
     clients: u64,
     clients_max: u64,
     movable: u64,
 }
 
-impl Planner {
+impl BalancePlanner {
     pub(super) fn new(nodes: &[NodeBalance]) -> Self {
         let mut loads = BTreeMap::new();
         for node in nodes.iter().filter(|node| node.unready.is_none()) {
             let movable = if node.missing.is_empty() { node.movable } else { 0 };
-            loads.insert(node.node, Load { clients: node.clients, clients_max: node.clients_max, movable });
+            loads.insert(
+                node.node,
+                NodeLoad { clients: node.clients, clients_max: node.clients_max, movable },
+            );
         }
         for target in nodes.iter().flat_map(|node| &node.in_transit) {
             loads.entry(*target).and_modify(|load| load.clients += 1);
         }
         let mean = loads.values().map(|load| load.clients).sum::<u64>() / loads.len().max(1) as u64;
-        Planner { loads, tolerance: (mean * TOLERANCE_PERCENT / 100).max(1) }
+        BalancePlanner { loads, tolerance: (mean * TOLERANCE_PERCENT / 100).max(1) }
     }
 
     /// Whether `node` is ready, and its client count exceeds another ready node's by more than the tolerance.
     pub(super) fn is_overloaded(&self, node: u32) -> bool {
         let exceeds =
-            |own: &Load| self.loads.values().any(|load| own.clients > load.clients + self.tolerance);
+            |own: &NodeLoad| self.loads.values().any(|load| own.clients > load.clients + self.tolerance);
         self.loads.get(&node).is_some_and(exceeds)
     }
 
@@ -64,8 +67,9 @@ impl Planner {
         if source.clients <= target.clients + self.tolerance {
             return None;
         }
-        self.loads.insert(from, Load { clients: source.clients - 1, movable: source.movable - 1, ..source });
-        self.loads.insert(to, Load { clients: target.clients + 1, ..target });
+        self.loads
+            .insert(from, NodeLoad { clients: source.clients - 1, movable: source.movable - 1, ..source });
+        self.loads.insert(to, NodeLoad { clients: target.clients + 1, ..target });
         Some((from, to))
     }
 }

@@ -1,8 +1,8 @@
 //! Tests the planning and tracking of client moves, in isolation and in a model of a cluster.
 
-use super::Declaration;
-use super::plan::Planner;
-use super::tracker::{PIN_TIME, RECONNECT_TIME, ROUND_INTERVAL, Tracker};
+use super::MovableClients;
+use super::plan::BalancePlanner;
+use super::tracker::{MoveTracker, PIN_TIME, RECONNECT_TIME, ROUND_INTERVAL};
 use proptest::collection::vec;
 use proptest::{prop_assert, proptest};
 use quorate_common::admin_types::v1::balancing::{NodeBalance, PinReason};
@@ -13,7 +13,7 @@ fn node(node: u32, clients: u64) -> NodeBalance {
 }
 
 fn plan(nodes: &[NodeBalance]) -> Vec<(u32, u32, u64)> {
-    Planner::new(nodes).plan().iter().map(|moves| (moves.from, moves.to, moves.clients)).collect()
+    BalancePlanner::new(nodes).plan().iter().map(|moves| (moves.from, moves.to, moves.clients)).collect()
 }
 
 #[test]
@@ -38,15 +38,15 @@ fn plan_respects_the_state_of_both_nodes() {
 #[test]
 fn declaration_matches_a_prefix_or_an_address() {
     let addresses = vec!["192.0.2.0/24".parse().expect("a network")];
-    let declaration = Declaration { prefixes: vec!["dev-".into()], addresses };
+    let declaration = MovableClients { prefixes: vec!["dev-".into()], addresses };
     assert!(declaration.includes("dev-1", "[::1]:5") && declaration.includes("x", "192.0.2.7:5"));
     assert!(!declaration.includes("x-dev-1", "[::1]:5"));
-    assert!(!Declaration::default().includes("dev-1", "192.0.2.7:5"));
+    assert!(!MovableClients::default().includes("dev-1", "192.0.2.7:5"));
 }
 
 #[test]
 fn clients_that_stay_away_stop_the_moves() {
-    let (start, mut tracker) = (Instant::now(), Tracker::default());
+    let (start, mut tracker) = (Instant::now(), MoveTracker::default());
     for (round, client) in (0..).zip(["a", "b", "c"]) {
         let now = start + ROUND_INTERVAL * round;
         assert_eq!([tracker.start_batch(now, 1), tracker.start_batch(now, 1)], [1, 0]);
@@ -64,7 +64,7 @@ fn clients_that_stay_away_stop_the_moves() {
 
 #[test]
 fn returned_client_is_pinned_while_it_stays() {
-    let (start, mut tracker) = (Instant::now(), Tracker::default());
+    let (start, mut tracker) = (Instant::now(), MoveTracker::default());
     tracker.on_moved(start, "a".into(), 2);
     tracker.on_seen(start, "a", 1);
     for now in [start + PIN_TIME, start + PIN_TIME * 2] {
@@ -91,7 +91,7 @@ fn converge(
     reconnect: impl Fn(usize, u32, u32) -> u32,
 ) -> (Vec<NodeBalance>, u32) {
     let (start, mut moved) = (Instant::now(), 0);
-    let mut trackers: Vec<_> = counts.iter().map(|_| Tracker::default()).collect();
+    let mut trackers: Vec<_> = counts.iter().map(|_| MoveTracker::default()).collect();
     let mut clients = Vec::new();
     for (node, count) in (0..).zip(counts) {
         clients.extend((0..*count).map(|index| ModelClient {

@@ -25,7 +25,7 @@ const BATCHES_IN_TRANSIT_MAX: usize = 3;
 
 /// Tracks the clients that one node has moved to other nodes, by client identifier.
 #[derive(Default)]
-pub(super) struct Tracker {
+pub(super) struct MoveTracker {
     last_batch: Option<Instant>,
     pending: BTreeMap<String, PendingMove>,
     /// The clients that must not be moved, each with the reason and the time at which the entry was last
@@ -39,7 +39,7 @@ struct PendingMove {
     is_missing: bool,
 }
 
-impl Tracker {
+impl MoveTracker {
     /// Starts the next batch of client moves if one is due. Returns how many clients may be moved now.
     pub(super) fn start_batch(&mut self, now: Instant, batch_max: usize) -> usize {
         if self.last_batch.is_some_and(|last| now < last + ROUND_INTERVAL) {

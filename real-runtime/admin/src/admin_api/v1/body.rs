@@ -1,7 +1,7 @@
 //! The types of request and response bodies, with their encodings and schemas.
 
 use super::error::ApiError;
-use crate::admin_api::response::{Body, respond, with_headers};
+use crate::admin_api::response::{ApiBody, respond, with_headers};
 use bytes::Bytes;
 use hyper::header::{HeaderValue, TRAILER};
 use hyper::{Response, StatusCode};
@@ -20,10 +20,10 @@ const JSON_LINES: &str = "application/x-ndjson";
 pub(super) struct Json<T>(pub(super) T);
 
 /// A streamed response body with one JSON object on each line.
-pub(super) struct JsonLines(pub(super) Body);
+pub(super) struct JsonLines(pub(super) ApiBody);
 
 /// A streamed file, with its media type.
-pub(super) struct Download(pub(super) &'static str, pub(super) Body);
+pub(super) struct FileDownload(pub(super) &'static str, pub(super) ApiBody);
 
 /// A type that a handler accepts as the request body.
 pub(super) trait RequestBody: Sized + 'static {
@@ -37,7 +37,7 @@ pub(super) trait ResponseBody: 'static {
     /// Whether only the last chunk of HTTP/1.1 shows that the body is complete.
     const NEEDS_CHUNKS: bool = false;
 
-    fn encode(self) -> Response<Body>;
+    fn encode(self) -> Response<ApiBody>;
     /// The OpenAPI `content` object.
     fn content(schemas: &mut SchemaGenerator) -> Value;
 }
@@ -83,7 +83,7 @@ impl RequestBody for Bytes {
 }
 
 impl<T: Serialize + JsonSchema + 'static> ResponseBody for Json<T> {
-    fn encode(self) -> Response<Body> {
+    fn encode(self) -> Response<ApiBody> {
         let json = serde_json::to_vec(&self.0).expect("API types are representable as JSON");
         respond(StatusCode::OK, JSON, json.into())
     }
@@ -94,7 +94,7 @@ impl<T: Serialize + JsonSchema + 'static> ResponseBody for Json<T> {
 }
 
 impl ResponseBody for Bytes {
-    fn encode(self) -> Response<Body> {
+    fn encode(self) -> Response<ApiBody> {
         respond(StatusCode::OK, BINARY, self)
     }
 
@@ -104,7 +104,7 @@ impl ResponseBody for Bytes {
 }
 
 impl ResponseBody for JsonLines {
-    fn encode(self) -> Response<Body> {
+    fn encode(self) -> Response<ApiBody> {
         with_headers(StatusCode::OK, JSON_LINES, self.0)
     }
 
@@ -113,10 +113,10 @@ impl ResponseBody for JsonLines {
     }
 }
 
-impl ResponseBody for Download {
+impl ResponseBody for FileDownload {
     const NEEDS_CHUNKS: bool = true;
 
-    fn encode(self) -> Response<Body> {
+    fn encode(self) -> Response<ApiBody> {
         let mut response = with_headers(StatusCode::OK, self.0, self.1);
         response.headers_mut().insert(TRAILER, HeaderValue::from_static(WARNINGS_TRAILER));
         response

@@ -1,9 +1,9 @@
 //! The context that a handler receives.
 
 use crate::admin_api::access_control::Peer;
-use crate::admin_api::cluster::Cluster;
+use crate::admin_api::cluster::ClusterApi;
 use crate::admin_api::payload_access::PayloadAccess;
-use crate::admin_api::state::Server;
+use crate::admin_api::state::ApiServer;
 use broker_core::auth::Permissions;
 use quorate_common::admin_types::v1::Role;
 use quorate_common::config::Config;
@@ -15,7 +15,7 @@ use std::rc::Rc;
 /// The context of one authorized API request, as passed to its handler.
 #[derive(Clone)]
 pub(super) struct Call {
-    pub(super) server: Rc<Server>,
+    pub(super) server: Rc<ApiServer>,
     pub(super) role: Role,
     pub(super) peer: Peer,
     /// The topics whose history the caller may read. None, except on a route for readers.
@@ -24,7 +24,12 @@ pub(super) struct Call {
 }
 
 impl Call {
-    pub(super) fn new(server: Rc<Server>, role: Role, peer: Peer, permissions: Option<Permissions>) -> Self {
+    pub(super) fn new(
+        server: Rc<ApiServer>,
+        role: Role,
+        peer: Peer,
+        permissions: Option<Permissions>,
+    ) -> Self {
         let permissions = Rc::new(permissions.unwrap_or(Permissions { rules: Vec::new(), otherwise: false }));
         Call { server, role, peer, permissions, audit_details: Rc::default() }
     }
@@ -40,7 +45,7 @@ impl Call {
     }
 
     /// The handle for running requests on all members.
-    pub(super) fn cluster(&self) -> &Cluster<ProductionNet> {
+    pub(super) fn cluster(&self) -> &ClusterApi<ProductionNet> {
         &self.server.cluster
     }
 

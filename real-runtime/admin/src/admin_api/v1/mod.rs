@@ -24,4 +24,4 @@ mod router;
 mod table;
 
 pub(super) use member::start as start_member;
-pub(super) use router::{Authenticated, Router};
+pub(super) use router::{ApiRouter, AuthMarker};

@@ -6,9 +6,9 @@ use serde_json::{Map, Value};
 use std::borrow::Cow;
 
 /// A struct of strings, switches and lists of strings. Each occurrence of a list's parameter adds an element.
-pub(super) struct Repeated<T>(pub(super) T);
+pub(super) struct MultiValueQuery<T>(pub(super) T);
 
-impl<'de, T: DeserializeOwned + JsonSchema> Deserialize<'de> for Repeated<T> {
+impl<'de, T: DeserializeOwned + JsonSchema> Deserialize<'de> for MultiValueQuery<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (schema, mut object) = (T::json_schema(&mut SchemaGenerator::default()), Map::new());
         for (name, text) in Vec::<(String, String)>::deserialize(deserializer)? {
@@ -32,11 +32,11 @@ impl<'de, T: DeserializeOwned + JsonSchema> Deserialize<'de> for Repeated<T> {
                 return Err(D::Error::custom(format!("`{name}` is repeated")));
             }
         }
-        serde_json::from_value(Value::Object(object)).map(Repeated).map_err(D::Error::custom)
+        serde_json::from_value(Value::Object(object)).map(MultiValueQuery).map_err(D::Error::custom)
     }
 }
 
-impl<T: JsonSchema> JsonSchema for Repeated<T> {
+impl<T: JsonSchema> JsonSchema for MultiValueQuery<T> {
     fn schema_name() -> Cow<'static, str> {
         T::schema_name()
     }

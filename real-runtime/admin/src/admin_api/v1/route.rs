@@ -3,7 +3,7 @@
 use super::body::{RequestBody, ResponseBody};
 use super::call::Call;
 use super::error::ApiError;
-use crate::admin_api::response::Body;
+use crate::admin_api::response::ApiBody;
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use hyper::{Method, Response};
@@ -18,7 +18,8 @@ pub(super) const PREFIX: &str = "/api/v1";
 /// Default maximum size of a request body, in bytes.
 const BODY_BYTES_MAX: usize = 1 << 20;
 
-type Handler = Box<dyn Fn(Call, String, Bytes) -> LocalBoxFuture<'static, Result<Response<Body>, ApiError>>>;
+type RouteHandler =
+    Box<dyn Fn(Call, String, Bytes) -> LocalBoxFuture<'static, Result<Response<ApiBody>, ApiError>>>;
 
 /// A method and path, the role that they require, and their handler.
 pub(super) struct Route {
@@ -35,7 +36,7 @@ pub(super) struct Route {
     /// See [`ResponseBody::NEEDS_CHUNKS`].
     pub(super) needs_chunks: bool,
     /// The route's handler, which takes the query string and the request body.
-    pub(super) handler: Handler,
+    pub(super) handler: RouteHandler,
     pub(super) query_schema: fn(&mut SchemaGenerator) -> Schema,
     pub(super) request_content: fn(&mut SchemaGenerator) -> Option<Value>,
     pub(super) response_content: fn(&mut SchemaGenerator) -> Value,

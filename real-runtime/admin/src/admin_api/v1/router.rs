@@ -7,8 +7,8 @@ use super::refusal_limiter::RefusalLimiter;
 use super::route::{PREFIX, Route};
 use super::table;
 use crate::admin_api::access_control::{CROSS_ORIGIN, Peer, basic_login, is_cross_origin};
-use crate::admin_api::response::Body;
-use crate::admin_api::state::Server;
+use crate::admin_api::response::ApiBody;
+use crate::admin_api::state::ApiServer;
 use broker_core::auth::Permissions;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use http_body_util::BodyExt as _;
@@ -37,18 +37,18 @@ const NEEDS_HTTP_1_1: &str = "a download needs HTTP/1.1, because in HTTP/1.0 an 
 
 /// Marks the response to a request whose credentials were accepted.
 #[derive(Clone, Copy)]
-pub(in crate::admin_api) struct Authenticated;
+pub(in crate::admin_api) struct AuthMarker;
 
 /// Serves the routes below `/api/v1`.
-pub(in crate::admin_api) struct Router {
-    server: Rc<Server>,
+pub(in crate::admin_api) struct ApiRouter {
+    server: Rc<ApiServer>,
     routes: Vec<Route>,
     refusals: RefCell<RefusalLimiter>,
 }
 
-impl Router {
-    pub(in crate::admin_api) fn new(server: Rc<Server>) -> Self {
-        Router { server, routes: table::routes(), refusals: RefCell::default() }
+impl ApiRouter {
+    pub(in crate::admin_api) fn new(server: Rc<ApiServer>) -> Self {
+        ApiRouter { server, routes: table::routes(), refusals: RefCell::default() }
     }
 
     /// Whether `path` belongs to this version of the API.
@@ -61,7 +61,7 @@ impl Router {
         self: Rc<Self>,
         request: Request<Incoming>,
         peer: Peer,
-    ) -> Response<Body> {
+    ) -> Response<ApiBody> {
         // hyper drops this future if the client disconnects. A change must still run to its end and
         // be recorded, so it gets its own task.
         spawn_local(async move { self.respond(request, peer).await }).await.unwrap_or_else(|error| {
@@ -70,7 +70,7 @@ impl Router {
         })
     }
 
-    async fn respond(&self, request: Request<Incoming>, peer: Peer) -> Response<Body> {
+    async fn respond(&self, request: Request<Incoming>, peer: Peer) -> Response<ApiBody> {
         let (head, body) = request.into_parts();
         let path = &head.uri.path()[PREFIX.len()..];
         let method = if head.method == Method::HEAD { &Method::GET } else { &head.method };
@@ -116,7 +116,7 @@ impl Router {
         }
         let mut response = result.unwrap_or_else(error_response);
         if response.status().is_success() {
-            response.extensions_mut().insert(Authenticated);
+            response.extensions_mut().insert(AuthMarker);
         }
         if response.status() == StatusCode::METHOD_NOT_ALLOWED {
             response.headers_mut().extend(HeaderValue::from_str(&allowed).map(|value| (ALLOW, value)));
@@ -223,7 +223,7 @@ fn no_route(allowed: &str) -> ApiError {
     }
 }
 
-fn error_response(error: ApiError) -> Response<Body> {
+fn error_response(error: ApiError) -> Response<ApiBody> {
     let mut response = Json(ErrorBody { error: error.message }).encode();
     *response.status_mut() = error.status;
     if error.status == StatusCode::UNAUTHORIZED {

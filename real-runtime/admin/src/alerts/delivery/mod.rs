@@ -4,7 +4,7 @@ mod queue;
 
 use super::destination::Destination;
 use super::notification::SendError;
-use queue::{Delivery, Key, Queue};
+use queue::{NotificationKey, NotificationQueue, QueuedNotification};
 use quorate_common::admin_types::node::Alert;
 use quorate_common::admin_types::to_json;
 use std::cell::{Cell, RefCell};
@@ -14,21 +14,21 @@ use tokio::task::spawn_local;
 use tokio::time::{Instant, timeout_at};
 
 /// A destination and its queue of undelivered notifications.
-pub(super) struct Notifier {
+pub(super) struct AlertNotifier {
     destination: Destination,
-    queue: RefCell<Queue<Alert>>,
+    queue: RefCell<NotificationQueue<Alert>>,
     /// Wakes the delivery task while it waits for a retry.
     enqueued: Notify,
     /// Whether any notification was dropped.
     has_dropped: Cell<bool>,
 }
 
-impl Notifier {
+impl AlertNotifier {
     /// Creates a notifier with an empty queue. Starts no task and opens no connection.
     pub(super) fn new(destination: Destination) -> Rc<Self> {
-        Rc::new(Notifier {
+        Rc::new(AlertNotifier {
             destination,
-            queue: RefCell::new(Queue::new()),
+            queue: RefCell::new(NotificationQueue::new()),
             enqueued: Notify::new(),
             has_dropped: Cell::new(false),
         })
@@ -82,7 +82,7 @@ impl Notifier {
 
     /// Discards the undelivered notifications, because the destination has been removed or changed.
     pub(super) fn discard_queue(&self) {
-        self.queue.replace(Queue::new());
+        self.queue.replace(NotificationQueue::new());
         self.enqueued.notify_one();
     }
 
@@ -99,7 +99,7 @@ impl Notifier {
         }
     }
 
-    async fn attempt(&self, delivery: &Delivery<Alert>) {
+    async fn attempt(&self, delivery: &QueuedNotification<Alert>) {
         let sent = self.destination.send(&delivery.body, delivery.key.recipient.clone()).await;
         let (mut queue, destination) = (self.queue.borrow_mut(), &self.destination.name);
         let cause = match sent {
@@ -133,17 +133,17 @@ impl Notifier {
     }
 }
 
-fn key(alert: &Alert, recipient: Option<String>) -> Key {
-    Key { alert: format!("{} {}", alert.alert, alert.about), recipient }
+fn key(alert: &Alert, recipient: Option<String>) -> NotificationKey {
+    NotificationKey { alert: format!("{} {}", alert.alert, alert.about), recipient }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Alert, Destination, Notifier, Rc};
-    use crate::alerts::notification::Origin;
+    use super::{Alert, AlertNotifier, Destination, Rc};
+    use crate::alerts::notification::AlertSender;
     use crate::alerts::webhook::tests::server;
     use quorate_common::admin_types::node::AlertState;
-    use quorate_common::config::Source;
+    use quorate_common::config::ConfigSource;
     use quorate_common::config::definitions::DestinationOptions;
     use std::io::{BufRead as _, BufReader, Write as _};
     use std::net::{SocketAddr, TcpListener};
@@ -153,17 +153,17 @@ mod tests {
     use std::time::Duration;
     use tokio::runtime::LocalRuntime;
 
-    fn notifier(config: String) -> Rc<Notifier> {
-        let config = Source::from_text(Path::new("q.toml"), config).checked().expect("valid");
+    fn notifier(config: String) -> Rc<AlertNotifier> {
+        let config = ConfigSource::from_text(Path::new("q.toml"), config).checked().expect("valid");
         let options = DestinationOptions::in_file(&config).remove(0);
-        Notifier::new(Destination::new("test", &options, &Origin::new(&config)).expect("usable"))
+        AlertNotifier::new(Destination::new("test", &options, &AlertSender::new(&config)).expect("usable"))
     }
 
     fn alert(name: &str) -> Alert {
         Alert { alert: name.to_owned(), ..Alert::default() }
     }
 
-    async fn drained(notifier: &Notifier) {
+    async fn drained(notifier: &AlertNotifier) {
         let delivered = async {
             while !notifier.queue.borrow().is_empty() {
                 tokio::time::sleep(Duration::from_millis(10)).await;

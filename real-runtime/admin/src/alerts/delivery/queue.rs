@@ -20,7 +20,7 @@ const QUEUED_MAX: usize = 100 + 2 * SILENCE_ALERTS_MAX;
 
 /// An alert and a recipient. Notifications with the same key must be delivered in order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Key {
+pub(super) struct NotificationKey {
     /// The alert's name and the affected node.
     pub(super) alert: String,
     /// The e-mail address. `None` for a webhook.
@@ -29,8 +29,8 @@ pub(super) struct Key {
 
 /// A notification that is queued.
 #[derive(Clone, Debug)]
-pub(super) struct Delivery<T> {
-    pub(super) key: Key,
+pub(super) struct QueuedNotification<T> {
+    pub(super) key: NotificationKey,
     pub(super) body: T,
     /// The time of the next attempt.
     pub(super) due: Instant,
@@ -40,15 +40,15 @@ pub(super) struct Delivery<T> {
 /// The notifications waiting to be delivered, oldest first. Of those with the same key, only
 /// the oldest is attempted, which keeps them in order.
 #[derive(Debug)]
-pub(super) struct Queue<T>(Vec<Delivery<T>>);
+pub(super) struct NotificationQueue<T>(Vec<QueuedNotification<T>>);
 
-impl<T: Clone> Queue<T> {
+impl<T: Clone> NotificationQueue<T> {
     pub(super) fn new() -> Self {
-        Queue(Vec::new())
+        NotificationQueue(Vec::new())
     }
 
     /// Makes the oldest delivery with `key` due. Returns false if there is none.
-    pub(super) fn expedite(&mut self, key: &Key, now: Instant) -> bool {
+    pub(super) fn expedite(&mut self, key: &NotificationKey, now: Instant) -> bool {
         self.0.iter_mut().find(|queued| queued.key == *key).map(|queued| queued.due = now).is_some()
     }
 
@@ -68,9 +68,14 @@ impl<T: Clone> Queue<T> {
     /// Queues a notification. If the recipient's queue is full, drops one notification and returns it. The
     /// victim is an outdated notification of a flapping alert, so that such an alert cannot crowd out others.
     /// If there is none, the victim is the new notification.
-    pub(super) fn push(&mut self, key: Key, body: T, now: Instant) -> Option<Delivery<T>> {
+    pub(super) fn push(
+        &mut self,
+        key: NotificationKey,
+        body: T,
+        now: Instant,
+    ) -> Option<QueuedNotification<T>> {
         let recipient = key.recipient.clone();
-        self.0.push(Delivery { key, body, due: now, failures: 0 });
+        self.0.push(QueuedNotification { key, body, due: now, failures: 0 });
         let queued: Vec<usize> =
             (0..self.0.len()).filter(|index| self.0[*index].key.recipient == recipient).collect();
         if queued.len() <= QUEUED_MAX {
@@ -79,31 +84,31 @@ impl<T: Clone> Queue<T> {
         // For each alert, keep the oldest notification, which may be in flight, and the newest, which has the
         // current state. Drop one in between.
         let outdated = queued.into_iter().find(|index| {
-            let has_key = |other: &Delivery<T>| other.key == self.0[*index].key;
+            let has_key = |other: &QueuedNotification<T>| other.key == self.0[*index].key;
             self.0[..*index].iter().any(has_key) && self.0[index + 1..].iter().any(has_key)
         });
         Some(self.0.remove(outdated.unwrap_or(self.0.len() - 1)))
     }
 
     /// The delivery that is due first. It stays in the queue.
-    pub(super) fn next(&self) -> Option<Delivery<T>> {
+    pub(super) fn next(&self) -> Option<QueuedNotification<T>> {
         let mut keys = BTreeSet::new();
         let eligible = self.0.iter().filter(|delivery| keys.insert(&delivery.key));
         eligible.min_by_key(|delivery| delivery.due).cloned()
     }
 
-    /// Removes a delivery that [`Queue::next`] returned.
-    pub(super) fn remove(&mut self, delivery: &Delivery<T>) {
+    /// Removes a delivery that [`NotificationQueue::next`] returned.
+    pub(super) fn remove(&mut self, delivery: &QueuedNotification<T>) {
         if let Some(index) = self.0.iter().position(|queued| queued.key == delivery.key) {
             self.0.remove(index);
         }
     }
 
-    /// Schedules another attempt of a delivery that [`Queue::next`] returned, and returns the delay
-    /// until that attempt. `None` if no attempt is left.
+    /// Schedules another attempt of a delivery that [`NotificationQueue::next`] returned, and returns the
+    /// delay until that attempt. `None` if no attempt is left.
     pub(super) fn retry(
         &mut self,
-        delivery: &Delivery<T>,
+        delivery: &QueuedNotification<T>,
         retry_after: Duration,
         now: Instant,
     ) -> Option<Duration> {
@@ -118,15 +123,17 @@ impl<T: Clone> Queue<T> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, Instant, Key, QUEUED_MAX, Queue, RETRY_AFTER_MAX, RETRY_DELAYS_S};
+    use super::{
+        Duration, Instant, NotificationKey, NotificationQueue, QUEUED_MAX, RETRY_AFTER_MAX, RETRY_DELAYS_S,
+    };
 
-    fn key(alert: impl std::fmt::Display, recipient: &str) -> Key {
-        Key { alert: alert.to_string(), recipient: Some(recipient.to_owned()) }
+    fn key(alert: impl std::fmt::Display, recipient: &str) -> NotificationKey {
+        NotificationKey { alert: alert.to_string(), recipient: Some(recipient.to_owned()) }
     }
 
     #[test]
     fn a_flapping_alert_or_a_stuck_recipient_crowds_out_no_other() {
-        let (mut queue, now) = (Queue::new(), Instant::now());
+        let (mut queue, now) = (NotificationQueue::new(), Instant::now());
         let mut push = |key, body| queue.push(key, body, now).map(|dropped| dropped.body);
         assert!((0..QUEUED_MAX).all(|change| push(key("disk", "stuck"), change).is_none()));
         assert_eq!(push(key("node", "other"), 0), None);
@@ -136,7 +143,7 @@ mod tests {
 
     #[test]
     fn a_failing_alert_delays_only_its_own_later_notifications() {
-        let (mut queue, mut now) = (Queue::new(), Instant::now());
+        let (mut queue, mut now) = (NotificationQueue::new(), Instant::now());
         for (alert, body) in [("disk", "disk active"), ("disk", "disk over"), ("node", "node active")] {
             assert!(queue.push(key(alert, "admin"), body.to_owned(), now).is_none());
         }
@@ -154,7 +161,7 @@ mod tests {
 
     #[test]
     fn retry_after_and_the_queue_are_bounded() {
-        let (mut queue, now) = (Queue::new(), Instant::now());
+        let (mut queue, now) = (NotificationQueue::new(), Instant::now());
         let accepted =
             (0..=QUEUED_MAX).filter(|alert| queue.push(key(alert, "admin"), (), now).is_none()).count();
         assert_eq!(accepted, QUEUED_MAX);

@@ -17,13 +17,13 @@ pub(crate) use clocks::clock_offsets;
 use super::rules::OUTAGE_ALERT_DELAY;
 use broker_core::MemoryPressure;
 use broker_core::ids::NodeId;
-use broker_core::view::health::Problem;
-use broker_core::view::{LATENCY_BOUNDS_US, Latency};
+use broker_core::view::health::HealthProblem;
+use broker_core::view::{LATENCY_BOUNDS_US, LatencyHistogram};
 use quorate_common::config::AlertOptions;
-use quorate_node::observability::alert_tracker::{Condition, Scope};
+use quorate_node::observability::alert_tracker::{AlertScope, Condition};
 use quorate_node::observability::host_state::HostState;
 use quorate_node::transport::rebinding;
-use quorate_node::transport::tls::{Expiries, Expiry, ExpiryKind};
+use quorate_node::transport::tls::{CertificateExpiries, Expiry, ExpiryKind};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
@@ -37,10 +37,10 @@ const SLOW_DISK_ALERT_DELAY: Duration = Duration::from_secs(15);
 
 /// The observations from which the rules derive their conditions.
 #[derive(Clone, Debug)]
-pub(super) struct HostInput {
+pub(super) struct HostObservations {
     pub(super) now: SystemTime,
     pub(super) state: HostState,
-    pub(super) expiries: Expiries,
+    pub(super) expiries: CertificateExpiries,
     /// The bound addresses that the host no longer has.
     pub(super) lost_addresses: Vec<SocketAddr>,
     /// The damage that the scrub has found, by file name.
@@ -51,7 +51,7 @@ pub(super) struct HostInput {
     pub(super) clock_offsets: Vec<(NodeId, i64)>,
 }
 
-impl HostInput {
+impl HostObservations {
     /// The conditions that hold on node `own`.
     pub(super) fn conditions(&self, own: NodeId, options: &AlertOptions) -> Vec<Condition> {
         let here = |alert, text| Condition::new(alert, format!("node {own}"), text);
@@ -98,7 +98,11 @@ impl HostInput {
         for (node, offset_s) in &self.clock_offsets {
             let condition =
                 Condition::new("clock_differs", format!("node {node}"), clocks::describe(*node, *offset_s));
-            conditions.push(Condition { delay: OUTAGE_ALERT_DELAY, scope: Scope::Comparison, ..condition });
+            conditions.push(Condition {
+                delay: OUTAGE_ALERT_DELAY,
+                scope: AlertScope::Comparison,
+                ..condition
+            });
         }
         conditions
     }
@@ -107,9 +111,9 @@ impl HostInput {
     ///
     /// A load balancer stops using an unready node. So a fault counts only if no listener is left, or the
     /// failure of one listener would take the others out of service.
-    pub(super) fn problems(&self, own: NodeId) -> Vec<Problem> {
+    pub(super) fn problems(&self, own: NodeId) -> Vec<HealthProblem> {
         let problem = |kind: &str, text| {
-            let mut problem = Problem::default();
+            let mut problem = HealthProblem::default();
             (problem.node, problem.kind, problem.text) = (own, kind.to_owned(), text);
             problem
         };
@@ -173,7 +177,7 @@ pub(super) fn lost_addresses(state: &HostState) -> Vec<SocketAddr> {
 }
 
 /// A lower bound on the total duration of the slow syncs in `latency`, in microseconds.
-pub(super) fn slow_sync_us(latency: &Latency) -> u64 {
+pub(super) fn slow_sync_us(latency: &LatencyHistogram) -> u64 {
     // A bucket's lower bound is the upper bound of its predecessor.
     let buckets = LATENCY_BOUNDS_US.iter().zip(&latency.counts[1..]);
     buckets.filter(|(bound, _)| **bound >= SLOW_SYNC_US).map(|(bound, count)| bound * count).sum()

@@ -1,6 +1,6 @@
 use super::{
-    AlertOptions, Condition, Duration, Expiries, HostInput, HostState, Latency, MemoryPressure, NodeId,
-    SystemTime, backups, certificates, clock_offsets, lost_addresses, slow_sync_us,
+    AlertOptions, CertificateExpiries, Condition, Duration, HostObservations, HostState, LatencyHistogram,
+    MemoryPressure, NodeId, SystemTime, backups, certificates, clock_offsets, lost_addresses, slow_sync_us,
 };
 use broker_core::time::WallTime;
 use quorate_common::backup_directory::{self, FAILURE_MARKER};
@@ -21,12 +21,12 @@ fn address(text: &str) -> SocketAddr {
     text.parse().expect("a socket address")
 }
 
-fn healthy() -> HostInput {
+fn healthy() -> HostObservations {
     let client_addresses = vec![address("192.0.2.1:1883"), address("198.51.100.1:1883")];
-    HostInput {
+    HostObservations {
         now: hour(0),
         state: HostState { client_addresses, ..HostState::default() },
-        expiries: Expiries::default(),
+        expiries: CertificateExpiries::default(),
         lost_addresses: Vec::new(),
         damaged_log: [].into(),
         slow_sync_time: Duration::from_secs(10),
@@ -44,12 +44,22 @@ fn each_fault_has_its_alert_and_only_its_consequences() {
     // Each case has its alerts, whether the node is unready, and whether its restart is unsafe.
     let cases: [(_, &[&str], _, _); 8] = [
         (healthy(), &[], false, false),
-        (HostInput { lost_addresses: all[..1].to_vec(), ..healthy() }, &["address_lost"], false, false),
-        (HostInput { lost_addresses: all, ..healthy() }, &["address_lost"], true, false),
-        (HostInput { damaged_log, ..healthy() }, &["log_damaged"], false, true),
-        (HostInput { slow_sync_time: Duration::from_secs(11), ..healthy() }, &["disk_slow"], false, false),
         (
-            HostInput { clock_offsets: vec![(NodeId(2), -3_600)], ..healthy() },
+            HostObservations { lost_addresses: all[..1].to_vec(), ..healthy() },
+            &["address_lost"],
+            false,
+            false,
+        ),
+        (HostObservations { lost_addresses: all, ..healthy() }, &["address_lost"], true, false),
+        (HostObservations { damaged_log, ..healthy() }, &["log_damaged"], false, true),
+        (
+            HostObservations { slow_sync_time: Duration::from_secs(11), ..healthy() },
+            &["disk_slow"],
+            false,
+            false,
+        ),
+        (
+            HostObservations { clock_offsets: vec![(NodeId(2), -3_600)], ..healthy() },
             &["clock_differs"],
             false,
             false,
@@ -73,7 +83,7 @@ fn an_address_that_the_host_lacks_is_lost() {
 
 #[test]
 fn only_slow_syncs_count() {
-    let mut latency = Latency::default();
+    let mut latency = LatencyHistogram::default();
     [1, 250, 400, 2_600].into_iter().for_each(|ms| latency.add(Duration::from_millis(ms)));
     assert_eq!(slow_sync_us(&latency), 250_000 + 2_500_000);
 }

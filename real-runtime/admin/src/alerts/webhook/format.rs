@@ -4,7 +4,7 @@
 //! service's markup and mentions, and stays within its length limit.
 
 use crate::alerts::encoded_words;
-use crate::alerts::notification::Origin;
+use crate::alerts::notification::AlertSender;
 use quorate_common::admin_types::node::{Alert, AlertState};
 use quorate_common::admin_types::to_json;
 use quorate_common::escape::plain;
@@ -27,7 +27,7 @@ const ALERTMANAGER_LIFETIME: Duration = Duration::from_secs(5 * 60);
 
 /// The service behind a webhook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::alerts) enum Format {
+pub(in crate::alerts) enum WebhookFormat {
     Generic,
     Slack,
     Discord,
@@ -49,34 +49,34 @@ impl Request {
     }
 }
 
-impl Format {
+impl WebhookFormat {
     /// The option that holds the webhook's URL.
     pub(super) fn option(self) -> &'static str {
         match self {
-            Format::Generic => "alerts.webhook",
-            Format::Slack => "webhooks.slack",
-            Format::Discord => "webhooks.discord",
-            Format::Teams => "webhooks.teams",
-            Format::Ntfy => "webhooks.ntfy",
-            Format::Alertmanager => "webhooks.alertmanager",
+            WebhookFormat::Generic => "alerts.webhook",
+            WebhookFormat::Slack => "webhooks.slack",
+            WebhookFormat::Discord => "webhooks.discord",
+            WebhookFormat::Teams => "webhooks.teams",
+            WebhookFormat::Ntfy => "webhooks.ntfy",
+            WebhookFormat::Alertmanager => "webhooks.alertmanager",
         }
     }
 
     /// The request that reports `alert` at the time `now`.
-    pub(super) fn request(self, alert: &Alert, origin: &Origin, now: SystemTime) -> Request {
+    pub(super) fn request(self, alert: &Alert, origin: &AlertSender, now: SystemTime) -> Request {
         let (title, text) = (origin.title(alert), plain(&alert.text));
         match self {
-            Format::Generic => Request::json(&generic(alert, origin)),
-            Format::Slack => Request::json(&slack(&format!("{title}\n{text}"))),
-            Format::Discord => Request::json(&discord(&format!("{title}\n{text}"))),
-            Format::Teams => Request::json(&teams(&title, &text, alert.state)),
-            Format::Ntfy => ntfy(title, &text, alert.state),
-            Format::Alertmanager => Request::json(&alertmanager(alert, origin, now)),
+            WebhookFormat::Generic => Request::json(&generic(alert, origin)),
+            WebhookFormat::Slack => Request::json(&slack(&format!("{title}\n{text}"))),
+            WebhookFormat::Discord => Request::json(&discord(&format!("{title}\n{text}"))),
+            WebhookFormat::Teams => Request::json(&teams(&title, &text, alert.state)),
+            WebhookFormat::Ntfy => ntfy(title, &text, alert.state),
+            WebhookFormat::Alertmanager => Request::json(&alertmanager(alert, origin, now)),
         }
     }
 }
 
-fn generic(alert: &Alert, origin: &Origin) -> Value {
+fn generic(alert: &Alert, origin: &AlertSender) -> Value {
     // Chat services display only the `text` field, so the sender is repeated there.
     let mut body = to_json(&Alert { text: format!("{origin}: {}", alert.text), ..alert.clone() });
     body["sender"] = origin.to_string().into();
@@ -157,7 +157,7 @@ fn encode_header(text: String) -> String {
 
 /// The request body for Alertmanager, which identifies an alert by its labels. The labels omit the reporting
 /// member, so that another member can resend or resolve the alert.
-fn alertmanager(alert: &Alert, origin: &Origin, now: SystemTime) -> Value {
+fn alertmanager(alert: &Alert, origin: &AlertSender, now: SystemTime) -> Value {
     let mut labels = json!({ "alertname": alert.alert, "job": "quorate" });
     match (&origin.member, &origin.host) {
         (Some((cluster, _)), _) => labels["cluster"] = cluster.as_str().into(),
@@ -194,16 +194,16 @@ fn fit(text: &str, bytes_max: usize, escape: impl Fn(char) -> String) -> String 
 
 #[cfg(test)]
 mod tests {
-    use super::{Alert, AlertState, Duration, Format, Origin, Request, SystemTime, Value, json};
+    use super::{Alert, AlertSender, AlertState, Duration, Request, SystemTime, Value, WebhookFormat, json};
 
-    fn request(format: Format, text: &str, state: AlertState) -> Request {
+    fn request(format: WebhookFormat, text: &str, state: AlertState) -> Request {
         let (alert, about) = ("node_down".to_owned(), "node 2".to_owned());
         let alert = Alert { alert, about, state, text: text.to_owned(), since_ms: 1_000 };
-        let origin = Origin { member: Some(("lab".to_owned(), 1)), host: None };
+        let origin = AlertSender { member: Some(("lab".to_owned(), 1)), host: None };
         format.request(&alert, &origin, SystemTime::UNIX_EPOCH + Duration::from_secs(60))
     }
 
-    fn body(format: Format, text: &str, state: AlertState) -> Value {
+    fn body(format: WebhookFormat, text: &str, state: AlertState) -> Value {
         serde_json::from_str(&request(format, text, state).body).expect("JSON")
     }
 
@@ -215,9 +215,9 @@ mod tests {
     #[test]
     fn a_title_keeps_the_letters_of_its_subject() {
         let alert = Alert { alert: "a".to_owned(), about: "冷\r\n".to_owned(), ..Alert::default() };
-        let origin = Origin { member: None, host: None };
+        let origin = AlertSender { member: None, host: None };
         assert!(origin.title(&alert).ends_with("a (冷\\u{d}\\u{a})"));
-        let headers = Format::Ntfy.request(&alert, &origin, SystemTime::UNIX_EPOCH).headers;
+        let headers = WebhookFormat::Ntfy.request(&alert, &origin, SystemTime::UNIX_EPOCH).headers;
         let (_, title) = headers.iter().find(|(name, _)| *name == "x-title").expect("a title");
         assert!(title.starts_with("=?UTF-8?Q?") && title.contains("=E5=86=B7"), "{title}");
     }
@@ -228,20 +228,20 @@ mod tests {
             "alert": "node_down", "about": "node 2", "state": "over", "since_ms": 1_000,
             "sender": "quorate lab, node 1", "text": "quorate lab, node 1: down",
         });
-        assert_eq!(body(Format::Generic, "down", AlertState::Resolved), expected);
+        assert_eq!(body(WebhookFormat::Generic, "down", AlertState::Resolved), expected);
     }
 
     #[test]
     fn text_becomes_neither_markup_nor_a_mention() {
         let active = |format| body(format, "<!here> @everyone [a](b)\n", AlertState::Active);
-        let slack = active(Format::Slack);
+        let slack = active(WebhookFormat::Slack);
         let expected =
             "[FIRING] quorate lab, node 1: node_down (node 2)\n&lt;!here&gt; @everyone [a](b)\\u{a}";
         assert_eq!((&slack["text"], &slack["mrkdwn"]), (&json!(expected), &json!(false)));
-        let discord = active(Format::Discord);
+        let discord = active(WebhookFormat::Discord);
         assert!(discord["content"].as_str().expect("text").ends_with(r"\<!here\> \@everyone \[a\](b)\\u{a}"));
         assert_eq!(discord["allowed_mentions"], json!({ "parse": [] }));
-        let teams = active(Format::Teams);
+        let teams = active(WebhookFormat::Teams);
         let run = &teams["attachments"][0]["content"]["body"][1]["inlines"][0];
         assert_eq!(*run, json!({ "type": "TextRun", "text": r"<!here> @everyone [a](b)\u{a}" }));
     }
@@ -249,12 +249,14 @@ mod tests {
     #[test]
     fn long_text_is_truncated_to_the_limit_of_the_service() {
         let text = "é<\"".repeat(20_000);
-        for (format, field, limit) in [(Format::Slack, "text", 4_000), (Format::Discord, "content", 2_000)] {
+        for (format, field, limit) in
+            [(WebhookFormat::Slack, "text", 4_000), (WebhookFormat::Discord, "content", 2_000)]
+        {
             let body = body(format, &text, AlertState::Active);
             let shown = body[field].as_str().expect("text");
             assert!(shown.len() <= limit && shown.ends_with("..."), "{format:?}");
         }
-        for (format, limit) in [(Format::Teams, 20_000), (Format::Ntfy, 4_096)] {
+        for (format, limit) in [(WebhookFormat::Teams, 20_000), (WebhookFormat::Ntfy, 4_096)] {
             assert!(request(format, &text, AlertState::Active).body.len() < limit, "{format:?}");
         }
     }
@@ -264,7 +266,7 @@ mod tests {
         let labels =
             json!({ "alertname": "node_down", "job": "quorate", "cluster": "lab", "about": "node 2" });
         for (state, end) in [(AlertState::Active, "00:06:00"), (AlertState::Resolved, "00:01:00")] {
-            let alert = &body(Format::Alertmanager, "down", state)[0];
+            let alert = &body(WebhookFormat::Alertmanager, "down", state)[0];
             assert_eq!(alert["labels"], labels);
             assert_eq!(alert["startsAt"], "1970-01-01T00:00:01.000Z");
             assert_eq!(alert["endsAt"], format!("1970-01-01T{end}.000Z"));

@@ -3,7 +3,7 @@
 //!
 //! ureq's own selection ignores the scheme, and would send loopback requests to the proxy.
 
-use quorate_common::config::Network;
+use quorate_common::config::IpNetwork;
 use quorate_common::config::webhook_url::WebhookUrl;
 use std::net::IpAddr;
 use ureq::{Proxy, ProxyProtocol};
@@ -47,7 +47,7 @@ fn is_direct(host: &str, exempt: &str) -> bool {
     let address = host.parse::<IpAddr>().ok();
     let matches = |entry: &str| match address {
         Some(address) => {
-            entry.trim_matches(['[', ']']).parse::<Network>().is_ok_and(|network| network.contains(address))
+            entry.trim_matches(['[', ']']).parse::<IpNetwork>().is_ok_and(|network| network.contains(address))
         }
         None => {
             let domain = entry.trim_start_matches(['*', '.']);

@@ -1,7 +1,7 @@
 //! Users, access rules, bans, revoked certificates, run-time limits and configuration reloads.
 
 use super::List;
-use super::devices::Occurrence;
+use super::devices::DeviceEvent;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -56,7 +56,7 @@ pub struct User {
     pub is_removed: bool,
     /// With `logins=true`, the last accepted login, if one is recorded. The detail is the client identifier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub last_login: Option<Occurrence>,
+    pub last_login: Option<DeviceEvent>,
 }
 
 /// Selects a page of users.

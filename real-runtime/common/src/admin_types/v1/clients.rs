@@ -91,7 +91,8 @@ pub struct ClientSelector {
 
 /// The result of disconnecting clients.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Kicked {
+#[schemars(rename = "Kicked")]
+pub struct KickResult {
     /// The number of closed connections.
     pub disconnected: u64,
     /// The nodes that did not respond. Their clients may still be connected.

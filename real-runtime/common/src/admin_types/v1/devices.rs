@@ -40,12 +40,12 @@ pub struct Device {
     pub last_seen_ms: u64,
     pub last_seen_age_s: Option<u64>,
     /// The last valid and authorized publish. The detail is its topic.
-    pub last_publish: Option<Occurrence>,
-    pub last_disconnect: Option<Occurrence>,
+    pub last_publish: Option<DeviceEvent>,
+    pub last_disconnect: Option<DeviceEvent>,
     /// The last refused login, publish or subscription.
-    pub last_refusal: Option<Occurrence>,
+    pub last_refusal: Option<DeviceEvent>,
     /// The last failed handshake from the device's IP address, which other clients may share.
-    pub last_failed_handshake: Option<Occurrence>,
+    pub last_failed_handshake: Option<DeviceEvent>,
     /// Accepted logins.
     pub connects: u64,
     /// Valid and authorized publishes.
@@ -59,7 +59,8 @@ pub struct Device {
 
 /// An event in the history of a device.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Occurrence {
+#[schemars(rename = "Occurrence")]
+pub struct DeviceEvent {
     /// Unix time.
     pub time_ms: u64,
     pub age_s: u64,
@@ -176,7 +177,8 @@ pub struct SilenceQuery {
 
 /// The number of forgotten topics or device records.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Forgotten {
+#[schemars(rename = "Forgotten")]
+pub struct ForgetResult {
     pub forgotten: u64,
 }
 

@@ -94,7 +94,8 @@ pub struct PublishRequest {
 
 /// A message that the cluster has committed.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Published {
+#[schemars(rename = "Published")]
+pub struct PublishResult {
     pub topic: String,
     /// The length of the payload.
     pub bytes: u64,

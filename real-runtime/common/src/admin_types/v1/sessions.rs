@@ -128,7 +128,8 @@ pub struct SkipRequest {
 
 /// The result of skipping a message.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Skipped {
+#[schemars(rename = "Skipped")]
+pub struct SkipResult {
     /// The topic of the message.
     pub topic: String,
     /// The ID of the dead letter; null if the message was discarded.

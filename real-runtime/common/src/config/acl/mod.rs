@@ -6,9 +6,9 @@ mod shadowing;
 
 pub use shadowing::{overridden_denial_warning, shadow_warning, shadowed_rules};
 
-use crate::config::schema::{HasSection, Section, section};
+use crate::config::schema::{HasSection, SectionDoc, section};
 use broker_core::TopicFilter;
-use broker_core::auth::{Action, Permissions, Rule};
+use broker_core::auth::{AclEntry, Action, Permissions};
 use broker_core::internal::topic::name::TopicError;
 use bytestring::ByteString;
 use namespaces::{has_placeholder, invaded_rule};
@@ -84,7 +84,7 @@ section! {
 }
 
 impl HasSection for AclRule {
-    const SECTION: Section = AclTable::SECTION;
+    const SECTION: SectionDoc = AclTable::SECTION;
 }
 
 impl TryFrom<AclTable> for AclRule {
@@ -143,7 +143,7 @@ pub enum AclAction {
 pub struct UnsafeName;
 
 /// The result of substituting a client's names into a rule.
-enum Expansion<'a> {
+enum RuleExpansion<'a> {
     Filter(TopicFilter),
     /// The filter needs a name that the client did not provide.
     MissingName,
@@ -244,21 +244,21 @@ impl AclRule {
         acl: &'a [AclRule],
         client_id: &str,
         user: Option<&str>,
-    ) -> Result<Expansion<'a>, UnsafeName> {
+    ) -> Result<RuleExpansion<'a>, UnsafeName> {
         let allows = self.access == AclAccess::Allow;
         // With `dev/%c/#`, the topics of `a/b` are among those of `a`.
         let adds_levels = |placeholder, name: &str| name.contains('/') && self.filter.contains(placeholder);
         if allows && (adds_levels("%c", client_id) || adds_levels("%u", user.unwrap_or_default())) {
-            return Ok(Expansion::Ambiguous(None));
+            return Ok(RuleExpansion::Ambiguous(None));
         }
-        let Some(filter) = self.filter_for(client_id, user)? else { return Ok(Expansion::MissingName) };
+        let Some(filter) = self.filter_for(client_id, user)? else { return Ok(RuleExpansion::MissingName) };
         // Topics such as `$bridge` belong to the broker, and `#` does not archive them.
         if allows && filter.as_str().starts_with('$') && !self.filter.starts_with('$') {
-            return Ok(Expansion::Ambiguous(None));
+            return Ok(RuleExpansion::Ambiguous(None));
         }
         Ok(match invaded_rule(self, filter.as_str(), acl) {
-            Some(other) => Expansion::Ambiguous(Some(&other.filter)),
-            None => Expansion::Filter(filter),
+            Some(other) => RuleExpansion::Ambiguous(Some(&other.filter)),
+            None => RuleExpansion::Filter(filter),
         })
     }
 
@@ -274,14 +274,14 @@ impl AclRule {
         acl: &[AclRule],
         client_id: &str,
         user: Option<&str>,
-        into: &mut Vec<Rule>,
+        into: &mut Vec<AclEntry>,
     ) -> Result<(), UnsafeName> {
         if self.selects(client_id, user)
-            && let Expansion::Filter(filter) = self.expand(acl, client_id, user)?
+            && let RuleExpansion::Filter(filter) = self.expand(acl, client_id, user)?
         {
             let allow = self.access == AclAccess::Allow;
             let actions = self.action.actions();
-            into.extend(actions.iter().map(|&action| Rule { allow, action, filter: filter.clone() }));
+            into.extend(actions.iter().map(|&action| AclEntry { allow, action, filter: filter.clone() }));
         }
         Ok(())
     }
@@ -370,8 +370,8 @@ pub fn explain_names<'a>(acl: &'a [AclRule], client_id: &str, user: Option<&str>
         let problem = |refuses_client, invaded| NameProblem { filter: &rule.filter, refuses_client, invaded };
         match rule.expand(acl, client_id, user) {
             Err(UnsafeName) => return Some(problem(true, None)),
-            Ok(Expansion::Ambiguous(invaded)) => _ = skipped.get_or_insert(problem(false, invaded)),
-            Ok(Expansion::Filter(_) | Expansion::MissingName) => {}
+            Ok(RuleExpansion::Ambiguous(invaded)) => _ = skipped.get_or_insert(problem(false, invaded)),
+            Ok(RuleExpansion::Filter(_) | RuleExpansion::MissingName) => {}
         }
     }
     skipped

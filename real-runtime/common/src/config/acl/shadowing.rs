@@ -3,9 +3,9 @@
 //! A rule is reported if, for each of its actions, a single earlier rule covers all of its clients
 //! and topics. A rule that is only covered by a combination of earlier rules is not detected.
 
-use super::{ANONYMOUS, AclAccess, AclRule, Expansion, glob};
+use super::{ANONYMOUS, AclAccess, AclRule, RuleExpansion, glob};
 use broker_core::TopicFilter;
-use broker_core::auth::{Action, Permissions, Rule};
+use broker_core::auth::{AclEntry, Action, Permissions};
 use std::collections::BTreeMap;
 
 /// Returns a warning for each shadowed rule. Rules are numbered from 1.
@@ -90,13 +90,13 @@ fn covers(acl: &[AclRule], wide: &AclRule, narrow: &AclRule, action: Action) -> 
     let user = narrow.only_user().unwrap_or("%u");
     let client = literal(narrow.client.as_deref()).unwrap_or("%c");
     match (wide.expand(acl, client, Some(user)), narrow.filter_for(client, Some(user))) {
-        (Ok(Expansion::Filter(wide)), Ok(Some(narrow))) => filter_covers(wide, &narrow),
+        (Ok(RuleExpansion::Filter(wide)), Ok(Some(narrow))) => filter_covers(wide, &narrow),
         _ => false,
     }
 }
 
 fn filter_covers(wide: TopicFilter, narrow: &TopicFilter) -> bool {
-    let rules = vec![Rule { allow: true, action: Action::Subscribe, filter: wide }];
+    let rules = vec![AclEntry { allow: true, action: Action::Subscribe, filter: wide }];
     Permissions { rules, otherwise: false }.allows_filter(narrow)
 }
 

@@ -2,12 +2,12 @@
 //! `docs/reference/configuration.md` from them.
 
 use super::Config;
-use super::schema::{HasSection as _, OptionDoc, Section, ShownValue, description};
+use super::schema::{HasSection as _, OptionDoc, SectionDoc, ShownValue, description};
 use serde::Serialize;
 use toml::Table;
 
 /// All sections, in the order of the documentation.
-fn sections() -> impl Iterator<Item = &'static Section> {
+fn sections() -> impl Iterator<Item = &'static SectionDoc> {
     [&Config::SECTION].into_iter().chain(Config::SECTIONS)
 }
 
@@ -89,7 +89,7 @@ pub(super) fn is_repeated(name: &str) -> bool {
 }
 
 /// The TOML header of a named section.
-fn header(section: &Section) -> String {
+fn header(section: &SectionDoc) -> String {
     match section.name {
         name if section.is_repeated => format!("[[{name}]]"),
         name => format!("[{name}]"),
@@ -124,7 +124,7 @@ fn to_table(config: &impl Serialize) -> Table {
 }
 
 /// The option's default or example, in TOML.
-fn shown_value(defaults: &Table, section: &Section, option: &OptionDoc) -> String {
+fn shown_value(defaults: &Table, section: &SectionDoc, option: &OptionDoc) -> String {
     match (option.shown, section.name) {
         (ShownValue::Example(text) | ShownValue::Shorthand(text), _) => text.to_owned(),
         (ShownValue::Default, "") => defaults[option.name].to_string(),

@@ -1,6 +1,6 @@
 //! The `[balancing]` section: how clients are spread over the members of a cluster.
 
-use super::proxy::Network;
+use super::proxy::IpNetwork;
 use crate::address::Address;
 use crate::config::invalid_option::{InvalidOption, invalid};
 use crate::config::schema::section;
@@ -21,7 +21,7 @@ section! {
         pub prefixes: Vec<String> = Vec::new(),
         /// The same for the clients at these addresses or networks, such as the address of a load
         /// balancer. With the PROXY protocol, the client's own address is matched.
-        pub addresses: Vec<Network> = Vec::new(),
+        pub addresses: Vec<IpNetwork> = Vec::new(),
         /// Maximum number of clients that this node moves away per second.
         pub moves_per_second_max: u16 = 10,
         /// The address at which clients reach this node. Other nodes send it to the MQTT 5.0 clients

@@ -6,7 +6,7 @@ use crate::config::invalid_option::{InvalidOption, invalid};
 use crate::config::schema::section;
 use broker_core::TopicName;
 use broker_core::codec::{PACKET_BYTES_MAX, QoS};
-use broker_core::internal::bridge::{BridgeConfig, Protocol, RULES_MAX, Rule};
+use broker_core::internal::bridge::{BridgeConfig, BridgeProtocol, RULES_MAX, Rule};
 use broker_core::internal::topic::characters::find_disallowed;
 use broker_core::limits::Limits;
 use serde::{Deserialize, Serialize};
@@ -149,7 +149,7 @@ pub enum RuleOption {
 }
 
 /// An invalid key of one table, with the problem and its remedy.
-type Problem = (&'static str, String);
+type InvalidKey = (&'static str, String);
 
 /// Whether `name` can name a bridge or an alert destination.
 pub fn is_valid_name(name: &str) -> bool {
@@ -181,7 +181,7 @@ fn default_status_topic(id: &str, limits: &Limits) -> Option<TopicName> {
 }
 
 /// Refuses `text` as a part of the topics that a bridge generates, if subscribers may reject it.
-fn check_characters(key: &'static str, text: &str) -> Result<(), Problem> {
+fn check_characters(key: &'static str, text: &str) -> Result<(), InvalidKey> {
     find_disallowed(text).map_or(Ok(()), |character| {
         let code = u32::from(character);
         Err((key, format!("puts U+{code:04X} into topics, which many subscribers reject; remove it")))
@@ -232,7 +232,7 @@ impl BridgeOptions {
         ]
     }
 
-    fn check(&self, earlier: &[BridgeOptions]) -> Result<(), Problem> {
+    fn check(&self, earlier: &[BridgeOptions]) -> Result<(), InvalidKey> {
         let require = |is_valid: bool, key, problem: &str| {
             is_valid.then_some(()).ok_or_else(|| (key, problem.to_owned()))
         };
@@ -301,7 +301,7 @@ impl BridgeOptions {
         )
     }
 
-    fn to_config(&self, limits: &Limits) -> Result<BridgeConfig, Problem> {
+    fn to_config(&self, limits: &Limits) -> Result<BridgeConfig, InvalidKey> {
         check_characters("status_topic", self.status_topic.as_deref().unwrap_or_default())?;
         check_characters("local_status_topic", self.local_status_topic.as_deref().unwrap_or_default())?;
         let status_topic =
@@ -319,9 +319,9 @@ impl BridgeOptions {
             name: self.name.clone(),
             addresses: self.addresses().map(ToString::to_string).collect(),
             protocol: match self.protocol {
-                ProtocolOption::V5 => Protocol::V5,
-                ProtocolOption::V311 => Protocol::V311,
-                ProtocolOption::V31 => Protocol::V31,
+                ProtocolOption::V5 => BridgeProtocol::V5,
+                ProtocolOption::V311 => BridgeProtocol::V311,
+                ProtocolOption::V31 => BridgeProtocol::V31,
             },
             client_id: self.client_id.as_deref().map(Into::into),
             user: self.user.as_deref().map(Into::into),
@@ -341,7 +341,7 @@ impl BridgeOptions {
         })
     }
 
-    fn local_status_topic(&self, limits: &Limits) -> Result<Option<TopicName>, Problem> {
+    fn local_status_topic(&self, limits: &Limits) -> Result<Option<TopicName>, InvalidKey> {
         match self.local_status_topic.as_deref() {
             None => {
                 Ok(self.client_id.iter().chain([&self.name]).find_map(|id| default_status_topic(id, limits)))
@@ -353,7 +353,7 @@ impl BridgeOptions {
         }
     }
 
-    fn rules(&self, key: &'static str, entries: &[RuleOption]) -> Result<Vec<Rule>, Problem> {
+    fn rules(&self, key: &'static str, entries: &[RuleOption]) -> Result<Vec<Rule>, InvalidKey> {
         if entries.len() > RULES_MAX {
             return Err((key, format!("has {} entries; use at most {RULES_MAX}", entries.len())));
         }
@@ -393,7 +393,7 @@ impl BridgeOptions {
 
 #[cfg(test)]
 mod tests {
-    use crate::config::Source;
+    use crate::config::ConfigSource;
     use std::path::Path;
 
     #[test]
@@ -401,7 +401,7 @@ mod tests {
         let text = [("a", "x"), ("b", "x"), ("c", "y")].map(|(name, id)| {
             format!("[[bridge]]\nname = '{name}'\naddress = '{name}:1'\nclient_id = '{id}'\nout = ['#']\n")
         });
-        let config = Source::from_text(Path::new("q.toml"), text.concat()).parse().expect("valid");
+        let config = ConfigSource::from_text(Path::new("q.toml"), text.concat()).parse().expect("valid");
         let bridges = super::bridge_configs(&config.bridge, &config.limits).expect("valid");
         for (bridge, id) in bridges.into_iter().zip(["a", "b", "y"]) {
             let topic = bridge.local_status_topic.expect("a default");
@@ -443,7 +443,7 @@ mod tests {
             ("name = 'b'\nin = ['a']\ntls = false\nca = 'ca'", "q.toml:9: `bridge.tls` is false"),
             ("name = 'b'\nout = ['$share/g/a']", "q.toml:8: `bridge.out` cannot have a shared"),
         ] {
-            let source = Source::from_text(Path::new("q.toml"), format!("{first}{rest}"));
+            let source = ConfigSource::from_text(Path::new("q.toml"), format!("{first}{rest}"));
             let error = source.checked().expect_err("the table is invalid").to_string();
             assert!(error.starts_with(expected), "{rest}: {error}");
         }

@@ -3,7 +3,7 @@
 use crate::address::Address;
 use crate::config::ArchitectureOption;
 use crate::config::Config;
-use crate::config::Discovery;
+use crate::config::DiscoveryMethod;
 use crate::config::DurabilityOption;
 use crate::config::during_partition::deserialize_policy;
 use crate::config::host_names::MemberNames;
@@ -16,7 +16,7 @@ use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::limits::GroupLimits;
 use broker_core::membership::Member;
-use broker_core::{ClusterSetup, Federation, Forward, PartitionPolicy, SHARDS_MAX};
+use broker_core::{ClusterSetup, Federation, ForwardPolicy, PartitionPolicy, SHARDS_MAX};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -68,7 +68,7 @@ section! {
         /// "dns:quorate.lab:7001": the addresses of this DNS name. "mdns": members that announce
         /// themselves on the local network. "": no discovery, only `members`.
         #[serde(default)]
-        pub discover: Discovery,
+        pub discover: DiscoveryMethod,
         /// Whether this member announces its cluster listen address on the local network by
         /// multicast DNS (`_quorate._tcp`), so that `discover = "mdns"` finds it.
         #[serde(default)]
@@ -85,7 +85,7 @@ section! {
         /// "durable": they are queued on disk, within the bounds of `[backlog]`.
         /// "memory": they are lost for that member's clients.
         #[serde(default)]
-        pub forward: Forward,
+        pub forward: ForwardPolicy,
         /// For "flooding", "routes" and "tree": a member's behaviour while any other member is
         /// unreachable, including after a crash. "serve": keep serving clients. "refuse": refuse
         /// clients. A table sets the policy per request type:
@@ -352,12 +352,12 @@ fn check_members(cluster: &ClusterOptions) -> Result<(), InvalidOption> {
         addresses.insert(address);
     }
     let node = cluster.node;
-    if !cluster.joins && cluster.discover != Discovery::Listed {
+    if !cluster.joins && cluster.discover != DiscoveryMethod::Listed {
         let message = "`cluster.discover` applies only to joining nodes, because founders must know each other in \
              advance; remove it and list the founders in `cluster.members`, or set `cluster.joins = true`";
         return Err(invalid("cluster.discover", message.to_owned()));
     }
-    if cluster.joins && nodes.is_empty() && cluster.discover == Discovery::Listed {
+    if cluster.joins && nodes.is_empty() && cluster.discover == DiscoveryMethod::Listed {
         return refuse(
             "`cluster.members` is empty; list at least one member for this joining node to contact, or \
              set `cluster.discover`"
@@ -413,7 +413,7 @@ fn check_secret(cluster: &ClusterOptions) -> Result<(), InvalidOption> {
             ),
         ));
     }
-    if let Discovery::Dns(name) = &cluster.discover
+    if let DiscoveryMethod::Dns(name) = &cluster.discover
         && !name.is_loopback()
     {
         return Err(invalid(

@@ -1,7 +1,7 @@
 //! The `[limits]` section. The core defines its struct, [`Limits`]. This module adds the server's
 //! defaults and the descriptions for operators.
 
-use crate::config::schema::{HasSection, Section, external_section};
+use crate::config::schema::{HasSection, SectionDoc, external_section};
 use broker_core::limits::Limits;
 use serde::{Deserialize, Deserializer};
 
@@ -21,17 +21,17 @@ pub(in crate::config) fn defaults() -> Limits {
     }
 }
 
-/// Defines `Overrides`, in which each field of [`Limits`] is optional.
+/// Defines `LimitOverrides`, in which each field of [`Limits`] is optional.
 macro_rules! overrides {
     ($($field:ident: $type:ty,)+) => {
         /// The limits that a file sets.
         #[derive(Deserialize)]
         #[serde(deny_unknown_fields, expecting = "a table of limits")]
-        struct Overrides {
+        struct LimitOverrides {
             $($field: Option<$type>,)+
         }
 
-        impl Overrides {
+        impl LimitOverrides {
             fn apply_to(self, defaults: &Limits) -> Limits {
                 Limits { $($field: self.$field.unwrap_or(defaults.$field),)+ }
             }
@@ -63,7 +63,7 @@ overrides! {
 
 /// Reads the section. Omitted options take their [`defaults`].
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(section: D) -> Result<Limits, D::Error> {
-    let (overrides, mut defaults) = (Overrides::deserialize(section)?, defaults());
+    let (overrides, mut defaults) = (LimitOverrides::deserialize(section)?, defaults());
     // A queue must fit the largest packet.
     if let Some(Ok(queue_bytes)) = overrides.queue_bytes_max.map(u32::try_from) {
         defaults.packet_bytes_max =
@@ -72,7 +72,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(section: D) -> Result<Limit
     Ok(overrides.apply_to(&defaults))
 }
 
-const SECTION: Section = external_section! {
+const SECTION: SectionDoc = external_section! {
     name = "limits";
 
     /// Broker limits. When a limit is reached, the broker responds as described and counts the
@@ -139,5 +139,5 @@ const SECTION: Section = external_section! {
 };
 
 impl HasSection for Limits {
-    const SECTION: Section = SECTION;
+    const SECTION: SectionDoc = SECTION;
 }

@@ -1,6 +1,6 @@
 //! The `[[listener]]` tables: client listeners with their own authentication, certificates and limit.
 
-use super::proxy::Network;
+use super::proxy::IpNetwork;
 use crate::address::Address;
 use crate::config::Config;
 use crate::config::invalid_option::{InvalidOption, invalid};
@@ -25,13 +25,13 @@ section! {
         pub listen: Vec<Address>,
         /// "mqtt" (TCP), "mqtts" (TLS), "ws" (WebSocket) or "wss" (WebSocket over TLS).
         #[serde(default)]
-        pub protocol: Protocol,
+        pub protocol: ListenerProtocol,
         /// "password": a user name and its password. "certificate": a client certificate, whose common
         /// name (CN) is the user name. "certificate-or-password": either. "certificate-and-password": a
         /// certificate, and the password of the user that it names. "none": every client is anonymous,
         /// and its user name and password are ignored. Passwords require `password_file`.
         #[serde(default)]
-        pub authentication: Authentication,
+        pub authentication: AuthMethod,
         /// With "password" or "certificate-or-password": whether clients may also connect without a
         /// user name. The option at the top of the file does not apply to this listener.
         #[serde(default)]
@@ -62,7 +62,7 @@ section! {
         /// process that connects from such an address can then claim any certificate.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[example = "[\"192.0.2.10\"]"]
-        pub proxy_from: Option<Vec<Network>>,
+        pub proxy_from: Option<Vec<IpNetwork>>,
         /// Maximum total connections on these addresses; further connections are closed immediately.
         /// With 0 only `limits.connections_max` applies.
         #[serde(default)]
@@ -73,7 +73,7 @@ section! {
 /// The transport of a listener.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Protocol {
+pub enum ListenerProtocol {
     #[default]
     Mqtt,
     Mqtts,
@@ -84,7 +84,7 @@ pub enum Protocol {
 /// The credentials that establish a client's user name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Authentication {
+pub enum AuthMethod {
     None,
     #[default]
     Password,
@@ -96,34 +96,34 @@ pub enum Authentication {
 /// The conditions under which a listener admits a client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct LoginPolicy {
-    pub authentication: Authentication,
+    pub authentication: AuthMethod,
     /// Whether a client without a user name is admitted while the node checks passwords.
     pub allows_anonymous: bool,
     /// Whether the transport refuses a client without a valid certificate.
     pub requires_certificate: bool,
 }
 
-impl Protocol {
+impl ListenerProtocol {
     /// The URL scheme, as in the line `listening SCHEME ADDR:PORT`.
     pub fn scheme(self) -> &'static str {
         match self {
-            Protocol::Mqtt => "mqtt",
-            Protocol::Mqtts => "mqtts",
-            Protocol::Ws => "ws",
-            Protocol::Wss => "wss",
+            ListenerProtocol::Mqtt => "mqtt",
+            ListenerProtocol::Mqtts => "mqtts",
+            ListenerProtocol::Ws => "ws",
+            ListenerProtocol::Wss => "wss",
         }
     }
 
     pub fn is_encrypted(self) -> bool {
-        matches!(self, Protocol::Mqtts | Protocol::Wss)
+        matches!(self, ListenerProtocol::Mqtts | ListenerProtocol::Wss)
     }
 
     pub fn is_websocket(self) -> bool {
-        matches!(self, Protocol::Ws | Protocol::Wss)
+        matches!(self, ListenerProtocol::Ws | ListenerProtocol::Wss)
     }
 }
 
-impl Authentication {
+impl AuthMethod {
     /// Whether the common name of a client certificate is the user name.
     pub fn uses_common_name(self) -> bool {
         !matches!(self, Self::None | Self::Password)
@@ -145,10 +145,10 @@ impl Authentication {
 
 impl LoginPolicy {
     /// The policy for `authentication` without further options.
-    pub(crate) fn of(authentication: Authentication) -> Self {
+    pub(crate) fn of(authentication: AuthMethod) -> Self {
         LoginPolicy {
             authentication,
-            allows_anonymous: authentication == Authentication::None,
+            allows_anonymous: authentication == AuthMethod::None,
             requires_certificate: authentication.requires_common_name(),
         }
     }
@@ -230,7 +230,7 @@ impl ListenerOptions {
                  that terminate TLS in `proxy_from`",
             ),
             (
-                trusts_proxy && proxies.iter().any(Network::is_everything),
+                trusts_proxy && proxies.iter().any(IpNetwork::is_everything),
                 "proxy_from",
                 "`proxy_from` includes every address, so anyone could claim a certificate; list only the \
                  proxies",
@@ -242,7 +242,7 @@ impl ListenerOptions {
                  name; remove it, or choose \"certificate-or-password\"",
             ),
             (
-                self.require_certificate && method == Authentication::CertificateOrPassword,
+                self.require_certificate && method == AuthMethod::CertificateOrPassword,
                 "require_certificate",
                 "`require_certificate` contradicts \"certificate-or-password\"; remove it, or choose another \
                  `authentication`",

@@ -56,7 +56,7 @@ section! {
         /// "starttls": upgrade the connection, and fail if the server cannot (usually port 587).
         /// "tls": TLS from the start (port 465). "none": no encryption.
         #[serde(default)]
-        pub encryption: Encryption,
+        pub encryption: SmtpEncryption,
         /// The certificate authorities for the server's certificate, instead of the system's.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[example = "\"./smtp-ca.crt\""]
@@ -87,7 +87,7 @@ section! {
 /// The value of `email.encryption`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Encryption {
+pub enum SmtpEncryption {
     #[default]
     StartTls,
     Tls,
@@ -137,13 +137,13 @@ impl EmailOptions {
                 "`email.user` and `email.password_file` belong together; set both or neither",
             );
         }
-        if self.user.is_some() && self.encryption == Encryption::None && !is_local {
+        if self.user.is_some() && self.encryption == SmtpEncryption::None && !is_local {
             return refuse(
                 "email.encryption",
                 "refusing to send the SMTP password unencrypted; set `email.encryption` to \"starttls\" or \"tls\"",
             );
         }
-        if self.server.port() == IMPLICIT_TLS_PORT && self.encryption != Encryption::Tls {
+        if self.server.port() == IMPLICIT_TLS_PORT && self.encryption != SmtpEncryption::Tls {
             return refuse(
                 "email.server",
                 "port 465 expects TLS from the start; set `email.encryption = \"tls\"`",

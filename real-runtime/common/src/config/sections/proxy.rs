@@ -19,23 +19,23 @@ section! {
         /// client address in the header is used in the log, the audit log and `[protection]`. All
         /// other connections use their source address. Any process that connects from a trusted
         /// address can claim any client address.
-        pub from: Vec<Network>,
+        pub from: Vec<IpNetwork>,
     }
 }
 
 /// An IP network in CIDR notation, or a single IP address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Network {
+pub struct IpNetwork {
     address: IpAddr,
     /// The prefix length.
     bits: u8,
 }
 
-/// The error returned when parsing a `Network` fails.
+/// The error returned when parsing a `IpNetwork` fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ParseNetworkError;
 
-impl Network {
+impl IpNetwork {
     /// Whether the network contains every address of its family.
     pub(super) fn is_everything(&self) -> bool {
         self.bits == 0
@@ -52,7 +52,7 @@ impl Network {
     }
 }
 
-impl FromStr for Network {
+impl FromStr for IpNetwork {
     type Err = ParseNetworkError;
 
     fn from_str(text: &str) -> Result<Self, ParseNetworkError> {
@@ -61,11 +61,11 @@ impl FromStr for Network {
         let address: IpAddr = address.parse().map_err(|_| ParseNetworkError)?;
         let bits_max = if address.is_ipv4() { 32 } else { 128 };
         let bits = bits.map_or(Ok(bits_max), |bits| bits.parse().map_err(|_| ParseNetworkError))?;
-        if bits > bits_max { Err(ParseNetworkError) } else { Ok(Network { address, bits }) }
+        if bits > bits_max { Err(ParseNetworkError) } else { Ok(IpNetwork { address, bits }) }
     }
 }
 
-impl fmt::Display for Network {
+impl fmt::Display for IpNetwork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.address, self.bits) {
             (IpAddr::V4(address), 32) => address.fmt(f),
@@ -83,13 +83,13 @@ impl fmt::Display for ParseNetworkError {
 
 impl std::error::Error for ParseNetworkError {}
 
-impl Serialize for Network {
+impl Serialize for IpNetwork {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         to.collect_str(self)
     }
 }
 
-impl<'de> Deserialize<'de> for Network {
+impl<'de> Deserialize<'de> for IpNetwork {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let text = String::deserialize(from)?;
         text.parse().map_err(|error| D::Error::custom(format_args!("{text:?} is {error}")))
@@ -98,7 +98,7 @@ impl<'de> Deserialize<'de> for Network {
 
 #[cfg(test)]
 mod tests {
-    use super::Network;
+    use super::IpNetwork;
 
     #[test]
     fn network_contains_addresses_with_its_prefix() {
@@ -114,7 +114,7 @@ mod tests {
             ("2001:db8::/32", "2001:db8:1::1", true),
             ("2001:db8::/32", "2001:db9::1", false),
         ] {
-            let parsed: Network = network.parse().expect(network);
+            let parsed: IpNetwork = network.parse().expect(network);
             assert_eq!(parsed.contains(address.parse().expect("valid")), expected, "{address} in {network}");
             assert_eq!(parsed.to_string(), network);
         }
@@ -123,7 +123,7 @@ mod tests {
     #[test]
     fn invalid_networks_are_rejected() {
         for text in ["", "10.0.0.0/33", "10.0.0.0/", "10.0.0/8", "lab", "::/129", "10.0.0.0/-1"] {
-            assert!(text.parse::<Network>().is_err(), "{text}");
+            assert!(text.parse::<IpNetwork>().is_err(), "{text}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::config::schema::section;
 use broker_core::internal::architecture::ownership::FoundingKey;
-use broker_core::membership::Directory;
+use broker_core::membership::ClusterMetadata;
 use serde::{Deserialize, Serialize};
 
 section! {
@@ -32,10 +32,10 @@ impl ShardingOptions {
     }
 
     /// Logs a warning if the cluster was founded with another key than the configured one.
-    pub fn warn_if_ignored(&self, directory: &Directory) {
-        let current = directory.placement().key_levels();
+    pub fn warn_if_ignored(&self, metadata: &ClusterMetadata) {
+        let current = metadata.placement().key_levels();
         if let Some(configured) =
-            self.key_levels.filter(|levels| *levels != current && directory.version() > 0)
+            self.key_levels.filter(|levels| *levels != current && metadata.version() > 0)
         {
             tracing::warn!(
                 name: "shard_key_ignored", target: "peers",

@@ -5,33 +5,34 @@ pub mod request;
 mod trace_buffers;
 
 use super::{Node, SharedNode, segment_monitor};
-use crate::access::definitions::{self, Effective};
+use crate::access::definitions::{self, EffectiveDefinition};
 use crate::access::monitoring;
 use crate::observability::alert_history::AlertHistory;
 use crate::observability::alert_routing::AlertRouting;
 use crate::observability::alert_tracker::{AlertHost, AlertTracker};
 use crate::observability::host_state::HostState;
-use crate::observability::log::{Line, recent};
+use crate::observability::log::{LogLine, recent};
 use crate::observability::node_metrics::NodeMetrics;
 use crate::os::host_stats::HostStats;
 use crate::transport::Stream;
 use crate::util::clock;
 use broker_core::ids::NodeId;
-use broker_core::internal::activity::{Activity, Diagnostics, Silence};
-use broker_core::internal::admin::browse::Browser;
+use broker_core::internal::activity::{ActivityTracker, Diagnostics, SilenceDetector};
+use broker_core::internal::admin::browse::NodeBrowser;
 use broker_core::internal::backlog::SegmentFiles;
 use broker_core::time::Instant;
 use broker_core::view::health::Health;
-use broker_core::view::{ListQuery, SessionView, ShardStats, ShardView, TraceFilter, View};
+use broker_core::view::{ListQuery, MonitoringView, SessionView, ShardStats, ShardView, TraceFilter};
 use quorate_common::admin_types::node::{
-    Alert, Client, Events, Latencies, LogEvent, NodeStatus, Page, Report, SessionHome, SessionPart, Topics,
+    Alert, Client, Events, HomeSessionDetails, Latencies, LogEvent, NodeReport, NodeStatus, Page,
+    SessionPart, Topics,
 };
-use quorate_common::admin_types::{Verbatim, to_json};
+use quorate_common::admin_types::{VerbatimJson, to_json};
 use quorate_common::config::definitions::DestinationOptions;
 use request::{ApiRequest, RequestError};
 use serde_json::Value;
 use std::path::PathBuf;
-use trace_buffers::Traces;
+use trace_buffers::TraceBuffers;
 
 /// State that the node keeps for the admin API.
 #[derive(Debug, Default)]
@@ -40,7 +41,7 @@ pub(super) struct InspectState {
     data: PathBuf,
     dashboards: Vec<String>,
     listeners: Vec<String>,
-    traces: Traces,
+    traces: TraceBuffers,
     host: HostState,
     alerts: AlertTracker,
     alert_history: AlertHistory,
@@ -76,7 +77,7 @@ impl<S: Stream> Node<S> {
     #[doc(hidden)]
     pub fn metrics(&self) -> NodeMetrics {
         NodeMetrics {
-            view: self.broker.view().map(View::node).unwrap_or_default(),
+            view: self.broker.view().map(MonitoringView::node).unwrap_or_default(),
             fsync_latency: self.storage.synced(),
             host: HostStats::sample(&self.inspect_state.data),
             uptime_s: self.clock.now().saturating_since(Instant::ZERO).as_secs(),
@@ -99,13 +100,13 @@ impl<S: Stream> Node<S> {
     /// # Errors
     /// If the core provides none.
     #[doc(hidden)]
-    pub fn browse(&self) -> Result<Browser<'_>, RequestError> {
-        Browser::of(&*self.broker, self.clock.now()).ok_or(RequestError::NoView)
+    pub fn browse(&self) -> Result<NodeBrowser<'_>, RequestError> {
+        NodeBrowser::of(&*self.broker, self.clock.now()).ok_or(RequestError::NoView)
     }
 
     /// The records of devices and topics, if the core keeps them.
     #[doc(hidden)]
-    pub fn activity(&mut self) -> Option<&mut Activity> {
+    pub fn activity(&mut self) -> Option<&mut ActivityTracker> {
         Diagnostics::of(&mut *self.broker)?.activity()
     }
 
@@ -136,7 +137,7 @@ impl<S: Stream> Node<S> {
     /// The health of the cluster as this node observes it.
     #[doc(hidden)]
     pub fn health(&self) -> Health {
-        let mut health = self.broker.view().and_then(View::health).unwrap_or_default();
+        let mut health = self.broker.view().and_then(MonitoringView::health).unwrap_or_default();
         health.problems.extend_from_slice(&self.inspect_state.host.problems);
         health
     }
@@ -162,7 +163,7 @@ impl<S: Stream> Node<S> {
     /// Answers an admin API request.
     ///
     /// # Errors
-    /// If the core does not provide a [`View`] of its state, or too many traces are active.
+    /// If the core does not provide a [`MonitoringView`] of its state, or too many traces are active.
     #[doc(hidden)]
     pub fn inspect(&mut self, request: &ApiRequest) -> Result<Value, RequestError> {
         if let ApiRequest::Trace(filter, after) = request {
@@ -187,7 +188,7 @@ impl<S: Stream> Node<S> {
         let NodeMetrics { view, fsync_latency, host, uptime_s } = self.metrics();
         let led = || view.shards.iter().filter_map(|shard| shard.held.as_ref());
         let sum = |number: fn(&ShardStats) -> u64| led().map(number).sum::<u64>();
-        let report = Report {
+        let report = NodeReport {
             time_ms: clock::wall().as_millis(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             commit: quorate_common::version::commit().map(str::to_owned),
@@ -229,8 +230,8 @@ impl<S: Stream> Node<S> {
         }
     }
 
-    fn active_alerts(&self) -> Vec<Verbatim<Alert>> {
-        self.inspect_state.alerts.active().map(Verbatim::from).collect()
+    fn active_alerts(&self) -> Vec<VerbatimJson<Alert>> {
+        self.inspect_state.alerts.active().map(VerbatimJson::from).collect()
     }
 
     /// The current time on the core's clock.
@@ -261,7 +262,7 @@ impl<S: Stream> Node<S> {
 
 impl<S: Stream> AlertHost for Node<S> {
     fn alert_metrics(&self) -> (broker_core::view::NodeView, Health) {
-        (self.broker.view().map(View::concerns).unwrap_or_default(), self.health())
+        (self.broker.view().map(MonitoringView::concerns).unwrap_or_default(), self.health())
     }
 
     fn now(&self) -> Instant {
@@ -306,7 +307,9 @@ impl<S: Stream> AlertHost for Node<S> {
         self.segment_files().map_or(0, SegmentFiles::poll_damage)
     }
 
-    fn storage_state(&self) -> (broker_core::view::Latency, std::collections::BTreeMap<String, String>) {
+    fn storage_state(
+        &self,
+    ) -> (broker_core::view::LatencyHistogram, std::collections::BTreeMap<String, String>) {
         (self.storage.synced(), self.storage.damaged_files())
     }
 
@@ -319,7 +322,7 @@ impl<S: Stream> AlertHost for Node<S> {
         browser.retained(Some(filter)).map(|message| message.topic.clone()).collect()
     }
 
-    fn silence(&mut self) -> Option<&mut Silence> {
+    fn silence(&mut self) -> Option<&mut SilenceDetector> {
         Some(&mut self.activity()?.silence)
     }
 
@@ -335,7 +338,7 @@ impl<S: Stream> AlertHost for Node<S> {
         &mut self.inspect_state.alert_routing
     }
 
-    fn alert_destinations(&self) -> Vec<Effective<DestinationOptions>> {
+    fn alert_destinations(&self) -> Vec<EffectiveDefinition<DestinationOptions>> {
         definitions::destinations(&self.inspect_state.alert_routing.file, &self.settings())
     }
 
@@ -353,10 +356,10 @@ pub(crate) fn gateway_node(recorded: NodeId, own: u32) -> u32 {
 }
 
 /// Lists sessions, each with its user if this node leads the session's shard.
-fn sessions(view: &dyn View, query: &ListQuery, own: u32) -> Page<SessionPart> {
+fn sessions(view: &dyn MonitoringView, query: &ListQuery, own: u32) -> Page<SessionPart> {
     let with_user = |session: SessionView| SessionPart {
         client: session.client.to_string(),
-        home: session.home.map(|home| SessionHome {
+        home: session.home.map(|home| HomeSessionDetails {
             shard: Some(home.shard.0),
             user: view.session_user(home.shard, &session.client).map(|user| user.to_string()),
             connected_to: home.connected_to.map(|node| gateway_node(node, own)),
@@ -370,8 +373,8 @@ fn sessions(view: &dyn View, query: &ListQuery, own: u32) -> Page<SessionPart> {
 }
 
 fn events(after: u64) -> Events {
-    let to_event = |Line { seq, time_ms, level, event, text }| {
-        Verbatim::from(LogEvent { seq, time_ms, level: level.to_owned(), event: event.to_owned(), text })
+    let to_event = |LogLine { seq, time_ms, level, event, text }| {
+        VerbatimJson::from(LogEvent { seq, time_ms, level: level.to_owned(), event: event.to_owned(), text })
     };
     // Other threads log concurrently. Lines added after `last` is read are left for the next
     // request.

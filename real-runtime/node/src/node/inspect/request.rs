@@ -60,7 +60,7 @@ impl ApiRequest {
     /// If the path is unknown or a parameter is invalid.
     pub fn parse(text: &str) -> Result<Self, RequestError> {
         let (path, query) = text.split_once('?').unwrap_or((text, ""));
-        let query = Query::parse(query);
+        let query = QueryParams::parse(query);
         match path {
             "/node" => Ok(ApiRequest::Node),
             "/health" => Ok(ApiRequest::Health),
@@ -75,11 +75,11 @@ impl ApiRequest {
 }
 
 /// The decoded name-value pairs of a URL's query string.
-pub struct Query(Vec<(String, String)>);
+pub struct QueryParams(Vec<(String, String)>);
 
-impl Query {
+impl QueryParams {
     pub fn parse(text: &str) -> Self {
-        Query(form_urlencoded::parse(text.as_bytes()).into_owned().collect())
+        QueryParams(form_urlencoded::parse(text.as_bytes()).into_owned().collect())
     }
 
     pub fn get(&self, name: &str) -> Option<&str> {

@@ -16,10 +16,10 @@ const TRACE_EXPIRY: Duration = Duration::from_secs(5);
 
 /// All traces of a node.
 #[derive(Debug, Default)]
-pub(crate) struct Traces(Vec<Trace>);
+pub(crate) struct TraceBuffers(Vec<TraceBuffer>);
 
 #[derive(Debug)]
-struct Trace {
+struct TraceBuffer {
     filter: TraceFilter,
     last_read_at: Instant,
     /// The sequence number of the next packet, starting at 1.
@@ -34,7 +34,7 @@ struct BufferedPacket {
     packet: TracedPacket,
 }
 
-impl Traces {
+impl TraceBuffers {
     /// Whether no trace is active.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -93,7 +93,7 @@ impl Traces {
                 return Err(RequestError::TooManyTraces(TRACES_MAX));
             }
             None => {
-                self.0.push(Trace {
+                self.0.push(TraceBuffer {
                     filter: filter.clone(),
                     last_read_at: now,
                     next: 1,
@@ -119,7 +119,7 @@ impl Traces {
 
 #[cfg(test)]
 mod tests {
-    use super::{Instant, TraceFilter, Traces};
+    use super::{Instant, TraceBuffers, TraceFilter};
     use broker_core::view::{Direction, TraceBatch, TracedPacket};
 
     fn packets(count: usize) -> TraceBatch {
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn reader_gets_each_packet_once_and_a_count_of_dropped_packets() {
-        let (mut traces, filter) = (Traces::default(), TraceFilter::Client("a".into()));
+        let (mut traces, filter) = (TraceBuffers::default(), TraceFilter::Client("a".into()));
         let at = Instant::from_millis;
         assert!(traces.read(&filter, 0, at(0)).expect("the buffer has space").1, "a new trace");
         traces.add(packets(3), 7, at(1));

@@ -1,11 +1,11 @@
 //! Dials the connections that the link state machine requests, and accepts connections from members
 //! and admin clients.
 
-use super::Peers;
-use super::connection::{Connection, serve};
+use super::PeerConnections;
+use super::connection::{PeerConnection, serve};
 use crate::node::{Node, SharedNode};
 use crate::peer::handshake::{Identity, member_nonce, now_s};
-use crate::peer::links::{CloseReason, ConnectionId, Links};
+use crate::peer::links::{CloseReason, ConnectionId, LinkManager};
 use crate::transport::{Listener, Net, Stream, connect_to_any};
 use crate::util::deadline_timer::DeadlineTimer;
 use broker_core::ids::NodeId;
@@ -29,7 +29,7 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A node's configuration as a cluster member.
 #[derive(Clone, Debug)]
-pub struct Membership {
+pub struct MemberConfig {
     /// This node's identity.
     pub identity: Identity,
     /// The configured peer addresses of the members. They serve as the member list until the core
@@ -46,7 +46,7 @@ pub struct Membership {
 
 impl<S: Stream> Node<S> {
     /// Sets the addresses at which to dial members; they may be host names. Each overrides the
-    /// entry in [`Membership::addresses`]. Call this before [`Node::join`].
+    /// entry in [`MemberConfig::addresses`]. Call this before [`Node::join`].
     pub fn set_member_addresses(&mut self, addresses: BTreeMap<NodeId, Address>) {
         self.peers.configured = addresses;
     }
@@ -56,11 +56,11 @@ impl<S: Stream> Node<S> {
     ///
     /// This continues as long as the node's thread runs, even during shutdown, because completing
     /// clients' pending operations may need the other members.
-    pub fn join<N>(shared: &SharedNode<S>, net: &N, listener: N::Listener, membership: Membership)
+    pub fn join<N>(shared: &SharedNode<S>, net: &N, listener: N::Listener, membership: MemberConfig)
     where
         N: Net<Stream = S> + Clone + 'static,
     {
-        let Membership { identity, addresses, shards, queue_bytes_max, seed } = membership;
+        let MemberConfig { identity, addresses, shards, queue_bytes_max, seed } = membership;
         shared.borrow_mut().events.set_node(identity.node);
         // `peers` is replaced below. Keep the waker of any task that is already waiting in
         // `leaders_known` for this node to become ready.
@@ -68,11 +68,11 @@ impl<S: Stream> Node<S> {
         let mut addresses: BTreeMap<NodeId, Address> =
             addresses.into_iter().map(|(node, address)| (node, address.into())).collect_btree();
         addresses.append(&mut shared.borrow_mut().peers.configured);
-        let links = Links::new(identity, seed).with_expiring_boot_epochs(shards > 0);
-        shared.borrow_mut().peers = Peers {
+        let links = LinkManager::new(identity, seed).with_expiring_boot_epochs(shards > 0);
+        shared.borrow_mut().peers = PeerConnections {
             queue_bytes_max: usize::try_from(queue_bytes_max).unwrap_or(usize::MAX),
             readiness_waker,
-            ..Peers::configured(links, addresses, shards)
+            ..PeerConnections::configured(links, addresses, shards)
         };
         spawn_local(accept_peers(listener, shared.clone()));
         spawn_local(start_dials(net.clone(), shared.clone()));
@@ -84,7 +84,7 @@ impl<S: Stream> Node<S> {
         deadline_timer: &mut DeadlineTimer,
         context: &mut Context<'_>,
     ) -> Poll<(ConnectionId, Address)> {
-        self.drive_links(Links::on_timer);
+        self.drive_links(LinkManager::on_timer);
         if let Some(dial) = self.peers.dials.pop_front() {
             return Poll::Ready(dial);
         }
@@ -106,7 +106,7 @@ impl<S: Stream> Node<S> {
         }
         let nonce = member_nonce().map_err(|error| self.inbound_failed(from, &error.into())).ok()?;
         let id = self.drive_links(|links, now| links.on_accepted(now, now_s(), nonce));
-        self.peers.connections.insert(id, Connection::accepted(stream, from));
+        self.peers.connections.insert(id, PeerConnection::accepted(stream, from));
         Some(id)
     }
 }

@@ -1,12 +1,12 @@
 //! One connection with a member: its socket, its send queue, and its I/O task.
 
 use crate::node::admin_connection::serve_admin;
-use crate::node::outbox::Outbox;
+use crate::node::outbox::WriteBuffer;
 use crate::node::read_budget::ReadBudget;
 use crate::node::{Node, SharedNode};
 use crate::peer::frames::{KEEP_ALIVE, put_header, take_all};
 use crate::peer::handshake::{READ_BYTES_MAX, with_timeout};
-use crate::peer::links::{CloseReason, ConnectionId, Interest, Release};
+use crate::peer::links::{CloseMode, CloseReason, ConnectionId, ReadInterest};
 use crate::transport::Stream;
 use crate::util::deadline_timer::DeadlineTimer;
 use bytes::{Bytes, BytesMut};
@@ -25,35 +25,35 @@ const COPIED_MAX: usize = 4 << 10;
 const READS_PER_POLL: usize = 4;
 
 /// The I/O state of one connection with a member.
-pub(super) struct Connection<S> {
+pub(super) struct PeerConnection<S> {
     /// The socket. `None` while an outbound connection is still connecting, and after
-    /// [`Release::Abort`].
+    /// [`CloseMode::Abort`].
     stream: Option<S>,
     /// The remote address of an accepted connection.
     from: Option<SocketAddr>,
     /// Batched frames that have not been moved to the outbox yet.
     batch: BytesMut,
-    outbox: Outbox,
-    released: Option<Release>,
+    outbox: WriteBuffer,
+    released: Option<CloseMode>,
     /// Wakes the connection's task.
     waker: Waker,
 }
 
-impl<S: Stream> Connection<S> {
+impl<S: Stream> PeerConnection<S> {
     /// A connection that is about to be dialled.
     pub(super) fn dialled() -> Self {
-        Connection {
+        PeerConnection {
             stream: None,
             from: None,
             batch: BytesMut::new(),
-            outbox: Outbox::default(),
+            outbox: WriteBuffer::default(),
             released: None,
             waker: Waker::noop().clone(),
         }
     }
 
     pub(super) fn accepted(stream: S, from: SocketAddr) -> Self {
-        Connection { stream: Some(stream), from: Some(from), ..Connection::dialled() }
+        PeerConnection { stream: Some(stream), from: Some(from), ..PeerConnection::dialled() }
     }
 
     pub(super) fn accepted_from(&self) -> Option<SocketAddr> {
@@ -70,8 +70,8 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Signals the connection's task to dispose of the connection as `release` specifies.
-    pub(super) fn release(&mut self, release: Release) {
-        if release == Release::Abort {
+    pub(super) fn release(&mut self, release: CloseMode) {
+        if release == CloseMode::Abort {
             self.stream = None;
         }
         self.released = Some(release);
@@ -142,12 +142,12 @@ pub(super) async fn serve<S: Stream>(node: SharedNode<S>, id: ConnectionId) {
         .connections
         .remove(&id)
         .expect("only a connection's own task removes its entry");
-    let Connection { stream: Some(mut stream), from, mut outbox, .. } = connection else { return };
+    let PeerConnection { stream: Some(mut stream), from, mut outbox, .. } = connection else { return };
     let inbound = usize::from(from.is_some());
     node.borrow_mut().peers.released_inbound += inbound;
     let flushed = with_timeout(async {
         poll_fn(|context| outbox.poll_send(&mut stream, context, &mut 0)).await?;
-        if release == Release::Flush {
+        if release == CloseMode::Flush {
             // Shut down gracefully, so that the peer receives the refusal before the close.
             stream.shutdown().await?;
         }
@@ -156,7 +156,7 @@ pub(super) async fn serve<S: Stream>(node: SharedNode<S>, id: ConnectionId) {
     .await;
     // Ignore a failure to send a handshake refusal, because this node has already logged it. Only
     // an admin connection needs further handling.
-    if let (Release::Operator(peer_id), Some(from)) = (release, from) {
+    if let (CloseMode::Operator(peer_id), Some(from)) = (release, from) {
         match flushed {
             Ok(()) => serve_admin(stream, from, peer_id, node.clone()).await,
             Err(error) => node.borrow_mut().inbound_failed(from, &error),
@@ -172,13 +172,13 @@ impl<S: Stream> Node<S> {
         id: ConnectionId,
         deadline_timer: &mut DeadlineTimer,
         context: &mut Context<'_>,
-    ) -> Poll<Release> {
+    ) -> Poll<CloseMode> {
         let connection = self.peer_connection(id);
         if let Some(release) = connection.released {
             return Poll::Ready(release);
         }
         connection.waker.clone_from(context.waker());
-        self.peers.operate(id, Connection::flush);
+        self.peers.operate(id, PeerConnection::flush);
         self.run_link_actions();
         // Read the clock before the socket, so that the timeout is checked against a time before
         // the read. Otherwise, if the process were suspended after the read, the member would time
@@ -198,25 +198,25 @@ impl<S: Stream> Node<S> {
         self.peer_connection(id).released.map_or(Poll::Pending, Poll::Ready)
     }
 
-    pub(super) fn peer_connection(&mut self, id: ConnectionId) -> &mut Connection<S> {
+    pub(super) fn peer_connection(&mut self, id: ConnectionId) -> &mut PeerConnection<S> {
         self.peers.connections.get_mut(&id).expect("only a connection's own task removes its entry")
     }
 
     /// Reads once, and reports the result to the state machine.
     fn poll_read_peer(&mut self, id: ConnectionId, context: &mut Context<'_>) -> Poll<()> {
         let peers = &mut self.peers;
-        let Some(Connection { stream: Some(stream), .. }) = peers.connections.get_mut(&id) else {
+        let Some(PeerConnection { stream: Some(stream), .. }) = peers.connections.get_mut(&id) else {
             return Poll::Pending;
         };
         let read = match peers.links.interest(id) {
-            Interest::Paused => return Poll::Pending,
-            Interest::Frames if self.storage.is_full() => {
+            ReadInterest::Paused => return Poll::Pending,
+            ReadInterest::Frames if self.storage.is_full() => {
                 peers.links.on_read_deferred(peers.clock.now(), id);
                 peers.stalled.push(context.waker().clone());
                 return Poll::Pending;
             }
-            Interest::Handshake(bytes_max) => ready!(poll_read_at_most(stream, bytes_max, context)),
-            Interest::Frames | Interest::Liveness => {
+            ReadInterest::Handshake(bytes_max) => ready!(poll_read_at_most(stream, bytes_max, context)),
+            ReadInterest::Frames | ReadInterest::Liveness => {
                 ready!(self.read_buffer.poll_read(stream, ReadBudget::FULL, context)).map(|read| read.bytes)
             }
         };

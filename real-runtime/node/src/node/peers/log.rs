@@ -72,8 +72,10 @@ impl PeerLog {
             }
             error => {
                 let advice = match error {
-                    HandshakeError::RefusedByThem(Some(Refusal::OlderLife)) => outdated_advice(own),
-                    HandshakeError::Refused { why: Refusal::OlderLife, .. } => outdated_advice(NodeId(peer)),
+                    HandshakeError::RefusedByThem(Some(Refusal::OlderBootEpoch)) => outdated_advice(own),
+                    HandshakeError::Refused { why: Refusal::OlderBootEpoch, .. } => {
+                        outdated_advice(NodeId(peer))
+                    }
                     _ => String::new(),
                 };
                 warn!(
@@ -121,7 +123,7 @@ impl PeerLog {
             }
             HandshakeError::Refused { who: Some(claimed), why } => {
                 let advice =
-                    if *why == Refusal::OlderLife { outdated_advice(*claimed) } else { String::new() };
+                    if *why == Refusal::OlderBootEpoch { outdated_advice(*claimed) } else { String::new() };
                 warn!(
                     name: "peer_turned_away", target: "peers",
                     %from, claims_to_be = claimed.0, suppressed, "refused an inbound cluster connection: {why}{advice}"

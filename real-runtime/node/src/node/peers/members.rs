@@ -4,33 +4,33 @@
 //! A removed member is no longer dialled or accepted. Its existing link stays open briefly, so that
 //! it can still receive the notice of its removal.
 
-use super::{Member, Peers};
+use super::{PeerConnections, PeerInfo};
 use crate::node::Node;
 use crate::peer::address_overrides;
-use crate::peer::links::Links;
+use crate::peer::links::LinkManager;
 use crate::transport::Stream;
 use broker_core::ids::{NodeId, ShardId};
-use broker_core::internal::admin::{self, Admin};
+use broker_core::internal::admin::{self, AdminApi};
 use broker_core::internal::base::collect::CollectBTree as _;
-use broker_core::membership::Directory;
+use broker_core::membership::ClusterMetadata;
 use broker_core::time::Instant;
 use quorate_common::address::Address;
 use std::collections::{BTreeMap, BTreeSet};
 
-impl<S> Peers<S> {
+impl<S> PeerConnections<S> {
     /// Creates the initial state from the configured members.
     pub(super) fn configured(
-        mut links: Links,
+        mut links: LinkManager,
         mut addresses: BTreeMap<NodeId, Address>,
         shards: u16,
     ) -> Self {
         addresses.remove(&links.own());
         addresses.keys().for_each(|peer| links.add_member(*peer));
-        Peers {
+        PeerConnections {
             links,
             members: addresses
                 .iter()
-                .map(|(node, address)| (*node, Member::at(address.clone())))
+                .map(|(node, address)| (*node, PeerInfo::at(address.clone())))
                 .collect_btree(),
             never_linked: if shards == 0 {
                 addresses.keys().copied().collect_btree()
@@ -39,18 +39,18 @@ impl<S> Peers<S> {
             },
             configured: addresses,
             leaderless: Some((0..shards).map(ShardId).collect_btree()),
-            ..Peers::default()
+            ..PeerConnections::default()
         }
     }
 
     /// Determines the dial addresses of the members reported by the core. A configured address
-    /// takes precedence, unless `directory` has superseded it.
+    /// takes precedence, unless `metadata` has superseded it.
     fn addresses(
         &self,
         reported: &BTreeMap<NodeId, String>,
-        directory: Option<&Directory>,
+        metadata: Option<&ClusterMetadata>,
     ) -> BTreeMap<NodeId, Address> {
-        let overrides = directory.map(|directory| address_overrides(&self.configured, directory));
+        let overrides = metadata.map(|metadata| address_overrides(&self.configured, metadata));
         let overrides = overrides.as_ref().unwrap_or(&self.configured);
         let mut addresses = BTreeMap::new();
         for (node, address) in reported.iter().filter(|(node, _)| **node != self.links.own()) {
@@ -67,10 +67,10 @@ impl<S> Peers<S> {
     }
 }
 
-impl Member {
+impl PeerInfo {
     /// Creates the entry for a member at `address` that has never been connected.
     fn at(address: Address) -> Self {
-        Member { address, lost_at: None }
+        PeerInfo { address, lost_at: None }
     }
 }
 
@@ -89,7 +89,7 @@ impl<S: Stream> Node<S> {
             );
         }
         let wanted =
-            if has_left { BTreeMap::new() } else { self.peers.addresses(reported, self.broker.directory()) };
+            if has_left { BTreeMap::new() } else { self.peers.addresses(reported, self.broker.metadata()) };
         let known: Vec<NodeId> = self.peers.members.keys().copied().collect();
         for peer in known.into_iter().filter(|peer| !wanted.contains_key(peer)) {
             self.peers.members.remove(&peer);
@@ -102,13 +102,13 @@ impl<S: Stream> Node<S> {
     /// node's configuration.
     #[doc(hidden)]
     pub fn knows_members(&self) -> bool {
-        self.broker.directory().is_some_and(|directory| directory.version() > 0)
+        self.broker.metadata().is_some_and(|metadata| metadata.version() > 0)
     }
 
     /// The nodes that have ever introduced themselves to this node's data directory.
     #[doc(hidden)]
     pub fn introduced_members(&self) -> Vec<NodeId> {
-        admin::of(&*self.broker).map(Admin::introduced_members).unwrap_or_default()
+        admin::of(&*self.broker).map(AdminApi::introduced_members).unwrap_or_default()
     }
 
     /// Dials the discovered members in `found`, unless the core already knows the membership.
@@ -124,7 +124,7 @@ impl<S: Stream> Node<S> {
     fn set_dial_addresses(&mut self, wanted: BTreeMap<NodeId, Address>) {
         for (peer, address) in wanted {
             self.peers.links.add_member(peer);
-            let member = self.peers.members.entry(peer).or_insert_with(|| Member::at(address.clone()));
+            let member = self.peers.members.entry(peer).or_insert_with(|| PeerInfo::at(address.clone()));
             if member.address != address {
                 member.address = address;
                 self.drive_links(|links, now| links.on_address_changed(now, peer));

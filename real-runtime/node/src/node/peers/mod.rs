@@ -1,4 +1,4 @@
-//! The I/O driver for this node's links with other members. The sans-IO state machine [`Links`]
+//! The I/O driver for this node's links with other members. The sans-IO state machine [`LinkManager`]
 //! makes all decisions. This module owns the sockets, reports their events to the state machine,
 //! and executes its actions.
 
@@ -7,12 +7,12 @@ mod connection;
 mod log;
 mod members;
 
-pub use connect::Membership;
+pub use connect::MemberConfig;
 
 use super::{Node, SharedNode};
 use crate::peer::Refusal;
 use crate::peer::handshake::{HandshakeError, Identity};
-use crate::peer::links::{Action, CloseReason, ConnectionId, Links};
+use crate::peer::links::{CloseReason, ConnectionId, LinkAction, LinkManager};
 use crate::transport::Stream;
 use crate::util::clock::Clock;
 use broker_core::Input;
@@ -20,7 +20,7 @@ use broker_core::ids::{NodeId, ShardId};
 use broker_core::membership::MemberState;
 use broker_core::time::Instant;
 use bytes::Bytes;
-use connection::Connection;
+use connection::PeerConnection;
 use log::PeerLog;
 use quorate_common::address::Address;
 use quorate_common::secret::Secret;
@@ -30,19 +30,19 @@ use std::net::SocketAddr;
 use std::task::{Poll, Waker};
 
 /// All other members, and the connections with them.
-pub(super) struct Peers<S> {
-    links: Links,
+pub(super) struct PeerConnections<S> {
+    links: LinkManager,
     /// The clock for `links`. It follows tokio's clock, so converting a deadline to a timer is
     /// cheaper than with the node's suspend-aware clock.
     clock: Clock,
     /// The current members, without this node.
-    members: BTreeMap<NodeId, Member>,
+    members: BTreeMap<NodeId, PeerInfo>,
     /// The other members in the configuration, and their addresses.
     configured: BTreeMap<NodeId, Address>,
     /// Whether this node has learned that it was removed from the cluster.
     has_left: bool,
     /// Open connections. Only a connection's own task removes its entry.
-    connections: BTreeMap<ConnectionId, Connection<S>>,
+    connections: BTreeMap<ConnectionId, PeerConnection<S>>,
     /// Requested outbound connections for which no connect task has been spawned yet.
     dials: VecDeque<(ConnectionId, Address)>,
     /// Wakes the task that starts dials and runs the timer of `links`.
@@ -66,19 +66,19 @@ pub(super) struct Peers<S> {
 }
 
 /// The address of another cluster member, and when its link was last lost.
-struct Member {
+struct PeerInfo {
     address: Address,
     /// When the link was last lost. `None` if that has never happened.
     lost_at: Option<Instant>,
 }
 
-impl<S> Default for Peers<S> {
+impl<S> Default for PeerConnections<S> {
     /// The state of a node that has not joined a cluster.
     fn default() -> Self {
         let placeholder =
-            Identity { cluster: String::new(), node: NodeId(0), life: 0, secret: Secret::none() };
-        Peers {
-            links: Links::new(placeholder, 0),
+            Identity { cluster: String::new(), node: NodeId(0), boot_epoch: 0, secret: Secret::none() };
+        PeerConnections {
+            links: LinkManager::new(placeholder, 0),
             clock: Clock::start(),
             members: BTreeMap::new(),
             configured: BTreeMap::new(),
@@ -98,7 +98,7 @@ impl<S> Default for Peers<S> {
     }
 }
 
-impl<S> Peers<S> {
+impl<S> PeerConnections<S> {
     /// Resumes reading after storage backpressure has ended.
     pub(super) fn resume(&mut self) {
         self.stalled.drain(..).for_each(Waker::wake);
@@ -124,7 +124,7 @@ impl<S> Peers<S> {
     fn operate(
         &mut self,
         id: ConnectionId,
-        operation: impl FnOnce(&mut Connection<S>) -> Result<(), CloseReason>,
+        operation: impl FnOnce(&mut PeerConnection<S>) -> Result<(), CloseReason>,
     ) {
         if let Some(Err(why)) = self.connections.get_mut(&id).map(operation) {
             self.links.on_closed(self.clock.now(), id, why);
@@ -152,7 +152,7 @@ impl<S: Stream> Node<S> {
     /// connected.
     pub(super) fn send_peer(&mut self, peer: NodeId, frame: Bytes) {
         let peers = &mut self.peers;
-        // During a membership change, the core can briefly send to a member that `Links` has no
+        // During a membership change, the core can briefly send to a member that `LinkManager` has no
         // link with.
         let Some(id) = peers.links.send_connection(peer) else { return };
         if !peers.to_flush.contains(&id) {
@@ -167,14 +167,14 @@ impl<S: Stream> Node<S> {
     pub(super) fn flush_peers(&mut self) {
         let mut to_flush = std::mem::take(&mut self.peers.to_flush);
         for id in to_flush.drain(..) {
-            self.peers.operate(id, Connection::flush);
+            self.peers.operate(id, PeerConnection::flush);
         }
         self.peers.to_flush = to_flush;
         self.run_link_actions();
     }
 
     /// Reports an event to the link state machine and executes the resulting actions.
-    fn drive_links<T>(&mut self, event: impl FnOnce(&mut Links, Instant) -> T) -> T {
+    fn drive_links<T>(&mut self, event: impl FnOnce(&mut LinkManager, Instant) -> T) -> T {
         let result = event(&mut self.peers.links, self.peers.clock.now());
         self.run_link_actions();
         result
@@ -182,7 +182,7 @@ impl<S: Stream> Node<S> {
 
     fn run_link_actions(&mut self) {
         while let Some(action) = self.peers.links.poll_action() {
-            if !matches!(action, Action::Frame { .. } | Action::KeepAlive { .. }) {
+            if !matches!(action, LinkAction::Frame { .. } | LinkAction::KeepAlive { .. }) {
                 // The time of the next dial may have changed.
                 self.peers.dial_waker.wake_by_ref();
             }
@@ -190,31 +190,35 @@ impl<S: Stream> Node<S> {
         }
     }
 
-    fn run_link_action(&mut self, action: Action) {
+    fn run_link_action(&mut self, action: LinkAction) {
         let peers = &mut self.peers;
         match action {
-            Action::Dial { id, peer } => {
+            LinkAction::Dial { id, peer } => {
                 let member = peers.members.get(&peer).expect("only current members are dialled");
                 peers.dials.push_back((id, member.address.clone()));
-                peers.connections.insert(id, Connection::dialled());
+                peers.connections.insert(id, PeerConnection::dialled());
             }
-            Action::Send { id, message } => peers.operate(id, |connection| connection.send(message.into())),
-            Action::KeepAlive { id } => peers.operate(id, Connection::send_keep_alive),
-            Action::Resume { id } => peers.connections.get(&id).into_iter().for_each(Connection::wake),
-            Action::Release { id, how } => {
+            LinkAction::Send { id, message } => {
+                peers.operate(id, |connection| connection.send(message.into()));
+            }
+            LinkAction::KeepAlive { id } => peers.operate(id, PeerConnection::send_keep_alive),
+            LinkAction::Resume { id } => {
+                peers.connections.get(&id).into_iter().for_each(PeerConnection::wake);
+            }
+            LinkAction::Release { id, how } => {
                 if let Some(connection) = peers.connections.get_mut(&id) {
                     connection.release(how);
                 }
             }
-            Action::Up { peer } => {
+            LinkAction::Up { peer } => {
                 if peers.never_linked.remove(&peer) && peers.never_linked.is_empty() {
                     peers.readiness_waker.wake_by_ref();
                 }
                 peers.log.up(self.clock.now(), peer);
                 self.handle(Input::PeerUp { peer });
             }
-            Action::Frame { peer, frame } => self.handle(Input::PeerFrame { peer, frame }),
-            Action::Down { peer, why } => {
+            LinkAction::Frame { peer, frame } => self.handle(Input::PeerFrame { peer, frame }),
+            LinkAction::Down { peer, why } => {
                 let now = self.clock.now();
                 peers.log.down(now, peer, &why);
                 if let Some(member) = peers.members.get_mut(&peer) {
@@ -222,9 +226,9 @@ impl<S: Stream> Node<S> {
                 }
                 self.handle(Input::PeerDown { peer });
             }
-            Action::DialFailed { peer, error } => self.dial_failed(peer, &error),
-            Action::AcceptFailed { id, error } => {
-                if let Some(from) = peers.connections.get(&id).and_then(Connection::accepted_from) {
+            LinkAction::DialFailed { peer, error } => self.dial_failed(peer, &error),
+            LinkAction::AcceptFailed { id, error } => {
+                if let Some(from) = peers.connections.get(&id).and_then(PeerConnection::accepted_from) {
                     self.inbound_failed(from, &error);
                 }
             }
@@ -233,8 +237,8 @@ impl<S: Stream> Node<S> {
 
     fn dial_failed(&mut self, peer: NodeId, error: &HandshakeError) {
         let (now, peers) = (self.clock.now(), &mut self.peers);
-        let Some(Member { address, .. }) = peers.members.get(&peer) else { return };
-        let member = self.broker.directory().and_then(|directory| directory.members().get(&peer));
+        let Some(PeerInfo { address, .. }) = peers.members.get(&peer) else { return };
+        let member = self.broker.metadata().and_then(|metadata| metadata.members().get(&peer));
         let is_leaving = member.is_some_and(|member| member.standing == MemberState::Leaving);
         match error {
             HandshakeError::RefusedByThem(Some(Refusal::OtherNode)) if is_leaving => {

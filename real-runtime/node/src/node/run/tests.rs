@@ -1,10 +1,10 @@
 //! Tests a complete node over the real network, or over madsim's in simulation builds.
 
 use super::{NodeHandles, ShutdownSignal, run_node};
-use crate::auth::Anonymous;
+use crate::auth::AnonymousAuth;
 use crate::node::{Authenticator, EventLoopLimits, Node, NodeParts, SharedNode};
-use crate::storage::memory::Memory;
-use crate::storage::{DiskQueueLimits, TimedStorage};
+use crate::storage::memory::MockDisk;
+use crate::storage::{DiskQueueLimits, SimulatedLatencyStorage};
 #[cfg(not(madsim))]
 use crate::transport::TokioNet;
 #[cfg(madsim)]
@@ -15,7 +15,7 @@ use crate::util::clock::Clock;
 use crate::util::tasks::run;
 use broker_core::ids::NodeId;
 use broker_core::limits::Limits;
-use broker_core::wal::{DataId, Wal, WalOptions};
+use broker_core::wal::{DataDirId, Wal, WalOptions};
 use broker_core::{Durability, Setup};
 use std::future::Future as _;
 use std::pin::Pin;
@@ -32,8 +32,8 @@ const CONNECT: &[u8] = b"\x10\x0D\x00\x04MQTT\x05\x02\x00\x00\x00\x00\x00";
 
 fn node<S: Stream>() -> SharedNode<S> {
     let node = NodeId(1);
-    let options = WalOptions { node, data_id: DataId(1), segment_bytes: 4096 };
-    let (wal, recovered) = Wal::open(Memory::default(), options).expect("the disk works");
+    let options = WalOptions { node, data_id: DataDirId(1), segment_bytes: 4096 };
+    let (wal, recovered) = Wal::open(MockDisk::default(), options).expect("the disk works");
     let clock = Clock::start();
     let limits = Limits::default();
     let setup = Setup {
@@ -50,8 +50,8 @@ fn node<S: Stream>() -> SharedNode<S> {
     let bounds = DiskQueueLimits { queue_bytes_max: 1 << 20, sync_delay_max: Duration::from_millis(200) };
     Node::new(NodeParts {
         broker: Box::new(broker),
-        storage: Box::new(TimedStorage::new(wal, bounds, || Duration::from_millis(1))),
-        authenticator: Authenticator::anonymous(Anonymous::new(Arc::from([]))),
+        storage: Box::new(SimulatedLatencyStorage::new(wal, bounds, || Duration::from_millis(1))),
+        authenticator: Authenticator::anonymous(AnonymousAuth::new(Arc::from([]))),
         clock,
         bounds: EventLoopLimits {
             connections_max: limits.connections_max,
@@ -63,15 +63,15 @@ fn node<S: Stream>() -> SharedNode<S> {
 
 /// A shutdown trigger for tests: fires once the test's client has connected, and keeps the client's
 /// connection open during the shutdown.
-enum Client<S> {
+enum ShutdownOnConnect<S> {
     Connecting(JoinHandle<S>),
     Connected(S),
 }
 
-impl<S: Stream> ShutdownSignal for Client<S> {
+impl<S: Stream> ShutdownSignal for ShutdownOnConnect<S> {
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<&'static str> {
-        let Client::Connecting(task) = self else { return Poll::Pending };
-        *self = Client::Connected(ready!(Pin::new(task).poll(context)).expect("no panic"));
+        let ShutdownOnConnect::Connecting(task) = self else { return Poll::Pending };
+        *self = ShutdownOnConnect::Connected(ready!(Pin::new(task).poll(context)).expect("no panic"));
         Poll::Ready("a client")
     }
 }
@@ -90,7 +90,7 @@ fn node_accepts_connect_and_sends_disconnect_on_shutdown() {
     run(async {
         let listener = TokioNet.bind("127.0.0.1:0".parse().expect("an address")).await.expect("a port");
         let address = listener.local_addr().expect("bound");
-        let mut client = Client::Connecting(spawn_local(async move {
+        let mut client = ShutdownOnConnect::Connecting(spawn_local(async move {
             let mut stream = TokioNet.connect(address).await.expect("the listener accepts");
             stream.write_all(CONNECT).await.expect("the buffer has space");
             let (kind, body) = packet(&mut stream).await;
@@ -103,7 +103,7 @@ fn node_accepts_connect_and_sends_disconnect_on_shutdown() {
             .await
             .expect("no timeout")
             .expect("a graceful shutdown");
-        let Client::Connected(mut stream) = client else { panic!("no shutdown was requested") };
+        let ShutdownOnConnect::Connected(mut stream) = client else { panic!("no shutdown was requested") };
         let (kind, body) = packet(&mut stream).await;
         assert_eq!((kind, body[0]), (0xE0, 0x8B), "DISCONNECT, the server shuts down");
         assert_eq!(stream.read(&mut [0]).await.expect("end of stream"), 0, "nothing follows DISCONNECT");

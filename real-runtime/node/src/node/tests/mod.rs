@@ -4,14 +4,14 @@ mod idle_sockets;
 mod offload;
 
 use super::{AuthLimits, Authenticator, EventLoopLimits, Node, NodeParts, SharedNode, TurnTask};
-use crate::auth::{Anonymous, PasswordGate, Passwords};
-use crate::storage::{Completions, Storage, StorageError};
+use crate::auth::{AnonymousAuth, PasswordAuth, Passwords};
+use crate::storage::{Storage, StorageError, WriteCompletions};
 use crate::util::clock::Clock;
 use crate::util::tasks::run;
 use broker_core::auth::{Credentials, Decision, Password};
 use broker_core::ids::{ConnId, Lsn, WriteId};
 use broker_core::time::Instant;
-use broker_core::wal::{Record, Snapshot};
+use broker_core::wal::{Snapshot, WalRecord};
 use broker_core::{Broker, Input, Output, TimerKind};
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -34,7 +34,7 @@ const OUTBOX_BYTES_MAX: u32 = 10_000;
 
 /// A summary of the inputs that the scripted core received.
 #[derive(Default)]
-struct Observed {
+struct ObservedInput {
     received: usize,
     sent: usize,
     opened: BTreeSet<ConnId>,
@@ -45,17 +45,17 @@ struct Observed {
     turns: usize,
 }
 
-type Script = dyn FnMut(Instant, &Input, &mut Vec<Output>);
+type CoreScript = dyn FnMut(Instant, &Input, &mut Vec<Output>);
 
 /// A mock core whose outputs come from a closure.
-struct Scripted {
-    observed: Rc<RefCell<Observed>>,
+struct ScriptedCore {
+    observed: Rc<RefCell<ObservedInput>>,
     deadline: Option<Instant>,
     outputs: Vec<Output>,
-    script: Box<Script>,
+    script: Box<CoreScript>,
 }
 
-impl Broker for Scripted {
+impl Broker for ScriptedCore {
     fn handle(&mut self, now: Instant, input: Input) {
         let mut observed = self.observed.borrow_mut();
         match &input {
@@ -97,18 +97,18 @@ impl Broker for Scripted {
 
 /// A mock storage controlled by the test.
 #[derive(Clone, Default)]
-struct Disk(Rc<RefCell<DiskState>>);
+struct MockStorage(Rc<RefCell<DiskState>>);
 
 #[derive(Default)]
 struct DiskState {
     asked: Vec<WriteId>,
-    reports: Completions,
+    reports: WriteCompletions,
     failed: bool,
     full: bool,
     waker: Option<Waker>,
 }
 
-impl Disk {
+impl MockStorage {
     fn change(&self, change: impl FnOnce(&mut DiskState)) {
         let mut state = self.0.borrow_mut();
         change(&mut state);
@@ -118,14 +118,14 @@ impl Disk {
     }
 }
 
-impl Storage for Disk {
-    fn persist(&mut self, write: WriteId, _: Vec<Record>, _: bool) {
+impl Storage for MockStorage {
+    fn persist(&mut self, write: WriteId, _: Vec<WalRecord>, _: bool) {
         self.0.borrow_mut().asked.push(write);
     }
 
     fn snapshot(&mut self, _: Snapshot) {}
 
-    fn poll(&mut self, context: &mut Context<'_>) -> Result<Completions, StorageError> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Result<WriteCompletions, StorageError> {
         let mut state = self.0.borrow_mut();
         state.waker = Some(context.waker().clone());
         if state.failed { Err(StorageError::ThreadGone) } else { Ok(std::mem::take(&mut state.reports)) }
@@ -139,14 +139,14 @@ impl Storage for Disk {
 /// A node built from test doubles, with its turn task running.
 struct Fixture<S: 'static> {
     node: SharedNode<S>,
-    observed: Rc<RefCell<Observed>>,
-    disk: Disk,
+    observed: Rc<RefCell<ObservedInput>>,
+    disk: MockStorage,
     turns: tokio::task::JoinHandle<Result<(), StorageError>>,
 }
 
 impl<S: crate::transport::Stream> Fixture<S> {
     fn new(script: impl FnMut(Instant, &Input, &mut Vec<Output>) + 'static) -> Self {
-        Self::with(None, Authenticator::anonymous(Anonymous::new(Arc::from([]))), script)
+        Self::with(None, Authenticator::anonymous(AnonymousAuth::new(Arc::from([]))), script)
     }
 
     fn with(
@@ -154,10 +154,14 @@ impl<S: crate::transport::Stream> Fixture<S> {
         authenticator: Authenticator,
         script: impl FnMut(Instant, &Input, &mut Vec<Output>) + 'static,
     ) -> Self {
-        let observed = Rc::new(RefCell::new(Observed::default()));
-        let broker =
-            Scripted { observed: observed.clone(), deadline, outputs: Vec::new(), script: Box::new(script) };
-        let disk = Disk::default();
+        let observed = Rc::new(RefCell::new(ObservedInput::default()));
+        let broker = ScriptedCore {
+            observed: observed.clone(),
+            deadline,
+            outputs: Vec::new(),
+            script: Box::new(script),
+        };
+        let disk = MockStorage::default();
         let node = Node::new(NodeParts {
             broker: Box::new(broker),
             storage: Box::new(disk.clone()),
@@ -178,7 +182,7 @@ impl<S: crate::transport::Stream> Fixture<S> {
     }
 
     /// Runs the node until the inputs of the core satisfy `reached`.
-    async fn until(&self, what: &str, reached: impl Fn(&Observed) -> bool) {
+    async fn until(&self, what: &str, reached: impl Fn(&ObservedInput) -> bool) {
         let wait = async {
             while !reached(&self.observed.borrow()) {
                 tokio::task::yield_now().await;
@@ -227,12 +231,12 @@ fn echoed_bytes_are_intact_and_reported_as_sent() {
 }
 
 /// Counts the writes to a stream.
-struct Counting {
+struct CountingStream {
     inner: DuplexStream,
     writes: Rc<RefCell<usize>>,
 }
 
-impl AsyncRead for Counting {
+impl AsyncRead for CountingStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -242,7 +246,7 @@ impl AsyncRead for Counting {
     }
 }
 
-impl AsyncWrite for Counting {
+impl AsyncWrite for CountingStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -291,7 +295,7 @@ fn concurrent_input_is_batched_into_one_write_per_client() {
         let mut near = Vec::new();
         for _ in 0..20 {
             let (ours, theirs) = duplex(1_000);
-            assert!(fixture.open(Counting { inner: theirs, writes: writes.clone() }));
+            assert!(fixture.open(CountingStream { inner: theirs, writes: writes.clone() }));
             near.push(ours);
         }
         fixture
@@ -451,7 +455,7 @@ fn connections_over_the_limit_are_rejected() {
 fn a_deadline_wakes_the_core_once_and_not_early() {
     run(async {
         let at = Instant::from_millis(30);
-        let anonymous = Authenticator::anonymous(Anonymous::new(Arc::from([])));
+        let anonymous = Authenticator::anonymous(AnonymousAuth::new(Arc::from([])));
         let fixture: Fixture<DuplexStream> = Fixture::with(Some(at), anonymous, nothing);
         fixture.until("woken", |observed| observed.wakes > 0).await;
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -464,7 +468,7 @@ fn writes_are_submitted_and_reported_when_durable() {
     run(async {
         let fixture = Fixture::new(|_, input, out| {
             if let Input::ClientBytes { bytes, .. } = input {
-                let records = vec![Record { lsn: Lsn(1), body: bytes.clone() }];
+                let records = vec![WalRecord { lsn: Lsn(1), body: bytes.clone() }];
                 out.push(Output::Persist { write: WriteId(7), records, urgent: true });
             }
         });
@@ -524,7 +528,7 @@ fn password_checks_are_asynchronous_and_bounded() {
         let path = folder.path().join("passwords");
         Passwords::set(&path, "alice", b"secret").expect("a new file");
         let passwords = Arc::new(Passwords::read(&path).expect("the file is valid"));
-        let gate = PasswordGate::new(Arc::from([]), passwords, false);
+        let gate = PasswordAuth::new(Arc::from([]), passwords, false);
         let ask_all = |_: Instant, input: &Input, out: &mut Vec<Output>| {
             if let Input::ClientOpened { conn, .. } = input {
                 let users = [None, Some("alice"), Some("bob"), Some("alice")];
@@ -556,7 +560,7 @@ fn password_check_is_skipped_for_closed_connection() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("passwords");
         Passwords::set(&path, "alice", b"secret").expect("a new file");
-        let gate = PasswordGate::new(
+        let gate = PasswordAuth::new(
             Arc::from([]),
             Arc::new(Passwords::read(&path).expect("the input is valid")),
             false,

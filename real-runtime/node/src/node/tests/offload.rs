@@ -11,12 +11,12 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// A mock offload pool that replaces the first stream offered to it with `stream`. It keeps the
 /// replaced stream open.
-struct Exchange {
+struct SwappingPool {
     stream: DuplexStream,
     is_done: bool,
 }
 
-impl OffloadPool<DuplexStream> for Exchange {
+impl OffloadPool<DuplexStream> for SwappingPool {
     fn look(&mut self, _: Instant) {}
 
     fn take(&mut self, stream: &mut DuplexStream) -> bool {
@@ -37,7 +37,7 @@ fn receive_only_client_is_offloaded_and_still_read() {
             }
         });
         let ((mut at_home, far), (mut moved, stream)) = (duplex(100), duplex(100));
-        fixture.node.borrow_mut().set_offload_pool(Box::new(Exchange { stream, is_done: false }));
+        fixture.node.borrow_mut().set_offload_pool(Box::new(SwappingPool { stream, is_done: false }));
         assert!(fixture.open(far));
         let messages = usize::from(USES_BEFORE_OFFLOAD) + 1;
         for sent in 1..=messages {
@@ -52,13 +52,13 @@ fn receive_only_client_is_offloaded_and_still_read() {
 
 /// A mock offload pool that reports every second stream as offloaded. Each call to `wake` records
 /// which clients have already received data.
-struct EverySecond {
+struct AlternatingPool {
     serves_next: Cell<bool>,
     clients: RefCell<Vec<DuplexStream>>,
     had_news: Rc<RefCell<Vec<Vec<bool>>>>,
 }
 
-impl OffloadPool<DuplexStream> for EverySecond {
+impl OffloadPool<DuplexStream> for AlternatingPool {
     fn look(&mut self, _: Instant) {}
 
     fn take(&mut self, _: &mut DuplexStream) -> bool {
@@ -87,8 +87,11 @@ fn offloaded_sockets_are_flushed_before_local_ones() {
         });
         let (clients, streams): (Vec<_>, Vec<_>) = (1..=4).map(|_| duplex(100)).unzip();
         let had_news = Rc::new(RefCell::new(Vec::new()));
-        let threads =
-            EverySecond { serves_next: false.into(), clients: clients.into(), had_news: had_news.clone() };
+        let threads = AlternatingPool {
+            serves_next: false.into(),
+            clients: clients.into(),
+            had_news: had_news.clone(),
+        };
         fixture.node.borrow_mut().set_offload_pool(Box::new(threads));
         assert!(streams.into_iter().all(|stream| fixture.open(stream)));
         fixture.disk.change(|disk| disk.reports.snapshots.push(Default::default()));

@@ -6,7 +6,7 @@ mod recent;
 mod recovery;
 mod subscriber;
 
-pub use recent::{Line, Recent};
+pub use recent::{LogLine, RecentLogs};
 pub use subscriber::{change, recent, start};
 
 use crate::transport::RejectedConnection;
@@ -124,7 +124,7 @@ impl EventLog {
                     conn, peer, code = code_text, why, "connection refused"
                 );
             }
-            Event::ClientTrouble { conn, who, trouble, code, why } => {
+            Event::ClientIncident { conn, who, incident, code, why } => {
                 // While the disk is full, do not log each Quota Exceeded refusal. The `disk_full`
                 // log line has already given the cause.
                 if self.is_disk_full && *code == ReasonCode::QuotaExceeded.code() {
@@ -133,10 +133,10 @@ impl EventLog {
                 let peer = &*who.peer;
                 let (client, user) =
                     (who.client_id.as_deref().unwrap_or_default(), who.user.as_deref().unwrap_or_default());
-                if let Some(suppressed) = self.client_incidents.admit(now, *trouble, peer, client, user, why)
+                if let Some(suppressed) = self.client_incidents.admit(now, *incident, peer, client, user, why)
                 {
                     let (conn, code) = (conn.0, format_args!("{code:#04x}"));
-                    match trouble {
+                    match incident {
                         IncidentKind::Refused => {
                             info!(
                                 name: "client_refused", target: "clients",
@@ -354,8 +354,8 @@ impl EventLog {
                     );
                 }
             }
-            Event::StrangerRefused { peer, why } => recovery::stranger_refused(*peer, why),
-            Event::TakenForStranger { peer, why } => recovery::taken_for_stranger(self.own, *peer, why),
+            Event::PeerIdentityRefused { peer, why } => recovery::peer_identity_refused(*peer, why),
+            Event::IdentityRejected { peer, why } => recovery::identity_rejected(self.own, *peer, why),
             Event::OutdatedMemberFenced { by } => recovery::outdated_member_fenced(self.own, *by),
             Event::EmptyMemberFenced { by } => recovery::empty_member_fenced(self.own, *by),
             Event::ForeignCluster { peer, own, theirs } => recovery::foreign_cluster(*peer, *own, *theirs),
@@ -405,7 +405,7 @@ impl EventLog {
                     upto = upto.0, "starting a snapshot"
                 );
             }
-            Event::NoRoom => {
+            Event::DiskFull => {
                 self.is_disk_full = true;
                 warn!(
                     name: "disk_full", target: "storage",
@@ -413,7 +413,7 @@ impl EventLog {
                      with 0x97 (Quota exceeded); free some disk space"
                 );
             }
-            Event::RoomAgain => {
+            Event::DiskSpaceRecovered => {
                 self.is_disk_full = false;
                 info!(
                     name: "disk_has_room", target: "storage",

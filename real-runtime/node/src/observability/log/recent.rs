@@ -18,11 +18,11 @@ const TEXT_BYTES_MAX: usize = 2_048;
 
 /// The most recent log lines at info level and above, regardless of `log.level`. Thread-safe.
 #[derive(Debug)]
-pub struct Recent(Mutex<VecDeque<Line>>);
+pub struct RecentLogs(Mutex<VecDeque<LogLine>>);
 
 /// A line of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Line {
+pub struct LogLine {
     /// Sequence number. It keeps increasing across restarts of the node.
     pub seq: u64,
     /// Time of the line, in milliseconds since the Unix epoch.
@@ -35,13 +35,13 @@ pub struct Line {
     pub text: String,
 }
 
-impl Recent {
+impl RecentLogs {
     pub(super) const fn new() -> Self {
-        Recent(Mutex::new(VecDeque::new()))
+        RecentLogs(Mutex::new(VecDeque::new()))
     }
 
     /// The lines with a sequence number above `seq`, oldest first. 0 returns all buffered lines.
-    pub(crate) fn after(&self, seq: u64) -> Vec<Line> {
+    pub(crate) fn after(&self, seq: u64) -> Vec<LogLine> {
         let lines = self.lines();
         let first = lines.partition_point(|line| line.seq <= seq);
         lines.range(first..).cloned().collect()
@@ -63,16 +63,16 @@ impl Recent {
         if lines.len() == LINES_MAX {
             lines.pop_front();
         }
-        lines.push_back(Line { seq, time_ms, level, event, text });
+        lines.push_back(LogLine { seq, time_ms, level, event, text });
     }
 
-    fn lines(&self) -> MutexGuard<'_, VecDeque<Line>> {
+    fn lines(&self) -> MutexGuard<'_, VecDeque<LogLine>> {
         // Poisoning can be ignored: a panic cannot leave the buffer inconsistent.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl<S: Subscriber> Layer<S> for &'static Recent {
+impl<S: Subscriber> Layer<S> for &'static RecentLogs {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let level = match *event.metadata().level() {
             Level::ERROR => "error",
@@ -101,14 +101,14 @@ pub(super) fn name_of(metadata: &Metadata<'static>) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use super::{LINES_MAX, Line, Recent, TEXT_BYTES_MAX};
+    use super::{LINES_MAX, LogLine, RecentLogs, TEXT_BYTES_MAX};
     use tracing::{debug, info, subscriber::with_default, warn};
     use tracing_subscriber::layer::SubscriberExt as _;
     use tracing_subscriber::registry;
 
     #[test]
     fn a_line_is_kept_with_its_name_and_its_text() {
-        static RECENT: Recent = Recent::new();
+        static RECENT: RecentLogs = RecentLogs::new();
         assert_eq!((RECENT.last(), RECENT.after(0)), (0, Vec::new()));
         with_default(registry().with(&RECENT), || {
             warn!(name: "limit_reached", limit = "receive_max", client = "a\nb", "limit reached");
@@ -125,13 +125,13 @@ mod tests {
 
     #[test]
     fn old_lines_are_evicted_and_long_lines_truncated() {
-        let recent = Recent::new();
+        let recent = RecentLogs::new();
         for number in 0..LINES_MAX + 10 {
             recent.add("info", "", format!("{number} {}", "é".repeat(TEXT_BYTES_MAX)));
         }
         let lines = recent.after(0);
         assert_eq!(lines.len(), LINES_MAX);
         assert!(lines[0].text.starts_with("10 é") && lines[0].text.len() <= TEXT_BYTES_MAX);
-        assert!(lines.iter().map(|line: &Line| line.seq).is_sorted_by(|a, b| a + 1 == *b));
+        assert!(lines.iter().map(|line: &LogLine| line.seq).is_sorted_by(|a, b| a + 1 == *b));
     }
 }

@@ -10,7 +10,7 @@ fn own_replacement(own: Option<NodeId>) -> String {
     own.map_or_else(|| "replace this node with `quorate join --replace`".to_owned(), replacement_advice)
 }
 
-pub(super) fn stranger_refused(peer: NodeId, why: &dyn Display) {
+pub(super) fn peer_identity_refused(peer: NodeId, why: &dyn Display) {
     error!(
         name: "stranger_refused", target: "peers",
         peer = peer.0,
@@ -18,7 +18,7 @@ pub(super) fn stranger_refused(peer: NodeId, why: &dyn Display) {
     );
 }
 
-pub(super) fn taken_for_stranger(own: Option<NodeId>, peer: NodeId, why: &dyn Display) {
+pub(super) fn identity_rejected(own: Option<NodeId>, peer: NodeId, why: &dyn Display) {
     error!(
         name: "taken_for_stranger", target: "peers",
         peer = peer.0,

@@ -1,6 +1,6 @@
 //! Writes log lines to standard error, as human-readable text or as JSON.
 
-use super::recent::{Recent, name_of};
+use super::recent::{RecentLogs, name_of};
 use quorate_common::config::{LogFormat, LogLevel, LogOptions};
 use quorate_common::escape::{escape_json, plain};
 use quorate_common::output::write_stderr;
@@ -18,18 +18,18 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Layer as _, Registry, reload};
 
 /// Ring buffer of this process's most recent log lines.
-static RECENT: Recent = Recent::new();
+static RECENT: RecentLogs = RecentLogs::new();
 
 /// The most recent log lines of this process. Empty before [`start`].
-pub fn recent() -> &'static Recent {
+pub fn recent() -> &'static RecentLogs {
     &RECENT
 }
 
 /// Handle for changing the log level and format at runtime. Unset before [`start`].
-static CONTROL: OnceLock<Control> = OnceLock::new();
+static CONTROL: OnceLock<LogControl> = OnceLock::new();
 
 #[derive(Debug)]
-struct Control {
+struct LogControl {
     filter: reload::Handle<Targets, Registry>,
     is_json: Arc<AtomicBool>,
 }
@@ -40,7 +40,7 @@ pub fn start(options: &LogOptions) {
     let (filter, handle) = reload::Layer::new(targets(options.level));
     // The layer would report its own errors with `eprintln!`, which can block or panic.
     let lines = layer()
-        .with_writer(|| Stderr)
+        .with_writer(|| StderrWriter)
         .with_ansi(false)
         .log_internal_errors(false)
         .event_format(LineFormat::new(is_json.clone()));
@@ -49,7 +49,7 @@ pub fn start(options: &LogOptions) {
         .with(recent().with_filter(LevelFilter::INFO))
         .init();
     // Cannot fail: on a second call, `init` would already have panicked.
-    let _ = CONTROL.set(Control { filter: handle, is_json });
+    let _ = CONTROL.set(LogControl { filter: handle, is_json });
 }
 
 /// Applies the level and format in `options` to all subsequent log lines.
@@ -66,9 +66,9 @@ fn targets(level: LogLevel) -> Targets {
 }
 
 /// Adapts [`write_stderr`] to the layer, which passes each line in one call.
-struct Stderr;
+struct StderrWriter;
 
-impl io::Write for Stderr {
+impl io::Write for StderrWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         write_stderr(&String::from_utf8_lossy(line));
         Ok(line.len())
@@ -136,9 +136,9 @@ mod tests {
     use tracing_subscriber::layer::SubscriberExt as _;
 
     #[derive(Clone, Default)]
-    struct Buffer(Arc<Mutex<Vec<u8>>>);
+    struct LogBuffer(Arc<Mutex<Vec<u8>>>);
 
-    impl Write for Buffer {
+    impl Write for LogBuffer {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.lock().expect("the mutex is not poisoned").write(bytes)
         }
@@ -150,7 +150,7 @@ mod tests {
 
     /// Runs `log` and returns the output that follows the timestamp.
     fn written(format: LogFormat, log: impl FnOnce()) -> String {
-        let buffer = Buffer::default();
+        let buffer = LogBuffer::default();
         let writer = buffer.clone();
         let is_json = Arc::new(AtomicBool::new(format == LogFormat::Json));
         let lines = layer().with_writer(move || writer.clone()).with_ansi(false);

@@ -5,7 +5,7 @@ use super::{
     ANY_NODE, DUPLEX_KEEP_ALIVE_MARKER, DUPLEX_MARKER, HandshakeError, HandshakeOutcome, INVITED, Identity,
     Nonce, OPERATOR, Peer,
 };
-use crate::peer::hello::{BODY_BYTES_MAX, Challenge, HEADER_BYTES, Header, Hello, Message};
+use crate::peer::hello::{BODY_BYTES_MAX, Challenge, HEADER_BYTES, HandshakeHeader, Hello, Message};
 use crate::peer::refusal::Refusal;
 use broker_core::ids::NodeId;
 use bytes::{Buf, BufMut as _};
@@ -15,15 +15,15 @@ use quorate_common::secret::{PROOF_BYTES, Secret};
 const DIALLER: &[u8] = b"quorate link: dialler";
 pub(super) const DIALLED: &[u8] = b"quorate link: dialled";
 
-/// Upper bound on [`Exchange::bytes_wanted`].
+/// Upper bound on [`HandshakeExchange::bytes_wanted`].
 pub(crate) const READ_BYTES_MAX: usize = BODY_BYTES_MAX;
 
-/// A handshake in progress. Drop it after [`Step::Done`] or [`Step::Failed`].
+/// A handshake in progress. Drop it after [`HandshakeStep::Done`] or [`HandshakeStep::Failed`].
 #[derive(Debug)]
-pub(crate) struct Exchange {
+pub(crate) struct HandshakeExchange {
     /// This side's nonce.
     nonce: Nonce,
-    state: State,
+    state: HandshakeState,
     /// The received part of the next message.
     input: Vec<u8>,
 }
@@ -31,16 +31,16 @@ pub(crate) struct Exchange {
 /// The handshake message that this side expects next. The `hello` and `challenge` fields keep the
 /// encoded earlier messages, because they are inputs to the HMAC proofs.
 #[derive(Debug)]
-enum State {
+enum HandshakeState {
     Challenge { target: NodeId, hello: Vec<u8> },
     Welcome { outcome: HandshakeOutcome },
     Hello { wall_s: u64 },
     Proof { outcome: HandshakeOutcome, secret: Secret, hello: Vec<u8>, challenge: Vec<u8> },
 }
 
-/// The result of [`Exchange::receive`].
+/// The result of [`HandshakeExchange::receive`].
 #[derive(Debug)]
-pub(crate) enum Step {
+pub(crate) enum HandshakeStep {
     /// The next message is not complete yet.
     Incomplete,
     /// Send this message and go on reading.
@@ -51,7 +51,7 @@ pub(crate) enum Step {
     Failed { error: HandshakeError, reply: Option<Vec<u8>> },
 }
 
-impl Exchange {
+impl HandshakeExchange {
     /// Starts the dialler's side of a handshake with `target`. Also returns the first message to
     /// send.
     pub(crate) fn dial(identity: &Identity, target: NodeId, nonce: Nonce) -> (Self, Vec<u8>) {
@@ -60,42 +60,44 @@ impl Exchange {
             cluster,
             from: identity.node,
             to: target,
-            boot_epoch: identity.life,
+            boot_epoch: identity.boot_epoch,
             nonce,
         })
         .encode();
-        let state = State::Challenge { target, hello: hello.clone() };
-        (Exchange { nonce, state, input: Vec::new() }, hello)
+        let state = HandshakeState::Challenge { target, hello: hello.clone() };
+        (HandshakeExchange { nonce, state, input: Vec::new() }, hello)
     }
 
     /// Starts the acceptor's side. `wall_s` is the current Unix time in seconds, for checking the
     /// expiry of invitations.
     pub(crate) fn accept(nonce: Nonce, wall_s: u64) -> Self {
-        Exchange { nonce, state: State::Hello { wall_s }, input: Vec::new() }
+        HandshakeExchange { nonce, state: HandshakeState::Hello { wall_s }, input: Vec::new() }
     }
 
     /// Number of bytes still missing from the message header or body being received. Never 0.
     pub(crate) fn bytes_wanted(&self) -> usize {
-        let body_bytes = Header::decode(&self.input).map_or(0, |header| header.body_bytes);
+        let body_bytes = HandshakeHeader::decode(&self.input).map_or(0, |header| header.body_bytes);
         HEADER_BYTES + body_bytes - self.input.len()
     }
 
-    /// Consumes at most [`Exchange::bytes_wanted`] of `bytes`. `min_boot_epoch` returns the highest
+    /// Consumes at most [`HandshakeExchange::bytes_wanted`] of `bytes`. `min_boot_epoch` returns the highest
     /// boot epoch seen from a member, or `None` for a non-member.
     pub(crate) fn receive(
         &mut self,
         bytes: &mut impl Buf,
         identity: &Identity,
         min_boot_epoch: impl Fn(NodeId) -> Option<u64>,
-    ) -> Step {
+    ) -> HandshakeStep {
         let wanted = self.bytes_wanted();
         self.input.put(bytes.take(wanted));
         if self.input.len() < HEADER_BYTES {
-            return Step::Incomplete;
+            return HandshakeStep::Incomplete;
         }
-        let Some(header) = Header::decode(&self.input) else { return fail(HandshakeError::Nonsense) };
+        let Some(header) = HandshakeHeader::decode(&self.input) else {
+            return fail(HandshakeError::Nonsense);
+        };
         if self.input.len() < HEADER_BYTES + header.body_bytes {
-            return Step::Incomplete;
+            return HandshakeStep::Incomplete;
         }
         if !header.is_known() {
             return refuse(self.claimed_peer(), Refusal::UnknownVersion);
@@ -113,81 +115,86 @@ impl Exchange {
         message: Message,
         identity: &Identity,
         min_boot_epoch: impl Fn(NodeId) -> Option<u64>,
-    ) -> Step {
+    ) -> HandshakeStep {
         match (&self.state, message) {
             (_, Message::Refused(why)) => fail(HandshakeError::RefusedByThem(why)),
-            (State::Hello { wall_s }, Message::Hello(hello)) => {
+            (HandshakeState::Hello { wall_s }, Message::Hello(hello)) => {
                 let is_known = min_boot_epoch(hello.from).is_some();
                 self.on_hello(hello, identity, is_known, *wall_s)
             }
-            (State::Challenge { target, hello }, Message::Challenge(challenge)) => {
+            (HandshakeState::Challenge { target, hello }, Message::Challenge(challenge)) => {
                 if !identity.secret.verify(&[DIALLED, hello, &without_proof(&challenge)], &challenge.proof) {
                     return refuse(Some(*target), Refusal::WrongSecret);
                 }
                 if min_boot_epoch(*target).is_some_and(|least| challenge.boot_epoch < least) {
-                    return refuse(Some(*target), Refusal::OlderLife);
+                    return refuse(Some(*target), Refusal::OlderBootEpoch);
                 }
-                let peer = Peer { node: *target, life: challenge.boot_epoch };
+                let peer = Peer { node: *target, boot_epoch: challenge.boot_epoch };
                 let outcome = negotiate(peer, [&self.nonce, &challenge.nonce]);
                 let proof = identity.secret.prove(&[DIALLER, hello, &Message::Challenge(challenge).encode()]);
-                self.state = State::Welcome { outcome };
-                Step::Reply(Message::Proof(proof).encode())
+                self.state = HandshakeState::Welcome { outcome };
+                HandshakeStep::Reply(Message::Proof(proof).encode())
             }
-            (State::Proof { outcome, secret, hello, challenge }, Message::Proof(proof)) => {
-                let Peer { node, life: boot_epoch } = outcome.peer;
+            (HandshakeState::Proof { outcome, secret, hello, challenge }, Message::Proof(proof)) => {
+                let Peer { node, boot_epoch } = outcome.peer;
                 if !secret.verify(&[DIALLER, hello, challenge], &proof) {
                     return refuse(Some(node), Refusal::WrongSecret);
                 }
                 // Check the claimed boot epoch only after the node has authenticated.
                 if min_boot_epoch(node).is_some_and(|least| boot_epoch < least) {
-                    return refuse(Some(node), Refusal::OlderLife);
+                    return refuse(Some(node), Refusal::OlderBootEpoch);
                 }
-                Step::Done { outcome: *outcome, reply: Some(Message::Welcome.encode()) }
+                HandshakeStep::Done { outcome: *outcome, reply: Some(Message::Welcome.encode()) }
             }
-            (State::Welcome { outcome }, Message::Welcome) => Step::Done { outcome: *outcome, reply: None },
+            (HandshakeState::Welcome { outcome }, Message::Welcome) => {
+                HandshakeStep::Done { outcome: *outcome, reply: None }
+            }
             _ => fail(HandshakeError::Nonsense),
         }
     }
 
     /// Handles the dialler's `Hello`. `is_known` is true if the claimed node ID is a member's.
-    fn on_hello(&mut self, hello: Hello, identity: &Identity, is_known: bool, wall_s: u64) -> Step {
-        let peer = Peer { node: hello.from, life: hello.boot_epoch };
+    fn on_hello(&mut self, hello: Hello, identity: &Identity, is_known: bool, wall_s: u64) -> HandshakeStep {
+        let peer = Peer { node: hello.from, boot_epoch: hello.boot_epoch };
         let is_invited = peer.node == INVITED && !is_known;
         if let Some(why) = validate_hello(identity, &hello, peer.node == OPERATOR || is_invited || is_known) {
             return refuse(Some(peer.node), why);
         }
-        if is_invited && peer.life < wall_s {
+        if is_invited && peer.boot_epoch < wall_s {
             return refuse(Some(peer.node), Refusal::Expired);
         }
-        let secret = if is_invited { identity.secret.invitation(peer.life) } else { identity.secret.clone() };
+        let secret =
+            if is_invited { identity.secret.invitation(peer.boot_epoch) } else { identity.secret.clone() };
         let outcome = negotiate(peer, [&self.nonce, &hello.nonce]);
         // The encoding is canonical, so re-encoding reproduces the received bytes.
         let hello = Message::Hello(hello).encode();
         let mut challenge =
-            Challenge { boot_epoch: identity.life, nonce: self.nonce, proof: [0; PROOF_BYTES] };
+            Challenge { boot_epoch: identity.boot_epoch, nonce: self.nonce, proof: [0; PROOF_BYTES] };
         challenge.proof = secret.prove(&[DIALLED, &hello, &without_proof(&challenge)]);
         let challenge = Message::Challenge(challenge).encode();
-        self.state = State::Proof { outcome, secret, hello, challenge: challenge.clone() };
-        Step::Reply(challenge)
+        self.state = HandshakeState::Proof { outcome, secret, hello, challenge: challenge.clone() };
+        HandshakeStep::Reply(challenge)
     }
 
     /// The node that the other side claims to be, if known.
     fn claimed_peer(&self) -> Option<NodeId> {
         match &self.state {
-            State::Hello { .. } => None,
-            State::Challenge { target, .. } => Some(*target),
-            State::Welcome { outcome } | State::Proof { outcome, .. } => Some(outcome.peer.node),
+            HandshakeState::Hello { .. } => None,
+            HandshakeState::Challenge { target, .. } => Some(*target),
+            HandshakeState::Welcome { outcome } | HandshakeState::Proof { outcome, .. } => {
+                Some(outcome.peer.node)
+            }
         }
     }
 }
 
-fn fail(error: HandshakeError) -> Step {
-    Step::Failed { error, reply: None }
+fn fail(error: HandshakeError) -> HandshakeStep {
+    HandshakeStep::Failed { error, reply: None }
 }
 
-fn refuse(who: Option<NodeId>, why: Refusal) -> Step {
+fn refuse(who: Option<NodeId>, why: Refusal) -> HandshakeStep {
     let reply = Some(Message::Refused(Some(why)).encode());
-    Step::Failed { error: HandshakeError::Refused { who, why }, reply }
+    HandshakeStep::Failed { error: HandshakeError::Refused { who, why }, reply }
 }
 
 fn validate_hello(identity: &Identity, hello: &Hello, is_member: bool) -> Option<Refusal> {

@@ -21,7 +21,7 @@
 
 mod exchange;
 
-pub(crate) use exchange::{Exchange, READ_BYTES_MAX, Step};
+pub(crate) use exchange::{HandshakeExchange, HandshakeStep, READ_BYTES_MAX};
 
 pub use super::hello::Nonce;
 use super::refusal::Refusal;
@@ -50,7 +50,7 @@ pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The node ID with which an admin client dials. No member has this ID.
 pub const OPERATOR: NodeId = NodeId(0);
 
-/// The node ID with which an invited node dials. In that node's [`Identity`], `life` holds the
+/// The node ID with which an invited node dials. In that node's [`Identity`], `boot_epoch` holds the
 /// invitation's expiry in Unix seconds instead of a boot epoch, and `secret` is the key from the
 /// invitation token.
 pub const INVITED: NodeId = NodeId(u32::MAX);
@@ -67,7 +67,7 @@ pub struct Identity {
     /// This node's ID.
     pub node: NodeId,
     /// This node's boot epoch, which increases with each start.
-    pub life: u64,
+    pub boot_epoch: u64,
     /// The shared cluster secret.
     pub secret: Secret,
 }
@@ -78,7 +78,7 @@ pub struct Peer {
     /// The remote node's ID.
     pub node: NodeId,
     /// The remote node's boot epoch, which increases with each start of that node.
-    pub life: u64,
+    pub boot_epoch: u64,
 }
 
 /// The outcome of a handshake.
@@ -155,7 +155,7 @@ pub async fn dial<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let (exchange, hello) = Exchange::dial(identity, target, nonce);
+    let (exchange, hello) = HandshakeExchange::dial(identity, target, nonce);
     send(stream, &hello).await?;
     complete(stream, exchange, identity, |_| Some(min_boot_epoch)).await
 }
@@ -176,7 +176,7 @@ pub async fn accept<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    complete(stream, Exchange::accept(nonce, now_s()), identity, min_boot_epoch).await
+    complete(stream, HandshakeExchange::accept(nonce, now_s()), identity, min_boot_epoch).await
 }
 
 /// Applies the handshake timeout to `handshake`, which may include connecting.
@@ -220,7 +220,7 @@ pub(crate) fn now_s() -> u64 {
 /// Runs `exchange` to completion, without reading past the end of the handshake.
 async fn complete<S>(
     stream: &mut S,
-    mut exchange: Exchange,
+    mut exchange: HandshakeExchange,
     identity: &Identity,
     min_boot_epoch: impl Fn(NodeId) -> Option<u64>,
 ) -> Result<Peer, HandshakeError>
@@ -233,15 +233,15 @@ where
         stream.read_exact(bytes).await?;
         let step = exchange.receive(&mut &*bytes, identity, &min_boot_epoch);
         match step {
-            Step::Incomplete => {}
-            Step::Reply(message) => send(stream, &message).await?,
-            Step::Done { outcome, reply } => {
+            HandshakeStep::Incomplete => {}
+            HandshakeStep::Reply(message) => send(stream, &message).await?,
+            HandshakeStep::Done { outcome, reply } => {
                 if let Some(message) = reply {
                     send(stream, &message).await?;
                 }
                 return Ok(outcome.peer);
             }
-            Step::Failed { error, reply } => {
+            HandshakeStep::Failed { error, reply } => {
                 // Shut down gracefully, so that the peer receives the refusal before the close. If
                 // that fails, the reason is still logged on this side.
                 if let Some(message) = reply

@@ -2,7 +2,7 @@ use super::exchange::{DIALLED, without_proof};
 use super::{
     ANY_NODE, HandshakeError, INVITED, Identity, Nonce, OPERATOR, Peer, Refusal, Secret, accept, dial,
 };
-use crate::peer::hello::{Challenge, HEADER_BYTES, Header, Hello, Message};
+use crate::peer::hello::{Challenge, HEADER_BYTES, HandshakeHeader, Hello, Message};
 use broker_core::ids::NodeId;
 use std::future::{Future, poll_fn};
 use std::io;
@@ -17,7 +17,7 @@ use tokio::time::timeout;
 const LONG: Duration = Duration::from_secs(10);
 const BUFFER_BYTES: usize = 4_096;
 
-type Outcome = Result<Peer, HandshakeError>;
+type HandshakeResult = Result<Peer, HandshakeError>;
 
 fn run<T>(test: impl Future<Output = T>) -> T {
     crate::util::tasks::run(async { timeout(LONG, test).await.expect("no timeout") })
@@ -32,12 +32,22 @@ fn secret(text: &str) -> Secret {
 
 /// The identity of member `node` in a cluster of three, with boot epoch 5.
 fn member(node: u32) -> Identity {
-    Identity { cluster: "lab".to_owned(), node: NodeId(node), life: 5, secret: secret("sixteen bytes....") }
+    Identity {
+        cluster: "lab".to_owned(),
+        node: NodeId(node),
+        boot_epoch: 5,
+        secret: secret("sixteen bytes...."),
+    }
 }
 
 /// Runs a handshake in which `one` dials `two`, expecting node `wanted`. Both have seen boot epoch
 /// `min_boot_epoch` from every member.
-fn handshake_as(one: &Identity, two: &Identity, wanted: u32, min_boot_epoch: u64) -> (Outcome, Outcome) {
+fn handshake_as(
+    one: &Identity,
+    two: &Identity,
+    wanted: u32,
+    min_boot_epoch: u64,
+) -> (HandshakeResult, HandshakeResult) {
     let (mut near, mut far) = duplex(BUFFER_BYTES);
     run(async {
         both(
@@ -48,13 +58,13 @@ fn handshake_as(one: &Identity, two: &Identity, wanted: u32, min_boot_epoch: u64
     })
 }
 
-fn handshake(one: &Identity, two: &Identity) -> (Outcome, Outcome) {
+fn handshake(one: &Identity, two: &Identity) -> (HandshakeResult, HandshakeResult) {
     handshake_as(one, two, two.node.0, 0)
 }
 
 /// Which side refused, and why. Both sides must give the same reason. The dialler's outcome comes
 /// first.
-fn refused(outcomes: (Outcome, Outcome)) -> (&'static str, Refusal) {
+fn refused(outcomes: (HandshakeResult, HandshakeResult)) -> (&'static str, Refusal) {
     match outcomes {
         (Err(HandshakeError::Refused { why, .. }), Err(HandshakeError::RefusedByThem(Some(heard)))) => {
             assert_eq!(why, heard);
@@ -71,10 +81,10 @@ fn refused(outcomes: (Outcome, Outcome)) -> (&'static str, Refusal) {
 #[test]
 fn members_authenticate_each_other() {
     let one = member(1);
-    let two = Identity { life: 9, ..member(2) };
+    let two = Identity { boot_epoch: 9, ..member(2) };
     let (to_one, to_two) = handshake(&one, &two);
-    assert_eq!(to_one.expect("a member"), Peer { node: NodeId(2), life: 9 });
-    assert_eq!(to_two.expect("a member"), Peer { node: NodeId(1), life: 5 });
+    assert_eq!(to_one.expect("a member"), Peer { node: NodeId(2), boot_epoch: 9 });
+    assert_eq!(to_two.expect("a member"), Peer { node: NodeId(1), boot_epoch: 5 });
     let (one, two) =
         (Identity { secret: Secret::none(), ..member(1) }, Identity { secret: Secret::none(), ..member(2) });
     assert!(handshake(&one, &two).0.is_ok(), "members without a secret accept each other");
@@ -96,10 +106,13 @@ fn each_refusal_is_reported_to_both_sides() {
 
 #[test]
 fn admin_needs_the_secret_but_no_boot_epoch() {
-    let operator = Identity { life: 0, ..member(OPERATOR.0) };
+    let operator = Identity { boot_epoch: 0, ..member(OPERATOR.0) };
     let (to_two, to_operator) = handshake_as(&operator, &member(2), 2, 5);
-    assert_eq!(to_two.expect("a member"), Peer { node: NodeId(2), life: 5 });
-    assert_eq!(to_operator.expect("the admin client knows the secret"), Peer { node: OPERATOR, life: 0 });
+    assert_eq!(to_two.expect("a member"), Peer { node: NodeId(2), boot_epoch: 5 });
+    assert_eq!(
+        to_operator.expect("the admin client knows the secret"),
+        Peer { node: OPERATOR, boot_epoch: 0 }
+    );
     let without_secret = Identity { secret: secret("another secret of some length"), ..operator };
     assert_eq!(refused(handshake(&without_secret, &member(2))), ("the dialler", Refusal::WrongSecret));
 }
@@ -108,16 +121,16 @@ fn admin_needs_the_secret_but_no_boot_epoch() {
 fn invitation_is_accepted_until_it_expires() {
     let invited = |until_s: u64| Identity {
         node: INVITED,
-        life: until_s,
+        boot_epoch: until_s,
         secret: member(1).secret.invitation(until_s),
         ..member(1)
     };
     let never = u64::MAX;
     let (to_two, to_invited) = handshake_as(&invited(never), &member(2), ANY_NODE.0, 0);
-    assert_eq!(to_two.expect("a member").life, 5);
-    assert_eq!(to_invited.expect("the invitation is valid"), Peer { node: INVITED, life: never });
+    assert_eq!(to_two.expect("a member").boot_epoch, 5);
+    assert_eq!(to_invited.expect("the invitation is valid"), Peer { node: INVITED, boot_epoch: never });
     assert_eq!(refused(handshake(&invited(1_000), &member(2))), ("the dialled", Refusal::Expired));
-    let longer = Identity { life: never, ..invited(1_000) };
+    let longer = Identity { boot_epoch: never, ..invited(1_000) };
     assert_eq!(refused(handshake(&longer, &member(2))), ("the dialler", Refusal::WrongSecret));
     let one = Identity { node: NodeId(1), ..invited(never) };
     assert_eq!(
@@ -129,7 +142,7 @@ fn invitation_is_accepted_until_it_expires() {
 
 #[test]
 fn only_non_members_may_use_the_wildcard_target() {
-    let operator = Identity { life: 0, ..member(OPERATOR.0) };
+    let operator = Identity { boot_epoch: 0, ..member(OPERATOR.0) };
     assert!(handshake_as(&operator, &member(2), ANY_NODE.0, 0).0.is_ok());
     assert_eq!(
         refused(handshake_as(&member(1), &member(2), ANY_NODE.0, 0)),
@@ -139,16 +152,16 @@ fn only_non_members_may_use_the_wildcard_target() {
 
 #[test]
 fn stale_boot_epoch_is_refused_by_either_side() {
-    let (one, two) = (Identity { life: 6, ..member(1) }, member(2));
-    assert_eq!(refused(handshake_as(&one, &two, 2, 6)), ("the dialler", Refusal::OlderLife));
-    assert_eq!(refused(handshake_as(&two, &one, 1, 6)), ("the dialled", Refusal::OlderLife));
-    let (to_one, to_two) = handshake_as(&one, &Identity { life: 6, ..member(2) }, 2, 6);
+    let (one, two) = (Identity { boot_epoch: 6, ..member(1) }, member(2));
+    assert_eq!(refused(handshake_as(&one, &two, 2, 6)), ("the dialler", Refusal::OlderBootEpoch));
+    assert_eq!(refused(handshake_as(&two, &one, 1, 6)), ("the dialled", Refusal::OlderBootEpoch));
+    let (to_one, to_two) = handshake_as(&one, &Identity { boot_epoch: 6, ..member(2) }, 2, 6);
     assert!(to_one.is_ok() && to_two.is_ok(), "a new connection may have the same boot epoch");
 }
 
 /// Answers the challenge with `proof`, without knowing the secret. Returns the acceptor's reply and
 /// outcome.
-async fn dial_with(proof: impl FnOnce(&Challenge) -> [u8; 32]) -> (Message, Outcome) {
+async fn dial_with(proof: impl FnOnce(&Challenge) -> [u8; 32]) -> (Message, HandshakeResult) {
     let (mut near, mut far) = duplex(BUFFER_BYTES);
     let two = member(2);
     let dialler = async {
@@ -170,7 +183,7 @@ fn hello(nonce: u8) -> Hello {
 async fn next(stream: &mut DuplexStream) -> Message {
     let mut head = [0; HEADER_BYTES];
     stream.read_exact(&mut head).await.expect("a message");
-    let header = Header::decode(&head).expect("a message");
+    let header = HandshakeHeader::decode(&head).expect("a message");
     let mut body = vec![0; header.body_bytes];
     stream.read_exact(&mut body).await.expect("a message");
     Message::decode(&header, &body).expect("a message")
@@ -260,7 +273,7 @@ async fn both<A: Future, B: Future>(one: A, two: B) -> (A::Output, B::Output) {
 }
 
 /// Replays recorded handshake bytes to member 2.
-async fn replay(heard: &[u8], nonce: Nonce) -> Outcome {
+async fn replay(heard: &[u8], nonce: Nonce) -> HandshakeResult {
     let (mut near, mut far) = duplex(BUFFER_BYTES);
     near.write_all(heard).await.expect("the buffer has space");
     accept(&mut far, &member(2), nonce, |_| Some(0)).await

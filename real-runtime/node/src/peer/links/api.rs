@@ -1,4 +1,4 @@
-//! The types that [`Links`](super::Links) exchanges with its driver.
+//! The types that [`Links`](super::LinkManager) exchanges with its driver.
 
 use crate::peer::frames::FrameTooLong;
 use crate::peer::handshake::HandshakeError;
@@ -17,17 +17,17 @@ pub(crate) struct ConnectionId(pub(super) u64);
 
 /// Work for the driver, to be done in order.
 #[derive(Debug)]
-pub(crate) enum Action {
+pub(crate) enum LinkAction {
     /// Resolve the address of `peer` and connect to it.
     Dial { id: ConnectionId, peer: NodeId },
     /// Send a handshake message.
     Send { id: ConnectionId, message: Vec<u8> },
     /// Send a keep-alive, unless other bytes are still queued.
     KeepAlive { id: ConnectionId },
-    /// Resume reading from the connection, which was [`Interest::Paused`].
+    /// Resume reading from the connection, which was [`ReadInterest::Paused`].
     Resume { id: ConnectionId },
     /// The state machine is done with the connection, and the driver must dispose of it.
-    Release { id: ConnectionId, how: Release },
+    Release { id: ConnectionId, how: CloseMode },
     /// Report `PeerUp` to the core.
     Up { peer: NodeId },
     /// Pass a frame to the core.
@@ -36,14 +36,14 @@ pub(crate) enum Action {
     Down { peer: NodeId, why: CloseReason },
     /// Log that dialling `peer` has not led to a link.
     DialFailed { peer: NodeId, error: HandshakeError },
-    /// Log that the handshake of an inbound connection has failed. An `Action::Release` for the
+    /// Log that the handshake of an inbound connection has failed. An `LinkAction::Release` for the
     /// connection follows.
     AcceptFailed { id: ConnectionId, error: HandshakeError },
 }
 
 /// How the driver disposes of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Release {
+pub(crate) enum CloseMode {
     /// Close the connection at once, and drop the queued bytes.
     Abort,
     /// Send the queued handshake refusal, then close the connection.
@@ -54,7 +54,7 @@ pub(crate) enum Release {
 
 /// How the driver reads from a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Interest {
+pub(crate) enum ReadInterest {
     /// Read at most this many bytes, because bytes after the handshake may belong to the admin
     /// protocol.
     Handshake(usize),
@@ -62,7 +62,7 @@ pub(crate) enum Interest {
     Frames,
     /// Read regardless of backpressure, to notice keep-alives and the end of the connection.
     Liveness,
-    /// Do not read until [`Action::Resume`].
+    /// Do not read until [`LinkAction::Resume`].
     Paused,
 }
 

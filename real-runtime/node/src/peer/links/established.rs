@@ -7,8 +7,8 @@
 //! Each direction that carries frames also carries keep-alives, because one direction of a connection can
 //! fail while the other direction and the other connection work.
 
-use super::api::{CloseReason, Interest, KEEP_ALIVE_TIMEOUT};
-use crate::peer::frames::Splitter;
+use super::api::{CloseReason, KEEP_ALIVE_TIMEOUT, ReadInterest};
+use crate::peer::frames::FrameSplitter;
 use crate::peer::handshake::HandshakeOutcome;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
@@ -31,7 +31,7 @@ pub(super) const EARLY_BYTES_MAX: usize = 64 << 10;
 
 /// An authenticated connection with a member.
 #[derive(Debug)]
-pub(super) struct Established {
+pub(super) struct EstablishedLink {
     pub(super) peer: NodeId,
     /// Whether both sides can send frames on a connection that they accepted.
     pub(super) is_duplex: bool,
@@ -43,7 +43,7 @@ pub(super) struct Established {
     last_received_at: Option<Instant>,
     /// When an outbound connection is closed if it is still unpaired.
     pair_by: Option<Instant>,
-    splitter: Splitter,
+    splitter: FrameSplitter,
     /// Frames received before the link is up. `None` once this connection is paired with the
     /// connection in the opposite direction.
     early: Option<EarlyFrames>,
@@ -56,7 +56,7 @@ struct EarlyFrames {
     bytes: usize,
 }
 
-impl Established {
+impl EstablishedLink {
     /// Creates the state of an outbound connection. `own` is this node's ID, and `dialled_at` is
     /// when the connection attempt began.
     pub(super) fn outbound(
@@ -66,7 +66,7 @@ impl Established {
         dialled_at: Instant,
     ) -> Self {
         let receives_frames = outcome.is_duplex && own < outcome.peer.node;
-        Established {
+        EstablishedLink {
             keep_alive_at: Some(now + KEEP_ALIVE_INTERVAL),
             last_received_at: (receives_frames && outcome.has_duplex_keep_alives).then_some(now),
             pair_by: Some(now + PAIRING_TIMEOUT + now.saturating_since(dialled_at)),
@@ -77,7 +77,7 @@ impl Established {
     /// Creates the state of an inbound connection. `own` is this node's ID.
     pub(super) fn inbound(now: Instant, own: NodeId, outcome: HandshakeOutcome) -> Self {
         let is_higher = own > outcome.peer.node;
-        Established {
+        EstablishedLink {
             keep_alive_at: (is_higher && outcome.has_duplex_keep_alives).then(|| now + KEEP_ALIVE_INTERVAL),
             last_received_at: Some(now),
             ..Self::new(outcome, !outcome.is_duplex || is_higher)
@@ -85,30 +85,30 @@ impl Established {
     }
 
     fn new(outcome: HandshakeOutcome, receives_frames: bool) -> Self {
-        Established {
+        EstablishedLink {
             peer: outcome.peer.node,
             is_duplex: outcome.is_duplex,
             receives_frames,
             keep_alive_at: None,
             last_received_at: None,
             pair_by: None,
-            splitter: Splitter::default(),
+            splitter: FrameSplitter::default(),
             early: Some(EarlyFrames::default()),
         }
     }
 
-    pub(super) fn interest(&self) -> Interest {
+    pub(super) fn interest(&self) -> ReadInterest {
         match &self.early {
-            Some(early) if early.bytes >= EARLY_BYTES_MAX => Interest::Paused,
-            None if self.receives_frames => Interest::Frames,
-            _ => Interest::Liveness,
+            Some(early) if early.bytes >= EARLY_BYTES_MAX => ReadInterest::Paused,
+            None if self.receives_frames => ReadInterest::Frames,
+            _ => ReadInterest::Liveness,
         }
     }
 
     /// Records that the connection in the opposite direction is established too. Returns the frames
     /// that were buffered until now.
     pub(super) fn pair(&mut self, now: Instant) -> Vec<Bytes> {
-        if self.interest() == Interest::Paused {
+        if self.interest() == ReadInterest::Paused {
             self.restart_keep_alive_timer(now);
         }
         self.pair_by = None;
@@ -146,7 +146,7 @@ impl Established {
         }
     }
 
-    /// When [`Established::on_timer`] is due.
+    /// When [`EstablishedLink::on_timer`] is due.
     pub(super) fn deadline(&self) -> Instant {
         let deadlines = [self.keep_alive_at, self.silent_at(), self.pair_by];
         deadlines.into_iter().flatten().min().expect("a connection sends or receives keep-alives")

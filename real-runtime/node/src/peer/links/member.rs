@@ -11,17 +11,17 @@ const STABLE_LINK_DURATION: Duration = Duration::from_secs(1);
 
 /// The link state for one other member.
 #[derive(Debug)]
-pub(super) struct Member {
+pub(super) struct MemberLink {
     /// The highest boot epoch (restart counter) seen from the member. The inbound and outbound
     /// connections, if established, both reach the member's process with this epoch.
     pub(super) boot_epoch: u64,
-    pub(super) outbound: Outbound,
+    pub(super) outbound: OutboundState,
     /// The established connection that the member has dialled.
     pub(super) inbound: Option<ConnectionId>,
     /// The most recent value of `inbound`, kept after that connection closes.
     pub(super) inbound_latest: ConnectionId,
     /// `Some` while the link is up.
-    pub(super) up: Option<Up>,
+    pub(super) up: Option<ActiveLink>,
     /// When to drop this entry. `Some` for a removed member, which is neither dialled nor accepted.
     pub(super) forget_at: Option<Instant>,
     pub(super) backoff: Backoff,
@@ -32,7 +32,7 @@ pub(super) struct Member {
 
 /// The state of this node's outbound connection to a member. There is at most one at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outbound {
+pub(super) enum OutboundState {
     Waiting { until: Instant },
     Dialling(ConnectionId),
     Established(ConnectionId),
@@ -40,18 +40,18 @@ pub(super) enum Outbound {
 
 /// A link that is up.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Up {
+pub(super) struct ActiveLink {
     pub(super) since: Instant,
     /// The connection on which this node sends frames.
     pub(super) send_connection: ConnectionId,
 }
 
-impl Member {
+impl MemberLink {
     /// A member that is due to be dialled.
     pub(super) fn new(rng: Rng) -> Self {
-        Member {
+        MemberLink {
             boot_epoch: 0,
-            outbound: Outbound::Waiting { until: Instant::ZERO },
+            outbound: OutboundState::Waiting { until: Instant::ZERO },
             inbound: None,
             inbound_latest: ConnectionId::default(),
             up: None,
@@ -72,33 +72,33 @@ impl Member {
         match self.outbound {
             _ if self.is_removed() => self.forget_at,
             // The member has connected to this node, so it is probably reachable: dial it at once.
-            Outbound::Waiting { .. } if self.inbound.is_some() && self.backoff.may_skip => {
+            OutboundState::Waiting { .. } if self.inbound.is_some() && self.backoff.may_skip => {
                 Some(Instant::ZERO)
             }
-            Outbound::Waiting { until } => Some(until),
-            Outbound::Dialling(_) | Outbound::Established(_) => None,
+            OutboundState::Waiting { until } => Some(until),
+            OutboundState::Dialling(_) | OutboundState::Established(_) => None,
         }
     }
 
     /// Forgets the boot epoch once the member has been gone for so long that every handshake with one of its
     /// earlier processes has timed out.
     pub(super) fn expire_boot_epoch(&mut self, now: Instant) {
-        let is_connected = self.inbound.is_some() || matches!(self.outbound, Outbound::Established(_));
+        let is_connected = self.inbound.is_some() || matches!(self.outbound, OutboundState::Established(_));
         if !is_connected && now >= self.disconnected_at + HANDSHAKE_TIMEOUT {
             self.boot_epoch = 0;
         }
     }
 
     pub(super) fn begin_dial(&mut self, now: Instant, id: ConnectionId) {
-        if matches!(self.outbound, Outbound::Waiting { until } if now < until) {
+        if matches!(self.outbound, OutboundState::Waiting { until } if now < until) {
             self.backoff.may_skip = false;
         }
-        self.outbound = Outbound::Dialling(id);
+        self.outbound = OutboundState::Dialling(id);
     }
 
     /// Schedules the next dial, because the outbound connection is gone.
     pub(super) fn back_off(&mut self, now: Instant) {
-        self.outbound = Outbound::Waiting { until: now + self.backoff.next_delay(&mut self.rng) };
+        self.outbound = OutboundState::Waiting { until: now + self.backoff.next_delay(&mut self.rng) };
     }
 
     /// Marks the link as down, and returns the established connections. A dial in progress goes on.
@@ -108,8 +108,8 @@ impl Member {
             self.backoff = Backoff::default();
         }
         let outbound = match self.outbound {
-            Outbound::Established(id) => Some(id),
-            Outbound::Waiting { .. } | Outbound::Dialling(_) => None,
+            OutboundState::Established(id) => Some(id),
+            OutboundState::Waiting { .. } | OutboundState::Dialling(_) => None,
         };
         if outbound.is_some() {
             self.back_off(now);

@@ -10,7 +10,7 @@
 //!                                   either ends: both are closed, Down
 //! ```
 //!
-//! Safety: frames are delivered only between `Up` and `Down`, a connection belongs to at most one
+//! Safety: frames are delivered only between `ActiveLink` and `Down`, a connection belongs to at most one
 //! such period, and both connections of a link lead to the same boot epoch of the member.
 //!
 //! Liveness: a connection that is not part of a link times out unless its dialler keeps sending on
@@ -25,18 +25,19 @@ mod tests;
 
 #[cfg(test)]
 pub(crate) use api::KEEP_ALIVE_TIMEOUT;
-pub(crate) use api::{Action, CloseReason, ConnectionId, Interest, Release};
+pub(crate) use api::{CloseMode, CloseReason, ConnectionId, LinkAction, ReadInterest};
 
 use super::handshake::{
-    Exchange, HANDSHAKE_TIMEOUT, HandshakeError, HandshakeOutcome, INVITED, Identity, Nonce, OPERATOR, Step,
+    HANDSHAKE_TIMEOUT, HandshakeError, HandshakeExchange, HandshakeOutcome, HandshakeStep, INVITED, Identity,
+    Nonce, OPERATOR,
 };
 use backoff::Backoff;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
-use established::Established;
-use member::{Member, Outbound, Up};
+use established::EstablishedLink;
+use member::{ActiveLink, MemberLink, OutboundState};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 
@@ -46,51 +47,51 @@ const REMOVAL_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 /// The links of one node.
 ///
-/// After every call that takes `&mut self`, the driver carries out [`Links::poll_action`] until it
-/// returns `None`. It calls [`Links::on_timer`] at [`Links::deadline`], and
-/// [`Links::on_connection_timer`] at each [`Links::connection_deadline`]. Events of a connection
+/// After every call that takes `&mut self`, the driver carries out [`LinkManager::poll_action`] until it
+/// returns `None`. It calls [`LinkManager::on_timer`] at [`LinkManager::deadline`], and
+/// [`LinkManager::on_connection_timer`] at each [`LinkManager::connection_deadline`]. Events of a connection
 /// that was released are ignored.
 #[derive(Debug)]
-pub(crate) struct Links {
+pub(crate) struct LinkManager {
     identity: Identity,
     rng: Rng,
-    members: BTreeMap<NodeId, Member>,
-    connections: BTreeMap<ConnectionId, Connection>,
+    members: BTreeMap<NodeId, MemberLink>,
+    connections: BTreeMap<ConnectionId, ConnectionState>,
     last_id: ConnectionId,
-    actions: VecDeque<Action>,
-    /// See [`Links::with_expiring_boot_epochs`].
+    actions: VecDeque<LinkAction>,
+    /// See [`LinkManager::with_expiring_boot_epochs`].
     expires_boot_epochs: bool,
 }
 
 #[derive(Debug)]
-enum Connection {
+enum ConnectionState {
     /// The address is being resolved. No deadline is needed, since the resolver has its own
     /// timeout.
-    Resolving(Dial),
+    Resolving(DialAttempt),
     Connecting {
-        dial: Dial,
+        dial: DialAttempt,
         deadline: Instant,
     },
     /// The handshake is in progress. `dial` is `None` for an inbound connection.
     Handshaking {
-        dial: Option<Dial>,
-        exchange: Exchange,
+        dial: Option<DialAttempt>,
+        exchange: HandshakeExchange,
         deadline: Instant,
     },
-    Established(Established),
+    Established(EstablishedLink),
 }
 
 /// An attempt to reach a member.
 #[derive(Clone, Copy, Debug)]
-struct Dial {
+struct DialAttempt {
     peer: NodeId,
     begun: Instant,
 }
 
-impl Links {
+impl LinkManager {
     /// Creates the state of a node without other members. `seed` determines the backoff jitter.
     pub(crate) fn new(identity: Identity, seed: u64) -> Self {
-        Links {
+        LinkManager {
             identity,
             rng: Rng::from_seed(seed),
             members: BTreeMap::new(),
@@ -105,7 +106,7 @@ impl Links {
     /// checks the member's data itself. Only the core's refusal is durable, and only the core can tell the
     /// original data directory from a copy that was restarted more often.
     pub(crate) fn with_expiring_boot_epochs(self, expires_boot_epochs: bool) -> Self {
-        Links { expires_boot_epochs, ..self }
+        LinkManager { expires_boot_epochs, ..self }
     }
 
     /// This node's ID.
@@ -120,20 +121,21 @@ impl Links {
 
     /// The number of accepted connections that are still in their handshake.
     pub(crate) fn inbound_handshakes(&self) -> usize {
-        let is_counted =
-            |connection: &&Connection| matches!(connection, Connection::Handshaking { dial: None, .. });
+        let is_counted = |connection: &&ConnectionState| {
+            matches!(connection, ConnectionState::Handshaking { dial: None, .. })
+        };
         self.connections.values().filter(is_counted).count()
     }
 
     /// The next action for the driver.
-    pub(crate) fn poll_action(&mut self) -> Option<Action> {
+    pub(crate) fn poll_action(&mut self) -> Option<LinkAction> {
         self.actions.pop_front()
     }
 
     /// Starts dialling `peer` and accepting its connections. Cancels a pending removal.
     pub(crate) fn add_member(&mut self, peer: NodeId) {
         let member =
-            self.members.entry(peer).or_insert_with(|| Member::new(self.rng.fork(&peer.to_string())));
+            self.members.entry(peer).or_insert_with(|| MemberLink::new(self.rng.fork(&peer.to_string())));
         member.forget_at = None;
     }
 
@@ -152,13 +154,13 @@ impl Links {
         self.disconnect(now, peer, CloseReason::AddressChanged);
         if let Some(member) = self.members.get_mut(&peer) {
             member.backoff = Backoff::default();
-            member.outbound = Outbound::Waiting { until: now };
+            member.outbound = OutboundState::Waiting { until: now };
         }
     }
 
-    /// When [`Links::on_timer`] is due.
+    /// When [`LinkManager::on_timer`] is due.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.members.values().filter_map(Member::deadline).min()
+        self.members.values().filter_map(MemberLink::deadline).min()
     }
 
     /// Dials the members whose backoff has elapsed, and drops removed members after their grace
@@ -171,12 +173,12 @@ impl Links {
                 self.disconnect(now, peer, CloseReason::Left);
                 self.members.remove(&peer);
             } else {
-                let id = self.insert(Connection::Resolving(Dial { peer, begun: now }));
+                let id = self.insert(ConnectionState::Resolving(DialAttempt { peer, begun: now }));
                 if self.expires_boot_epochs {
                     self.member(peer).expire_boot_epoch(now);
                 }
                 self.member(peer).begin_dial(now, id);
-                self.actions.push_back(Action::Dial { id, peer });
+                self.actions.push_back(LinkAction::Dial { id, peer });
             }
         }
     }
@@ -185,64 +187,68 @@ impl Links {
     /// for connecting and the handshake.
     pub(crate) fn on_resolved(&mut self, now: Instant, id: ConnectionId) {
         if let Some(connection) = self.connections.get_mut(&id)
-            && let Connection::Resolving(dial) = *connection
+            && let ConnectionState::Resolving(dial) = *connection
         {
-            *connection = Connection::Connecting { dial, deadline: now + HANDSHAKE_TIMEOUT };
+            *connection = ConnectionState::Connecting { dial, deadline: now + HANDSHAKE_TIMEOUT };
         }
     }
 
     /// Reports that outbound connection `id` is connected. `nonce` must be fresh and random.
     pub(crate) fn on_connected(&mut self, id: ConnectionId, nonce: Nonce) {
         if let Some(connection) = self.connections.get_mut(&id)
-            && let Connection::Connecting { dial, deadline } = *connection
+            && let ConnectionState::Connecting { dial, deadline } = *connection
         {
-            let (exchange, message) = Exchange::dial(&self.identity, dial.peer, nonce);
-            *connection = Connection::Handshaking { dial: Some(dial), exchange, deadline };
-            self.actions.push_back(Action::Send { id, message });
+            let (exchange, message) = HandshakeExchange::dial(&self.identity, dial.peer, nonce);
+            *connection = ConnectionState::Handshaking { dial: Some(dial), exchange, deadline };
+            self.actions.push_back(LinkAction::Send { id, message });
         }
     }
 
     /// Reports an accepted connection. `nonce` must be fresh and random. `wall_s` is the current
     /// Unix time in seconds.
     pub(crate) fn on_accepted(&mut self, now: Instant, wall_s: u64, nonce: Nonce) -> ConnectionId {
-        let exchange = Exchange::accept(nonce, wall_s);
-        self.insert(Connection::Handshaking { dial: None, exchange, deadline: now + HANDSHAKE_TIMEOUT })
+        let exchange = HandshakeExchange::accept(nonce, wall_s);
+        self.insert(ConnectionState::Handshaking { dial: None, exchange, deadline: now + HANDSHAKE_TIMEOUT })
     }
 
     /// How to read from a connection.
-    pub(crate) fn interest(&self, id: ConnectionId) -> Interest {
+    pub(crate) fn interest(&self, id: ConnectionId) -> ReadInterest {
         match self.connections.get(&id) {
-            Some(Connection::Handshaking { exchange, .. }) => Interest::Handshake(exchange.bytes_wanted()),
-            Some(Connection::Established(established)) => established.interest(),
-            Some(Connection::Resolving(_) | Connection::Connecting { .. }) | None => Interest::Paused,
+            Some(ConnectionState::Handshaking { exchange, .. }) => {
+                ReadInterest::Handshake(exchange.bytes_wanted())
+            }
+            Some(ConnectionState::Established(established)) => established.interest(),
+            Some(ConnectionState::Resolving(_) | ConnectionState::Connecting { .. }) | None => {
+                ReadInterest::Paused
+            }
         }
     }
 
     /// Reports bytes received on connection `id`. The caller must not read more than
-    /// [`Links::interest`] allows.
+    /// [`LinkManager::interest`] allows.
     pub(crate) fn on_bytes(&mut self, now: Instant, id: ConnectionId, mut bytes: Bytes) {
         match self.connections.get_mut(&id) {
-            Some(Connection::Handshaking { dial, exchange, .. }) => {
+            Some(ConnectionState::Handshaking { dial, exchange, .. }) => {
                 let min_boot_epoch = |peer| current(&self.members, peer).map(|member| member.boot_epoch);
                 let (dial, step) = (*dial, exchange.receive(&mut bytes, &self.identity, min_boot_epoch));
                 assert!(bytes.is_empty(), "the driver has read more than the handshake wanted");
                 self.on_step(now, id, dial, step);
             }
-            Some(Connection::Established(established)) => {
+            Some(ConnectionState::Established(established)) => {
                 let peer = established.peer;
-                let deliver = |frame| self.actions.push_back(Action::Frame { peer, frame });
+                let deliver = |frame| self.actions.push_back(LinkAction::Frame { peer, frame });
                 if let Err(why) = established.receive(now, bytes, deliver) {
                     self.disconnect(now, peer, why);
                 }
             }
-            Some(Connection::Resolving(_) | Connection::Connecting { .. }) | None => {}
+            Some(ConnectionState::Resolving(_) | ConnectionState::Connecting { .. }) | None => {}
         }
     }
 
     /// Reports that backpressure has deferred a read. Restarts the keep-alive timeout, so that the
     /// pause is not blamed on the peer.
     pub(crate) fn on_read_deferred(&mut self, now: Instant, id: ConnectionId) {
-        if let Some(Connection::Established(established)) = self.connections.get_mut(&id) {
+        if let Some(ConnectionState::Established(established)) = self.connections.get_mut(&id) {
             established.restart_keep_alive_timer(now);
         }
     }
@@ -250,25 +256,25 @@ impl Links {
     /// A connection has ended, or could not be made.
     pub(crate) fn on_closed(&mut self, now: Instant, id: ConnectionId, why: CloseReason) {
         match self.connections.get(&id) {
-            Some(Connection::Established(established)) => self.disconnect(now, established.peer, why),
-            Some(Connection::Resolving(dial) | Connection::Connecting { dial, .. }) => {
-                self.fail(now, id, Some(*dial), why.into(), Release::Abort);
+            Some(ConnectionState::Established(established)) => self.disconnect(now, established.peer, why),
+            Some(ConnectionState::Resolving(dial) | ConnectionState::Connecting { dial, .. }) => {
+                self.fail(now, id, Some(*dial), why.into(), CloseMode::Abort);
             }
-            Some(Connection::Handshaking { dial, .. }) => {
-                self.fail(now, id, *dial, why.into(), Release::Abort);
+            Some(ConnectionState::Handshaking { dial, .. }) => {
+                self.fail(now, id, *dial, why.into(), CloseMode::Abort);
             }
             None => {}
         }
     }
 
-    /// When [`Links::on_connection_timer`] is due.
+    /// When [`LinkManager::on_connection_timer`] is due.
     pub(crate) fn connection_deadline(&self, id: ConnectionId) -> Option<Instant> {
         match self.connections.get(&id)? {
-            Connection::Resolving(_) => None,
-            Connection::Connecting { deadline, .. } | Connection::Handshaking { deadline, .. } => {
+            ConnectionState::Resolving(_) => None,
+            ConnectionState::Connecting { deadline, .. } | ConnectionState::Handshaking { deadline, .. } => {
                 Some(*deadline)
             }
-            Connection::Established(established) => Some(established.deadline()),
+            ConnectionState::Established(established) => Some(established.deadline()),
         }
     }
 
@@ -278,32 +284,33 @@ impl Links {
         if self.connection_deadline(id).is_none_or(|deadline| now < deadline) {
             return;
         }
-        let Some(Connection::Established(established)) = self.connections.get_mut(&id) else {
+        let Some(ConnectionState::Established(established)) = self.connections.get_mut(&id) else {
             return self.on_closed(now, id, CloseReason::Failed(io::ErrorKind::TimedOut.into()));
         };
         let peer = established.peer;
         match established.on_timer(now) {
-            Ok(()) => self.actions.push_back(Action::KeepAlive { id }),
+            Ok(()) => self.actions.push_back(LinkAction::KeepAlive { id }),
             Err(why) => {
                 if matches!(why, CloseReason::Unpaired) {
-                    self.actions.push_back(Action::DialFailed { peer, error: CloseReason::Unpaired.into() });
+                    self.actions
+                        .push_back(LinkAction::DialFailed { peer, error: CloseReason::Unpaired.into() });
                 }
                 self.disconnect(now, peer, why);
             }
         }
     }
 
-    fn on_step(&mut self, now: Instant, id: ConnectionId, dial: Option<Dial>, step: Step) {
-        let send = |message| Action::Send { id, message };
+    fn on_step(&mut self, now: Instant, id: ConnectionId, dial: Option<DialAttempt>, step: HandshakeStep) {
+        let send = |message| LinkAction::Send { id, message };
         match step {
-            Step::Incomplete => {}
-            Step::Reply(message) => self.actions.push_back(send(message)),
-            Step::Done { outcome, reply } => {
+            HandshakeStep::Incomplete => {}
+            HandshakeStep::Reply(message) => self.actions.push_back(send(message)),
+            HandshakeStep::Done { outcome, reply } => {
                 self.actions.extend(reply.map(send));
                 self.on_authenticated(now, id, dial, outcome);
             }
-            Step::Failed { error, reply } => {
-                let how = if reply.is_some() { Release::Flush } else { Release::Abort };
+            HandshakeStep::Failed { error, reply } => {
+                let how = if reply.is_some() { CloseMode::Flush } else { CloseMode::Abort };
                 self.actions.extend(reply.map(send));
                 self.fail(now, id, dial, error, how);
             }
@@ -314,20 +321,20 @@ impl Links {
         &mut self,
         now: Instant,
         id: ConnectionId,
-        dial: Option<Dial>,
+        dial: Option<DialAttempt>,
         outcome: HandshakeOutcome,
     ) {
-        let (peer, boot_epoch) = (outcome.peer.node, outcome.peer.life);
+        let (peer, boot_epoch) = (outcome.peer.node, outcome.peer.boot_epoch);
         let member = current(&self.members, peer);
         if dial.is_none() && (peer == OPERATOR || (peer == INVITED && member.is_none())) {
-            return self.release(id, Release::Operator(peer));
+            return self.release(id, CloseMode::Operator(peer));
         }
         // Detect a stale inbound connection. A member opens one connection at a time, so if a newer
         // connection from it has already been established, the member has abandoned `id`.
-        let is_superseded = |member: &Member| dial.is_none() && id < member.inbound_latest;
+        let is_superseded = |member: &MemberLink| dial.is_none() && id < member.inbound_latest;
         let Some(member) = member.filter(|member| boot_epoch >= member.boot_epoch && !is_superseded(member))
         else {
-            return self.abandon(now, id, dial, Release::Abort);
+            return self.abandon(now, id, dial, CloseMode::Abort);
         };
         if boot_epoch > member.boot_epoch {
             self.disconnect(now, peer, CloseReason::Restarted);
@@ -340,36 +347,37 @@ impl Links {
         let own = self.identity.node;
         let member = self.member(peer);
         let established = if let Some(dial) = dial {
-            member.outbound = Outbound::Established(id);
-            Established::outbound(now, own, outcome, dial.begun)
+            member.outbound = OutboundState::Established(id);
+            EstablishedLink::outbound(now, own, outcome, dial.begun)
         } else {
             (member.inbound, member.inbound_latest) = (Some(id), id);
-            Established::inbound(now, own, outcome)
+            EstablishedLink::inbound(now, own, outcome)
         };
-        self.connections.insert(id, Connection::Established(established));
+        self.connections.insert(id, ConnectionState::Established(established));
         self.pair(now, peer);
     }
 
     /// Brings the link up if both connections are established.
     fn pair(&mut self, now: Instant, peer: NodeId) {
         let member = self.member(peer);
-        let (Outbound::Established(outbound), Some(inbound)) = (member.outbound, member.inbound) else {
+        let (OutboundState::Established(outbound), Some(inbound)) = (member.outbound, member.inbound) else {
             return;
         };
-        self.actions.push_back(Action::Up { peer });
+        self.actions.push_back(LinkAction::Up { peer });
         let mut is_duplex = self.identity.node > peer;
         for id in [outbound, inbound] {
-            let Some(Connection::Established(established)) = self.connections.get_mut(&id) else {
+            let Some(ConnectionState::Established(established)) = self.connections.get_mut(&id) else {
                 unreachable!("a member's connection is released only with its link");
             };
             is_duplex &= established.is_duplex;
-            if established.interest() == Interest::Paused {
-                self.actions.push_back(Action::Resume { id });
+            if established.interest() == ReadInterest::Paused {
+                self.actions.push_back(LinkAction::Resume { id });
             }
-            self.actions.extend(established.pair(now).into_iter().map(|frame| Action::Frame { peer, frame }));
+            self.actions
+                .extend(established.pair(now).into_iter().map(|frame| LinkAction::Frame { peer, frame }));
         }
         self.member(peer).up =
-            Some(Up { since: now, send_connection: if is_duplex { inbound } else { outbound } });
+            Some(ActiveLink { since: now, send_connection: if is_duplex { inbound } else { outbound } });
     }
 
     /// Closes the established connections with `peer`, and reports the link as down if it was up.
@@ -377,19 +385,19 @@ impl Links {
         let Some(member) = self.members.get_mut(&peer) else { return };
         let was_up = member.up.is_some();
         for id in member.disconnect(now) {
-            self.release(id, Release::Abort);
+            self.release(id, CloseMode::Abort);
         }
         if was_up {
-            self.actions.push_back(Action::Down { peer, why });
+            self.actions.push_back(LinkAction::Down { peer, why });
         }
     }
 
     fn cancel_dial(&mut self, now: Instant, peer: NodeId) {
         if let Some(member) = self.members.get_mut(&peer)
-            && let Outbound::Dialling(id) = member.outbound
+            && let OutboundState::Dialling(id) = member.outbound
         {
             member.back_off(now);
-            self.release(id, Release::Abort);
+            self.release(id, CloseMode::Abort);
         }
     }
 
@@ -398,41 +406,41 @@ impl Links {
         &mut self,
         now: Instant,
         id: ConnectionId,
-        dial: Option<Dial>,
+        dial: Option<DialAttempt>,
         error: HandshakeError,
-        how: Release,
+        how: CloseMode,
     ) {
         self.actions.push_back(match dial {
-            Some(Dial { peer, .. }) => Action::DialFailed { peer, error },
-            None => Action::AcceptFailed { id, error },
+            Some(DialAttempt { peer, .. }) => LinkAction::DialFailed { peer, error },
+            None => LinkAction::AcceptFailed { id, error },
         });
         self.abandon(now, id, dial, how);
     }
 
-    fn abandon(&mut self, now: Instant, id: ConnectionId, dial: Option<Dial>, how: Release) {
+    fn abandon(&mut self, now: Instant, id: ConnectionId, dial: Option<DialAttempt>, how: CloseMode) {
         if let Some(dial) = dial {
             self.member(dial.peer).back_off(now);
         }
         self.release(id, how);
     }
 
-    fn insert(&mut self, connection: Connection) -> ConnectionId {
+    fn insert(&mut self, connection: ConnectionState) -> ConnectionId {
         self.last_id.0 += 1;
         self.connections.insert(self.last_id, connection);
         self.last_id
     }
 
-    fn release(&mut self, id: ConnectionId, how: Release) {
+    fn release(&mut self, id: ConnectionId, how: CloseMode) {
         self.connections.remove(&id);
-        self.actions.push_back(Action::Release { id, how });
+        self.actions.push_back(LinkAction::Release { id, how });
     }
 
-    fn member(&mut self, peer: NodeId) -> &mut Member {
+    fn member(&mut self, peer: NodeId) -> &mut MemberLink {
         self.members.get_mut(&peer).expect("a member is removed only after its connections are closed")
     }
 }
 
 /// Looks up a member, unless it has been removed.
-fn current(members: &BTreeMap<NodeId, Member>, peer: NodeId) -> Option<&Member> {
+fn current(members: &BTreeMap<NodeId, MemberLink>, peer: NodeId) -> Option<&MemberLink> {
     members.get(&peer).filter(|member| !member.is_removed())
 }

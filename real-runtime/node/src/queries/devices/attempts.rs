@@ -2,8 +2,8 @@
 //! another device. The address identifies the device, unless several devices share it.
 
 use super::DeviceView;
-use super::diagnosis::{Kind, ONE_OFF_RETIREMENT_MS, Problem, RECOVERY_MS, is_repeated};
-use super::entry::Entry;
+use super::diagnosis::{Diagnosis, ONE_OFF_RETIREMENT_MS, ProblemKind, RECOVERY_MS, is_repeated};
+use super::entry::DiagnosedDevice;
 use broker_core::internal::activity::{DeviceRecord, HANDSHAKE_RECORD_PREFIX, Incident, host_of};
 use std::collections::HashMap;
 
@@ -20,25 +20,33 @@ pub(super) fn last_failure(record: &DeviceRecord) -> Option<&Incident> {
 }
 
 /// The attempt in a record that may belong to another device.
-pub(super) fn find<'r>(view: &DeviceView<'r>, client: &str, record: &'r DeviceRecord) -> Option<Problem<'r>> {
+pub(super) fn find<'r>(
+    view: &DeviceView<'r>,
+    client: &str,
+    record: &'r DeviceRecord,
+) -> Option<Diagnosis<'r>> {
     if is_handshake_record(client, record) {
-        return Some(Problem::of_incident(Kind::Handshake, last_failure(record)?, &record.login));
+        return Some(Diagnosis::of_incident(ProblemKind::Handshake, last_failure(record)?, &record.login));
     }
     let (login, refusal) = (view.foreign_attempt(record)?, record.last_refused_login.as_ref()?);
     let owner = host_of(&record.login.address);
     let detail =
         format!("{}; it used the client identifier {client:?} of the device at {owner}", refusal.why);
-    Some(Problem { kind: Kind::Refused, detail: detail.into(), time_ms: refusal.time_ms, login })
+    Some(Diagnosis { kind: ProblemKind::Refused, detail: detail.into(), time_ms: refusal.time_ms, login })
 }
 
 /// Moves each of the `attempts` to its device. Those that remain are unresolved, and have no known device.
-pub(super) fn attribute<'r>(view: &DeviceView<'r>, attempts: &mut Vec<Entry<'r>>, devices: &mut [Entry<'r>]) {
+pub(super) fn attribute<'r>(
+    view: &DeviceView<'r>,
+    attempts: &mut Vec<DiagnosedDevice<'r>>,
+    devices: &mut [DiagnosedDevice<'r>],
+) {
     if attempts.is_empty() {
         return;
     }
     // All members must reach the same result, although their tables have different orders.
     attempts.sort_by_key(|attempt| attempt.client);
-    let mut by_host: HashMap<&str, Vec<&mut Entry<'r>>> =
+    let mut by_host: HashMap<&str, Vec<&mut DiagnosedDevice<'r>>> =
         attempts.iter().map(|attempt| (attempt.host(), Vec::new())).collect();
     for device in devices.iter_mut().filter(|device| !device.is_replaced) {
         if let Some(neighbours) = by_host.get_mut(device.host()) {
@@ -46,8 +54,9 @@ pub(super) fn attribute<'r>(view: &DeviceView<'r>, attempts: &mut Vec<Entry<'r>>
         }
     }
     by_host.values_mut().for_each(|neighbours| neighbours.sort_by_key(|device| device.user()));
-    let last_login_ms =
-        |neighbours: &[&mut Entry<'_>]| neighbours.iter().map(|device| device.record.login.time_ms).max();
+    let last_login_ms = |neighbours: &[&mut DiagnosedDevice<'_>]| {
+        neighbours.iter().map(|device| device.record.login.time_ms).max()
+    };
     let last_logins_ms: HashMap<_, _> =
         by_host.iter().map(|(host, neighbours)| (*host, last_login_ms(neighbours))).collect();
     attempts.retain(|attempt| {
@@ -55,7 +64,7 @@ pub(super) fn attribute<'r>(view: &DeviceView<'r>, attempts: &mut Vec<Entry<'r>>
             return false;
         };
         let candidates = match problem.kind {
-            Kind::Handshake => 0..neighbours.len(),
+            ProblemKind::Handshake => 0..neighbours.len(),
             _ => {
                 neighbours.partition_point(|device| device.user() < attempt.user())
                     ..neighbours.partition_point(|device| device.user() <= attempt.user())
@@ -71,14 +80,14 @@ pub(super) fn attribute<'r>(view: &DeviceView<'r>, attempts: &mut Vec<Entry<'r>>
 fn explain<'r>(
     view: &DeviceView<'r>,
     record: &DeviceRecord,
-    problem: &Problem<'r>,
-    candidates: &mut [&mut Entry<'r>],
+    problem: &Diagnosis<'r>,
+    candidates: &mut [&mut DiagnosedDevice<'r>],
     has_later_login: bool,
 ) -> bool {
     let (errors, time_ms) = (record.history().errors, problem.time_ms);
     // Some health checks abort a handshake, so an abort only explains the absence of a device.
     let is_error = record.last_refused_login.as_ref().is_some_and(|error| error.time_ms == time_ms);
-    let is_missing = |device: &Entry<'_>| {
+    let is_missing = |device: &DiagnosedDevice<'_>| {
         device.record.last_seen_ms < time_ms
             && device.problem.as_ref().is_some_and(|own| own.kind.is_absence())
     };
@@ -90,12 +99,12 @@ fn explain<'r>(
                 && !view.is_connected(device.record)
                 && !view.is_retired(device.client, device.record);
             if is_missing(device) || has_only_failed {
-                device.problem = Some(Problem { login: &device.record.login, ..problem.clone() });
+                device.problem = Some(Diagnosis { login: &device.record.login, ..problem.clone() });
                 return true;
             }
             has_ceased && has_recovered(device.record, time_ms)
         }
-        _ if problem.kind == Kind::Handshake => {
+        _ if problem.kind == ProblemKind::Handshake => {
             let is_repaired = has_ceased
                 && is_repeated(errors)
                 && candidates.iter().any(|device| has_recovered(device.record, time_ms));

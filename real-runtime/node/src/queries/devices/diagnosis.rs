@@ -1,12 +1,12 @@
 //! Derives a device's most probable problem from its own record.
 
 use super::DeviceView;
-use super::identifier::Identifier;
+use super::identifier::ParsedClientId;
 use broker_core::codec::ReasonCode;
 use broker_core::ids::NodeId;
 use broker_core::internal::activity::{
-    CONNECTIONS_MAX, ClosedConnection, DeviceRecord, ErrorStreak, Incident, Login, Usage, host_of,
-    is_client_error,
+    CONNECTIONS_MAX, ClosedConnection, ConnectionTraffic, DeviceRecord, ErrorStreak, Incident, LoginAttempt,
+    host_of, is_client_error,
 };
 use quorate_common::duration;
 use std::borrow::Cow;
@@ -28,7 +28,7 @@ pub(super) const REGULAR_PUBLISHES_MIN: u64 = 5;
 
 /// A class of problems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Kind {
+pub(super) enum ProblemKind {
     Handshake,
     Refused,
     DuplicateId,
@@ -44,64 +44,64 @@ pub(super) enum Kind {
 
 /// A reason why a device does not work.
 #[derive(Clone, Debug)]
-pub(super) struct Problem<'r> {
-    pub(super) kind: Kind,
+pub(super) struct Diagnosis<'r> {
+    pub(super) kind: ProblemKind,
     pub(super) detail: Cow<'r, str>,
     /// The time of the last incident.
     pub(super) time_ms: u64,
     /// The login or attempt that has the problem.
-    pub(super) login: &'r Login,
+    pub(super) login: &'r LoginAttempt,
 }
 
-impl Kind {
+impl ProblemKind {
     pub(super) fn name(self) -> &'static str {
         match self {
-            Kind::Handshake => "handshake",
-            Kind::Refused => "refused",
-            Kind::DuplicateId => "duplicate_id",
-            Kind::Closed | Kind::Lost => "disconnected",
-            Kind::Denied => "denied",
-            Kind::RebootLoop => "reboot_loop",
-            Kind::Dropped => "dropped",
-            Kind::Silent => "silent",
+            ProblemKind::Handshake => "handshake",
+            ProblemKind::Refused => "refused",
+            ProblemKind::DuplicateId => "duplicate_id",
+            ProblemKind::Closed | ProblemKind::Lost => "disconnected",
+            ProblemKind::Denied => "denied",
+            ProblemKind::RebootLoop => "reboot_loop",
+            ProblemKind::Dropped => "dropped",
+            ProblemKind::Silent => "silent",
         }
     }
 
     /// Whether the device is merely missing, so that another record may hold the cause.
     pub(super) fn is_absence(self) -> bool {
-        matches!(self, Kind::Lost | Kind::Silent)
+        matches!(self, ProblemKind::Lost | ProblemKind::Silent)
     }
 
     /// Whether the broker has rejected something that the device has sent.
     pub(super) fn is_rejection(self) -> bool {
-        matches!(self, Kind::Refused | Kind::Closed | Kind::Denied)
+        matches!(self, ProblemKind::Refused | ProblemKind::Closed | ProblemKind::Denied)
     }
 }
 
-impl<'r> Problem<'r> {
-    pub(super) fn of_incident(kind: Kind, incident: &'r Incident, login: &'r Login) -> Self {
-        Problem { kind, detail: Cow::Borrowed(&incident.why), time_ms: incident.time_ms, login }
+impl<'r> Diagnosis<'r> {
+    pub(super) fn of_incident(kind: ProblemKind, incident: &'r Incident, login: &'r LoginAttempt) -> Self {
+        Diagnosis { kind, detail: Cow::Borrowed(&incident.why), time_ms: incident.time_ms, login }
     }
 
-    fn new(kind: Kind, record: &'r DeviceRecord, time_ms: u64, detail: String) -> Self {
-        Problem { kind, detail: detail.into(), time_ms, login: &record.login }
+    fn new(kind: ProblemKind, record: &'r DeviceRecord, time_ms: u64, detail: String) -> Self {
+        Diagnosis { kind, detail: detail.into(), time_ms, login: &record.login }
     }
 }
 
 impl<'r> DeviceView<'r> {
     /// The first applicable problem, causes before their symptoms.
-    pub(super) fn diagnose(&self, client: &str, record: &'r DeviceRecord) -> Option<Problem<'r>> {
+    pub(super) fn diagnose(&self, client: &str, record: &'r DeviceRecord) -> Option<Diagnosis<'r>> {
         if self.is_retired(client, record) {
             return None;
         }
         let error = |kind, incident: &'r Option<Box<Incident>>| {
             let incident = incident.as_deref().filter(|one| self.is_unresolved(record, one))?;
-            Some(Problem::of_incident(kind, incident, &record.login))
+            Some(Diagnosis::of_incident(kind, incident, &record.login))
         };
         self.refusal(record)
             .or_else(|| self.duplicate(record))
-            .or_else(|| error(Kind::Closed, &record.last_disconnect))
-            .or_else(|| error(Kind::Denied, &record.last_denial))
+            .or_else(|| error(ProblemKind::Closed, &record.last_disconnect))
+            .or_else(|| error(ProblemKind::Denied, &record.last_denial))
             .or_else(|| self.reboot_loop(&[record]))
             .or_else(|| self.lost_connection(record))
             .or_else(|| self.missed_messages(record))
@@ -112,7 +112,7 @@ impl<'r> DeviceView<'r> {
         let dropped_ms = record.last_drop.as_ref().map_or(0, |last| last.time_ms);
         let absent_ms = self.elapsed_ms(self.active_ms(record).max(dropped_ms));
         let is_one_off = || match record.counts().connects {
-            0 => !is_repeated(record.history().errors) && Identifier::parse(client).may_be_random(),
+            0 => !is_repeated(record.history().errors) && ParsedClientId::parse(client).may_be_random(),
             _ => has_left_after_one_login(record),
         };
         is_forgotten(record)
@@ -126,7 +126,7 @@ impl<'r> DeviceView<'r> {
     }
 
     /// The last refused attempt, if it came from another device than the one that owns the identifier.
-    pub(super) fn foreign_attempt(&self, record: &'r DeviceRecord) -> Option<&'r Login> {
+    pub(super) fn foreign_attempt(&self, record: &'r DeviceRecord) -> Option<&'r LoginAttempt> {
         let (attempt, own) = (refused_attempt(record)?, &record.login);
         let has_published_meanwhile = self.is_connected(record)
             && published_ms(record) > record.history().errors.first_ms.max(own.time_ms);
@@ -141,7 +141,7 @@ impl<'r> DeviceView<'r> {
 
     /// Detects short connections that end without DISCONNECT. A battery device has those too, so they must
     /// also lack the device's usual messages. `records` are those of one device, oldest first.
-    pub(super) fn reboot_loop(&self, records: &[&'r DeviceRecord]) -> Option<Problem<'r>> {
+    pub(super) fn reboot_loop(&self, records: &[&'r DeviceRecord]) -> Option<Diagnosis<'r>> {
         let closes =
             || records.iter().rev().flat_map(|record| &record.history().connections).take(CONNECTIONS_MAX);
         let (record, last_ms) = (*records.last()?, closes().next()?.time_ms);
@@ -158,8 +158,9 @@ impl<'r> DeviceView<'r> {
         // One long connection among many wakes, as for a firmware update, is not the usual behaviour.
         let stays_connected = u64::from(busiest.active_ms) >= (3 * interval_ms).max(WAKE_MS.into())
             && 4 * u64::from(busiest.publishes) >= connects;
-        let is_empty = |usage: Usage| usage.publishes == 0 && (busiest.publishes > 0 || !usage.may_receive);
-        let is_cut_short = |usage: Usage| {
+        let is_empty =
+            |usage: ConnectionTraffic| usage.publishes == 0 && (busiest.publishes > 0 || !usage.may_receive);
+        let is_cut_short = |usage: ConnectionTraffic| {
             usage.publishes <= busiest.publishes / 5 && usage.active_ms <= busiest.active_ms / 5
         };
         // A device that reports only changes has wakes without a message.
@@ -179,10 +180,10 @@ impl<'r> DeviceView<'r> {
             "it reconnects every {} without DISCONNECT, and {symptom}; check its power, signal and firmware",
             format_interval(interval_ms)
         );
-        Some(Problem::new(Kind::RebootLoop, record, last_ms, detail))
+        Some(Diagnosis::new(ProblemKind::RebootLoop, record, last_ms, detail))
     }
 
-    fn refusal(&self, record: &'r DeviceRecord) -> Option<Problem<'r>> {
+    fn refusal(&self, record: &'r DeviceRecord) -> Option<Diagnosis<'r>> {
         let refusal = record.last_refused_login.as_deref().filter(|one| is_client_error(one.code))?;
         let is_last_login = !record.login.is_accepted || refusal.time_ms > record.login.time_ms;
         if !is_last_login
@@ -192,7 +193,7 @@ impl<'r> DeviceView<'r> {
             return None;
         }
         let attempt = refused_attempt(record).unwrap_or(&record.login);
-        let mut problem = Problem::of_incident(Kind::Refused, refusal, attempt);
+        let mut problem = Diagnosis::of_incident(ProblemKind::Refused, refusal, attempt);
         if let Some(user) = attempt.user.as_ref().filter(|_| attempt.user != record.login.user) {
             problem.detail = format!("{}; it sent the user name {user:?}", refusal.why).into();
         }
@@ -200,7 +201,7 @@ impl<'r> DeviceView<'r> {
     }
 
     /// Detects takeovers of live connections. A device that wakes takes over its own dead connection.
-    fn duplicate(&self, record: &'r DeviceRecord) -> Option<Problem<'r>> {
+    fn duplicate(&self, record: &'r DeviceRecord) -> Option<Diagnosis<'r>> {
         let ([last_ms, _, first_ms], history) = (record.takeovers_ms, record.history());
         let is_repaired = published_ms(record) > last_ms
             && self.has_ceased(last_ms, last_ms.saturating_sub(first_ms).max(WAKE_MS.into()));
@@ -210,7 +211,7 @@ impl<'r> DeviceView<'r> {
         let takeovers =
             || history.connections.iter().filter(|close| close.code == ReasonCode::SessionTakenOver.code());
         let was_alive = |close: &&ClosedConnection| {
-            let Usage { publishes, active_ms, idle_ms, may_receive } = close.usage;
+            let ConnectionTraffic { publishes, active_ms, idle_ms, may_receive } = close.usage;
             let had_no_turn =
                 publishes == 0 && !may_receive && idle_ms < WAKE_MS && record.last_publish.is_none();
             idle_ms < ALIVE_MS.max(active_ms / 2) || had_no_turn
@@ -232,17 +233,17 @@ impl<'r> DeviceView<'r> {
                 _ => format!("or one reconnects without disconnecting, at {host}"),
             };
             let detail = format!("two devices use this client identifier, {place}");
-            Problem::new(Kind::DuplicateId, record, last_ms, detail)
+            Diagnosis::new(ProblemKind::DuplicateId, record, last_ms, detail)
         })
     }
 
-    fn lost_connection(&self, record: &'r DeviceRecord) -> Option<Problem<'r>> {
+    fn lost_connection(&self, record: &'r DeviceRecord) -> Option<Diagnosis<'r>> {
         if self.is_connected(record) || sleeps(record) {
             return None;
         }
         if let Some(node) = record.connected_to(&[NodeId(record.login.node)]) {
             let detail = format!("node {node} is unreachable, and the device has not reconnected");
-            return Some(Problem::new(Kind::Lost, record, record.last_seen_ms, detail));
+            return Some(Diagnosis::new(ProblemKind::Lost, record, record.last_seen_ms, detail));
         }
         let close = record.last_disconnect.as_deref()?;
         // The return of a crashed node is no news of its devices. Unlike a stop, a crash records no connection.
@@ -251,16 +252,16 @@ impl<'r> DeviceView<'r> {
             return Some(not_reconnected(record, close));
         }
         (close.code == ReasonCode::KeepAliveTimeout.code())
-            .then(|| Problem::of_incident(Kind::Lost, close, &record.login))
+            .then(|| Diagnosis::of_incident(ProblemKind::Lost, close, &record.login))
     }
 
-    fn missed_messages(&self, record: &'r DeviceRecord) -> Option<Problem<'r>> {
+    fn missed_messages(&self, record: &'r DeviceRecord) -> Option<Diagnosis<'r>> {
         let last = record.last_drop.as_deref().filter(|last| self.is_recent(record, last.time_ms))?;
         let detail = format!("the device has missed messages: {}", last.why);
-        Some(Problem::new(Kind::Dropped, record, last.time_ms, detail))
+        Some(Diagnosis::new(ProblemKind::Dropped, record, last.time_ms, detail))
     }
 
-    fn silence(&self, client: &str, record: &'r DeviceRecord) -> Option<Problem<'r>> {
+    fn silence(&self, client: &str, record: &'r DeviceRecord) -> Option<Diagnosis<'r>> {
         let history = record.history();
         let last = record.last_publish.as_ref().filter(|last| last.time_ms > history.forgotten_ms)?;
         // Count from the login too: after a failover, the last messages on the lost node are unknown. That
@@ -270,20 +271,20 @@ impl<'r> DeviceView<'r> {
         });
         let since_ms = if was_empty { last.time_ms } else { last.time_ms.max(record.login.time_ms) };
         let is_finished_command =
-            || has_left_after_one_login(record) && Identifier::parse(client).is_random();
+            || has_left_after_one_login(record) && ParsedClientId::parse(client).is_random();
         let is_regular = record.counts().published >= REGULAR_PUBLISHES_MIN && last.is_regular();
         (is_regular && self.elapsed_ms(since_ms) >= last.pause_max_ms() && !is_finished_command()).then(
             || {
                 let (pause, usual) =
                     (duration::format(self.age_s(last.time_ms)), format_interval(last.interval_ms));
                 let detail = format!("no message for {pause}; the usual pause is up to {usual}");
-                Problem::new(Kind::Silent, record, last.time_ms, detail)
+                Diagnosis::new(ProblemKind::Silent, record, last.time_ms, detail)
             },
         )
     }
 
     /// Only a device's own node knows its latest messages, so that node must confirm a `silence`.
-    fn confirm(&self, record: &'r DeviceRecord, silence: Problem<'r>) -> Option<Problem<'r>> {
+    fn confirm(&self, record: &'r DeviceRecord, silence: Diagnosis<'r>) -> Option<Diagnosis<'r>> {
         if let Some(node) = record.connected_to(self.reachable) {
             return (!self.stale.contains(&node)).then_some(silence);
         }
@@ -321,9 +322,9 @@ impl<'r> DeviceView<'r> {
     }
 }
 
-fn not_reconnected<'r>(record: &'r DeviceRecord, close: &Incident) -> Problem<'r> {
+fn not_reconnected<'r>(record: &'r DeviceRecord, close: &Incident) -> Diagnosis<'r> {
     let detail = format!("{}, and the device has not reconnected", close.why);
-    Problem::new(Kind::Lost, record, close.time_ms, detail)
+    Diagnosis::new(ProblemKind::Lost, record, close.time_ms, detail)
 }
 
 /// Whether nothing has happened since an operator has cleared the record.
@@ -363,7 +364,7 @@ fn sleeps(record: &DeviceRecord) -> bool {
 }
 
 /// The user and address of the last refused login, which a record from feature level 4 lacks.
-fn refused_attempt(record: &DeviceRecord) -> Option<&Login> {
+fn refused_attempt(record: &DeviceRecord) -> Option<&LoginAttempt> {
     let refusal = record.last_refused_login.as_ref().filter(|one| is_client_error(one.code))?;
     record.history().refused.as_deref().filter(|attempt| attempt.time_ms >= refusal.time_ms)
 }

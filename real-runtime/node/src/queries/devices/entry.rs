@@ -1,21 +1,21 @@
 //! The unit of the diagnosis, and the keys by which it is grouped and searched.
 
-use super::diagnosis::Problem;
-use broker_core::internal::activity::{DeviceRecord, Login, host_of};
+use super::diagnosis::Diagnosis;
+use broker_core::internal::activity::{DeviceRecord, LoginAttempt, host_of};
 use broker_core::view::ListQuery;
 
 /// A record and its diagnosis.
-pub(super) struct Entry<'r> {
+pub(super) struct DiagnosedDevice<'r> {
     pub(super) client: &'r str,
     pub(super) record: &'r DeviceRecord,
-    pub(super) problem: Option<Problem<'r>>,
+    pub(super) problem: Option<Diagnosis<'r>>,
     /// Whether the device has a newer identifier.
     pub(super) is_replaced: bool,
 }
 
-impl<'r> Entry<'r> {
+impl<'r> DiagnosedDevice<'r> {
     /// The attempt that has the problem, or else the last login.
-    pub(super) fn login(&self) -> &'r Login {
+    pub(super) fn login(&self) -> &'r LoginAttempt {
         self.problem.as_ref().map_or(&self.record.login, |problem| problem.login)
     }
 
@@ -32,7 +32,7 @@ impl<'r> Entry<'r> {
     }
 
     pub(super) fn matches(&self, search: &ListQuery) -> bool {
-        let Login { user, address, .. } = &self.record.login;
+        let LoginAttempt { user, address, .. } = &self.record.login;
         search.includes([self.client, user.as_deref().unwrap_or_default(), address, self.topic()])
             || (self.problem.is_some() && search.includes([self.user(), &self.login().address]))
     }

@@ -5,12 +5,12 @@ const RANDOM_CHARS_MIN: usize = 16;
 
 /// A client identifier, split before the part that a program may have generated.
 #[derive(Clone, Copy)]
-pub(super) struct Identifier<'a> {
+pub(super) struct ParsedClientId<'a> {
     pub(super) prefix: &'a str,
     suffix: &'a str,
 }
 
-impl<'a> Identifier<'a> {
+impl<'a> ParsedClientId<'a> {
     pub(super) fn parse(client: &'a str) -> Self {
         let stem = client.trim_end_matches(|c: char| c.is_ascii_alphanumeric());
         let word = &client[stem.len()..];
@@ -22,7 +22,7 @@ impl<'a> Identifier<'a> {
         // A UUID has several words. If this also takes letters of the fixed part, it always takes the same.
         let prefix = fixed.trim_end_matches(|c: char| c.is_ascii_hexdigit() || c == '-');
         let suffix = &client[prefix.len()..];
-        Identifier { prefix, suffix: suffix.split_once('-').map_or(suffix, |(_, rest)| rest) }
+        ParsedClientId { prefix, suffix: suffix.split_once('-').map_or(suffix, |(_, rest)| rest) }
     }
 
     /// Whether the suffix is more than a short number, as in `freezer-12`.

@@ -14,20 +14,22 @@ mod survey;
 mod tests;
 
 use super::page::Pager;
-use super::search::Search;
+use super::search::SearchTerm;
 use crate::auth::Passwords;
 use broker_core::ids::NodeId;
-use broker_core::internal::activity::{Counts, DeviceRecord, Devices, Incident, handshake_record_name};
-use entry::Entry;
+use broker_core::internal::activity::{
+    DeviceCounters, DeviceRecord, DeviceTable, Incident, handshake_record_name,
+};
+use entry::DiagnosedDevice;
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::access::User;
-use quorate_common::admin_types::v1::devices::{Device, DeviceProblem, DeviceState, Occurrence};
+use quorate_common::admin_types::v1::devices::{Device, DeviceEvent, DeviceProblem, DeviceState};
 use std::collections::{BTreeSet, HashMap, HashSet};
-use survey::Survey;
+use survey::FleetDiagnosis;
 
 /// The device records at one instant.
 pub struct DeviceView<'a> {
-    pub devices: &'a Devices,
+    pub devices: &'a DeviceTable,
     /// The members that are up, including this node.
     pub reachable: &'a [NodeId],
     /// The members that seem to be up, but have not supplied their latest traffic.
@@ -39,11 +41,11 @@ impl DeviceView<'_> {
     /// Lists the devices with a problem first, each group by identifier.
     pub fn list(
         &self,
-        search: Search,
+        search: SearchTerm,
         state: Option<DeviceState>,
         pager: &Pager<(bool, String)>,
     ) -> List<Device> {
-        let (search, survey) = (search.into_matcher(), Survey::new(self));
+        let (search, survey) = (search.into_matcher(), FleetDiagnosis::new(self));
         let matching = survey.devices.iter().filter(|entry| {
             let has_state = state.is_none_or(|state| match state {
                 DeviceState::Connected => self.is_connected(entry.record),
@@ -63,8 +65,8 @@ impl DeviceView<'_> {
     }
 
     /// Lists the newest record of each group of problems, by identifier and address.
-    pub fn problems(&self, search: Search, pager: &Pager<(String, String)>) -> List<Device> {
-        let (search, survey) = (search.into_matcher(), Survey::new(self));
+    pub fn problems(&self, search: SearchTerm, pager: &Pager<(String, String)>) -> List<Device> {
+        let (search, survey) = (search.into_matcher(), FleetDiagnosis::new(self));
         let groups = survey.problems();
         let matching = groups.iter().filter(|group| group.iter().any(|entry| entry.matches(&search)));
         let rows = matching.filter_map(|group| {
@@ -86,26 +88,29 @@ impl DeviceView<'_> {
 
     /// The number of rows of [`Self::problems`].
     pub fn problem_count(&self) -> usize {
-        Survey::new(self).problems().len()
+        FleetDiagnosis::new(self).problems().len()
     }
 
     pub fn get(&self, client: &str) -> Option<Device> {
         self.devices.get(client)?;
-        Survey::new(self).entries().find(|entry| entry.client == client).map(|entry| self.describe(entry, 1))
+        FleetDiagnosis::new(self)
+            .entries()
+            .find(|entry| entry.client == client)
+            .map(|entry| self.describe(entry, 1))
     }
 
     /// The names of the record `client` and of the others in its row of [`Self::problems`].
     pub fn group_of(&self, client: &str) -> BTreeSet<String> {
-        let survey = Survey::new(self);
+        let survey = FleetDiagnosis::new(self);
         let groups =
             survey.problems().into_iter().filter(|group| group.iter().any(|entry| entry.client == client));
         record_names(survey.entries().filter(|entry| entry.client == client).chain(groups.flatten()))
     }
 
     /// The names of the records that match `search`.
-    pub fn matching(&self, search: Search) -> BTreeSet<String> {
+    pub fn matching(&self, search: SearchTerm) -> BTreeSet<String> {
         let search = search.into_matcher();
-        record_names(Survey::new(self).entries().filter(|entry| entry.matches(&search)))
+        record_names(FleetDiagnosis::new(self).entries().filter(|entry| entry.matches(&search)))
     }
 
     /// Sets the last login of each of the `users`.
@@ -122,7 +127,7 @@ impl DeviceView<'_> {
     }
 
     /// Lists the `users` without a recorded login.
-    pub fn unused_users(&self, users: &Passwords, search: Search, pager: &Pager<String>) -> List<String> {
+    pub fn unused_users(&self, users: &Passwords, search: SearchTerm, pager: &Pager<String>) -> List<String> {
         let (search, used) =
             (search.into_matcher(), self.logins().map(|(user, _)| user).collect::<HashSet<_>>());
         let unused = users.names_after("").filter(|name| !used.contains(name) && search.includes([*name]));
@@ -140,15 +145,19 @@ impl DeviceView<'_> {
         })
     }
 
-    fn describe(&self, Entry { client, record, problem, .. }: &Entry<'_>, identifiers: usize) -> Device {
+    fn describe(
+        &self,
+        DiagnosedDevice { client, record, problem, .. }: &DiagnosedDevice<'_>,
+        identifiers: usize,
+    ) -> Device {
         let incident = |incident: &Incident| self.occurrence(incident.time_ms, &incident.why);
-        let Counts { connects, published, denied, dropped } = record.counts();
+        let DeviceCounters { connects, published, denied, dropped } = record.counts();
         let connected_to = record.connected_to(self.reachable);
         let handshakes = self.devices.get(&handshake_record_name(&record.login.address));
         // A handshake names only a host, so show it only if it can explain the device's problem.
         let handshake = handshakes.and_then(attempts::last_failure).filter(|failure| {
             problem.as_ref().is_some_and(|problem| {
-                problem.kind == diagnosis::Kind::Handshake
+                problem.kind == diagnosis::ProblemKind::Handshake
                     || (problem.kind.is_absence() && record.last_seen_ms < failure.time_ms)
             })
         });
@@ -177,8 +186,8 @@ impl DeviceView<'_> {
         }
     }
 
-    fn occurrence(&self, time_ms: u64, detail: &str) -> Occurrence {
-        Occurrence { time_ms, age_s: self.age_s(time_ms), detail: detail.to_owned() }
+    fn occurrence(&self, time_ms: u64, detail: &str) -> DeviceEvent {
+        DeviceEvent { time_ms, age_s: self.age_s(time_ms), detail: detail.to_owned() }
     }
 
     fn is_connected(&self, record: &DeviceRecord) -> bool {
@@ -195,10 +204,10 @@ impl DeviceView<'_> {
 }
 
 /// The names of the `entries`, and of the records of handshakes that are joined to them.
-fn record_names<'e>(entries: impl Iterator<Item = &'e Entry<'e>>) -> BTreeSet<String> {
+fn record_names<'e>(entries: impl Iterator<Item = &'e DiagnosedDevice<'e>>) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for entry in entries {
-        let joined = entry.problem.iter().filter(|problem| problem.kind == diagnosis::Kind::Handshake);
+        let joined = entry.problem.iter().filter(|problem| problem.kind == diagnosis::ProblemKind::Handshake);
         names.extend(joined.map(|problem| handshake_record_name(&problem.login.address)));
         names.insert(entry.client.to_owned());
     }

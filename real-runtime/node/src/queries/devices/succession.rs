@@ -8,21 +8,21 @@ use super::DeviceView;
 use super::diagnosis::{
     LOOP_PAUSE_MAX_MS, RECOVERY_MS, REGULAR_PUBLISHES_MIN, has_left_after_one_login, is_repeated, is_unclean,
 };
-use super::entry::Entry;
-use super::identifier::Identifier;
+use super::entry::DiagnosedDevice;
+use super::identifier::ParsedClientId;
 use broker_core::codec::ReasonCode;
 use broker_core::internal::activity::DeviceRecord;
 use std::collections::HashMap;
 
 /// Removes the problems that a later identifier has ended, and finds reboot loops across identifiers.
-pub(super) fn apply<'r>(view: &DeviceView<'r>, entries: &mut [Entry<'r>]) {
-    let is_relevant = |entry: &&Entry<'_>| {
+pub(super) fn apply<'r>(view: &DeviceView<'r>, entries: &mut [DiagnosedDevice<'r>]) {
+    let is_relevant = |entry: &&DiagnosedDevice<'_>| {
         let last = entry.record.history().connections.first();
         entry.problem.is_some()
             || last.is_some_and(|last| is_unclean(last) && view.elapsed_ms(last.time_ms) < RECOVERY_MS)
     };
-    let prefix = |entry: &Entry<'r>| Identifier::parse(entry.client).prefix;
-    let mut by_prefix: HashMap<&str, Vec<&mut Entry<'r>>> =
+    let prefix = |entry: &DiagnosedDevice<'r>| ParsedClientId::parse(entry.client).prefix;
+    let mut by_prefix: HashMap<&str, Vec<&mut DiagnosedDevice<'r>>> =
         entries.iter().filter(is_relevant).map(|entry| (prefix(entry), Vec::new())).collect();
     if by_prefix.is_empty() {
         return;
@@ -33,13 +33,13 @@ pub(super) fn apply<'r>(view: &DeviceView<'r>, entries: &mut [Entry<'r>]) {
         }
     }
     for mut similar in by_prefix.into_values() {
-        for_each_group(&mut similar, Entry::host, &|group| resolve_rejections(view, group));
+        for_each_group(&mut similar, DiagnosedDevice::host, &|group| resolve_rejections(view, group));
         // A command that somebody runs on a sensor's topic does not replace that sensor.
         for_each_group(&mut similar, |entry| (entry.user(), is_command(entry.record)), &|of_user| {
             let is_fixed = has_chip_numbers(of_user);
-            for_each_group(of_user, Entry::topic, &|group| follow_topic(view, group, is_fixed));
+            for_each_group(of_user, DiagnosedDevice::topic, &|group| follow_topic(view, group, is_fixed));
             if !is_fixed {
-                for_each_group(of_user, Entry::host, &|group| follow_host(view, group));
+                for_each_group(of_user, DiagnosedDevice::host, &|group| follow_host(view, group));
                 of_user.sort_by_key(|entry| first_ms(entry.record));
                 replace_earlier(of_user, &|old, new| is_restart(old, new) && !may_be_fixed(old));
             }
@@ -47,13 +47,13 @@ pub(super) fn apply<'r>(view: &DeviceView<'r>, entries: &mut [Entry<'r>]) {
     }
 }
 
-type Group<'e, 'r> = [&'e mut Entry<'r>];
+type DeviceGroup<'e, 'r> = [&'e mut DiagnosedDevice<'r>];
 
 /// Visits each group of several entries that have the same `key`, sorted by their first activity.
 fn for_each_group<'e, 'r, K: Ord>(
-    entries: &mut Group<'e, 'r>,
-    key: fn(&Entry<'r>) -> K,
-    visit: &dyn Fn(&mut Group<'e, 'r>),
+    entries: &mut DeviceGroup<'e, 'r>,
+    key: fn(&DiagnosedDevice<'r>) -> K,
+    visit: &dyn Fn(&mut DeviceGroup<'e, 'r>),
 ) {
     entries.sort_by_cached_key(|entry| (key(entry), first_ms(entry.record)));
     entries.chunk_by_mut(|a, b| key(a) == key(b)).filter(|group| group.len() > 1).for_each(visit);
@@ -61,7 +61,7 @@ fn for_each_group<'e, 'r, K: Ord>(
 
 /// Ends the rejections that precede a new identifier without one, at the same address. If they were those of
 /// another device, its next attempt lists it again.
-fn resolve_rejections(view: &DeviceView<'_>, group: &mut Group<'_, '_>) {
+fn resolve_rejections(view: &DeviceView<'_>, group: &mut DeviceGroup<'_, '_>) {
     let working = group.iter().rfind(|entry| {
         entry.record.login.is_accepted && entry.problem.as_ref().is_none_or(|own| !own.kind.is_rejection())
     });
@@ -79,7 +79,7 @@ fn resolve_rejections(view: &DeviceView<'_>, group: &mut Group<'_, '_>) {
 }
 
 /// Follows the identifiers that have one last topic.
-fn follow_topic(view: &DeviceView<'_>, group: &mut Group<'_, '_>, is_fixed: bool) {
+fn follow_topic(view: &DeviceView<'_>, group: &mut DeviceGroup<'_, '_>, is_fixed: bool) {
     if group[0].topic().is_empty() {
         return;
     }
@@ -91,12 +91,12 @@ fn follow_topic(view: &DeviceView<'_>, group: &mut Group<'_, '_>, is_fixed: bool
             false => old.host() == new.host() || (!may_be_fixed(old) && has_changed_before),
         });
     } else if !is_fixed && may_be_random(group) {
-        for_each_group(group, Entry::host, &|of_host| pair_restarts(view, of_host));
+        for_each_group(group, DiagnosedDevice::host, &|of_host| pair_restarts(view, of_host));
     }
 }
 
 /// Follows the identifiers at one address.
-fn follow_host<'r>(view: &DeviceView<'r>, group: &mut Group<'_, 'r>) {
+fn follow_host<'r>(view: &DeviceView<'r>, group: &mut DeviceGroup<'_, 'r>) {
     if !is_sequential(group) || !may_be_random(group) {
         return;
     }
@@ -106,13 +106,16 @@ fn follow_host<'r>(view: &DeviceView<'r>, group: &mut Group<'_, 'r>) {
     replace_earlier(group, &|old, new| {
         is_restart(old, new) || ((fails_to_start || old.topic().is_empty()) && !may_be_fixed(old))
     });
-    for_each_group(group, Entry::topic, &|of_topic| {
+    for_each_group(group, DiagnosedDevice::topic, &|of_topic| {
         replace_earlier(of_topic, &|old, _| !old.topic().is_empty());
     });
 }
 
 /// If `group` can be one device, replaces each entry for which `is_successor` accepts the next one.
-fn replace_earlier(group: &mut Group<'_, '_>, is_successor: &dyn Fn(&Entry<'_>, &Entry<'_>) -> bool) {
+fn replace_earlier(
+    group: &mut DeviceGroup<'_, '_>,
+    is_successor: &dyn Fn(&DiagnosedDevice<'_>, &DiagnosedDevice<'_>) -> bool,
+) {
     if is_sequential(group) && may_be_random(group) {
         for next in 1..group.len() {
             if is_successor(group[next - 1], group[next]) {
@@ -124,8 +127,9 @@ fn replace_earlier(group: &mut Group<'_, '_>, is_successor: &dyn Fn(&Entry<'_>, 
 
 /// Among devices that share their topic and their address, lets each new identifier replace at most one: the
 /// last that has stopped before it.
-fn pair_restarts(view: &DeviceView<'_>, group: &mut Group<'_, '_>) {
-    let has_stopped = |entry: &Entry<'_>| entry.problem.is_some() || !view.is_connected(entry.record);
+fn pair_restarts(view: &DeviceView<'_>, group: &mut DeviceGroup<'_, '_>) {
+    let has_stopped =
+        |entry: &DiagnosedDevice<'_>| entry.problem.is_some() || !view.is_connected(entry.record);
     let mut stops = Vec::from_iter((0..group.len()).filter(|old| has_stopped(group[*old])));
     stops.sort_by_key(|old| group[*old].record.last_seen_ms);
     let mut stops = stops.into_iter().peekable();
@@ -144,12 +148,12 @@ fn pair_restarts(view: &DeviceView<'_>, group: &mut Group<'_, '_>) {
     }
 }
 
-fn replace(entry: &mut Entry<'_>) {
+fn replace(entry: &mut DiagnosedDevice<'_>) {
     entry.is_replaced = true;
     entry.problem.take_if(|problem| problem.kind.is_absence());
 }
 
-fn find_reboot_loop<'r>(view: &DeviceView<'r>, group: &mut Group<'_, 'r>) {
+fn find_reboot_loop<'r>(view: &DeviceView<'r>, group: &mut DeviceGroup<'_, 'r>) {
     let records = Vec::from_iter(group.iter().map(|entry| entry.record));
     // A health check that logs in with a random identifier has never published.
     if records.iter().any(|record| record.last_publish.is_some())
@@ -160,21 +164,21 @@ fn find_reboot_loop<'r>(view: &DeviceView<'r>, group: &mut Group<'_, 'r>) {
 }
 
 /// Whether no two identifiers were in use at the same time.
-fn is_sequential(group: &Group<'_, '_>) -> bool {
+fn is_sequential(group: &DeviceGroup<'_, '_>) -> bool {
     group.windows(2).all(|pair| pair[0].record.last_seen_ms <= first_ms(pair[1].record))
 }
 
-fn may_be_random(group: &Group<'_, '_>) -> bool {
-    group.iter().any(|entry| Identifier::parse(entry.client).may_be_random())
+fn may_be_random(group: &DeviceGroup<'_, '_>) -> bool {
+    group.iter().any(|entry| ParsedClientId::parse(entry.client).may_be_random())
 }
 
-fn has_chip_numbers(group: &Group<'_, '_>) -> bool {
-    group.iter().any(|entry| Identifier::parse(entry.client).is_chip_number())
+fn has_chip_numbers(group: &DeviceGroup<'_, '_>) -> bool {
+    group.iter().any(|entry| ParsedClientId::parse(entry.client).is_chip_number())
 }
 
 /// Whether the identifier has outlived a connection, or has the length of a chip's number.
-fn may_be_fixed(entry: &Entry<'_>) -> bool {
-    let identifier = Identifier::parse(entry.client);
+fn may_be_fixed(entry: &DiagnosedDevice<'_>) -> bool {
+    let identifier = ParsedClientId::parse(entry.client);
     !identifier.is_random() && (entry.record.counts().connects > 1 || identifier.may_be_chip_number())
 }
 
@@ -183,7 +187,7 @@ fn is_command(record: &DeviceRecord) -> bool {
 }
 
 /// Whether `new` began within the time of a reboot, and before `old` was missed.
-fn is_restart(old: &Entry<'_>, new: &Entry<'_>) -> bool {
+fn is_restart(old: &DiagnosedDevice<'_>, new: &DiagnosedDevice<'_>) -> bool {
     let DeviceRecord { last_seen_ms, last_publish, last_disconnect, .. } = old.record;
     let pause_max_ms = last_publish
         .as_ref()

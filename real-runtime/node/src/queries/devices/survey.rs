@@ -1,23 +1,23 @@
 //! Diagnoses all devices together, and groups their problems.
 
 use super::diagnosis::is_forgotten;
-use super::entry::Entry;
-use super::identifier::Identifier;
+use super::entry::DiagnosedDevice;
+use super::identifier::ParsedClientId;
 use super::{DeviceView, attempts, succession};
 use std::collections::HashMap;
 
 /// The diagnosis of all records.
-pub(super) struct Survey<'r> {
-    pub(super) devices: Vec<Entry<'r>>,
+pub(super) struct FleetDiagnosis<'r> {
+    pub(super) devices: Vec<DiagnosedDevice<'r>>,
     /// The failed attempts of unknown devices.
-    pub(super) attempts: Vec<Entry<'r>>,
+    pub(super) attempts: Vec<DiagnosedDevice<'r>>,
 }
 
-impl<'r> Survey<'r> {
+impl<'r> FleetDiagnosis<'r> {
     pub(super) fn new(view: &DeviceView<'r>) -> Self {
         let (mut devices, mut attempts) = (Vec::new(), Vec::new());
         for (client, record) in view.devices.iter() {
-            let entry = |problem| Entry { client, record, problem, is_replaced: false };
+            let entry = |problem| DiagnosedDevice { client, record, problem, is_replaced: false };
             attempts.extend(attempts::find(view, client, record).map(|problem| entry(Some(problem))));
             if !attempts::is_handshake_record(client, record) {
                 devices.push(entry(view.diagnose(client, record)));
@@ -27,16 +27,16 @@ impl<'r> Survey<'r> {
         succession::apply(view, &mut devices);
         devices.retain(|device| !is_forgotten(device.record) || view.is_connected(device.record));
         attempts::attribute(view, &mut attempts, &mut devices);
-        Survey { devices, attempts }
+        FleetDiagnosis { devices, attempts }
     }
 
-    pub(super) fn entries(&self) -> impl Iterator<Item = &Entry<'r>> {
+    pub(super) fn entries(&self) -> impl Iterator<Item = &DiagnosedDevice<'r>> {
         self.devices.iter().chain(&self.attempts)
     }
 
     /// The entries with a problem, in unordered groups. Identifiers with at most one login form a group if
     /// they may be random, and have the same user, host and rejection.
-    pub(super) fn problems(&self) -> Vec<Vec<&Entry<'r>>> {
+    pub(super) fn problems(&self) -> Vec<Vec<&DiagnosedDevice<'r>>> {
         let (mut rows, mut groups) = (Vec::new(), HashMap::<_, Vec<_>>::new());
         for entry in self.entries() {
             match &entry.problem {
@@ -50,7 +50,7 @@ impl<'r> Survey<'r> {
             }
         }
         for group in groups.into_values() {
-            match group.iter().any(|entry| Identifier::parse(entry.client).may_be_random()) {
+            match group.iter().any(|entry| ParsedClientId::parse(entry.client).may_be_random()) {
                 true => rows.push(group),
                 false => rows.extend(group.into_iter().map(|entry| vec![entry])),
             }

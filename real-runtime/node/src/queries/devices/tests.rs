@@ -1,19 +1,21 @@
 //! Tests of the diagnosis, on records that the core keeps for scripted devices.
 
-use super::identifier::Identifier;
-use super::{DeviceView, Pager, Search, handshake_record_name};
+use super::identifier::ParsedClientId;
+use super::{DeviceView, Pager, SearchTerm, handshake_record_name};
 use broker_core::codec::ReasonCode::{self, KeepAliveTimeout, SessionTakenOver, Success, UnspecifiedError};
 use broker_core::event::ClientIdentity;
 use broker_core::ids::{ConnId, NodeId};
-use broker_core::internal::activity::{Activity, Close, Cursor, TABLE_BYTES_MAX, Usage};
+use broker_core::internal::activity::{
+    ActivityTracker, ConnectionClose, ConnectionTraffic, SyncCursor, TABLE_BYTES_MAX,
+};
 
 const CONN: ConnId = ConnId(1);
 
 /// A client identifier, a user, and the last byte of an address.
 type Client<'a> = (&'a str, &'a str, u32);
 
-struct Lab {
-    activity: Activity,
+struct Fixture {
+    activity: ActivityTracker,
     now_ms: u64,
 }
 
@@ -29,9 +31,9 @@ fn random_id(number: u32) -> String {
     format!("ESP32Client-{:x}", number * 2_741)
 }
 
-impl Lab {
+impl Fixture {
     fn new() -> Self {
-        Lab { activity: Activity::new(NodeId(1), 1, TABLE_BYTES_MAX), now_ms: 1_000_000 }
+        Fixture { activity: ActivityTracker::new(NodeId(1), 1, TABLE_BYTES_MAX), now_ms: 1_000_000 }
     }
 
     /// Publishes once a second.
@@ -63,8 +65,9 @@ impl Lab {
 
     fn close(&mut self, client: Client<'_>, publishes: u32, idle_ms: u32, reason: ReasonCode) {
         self.now_ms += u64::from(idle_ms);
-        let usage = Usage { publishes, active_ms: publishes * 1_000, idle_ms, may_receive: false };
-        let close = Close { address: &identity(client).peer, reason, why: "closed", usage };
+        let usage =
+            ConnectionTraffic { publishes, active_ms: publishes * 1_000, idle_ms, may_receive: false };
+        let close = ConnectionClose { address: &identity(client).peer, reason, why: "closed", usage };
         self.activity.devices.on_closed(CONN, client.0, close, self.now_ms);
     }
 
@@ -99,7 +102,7 @@ impl Lab {
 
     /// The client, kind and number of identifiers of each row.
     fn rows(&self) -> String {
-        let list = self.view().problems(Search::default(), &Pager { limit: 100, after: None });
+        let list = self.view().problems(SearchTerm::default(), &Pager { limit: 100, after: None });
         let rows = list.items.into_iter().map(|device| {
             let problem = device.problem.expect("a problem");
             format!("{} {} {}", device.client, problem.kind, problem.identifiers.expect("a count"))
@@ -115,7 +118,7 @@ impl Lab {
 #[test]
 fn a_sleeper_is_healthy_however_its_connections_end_and_silent_when_it_dies() {
     for reason in [Success, UnspecifiedError, KeepAliveTimeout, SessionTakenOver] {
-        let mut lab = Lab::new();
+        let mut lab = Fixture::new();
         for wake in 0..20 {
             lab.session(("a", "alice", wake / 2), 1, 30_000, reason);
             assert_eq!(lab.rows(), "", "{reason:?}");
@@ -127,7 +130,7 @@ fn a_sleeper_is_healthy_however_its_connections_end_and_silent_when_it_dies() {
 
 #[test]
 fn a_device_that_stays_connected_is_disconnected_by_a_timeout_or_the_loss_of_its_node() {
-    let mut lab = Lab::new();
+    let mut lab = Fixture::new();
     lab.session(("a", "alice", 1), 30, 3_000, KeepAliveTimeout);
     assert_eq!(lab.rows(), "a disconnected 1");
     lab.connect(("a", "alice", 1));
@@ -137,7 +140,7 @@ fn a_device_that_stays_connected_is_disconnected_by_a_timeout_or_the_loss_of_its
 
 #[test]
 fn a_device_is_not_silent_while_its_node_does_not_respond() {
-    let mut lab = Lab::new();
+    let mut lab = Fixture::new();
     lab.connect(("a", "alice", 1));
     lab.publish("a", "t", 30);
     lab.now_ms += 60_000;
@@ -148,7 +151,7 @@ fn a_device_is_not_silent_while_its_node_does_not_respond() {
 
 #[test]
 fn a_device_that_is_missing_after_a_restart_of_its_node_is_disconnected() {
-    let mut lab = Lab::new();
+    let mut lab = Fixture::new();
     lab.session(("a", "alice", 1), 30, 0, ReasonCode::ServerShuttingDown);
     assert_eq!(lab.rows(), "");
     lab.now_ms += 60_000;
@@ -160,7 +163,7 @@ fn a_device_that_is_missing_after_a_restart_of_its_node_is_disconnected() {
 #[test]
 fn duplicates_are_found_by_their_pace_or_their_addresses() {
     for (hosts, idle_ms, cause) in [(1, 1_000, "at 192.0.2.0"), (2, 10_000, "at 192.0.2.0 and 192.0.2.1")] {
-        let mut lab = Lab::new();
+        let mut lab = Fixture::new();
         (0..6).for_each(|turn| lab.session(("a", "alice", turn % hosts), 1, idle_ms, SessionTakenOver));
         lab.connect(("a", "alice", 0));
         assert_eq!(lab.rows(), "a duplicate_id 1");
@@ -174,7 +177,7 @@ fn duplicates_are_found_by_their_pace_or_their_addresses() {
 fn a_reboot_loop_is_listed_until_the_device_stays_connected() {
     for name in [random_id, |_| "a".to_owned()] {
         for (publishes, reason) in [(0, UnspecifiedError), (0, SessionTakenOver), (1, SessionTakenOver)] {
-            let mut lab = Lab::new();
+            let mut lab = Fixture::new();
             lab.session((&name(0), "alice", 1), 60, 0, UnspecifiedError);
             (1..8).for_each(|boot| lab.session((&name(boot), "alice", 1), publishes, 3_000, reason));
             assert_eq!(lab.rows(), format!("{} reboot_loop 1", name(7)));
@@ -187,7 +190,7 @@ fn a_reboot_loop_is_listed_until_the_device_stays_connected() {
 
 #[test]
 fn random_identifiers_share_a_row_that_a_repair_removes() {
-    let mut lab = Lab::new();
+    let mut lab = Fixture::new();
     (0..80).for_each(|attempt| lab.refuse((&random_id(attempt), "alice", 1)));
     lab.session(("neighbour", "alice", 1), 1, 0, Success);
     assert_eq!(lab.rows(), format!("{} refused 80", random_id(79)));
@@ -230,9 +233,9 @@ fn a_later_identifier_replaces_a_dead_one_only_on_evidence() {
         (LOWER_CASE_CHIPS, 1, None, LATE_MS, 2, "a", false),
         (NUMBERED, 1, None, LATE_MS, 1, "a", false),
     ] {
-        let mut lab = Lab::new();
+        let mut lab = Fixture::new();
         let similar = format!("{}00", &names[1][..names[1].len() - 2]);
-        let report = |lab: &mut Lab| {
+        let report = |lab: &mut Fixture| {
             neighbour.iter().for_each(|(host, topic)| lab.publish_beside((&similar, "lab", *host), topic));
         };
         report(&mut lab);
@@ -247,7 +250,7 @@ fn a_later_identifier_replaces_a_dead_one_only_on_evidence() {
 
 #[test]
 fn a_restart_on_a_shared_topic_and_address_replaces_only_one_identifier() {
-    let mut lab = Lab::new();
+    let mut lab = Fixture::new();
     let [dead, rebooted, new] = [10, 11, 12].map(random_id);
     lab.connect((&rebooted, "lab", 1));
     for _ in 0..20 {
@@ -261,7 +264,7 @@ fn a_restart_on_a_shared_topic_and_address_replaces_only_one_identifier() {
 
 #[test]
 fn a_command_on_the_topic_of_a_dead_sensor_does_not_replace_it() {
-    let mut lab = Lab::new();
+    let mut lab = Fixture::new();
     let [sensor, command] = ["auto-1B4E28BA2FA111D2883F", "auto-F81D4FAE7DEC11D0A765"];
     lab.run((sensor, "lab", 1), command);
     lab.now_ms += 60_000;
@@ -274,7 +277,7 @@ fn a_new_device_does_not_end_the_refusal_of_a_fixed_identifier() {
     for (attempts, [neighbour, refused, new]) in
         [(1, ["other", "DVES_1A2B3C", "DVES_708192"]), (3, ["board-77de", "board-3fa2", "board-91c0"])]
     {
-        let mut lab = Lab::new();
+        let mut lab = Fixture::new();
         lab.publish_beside((neighbour, "lab", 1), "n");
         (0..attempts).for_each(|_| lab.refuse((refused, "lab", 1)));
         lab.run((new, "lab", 1), "t");
@@ -285,7 +288,7 @@ fn a_new_device_does_not_end_the_refusal_of_a_fixed_identifier() {
 
 #[test]
 fn the_reconnect_of_a_neighbour_does_not_end_failed_handshakes() {
-    let mut lab = Lab::new();
+    let mut lab = Fixture::new();
     let neighbour = ("neighbour", "lab", 1);
     lab.connect(neighbour);
     (0..3).for_each(|_| lab.fail_handshake(1));
@@ -297,7 +300,7 @@ fn the_reconnect_of_a_neighbour_does_not_end_failed_handshakes() {
 
 #[test]
 fn attempts_with_a_foreign_identifier_end_only_with_a_login_and_spare_its_owner() {
-    let mut lab = Lab::new();
+    let mut lab = Fixture::new();
     lab.connect(("a", "alice", 1));
     lab.activity.devices.on_denied("a", 0x87, "no rule", lab.now_ms);
     lab.close(("a", "alice", 1), 0, 0, UnspecifiedError);
@@ -311,11 +314,11 @@ fn attempts_with_a_foreign_identifier_end_only_with_a_login_and_spare_its_owner(
 
 #[test]
 fn the_return_of_a_crashed_node_does_not_end_the_absence_of_its_devices() {
-    let mut lab = Lab::new();
+    let mut lab = Fixture::new();
     lab.connect(("a", "alice", 1));
     assert_eq!(DeviceView { reachable: &[], ..lab.view() }.problem_count(), 1);
-    let page = lab.activity.export(&mut Cursor::default());
-    lab.activity = Activity::new(NodeId(1), 2, TABLE_BYTES_MAX);
+    let page = lab.activity.export(&mut SyncCursor::default());
+    lab.activity = ActivityTracker::new(NodeId(1), 2, TABLE_BYTES_MAX);
     lab.activity.import(&page).expect("intact");
     assert_eq!(lab.cause("a"), "node 1 has crashed, and the device has not reconnected");
     lab.connect(("a", "alice", 1));
@@ -324,7 +327,7 @@ fn the_return_of_a_crashed_node_does_not_end_the_absence_of_its_devices() {
 
 #[test]
 fn numbered_devices_with_one_user_and_address_do_not_hide_each_other() {
-    let mut lab = Lab::new();
+    let mut lab = Fixture::new();
     lab.session(("probe-1", "lab", 1), 20, 0, UnspecifiedError);
     lab.refuse(("probe-2", "lab", 1));
     lab.session(("probe-3", "lab", 1), 20, 0, UnspecifiedError);
@@ -336,7 +339,7 @@ fn numbered_devices_with_one_user_and_address_do_not_hide_each_other() {
 
 #[test]
 fn failed_handshakes_join_the_only_device_at_their_address() {
-    let mut lab = Lab::new();
+    let mut lab = Fixture::new();
     lab.session(("a", "alice", 1), 20, 0, UnspecifiedError);
     (0..3).for_each(|_| lab.fail_handshake(1));
     assert_eq!(lab.rows(), "a handshake 1");
@@ -348,7 +351,7 @@ fn failed_handshakes_join_the_only_device_at_their_address() {
 
 #[test]
 fn only_a_missing_device_shows_a_failed_handshake_from_its_host() {
-    let mut lab = Lab::new();
+    let mut lab = Fixture::new();
     lab.session(("missing", "alice", 1), 20, 0, UnspecifiedError);
     lab.connect(("healthy", "bob", 1));
     lab.publish("healthy", "t", 20);
@@ -360,7 +363,7 @@ fn only_a_missing_device_shows_a_failed_handshake_from_its_host() {
 
 #[test]
 fn a_refusal_is_listed_with_the_device_and_user_that_caused_it() {
-    let mut lab = Lab::new();
+    let mut lab = Fixture::new();
     lab.session(("a", "alice", 1), 20, 0, UnspecifiedError);
     lab.connect(("b", "bob", 2));
     lab.refuse(("b", "alice", 1));
@@ -373,7 +376,7 @@ fn a_refusal_is_listed_with_the_device_and_user_that_caused_it() {
 #[test]
 fn a_repeated_denial_ends_soon_after_its_repair_but_a_single_one_stays() {
     for (denials, remaining) in [(1, "a denied 1"), (5, "")] {
-        let mut lab = Lab::new();
+        let mut lab = Fixture::new();
         lab.connect(("a", "alice", 1));
         for _ in 0..denials {
             lab.activity.devices.on_denied("a", 0x87, "no rule", lab.now_ms);
@@ -393,10 +396,13 @@ fn identifiers_of_one_program_have_one_prefix() {
         ["auto-1B4E28BA-2FA1-11D2-883F-B9A761BDE3FB", "auto-F81D4FAE-7DEC-11D0-A765-00A0C91E6BF6"],
         ["3kTMd9Zx81kQpLmN02aBcD", "qqWErtYUioPAsdFGhj77xy"],
     ] {
-        let [one, other] = pair.map(Identifier::parse);
+        let [one, other] = pair.map(ParsedClientId::parse);
         assert!(one.prefix == other.prefix && one.may_be_random() && other.may_be_random(), "{pair:?}");
     }
     assert!(
-        !["freezer-12", "node-100", "logger"].map(Identifier::parse).iter().any(|one| one.may_be_random())
+        !["freezer-12", "node-100", "logger"]
+            .map(ParsedClientId::parse)
+            .iter()
+            .any(|one| one.may_be_random())
     );
 }

@@ -11,13 +11,13 @@ const CACHED_MAX: usize = 8;
 
 /// Open files, by name.
 #[derive(Debug, Default)]
-pub(super) struct Handles {
-    files: BTreeMap<String, Handle>,
+pub(super) struct OpenFiles {
+    files: BTreeMap<String, OpenFile>,
     uses: u64,
 }
 
 #[derive(Debug)]
-struct Handle {
+struct OpenFile {
     file: File,
     last_use: u64,
     /// Whether the file has unsynced writes. Closing it before the next fsync could hide a write
@@ -25,7 +25,7 @@ struct Handle {
     is_dirty: bool,
 }
 
-impl Handles {
+impl OpenFiles {
     /// The file called `name`. Opens it in `dir` if it is not open.
     pub(super) fn get(&mut self, dir: &Path, name: &str) -> io::Result<&File> {
         if !self.files.contains_key(name) {
@@ -71,18 +71,18 @@ impl Handles {
             self.files.remove(&oldest);
         }
         self.uses += 1;
-        self.files.insert(name.to_owned(), Handle { file, last_use: self.uses, is_dirty });
+        self.files.insert(name.to_owned(), OpenFile { file, last_use: self.uses, is_dirty });
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{CACHED_MAX, File, Handles};
+    use super::{CACHED_MAX, File, OpenFiles};
 
     #[test]
     fn cache_is_bounded_but_never_evicts_unsynced_files() {
         let dir = tempfile::tempdir().expect("a temporary folder");
-        let mut handles = Handles::default();
+        let mut handles = OpenFiles::default();
         let name = |number: usize| format!("{number}");
         for number in 0..3 * CACHED_MAX {
             handles.created(&name(number), File::create_new(dir.path().join(name(number))).expect("new"));

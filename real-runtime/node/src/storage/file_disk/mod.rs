@@ -5,10 +5,10 @@ mod handles;
 use crate::simulation;
 use crate::storage::dir_lock;
 use crate::storage::dir_lock::{DataDirError, DirLock};
-use crate::storage::inventory::Inventory;
+use crate::storage::inventory::FileInventory;
 use broker_core::internal::backlog::SegmentId;
 use broker_core::wal::disk::{Disk, DiskError, DiskErrorKind};
-use handles::Handles;
+use handles::OpenFiles;
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _};
@@ -33,13 +33,13 @@ pub struct FileDisk {
     folder: PathBuf,
     /// The directory itself, kept open for fsync. `None` until `prepare_for_writes` is called.
     dir_file: Option<File>,
-    open: Handles,
+    open: OpenFiles,
     /// `None` while the directory does not exist.
     lock: Option<DirLock>,
     /// Sends unlinked files to a background thread that closes them. The OS frees a file's blocks
     /// on the last close, which takes tens of milliseconds for a large file.
     closing: Option<Sender<File>>,
-    inventory: Option<Arc<Inventory>>,
+    inventory: Option<Arc<FileInventory>>,
 }
 
 impl FileDisk {
@@ -54,9 +54,9 @@ impl FileDisk {
     }
 
     /// Records the current files of the log, and keeps that inventory up to date from now on.
-    pub(crate) fn start_inventory(&mut self) -> io::Result<Arc<Inventory>> {
+    pub(crate) fn start_inventory(&mut self) -> io::Result<Arc<FileInventory>> {
         let names = self.list().map_err(io::Error::other)?;
-        Ok(self.inventory.insert(Arc::new(Inventory::new(&self.folder, &names)?)).clone())
+        Ok(self.inventory.insert(Arc::new(FileInventory::new(&self.folder, &names)?)).clone())
     }
 
     /// Like [`FileDisk::open`], but does not modify the directory. It is only created or modified
@@ -79,7 +79,7 @@ impl FileDisk {
         lock: fn(&Path) -> Result<DirLock, DataDirError>,
     ) -> Result<FileDisk, DataDirError> {
         let lock = if folder.is_dir() { Some(lock(folder)?) } else { None };
-        let (folder, open) = (folder.to_owned(), Handles::default());
+        let (folder, open) = (folder.to_owned(), OpenFiles::default());
         Ok(FileDisk { folder, dir_file: None, open, lock, closing: None, inventory: None })
     }
 
@@ -321,10 +321,10 @@ fn failed(call: &'static str, file: &str, error: &io::Error) -> DiskError {
 mod tests {
     use super::*;
     use broker_core::ids::{Lsn, NodeId};
-    use broker_core::wal::{DataId, Record, Snapshot, Wal, WalOptions, conformance};
+    use broker_core::wal::{DataDirId, Snapshot, Wal, WalOptions, WalRecord, conformance};
     use bytes::Bytes;
 
-    const OPTIONS: WalOptions = WalOptions { node: NodeId(1), data_id: DataId(7), segment_bytes: 4096 };
+    const OPTIONS: WalOptions = WalOptions { node: NodeId(1), data_id: DataDirId(7), segment_bytes: 4096 };
 
     #[test]
     fn file_disk_passes_the_conformance_suite() {
@@ -346,7 +346,7 @@ mod tests {
             for _ in 0..40 {
                 let lsn = wal.last_lsn().next();
                 let body = Bytes::from(vec![u8::try_from(lsn.0 % 256).unwrap(); 100]);
-                expected.push(Record { lsn, body });
+                expected.push(WalRecord { lsn, body });
                 wal.append(&expected[expected.len() - 1..]).unwrap();
                 wal.sync().unwrap();
             }

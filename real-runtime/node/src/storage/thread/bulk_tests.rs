@@ -1,11 +1,11 @@
 //! Counts the bulk work between the commits of a log whose write queue is never empty.
 
-use super::{DiskQueue, DiskQueueLimits, DiskThread, Shared, Storage};
-use crate::storage::memory::Memory;
+use super::{DiskQueue, DiskQueueLimits, DiskThread, SharedDiskState, Storage};
+use crate::storage::memory::MockDisk;
 use broker_core::ids::{Lsn, NodeId, WriteId};
-use broker_core::internal::backlog::{SegmentCompletion, SegmentId, SegmentPort, SegmentRequest};
+use broker_core::internal::backlog::{SegmentCompletion, SegmentId, SegmentIoQueues, SegmentRequest};
 use broker_core::wal::disk::{Disk, DiskError};
-use broker_core::wal::{DataId, Record, SLICE_BYTES, Scrub, Snapshot, Wal, WalOptions};
+use broker_core::wal::{DataDirId, SLICE_BYTES, ScrubState, Snapshot, Wal, WalOptions, WalRecord};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::sync::mpsc::{Sender, channel};
@@ -15,44 +15,44 @@ use std::time::Duration;
 
 const SEGMENT_BYTES: usize = 4 << 20;
 const OPTIONS: WalOptions =
-    WalOptions { node: NodeId(1), data_id: DataId(1), segment_bytes: SEGMENT_BYTES as u64 };
+    WalOptions { node: NodeId(1), data_id: DataDirId(1), segment_bytes: SEGMENT_BYTES as u64 };
 /// Allows for the header of a segment or snapshot.
 const DELAY_BYTES_MAX: usize = SLICE_BYTES + 1_024;
 
 /// A disk that measures bulk work, and requests the next commit during each sync of the log.
 #[derive(Clone, Default)]
 struct MeteredDisk {
-    files: Memory,
-    meter: Arc<Mutex<Meter>>,
+    files: MockDisk,
+    meter: Arc<Mutex<BulkWorkMeter>>,
 }
 
 #[derive(Default)]
-struct Meter {
-    traffic: Option<Traffic>,
+struct BulkWorkMeter {
+    traffic: Option<WriteTraffic>,
     /// The bytes read, and those written to files other than the log's segments, since the last commit.
     bulk_bytes: usize,
     bulk_bytes_max: usize,
     unsynced_files: BTreeSet<String>,
 }
 
-struct Traffic {
-    shared: Arc<Shared>,
+struct WriteTraffic {
+    shared: Arc<SharedDiskState>,
     next: u64,
     last: u64,
     record_bytes: usize,
     finished: Sender<()>,
 }
 
-impl Traffic {
+impl WriteTraffic {
     fn request_commit(&mut self) {
         self.next += 1;
-        let record = Record { lsn: Lsn(self.next), body: Bytes::from(vec![7; self.record_bytes]) };
+        let record = WalRecord { lsn: Lsn(self.next), body: Bytes::from(vec![7; self.record_bytes]) };
         DiskQueue { shared: self.shared.clone() }.persist(WriteId(self.next), vec![record], true);
     }
 }
 
 impl MeteredDisk {
-    fn meter(&self) -> MutexGuard<'_, Meter> {
+    fn meter(&self) -> MutexGuard<'_, BulkWorkMeter> {
         self.meter.lock().expect("the lock is not poisoned")
     }
 
@@ -72,7 +72,7 @@ impl MeteredDisk {
         if let Some(traffic) = meter.traffic.take_if(|traffic| traffic.next == traffic.last) {
             traffic.finished.send(()).expect("the test waits");
         }
-        meter.traffic.iter_mut().for_each(Traffic::request_commit);
+        meter.traffic.iter_mut().for_each(WriteTraffic::request_commit);
     }
 
     /// Runs `commits` commits back to back, after `request` has queued bulk work. Returns the completions that
@@ -91,14 +91,14 @@ impl MeteredDisk {
         let (mut queue, thread) = DiskThread::start(wal, limits).expect("a thread");
         let (finished, end) = channel();
         let shared = queue.shared.clone();
-        let mut traffic = Traffic { shared, next, last: next + commits, record_bytes, finished };
+        let mut traffic = WriteTraffic { shared, next, last: next + commits, record_bytes, finished };
         traffic.request_commit();
         request(&mut queue);
-        *meter = Meter { traffic: Some(traffic), ..Meter::default() };
+        *meter = BulkWorkMeter { traffic: Some(traffic), ..BulkWorkMeter::default() };
         drop(meter);
         end.recv_timeout(Duration::from_secs(60)).expect("the commits finish");
         let completions = queue.poll(&mut Context::from_waker(Waker::noop())).expect("the disk works");
-        let mut port = SegmentPort::default();
+        let mut port = SegmentIoQueues::default();
         queue.exchange_segments(&mut port);
         let bulk_bytes_max = self.meter().bulk_bytes_max;
         thread.close().expect("the disk works");
@@ -180,7 +180,7 @@ fn zeroing_keeps_up_with_large_commits() {
 /// A log without a spare, whose segment has space for three records of 10 kB.
 fn nearly_full(disk: &MeteredDisk) -> Wal<MeteredDisk> {
     let mut wal = Wal::open(disk.clone(), OPTIONS).expect("the disk works").0;
-    let record = Record { lsn: Lsn(1), body: Bytes::from(vec![7; SEGMENT_BYTES - 35_000]) };
+    let record = WalRecord { lsn: Lsn(1), body: Bytes::from(vec![7; SEGMENT_BYTES - 35_000]) };
     wal.append(&[record]).and_then(|()| wal.sync()).expect("the disk works");
     wal
 }
@@ -202,7 +202,7 @@ fn a_commit_without_any_spare_zeroes_one_slice_or_its_own_size() {
         let mut disk = MeteredDisk::default();
         let mut wal = nearly_full(&disk);
         wal.enable_sliced_preallocation();
-        let record = |lsn| Record { lsn: Lsn(lsn), body: Bytes::from(vec![7; 10_000]) };
+        let record = |lsn| WalRecord { lsn: Lsn(lsn), body: Bytes::from(vec![7; 10_000]) };
         wal.append(&(2..2 + count).map(record).collect::<Vec<_>>()).expect("the disk works");
         let lengths = disk.segment_lengths();
         assert!(matches!(lengths[..], [_, short] if short.abs_diff(expected_bytes) < 4_000), "{lengths:?}");
@@ -217,7 +217,7 @@ fn a_snapshot_and_message_segments_are_written_in_slices_between_steady_commits(
     let content: Bytes = (0..=250).cycle().take(1 << 20).collect();
     let (snapshots, segments, delay_bytes) = disk.run(200, 10_000, |queue| {
         queue.snapshot(large_snapshot(Lsn(1)));
-        let mut port = SegmentPort::default();
+        let mut port = SegmentIoQueues::default();
         port.requests.extend(ids.map(|id| SegmentRequest::Write(id, content.clone())));
         queue.exchange_segments(&mut port);
     });
@@ -232,11 +232,11 @@ fn a_snapshot_and_message_segments_are_written_in_slices_between_steady_commits(
 fn the_scrub_reads_large_records_and_chunks_in_slices() {
     let mut disk = MeteredDisk::default();
     let mut wal = Wal::open(disk.clone(), OPTIONS).expect("the disk works").0;
-    let records = [1, 2].map(|lsn| Record { lsn: Lsn(lsn), body: Bytes::from(vec![7; 1 << 20]) });
+    let records = [1, 2].map(|lsn| WalRecord { lsn: Lsn(lsn), body: Bytes::from(vec![7; 1 << 20]) });
     wal.append(&records).and_then(|()| wal.store_snapshot(&large_snapshot(Lsn(1)))).expect("the disk works");
     let meter = disk.clone();
     let mut damaged_files = || {
-        let mut scrub = Scrub::default();
+        let mut scrub = ScrubState::default();
         meter.meter().bulk_bytes = 0;
         while wal.scrub(&mut scrub, &mut |_| {}).is_some() {
             assert!(std::mem::take(&mut meter.meter().bulk_bytes) <= SLICE_BYTES);

@@ -1,9 +1,9 @@
 //! Tests the disk thread with an in-memory disk.
 
-use super::{Completions, DiskQueue, DiskQueueLimits, DiskThread, Storage, StorageError};
-use crate::storage::memory::Memory;
+use super::{DiskQueue, DiskQueueLimits, DiskThread, Storage, StorageError, WriteCompletions};
+use crate::storage::memory::MockDisk;
 use broker_core::ids::{Lsn, NodeId, WriteId};
-use broker_core::wal::{DataId, Record, Snapshot, Wal, WalOptions};
+use broker_core::wal::{DataDirId, Snapshot, Wal, WalOptions, WalRecord};
 use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,11 +33,11 @@ struct Fixture {
 }
 
 impl Fixture {
-    fn new(disk: Memory, queue_bytes_max: u64) -> Self {
+    fn new(disk: MockDisk, queue_bytes_max: u64) -> Self {
         Fixture::with_delay(disk, queue_bytes_max, LAZY)
     }
 
-    fn with_delay(disk: Memory, queue_bytes_max: u64, sync_delay_max: Duration) -> Self {
+    fn with_delay(disk: MockDisk, queue_bytes_max: u64, sync_delay_max: Duration) -> Self {
         let wal = Wal::open(disk, options()).expect("the disk works").0;
         let bounds = DiskQueueLimits { queue_bytes_max, sync_delay_max };
         let (queue, thread) = DiskThread::start(wal, bounds).expect("a thread");
@@ -47,13 +47,13 @@ impl Fixture {
 
     fn write(&mut self, len: usize, urgent: bool) -> WriteId {
         self.next += 1;
-        let record = Record { lsn: Lsn(self.next), body: Bytes::from(vec![7; len]) };
+        let record = WalRecord { lsn: Lsn(self.next), body: Bytes::from(vec![7; len]) };
         self.queue.persist(WriteId(self.next), vec![record], urgent);
         WriteId(self.next)
     }
 
     /// Polls after each wake-up until there is a report, and returns it.
-    fn report(&mut self) -> Result<Completions, StorageError> {
+    fn report(&mut self) -> Result<WriteCompletions, StorageError> {
         let begun = Instant::now();
         loop {
             let reports = self.queue.poll(&mut Context::from_waker(&self.waker))?;
@@ -67,13 +67,13 @@ impl Fixture {
 }
 
 fn options() -> WalOptions {
-    WalOptions { node: NodeId(1), data_id: DataId(1), segment_bytes: 4096 }
+    WalOptions { node: NodeId(1), data_id: DataDirId(1), segment_bytes: 4096 }
 }
 
 #[test]
 fn muted_completion_wakes_the_task_when_unmuted() {
-    let mut fixture = Fixture::new(Memory::default(), 1 << 20);
-    assert_eq!(fixture.queue.poll(&mut Context::from_waker(&fixture.waker)), Ok(Completions::default()));
+    let mut fixture = Fixture::new(MockDisk::default(), 1 << 20);
+    assert_eq!(fixture.queue.poll(&mut Context::from_waker(&fixture.waker)), Ok(WriteCompletions::default()));
     // Report the completion from this thread, so that the order of events is fixed.
     let (shared, space) = (fixture.queue.shared.clone(), fixture.queue.room());
     fixture.thread.close().expect("the disk works");
@@ -87,7 +87,7 @@ fn muted_completion_wakes_the_task_when_unmuted() {
 
 #[test]
 fn queued_writes_share_one_sync() {
-    let disk = Memory::default();
+    let disk = MockDisk::default();
     let mut fixture = Fixture::new(disk.clone(), 1 << 20);
     disk.sync_gate.set(true);
     let first = fixture.write(10, true);
@@ -110,14 +110,14 @@ fn queued_writes_share_one_sync() {
 
 #[test]
 fn lazy_write_is_synced_by_its_deadline_or_with_an_urgent_write() {
-    let mut fixture = Fixture::new(Memory::default(), 1 << 20);
+    let mut fixture = Fixture::new(MockDisk::default(), 1 << 20);
     let begun = Instant::now();
     let lazy = fixture.write(10, false);
     assert_eq!(fixture.report().expect("the disk works").persisted, Some(lazy));
     assert!(begun.elapsed() >= LAZY, "a non-urgent write is delayed");
     fixture.thread.close().expect("the disk works");
     // The sync delay exceeds the test's timeout, so only the urgent write can trigger the sync.
-    let mut fixture = Fixture::with_delay(Memory::default(), 1 << 20, 2 * LONG);
+    let mut fixture = Fixture::with_delay(MockDisk::default(), 1 << 20, 2 * LONG);
     fixture.write(10, false);
     let urgent = fixture.write(10, true);
     assert_eq!(fixture.report().expect("the disk works").persisted, Some(urgent), "one sync covers both");
@@ -126,7 +126,7 @@ fn lazy_write_is_synced_by_its_deadline_or_with_an_urgent_write() {
 
 #[test]
 fn backpressure_lasts_until_the_queue_drains() {
-    let disk = Memory::default();
+    let disk = MockDisk::default();
     let mut fixture = Fixture::new(disk.clone(), 1_000);
     disk.sync_gate.set(true);
     fixture.write(10, true);
@@ -142,7 +142,7 @@ fn backpressure_lasts_until_the_queue_drains() {
 
 #[test]
 fn sync_failure_is_permanent() {
-    let disk = Memory::default();
+    let disk = MockDisk::default();
     let mut fixture = Fixture::new(disk.clone(), 1 << 20);
     disk.broken.store(true, Ordering::SeqCst);
     fixture.write(10, true);
@@ -154,7 +154,7 @@ fn sync_failure_is_permanent() {
 
 #[test]
 fn queued_writes_and_snapshot_are_recovered_after_close() {
-    let disk = Memory::default();
+    let disk = MockDisk::default();
     let mut fixture = Fixture::new(disk.clone(), 1 << 20);
     for _ in 0..5 {
         fixture.write(10, false);
@@ -177,7 +177,7 @@ fn queued_writes_and_snapshot_are_recovered_after_close() {
 
 #[test]
 fn writes_wait_in_order_until_disk_space_is_available() {
-    let disk = Memory::default();
+    let disk = MockDisk::default();
     let mut fixture = Fixture::new(disk.clone(), 1 << 20);
     disk.full.store(true, Ordering::SeqCst);
     // One log segment fits three 1,000-byte records plus the 10-byte record, but not a fourth large

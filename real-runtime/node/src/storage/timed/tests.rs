@@ -1,10 +1,10 @@
-//! Tests `TimedStorage` with an in-memory disk and a simulated clock.
+//! Tests `SimulatedLatencyStorage` with an in-memory disk and a simulated clock.
 
-use super::{Completions, DiskQueueLimits, Storage, StorageError, TimedStorage};
-use crate::storage::memory::Memory;
+use super::{DiskQueueLimits, SimulatedLatencyStorage, Storage, StorageError, WriteCompletions};
+use crate::storage::memory::MockDisk;
 use crate::util::tasks::run_in_virtual_time;
 use broker_core::ids::{Lsn, NodeId, WriteId};
-use broker_core::wal::{DataId, Record, Snapshot, Wal, WalOptions};
+use broker_core::wal::{DataDirId, Snapshot, Wal, WalOptions, WalRecord};
 use bytes::Bytes;
 use std::future::poll_fn;
 use std::sync::atomic::Ordering;
@@ -16,26 +16,26 @@ const SYNC: Duration = Duration::from_millis(10);
 const LAZY: Duration = Duration::from_millis(100);
 
 struct Fixture {
-    storage: TimedStorage<Memory>,
+    storage: SimulatedLatencyStorage<MockDisk>,
     next: u64,
 }
 
 impl Fixture {
-    fn new(disk: Memory, queue_bytes_max: u64) -> Self {
-        let options = WalOptions { node: NodeId(1), data_id: DataId(1), segment_bytes: 4096 };
+    fn new(disk: MockDisk, queue_bytes_max: u64) -> Self {
+        let options = WalOptions { node: NodeId(1), data_id: DataDirId(1), segment_bytes: 4096 };
         let wal = Wal::open(disk, options).expect("the disk works").0;
         let bounds = DiskQueueLimits { queue_bytes_max, sync_delay_max: LAZY };
-        Fixture { storage: TimedStorage::new(wal, bounds, || SYNC), next: 0 }
+        Fixture { storage: SimulatedLatencyStorage::new(wal, bounds, || SYNC), next: 0 }
     }
 
     fn write(&mut self, len: usize, urgent: bool) {
         self.next += 1;
-        let record = Record { lsn: Lsn(self.next), body: Bytes::from(vec![7; len]) };
+        let record = WalRecord { lsn: Lsn(self.next), body: Bytes::from(vec![7; len]) };
         self.storage.persist(WriteId(self.next), vec![record], urgent);
     }
 
     /// Waits until the storage reports completed writes or snapshots, or an error.
-    async fn report(&mut self) -> Result<Completions, StorageError> {
+    async fn report(&mut self) -> Result<WriteCompletions, StorageError> {
         poll_fn(|context| match self.storage.poll(context) {
             Ok(reports) if reports.is_empty() => Poll::Pending,
             result => Poll::Ready(result),
@@ -57,7 +57,7 @@ fn elapsed(since: Instant) -> Duration {
 #[test]
 fn writes_during_a_sync_are_batched_into_the_next() {
     run_in_virtual_time(async {
-        let disk = Memory::default();
+        let disk = MockDisk::default();
         let mut fixture = Fixture::new(disk.clone(), 1 << 20);
         let (begun, before) = (Instant::now(), disk.syncs.load(Ordering::SeqCst));
         fixture.write(10, true);
@@ -74,7 +74,7 @@ fn writes_during_a_sync_are_batched_into_the_next() {
 #[test]
 fn lazy_write_is_synced_by_its_deadline_or_with_an_urgent_write() {
     run_in_virtual_time(async {
-        let mut fixture = Fixture::new(Memory::default(), 1 << 20);
+        let mut fixture = Fixture::new(MockDisk::default(), 1 << 20);
         let begun = Instant::now();
         fixture.write(10, false);
         assert_eq!((fixture.persisted().await, elapsed(begun)), (Some(1), LAZY + SYNC));
@@ -87,7 +87,7 @@ fn lazy_write_is_synced_by_its_deadline_or_with_an_urgent_write() {
 #[test]
 fn snapshot_waits_for_its_records_to_be_durable() {
     run_in_virtual_time(async {
-        let disk = Memory::default();
+        let disk = MockDisk::default();
         let mut fixture = Fixture::new(disk.clone(), 1 << 20);
         fixture.write(10, false);
         fixture.storage.snapshot(Snapshot { upto: Lsn(1), chunks: vec![Bytes::from_static(b"state")] });
@@ -101,7 +101,7 @@ fn snapshot_waits_for_its_records_to_be_durable() {
 #[test]
 fn backpressure_lasts_until_the_queue_drains() {
     run_in_virtual_time(async {
-        let mut fixture = Fixture::new(Memory::default(), 1_000);
+        let mut fixture = Fixture::new(MockDisk::default(), 1_000);
         fixture.write(10, true);
         assert!(!fixture.storage.is_full());
         fixture.write(2_000, true);
@@ -113,7 +113,7 @@ fn backpressure_lasts_until_the_queue_drains() {
 #[test]
 fn sync_failure_is_permanent() {
     run_in_virtual_time(async {
-        let disk = Memory::default();
+        let disk = MockDisk::default();
         let mut fixture = Fixture::new(disk.clone(), 1 << 20);
         disk.broken.store(true, Ordering::SeqCst);
         for _ in 0..2 {
@@ -126,7 +126,7 @@ fn sync_failure_is_permanent() {
 #[test]
 fn writes_wait_in_order_until_disk_space_is_available() {
     run_in_virtual_time(async {
-        let disk = Memory::default();
+        let disk = MockDisk::default();
         let mut fixture = Fixture::new(disk.clone(), 1 << 20);
         disk.full.store(true, Ordering::SeqCst);
         // One log segment fits three 1,000-byte records plus the 10-byte record, but not a fourth

@@ -3,7 +3,7 @@
 
 use super::{IdleSockets, ParkOutcome};
 use crate::transport::SecureStream;
-use crate::transport::admission::Permit;
+use crate::transport::admission::ConnectionPermit;
 use crate::transport::io_threads;
 use broker_core::ids::ConnId;
 use rustix::buffer::spare_capacity;
@@ -25,7 +25,7 @@ pub(crate) struct EpollIdleSockets {
     epoll: AsyncFd<OwnedFd>,
     sockets: BTreeMap<ConnId, net::TcpStream>,
     /// The permits by which parked connections keep counting towards the connection limits.
-    permits: BTreeMap<ConnId, Permit>,
+    permits: BTreeMap<ConnId, ConnectionPermit>,
     events: Vec<epoll::Event>,
 }
 

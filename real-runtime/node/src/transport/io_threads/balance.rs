@@ -27,13 +27,13 @@ const COOLDOWN_SAMPLES: u32 = 25;
 
 /// The state of the load balancer.
 #[derive(Debug)]
-pub(super) struct Balance {
+pub(super) struct LoadBalancer {
     node_thread: CpuUsage,
     io_threads: Vec<CpuUsage>,
-    state: State,
+    state: OffloadState,
     /// Number of CPU usage samples to wait before retrying, the next time offloading is disabled.
     backoff: u32,
-    latest: Option<Migration>,
+    latest: Option<MigrationQuota>,
     /// Whether a migration has overshot, moving so many sockets that the imbalance reversed. If so,
     /// the number of sockets per migration is halved with each sample instead of doubled.
     is_narrowed: bool,
@@ -42,7 +42,7 @@ pub(super) struct Balance {
 
 /// Whether offloading is active.
 #[derive(Clone, Copy, Debug)]
-enum State {
+enum OffloadState {
     /// Only the node's thread serves sockets. Offloading is not retried for `backoff` samples.
     Disabled { backoff: u32 },
     /// Offloading is active. `low_samples` counts the consecutive samples below
@@ -60,23 +60,23 @@ struct CpuUsage {
 
 /// How many sockets may migrate before the next sample, and in which direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Migration {
-    pub(super) direction: Direction,
+pub(super) struct MigrationQuota {
+    pub(super) direction: MigrationDirection,
     pub(super) count: u32,
 }
 
 /// Direction of a migration: to or from the I/O thread with this index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Direction {
+pub(super) enum MigrationDirection {
     To(usize),
     From(usize),
 }
 
-impl Balance {
+impl LoadBalancer {
     pub(super) fn new() -> Self {
         let (node_thread, io_threads, latest, is_narrowed, cooldown) = Default::default();
-        let state = State::Disabled { backoff: 0 };
-        Balance {
+        let state = OffloadState::Disabled { backoff: 0 };
+        LoadBalancer {
             node_thread,
             io_threads,
             state,
@@ -89,7 +89,7 @@ impl Balance {
 
     /// Takes a sample, `time` after the previous one, and plans the next migration. `node_thread`
     /// and `io_threads` are the threads' cumulative CPU times, zero for a thread not yet started.
-    /// `left` is the number of sockets that the previous [`Migration`] allowed but that did not
+    /// `left` is the number of sockets that the previous [`MigrationQuota`] allowed but that did not
     /// move.
     ///
     /// The number of sockets to migrate doubles with each sample until the imbalance reverses, and
@@ -101,7 +101,7 @@ impl Balance {
         node_thread: Duration,
         io_threads: &[Duration],
         left: u32,
-    ) -> Option<Migration> {
+    ) -> Option<MigrationQuota> {
         self.node_thread.add(time, node_thread);
         self.io_threads.resize(io_threads.len(), CpuUsage::default());
         self.io_threads.iter_mut().zip(io_threads).for_each(|(usage, used)| usage.add(time, *used));
@@ -133,46 +133,48 @@ impl Balance {
                 (count / 2).max(1)
             }
         };
-        self.latest = Some(Migration { direction, count });
+        self.latest = Some(MigrationQuota { direction, count });
         self.latest
     }
 
     fn change_state(&mut self) {
         let all = self.node_thread.share + self.io_threads.iter().map(|usage| usage.share).sum::<f64>();
         self.state = match self.state {
-            State::Disabled { backoff: 0 } if self.node_thread.share >= SATURATED_USAGE => {
-                State::Enabled { low_samples: 0 }
+            OffloadState::Disabled { backoff: 0 } if self.node_thread.share >= SATURATED_USAGE => {
+                OffloadState::Enabled { low_samples: 0 }
             }
-            State::Disabled { backoff } => State::Disabled { backoff: backoff.saturating_sub(1) },
-            State::Enabled { .. } if all >= WORTHWHILE_USAGE_MIN => {
+            OffloadState::Disabled { backoff } => {
+                OffloadState::Disabled { backoff: backoff.saturating_sub(1) }
+            }
+            OffloadState::Enabled { .. } if all >= WORTHWHILE_USAGE_MIN => {
                 self.backoff = 0;
-                State::Enabled { low_samples: 0 }
+                OffloadState::Enabled { low_samples: 0 }
             }
-            State::Enabled { low_samples: TRIAL_SAMPLES } => {
+            OffloadState::Enabled { low_samples: TRIAL_SAMPLES } => {
                 let backoff = self.backoff;
                 (self.backoff, self.cooldown) =
                     ((2 * backoff).clamp(BACKOFF_SAMPLES_MIN, BACKOFF_SAMPLES_MAX), 0);
-                State::Disabled { backoff }
+                OffloadState::Disabled { backoff }
             }
-            State::Enabled { low_samples } => State::Enabled { low_samples: low_samples + 1 },
+            OffloadState::Enabled { low_samples } => OffloadState::Enabled { low_samples: low_samples + 1 },
         };
     }
 
     /// The direction in which sockets should migrate. `None` if the load is balanced, if there are
     /// no I/O threads, or if offloading is off and they are idle.
-    fn direction(&self) -> Option<Direction> {
+    fn direction(&self) -> Option<MigrationDirection> {
         let by_share = |one: &(usize, f64), other: &(usize, f64)| one.1.total_cmp(&other.1);
         let io_threads = || self.io_threads.iter().map(|usage| usage.share).enumerate();
         let (least, most) = (io_threads().min_by(by_share)?, io_threads().max_by(by_share)?);
         match self.state {
-            State::Disabled { .. } if most.1 > 0.0 => Some(Direction::From(most.0)),
-            State::Enabled { .. } if least.1 < BALANCED_RATIO * self.node_thread.share => {
-                Some(Direction::To(least.0))
+            OffloadState::Disabled { .. } if most.1 > 0.0 => Some(MigrationDirection::From(most.0)),
+            OffloadState::Enabled { .. } if least.1 < BALANCED_RATIO * self.node_thread.share => {
+                Some(MigrationDirection::To(least.0))
             }
-            State::Enabled { .. } if self.node_thread.share < BALANCED_RATIO * most.1 => {
-                Some(Direction::From(most.0))
+            OffloadState::Enabled { .. } if self.node_thread.share < BALANCED_RATIO * most.1 => {
+                Some(MigrationDirection::From(most.0))
             }
-            State::Disabled { .. } | State::Enabled { .. } => None,
+            OffloadState::Disabled { .. } | OffloadState::Enabled { .. } => None,
         }
     }
 }
@@ -186,15 +188,15 @@ impl CpuUsage {
 
 #[cfg(test)]
 mod tests {
-    use super::{Balance, Direction, Duration, SAMPLE_INTERVAL};
+    use super::{Duration, LoadBalancer, MigrationDirection, SAMPLE_INTERVAL};
 
     /// A simulated CPU load for testing the balancer. Each socket needs a fixed fraction of a core.
     /// Thread 0 is the node's thread, which needs `work` cores in addition to its sockets.
-    struct Threads {
+    struct SimulatedThreads {
         work: f64,
         sockets: Vec<Vec<f64>>,
         used: Vec<Duration>,
-        balance: Balance,
+        balance: LoadBalancer,
         /// Number of cores available to all threads together.
         cores: f64,
         moves: u32,
@@ -202,14 +204,14 @@ mod tests {
         offloaded_samples: u32,
     }
 
-    impl Threads {
+    impl SimulatedThreads {
         fn new(work: f64, sockets: Vec<Vec<f64>>) -> Self {
             let used = vec![Duration::ZERO; sockets.len()];
-            Threads {
+            SimulatedThreads {
                 work,
                 sockets,
                 used,
-                balance: Balance::new(),
+                balance: LoadBalancer::new(),
                 cores: 9.0,
                 moves: 0,
                 offloaded_samples: 0,
@@ -239,8 +241,8 @@ mod tests {
                     continue;
                 };
                 let (from, to) = match next.direction {
-                    Direction::To(thread) => (0, thread + 1),
-                    Direction::From(thread) => (thread + 1, 0),
+                    MigrationDirection::To(thread) => (0, thread + 1),
+                    MigrationDirection::From(thread) => (thread + 1, 0),
                 };
                 let count = self.sockets[from].len().min(next.count as usize);
                 let moving: Vec<f64> = self.sockets[from].drain(..count).collect();
@@ -254,10 +256,10 @@ mod tests {
 
     #[test]
     fn sockets_stay_while_one_thread_can_serve_them() {
-        let mut threads = Threads::new(0.1, vec![vec![0.007; 100], vec![]]);
+        let mut threads = SimulatedThreads::new(0.1, vec![vec![0.007; 100], vec![]]);
         threads.run(10);
         assert_eq!(threads.moves, 0);
-        let mut alone = Threads::new(0.5, vec![vec![0.01; 100]]);
+        let mut alone = SimulatedThreads::new(0.5, vec![vec![0.01; 100]]);
         alone.run(10);
         assert_eq!(alone.moves, 0, "there is no I/O thread");
     }
@@ -265,18 +267,19 @@ mod tests {
     #[test]
     fn load_is_balanced_quickly() {
         for count in [10, 100, 10_000] {
-            let mut threads = Threads::new(0.3, vec![vec![1.3 / f64::from(count); count as usize], vec![]]);
+            let mut threads =
+                SimulatedThreads::new(0.3, vec![vec![1.3 / f64::from(count); count as usize], vec![]]);
             let shares = threads.run(6);
             let (least, most) = (shares[0].min(shares[1]), shares[0].max(shares[1]));
             assert!(most - least < 0.15, "{count} sockets: {shares:?}");
         }
-        let shares = Threads::new(0.3, vec![vec![0.003; 700], vec![], vec![]]).run(20);
+        let shares = SimulatedThreads::new(0.3, vec![vec![0.003; 700], vec![], vec![]]).run(20);
         assert!(shares.iter().all(|share| (0.6..0.9).contains(share)), "{shares:?}");
     }
 
     #[test]
     fn sockets_return_when_an_io_thread_is_busier() {
-        let mut threads = Threads::new(0.3, vec![vec![0.01; 130], vec![]]);
+        let mut threads = SimulatedThreads::new(0.3, vec![vec![0.01; 130], vec![]]);
         threads.run(6);
         // The clients on the node's thread disconnect.
         threads.sockets[0].clear();
@@ -287,7 +290,7 @@ mod tests {
 
     #[test]
     fn all_sockets_return_when_one_thread_suffices() {
-        let mut threads = Threads::new(0.3, vec![vec![0.01; 130], vec![]]);
+        let mut threads = SimulatedThreads::new(0.3, vec![vec![0.01; 130], vec![]]);
         threads.run(6);
         threads.sockets.iter_mut().for_each(|sockets| sockets.truncate(20));
         threads.run(10);
@@ -296,7 +299,7 @@ mod tests {
 
     #[test]
     fn a_search_that_was_too_narrow_is_widened() {
-        let mut threads = Threads::new(0.3, vec![vec![0.1; 12], vec![]]);
+        let mut threads = SimulatedThreads::new(0.3, vec![vec![0.1; 12], vec![]]);
         threads.run(6);
         threads.sockets = vec![vec![0.001; 1_300], vec![]];
         let shares = threads.run(8);
@@ -305,7 +308,7 @@ mod tests {
 
     #[test]
     fn returning_load_is_rebalanced_without_backoff() {
-        let mut threads = Threads::new(0.3, vec![vec![0.01; 130], vec![]]);
+        let mut threads = SimulatedThreads::new(0.3, vec![vec![0.01; 130], vec![]]);
         threads.run(6);
         let sockets = std::mem::replace(&mut threads.sockets, vec![vec![], vec![]]);
         threads.run(5);
@@ -316,7 +319,7 @@ mod tests {
 
     #[test]
     fn offloading_backs_off_without_a_spare_core() {
-        let mut threads = Threads::new(0.3, vec![vec![0.01; 100], vec![]]);
+        let mut threads = SimulatedThreads::new(0.3, vec![vec![0.01; 100], vec![]]);
         threads.cores = 0.95;
         threads.run(600);
         assert!(threads.offloaded_samples < 150, "{} of 3,000 samples", threads.offloaded_samples);
@@ -324,7 +327,7 @@ mod tests {
 
     #[test]
     fn indivisible_load_rarely_oscillates() {
-        let mut threads = Threads::new(0.0, vec![vec![0.5; 3], vec![]]);
+        let mut threads = SimulatedThreads::new(0.0, vec![vec![0.5; 3], vec![]]);
         threads.run(60);
         assert!(threads.moves < 30, "{}", threads.moves);
     }

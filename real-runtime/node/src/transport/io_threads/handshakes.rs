@@ -3,12 +3,12 @@
 //! The listener's limits, timeouts and evictions stay on the node's thread. It cancels a handshake by
 //! dropping the future of [`HandshakeSender::run`].
 
-use super::pump::{Pump, ReadBuffer};
+use super::pump::{ReadBuffer, SocketPump};
 use super::transfer::Socket;
-use crate::transport::offload::pipe::Pipe;
+use crate::transport::offload::pipe::SocketPipe;
 use crate::transport::offload::wake_queue::WakeQueue;
 use crate::transport::stream::{OffloadedSocket, SecureStream};
-use crate::transport::tls::{AcceptError, Handshake, PendingPeer};
+use crate::transport::tls::{AcceptError, PendingPeer, ServerHandshake};
 use std::future::{Future as _, poll_fn};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -20,16 +20,16 @@ use tokio::sync::oneshot;
 use tokio::task::spawn_local;
 
 /// A new connection in transit to an I/O thread.
-pub(super) struct Request {
-    handshake: Handshake,
+pub(super) struct HandshakeRequest {
+    handshake: ServerHandshake,
     socket: net::TcpStream,
-    pipe: Arc<Pipe<Socket>>,
+    pipe: Arc<SocketPipe<Socket>>,
     reply: oneshot::Sender<Result<PendingPeer, AcceptError>>,
 }
 
 /// Sends handshakes to one I/O thread. The listeners' handshake pools bound the queue.
 pub(crate) struct HandshakeSender {
-    pub(super) requests: UnboundedSender<Request>,
+    pub(super) requests: UnboundedSender<HandshakeRequest>,
     pub(super) wake_queue: Rc<WakeQueue<Socket>>,
 }
 
@@ -37,16 +37,16 @@ impl HandshakeSender {
     /// Moves `socket` to the thread, and returns its proxy once `handshake` is complete.
     pub(crate) async fn run(
         self,
-        handshake: Handshake,
+        handshake: ServerHandshake,
         socket: TcpStream,
     ) -> Result<(OffloadedSocket, PendingPeer), AcceptError> {
         let ended = || AcceptError::Offload(io::Error::other("its task has ended; please report this bug"));
         let socket = socket.into_std().map_err(AcceptError::Offload)?;
-        let pipe = Pipe::<Socket>::new();
+        let pipe = SocketPipe::<Socket>::new();
         // Created first, so that a cancellation also ends a pump that has just started.
         let proxy = OffloadedSocket::new(pipe.clone(), self.wake_queue);
         let (reply, outcome) = oneshot::channel();
-        self.requests.send(Request { handshake, socket, pipe, reply }).map_err(|_| ended())?;
+        self.requests.send(HandshakeRequest { handshake, socket, pipe, reply }).map_err(|_| ended())?;
         let pending = outcome.await.map_err(|_| ended())??;
         Ok((proxy, pending))
     }
@@ -54,7 +54,7 @@ impl HandshakeSender {
 
 /// Starts a task for each request, on the I/O thread.
 pub(super) async fn serve(
-    mut requests: UnboundedReceiver<Request>,
+    mut requests: UnboundedReceiver<HandshakeRequest>,
     wake_queue: Rc<WakeQueue<Socket>>,
     read_buffer: ReadBuffer,
 ) {
@@ -63,8 +63,8 @@ pub(super) async fn serve(
     }
 }
 
-async fn perform(request: Request, wake_queue: Rc<WakeQueue<Socket>>, read_buffer: ReadBuffer) {
-    let Request { handshake, socket, pipe, mut reply } = request;
+async fn perform(request: HandshakeRequest, wake_queue: Rc<WakeQueue<Socket>>, read_buffer: ReadBuffer) {
+    let HandshakeRequest { handshake, socket, pipe, mut reply } = request;
     // Boxed, because the socket's registration can keep this task's waker, and so its allocation.
     let mut running = Box::pin(async move {
         let socket = TcpStream::from_std(socket).map_err(AcceptError::Offload)?;
@@ -76,7 +76,7 @@ async fn perform(request: Request, wake_queue: Rc<WakeQueue<Socket>>, read_buffe
     });
     let Some(outcome) = unless_cancelled.await else { return };
     let outcome = outcome.map(|(accepted, pending)| {
-        spawn_local(Pump::new(SecureStream::Accepted(accepted), pipe, wake_queue, read_buffer));
+        spawn_local(SocketPump::new(SecureStream::Accepted(accepted), pipe, wake_queue, read_buffer));
         pending
     });
     // Sending fails only after a cancellation, which the listener reports itself.

@@ -26,14 +26,16 @@ pub use super::stream::OffloadedSocket;
 pub(crate) use transfer::restore_returned_socket;
 
 use crate::transport::offload::OffloadPool;
-use crate::transport::offload::pipe::{Closure, PIPE_BYTES_MAX, Pipe, Side, SocketInTransit, lock};
+use crate::transport::offload::pipe::{
+    PIPE_BYTES_MAX, PipeCloseReason, PipeSide, SocketInTransit, SocketPipe, lock,
+};
 use crate::transport::offload::wake_queue::{Mailbox, WakeDispatcher, WakeQueue};
 use crate::transport::stream::SecureStream;
-use balance::{Balance, Direction, Migration, SAMPLE_INTERVAL};
+use balance::{LoadBalancer, MigrationDirection, MigrationQuota, SAMPLE_INTERVAL};
 use broker_core::time::Instant;
-use handshakes::{HandshakeSender, Request};
-use pick::Picker;
-use pump::{Pump, ReadBuffer};
+use handshakes::{HandshakeRequest, HandshakeSender};
+use pick::SocketPicker;
+use pump::{ReadBuffer, SocketPump};
 use rustix::time::{ClockId, clock_gettime};
 use std::cell::RefCell;
 use std::fmt;
@@ -60,11 +62,11 @@ const CPU_REPORT_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) struct IoThreads {
     threads_max: usize,
     threads: Vec<IoThread>,
-    balance: Balance,
+    balance: LoadBalancer,
     sampled_at: Instant,
-    next: Option<Migration>,
+    next: Option<MigrationQuota>,
     /// Selects which sockets to offload from the node's thread.
-    picker: Picker,
+    picker: SocketPicker,
     /// The number of offloaded handshakes, which selects the next thread.
     handshakes: usize,
 }
@@ -77,10 +79,10 @@ pub(crate) struct SharedIoThreads(Rc<RefCell<IoThreads>>);
 struct IoThread {
     wake_queue: Rc<WakeQueue<Socket>>,
     mailbox: Arc<Mailbox<Socket>>,
-    requests: UnboundedSender<Request>,
+    requests: UnboundedSender<HandshakeRequest>,
     used_ns: Arc<AtomicU64>,
     /// Selects which of this thread's sockets to move back.
-    picker: Picker,
+    picker: SocketPicker,
 }
 
 impl IoThreads {
@@ -90,7 +92,7 @@ impl IoThreads {
         IoThreads {
             threads_max,
             threads,
-            balance: Balance::new(),
+            balance: LoadBalancer::new(),
             sampled_at: now,
             next,
             picker,
@@ -98,9 +100,9 @@ impl IoThreads {
         }
     }
 
-    /// The `Picker` that selects sockets to migrate away from the thread that serves `stream`.
+    /// The `SocketPicker` that selects sockets to migrate away from the thread that serves `stream`.
     /// `None` if the socket cannot migrate.
-    fn picker_of(&mut self, stream: &SecureStream<TcpStream>) -> Option<&mut Picker> {
+    fn picker_of(&mut self, stream: &SecureStream<TcpStream>) -> Option<&mut SocketPicker> {
         match stream {
             SecureStream::Plain(..) | SecureStream::Accepted(_) => Some(&mut self.picker),
             SecureStream::Distant(proxy, _) => {
@@ -126,7 +128,7 @@ impl IoThreads {
         let count = self.next.map_or(0, |next| next.count);
         self.picker.plan(count);
         self.threads.iter_mut().for_each(|io_thread| io_thread.picker.plan(count));
-        if self.next.is_some_and(|next| next.direction == Direction::To(self.threads.len())) {
+        if self.next.is_some_and(|next| next.direction == MigrationDirection::To(self.threads.len())) {
             self.start_thread();
         }
     }
@@ -157,19 +159,19 @@ impl OffloadPool<SecureStream<TcpStream>> for IoThreads {
 
     fn take(&mut self, stream: &mut SecureStream<TcpStream>) -> bool {
         restore_returned_socket(stream);
-        let is_picked = self.picker_of(stream).is_some_and(Picker::picks);
+        let is_picked = self.picker_of(stream).is_some_and(SocketPicker::picks);
         let Some(next) = self.next.as_mut().filter(|next| is_picked && next.count > 0) else { return false };
         match (next.direction, &*stream) {
-            (Direction::To(thread), SecureStream::Plain(..) | SecureStream::Accepted(_)) => {
+            (MigrationDirection::To(thread), SecureStream::Plain(..) | SecureStream::Accepted(_)) => {
                 let io_thread = &self.threads[thread];
-                let pipe = Pipe::new();
+                let pipe = SocketPipe::new();
                 let proxy = OffloadedSocket::new(pipe.clone(), io_thread.wake_queue.clone());
                 let Some(socket) = replace_with_proxy(stream, proxy) else { return false };
                 io_thread.mailbox.send_socket(pipe, socket);
                 next.count -= 1;
                 true
             }
-            (Direction::From(thread), SecureStream::Distant(proxy, _))
+            (MigrationDirection::From(thread), SecureStream::Distant(proxy, _))
                 if proxy.is_served_by(&self.threads[thread].wake_queue) =>
             {
                 proxy.recall();
@@ -257,13 +259,13 @@ impl IoThread {
             }
         })?;
         is_started.recv().map_err(io::Error::other)??;
-        let wake_queue = WakeQueue::new(Side::Core, to_io_thread.clone());
+        let wake_queue = WakeQueue::new(PipeSide::Core, to_io_thread.clone());
         spawn_local(WakeDispatcher {
             wake_queue: wake_queue.clone(),
             from_other: to_core,
             on_socket: |_, _| {},
         });
-        Ok(IoThread { wake_queue, mailbox: to_io_thread, requests, used_ns, picker: Picker::default() })
+        Ok(IoThread { wake_queue, mailbox: to_io_thread, requests, used_ns, picker: SocketPicker::default() })
     }
 
     /// The CPU time that the thread has used.
@@ -282,20 +284,20 @@ impl Drop for IoThread {
 async fn serve(
     from_core: Arc<Mailbox<Socket>>,
     to_core: Arc<Mailbox<Socket>>,
-    requests: UnboundedReceiver<Request>,
+    requests: UnboundedReceiver<HandshakeRequest>,
     used_ns: Arc<AtomicU64>,
 ) {
-    let wake_queue = WakeQueue::new(Side::Socket, to_core);
+    let wake_queue = WakeQueue::new(PipeSide::Socket, to_core);
     let read_buffer: ReadBuffer = Rc::new(RefCell::new(vec![0; PIPE_BYTES_MAX].into()));
     spawn_local(handshakes::serve(requests, wake_queue.clone(), read_buffer.clone()));
     let on_socket = {
         let wake_queue = wake_queue.clone();
-        move |pipe: Arc<Pipe<Socket>>, unpack: SocketInTransit<Socket>| match unpack() {
+        move |pipe: Arc<SocketPipe<Socket>>, unpack: SocketInTransit<Socket>| match unpack() {
             Ok(socket) => {
-                spawn_local(Pump::new(socket, pipe, wake_queue.clone(), read_buffer.clone()));
+                spawn_local(SocketPump::new(socket, pipe, wake_queue.clone(), read_buffer.clone()));
             }
             Err(error) => {
-                lock(&pipe.inbound).end = Some(Closure::Failed(error.kind()));
+                lock(&pipe.inbound).end = Some(PipeCloseReason::Failed(error.kind()));
                 wake_queue.notify(&pipe);
             }
         }

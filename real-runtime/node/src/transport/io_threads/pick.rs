@@ -10,7 +10,7 @@ const PARTS: u32 = 4;
 
 /// Counts the sockets offered for migration and picks every nth.
 #[derive(Debug, Default)]
-pub(super) struct Picker {
+pub(super) struct SocketPicker {
     /// Number of times a socket was offered for migration since the last CPU usage sample.
     offers: u32,
     /// Number of candidate sockets to skip between two that are picked for migration.
@@ -19,12 +19,12 @@ pub(super) struct Picker {
     to_skip: u32,
 }
 
-impl Picker {
+impl SocketPicker {
     /// Prepares to pick `count` evenly spaced sockets for migration in the next sampling interval,
     /// assuming as many candidates as in the previous interval.
     pub(super) fn plan(&mut self, count: u32) {
         let distance = (self.offers / PARTS).checked_div(count).unwrap_or(0);
-        *self = Picker { gap: distance.saturating_sub(1), ..Picker::default() };
+        *self = SocketPicker { gap: distance.saturating_sub(1), ..SocketPicker::default() };
     }
 
     /// Counts one socket as a candidate for migration. Returns true if that socket should migrate.
@@ -38,12 +38,12 @@ impl Picker {
 
 #[cfg(test)]
 mod tests {
-    use super::Picker;
+    use super::SocketPicker;
 
     /// The positions of the first `count` sockets picked for migration, when `offers` candidates
     /// are offered per sampling interval.
     fn picked(offers: u32, count: u16) -> Vec<u32> {
-        let mut picker = Picker::default();
+        let mut picker = SocketPicker::default();
         assert!((0..offers).all(|_| picker.picks()));
         picker.plan(count.into());
         (0..offers).filter(|_| picker.picks()).take(count.into()).collect()

@@ -1,7 +1,9 @@
 //! Copies bytes between an offloaded socket and its pipe, on an I/O thread.
 
 use super::transfer::{Socket, pack};
-use crate::transport::offload::pipe::{Closure, HalfPipe, KEPT_BYTES_MAX, Pipe, Side, lock};
+use crate::transport::offload::pipe::{
+    HalfPipe, KEPT_BYTES_MAX, PipeCloseReason, PipeSide, SocketPipe, lock,
+};
 use crate::transport::offload::wake_queue::WakeQueue;
 use bytes::{Buf as _, Bytes};
 use std::cell::RefCell;
@@ -21,7 +23,7 @@ const READS_PER_POLL: usize = 4;
 pub(super) type ReadBuffer = Rc<RefCell<Box<[u8]>>>;
 
 /// The task that serves one offloaded socket.
-pub(super) struct Pump {
+pub(super) struct SocketPump {
     /// `None` once the socket has been returned to the node's thread.
     socket: Option<Socket>,
     end: PipeEnd,
@@ -29,21 +31,24 @@ pub(super) struct Pump {
 
 /// The I/O thread's end of the byte pipe between an offloaded socket and the node's thread.
 struct PipeEnd {
-    pipe: Arc<Pipe<Socket>>,
+    pipe: Arc<SocketPipe<Socket>>,
     wake_queue: Rc<WakeQueue<Socket>>,
     read_buffer: ReadBuffer,
     /// Bytes taken from the pipe but not yet written to the socket.
     writing: Bytes,
 }
 
-impl Pump {
+impl SocketPump {
     pub(super) fn new(
         socket: Socket,
-        pipe: Arc<Pipe<Socket>>,
+        pipe: Arc<SocketPipe<Socket>>,
         wake_queue: Rc<WakeQueue<Socket>>,
         read_buffer: ReadBuffer,
     ) -> Self {
-        Pump { socket: Some(socket), end: PipeEnd { pipe, wake_queue, read_buffer, writing: Bytes::new() } }
+        SocketPump {
+            socket: Some(socket),
+            end: PipeEnd { pipe, wake_queue, read_buffer, writing: Bytes::new() },
+        }
     }
 
     /// Returns the socket to the node's thread if no output is pending and neither direction has
@@ -64,9 +69,9 @@ impl Pump {
             }
             None => return true,
         }
-        outbound.end = Some(Closure::Returned);
+        outbound.end = Some(PipeCloseReason::Returned);
         drop(outbound);
-        lock(&pipe.inbound).end = Some(Closure::Returned);
+        lock(&pipe.inbound).end = Some(PipeCloseReason::Returned);
         wake_queue.notify(pipe);
         true
     }
@@ -79,7 +84,7 @@ impl PipeEnd {
             if self.writing.is_empty() {
                 let mut half = lock(&self.pipe.outbound);
                 if half.buffer.is_empty() {
-                    let is_last = half.end == Some(Closure::ShutdownRequested);
+                    let is_last = half.end == Some(PipeCloseReason::ShutdownRequested);
                     drop(half);
                     return self.poll_flush(socket, is_last, context);
                 }
@@ -118,7 +123,7 @@ impl PipeEnd {
             return socket.poll_flush(context);
         }
         ready!(socket.as_mut().poll_shutdown(context))?;
-        lock(&self.pipe.outbound).end = Some(Closure::ShutdownComplete);
+        lock(&self.pipe.outbound).end = Some(PipeCloseReason::ShutdownComplete);
         self.wake_queue.notify(&self.pipe);
         Poll::Ready(Ok(()))
     }
@@ -143,9 +148,9 @@ impl PipeEnd {
             let mut half = lock(&self.pipe.inbound);
             match result {
                 Ok(()) if !read.filled().is_empty() => half.buffer.extend_from_slice(read.filled()),
-                Ok(()) => half.end = Some(Closure::ShutdownRequested),
+                Ok(()) => half.end = Some(PipeCloseReason::ShutdownRequested),
                 Err(error) => {
-                    half.end = Some(Closure::Failed(error.kind()));
+                    half.end = Some(PipeCloseReason::Failed(error.kind()));
                     half.error = Some(error);
                 }
             }
@@ -165,23 +170,23 @@ impl PipeEnd {
     }
 }
 
-impl Future for Pump {
+impl Future for SocketPump {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let pump = &mut *self;
         let (Some(socket), end) = (&mut pump.socket, &mut pump.end) else { return Poll::Ready(()) };
-        end.pipe.register_waker(Side::Socket, context);
+        end.pipe.register_waker(PipeSide::Socket, context);
         // Read before sending, so that the bytes written just before the drop are sent too.
         let is_proxy_dropped = end.pipe.is_proxy_dropped.load(Ordering::Acquire);
-        let has_failed = |half: &HalfPipe| matches!(half.end, Some(Closure::Failed(_)));
+        let has_failed = |half: &HalfPipe| matches!(half.end, Some(PipeCloseReason::Failed(_)));
         let mut is_all_sent = false;
         if !has_failed(&lock(&end.pipe.outbound)) {
             match end.poll_send(socket, context) {
                 Poll::Ready(Ok(())) => is_all_sent = true,
                 Poll::Ready(Err(error)) => {
                     let mut half = lock(&end.pipe.outbound);
-                    (half.end, half.taken) = (Some(Closure::Failed(error.kind())), 0);
+                    (half.end, half.taken) = (Some(PipeCloseReason::Failed(error.kind())), 0);
                     half.buffer.clear();
                     drop(half);
                     end.writing = Bytes::new();
@@ -212,7 +217,7 @@ impl Future for Pump {
     }
 }
 
-impl Drop for Pump {
+impl Drop for SocketPump {
     /// Ends both directions of the pipe, so that the client connection does not wait forever for
     /// this dropped task.
     fn drop(&mut self) {
@@ -220,12 +225,12 @@ impl Drop for Pump {
         if pipe.is_proxy_dropped.load(Ordering::Acquire) {
             return;
         }
-        let aborted = Some(Closure::Failed(io::ErrorKind::ConnectionAborted));
+        let aborted = Some(PipeCloseReason::Failed(io::ErrorKind::ConnectionAborted));
         let mut half = lock(&pipe.inbound);
         half.end = half.end.or(aborted);
         drop(half);
         let mut half = lock(&pipe.outbound);
-        half.end = half.end.filter(|end| *end != Closure::ShutdownRequested).or(aborted);
+        half.end = half.end.filter(|end| *end != PipeCloseReason::ShutdownRequested).or(aborted);
         drop(half);
         wake_queue.notify(pipe);
     }

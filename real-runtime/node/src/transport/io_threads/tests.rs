@@ -1,10 +1,10 @@
 use super::{
-    Direction, IoThread, IoThreads, Migration, OffloadPool as _, PIPE_BYTES_MAX, SecureStream,
+    IoThread, IoThreads, MigrationDirection, MigrationQuota, OffloadPool as _, PIPE_BYTES_MAX, SecureStream,
     restore_returned_socket,
 };
 use crate::certs;
 use crate::certs::CertsArgs;
-use crate::transport::tls::{Keys, trust};
+use crate::transport::tls::{TlsKeys, trust};
 use crate::transport::{IdleSockets as _, ParkOutcome};
 use crate::transport::{Listener as _, TokioNet};
 use crate::transport::{SecureListener, SecureNet};
@@ -44,7 +44,7 @@ fn take(stream: &mut SecureStream<TcpStream>) -> IoThreads {
 impl IoThreads {
     /// Moves the socket of `stream` to the first thread.
     fn offload(&mut self, stream: &mut SecureStream<TcpStream>) {
-        self.next = Some(Migration { direction: Direction::To(0), count: 1 });
+        self.next = Some(MigrationQuota { direction: MigrationDirection::To(0), count: 1 });
         assert!(self.take(stream));
         assert!(matches!(stream, SecureStream::Distant(..)));
     }
@@ -52,7 +52,7 @@ impl IoThreads {
     /// Asks the I/O thread to give the socket of `stream` back. The socket moves asynchronously
     /// while the connection stays in use.
     fn recall(&mut self, stream: &mut SecureStream<TcpStream>) {
-        self.next = Some(Migration { direction: Direction::From(0), count: 1 });
+        self.next = Some(MigrationQuota { direction: MigrationDirection::From(0), count: 1 });
         assert!(!self.take(stream));
         assert_eq!(self.next.map(|next| next.count), Some(0));
     }
@@ -67,7 +67,7 @@ fn tls_connection_migrates_with_its_session_state() {
         let dir = folder.path().display();
         let text = format!("[tls]\ncertificate = \"{dir}/b.crt\"\nkey = \"{dir}/b.key\"\n");
         let config: Config = toml::from_str(&text).expect("options");
-        let net = SecureNet::new(TokioNet, Keys::load(&config).expect("certificates"));
+        let net = SecureNet::new(TokioNet, TlsKeys::load(&config).expect("certificates"));
         let handshake_timeout = Duration::from_secs(10);
         let any = "127.0.0.1:0".parse().expect("an address");
         let mut listener = net.bind_for_clients(any, handshake_timeout).await.expect("a port");
@@ -247,7 +247,7 @@ impl TlsFixture {
         let [ca, certificate, key] = &paths;
         let text = format!("[tls]\ncertificate = {certificate:?}\nkey = {key:?}\nclient_ca = {ca:?}\n");
         let config: Config = toml::from_str(&text).expect("options");
-        let net = SecureNet::new(TokioNet, Keys::load(&config).expect("certificates"));
+        let net = SecureNet::new(TokioNet, TlsKeys::load(&config).expect("certificates"));
         let any = "127.0.0.1:0".parse().expect("an address");
         let listener = net.bind_for_clients(any, handshake_timeout).await.expect("a port");
         net.io_threads().enable(1, Instant::ZERO);

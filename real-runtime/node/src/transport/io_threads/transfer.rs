@@ -1,10 +1,10 @@
 //! Moves a socket between threads. A socket is registered with one thread's runtime, so it must be
 //! deregistered and registered again.
 
-use crate::transport::admission::Permit;
+use crate::transport::admission::ConnectionPermit;
 use crate::transport::offload::pipe::SocketInTransit;
 use crate::transport::stream::{OffloadedSocket, SecureStream};
-use crate::transport::tls::Accepted;
+use crate::transport::tls::AcceptedConnection;
 use socket2::{Domain, Type};
 use std::io;
 use tokio::net::TcpStream;
@@ -16,7 +16,7 @@ pub(super) type Socket = SecureStream<TcpStream>;
 /// stream as the error if its kind cannot migrate or no file descriptor is available.
 pub(super) fn pack(
     stream: SecureStream<TcpStream>,
-) -> Result<(SocketInTransit<Socket>, Option<Permit>), SecureStream<TcpStream>> {
+) -> Result<(SocketInTransit<Socket>, Option<ConnectionPermit>), SecureStream<TcpStream>> {
     match stream {
         SecureStream::Plain(socket, permit) => {
             let socket = socket.into_std();
@@ -26,13 +26,13 @@ pub(super) fn pack(
             let Ok(placeholder_socket) = placeholder_socket() else {
                 return Err(SecureStream::Accepted(accepted));
             };
-            let Accepted { mut stream, identity, permit } = *accepted;
+            let AcceptedConnection { mut stream, identity, permit } = *accepted;
             // A TLS stream must always contain a socket, so it holds a placeholder while its real
             // socket is deregistered.
             let socket = std::mem::replace(&mut stream.get_mut().0.stream, placeholder_socket).into_std();
             let unpack = move || {
                 stream.get_mut().0.stream = TcpStream::from_std(socket?)?;
-                Ok(SecureStream::Accepted(Box::new(Accepted { stream, identity, permit: None })))
+                Ok(SecureStream::Accepted(Box::new(AcceptedConnection { stream, identity, permit: None })))
             };
             Ok((Box::new(unpack), permit))
         }

@@ -18,24 +18,24 @@ pub(crate) const KEPT_BYTES_MAX: usize = 4 << 10;
 
 /// One of the two ends of a pipe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Side {
+pub(crate) enum PipeSide {
     /// The node's thread, which runs the connection.
     Core = 0,
     /// The I/O thread, which owns the socket.
     Socket = 1,
 }
 
-impl Side {
-    pub(crate) fn other(self) -> Side {
+impl PipeSide {
+    pub(crate) fn other(self) -> PipeSide {
         match self {
-            Side::Core => Side::Socket,
-            Side::Socket => Side::Core,
+            PipeSide::Core => PipeSide::Socket,
+            PipeSide::Socket => PipeSide::Core,
         }
     }
 }
 
 /// The state shared by an offloaded socket and its connection.
-pub(crate) struct Pipe<S> {
+pub(crate) struct SocketPipe<S> {
     /// Bytes from the client.
     pub(crate) inbound: Mutex<HalfPipe>,
     /// Bytes to the client.
@@ -57,14 +57,14 @@ pub(crate) struct HalfPipe {
     pub(crate) taken: usize,
     /// Whether the writing side is waiting for free capacity.
     pub(crate) is_writer_blocked: bool,
-    pub(crate) end: Option<Closure>,
+    pub(crate) end: Option<PipeCloseReason>,
     /// The cause of a failed read, until the connection takes it for its log message.
     pub(crate) error: Option<io::Error>,
 }
 
 /// How one direction of a pipe has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Closure {
+pub(crate) enum PipeCloseReason {
     /// The writer has shut down. No bytes follow those in the buffer.
     ShutdownRequested,
     /// The writer has shut down, and all bytes have been written to the socket.
@@ -83,12 +83,12 @@ struct WakeSlot {
     waker: Mutex<Waker>,
 }
 
-impl<S> Pipe<S> {
+impl<S> SocketPipe<S> {
     pub(crate) fn new() -> Arc<Self> {
         let slot =
             || WakeSlot { is_pending: AtomicBool::new(false), waker: Mutex::new(Waker::noop().clone()) };
         let (inbound, outbound, is_proxy_dropped, is_recalled, returned) = Default::default();
-        Arc::new(Pipe {
+        Arc::new(SocketPipe {
             inbound,
             outbound,
             is_proxy_dropped,
@@ -99,7 +99,7 @@ impl<S> Pipe<S> {
     }
 
     /// Registers the waker of the task on `side`.
-    pub(crate) fn register_waker(&self, side: Side, context: &Context<'_>) {
+    pub(crate) fn register_waker(&self, side: PipeSide, context: &Context<'_>) {
         let mut waker = lock(&self.wake_slots[side as usize].waker);
         if !waker.will_wake(context.waker()) {
             waker.clone_from(context.waker());
@@ -107,13 +107,13 @@ impl<S> Pipe<S> {
     }
 
     /// Marks a wake-up as pending for `side`. Returns false if one was already pending.
-    pub(crate) fn mark_pending(&self, side: Side) -> bool {
+    pub(crate) fn mark_pending(&self, side: PipeSide) -> bool {
         !self.wake_slots[side as usize].is_pending.swap(true, Ordering::AcqRel)
     }
 
     /// Wakes the task on `side` and clears the pending flag, so that later events queue a new
     /// wake-up.
-    pub(crate) fn wake(&self, side: Side) {
+    pub(crate) fn wake(&self, side: PipeSide) {
         let slot = &self.wake_slots[side as usize];
         slot.is_pending.swap(false, Ordering::AcqRel);
         lock(&slot.waker).wake_by_ref();

@@ -1,6 +1,6 @@
 //! The proxy stream that stands in for an offloaded socket on the node's thread.
 
-use super::pipe::{Closure, KEPT_BYTES_MAX, Pipe, Side, lock};
+use super::pipe::{KEPT_BYTES_MAX, PipeCloseReason, PipeSide, SocketPipe, lock};
 use super::wake_queue::WakeQueue;
 use crate::transport::tls::PeerIdentity;
 use bytes::{Buf as _, BytesMut};
@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// The connection's end of a pipe: a proxy for the offloaded socket. Once the socket has been
 /// returned, I/O is delegated to it directly.
 pub struct SocketProxy<S> {
-    pipe: Arc<Pipe<S>>,
+    pipe: Arc<SocketPipe<S>>,
     wake_queue: Rc<WakeQueue<S>>,
     returned_socket: Option<Box<S>>,
     /// Set if the I/O thread has performed the TLS handshake. Otherwise an identity moves with its socket.
@@ -24,7 +24,7 @@ pub struct SocketProxy<S> {
 }
 
 impl<S: Unpin> SocketProxy<S> {
-    pub(crate) fn new(pipe: Arc<Pipe<S>>, wake_queue: Rc<WakeQueue<S>>) -> Self {
+    pub(crate) fn new(pipe: Arc<SocketPipe<S>>, wake_queue: Rc<WakeQueue<S>>) -> Self {
         SocketProxy { pipe, wake_queue, returned_socket: None, identity: None }
     }
 
@@ -70,17 +70,19 @@ impl<S: AsyncRead + Unpin> AsyncRead for SocketProxy<S> {
         context: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.pipe.register_waker(Side::Core, context);
+        self.pipe.register_waker(PipeSide::Core, context);
         let mut half = lock(&self.pipe.inbound);
         if half.buffer.is_empty() {
             return match half.end {
-                Some(Closure::Returned) => {
+                Some(PipeCloseReason::Returned) => {
                     drop(half);
                     self.returned_socket()?.poll_read(context, into)
                 }
                 None => Poll::Pending,
-                Some(Closure::ShutdownRequested | Closure::ShutdownComplete) => Poll::Ready(Ok(())),
-                Some(Closure::Failed(kind)) => {
+                Some(PipeCloseReason::ShutdownRequested | PipeCloseReason::ShutdownComplete) => {
+                    Poll::Ready(Ok(()))
+                }
+                Some(PipeCloseReason::Failed(kind)) => {
                     Poll::Ready(Err(half.error.take().unwrap_or_else(|| kind.into())))
                 }
             };
@@ -111,16 +113,16 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for SocketProxy<S> {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.pipe.register_waker(Side::Core, context);
+        self.pipe.register_waker(PipeSide::Core, context);
         let mut half = lock(&self.pipe.outbound);
         match half.end {
             None => {}
-            Some(Closure::Returned) => {
+            Some(PipeCloseReason::Returned) => {
                 drop(half);
                 return self.returned_socket()?.poll_write_vectored(context, slices);
             }
-            Some(Closure::Failed(kind)) => return Poll::Ready(Err(kind.into())),
-            Some(Closure::ShutdownRequested | Closure::ShutdownComplete) => {
+            Some(PipeCloseReason::Failed(kind)) => return Poll::Ready(Err(kind.into())),
+            Some(PipeCloseReason::ShutdownRequested | PipeCloseReason::ShutdownComplete) => {
                 return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
             }
         }
@@ -153,18 +155,18 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for SocketProxy<S> {
 
     /// Ready once all bytes are written and the socket's write side is shut down.
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.pipe.register_waker(Side::Core, context);
+        self.pipe.register_waker(PipeSide::Core, context);
         let mut half = lock(&self.pipe.outbound);
         match half.end {
-            Some(Closure::Returned) => {
+            Some(PipeCloseReason::Returned) => {
                 drop(half);
                 self.returned_socket()?.poll_shutdown(context)
             }
-            Some(Closure::ShutdownComplete) => Poll::Ready(Ok(())),
-            Some(Closure::Failed(kind)) => Poll::Ready(Err(kind.into())),
-            Some(Closure::ShutdownRequested) => Poll::Pending,
+            Some(PipeCloseReason::ShutdownComplete) => Poll::Ready(Ok(())),
+            Some(PipeCloseReason::Failed(kind)) => Poll::Ready(Err(kind.into())),
+            Some(PipeCloseReason::ShutdownRequested) => Poll::Pending,
             None => {
-                half.end = Some(Closure::ShutdownRequested);
+                half.end = Some(PipeCloseReason::ShutdownRequested);
                 drop(half);
                 self.wake_queue.notify(&self.pipe);
                 Poll::Pending

@@ -1,7 +1,7 @@
 //! The wake queue between two threads, which lists the pipes that need the other side's attention.
 //! Wake-ups are batched, and skipped while an earlier one is still pending.
 
-use super::pipe::{Pipe, Side, SocketInTransit, lock};
+use super::pipe::{PipeSide, SocketInTransit, SocketPipe, lock};
 use std::cell::RefCell;
 use std::fmt;
 use std::future::Future;
@@ -21,8 +21,8 @@ pub(crate) struct Mailbox<S> {
 }
 
 struct MailboxState<S> {
-    ready_pipes: Vec<Arc<Pipe<S>>>,
-    sockets: Vec<(Arc<Pipe<S>>, SocketInTransit<S>)>,
+    ready_pipes: Vec<Arc<SocketPipe<S>>>,
+    sockets: Vec<(Arc<SocketPipe<S>>, SocketInTransit<S>)>,
     is_closed: bool,
     /// Wakes the receiving thread's [`WakeDispatcher`].
     waker: Waker,
@@ -48,7 +48,7 @@ impl<S> Mailbox<S> {
     }
 
     /// Hands a socket to the receiving thread.
-    pub(crate) fn send_socket(&self, pipe: Arc<Pipe<S>>, socket: SocketInTransit<S>) {
+    pub(crate) fn send_socket(&self, pipe: Arc<SocketPipe<S>>, socket: SocketInTransit<S>) {
         self.update(|state| state.sockets.push((pipe, socket)));
     }
 
@@ -60,21 +60,21 @@ impl<S> Mailbox<S> {
 
 /// One thread's sending end of the wake queue.
 pub(crate) struct WakeQueue<S> {
-    side: Side,
+    side: PipeSide,
     to_other: Arc<Mailbox<S>>,
     /// Pipes whose task on the other thread must be woken. They are sent to that thread in batches.
-    batch: RefCell<Vec<Arc<Pipe<S>>>>,
+    batch: RefCell<Vec<Arc<SocketPipe<S>>>>,
     dispatcher: RefCell<Waker>,
 }
 
 impl<S> WakeQueue<S> {
-    pub(crate) fn new(side: Side, to_other: Arc<Mailbox<S>>) -> Rc<WakeQueue<S>> {
+    pub(crate) fn new(side: PipeSide, to_other: Arc<Mailbox<S>>) -> Rc<WakeQueue<S>> {
         let (batch, dispatcher) = (RefCell::default(), RefCell::new(Waker::noop().clone()));
         Rc::new(WakeQueue { side, to_other, batch, dispatcher })
     }
 
     /// Queues a wake-up for the other side of `pipe`.
-    pub(crate) fn notify(&self, pipe: &Arc<Pipe<S>>) {
+    pub(crate) fn notify(&self, pipe: &Arc<SocketPipe<S>>) {
         if !pipe.mark_pending(self.side.other()) {
             return;
         }
@@ -107,7 +107,7 @@ pub(crate) struct WakeDispatcher<S, F> {
     pub(crate) on_socket: F,
 }
 
-impl<S, F: FnMut(Arc<Pipe<S>>, SocketInTransit<S>) + Unpin> Future for WakeDispatcher<S, F> {
+impl<S, F: FnMut(Arc<SocketPipe<S>>, SocketInTransit<S>) + Unpin> Future for WakeDispatcher<S, F> {
     type Output = ();
 
     /// Ready when the other thread has closed the mailbox.
@@ -140,14 +140,14 @@ impl<S> fmt::Debug for WakeQueue<S> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Mailbox, Pipe, Side, WAKE_BATCH_MAX, WakeQueue, lock};
+    use super::{Mailbox, PipeSide, SocketPipe, WAKE_BATCH_MAX, WakeQueue, lock};
 
     #[test]
     fn full_batch_is_handed_over_before_the_turn_ends() {
         let mailbox = Mailbox::<()>::new();
-        let wake_queue = WakeQueue::new(Side::Core, mailbox.clone());
+        let wake_queue = WakeQueue::new(PipeSide::Core, mailbox.clone());
         for batch in 1..=3 * WAKE_BATCH_MAX {
-            wake_queue.notify(&Pipe::new());
+            wake_queue.notify(&SocketPipe::new());
             assert_eq!(lock(&mailbox.state).ready_pipes.len(), batch - batch % WAKE_BATCH_MAX);
         }
     }

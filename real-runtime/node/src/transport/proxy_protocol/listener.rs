@@ -1,10 +1,10 @@
 //! A listener that may be behind load balancers. It strips the PROXY protocol header and reports
 //! the real client's address.
 
-use super::{Header, ProxyHeaderError, read_header, tlv};
+use super::{ProxyHeader, ProxyHeaderError, read_header, tlv};
 use crate::transport::handshake_pool::{HandshakeError, HandshakeLimits, HandshakePool};
 use crate::transport::{Listener, RejectedConnection, Stream};
-use quorate_common::config::{LoginPolicy, Network};
+use quorate_common::config::{IpNetwork, LoginPolicy};
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
@@ -19,26 +19,26 @@ where
     /// No proxies are configured, so the peer address is the client's.
     Direct(L),
     /// Connections from the configured proxies start with a PROXY protocol header.
-    Behind(Box<Proxied<L>>),
+    Behind(Box<ProxiedListener<L>>),
 }
 
 /// A listener with proxies in front of it.
-pub struct Proxied<L>
+pub struct ProxiedListener<L>
 where
     L: Listener + 'static,
     L::Stream: Stream,
 {
-    pool: HandshakePool<L, Outcome<L::Stream>>,
-    proxies: Rc<[Network]>,
+    pool: HandshakePool<L, HeaderResult<L::Stream>>,
+    proxies: Rc<[IpNetwork]>,
     login: LoginPolicy,
 }
 
 /// The result of a valid PROXY header, or `None` for a health check. A refused certificate is reported here,
 /// because the handshake pool's errors name the proxy's address instead of the client's.
-type Outcome<S> = Option<Result<Forwarded<S>, tlv::CertificateError>>;
+type HeaderResult<S> = Option<Result<ForwardedConnection<S>, tlv::CertificateError>>;
 
 /// A connection after its PROXY header.
-pub(in crate::transport) struct Forwarded<S> {
+pub(in crate::transport) struct ForwardedConnection<S> {
     pub(in crate::transport) stream: S,
     /// The user in the client certificate that the proxy has verified.
     pub(in crate::transport) user: Option<Box<str>>,
@@ -54,12 +54,12 @@ where
     pub(in crate::transport) fn new(
         listener: L,
         limits: HandshakeLimits,
-        proxies: &Rc<[Network]>,
+        proxies: &Rc<[IpNetwork]>,
         login: LoginPolicy,
     ) -> Self {
         match proxies.is_empty() && !login.requires_certificate {
             true => ProxyListener::Direct(listener),
-            false => ProxyListener::Behind(Box::new(Proxied {
+            false => ProxyListener::Behind(Box::new(ProxiedListener {
                 pool: HandshakePool::new(listener, limits),
                 proxies: proxies.clone(),
                 login,
@@ -70,11 +70,11 @@ where
     /// Like [`Listener::accept`], and also returns the user that the proxy reports.
     pub(in crate::transport) async fn accept_forwarded(
         &mut self,
-    ) -> io::Result<(Forwarded<L::Stream>, SocketAddr)> {
-        let Proxied { pool, proxies, login } = match self {
+    ) -> io::Result<(ForwardedConnection<L::Stream>, SocketAddr)> {
+        let ProxiedListener { pool, proxies, login } = match self {
             ProxyListener::Direct(listener) => {
                 let (stream, peer) = listener.accept().await?;
-                return Ok((Forwarded { stream, user: None }, peer));
+                return Ok((ForwardedConnection { stream, user: None }, peer));
             }
             ProxyListener::Behind(proxied) => &mut **proxied,
         };
@@ -82,16 +82,17 @@ where
         let begin = |mut stream, peer: SocketAddr, _| {
             let is_proxy = proxies.iter().any(|network| network.contains(peer.ip()));
             Ok(async move {
-                let Header { client, tlvs } = match is_proxy {
+                let ProxyHeader { client, tlvs } = match is_proxy {
                     true => read_header(&mut stream).await?,
                     false if login.requires_certificate => return Err(ProxyHeaderError::NotProxy),
-                    false => Header::from(Some(peer)),
+                    false => ProxyHeader::from(Some(peer)),
                 };
                 // A proxy's health check closes the connection without sending data.
                 if client.is_none() && !L::speaks(&stream).await {
                     return Ok((None, peer));
                 }
-                let forwarded = tlv::certified_user(&tlvs, login).map(|user| Forwarded { stream, user });
+                let forwarded =
+                    tlv::certified_user(&tlvs, login).map(|user| ForwardedConnection { stream, user });
                 Ok((Some(forwarded), client.unwrap_or(peer)))
             })
         };

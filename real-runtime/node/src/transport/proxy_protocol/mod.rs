@@ -27,16 +27,16 @@ const REST_BYTES_MAX: usize = 4 << 10;
 
 /// The contents of a PROXY header.
 #[derive(Default)]
-struct Header {
+struct ProxyHeader {
     /// `None` if the header has no IP address or the connection is empty, as with a health check.
     client: Option<SocketAddr>,
     /// The encoded TLVs of a version 2 header for a client.
     tlvs: Vec<u8>,
 }
 
-impl From<Option<SocketAddr>> for Header {
+impl From<Option<SocketAddr>> for ProxyHeader {
     fn from(client: Option<SocketAddr>) -> Self {
-        Header { client, tlvs: Vec::new() }
+        ProxyHeader { client, tlvs: Vec::new() }
     }
 }
 
@@ -70,11 +70,11 @@ enum ProxyHeaderError {
 ///
 /// # Errors
 /// If the header is missing, malformed or truncated.
-async fn read_header(stream: &mut (impl AsyncRead + Unpin)) -> Result<Header, ProxyHeaderError> {
+async fn read_header(stream: &mut (impl AsyncRead + Unpin)) -> Result<ProxyHeader, ProxyHeaderError> {
     let mut start = [0; SIGNATURE.len()];
     match stream.read(&mut start[..1]).await {
         // Closed without any data: a TCP health check.
-        Ok(0) => return Ok(Header::default()),
+        Ok(0) => return Ok(ProxyHeader::default()),
         Ok(_) => stream.read_exact(&mut start[1..]).await.map_err(read_error)?,
         Err(error) => return Err(read_error(error)),
     };
@@ -82,12 +82,12 @@ async fn read_header(stream: &mut (impl AsyncRead + Unpin)) -> Result<Header, Pr
         return version_2(stream).await;
     }
     match start.strip_prefix(b"PROXY ") {
-        Some(line) => version_1(stream, line.to_vec()).await.map(Header::from),
+        Some(line) => version_1(stream, line.to_vec()).await.map(ProxyHeader::from),
         None => Err(ProxyHeaderError::Missing),
     }
 }
 
-async fn version_2(stream: &mut (impl AsyncRead + Unpin)) -> Result<Header, ProxyHeaderError> {
+async fn version_2(stream: &mut (impl AsyncRead + Unpin)) -> Result<ProxyHeader, ProxyHeaderError> {
     let mut head = [0; 4];
     stream.read_exact(&mut head).await.map_err(read_error)?;
     let [command, family, high, low] = head;
@@ -111,10 +111,10 @@ async fn version_2(stream: &mut (impl AsyncRead + Unpin)) -> Result<Header, Prox
         }
         // The client reached the proxy through a Unix socket.
         (0x21, 0x31) => (None, 216),
-        (0x20 | 0x21, _) => return Ok(Header::default()),
+        (0x20 | 0x21, _) => return Ok(ProxyHeader::default()),
         _ => return Err(ProxyHeaderError::UnknownCommand(command)),
     };
-    Ok(Header { client, tlvs: rest.get(address_bytes..).unwrap_or_default().to_vec() })
+    Ok(ProxyHeader { client, tlvs: rest.get(address_bytes..).unwrap_or_default().to_vec() })
 }
 
 /// The source port. `None` unless both ports are present.

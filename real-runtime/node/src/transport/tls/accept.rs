@@ -2,13 +2,13 @@
 
 use super::error::InvalidCertificate;
 use super::handshake_errors::OfferedSuites;
-use super::keys::{Keys, Server};
+use super::keys::{ServerTlsConfig, TlsKeys};
 use super::peer_certificates::PeerCertificate;
 use super::{PeerKind, certificate, handshake_errors};
 use crate::transport::Stream;
-use crate::transport::admission::Permit;
+use crate::transport::admission::ConnectionPermit;
 use crate::transport::handshake_pool::{HandshakeError, HandshakeSlot};
-use crate::transport::read_quota::Metered;
+use crate::transport::read_quota::MeteredStream;
 use rustls::pki_types::CertificateDer;
 use rustls::server::{Acceptor, ServerConfig};
 use std::fmt;
@@ -18,10 +18,10 @@ use std::sync::Arc;
 use tokio_rustls::{LazyConfigAcceptor, server};
 
 /// An accepted TLS connection and the peer's identity.
-pub struct Accepted<S> {
-    pub(crate) stream: server::TlsStream<Metered<S>>,
+pub struct AcceptedConnection<S> {
+    pub(crate) stream: server::TlsStream<MeteredStream<S>>,
     pub(crate) identity: PeerIdentity,
-    pub(crate) permit: Option<Permit>,
+    pub(crate) permit: Option<ConnectionPermit>,
 }
 
 /// The identity that the peer of an accepted connection has proven.
@@ -34,9 +34,9 @@ pub(crate) struct PeerIdentity {
 }
 
 /// The server side of one handshake. It can run on any thread.
-pub(crate) struct Handshake {
+pub(crate) struct ServerHandshake {
     peer_kind: PeerKind,
-    server: Server,
+    server: ServerTlsConfig,
     slot: HandshakeSlot,
 }
 
@@ -83,9 +83,9 @@ impl HandshakeError for AcceptError {
     }
 }
 
-impl Handshake {
-    pub(crate) fn new(keys: &Keys, peer_kind: PeerKind, slot: HandshakeSlot) -> Self {
-        Handshake { peer_kind, server: keys.server(peer_kind), slot }
+impl ServerHandshake {
+    pub(crate) fn new(keys: &TlsKeys, peer_kind: PeerKind, slot: HandshakeSlot) -> Self {
+        ServerHandshake { peer_kind, server: keys.server(peer_kind), slot }
     }
 
     /// Performs the handshake, and verifies the peer's certificate if there is one. The connection has no
@@ -93,10 +93,10 @@ impl Handshake {
     pub(crate) async fn run<S: Stream>(
         self,
         stream: S,
-    ) -> Result<(Box<Accepted<S>>, PendingPeer), AcceptError> {
-        let Handshake { peer_kind, server, slot } = self;
+    ) -> Result<(Box<AcceptedConnection<S>>, PendingPeer), AcceptError> {
+        let ServerHandshake { peer_kind, server, slot } = self;
         let failed = |error| AcceptError::Handshake(peer_kind, error);
-        let stream = Metered::new(stream, slot.quota);
+        let stream = MeteredStream::new(stream, slot.quota);
         let start = LazyConfigAcceptor::new(Acceptor::default(), stream)
             .await
             .map_err(|error| AcceptError::Hello(peer_kind, error))?;
@@ -110,14 +110,14 @@ impl Handshake {
         let chain = server
             .verified_chain(stream.get_ref().1)
             .map_err(|error| AcceptError::Rejected(peer_kind, error))?;
-        let accepted = Accepted { stream, identity: PeerIdentity::default(), permit: None };
+        let accepted = AcceptedConnection { stream, identity: PeerIdentity::default(), permit: None };
         Ok((Box::new(accepted), PendingPeer { peer_kind, chain, config }))
     }
 }
 
 impl PendingPeer {
     /// Checks the peer's certificate against the current `keys`, and registers it for later revocations.
-    pub(crate) fn admit(self, keys: &Keys, address: SocketAddr) -> Result<PeerIdentity, AcceptError> {
+    pub(crate) fn admit(self, keys: &TlsKeys, address: SocketAddr) -> Result<PeerIdentity, AcceptError> {
         let PendingPeer { peer_kind, chain, config } = self;
         let certificate = keys
             .admit(peer_kind, address, &chain, &config)
@@ -134,7 +134,7 @@ impl PeerIdentity {
     }
 }
 
-impl<S> fmt::Debug for Accepted<S> {
+impl<S> fmt::Debug for AcceptedConnection<S> {
     /// Omits the TLS session state.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Accepted")

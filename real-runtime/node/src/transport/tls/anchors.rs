@@ -18,11 +18,11 @@ pub(super) struct TrustAnchors {
     /// The names and keys of the trusted CAs. Their constraints are omitted; the `path` module checks them.
     pub(super) anchors: Vec<TrustAnchor<'static>>,
     /// The certificate of each of the `anchors`, in order, followed by the CA file's other certificates.
-    pub(super) cas: Vec<Ca>,
+    pub(super) cas: Vec<TrustedCa>,
 }
 
 #[derive(Debug, PartialEq)]
-pub(super) struct Ca {
+pub(super) struct TrustedCa {
     pub(super) der: CertificateDer<'static>,
     pub(super) subject: CanonicalName,
     /// The indexes of the trusted CAs that have issued this one. `None` if a path ends here: at a root, or
@@ -30,7 +30,7 @@ pub(super) struct Ca {
     pub(super) issuers: Option<Vec<usize>>,
 }
 
-type Parsed<'a> = (&'a CertificateDer<'static>, X509Certificate<'a>);
+type ParsedCertificate<'a> = (&'a CertificateDer<'static>, X509Certificate<'a>);
 
 impl TrustAnchors {
     /// Loads the CA certificates in the file at `path`. Skips revoked and non-CA certificates, and all that
@@ -98,7 +98,10 @@ impl TrustAnchors {
         Self::link(&trusted, &[]).map_err(TlsConfigError::setup)
     }
 
-    fn link(trusted: &[Parsed<'_>], excluded: &[Parsed<'_>]) -> Result<Self, webpki::Error> {
+    fn link(
+        trusted: &[ParsedCertificate<'_>],
+        excluded: &[ParsedCertificate<'_>],
+    ) -> Result<Self, webpki::Error> {
         let all = || trusted.iter().chain(excluded);
         let subjects: Vec<_> = all().map(|(_, ca)| CanonicalName::of(ca.subject())).collect();
         let cas = all().zip(&subjects).map(|((der, ca), subject)| {
@@ -110,9 +113,9 @@ impl TrustAnchors {
                 subjects[*index] == name && issuer::is_named_by(above, ca) && issuer::has_signed(above, ca)
             };
             let issuers = continues.then(|| (0..trusted.len()).filter(has_issued).collect());
-            Ca { der: (*der).clone(), subject: subject.clone(), issuers }
+            TrustedCa { der: (*der).clone(), subject: subject.clone(), issuers }
         });
-        let anchor = |(der, _): &Parsed<'_>| {
+        let anchor = |(der, _): &ParsedCertificate<'_>| {
             Ok(TrustAnchor { name_constraints: None, ..webpki::anchor_from_trusted_cert(der)?.to_owned() })
         };
         Ok(TrustAnchors {

@@ -1,7 +1,7 @@
 //! The client side of a bridge's TLS connection.
 
 use super::error::TlsConfigError;
-use super::expiry::{Expiries, Expiry, ExpiryKind};
+use super::expiry::{CertificateExpiries, Expiry, ExpiryKind};
 use super::handshake_errors::describe_certificate_error;
 use super::pem::{self, certified_key};
 use super::server_verifier::ServerVerifier;
@@ -50,8 +50,8 @@ pub(crate) fn connector(options: &BridgeOptions) -> Result<TlsConnector, TlsConf
 ///
 /// # Errors
 /// If a file is unusable.
-pub fn bridge_expiries(options: &BridgeOptions) -> Result<Expiries, TlsConfigError> {
-    let mut expiries = Expiries::default();
+pub fn bridge_expiries(options: &BridgeOptions) -> Result<CertificateExpiries, TlsConfigError> {
+    let mut expiries = CertificateExpiries::default();
     for (path, is_chain) in [(&options.certificate, true), (&options.ca, false)] {
         let Some(path) = path else { continue };
         let found = certificates(options, path)?;

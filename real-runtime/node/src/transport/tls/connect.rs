@@ -1,7 +1,7 @@
 //! The client side of a TLS handshake with another member.
 
 use super::handshake_errors;
-use super::keys::Keys;
+use super::keys::TlsKeys;
 use crate::transport::Stream;
 use quorate_common::address::{Address, Host};
 use rustls::pki_types::ServerName;
@@ -12,7 +12,7 @@ use tokio_rustls::{TlsConnector, client};
 /// revoked.
 pub(crate) async fn connect<S: Stream>(
     connector: &TlsConnector,
-    keys: &Keys,
+    keys: &TlsKeys,
     address: &Address,
     stream: S,
 ) -> io::Result<client::TlsStream<S>> {

@@ -17,7 +17,7 @@
 //! | outdated, or from an unknown issuer | It applies, with a warning. |
 
 use super::crl_scope::CrlScope;
-use super::error::{Defect, TlsConfigError};
+use super::error::{CertDefect, TlsConfigError};
 use super::issuer::{self, CanonicalName};
 use super::revocation_record::{CrlIssuer, RevocationRecord};
 use super::{certificate, signatures};
@@ -69,11 +69,11 @@ pub(crate) struct Revocations {
     roots: BTreeMap<Vec<u8>, CanonicalName>,
     /// The entries of earlier CRLs that `lists` lack, and that still apply.
     #[serde(skip)]
-    kept: Vec<KeptEntries>,
+    kept: Vec<KeptCrlEntries>,
 }
 
 #[derive(Debug)]
-struct KeptEntries {
+struct KeptCrlEntries {
     name: CanonicalName,
     issuer: CrlIssuer,
     serials: BTreeSet<Vec<u8>>,
@@ -94,11 +94,11 @@ struct CrlSummary {
     next_update: Option<ASN1Time>,
     scope: CrlScope,
     has_unsupported_extension: bool,
-    signer: Signer,
+    signer: CrlSigner,
 }
 
 #[derive(Debug)]
-enum Signer {
+enum CrlSigner {
     /// The `SubjectPublicKeyInfo` of the configured CA that has signed the CRL.
     Configured(Vec<u8>),
     /// The signing CA is not configured, so a peer must send it. `is_forged` caches the check per CA key.
@@ -160,12 +160,12 @@ impl Crl {
         &self,
         parsed: &CertificateRevocationList<'_>,
         cas: &[X509Certificate<'_>],
-    ) -> Result<Signer, TlsConfigError> {
+    ) -> Result<CrlSigner, TlsConfigError> {
         let (file, issuer) = (self.path.display(), parsed.issuer().to_string());
         let name = CanonicalName::of(parsed.issuer());
         let keys = cas.iter().filter(|ca| CanonicalName::of(ca.subject()) == name).map(|ca| ca.public_key());
         let results: Vec<_> = keys.map(|key| signatures::verify_crl(parsed, key).map(|()| key.raw)).collect();
-        let signer = results.iter().flatten().next().map(|key| Signer::Configured(key.to_vec()));
+        let signer = results.iter().flatten().next().map(|key| CrlSigner::Configured(key.to_vec()));
         if signer.is_none() {
             if results.contains(&Err(X509Error::SignatureVerificationError)) {
                 return Err(TlsConfigError::CrlSignature(self.path.clone(), issuer));
@@ -183,12 +183,13 @@ impl Crl {
                 %file, issuer, "the revocation list (CRL) is past its next update and still applies; get a newer one"
             );
         }
-        Ok(signer.unwrap_or_else(|| Signer::Unknown { der: self.der.clone(), is_forged: Mutex::default() }))
+        Ok(signer
+            .unwrap_or_else(|| CrlSigner::Unknown { der: self.der.clone(), is_forged: Mutex::default() }))
     }
 }
 
 impl CrlSummary {
-    fn new(parsed: &CertificateRevocationList<'_>, path: &Path, signer: Signer) -> Self {
+    fn new(parsed: &CertificateRevocationList<'_>, path: &Path, signer: CrlSigner) -> Self {
         let authority_key =
             issuer::authority_id(parsed.extensions()).and_then(|id| id.key_identifier.as_ref());
         let mut of_entries = parsed.iter_revoked_certificates().flat_map(|entry| entry.extensions());
@@ -209,15 +210,15 @@ impl CrlSummary {
     /// Whether this CRL, whose issuer name matches `ca`, belongs to `ca`. As in OpenSSL, only key identifiers
     /// distinguish the CRLs of two CAs with the same name.
     fn belongs_to(&self, ca: &X509Certificate<'_>) -> bool {
-        matches!(&self.signer, Signer::Configured(key) if key == ca.public_key().raw)
+        matches!(&self.signer, CrlSigner::Configured(key) if key == ca.public_key().raw)
             || issuer::agree(self.authority_key_id.as_deref(), issuer::key_id(ca))
     }
 
     /// Whether the CRL is known not to be signed by `key`.
     fn is_forged(&self, key: &SubjectPublicKeyInfo<'_>) -> bool {
         let (der, is_forged) = match &self.signer {
-            Signer::Configured(signer) => return signer != key.raw,
-            Signer::Unknown { der, is_forged } => (der, is_forged),
+            CrlSigner::Configured(signer) => return signer != key.raw,
+            CrlSigner::Unknown { der, is_forged } => (der, is_forged),
         };
         let mut cache = is_forged.lock().unwrap_or_else(PoisonError::into_inner);
         if cache.len() > CACHED_KEYS_MAX {
@@ -288,7 +289,7 @@ impl Revocations {
                      list, or drop the entries with `quorate config reload`"
                 );
             }
-            self.kept.push(KeptEntries { name, issuer, serials, is_replaced });
+            self.kept.push(KeptCrlEntries { name, issuer, serials, is_replaced });
         }
     }
 
@@ -313,8 +314,8 @@ impl Revocations {
     pub(super) fn record(&self) -> RevocationRecord {
         let listed = self.lists.values().flatten().map(|list| {
             let root_key = match &list.signer {
-                Signer::Configured(key) if self.roots.contains_key(key) => key.clone(),
-                Signer::Configured(_) | Signer::Unknown { .. } => Vec::new(),
+                CrlSigner::Configured(key) if self.roots.contains_key(key) => key.clone(),
+                CrlSigner::Configured(_) | CrlSigner::Unknown { .. } => Vec::new(),
             };
             (CrlIssuer { name: list.encoded_issuer.clone(), root_key }, &self.serials[&list.encoded_issuer])
         });
@@ -337,7 +338,7 @@ impl Revocations {
                     .is_some_and(|serials| serials.is_superset(&self.serials[&list.encoded_issuer]));
                 let has_successor =
                     successors.iter().any(|it| it.path == list.path && it.this_update >= list.this_update);
-                let is_distrusted = matches!(&list.signer, Signer::Configured(key)
+                let is_distrusted = matches!(&list.signer, CrlSigner::Configured(key)
                     if self.roots.contains_key(key) && !new.roots.contains_key(key));
                 // One file can hold several CRLs of an issuer, such as a base and a delta.
                 let in_file = |all: &[CrlSummary]| all.iter().filter(|it| it.path == list.path).count();
@@ -361,8 +362,9 @@ impl Revocations {
     pub(crate) fn has(&self, certificate: &X509Certificate<'_>) -> bool {
         let serials = [certificate.serial.to_bytes_be(), key_serial(certificate.public_key().raw)];
         let is_in = |revoked: &BTreeSet<Vec<u8>>| serials.iter().any(|serial| revoked.contains(serial));
-        let is_kept =
-            |kept: &KeptEntries| is_in(&kept.serials) && kept.name == CanonicalName::of(certificate.issuer());
+        let is_kept = |kept: &KeptCrlEntries| {
+            is_in(&kept.serials) && kept.name == CanonicalName::of(certificate.issuer())
+        };
         self.lists_named(certificate.issuer()).iter().any(|list| is_in(&self.serials[&list.encoded_issuer]))
             || self.kept.iter().filter(|kept| !kept.is_replaced).any(is_kept)
     }
@@ -374,18 +376,18 @@ impl Revocations {
 
     /// Fails if `ca` has CRLs that cannot be relied on, so that the status of its certificates is unknown.
     /// Their dates are compared with the present, even when a reload verifies an earlier handshake.
-    pub(super) fn check_lists_of(&self, ca: &X509Certificate<'_>) -> Result<(), Defect> {
+    pub(super) fn check_lists_of(&self, ca: &X509Certificate<'_>) -> Result<(), CertDefect> {
         let lists = || self.lists_named(ca.subject()).iter().filter(|list| list.belongs_to(ca));
         if lists().next().is_none() {
             Ok(())
         } else if !ca.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.crl_sign())) {
-            Err(Defect::NoCrlSign)
+            Err(CertDefect::NoCrlSign)
         } else if lists().any(|list| list.is_forged(ca.public_key())) {
-            Err(Defect::CrlSignature)
+            Err(CertDefect::CrlSignature)
         } else if lists().any(|list| list.has_unsupported_extension) {
-            Err(Defect::CrlExtension)
+            Err(CertDefect::CrlExtension)
         } else if lists().all(|list| list.this_update > ASN1Time::now()) {
-            Err(Defect::CrlNotYetValid)
+            Err(CertDefect::CrlNotYetValid)
         } else {
             Ok(())
         }
@@ -398,7 +400,7 @@ impl Revocations {
         certificate: &X509Certificate<'_>,
         ca: &X509Certificate<'_>,
         ca_file: &Path,
-    ) -> Result<(), Defect> {
+    ) -> Result<(), CertDefect> {
         let (beside, now) = (ca_file.with_extension("crl"), ASN1Time::now());
         let lists = || {
             let own = self
@@ -408,12 +410,12 @@ impl Revocations {
             own.filter(|list| list.belongs_to(ca) && list.scope.covers(certificate))
         };
         if lists().next().is_none() {
-            Err(Defect::NoCrl)
+            Err(CertDefect::NoCrl)
         } else if lists().any(|list| list.this_update <= now && list.next_update.is_none_or(|due| now < due))
         {
             Ok(())
         } else {
-            Err(Defect::CrlOutdated)
+            Err(CertDefect::CrlOutdated)
         }
     }
 

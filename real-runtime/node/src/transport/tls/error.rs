@@ -42,15 +42,15 @@ pub enum InvalidCertificate {
 #[derive(thiserror::Error)]
 pub(super) enum PathError {
     #[error("it {0}")]
-    EndEntity(Defect),
+    EndEntity(CertDefect),
     /// Holds the subject of the CA.
     #[error("the CA {0:?} in its chain {1}")]
-    Ca(String, Defect),
+    Ca(String, CertDefect),
 }
 
 /// What is wrong with one certificate of a path. Each text continues a sentence about that certificate.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-pub(super) enum Defect {
+pub(super) enum CertDefect {
     #[error("has expired or is not valid yet; renew it, or correct the clock")]
     NotCurrent,
     #[error("has a weak key; use RSA with at least 2048 bits, P-256, P-384 or Ed25519")]
@@ -117,7 +117,7 @@ pub(super) enum Defect {
 
 impl PathError {
     /// `depth` is the position of `certificate` in its path: 0 for the peer's own.
-    pub(super) fn new(certificate: &X509Certificate<'_>, depth: usize, defect: Defect) -> Self {
+    pub(super) fn new(certificate: &X509Certificate<'_>, depth: usize, defect: CertDefect) -> Self {
         match depth {
             0 => PathError::EndEntity(defect),
             _ => PathError::Ca(certificate.subject().to_string(), defect),
@@ -200,14 +200,14 @@ pub enum TlsConfigError {
         /// The key file.
         key: PathBuf,
         /// The error from rustls.
-        error: Cause,
+        error: BoxedError,
     },
     /// A certificate in a CA file lacks the CA flag.
     #[error("{0} contains a certificate that is not a CA certificate; use the certificate of the CA")]
     NotCa(PathBuf),
     /// A certificate in a CA file cannot serve as a trust anchor.
     #[error("{0} contains an unusable CA certificate: {1}; use the certificate of the CA")]
-    UnusableCa(PathBuf, Cause),
+    UnusableCa(PathBuf, BoxedError),
     /// All certificates in a CA file are revoked.
     #[error("every CA in {0} is revoked; configure a valid CA")]
     AllCasRevoked(PathBuf),
@@ -237,14 +237,14 @@ pub enum TlsConfigError {
     NoSystemRoots,
     /// rustls could not build a configuration.
     #[error("cannot set up TLS: {0}")]
-    Setup(Cause),
+    Setup(BoxedError),
 }
 
 /// An error from a library, boxed to keep the library out of the public API.
-type Cause = Box<dyn std::error::Error + Send + Sync>;
+type BoxedError = Box<dyn std::error::Error + Send + Sync>;
 
 impl TlsConfigError {
-    pub(super) fn setup(error: impl Into<Cause>) -> Self {
+    pub(super) fn setup(error: impl Into<BoxedError>) -> Self {
         TlsConfigError::Setup(error.into())
     }
 }

@@ -37,7 +37,7 @@ pub enum ExpiryKind {
 
 /// The certificates of a listener, or of the links between members.
 #[derive(Clone, Debug)]
-pub(super) struct Requirements {
+pub(super) struct RequiredCertificates {
     pub(super) server: Expiry,
     /// A peer needs a certificate from one of these CAs. Empty if it needs none.
     pub(super) cas: Vec<Expiry>,
@@ -47,11 +47,11 @@ pub(super) struct Requirements {
 
 /// All expiry times of one load of the files.
 #[derive(Clone, Debug, Default)]
-pub struct Expiries {
+pub struct CertificateExpiries {
     by_name: BTreeMap<(ExpiryKind, PathBuf, String), Expiry>,
     /// One element for each client listener; `None` for a listener without TLS.
-    pub(super) listeners: Vec<Option<Requirements>>,
-    pub(super) members: Option<Requirements>,
+    pub(super) listeners: Vec<Option<RequiredCertificates>>,
+    pub(super) members: Option<RequiredCertificates>,
 }
 
 impl Expiry {
@@ -72,7 +72,7 @@ impl Expiry {
     }
 }
 
-impl Expiries {
+impl CertificateExpiries {
     /// Every certificate and required CRL. Of those with the same name in one file, only the latest counts,
     /// because it has renewed the others.
     pub fn iter(&self) -> impl Iterator<Item = &Expiry> {
@@ -142,7 +142,7 @@ impl Expiries {
     }
 }
 
-impl Requirements {
+impl RequiredCertificates {
     /// A certificate that is not valid yet does not count: a host without a real-time clock boots in the past,
     /// and peers with a correct clock accept the certificate.
     fn expired(&self, now: SystemTime) -> Option<&Expiry> {
@@ -160,7 +160,7 @@ fn system_time(time: ASN1Time) -> SystemTime {
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, Expiries, Expiry, ExpiryKind, Requirements, SystemTime};
+    use super::{CertificateExpiries, Duration, Expiry, ExpiryKind, RequiredCertificates, SystemTime};
 
     fn day(number: u64) -> SystemTime {
         SystemTime::UNIX_EPOCH + Duration::from_secs(number * 86_400)
@@ -179,14 +179,15 @@ mod tests {
     #[test]
     fn clients_are_blocked_only_if_every_listener_is() {
         let cas = vec![expiry("ca.crt", 10), expiry("ca.crt", 20)];
-        let mutual = Requirements { server: expiry("a.crt", 40), cas, crls: Vec::new() };
-        let mut expiries = Expiries { listeners: vec![Some(mutual)], ..Expiries::default() };
-        let blocked = |expiries: &Expiries| {
+        let mutual = RequiredCertificates { server: expiry("a.crt", 40), cas, crls: Vec::new() };
+        let mut expiries =
+            CertificateExpiries { listeners: vec![Some(mutual)], ..CertificateExpiries::default() };
+        let blocked = |expiries: &CertificateExpiries| {
             [1, 15, 25, 35].map(|number| expiries.blocking_clients(day(number)).is_some())
         };
         assert_eq!(blocked(&expiries), [false, false, true, true]);
         assert_eq!(expiries.blocking_clients(day(25)), Some(&expiry("ca.crt", 10)));
-        expiries.listeners.push(Some(Requirements {
+        expiries.listeners.push(Some(RequiredCertificates {
             server: expiry("b.crt", 40),
             cas: Vec::new(),
             crls: vec![expiry("b.crl", 30)],
@@ -198,7 +199,7 @@ mod tests {
 
     #[test]
     fn a_renewed_ca_hides_its_predecessor() {
-        let mut expiries = Expiries::default();
+        let mut expiries = CertificateExpiries::default();
         [20, 30, 10].into_iter().for_each(|last_day| expiries.add(expiry("ca.crt", last_day)));
         assert_eq!(Vec::from_iter(expiries.iter().map(|expiry| expiry.not_after)), [day(30)]);
     }

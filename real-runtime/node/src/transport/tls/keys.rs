@@ -7,12 +7,12 @@
 use super::anchors::TrustAnchors;
 use super::crl::{Crl, Revocations};
 use super::error::{InvalidCertificate, TlsConfigError};
-use super::expiry::{Expiries, Requirements};
-use super::peer_certificates::{PeerCertificate, Registry};
+use super::expiry::{CertificateExpiries, RequiredCertificates};
+use super::peer_certificates::{CertificateRegistry, PeerCertificate};
 use super::pem::{certificates, certified_key, pem, private_key};
 use super::revocation_record::RevocationRecord;
 use super::server_verifier::ServerVerifier;
-use super::verifier::Verifier;
+use super::verifier::ClientVerifier;
 use super::{PeerKind, certificate, provider};
 use crate::util::tasks::spawn_blocking;
 use broker_core::internal::base::collect::CollectBTree as _;
@@ -39,20 +39,20 @@ const EXPIRES_SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// The certificates in use, shared by all listeners and links.
 #[derive(Clone)]
-pub struct Keys {
-    files: Rc<RefCell<KeyFiles>>,
-    peer_certificates: Rc<RefCell<Registry>>,
+pub struct TlsKeys {
+    files: Rc<RefCell<LoadedTlsConfigs>>,
+    peer_certificates: Rc<RefCell<CertificateRegistry>>,
     /// The fingerprints of the keys that the replicated settings revoke.
     revoked_keys: Rc<RefCell<BTreeSet<String>>>,
 }
 
 /// The TLS configurations built from one load of the certificate and key files.
 #[derive(Clone, Default)]
-pub struct KeyFiles {
-    clients: BTreeMap<ListenerSource, Server>,
+pub struct LoadedTlsConfigs {
+    clients: BTreeMap<ListenerSource, ServerTlsConfig>,
     /// The server and client configurations for links between members.
-    members: Option<(Server, Arc<ClientConfig>)>,
-    expiries: Expiries,
+    members: Option<(ServerTlsConfig, Arc<ClientConfig>)>,
+    expiries: CertificateExpiries,
     revocations: Arc<Revocations>,
     /// The fingerprint of the node's own key.
     fingerprint: Option<String>,
@@ -64,16 +64,16 @@ const FAST_GROUPS: [NamedGroup; 2] = [NamedGroup::X25519, NamedGroup::secp256r1]
 
 /// The TLS configuration of a listener, and its client certificate verifier, if any.
 #[derive(Clone)]
-pub(super) struct Server {
+pub(super) struct ServerTlsConfig {
     config: Arc<ServerConfig>,
     /// The same, with only the [`FAST_GROUPS`].
     fast_config: Arc<ServerConfig>,
-    verifier: Option<Arc<Verifier>>,
+    verifier: Option<Arc<ClientVerifier>>,
     /// Whether the common name in a peer's certificate is its user name.
     uses_common_name: bool,
 }
 
-impl Server {
+impl ServerTlsConfig {
     /// The configuration for a peer that offers the key exchange `groups`.
     pub(super) fn config_for(&self, groups: &[NamedGroup]) -> Arc<ServerConfig> {
         let has_fast_group = groups.iter().any(|group| FAST_GROUPS.contains(group));
@@ -96,24 +96,24 @@ impl Server {
     }
 }
 
-impl Keys {
+impl TlsKeys {
     /// Loads the certificates that `config` names. Empty if there is no `[tls]` section.
     ///
     /// # Errors
-    /// As [`KeyFiles::load_for`].
+    /// As [`LoadedTlsConfigs::load_for`].
     pub fn load(config: &Config) -> Result<Self, TlsConfigError> {
         Self::load_for(config, &Listeners::without_tables(config))
     }
 
     /// Loads the certificates of the cluster and of `listeners`.
     pub(crate) fn load_for(config: &Config, listeners: &Listeners) -> Result<Self, TlsConfigError> {
-        KeyFiles::load_for(config, listeners).map(Keys::new)
+        LoadedTlsConfigs::load_for(config, listeners).map(TlsKeys::new)
     }
 
     /// Starts with `files`.
     #[doc(hidden)]
-    pub fn new(files: KeyFiles) -> Self {
-        Keys {
+    pub fn new(files: LoadedTlsConfigs) -> Self {
+        TlsKeys {
             files: Rc::new(RefCell::new(files)),
             peer_certificates: Rc::default(),
             revoked_keys: Rc::default(),
@@ -122,18 +122,18 @@ impl Keys {
 
     /// The files in use, for another thread.
     #[doc(hidden)]
-    pub fn files(&self) -> KeyFiles {
+    pub fn files(&self) -> LoadedTlsConfigs {
         self.files.borrow().clone()
     }
 
     /// Uses `files` for new handshakes. Existing connections stay open.
-    pub fn replace(&self, files: KeyFiles) {
+    pub fn replace(&self, files: LoadedTlsConfigs) {
         *self.files.borrow_mut() = files;
     }
 
     /// The file of a CRL in use whose revocations `files` have lost.
     #[doc(hidden)]
-    pub fn crl_lost_in(&self, files: &KeyFiles) -> Option<PathBuf> {
+    pub fn crl_lost_in(&self, files: &LoadedTlsConfigs) -> Option<PathBuf> {
         self.files.borrow().revocations.lost_in(&files.revocations).map(Path::to_owned)
     }
 
@@ -167,7 +167,7 @@ impl Keys {
     /// A digest of the CAs and CRLs for `peer_kind`. Empty if there is no CA.
     #[doc(hidden)]
     pub fn trust_digest(&self, peer_kind: PeerKind) -> Vec<u8> {
-        self.files.borrow().verifier(peer_kind).map(Verifier::digest).unwrap_or_default()
+        self.files.borrow().verifier(peer_kind).map(ClientVerifier::digest).unwrap_or_default()
     }
 
     /// Whether the common name in a certificate of `peer_kind` is its user name.
@@ -186,7 +186,7 @@ impl Keys {
 
     /// The times at which the loaded certificates and CRLs expire.
     #[doc(hidden)]
-    pub fn expiries(&self) -> Expiries {
+    pub fn expiries(&self) -> CertificateExpiries {
         self.files.borrow().expiries.clone()
     }
 
@@ -213,7 +213,7 @@ impl Keys {
     }
 
     /// The current configuration of the listeners for `peer_kind`.
-    pub(super) fn server(&self, peer_kind: PeerKind) -> Server {
+    pub(super) fn server(&self, peer_kind: PeerKind) -> ServerTlsConfig {
         let files = self.files.borrow();
         // The `expect` holds after a certificate reload too, because a reload uses the same options
         // as the initial load.
@@ -268,7 +268,7 @@ impl Keys {
     }
 }
 
-impl KeyFiles {
+impl LoadedTlsConfigs {
     /// Reads the files of the cluster and of `listeners`. Every CRL applies to all of them. Warns of a
     /// certificate that expires soon.
     ///
@@ -279,7 +279,7 @@ impl KeyFiles {
         Self::load_keeping(config, listeners, RevocationRecord::default())
     }
 
-    /// Like [`KeyFiles::load_for`], but the `earlier` revocations apply even if no CRL has them.
+    /// Like [`LoadedTlsConfigs::load_for`], but the `earlier` revocations apply even if no CRL has them.
     #[doc(hidden)]
     pub fn load_keeping(
         config: &Config,
@@ -303,24 +303,24 @@ impl KeyFiles {
         let revocations = Arc::new(revocations);
         let verifier = |path, is_required| {
             TrustAnchors::load(path, &revocations)
-                .map(|cas| Verifier::new(cas, revocations.clone(), is_required))
+                .map(|cas| ClientVerifier::new(cas, revocations.clone(), is_required))
         };
         let fingerprint = own.and_then(|own| certificate::leaf_fingerprint(&own.chain));
-        let mut files = KeyFiles { fingerprint, revocations: revocations.clone(), ..KeyFiles::default() };
+        let mut files =
+            LoadedTlsConfigs { fingerprint, revocations: revocations.clone(), ..LoadedTlsConfigs::default() };
         for pair in &pairs {
             pair.warn_if_revoked(&revocations);
         }
         for (source, (listener, tls)) in &servers {
             let login = listener.login;
             let required_crls = tls.client_ca.as_deref().filter(|_| listener.requires_crl);
-            let verifier = tls
-                .client_ca
-                .as_deref()
-                .map(|path| verifier(path, login.requires_certificate).map(Verifier::accepting_version_1));
+            let verifier = tls.client_ca.as_deref().map(|path| {
+                verifier(path, login.requires_certificate).map(ClientVerifier::accepting_version_1)
+            });
             let verifier = verifier.transpose()?.map(|verifier| verifier.requiring_crls_in(required_crls));
             let server = pair_of(tls).server_config(verifier)?;
             let uses_common_name = login.authentication.uses_common_name();
-            files.clients.insert(*source, Server { uses_common_name, ..server });
+            files.clients.insert(*source, ServerTlsConfig { uses_common_name, ..server });
         }
         if let Some((own, path)) = own.zip(member_ca) {
             let verifier = verifier(path, true)?;
@@ -345,11 +345,11 @@ impl KeyFiles {
 
     /// The number of revocations in effect that `new` lacks.
     #[doc(hidden)]
-    pub fn revocations_dropped_by(&self, new: &KeyFiles) -> usize {
+    pub fn revocations_dropped_by(&self, new: &LoadedTlsConfigs) -> usize {
         self.revocations.count_dropped_by(&new.revocations)
     }
 
-    fn server(&self, peer_kind: PeerKind) -> Option<&Server> {
+    fn server(&self, peer_kind: PeerKind) -> Option<&ServerTlsConfig> {
         match peer_kind {
             PeerKind::Clients(source) => self.clients.get(&source),
             PeerKind::Members => self.members.as_ref().map(|(server, _)| server),
@@ -357,7 +357,7 @@ impl KeyFiles {
     }
 
     /// The verifier for `peer_kind`. Fails with `UnknownIssuer` if no CA is configured.
-    fn verifier(&self, peer_kind: PeerKind) -> Result<&Verifier, Error> {
+    fn verifier(&self, peer_kind: PeerKind) -> Result<&ClientVerifier, Error> {
         let verifier = self.server(peer_kind).and_then(|server| server.verifier.as_deref());
         verifier.ok_or(CertificateError::UnknownIssuer.into())
     }
@@ -391,7 +391,7 @@ impl<'a> CertifiedKeyFiles<'a> {
 
     /// Builds the server configuration. With a verifier, peers can authenticate with a client
     /// certificate.
-    fn server_config(&self, verifier: Option<Verifier>) -> Result<Server, TlsConfigError> {
+    fn server_config(&self, verifier: Option<ClientVerifier>) -> Result<ServerTlsConfig, TlsConfigError> {
         let verifier = verifier.map(Arc::new);
         let resolver = certified_key(&self.chain, self.key.clone_key(), self.paths)?;
         // Session tickets let a reconnecting client skip the full handshake. Without them, only the
@@ -411,7 +411,7 @@ impl<'a> CertifiedKeyFiles<'a> {
         };
         let mut fast = provider();
         Arc::make_mut(&mut fast).kx_groups.retain(|group| FAST_GROUPS.contains(&group.name()));
-        Ok(Server {
+        Ok(ServerTlsConfig {
             config: build(provider())?,
             fast_config: build(fast)?,
             verifier,
@@ -442,8 +442,8 @@ fn expiries(
     pairs: &[CertifiedKeyFiles<'_>],
     listeners: &Listeners,
     members: Option<(&CertifiedKeyFiles<'_>, &Path)>,
-) -> Result<Expiries, TlsConfigError> {
-    let (mut expiries, mut servers) = (Expiries::default(), BTreeMap::new());
+) -> Result<CertificateExpiries, TlsConfigError> {
+    let (mut expiries, mut servers) = (CertificateExpiries::default(), BTreeMap::new());
     for CertifiedKeyFiles { chain, paths: (file, _), .. } in pairs {
         servers.insert(*file, expiries.add_chain(file, chain)?);
     }
@@ -458,13 +458,17 @@ fn expiries(
         if !listener.login.requires_certificate {
             (cas, crls) = (Vec::new(), Vec::new());
         }
-        expiries.listeners.push(Some(Requirements { server: servers[&*tls.certificate].clone(), cas, crls }));
+        expiries.listeners.push(Some(RequiredCertificates {
+            server: servers[&*tls.certificate].clone(),
+            cas,
+            crls,
+        }));
     }
     expiries
         .listeners
         .extend(listeners.iter().filter(|listener| !listener.protocol.is_encrypted()).map(|_| None));
     if let Some((own, file)) = members {
-        expiries.members = Some(Requirements {
+        expiries.members = Some(RequiredCertificates {
             server: servers[own.paths.0].clone(),
             cas: expiries.add_cas(file)?,
             crls: Vec::new(),
@@ -513,8 +517,8 @@ fn check(certificate: &CertificateDer<'_>, path: &Path) -> Result<(), TlsConfigE
     Ok(())
 }
 
-impl fmt::Debug for Keys {
+impl fmt::Debug for TlsKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Keys")
+        f.write_str("TlsKeys")
     }
 }

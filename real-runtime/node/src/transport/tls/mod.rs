@@ -1,6 +1,6 @@
 //! TLS between clients and a node, and between members of a cluster.
 //!
-//! [`Keys`] holds the node's certificates, which can be reloaded without closing connections.
+//! [`TlsKeys`] holds the node's certificates, which can be reloaded without closing connections.
 //! Either all members of a cluster use TLS between them, or none does.
 
 mod accept;
@@ -28,13 +28,13 @@ pub mod unsupported;
 mod verifier;
 mod version_1;
 
-pub use accept::Accepted;
-pub(super) use accept::{AcceptError, Handshake, PeerIdentity, PendingPeer};
+pub use accept::AcceptedConnection;
+pub(super) use accept::{AcceptError, PeerIdentity, PendingPeer, ServerHandshake};
 pub use bridge::{bridge_expiries, handshake as client_handshake};
 pub(super) use connect::connect;
 pub use error::{InvalidCertificate, TlsConfigError};
-pub use expiry::{Expiries, Expiry, ExpiryKind};
-pub use keys::{KeyFiles, Keys};
+pub use expiry::{CertificateExpiries, Expiry, ExpiryKind};
+pub use keys::{LoadedTlsConfigs, TlsKeys};
 pub(super) use peer_certificates::PeerCertificate;
 pub use revocation_record::RevocationRecord;
 

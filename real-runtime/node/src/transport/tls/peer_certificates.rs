@@ -6,7 +6,7 @@
 //! each direction, so ending the accepted connection ends the link.
 
 use super::anchors::TrustAnchors;
-use super::verifier::Verifier;
+use super::verifier::ClientVerifier;
 use super::{PeerKind, certificate, handshake_errors};
 use futures_util::task::AtomicWaker;
 use rustls::Error;
@@ -38,27 +38,27 @@ pub(crate) struct PeerCertificate {
 
 /// The open connections with a peer certificate.
 #[derive(Default)]
-pub(super) struct Registry {
-    entries: BTreeMap<u64, Entry>,
+pub(super) struct CertificateRegistry {
+    entries: BTreeMap<u64, RegistryEntry>,
     last_id: u64,
     prune_at: usize,
 }
 
-/// One connection of the [`Registry`].
-pub(super) struct Entry {
+/// One connection of the [`CertificateRegistry`].
+pub(super) struct RegistryEntry {
     certificate: Weak<PeerCertificate>,
     disconnect: Option<Box<dyn FnOnce()>>,
 }
 
 impl PeerCertificate {
-    /// The key of this connection in the [`Registry`].
+    /// The key of this connection in the [`CertificateRegistry`].
     pub(super) fn id(&self) -> u64 {
         self.id
     }
 
     /// Verifies the chain against reloaded CAs and CRLs. Validity is checked as of the handshake,
     /// because expiry alone does not close an open connection.
-    pub(super) fn verify_again(&self, verifier: &Verifier) -> Result<(), Error> {
+    pub(super) fn verify_again(&self, verifier: &ClientVerifier) -> Result<(), Error> {
         match verifier.paths.anchors == self.anchors {
             true => verifier.paths.check_revocation(&self.chain),
             false => verifier.verify(&self.chain, self.verified_at),
@@ -82,7 +82,7 @@ impl PeerCertificate {
     }
 }
 
-impl Registry {
+impl CertificateRegistry {
     /// Registers a connection whose `chain` has just passed `verifier`. It stays registered as long
     /// as the returned value lives.
     pub(super) fn add(
@@ -91,7 +91,7 @@ impl Registry {
         address: SocketAddr,
         chain: &[CertificateDer<'static>],
         fingerprint: Option<String>,
-        verifier: &Verifier,
+        verifier: &ClientVerifier,
     ) -> Arc<PeerCertificate> {
         if self.entries.len() >= self.prune_at.max(PRUNE_AT_MIN) {
             self.entries.retain(|_, entry| entry.certificate.strong_count() > 0);
@@ -109,8 +109,10 @@ impl Registry {
             is_rejected: AtomicBool::new(false),
             reader: AtomicWaker::new(),
         });
-        self.entries
-            .insert(self.last_id, Entry { certificate: Arc::downgrade(&certificate), disconnect: None });
+        self.entries.insert(
+            self.last_id,
+            RegistryEntry { certificate: Arc::downgrade(&certificate), disconnect: None },
+        );
         certificate
     }
 
@@ -129,13 +131,13 @@ impl Registry {
         self.entries.values().filter_map(|entry| entry.certificate.upgrade()).collect()
     }
 
-    /// Removes a connection, in order to [reject](Entry::reject) it.
-    pub(super) fn remove(&mut self, id: u64) -> Option<Entry> {
+    /// Removes a connection, in order to [reject](RegistryEntry::reject) it.
+    pub(super) fn remove(&mut self, id: u64) -> Option<RegistryEntry> {
         self.entries.remove(&id)
     }
 }
 
-impl Entry {
+impl RegistryEntry {
     /// Ends the connection, if it is still open.
     pub(super) fn reject(self, error: &Error) {
         let Some(peer) = self.certificate.upgrade() else { return };

@@ -4,7 +4,7 @@
 use super::anchors::TrustAnchors;
 use super::crl::Revocations;
 use super::error::TlsConfigError;
-use super::path::{PathValidator, Purpose};
+use super::path::{CertificatePurpose, PathValidator};
 use super::{certificate, provider, version_1};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WantsClientCert, verify_server_name};
@@ -53,10 +53,11 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let pinned = self.is_lenient.then(|| self.paths.verify_pinned(end_entity, Purpose::Server, now));
-        pinned
-            .flatten()
-            .unwrap_or_else(|| self.paths.verify(end_entity, intermediates, Purpose::Server, now))?;
+        let pinned =
+            self.is_lenient.then(|| self.paths.verify_pinned(end_entity, CertificatePurpose::Server, now));
+        pinned.flatten().unwrap_or_else(|| {
+            self.paths.verify(end_entity, intermediates, CertificatePurpose::Server, now)
+        })?;
         let matches_common_name = self.is_lenient
             && certificate::parse(end_entity)
                 .is_ok_and(|parsed| parsed.subject_alternative_name() == Ok(None))

@@ -14,16 +14,16 @@ use x509_parser::error::X509Error;
 use x509_parser::revocation_list::CertificateRevocationList;
 use x509_parser::x509::{self, SubjectPublicKeyInfo};
 
-type Algorithm = &'static dyn SignatureVerificationAlgorithm;
+type SignatureAlgorithm = &'static dyn SignatureVerificationAlgorithm;
 
 /// The algorithms that ring lacks, with their handshake schemes. In TLS 1.2, a scheme fixes only the hash. In
 /// TLS 1.3 it also fixes the curve, and rustls uses only the first algorithm of the scheme.
-const ADDED: [(SignatureScheme, Algorithm); 5] = [
-    (SignatureScheme::ECDSA_NISTP521_SHA512, &Ecdsa(Curve::P521, Hash::Sha512)),
-    (SignatureScheme::ECDSA_NISTP521_SHA512, &Ecdsa(Curve::P384, Hash::Sha512)),
-    (SignatureScheme::ECDSA_NISTP521_SHA512, &Ecdsa(Curve::P256, Hash::Sha512)),
-    (SignatureScheme::ECDSA_NISTP384_SHA384, &Ecdsa(Curve::P521, Hash::Sha384)),
-    (SignatureScheme::ECDSA_NISTP256_SHA256, &Ecdsa(Curve::P521, Hash::Sha256)),
+const ADDED: [(SignatureScheme, SignatureAlgorithm); 5] = [
+    (SignatureScheme::ECDSA_NISTP521_SHA512, &Ecdsa(EllipticCurve::P521, HashAlgorithm::Sha512)),
+    (SignatureScheme::ECDSA_NISTP521_SHA512, &Ecdsa(EllipticCurve::P384, HashAlgorithm::Sha512)),
+    (SignatureScheme::ECDSA_NISTP521_SHA512, &Ecdsa(EllipticCurve::P256, HashAlgorithm::Sha512)),
+    (SignatureScheme::ECDSA_NISTP384_SHA384, &Ecdsa(EllipticCurve::P521, HashAlgorithm::Sha384)),
+    (SignatureScheme::ECDSA_NISTP256_SHA256, &Ecdsa(EllipticCurve::P521, HashAlgorithm::Sha256)),
 ];
 
 /// Appends the [`ADDED`] algorithms to those of `ring`, which are faster and so stay preferred.
@@ -66,7 +66,7 @@ fn verify(
     signature: &BitString<'_>,
     signed: &[u8],
 ) -> Result<(), X509Error> {
-    let matches = |(_, added): &(_, Algorithm)| {
+    let matches = |(_, added): &(_, SignatureAlgorithm)| {
         is_same(&key.algorithm, added.public_key_alg_id()) && is_same(algorithm, added.signature_alg_id())
     };
     match ADDED.into_iter().find(matches) {
@@ -87,30 +87,30 @@ pub(super) fn is_same(parsed: &x509::AlgorithmIdentifier<'_>, encoded: Algorithm
 }
 
 #[derive(Debug)]
-struct Ecdsa(Curve, Hash);
+struct Ecdsa(EllipticCurve, HashAlgorithm);
 
 #[derive(Debug)]
-enum Curve {
+enum EllipticCurve {
     P256,
     P384,
     P521,
 }
 
 #[derive(Debug)]
-enum Hash {
+enum HashAlgorithm {
     Sha256,
     Sha384,
     Sha512,
 }
 
-impl Curve {
+impl EllipticCurve {
     fn verify(&self, key: &[u8], digest: &[u8], signature: &[u8]) -> signature::Result<()> {
         match self {
-            Curve::P256 => p256::ecdsa::VerifyingKey::from_sec1_bytes(key)?
+            EllipticCurve::P256 => p256::ecdsa::VerifyingKey::from_sec1_bytes(key)?
                 .verify_prehash(digest, &p256::ecdsa::Signature::from_der(signature)?),
-            Curve::P384 => p384::ecdsa::VerifyingKey::from_sec1_bytes(key)?
+            EllipticCurve::P384 => p384::ecdsa::VerifyingKey::from_sec1_bytes(key)?
                 .verify_prehash(digest, &p384::ecdsa::Signature::from_der(signature)?),
-            Curve::P521 => p521::ecdsa::VerifyingKey::from_sec1_bytes(key)?
+            EllipticCurve::P521 => p521::ecdsa::VerifyingKey::from_sec1_bytes(key)?
                 .verify_prehash(digest, &p521::ecdsa::Signature::from_der(signature)?),
         }
     }
@@ -119,26 +119,26 @@ impl Curve {
 impl SignatureVerificationAlgorithm for Ecdsa {
     fn verify_signature(&self, key: &[u8], signed: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
         let digest: &[u8] = match self.1 {
-            Hash::Sha256 => &Sha256::digest(signed),
-            Hash::Sha384 => &Sha384::digest(signed),
-            Hash::Sha512 => &Sha512::digest(signed),
+            HashAlgorithm::Sha256 => &Sha256::digest(signed),
+            HashAlgorithm::Sha384 => &Sha384::digest(signed),
+            HashAlgorithm::Sha512 => &Sha512::digest(signed),
         };
         self.0.verify(key, digest, signature).map_err(|_| InvalidSignature)
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {
         match self.0 {
-            Curve::P256 => alg_id::ECDSA_P256,
-            Curve::P384 => alg_id::ECDSA_P384,
-            Curve::P521 => alg_id::ECDSA_P521,
+            EllipticCurve::P256 => alg_id::ECDSA_P256,
+            EllipticCurve::P384 => alg_id::ECDSA_P384,
+            EllipticCurve::P521 => alg_id::ECDSA_P521,
         }
     }
 
     fn signature_alg_id(&self) -> AlgorithmIdentifier {
         match self.1 {
-            Hash::Sha256 => alg_id::ECDSA_SHA256,
-            Hash::Sha384 => alg_id::ECDSA_SHA384,
-            Hash::Sha512 => alg_id::ECDSA_SHA512,
+            HashAlgorithm::Sha256 => alg_id::ECDSA_SHA256,
+            HashAlgorithm::Sha384 => alg_id::ECDSA_SHA384,
+            HashAlgorithm::Sha512 => alg_id::ECDSA_SHA512,
         }
     }
 }

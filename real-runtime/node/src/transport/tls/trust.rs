@@ -3,7 +3,7 @@
 use super::anchors::TrustAnchors;
 use super::crl::Revocations;
 use super::error::TlsConfigError;
-use super::path::{PathValidator, Purpose};
+use super::path::{CertificatePurpose, PathValidator};
 use super::server_verifier::ServerVerifier;
 use super::{handshake_errors, pem};
 use rustls::client::Resumption;
@@ -80,7 +80,7 @@ pub fn member_verdict(chain: &[CertificateDer<'_>], ca: &Path) -> Result<Result<
     let paths = paths_to(ca)?;
     let Some((own, sent)) = chain.split_first() else { return Ok(Err(Error::NoCertificatesPresented)) };
     let verify = |purpose| paths.verify(own, sent, purpose, UnixTime::now());
-    Ok(verify(Purpose::Server).and_then(|()| verify(Purpose::Client)))
+    Ok(verify(CertificatePurpose::Server).and_then(|()| verify(CertificatePurpose::Client)))
 }
 
 /// Describes why a certificate was rejected.

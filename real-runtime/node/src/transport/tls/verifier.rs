@@ -2,7 +2,7 @@
 
 use super::anchors::TrustAnchors;
 use super::crl::Revocations;
-use super::path::{PathValidator, Purpose};
+use super::path::{CertificatePurpose, PathValidator};
 use super::server_verifier::ServerVerifier;
 use super::{provider, version_1};
 use broker_core::internal::base::collect::CollectBTree as _;
@@ -16,18 +16,18 @@ use std::path::Path;
 use std::sync::Arc;
 
 #[derive(Debug)]
-pub(super) struct Verifier {
+pub(super) struct ClientVerifier {
     pub(super) paths: PathValidator,
     /// The names of the CAs, by which a client chooses its certificate.
     subjects: Vec<DistinguishedName>,
     is_required: bool,
 }
 
-impl Verifier {
+impl ClientVerifier {
     /// Creates a verifier. If `is_required` is false, peers without a certificate are accepted too.
     pub(super) fn new(anchors: TrustAnchors, revocations: Arc<Revocations>, is_required: bool) -> Self {
         let subjects = anchors.anchors.iter().map(|ca| DistinguishedName::in_sequence(&ca.subject)).collect();
-        Verifier { paths: PathValidator::new(anchors, revocations), subjects, is_required }
+        ClientVerifier { paths: PathValidator::new(anchors, revocations), subjects, is_required }
     }
 
     /// Also accepts X.509 version 1 certificates. Members cannot use those, because they name no addresses.
@@ -50,7 +50,7 @@ impl Verifier {
     /// Verifies `chain`, which starts with the peer's own certificate, for the time `at`.
     pub(super) fn verify(&self, chain: &[CertificateDer<'_>], at: UnixTime) -> Result<(), Error> {
         let (own, intermediates) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
-        self.paths.verify(own, intermediates, Purpose::Client, at)
+        self.paths.verify(own, intermediates, CertificatePurpose::Client, at)
     }
 
     /// A digest of the trusted CAs and the revoked serial numbers, regardless of their order.
@@ -62,7 +62,7 @@ impl Verifier {
     }
 }
 
-impl ClientCertVerifier for Verifier {
+impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
         self.is_required
     }
@@ -77,7 +77,7 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.paths.verify(end_entity, intermediates, Purpose::Client, now)?;
+        self.paths.verify(end_entity, intermediates, CertificatePurpose::Client, now)?;
         Ok(ClientCertVerified::assertion())
     }
 

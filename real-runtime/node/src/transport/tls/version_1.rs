@@ -32,8 +32,8 @@ pub(super) fn as_version_3(der: &CertificateDer<'_>) -> Option<CertificateDer<'s
 
 /// The provider for verifying chains that start with a result of [`as_version_3`].
 pub(super) fn provider() -> Arc<CryptoProvider> {
-    static ALGORITHMS: LazyLock<Vec<OptionalVersion>> = LazyLock::new(|| {
-        super::provider().signature_verification_algorithms.all.iter().copied().map(OptionalVersion).collect()
+    static ALGORITHMS: LazyLock<Vec<X509V1Verifier>> = LazyLock::new(|| {
+        super::provider().signature_verification_algorithms.all.iter().copied().map(X509V1Verifier).collect()
     });
     static REFERENCES: LazyLock<Vec<&dyn SignatureVerificationAlgorithm>> =
         LazyLock::new(|| ALGORITHMS.iter().map(|algorithm| algorithm as _).collect());
@@ -76,9 +76,9 @@ pub(super) fn verify_tls13_signature(
 
 /// Accepts a signature over a `TBSCertificate` with or without its version field.
 #[derive(Debug)]
-struct OptionalVersion(&'static dyn SignatureVerificationAlgorithm);
+struct X509V1Verifier(&'static dyn SignatureVerificationAlgorithm);
 
-impl SignatureVerificationAlgorithm for OptionalVersion {
+impl SignatureVerificationAlgorithm for X509V1Verifier {
     fn verify_signature(&self, key: &[u8], signed: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
         let verify = |signed: &[u8]| self.0.verify_signature(key, signed, signature);
         match without_version(signed) {

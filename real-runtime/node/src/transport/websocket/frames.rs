@@ -15,33 +15,33 @@ const OUTGOING_PAYLOAD_BYTES_MAX: usize = 64 << 10;
 /// A client's violation of the WebSocket protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("WebSocket protocol error: {why}")]
-pub(super) struct Violation {
+pub(super) struct WebSocketViolation {
     code: CloseCode,
     why: &'static str,
 }
 
 /// The reason why no more frames are decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum StreamEnd {
     /// The client has sent a Close frame.
     Closed(CloseCode),
-    Failed(Violation),
+    Failed(WebSocketViolation),
 }
 
 /// Extracts the binary payload from a client's frames.
 #[derive(Debug, Default)]
-pub(super) struct Decoder {
+pub(super) struct FrameDecoder {
     /// The frame whose payload is being read.
-    frame: Option<Frame>,
+    frame: Option<PartialFrame>,
     /// The incomplete header or control payload.
     partial: Vec<u8>,
     /// Whether a message has begun, and its final frame has not.
     is_fragmented: bool,
-    end: Option<End>,
+    end: Option<StreamEnd>,
 }
 
 #[derive(Debug)]
-struct Frame {
+struct PartialFrame {
     opcode: OpCode,
     /// The masking key, rotated so that it starts at the next payload byte.
     mask: [u8; 4],
@@ -50,27 +50,27 @@ struct Frame {
 
 /// Encoded frames that wait for the socket.
 #[derive(Debug, Default)]
-pub(super) struct Outgoing {
+pub(super) struct FrameQueue {
     bytes: Vec<u8>,
     sent: usize,
     /// No frame may follow a Close frame.
     is_closed: bool,
 }
 
-impl Decoder {
-    pub(super) fn end(&self) -> Option<End> {
+impl FrameDecoder {
+    pub(super) fn end(&self) -> Option<StreamEnd> {
         self.end
     }
 
     /// Decodes the next `bytes` of the stream in place. Returns the number of payload bytes, which are
-    /// moved to the front. Bytes after the [`End`] are discarded.
+    /// moved to the front. Bytes after the [`StreamEnd`] are discarded.
     pub(super) fn decode(&mut self, bytes: &mut [u8], mut on_ping: impl FnMut(&[u8])) -> usize {
         let (mut read, mut written) = (0, 0);
         while read < bytes.len() && self.end.is_none() {
             if self.frame.is_none() {
                 match self.read_header(&bytes[read..]) {
                     Ok(count) => read += count,
-                    Err(violation) => self.end = Some(End::Failed(violation)),
+                    Err(violation) => self.end = Some(StreamEnd::Failed(violation)),
                 }
             }
             let Some(frame) = &mut self.frame else { break };
@@ -87,7 +87,8 @@ impl Decoder {
             match complete.opcode {
                 OpCode::Control(Control::Ping) => on_ping(&self.partial),
                 OpCode::Control(Control::Close) => {
-                    self.end = Some(close_code(&self.partial).map_or_else(End::Failed, End::Closed));
+                    self.end =
+                        Some(close_code(&self.partial).map_or_else(StreamEnd::Failed, StreamEnd::Closed));
                 }
                 OpCode::Control(_) | OpCode::Data(_) => {}
             }
@@ -97,7 +98,7 @@ impl Decoder {
     }
 
     /// Returns the number of bytes consumed, and sets `frame` if they complete a header.
-    fn read_header(&mut self, bytes: &[u8]) -> Result<usize, Violation> {
+    fn read_header(&mut self, bytes: &[u8]) -> Result<usize, WebSocketViolation> {
         let before = self.partial.len();
         self.partial.extend_from_slice(&bytes[..bytes.len().min(HEADER_BYTES_MAX - before)]);
         let mut cursor = Cursor::new(&self.partial);
@@ -110,7 +111,7 @@ impl Decoder {
         Ok(consumed)
     }
 
-    fn begin_frame(&mut self, header: &FrameHeader, length: u64) -> Result<Frame, Violation> {
+    fn begin_frame(&mut self, header: &FrameHeader, length: u64) -> Result<PartialFrame, WebSocketViolation> {
         let mask = header.mask.ok_or(violation("a frame is not masked"))?;
         if header.rsv1 || header.rsv2 || header.rsv3 || length.leading_zeros() == 0 {
             return Err(violation("a frame has a reserved bit set, but no extension was negotiated"));
@@ -124,15 +125,15 @@ impl Decoder {
             // [MQTT-6.0.0-1]
             (OpCode::Data(Data::Text), false) => {
                 let why = "received a text message, but MQTT requires binary messages";
-                return Err(Violation { code: CloseCode::Unsupported, why });
+                return Err(WebSocketViolation { code: CloseCode::Unsupported, why });
             }
             (OpCode::Data(_), _) => return Err(violation("the fragments of a message are out of sequence")),
         }
-        Ok(Frame { opcode: header.opcode, mask, remaining: length })
+        Ok(PartialFrame { opcode: header.opcode, mask, remaining: length })
     }
 }
 
-impl Frame {
+impl PartialFrame {
     /// Unmasks this frame's share of `bytes`, and returns its length.
     fn unmask(&mut self, bytes: &mut [u8]) -> usize {
         let count = bytes.len().min(usize::try_from(self.remaining).unwrap_or(usize::MAX));
@@ -147,7 +148,7 @@ impl Frame {
     }
 }
 
-impl Outgoing {
+impl FrameQueue {
     pub(super) fn unsent(&self) -> &[u8] {
         &self.bytes[self.sent..]
     }
@@ -162,7 +163,7 @@ impl Outgoing {
 
     /// Discards all present and future frames, because the socket has failed.
     pub(super) fn abandon(&mut self) {
-        *self = Outgoing { is_closed: true, ..Outgoing::default() };
+        *self = FrameQueue { is_closed: true, ..FrameQueue::default() };
     }
 
     /// Queues a binary message with a prefix of `slices`, and returns the length of that prefix.
@@ -175,10 +176,10 @@ impl Outgoing {
     }
 
     /// Queues the Close frame, once. It repeats the client's status code, or reports its violation.
-    pub(super) fn close(&mut self, end: Option<End>) {
+    pub(super) fn close(&mut self, end: Option<StreamEnd>) {
         let code = match end {
             None => CloseCode::Normal,
-            Some(End::Closed(code) | End::Failed(Violation { code, .. })) => code,
+            Some(StreamEnd::Closed(code) | StreamEnd::Failed(WebSocketViolation { code, .. })) => code,
         };
         self.push(OpCode::Control(Control::Close), &[IoSlice::new(&u16::from(code).to_be_bytes())]);
         self.is_closed = true;
@@ -201,20 +202,21 @@ impl Outgoing {
 }
 
 /// Validates the payload of a Close frame (section 5.5.1).
-fn close_code(payload: &[u8]) -> Result<CloseCode, Violation> {
+fn close_code(payload: &[u8]) -> Result<CloseCode, WebSocketViolation> {
     match payload
         .split_first_chunk()
         .map(|(code, reason)| (CloseCode::from(u16::from_be_bytes(*code)), reason))
     {
         None if payload.is_empty() => Ok(CloseCode::Normal),
-        Some((_, reason)) if str::from_utf8(reason).is_err() => {
-            Err(Violation { code: CloseCode::Invalid, why: "the reason in the Close frame is not UTF-8" })
-        }
+        Some((_, reason)) if str::from_utf8(reason).is_err() => Err(WebSocketViolation {
+            code: CloseCode::Invalid,
+            why: "the reason in the Close frame is not UTF-8",
+        }),
         Some((code, _)) if code.is_allowed() => Ok(code),
         _ => Err(violation("the Close frame has an invalid status code")),
     }
 }
 
-fn violation(why: &'static str) -> Violation {
-    Violation { code: CloseCode::Protocol, why }
+fn violation(why: &'static str) -> WebSocketViolation {
+    WebSocketViolation { code: CloseCode::Protocol, why }
 }

@@ -116,7 +116,7 @@ fn respond(bytes: &[u8], origins: &[String], security: ConnectionSecurity) -> Re
     if status.is_partial() || request.method != Some("GET") || request.version != Some(1) {
         return Err(failed("the request must use GET and HTTP/1.1, also behind a proxy"));
     }
-    let headers = Headers(request.headers);
+    let headers = HttpHeaders(request.headers);
     for (name, token) in [("Upgrade", "websocket"), ("Connection", "Upgrade")] {
         if !headers.list(name).any(|item| item.eq_ignore_ascii_case(token.as_bytes())) {
             return Err(failed(format!("the request lacks `{name}: {token}`; a proxy must forward it")));
@@ -145,9 +145,9 @@ fn respond(bytes: &[u8], origins: &[String], security: ConnectionSecurity) -> Re
 }
 
 #[derive(Clone, Copy)]
-struct Headers<'a>(&'a [Header<'a>]);
+struct HttpHeaders<'a>(&'a [Header<'a>]);
 
-impl<'a> Headers<'a> {
+impl<'a> HttpHeaders<'a> {
     fn all(self, name: &'static str) -> impl Iterator<Item = &'a [u8]> {
         self.0.iter().filter(move |header| header.name.eq_ignore_ascii_case(name)).map(|header| header.value)
     }

@@ -14,9 +14,9 @@ pub use handshake::UpgradeError;
 pub(crate) use origin::ConnectionSecurity;
 
 use crate::transport::Stream;
-use crate::transport::read_quota::{Metered, ReadQuota};
+use crate::transport::read_quota::{MeteredStream, ReadQuota};
 use bytes::{Buf as _, Bytes};
-use frames::{Decoder, End, Outgoing};
+use frames::{FrameDecoder, FrameQueue, StreamEnd};
 use std::fmt;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -38,8 +38,8 @@ pub struct WebSocketTransport<S> {
     stream: S,
     /// Bytes that arrived together with the upgrade request.
     early: Bytes,
-    decoder: Decoder,
-    outgoing: Outgoing,
+    decoder: FrameDecoder,
+    outgoing: FrameQueue,
     /// Whether a pong must be flushed before reading on. Otherwise a client that sends pings but
     /// never reads could exhaust memory.
     has_pending_pong: bool,
@@ -57,7 +57,7 @@ impl<S: Stream> WebSocketTransport<S> {
         security: ConnectionSecurity,
         quota: ReadQuota,
     ) -> Result<Self, UpgradeError> {
-        let mut metered = Metered::new(stream, quota);
+        let mut metered = MeteredStream::new(stream, quota);
         let early = handshake::accept(&mut metered, &limits.origins, security).await?;
         let (decoder, outgoing) = Default::default();
         Ok(WebSocketTransport { stream: metered.stream, early, decoder, outgoing, has_pending_pong: false })
@@ -99,8 +99,8 @@ impl<S: Stream> AsyncRead for WebSocketTransport<S> {
     ) -> Poll<io::Result<()>> {
         match self.decoder.end() {
             None => {}
-            Some(End::Closed(_)) => return Poll::Ready(Ok(())),
-            Some(End::Failed(violation)) => {
+            Some(StreamEnd::Closed(_)) => return Poll::Ready(Ok(())),
+            Some(StreamEnd::Failed(violation)) => {
                 // The Close frame is optional here (section 7.1.7), so do not wait for the socket.
                 let _ = self.poll_shutdown(context);
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, violation)));

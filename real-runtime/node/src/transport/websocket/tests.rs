@@ -1,6 +1,6 @@
 //! Tests the handshake and the framing over an in-memory stream.
 
-use super::frames::Decoder;
+use super::frames::FrameDecoder;
 use super::{ConnectionSecurity, ReadQuota, Stream, UpgradeError, WebSocketLimits, WebSocketTransport};
 use futures_util::FutureExt as _;
 use proptest::collection::vec;
@@ -160,7 +160,7 @@ proptest! {
         let frames = payloads.iter().flat_map(|payload| [frame(0x82, payload), frame(0x89, b"ping")]);
         let stream: Vec<u8> = frames.flatten().chain(tail).collect();
         let decode = |read_bytes| {
-            let (mut decoder, mut payload, mut pings) = (Decoder::default(), Vec::new(), Vec::new());
+            let (mut decoder, mut payload, mut pings) = (FrameDecoder::default(), Vec::new(), Vec::new());
             for chunk in stream.clone().chunks_mut(read_bytes) {
                 let count = decoder.decode(chunk, |ping| pings.extend_from_slice(ping));
                 payload.extend_from_slice(&chunk[..count]);

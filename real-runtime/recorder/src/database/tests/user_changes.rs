@@ -1,6 +1,6 @@
 //! A user changes the database while it is being recorded into.
 
-use super::{Database, Record, at, commit, create, days, reading, texts};
+use super::{Database, DatabaseChange, at, commit, create, days, reading, texts};
 use rusqlite::Connection;
 use std::time::Duration;
 
@@ -56,7 +56,7 @@ fn added_columns_rows_and_references_stop_nothing() {
 fn deleted_topics_neither_mislabel_nor_hide_readings() {
     let (_dir, mut database) = create();
     let store = |database: &mut Database, topics: &[&str]| {
-        let batch: Vec<_> = topics.iter().map(|topic| Record::Reading(reading(topic, 0))).collect();
+        let batch: Vec<_> = topics.iter().map(|topic| DatabaseChange::Reading(reading(topic, 0))).collect();
         database.commit(&batch, at(Duration::ZERO, 0)).unwrap();
     };
     let topics = |database: &Database| texts(database, "SELECT topic FROM readings ORDER BY id");

@@ -1,12 +1,12 @@
 //! Columns for arrays and SenML, and the limit on the number of columns.
 
 use super::Fixture;
-use crate::export::Fields;
+use crate::export::FieldSelection;
 use serde_json::Value;
 
 fn expanded(payloads: &[impl AsRef<[u8]>]) -> Fixture {
     let mut fixture = Fixture::with_payloads(payloads);
-    fixture.request.fields = Fields::AllWithElements;
+    fixture.request.fields = FieldSelection::AllWithElements;
     fixture.request.layout.is_raw = true;
     fixture
 }
@@ -21,7 +21,7 @@ fn elements_get_columns_only_with_the_option_that_a_warning_names() {
     assert_eq!(fixture.header(), "time,topic,p,p.0,p.1.x,0,1,2,3,4,5,6,7,8,9,10,payload,payload_base64");
     assert_eq!(fixture.column("p.1.x"), ["23.5", ""]);
     assert_eq!(fixture.export().1, "");
-    fixture.request.fields = Fields::All;
+    fixture.request.fields = FieldSelection::All;
     assert_eq!(fixture.header(), "time,topic,p,payload,payload_base64");
     fixture.assert_warning(&["in 2 of", "[410,", "--expand-arrays"]);
 }
@@ -34,7 +34,7 @@ fn senml_measurements_are_found_by_name_in_any_order() {
     ]);
     assert_eq!(fixture.header(), "time,topic,a/door,a/door.rssi,a/t,a/t.unit,payload,payload_base64");
     assert_eq!(fixture.column("a/door"), ["true", "false"]);
-    fixture.request.fields = Fields::Named(vec!["a/t".to_owned(), "0.v".to_owned()]);
+    fixture.request.fields = FieldSelection::Named(vec!["a/t".to_owned(), "0.v".to_owned()]);
     assert_eq!(fixture.column("a/t"), ["23.1", "9.5"]);
     assert_eq!(fixture.column("0.v"), ["23.1", ""]);
 }

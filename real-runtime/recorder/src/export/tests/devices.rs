@@ -1,7 +1,7 @@
 //! Payloads as real firmware sends them. Each is read correctly, or counted in a warning.
 
 use super::Fixture;
-use crate::export::{Fields, Format, lenient_json};
+use crate::export::{FieldSelection, TableFormat, lenient_json};
 use proptest::prelude::{Just, Strategy, any, prop, prop_oneof, proptest};
 use serde_json::Value;
 
@@ -59,7 +59,7 @@ fn ambiguous_or_incomplete_json_is_counted_and_not_guessed() {
         deep.as_bytes(),
     ];
     let mut fixture = Fixture::with_payloads(&payloads);
-    fixture.request.fields = Fields::Named(vec!["t".to_owned()]);
+    fixture.request.fields = FieldSelection::Named(vec!["t".to_owned()]);
     assert_eq!(fixture.column("t"), [""; 13]);
     fixture.assert_warning(&["fields are empty in 13 of", "JSON", r#"`{"t":21.5,"h":6`"#]);
 }
@@ -68,7 +68,7 @@ fn ambiguous_or_incomplete_json_is_counted_and_not_guessed() {
 fn invalid_json_is_reported_if_the_output_is_json() {
     let mut fixture = Fixture::with_payloads(&[r#"{"t":10.0}"#, r#"{"t":09.0}"#]);
     assert_eq!(fixture.export().1, "", "CSV has the text of both payloads");
-    fixture.request.layout.format = Format::JsonLines;
+    fixture.request.layout.format = TableFormat::JsonLines;
     fixture.assert_warning(&["as a string in 1 of", "09.0", "--all-fields"]);
 }
 
@@ -79,7 +79,7 @@ fn ordinary_payloads_cause_no_warning() {
     fixture.add(1, &["online", "offline", "[boot] ready"]);
     fixture.add(2, &["21.5", "nan", "", "-3"]);
     for is_for_excel in [false, true] {
-        fixture.request.layout.format = Format::Csv { is_for_excel, has_semicolons: false };
+        fixture.request.layout.format = TableFormat::Csv { is_for_excel, has_semicolons: false };
         assert_eq!(fixture.export().1, "");
     }
 }

@@ -2,12 +2,12 @@
 
 use super::Fixture;
 use crate::export::findings::{CELL_LEN_MAX, SHEET_ROWS_MAX};
-use crate::export::{Export, Format};
+use crate::export::{PreparedExport, TableFormat};
 use jiff::tz::TimeZone;
 use std::io;
 
 fn for_excel(mut fixture: Fixture) -> Fixture {
-    fixture.request.layout.format = Format::Csv { is_for_excel: true, has_semicolons: false };
+    fixture.request.layout.format = TableFormat::Csv { is_for_excel: true, has_semicolons: false };
     fixture
 }
 
@@ -99,7 +99,7 @@ fn cells_beyond_the_limit_are_counted_as_excel_counts() {
 #[test]
 fn rows_beyond_the_limit_are_counted_from_the_first() {
     let warnings = |fixture: &Fixture, earlier_rows| {
-        let mut export = Export::prepare(&fixture.request).unwrap();
+        let mut export = PreparedExport::prepare(&fixture.request).unwrap();
         export.rows.rows += earlier_rows;
         export.write(&mut io::sink(), false).unwrap().concat()
     };

@@ -3,7 +3,7 @@
 use super::Fixture;
 use crate::export::error::ExportError;
 use crate::export::scan::ROWS_MAX;
-use crate::export::{Export, run};
+use crate::export::{PreparedExport, run};
 use crate::sqlite_files::with_suffix;
 use std::collections::BTreeMap;
 use std::fs;
@@ -100,7 +100,7 @@ fn a_writer_can_start_while_a_wal_without_its_index_is_read() {
     let writer = fixture.connect();
     writer.execute_batch("DELETE FROM messages WHERE id = 1").unwrap();
     let copy = copy_with(&fixture, "-wal");
-    let mut export = Export::prepare(&copy.request).unwrap();
+    let mut export = PreparedExport::prepare(&copy.request).unwrap();
     copy.execute("DELETE FROM messages WHERE id > 2000; VACUUM");
     let mut output = Vec::new();
     export.write(&mut output, false).unwrap();
@@ -114,7 +114,7 @@ fn a_writer_with_a_rollback_journal_can_commit_between_any_two_rows() {
     writer
         .execute_batch("PRAGMA journal_mode = DELETE; PRAGMA synchronous = OFF; PRAGMA busy_timeout = 0")
         .unwrap();
-    let export = Export::prepare(&fixture.request).unwrap();
+    let export = PreparedExport::prepare(&fixture.request).unwrap();
     let mut payloads = Vec::new();
     let outcome = export.selection.scan(&export.reader, &mut |message| {
         writer.execute("UPDATE messages SET payload = ? WHERE id = 1100", [payloads.len().to_string()])?;
@@ -142,7 +142,7 @@ fn an_interrupted_write_is_explained_and_not_exported() {
 #[test]
 fn a_database_that_is_replaced_during_the_export_is_an_error() {
     let (fixture, other) = (Fixture::sample(3), Fixture::sample(0));
-    let mut export = Export::prepare(&fixture.request).unwrap();
+    let mut export = PreparedExport::prepare(&fixture.request).unwrap();
     fs::rename(&other.request.database, &fixture.request.database).unwrap();
     assert!(matches!(export.write(&mut Vec::new(), false), Err(ExportError::Moved)));
 }

@@ -1,7 +1,7 @@
 //! Cells, columns and encodings.
 
 use super::Fixture;
-use crate::export::{Export, Fields, Format, parse_zone};
+use crate::export::{FieldSelection, PreparedExport, TableFormat, parse_zone};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
@@ -43,7 +43,7 @@ fn text_that_a_spreadsheet_would_interpret_gets_an_apostrophe_unless_raw() {
 fn formulas_are_disabled_in_topics_headers_fields_and_after_other_separators() {
     let mut fixture = Fixture::with_payloads(&[r#"{"=A1":"=A2","id":"1e5","note":"a;=A3;-3;-SUM(A4)"}"#]);
     fixture.execute("UPDATE topics SET name = '=A5' WHERE id = 1");
-    fixture.request.fields = Fields::All;
+    fixture.request.fields = FieldSelection::All;
     let cells = ["topic", "'=A1", "id", "note"].map(|name| fixture.column(name).concat());
     assert_eq!(cells, ["'=A5", "'=A2", "'1e5", "a;'=A3;-3;'-SUM(A4)"]);
     assert!(!fixture.export().0.contains(";="));
@@ -54,7 +54,7 @@ fn raw_json_lines_preserve_every_payload() {
     let mut payloads: Vec<Vec<u8>> = (0..=255).map(|byte| vec![b'1', byte]).collect();
     payloads.extend(["", "{\n}", "[\\é", "\u{202e}é"].map(Vec::from));
     let mut fixture = Fixture::with_payloads(&payloads);
-    (fixture.request.layout.format, fixture.request.layout.is_raw) = (Format::JsonLines, true);
+    (fixture.request.layout.format, fixture.request.layout.is_raw) = (TableFormat::JsonLines, true);
     let decode = |line| {
         let row: Value = serde_json::from_str(line).unwrap();
         row["payload"]
@@ -69,8 +69,8 @@ fn raw_json_lines_preserve_every_payload() {
 fn json_lines_keep_types_digits_and_properties() {
     let mut fixture = Fixture::with_payloads(&["{\"a\":1.50,\n\"b\":NaN}"]);
     fixture.execute(r#"UPDATE messages SET properties = '{"content_type":"json"}'"#);
-    fixture.request.fields = Fields::All;
-    (fixture.request.layout.format, fixture.request.layout.has_properties) = (Format::JsonLines, true);
+    fixture.request.fields = FieldSelection::All;
+    (fixture.request.layout.format, fixture.request.layout.has_properties) = (TableFormat::JsonLines, true);
     let expected = concat!(
         r#"{"time":"1970-01-01T00:00:00.000Z","topic":"lab/sensor-0/temperature","a":1.50,"b":"NaN","#,
         r#""payload":{"a":1.50, "b":"NaN"},"payload_base64":null,"qos":1,"retain":false,"#,
@@ -86,8 +86,8 @@ fn numbers_beyond_the_range_of_a_float_are_strings_in_json() {
     let nested = r#"{"a":[1e308,-1E+999],"b":"\"1e999","c":0.0e999}"#;
     let mut fixture = Fixture::with_payloads(&["1e999", "1e-999", &huge, nested]);
     assert_eq!(fixture.column("payload")[0], "1e999");
-    fixture.request.fields = Fields::Named(vec!["a.1".to_owned()]);
-    fixture.request.layout.format = Format::JsonLines;
+    fixture.request.fields = FieldSelection::Named(vec!["a.1".to_owned()]);
+    fixture.request.layout.format = TableFormat::JsonLines;
     let (text, _) = fixture.export();
     let rows: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let payloads: Vec<Value> = rows.iter().map(|row| row["payload"].clone()).collect();
@@ -100,7 +100,7 @@ fn numbers_beyond_the_range_of_a_float_are_strings_in_json() {
 fn named_fields_can_be_nested_and_absent_ones_are_reported() {
     let mut fixture = Fixture::with_payloads(&[r#"{"air":{"pm2.5":7},"g":[0,{"x":-1}]}"#, "{broken", "[4]"]);
     fixture.request.fields =
-        Fields::Named(["air.pm2.5", "g.1.x", "0", "typo", "typo"].map(String::from).into());
+        FieldSelection::Named(["air.pm2.5", "g.1.x", "0", "typo", "typo"].map(String::from).into());
     let columns = ["air.pm2.5", "g.1.x", "'0"].map(|name| fixture.column(name).join("|"));
     assert_eq!(columns, ["7||", "-1||", "||4"]);
     let (_, warnings) = fixture.export();
@@ -112,7 +112,7 @@ fn named_fields_can_be_nested_and_absent_ones_are_reported() {
 fn discovered_fields_never_collide_with_other_columns() {
     let deep = format!("{}1{}", "{\"a\":".repeat(50_000), "}".repeat(50_000));
     let mut fixture = Fixture::with_payloads(&[r#"{"time":1}"#, &deep, r#"{"payload":{"time":2},"g":[1]}"#]);
-    fixture.request.fields = Fields::All;
+    fixture.request.fields = FieldSelection::All;
     assert_eq!(
         fixture.export().0.lines().next(),
         Some("time,topic,g,payload.payload.time,payload.time,payload,payload_base64")
@@ -123,7 +123,7 @@ fn discovered_fields_never_collide_with_other_columns() {
 fn discovery_is_bounded() {
     let mut fixture = Fixture::sample(1_001);
     fixture.execute("UPDATE messages SET payload = json_object('k' || id, 1)");
-    fixture.request.fields = Fields::All;
+    fixture.request.fields = FieldSelection::All;
     assert_eq!(fixture.header().split(',').filter(|name| name.starts_with('k')).count(), 1_000);
     fixture.assert_warning(&["no column in 1 of the rows", "k1001"]);
 }
@@ -131,7 +131,7 @@ fn discovery_is_bounded() {
 #[test]
 fn semicolon_format_has_decimal_commas_only_in_numbers() {
     let mut fixture = Fixture::with_payloads(&["-1.5", "v1.5;ü"]);
-    fixture.request.layout.format = Format::Csv { is_for_excel: true, has_semicolons: true };
+    fixture.request.layout.format = TableFormat::Csv { is_for_excel: true, has_semicolons: true };
     fixture.request.layout.zone = parse_zone("+05:30").unwrap();
     let start = "1970-01-01 05:30:00,000;lab/sensor-0/temperature";
     assert_eq!(
@@ -143,11 +143,11 @@ fn semicolon_format_has_decimal_commas_only_in_numbers() {
 #[test]
 fn a_terminal_receives_no_control_characters() {
     let mut fixture = Fixture::with_payloads(&[r#"{"\u001b[2J":"\u009b\r\u202e"}"#, "\x1b[2J"]);
-    (fixture.request.fields, fixture.request.layout.is_raw) = (Fields::All, true);
-    for format in [fixture.request.layout.format, Format::JsonLines] {
+    (fixture.request.fields, fixture.request.layout.is_raw) = (FieldSelection::All, true);
+    for format in [fixture.request.layout.format, TableFormat::JsonLines] {
         fixture.request.layout.format = format;
         let mut output = Vec::new();
-        Export::prepare(&fixture.request).unwrap().write(&mut output, true).unwrap();
+        PreparedExport::prepare(&fixture.request).unwrap().write(&mut output, true).unwrap();
         assert!(
             !output.is_empty() && output.iter().all(|byte| matches!(byte, b'\n' | b' '..=b'~')),
             "{output:?}"
@@ -160,7 +160,7 @@ fn repaired_payloads_have_values_and_keep_their_bytes() {
     let payloads: [&[u8]; 5] =
         [b"{\"t\":1}\0", b"\xef\xbb\xbf{\"t\":2}", b"{\"t\":\"\xb0C\"}", b"21.5\0\0", b"A\xb0\0"];
     let mut fixture = Fixture::with_payloads(&payloads);
-    fixture.request.fields = Fields::All;
+    fixture.request.fields = FieldSelection::All;
     assert_eq!(fixture.column("t"), ["1", "2", "°C", "", ""]);
     assert_eq!(fixture.column("payload")[3..], ["", ""]);
     assert_eq!(fixture.column("payload_base64"), payloads.map(|bytes| STANDARD.encode(bytes)));
@@ -183,7 +183,7 @@ fn binary_readings_are_not_repaired_into_values() {
 fn binary_readings_that_resemble_numbers_keep_their_bytes() {
     let payloads: Vec<Vec<u8>> = (0..=255).flat_map(|byte| [vec![b'1', byte], vec![byte, b'1']]).collect();
     let mut fixture = Fixture::with_payloads(&payloads);
-    fixture.request.layout.format = Format::JsonLines;
+    fixture.request.layout.format = TableFormat::JsonLines;
     let decode = |line: &str| {
         let row: Value = serde_json::from_str(line).unwrap();
         match (&row["payload"], row["payload_base64"].as_str()) {
@@ -201,7 +201,7 @@ fn binary_readings_that_resemble_numbers_keep_their_bytes() {
 fn a_json_array_is_valid_with_any_number_of_rows() {
     for rows in 0..3_u8 {
         let mut fixture = Fixture::sample(rows.into());
-        fixture.request.layout.format = Format::JsonArray;
+        fixture.request.layout.format = TableFormat::JsonArray;
         let array: Vec<Value> = serde_json::from_str(&fixture.export().0).unwrap();
         assert_eq!(array.len(), usize::from(rows));
     }

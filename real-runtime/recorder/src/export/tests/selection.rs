@@ -2,7 +2,7 @@
 
 use super::Fixture;
 use crate::export::scan::{BATCH_BYTES, KEYS, MESSAGE, ROWS_MAX};
-use crate::export::{Export, TimeRange, time};
+use crate::export::{PreparedExport, TimeRange, time};
 use broker_core::TopicFilter;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -11,7 +11,7 @@ use std::io;
 
 /// Exports, and returns SQLite's counter for the statements that read messages.
 fn count(fixture: &Fixture, counter: StatementStatus) -> i32 {
-    let mut export = Export::prepare(&fixture.request).unwrap();
+    let mut export = PreparedExport::prepare(&fixture.request).unwrap();
     export.write(&mut io::sink(), false).unwrap();
     export
         .reader
@@ -66,7 +66,7 @@ fn work_is_linear_and_needs_no_sorting_even_with_equal_times() {
 fn only_one_batch_is_buffered_and_deletions_are_noticed() {
     let large = Fixture::with_payloads(&vec![vec![0; BATCH_BYTES / 2]; 5]);
     for (fixture, batch_len) in [(Fixture::sample(3_000), ROWS_MAX), (large, 2)] {
-        let (export, mut rows) = (Export::prepare(&fixture.request).unwrap(), 0);
+        let (export, mut rows) = (PreparedExport::prepare(&fixture.request).unwrap(), 0);
         let outcome = export.selection.scan(&export.reader, &mut |_| {
             if rows == 0 {
                 fixture.execute("DELETE FROM messages; VACUUM");
@@ -81,7 +81,7 @@ fn only_one_batch_is_buffered_and_deletions_are_noticed() {
 #[test]
 fn a_recorder_can_start_write_and_checkpoint_during_an_export() {
     let fixture = Fixture::sample(3_000);
-    let (export, mut rows) = (Export::prepare(&fixture.request).unwrap(), 0);
+    let (export, mut rows) = (PreparedExport::prepare(&fixture.request).unwrap(), 0);
     let recorder = fixture.connect();
     let insert =
         "INSERT INTO messages (topic_id, arrived_ms, qos, retain, payload) VALUES (1, 2e12, 1, 0, '')";

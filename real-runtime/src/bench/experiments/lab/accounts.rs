@@ -62,16 +62,16 @@ filter = "lab/#"
 /// The number of users between two progress lines.
 pub(super) const PROGRESS_STEP: usize = 500;
 
-pub(super) struct Accounts {
+pub(super) struct UserAccounts {
     pub(super) passwords: BTreeMap<Client, String>,
     /// The text of the password file.
     pub(super) file: String,
 }
 
-impl Accounts {
+impl UserAccounts {
     /// Hashes a password for each of `clients` as `quorate passwd` does, but on all cores.
     pub(super) async fn create(clients: &[Client]) -> Result<Self, Failure> {
-        let mut accounts = Accounts { passwords: BTreeMap::new(), file: String::new() };
+        let mut accounts = UserAccounts { passwords: BTreeMap::new(), file: String::new() };
         for batch in clients.chunks(std::thread::available_parallelism().map_or(1, usize::from)) {
             let hashed = join_all(batch.iter().map(|_| spawn_blocking(new_password))).await;
             for (client, result) in batch.iter().zip(hashed) {

@@ -1,11 +1,11 @@
 //! Injects the lab's faults. A fault of one node lasts until the cluster has delivered all outstanding
 //! messages, so the two healthy nodes must deliver them without the faulty one.
 
-use super::history::{Fault, FaultKind, Link};
+use super::history::{FaultKind, FaultPeriod, LinkState};
 use super::nodes::{HUNG_NODE, wait_until_disk_stalled, wait_until_healthy};
-use super::roster::{Client, Kind, NODES};
-use super::usage::Stopwatch;
-use super::{CATCH_UP_TIMEOUT, Lab, POLL_INTERVAL, features};
+use super::roster::{Client, DeviceKind, NODES};
+use super::usage::CpuStopwatch;
+use super::{CATCH_UP_TIMEOUT, LabRun, POLL_INTERVAL, features};
 use crate::experiments::brokers::commands;
 use crate::experiments::{failed, failure};
 use quorate_common::error::Failure;
@@ -25,13 +25,13 @@ const LOGIN_TIME: Duration = Duration::from_millis(40);
 /// crash from one after it, which rightly supersedes a will message.
 const MIRROR_AGE: Duration = Duration::from_secs(8);
 
-impl Lab {
+impl LabRun {
     /// Kills the node that runs the bridge, or without a bridge the first node.
     pub(super) async fn kill(&mut self) -> Result<(), Failure> {
         let (node, victims) = self.aim_at_bridge().await?;
         let mut survivors = self.member_pids();
         survivors.remove(node);
-        let stopwatch = Stopwatch::start(survivors)?;
+        let stopwatch = CpuStopwatch::start(survivors)?;
         self.begin_fault(FaultKind::Kill, &[node], &victims)?;
         self.nodes[node].kill().map_err(failure)?;
         sleep(FAULT_DURATION).await;
@@ -62,7 +62,7 @@ impl Lab {
         self.nodes[node].signal(Signal::STOP).map_err(failure)?;
         sleep(FAULT_DURATION).await;
         // The ping timeout of the clients bounds this wait.
-        while self.context.history.borrow().running.values().any(|link| *link == Link::Connected(node)) {
+        while self.context.history.borrow().running.values().any(|link| *link == LinkState::Connected(node)) {
             sleep(POLL_INTERVAL).await;
         }
         self.catch_up().await?;
@@ -101,8 +101,9 @@ impl Lab {
     async fn return_clients_home(&mut self) -> Result<(), Failure> {
         self.announce("the clients return to their first nodes");
         let (context, deadline) = (&self.context, Instant::now() + CATCH_UP_TIMEOUT);
-        let is_away = |(&client, link): (&Client, &Link)| {
-            !context.roster.is(client, Kind::Sleeper) && *link != Link::Connected(context.roster.home(client))
+        let is_away = |(&client, link): (&Client, &LinkState)| {
+            !context.roster.is(client, DeviceKind::Sleeper)
+                && *link != LinkState::Connected(context.roster.home(client))
         };
         context.returns_home.set(true);
         while context.history.borrow().running.iter().any(is_away) {
@@ -139,8 +140,8 @@ impl Lab {
         let mut victims = Vec::new();
         for node in 0..NODES {
             let mut here = (0..roster.devices).filter(|device| {
-                roster.kind(*device) != Kind::Sleeper
-                    && history.running.get(&Client::Device(*device)) == Some(&Link::Connected(node))
+                roster.kind(*device) != DeviceKind::Sleeper
+                    && history.running.get(&Client::Device(*device)) == Some(&LinkState::Connected(node))
             });
             victims.extend(here.next());
             victims.extend(here.rev().take(roster.devices.div_ceil(DEVICES_PER_POWER_OFF) - 1));
@@ -163,7 +164,7 @@ impl Lab {
         let mut history = self.context.history.borrow_mut();
         for &node in nodes {
             self.announce(&format!("node {}: {description}", node + 1));
-            history.faults.push(Fault { kind, node, began: self.context.now(), ended: None });
+            history.faults.push(FaultPeriod { kind, node, began: self.context.now(), ended: None });
         }
         for &device in victims {
             self.handles[&Client::Device(device)].abort();

@@ -1,7 +1,7 @@
 //! Turns on and queries the features of the full workload: presence events, silence rules and the bridge.
 
-use super::clients::Context;
-use super::history::{Message, Payload};
+use super::clients::ClientContext;
+use super::history::{DevicePayload, SentMessage};
 use super::roster::{Client, REMOTE_NODE, Topic};
 use crate::experiments::brokers::commands::{poll, run_until_accepted};
 use broker_core::auth::Password;
@@ -19,7 +19,7 @@ pub(super) async fn enable_presence(nodes: &Cluster) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) async fn watch_rooms(nodes: &Cluster, context: &Context) -> Result<(), Failure> {
+pub(super) async fn watch_rooms(nodes: &Cluster, context: &ClientContext) -> Result<(), Failure> {
     let after = format!("{}s", context.silence_limit().as_secs());
     for room in 0..context.roster.watched_rooms() {
         let filter = format!("lab/room-{room}/+/{}", Topic::Reading);
@@ -44,16 +44,16 @@ pub(super) async fn bridge_node(nodes: &Cluster) -> Result<usize, Failure> {
 /// bridge's own messages too, whereas Quorate withholds them. These copies have another publisher, so the
 /// bridge fetches them as it would from mosquitto.
 pub(super) async fn mirror_status(
-    context: &Context,
+    context: &ClientContext,
     password: Password,
     devices: &[usize],
 ) -> io::Result<()> {
     let connect = context.connect_packet(Client::Mirror, password);
     let mut client = BenchClient::connect_with(&context.endpoints[REMOTE_NODE], connect).await?;
     for &device in devices {
-        let is_status = |message: &Message| message.topic == Topic::Presence;
+        let is_status = |message: &SentMessage| message.topic == Topic::Presence;
         let number = context.history.borrow().devices[device].messages.iter().rposition(is_status);
-        let payload = Payload::Online(number.expect("a connected device has published its status"));
+        let payload = DevicePayload::Online(number.expect("a connected device has published its status"));
         let publish = Publish::new(context.roster.topic(device, Topic::Presence), payload.to_string());
         client.publish(Publish { retain: true, ..publish }).await?;
     }

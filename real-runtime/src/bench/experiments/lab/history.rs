@@ -1,6 +1,6 @@
 //! The observations of the lab's clients, and the injected faults. Times count from the start.
 
-use super::roster::{Client, Roster, Topic};
+use super::roster::{Client, ClientRoster, Topic};
 use broker_core::codec::QoS;
 use quorate_ledger::PresenceEvent;
 use std::collections::BTreeMap;
@@ -11,9 +11,9 @@ use std::time::Duration;
 /// The time within which a broker must notice that a connection or a node is gone.
 const DETECTION_TIME: Duration = Duration::from_millis(1_500);
 
-/// A message of a device. The number is its index in [`Device::messages`].
+/// A message of a device. The number is its index in [`DeviceHistory::messages`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Payload {
+pub(super) enum DevicePayload {
     Online(usize),
     Reading(usize),
     /// The device's will message.
@@ -21,28 +21,28 @@ pub(super) enum Payload {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct History {
-    pub(super) roster: Roster,
-    pub(super) stage: Stage,
-    pub(super) devices: Vec<Device>,
+pub(super) struct LabHistory {
+    pub(super) roster: ClientRoster,
+    pub(super) stage: RunStage,
+    pub(super) devices: Vec<DeviceHistory>,
     /// The clients that have been started and not powered off.
-    pub(super) running: BTreeMap<Client, Link>,
-    pub(super) sessions: Vec<Session>,
-    pub(super) faults: Vec<Fault>,
+    pub(super) running: BTreeMap<Client, LinkState>,
+    pub(super) sessions: Vec<SubscriberSession>,
+    pub(super) faults: Vec<FaultPeriod>,
     /// The occasions on which a client lost an established connection.
-    pub(super) disconnects: Vec<Incident>,
-    pub(super) failed_connects: Vec<Incident>,
+    pub(super) disconnects: Vec<ClientIncident>,
+    pub(super) failed_connects: Vec<ClientIncident>,
     /// Violations that a client recognized on its own, such as a lost session.
-    pub(super) errors: Vec<Incident>,
+    pub(super) errors: Vec<ClientIncident>,
     /// The start of the bridge's latest connection, as the second site has announced it.
     pub(super) bridge_connected: Duration,
-    /// Like [`Session::last_break`], for the bridge.
+    /// Like [`SubscriberSession::last_break`], for the bridge.
     pub(super) bridge_break: Option<Duration>,
 }
 
 /// The part of the run, which determines the behaviour of the devices.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum RunStage {
     /// Sleeping devices sleep between their readings.
     Faults,
     /// All faults are over, and all devices stay connected. The silence alerts are due.
@@ -53,7 +53,7 @@ pub(super) enum Stage {
 
 /// The state of a client's connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Link {
+pub(super) enum LinkState {
     /// The client has been trying to connect since this time.
     Trying(Duration),
     /// The client is connected to the node with this index.
@@ -63,8 +63,8 @@ pub(super) enum Link {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Device {
-    pub(super) messages: Vec<Message>,
+pub(super) struct DeviceHistory {
+    pub(super) messages: Vec<SentMessage>,
     /// Whether the device has closed its connection without DISCONNECT, and does not return.
     pub(super) is_powered_off: bool,
     /// The device's events in `$SYS`, as the watcher of its site has received them.
@@ -76,7 +76,7 @@ pub(super) struct Device {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Message {
+pub(super) struct SentMessage {
     pub(super) topic: Topic,
     /// The time of the first transmission.
     pub(super) sent: Duration,
@@ -86,20 +86,20 @@ pub(super) struct Message {
 
 /// The session of a subscriber. A clean session ends with its connection.
 #[derive(Clone, Debug)]
-pub(super) struct Session {
+pub(super) struct SubscriberSession {
     pub(super) client: Client,
     /// The time of the SUBACK.
     pub(super) subscribed: Option<Duration>,
     pub(super) has_ended: bool,
-    /// The [`History::detection_time`] of the last connection that has ended.
+    /// The [`LabHistory::detection_time`] of the last connection that has ended.
     pub(super) last_break: Option<Duration>,
     /// The messages received from each device, in order of arrival.
-    pub(super) received: Vec<Vec<Payload>>,
+    pub(super) received: Vec<Vec<DevicePayload>>,
 }
 
 /// A period in which a node is not healthy.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Fault {
+pub(super) struct FaultPeriod {
     pub(super) kind: FaultKind,
     pub(super) node: usize,
     pub(super) began: Duration,
@@ -118,19 +118,19 @@ pub(super) enum FaultKind {
 
 /// A failure that a client observed at a node.
 #[derive(Clone, Debug)]
-pub(super) struct Incident {
+pub(super) struct ClientIncident {
     pub(super) client: Client,
     pub(super) node: usize,
     pub(super) at: Duration,
     pub(super) cause: String,
 }
 
-impl History {
-    pub(super) fn new(roster: Roster) -> Self {
-        History {
+impl LabHistory {
+    pub(super) fn new(roster: ClientRoster) -> Self {
+        LabHistory {
             roster,
-            stage: Stage::Faults,
-            devices: vec![Device::default(); roster.devices],
+            stage: RunStage::Faults,
+            devices: vec![DeviceHistory::default(); roster.devices],
             running: BTreeMap::new(),
             sessions: Vec::new(),
             faults: Vec::new(),
@@ -145,7 +145,7 @@ impl History {
     /// Adds a session that has not subscribed yet, and returns its index.
     pub(super) fn begin_session(&mut self, client: Client) -> usize {
         let received = vec![Vec::new(); self.devices.len()];
-        self.sessions.push(Session {
+        self.sessions.push(SubscriberSession {
             client,
             subscribed: None,
             has_ended: false,
@@ -161,15 +161,16 @@ impl History {
     }
 
     /// The messages of `device` that await PUBACK or PUBREC, with their numbers.
-    pub(super) fn unacknowledged(&self, device: usize) -> impl Iterator<Item = (usize, &Message)> {
+    pub(super) fn unacknowledged(&self, device: usize) -> impl Iterator<Item = (usize, &SentMessage)> {
         self.devices[device].messages.iter().enumerate().filter(move |(_, message)| {
             message.acknowledged.is_none() && self.roster.qos(device, message.topic) != QoS::AtMostOnce
         })
     }
 
     /// The fault that `node` had at the time `at`.
-    pub(super) fn fault_at(&self, node: usize, at: Duration) -> Option<&Fault> {
-        let is_active = |fault: &Fault| fault.began <= at && fault.ended.is_none_or(|ended| at <= ended);
+    pub(super) fn fault_at(&self, node: usize, at: Duration) -> Option<&FaultPeriod> {
+        let is_active =
+            |fault: &FaultPeriod| fault.began <= at && fault.ended.is_none_or(|ended| at <= ended);
         self.faults.iter().find(|fault| fault.node == node && is_active(fault))
     }
 
@@ -188,7 +189,7 @@ impl History {
     /// The faults and the incidents, one per line, in the order of their times.
     pub(super) fn log(&self) -> String {
         let mut lines = Vec::new();
-        for Fault { kind, node, began, ended } in &self.faults {
+        for FaultPeriod { kind, node, began, ended } in &self.faults {
             for (at, change) in [(Some(*began), "begins"), (*ended, "ends")] {
                 lines
                     .extend(at.map(|at| (at, format!("node {} at {at:.1?}: {kind:?} {change}\n", node + 1))));
@@ -206,51 +207,51 @@ impl History {
     }
 }
 
-impl Payload {
+impl DevicePayload {
     pub(super) fn new(topic: Topic, number: usize) -> Self {
         match topic {
-            Topic::Presence => Payload::Online(number),
-            Topic::Reading => Payload::Reading(number),
+            Topic::Presence => DevicePayload::Online(number),
+            Topic::Reading => DevicePayload::Reading(number),
         }
     }
 
     /// The inverse of `to_string`.
     pub(super) fn parse(bytes: &[u8]) -> Option<Self> {
         match str::from_utf8(bytes).ok()?.split_once(' ') {
-            Some(("online", number)) => number.parse().ok().map(Payload::Online),
-            Some(("reading", number)) => number.parse().ok().map(Payload::Reading),
-            _ => (bytes == b"offline").then_some(Payload::Offline),
+            Some(("online", number)) => number.parse().ok().map(DevicePayload::Online),
+            Some(("reading", number)) => number.parse().ok().map(DevicePayload::Reading),
+            _ => (bytes == b"offline").then_some(DevicePayload::Offline),
         }
     }
 
     pub(super) fn topic(self) -> Topic {
         match self {
-            Payload::Online(_) | Payload::Offline => Topic::Presence,
-            Payload::Reading(_) => Topic::Reading,
+            DevicePayload::Online(_) | DevicePayload::Offline => Topic::Presence,
+            DevicePayload::Reading(_) => Topic::Reading,
         }
     }
 
     pub(super) fn number(self) -> Option<usize> {
         match self {
-            Payload::Online(number) | Payload::Reading(number) => Some(number),
-            Payload::Offline => None,
+            DevicePayload::Online(number) | DevicePayload::Reading(number) => Some(number),
+            DevicePayload::Offline => None,
         }
     }
 }
 
-impl fmt::Display for Payload {
+impl fmt::Display for DevicePayload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Payload::Online(number) => write!(f, "online {number}"),
-            Payload::Reading(number) => write!(f, "reading {number}"),
-            Payload::Offline => f.write_str("offline"),
+            DevicePayload::Online(number) => write!(f, "online {number}"),
+            DevicePayload::Reading(number) => write!(f, "reading {number}"),
+            DevicePayload::Offline => f.write_str("offline"),
         }
     }
 }
 
-impl fmt::Display for Incident {
+impl fmt::Display for ClientIncident {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Incident { client, node, at, cause } = self;
+        let ClientIncident { client, node, at, cause } = self;
         write!(f, "{client} at node {} at {at:.1?}: {cause}", node + 1)
     }
 }

@@ -1,9 +1,9 @@
 //! The three nodes of the lab, and the single node of its second site. They run the output of
 //! `quorate prepare`, to which the full workload adds queued QoS 0 and the bridge.
 
-use super::accounts::{Accounts, RULES};
+use super::accounts::{RULES, UserAccounts};
 use super::hung_disk::HungDisk;
-use super::roster::{Client, NODES, REMOTE_NODE, Workload};
+use super::roster::{Client, LabWorkload, NODES, REMOTE_NODE};
 use crate::experiments::brokers::commands::poll;
 use crate::experiments::brokers::{Brokers, TLS_PORT};
 use crate::experiments::failure;
@@ -20,7 +20,7 @@ const REMOTE_DIR: &str = "remote";
 const QUEUE_QOS0: &str = "\n[messages]\nqueue_qos0 = [\"lab/#\"]\n";
 
 /// Prepares the sites that `workload` needs, and spawns their nodes. Also returns the disk of [`HUNG_NODE`].
-pub(super) fn start(workload: Workload, accounts: &Accounts) -> Result<(Brokers, HungDisk), Failure> {
+pub(super) fn start(workload: LabWorkload, accounts: &UserAccounts) -> Result<(Brokers, HungDisk), Failure> {
     let mut nodes = Brokers::quorate(None)?;
     let hosts = free_hosts::<{ NODES + 1 }>().map_err(failure)?;
     let bridge_password = accounts.passwords[&Client::Bridge].as_str();
@@ -32,7 +32,7 @@ pub(super) fn start(workload: Workload, accounts: &Accounts) -> Result<(Brokers,
     nodes.prepare(".", "--acl rules.toml", &hosts[..NODES])?;
     let disk = HungDisk::build(nodes[HUNG_NODE].dir())?;
     disk.attach(&mut nodes[HUNG_NODE].command);
-    if workload == Workload::Full {
+    if workload == LabWorkload::Full {
         nodes.configure(&bridge_table(&nodes, hosts[REMOTE_NODE]))?;
         nodes.prepare(REMOTE_DIR, "--architecture centralized --acl rules.toml", &hosts[NODES..])?;
         nodes[REMOTE_NODE].name += " (the second site)";

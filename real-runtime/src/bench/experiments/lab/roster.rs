@@ -15,8 +15,8 @@ const DEVICES_PER_ROOM: usize = 60;
 const WATCHED_MAX: usize = 90;
 
 /// The kinds of devices repeat in this order. Devices with even numbers have durable sessions.
-const KINDS: [Kind; 20] = {
-    use Kind::{Plain, Qos0, Qos2, RandomId, Remote, Sleeper, Slow};
+const KINDS: [DeviceKind; 20] = {
+    use DeviceKind::{Plain, Qos0, Qos2, RandomId, Remote, Sleeper, Slow};
     [
         Plain, RandomId, Qos2, Slow, Qos0, Plain, Sleeper, Slow, Slow, Qos0, Qos2, RandomId, Remote, Slow,
         Qos2, Plain, Slow, Qos0, Qos2, Plain,
@@ -25,7 +25,7 @@ const KINDS: [Kind; 20] = {
 
 /// The features that a run uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Workload {
+pub(super) enum LabWorkload {
     /// Plain devices, the logger, the workers and the dashboards. `chaos study` simulates this workload.
     Basic,
     /// All clients and features, and the second site.
@@ -62,7 +62,7 @@ pub(super) enum Client {
 
 /// The way in which a device differs from a plain one, which stays connected and publishes with QoS 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum DeviceKind {
     Plain,
     Qos0,
     Qos2,
@@ -85,19 +85,19 @@ pub(super) enum Topic {
 
 /// The size and the workload of a lab, from which all its clients follow.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Roster {
-    pub(super) workload: Workload,
+pub(super) struct ClientRoster {
+    pub(super) workload: LabWorkload,
     pub(super) devices: usize,
     pub(super) rooms: usize,
 }
 
-impl Roster {
-    pub(super) fn new(workload: Workload, devices: usize) -> Self {
-        Roster { workload, devices, rooms: devices.div_ceil(DEVICES_PER_ROOM).max(NODES) }
+impl ClientRoster {
+    pub(super) fn new(workload: LabWorkload, devices: usize) -> Self {
+        ClientRoster { workload, devices, rooms: devices.div_ceil(DEVICES_PER_ROOM).max(NODES) }
     }
 
     pub(super) fn is_full(self) -> bool {
-        self.workload == Workload::Full
+        self.workload == LabWorkload::Full
     }
 
     /// The subscribers that stay for the whole run.
@@ -122,11 +122,11 @@ impl Roster {
         (0..NODES + usize::from(self.is_full())).map(Client::Auditor).collect()
     }
 
-    pub(super) fn kind(self, device: usize) -> Kind {
-        if self.is_full() { KINDS[device % KINDS.len()] } else { Kind::Plain }
+    pub(super) fn kind(self, device: usize) -> DeviceKind {
+        if self.is_full() { KINDS[device % KINDS.len()] } else { DeviceKind::Plain }
     }
 
-    pub(super) fn is(self, client: Client, kind: Kind) -> bool {
+    pub(super) fn is(self, client: Client, kind: DeviceKind) -> bool {
         matches!(client, Client::Device(device) if self.kind(device) == kind)
     }
 
@@ -135,7 +135,7 @@ impl Roster {
         match client {
             Client::RemoteLogger | Client::Bridge | Client::Mirror => REMOTE_NODE,
             Client::Watcher(node) | Client::Auditor(node) => node,
-            _ if self.is(client, Kind::Remote) => REMOTE_NODE,
+            _ if self.is(client, DeviceKind::Remote) => REMOTE_NODE,
             _ => client.number() % NODES,
         }
     }
@@ -151,7 +151,7 @@ impl Roster {
     }
 
     pub(super) fn has_random_id(self, client: Client) -> bool {
-        matches!(client, Client::CleanMember(..)) || self.is(client, Kind::RandomId)
+        matches!(client, Client::CleanMember(..)) || self.is(client, DeviceKind::RandomId)
     }
 
     pub(super) fn room_of(self, device: usize) -> usize {
@@ -180,8 +180,8 @@ impl Roster {
     /// The QoS with which `device` publishes to `topic`.
     pub(super) fn qos(self, device: usize, topic: Topic) -> QoS {
         match (self.kind(device), topic) {
-            (Kind::Qos0, Topic::Reading) => QoS::AtMostOnce,
-            (Kind::Qos2, Topic::Reading) => QoS::ExactlyOnce,
+            (DeviceKind::Qos0, Topic::Reading) => QoS::AtMostOnce,
+            (DeviceKind::Qos2, Topic::Reading) => QoS::ExactlyOnce,
             _ => QoS::AtLeastOnce,
         }
     }
@@ -190,7 +190,7 @@ impl Roster {
     pub(super) fn filters(self, client: Client) -> Vec<String> {
         let readings = format!("lab/+/+/{}", Topic::Reading);
         match client {
-            _ if self.is(client, Kind::Sleeper) => vec![self.topic(WEATHER_STATION, Topic::Reading)],
+            _ if self.is(client, DeviceKind::Sleeper) => vec![self.topic(WEATHER_STATION, Topic::Reading)],
             Client::Device(_) | Client::Bridge | Client::Mirror => Vec::new(),
             Client::Logger | Client::RemoteLogger | Client::Auditor(_) => vec!["lab/#".to_owned()],
             Client::Recorder(_) => vec![readings],
@@ -211,7 +211,9 @@ impl Roster {
     pub(super) fn matches(self, client: Client, device: usize, topic: Topic) -> bool {
         let is_reading = topic == Topic::Reading;
         match client {
-            Client::Device(_) => is_reading && device == WEATHER_STATION && self.is(client, Kind::Sleeper),
+            Client::Device(_) => {
+                is_reading && device == WEATHER_STATION && self.is(client, DeviceKind::Sleeper)
+            }
             Client::Watcher(_) | Client::Bridge | Client::Mirror => false,
             Client::Logger | Client::RemoteLogger | Client::Auditor(_) => true,
             Client::Recorder(_) | Client::Worker(_) | Client::DurableMember(..) | Client::CleanMember(..) => {

@@ -1,6 +1,6 @@
 //! The table of the lab's results, with one row for each phase.
 
-use super::history::{History, Incident};
+use super::history::{ClientIncident, LabHistory};
 use super::judge;
 use super::roster::Client;
 use quorate_loadgen::report::markdown;
@@ -23,8 +23,8 @@ pub(super) fn header() -> String {
 }
 
 /// The table row of the phase that ran during `period`. In it, `missing` results did not arrive in time.
-pub(super) fn row(name: &str, history: &History, period: &Range<Duration>, missing: usize) -> String {
-    let is_in_phase = |incident: &&Incident| period.contains(&incident.at);
+pub(super) fn row(name: &str, history: &LabHistory, period: &Range<Duration>, missing: usize) -> String {
+    let is_in_phase = |incident: &&ClientIncident| period.contains(&incident.at);
     let messages = history.devices.iter().flat_map(|device| &device.messages);
     let acknowledged = messages.filter_map(|it| it.acknowledged).filter(|at| period.contains(at)).count();
     let moves: Vec<_> = judge::moves(history, period.end).filter(|it| is_in_phase(&it.disconnect)).collect();

@@ -1,6 +1,6 @@
 //! The measurements of the lab against which `chaos study` validates the simulator's CPU model.
 
-use super::clients::Context;
+use super::clients::ClientContext;
 use super::judge;
 use quorate_common::error::Failure;
 use quorate_loadgen::proc_stats::{cpu, host_description};
@@ -9,48 +9,48 @@ use std::time::{Duration, Instant};
 
 /// The CPU usage of all running nodes in three periods.
 #[derive(Default)]
-pub(super) struct Usage {
+pub(super) struct CpuUsage {
     /// The first logins of the devices.
-    pub(super) logins: Period,
+    pub(super) logins: CpuPeriod,
     /// The fault-free time after the logins.
-    pub(super) steady: Period,
+    pub(super) steady: CpuPeriod,
     /// The time in which the killed node is down.
-    pub(super) failover: Period,
+    pub(super) failover: CpuPeriod,
 }
 
 #[derive(Default)]
-pub(super) struct Period {
+pub(super) struct CpuPeriod {
     length: Duration,
     cpu: Duration,
 }
 
-/// Measures a [`Period`].
-pub(super) struct Stopwatch {
+/// Measures a [`CpuPeriod`].
+pub(super) struct CpuStopwatch {
     processes: Vec<u32>,
     started: Instant,
     cpu: Duration,
 }
 
-impl Stopwatch {
+impl CpuStopwatch {
     pub(super) fn start(processes: Vec<u32>) -> Result<Self, Failure> {
-        Ok(Stopwatch { cpu: total_cpu(&processes)?, started: Instant::now(), processes })
+        Ok(CpuStopwatch { cpu: total_cpu(&processes)?, started: Instant::now(), processes })
     }
 
-    pub(super) fn stop(self) -> Result<Period, Failure> {
-        Ok(Period { length: self.started.elapsed(), cpu: total_cpu(&self.processes)? - self.cpu })
+    pub(super) fn stop(self) -> Result<CpuPeriod, Failure> {
+        Ok(CpuPeriod { length: self.started.elapsed(), cpu: total_cpu(&self.processes)? - self.cpu })
     }
 }
 
-impl Usage {
+impl CpuUsage {
     /// The usage, the workload, and the outages of the devices after the first fault, which is the kill.
-    pub(super) fn to_json(&self, context: &Context) -> Value {
+    pub(super) fn to_json(&self, context: &ClientContext) -> Value {
         let history = context.history.borrow();
         let restarted = history.faults.first().and_then(|kill| kill.ended);
         let moves = judge::moves(&history, context.now()).filter(|it| Some(it.disconnect.at) <= restarted);
         let mut outages_ms: Vec<u128> = moves.map(|it| it.outage.as_millis()).collect();
         outages_ms.sort_unstable();
         let period =
-            |it: &Period| json!({ "length_ms": it.length.as_millis(), "cpu_ms": it.cpu.as_millis() });
+            |it: &CpuPeriod| json!({ "length_ms": it.length.as_millis(), "cpu_ms": it.cpu.as_millis() });
         json!({
             "host": host_description(),
             "devices": history.devices.len(),

@@ -1,7 +1,7 @@
 //! Measures the archive of a default cluster: its queries on a year of 100 sensors, their effect on a publisher,
 //! and the cost of a reading.
 
-use super::bystander::Bystander;
+use super::latency_probe::LatencyProbe;
 use super::{latency, mib};
 use crate::experiments::brokers::{Brokers, commands};
 use crate::experiments::{Options, failed, failure};
@@ -9,10 +9,10 @@ use broker_core::codec::packet::Publish;
 use broker_core::codec::{Packet, QoS};
 use broker_core::ids::PacketId;
 use futures_util::future::try_join_all;
-use quorate_admin::admin_api::client::Client;
+use quorate_admin::admin_api::client::HttpClient;
 use quorate_common::admin_types::archive::{ArchiveStatus, CopyStatus, Plot};
 use quorate_common::error::Failure;
-use quorate_loadgen::meter::Meter;
+use quorate_loadgen::meter::ResourceMeter;
 use quorate_loadgen::proc_stats::{self, host_description};
 use quorate_loadgen::report::markdown::{header, median_and_range, row};
 use quorate_loadgen::{BenchClient, Endpoint};
@@ -77,7 +77,7 @@ async fn start(options: &Options, is_archived: bool) -> Result<Brokers, Failure>
 
 /// The body of a route of the first node.
 async fn get(nodes: &Brokers, path: &str) -> Result<bytes::Bytes, Failure> {
-    let response = Client::for_socket(&nodes[0].data_dir()).get(&format!("/api/v1{path}"), TIMEOUT).await;
+    let response = HttpClient::for_socket(&nodes[0].data_dir()).get(&format!("/api/v1{path}"), TIMEOUT).await;
     match response.map_err(failure)? {
         response if response.status.is_success() => Ok(response.body),
         response => Err(failed(&format!("get {path}"), String::from_utf8_lossy(&response.body))),
@@ -118,7 +118,7 @@ async fn measure_queries(options: &Options, size: u32) -> Result<[String; 6], Fa
     nodes.wait_until_accepting().await?;
     let (_, copy) = await_copies(&nodes).await?;
 
-    let bystander = Bystander::start(nodes.endpoint()).await.map_err(|error| failed("connect", error))?;
+    let bystander = LatencyProbe::start(nodes.endpoint()).await.map_err(|error| failed("connect", error))?;
     sleep(LATENCY_TIME).await;
     let (began, mut days, mut years) = (Instant::now(), Vec::new(), Vec::new());
     while days.len() < options.rounds || began.elapsed() < LATENCY_TIME {
@@ -149,7 +149,8 @@ async fn measure_cost(options: &Options, qos: QoS, is_archived: bool) -> Result<
     // Without an archive, nothing is periodic, so a shorter time is enough.
     let (pids, readings) = (nodes.pids(), if is_archived { READINGS } else { READINGS / 10 });
     let written = || pids.iter().map(|pid| proc_stats::written(*pid)).sum::<Result<u64, Failure>>();
-    let (written_before, meter, total) = (written()?, Meter::start(&pids)?, u64::from(SENSORS * readings));
+    let (written_before, meter, total) =
+        (written()?, ResourceMeter::start(&pids)?, u64::from(SENSORS * readings));
     let sensors = (0..SENSORS)
         .map(|sensor| publish(&nodes.endpoints[sensor as usize % nodes.len()], sensor, qos, readings));
     try_join_all(sensors).await.map_err(|error| failed("publish", error))?;

@@ -1,8 +1,8 @@
 //! Measures a backup and a restore of a large state: time, file size, peak memory, and the latency of a
 //! client of the cluster that is being backed up.
 
-use super::bystander::Bystander;
 use super::fill::fill;
+use super::latency_probe::LatencyProbe;
 use super::nodes::{self, wait_until_serving};
 use super::{BASELINE_DURATION, POLL_INTERVAL, latency, mib, seconds};
 use crate::experiments::brokers::{Brokers, connect_when_ready, temp_dir};
@@ -18,18 +18,18 @@ use tokio::runtime::LocalRuntime;
 use tokio::time::sleep;
 
 /// The cost of one command.
-struct Cost {
+struct CommandCost {
     duration: Duration,
     /// The peak resident memory of the command.
     command_memory: u64,
     /// The peak resident memory of the largest node while the command ran.
     node_memory: u64,
-    contents: Contents,
+    contents: BackupContents,
 }
 
 /// A part of the output of `quorate backup --json`.
 #[derive(Debug, Deserialize)]
-struct Contents {
+struct BackupContents {
     bytes: u64,
     queued: u64,
     retained: u64,
@@ -75,7 +75,7 @@ async fn measure(count: usize, messages: usize) -> Result<[String; 9], Failure> 
     let source = nodes::start(count, messages)?;
     wait_until_serving(&source).await.map_err(context("start the source"))?;
     fill(source.endpoint(), messages).await.map_err(context("store the messages"))?;
-    let bystander = Bystander::start(source.endpoint()).await.map_err(context("connect"))?;
+    let bystander = LatencyProbe::start(source.endpoint()).await.map_err(context("connect"))?;
     sleep(BASELINE_DURATION).await;
     let (idle_memory, began) = (source.largest(proc_stats::resident)?, Instant::now());
     let backup = execute("backup", &source, &file).await?;
@@ -86,7 +86,7 @@ async fn measure(count: usize, messages: usize) -> Result<[String; 9], Failure> 
     connect_when_ready(target.endpoint()).await.map_err(context("start the target"))?;
     let restore = execute("restore", &target, &file).await?;
     let restored = execute("backup", &target, &dir.path().join("restored")).await?.contents;
-    let totals = |contents: &Contents| (contents.queued, contents.retained);
+    let totals = |contents: &BackupContents| (contents.queued, contents.retained);
     if totals(&restored) != totals(&backup.contents) || restored.retained < messages as u64 {
         let found = format!("the source had {:?}, and the target has {restored:?}", backup.contents);
         return Err(failed("restore all messages", found));
@@ -105,7 +105,7 @@ async fn measure(count: usize, messages: usize) -> Result<[String; 9], Failure> 
 }
 
 /// Runs `quorate SUBCOMMAND` for `file` at the first of `nodes`, and samples the memory meanwhile.
-async fn execute(subcommand: &str, nodes: &Brokers, file: &Path) -> Result<Cost, Failure> {
+async fn execute(subcommand: &str, nodes: &Brokers, file: &Path) -> Result<CommandCost, Failure> {
     let action = format!("run `quorate {subcommand}`");
     let mut command = nodes[0].subcommand(subcommand);
     command.args(["--json", "--config", "quorate.toml"]).arg(file);
@@ -124,5 +124,5 @@ async fn execute(subcommand: &str, nodes: &Brokers, file: &Path) -> Result<Cost,
         return Err(failed(&action, output.status));
     }
     let contents = serde_json::from_slice(&output.stdout).map_err(|error| failed(&action, error))?;
-    Ok(Cost { duration, command_memory, node_memory, contents })
+    Ok(CommandCost { duration, command_memory, node_memory, contents })
 }

@@ -5,8 +5,8 @@
 pub(super) mod archive;
 pub(super) mod backlog;
 pub(super) mod backup;
-mod bystander;
 mod fill;
+mod latency_probe;
 pub(super) mod nodes;
 mod snapshot_steps;
 pub(super) mod storm;
@@ -14,11 +14,11 @@ pub(super) mod storm;
 use super::brokers::Brokers;
 use super::{MIB, Options, failed, failure};
 use broker_core::codec::QoS;
-use bystander::Bystander;
 use fill::{Publisher, fill};
+use latency_probe::LatencyProbe;
 use nodes::{snapshots, wait_until_serving};
 use quorate_common::error::Failure;
-use quorate_loadgen::meter::Meter;
+use quorate_loadgen::meter::ResourceMeter;
 use quorate_loadgen::proc_stats::{self, host_description};
 use quorate_loadgen::report::markdown::{header, row};
 use quorate_loadgen::results::Percentiles;
@@ -42,7 +42,7 @@ const DETECTION_DELAY_MAX: Duration = Duration::from_millis(20);
 const BASELINE_DURATION: Duration = Duration::from_secs(3);
 
 /// The results for one cluster size and message count.
-struct Results {
+struct LargeStateResults {
     publish_cpu_us: f64,
     resident: u64,
     disk: u64,
@@ -119,13 +119,13 @@ fn latency(latency: Percentiles) -> String {
     format!("{:.1} ms, {:.0} ms", latency.p99_us as f64 / 1e3, latency.max_us as f64 / 1e3)
 }
 
-fn measure(runtime: &LocalRuntime, count: usize, messages: usize) -> Result<Results, Failure> {
+fn measure(runtime: &LocalRuntime, count: usize, messages: usize) -> Result<LargeStateResults, Failure> {
     let mut nodes = nodes::start(count, messages)?;
     let context = |action: &'static str| move |error| failed(action, error);
     runtime.block_on(wait_until_serving(&nodes)).map_err(context("start the nodes"))?;
     runtime.block_on(fill(nodes.endpoint(), messages)).map_err(context("store the messages"))?;
     let processes = nodes.pids();
-    let meter = Meter::start(&processes)?;
+    let meter = ResourceMeter::start(&processes)?;
     runtime
         .block_on(fill::publish_matched(nodes.endpoint(), messages, MATCHED_PUBLISHES))
         .map_err(context("publish"))?;
@@ -138,13 +138,13 @@ fn measure(runtime: &LocalRuntime, count: usize, messages: usize) -> Result<Resu
     nodes.start_all().map_err(failure)?;
     runtime.block_on(wait_until_serving(&nodes)).map_err(context("restart the nodes"))?;
     let restart = restarted.elapsed();
-    Ok(Results { publish_cpu_us, resident, disk, snapshot, latency, baseline_latency, restart })
+    Ok(LargeStateResults { publish_cpu_us, resident, disk, snapshot, latency, baseline_latency, restart })
 }
 
 /// Publishes until every node has taken and persisted a snapshot. Returns the duration of the
 /// slowest snapshot, and the bystander's latency during and before the snapshots.
 async fn run_bystander(nodes: &Brokers) -> io::Result<(Duration, Percentiles, Percentiles)> {
-    let bystander = Bystander::start(nodes.endpoint()).await?;
+    let bystander = LatencyProbe::start(nodes.endpoint()).await?;
     sleep(BASELINE_DURATION).await;
     let (baseline_end, stop_filler) = (Instant::now(), Rc::new(Cell::new(false)));
     let filler = tokio::task::spawn_local({

@@ -11,7 +11,7 @@ use std::{fs, io};
 pub(crate) const LOG_SNAPSHOTS: &str = "log = { level = 'error,storage=debug', format = 'json' }\n";
 
 /// The snapshot progress of a node.
-pub(crate) struct Snapshots {
+pub(crate) struct SnapshotProgress {
     /// The number of snapshots taken since the process started.
     pub(super) taken: usize,
     /// The number of the last write-ahead log record that the latest snapshot covers, whether or
@@ -35,11 +35,11 @@ pub(super) async fn wait_until_serving(nodes: &Brokers) -> io::Result<()> {
 }
 
 /// The snapshot progress of each node.
-pub(in crate::experiments) fn snapshots(nodes: &Brokers) -> io::Result<Vec<Snapshots>> {
-    nodes.iter().map(Snapshots::of).collect()
+pub(in crate::experiments) fn snapshots(nodes: &Brokers) -> io::Result<Vec<SnapshotProgress>> {
+    nodes.iter().map(SnapshotProgress::of).collect()
 }
 
-impl Snapshots {
+impl SnapshotProgress {
     /// The number of snapshots that have reached the disk since the process started.
     pub(crate) fn stored(&self) -> usize {
         self.taken - usize::from(self.stored_upto < self.taken_upto)
@@ -58,6 +58,6 @@ impl Snapshots {
             stored = stored.max(upto.and_then(|upto| u64::from_str_radix(upto, 16).ok()).unwrap_or(0));
         }
         let taken_upto = positions.last().copied().unwrap_or(0);
-        Ok(Snapshots { taken: positions.len(), taken_upto, stored_upto: stored })
+        Ok(SnapshotProgress { taken: positions.len(), taken_upto, stored_upto: stored })
     }
 }

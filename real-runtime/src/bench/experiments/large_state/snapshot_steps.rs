@@ -3,9 +3,9 @@
 
 use broker_core::codec::packet::{PublishProperties, QoS, SubscriptionOptions};
 use broker_core::internal::message::Message;
-use broker_core::internal::shard::entry::{Expected, OldConnection};
+use broker_core::internal::shard::entry::{AttachPrecondition, OldConnection};
 use broker_core::internal::shard::{
-    Attach, Attachment, Entry, Op, Publish, QueueLimits, ShardState, Verdict,
+    ApplyResult, AttachOp, FencingToken, Op, PublishOp, QueueLimits, ShardEntry, ShardState,
 };
 use broker_core::limits::Limits;
 use broker_core::time::WallTime;
@@ -76,23 +76,23 @@ fn filled_state(messages: usize) -> ShardState {
     state
 }
 
-fn attach(state: &mut ShardState, client_id: String) -> Attachment {
-    let attach = Attach {
+fn attach(state: &mut ShardState, client_id: String) -> FencingToken {
+    let attach = AttachOp {
         client_id: client_id.into(),
         clean_start: false,
         expiry_s: 3_600,
         window: 16,
         will: None,
         old: OldConnection::Unknown,
-        expected: Expected::Anything,
+        expected: AttachPrecondition::Anything,
     };
     match apply(state, Op::Attach(Box::new(attach))) {
-        Verdict::Attached { session, .. } => session,
+        ApplyResult::Attached { session, .. } => session,
         other => panic!("the shard refused a new client: {other:?}"),
     }
 }
 
-fn publish(state: &mut ShardState, session: Attachment, topic: String, retain: bool) {
+fn publish(state: &mut ShardState, session: FencingToken, topic: String, retain: bool) {
     let message = Message {
         topic: TopicName::parse(topic.into()).expect("a valid topic"),
         payload: Bytes::from_static(&[b'x'; 64]),
@@ -102,10 +102,10 @@ fn publish(state: &mut ShardState, session: Attachment, topic: String, retain: b
         publisher: "publisher".into(),
         expires_at: None,
     };
-    let verdict = apply(state, Op::Publish(Publish { session, inbound: None, message: Rc::new(message) }));
-    assert!(matches!(verdict, Verdict::Accepted { .. }), "{verdict:?}");
+    let verdict = apply(state, Op::Publish(PublishOp { session, inbound: None, message: Rc::new(message) }));
+    assert!(matches!(verdict, ApplyResult::Accepted { .. }), "{verdict:?}");
 }
 
-fn apply(state: &mut ShardState, op: Op) -> Verdict {
-    state.apply(&Entry { at: WallTime::from_millis(1), stamp: None, op }, &mut Vec::new())
+fn apply(state: &mut ShardState, op: Op) -> ApplyResult {
+    state.apply(&ShardEntry { at: WallTime::from_millis(1), stamp: None, op }, &mut Vec::new())
 }

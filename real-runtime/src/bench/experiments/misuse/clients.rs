@@ -34,7 +34,7 @@ const SUBSCRIBERS: u64 = 1_000;
 
 /// One kind of misuse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Misuse {
+pub(super) enum MisuseKind {
     IdleConnections,
     Connects,
     SlowConnects,
@@ -48,34 +48,34 @@ pub(super) enum Misuse {
     LargePublishes,
 }
 
-impl Misuse {
-    pub(super) const ALL: [Misuse; 11] = [
-        Misuse::IdleConnections,
-        Misuse::Connects,
-        Misuse::SlowConnects,
-        Misuse::SlowHandshakes,
-        Misuse::Wills,
-        Misuse::Subscriptions,
-        Misuse::FanOut,
-        Misuse::AbandonedSessions,
-        Misuse::Malformed,
-        Misuse::WrongPasswords,
-        Misuse::LargePublishes,
+impl MisuseKind {
+    pub(super) const ALL: [MisuseKind; 11] = [
+        MisuseKind::IdleConnections,
+        MisuseKind::Connects,
+        MisuseKind::SlowConnects,
+        MisuseKind::SlowHandshakes,
+        MisuseKind::Wills,
+        MisuseKind::Subscriptions,
+        MisuseKind::FanOut,
+        MisuseKind::AbandonedSessions,
+        MisuseKind::Malformed,
+        MisuseKind::WrongPasswords,
+        MisuseKind::LargePublishes,
     ];
 
     pub(super) fn name(self) -> &'static str {
         match self {
-            Misuse::IdleConnections => "connections held open, with a keep alive of 65,535 s",
-            Misuse::Connects => "CONNECT, then close",
-            Misuse::SlowConnects => "CONNECT, a byte every 100 ms",
-            Misuse::SlowHandshakes => "TLS handshakes, a byte every 100 ms",
-            Misuse::Wills => "wills of 60 KiB",
-            Misuse::Subscriptions => "SUBSCRIBE with 100 filters",
-            Misuse::FanOut => "messages to 1,000 subscribers each",
-            Misuse::AbandonedSessions => "abandoned sessions",
-            Misuse::Malformed => "malformed packets",
-            Misuse::WrongPasswords => "wrong passwords",
-            Misuse::LargePublishes => "PUBLISH of 10 MB",
+            MisuseKind::IdleConnections => "connections held open, with a keep alive of 65,535 s",
+            MisuseKind::Connects => "CONNECT, then close",
+            MisuseKind::SlowConnects => "CONNECT, a byte every 100 ms",
+            MisuseKind::SlowHandshakes => "TLS handshakes, a byte every 100 ms",
+            MisuseKind::Wills => "wills of 60 KiB",
+            MisuseKind::Subscriptions => "SUBSCRIBE with 100 filters",
+            MisuseKind::FanOut => "messages to 1,000 subscribers each",
+            MisuseKind::AbandonedSessions => "abandoned sessions",
+            MisuseKind::Malformed => "malformed packets",
+            MisuseKind::WrongPasswords => "wrong passwords",
+            MisuseKind::LargePublishes => "PUBLISH of 10 MB",
         }
     }
 
@@ -85,35 +85,35 @@ impl Misuse {
         let end = Instant::now() + time;
         let result = runtime.block_on(async move {
             match self {
-                Misuse::IdleConnections => hold_open(plain, end).await,
-                Misuse::SlowConnects => Ok(send_slowly(plain, &connect("slow", |_| {}), end).await),
+                MisuseKind::IdleConnections => hold_open(plain, end).await,
+                MisuseKind::SlowConnects => Ok(send_slowly(plain, &connect("slow", |_| {}), end).await),
                 // The beginning of a ClientHello.
-                Misuse::SlowHandshakes => {
+                MisuseKind::SlowHandshakes => {
                     Ok(send_slowly(tls, &[0x16, 3, 1, 2, 0, 1, 0, 1, 0xFC, 3, 3], end).await)
                 }
-                Misuse::Connects => {
+                MisuseKind::Connects => {
                     Ok(repeat_until(end, move |_| send_once(plain, connect("c", |_| {}), false)).await)
                 }
-                Misuse::Wills => {
+                MisuseKind::Wills => {
                     let will = connect("w", |connect| connect.will = Some(large_will()));
                     Ok(repeat_until(end, move |_| send_once(plain, will.clone(), false)).await)
                 }
-                Misuse::Subscriptions => {
+                MisuseKind::Subscriptions => {
                     Ok(repeat_until(end, move |number| send_once(plain, connect_and_subscribe(number), true))
                         .await)
                 }
-                Misuse::FanOut => fan_out(plain, end).await,
-                Misuse::AbandonedSessions => {
+                MisuseKind::FanOut => fan_out(plain, end).await,
+                MisuseKind::AbandonedSessions => {
                     let durable =
                         |number| connect(&format!("a{number}"), |connect| connect.clean_start = false);
                     Ok(repeat_until(end, move |number| send_once(plain, durable(number), true)).await)
                 }
-                Misuse::Malformed => {
+                MisuseKind::Malformed => {
                     let mut bytes = connect("m", |_| {});
                     bytes.extend([0x3F, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F]);
                     Ok(repeat_until(end, move |_| send_once(plain, bytes.clone(), true)).await)
                 }
-                Misuse::WrongPasswords => {
+                MisuseKind::WrongPasswords => {
                     let guess = |number: u64| {
                         connect("p", |connect| {
                             connect.user_name = Some("alice".into());
@@ -122,7 +122,7 @@ impl Misuse {
                     };
                     Ok(repeat_until(end, move |number| send_once(plain, guess(number), true)).await)
                 }
-                Misuse::LargePublishes => {
+                MisuseKind::LargePublishes => {
                     let mut bytes = connect("l", |_| {});
                     // The remaining length of this PUBLISH is 10,485,760 bytes.
                     bytes.extend([0x30, 0x80, 0x80, 0x80, 0x05, 0, 1, b't']);

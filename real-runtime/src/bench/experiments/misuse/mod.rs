@@ -9,7 +9,7 @@ use broker_core::codec::packet::{Ack, Publish};
 use broker_core::codec::{Packet, QoS, ReasonCode};
 use broker_core::ids::PacketId;
 use bytes::Bytes;
-use clients::Misuse;
+use clients::MisuseKind;
 use quorate_common::error::Failure;
 use quorate_loadgen::proc_stats::{self, host_description};
 use quorate_loadgen::report::markdown::{header, row};
@@ -30,7 +30,7 @@ const BYSTANDER_DELAY: Duration = Duration::from_millis(5);
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The effects of one kind of misuse.
-struct Impact {
+struct MisuseImpact {
     /// The number of abusive operations that the clients performed.
     operations: u64,
     /// The round-trip time of the well-behaved client's messages.
@@ -49,19 +49,19 @@ pub(super) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, F
         BYSTANDER_DELAY.as_millis()
     );
     out += &header("misuse", ["count", "bystander latency, median and p99, ms", "broker's peak memory, MiB"]);
-    let all = Misuse::ALL.into_iter().filter(|misuse| options.selects(misuse.name())).map(Some);
+    let all = MisuseKind::ALL.into_iter().filter(|misuse| options.selects(misuse.name())).map(Some);
     for misuse in [None].into_iter().chain(all) {
-        let name = misuse.map_or("none", Misuse::name);
+        let name = misuse.map_or("none", MisuseKind::name);
         eprintln!("{name}");
-        let Impact { operations, latency, peak_bytes } = measure(runtime, misuse)?;
+        let MisuseImpact { operations, latency, peak_bytes } = measure(runtime, misuse)?;
         let latency = format!("{:.1}, {:.1}", latency.p50_us as f64 / 1e3, latency.p99_us as f64 / 1e3);
         out += &row(name, [operations.to_string(), latency, format!("{:.0}", peak_bytes as f64 / MIB)]);
     }
     Ok(out)
 }
 
-fn measure(runtime: &LocalRuntime, misuse: Option<Misuse>) -> Result<Impact, Failure> {
-    let target = Target::start()?;
+fn measure(runtime: &LocalRuntime, misuse: Option<MisuseKind>) -> Result<MisuseImpact, Failure> {
+    let target = TargetNode::start()?;
     let (plain, tls) = (target.broker.endpoint().address(), target.tls);
     // Run the misbehaving clients on another thread, so that they do not delay the bystander's
     // task.
@@ -82,7 +82,7 @@ fn measure(runtime: &LocalRuntime, misuse: Option<Misuse>) -> Result<Impact, Fai
         // record the timeout as its latency.
         latencies.push(MESSAGE_TIMEOUT);
     }
-    Ok(Impact { operations, latency: Percentiles::from_samples(latencies), peak_bytes })
+    Ok(MisuseImpact { operations, latency: Percentiles::from_samples(latencies), peak_bytes })
 }
 
 /// Runs the bystander, which publishes to its own subscription. Returns each message's round-trip
@@ -121,18 +121,18 @@ async fn run_bystander(endpoint: &Endpoint) -> io::Result<Vec<Duration>> {
 }
 
 /// A node with a password file and a TLS listener, which also accepts anonymous clients.
-struct Target {
+struct TargetNode {
     broker: Brokers,
     tls: std::net::SocketAddr,
 }
 
-impl Target {
+impl TargetNode {
     fn start() -> Result<Self, Failure> {
         let broker = Brokers::quorate(None)?;
         broker.write("passwords", &format!("alice:{}\n", new_password()?.1)).map_err(failure)?;
         let (passwords, tls) = (broker.path("passwords"), free_address().map_err(failure)?);
         let table = broker.tls_table(tls)?;
         let options = format!("{LOG_ERRORS}allow_anonymous = true\npassword_file = {passwords:?}\n{table}");
-        Ok(Target { broker: broker.with_nodes(1, &options)?.start()?, tls })
+        Ok(TargetNode { broker: broker.with_nodes(1, &options)?.start()?, tls })
     }
 }

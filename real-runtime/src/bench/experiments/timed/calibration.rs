@@ -6,8 +6,8 @@ use crate::experiments::brokers::temp_dir;
 use crate::experiments::{Options, failed};
 use quorate_common::error::Failure;
 use quorate_loadgen::proc_stats::host_description;
-use quorate_loadgen::round::Sessions;
-use quorate_loadgen::{Plan, Speed};
+use quorate_loadgen::round::SessionCleanup;
+use quorate_loadgen::{LoadPlan, PublishRate};
 use serde_json::json;
 use std::time::Duration;
 
@@ -26,16 +26,16 @@ const CLUSTERS: [(&str, u32, usize); 10] = [
 ];
 /// The workloads to which the simulator's CPU costs are fitted, as whether sessions are durable, the
 /// publisher-subscriber pairs per node, and the speed.
-const CALIBRATION: [(bool, u32, Speed); 6] = [
-    (true, 20, Speed::Window(16)),
-    (true, 50, Speed::Window(1)),
-    (false, 100, Speed::Window(1)),
-    (false, 20, Speed::Window(16)),
-    (false, 10, Speed::Rate(500)),
-    (true, 10, Speed::Rate(200)),
+const CALIBRATION: [(bool, u32, PublishRate); 6] = [
+    (true, 20, PublishRate::Window(16)),
+    (true, 50, PublishRate::Window(1)),
+    (false, 100, PublishRate::Window(1)),
+    (false, 20, PublishRate::Window(16)),
+    (false, 10, PublishRate::Rate(500)),
+    (true, 10, PublishRate::Rate(200)),
 ];
 /// The workload that validates the CPU model by measuring capacity. It is not used for fitting.
-const VALIDATION: (bool, u32, Speed) = (true, 100, Speed::Window(1));
+const VALIDATION: (bool, u32, PublishRate) = (true, 100, PublishRate::Window(1));
 const MEASURED_TIME: Duration = Duration::from_secs(2);
 
 /// Returns JSON with the rate and the CPU usage of each workload in each round, and with the costs of TLS and
@@ -67,9 +67,9 @@ pub(crate) async fn run(options: &Options) -> Result<String, Failure> {
     for round in 1..=options.rounds {
         for (target, _, nodes, (is_durable, pairs, speed), runs) in &mut cases {
             let plan =
-                Plan { is_durable: *is_durable, ..durable_pairs(*pairs * *nodes, *speed, MEASURED_TIME) };
+                LoadPlan { is_durable: *is_durable, ..durable_pairs(*pairs * *nodes, *speed, MEASURED_TIME) };
             let title = format!("{plan}, round {round} of {}", options.rounds);
-            runs.push(testbed.measure_once(*target, &title, &plan, Sessions::Keep).await?);
+            runs.push(testbed.measure_once(*target, &title, &plan, SessionCleanup::Keep).await?);
         }
     }
     let lines = cases.iter().map(|(_, architecture, nodes, workload, runs)| {
@@ -77,8 +77,8 @@ pub(crate) async fn run(options: &Options) -> Result<String, Failure> {
         let cpu_percent =
             runs.iter().map(|run| run.broker.map(|usage| (usage.cpu_percent * 10.0).round() / 10.0));
         let speed = match speed {
-            Speed::Window(window) => json!({ "window": window }),
-            Speed::Rate(rate) => json!({ "rate": rate }),
+            PublishRate::Window(window) => json!({ "window": window }),
+            PublishRate::Rate(rate) => json!({ "rate": rate }),
         };
         json!({
             "architecture": architecture,

@@ -8,18 +8,18 @@ use quorate_common::error::Failure;
 use quorate_loadgen::proc_stats::host_description;
 use quorate_loadgen::report::markdown::{header, median_and_range, row};
 use quorate_loadgen::report::table::median;
-use quorate_loadgen::{Plan, Speed, Workload};
+use quorate_loadgen::{LoadPlan, PublishRate, Workload};
 use std::time::Duration;
 
-const SATURATED: Plan = durable_pairs(8, Speed::Window(16), Duration::from_millis(1_500));
-const FAN_IN: Plan = Plan { workload: Workload::FanIn, publishers: 16, subscribers: 1, ..SATURATED };
-const WORKLOADS: [(&str, Plan); 5] = [
+const SATURATED: LoadPlan = durable_pairs(8, PublishRate::Window(16), Duration::from_millis(1_500));
+const FAN_IN: LoadPlan = LoadPlan { workload: Workload::FanIn, publishers: 16, subscribers: 1, ..SATURATED };
+const WORKLOADS: [(&str, LoadPlan); 5] = [
     ("16 to 1", FAN_IN),
     ("8 pairs", SATURATED),
-    ("1 to 20", Plan { workload: Workload::FanOut, publishers: 1, subscribers: 20, ..SATURATED }),
-    ("300 sensors to a logger", Plan { publishers: 300, speed: Speed::Window(1), ..FAN_IN }),
+    ("1 to 20", LoadPlan { workload: Workload::FanOut, publishers: 1, subscribers: 20, ..SATURATED }),
+    ("300 sensors to a logger", LoadPlan { publishers: 300, speed: PublishRate::Window(1), ..FAN_IN }),
     // Linux counts CPU time in ticks of 10 ms, so a light load needs a longer round.
-    ("8 pairs, 500 a second", durable_pairs(8, Speed::Rate(500), Duration::from_secs(4))),
+    ("8 pairs, 500 a second", durable_pairs(8, PublishRate::Rate(500), Duration::from_secs(4))),
 ];
 const CLUSTER: &str = "three nodes";
 

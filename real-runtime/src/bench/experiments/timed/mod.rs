@@ -16,11 +16,11 @@ use super::brokers::Brokers;
 use super::{Options, failed, failure};
 use broker_core::codec::QoS;
 use quorate_common::error::Failure;
-use quorate_loadgen::progress::Progress;
+use quorate_loadgen::progress::ProgressDisplay;
 use quorate_loadgen::results::RunResults;
-use quorate_loadgen::round::Sessions;
-use quorate_loadgen::target::Target;
-use quorate_loadgen::{Plan, Speed, Workload, round};
+use quorate_loadgen::round::SessionCleanup;
+use quorate_loadgen::target::TargetBroker;
+use quorate_loadgen::{LoadPlan, PublishRate, Workload, round};
 use quorate_process::{CpuQuota, DiskModel};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -31,8 +31,8 @@ const QUOTA_PERIOD: Duration = Duration::from_millis(20);
 const QUOTA: Duration = Duration::from_millis(2);
 
 /// A workload of QoS 1 publisher-subscriber pairs with durable sessions that stay connected.
-const fn durable_pairs(pairs: u32, speed: Speed, time: Duration) -> Plan {
-    Plan {
+const fn durable_pairs(pairs: u32, speed: PublishRate, time: Duration) -> LoadPlan {
+    LoadPlan {
         workload: Workload::Pairs,
         publishers: pairs,
         subscribers: pairs,
@@ -47,11 +47,11 @@ const fn durable_pairs(pairs: u32, speed: Speed, time: Duration) -> Plan {
 
 /// The brokers and clusters to compare. Their processes are killed on drop.
 struct Testbed {
-    targets: Vec<Target>,
+    targets: Vec<TargetBroker>,
     processes: Vec<Brokers>,
     /// A quota for each process, or none. They are declared later, because they must outlive the processes.
     quotas: Vec<CpuQuota>,
-    progress: Progress,
+    progress: ProgressDisplay,
     /// The names of the third-party targets.
     peers: Vec<String>,
     /// The modelled disk for each node of the replicated peers, in place of the host's disk.
@@ -60,13 +60,14 @@ struct Testbed {
 
 impl Testbed {
     fn new() -> Result<Self, Failure> {
-        let progress = Progress::new().map_err(|error| failed("install the signal handlers", error))?;
+        let progress =
+            ProgressDisplay::new().map_err(|error| failed("install the signal handlers", error))?;
         let (targets, processes, quotas, peers) = Default::default();
         Ok(Testbed { targets, processes, quotas, progress, peers, disk: None })
     }
 
     fn add(&mut self, name: impl Into<String>, nodes: Brokers) {
-        self.targets.push(Target {
+        self.targets.push(TargetBroker {
             name: name.into(),
             endpoints: nodes.endpoints.clone(),
             processes: nodes.pids(),
@@ -116,14 +117,14 @@ impl Testbed {
     async fn measure(
         &mut self,
         workload: &str,
-        plan: &Plan,
+        plan: &LoadPlan,
         rounds: usize,
     ) -> Result<Vec<Vec<RunResults>>, Failure> {
         let mut results = vec![Vec::new(); self.targets.len()];
         for round in 1..=rounds {
             for (target, results) in results.iter_mut().enumerate() {
                 let title = format!("{workload}, round {round} of {rounds}");
-                results.push(self.measure_once(target, &title, plan, Sessions::Delete).await?);
+                results.push(self.measure_once(target, &title, plan, SessionCleanup::Delete).await?);
             }
         }
         Ok(results)
@@ -133,8 +134,8 @@ impl Testbed {
         &mut self,
         target: usize,
         title: &str,
-        plan: &Plan,
-        sessions: Sessions,
+        plan: &LoadPlan,
+        sessions: SessionCleanup,
     ) -> Result<RunResults, Failure> {
         let target = &self.targets[target];
         let title = format!("{}: {title}", target.name);

@@ -28,7 +28,7 @@ const SCHEDULER_FLAGS: &str = "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none";
 const PROBE_CLIENT: &str = "replicas";
 
 /// The settings that the nodes and their command-line tools share.
-struct Cluster<'a> {
+struct RabbitMqCluster<'a> {
     /// The path of `rabbitmq-server`.
     program: &'a Path,
     /// The secret that lets its holder run code in a node.
@@ -40,7 +40,7 @@ struct Cluster<'a> {
 /// Starts three nodes, and checks that a durable session gets a replica on each.
 pub(super) async fn start_cluster(program: &Path, disk: Option<DiskModel>) -> Result<Brokers, Failure> {
     let free_port = || free_address().map(|address| address.port()).map_err(failure);
-    let cluster = Cluster {
+    let cluster = RabbitMqCluster {
         program,
         cookie: new_secret().map_err(|error| failed("generate an Erlang cookie", error))?,
         erlang_flags: format!("{SCHEDULER_FLAGS} -start_epmd false -erl_epmd_port {}", free_port()?),
@@ -65,7 +65,7 @@ pub(super) fn version_command(program: &Path) -> Command {
     command
 }
 
-impl Cluster<'_> {
+impl RabbitMqCluster<'_> {
     /// Writes the files of the node on `host` to `dir`, and returns the command that starts it.
     fn node(&self, host: Ipv4Addr, dir: &Path) -> io::Result<Command> {
         let mut config = format!(

@@ -7,8 +7,8 @@ use quorate_loadgen::proc_stats::host_description;
 use quorate_loadgen::report::markdown::{header, median_and_range, row};
 use quorate_loadgen::report::table::median;
 use quorate_loadgen::results::RunResults;
-use quorate_loadgen::round::Sessions;
-use quorate_loadgen::{Plan, Speed};
+use quorate_loadgen::round::SessionCleanup;
+use quorate_loadgen::{LoadPlan, PublishRate};
 use std::time::Duration;
 
 /// Each node has the same number of clients in every cluster, and thus the same opportunity to batch.
@@ -33,10 +33,11 @@ pub(crate) async fn run(options: &Options) -> Result<String, Failure> {
         for round in 1..=rounds {
             for (target, runs) in results.iter_mut().enumerate() {
                 let pairs = PAIRS_PER_NODE * testbed.targets[target].processes.len() as u32;
-                let plan = Plan { is_durable, ..durable_pairs(pairs, Speed::Window(1), MEASURED_TIME) };
+                let plan =
+                    LoadPlan { is_durable, ..durable_pairs(pairs, PublishRate::Window(1), MEASURED_TIME) };
                 let title = format!("{name}, round {round} of {rounds}");
                 // Deleting takes a connect for each session and node. Later rounds use other topics.
-                runs.push(testbed.measure_once(target, &title, &plan, Sessions::Keep).await?);
+                runs.push(testbed.measure_once(target, &title, &plan, SessionCleanup::Keep).await?);
             }
         }
         let baseline = median(&sorted(&results[0], |run| run.per_second));

@@ -4,13 +4,13 @@
 use super::Testbed;
 use crate::experiments::brokers::{Brokers, commands};
 use crate::experiments::failed;
-use crate::experiments::large_state::nodes::{Snapshots, snapshots};
+use crate::experiments::large_state::nodes::{SnapshotProgress, snapshots};
 use futures_util::future::{Either, select};
 use quorate_common::error::Failure;
-use quorate_loadgen::Plan;
+use quorate_loadgen::LoadPlan;
 use quorate_loadgen::report::markdown::{header, row};
 use quorate_loadgen::results::RunResults;
-use quorate_loadgen::round::Sessions;
+use quorate_loadgen::round::SessionCleanup;
 use quorate_process::Node;
 use std::convert::Infallible;
 use std::pin::pin;
@@ -26,7 +26,7 @@ const BACKUP: &str = "backup --config quorate.toml data/backups/";
 /// Like [`Testbed::measure`], and also returns a Markdown table with a row for each run.
 pub(super) async fn measure(
     testbed: &mut Testbed,
-    plan: &Plan,
+    plan: &LoadPlan,
     rounds: usize,
 ) -> Result<(Vec<Vec<RunResults>>, String), Failure> {
     let clusters = mem::take(&mut testbed.processes);
@@ -51,14 +51,14 @@ async fn measure_once(
     target: usize,
     nodes: &Brokers,
     title: &str,
-    plan: &Plan,
+    plan: &LoadPlan,
 ) -> Result<(RunResults, [String; 6]), Failure> {
     let name = testbed.targets[target].name.clone();
     let is_peer = testbed.peers.contains(&name);
     let stored = || -> Result<Vec<usize>, Failure> {
         let progress = if is_peer { Ok(Vec::new()) } else { snapshots(nodes) };
         let progress = progress.map_err(|error| failed("count the snapshots", error))?;
-        Ok(progress.iter().map(Snapshots::stored).collect())
+        Ok(progress.iter().map(SnapshotProgress::stored).collect())
     };
     let take_usage = || Vec::from_iter(nodes.iter().map(Node::take_disk_usage));
     let stored_before = stored()?;
@@ -66,7 +66,7 @@ async fn measure_once(
 
     let mut backups = vec![0; stored_before.len()];
     let run = {
-        let run = pin!(testbed.measure_once(target, title, plan, Sessions::Delete));
+        let run = pin!(testbed.measure_once(target, title, plan, SessionCleanup::Delete));
         match select(run, pin!(back_up(nodes, plan.time, &mut backups))).await {
             Either::Left((run, _)) => run?,
             Either::Right((Err(failure), _)) => return Err(failure),

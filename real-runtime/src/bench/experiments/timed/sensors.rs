@@ -10,7 +10,7 @@ use quorate_loadgen::proc_stats::host_description;
 use quorate_loadgen::report::markdown::{header, median_and_range, row};
 use quorate_loadgen::report::table::median;
 use quorate_loadgen::results::RunResults;
-use quorate_loadgen::{Plan, Speed, Workload};
+use quorate_loadgen::{LoadPlan, PublishRate, Workload};
 use quorate_process::DiskModel;
 use std::path::Path;
 use std::time::Duration;
@@ -35,11 +35,11 @@ pub(crate) async fn run(
     time: Duration,
     has_sd_cards: bool,
 ) -> Result<String, Failure> {
-    let plan = Plan {
+    let plan = LoadPlan {
         workload: Workload::Logger,
         subscribers: 1,
         warm_up: Duration::from_secs(1),
-        ..durable_pairs(SENSORS, Speed::Rate(SENSORS), time)
+        ..durable_pairs(SENSORS, PublishRate::Rate(SENSORS), time)
     };
     let program = quorate()?;
     let mut clusters = vec![("Quorate, default".to_owned(), program.as_path(), String::new())];

@@ -3,11 +3,11 @@
 use super::{Testbed, durable_pairs, interrupted};
 use crate::experiments::Options;
 use crate::experiments::brokers::Brokers;
-use crate::experiments::strace::Trace;
+use crate::experiments::strace::SyscallCounter;
 use quorate_common::error::Failure;
-use quorate_loadgen::Speed;
+use quorate_loadgen::PublishRate;
 use quorate_loadgen::report::markdown::{header, row};
-use quorate_loadgen::round::Sessions;
+use quorate_loadgen::round::SessionCleanup;
 use std::time::{Duration, Instant};
 
 /// The difference between a long and a short run cancels out the cost of connecting.
@@ -26,8 +26,8 @@ pub(crate) async fn run(options: &Options) -> Result<String, Failure> {
     let (mut calls, mut messages) = (0.0, 0.0);
     for (time, sign) in [(SHORT, -1.0), (LONG, 1.0)] {
         let (traces, began) = (attach(&testbed)?, Instant::now());
-        let plan = durable_pairs(8, Speed::Rate(50), time);
-        let run = testbed.measure_once(0, "under strace", &plan, Sessions::Delete).await?;
+        let plan = durable_pairs(8, PublishRate::Rate(50), time);
+        let run = testbed.measure_once(0, "under strace", &plan, SessionCleanup::Delete).await?;
         calls += sign * (detach(traces)? - idle_per_s * began.elapsed().as_secs_f64());
         messages += sign * run.sent as f64;
     }
@@ -36,11 +36,11 @@ pub(crate) async fn run(options: &Options) -> Result<String, Failure> {
     Ok(header("system calls", &columns) + &row("8 pairs, 50 a second", cells))
 }
 
-fn attach(testbed: &Testbed) -> Result<Vec<Trace>, Failure> {
+fn attach(testbed: &Testbed) -> Result<Vec<SyscallCounter>, Failure> {
     let missing = || Failure::usage("cannot trace the nodes; install strace, and run this command as root");
-    testbed.pids().map(|pid| Trace::attach(pid)?.ok_or_else(missing)).collect()
+    testbed.pids().map(|pid| SyscallCounter::attach(pid)?.ok_or_else(missing)).collect()
 }
 
-fn detach(traces: Vec<Trace>) -> Result<f64, Failure> {
+fn detach(traces: Vec<SyscallCounter>) -> Result<f64, Failure> {
     traces.into_iter().map(|trace| Ok(trace.detach()? as f64)).sum()
 }

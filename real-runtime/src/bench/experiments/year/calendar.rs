@@ -9,9 +9,9 @@ pub(super) const DAY_S: u32 = 24 * 60 * 60;
 
 /// The true date, in days after the host's. The clients check certificates against it.
 #[derive(Debug, Default)]
-pub(super) struct Calendar(AtomicU32);
+pub(super) struct SimulatedCalendar(AtomicU32);
 
-impl Calendar {
+impl SimulatedCalendar {
     pub(super) fn day(&self) -> u32 {
         self.0.load(Ordering::Relaxed)
     }
@@ -25,7 +25,7 @@ impl Calendar {
     }
 }
 
-impl TimeProvider for Calendar {
+impl TimeProvider for SimulatedCalendar {
     fn current_time(&self) -> Option<UnixTime> {
         self.now().duration_since(UNIX_EPOCH).ok().map(UnixTime::since_unix_epoch)
     }

@@ -1,6 +1,6 @@
 //! The clients of the year. They use MQTT 5.0, whose sessions and messages can expire.
 
-use super::history::{History, Service};
+use super::history::{NodeService, SoakHistory};
 use super::nodes::USER;
 use crate::experiments::retry::retry;
 use broker_core::auth::Password;
@@ -32,9 +32,9 @@ const TIMING: ClientTiming =
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The state that all clients share.
-pub(super) struct Context {
+pub(super) struct ClientContext {
     pub(super) endpoints: Vec<Endpoint>,
-    pub(super) history: RefCell<History>,
+    pub(super) history: RefCell<SoakHistory>,
     password: Password,
     started: Instant,
     identifiers: Cell<u64>,
@@ -51,10 +51,10 @@ pub(super) struct Session {
 /// A PUBLISH with QoS 1, and its index in the ledger if it has one.
 pub(super) type Message = (Publish, Option<usize>);
 
-impl Context {
+impl ClientContext {
     pub(super) fn new(endpoints: Vec<Endpoint>, password: Password) -> Self {
         let (history, identifiers) = Default::default();
-        Context { endpoints, history, password, started: Instant::now(), identifiers }
+        ClientContext { endpoints, history, password, started: Instant::now(), identifiers }
     }
 
     pub(super) fn now(&self) -> Duration {
@@ -159,7 +159,7 @@ impl Context {
         }
     }
 
-    fn record_success(&self, service: Service) {
+    fn record_success(&self, service: NodeService) {
         self.history.borrow_mut().successes.entry(service).or_default().push(self.now());
     }
 
@@ -174,11 +174,11 @@ impl Context {
 }
 
 /// Connects new clean sessions to `node`, until its task is aborted.
-pub(super) async fn run_probe(context: Rc<Context>, node: usize) {
+pub(super) async fn run_probe(context: Rc<ClientContext>, node: usize) {
     loop {
         let session = context.new_session("probe", node, 0);
         match async { context.connect(&session).await?.disconnect().await }.await {
-            Ok(()) => context.record_success(Service::Connect(node)),
+            Ok(()) => context.record_success(NodeService::Connect(node)),
             Err(error) => context.log(&session.id, node, &error),
         }
         sleep(PROBE_INTERVAL).await;
@@ -186,7 +186,7 @@ pub(super) async fn run_probe(context: Rc<Context>, node: usize) {
 }
 
 /// Publishes readings at `node`, until its task is aborted.
-pub(super) async fn run_sensor(context: Rc<Context>, node: usize) {
+pub(super) async fn run_sensor(context: Rc<ClientContext>, node: usize) {
     let session = context.new_session("sensor", node, NEVER_S);
     let mut client = context.client(&session);
     // The time of the next reading, or the ledger's index of the reading in flight.
@@ -202,7 +202,7 @@ pub(super) async fn run_sensor(context: Rc<Context>, node: usize) {
             }
             ClientEvent::Acknowledged { .. } => {
                 context.record_acknowledgement(in_flight.take());
-                context.record_success(Service::Publish(node));
+                context.record_success(NodeService::Publish(node));
                 due = Some(Instant::now() + INTERVAL);
             }
             ClientEvent::ConnectFailed(error) | ClientEvent::Disconnected(error) => {
@@ -214,7 +214,7 @@ pub(super) async fn run_sensor(context: Rc<Context>, node: usize) {
 }
 
 /// Resumes `session` and receives its messages, until its task is aborted.
-pub(super) async fn run_subscriber(context: Rc<Context>, session: Session, consumer: usize) {
+pub(super) async fn run_subscriber(context: Rc<ClientContext>, session: Session, consumer: usize) {
     let mut client = context.client(&session);
     loop {
         match client.next_event(None).await {
@@ -222,7 +222,7 @@ pub(super) async fn run_subscriber(context: Rc<Context>, session: Session, consu
                 context.report(format!("the session of {} was lost", session.id));
             }
             ClientEvent::Message(message) => match context.record_delivery(consumer, &message) {
-                Some(()) => context.record_success(Service::Deliver(session.node)),
+                Some(()) => context.record_success(NodeService::Deliver(session.node)),
                 None => context.report(format!("a message on {} is corrupt", message.topic)),
             },
             ClientEvent::ConnectFailed(error) | ClientEvent::Disconnected(error) => {

@@ -2,14 +2,14 @@
 
 use super::calendar::DAY_S;
 use super::clients::{self, NEVER_S, Session};
-use super::history::{NODES, Overflow, Sample};
+use super::history::{NODES, QueueOverflow, StatusSample};
 use super::judge::LASTING;
-use super::{CERTIFICATE_DAYS, MONTH_DAYS, YEAR_DAYS, Year};
+use super::{CERTIFICATE_DAYS, MONTH_DAYS, YEAR_DAYS, YearSoakTest};
 use crate::experiments::brokers::commands;
 use crate::experiments::{failed, failure};
 use futures_util::future::try_join_all;
 use quorate_common::error::Failure;
-use quorate_ledger::Exception;
+use quorate_ledger::LossExemption;
 use std::io;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -27,7 +27,7 @@ const CLOCK_PERSISTENCE: Duration = Duration::from_secs(6);
 /// How often bit rot is injected, if compaction keeps removing the damaged file before the scrub reads it.
 const ROT_ATTEMPTS: usize = 3;
 
-impl Year {
+impl YearSoakTest {
     /// In the full run, the operator overlooks the warning, and sends no signal after the renewal.
     pub(super) async fn renew_certificates(&mut self) -> Result<(), Failure> {
         self.advance_to(CERTIFICATE_DAYS - 10).await?;
@@ -61,7 +61,7 @@ impl Year {
             });
             queued.nth(self.settings.queue_messages_max).unwrap_or(published.len())..published.len()
         };
-        context.history.borrow_mut().overflow = Some(Overflow { consumer, readings });
+        context.history.borrow_mut().overflow = Some(QueueOverflow { consumer, readings });
         self.expect_alert("queue_nearly_full").await;
         self.expect_alert("messages_dropped").await;
         self.tasks.spawn_local(clients::run_subscriber(context, session, consumer));
@@ -111,7 +111,7 @@ impl Year {
             (format!("{}/commands", sleeper.id), context.new_session("controller", node, 0));
         let consumer = context.subscribe(&sleeper, &topic).await?;
         let commands =
-            [(DAY_S, Some(Exception::Expired)), (SLEEPER_EXPIRY_S, None)].map(|(expiry_s, exception)| {
+            [(DAY_S, Some(LossExemption::Expired)), (SLEEPER_EXPIRY_S, None)].map(|(expiry_s, exception)| {
                 let (mut publish, index) = context.reading(&controller, &topic);
                 publish.properties.message_expiry_s = Some(expiry_s);
                 let published = &mut context.history.borrow_mut().readings.published;
@@ -139,7 +139,7 @@ impl Year {
         }
         self.wait_until_green().await?;
         self.nodes.cluster[FAILING_NODE].start().map_err(failure)?;
-        self.wait_for("the restarted node", Sample::is_ready).await
+        self.wait_for("the restarted node", StatusSample::is_ready).await
     }
 
     /// A machine dies. Its successor has the same configuration, and an empty disk.

@@ -1,7 +1,7 @@
 //! The observations of a year: those of the clients, and the status of the nodes. Times are real, and count
 //! from the start of the run.
 
-use quorate_ledger::Readings;
+use quorate_ledger::ReadingLedger;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
@@ -9,18 +9,18 @@ use std::time::Duration;
 
 pub(super) const NODES: usize = 3;
 
-pub(super) type Period = Range<Duration>;
+pub(super) type TimeRange = Range<Duration>;
 
 #[derive(Debug, Default)]
-pub(super) struct History {
+pub(super) struct SoakHistory {
     /// The outcome ledger. The payload of a reading begins with its index.
-    pub(super) readings: Readings,
+    pub(super) readings: ReadingLedger,
     /// The times at which each service has worked. Clients try each of them all the time.
-    pub(super) successes: BTreeMap<Service, Vec<Duration>>,
-    pub(super) samples: Vec<Sample>,
-    pub(super) overflow: Option<Overflow>,
+    pub(super) successes: BTreeMap<NodeService, Vec<Duration>>,
+    pub(super) samples: Vec<StatusSample>,
+    pub(super) overflow: Option<QueueOverflow>,
     /// The periods without any fault.
-    pub(super) quiet: Vec<Period>,
+    pub(super) quiet: Vec<TimeRange>,
     /// The violations that a client or a step has recognized on its own.
     pub(super) findings: Vec<String>,
     /// The failed attempts of the clients, one on each line.
@@ -29,7 +29,7 @@ pub(super) struct History {
 
 /// A service of the node with this index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Service {
+pub(super) enum NodeService {
     Connect(usize),
     Publish(usize),
     Deliver(usize),
@@ -37,7 +37,7 @@ pub(super) enum Service {
 
 /// The absence of a consumer, during which more was published than its queue can hold.
 #[derive(Clone, Debug)]
-pub(super) struct Overflow {
+pub(super) struct QueueOverflow {
     pub(super) consumer: usize,
     /// The indexes of the readings that can have met the full queue.
     pub(super) readings: Range<usize>,
@@ -45,7 +45,7 @@ pub(super) struct Overflow {
 
 /// The status of all nodes at one time.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Sample {
+pub(super) struct StatusSample {
     pub(super) at: Duration,
     /// `None` for a node that does not answer.
     pub(super) nodes: [Option<NodeStatus>; NODES],
@@ -62,18 +62,18 @@ pub(super) struct NodeStatus {
     pub(super) entries: u64,
 }
 
-impl History {
-    pub(super) fn samples_in(&self, period: &Period) -> &[Sample] {
+impl SoakHistory {
+    pub(super) fn samples_in(&self, period: &TimeRange) -> &[StatusSample] {
         let index = |at| self.samples.partition_point(|sample| sample.at < at);
         &self.samples[index(period.start)..index(period.end)]
     }
 
-    pub(super) fn alerts_in(&self, period: &Period) -> BTreeSet<&str> {
-        self.samples_in(period).iter().flat_map(Sample::alerts).collect()
+    pub(super) fn alerts_in(&self, period: &TimeRange) -> BTreeSet<&str> {
+        self.samples_in(period).iter().flat_map(StatusSample::alerts).collect()
     }
 }
 
-impl Sample {
+impl StatusSample {
     pub(super) fn is_ready(&self) -> bool {
         self.nodes.iter().all(|node| node.as_ref().is_some_and(|node| node.is_ready))
     }
@@ -92,17 +92,17 @@ impl Sample {
     }
 }
 
-impl fmt::Display for Service {
+impl fmt::Display for NodeService {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Service::Connect(node) => write!(f, "new clients at node {}", node + 1),
-            Service::Publish(node) => write!(f, "publishes at node {}", node + 1),
-            Service::Deliver(node) => write!(f, "deliveries at node {}", node + 1),
+            NodeService::Connect(node) => write!(f, "new clients at node {}", node + 1),
+            NodeService::Publish(node) => write!(f, "publishes at node {}", node + 1),
+            NodeService::Deliver(node) => write!(f, "deliveries at node {}", node + 1),
         }
     }
 }
 
-impl fmt::Display for Sample {
+impl fmt::Display for StatusSample {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the status at {:.0?}", self.at)?;
         for (number, node) in (1..).zip(&self.nodes) {

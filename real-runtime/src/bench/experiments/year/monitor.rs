@@ -1,9 +1,9 @@
 //! Samples the nodes' metrics, as the lab's Prometheus would.
 
-use super::clients::Context;
-use super::history::{NodeStatus, Sample};
+use super::clients::ClientContext;
+use super::history::{NodeStatus, StatusSample};
 use futures_util::future::join_all;
-use quorate_admin::admin_api::client::{Client, ClientError};
+use quorate_admin::admin_api::client::{ClientError, HttpClient};
 use quorate_common::config::MONITORING_PORT;
 use quorate_loadgen::Endpoint;
 use std::path::Path;
@@ -15,15 +15,15 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An HTTP client for each node.
-pub(super) fn clients(context: &Context, token_file: &Path) -> Result<Vec<Client>, ClientError> {
-    let client = |node: &Endpoint| Client::new(&format!("{}:{MONITORING_PORT}", node.address().ip()));
+pub(super) fn clients(context: &ClientContext, token_file: &Path) -> Result<Vec<HttpClient>, ClientError> {
+    let client = |node: &Endpoint| HttpClient::new(&format!("{}:{MONITORING_PORT}", node.address().ip()));
     context.endpoints.iter().map(|node| client(node)?.with_token_file(token_file)).collect()
 }
 
 /// Records samples until its task is aborted.
-pub(super) async fn run(context: Rc<Context>, clients: Vec<Client>) {
+pub(super) async fn run(context: Rc<ClientContext>, clients: Vec<HttpClient>) {
     loop {
-        let mut sample = Sample { at: context.now(), ..Sample::default() };
+        let mut sample = StatusSample { at: context.now(), ..StatusSample::default() };
         for (node, result) in join_all(clients.iter().map(scrape)).await.into_iter().enumerate() {
             sample.nodes[node] = result.inspect_err(|error| context.log("monitor", node, error)).ok();
         }
@@ -32,7 +32,7 @@ pub(super) async fn run(context: Rc<Context>, clients: Vec<Client>) {
     }
 }
 
-async fn scrape(client: &Client) -> Result<NodeStatus, String> {
+async fn scrape(client: &HttpClient) -> Result<NodeStatus, String> {
     let response = client.get("/metrics", SCRAPE_TIMEOUT).await.map_err(|error| error.to_string())?;
     let status = parse(&String::from_utf8_lossy(&response.body));
     status.ok_or_else(|| format!("metrics are missing ({})", response.status))

@@ -1,6 +1,6 @@
 //! The three machines of the year. They run the output of `quorate prepare`, with small limits.
 
-use super::calendar::{Calendar, DAY_S};
+use super::calendar::{DAY_S, SimulatedCalendar};
 use super::history::NODES;
 use crate::experiments::brokers::Brokers;
 use crate::experiments::brokers::commands::run;
@@ -22,21 +22,21 @@ const BACKUPS_KEPT: usize = 7;
 const ROT_OFFSETS: [(&str, u64); 2] = [("snapshot-", 72), ("wal-", 516)];
 
 /// The settings that depend on the length of the run.
-pub(super) struct Settings {
+pub(super) struct SoakSettings {
     pub(super) queue_messages_max: usize,
     pub(super) backup_interval_days: u32,
     pub(super) certificate_days: u32,
 }
 
 /// The cluster, with its clocks, certificates and backups.
-pub(super) struct Nodes {
+pub(super) struct SoakCluster {
     pub(super) cluster: Brokers,
     clocks: Vec<WallClock>,
-    pub(super) calendar: Arc<Calendar>,
+    pub(super) calendar: Arc<SimulatedCalendar>,
 }
 
-impl Nodes {
-    pub(super) async fn start(settings: &Settings, password_hash: &str) -> Result<Self, Failure> {
+impl SoakCluster {
+    pub(super) async fn start(settings: &SoakSettings, password_hash: &str) -> Result<Self, Failure> {
         if !WallClock::is_available() {
             return Err(failed("shift a clock", "libfaketime has no effect; install `faketime`"));
         }
@@ -51,9 +51,9 @@ impl Nodes {
         cluster.configure(&limits(settings))?;
         let clocks: io::Result<_> = cluster.iter_mut().map(Node::add_clock).collect();
         let clocks = clocks.map_err(|error| failed("shift a clock", error))?;
-        let calendar = Arc::new(Calendar::default());
+        let calendar = Arc::new(SimulatedCalendar::default());
         cluster.endpoints = cluster.endpoints.drain(..).map(|it| it.with_clock(calendar.clone())).collect();
-        let mut nodes = Nodes { cluster, clocks, calendar };
+        let mut nodes = SoakCluster { cluster, clocks, calendar };
         nodes.issue_certificates(settings.certificate_days).await?;
         nodes.cluster.start_all().map_err(failure)?;
         Ok(nodes)
@@ -111,7 +111,7 @@ impl Nodes {
 
 /// Limits that a leak reaches within the run. The host's other files must not raise `disk_nearly_full`. The
 /// visitors do not resend, so their subscriber's full queue must not refuse them.
-fn limits(Settings { queue_messages_max, .. }: &Settings) -> String {
+fn limits(SoakSettings { queue_messages_max, .. }: &SoakSettings) -> String {
     format!(
         "\n[protection]\nmemory_max_mib = 128\n\
          [storage]\nsegment_bytes = 262144\nsnapshot_log_bytes = 1048576\n\

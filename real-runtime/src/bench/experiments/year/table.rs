@@ -1,9 +1,9 @@
 //! The table of the year's results, with one row for each phase.
 
-use super::history::{History, NodeStatus, Period};
+use super::history::{NodeStatus, SoakHistory, TimeRange};
 use super::judge;
 use crate::experiments::MIB;
-use quorate_ledger::Loss;
+use quorate_ledger::MissingDelivery;
 use quorate_loadgen::report::markdown;
 use std::time::Duration;
 
@@ -19,18 +19,18 @@ const COLUMNS: [&str; 8] = [
 ];
 
 /// A phase that has ended.
-pub(super) struct Row {
+pub(super) struct PhaseRow {
     pub(super) name: &'static str,
     pub(super) last_day: u32,
-    pub(super) period: Period,
+    pub(super) period: TimeRange,
 }
 
-pub(super) fn render(history: &History, rows: &[Row], end: Duration) -> String {
+pub(super) fn render(history: &SoakHistory, rows: &[PhaseRow], end: Duration) -> String {
     let (published, outages) = (&history.readings.published, judge::outages(history, end));
     let (dropped, lost) = judge::missing(history, end);
     let mut table = markdown::header("phase", COLUMNS);
-    for Row { name, last_day, period } in rows {
-        let count = |losses: &[Loss]| {
+    for PhaseRow { name, last_day, period } in rows {
+        let count = |losses: &[MissingDelivery]| {
             losses.iter().filter(|it| period.contains(&published[it.reading].sent_at)).count()
         };
         let peak = |bytes: fn(&NodeStatus) -> u64| {

@@ -1,8 +1,8 @@
 //! `quorate acl`: manages and tests the access rules of all nodes.
 
 use super::shared::{count_queued, name_of, notes, print_change};
-use crate::commands::admin::api::{AdminOptions, Api, with_query};
-use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::api::{AdminOptions, ApiClient, with_query};
+use crate::commands::admin::confirm::ConfirmFlag;
 use crate::commands::admin::render::{fields, print_result, table};
 use crate::commands::args::one_of;
 use clap::{Args, Subcommand};
@@ -16,15 +16,15 @@ use quorate_common::output::write_stderr;
 /// List, add, remove and test access rules, on all nodes
 #[derive(Args)]
 #[command(arg_required_else_help = false)]
-pub(crate) struct Options {
+pub(crate) struct AclOptions {
     #[command(flatten)]
     admin: AdminOptions,
     #[command(subcommand)]
-    action: Action,
+    action: AclCommand,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum AclCommand {
     /// List the rules in the order of evaluation
     List,
     /// Add a rule, which precedes the rules of the configuration files
@@ -34,7 +34,7 @@ enum Action {
         /// The rule's identifier in `quorate acl list`
         id: u64,
         #[command(flatten)]
-        confirmation: Confirmation,
+        confirmation: ConfirmFlag,
     },
     /// Show which rule decides for a user and a topic
     Test(TestOptions),
@@ -66,7 +66,7 @@ struct AddOptions {
     #[arg(long, value_name = "N")]
     position: Option<usize>,
     #[command(flatten)]
-    confirmation: Confirmation,
+    confirmation: ConfirmFlag,
 }
 
 #[derive(Args)]
@@ -81,17 +81,17 @@ struct TestOptions {
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
+pub(in crate::commands) fn execute(AclOptions { admin, action }: &AclOptions) -> Result<(), Failure> {
     let api = &mut admin.connect()?;
     match action {
-        Action::List => list(api, admin),
-        Action::Add(options) => add(api, admin, options),
-        Action::Remove { id, confirmation } => remove(api, admin, *id, *confirmation),
-        Action::Test(options) => test(api, admin, options),
+        AclCommand::List => list(api, admin),
+        AclCommand::Add(options) => add(api, admin, options),
+        AclCommand::Remove { id, confirmation } => remove(api, admin, *id, *confirmation),
+        AclCommand::Test(options) => test(api, admin, options),
     }
 }
 
-fn list(api: &mut Api, admin: &AdminOptions) -> Result<(), Failure> {
+fn list(api: &mut ApiClient, admin: &AdminOptions) -> Result<(), Failure> {
     let default = api.get::<RulePage>("/acl?limit=1")?.default;
     print_result(admin.format, &RulePage { list: api.list("/acl", None)?, default }, |page| {
         let row = |rule: &Rule| {
@@ -103,7 +103,7 @@ fn list(api: &mut Api, admin: &AdminOptions) -> Result<(), Failure> {
     })
 }
 
-fn add(api: &mut Api, admin: &AdminOptions, options: &AddOptions) -> Result<(), Failure> {
+fn add(api: &mut ApiClient, admin: &AdminOptions, options: &AddOptions) -> Result<(), Failure> {
     let rule = NewRule {
         user: options.user.clone(),
         anonymous: options.anonymous.then_some(true),
@@ -122,7 +122,12 @@ fn add(api: &mut Api, admin: &AdminOptions, options: &AddOptions) -> Result<(), 
     print_change(admin.format, &changed, &format!("added rule {}", changed.id.as_deref().unwrap_or_default()))
 }
 
-fn remove(api: &mut Api, admin: &AdminOptions, id: u64, confirmation: Confirmation) -> Result<(), Failure> {
+fn remove(
+    api: &mut ApiClient,
+    admin: &AdminOptions,
+    id: u64,
+    confirmation: ConfirmFlag,
+) -> Result<(), Failure> {
     let rules = api.list::<Rule>("/acl", None)?.items;
     let rule = rules.iter().find(|rule| rule.id == Some(id));
     let description = rule.map(|rule| format!(" ({})", describe(rule))).unwrap_or_default();
@@ -139,7 +144,7 @@ fn remove(api: &mut Api, admin: &AdminOptions, id: u64, confirmation: Confirmati
     print_change(admin.format, &api.delete(&format!("/acl?id={id}"))?, &format!("removed rule {id}"))
 }
 
-fn test(api: &mut Api, admin: &AdminOptions, options: &TestOptions) -> Result<(), Failure> {
+fn test(api: &mut ApiClient, admin: &AdminOptions, options: &TestOptions) -> Result<(), Failure> {
     let query = AclTestQuery {
         user: Some(options.user.clone()),
         topic: options.topic.clone(),

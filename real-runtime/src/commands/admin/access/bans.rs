@@ -2,7 +2,7 @@
 
 use super::shared::print_change;
 use crate::commands::admin::api::{AdminOptions, with_query};
-use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::confirm::ConfirmFlag;
 use crate::commands::admin::render::{print_result, table};
 use broker_core::time::WallTime;
 use clap::{Args, Subcommand};
@@ -14,27 +14,27 @@ use quorate_common::error::Failure;
 /// List, add and lift bans, on all nodes
 #[derive(Args)]
 #[command(arg_required_else_help = false)]
-pub(crate) struct Options {
+pub(crate) struct BansOptions {
     #[command(flatten)]
     admin: AdminOptions,
     #[command(subcommand)]
-    action: Action,
+    action: BansCommand,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum BansCommand {
     /// List the active bans
     List,
     /// Disconnect clients, and refuse their new connections
     Add(BanOptions),
     /// Lift a ban
-    Remove(Target),
+    Remove(BanTargetArgs),
 }
 
 #[derive(Args)]
 pub(in crate::commands) struct BanOptions {
     #[command(flatten)]
-    target: Target,
+    target: BanTargetArgs,
     /// The duration, such as 90s, 15m, 2h or 7d [default: until it is lifted]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     duration: Option<u32>,
@@ -42,12 +42,12 @@ pub(in crate::commands) struct BanOptions {
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
     #[command(flatten)]
-    confirmation: Confirmation,
+    confirmation: ConfirmFlag,
 }
 
 #[derive(Args)]
 #[group(required = true, multiple = false)]
-struct Target {
+struct BanTargetArgs {
     /// A client identifier
     client: Option<String>,
     /// A user name
@@ -58,18 +58,18 @@ struct Target {
     address: Option<String>,
 }
 
-impl Target {
+impl BanTargetArgs {
     fn to_request(&self) -> BanTarget {
         BanTarget { client: self.client.clone(), user: self.user.clone(), address: self.address.clone() }
     }
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
+pub(in crate::commands) fn execute(BansOptions { admin, action }: &BansOptions) -> Result<(), Failure> {
     match action {
-        Action::List => list(admin),
-        Action::Add(options) => ban(admin, options),
-        Action::Remove(target) => {
+        BansCommand::List => list(admin),
+        BansCommand::Add(options) => ban(admin, options),
+        BansCommand::Remove(target) => {
             let target = target.to_request();
             let changed = admin.connect()?.delete(&with_query("/bans", &target))?;
             print_change(admin.format, &changed, &format!("lifted the ban of {}", describe(&target)))

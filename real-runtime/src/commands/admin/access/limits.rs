@@ -10,15 +10,15 @@ use quorate_common::error::Failure;
 /// List and change connection and rate limits, on all nodes
 #[derive(Args)]
 #[command(arg_required_else_help = false)]
-pub(crate) struct Options {
+pub(crate) struct LimitsOptions {
     #[command(flatten)]
     admin: AdminOptions,
     #[command(subcommand)]
-    action: Action,
+    action: LimitsCommand,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum LimitsCommand {
     /// List the limits that can change at run time
     List,
     /// Set a limit, which overrides the configuration files
@@ -36,18 +36,18 @@ enum Action {
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
+pub(in crate::commands) fn execute(LimitsOptions { admin, action }: &LimitsOptions) -> Result<(), Failure> {
     let mut api = admin.connect()?;
     let change = match action {
-        Action::List => {
+        LimitsCommand::List => {
             return print_result(admin.format, &api.list::<Limit>("/limits", None)?, |list| {
                 let row =
                     |limit: &Limit| [limit.name.clone(), limit.value.to_string(), name_of(limit.source)];
                 table(["limit", "value", "source"], list.items.iter().map(row))
             });
         }
-        Action::Set { name, value } => LimitChange { name: name.clone(), value: Some(*value) },
-        Action::Unset { name } => LimitChange { name: name.clone(), value: None },
+        LimitsCommand::Set { name, value } => LimitChange { name: name.clone(), value: Some(*value) },
+        LimitsCommand::Unset { name } => LimitChange { name: name.clone(), value: None },
     };
     let summary = match change.value {
         Some(value) => format!("set {} to {value}", change.name),

@@ -9,13 +9,13 @@ use quorate_common::escape::plain;
 
 /// Make every node reload its files, and report the effect of each changed option
 #[derive(Args)]
-pub(crate) struct Options {
+pub(crate) struct ReloadOptions {
     #[command(flatten)]
     admin: AdminOptions,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(Options { admin }: &Options) -> Result<(), Failure> {
+pub(in crate::commands) fn execute(ReloadOptions { admin }: &ReloadOptions) -> Result<(), Failure> {
     let report: ReloadReport = admin.connect()?.post("/config/reload", &())?;
     print_result(admin.format, &report, |report| {
         report.nodes.iter().flat_map(lines).collect::<Vec<_>>().join("\n")

@@ -2,7 +2,7 @@
 
 use super::shared::print_change;
 use crate::commands::admin::api::{AdminOptions, with_query};
-use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::confirm::ConfirmFlag;
 use crate::commands::admin::render::{print_result, table};
 use broker_core::time::WallTime;
 use clap::{Args, Subcommand};
@@ -17,15 +17,15 @@ const FILE_BYTES_MAX: u64 = 512 << 10;
 /// List, add and withdraw revocations of certificates, on all nodes
 #[derive(Args)]
 #[command(arg_required_else_help = false)]
-pub(crate) struct Options {
+pub(crate) struct RevocationsOptions {
     #[command(flatten)]
     admin: AdminOptions,
     #[command(subcommand)]
-    action: Action,
+    action: RevocationsCommand,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum RevocationsCommand {
     /// List the revoked keys, except those in the nodes' CRL files
     List,
     /// Revoke a certificate's key, and end its connections
@@ -34,28 +34,32 @@ enum Action {
         #[arg(value_name = "FILE")]
         certificate: PathBuf,
         #[command(flatten)]
-        confirmation: Confirmation,
+        confirmation: ConfirmFlag,
     },
     /// Withdraw a revocation
     Remove {
         /// The key, as in `quorate revocations list`
         fingerprint: String,
         #[command(flatten)]
-        confirmation: Confirmation,
+        confirmation: ConfirmFlag,
     },
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
+pub(in crate::commands) fn execute(
+    RevocationsOptions { admin, action }: &RevocationsOptions,
+) -> Result<(), Failure> {
     let mut api = admin.connect()?;
     match action {
-        Action::List => print_result(admin.format, &api.list::<Revocation>("/revocations", None)?, |list| {
-            let row = |Revocation { fingerprint, subject, time_ms }| {
-                [fingerprint, utc_string(WallTime::from_millis(time_ms)), subject]
-            };
-            table(["fingerprint", "revoked", "subject"], list.items.iter().cloned().map(row))
-        }),
-        Action::Add { certificate: path, confirmation } => {
+        RevocationsCommand::List => {
+            print_result(admin.format, &api.list::<Revocation>("/revocations", None)?, |list| {
+                let row = |Revocation { fingerprint, subject, time_ms }| {
+                    [fingerprint, utc_string(WallTime::from_millis(time_ms)), subject]
+                };
+                table(["fingerprint", "revoked", "subject"], list.items.iter().cloned().map(row))
+            })
+        }
+        RevocationsCommand::Add { certificate: path, confirmation } => {
             let certificate = first_certificate(path)?;
             confirmation.ask(&format!("revoke the key of {}, and end its connections", path.display()))?;
             let changed: SettingsChanged = api.post("/revocations", &NewRevocation { certificate })?;
@@ -65,7 +69,7 @@ pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Resul
                 &format!("revoked key {}", changed.id.as_deref().unwrap_or_default()),
             )
         }
-        Action::Remove { fingerprint, confirmation } => {
+        RevocationsCommand::Remove { fingerprint, confirmation } => {
             confirmation.ask(&format!("let the holder of key {fingerprint} connect again"))?;
             let changed = api.delete(&with_query("/revocations", &[("fingerprint", fingerprint)]))?;
             print_change(admin.format, &changed, &format!("withdrew the revocation of key {fingerprint}"))

@@ -1,9 +1,9 @@
 //! The confirmation and output that the access commands share.
 
-use crate::commands::admin::api::{Api, with_query};
-use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::api::{ApiClient, with_query};
+use crate::commands::admin::confirm::ConfirmFlag;
 use crate::commands::admin::listing::queued_messages;
-use crate::commands::admin::render::{Format, print_result};
+use crate::commands::admin::render::{OutputFormat, print_result};
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::access::{SettingsChanged, UserPage};
 use quorate_common::admin_types::v1::sessions::{SessionSort, SessionSummary, SessionsQuery};
@@ -18,8 +18,8 @@ pub(in crate::commands::admin) fn name_of(variant: impl Serialize) -> String {
 
 /// Asks before the first user is added at a node that checks no passwords.
 pub(in crate::commands) fn confirm_password_checks(
-    api: &mut Api,
-    confirmation: Confirmation,
+    api: &mut ApiClient,
+    confirmation: ConfirmFlag,
 ) -> Result<(), Failure> {
     if !api.get::<UserPage>("/users?limit=1")?.passwords_required {
         confirmation.ask("turn on password checks permanently, and disconnect clients that fail them")?;
@@ -29,7 +29,7 @@ pub(in crate::commands) fn confirm_password_checks(
 
 /// Prints `summary` and the warnings of a change.
 pub(in crate::commands) fn print_change(
-    format: Format,
+    format: OutputFormat,
     changed: &SettingsChanged,
     summary: &str,
 ) -> Result<(), Failure> {
@@ -43,7 +43,7 @@ pub(in crate::commands) fn notes(warnings: &[impl AsRef<str>]) -> String {
 }
 
 /// A phrase for the number of messages in all queues.
-pub(super) fn count_queued(api: &mut Api) -> Result<String, Failure> {
+pub(super) fn count_queued(api: &mut ApiClient) -> Result<String, Failure> {
     let query = SessionsQuery { sort: Some(SessionSort::Client), ..SessionsQuery::default() };
     let sessions = api.list::<SessionSummary>(&with_query("/sessions", &query), None)?;
     let messages = sessions.items.iter().map(|session| session.messages).sum();

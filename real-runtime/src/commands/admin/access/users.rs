@@ -2,8 +2,8 @@
 
 use super::shared::{confirm_password_checks, name_of, notes, print_change};
 use super::user_import;
-use crate::commands::admin::api::{AdminOptions, Api, with_query};
-use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::api::{AdminOptions, ApiClient, with_query};
+use crate::commands::admin::confirm::ConfirmFlag;
 use crate::commands::admin::listing::{ago, counted, list_table, queued_messages};
 use crate::commands::admin::render::{print_result, table};
 use crate::commands::passwd::read_password;
@@ -17,15 +17,15 @@ use serde_json::json;
 /// List, add, import and remove users, and change passwords, on all nodes
 #[derive(Args)]
 #[command(arg_required_else_help = false)]
-pub(crate) struct Options {
+pub(crate) struct UsersOptions {
     #[command(flatten)]
     admin: AdminOptions,
     #[command(subcommand)]
-    action: Action,
+    action: UsersCommand,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum UsersCommand {
     /// List the users with passwords
     List {
         /// Show each user's last login
@@ -37,9 +37,9 @@ enum Action {
         #[command(flatten)]
         user: PasswordOptions,
         #[command(flatten)]
-        confirmation: Confirmation,
+        confirmation: ConfirmFlag,
     },
-    Import(user_import::Options),
+    Import(user_import::UserImportOptions),
     /// Change a password, and end the user's connections
     Passwd(PasswordOptions),
     /// Print a random password that gets a fast hash; changes no user
@@ -50,7 +50,7 @@ enum Action {
         #[arg(value_name = "USER")]
         name: String,
         #[command(flatten)]
-        confirmation: Confirmation,
+        confirmation: ConfirmFlag,
     },
     /// Remove a user's override, so that the password files apply
     Unset {
@@ -58,7 +58,7 @@ enum Action {
         #[arg(value_name = "USER")]
         name: String,
         #[command(flatten)]
-        confirmation: Confirmation,
+        confirmation: ConfirmFlag,
     },
 }
 
@@ -76,29 +76,31 @@ struct PasswordOptions {
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
+pub(in crate::commands) fn execute(UsersOptions { admin, action }: &UsersOptions) -> Result<(), Failure> {
     match action {
-        Action::List { logins: false } => list(&mut admin.connect()?, admin),
-        Action::List { logins: true } => list_logins(&mut admin.connect()?, admin),
-        Action::Import(options) => user_import::execute(admin, options),
-        Action::Add { user, confirmation } => {
+        UsersCommand::List { logins: false } => list(&mut admin.connect()?, admin),
+        UsersCommand::List { logins: true } => list_logins(&mut admin.connect()?, admin),
+        UsersCommand::Import(options) => user_import::execute(admin, options),
+        UsersCommand::Add { user, confirmation } => {
             let mut api = admin.connect()?;
             confirm_password_checks(&mut api, *confirmation)?;
             let changed = api.post("/users", &with_password(user)?)?;
             print_change(admin.format, &changed, &format!("added user {}", user.name))
         }
-        Action::Passwd(user) => {
+        UsersCommand::Passwd(user) => {
             let changed = admin.connect()?.put("/user/password", &with_password(user)?)?;
             print_change(admin.format, &changed, &format!("changed the password of {}", user.name))
         }
-        Action::GeneratePassword => {
+        UsersCommand::GeneratePassword => {
             let password = new_password()
                 .map_err(|error| Failure::run(format!("cannot generate a password: {error}")))?;
             let result = json!({ "password": password });
             print_result(admin.format, &result, |_| password)
         }
-        Action::Remove { name, confirmation } => remove(&mut admin.connect()?, admin, name, *confirmation),
-        Action::Unset { name, confirmation } => {
+        UsersCommand::Remove { name, confirmation } => {
+            remove(&mut admin.connect()?, admin, name, *confirmation)
+        }
+        UsersCommand::Unset { name, confirmation } => {
             let mut api = admin.connect()?;
             confirmation.ask(&format!("make the entry of {name:?} in the password files valid again"))?;
             let changed = api.delete(&with_query("/user/override", &[("name", name)]))?;
@@ -108,10 +110,10 @@ pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Resul
 }
 
 fn remove(
-    api: &mut Api,
+    api: &mut ApiClient,
     admin: &AdminOptions,
     name: &str,
-    confirmation: Confirmation,
+    confirmation: ConfirmFlag,
 ) -> Result<(), Failure> {
     let path = with_query("/user", &[("name", name)]);
     let response = api.send(Method::GET, &path, None)?;
@@ -133,7 +135,7 @@ fn remove(
     print_change(admin.format, &changed, &format!("removed user {name}{}", deleted.unwrap_or_default()))
 }
 
-fn list(api: &mut Api, admin: &AdminOptions) -> Result<(), Failure> {
+fn list(api: &mut ApiClient, admin: &AdminOptions) -> Result<(), Failure> {
     let passwords_required = api.get::<UserPage>("/users?limit=1")?.passwords_required;
     let page = UserPage { list: api.list("/users", None)?, passwords_required };
     print_result(admin.format, &page, |page| {
@@ -151,7 +153,7 @@ fn list(api: &mut Api, admin: &AdminOptions) -> Result<(), Failure> {
     })
 }
 
-fn list_logins(api: &mut Api, admin: &AdminOptions) -> Result<(), Failure> {
+fn list_logins(api: &mut ApiClient, admin: &AdminOptions) -> Result<(), Failure> {
     let list = api.list::<User>("/users?logins=true", None)?;
     print_result(admin.format, &list, |list| {
         list_table(list, true, ["user", "last login", "client"], |user| match &user.last_login {

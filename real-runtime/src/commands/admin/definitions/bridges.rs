@@ -3,7 +3,7 @@
 use super::options::{apply_flags, require_variables, source_path};
 use crate::commands::admin::access::shared::{name_of, print_change};
 use crate::commands::admin::api::{AdminOptions, with_query};
-use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::confirm::ConfirmFlag;
 use crate::commands::admin::listing::queued_messages;
 use crate::commands::admin::render::{fields, print_result};
 use clap::{Args, Subcommand, value_parser};
@@ -12,14 +12,14 @@ use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_common::admin_types::v1::bridges::Bridge;
 use quorate_common::admin_types::v1::definitions::{BridgeDetails, BridgeRemoval};
 use quorate_common::config::definitions::{BridgeDefinition, OptionMap, option_map};
-use quorate_common::config::{BridgeOptions, Source};
+use quorate_common::config::{BridgeOptions, ConfigSource};
 use quorate_common::error::Failure;
-use quorate_node::transport::bridge_dialer::Credentials;
+use quorate_node::transport::bridge_dialer::BridgeCredentials;
 use serde::Serialize;
 use std::path::PathBuf;
 
 #[derive(Subcommand)]
-pub(in crate::commands::admin) enum Action {
+pub(in crate::commands::admin) enum BridgeDefinitionCommand {
     /// Add or replace a bridge on all nodes
     Set(Box<SetOptions>),
     /// Show the options of a bridge, without its credentials
@@ -32,7 +32,7 @@ pub(in crate::commands::admin) enum Action {
         /// The name of the bridge
         name: String,
         #[command(flatten)]
-        confirmation: Confirmation,
+        confirmation: ConfirmFlag,
     },
 }
 
@@ -48,12 +48,12 @@ pub(in crate::commands::admin) struct SetOptions {
     )]
     from_file: Option<PathBuf>,
     #[command(flatten)]
-    flags: Flags,
+    flags: BridgeFlags,
 }
 
 /// The flags that override a bridge's options. Each is serialized under the name of its option.
 #[derive(Args, Serialize)]
-struct Flags {
+struct BridgeFlags {
     /// The remote broker
     #[arg(long, value_name = "HOST:PORT")]
     address: Option<String>,
@@ -110,18 +110,21 @@ struct Flags {
     tls: Option<bool>,
 }
 
-pub(in crate::commands::admin) fn execute(admin: &AdminOptions, action: &Action) -> Result<(), Failure> {
+pub(in crate::commands::admin) fn execute(
+    admin: &AdminOptions,
+    action: &BridgeDefinitionCommand,
+) -> Result<(), Failure> {
     match action {
-        Action::Set(options) => set(admin, options),
-        Action::Show { name } => show(admin, name),
-        Action::Remove { name, confirmation } => remove(admin, name, *confirmation),
+        BridgeDefinitionCommand::Set(options) => set(admin, options),
+        BridgeDefinitionCommand::Show { name } => show(admin, name),
+        BridgeDefinitionCommand::Remove { name, confirmation } => remove(admin, name, *confirmation),
     }
 }
 
 fn set(admin: &AdminOptions, SetOptions { name, from_file, flags }: &SetOptions) -> Result<(), Failure> {
     let mut options = OptionMap::new();
     if let Some(path) = source_path(from_file.as_deref(), admin, flags.address.is_some()) {
-        let source = Source::read(path)?;
+        let source = ConfigSource::read(path)?;
         let tables = source.parse()?.bridge;
         let index = tables.iter().position(|table| table.name == *name).ok_or_else(|| {
             Failure::usage(format!(
@@ -152,7 +155,7 @@ fn check_credentials(table: &BridgeOptions, definition: &BridgeDefinition) -> Re
         let files = [&table.password_file, &table.ca, &table.certificate, &table.key];
         files.into_iter().flatten().map(|path| path.display().to_string()).collect::<Vec<_>>()
     };
-    Credentials::read(&stored).map(drop).map_err(|why| {
+    BridgeCredentials::read(&stored).map(drop).map_err(|why| {
         let names = paths(&stored).into_iter().zip(paths(table));
         names.fold(why, |why, (placeholder, path)| why.replace(&placeholder, &path))
     })
@@ -169,7 +172,7 @@ fn show(admin: &AdminOptions, name: &str) -> Result<(), Failure> {
     })
 }
 
-fn remove(admin: &AdminOptions, name: &str, confirmation: Confirmation) -> Result<(), Failure> {
+fn remove(admin: &AdminOptions, name: &str, confirmation: ConfirmFlag) -> Result<(), Failure> {
     let mut api = admin.connect()?;
     let path = |discard_queue| with_query("/bridge", &BridgeRemoval { name: name.to_owned(), discard_queue });
     let mut response = api.send(Method::DELETE, &path(false), None)?;

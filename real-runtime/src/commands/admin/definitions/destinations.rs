@@ -3,12 +3,12 @@
 use super::options::{apply_flags, require_variables, source_path};
 use crate::commands::admin::access::shared::{name_of, print_change};
 use crate::commands::admin::api::{AdminOptions, with_query};
-use crate::commands::admin::render::{Format, print_result, table};
+use crate::commands::admin::render::{OutputFormat, print_result, table};
 use crate::commands::args::one_of;
 use clap::{Args, Subcommand};
 use quorate_admin::alerts::AlertTestReport;
 use quorate_common::admin_types::v1::definitions::AlertDestination;
-use quorate_common::config::Source;
+use quorate_common::config::ConfigSource;
 use quorate_common::config::definitions::{
     DestinationDefinition, DestinationKind, DestinationOptions, OptionMap, extract_files, option_map,
 };
@@ -30,15 +30,15 @@ const WEBHOOK_KINDS: [(&str, DestinationKind); 6] = [
 
 /// List the destinations of alerts, or set, remove and test them
 #[derive(Args)]
-pub(crate) struct Options {
+pub(crate) struct DestinationsOptions {
     #[command(flatten)]
     admin: AdminOptions,
     #[command(subcommand)]
-    action: Option<Action>,
+    action: Option<DestinationsCommand>,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum DestinationsCommand {
     /// Add or replace a destination on all nodes
     Set(Box<SetOptions>),
     /// Remove a destination from all nodes
@@ -98,20 +98,22 @@ struct EmailFlags {
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands::admin) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
+pub(in crate::commands::admin) fn execute(
+    DestinationsOptions { admin, action }: &DestinationsOptions,
+) -> Result<(), Failure> {
     let path = |name: &str| with_query("/alerts/destination", &[("name", name)]);
     match action {
         None => list(admin),
-        Some(Action::Set(set)) => {
+        Some(DestinationsCommand::Set(set)) => {
             let definition = definition(admin, set)?;
             let changed = admin.connect()?.put(&path(&set.name), &definition)?;
             print_change(admin.format, &changed, &format!("set the destination {}", set.name))
         }
-        Some(Action::Remove { name }) => {
+        Some(DestinationsCommand::Remove { name }) => {
             let changed = admin.connect()?.delete(&path(name))?;
             print_change(admin.format, &changed, &format!("removed the destination {name}"))
         }
-        Some(Action::Test) => test(admin),
+        Some(DestinationsCommand::Test) => test(admin),
     }
 }
 
@@ -128,7 +130,7 @@ pub(in crate::commands::admin) fn test(admin: &AdminOptions) -> Result<(), Failu
 
 /// Prints the result of each destination, and fails unless all have accepted the test alert.
 pub(in crate::commands::admin) fn print_test_report(
-    format: Format,
+    format: OutputFormat,
     report: &AlertTestReport,
 ) -> Result<(), Failure> {
     print_result(format, report, |report| {
@@ -189,7 +191,7 @@ fn definition(admin: &AdminOptions, set: &SetOptions) -> Result<DestinationDefin
 
 /// The destination `name` in the file at `path`.
 fn find(path: &Path, name: &str) -> Result<DestinationOptions, Failure> {
-    let source = Source::read(path)?;
+    let source = ConfigSource::read(path)?;
     let config = source.parse()?;
     let all = DestinationOptions::in_file(&config);
     let names: Vec<&str> = all.iter().map(|options| options.kind().option()).collect();

@@ -2,7 +2,7 @@
 
 use crate::commands::admin::api::AdminOptions;
 use quorate_common::admin_types::to_json;
-use quorate_common::config::Source;
+use quorate_common::config::ConfigSource;
 use quorate_common::config::definitions::OptionMap;
 use quorate_common::error::Failure;
 use serde::Serialize;
@@ -21,7 +21,7 @@ pub(super) fn source_path<'a>(
 
 /// Refuses the TOML table `key` if it refers to an unset environment variable. The variable may be set on the
 /// nodes, and storing the default would override its value on all of them.
-pub(super) fn require_variables(source: &Source, key: &str) -> Result<(), Failure> {
+pub(super) fn require_variables(source: &ConfigSource, key: &str) -> Result<(), Failure> {
     source.unset_variable(key).map_or(Ok(()), |name| {
         Err(Failure::usage(format!(
             "`{key}` refers to the environment variable {name}, which is not set here; set it to the nodes' \

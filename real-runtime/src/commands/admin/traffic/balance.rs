@@ -1,7 +1,7 @@
 //! `quorate clients balance`: requests rounds of balancing until no move is left.
 
-use crate::commands::admin::api::{AdminOptions, Api};
-use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::api::{AdminOptions, ApiClient};
+use crate::commands::admin::confirm::ConfirmFlag;
 use crate::commands::admin::listing::counted;
 use crate::commands::admin::render::{print_result, table};
 use crate::commands::output::print_line;
@@ -16,7 +16,7 @@ const PATH: &str = "/clients/balance";
 
 /// Move clients gradually away from overloaded nodes
 #[derive(Args)]
-pub(super) struct Options {
+pub(super) struct BalanceOptions {
     /// Declare that all clients reconnect and can reach the other nodes
     #[arg(long)]
     all: bool,
@@ -30,10 +30,10 @@ pub(super) struct Options {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    confirmation: Confirmation,
+    confirmation: ConfirmFlag,
 }
 
-pub(super) fn execute(admin: &AdminOptions, options: &Options) -> Result<(), Failure> {
+pub(super) fn execute(admin: &AdminOptions, options: &BalanceOptions) -> Result<(), Failure> {
     let prefixes = if options.all { vec![String::new()] } else { options.prefix.clone() };
     let mut request = BalanceRequest { dry_run: true, prefixes, addresses: options.address.clone() };
     let mut api = admin.connect()?;
@@ -64,7 +64,7 @@ pub(super) fn execute(admin: &AdminOptions, options: &Options) -> Result<(), Fai
 
 /// Returns the report of the last round, with the number of clients that all rounds have moved.
 fn run_rounds(
-    api: &mut Api,
+    api: &mut ApiClient,
     request: &BalanceRequest,
     shows_progress: bool,
 ) -> Result<BalanceReport, Failure> {

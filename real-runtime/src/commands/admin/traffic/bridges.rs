@@ -10,26 +10,26 @@ use quorate_common::error::Failure;
 
 /// Show the state and backlog of each bridge, or set and remove bridges
 #[derive(Args)]
-pub(crate) struct Options {
+pub(crate) struct BridgesOptions {
     #[command(flatten)]
     admin: AdminOptions,
     #[command(subcommand)]
-    action: Option<Action>,
+    action: Option<BridgesCommand>,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum BridgesCommand {
     #[command(flatten)]
-    Definition(definitions::bridges::Action),
+    Definition(definitions::bridges::BridgeDefinitionCommand),
     #[command(flatten)]
-    DeadLetters(dead_letters::Action),
+    DeadLetters(dead_letters::DeadLettersCommand),
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
+pub(in crate::commands) fn execute(BridgesOptions { admin, action }: &BridgesOptions) -> Result<(), Failure> {
     match action {
-        Some(Action::Definition(action)) => definitions::bridges::execute(admin, action),
-        Some(Action::DeadLetters(action)) => dead_letters::execute(admin, action),
+        Some(BridgesCommand::Definition(action)) => definitions::bridges::execute(admin, action),
+        Some(BridgesCommand::DeadLetters(action)) => dead_letters::execute(admin, action),
         None => list(admin),
     }
 }

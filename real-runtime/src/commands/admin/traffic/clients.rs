@@ -3,27 +3,27 @@
 use super::{balance, devices};
 use crate::commands::admin::access::bans;
 use crate::commands::admin::api::{AdminOptions, with_query};
-use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::confirm::ConfirmFlag;
 use crate::commands::admin::listing::{
     self, ClientId, INCOMPLETE, ListLimit, counted, duration, or_dash, print_list,
 };
 use crate::commands::admin::render::{fields, print_result};
 use clap::{Args, Subcommand};
-use quorate_common::admin_types::v1::clients::{ClientSelector, Connection, ConnectionDetails, Kicked};
+use quorate_common::admin_types::v1::clients::{ClientSelector, Connection, ConnectionDetails, KickResult};
 use quorate_common::error::Failure;
 
 /// List, show, balance, disconnect or ban the clients of all nodes
 #[derive(Args)]
 #[command(arg_required_else_help = false)]
-pub(crate) struct Options {
+pub(crate) struct ClientsOptions {
     #[command(flatten)]
     admin: AdminOptions,
     #[command(subcommand)]
-    action: Action,
+    action: ClientsCommand,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum ClientsCommand {
     /// List the connected clients
     List {
         /// A part of the client identifier, user or address
@@ -43,18 +43,18 @@ enum Action {
     /// Disconnect clients; their sessions remain, and they may reconnect
     Kick {
         #[command(flatten)]
-        target: Target,
+        target: ClientTarget,
         #[command(flatten)]
-        confirmation: Confirmation,
+        confirmation: ConfirmFlag,
     },
-    Balance(balance::Options),
+    Balance(balance::BalanceOptions),
     /// Ban and disconnect clients; the same as `quorate bans add`
     Ban(bans::BanOptions),
 }
 
 #[derive(Args, Clone)]
 #[group(required = true, multiple = false)]
-struct Target {
+struct ClientTarget {
     /// The client identifier
     #[arg(value_name = "CLIENT")]
     id: Option<String>,
@@ -67,16 +67,16 @@ struct Target {
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
+pub(in crate::commands) fn execute(ClientsOptions { admin, action }: &ClientsOptions) -> Result<(), Failure> {
     match action {
-        Action::List { search, user, address, limit } => {
+        ClientsCommand::List { search, user, address, limit } => {
             let query = [("search", search), ("user", user), ("address", address)];
             list(admin, &with_query("/clients", &query), *limit)
         }
-        Action::Show(client) => show(admin, client),
-        Action::Kick { target, confirmation } => kick(admin, target, *confirmation),
-        Action::Balance(options) => balance::execute(admin, options),
-        Action::Ban(options) => bans::ban(admin, options),
+        ClientsCommand::Show(client) => show(admin, client),
+        ClientsCommand::Kick { target, confirmation } => kick(admin, target, *confirmation),
+        ClientsCommand::Balance(options) => balance::execute(admin, options),
+        ClientsCommand::Ban(options) => bans::ban(admin, options),
     }
 }
 
@@ -123,10 +123,10 @@ fn show(admin: &AdminOptions, client: &ClientId) -> Result<(), Failure> {
     })
 }
 
-fn kick(admin: &AdminOptions, target: &Target, confirmation: Confirmation) -> Result<(), Failure> {
+fn kick(admin: &AdminOptions, target: &ClientTarget, confirmation: ConfirmFlag) -> Result<(), Failure> {
     let (mut api, (selector, description)) = (admin.connect()?, selection(target.clone()));
     confirmation.ask(&format!("disconnect {description}"))?;
-    let kicked: Kicked = api.post("/clients/kick", &selector)?;
+    let kicked: KickResult = api.post("/clients/kick", &selector)?;
     print_result(admin.format, &kicked, |kicked| {
         format!("disconnected {}", counted(kicked.disconnected, "client"))
     })?;
@@ -139,7 +139,7 @@ fn kick(admin: &AdminOptions, target: &Target, confirmation: Confirmation) -> Re
 }
 
 /// The selected clients, and a phrase that names them.
-fn selection(Target { id: client, user, address }: Target) -> (ClientSelector, String) {
+fn selection(ClientTarget { id: client, user, address }: ClientTarget) -> (ClientSelector, String) {
     let description = match (&client, &user, &address) {
         (Some(client), ..) => format!("the client \"{client}\""),
         (_, Some(user), _) => format!("all clients of the user \"{user}\""),

@@ -1,7 +1,7 @@
 //! `quorate bridges dead-letters`, `resend` and `discard`: the messages that a bridge could not forward.
 
-use crate::commands::admin::api::{AdminOptions, Api, with_query};
-use crate::commands::admin::confirm::{Confirmation, nothing_matches};
+use crate::commands::admin::api::{AdminOptions, ApiClient, with_query};
+use crate::commands::admin::confirm::{ConfirmFlag, nothing_matches};
 use crate::commands::admin::listing::{ListLimit, counted, duration, message_row, print_list};
 use crate::commands::admin::render::print_result;
 use clap::{Args, Subcommand};
@@ -13,7 +13,7 @@ use quorate_node::util::clock;
 const PATH: &str = "/bridge/dead-letters";
 
 #[derive(Subcommand)]
-pub(super) enum Action {
+pub(super) enum DeadLettersCommand {
     /// List the messages that a bridge could not forward
     DeadLetters {
         /// The name of the bridge
@@ -22,31 +22,31 @@ pub(super) enum Action {
         limit: ListLimit,
     },
     /// Queue dead letters again
-    Resend(Target),
+    Resend(DeadLetterTarget),
     /// Delete dead letters
     Discard {
         #[command(flatten)]
-        target: Target,
+        target: DeadLetterTarget,
         #[command(flatten)]
-        confirmation: Confirmation,
+        confirmation: ConfirmFlag,
     },
 }
 
 #[derive(Args)]
-pub(super) struct Target {
+pub(super) struct DeadLetterTarget {
     /// The name of the bridge
     bridge: String,
     /// One message [default: all]
     id: Option<u64>,
 }
 
-pub(super) fn execute(admin: &AdminOptions, action: &Action) -> Result<(), Failure> {
+pub(super) fn execute(admin: &AdminOptions, action: &DeadLettersCommand) -> Result<(), Failure> {
     match action {
-        Action::DeadLetters { bridge, limit } => {
+        DeadLettersCommand::DeadLetters { bridge, limit } => {
             print(admin, &with_query(PATH, &[("bridge", bridge)]), *limit)
         }
-        Action::Resend(target) => resend(admin, target),
-        Action::Discard { target, confirmation } => {
+        DeadLettersCommand::Resend(target) => resend(admin, target),
+        DeadLettersCommand::Discard { target, confirmation } => {
             let mut api = admin.connect()?;
             let (found, selection) = select(&mut api, target)?;
             let owner = format!("the bridge \"{}\"", target.bridge);
@@ -68,8 +68,8 @@ pub(super) fn print(admin: &AdminOptions, path: &str, limit: ListLimit) -> Resul
 /// The dead letters of `target`, and a selection that excludes later ones. A resent message can be dead-lettered
 /// again at once, so the requests would otherwise never end.
 fn select(
-    api: &mut Api,
-    Target { bridge, id }: &Target,
+    api: &mut ApiClient,
+    DeadLetterTarget { bridge, id }: &DeadLetterTarget,
 ) -> Result<(List<DeadLetter>, DeadLetterSelection), Failure> {
     let mut found: List<DeadLetter> = api.list(&with_query(PATH, &[("bridge", bridge)]), None)?;
     found.items.retain(|stored| id.is_none_or(|id| stored.id == id));
@@ -78,7 +78,7 @@ fn select(
     Ok((found, DeadLetterSelection { bridge: bridge.clone(), id: *id, id_max }))
 }
 
-fn resend(admin: &AdminOptions, target: &Target) -> Result<(), Failure> {
+fn resend(admin: &AdminOptions, target: &DeadLetterTarget) -> Result<(), Failure> {
     let mut api = admin.connect()?;
     let (_, selection) = select(&mut api, target)?;
     remove_all(admin, "queued", &mut || api.post("/bridge/resend", &selection))
@@ -88,10 +88,10 @@ fn resend(admin: &AdminOptions, target: &Target) -> Result<(), Failure> {
 /// session.
 pub(super) fn discard(
     admin: &AdminOptions,
-    api: &mut Api,
+    api: &mut ApiClient,
     path: &str,
     (found, owner): (&List<DeadLetter>, &str),
-    confirmation: Confirmation,
+    confirmation: ConfirmFlag,
 ) -> Result<(), Failure> {
     if found.total == 0 && found.is_complete {
         return Err(nothing_matches(&format!("such dead letter of {owner} exists")));

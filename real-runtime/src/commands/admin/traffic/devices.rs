@@ -8,7 +8,7 @@ use crate::commands::args::one_of;
 use broker_core::internal::activity::host_of;
 use clap::{Args, Subcommand};
 use quorate_common::admin_types::v1::List;
-use quorate_common::admin_types::v1::devices::{Device, Forgotten, Occurrence, PresenceTopics};
+use quorate_common::admin_types::v1::devices::{Device, DeviceEvent, ForgetResult, PresenceTopics};
 use quorate_common::error::Failure;
 use quorate_common::output::write_stderr;
 use serde::Serialize;
@@ -19,15 +19,15 @@ const UNUSED_NAMES_MAX: usize = 20;
 /// Find out when a device last published, and why it stopped
 #[derive(Args)]
 #[command(arg_required_else_help = false)]
-pub(crate) struct Options {
+pub(crate) struct DevicesOptions {
     #[command(flatten)]
     admin: AdminOptions,
     #[command(subcommand)]
-    action: Action,
+    action: DevicesCommand,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum DevicesCommand {
     /// List the devices that do not work, each with the cause
     Problems {
         /// A part of the client identifier, user, address or last topic
@@ -78,21 +78,21 @@ struct ProblemReport {
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
+pub(in crate::commands) fn execute(DevicesOptions { admin, action }: &DevicesOptions) -> Result<(), Failure> {
     match action {
-        Action::Problems { search, wide, limit } => problems(admin, search.as_deref(), *wide, *limit),
-        Action::List { search, state, limit } => {
+        DevicesCommand::Problems { search, wide, limit } => problems(admin, search.as_deref(), *wide, *limit),
+        DevicesCommand::List { search, state, limit } => {
             list(admin, &with_query("/devices", &[("search", search), ("state", state)]), *limit)
         }
-        Action::Show(client) => show(admin, client),
-        Action::Forget { id, search } => {
+        DevicesCommand::Show(client) => show(admin, client),
+        DevicesCommand::Forget { id, search } => {
             let path = with_query("/devices", &[("id", id), ("search", search)]);
-            let result: Forgotten = admin.connect()?.delete(&path)?;
+            let result: ForgetResult = admin.connect()?.delete(&path)?;
             print_result(admin.format, &result, |result| {
                 format!("forgot {}", counted(result.forgotten, "record"))
             })
         }
-        Action::Presence { switch } => presence(admin, *switch),
+        DevicesCommand::Presence { switch } => presence(admin, *switch),
     }
 }
 
@@ -192,7 +192,7 @@ fn show(admin: &AdminOptions, client: &ClientId) -> Result<(), Failure> {
 
 /// The fields that `quorate clients show` prints too.
 pub(super) fn history(device: &Device) -> Vec<(&'static str, String)> {
-    let last = |last: &Option<Occurrence>| {
+    let last = |last: &Option<DeviceEvent>| {
         or_dash(last.as_ref().map(|last| format!("{}: {}", ago(Some(last.age_s)), last.detail)))
     };
     let mut lines = vec![

@@ -5,8 +5,8 @@
 //! reconnect meanwhile. A deletion is unconditional, so a reconnect during the deletion of its own page goes
 //! unnoticed.
 
-use crate::commands::admin::api::{AdminOptions, Api, with_query};
-use crate::commands::admin::confirm::{Confirmation, nothing_matches};
+use crate::commands::admin::api::{AdminOptions, ApiClient, with_query};
+use crate::commands::admin::confirm::{ConfirmFlag, nothing_matches};
 use crate::commands::admin::listing::{counted, queued_messages};
 use crate::commands::admin::render::print_result;
 use clap::Args;
@@ -15,7 +15,7 @@ use hyper::{Method, StatusCode};
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::sessions::{SessionDeleted, SessionSort, SessionSummary, SessionsQuery};
 use quorate_common::duration;
-use quorate_common::ending_groups::{self, EndingGroups};
+use quorate_common::ending_groups::{self, EndingSharedGroups};
 use quorate_common::error::Failure;
 use quorate_common::output::write_stderr;
 use quorate_node::util::clock;
@@ -32,7 +32,7 @@ const CONNECTIONS: usize = 8;
 /// an unset shell variable, and would match every session.
 #[derive(Args)]
 #[group(id = "selection")]
-pub(super) struct Selection {
+pub(super) struct SessionSelection {
     /// Instead of CLIENT: all offline sessions
     #[arg(long)]
     offline: bool,
@@ -53,7 +53,7 @@ pub(super) struct Selection {
     user: Option<String>,
 }
 
-impl Selection {
+impl SessionSelection {
     fn query(&self) -> SessionsQuery {
         let search = self.search.clone().or_else(|| self.prefix.clone());
         SessionsQuery { search, sort: Some(SessionSort::Client), ..SessionsQuery::default() }
@@ -88,7 +88,7 @@ impl Selection {
 }
 
 #[derive(Serialize)]
-struct Report {
+struct SessionDeletionReport {
     deleted: u64,
     /// The number of messages that were queued for them, or for groups without another member. Null if a node did
     /// not respond.
@@ -98,7 +98,10 @@ struct Report {
 }
 
 /// Lists the selected sessions.
-pub(super) fn find(api: &mut Api, selection: &Selection) -> Result<List<SessionSummary>, Failure> {
+pub(super) fn find(
+    api: &mut ApiClient,
+    selection: &SessionSelection,
+) -> Result<List<SessionSummary>, Failure> {
     let all = api.list(&with_query("/sessions", &selection.query()), None)?;
     let items = selection.filter(&all)?;
     let unknown = all.items.iter().filter(|session| selection.includes(session).is_none()).count();
@@ -115,8 +118,8 @@ pub(super) fn find(api: &mut Api, selection: &Selection) -> Result<List<SessionS
 /// Deletes the selected sessions, after a confirmation.
 pub(super) fn delete(
     admin: &AdminOptions,
-    selection: &Selection,
-    confirmation: Confirmation,
+    selection: &SessionSelection,
+    confirmation: ConfirmFlag,
 ) -> Result<(), Failure> {
     let mut api = admin.connect()?;
     let found = find(&mut api, selection)?;
@@ -139,14 +142,18 @@ pub(super) fn delete(
         Failure::run(format!("{error}. Deleted {count} of {total} sessions; repeat the command for the rest"))
     })?;
     let (messages, deleted) = (groups.map(|groups| count_dropped(&deleted, &groups)), deleted.len() as u64);
-    print_result(admin.format, &Report { deleted, messages, skipped: total - deleted }, |report| {
-        let deleted =
-            format!("deleted {} with {}", counted(report.deleted, "session"), queued_messages(messages));
-        match report.skipped {
-            0 => deleted,
-            skipped => format!("{deleted}; skipped {skipped} that reconnected or ended meanwhile"),
-        }
-    })
+    print_result(
+        admin.format,
+        &SessionDeletionReport { deleted, messages, skipped: total - deleted },
+        |report| {
+            let deleted =
+                format!("deleted {} with {}", counted(report.deleted, "session"), queued_messages(messages));
+            match report.skipped {
+                0 => deleted,
+                skipped => format!("{deleted}; skipped {skipped} that reconnected or ended meanwhile"),
+            }
+        },
+    )
 }
 
 fn clients_of(sessions: &[SessionSummary]) -> BTreeSet<&str> {
@@ -156,15 +163,15 @@ fn clients_of(sessions: &[SessionSummary]) -> BTreeSet<&str> {
 }
 
 /// The number of messages that a deletion of `sessions` drops.
-fn count_dropped(sessions: &[SessionSummary], groups: &EndingGroups) -> u64 {
+fn count_dropped(sessions: &[SessionSummary], groups: &EndingSharedGroups) -> u64 {
     sessions.iter().map(|session| session.messages).sum::<u64>() + groups.messages(&clients_of(sessions))
 }
 
 /// The groups that may end with the sessions of `clients`. `None` if a node did not respond.
-fn find_groups(api: &mut Api, clients: &BTreeSet<&str>) -> Result<Option<EndingGroups>, Failure> {
+fn find_groups(api: &mut ApiClient, clients: &BTreeSet<&str>) -> Result<Option<EndingSharedGroups>, Failure> {
     let path = with_query("/sessions", &[("search", ending_groups::SEARCH), ("sort", "client")]);
     let list = api.list(&path, None)?;
-    let mut groups = EndingGroups::new(&list.items, clients);
+    let mut groups = EndingSharedGroups::new(&list.items, clients);
     for client in clients {
         if !groups.has_unknown_members() {
             break;
@@ -180,8 +187,8 @@ fn find_groups(api: &mut Api, clients: &BTreeSet<&str>) -> Result<Option<EndingG
 
 /// Deletes the `confirmed` sessions that are still selected, and appends them to `deleted`.
 fn delete_pages(
-    api: &mut Api,
-    selection: &Selection,
+    api: &mut ApiClient,
+    selection: &SessionSelection,
     mut confirmed: BTreeSet<&str>,
     deleted: &mut Vec<SessionSummary>,
 ) -> Result<(), Failure> {
@@ -215,7 +222,7 @@ fn delete_pages(
 }
 
 fn delete_each(
-    api: &mut Api,
+    api: &mut ApiClient,
     sessions: &[SessionSummary],
     deleted: &mut Vec<SessionSummary>,
 ) -> Result<(), Failure> {

@@ -1,14 +1,14 @@
 //! `quorate publish`: publishes one message as the administrator.
 
-use crate::commands::admin::api::Api;
+use crate::commands::admin::api::ApiClient;
 use crate::commands::admin::listing::counted;
-use crate::commands::admin::render::{Format, print_result};
+use crate::commands::admin::render::{OutputFormat, print_result};
 use crate::commands::node_selector::ConnectionOptions;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_core::codec::PACKET_BYTES_MAX;
 use clap::{Args, value_parser};
-use quorate_common::admin_types::v1::messages::{PublishRequest, Published};
+use quorate_common::admin_types::v1::messages::{PublishRequest, PublishResult};
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use quorate_common::text_file;
@@ -18,11 +18,11 @@ use std::path::{Path, PathBuf};
 /// Publish a message through the HTTP API; access rules do not apply
 #[derive(Args)]
 #[command(override_usage = "quorate publish [OPTIONS] <TOPIC> <PAYLOAD|--file <FILE>>")]
-pub(crate) struct Options {
+pub(crate) struct PublishOptions {
     /// The topic name
     topic: String,
     #[command(flatten)]
-    content: Content,
+    content: PayloadSource,
     /// The QoS: 0, 1 or 2
     #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(..=2), default_value = "0")]
     qos: u8,
@@ -30,14 +30,14 @@ pub(crate) struct Options {
     #[arg(long)]
     retain: bool,
     #[command(flatten)]
-    format: Format,
+    format: OutputFormat,
     #[command(flatten)]
     connection: ConnectionOptions,
 }
 
 #[derive(Args)]
 #[group(required = true, multiple = false)]
-struct Content {
+struct PayloadSource {
     /// The payload, as text
     #[arg(allow_negative_numbers = true)]
     payload: Option<String>,
@@ -47,8 +47,8 @@ struct Content {
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(options: &Options) -> Result<(), Failure> {
-    let mut api = Api::connect(&options.connection)?;
+pub(in crate::commands) fn execute(options: &PublishOptions) -> Result<(), Failure> {
+    let mut api = ApiClient::connect(&options.connection)?;
     let payload = match &options.content.file {
         Some(path) => read(path)?,
         None => options.content.payload.clone().expect("a payload or a file is required").into_bytes(),
@@ -60,7 +60,7 @@ pub(in crate::commands) fn execute(options: &Options) -> Result<(), Failure> {
         qos: options.qos,
         retain: options.retain,
     };
-    let published: Published = api.post("/publish", &request)?;
+    let published: PublishResult = api.post("/publish", &request)?;
     print_result(options.format, &published, |published| {
         format!("published {} to {}", counted(published.bytes, "byte"), plain(&published.topic))
     })

@@ -1,7 +1,7 @@
 //! `quorate retained`: lists, shows and deletes retained messages.
 
 use crate::commands::admin::api::{AdminOptions, with_query};
-use crate::commands::admin::confirm::{Confirmation, nothing_matches};
+use crate::commands::admin::confirm::{ConfirmFlag, nothing_matches};
 use crate::commands::admin::listing::{ListLimit, MESSAGE_HEADER, counted, message_row, or_dash, print_list};
 use crate::commands::admin::render::{fields, print_result};
 use broker_core::time::WallTime;
@@ -14,15 +14,15 @@ use quorate_common::error::Failure;
 /// List, show or delete retained messages
 #[derive(Args)]
 #[command(arg_required_else_help = false)]
-pub(crate) struct Options {
+pub(crate) struct RetainedOptions {
     #[command(flatten)]
     admin: AdminOptions,
     #[command(subcommand)]
-    action: Action,
+    action: RetainedCommand,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum RetainedCommand {
     /// List the retained messages
     List {
         /// A topic filter, such as 'lab/#'
@@ -43,19 +43,21 @@ enum Action {
         /// A topic filter, such as 'lab/#'
         filter: String,
         #[command(flatten)]
-        confirmation: Confirmation,
+        confirmation: ConfirmFlag,
     },
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
+pub(in crate::commands) fn execute(
+    RetainedOptions { admin, action }: &RetainedOptions,
+) -> Result<(), Failure> {
     match action {
-        Action::List { filter, search, limit } => {
+        RetainedCommand::List { filter, search, limit } => {
             let path = with_query("/retained", &[("filter", filter), ("search", search)]);
             print_list(admin, &path, *limit, MESSAGE_HEADER, message_row)
         }
-        Action::Show { topic } => show(admin, topic),
-        Action::Delete { filter, confirmation } => delete(admin, filter, *confirmation),
+        RetainedCommand::Show { topic } => show(admin, topic),
+        RetainedCommand::Delete { filter, confirmation } => delete(admin, filter, *confirmation),
     }
 }
 
@@ -68,7 +70,7 @@ fn show(admin: &AdminOptions, topic: &str) -> Result<(), Failure> {
     })
 }
 
-fn delete(admin: &AdminOptions, filter: &str, confirmation: Confirmation) -> Result<(), Failure> {
+fn delete(admin: &AdminOptions, filter: &str, confirmation: ConfirmFlag) -> Result<(), Failure> {
     let mut api = admin.connect()?;
     let query = FilterQuery { filter: filter.to_owned() };
     let path = with_query("/retained", &query);

@@ -1,9 +1,9 @@
 //! `quorate sessions`: lists, shows, deletes and unblocks sessions.
 
 use super::dead_letters;
-use super::offline_sessions::{self, Selection};
+use super::offline_sessions::{self, SessionSelection};
 use crate::commands::admin::api::{AdminOptions, with_query};
-use crate::commands::admin::confirm::{Confirmation, announce_deletion};
+use crate::commands::admin::confirm::{ConfirmFlag, announce_deletion};
 use crate::commands::admin::listing::{
     self, ClientId, INCOMPLETE, ListLimit, MESSAGE_HEADER, counted, duration, message_row, or_dash,
     print_list, queued_messages,
@@ -15,7 +15,7 @@ use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::bridges::DeadLetter;
 use quorate_common::admin_types::v1::clients::IdQuery;
 use quorate_common::admin_types::v1::sessions::{
-    SessionDeleted, SessionDetails, SessionSummary, SkipRequest, Skipped, StuckMessage,
+    SessionDeleted, SessionDetails, SessionSummary, SkipRequest, SkipResult, StuckMessage,
 };
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
@@ -27,15 +27,15 @@ const DEAD_LETTERS: &str = "/session/dead-letters";
 /// List, show or delete the sessions of the cluster
 #[derive(Args)]
 #[command(arg_required_else_help = false)]
-pub(crate) struct Options {
+pub(crate) struct SessionsOptions {
     #[command(flatten)]
     admin: AdminOptions,
     #[command(subcommand)]
-    action: Action,
+    action: SessionsCommand,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum SessionsCommand {
     /// List the sessions and the shared subscriptions
     List {
         /// A part of the client identifier
@@ -58,12 +58,12 @@ enum Action {
         #[arg(value_name = "CLIENT", required_unless_present = "selection", conflicts_with = "selection")]
         id: Option<String>,
         #[command(flatten)]
-        selection: Selection,
+        selection: SessionSelection,
         /// List the selected sessions, and delete none
         #[arg(long, conflicts_with = "id")]
         dry_run: bool,
         #[command(flatten)]
-        confirmation: Confirmation,
+        confirmation: ConfirmFlag,
     },
     /// Move aside the message on which a client keeps closing its connection
     Skip {
@@ -85,30 +85,32 @@ enum Action {
         #[command(flatten)]
         client: ClientId,
         #[command(flatten)]
-        confirmation: Confirmation,
+        confirmation: ConfirmFlag,
     },
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
+pub(in crate::commands) fn execute(
+    SessionsOptions { admin, action }: &SessionsOptions,
+) -> Result<(), Failure> {
     match action {
-        Action::List { search, user, sort, limit } => {
+        SessionsCommand::List { search, user, sort, limit } => {
             let query = [("search", search.as_ref()), ("user", user.as_ref()), ("sort", Some(sort))];
             print_list(admin, &with_query("/sessions", &query), *limit, HEADER, row)
         }
-        Action::Show(client) => show(admin, client),
-        Action::Delete { id: Some(id), confirmation, .. } => delete(admin, id, *confirmation),
-        Action::Delete { selection, dry_run: true, .. } => list_selected(admin, selection),
-        Action::Delete { selection, confirmation, .. } => {
+        SessionsCommand::Show(client) => show(admin, client),
+        SessionsCommand::Delete { id: Some(id), confirmation, .. } => delete(admin, id, *confirmation),
+        SessionsCommand::Delete { selection, dry_run: true, .. } => list_selected(admin, selection),
+        SessionsCommand::Delete { selection, confirmation, .. } => {
             offline_sessions::delete(admin, selection, *confirmation)
         }
-        Action::Skip { client, discard } => {
+        SessionsCommand::Skip { client, discard } => {
             skip(admin, &SkipRequest { id: client.id.clone(), discard: *discard })
         }
-        Action::DeadLetters { client, limit } => {
+        SessionsCommand::DeadLetters { client, limit } => {
             dead_letters::print(admin, &client.path(DEAD_LETTERS), *limit)
         }
-        Action::Discard { client, confirmation } => discard(admin, &client.id, *confirmation),
+        SessionsCommand::Discard { client, confirmation } => discard(admin, &client.id, *confirmation),
     }
 }
 
@@ -124,7 +126,7 @@ fn row(session: &SessionSummary) -> [String; 7] {
     ]
 }
 
-fn list_selected(admin: &AdminOptions, selection: &Selection) -> Result<(), Failure> {
+fn list_selected(admin: &AdminOptions, selection: &SessionSelection) -> Result<(), Failure> {
     print_result(admin.format, &offline_sessions::find(&mut admin.connect()?, selection)?, |list| {
         format!(
             "{}would delete {}",
@@ -181,7 +183,7 @@ fn describe_stuck(stuck: &StuckMessage) -> String {
     )
 }
 
-fn delete(admin: &AdminOptions, id: &str, confirmation: Confirmation) -> Result<(), Failure> {
+fn delete(admin: &AdminOptions, id: &str, confirmation: ConfirmFlag) -> Result<(), Failure> {
     let mut api = admin.connect()?;
     let path = with_query("/session", &IdQuery { id: id.to_owned() });
     let response = api.send(Method::GET, &path, None)?;
@@ -222,8 +224,8 @@ fn skip(admin: &AdminOptions, request: &SkipRequest) -> Result<(), Failure> {
             announce_deletion(&format!("1 message{topic} from the queue of \"{}\"", request.id));
         }
     }
-    let skipped: Skipped = api.post("/session/skip", request)?;
-    print_result(admin.format, &skipped, |Skipped { topic, dead_letter, was_connected }| {
+    let skipped: SkipResult = api.post("/session/skip", request)?;
+    print_result(admin.format, &skipped, |SkipResult { topic, dead_letter, was_connected }| {
         let fate = match dead_letter {
             Some(_) => "`quorate sessions dead-letters` lists it",
             None => "it is discarded",
@@ -233,7 +235,7 @@ fn skip(admin: &AdminOptions, request: &SkipRequest) -> Result<(), Failure> {
     })
 }
 
-fn discard(admin: &AdminOptions, id: &str, confirmation: Confirmation) -> Result<(), Failure> {
+fn discard(admin: &AdminOptions, id: &str, confirmation: ConfirmFlag) -> Result<(), Failure> {
     let mut api = admin.connect()?;
     let path = with_query(DEAD_LETTERS, &IdQuery { id: id.to_owned() });
     let found: List<DeadLetter> = api.list(&path, Some(1))?;

@@ -7,7 +7,7 @@ use crate::commands::admin::render::{print_result, table};
 use clap::{Args, Subcommand};
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::devices::{
-    Forgotten, NewSilenceRule, SilenceQuery, SilenceRuleStatus, TopicNode,
+    ForgetResult, NewSilenceRule, SilenceQuery, SilenceRuleStatus, TopicNode,
 };
 use quorate_common::admin_types::v1::messages::Qos0Upgrade;
 use quorate_common::duration;
@@ -17,15 +17,15 @@ use quorate_common::output::write_stderr;
 /// Browse the last values, and raise alerts for silent topics
 #[derive(Args)]
 #[command(arg_required_else_help = false)]
-pub(crate) struct Options {
+pub(crate) struct TopicsOptions {
     #[command(flatten)]
     admin: AdminOptions,
     #[command(subcommand)]
-    action: Action,
+    action: TopicsCommand,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum TopicsCommand {
     /// List one level of topics, with their last values, ages and rates
     List {
         /// The topic whose children are listed [default: the first level]
@@ -70,27 +70,27 @@ enum Action {
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
+pub(in crate::commands) fn execute(TopicsOptions { admin, action }: &TopicsOptions) -> Result<(), Failure> {
     let with_filter = |path, filter: &str| with_query(path, &SilenceQuery { filter: filter.to_owned() });
     match action {
-        Action::List { parent, search, limit } => {
+        TopicsCommand::List { parent, search, limit } => {
             list(admin, &with_query("/topics", &[("parent", parent), ("search", search)]), *limit)
         }
-        Action::Watched => watched(admin),
-        Action::Watch { filter, after, except } => {
+        TopicsCommand::Watched => watched(admin),
+        TopicsCommand::Watch { filter, after, except } => {
             watch(admin, &NewSilenceRule { filter: filter.clone(), except: except.clone(), after_s: *after })
         }
-        Action::Unwatch { filter } => {
+        TopicsCommand::Unwatch { filter } => {
             let changed = admin.connect()?.delete(&with_filter("/silence/rules", filter))?;
             print_change(admin.format, &changed, "removed the silence rule")
         }
-        Action::Forget { filter } => {
-            let result: Forgotten = admin.connect()?.delete(&with_filter("/silence/topics", filter))?;
+        TopicsCommand::Forget { filter } => {
+            let result: ForgetResult = admin.connect()?.delete(&with_filter("/silence/topics", filter))?;
             print_result(admin.format, &result, |result| {
                 format!("forgot {}", counted(result.forgotten, "topic"))
             })
         }
-        Action::UpgradeQos0 { filter, remove } => upgrade_qos0(admin, filter.clone(), *remove),
+        TopicsCommand::UpgradeQos0 { filter, remove } => upgrade_qos0(admin, filter.clone(), *remove),
     }
 }
 

@@ -1,8 +1,8 @@
 //! `quorate trace`: prints the packets of a client or a topic filter, from all nodes.
 
-use crate::commands::admin::api::{Api, with_query};
+use crate::commands::admin::api::{ApiClient, with_query};
 use crate::commands::admin::listing::counted;
-use crate::commands::admin::render::{Format, print_result};
+use crate::commands::admin::render::{OutputFormat, print_result};
 use crate::commands::node_selector::ConnectionOptions;
 use clap::{Args, value_parser};
 use quorate_common::error::Failure;
@@ -13,9 +13,9 @@ use std::time::{Duration, UNIX_EPOCH};
 
 /// Print the packets of a client or topic live, for up to ten minutes
 #[derive(Args)]
-pub(crate) struct Options {
+pub(crate) struct TraceOptions {
     #[command(flatten)]
-    target: Target,
+    target: TraceTarget,
     /// Exit after this many lines
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     count: Option<u64>,
@@ -28,7 +28,7 @@ pub(crate) struct Options {
 
 #[derive(Args)]
 #[group(required = true, multiple = false)]
-struct Target {
+struct TraceTarget {
     /// The client identifier
     #[arg(value_name = "CLIENT")]
     id: Option<String>,
@@ -38,16 +38,16 @@ struct Target {
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(options: &Options) -> Result<(), Failure> {
+pub(in crate::commands) fn execute(options: &TraceOptions) -> Result<(), Failure> {
     let query = [("client", &options.target.id), ("topic", &options.target.topic)];
     let mut remaining = options.count.unwrap_or(u64::MAX);
-    Api::connect(&options.connection)?.stream_lines(&with_query("/trace", &query), &mut |line| {
+    ApiClient::connect(&options.connection)?.stream_lines(&with_query("/trace", &query), &mut |line| {
         let line: Value = serde_json::from_slice(line)
             .map_err(|error| Failure::run(format!("cannot decode the trace: {error}; check the address")))?;
         if let Some(error) = line["error"].as_str() {
             return Err(Failure::run(plain(error)));
         }
-        print_result(Format { json: options.json }, &line, |line| plain(&describe(line)).into_owned())?;
+        print_result(OutputFormat { json: options.json }, &line, |line| plain(&describe(line)).into_owned())?;
         remaining -= 1;
         Ok(remaining > 0)
     })

@@ -8,10 +8,10 @@ pub(super) struct File {
     #[serde(rename = "changeindex")]
     change_index: Option<i64>,
     #[serde(rename = "defaultaclaccess")]
-    pub(super) defaults: Defaults,
-    pub(super) clients: Vec<Client>,
-    pub(super) groups: Vec<Group>,
-    pub(super) roles: Vec<Role>,
+    pub(super) defaults: DefaultAcls,
+    pub(super) clients: Vec<DynsecClient>,
+    pub(super) groups: Vec<DynsecGroup>,
+    pub(super) roles: Vec<DynsecRole>,
     #[serde(rename = "anonymousgroup")]
     pub(super) anonymous_group: Option<String>,
 }
@@ -19,7 +19,7 @@ pub(super) struct File {
 /// The decisions for requests that no ACL matches.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Defaults {
+pub(super) struct DefaultAcls {
     #[serde(rename = "publishclientsend")]
     pub(super) send: bool,
     #[serde(rename = "publishclientreceive")]
@@ -29,13 +29,13 @@ pub(super) struct Defaults {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Client {
+pub(super) struct DynsecClient {
     pub(super) username: String,
     pub(super) clientid: Option<String>,
     #[serde(default)]
     pub(super) disabled: bool,
     #[serde(default)]
-    pub(super) roles: Vec<Reference>,
+    pub(super) roles: Vec<DynsecReference>,
     encoded_password: Option<String>,
     password: Option<String>,
     salt: Option<String>,
@@ -43,32 +43,32 @@ pub(super) struct Client {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Group {
+pub(super) struct DynsecGroup {
     pub(super) groupname: String,
     #[serde(default)]
-    pub(super) roles: Vec<Reference>,
+    pub(super) roles: Vec<DynsecReference>,
     #[serde(default)]
-    pub(super) clients: Vec<Reference>,
+    pub(super) clients: Vec<DynsecReference>,
 }
 
 /// A role of a client or group, or a member of a group.
 #[derive(Deserialize)]
-pub(super) struct Reference {
+pub(super) struct DynsecReference {
     pub(super) rolename: Option<String>,
     pub(super) username: Option<String>,
     priority: Option<i64>,
 }
 
 #[derive(Deserialize)]
-pub(super) struct Role {
+pub(super) struct DynsecRole {
     pub(super) rolename: String,
     pub(super) allowwildcardsubs: Option<bool>,
     #[serde(default)]
-    pub(super) acls: Vec<Acl>,
+    pub(super) acls: Vec<DynsecAcl>,
 }
 
 #[derive(Deserialize)]
-pub(super) struct Acl {
+pub(super) struct DynsecAcl {
     pub(super) acltype: String,
     pub(super) topic: String,
     priority: Option<i64>,
@@ -92,7 +92,7 @@ impl File {
     }
 }
 
-impl Client {
+impl DynsecClient {
     /// The hash in the format of a password file.
     pub(super) fn hash(&self) -> Option<String> {
         let fields =
@@ -101,13 +101,13 @@ impl Client {
     }
 }
 
-impl Reference {
+impl DynsecReference {
     pub(super) fn priority(&self) -> i64 {
         self.priority.unwrap_or(-1).clamp(-PRIORITY_MAX, PRIORITY_MAX)
     }
 }
 
-impl Acl {
+impl DynsecAcl {
     pub(super) fn priority(&self) -> i64 {
         self.priority.unwrap_or(0).clamp(-PRIORITY_MAX, PRIORITY_MAX)
     }

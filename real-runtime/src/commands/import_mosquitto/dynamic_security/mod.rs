@@ -8,18 +8,18 @@ mod file;
 mod roles;
 mod rules;
 
-use super::conf::Version;
+use super::conf::MosquittoVersion;
 use super::directive::Directive;
-use super::locator::{FILE_BYTES_MAX, Locator};
+use super::locator::{FILE_BYTES_MAX, FileLocator};
 use super::unsupported::WILL_DIFFERENCE;
 use crate::commands::import_acl::{AclFile, has_placeholder};
 use broker_core::internal::base::collect::CollectBTree as _;
-use file::{Client, File, Group, Reference};
+use file::{DynsecClient, DynsecGroup, DynsecReference, File};
 use quorate_common::config::AclRule;
 use quorate_common::error::Failure;
 use quorate_node::auth::password_line;
-use roles::{Lists, RoleConverter};
-use rules::Subject;
+use roles::{AclLists, RoleConverter};
+use rules::AclSubject;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +34,7 @@ pub(super) struct DynamicSecurity {
     /// The path as the configuration gives it.
     pub(super) path: String,
     /// The mosquitto version. `None` if neither the configuration nor the plugin's file reveals it.
-    pub(super) version: Option<Version>,
+    pub(super) version: Option<MosquittoVersion>,
     /// Password hashes by user name.
     pub(super) users: BTreeMap<String, String>,
     /// The converted access rules. Never empty, because an empty list allows everything.
@@ -46,14 +46,14 @@ pub(super) struct DynamicSecurity {
 /// Converts the file that `line` names.
 pub(super) fn convert(
     line: &Directive,
-    locator: &Locator,
-    version: Option<Version>,
+    locator: &FileLocator,
+    version: Option<MosquittoVersion>,
 ) -> Result<DynamicSecurity, Failure> {
     let (path, text) = locator.read(line)?;
     let file = File::parse(&text).map_err(|error| {
         line.error(format!("{} is not a file of dynamic security: {error}; correct it", path.display()))
     })?;
-    let version = version.or(file.needs_2_1().then_some(Version::V2_1));
+    let version = version.or(file.needs_2_1().then_some(MosquittoVersion::V2_1));
     let roles = by_name(line, "role", &file.roles, |role| &role.rolename)?;
     let groups = by_name(line, "group", &file.groups, |group| &group.groupname)?;
     by_name(line, "user", &file.clients, |client| &client.username)?;
@@ -89,7 +89,7 @@ pub(super) fn convert(
     let (user_cost_max, mut bytes) = (USER_COST_MAX / (1 + longest.unwrap_or(0) / 256), 0);
     for (client, references) in subjects {
         let cost = references.iter().map(|roles| roles.len()).sum();
-        let subject = Subject {
+        let subject = AclSubject {
             user: client.map(|client| &*client.username),
             client_id: client.and_then(|client| client.clientid.as_deref()),
             roles: references.into_iter().flat_map(|roles| in_order(roles, &lists)).collect(),
@@ -137,7 +137,7 @@ fn by_name<'a, T>(
 }
 
 /// The groups of each user, in the order in which mosquitto checks them.
-fn memberships(groups: &[Group]) -> BTreeMap<&str, Vec<&Group>> {
+fn memberships(groups: &[DynsecGroup]) -> BTreeMap<&str, Vec<&DynsecGroup>> {
     let mut all = Vec::new();
     for group in groups {
         let mut seen = BTreeSet::new();
@@ -155,7 +155,7 @@ fn memberships(groups: &[Group]) -> BTreeMap<&str, Vec<&Group>> {
 }
 
 /// The existing roles among `references`, in the order in which mosquitto checks them.
-fn in_order<'a>(references: &[Reference], lists: &'a BTreeMap<&str, Lists>) -> Vec<&'a Lists> {
+fn in_order<'a>(references: &[DynsecReference], lists: &'a BTreeMap<&str, AclLists>) -> Vec<&'a AclLists> {
     let mut seen = BTreeSet::new();
     let named =
         references.iter().filter_map(|role| Some((Reverse(role.priority()), role.rolename.as_deref()?)));
@@ -165,7 +165,7 @@ fn in_order<'a>(references: &[Reference], lists: &'a BTreeMap<&str, Lists>) -> V
 }
 
 /// Whether a rule can match exactly this user. Reports the user if not.
-fn has_usable_name(line: &Directive, client: &Client) -> bool {
+fn has_usable_name(line: &Directive, client: &DynsecClient) -> bool {
     let name = &client.username;
     let is_usable = !name.is_empty()
         && !name.contains(['*', '\0'])
@@ -182,7 +182,7 @@ fn has_usable_name(line: &Directive, client: &Client) -> bool {
 
 /// The hash for the password file. A user without one keeps their rules, because mosquitto applies
 /// those to a login by certificate, and to the user's retained messages.
-fn password(line: &Directive, client: &Client) -> Option<String> {
+fn password(line: &Directive, client: &DynsecClient) -> Option<String> {
     let name = &client.username;
     let checked = |hash: String| match password_line::parse(&format!("{name}:{hash}")) {
         Ok(Some(parsed)) if parsed == (&**name, &*hash) => Ok(hash),
@@ -196,7 +196,7 @@ fn password(line: &Directive, client: &Client) -> Option<String> {
     hash.inspect_err(|why| line.note(format!("the user {name:?} gets no password, because {why}"))).ok()
 }
 
-fn check_bindings(line: &Directive, clients: &[Client]) -> Result<(), Failure> {
+fn check_bindings(line: &Directive, clients: &[DynsecClient]) -> Result<(), Failure> {
     let mut bound = clients.iter().filter(|client| client.clientid.is_some() && !client.disabled);
     let Some(first) = bound.next() else { return Ok(()) };
     line.widens_access(format!(

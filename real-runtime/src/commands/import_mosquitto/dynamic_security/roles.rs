@@ -1,9 +1,9 @@
 //! Sorts the ACLs of each role into lists in which the first match decides, and reports the ACLs
 //! that Quorate cannot express.
 
-use super::file::{Acl, File, Role};
+use super::file::{DynsecAcl, DynsecRole, File};
 use crate::commands::import_acl::{has_partial_placeholder, has_placeholder};
-use crate::commands::import_mosquitto::conf::Version;
+use crate::commands::import_mosquitto::conf::MosquittoVersion;
 use crate::commands::import_mosquitto::directive::Directive;
 use broker_core::TopicFilter;
 use broker_core::internal::base::collect::CollectBTree as _;
@@ -13,24 +13,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// One ACL of a role. Any `%c` or `%u` in its filter is a whole topic level, and gets substituted.
 #[derive(Clone)]
-pub(super) struct Entry {
+pub(super) struct RoleAcl {
     pub(super) filter: String,
     pub(super) allows: bool,
 }
 
 #[derive(Default)]
-pub(super) struct Lists {
-    pub(super) send: Vec<Entry>,
-    pub(super) receive: Vec<Entry>,
-    pub(super) subscribe_literal: Vec<Entry>,
-    pub(super) subscribe_pattern: Vec<Entry>,
+pub(super) struct AclLists {
+    pub(super) send: Vec<RoleAcl>,
+    pub(super) receive: Vec<RoleAcl>,
+    pub(super) subscribe_literal: Vec<RoleAcl>,
+    pub(super) subscribe_pattern: Vec<RoleAcl>,
     /// The topics of the shared subscriptions that the role allows.
-    pub(super) shared: Vec<Entry>,
+    pub(super) shared: Vec<RoleAcl>,
 }
 
-impl Lists {
+impl AclLists {
     pub(super) fn len(&self) -> usize {
-        let Lists { send, receive, subscribe_literal, subscribe_pattern, shared } = self;
+        let AclLists { send, receive, subscribe_literal, subscribe_pattern, shared } = self;
         [send, receive, subscribe_literal, subscribe_pattern, shared].map(Vec::len).iter().sum()
     }
 }
@@ -40,7 +40,7 @@ const DOLLAR_LEVELS_MAX: usize = 32;
 
 pub(super) struct RoleConverter<'a> {
     line: &'a Directive,
-    version: Option<Version>,
+    version: Option<MosquittoVersion>,
     /// The first topic levels that begin with `$`, from all ACLs in the file.
     dollar_levels: BTreeSet<&'a str>,
 }
@@ -49,7 +49,7 @@ impl<'a> RoleConverter<'a> {
     pub(super) fn new(
         file: &'a File,
         line: &'a Directive,
-        version: Option<Version>,
+        version: Option<MosquittoVersion>,
     ) -> Result<Self, Failure> {
         let levels =
             file.roles.iter().flat_map(|role| &role.acls).filter_map(|acl| acl.topic.split('/').next());
@@ -57,7 +57,7 @@ impl<'a> RoleConverter<'a> {
             .filter(|level| level.starts_with('$') && *level != "$share")
             .chain(["$SYS"])
             .collect_btree();
-        if dollar_levels.len() > DOLLAR_LEVELS_MAX && version != Some(Version::V2_1) {
+        if dollar_levels.len() > DOLLAR_LEVELS_MAX && version != Some(MosquittoVersion::V2_1) {
             return Err(line.error(format!(
                 "the import is limited to {DOLLAR_LEVELS_MAX} first levels with `$`; use fewer in the ACLs"
             )));
@@ -65,7 +65,7 @@ impl<'a> RoleConverter<'a> {
         Ok(RoleConverter { line, version, dollar_levels })
     }
 
-    pub(super) fn convert(&self, role: &Role) -> Result<Lists, Failure> {
+    pub(super) fn convert(&self, role: &DynsecRole) -> Result<AclLists, Failure> {
         if role.allowwildcardsubs == Some(false) {
             self.line.widens_access(format!(
                 "the role {:?} forbids wildcard subscriptions, which Quorate cannot do, so its clients could \
@@ -73,8 +73,8 @@ impl<'a> RoleConverter<'a> {
                 role.rolename
             ))?;
         }
-        let (mut lists, mut seen) = (Lists::default(), BTreeMap::new());
-        let mut acls: Vec<&Acl> = role.acls.iter().collect();
+        let (mut lists, mut seen) = (AclLists::default(), BTreeMap::new());
+        let mut acls: Vec<&DynsecAcl> = role.acls.iter().collect();
         acls.sort_by_key(|acl| Reverse(acl.priority()));
         for acl in acls {
             let place = format!("the role {:?}, {} {:?}", role.rolename, acl.acltype, acl.topic);
@@ -88,7 +88,7 @@ impl<'a> RoleConverter<'a> {
         Ok(lists)
     }
 
-    fn add(&self, acl: &Acl, kind: &str, place: &str, lists: &mut Lists) -> Result<(), Failure> {
+    fn add(&self, acl: &DynsecAcl, kind: &str, place: &str, lists: &mut AclLists) -> Result<(), Failure> {
         let note = |text: &str| self.line.note(format!("{place}: {text}"));
         let list = match kind {
             "publishclientsend" => &mut lists.send,
@@ -107,7 +107,7 @@ impl<'a> RoleConverter<'a> {
         }
         let entry = |filter: &str| match TopicFilter::parse(&filter.into()) {
             Ok(parsed) if parsed.share().is_none() => {
-                Ok(Entry { filter: filter.to_owned(), allows: acl.allow })
+                Ok(RoleAcl { filter: filter.to_owned(), allows: acl.allow })
             }
             _ => Err(self.line.error(format!("{place}: the topic filter is invalid; correct it"))),
         };
@@ -149,9 +149,9 @@ impl<'a> RoleConverter<'a> {
         // In mosquitto 2.0, a leading wildcard in a `subscribePattern` ACL also matches `$` topics.
         if kind == "subscribepattern" && acl.topic.starts_with(['+', '#']) {
             match (self.version, acl.allow) {
-                (Some(Version::V2_1), _) => {}
+                (Some(MosquittoVersion::V2_1), _) => {}
                 (None, true) => note("it allows no `$` topics, as in mosquitto 2.1; see --mosquitto-version"),
-                (Some(Version::V2_0), _) | (None, false) => {
+                (Some(MosquittoVersion::V2_0), _) | (None, false) => {
                     let rest = if acl.topic == "#" { "/#" } else { &acl.topic[1..] };
                     for level in &self.dollar_levels {
                         list.push(entry(&format!("{level}{rest}"))?);
@@ -163,14 +163,14 @@ impl<'a> RoleConverter<'a> {
     }
 
     /// Whether mosquitto substitutes every `%c` and `%u` of `acl`, as Quorate does. Reports it if not.
-    fn has_same_placeholders(&self, acl: &Acl, kind: &str, place: &str) -> Result<bool, Failure> {
+    fn has_same_placeholders(&self, acl: &DynsecAcl, kind: &str, place: &str) -> Result<bool, Failure> {
         if !has_placeholder(&acl.topic) {
             return Ok(true);
         }
         if kind != "subscribeliteral" && !has_partial_placeholder(&acl.topic) {
             match self.version {
-                Some(Version::V2_1) => return Ok(true),
-                Some(Version::V2_0) => {}
+                Some(MosquittoVersion::V2_1) => return Ok(true),
+                Some(MosquittoVersion::V2_0) => {}
                 None => {
                     return Err(self.line.error(format!(
                         "{place}: mosquitto 2.1 substitutes `%c` and `%u` here, and 2.0 does not; pass \

@@ -4,8 +4,8 @@
 //! becomes readable if both lists allow it. That grants no new access: in mosquitto, a client could receive
 //! that topic by subscribing to the topic itself or to the literal filter that allows it.
 
-use super::file::Defaults;
-use super::roles::{Entry, Lists};
+use super::file::DefaultAcls;
+use super::roles::{AclLists, RoleAcl};
 use quorate_common::config::{ANONYMOUS, AclAccess, AclAction, AclRule};
 use quorate_common::filter_sets::{covers, intersect_with};
 use std::collections::BTreeSet;
@@ -17,15 +17,15 @@ const ALL_TOPICS: [&str; 2] = ["#", "$SYS/#"];
 const PRUNED_RULES_MAX: usize = 200;
 
 /// A user, or the anonymous clients.
-pub(super) struct Subject<'a> {
+pub(super) struct AclSubject<'a> {
     pub(super) user: Option<&'a str>,
     /// The only client identifier that the user may have.
     pub(super) client_id: Option<&'a str>,
     /// The roles in the order in which mosquitto checks them.
-    pub(super) roles: Vec<&'a Lists>,
+    pub(super) roles: Vec<&'a AclLists>,
 }
 
-pub(super) struct Rules {
+pub(super) struct ConvertedRules {
     pub(super) list: Vec<AclRule>,
     /// Whether mosquitto allows a subscription that no rule of `list` covers.
     pub(super) needs_wide_subscriptions: bool,
@@ -33,9 +33,9 @@ pub(super) struct Rules {
     pub(super) cost: usize,
 }
 
-impl Subject<'_> {
+impl AclSubject<'_> {
     /// Computes the subject's rules. `None` if that would take more than `cost_max` comparisons of filters.
-    pub(super) fn rules(&self, defaults: &Defaults, cost_max: usize) -> Option<Rules> {
+    pub(super) fn rules(&self, defaults: &DefaultAcls, cost_max: usize) -> Option<ConvertedRules> {
         let (subscribe, receive) = (self.subscribe_entries(), self.entries(|role| &role.receive));
         let entries: usize = self.roles.iter().map(|role| role.len()).sum();
         let mut cost = entries + subscribe.len().saturating_mul(receive.len());
@@ -69,7 +69,7 @@ impl Subject<'_> {
         };
         let writes = writes.into_iter().map(|rule| AclRule { action: AclAction::Publish, ..rule });
         let list = writes.chain(reads).collect();
-        (cost <= cost_max).then_some(Rules { list, needs_wide_subscriptions, cost })
+        (cost <= cost_max).then_some(ConvertedRules { list, needs_wide_subscriptions, cost })
     }
 
     /// Whether `reads` allow a subscription to `filter`, whatever the client identifier.
@@ -81,11 +81,11 @@ impl Subject<'_> {
 
     /// The rules for reading, which allow the topics that both `subscribe` and `receive` allow. In each list,
     /// the first match decides.
-    fn read_rules(&self, subscribe: &[Entry], receive: &[Entry], defaults: &Defaults) -> Vec<AclRule> {
+    fn read_rules(&self, subscribe: &[RoleAcl], receive: &[RoleAcl], defaults: &DefaultAcls) -> Vec<AclRule> {
         // Mosquitto's default access never applies to `$CONTROL` topics.
         let by_default = |is_allowed: bool, filter: &str| is_allowed && !filter.starts_with("$CONTROL");
         let mut rules = Vec::new();
-        for Entry { filter, allows } in subscribe {
+        for RoleAcl { filter, allows } in subscribe {
             if *allows {
                 rules.extend(receive.iter().filter_map(|entry| self.common_rule(filter, entry)));
             }
@@ -93,7 +93,7 @@ impl Subject<'_> {
         }
         if defaults.subscribe {
             let rule =
-                |entry: &Entry| self.rule(&entry.filter, entry.allows && by_default(true, &entry.filter));
+                |entry: &RoleAcl| self.rule(&entry.filter, entry.allows && by_default(true, &entry.filter));
             rules.extend(receive.iter().map(rule));
             rules.extend(ALL_TOPICS.map(|filter| self.rule(filter, defaults.receive)));
         }
@@ -101,7 +101,7 @@ impl Subject<'_> {
     }
 
     /// A rule that allows or denies, as `entry` does, the topics that match both `entry` and `filter`.
-    fn common_rule(&self, filter: &str, entry: &Entry) -> Option<AclRule> {
+    fn common_rule(&self, filter: &str, entry: &RoleAcl) -> Option<AclRule> {
         let mut client_id = self.client_id.map(str::to_owned);
         let common = intersect_filters(filter, &entry.filter, &mut client_id)?;
         // Omit an allow rule for a client identifier with `*`, which Quorate would treat as a wildcard.
@@ -110,7 +110,7 @@ impl Subject<'_> {
     }
 
     /// Converts the roles' ACLs for subscribing into entries that allow or deny the subscribed topics.
-    fn subscribe_entries(&self) -> Vec<Entry> {
+    fn subscribe_entries(&self) -> Vec<RoleAcl> {
         let (mut entries, mut literals) = (Vec::new(), BTreeSet::new());
         for role in &self.roles {
             for entry in role.subscribe_literal.iter().filter(|entry| literals.insert(&entry.filter)) {
@@ -123,18 +123,18 @@ impl Subject<'_> {
         entries
     }
 
-    fn entries(&self, list: fn(&Lists) -> &Vec<Entry>) -> Vec<Entry> {
+    fn entries(&self, list: fn(&AclLists) -> &Vec<RoleAcl>) -> Vec<RoleAcl> {
         self.roles.iter().flat_map(|role| list(role)).filter_map(|entry| self.substitute(entry)).collect()
     }
 
     /// Replaces `%u`. `None` if the result matches no topic in mosquitto.
-    fn substitute(&self, entry: &Entry) -> Option<Entry> {
+    fn substitute(&self, entry: &RoleAcl) -> Option<RoleAcl> {
         if !entry.filter.contains("%u") {
             return Some(entry.clone());
         }
         let user = self.user.filter(|user| !user.contains(['/', '+', '#']))?;
         let is_dollar = user.starts_with('$') && entry.filter.starts_with("%u");
-        (!is_dollar).then(|| Entry { filter: entry.filter.replace("%u", user), allows: entry.allows })
+        (!is_dollar).then(|| RoleAcl { filter: entry.filter.replace("%u", user), allows: entry.allows })
     }
 
     /// A rule for reading.
@@ -151,9 +151,10 @@ impl Subject<'_> {
 
 /// Whether a denial overlaps an earlier grant. Quorate refuses a subscription that a denial covers,
 /// although the grant would let some messages through.
-fn has_exception(entries: &[Entry]) -> bool {
+fn has_exception(entries: &[RoleAcl]) -> bool {
     entries.iter().enumerate().filter(|(_, entry)| !entry.allows).any(|(index, denial)| {
-        let overlaps = |entry: &Entry| intersect_filters(&entry.filter, &denial.filter, &mut None).is_some();
+        let overlaps =
+            |entry: &RoleAcl| intersect_filters(&entry.filter, &denial.filter, &mut None).is_some();
         entries[..index].iter().any(|entry| entry.allows && overlaps(entry))
     })
 }

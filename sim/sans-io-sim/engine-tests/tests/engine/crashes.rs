@@ -3,8 +3,10 @@
 use super::failure;
 use sans_io_sim::disk::{Disk, File};
 use sans_io_sim::fault::Fault;
-use sans_io_sim::world::{Bytes, Exit, System, World, WorldConfig};
-use sans_io_sim::{Campaign, Duration, FaultClass, Halt, Input, Instant, Io, Machine, Node, Strategy};
+use sans_io_sim::world::{Bytes, ExitReason, SimConfig, System, World};
+use sans_io_sim::{
+    Campaign, Duration, FaultClass, Input, Instant, Io, Machine, Node, ProcessError, Strategy,
+};
 use std::cell::RefCell;
 use std::io::{BufWriter, Seek, SeekFrom, Write};
 
@@ -19,13 +21,13 @@ thread_local! {
 }
 
 /// A counter that acknowledges updates while they are only in a buffer.
-struct Counter<const WRITER: u8> {
+struct BufferedCounter<const WRITER: u8> {
     total: u64,
     log: BufWriter<File>,
     disk: Disk,
 }
 
-impl<const WRITER: u8> Drop for Counter<WRITER> {
+impl<const WRITER: u8> Drop for BufferedCounter<WRITER> {
     fn drop(&mut self) {
         match WRITER {
             DESTRUCTOR => self.log.flush().and_then(|()| self.log.get_ref().sync_all()).unwrap(),
@@ -35,12 +37,12 @@ impl<const WRITER: u8> Drop for Counter<WRITER> {
     }
 }
 
-impl<const WRITER: u8> Machine for Counter<WRITER> {
+impl<const WRITER: u8> Machine for BufferedCounter<WRITER> {
     type Message = ();
     type Request = u8;
     type Answer = u64;
 
-    fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt> {
+    fn open(io: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
         let is_restart = !io.disk().list()?.is_empty();
         if let Some((disk, updates)) = LEAKED.take().filter(|_| is_restart) {
             let _ = disk.write_at("added", disk.len("added")?, &updates);
@@ -49,10 +51,10 @@ impl<const WRITER: u8> Machine for Counter<WRITER> {
         io.disk().sync_dir()?;
         file.seek(SeekFrom::End(0))?;
         let total = io.disk().read_at("added", 0, usize::MAX)?.into_iter().map(u64::from).sum();
-        Ok(Counter { total, log: BufWriter::new(file), disk: io.disk().clone() })
+        Ok(BufferedCounter { total, log: BufWriter::new(file), disk: io.disk().clone() })
     }
 
-    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         if let Input::Request(id, more) = input {
             self.log.write_all(&[more])?;
             self.total += u64::from(more);
@@ -62,7 +64,7 @@ impl<const WRITER: u8> Machine for Counter<WRITER> {
     }
 }
 
-fn campaign<const WRITER: u8>(faults: &[FaultClass]) -> Campaign<Counter<WRITER>> {
+fn campaign<const WRITER: u8>(faults: &[FaultClass]) -> Campaign<BufferedCounter<WRITER>> {
     let campaign = Campaign::new(|random| random.between(1, 9) as u8).nodes(1).strategy(Strategy::Blind);
     let campaign = campaign.fault_classes(faults).last(0, Duration::from_millis(200));
     campaign.linearizable(0, |total: &mut u64, more, answer| {
@@ -71,7 +73,7 @@ fn campaign<const WRITER: u8>(faults: &[FaultClass]) -> Campaign<Counter<WRITER>
     })
 }
 
-fn stopped<const WRITER: u8>() -> Campaign<Counter<WRITER>> {
+fn stopped<const WRITER: u8>() -> Campaign<BufferedCounter<WRITER>> {
     campaign(&[]).inject(Instant::from_millis(1_000), Duration::from_millis(300), Fault::Stop(Node(0)))
 }
 
@@ -87,21 +89,21 @@ fn a_crash_loses_the_writes_of_destructors_and_of_leaked_handles() {
 fn a_graceful_shutdown_runs_destructors() {
     stopped::<DESTRUCTOR>().try_run(0..10).unwrap_or_else(|failure| panic!("{failure}"));
     let failure = failure(&stopped::<PANICKING_DESTRUCTOR>(), 1);
-    assert!(failure.because.contains("node 0 panics: cannot close"), "{failure}");
+    assert!(failure.reason.contains("node 0 panics: cannot close"), "{failure}");
 }
 
 /// A system that keeps one clone of its disk for all processes, and appends a byte at each start.
-struct KeptDisk(Disk);
+struct StaleDiskSystem(Disk);
 
-impl System for KeptDisk {
+impl System for StaleDiskSystem {
     type Message = Bytes;
     type Event = ();
     type Record = ();
 
-    fn start(&mut self, _: &mut World<Self>, _: Node) -> Result<(), Exit> {
+    fn start(&mut self, _: &mut World<Self>, _: Node) -> Result<(), ExitReason> {
         let starts = self.0.len("starts").unwrap();
         self.0.write_at("starts", starts, &[1]).unwrap();
-        if starts == 0 { Err(Exit::Error("first start".to_owned())) } else { Ok(()) }
+        if starts == 0 { Err(ExitReason::Error("first start".to_owned())) } else { Ok(()) }
     }
 
     fn handle_event(&mut self, _: &mut World<Self>, (): ()) {}
@@ -109,8 +111,8 @@ impl System for KeptDisk {
 
 #[test]
 fn a_system_can_keep_a_clone_of_its_disk_across_restarts() {
-    let mut world = World::new(WorldConfig::new(1, 1));
-    let mut system = KeptDisk(world.host(Node(0)).disk.clone());
+    let mut world = World::new(SimConfig::new(1, 1));
+    let mut system = StaleDiskSystem(world.host(Node(0)).disk.clone());
     system.0.create("starts", 0).unwrap();
     world.run(&mut system);
     assert_eq!(system.0.len("starts").unwrap(), 2);

@@ -2,21 +2,21 @@
 
 use super::{failure, log, observe};
 use sans_io_sim::fault::Fault;
-use sans_io_sim::{Campaign, Client, Duration, Event, Halt, Input, Instant, Io, Machine, Node, Rng};
+use sans_io_sim::{Campaign, Client, Duration, Event, Input, Instant, Io, Machine, Node, ProcessError, Rng};
 
 /// A test node that answers requests with its software version, and sends that version to each peer.
-struct Versioned;
+struct VersionedNode;
 
-impl Machine for Versioned {
+impl Machine for VersionedNode {
     type Message = u32;
     type Request = u32;
     type Answer = u32;
 
-    fn open(_: &mut Io<'_, Self>) -> Result<Self, Halt> {
-        Ok(Versioned)
+    fn open(_: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
+        Ok(VersionedNode)
     }
 
-    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         match input {
             Input::Request(id, number) => io.answer(id, number + io.version()),
             Input::LinkUp(peer) => io.send(peer, io.version()),
@@ -26,13 +26,13 @@ impl Machine for Versioned {
         Ok(())
     }
 
-    fn shutdown(&mut self, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn shutdown(&mut self, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         io.log("shutdown");
         Ok(())
     }
 }
 
-fn without_faults(campaign: Campaign<Versioned>) -> Campaign<Versioned> {
+fn without_faults(campaign: Campaign<VersionedNode>) -> Campaign<VersionedNode> {
     campaign.fault_classes(&[]).last(0, Duration::from_millis(500))
 }
 
@@ -79,9 +79,9 @@ fn a_scripted_stop_is_graceful() {
 }
 
 /// A test client whose next request is its latest answer plus one. It always sends to node 2.
-struct Incrementer(u32);
+struct IncrementingClient(u32);
 
-impl Client<Versioned> for Incrementer {
+impl Client<VersionedNode> for IncrementingClient {
     fn next_request(&mut self, _: &mut Rng, nodes: usize) -> (Node, u32) {
         (Node(nodes - 1), self.0 + 1)
     }
@@ -93,8 +93,9 @@ impl Client<Versioned> for Incrementer {
 
 #[test]
 fn a_stateful_client_builds_on_its_answers() {
-    let campaign =
-        Campaign::with_clients(|index| Incrementer(100 * index as u32)).clients(2, 3).fault_classes(&[]);
+    let campaign = Campaign::with_clients(|index| IncrementingClient(100 * index as u32))
+        .clients(2, 3)
+        .fault_classes(&[]);
     let runs = observe(campaign, 4, |history| {
         let of_second = history.operations().into_iter().filter(|operation| operation.client == 1);
         of_second.map(|operation| (operation.node.0, *operation.request)).collect::<Vec<_>>()
@@ -107,25 +108,25 @@ fn a_stateful_client_builds_on_its_answers() {
     assert!(runs.iter().any(|requests| requests.len() == 3));
 }
 
-struct Configured;
+struct ConfiguredNode;
 
-impl Machine for Configured {
+impl Machine for ConfiguredNode {
     type Message = ();
     type Request = ();
     type Answer = ();
 
-    fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt> {
+    fn open(io: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
         io.config::<u16>();
-        Ok(Configured)
+        Ok(ConfiguredNode)
     }
 
-    fn handle(&mut self, _: Input<Self>, _: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn handle(&mut self, _: Input<Self>, _: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         Ok(())
     }
 }
 
 #[test]
 fn a_configuration_of_the_wrong_type_names_the_expected_type() {
-    let failure = failure(&Campaign::<Configured>::new(|_| ()).config(1_u8), 1);
-    assert!(failure.because.contains("no configuration of type `u16`"), "{failure}");
+    let failure = failure(&Campaign::<ConfiguredNode>::new(|_| ()).config(1_u8), 1);
+    assert!(failure.reason.contains("no configuration of type `u16`"), "{failure}");
 }

@@ -2,33 +2,33 @@
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "these machines break the rules")]
 
 use super::failure;
-use sans_io_sim::{Campaign, Client, Duration, Halt, Input, Io, Machine, Node, Rng};
+use sans_io_sim::{Campaign, Client, Duration, Input, Io, Machine, Node, ProcessError, Rng};
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-type Handler = Box<dyn Fn(&mut Io<'_, Custom>) -> Result<(), Halt> + Sync>;
+type RequestHandler = Box<dyn Fn(&mut Io<'_, CustomNode>) -> Result<(), ProcessError> + Sync>;
 
 /// Runs the configured handler for each request.
-struct Custom;
+struct CustomNode;
 
-impl Machine for Custom {
+impl Machine for CustomNode {
     type Message = String;
     type Request = u64;
     type Answer = ();
 
-    fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt> {
+    fn open(io: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
         if io.disk().list()?.is_empty() {
             io.disk().create("data", 0)?;
         }
-        Ok(Custom)
+        Ok(CustomNode)
     }
 
-    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         if let Input::Request(id, _) = input {
-            let handler = *io.config::<&Handler>();
+            let handler = *io.config::<&RequestHandler>();
             handler(io)?;
             io.answer(id, ());
         }
@@ -37,14 +37,16 @@ impl Machine for Custom {
 }
 
 fn configured(
-    campaign: Campaign<Custom>,
-    handler: impl Fn(&mut Io<'_, Custom>) -> Result<(), Halt> + Sync + 'static,
-) -> Campaign<Custom> {
-    let handler: &'static Handler = Box::leak(Box::new(Box::new(handler) as Handler));
+    campaign: Campaign<CustomNode>,
+    handler: impl Fn(&mut Io<'_, CustomNode>) -> Result<(), ProcessError> + Sync + 'static,
+) -> Campaign<CustomNode> {
+    let handler: &'static RequestHandler = Box::leak(Box::new(Box::new(handler) as RequestHandler));
     campaign.config(handler)
 }
 
-fn campaign(handler: impl Fn(&mut Io<'_, Custom>) -> Result<(), Halt> + Sync + 'static) -> Campaign<Custom> {
+fn campaign(
+    handler: impl Fn(&mut Io<'_, CustomNode>) -> Result<(), ProcessError> + Sync + 'static,
+) -> Campaign<CustomNode> {
     configured(Campaign::new(|_| 7), handler)
 }
 
@@ -52,12 +54,12 @@ fn entropy() -> u64 {
     RandomState::new().hash_one(0)
 }
 
-fn next_node(io: &Io<'_, Custom>) -> Node {
+fn next_node(io: &Io<'_, CustomNode>) -> Node {
     Node((io.node().0 + 1) % 3)
 }
 
 /// Asserts that the report has each of `parts`, and returns its lines for the two runs.
-fn assert_report(campaign: &Campaign<Custom>, parts: &[&str]) -> [String; 2] {
+fn assert_report(campaign: &Campaign<CustomNode>, parts: &[&str]) -> [String; 2] {
     let failure = failure(campaign, 40);
     let report = failure.to_string();
     assert_eq!(failure.invariant, "the same seed gives the same run", "{report}");
@@ -72,7 +74,7 @@ fn assert_report(campaign: &Campaign<Custom>, parts: &[&str]) -> [String; 2] {
     outputs
 }
 
-fn write_random_bytes(io: &mut Io<'_, Custom>) -> Result<(), Halt> {
+fn write_random_bytes(io: &mut Io<'_, CustomNode>) -> Result<(), ProcessError> {
     let mut page = [0; 4_096];
     page[3_000] = 1;
     page[3_001..3_009].copy_from_slice(&entropy().to_le_bytes());
@@ -163,7 +165,7 @@ fn a_violation_in_a_nondeterministic_run_is_named_too() {
 
 struct RandomClient;
 
-impl Client<Custom> for RandomClient {
+impl Client<CustomNode> for RandomClient {
     fn next_request(&mut self, _: &mut Rng, _: usize) -> (Node, u64) {
         (Node(0), entropy())
     }

@@ -1,27 +1,27 @@
 //! Invariants over all nodes, replica agreement, bounded liveness, markers and `buggify`.
 
 use super::{failure, observe};
-use sans_io_sim::{Campaign, Duration, Event, FaultClass, Halt, Input, Io, Machine, Node};
+use sans_io_sim::{Campaign, Duration, Event, FaultClass, Input, Io, Machine, Node, ProcessError};
 
 /// A test node that counts its requests in memory, and reports each as the next applied log entry, without
 /// any replication.
-struct Tally(u64);
+struct CountingNode(u64);
 
-struct ReportsEntries(bool);
+struct ReportEntriesFlag(bool);
 
-impl Machine for Tally {
+impl Machine for CountingNode {
     type Message = ();
     type Request = u64;
     type Answer = ();
 
-    fn open(_: &mut Io<'_, Self>) -> Result<Self, Halt> {
-        Ok(Tally(0))
+    fn open(_: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
+        Ok(CountingNode(0))
     }
 
-    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         if let Input::Request(id, value) = input {
             self.0 += 1;
-            if io.config::<ReportsEntries>().0 {
+            if io.config::<ReportEntriesFlag>().0 {
                 io.applied(self.0, &value);
             }
             io.sometimes("the value is small", value < 50);
@@ -32,9 +32,9 @@ impl Machine for Tally {
     }
 }
 
-fn campaign(values: std::ops::Range<u64>) -> Campaign<Tally> {
+fn campaign(values: std::ops::Range<u64>) -> Campaign<CountingNode> {
     let campaign = Campaign::new(move |rng| rng.between(values.start, values.end - 1));
-    campaign.config(ReportsEntries(false)).fault_classes(&[]).last(99, Duration::from_millis(50))
+    campaign.config(ReportEntriesFlag(false)).fault_classes(&[]).last(99, Duration::from_millis(50))
 }
 
 #[test]
@@ -52,7 +52,7 @@ fn an_invariant_sees_a_state_that_lasts_for_one_step() {
 fn a_stateful_invariant_remembers_a_state_across_a_crash_but_not_across_runs() {
     let campaign = |classes| {
         campaign(0..100).fault_classes(classes).invariant_with("counts never fall", 0, |highest, cluster| {
-            let Some(Tally(count)) = cluster.get(Node(0)) else { return Ok(()) };
+            let Some(CountingNode(count)) = cluster.get(Node(0)) else { return Ok(()) };
             if std::mem::replace(highest, *count) > *count { Err("the count fell".into()) } else { Ok(()) }
         })
     };
@@ -62,8 +62,8 @@ fn a_stateful_invariant_remembers_a_state_across_a_crash_but_not_across_runs() {
 
 #[test]
 fn the_first_index_at_which_replicas_differ_is_named() {
-    let failure = failure(&campaign(0..100).config(ReportsEntries(true)), 5);
-    assert!(failure.because.starts_with("replicas differ at index 1:"), "{failure}");
+    let failure = failure(&campaign(0..100).config(ReportEntriesFlag(true)), 5);
+    assert!(failure.reason.starts_with("replicas differ at index 1:"), "{failure}");
 }
 
 #[test]
@@ -81,8 +81,8 @@ fn a_liveness_condition_must_hold_by_its_deadline() {
 
 #[test]
 fn a_campaign_fails_if_no_run_reaches_a_condition_or_a_marker() {
-    assert!(failure(&campaign(50..100), 300).because.contains("\"the value is small\""));
-    assert!(failure(&campaign(0..100).reachable("compaction"), 300).because.contains("\"compaction\""));
+    assert!(failure(&campaign(50..100), 300).reason.contains("\"the value is small\""));
+    assert!(failure(&campaign(0..100).reachable("compaction"), 300).reason.contains("\"compaction\""));
 }
 
 #[test]

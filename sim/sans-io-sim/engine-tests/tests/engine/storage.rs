@@ -2,7 +2,7 @@
 
 use super::failure;
 use sans_io_sim::disk::{Disk, DiskError};
-use sans_io_sim::{Campaign, Duration, FaultClass, Halt, Input, Io, Machine, RequestId, Rng, SyncId};
+use sans_io_sim::{Campaign, Duration, FaultClass, Input, Io, Machine, ProcessError, RequestId, Rng, SyncId};
 use std::collections::BTreeSet;
 
 /// The contents of the file `a` after each possible power loss.
@@ -63,28 +63,28 @@ fn an_asynchronous_sync_does_not_undo_a_later_blocking_sync() {
 }
 
 /// A counter with group commit. Its seeded bug acknowledges writes that arrived after the sync began.
-struct Counter {
+struct GroupCommitCounter {
     total: u64,
     waiting: Vec<(SyncId, RequestId, u64)>,
 }
 
-struct AcknowledgesEarly(bool);
+struct EarlyAckFlag(bool);
 
-impl Machine for Counter {
+impl Machine for GroupCommitCounter {
     type Message = ();
     type Request = ();
     type Answer = u64;
 
-    fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt> {
+    fn open(io: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
         if io.disk().list()?.is_empty() {
             io.disk().create("count", 0)?;
         }
         io.disk().sync("count")?;
         io.disk().sync_dir()?;
-        Ok(Counter { total: io.disk().len("count")?, waiting: Vec::new() })
+        Ok(GroupCommitCounter { total: io.disk().len("count")?, waiting: Vec::new() })
     }
 
-    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         if let Input::Request(id, ()) = input {
             io.disk().write_at("count", self.total, &[1])?;
             self.total += 1;
@@ -98,9 +98,9 @@ impl Machine for Counter {
         done: SyncId,
         result: Result<(), DiskError>,
         io: &mut Io<'_, Self>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), ProcessError> {
         result?;
-        let is_early = io.config::<AcknowledgesEarly>().0;
+        let is_early = io.config::<EarlyAckFlag>().0;
         for (_, id, total) in self.waiting.extract_if(.., |(sync, ..)| is_early || *sync <= done) {
             io.answer(id, total);
         }
@@ -111,7 +111,8 @@ impl Machine for Counter {
 #[test]
 fn acknowledging_a_write_with_an_earlier_sync_is_found() {
     let campaign = |bug| {
-        let campaign = Campaign::<Counter>::new(|_| ()).config(AcknowledgesEarly(bug)).nodes(1).clients(3, 8);
+        let campaign =
+            Campaign::<GroupCommitCounter>::new(|_| ()).config(EarlyAckFlag(bug)).nodes(1).clients(3, 8);
         let campaign = campaign.fault_classes(&[FaultClass::PowerLoss, FaultClass::SlowDisks]);
         campaign.last((), Duration::from_millis(50)).linearizable(0, |total: &mut u64, (), answer| {
             *total += 1;

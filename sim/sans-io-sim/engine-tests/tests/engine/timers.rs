@@ -2,25 +2,25 @@
 
 use super::{failure, log, observe};
 use sans_io_sim::fault::Fault;
-use sans_io_sim::{Campaign, Duration, Halt, Input, Instant, Io, Machine, Node};
+use sans_io_sim::{Campaign, Duration, Input, Instant, Io, Machine, Node, ProcessError};
 
 /// The code that runs at each start (with the name "open"), and for each timer.
-type Script = fn(&str, &mut Io<'_, Scripted>);
+type TimerScript = fn(&str, &mut Io<'_, ScriptedNode>);
 
 /// Logs each timer with its time in whole milliseconds, and then runs the script.
-struct Scripted;
+struct ScriptedNode;
 
-impl Machine for Scripted {
+impl Machine for ScriptedNode {
     type Message = ();
     type Request = ();
     type Answer = ();
 
-    fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt> {
-        (*io.config::<Script>())("open", io);
-        Ok(Scripted)
+    fn open(io: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
+        (*io.config::<TimerScript>())("open", io);
+        Ok(ScriptedNode)
     }
 
-    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         match input {
             Input::Request(id, ()) => io.answer(id, ()),
             Input::Wake => self.timer_expired("wake", io)?,
@@ -29,9 +29,9 @@ impl Machine for Scripted {
         Ok(())
     }
 
-    fn timer_expired(&mut self, name: &str, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn timer_expired(&mut self, name: &str, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         io.log(format!("{name} {}", io.now().as_millis()));
-        (*io.config::<Script>())(name, io);
+        (*io.config::<TimerScript>())(name, io);
         Ok(())
     }
 }
@@ -40,11 +40,11 @@ fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-fn campaign(script: Script) -> Campaign<Scripted> {
+fn campaign(script: TimerScript) -> Campaign<ScriptedNode> {
     Campaign::new(|_| ()).nodes(1).clients(1, 1).fault_classes(&[]).config(script).last((), ms(200))
 }
 
-fn expirations(campaign: Campaign<Scripted>) -> Vec<String> {
+fn expirations(campaign: Campaign<ScriptedNode>) -> Vec<String> {
     observe(campaign, 1, log).remove(0)
 }
 

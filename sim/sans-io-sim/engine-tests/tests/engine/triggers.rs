@@ -2,34 +2,34 @@
 
 use super::{log, observe};
 use sans_io_sim::fault::{Fault, PointKind, PointTrigger};
-use sans_io_sim::{Campaign, Duration, Event, Halt, History, Input, Io, Machine, Node, StopReason};
+use sans_io_sim::{Campaign, Duration, Event, History, Input, Io, Machine, Node, ProcessError, StopReason};
 
 const DOWNTIME: Duration = Duration::from_millis(20);
 
 /// A test node that writes, syncs and sends on a timer, and logs each step. Only node 1 does so, once.
-struct Steps {
+struct StepLoggingNode {
     has_work: bool,
 }
 
 #[derive(Clone, Debug)]
 struct Ping;
 
-impl Machine for Steps {
+impl Machine for StepLoggingNode {
     type Message = Ping;
     type Request = ();
     type Answer = ();
 
-    fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt> {
+    fn open(io: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
         let is_new = io.disk().list()?.is_empty();
         if is_new {
             io.disk().create("log-1", 0)?;
             io.disk().sync_dir()?;
             io.wake_in(Duration::from_millis(50));
         }
-        Ok(Steps { has_work: is_new && io.node() == Node(1) })
+        Ok(StepLoggingNode { has_work: is_new && io.node() == Node(1) })
     }
 
-    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         match input {
             Input::Request(id, ()) => io.answer(id, ()),
             Input::Wake if self.has_work => {
@@ -48,12 +48,12 @@ impl Machine for Steps {
     }
 }
 
-fn campaign(trigger: PointTrigger, fault: Fault) -> Campaign<Steps> {
+fn campaign(trigger: PointTrigger, fault: Fault) -> Campaign<StepLoggingNode> {
     let campaign = Campaign::new(|_| ()).fault_classes(&[]).last((), Duration::from_millis(100));
     campaign.inject(trigger, DOWNTIME, fault)
 }
 
-fn stops(history: &History<Steps>) -> Vec<(Node, StopReason)> {
+fn stops(history: &History<StepLoggingNode>) -> Vec<(Node, StopReason)> {
     let stops = history.records.iter().filter_map(|record| match &record.what {
         Event::Down { node, why } => Some((*node, why.clone())),
         _ => None,
@@ -125,7 +125,7 @@ fn a_power_loss_before_a_sync_records_the_lost_write() {
 #[test]
 #[should_panic = "names node 3, but the run has only 3 nodes"]
 fn a_fault_of_an_unknown_node_is_refused() {
-    let mut config = sans_io_sim::world::WorldConfig::new(0, 3);
+    let mut config = sans_io_sim::world::SimConfig::new(0, 3);
     let id = sans_io_sim::fault::FaultId(0);
     config.faults.push(sans_io_sim::fault::ScheduledFault::new(
         id,
@@ -133,5 +133,5 @@ fn a_fault_of_an_unknown_node_is_refused() {
         DOWNTIME,
         Fault::Kill(Node(3)),
     ));
-    sans_io_sim::world::World::<super::streams::Download>::new(config);
+    sans_io_sim::world::World::<super::streams::DownloadSystem>::new(config);
 }

@@ -1,16 +1,16 @@
 //! A test whose files bypass the simulated disk does not pass.
 
 use sans_io_sim::storage::{CrashTest, Process};
-use sans_io_sim::{Halt, fs};
+use sans_io_sim::{ProcessError, fs};
 use std::path::Path;
 
-fn save(name: &str) -> Result<(), Halt> {
+fn save(name: &str) -> Result<(), ProcessError> {
     fs::write(name, "42")?;
     fs::File::open(name)?.sync_all()?;
     Ok(fs::sync_dir("/")?)
 }
 
-fn test_of(recover: impl Fn(&Process) -> Result<(), Halt> + 'static) -> CrashTest<'static> {
+fn test_of(recover: impl Fn(&Process) -> Result<(), ProcessError> + 'static) -> CrashTest<'static> {
     CrashTest::new(|process| save("first").and(save("second")).map(|()| process.acknowledge(1)), recover)
 }
 
@@ -90,7 +90,7 @@ fn a_failure_that_a_real_call_causes_says_so() {
 #[test]
 fn a_recovery_may_check_lengths_only_and_ignore_an_unsynced_file() {
     let workload = |process: &Process| {
-        save("first").and(fs::write("pid", "1").map_err(Halt::from)).map(|()| process.acknowledge(1))
+        save("first").and(fs::write("pid", "1").map_err(ProcessError::from)).map(|()| process.acknowledge(1))
     };
     for reads in [false, true] {
         let recover = move |process: &Process| {
@@ -110,7 +110,7 @@ fn a_recovery_may_check_lengths_only_and_ignore_an_unsynced_file() {
 }
 
 /// A test of the file `first`, whose workload also does `more`.
-fn test_with(more: fn() -> Result<(), Halt>) -> CrashTest<'static> {
+fn test_with(more: fn() -> Result<(), ProcessError>) -> CrashTest<'static> {
     CrashTest::new(
         move |process| save("first").and_then(|()| more()).map(|()| process.acknowledge(1)),
         |process| {

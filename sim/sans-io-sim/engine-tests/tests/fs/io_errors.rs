@@ -8,7 +8,7 @@ use std::io::{self, Write};
 const RECORD_BYTES: usize = 600;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Mistake {
+enum SeededBug {
     IgnoresShortWrite,
     IgnoresWriteError,
     IgnoresSyncError,
@@ -17,32 +17,32 @@ enum Mistake {
     IgnoresDirectorySyncError,
 }
 
-fn append(mut log: &fs::File, record: u8, mistake: Option<Mistake>) -> io::Result<()> {
+fn append(mut log: &fs::File, record: u8, mistake: Option<SeededBug>) -> io::Result<()> {
     let data = [record; RECORD_BYTES];
     match mistake {
-        Some(Mistake::IgnoresShortWrite) => log.write(&data).map(drop)?,
-        Some(Mistake::IgnoresWriteError) => drop(log.write_all(&data)),
+        Some(SeededBug::IgnoresShortWrite) => log.write(&data).map(drop)?,
+        Some(SeededBug::IgnoresWriteError) => drop(log.write_all(&data)),
         _ => log.write_all(&data)?,
     }
     match mistake {
-        Some(Mistake::IgnoresSyncError) => log.sync_all().or(Ok(())),
-        Some(Mistake::RetriesSync) => log.sync_all().or_else(|_| log.sync_all()),
+        Some(SeededBug::IgnoresSyncError) => log.sync_all().or(Ok(())),
+        Some(SeededBug::RetriesSync) => log.sync_all().or_else(|_| log.sync_all()),
         _ => log.sync_all(),
     }
 }
 
-fn log_test(mistake: Option<Mistake>) -> CrashTest<'static> {
+fn log_test(mistake: Option<SeededBug>) -> CrashTest<'static> {
     let workload = move |process: &Process| {
         let log = fs::File::options().create(true).append(true).open("log")?;
         if let Err(error) = fs::sync_dir("/") {
-            assert!(mistake == Some(Mistake::IgnoresDirectorySyncError), "{error}");
+            assert!(mistake == Some(SeededBug::IgnoresDirectorySyncError), "{error}");
         }
         for record in 1..=2 {
             match append(&log, record, mistake) {
                 Ok(()) => process.acknowledge(record.into()),
                 Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                     let len = log.metadata()?.len();
-                    if mistake != Some(Mistake::KeepsPartialRecord) {
+                    if mistake != Some(SeededBug::KeepsPartialRecord) {
                         log.set_len(len - len % RECORD_BYTES as u64)?;
                     }
                 }
@@ -63,15 +63,15 @@ fn log_test(mistake: Option<Mistake>) -> CrashTest<'static> {
 fn each_mistake_needs_an_io_error_and_the_report_names_it() {
     log_test(None).io_errors().crash_model(CrashModel::HARSH).run();
     for (mistake, error) in [
-        (Mistake::IgnoresShortWrite, "in call 3, a short write stored 300 of 600 bytes in 'log'"),
-        (Mistake::IgnoresWriteError, "in call 3, the write to 'log' found the disk full"),
-        (Mistake::IgnoresSyncError, "in call 4, the sync of 'log' failed"),
-        (Mistake::RetriesSync, "in call 4, the sync of 'log' failed"),
+        (SeededBug::IgnoresShortWrite, "in call 3, a short write stored 300 of 600 bytes in 'log'"),
+        (SeededBug::IgnoresWriteError, "in call 3, the write to 'log' found the disk full"),
+        (SeededBug::IgnoresSyncError, "in call 4, the sync of 'log' failed"),
+        (SeededBug::RetriesSync, "in call 4, the sync of 'log' failed"),
         (
-            Mistake::KeepsPartialRecord,
+            SeededBug::KeepsPartialRecord,
             "in call 3, the disk was full after 300 of 600 bytes of a write to 'log'",
         ),
-        (Mistake::IgnoresDirectorySyncError, "in call 2, the sync of the directory '.' failed"),
+        (SeededBug::IgnoresDirectorySyncError, "in call 2, the sync of the directory '.' failed"),
     ] {
         log_test(Some(mistake)).run();
         let test = log_test(Some(mistake)).io_errors();

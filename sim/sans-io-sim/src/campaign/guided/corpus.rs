@@ -1,14 +1,14 @@
 //! The corpus of coverage-guided search: how often runs reach each fault injection site, and which run
 //! reached each coverage feature.
 
-use super::observer::{Log, Position};
+use super::observer::{CoverageLog, RunPosition};
 use super::site::{combine, hash_text};
 use super::workload::{self, RequestSlot};
 use crate::disk::DataLoss;
-use crate::fault::Label;
+use crate::fault::InlineLabel;
 use crate::host::Node;
-use crate::machine::{Event, History, Machine, When};
-use crate::nemesis::{Frequencies, Injection, Shares};
+use crate::machine::{Event, History, Machine, RequestTime};
+use crate::nemesis::{FaultInjection, SiteBudgets, SiteFrequencies};
 use crate::rng::Rng;
 use crate::time::{Duration, Instant};
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ const TOURNAMENT_SIZE: usize = 6;
 
 /// The inputs of a run, except for its random faults.
 #[derive(Clone)]
-pub(super) struct Input {
+pub(super) struct RunInput {
     /// The seed for the contents of the requests and for all random choices of the simulator.
     pub(super) seed: u64,
     pub(super) heal_at: Instant,
@@ -29,7 +29,7 @@ pub(super) struct Input {
     pub(super) requests: Vec<RequestSlot>,
 }
 
-impl Input {
+impl RunInput {
     pub(super) fn random(
         seed: u64,
         (clients, each): (usize, u32),
@@ -40,32 +40,40 @@ impl Input {
         let period_us = u64::try_from(period.as_micros()).unwrap_or(u64::MAX).max(16);
         let heal_at = Instant::ZERO + Duration::from_micros(rng.between(period_us / 4, period_us));
         let senders = (0..clients).flat_map(|client| (0..each).map(move |_| client));
-        let slot =
-            |(index, client)| RequestSlot { index, client, when: When::At(Instant::ZERO), node: Node(0) };
+        let slot = |(index, client)| RequestSlot {
+            index,
+            client,
+            when: RequestTime::At(Instant::ZERO),
+            node: Node(0),
+        };
         let mut requests: Vec<RequestSlot> = senders.enumerate().map(slot).collect();
         workload::redraw(&mut requests.iter_mut().collect::<Vec<_>>(), Instant::ZERO, heal_at, nodes, rng);
-        Input { seed, heal_at, requests }
+        RunInput { seed, heal_at, requests }
     }
 }
 
 /// A run in the corpus. A mutated run replays it up to some fault injection point, and then diverges.
-struct Parent {
-    input: Input,
-    injections: Vec<(u64, Injection)>,
+struct CorpusEntry {
+    input: RunInput,
+    injections: Vec<(u64, FaultInjection)>,
     /// The time and the client of each request that was sent.
     sent: Vec<(Instant, usize)>,
 }
 
 /// The coverage that one run reached, with the inputs that are needed to mutate that run.
-pub(crate) struct Coverage {
-    run: Parent,
-    sites: Shares,
-    features: BTreeMap<u64, Position>,
+pub(crate) struct RunCoverage {
+    run: CorpusEntry,
+    sites: SiteBudgets,
+    features: BTreeMap<u64, RunPosition>,
 }
 
-impl Coverage {
-    pub(super) fn new<M: Machine>(input: Input, (log, sites): (Log, Shares), history: &History<M>) -> Self {
-        let Log { injections, mut features, starts } = log;
+impl RunCoverage {
+    pub(super) fn new<M: Machine>(
+        input: RunInput,
+        (log, sites): (CoverageLog, SiteBudgets),
+        history: &History<M>,
+    ) -> Self {
+        let CoverageLog { injections, mut features, starts } = log;
         let mut sent = Vec::new();
         for record in &history.records {
             match &record.what {
@@ -79,7 +87,7 @@ impl Coverage {
                 _ => {}
             }
         }
-        Coverage { run: Parent { input, injections, sent }, sites, features }
+        RunCoverage { run: CorpusEntry { input, injections, sent }, sites, features }
     }
 }
 
@@ -92,25 +100,25 @@ fn loss_feature(loss: &DataLoss) -> u64 {
         DataLoss::Rename { to, .. } => (5, to),
         DataLoss::Remove { file } => (6, file),
     };
-    combine(kind, hash_text(Label::of_file(file).as_str()))
+    combine(kind, hash_text(InlineLabel::of_file(file).as_str()))
 }
 
 /// An injection point in a run of the corpus. A mutation replays the run up to there, and then diverges.
 #[derive(Clone)]
-pub(super) struct Branch {
-    parent: Arc<Parent>,
-    pub(super) position: Position,
+pub(super) struct BranchPoint {
+    parent: Arc<CorpusEntry>,
+    pub(super) position: RunPosition,
 }
 
-impl Branch {
+impl BranchPoint {
     /// The faults that the original run injected before the point at which the mutation diverges.
-    pub(super) fn injections(&self) -> impl Iterator<Item = (u64, Injection)> {
+    pub(super) fn injections(&self) -> impl Iterator<Item = (u64, FaultInjection)> {
         self.parent.injections.iter().take_while(|(index, _)| *index < self.position.index).cloned()
     }
 
     /// The input of the mutated run: a copy of the original run's input, in which requests sent after the two
     /// runs diverge may get new times, destinations and order.
-    pub(super) fn input(&self, nodes: usize, rng: &mut Rng) -> Input {
+    pub(super) fn input(&self, nodes: usize, rng: &mut Rng) -> RunInput {
         let mut input = self.parent.input.clone();
         let mut later = Vec::new();
         for of_client in input.requests.chunk_by_mut(|a, b| a.client == b.client) {
@@ -120,7 +128,7 @@ impl Branch {
         }
         if rng.chance(3, 4) {
             // Keep the time of each client's next request, because it may already be in the event queue.
-            let next: Vec<When> =
+            let next: Vec<RequestTime> =
                 later.chunk_by(|a, b| a.client == b.client).map(|slots| slots[0].when).collect();
             workload::redraw(&mut later, self.position.at, input.heal_at, nodes, rng);
             for (slots, when) in later.chunk_by_mut(|a, b| a.client == b.client).zip(next) {
@@ -132,7 +140,7 @@ impl Branch {
 
     /// How far the run has progressed at `position`, in percent: the share of requests sent or the share of
     /// the fault injection period elapsed, whichever is higher.
-    fn progress(parent: &Parent, position: Position) -> u64 {
+    fn progress(parent: &CorpusEntry, position: RunPosition) -> u64 {
         let sent = parent.sent.partition_point(|(at, _)| *at <= position.at);
         let requests = 100 * sent / parent.input.requests.len().max(1);
         (requests as u64).max(position.at.as_micros() * 100 / parent.input.heal_at.as_micros().max(1))
@@ -142,33 +150,33 @@ impl Branch {
 /// The coverage of earlier runs, from which guided search picks runs to mutate. It is reset periodically.
 #[derive(Default)]
 pub(crate) struct Corpus {
-    frequencies: Arc<Frequencies>,
+    frequencies: Arc<SiteFrequencies>,
     /// Maps the hash of each coverage feature to its index in `features`.
     indexes: BTreeMap<u64, usize>,
-    features: Vec<Feature>,
+    features: Vec<CoverageFeature>,
 }
 
-struct Feature {
+struct CoverageFeature {
     /// The number of runs that reached this coverage feature, including mutated runs that only replayed it.
     runs: u64,
     /// The run and point to mutate from: the run that reached this coverage feature with the most requests
     /// and time left.
-    branch: Branch,
+    branch: BranchPoint,
     progress: u64,
 }
 
 impl Corpus {
-    pub(crate) fn add(&mut self, coverage: Coverage) {
+    pub(crate) fn add(&mut self, coverage: RunCoverage) {
         Arc::make_mut(&mut self.frequencies).add(&coverage.sites);
         let parent = Arc::new(coverage.run);
         for (feature, position) in coverage.features {
-            let progress = Branch::progress(&parent, position);
-            let branch = || Branch { parent: parent.clone(), position };
+            let progress = BranchPoint::progress(&parent, position);
+            let branch = || BranchPoint { parent: parent.clone(), position };
             match self.indexes.entry(feature) {
                 Entry::Vacant(_) if progress > PROGRESS_PERCENT_MAX => {}
                 Entry::Vacant(entry) => {
                     entry.insert(self.features.len());
-                    self.features.push(Feature { runs: 1, branch: branch(), progress });
+                    self.features.push(CoverageFeature { runs: 1, branch: branch(), progress });
                 }
                 Entry::Occupied(entry) => {
                     let known = &mut self.features[*entry.get()];
@@ -182,13 +190,13 @@ impl Corpus {
     }
 
     /// Picks a run and a point to mutate from, by a tournament that favours rare coverage features.
-    pub(super) fn pick(&self, rng: &mut Rng) -> Option<Branch> {
+    pub(super) fn pick(&self, rng: &mut Rng) -> Option<BranchPoint> {
         let entrants = if self.features.is_empty() { 0 } else { TOURNAMENT_SIZE };
         let winner = (0..entrants).map(|_| rng.pick(&self.features)).min_by_key(|feature| feature.runs)?;
         Some(winner.branch.clone())
     }
 
-    pub(super) fn frequencies(&self) -> Arc<Frequencies> {
+    pub(super) fn frequencies(&self) -> Arc<SiteFrequencies> {
         self.frequencies.clone()
     }
 }

@@ -1,15 +1,17 @@
 //! Connects the nemesis to the run of a [`Machine`].
 
-use super::corpus::{Branch, Corpus};
-use super::observer::{Log, Observer};
+use super::corpus::{BranchPoint, Corpus};
+use super::observer::{CoverageLog, CoverageObserver};
 use crate::campaign::Campaign;
-use crate::fault::{Point, PointKind};
+use crate::fault::{FaultPoint, PointKind};
 use crate::fault_class::FaultClass;
 use crate::machine::Machine;
-use crate::nemesis::{Action, Hazard, Injection, Limits, Nemesis, Shares, Step, Visit};
+use crate::nemesis::{
+    Action, FaultHazard, FaultInjection, Limits, Nemesis, NemesisStep, PointVisit, SiteBudgets,
+};
 use crate::rng::Rng;
 use crate::time::Instant;
-use crate::world::Injector;
+use crate::world::FaultInjector;
 use std::collections::VecDeque;
 
 /// The actions of a campaign, with their relative frequencies.
@@ -46,47 +48,47 @@ const DURATION_DIVISORS: [(u32, u32); 4] = [(40_000, 400), (128, 16), (16, 4), (
 
 pub(super) struct GuidedInjector {
     nemesis: Nemesis,
-    observer: Observer,
+    observer: CoverageObserver,
     /// Whether a crash may interrupt a disk call.
     crashes_at_disk: bool,
     /// The faults still to be replayed from the run that is being mutated. Each has the sequence number of
     /// the injection point at which it fires.
-    prefix: VecDeque<(u64, Injection)>,
+    prefix: VecDeque<(u64, FaultInjection)>,
     /// For a mutated run, the sequence number of the injection point at which replay of the original run ends
     /// and new random faults begin.
     branch_index: Option<u64>,
 }
 
-impl Injector for GuidedInjector {
-    fn at_point(&mut self, at: Instant, point: &Point) -> Vec<Injection> {
+impl FaultInjector for GuidedInjector {
+    fn at_point(&mut self, at: Instant, point: &FaultPoint) -> Vec<FaultInjection> {
         let Some((index, site)) = self.observer.observe(at, point) else { return Vec::new() };
         let is_disk_call =
             matches!(point.kind, PointKind::DiskWrite | PointKind::DiskSync | PointKind::DiskRename);
         let is_interruptible = !is_disk_call || self.crashes_at_disk;
         let node = self.observer.node(point.node);
         let hazard = match point.kind {
-            PointKind::DiskSync if node.is_dirty() && is_interruptible => Some(Hazard::Sync),
+            PointKind::DiskSync if node.is_dirty() && is_interruptible => Some(FaultHazard::Sync),
             PointKind::Send | PointKind::Answer if node.is_dirty() => {
-                Some(Hazard::UnsyncedOutput { is_stranded: node.has_stranded_changes() })
+                Some(FaultHazard::UnsyncedOutput { is_stranded: node.has_stranded_changes() })
             }
             _ => None,
         };
-        let visit = Visit {
+        let visit = PointVisit {
             peer: point.peer,
             hazard,
             is_interruptible,
             is_branch: self.branch_index == Some(index),
-            ..Visit::new(at, site, point.kind, point.node)
+            ..PointVisit::new(at, site, point.kind, point.node)
         };
-        let injections: Vec<Injection> = if self.branch_index.is_some_and(|branch| index < branch) {
+        let injections: Vec<FaultInjection> = if self.branch_index.is_some_and(|branch| index < branch) {
             let due = std::iter::from_fn(|| self.prefix.pop_front_if(|(due, _)| *due == index));
-            let due: Vec<Injection> = due.map(|(_, injection)| injection).collect();
+            let due: Vec<FaultInjection> = due.map(|(_, injection)| injection).collect();
             self.nemesis.replay(&visit, &due);
             due
         } else {
             let injection = |step| match step {
-                Step::Fault(injection) => injection,
-                Step::Custom { .. } => unreachable!("a campaign has no custom actions"),
+                NemesisStep::Fault(injection) => injection,
+                NemesisStep::Custom { .. } => unreachable!("a campaign has no custom actions"),
             };
             self.nemesis.at_point(&visit).into_iter().map(injection).collect()
         };
@@ -100,7 +102,7 @@ impl GuidedInjector {
         campaign: &Campaign<M>,
         heal_at: Instant,
         corpus: &Corpus,
-        branch: Option<&Branch>,
+        branch: Option<&BranchPoint>,
         rng: Rng,
     ) -> Self {
         let (nodes, period, classes) = (campaign.setup.nodes, campaign.fault_period, &campaign.fault_classes);
@@ -120,14 +122,14 @@ impl GuidedInjector {
         };
         GuidedInjector {
             nemesis: Nemesis::with_frequencies(limits, corpus.frequencies(), branch.is_some(), rng),
-            observer: Observer::new(nodes),
+            observer: CoverageObserver::new(nodes),
             crashes_at_disk: classes.contains(&FaultClass::CrashesAtDisk),
-            prefix: branch.into_iter().flat_map(Branch::injections).collect(),
+            prefix: branch.into_iter().flat_map(BranchPoint::injections).collect(),
             branch_index: branch.map(|branch| branch.position.index),
         }
     }
 
-    pub(super) fn take_log(&mut self) -> (Log, Shares) {
+    pub(super) fn take_log(&mut self) -> (CoverageLog, SiteBudgets) {
         (std::mem::take(&mut self.observer.log), self.nemesis.take_counts())
     }
 }

@@ -1,40 +1,44 @@
 //! Records the fault injection sites and the coverage features that a run reaches.
 
 use super::site::{NodeView, combine};
-use crate::fault::{Point, PointKind};
+use crate::fault::{FaultPoint, PointKind};
 use crate::host::Node;
-use crate::nemesis::{Injection, Site};
+use crate::nemesis::{FaultInjection, InjectionSite};
 use crate::rng::mix;
 use crate::time::Instant;
 use std::collections::BTreeMap;
 
 /// A position in a run: the number of injection points before it, and its time.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Position {
+pub(super) struct RunPosition {
     pub(super) index: u64,
     pub(super) at: Instant,
 }
 
 /// The coverage that a run reached, and the faults that were injected into it.
 #[derive(Default)]
-pub(super) struct Log {
+pub(super) struct CoverageLog {
     /// The injected faults, each with the sequence number of the injection point that triggered it.
-    pub(super) injections: Vec<(u64, Injection)>,
+    pub(super) injections: Vec<(u64, FaultInjection)>,
     /// The position in the run at which each coverage feature was first reached.
-    pub(super) features: BTreeMap<u64, Position>,
+    pub(super) features: BTreeMap<u64, RunPosition>,
     /// The node and the position in the run of each process start.
-    pub(super) starts: Vec<(Node, Position)>,
+    pub(super) starts: Vec<(Node, RunPosition)>,
 }
 
-pub(super) struct Observer {
+pub(super) struct CoverageObserver {
     next_index: u64,
     nodes: Vec<NodeView>,
-    pub(super) log: Log,
+    pub(super) log: CoverageLog,
 }
 
-impl Observer {
+impl CoverageObserver {
     pub(super) fn new(nodes: usize) -> Self {
-        Observer { next_index: 0, nodes: vec![NodeView::default(); nodes], log: Log::default() }
+        CoverageObserver {
+            next_index: 0,
+            nodes: vec![NodeView::default(); nodes],
+            log: CoverageLog::default(),
+        }
     }
 
     pub(super) fn node(&self, node: Node) -> &NodeView {
@@ -46,8 +50,8 @@ impl Observer {
     ///
     /// The point yields two coverage features: its injection site, and its kind and label combined with the
     /// role and up/down status of all nodes. Renumbering the nodes does not change a feature.
-    pub(super) fn observe(&mut self, at: Instant, point: &Point) -> Option<(u64, Site)> {
-        let position = Position { index: self.next_index, at };
+    pub(super) fn observe(&mut self, at: Instant, point: &FaultPoint) -> Option<(u64, InjectionSite)> {
+        let position = RunPosition { index: self.next_index, at };
         self.next_index += 1;
         let site = self.nodes[point.node.0].observe(point)?;
         self.log.features.entry(site).or_insert(position);

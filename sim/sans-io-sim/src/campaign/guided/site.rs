@@ -5,8 +5,8 @@
 //! node has unsynced changes. The previous point distinguishes, for example, a reply that follows a sync from
 //! a reply to a heartbeat.
 
-use crate::fault::{Label, Point, PointKind};
-use crate::nemesis::Site;
+use crate::fault::{FaultPoint, InlineLabel, PointKind};
+use crate::nemesis::InjectionSite;
 use crate::rng::mix;
 
 pub(super) fn combine(a: u64, b: u64) -> u64 {
@@ -23,16 +23,16 @@ pub(super) struct NodeView {
     /// The hash of the kind and label of the node's latest injection point.
     previous: u64,
     /// The files with unsynced changes. The directory is `.`.
-    dirty: Vec<Label>,
+    dirty: Vec<InlineLabel>,
     /// The file whose fsync is in progress. The fsync counts as completed unless the node's next event is a
     /// stop.
-    syncing: Option<Label>,
+    syncing: Option<InlineLabel>,
     /// Whether an active fault makes this node's fsyncs fail.
     syncs_fail: bool,
     /// A sync has failed, so data may stay volatile until the next power loss.
     tainted: bool,
     /// The files that an earlier process left with unsynced changes.
-    inherited: Vec<Label>,
+    inherited: Vec<InlineLabel>,
     is_down: bool,
     /// The hash of the node's current role, such as leader.
     role: u64,
@@ -62,7 +62,7 @@ impl NodeView {
 
     /// Updates the node's inferred state with the event `point`, and returns the event's injection site.
     /// Returns `None` for the start or end of a fault.
-    pub(super) fn observe(&mut self, point: &Point) -> Option<Site> {
+    pub(super) fn observe(&mut self, point: &FaultPoint) -> Option<InjectionSite> {
         let label = point.label.as_str();
         if matches!(point.kind, PointKind::FaultStart | PointKind::FaultEnd) {
             let starts = point.kind == PointKind::FaultStart;
@@ -88,7 +88,7 @@ impl NodeView {
         let site = combine(context, event) ^ u64::from(self.is_dirty());
         match point.kind {
             PointKind::DiskWrite => self.mark_dirty(point.label),
-            PointKind::DiskRename => self.mark_dirty(Label::from(".")),
+            PointKind::DiskRename => self.mark_dirty(InlineLabel::from(".")),
             PointKind::DiskSync if self.syncs_fail => self.tainted = true,
             PointKind::DiskSync => self.syncing = Some(point.label),
             PointKind::Start => (self.is_down, self.inherited) = (false, self.dirty.clone()),
@@ -99,7 +99,7 @@ impl NodeView {
         Some(site)
     }
 
-    fn mark_dirty(&mut self, file: Label) {
+    fn mark_dirty(&mut self, file: InlineLabel) {
         if !self.dirty.contains(&file) {
             self.dirty.push(file);
         }

@@ -1,7 +1,7 @@
 //! Varies when and where the clients send their requests. The contents come from the campaign's workload.
 
 use crate::host::Node;
-use crate::machine::When;
+use crate::machine::RequestTime;
 use crate::rng::Rng;
 use crate::time::{Duration, Instant};
 
@@ -11,13 +11,13 @@ pub(super) struct RequestSlot {
     /// The index of the request's content among the requests that the campaign's workload generated.
     pub(super) index: usize,
     pub(super) client: usize,
-    pub(super) when: When,
+    pub(super) when: RequestTime,
     pub(super) node: Node,
 }
 
 /// The distribution of request times.
 #[derive(Clone, Copy)]
-enum Pace {
+enum RequestPacing {
     /// Clients pause between requests, so that the requests are spread over the whole run.
     Even,
     /// Most requests follow their predecessor at once.
@@ -39,7 +39,7 @@ pub(super) fn redraw(
         let other = rng.index(last + 1);
         (slots[last].index, slots[other].index) = (slots[other].index, slots[last].index);
     }
-    let pace = *rng.pick(&[Pace::Even, Pace::Bursts, Pace::Rounds]);
+    let pace = *rng.pick(&[RequestPacing::Even, RequestPacing::Bursts, RequestPacing::Rounds]);
     let span = (end.saturating_since(start).as_nanos() as u64) >> rng.below(3);
     let stay_percent = *rng.pick(&[0, 0, 70]);
     let jitter = *rng.pick(&[1_000_000, 10_000_000]);
@@ -47,12 +47,14 @@ pub(super) fn redraw(
         let interval = span / of_client.len() as u64;
         let mut node = Node(rng.index(nodes));
         for (round, slot) in (0..).zip(of_client) {
-            let pause = |nanos| When::After(Duration::from_nanos(nanos));
+            let pause = |nanos| RequestTime::After(Duration::from_nanos(nanos));
             slot.when = match pace {
-                Pace::Even => pause(rng.between(0, interval.saturating_mul(2))),
-                Pace::Bursts if rng.chance(2, 3) => pause(rng.below(jitter)),
-                Pace::Bursts => pause(rng.between(0, interval.saturating_mul(4))),
-                Pace::Rounds => When::At(start + Duration::from_nanos(round * interval + rng.below(jitter))),
+                RequestPacing::Even => pause(rng.between(0, interval.saturating_mul(2))),
+                RequestPacing::Bursts if rng.chance(2, 3) => pause(rng.below(jitter)),
+                RequestPacing::Bursts => pause(rng.between(0, interval.saturating_mul(4))),
+                RequestPacing::Rounds => {
+                    RequestTime::At(start + Duration::from_nanos(round * interval + rng.below(jitter)))
+                }
             };
             if !rng.chance(stay_percent, 100) {
                 node = Node(rng.index(nodes));

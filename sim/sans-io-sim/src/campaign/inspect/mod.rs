@@ -4,8 +4,8 @@ mod options;
 mod transitions;
 mod why;
 
-pub use transitions::{ClusterState, NodeState, Transition};
-pub use why::Why;
+pub use transitions::{ClusterState, NodeState, StateTransition};
+pub use why::CausalityReport;
 
-pub(super) use options::Inspection;
-pub(super) use transitions::Recording;
+pub(super) use options::InspectionOptions;
+pub(super) use transitions::RunRecording;

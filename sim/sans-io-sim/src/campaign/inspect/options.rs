@@ -4,19 +4,19 @@ use crate::time::Instant;
 
 /// The values of `SIM_STEP`, `SIM_AT`, `SIM_WHY` and `SIM_KEEP_GOING`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::campaign) struct Inspection {
+pub(in crate::campaign) struct InspectionOptions {
     pub(in crate::campaign) step: bool,
     pub(in crate::campaign) at: Option<Instant>,
     pub(in crate::campaign) why: bool,
     pub(in crate::campaign) keep_going: bool,
 }
 
-impl Inspection {
+impl InspectionOptions {
     /// # Panics
     /// If a variable has an invalid value.
     pub(in crate::campaign) fn from_env() -> Self {
         let variable = |name: &str| Some(std::env::var_os(name)?.to_string_lossy().into_owned());
-        Inspection::parse(variable).unwrap_or_else(|error| panic!("{error}"))
+        InspectionOptions::parse(variable).unwrap_or_else(|error| panic!("{error}"))
     }
 
     fn parse(variable: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
@@ -30,7 +30,12 @@ impl Inspection {
                 .ok_or_else(|| format!("SIM_AT is {text:?}; set it to a time such as 1.25s or 300ms"))
         });
         let keep_going = switch("SIM_KEEP_GOING")?;
-        Ok(Inspection { step: switch("SIM_STEP")?, at: at.transpose()?, why: switch("SIM_WHY")?, keep_going })
+        Ok(InspectionOptions {
+            step: switch("SIM_STEP")?,
+            at: at.transpose()?,
+            why: switch("SIM_WHY")?,
+            keep_going,
+        })
     }
 }
 
@@ -44,10 +49,10 @@ fn parse_time(text: &str) -> Option<Instant> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Inspection, Instant};
+    use super::{InspectionOptions, Instant};
 
-    fn parse(name: &str, value: &str) -> Result<Inspection, String> {
-        Inspection::parse(|wanted| (wanted == name).then(|| value.to_owned()))
+    fn parse(name: &str, value: &str) -> Result<InspectionOptions, String> {
+        InspectionOptions::parse(|wanted| (wanted == name).then(|| value.to_owned()))
     }
 
     #[test]
@@ -64,6 +69,6 @@ mod tests {
             assert_eq!(error, format!("SIM_AT is {text:?}; set it to a time such as 1.25s or 300ms"));
         }
         assert_eq!(parse("SIM_WHY", "yes").unwrap_err(), "SIM_WHY is \"yes\"; set it to 1 or 0");
-        assert_eq!(parse("SIM_STEP", "0"), Ok(Inspection::default()));
+        assert_eq!(parse("SIM_STEP", "0"), Ok(InspectionOptions::default()));
     }
 }

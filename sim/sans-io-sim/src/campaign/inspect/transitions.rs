@@ -1,19 +1,20 @@
 //! A failing run step by step, and the state of its nodes at any time.
 
-use crate::campaign::steps::{Analysis, disk_event, format};
+use crate::campaign::steps::{FailureAnalysis, disk_event, format};
 use crate::host::Node;
-use crate::machine::{Event, Fields, Machine, RequestId};
+use crate::machine::{Event, Machine, RequestId, StateFields};
 use crate::time::Instant;
 use std::fmt;
 use std::sync::Arc;
 
-/// The maximum number of node inputs that are listed as a [`Transition`]. States are kept for all inputs.
+/// The maximum number of node inputs that are listed as a [`StateTransition`]. States are kept for all
+/// inputs.
 const INVOCATIONS_MAX: usize = 100_000;
 
 /// One step of a run: an input of a node with its effects, a fault, or an event of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Transition {
+pub struct StateTransition {
     /// The simulated time.
     pub at: Instant,
     /// The event, in words.
@@ -45,21 +46,21 @@ pub struct NodeState {
 }
 
 /// The time, the node, and the node's new role and state fields (`None` if the node went down).
-type Update = (Instant, Node, Option<(&'static str, Arc<Fields>)>);
+type NodeStateUpdate = (Instant, Node, Option<(&'static str, Arc<StateFields>)>);
 
 /// The events and node states of a run as text, so that the type is not generic over the system under test.
 #[derive(Clone, Debug, Default)]
-pub(in crate::campaign) struct Recording {
+pub(in crate::campaign) struct RunRecording {
     nodes: usize,
-    pub(in crate::campaign) transitions: Vec<Transition>,
-    updates: Vec<Update>,
+    pub(in crate::campaign) transitions: Vec<StateTransition>,
+    updates: Vec<NodeStateUpdate>,
 }
 
-impl Recording {
-    pub(in crate::campaign) fn new<M: Machine>(run: &Analysis<'_, M>, nodes: usize) -> Self {
+impl RunRecording {
+    pub(in crate::campaign) fn new<M: Machine>(run: &FailureAnalysis<'_, M>, nodes: usize) -> Self {
         let invocations = &run.outcome.invocations;
         let mut effects = effects(run, invocations.len().min(INVOCATIONS_MAX)).into_iter();
-        let mut recording = Recording { nodes, ..Recording::default() };
+        let mut recording = RunRecording { nodes, ..RunRecording::default() };
         let mut next_record = 0;
         for (index, invocation) in invocations.iter().enumerate() {
             (next_record..invocation.history_len).for_each(|record| recording.add_record(run, record));
@@ -76,13 +77,13 @@ impl Recording {
                 (_, None) => Vec::new(),
             };
             let event = run.describe_invocation(index);
-            recording.transitions.push(Transition { at: invocation.at, event, effects, changes });
+            recording.transitions.push(StateTransition { at: invocation.at, event, effects, changes });
         }
         (next_record..run.records.len()).for_each(|record| recording.add_record(run, record));
         recording
     }
 
-    fn add_record<M: Machine>(&mut self, run: &Analysis<'_, M>, index: usize) {
+    fn add_record<M: Machine>(&mut self, run: &FailureAnalysis<'_, M>, index: usize) {
         let record = &run.records[index];
         if let Event::Down { node, .. } = record.what {
             self.updates.push((record.at, node, None));
@@ -92,7 +93,7 @@ impl Recording {
         let is_duplicate = matches!(record.what, Event::Link { .. }) || run.crashing_fault(index).is_some();
         if !is_duplicate && run.invocation_of_record(index).is_none() {
             let event = run.describe_record(index);
-            self.transitions.push(Transition {
+            self.transitions.push(StateTransition {
                 at: record.at,
                 event,
                 effects: Vec::new(),
@@ -112,7 +113,7 @@ impl Recording {
 }
 
 /// Describes the outputs (messages, syncs, log lines, ...) of each of the first `count` calls into nodes.
-fn effects<M: Machine>(run: &Analysis<'_, M>, count: usize) -> Vec<Vec<String>> {
+fn effects<M: Machine>(run: &FailureAnalysis<'_, M>, count: usize) -> Vec<Vec<String>> {
     let mut effects = vec![Vec::new(); count];
     let mut add = |invocation: Option<usize>, text: String| {
         if let Some(effects) = invocation.and_then(|index| effects.get_mut(index)) {
@@ -190,7 +191,7 @@ impl fmt::Display for ClusterState {
     }
 }
 
-impl fmt::Display for Transition {
+impl fmt::Display for StateTransition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:>9}  {}", format::seconds(self.at), self.event)?;
         self.effects.iter().try_for_each(|effect| write!(f, "\n{:13}{effect}", ""))?;

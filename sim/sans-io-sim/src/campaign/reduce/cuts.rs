@@ -1,8 +1,8 @@
 //! The shrinking steps that make a failing run's plan (its faults and requests) smaller or simpler.
 
 use crate::campaign::steps::fired;
-use crate::fault::{Fault, FaultId, PointTrigger, ScheduledFault, Trigger};
-use crate::machine::{Event, Machine, Outcome, Plan, RequestId, When};
+use crate::fault::{Fault, FaultId, FaultTrigger, PointTrigger, ScheduledFault};
+use crate::machine::{Event, Machine, RequestId, RequestTime, RunOutcome, RunPlan};
 use crate::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
@@ -14,9 +14,9 @@ const TIME_GRID_NANOS: u64 = 5_000_000;
 const RETIMED_MIN: Instant = Instant::from_millis(100);
 
 /// Each fault that started in a run, with its start time and with its target nodes resolved.
-pub(super) type Started = BTreeMap<FaultId, (Instant, Fault)>;
+pub(super) type StartedFaults = BTreeMap<FaultId, (Instant, Fault)>;
 
-pub(super) fn started<M: Machine>(outcome: &Outcome<M>) -> Started {
+pub(super) fn started<M: Machine>(outcome: &RunOutcome<M>) -> StartedFaults {
     let started = outcome.history.records.iter().filter_map(|record| match &record.what {
         Event::FaultBegan { id, fault } => Some((*id, (record.at, fault.clone()))),
         _ => None,
@@ -26,12 +26,15 @@ pub(super) fn started<M: Machine>(outcome: &Outcome<M>) -> Started {
 
 /// Removes the requests and faults that did not happen, and gives each request the time at which it was
 /// made. Removing a request then does not move the later ones.
-pub(super) fn as_performed<M: Machine>(plan: &Plan<M::Request>, outcome: &Outcome<M>) -> Plan<M::Request> {
+pub(super) fn as_performed<M: Machine>(
+    plan: &RunPlan<M::Request>,
+    outcome: &RunOutcome<M>,
+) -> RunPlan<M::Request> {
     let mut plan = plan.clone();
     let asked: BTreeMap<RequestId, Instant> =
         outcome.history.operations().iter().map(|operation| (operation.id, operation.asked_at)).collect();
     plan.requests
-        .retain_mut(|request| asked.get(&request.id).map(|at| request.when = When::At(*at)).is_some());
+        .retain_mut(|request| asked.get(&request.id).map(|at| request.when = RequestTime::At(*at)).is_some());
     let started = started(outcome);
     // Keep joins and upgrades even if they never started: their presence in the plan makes a node begin the
     // run absent or on an older version.
@@ -43,10 +46,10 @@ pub(super) fn as_performed<M: Machine>(plan: &Plan<M::Request>, outcome: &Outcom
 
 /// Pins each fault's trigger to the exact injection point at which it fired. Removing earlier faults and
 /// requests then does not move the fault to another node or to a much later time.
-pub(super) fn pinned<M: Machine>(plan: &Plan<M::Request>, outcome: &Outcome<M>) -> Plan<M::Request> {
+pub(super) fn pinned<M: Machine>(plan: &RunPlan<M::Request>, outcome: &RunOutcome<M>) -> RunPlan<M::Request> {
     let (mut plan, started) = (plan.clone(), started(outcome));
     for scheduled in &mut plan.faults {
-        if let Trigger::On(trigger) = &mut scheduled.trigger
+        if let FaultTrigger::On(trigger) = &mut scheduled.trigger
             && let Some(index) = fired(trigger, &outcome.points)
             && let Some((_, fault)) = started.get(&scheduled.id)
         {
@@ -61,30 +64,30 @@ pub(super) fn pinned<M: Machine>(plan: &Plan<M::Request>, outcome: &Outcome<M>) 
 /// The earliest time at which a fault can start.
 fn earliest(scheduled: &mut ScheduledFault) -> &mut Instant {
     match &mut scheduled.trigger {
-        Trigger::At(at) => at,
-        Trigger::On(trigger) => &mut trigger.not_before,
+        FaultTrigger::At(at) => at,
+        FaultTrigger::On(trigger) => &mut trigger.not_before,
     }
 }
 
 /// Returns the plan with all faults ending at the earlier time `heal_at`, and without faults that start
 /// later.
-pub(super) fn healed_at<R: Clone>(plan: &Plan<R>, heal_at: Instant) -> Option<Plan<R>> {
-    let mut rest = Plan { heal_at, ..plan.clone() };
+pub(super) fn healed_at<R: Clone>(plan: &RunPlan<R>, heal_at: Instant) -> Option<RunPlan<R>> {
+    let mut rest = RunPlan { heal_at, ..plan.clone() };
     rest.faults.retain_mut(|scheduled| *earliest(scheduled) < heal_at);
     (Instant::from_millis(1) < heal_at && heal_at < plan.heal_at).then_some(rest)
 }
 
 /// Applies `map` to all times of a plan.
-pub(super) fn retimed<R: Clone>(plan: &Plan<R>, map: impl Fn(u64) -> u64) -> Option<Plan<R>> {
+pub(super) fn retimed<R: Clone>(plan: &RunPlan<R>, map: impl Fn(u64) -> u64) -> Option<RunPlan<R>> {
     let map = |at: Instant| Instant::from_nanos(map(at.as_nanos()));
-    let mut rest = Plan { heal_at: map(plan.heal_at), ..plan.clone() };
+    let mut rest = RunPlan { heal_at: map(plan.heal_at), ..plan.clone() };
     for scheduled in &mut rest.faults {
         let start = *earliest(scheduled);
         scheduled.duration = map(start + scheduled.duration).saturating_since(map(start));
         *earliest(scheduled) = map(start);
     }
     for request in &mut rest.requests {
-        if let When::At(at) = &mut request.when {
+        if let RequestTime::At(at) = &mut request.when {
             *at = map(*at);
         }
     }
@@ -121,8 +124,9 @@ pub(super) fn shorter(scheduled: &ScheduledFault) -> Vec<ScheduledFault> {
 }
 
 /// Converts a fault that an injection point triggers into one that starts at a fixed time.
-pub(super) fn timed(scheduled: &ScheduledFault, started: &Started) -> Option<ScheduledFault> {
-    let (at, fault) = started.get(&scheduled.id).filter(|_| matches!(scheduled.trigger, Trigger::On(_)))?;
+pub(super) fn timed(scheduled: &ScheduledFault, started: &StartedFaults) -> Option<ScheduledFault> {
+    let (at, fault) =
+        started.get(&scheduled.id).filter(|_| matches!(scheduled.trigger, FaultTrigger::On(_)))?;
     let at = Instant::from_nanos((at.as_nanos() + 1).next_multiple_of(TIME_GRID_NANOS));
     Some(ScheduledFault::new(scheduled.id, at, scheduled.duration, fault.clone()))
 }
@@ -130,11 +134,11 @@ pub(super) fn timed(scheduled: &ScheduledFault, started: &Started) -> Option<Sch
 #[cfg(test)]
 mod tests {
     use super::{Instant, PointTrigger, fired};
-    use crate::fault::{Point, PointKind};
+    use crate::fault::{FaultPoint, PointKind};
     use crate::host::Node;
 
-    fn syncs(times: &[(u64, usize)]) -> Vec<(Instant, Point)> {
-        let sync = |node| Point::new(PointKind::DiskSync, "log", Node(node));
+    fn syncs(times: &[(u64, usize)]) -> Vec<(Instant, FaultPoint)> {
+        let sync = |node| FaultPoint::new(PointKind::DiskSync, "log", Node(node));
         times.iter().map(|(millis, node)| (Instant::from_millis(*millis), sync(*node))).collect()
     }
 

@@ -6,12 +6,12 @@ mod shrinker;
 mod tests;
 
 use super::determinism::flaky;
-use super::inspect::{Inspection, Why};
+use super::inspect::{CausalityReport, InspectionOptions};
 use super::steps::format::counted;
 use super::{Campaign, Failure};
-use crate::machine::{self, Finding, Machine, Outcome, Plan, RunOptions};
-use crate::search::Sampling;
-use shrinker::Size;
+use crate::machine::{self, Finding, Machine, RunOptions, RunOutcome, RunPlan};
+use crate::search::SamplingPlan;
+use shrinker::PlanSize;
 
 /// [`Campaign::why`] divides the run into this many time intervals in each pass, and reruns it `WHY_RUNS`
 /// times from each interval boundary.
@@ -24,7 +24,7 @@ impl<M: Machine> Campaign<M> {
     /// print the result.
     ///
     /// Returns `None` if the failure has no run, or if that run does not fail in this campaign.
-    pub fn why(&self, failure: &Failure) -> Option<Why> {
+    pub fn why(&self, failure: &Failure) -> Option<CausalityReport> {
         let plan = self.plan_of_case(failure.seed.map(|_| &failure.case)?);
         let fails = |reseed| {
             let outcome = machine::run(&self.setup, &plan, RunOptions { reseed, ..RunOptions::default() });
@@ -32,13 +32,13 @@ impl<M: Machine> Campaign<M> {
         };
         let jobs = std::thread::available_parallelism().map_or(1, usize::from);
         let fails_after = |at, seed| fails(Some((at, seed)));
-        let (sampling, until) = (Sampling::new(WHY_INTERVALS, WHY_RUNS), failure.seen_at);
+        let (sampling, until) = (SamplingPlan::new(WHY_INTERVALS, WHY_RUNS), failure.seen_at);
         let chances = fails(None).then(|| sampling.measure(until, until, jobs, fails_after, &|| {}))?;
-        Some(Why::new(chances, failure.transitions()))
+        Some(CausalityReport::new(chances, failure.transitions()))
     }
 
     /// Writes the failure's files and returns its report, followed by the details that `inspection` asks for.
-    pub(super) fn report(&self, failure: &Failure, inspection: Inspection) -> String {
+    pub(super) fn report(&self, failure: &Failure, inspection: InspectionOptions) -> String {
         let mut sections = vec![failure.with_files()];
         if failure.seed.is_some() {
             let steps = || failure.transitions().iter().map(|step| format!("{step}\n")).collect::<String>();
@@ -50,7 +50,7 @@ impl<M: Machine> Campaign<M> {
     }
 
     /// Shrinks and explains the failing `plan` of `seed`.
-    pub(super) fn explain(&self, seed: u64, plan: &Plan<M::Request>, jobs: usize) -> Failure {
+    pub(super) fn explain(&self, seed: u64, plan: &RunPlan<M::Request>, jobs: usize) -> Failure {
         if let Some(difference) = self.find_difference(plan) {
             return self.nondeterminism(seed, plan, difference);
         }
@@ -65,14 +65,14 @@ impl<M: Machine> Campaign<M> {
     /// the number of runs.
     pub(super) fn shrink(
         &self,
-        plan: &Plan<M::Request>,
+        plan: &RunPlan<M::Request>,
         jobs: usize,
         is_wanted: &(dyn Fn(&Finding) -> bool + Sync),
-    ) -> (Plan<M::Request>, usize) {
-        let perform = |plan: &Plan<M::Request>, keep_points| {
+    ) -> (RunPlan<M::Request>, usize) {
+        let perform = |plan: &RunPlan<M::Request>, keep_points| {
             machine::run(&self.setup, plan, RunOptions { keep_points, ..RunOptions::default() })
         };
-        let fails = |outcome: &Outcome<M>| self.judge(outcome).is_some_and(|finding| is_wanted(&finding));
+        let fails = |outcome: &RunOutcome<M>| self.judge(outcome).is_some_and(|finding| is_wanted(&finding));
         shrinker::shrink(plan.clone(), perform(plan, false).events, jobs, &perform, &fails)
     }
 
@@ -80,11 +80,11 @@ impl<M: Machine> Campaign<M> {
     pub(super) fn describe_shrunk(
         &self,
         seed: u64,
-        original: &Plan<M::Request>,
-        shrunk: &Plan<M::Request>,
+        original: &RunPlan<M::Request>,
+        shrunk: &RunPlan<M::Request>,
         runs: usize,
     ) -> Failure {
-        let (before, Size { faults, requests }) = (Size::of(original), Size::of(shrunk));
+        let (before, PlanSize { faults, requests }) = (PlanSize::of(original), PlanSize::of(shrunk));
         let (faults_before, requests_before) =
             (counted(before.faults, "fault"), counted(before.requests, "request"));
         let reduced = format!("{faults_before} -> {faults}, {requests_before} -> {requests}, in {runs} runs");
@@ -95,7 +95,7 @@ impl<M: Machine> Campaign<M> {
         }
     }
 
-    fn violates(&self, outcome: &Outcome<M>, invariant: &str) -> bool {
+    fn violates(&self, outcome: &RunOutcome<M>, invariant: &str) -> bool {
         self.judge(outcome).is_some_and(|finding| finding.invariant == invariant)
     }
 }

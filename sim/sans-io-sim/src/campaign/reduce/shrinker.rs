@@ -1,15 +1,15 @@
 //! The order in which a failing plan is shrunk.
 
 use super::cuts;
-use crate::fault::{ScheduledFault, Trigger};
-use crate::machine::{Event, Machine, Outcome, Plan};
-use crate::search::{Budget, Reducer, Tried};
+use crate::fault::{FaultTrigger, ScheduledFault};
+use crate::machine::{Event, Machine, RunOutcome, RunPlan};
+use crate::search::{CaseReducer, ShrinkAttempt, ShrinkBudget};
 use crate::time::{Duration, Instant};
 use crate::world::StopReason;
 
 /// The number of events that shrinking may simulate, a few seconds' work in a debug build. Limiting events
 /// instead of time keeps the result deterministic.
-const BUDGET: Budget = Budget { events: 450_000, in_vain: 300_000 };
+const BUDGET: ShrinkBudget = ShrinkBudget { events: 450_000, in_vain: 300_000 };
 /// How many seeds each shrinking attempt is tried with, in the first and the second round. Removing a fault
 /// or request changes the run's timing, and another seed may bring the failure back.
 const SEEDS: [u64; 2] = [1, 16];
@@ -19,37 +19,37 @@ const HEAL_DELAY: Duration = Duration::from_millis(2);
 
 /// The number of faults and of requests in a run's plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Size {
+pub(super) struct PlanSize {
     pub(super) faults: usize,
     pub(super) requests: usize,
 }
 
-impl Size {
-    pub(super) fn of<R>(plan: &Plan<R>) -> Self {
-        Size { faults: plan.faults.len(), requests: plan.requests.len() }
+impl PlanSize {
+    pub(super) fn of<R>(plan: &RunPlan<R>) -> Self {
+        PlanSize { faults: plan.faults.len(), requests: plan.requests.len() }
     }
 }
 
 /// Shrinks a failing plan whose run takes `events` events, and returns the result with the number of runs.
 /// `perform` must keep the injection points if its second argument is true.
 pub(super) fn shrink<M: Machine>(
-    plan: Plan<M::Request>,
+    plan: RunPlan<M::Request>,
     events: u64,
     jobs: usize,
-    perform: Perform<'_, M>,
-    fails: &(dyn Fn(&Outcome<M>) -> bool + Sync),
-) -> (Plan<M::Request>, usize) {
+    perform: RunPlanFn<'_, M>,
+    fails: &(dyn Fn(&RunOutcome<M>) -> bool + Sync),
+) -> (RunPlan<M::Request>, usize) {
     // A crash that is triggered just before all faults end can be recorded after that end, with no fault to
     // explain it. Reject shrunk runs with such a crash, unless the original run has one too.
     let tolerates_late_crash = crashes_after_heal(&perform(&plan, false));
     let fails =
-        |outcome: &Outcome<M>| (tolerates_late_crash || !crashes_after_heal(outcome)) && fails(outcome);
-    let attempt = |plan: &Plan<M::Request>| {
+        |outcome: &RunOutcome<M>| (tolerates_late_crash || !crashes_after_heal(outcome)) && fails(outcome);
+    let attempt = |plan: &RunPlan<M::Request>| {
         let outcome = perform(plan, false);
-        Tried { events: outcome.events, fails: fails(&outcome).then(|| Size::of(plan)) }
+        ShrinkAttempt { events: outcome.events, fails: fails(&outcome).then(|| PlanSize::of(plan)) }
     };
-    let size = Size::of(&plan);
-    let reducer = Reducer::new(plan, size, events, BUDGET, jobs, reseeded, &attempt);
+    let size = PlanSize::of(&plan);
+    let reducer = CaseReducer::new(plan, size, events, BUDGET, jobs, reseeded, &attempt);
     let mut shrinker = Shrinker { reducer, perform };
     for seeds in SEEDS {
         shrinker.reducer.try_harder(seeds);
@@ -63,7 +63,7 @@ pub(super) fn shrink<M: Machine>(
     (shrinker.reducer.case, shrinker.reducer.runs)
 }
 
-fn crashes_after_heal<M: Machine>(outcome: &Outcome<M>) -> bool {
+fn crashes_after_heal<M: Machine>(outcome: &RunOutcome<M>) -> bool {
     let mut healed =
         outcome.history.records.iter().skip_while(|record| !matches!(record.what, Event::Healed));
     healed.any(|record| {
@@ -71,15 +71,15 @@ fn crashes_after_heal<M: Machine>(outcome: &Outcome<M>) -> bool {
     })
 }
 
-fn reseeded<R>(plan: Plan<R>, offset: u64) -> Plan<R> {
-    Plan { seed: plan.seed.wrapping_add(offset), ..plan }
+fn reseeded<R>(plan: RunPlan<R>, offset: u64) -> RunPlan<R> {
+    RunPlan { seed: plan.seed.wrapping_add(offset), ..plan }
 }
 
-type Perform<'a, M> = &'a (dyn Fn(&Plan<<M as Machine>::Request>, bool) -> Outcome<M> + Sync);
+type RunPlanFn<'a, M> = &'a (dyn Fn(&RunPlan<<M as Machine>::Request>, bool) -> RunOutcome<M> + Sync);
 
 struct Shrinker<'a, M: Machine> {
-    reducer: Reducer<'a, Plan<M::Request>, Size>,
-    perform: Perform<'a, M>,
+    reducer: CaseReducer<'a, RunPlan<M::Request>, PlanSize>,
+    perform: RunPlanFn<'a, M>,
 }
 
 impl<M: Machine> Shrinker<'_, M> {
@@ -89,7 +89,7 @@ impl<M: Machine> Shrinker<'_, M> {
             let before = self.reducer.size;
             self.normalize();
             self.reducer
-                .first(&[()], |plan, ()| plan.buggify.then(|| Plan { buggify: false, ..plan.clone() }));
+                .first(&[()], |plan, ()| plan.buggify.then(|| RunPlan { buggify: false, ..plan.clone() }));
             self.reducer.thin(
                 |plan| plan.faults.len(),
                 |plan, range| {
@@ -152,7 +152,7 @@ impl<M: Machine> Shrinker<'_, M> {
         self.reducer.first(versions, |plan, version| {
             let mut rest = plan.clone();
             rest.faults[index] = version.clone();
-            if let Trigger::At(at) = version.trigger {
+            if let FaultTrigger::At(at) = version.trigger {
                 rest.heal_at = rest.heal_at.max(at + HEAL_DELAY);
             }
             Some(rest)

@@ -3,9 +3,11 @@
 
 use super::format::{self, TEXT_MAX, duration, shorten};
 use super::trigger;
-use crate::fault::{Fault, FaultId, PointKind, Restart, ScheduledFault, Trigger};
+use crate::fault::{Fault, FaultId, FaultTrigger, PointKind, RestartPolicy, ScheduledFault};
 use crate::host::Node;
-use crate::machine::{Event, Fields, Machine, Outcome, Record, RequestId, Stimulus, Violation};
+use crate::machine::{
+    Event, InvocationCause, Machine, Record, RequestId, RunOutcome, StateFields, Violation,
+};
 use crate::time::{Duration, Instant};
 use crate::world::{StopReason, TraceEvent};
 use std::collections::BTreeMap;
@@ -14,15 +16,15 @@ use std::collections::BTreeMap;
 const DELAY_NOTABLE: Duration = Duration::from_millis(25);
 
 /// A failing run with cross-references between its events. An invocation (one call into a node) is identified
-/// by its index in [`Outcome::invocations`], and a record by its index in the history.
-pub(in crate::campaign) struct Analysis<'a, M: Machine> {
-    pub(in crate::campaign) outcome: &'a Outcome<M>,
+/// by its index in [`RunOutcome::invocations`], and a record by its index in the history.
+pub(in crate::campaign) struct FailureAnalysis<'a, M: Machine> {
+    pub(in crate::campaign) outcome: &'a RunOutcome<M>,
     pub(in crate::campaign) records: &'a [Record<M>],
     pub(in crate::campaign) violation: &'a Violation,
     pub(super) faults: &'a [ScheduledFault],
     /// The time at which the violation became visible.
     pub(in crate::campaign) seen_at: Instant,
-    pub(in crate::campaign) messages: BTreeMap<u64, Message>,
+    pub(in crate::campaign) messages: BTreeMap<u64, PeerMessage>,
     /// For each request, when its node answered, and the index of the call into the node that answered.
     pub(super) answers: BTreeMap<RequestId, (Instant, usize)>,
     /// The highest role, such as `"leader"`: the role that is the most role changes away from a node's
@@ -33,7 +35,7 @@ pub(in crate::campaign) struct Analysis<'a, M: Machine> {
 }
 
 /// A message between nodes.
-pub(in crate::campaign) struct Message {
+pub(in crate::campaign) struct PeerMessage {
     pub(super) from: Node,
     pub(super) to: Node,
     pub(super) text: String,
@@ -43,14 +45,14 @@ pub(in crate::campaign) struct Message {
     pub(super) handled_by: Option<usize>,
 }
 
-impl<'a, M: Machine> Analysis<'a, M> {
+impl<'a, M: Machine> FailureAnalysis<'a, M> {
     pub(in crate::campaign) fn new(
-        outcome: &'a Outcome<M>,
+        outcome: &'a RunOutcome<M>,
         violation: &'a Violation,
         faults: &'a [ScheduledFault],
     ) -> Self {
         let records = &outcome.history.records[..];
-        let mut analysis = Analysis {
+        let mut analysis = FailureAnalysis {
             outcome,
             records,
             violation,
@@ -69,7 +71,8 @@ impl<'a, M: Machine> Analysis<'a, M> {
                 ("send", &[from, to, number], Some(sent_by)) => {
                     let (from, to) = (Node(from as usize), Node(to as usize));
                     let text = shorten(&String::from_utf8_lossy(&event.bytes), TEXT_MAX);
-                    let message = Message { from, to, text, sent_at: event.at, sent_by, handled_by: None };
+                    let message =
+                        PeerMessage { from, to, text, sent_at: event.at, sent_by, handled_by: None };
                     analysis.messages.insert(number, message);
                 }
                 ("answer", &[_, id], Some(invocation)) => {
@@ -79,7 +82,7 @@ impl<'a, M: Machine> Analysis<'a, M> {
             }
         }
         for (index, invocation) in outcome.invocations.iter().enumerate() {
-            if let Stimulus::Message(number) = invocation.stimulus
+            if let InvocationCause::Message(number) = invocation.stimulus
                 && let Some(message) = analysis.messages.get_mut(&number)
             {
                 message.handled_by.get_or_insert(index);
@@ -140,7 +143,7 @@ impl<'a, M: Machine> Analysis<'a, M> {
     pub(in crate::campaign) fn fields_around(
         &self,
         index: usize,
-    ) -> (Option<&'a Fields>, Option<&'a Fields>) {
+    ) -> (Option<&'a StateFields>, Option<&'a StateFields>) {
         let fields = |index: usize| self.outcome.invocations[index].state.as_ref().map(|state| &*state.1);
         let own = self.invocations_of(self.outcome.invocations[index].node);
         let earlier = &own[..own.partition_point(|other| *other < index)];
@@ -159,30 +162,32 @@ impl<'a, M: Machine> Analysis<'a, M> {
         let invocation = &self.outcome.invocations[index];
         let node = invocation.node;
         match invocation.stimulus {
-            Stimulus::Open if self.invocations_of(node)[0] == index => format!("node {node} starts"),
-            Stimulus::Open => format!("node {node} restarts"),
-            Stimulus::Request(id) => format!("node {node} handles {id}"),
-            Stimulus::Message(number) => {
-                let Message { from, text, .. } = &self.messages[&number];
+            InvocationCause::Open if self.invocations_of(node)[0] == index => format!("node {node} starts"),
+            InvocationCause::Open => format!("node {node} restarts"),
+            InvocationCause::Request(id) => format!("node {node} handles {id}"),
+            InvocationCause::Message(number) => {
+                let PeerMessage { from, text, .. } = &self.messages[&number];
                 let age = self.notable_delay(index).map(|age| format!(" (sent {} earlier)", duration(age)));
                 format!("node {node} receives from node {from}{}: {text}", age.unwrap_or_default())
             }
-            Stimulus::LinkUp(peer) => format!("node {node} has a link to node {peer}"),
-            Stimulus::LinkDown(peer) => format!("node {node} loses its link to node {peer}"),
+            InvocationCause::LinkUp(peer) => format!("node {node} has a link to node {peer}"),
+            InvocationCause::LinkDown(peer) => format!("node {node} loses its link to node {peer}"),
             // Under turmoil, the cause may also be a completed connect, or free space in a socket.
-            Stimulus::Timer if !self.outcome.host_names.is_empty() => format!("a task of node {node} wakes"),
-            Stimulus::Timer => format!("the timer of node {node} expires"),
-            Stimulus::NamedTimer(ref name) => {
+            InvocationCause::Timer if !self.outcome.host_names.is_empty() => {
+                format!("a task of node {node} wakes")
+            }
+            InvocationCause::Timer => format!("the timer of node {node} expires"),
+            InvocationCause::NamedTimer(ref name) => {
                 format!("the timer \"{}\" of node {node} expires", shorten(name, TEXT_MAX))
             }
-            Stimulus::SyncDone => format!("a sync of node {node} completes"),
-            Stimulus::Shutdown => format!("node {node} begins to shut down"),
+            InvocationCause::SyncDone => format!("a sync of node {node} completes"),
+            InvocationCause::Shutdown => format!("node {node} begins to shut down"),
         }
     }
 
     /// The message that the call into a node at `index` handled, if its input was a message.
-    pub(super) fn handled(&self, index: usize) -> Option<&Message> {
-        let Stimulus::Message(number) = self.outcome.invocations[index].stimulus else { return None };
+    pub(super) fn handled(&self, index: usize) -> Option<&PeerMessage> {
+        let InvocationCause::Message(number) = self.outcome.invocations[index].stimulus else { return None };
         self.messages.get(&number)
     }
 
@@ -267,7 +272,7 @@ impl<'a, M: Machine> Analysis<'a, M> {
     /// start time.
     fn trigger_site(&self, id: FaultId, fault: &Fault) -> String {
         let scheduled = self.faults.iter().find(|scheduled| scheduled.id == id);
-        let Some(ScheduledFault { trigger: Trigger::On(trigger), .. }) = scheduled else {
+        let Some(ScheduledFault { trigger: FaultTrigger::On(trigger), .. }) = scheduled else {
             return String::new();
         };
         let point = trigger::fired(trigger, &self.outcome.points).map(|index| &self.outcome.points[index].1);
@@ -371,7 +376,7 @@ pub(super) fn lasts(fault: &Fault) -> bool {
             | Fault::SmallDisk { .. }
             | Fault::Join(_)
     );
-    !is_permanent && fault.effects().back == Restart::Never
+    !is_permanent && fault.effects().back == RestartPolicy::Never
 }
 
 fn top_role<M: Machine>(records: &[Record<M>]) -> Option<&'static str> {

@@ -1,12 +1,12 @@
 //! Summarizes the likely causes of a failure: lost data, disk errors, crashes, changes of leadership, late
 //! messages and diverging replicas.
 
-use super::analysis::{Analysis, disk_event, lasts};
+use super::analysis::{FailureAnalysis, disk_event, lasts};
 use super::format::{self, TEXT_MAX, duration, seconds, shorten};
 use super::losses;
 use crate::fault::Fault;
 use crate::host::Node;
-use crate::machine::{Event, Machine, RequestId, Stimulus};
+use crate::machine::{Event, InvocationCause, Machine, RequestId};
 use crate::time::Instant;
 use crate::world::StopReason;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,7 @@ const ITEMS_MAX: usize = 5;
 const HOPS_MAX: usize = 3;
 
 /// The facts about a failure that are most likely its cause, one in each sentence.
-pub(in crate::campaign) fn cause<M: Machine>(run: &Analysis<'_, M>) -> Vec<String> {
+pub(in crate::campaign) fn cause<M: Machine>(run: &FailureAnalysis<'_, M>) -> Vec<String> {
     let mut sentences = disk_errors(run);
     let losses = data_losses(run);
     sentences.extend_from_slice(&losses[losses.len().saturating_sub(SENTENCES_MAX)..]);
@@ -43,7 +43,7 @@ pub(in crate::campaign) fn cause<M: Machine>(run: &Analysis<'_, M>) -> Vec<Strin
 }
 
 /// Describes the last two requests that were in progress at once, if the violation names either.
-fn concurrent_requests<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
+fn concurrent_requests<M: Machine>(run: &FailureAnalysis<'_, M>) -> Option<String> {
     let is_named = |id| run.violation.requests.contains(id);
     let (mut pending, mut last) = (BTreeSet::new(), None);
     for (_, at, event) in events(run) {
@@ -62,7 +62,9 @@ fn concurrent_requests<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
 }
 
 /// The events up to the violation, with their indexes and times.
-fn events<'a, M: Machine>(run: &Analysis<'a, M>) -> impl Iterator<Item = (usize, Instant, &'a Event<M>)> {
+fn events<'a, M: Machine>(
+    run: &FailureAnalysis<'a, M>,
+) -> impl Iterator<Item = (usize, Instant, &'a Event<M>)> {
     let records = &run.records[..run.records.partition_point(|record| record.at <= run.seen_at)];
     records.iter().enumerate().map(|(index, record)| (index, record.at, &record.what))
 }
@@ -75,7 +77,7 @@ fn list(items: &[String], separator: &str) -> String {
 }
 
 /// Describes each node's first failed write or sync, and whether the node then exited or kept running.
-fn disk_errors<M: Machine>(run: &Analysis<'_, M>) -> Vec<String> {
+fn disk_errors<M: Machine>(run: &FailureAnalysis<'_, M>) -> Vec<String> {
     let mut first = BTreeMap::new();
     for (index, event) in run.outcome.trace.iter().enumerate() {
         if matches!(event.kind, "sync failed" | "write failed") && event.at <= run.seen_at {
@@ -87,7 +89,8 @@ fn disk_errors<M: Machine>(run: &Analysis<'_, M>) -> Vec<String> {
         // too.
         let own = run.invocations_of(Node(node as usize)).iter().map(|call| &run.outcome.invocations[*call]);
         let previous = run.invocation_of_trace(index).map(|call| &run.outcome.invocations[call]);
-        let next = own.into_iter().find(|call| call.trace_len > index && call.stimulus == Stimulus::SyncDone);
+        let next =
+            own.into_iter().find(|call| call.trace_len > index && call.stimulus == InvocationCause::SyncDone);
         let exits = previous.is_some_and(|call| call.state.is_none())
             || next.is_some_and(|call| call.state.is_none());
         let error = disk_event(event).unwrap_or_default().replacen("fails", "failed", 1);
@@ -98,7 +101,7 @@ fn disk_errors<M: Machine>(run: &Analysis<'_, M>) -> Vec<String> {
 }
 
 /// Describes the disk changes that each power loss undid, and any output that had depended on them.
-fn data_losses<M: Machine>(run: &Analysis<'_, M>) -> Vec<String> {
+fn data_losses<M: Machine>(run: &FailureAnalysis<'_, M>) -> Vec<String> {
     let sentences = events(run).filter_map(|(index, at, event)| {
         let Event::Down { node, .. } = event else { return None };
         let sentence =
@@ -116,7 +119,7 @@ fn data_losses<M: Machine>(run: &Analysis<'_, M>) -> Vec<String> {
 }
 
 /// Describes the crashes and restarts, and whether they fell between the requests that the violation names.
-fn crashes<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
+fn crashes<M: Machine>(run: &FailureAnalysis<'_, M>) -> Option<String> {
     let (mut items, mut times, mut errors) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (index, at, event) in events(run) {
         let Event::Down { node, why } = event else { continue };
@@ -154,7 +157,7 @@ fn crashes<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
 /// Describes the restarts that changed a durable field of a node's state. A field counts as durable if a
 /// non-initial value of it has survived some restart. If a restart follows data loss and changed no durable
 /// field, all its changed fields are reported.
-fn state_losses<M: Machine>(run: &Analysis<'_, M>) -> Vec<String> {
+fn state_losses<M: Machine>(run: &FailureAnalysis<'_, M>) -> Vec<String> {
     let restarts = events(run).filter_map(|(index, at, event)| {
         let Event::Up { node } = event else { return None };
         let (old, new) = run.fields_around(run.invocation_of_record(index)?);
@@ -189,7 +192,7 @@ fn state_losses<M: Machine>(run: &Analysis<'_, M>) -> Vec<String> {
 }
 
 /// Describes a request that the violation names, if the replicated log contains it more than once.
-fn repeated_request<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
+fn repeated_request<M: Machine>(run: &FailureAnalysis<'_, M>) -> Option<String> {
     run.violation.requests.iter().rev().take(ITEMS_MAX).find_map(|id| {
         let indexes: Vec<String> =
             run.applied_indexes(*id).iter().map(|(index, _)| index.to_string()).collect();
@@ -200,14 +203,14 @@ fn repeated_request<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
 
 /// Builds a phrase like `Between request 3 and request 7` from the first and last request that the violation
 /// names. `None` if it names fewer than two, or if any of `times` precedes the first request.
-fn between_requests<M: Machine>(run: &Analysis<'_, M>, times: &[Instant]) -> Option<String> {
+fn between_requests<M: Machine>(run: &FailureAnalysis<'_, M>, times: &[Instant]) -> Option<String> {
     let (first, last) = (run.violation.requests.first()?, run.violation.requests.last()?);
     let asked_at = run.records.iter().find(|record| record.what.request() == Some(*first))?.at;
     (first != last && times.iter().all(|at| *at >= asked_at)).then(|| format!("Between {first} and {last}"))
 }
 
 /// The faults that neither crash a node nor cause a disk error.
-fn other_faults<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
+fn other_faults<M: Machine>(run: &FailureAnalysis<'_, M>) -> Option<String> {
     let items = events(run).filter_map(|(index, at, event)| match event {
         Event::FaultBegan { fault, .. } if lasts(fault) => {
             let end = run.fault_end(index).filter(|end| *end < run.seen_at);
@@ -225,7 +228,7 @@ fn other_faults<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
 
 /// Describes which nodes became leader (or the system's equivalent), and whether several lead at the
 /// violation.
-fn role_changes<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
+fn role_changes<M: Machine>(run: &FailureAnalysis<'_, M>) -> Option<String> {
     let top = run.top_role?;
     let (mut gains, mut holders): (Vec<String>, Vec<Node>) = (Vec::new(), Vec::new());
     for (_, at, event) in events(run) {
@@ -252,7 +255,7 @@ fn role_changes<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
 }
 
 /// Describes the latest delayed message in the chains of messages that led to the violation.
-fn late_message<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
+fn late_message<M: Machine>(run: &FailureAnalysis<'_, M>) -> Option<String> {
     let answers = run.violation.requests.iter().filter_map(|id| Some(run.answers.get(id)?.1));
     let records = run.divergence().into_iter().flatten().chain(run.quoted_logs());
     let ends = answers.chain(records.filter_map(|index| run.invocation_of_record(index)));
@@ -268,7 +271,7 @@ fn late_message<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
     ))
 }
 
-fn divergence<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
+fn divergence<M: Machine>(run: &FailureAnalysis<'_, M>) -> Option<String> {
     let [first, second] = run.divergence()?.map(|index| match &run.records[index].what {
         Event::Applied { node, index: log_index, entry } => {
             let (entry, at) = (shorten(entry, TEXT_MAX), seconds(run.records[index].at));

@@ -1,6 +1,6 @@
 //! Formats times, long values and changes of state for reports.
 
-use crate::machine::Fields;
+use crate::machine::StateFields;
 use crate::time::{Duration, Instant};
 
 /// The maximum number of characters of a message, a request or an answer.
@@ -49,10 +49,11 @@ pub(in crate::campaign) fn fields<'a>(
 
 /// The fields that differ, each with its old and its new value. A missing field has the value `-`.
 pub(in crate::campaign) fn differences<'a>(
-    old: &'a Fields,
-    new: &'a Fields,
+    old: &'a StateFields,
+    new: &'a StateFields,
 ) -> Vec<(&'static str, &'a str, &'a str)> {
-    let value = |fields: &'a Fields, name| fields.iter().find(|field| field.0 == name).map(|field| &*field.1);
+    let value =
+        |fields: &'a StateFields, name| fields.iter().find(|field| field.0 == name).map(|field| &*field.1);
     let removed = old.iter().filter(|(name, _)| value(new, *name).is_none());
     let names = new.iter().chain(removed).map(|(name, _)| *name);
     let all =

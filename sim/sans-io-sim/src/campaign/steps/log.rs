@@ -1,10 +1,10 @@
 //! Chooses the lines of the nodes' own logs that a report shows next to the violation.
 
-use super::analysis::Analysis;
+use super::analysis::FailureAnalysis;
 use super::format::{TEXT_MAX, seconds, shorten};
-use super::{Source, Step};
+use super::{FailureStep, StepSource};
 use crate::host::Node;
-use crate::machine::{Event, Machine, Stimulus};
+use crate::machine::{Event, InvocationCause, Machine};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -15,7 +15,10 @@ const LINES_MAX: usize = 10;
 /// requests that the violation names take precedence, and then lines of the nodes that it involves.
 ///
 /// Empty if `steps` already shows every line.
-pub(in crate::campaign) fn log<M: Machine>(run: &Analysis<'_, M>, steps: &[Step]) -> (Vec<String>, usize) {
+pub(in crate::campaign) fn log<M: Machine>(
+    run: &FailureAnalysis<'_, M>,
+    steps: &[FailureStep],
+) -> (Vec<String>, usize) {
     let requests = &run.violation.requests;
     let operations = run.outcome.history.operations();
     let asked = operations.iter().filter(|operation| requests.contains(&operation.id));
@@ -26,14 +29,14 @@ pub(in crate::campaign) fn log<M: Machine>(run: &Analysis<'_, M>, steps: &[Step]
     for (index, call) in run.outcome.invocations.iter().enumerate().filter(|(_, call)| call.at <= run.seen_at)
     {
         let is_evidence = answering.contains(&index)
-            || matches!(call.stimulus, Stimulus::Request(id) if requests.contains(&id))
+            || matches!(call.stimulus, InvocationCause::Request(id) if requests.contains(&id))
             || run.violating_invocation() == Some(index);
         for (at, text) in &call.log {
             lines.push((is_evidence, nodes.contains(&call.node), (*at, lines.len()), call.node, text));
         }
     }
-    let is_log = |step: &&Step| match step.of {
-        Source::Record(index) => matches!(run.records[index].what, Event::Told { .. }),
+    let is_log = |step: &&FailureStep| match step.of {
+        StepSource::Record(index) => matches!(run.records[index].what, Event::Told { .. }),
         _ => false,
     };
     let total = lines.len();

@@ -1,12 +1,12 @@
 //! Relates the data that a power loss undid to the outputs that depended on that data.
 
-use super::analysis::Analysis;
+use super::analysis::FailureAnalysis;
 use crate::disk::DataLoss;
-use crate::fault::{Label, PointKind};
+use crate::fault::{InlineLabel, PointKind};
 use crate::machine::{Event, Machine, RequestId};
 
 /// The unsynced disk changes that a crash undid. `down` is the index of the crash's history record.
-fn losses<'a, M: Machine>(run: &Analysis<'a, M>, down: usize) -> Vec<&'a DataLoss> {
+fn losses<'a, M: Machine>(run: &FailureAnalysis<'a, M>, down: usize) -> Vec<&'a DataLoss> {
     let losses = run.records[down + 1..].iter().map_while(|record| match &record.what {
         Event::DataLost { loss, .. } => Some(loss),
         _ => None,
@@ -16,7 +16,7 @@ fn losses<'a, M: Machine>(run: &Analysis<'a, M>, down: usize) -> Vec<&'a DataLos
 
 /// Describes the disk changes that the crash in record `down` undid, as a phrase to follow "the power loss".
 /// `None` if the crash undid nothing.
-pub(super) fn describe<M: Machine>(run: &Analysis<'_, M>, down: usize) -> Option<String> {
+pub(super) fn describe<M: Machine>(run: &FailureAnalysis<'_, M>, down: usize) -> Option<String> {
     let losses = losses(run, down);
     // Omit a file's lost creation if its rename was lost too: for a temporary file, only the rename matters.
     let is_renamed =
@@ -34,7 +34,7 @@ pub(super) fn describe<M: Machine>(run: &Analysis<'_, M>, down: usize) -> Option
 /// Finds the last message or answer that depended on a disk change which the crash in record `down` undid,
 /// and returns its index in the trace. An output depends on a change if the same call into the node made
 /// both.
-pub(super) fn premature_output<M: Machine>(run: &Analysis<'_, M>, down: usize) -> Option<usize> {
+pub(super) fn premature_output<M: Machine>(run: &FailureAnalysis<'_, M>, down: usize) -> Option<usize> {
     let (Event::Down { node, .. }, crashed_at) = (&run.records[down].what, run.records[down].at) else {
         return None;
     };
@@ -43,7 +43,7 @@ pub(super) fn premature_output<M: Machine>(run: &Analysis<'_, M>, down: usize) -
             DataLoss::Write { file, .. } | DataLoss::Create { file } => (PointKind::DiskWrite, file),
             DataLoss::Rename { from: file, .. } | DataLoss::Remove { file } => (PointKind::DiskRename, file),
         };
-        let label = Label::of_file(file);
+        let label = InlineLabel::of_file(file);
         let mut changes = run.outcome.points.iter().filter(|(at, point)| {
             *at <= crashed_at && (point.node, point.kind, point.label) == (*node, kind, label)
         });

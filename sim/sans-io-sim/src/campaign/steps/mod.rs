@@ -8,29 +8,29 @@ mod losses;
 mod relevance;
 mod trigger;
 
-pub(super) use analysis::{Analysis, disk_event};
+pub(super) use analysis::{FailureAnalysis, disk_event};
 pub(super) use cause::cause;
 pub(super) use log::log;
 pub(super) use trigger::fired;
 
-use crate::machine::{Event, Machine, RequestId, Stimulus};
+use crate::machine::{Event, InvocationCause, Machine, RequestId};
 use crate::time::Instant;
-use relevance::Candidate;
+use relevance::CandidateEvent;
 use std::fmt;
 
 /// An event on the way to a failure.
 #[derive(Clone, Debug)]
-pub(super) struct Step {
+pub(super) struct FailureStep {
     pub(super) at: Instant,
     pub(super) text: String,
     /// The state of the node after the step, or the fields that changed. May be empty.
     pub(super) detail: String,
-    pub(super) of: Source,
+    pub(super) of: StepSource,
 }
 
 /// The event of the run that a line of the failure report describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum StepSource {
     /// The record at this index of the history.
     Record(usize),
     /// The sending or the handling of the message with this number.
@@ -41,14 +41,14 @@ pub(super) enum Source {
     Node,
 }
 
-impl fmt::Display for Step {
+impl fmt::Display for FailureStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:>9}  {}", format::seconds(self.at), self.text)
     }
 }
 
 /// The most relevant steps in the order of time, and the number of events that are left out.
-pub(super) fn of<M: Machine>(run: &Analysis<'_, M>) -> (Vec<Step>, usize) {
+pub(super) fn of<M: Machine>(run: &FailureAnalysis<'_, M>) -> (Vec<FailureStep>, usize) {
     let (chosen, hidden) = relevance::choose(run);
     let mut steps: Vec<_> =
         chosen.iter().map(|candidate| (step(run, *candidate), order(run, *candidate))).collect();
@@ -58,20 +58,20 @@ pub(super) fn of<M: Machine>(run: &Analysis<'_, M>) -> (Vec<Step>, usize) {
 
 /// The sort key for simultaneous events in a report: a node's input comes first, then the disk operations and
 /// messages that it caused, then the history records that it caused.
-fn order<M: Machine>(run: &Analysis<'_, M>, candidate: Candidate) -> (usize, usize, usize) {
+fn order<M: Machine>(run: &FailureAnalysis<'_, M>, candidate: CandidateEvent) -> (usize, usize, usize) {
     let position = |index: usize| run.outcome.invocations[index].history_len;
     match candidate {
-        Candidate::Invocation(index) => (position(index), index, 0),
-        Candidate::Trace(index) => {
+        CandidateEvent::Invocation(index) => (position(index), index, 0),
+        CandidateEvent::Trace(index) => {
             run.invocation_of_trace(index).map_or((0, 0, index), |call| (position(call), call, index + 1))
         }
-        Candidate::Record(index) => (index, usize::MAX, 0),
+        CandidateEvent::Record(index) => (index, usize::MAX, 0),
     }
 }
 
-fn step<M: Machine>(run: &Analysis<'_, M>, candidate: Candidate) -> Step {
+fn step<M: Machine>(run: &FailureAnalysis<'_, M>, candidate: CandidateEvent) -> FailureStep {
     match candidate {
-        Candidate::Record(index) => {
+        CandidateEvent::Record(index) => {
             let invocation = run.invocation_of_record(index);
             let detail = match run.records[index].what {
                 Event::Up { .. } => invocation.map(|open| run.changes(open)),
@@ -86,30 +86,35 @@ fn step<M: Machine>(run: &Analysis<'_, M>, candidate: Candidate) -> Step {
                 _ => None,
             };
             let (at, text) = (run.records[index].at, text.unwrap_or_else(|| run.describe_record(index)));
-            Step { at, text, detail: detail.unwrap_or_default(), of: Source::Record(index) }
+            FailureStep { at, text, detail: detail.unwrap_or_default(), of: StepSource::Record(index) }
         }
-        Candidate::Invocation(index) => {
+        CandidateEvent::Invocation(index) => {
             let invocation = &run.outcome.invocations[index];
             let of = match invocation.stimulus {
-                Stimulus::Message(number) => Source::Message(number),
-                _ => Source::Node,
+                InvocationCause::Message(number) => StepSource::Message(number),
+                _ => StepSource::Node,
             };
-            Step { at: invocation.at, text: run.describe_invocation(index), detail: run.changes(index), of }
+            FailureStep {
+                at: invocation.at,
+                text: run.describe_invocation(index),
+                detail: run.changes(index),
+                of,
+            }
         }
-        Candidate::Trace(index) => {
+        CandidateEvent::Trace(index) => {
             let event = &run.outcome.trace[index];
             let (node, text) = (event.numbers[0], String::from_utf8_lossy(&event.bytes));
             let text = format::shorten(&text, format::TEXT_MAX);
             let (text, of) = match (event.kind, &event.numbers[..]) {
                 ("send", [_, to, number]) => {
-                    (format!("node {node} sends to node {to}: {text}"), Source::Message(*number))
+                    (format!("node {node} sends to node {to}: {text}"), StepSource::Message(*number))
                 }
                 ("answer", [_, id]) => {
-                    (format!("node {node} answers {}: {text}", RequestId(*id as u32)), Source::Node)
+                    (format!("node {node} answers {}: {text}", RequestId(*id as u32)), StepSource::Node)
                 }
-                _ => (format!("node {node} {}", disk_event(event).unwrap_or(text)), Source::Sync),
+                _ => (format!("node {node} {}", disk_event(event).unwrap_or(text)), StepSource::Sync),
             };
-            Step { at: event.at, text, detail: String::new(), of }
+            FailureStep { at: event.at, text, detail: String::new(), of }
         }
     }
 }

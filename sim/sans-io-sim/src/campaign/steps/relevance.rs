@@ -4,10 +4,10 @@
 //! the faults and their effects, the requests that the violation names, the changes of leadership, and the
 //! chains of messages that led to these events.
 
-use super::analysis::{Analysis, lasts, numbers};
+use super::analysis::{FailureAnalysis, lasts, numbers};
 use super::losses;
-use crate::fault::Label;
-use crate::machine::{Event, Machine, Stimulus};
+use crate::fault::InlineLabel;
+use crate::machine::{Event, InvocationCause, Machine};
 use crate::world::StopReason;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,7 +36,7 @@ const DECAY: i32 = 12;
 
 /// An event of the run that the failure report may list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Candidate {
+pub(super) enum CandidateEvent {
     /// The record at this index of the history.
     Record(usize),
     /// The call into a node with this index in the run's `invocations`.
@@ -46,8 +46,8 @@ pub(super) enum Candidate {
 }
 
 /// The events to show, and the number of events that are left out.
-pub(super) fn choose<M: Machine>(run: &Analysis<'_, M>) -> (Vec<Candidate>, usize) {
-    let mut scores = Scores { run, scores: BTreeMap::new() };
+pub(super) fn choose<M: Machine>(run: &FailureAnalysis<'_, M>) -> (Vec<CandidateEvent>, usize) {
+    let mut scores = RelevanceScores { run, scores: BTreeMap::new() };
     scores.records();
     scores.disks();
     let total = scores.scores.len();
@@ -59,7 +59,7 @@ pub(super) fn choose<M: Machine>(run: &Analysis<'_, M>) -> (Vec<Candidate>, usiz
     scores.mentions();
     scores.last_inputs();
     scores.packets_of_call();
-    let mut ranked: Vec<(Candidate, i32)> =
+    let mut ranked: Vec<(CandidateEvent, i32)> =
         scores.scores.into_iter().filter(|it| it.1 >= THRESHOLD).collect();
     ranked.sort_by_key(|(candidate, score)| Reverse((*score, *candidate)));
     let required = ranked.partition_point(|(_, score)| *score >= REQUIRED);
@@ -68,16 +68,16 @@ pub(super) fn choose<M: Machine>(run: &Analysis<'_, M>) -> (Vec<Candidate>, usiz
     (ranked.into_iter().map(|(candidate, _)| candidate).collect(), hidden)
 }
 
-struct Scores<'a, M: Machine> {
-    run: &'a Analysis<'a, M>,
-    scores: BTreeMap<Candidate, i32>,
+struct RelevanceScores<'a, M: Machine> {
+    run: &'a FailureAnalysis<'a, M>,
+    scores: BTreeMap<CandidateEvent, i32>,
 }
 
 /// Counts events by kind and lowers the score of each repeat, so that one kind does not fill the report.
 #[derive(Default)]
-struct Series(BTreeMap<String, i32>);
+struct RepeatPenalty(BTreeMap<String, i32>);
 
-impl Series {
+impl RepeatPenalty {
     fn decayed(&mut self, score: i32, kind: impl Into<String>) -> i32 {
         let count = self.0.entry(kind.into()).or_default();
         *count += 1;
@@ -85,8 +85,8 @@ impl Series {
     }
 }
 
-impl<M: Machine> Scores<'_, M> {
-    fn raise(&mut self, candidate: Candidate, score: i32) {
+impl<M: Machine> RelevanceScores<'_, M> {
+    fn raise(&mut self, candidate: CandidateEvent, score: i32) {
         let known = self.scores.entry(candidate).or_insert(score);
         *known = score.max(*known);
     }
@@ -98,14 +98,14 @@ impl<M: Machine> Scores<'_, M> {
             && let Some(message) = self.run.handled(index)
         {
             let bonus = if self.run.notable_delay(index).is_some() { 2 * DECAY } else { 0 };
-            self.raise(Candidate::Invocation(index), score + bonus);
+            self.raise(CandidateEvent::Invocation(index), score + bonus);
             (index, score) = (message.sent_by, score - 2 * DECAY);
         }
     }
 
     /// Raises the relevance score of a history record, and of the chain of messages that led to it.
     fn record_with_chain(&mut self, index: usize, score: i32) {
-        self.raise(Candidate::Record(index), score);
+        self.raise(CandidateEvent::Record(index), score);
         if let Some(invocation) = self.run.invocation_of_record(index) {
             self.chain(invocation, score - DECAY);
         }
@@ -113,7 +113,7 @@ impl<M: Machine> Scores<'_, M> {
 
     /// Gives each history record a relevance score, starting with the latest.
     fn records(&mut self) {
-        let (run, mut series) = (self.run, Series::default());
+        let (run, mut series) = (self.run, RepeatPenalty::default());
         let named = &run.violation.requests;
         let faults = run.records.iter().filter_map(|record| match &record.what {
             Event::FaultBegan { id, fault } => Some((*id, fault)),
@@ -176,16 +176,16 @@ impl<M: Machine> Scores<'_, M> {
                 Event::Role { .. } | Event::Applied { .. } if record.at.as_nanos() > 0 => 0,
                 _ => continue,
             };
-            self.raise(Candidate::Record(index), score);
+            self.raise(CandidateEvent::Record(index), score);
         }
     }
 
-    /// Raises the relevance score of the call at `index` if it handled a message. Unlike [`Scores::chain`],
-    /// does not follow the earlier messages that led to it.
+    /// Raises the relevance score of the call at `index` if it handled a message. Unlike
+    /// [`RelevanceScores::chain`], does not follow the earlier messages that led to it.
     fn raise_handling(&mut self, index: usize, score: i32) {
         if self.run.handled(index).is_some() {
             let bonus = if self.run.notable_delay(index).is_some() { 2 * DECAY } else { 0 };
-            self.raise(Candidate::Invocation(index), score + bonus);
+            self.raise(CandidateEvent::Invocation(index), score + bonus);
         }
     }
 
@@ -196,12 +196,12 @@ impl<M: Machine> Scores<'_, M> {
         let own = run.invocations_of(invocations[call].node);
         let previous = own[..own.partition_point(|other| *other < call)].last();
         let role = previous.and_then(|previous| Some(invocations[*previous].state.as_ref()?.0));
-        invocations[call].stimulus != Stimulus::Open && role.is_some() && role == run.top_role
+        invocations[call].stimulus != InvocationCause::Open && role.is_some() && role == run.top_role
     }
 
     /// Gives relevance scores to sent messages, syncs, disk errors, and outputs that depended on lost data.
     fn disks(&mut self) {
-        let (run, mut series) = (self.run, Series::default());
+        let (run, mut series) = (self.run, RepeatPenalty::default());
         for (index, event) in
             run.outcome.trace.iter().enumerate().filter(|(_, event)| event.at <= run.seen_at)
         {
@@ -212,10 +212,10 @@ impl<M: Machine> Scores<'_, M> {
                 ("send" | "synced", _) => 0,
                 _ => continue,
             };
-            self.raise(Candidate::Trace(index), score);
+            self.raise(CandidateEvent::Trace(index), score);
         }
         for output in (0..run.records.len()).filter_map(|index| losses::premature_output(run, index)) {
-            self.raise(Candidate::Trace(output), EFFECT);
+            self.raise(CandidateEvent::Trace(output), EFFECT);
         }
     }
 
@@ -227,14 +227,14 @@ impl<M: Machine> Scores<'_, M> {
                 self.chain(*invocation, EFFECT - rank * DECAY);
             }
             for (_, index) in run.applied_indexes(*id).into_iter().take(3) {
-                self.raise(Candidate::Record(index), EFFECT);
+                self.raise(CandidateEvent::Record(index), EFFECT);
             }
         }
         for index in run.divergence().into_iter().flatten().chain(run.quoted_logs()) {
             self.record_with_chain(index, EVIDENCE);
         }
         if let Some(last) = run.violating_invocation() {
-            self.raise(Candidate::Invocation(last), EVIDENCE);
+            self.raise(CandidateEvent::Invocation(last), EVIDENCE);
             self.chain(last, EVIDENCE);
         } else if run.outcome.finding.is_some() && run.divergence().is_none() {
             // The cluster is probably stuck, so show the last message on each link to reveal what it keeps
@@ -242,7 +242,7 @@ impl<M: Machine> Scores<'_, M> {
             let mut links = BTreeSet::new();
             for index in (0..run.outcome.invocations.len()).rev() {
                 if run.handled(index).is_some_and(|message| links.insert((message.from, message.to))) {
-                    self.raise(Candidate::Invocation(index), CONTEXT);
+                    self.raise(CandidateEvent::Invocation(index), CONTEXT);
                 }
             }
         }
@@ -262,7 +262,7 @@ impl<M: Machine> Scores<'_, M> {
     /// Raises the relevance of messages that contain a long number, probably an identifier, from the
     /// violation's text. Retransmissions are ignored.
     fn mentions(&mut self) {
-        let (run, mut series, mut seen) = (self.run, Series::default(), BTreeSet::new());
+        let (run, mut series, mut seen) = (self.run, RepeatPenalty::default(), BTreeSet::new());
         let mut identifiers = numbers(&run.violation.message);
         identifiers.retain(|number| number.len() >= IDENTIFIER_DIGITS_MIN);
         for message in run.messages.values().filter(|message| message.sent_at <= run.seen_at) {
@@ -270,7 +270,7 @@ impl<M: Machine> Scores<'_, M> {
                 && numbers(&message.text).iter().any(|number| identifiers.contains(number))
                 && seen.insert((message.from, message.to, &message.text))
             {
-                self.raise(Candidate::Invocation(index), series.decayed(4 * CONTEXT, "mention") / 4);
+                self.raise(CandidateEvent::Invocation(index), series.decayed(4 * CONTEXT, "mention") / 4);
             }
         }
     }
@@ -283,7 +283,7 @@ impl<M: Machine> Scores<'_, M> {
             return;
         };
         let invocations = run.outcome.invocations.iter().enumerate();
-        let during = invocations.skip_while(|(_, it)| it.stimulus != Stimulus::Request(*id));
+        let during = invocations.skip_while(|(_, it)| it.stimulus != InvocationCause::Request(*id));
         for (index, _) in during.take_while(|(_, it)| it.at <= run.seen_at) {
             self.raise_handling(index, THRESHOLD);
         }
@@ -300,12 +300,14 @@ impl<M: Machine> Scores<'_, M> {
                 continue;
             }
             let own = run.invocations_of(node).iter().copied().rev().skip_while(|call| *call > last);
-            let process = own.take_while(|call| run.outcome.invocations[*call].stimulus != Stimulus::Open);
+            let process =
+                own.take_while(|call| run.outcome.invocations[*call].stimulus != InvocationCause::Open);
             let mut kinds = BTreeSet::new();
-            let distinct = process
-                .filter(|call| run.handled(*call).is_some_and(|it| kinds.insert(Label::of_debug(&it.text))));
+            let distinct = process.filter(|call| {
+                run.handled(*call).is_some_and(|it| kinds.insert(InlineLabel::of_debug(&it.text)))
+            });
             for (rank, call) in (0..3).zip(distinct) {
-                self.raise(Candidate::Invocation(call), CONTEXT - rank * DECAY);
+                self.raise(CandidateEvent::Invocation(call), CONTEXT - rank * DECAY);
             }
         }
     }
@@ -313,11 +315,11 @@ impl<M: Machine> Scores<'_, M> {
     /// Raises the relevance of inputs that changed a node's state, especially recent ones and delayed
     /// messages.
     fn state_changes(&mut self) {
-        let (run, mut series) = (self.run, Series::default());
+        let (run, mut series) = (self.run, RepeatPenalty::default());
         for (index, invocation) in run.outcome.invocations.iter().enumerate().rev() {
             let (old, new) = run.fields_around(index);
             if invocation.at > run.seen_at
-                || invocation.stimulus == Stimulus::Open
+                || invocation.stimulus == InvocationCause::Open
                 || old == new
                 || new.is_none()
             {
@@ -328,7 +330,7 @@ impl<M: Machine> Scores<'_, M> {
                 None => series.decayed(2 * BACKGROUND, "change") / 2,
             };
             if score >= THRESHOLD {
-                self.raise(Candidate::Invocation(index), score);
+                self.raise(CandidateEvent::Invocation(index), score);
             }
         }
     }

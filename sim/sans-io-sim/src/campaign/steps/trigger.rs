@@ -1,18 +1,18 @@
 //! Locates and describes the injection points at which faults were triggered.
 
 use super::format::duration;
-use crate::fault::{Fault, Point, PointKind, PointTrigger};
+use crate::fault::{Fault, FaultPoint, PointKind, PointTrigger};
 use crate::time::Instant;
 
 /// The index of the injection point in `points` at which the fault's `trigger` fired.
-pub(in crate::campaign) fn fired(trigger: &PointTrigger, points: &[(Instant, Point)]) -> Option<usize> {
+pub(in crate::campaign) fn fired(trigger: &PointTrigger, points: &[(Instant, FaultPoint)]) -> Option<usize> {
     let mut matching = (0..points.len()).filter(|index| trigger.matches(points[*index].0, &points[*index].1));
     matching.nth(trigger.skip as usize)
 }
 
 /// Describes when a fault was triggered, as in `just before node 1 syncs 'log'`. The target nodes of `fault`
 /// must already be resolved.
-pub(super) fn describe(trigger: &PointTrigger, fault: &Fault, point: &Point) -> String {
+pub(super) fn describe(trigger: &PointTrigger, fault: &Fault, point: &FaultPoint) -> String {
     let interrupts = fault.effects().down.is_some() && fault.node() == Some(point.node);
     let precedes = match point.kind {
         PointKind::Receive | PointKind::Request => true,
@@ -27,7 +27,7 @@ pub(super) fn describe(trigger: &PointTrigger, fault: &Fault, point: &Point) -> 
 }
 
 /// Describes the timing of a crash at the injection point `point`, as in `just before node 1 syncs 'log'`.
-pub(super) fn interruption(point: &Point) -> String {
+pub(super) fn interruption(point: &FaultPoint) -> String {
     match point.kind {
         PointKind::DiskWrite => format!("while {}, which can leave a partial write", event(point)),
         PointKind::Send | PointKind::Answer | PointKind::Marker => format!("right after {}", event(point)),
@@ -35,8 +35,8 @@ pub(super) fn interruption(point: &Point) -> String {
     }
 }
 
-fn event(point: &Point) -> String {
-    let Point { kind, label, node, peer } = *point;
+fn event(point: &FaultPoint) -> String {
+    let FaultPoint { kind, label, node, peer } = *point;
     let or = |default: &'static str| if label.as_str().is_empty() { default } else { label.as_str() };
     let peer = peer.map_or_else(|| "a peer".to_owned(), |peer| format!("node {peer}"));
     match kind {

@@ -1,12 +1,12 @@
 //! Merges the pushes for many sessions of one gateway, so that each message crosses the link once.
 
 use super::{Frame, PUSH_BYTES};
-use crate::base::ids::{Offset, Position, ShardId};
+use crate::base::ids::{Offset, QueuePos, ShardId};
 use crate::base::time::WallTime;
-use crate::gateway::outbound::queue_cache::Pushed;
+use crate::gateway::outbound::queue_cache::PushedItem;
 use crate::message::Message;
-use crate::shard::Attachment;
-use crate::shard::queue::Slot;
+use crate::shard::FencingToken;
+use crate::shard::queue::QueueSlot;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -35,10 +35,10 @@ impl fmt::Debug for SharedMessage {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct QueueRange {
-    session: Attachment,
-    first: Position,
-    end: Position,
-    slots: Vec<Slot>,
+    session: FencingToken,
+    first: QueuePos,
+    end: QueuePos,
+    slots: Vec<QueueSlot>,
 }
 
 impl PushBatch {
@@ -60,12 +60,12 @@ impl PushBatch {
                 break;
             }
             let slots = items.iter().map(|item| match item {
-                Pushed::Message { queued, message } => {
+                PushedItem::Message { queued, message } => {
                     batch.messages.insert(queued.offset, SharedMessage(message.clone()));
-                    Slot::Waiting(queued.clone())
+                    QueueSlot::Waiting(queued.clone())
                 }
-                Pushed::Release => Slot::Received,
-                Pushed::Done => Slot::Done,
+                PushedItem::Release => QueueSlot::Received,
+                PushedItem::Done => QueueSlot::Done,
             });
             let range = QueueRange { session: *session, first: *first, end: *end, slots: slots.collect() };
             batch.queues.push(range);
@@ -77,8 +77,8 @@ impl PushBatch {
         self.shard
     }
 
-    fn added_bytes(&self, item: &Pushed) -> u64 {
-        let Pushed::Message { queued, message } = item else { return ITEM_BYTES };
+    fn added_bytes(&self, item: &PushedItem) -> u64 {
+        let PushedItem::Message { queued, message } = item else { return ITEM_BYTES };
         let group = queued.group.as_ref().map_or(0, |group| group.as_str().len() as u64);
         ITEM_BYTES + group + if self.messages.contains_key(&queued.offset) { 0 } else { message.size() }
     }
@@ -87,11 +87,11 @@ impl PushBatch {
     pub(crate) fn split(self) -> Option<Vec<Frame>> {
         let PushBatch { shard, wall, messages, queues } = self;
         let item = |slot| match slot {
-            Slot::Waiting(queued) => {
-                Some(Pushed::Message { message: messages.get(&queued.offset)?.0.clone(), queued })
+            QueueSlot::Waiting(queued) => {
+                Some(PushedItem::Message { message: messages.get(&queued.offset)?.0.clone(), queued })
             }
-            Slot::Received => Some(Pushed::Release),
-            Slot::Done => Some(Pushed::Done),
+            QueueSlot::Received => Some(PushedItem::Release),
+            QueueSlot::Done => Some(PushedItem::Done),
         };
         let frame = |QueueRange { session, first, end, slots }| {
             Some(Frame::Push {

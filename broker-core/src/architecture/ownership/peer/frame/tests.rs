@@ -1,35 +1,35 @@
 use super::{
-    AnswerCondition, Attachment, Bytes, Claim, DiskStatus, FeatureLevel, FeatureLevels, Frame, GatewayId,
-    Introduction, Message, NodeId, Op, Owner, Position, Pushed, Qos0Sequence, Rc, ShardId, Status,
-    UnloggedCandidate, UnloggedMessage, UnloggedPublishId, Verdict,
+    AckCondition, ApplyResult, Bytes, DiskStatus, FeatureLevel, FeatureLevels, FencingToken, Frame,
+    GatewayId, Message, NodeId, Op, Owner, OwnerClaim, PeerHello, PeerStatus, PushedItem, Qos0Sequence,
+    QueuePos, Rc, ShardId, UnloggedMessage, UnloggedPublishId, UnloggedPublishItem,
 };
 use crate::base::format::tests::{check_golden_bytes, check_golden_nested};
-use crate::base::ids::{Epoch, Incarnation, Term};
+use crate::base::ids::{SessionEpoch, SessionId, Term};
 use crate::base::time::WallTime;
 use crate::codec::packet::{PublishProperties, QoS};
-use crate::membership::{Change, Refusal, ReplicaCountError};
-use crate::replication::configuration::Configuration;
+use crate::membership::{MemberChange, Refusal, ReplicaCountError};
+use crate::replication::configuration::RaftConfig;
 use crate::shard::tests::attach_as;
 use crate::topic::TopicName;
 
 const SHARD: ShardId = ShardId(9);
-const GATEWAY: GatewayId = GatewayId { node: NodeId(2), life: 300, generation: 2 };
+const GATEWAY: GatewayId = GatewayId { node: NodeId(2), boot_epoch: 300, generation: 2 };
 
 fn request(op: Op) -> Frame {
     let wall = WallTime::from_millis(1_797_000_000_000);
     Frame::Request { shard: SHARD, gateway: GATEWAY, sequence: 1_000, answered: 999, wall, op }
 }
 
-fn introduction(levels: FeatureLevels) -> Frame {
-    Frame::Introduction(Introduction { folder: 77, life: 3, start: 5 }, levels)
+fn hello(levels: FeatureLevels) -> Frame {
+    Frame::Hello(PeerHello { folder: 77, boot_epoch: 3, start: 5 }, levels)
 }
 
 #[test]
 fn frame_encodings_are_stable() {
     let (shard, gateway) = (SHARD, GATEWAY);
     let user = Owner::User("alice".into());
-    let answer = Verdict::NotOwner { owner: user.clone() };
-    let claim = Claim { user: user.clone(), takes_anonymous: false };
+    let answer = ApplyResult::NotOwner { owner: user.clone() };
+    let claim = OwnerClaim { user: user.clone(), takes_anonymous: false };
     let client_id = || "sensor 1".into();
     let wall = WallTime::from_millis(1_797_000_000_000);
     let message = Rc::new(Message {
@@ -41,29 +41,29 @@ fn frame_encodings_are_stable() {
         publisher: "sensor 2".into(),
         expires_at: None,
     });
-    let session = Attachment { incarnation: Incarnation(7), epoch: Epoch(3) };
+    let session = FencingToken { session_id: SessionId(7), epoch: SessionEpoch(3) };
     let unlogged_id = UnloggedPublishId { gateway, number: 300 };
     let messages = vec![UnloggedMessage { from: 0, number: 300, message: message.clone() }];
-    let position = Position(7);
-    let provided = Some(AnswerCondition { term: Term(2), votes: true });
-    let publishes = vec![UnloggedCandidate { session, message: message.clone() }];
-    let voters = Configuration::of(&[NodeId(1), NodeId(2), NodeId(3)]);
-    let push = Frame::VolatilePushFrom {
+    let position = QueuePos(7);
+    let provided = Some(AckCondition { term: Term(2), votes: true });
+    let publishes = vec![UnloggedPublishItem { session, message: message.clone() }];
+    let voters = RaftConfig::of(&[NodeId(1), NodeId(2), NodeId(3)]);
+    let push = Frame::Qos0PushFrom {
         publisher: session,
         shard,
-        place: Qos0Sequence { term: Term(2), number: 300 },
+        sequence: Qos0Sequence { term: Term(2), number: 300 },
         wall,
         message: message.clone(),
         live: true,
         targets: Vec::new(),
     };
-    let volatile = Frame::VolatileInTerm { shard, term: Term(2), session, wall, message: message.clone() };
+    let volatile = Frame::Qos0PublishInTerm { shard, term: Term(2), session, wall, message: message.clone() };
     let query = Frame::SessionQueryInTerm { term: Term(2), client_id: client_id(), claim };
     let new = [
         ("Request", request(attach_as("alice"))),
         ("Answer", Frame::Answer { shard, gateway, sequence: 7, verdict: answer }),
-        ("Introduction", introduction(FeatureLevels::of(FeatureLevel::OWNED_SESSIONS, FeatureLevel::FIRST))),
-        ("Cluster", Frame::EncodedDirectory(Bytes::from_static(b"directory"))),
+        ("Introduction", hello(FeatureLevels::of(FeatureLevel::OWNED_SESSIONS, FeatureLevel::FIRST))),
+        ("Cluster", Frame::EncodedMetadata(Bytes::from_static(b"directory"))),
         ("OutOfLevel", Frame::UnsupportedLevel(FeatureLevel::OWNED_SESSIONS)),
         ("SessionIsTo", Frame::UserSessionResponse { shard, client_id: client_id(), user, last: None }),
         ("Pass", Frame::UnloggedPublish { shard, gateway, wall, answered: 4, first: 300, publishes }),
@@ -83,7 +83,7 @@ fn frame_encodings_are_stable() {
                 votes: false,
             },
         ),
-        ("HubPushAgain", Frame::HubPushRetry { shard, gateway, wall, position, message, unlogged_id }),
+        ("HubPushAgain", Frame::CleanPushRetry { shard, gateway, wall, position, message, unlogged_id }),
         ("Vouch", Frame::DelegateAnswer { shard, term: Term(2), upto: 300, gateway, numbers: vec![4, 300] }),
         ("NotVouched", Frame::DelegationDeclined { shard, term: Term(2), gateway, numbers: vec![4, 300] }),
         (
@@ -92,7 +92,7 @@ fn frame_encodings_are_stable() {
         ),
         ("Identity", Frame::Identity(Some(crate::membership::identity::ClusterId::Founded(300)))),
         ("Identity", Frame::Identity(Some(crate::membership::identity::ClusterId::Upgraded(300)))),
-        ("Change", Frame::Change { request: 902, change: Change::Replicas(5) }),
+        ("Change", Frame::Change { request: 902, change: MemberChange::Replicas(5) }),
         (
             "Changed",
             Frame::Changed { request: 902, result: Err(Refusal::ReplicaCount(ReplicaCountError::Zero)) },
@@ -100,20 +100,20 @@ fn frame_encodings_are_stable() {
         ("Disk", Frame::Disk(DiskStatus { is_full: true, credit_bytes: 300, stalled: [(SHARD, 7)].into() })),
         (
             "Status",
-            Frame::Status(Status { linked: vec![NodeId(1), NodeId(2)], led: [(SHARD, voters)].into() }),
+            Frame::Status(PeerStatus { linked: vec![NodeId(1), NodeId(2)], led: [(SHARD, voters)].into() }),
         ),
         ("VolatilePushFrom", push),
         ("VolatileInTerm", volatile),
         ("AskSessionInTerm", query),
     ];
     check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
-    check_golden_nested::<Pushed>("Pushed", &[]);
+    check_golden_nested::<PushedItem>("Pushed", &[]);
 }
 
 #[test]
 fn an_introduction_without_levels_is_from_level_1_and_other_frames_have_no_suffix() {
     for levels in [FeatureLevels::default(), FeatureLevels::of(FeatureLevel::NEWEST, FeatureLevel::FIRST)] {
-        let frame = introduction(levels);
+        let frame = hello(levels);
         assert_eq!(Frame::decode(FeatureLevel::NEWEST, &frame.encode()), Ok(frame));
     }
     let mut longer = request(Op::Tick).encode().to_vec();
@@ -123,22 +123,22 @@ fn an_introduction_without_levels_is_from_level_1_and_other_frames_have_no_suffi
 
 #[test]
 fn encodings_of_batches_and_segments_are_stable() {
-    use super::{Position, PushBatch, SegmentFrame};
-    use crate::base::ids::{Index, Offset};
+    use super::{PushBatch, QueuePos, SegmentFrame};
+    use crate::base::ids::{LogIndex, Offset};
     use crate::wal::message_files::SegmentId;
 
     let push = |session| Frame::Push {
         shard: SHARD,
-        session: Attachment { incarnation: Incarnation(session), epoch: Epoch(1) },
+        session: FencingToken { session_id: SessionId(session), epoch: SessionEpoch(1) },
         wall: WallTime::from_millis(5),
-        first: Position(2),
-        end: Position(9),
-        items: vec![Pushed::Release],
+        first: QueuePos(2),
+        end: QueuePos(9),
+        items: vec![PushedItem::Release],
     };
     let id = SegmentId { shard: SHARD, first: Offset(3), len: 1, checksum: 7 };
     let segment = |frame| Frame::Segment(Box::new(frame));
     let new = [
-        ("Fetch", segment(SegmentFrame::Fetch(id, Index(4)))),
+        ("Fetch", segment(SegmentFrame::Fetch(id, LogIndex(4)))),
         ("File", segment(SegmentFrame::File(id, Bytes::from_static(b"x")))),
         ("Obsolete", segment(SegmentFrame::Obsolete(id))),
         ("Unavailable", segment(SegmentFrame::Unavailable(id))),
@@ -151,26 +151,26 @@ fn encodings_of_batches_and_segments_are_stable() {
 
 #[test]
 fn frames_of_level_4_are_stable() {
-    let session = Attachment { incarnation: Incarnation(7), epoch: Epoch(1) };
-    let verdict = Verdict::HubBusy { tail: Position(5_000), retained: 300 };
+    let session = FencingToken { session_id: SessionId(7), epoch: SessionEpoch(1) };
+    let verdict = ApplyResult::CleanBusy { tail: QueuePos(5_000), retained: 300 };
     let new = [
         ("DiskLatency", Frame::DiskLatency(super::DiskLatency { millis: 2_048, is_stalled: true })),
         ("HubBusy", Frame::Answer { shard: SHARD, gateway: GatewayId::default(), sequence: 2, verdict }),
-        ("FlushFeed", Frame::FlushFeed { shard: SHARD, session }),
-        ("FeedFlushed", Frame::FeedFlushed { shard: SHARD, session }),
+        ("FlushFeed", Frame::FlushStream { shard: SHARD, session }),
+        ("FeedFlushed", Frame::StreamFlushed { shard: SHARD, session }),
     ];
     check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
 }
 
 #[test]
 fn frames_of_retained_cursors_are_stable() {
-    let (session, end) = (Attachment { incarnation: Incarnation(7), epoch: Epoch(1) }, Position(300));
+    let (session, end) = (FencingToken { session_id: SessionId(7), epoch: SessionEpoch(1) }, QueuePos(300));
     let answer =
         |verdict| Frame::Answer { shard: SHARD, gateway: GatewayId::default(), sequence: 2, verdict };
     let new = [
         ("RetainedPending", Frame::RetainedPending { shard: SHARD, session, end }),
-        ("CursorOpened", answer(Verdict::CursorOpened { from: end })),
-        ("RetainedBatch", answer(Verdict::RetainedBatch { end, is_last: true })),
+        ("CursorOpened", answer(ApplyResult::CursorOpened { from: end })),
+        ("RetainedBatch", answer(ApplyResult::RetainedBatch { end, is_last: true })),
     ];
     check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
 }
@@ -178,7 +178,7 @@ fn frames_of_retained_cursors_are_stable() {
 #[test]
 fn frames_of_the_start_history_are_stable() {
     let new = [
-        ("StartQuery", Frame::StartQuery(Introduction { folder: 77, life: 3, start: 5 })),
+        ("StartQuery", Frame::StartQuery(PeerHello { folder: 77, boot_epoch: 3, start: 5 })),
         ("StartResponse", Frame::StartResponse { is_in_history: true }),
     ];
     check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);

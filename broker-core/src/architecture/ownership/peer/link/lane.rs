@@ -3,12 +3,12 @@
 use crate::architecture::ownership::peer::admin_frame::AdminFrame;
 use crate::architecture::ownership::peer::frame::{Frame, SegmentFrame};
 use crate::architecture::ownership::peer::link_frame::Lane;
-use crate::membership::{META, Placement};
+use crate::membership::{META, ShardMap};
 use crate::raft;
 
 impl Frame {
     /// The frame's lane. `None` for a control frame, which is small and overtakes all queued frames.
-    pub(super) fn lane(&self, placement: Placement) -> Option<Lane> {
+    pub(super) fn lane(&self, placement: ShardMap) -> Option<Lane> {
         Some(match self {
             Frame::Raft { shard, message } => return raft::is_ordered(message).then_some(Lane::Log(*shard)),
             Frame::Segment(frame) => {
@@ -17,16 +17,16 @@ impl Frame {
             Frame::Admin(frame) => match &**frame {
                 AdminFrame::ChangeSettings { .. }
                 | AdminFrame::Export { .. }
-                | AdminFrame::DirectoryRequest { .. } => Lane::ToLeader(META),
-                AdminFrame::SettingsChanged { .. } | AdminFrame::DirectoryUpdate(_) => Lane::FromLeader(META),
-                AdminFrame::Exchanges { session, .. } => Lane::FromLeader(session.incarnation.shard()),
+                | AdminFrame::MetadataRequest { .. } => Lane::ToLeader(META),
+                AdminFrame::SettingsChanged { .. } | AdminFrame::MetadataUpdate(_) => Lane::FromLeader(META),
+                AdminFrame::Exchanges { session, .. } => Lane::FromLeader(session.session_id.shard()),
                 AdminFrame::Exported { .. } => Lane::Files,
             },
             Frame::Request { shard, .. }
-            | Frame::Feed { shard, .. }
-            | Frame::FlushFeed { shard, .. }
-            | Frame::HubFeed { shard, .. }
-            | Frame::VolatileInTerm { shard, .. }
+            | Frame::StreamQueue { shard, .. }
+            | Frame::FlushStream { shard, .. }
+            | Frame::StreamCleanQueue { shard, .. }
+            | Frame::Qos0PublishInTerm { shard, .. }
             | Frame::Returned { shard, .. }
             | Frame::Expedite { shard }
             | Frame::Drained { shard, .. }
@@ -39,20 +39,20 @@ impl Frame {
             | Frame::Forward { to: shard, .. } => Lane::ToLeader(*shard),
             Frame::DeferrableAppend { shard, .. } => Lane::Log(*shard),
             Frame::SessionQueryInTerm { client_id, .. } => Lane::ToLeader(placement.session_shard(client_id)),
-            Frame::Yielded { session } => Lane::ToLeader(session.incarnation.shard()),
+            Frame::Yielded { session } => Lane::ToLeader(session.session_id.shard()),
             Frame::Change { .. } | Frame::Settled { .. } => Lane::ToLeader(META),
             // `LeaderAnnouncement` shares the lane of pushes, so that it cannot overtake the sender's pushes
             // of earlier terms. The gateway must still see those as stale, and drop them.
             Frame::LeaderAnnouncement { shard, .. }
             | Frame::Answer { shard, .. }
-            | Frame::FeedStart { shard, .. }
-            | Frame::FeedFlushed { shard, .. }
+            | Frame::StreamStart { shard, .. }
+            | Frame::StreamFlushed { shard, .. }
             | Frame::RetainedPending { shard, .. }
             | Frame::Push { shard, .. }
-            | Frame::HubPush { shard, .. }
-            | Frame::HubPushRetry { shard, .. }
-            | Frame::VolatilePush { shard, .. }
-            | Frame::VolatilePushFrom { shard, .. }
+            | Frame::CleanPush { shard, .. }
+            | Frame::CleanPushRetry { shard, .. }
+            | Frame::Qos0Push { shard, .. }
+            | Frame::Qos0PushFrom { shard, .. }
             | Frame::Recall { shard, .. }
             | Frame::Drain { shard, .. }
             | Frame::Superseded { shard, .. }
@@ -65,9 +65,9 @@ impl Frame {
             | Frame::Confirmed { to: shard, .. } => Lane::FromLeader(*shard),
             Frame::PushBatch(batch) => Lane::FromLeader(batch.shard()),
             Frame::Evicted { session } | Frame::Yield { session } => {
-                Lane::FromLeader(session.incarnation.shard())
+                Lane::FromLeader(session.session_id.shard())
             }
-            Frame::EncodedDirectory(_) | Frame::Changed { .. } => Lane::FromLeader(META),
+            Frame::EncodedMetadata(_) | Frame::Changed { .. } => Lane::FromLeader(META),
             Frame::Retired9(retired)
             | Frame::Retired17(retired)
             | Frame::Retired18(retired)
@@ -80,7 +80,7 @@ impl Frame {
             | Frame::Clocks(_)
             | Frame::Disk(_)
             | Frame::DiskLatency(_)
-            | Frame::Introduction(..)
+            | Frame::Hello(..)
             | Frame::StartQuery(_)
             | Frame::StartResponse { .. }
             | Frame::HandshakeRejected(_)

@@ -19,21 +19,21 @@ mod window;
 
 pub(crate) use slow_member::SlowMembers;
 
-use super::Peers;
+use super::PeerTable;
 use super::frame::{BadFrame, Frame};
 use super::link_frame::{Lane, LinkFrame};
-use crate::architecture::ownership::Ownership;
-use crate::base::format::Arena;
+use crate::architecture::ownership::OwnershipNode;
+use crate::base::format::ByteArena;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Duration, Instant};
-use crate::gateway::Turn;
-use crate::membership::Placement;
+use crate::gateway::LoopTurn;
+use crate::membership::ShardMap;
 use crate::raft;
 use bytes::Bytes;
-use reassembly::Reassembly;
+use reassembly::FrameReassembly;
 use sender::LinkSender;
 use std::collections::BTreeMap;
-use throughput::Throughput;
+use throughput::RelativeThroughput;
 
 /// The time that a follower gets to respond to entries or a snapshot piece after their arrival.
 const RESPONSE_GRACE: Duration = Duration::from_millis(400);
@@ -46,17 +46,17 @@ impl LinkFrame {
 
 /// The state of each link that has completed its handshake.
 #[derive(Debug, Default)]
-pub(crate) struct Links(BTreeMap<NodeId, Link>);
+pub(crate) struct PeerLinks(BTreeMap<NodeId, PeerLinkState>);
 
 #[derive(Debug, Default)]
-struct Link {
+struct PeerLinkState {
     sender: LinkSender,
-    arena: Arena,
-    reassembly: Reassembly,
-    throughput: Throughput,
+    arena: ByteArena,
+    reassembly: FrameReassembly,
+    throughput: RelativeThroughput,
 }
 
-impl Links {
+impl PeerLinks {
     pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
         self.0.remove(&peer);
     }
@@ -78,13 +78,13 @@ impl Links {
     }
 }
 
-impl Peers {
+impl PeerTable {
     /// Sends a frame to a linked peer.
-    pub(super) fn transmit(&mut self, to: NodeId, frame: &Frame, placement: Placement, turn: &mut Turn) {
+    pub(super) fn transmit(&mut self, to: NodeId, frame: &Frame, placement: ShardMap, turn: &mut LoopTurn) {
         let Some(lane) = frame.lane(placement) else {
             return self.piggyback.send(to, frame, turn);
         };
-        let (Link { sender, arena, .. }, now) = (self.links.0.entry(to).or_default(), turn.now());
+        let (PeerLinkState { sender, arena, .. }, now) = (self.links.0.entry(to).or_default(), turn.now());
         // Send `Evicted` ahead of the queue too. Lease renewals bypass the queue, so the lease would not
         // expire and close the connection in time. The queued copy is still needed, in case the answer to the
         // connection's attach is also queued.
@@ -98,7 +98,7 @@ impl Peers {
     }
 }
 
-impl Ownership {
+impl OwnershipNode {
     /// Handles a valid `Frame::Link`, and returns the encoded frame that it completes.
     ///
     /// # Errors
@@ -107,7 +107,7 @@ impl Ownership {
         &mut self,
         from: NodeId,
         frame: LinkFrame,
-        turn: &mut Turn,
+        turn: &mut LoopTurn,
     ) -> Result<Option<Bytes>, BadFrame> {
         let (link, now) = (self.peers.links.0.entry(from).or_default(), turn.now());
         let out = &mut |bytes| self.peers.piggyback.send_encoded(from, bytes, turn);
@@ -158,7 +158,7 @@ impl Ownership {
             .iter()
             .flat_map(|(peer, link)| link.sender.queued_logs().map(|id| (*peer, id)));
         let leads = |id| {
-            self.replicas.group(id).is_some_and(|group| matches!(group.role(), raft::Role::Leader { .. }))
+            self.replicas.group(id).is_some_and(|group| matches!(group.role(), raft::RaftRole::Leader { .. }))
         };
         for (peer, group) in queued.filter(|(_, id)| !leads(*id)).collect::<Vec<_>>() {
             self.peers.links.0.entry(peer).or_default().sender.discard_log(group);

@@ -11,9 +11,9 @@ const FRAME_BYTES_MAX: usize = PACKET_BYTES_MAX as usize + (32 << 20);
 
 /// The chunks of each lane's incomplete frame, and their total size.
 #[derive(Debug, Default)]
-pub(super) struct Reassembly(BTreeMap<Lane, (Vec<Bytes>, usize)>);
+pub(super) struct FrameReassembly(BTreeMap<Lane, (Vec<Bytes>, usize)>);
 
-impl Reassembly {
+impl FrameReassembly {
     /// Adds a chunk, and returns the frame that it completes.
     ///
     /// # Errors

@@ -9,12 +9,12 @@
 //! Equally slow links move no leadership. Nor does a single slow link whose ends blame each other.
 
 use super::LinkFrame;
-use crate::architecture::ownership::Ownership;
+use crate::architecture::ownership::OwnershipNode;
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
-use crate::raft::Role;
-use crate::view::health::Problem;
+use crate::raft::RaftRole;
+use crate::view::health::HealthProblem;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// For how many consecutive ticks entries must queue for a follower before it is reported as lagging.
@@ -28,7 +28,7 @@ const STEP_DOWN_AFTER: Duration = Duration::from_millis(1_500);
 
 #[derive(Debug, Default)]
 pub(crate) struct SlowMembers {
-    lags: BTreeMap<NodeId, Lag>,
+    lags: BTreeMap<NodeId, FollowerLag>,
     /// Until when a leader's report that this node lags (`Lagging`) is in effect.
     blamed_until: Instant,
     /// Until when this node counts as fast, because it has seen a follower lag behind its other links.
@@ -43,7 +43,7 @@ pub(crate) struct SlowMembers {
 /// The number of ticks in which entries queued for one follower, and in how many of them they also queued for
 /// a majority of the group.
 #[derive(Debug, Default)]
-struct Lag {
+struct FollowerLag {
     ticks: u32,
     shared_ticks: u32,
 }
@@ -63,8 +63,8 @@ impl SlowMembers {
     }
 
     /// A health problem to report for each member with slow links. `own` is this node.
-    pub(crate) fn problems(&self, own: NodeId) -> impl Iterator<Item = Problem> {
-        self.received.iter().copied().chain(self.is_slow().then_some(own)).map(Problem::slow_links)
+    pub(crate) fn problems(&self, own: NodeId) -> impl Iterator<Item = HealthProblem> {
+        self.received.iter().copied().chain(self.is_slow().then_some(own)).map(HealthProblem::slow_links)
     }
 
     pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
@@ -82,7 +82,7 @@ impl SlowMembers {
     }
 }
 
-impl Ownership {
+impl OwnershipNode {
     /// Called each tick. Reports lagging followers, and gives up leadership if this node is reported as
     /// lagging.
     pub(crate) fn check_link_lag(&mut self, ticks: u32, now: Instant, out: &mut Frames) {
@@ -109,7 +109,7 @@ impl Ownership {
         for (&to, link) in &self.peers.links.0 {
             let led = || {
                 let groups = link.sender.lagging_logs().filter_map(|group| self.replicas.group(group));
-                groups.filter(|group| matches!(group.role(), Role::Leader { .. }))
+                groups.filter(|group| matches!(group.role(), RaftRole::Leader { .. }))
             };
             let keeps_up = |voter| {
                 voter == self.node || (self.peers.is_up(voter) && !self.peers.links.has_backlog(voter))

@@ -1,8 +1,8 @@
-use super::{Bytes, Frame, Instant, Lane, LinkFrame, LinkSender, Reassembly, ShardId};
+use super::{Bytes, Frame, FrameReassembly, Instant, Lane, LinkFrame, LinkSender, ShardId};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format::tests::check_golden_bytes;
 use crate::base::rng::Rng;
-use crate::membership::Placement;
+use crate::membership::ShardMap;
 use std::collections::{BTreeMap, VecDeque};
 
 const LANES: [Lane; 4] =
@@ -10,14 +10,14 @@ const LANES: [Lane; 4] =
 
 /// A sender and its peer. The first byte of a test frame is the index of its lane, which no version byte is.
 #[derive(Default)]
-struct Pair {
+struct LinkPair {
     sender: LinkSender,
     wire: VecDeque<Bytes>,
-    reassembly: Reassembly,
+    reassembly: FrameReassembly,
     received: Vec<Bytes>,
 }
 
-impl Pair {
+impl LinkPair {
     fn send(&mut self, frame: &Bytes, is_unique: bool) {
         let out = &mut |bytes| self.wire.push_back(bytes);
         self.sender.send(LANES[usize::from(frame[0])], frame.clone(), is_unique, Instant::ZERO, out);
@@ -53,7 +53,7 @@ fn frames_arrive_whole_and_in_the_order_of_their_lane() {
         lanes
     };
     for seed in 0..20 {
-        let (mut rng, mut pair, mut sent) = (Rng::from_seed(seed), Pair::default(), Vec::new());
+        let (mut rng, mut pair, mut sent) = (Rng::from_seed(seed), LinkPair::default(), Vec::new());
         for _ in 0..40 {
             let bytes_max = *rng.pick(&[10, 20_000, 200_000]);
             sent.push(frame(rng.below(3) as u8, rng.between(1, bytes_max) as usize));
@@ -68,7 +68,7 @@ fn frames_arrive_whole_and_in_the_order_of_their_lane() {
 
 #[test]
 fn small_frame_overtakes_only_the_bulk_data_of_other_lanes() {
-    let (mut pair, frames) = (Pair::default(), [frame(0, 1 << 20), frame(0, 10), frame(1, 10)]);
+    let (mut pair, frames) = (LinkPair::default(), [frame(0, 1 << 20), frame(0, 10), frame(1, 10)]);
     frames.iter().for_each(|frame| pair.send(frame, false));
     assert!(pair.wire.iter().map(Bytes::len).sum::<usize>() < 65 << 10);
     assert!(pair.sender.was_in_transit(LANES[0], Instant::from_millis(1)));
@@ -78,7 +78,7 @@ fn small_frame_overtakes_only_the_bulk_data_of_other_lanes() {
 
 #[test]
 fn repeated_frame_is_dropped_only_while_its_original_is_queued() {
-    let (mut pair, file) = (Pair::default(), frame(3, 1 << 20));
+    let (mut pair, file) = (LinkPair::default(), frame(3, 1 << 20));
     for round in 1..=2 {
         pair.send(&file, true);
         pair.send(&file, true);
@@ -100,11 +100,11 @@ fn excessive_backlog_goes_to_the_driver() {
 
 #[test]
 fn oversized_frames_and_unknown_lanes_are_refused() {
-    let (mut reassembly, chunk) = (Reassembly::default(), frame(0, 1 << 20));
+    let (mut reassembly, chunk) = (FrameReassembly::default(), frame(0, 1 << 20));
     assert!(reassembly.add(Lane::Files, Bytes::new(), false).is_err());
     assert!((0..300).any(|_| reassembly.add(Lane::Files, chunk.clone(), false).is_err()));
-    assert!(Lane::Log(ShardId(3)).is_valid(Placement::new(4)));
-    assert!(!Lane::ToLeader(ShardId(4)).is_valid(Placement::new(4)));
+    assert!(Lane::Log(ShardId(3)).is_valid(ShardMap::new(4)));
+    assert!(!Lane::ToLeader(ShardId(4)).is_valid(ShardMap::new(4)));
 }
 
 #[test]

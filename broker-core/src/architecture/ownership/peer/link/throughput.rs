@@ -3,7 +3,7 @@
 //! A link without a backlog need not be faster than a saturated one, because it may just have less to carry.
 //! It is known to be faster only once it has delivered more in the same time.
 
-use super::Links;
+use super::PeerLinks;
 use crate::base::ids::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ const LEAD_WINDOWS: u64 = 6;
 
 /// How the other links compare with one link, since that link's backlog began.
 #[derive(Debug, Default)]
-pub(super) struct Throughput {
+pub(super) struct RelativeThroughput {
     /// The link's acknowledged bytes at the last tick.
     acked: u64,
     /// For each peer, the most bytes by which its link has delivered more, in any period up to the last tick.
@@ -21,7 +21,7 @@ pub(super) struct Throughput {
     faster: BTreeSet<NodeId>,
 }
 
-impl Throughput {
+impl RelativeThroughput {
     /// Whether the link to `peer` has proved to be faster than this link.
     pub(super) fn is_slower_than(&self, peer: NodeId) -> bool {
         self.faster.contains(&peer)
@@ -40,7 +40,7 @@ impl Throughput {
     }
 }
 
-impl Links {
+impl PeerLinks {
     /// Called each tick. Compares each link that has a backlog with the others.
     pub(super) fn compare_throughput(&mut self) {
         let mut delivered = BTreeMap::new();
@@ -54,7 +54,7 @@ impl Links {
             if link.sender.has_backlog() {
                 link.throughput.compare(peer, &delivered, window.burst_bytes());
             } else {
-                link.throughput = Throughput::default();
+                link.throughput = RelativeThroughput::default();
             }
             link.throughput.acked = window.acked();
         }
@@ -63,12 +63,12 @@ impl Links {
 
 #[cfg(test)]
 mod tests {
-    use super::{BTreeMap, NodeId, Throughput};
+    use super::{BTreeMap, NodeId, RelativeThroughput};
 
     /// Whether the link to node 2 proves faster than the saturated link to node 1, given the kilobytes that
     /// the two deliver in each tick.
     fn proves_faster(ticks: impl IntoIterator<Item = (u64, u64)>) -> bool {
-        let mut throughput = Throughput::default();
+        let mut throughput = RelativeThroughput::default();
         for (own, other) in ticks {
             let mut delivered = BTreeMap::new();
             delivered.insert(NodeId(1), own << 10);

@@ -1,17 +1,17 @@
-//! Clean-session subscriptions whose retained messages did not fit into a shard's hub queue.
+//! Clean-session subscriptions whose retained messages did not fit into a shard's clean-session queue.
 //!
 //! The gateway repeats them in batches, each after it has consumed the previous batch. A subscription takes
 //! effect, and is acknowledged, only with the request that succeeds.
 
-use crate::base::ids::Position;
-use crate::shard::hub::{RETAINED_WINDOW, SMALL_SUBSCRIPTION};
+use crate::base::ids::QueuePos;
+use crate::shard::clean_queue::{RETAINED_WINDOW, SMALL_SUBSCRIPTION};
 use crate::topic::TopicFilter;
 use std::collections::BTreeMap;
 
 #[derive(Debug)]
 pub(crate) struct DeferredSubscription {
     /// The SUBACK that waits for the subscription.
-    pub(crate) gather: u64,
+    pub(crate) multi_ack: u64,
     pub(crate) filter: TopicFilter,
     pub(crate) tag: u64,
     /// The number of retained messages at the last attempt.
@@ -28,13 +28,13 @@ pub(crate) struct DeferredSubscriptions {
     in_flight: Option<u64>,
     /// The position in the clean sessions' queue that the gateway must reach before it retries the next
     /// batch.
-    resume_at: Position,
+    resume_at: QueuePos,
 }
 
 impl DeferredSubscriptions {
     /// Records the shard's answer to subscription `tag`. `tail` was then the end of the clean sessions'
     /// queue.
-    pub(crate) fn on_answer(&mut self, tag: u64, tail: Position) {
+    pub(crate) fn on_answer(&mut self, tag: u64, tail: QueuePos) {
         if self.in_flight.take_if(|last| *last == tag).is_some() || self.waiting.is_empty() {
             self.resume_at = tail;
         }
@@ -45,12 +45,12 @@ impl DeferredSubscriptions {
     }
 
     /// Takes the subscriptions to repeat, now that the gateway has consumed the positions below `next`.
-    pub(crate) fn take_batch(&mut self, next: Position) -> Vec<DeferredSubscription> {
+    pub(crate) fn take_batch(&mut self, next: QueuePos) -> Vec<DeferredSubscription> {
         let (mut batch, mut retained) = (Vec::new(), 0);
         if self.in_flight.is_some() || next < self.resume_at {
             return batch;
         }
-        while retained < threshold!(HubRetainedMessages, RETAINED_WINDOW)
+        while retained < threshold!(CleanRetainedMessages, RETAINED_WINDOW)
             && let Some((_, subscription)) = self.waiting.pop_first()
         {
             retained = retained.saturating_add(subscription.retained);

@@ -4,7 +4,7 @@ use super::{CLOSE_JUSTIFIED, cluster, disconnect, holds};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::membership::META;
-use sim::history::{NodeDown, Packet, What};
+use sim::history::{DownReason, EventKind, Packet};
 use sim::scenario::FaultKind;
 
 #[test]
@@ -46,7 +46,7 @@ fn a_small_disk_is_an_outage_only_once_it_is_full() {
         let client = run.durable("client");
         run.fault(FaultKind::SmallDisk { node: NodeId(1), bytes: 1 << 20 }, 1_000);
         if is_full {
-            run.push(What::Broker { node: NodeId(1), event: Event::NoRoom });
+            run.push(EventKind::Broker { node: NodeId(1), event: Event::DiskFull });
         }
         run.wait_ms(10_000);
         disconnect(&mut run, client, 0x89);
@@ -65,7 +65,7 @@ fn an_outage_counts_from_a_leader_change_only_until_the_next_renewal() {
     for (shard, gap_ms, lasts_ms, is_justified) in cases {
         let mut run = cluster();
         let client = run.durable("client");
-        run.push(What::Broker { node: NodeId(2), event: Event::Leading { shard, term: 2 } });
+        run.push(EventKind::Broker { node: NodeId(2), event: Event::Leading { shard, term: 2 } });
         run.wait_ms(gap_ms);
         run.fault(FaultKind::Isolate { node: NodeId(1) }, lasts_ms);
         disconnect(&mut run, client, 0x89);
@@ -76,7 +76,7 @@ fn an_outage_counts_from_a_leader_change_only_until_the_next_renewal() {
 #[test]
 fn a_lease_cannot_expire_just_after_a_restart() {
     let mut run = cluster();
-    run.goes_down(NodeDown::Killed, &[]);
+    run.goes_down(DownReason::Killed, &[]);
     run.wait_ms(9_000);
     run.starts();
     let client = run.durable("client");

@@ -2,7 +2,7 @@
 
 use super::{CLOSE_JUSTIFIED, disconnect, holds, single_node};
 use broker_core::limits::Limits;
-use sim::history::{Closer, NodeDown, Version, What};
+use sim::history::{ClosedBy, DownReason, EventKind, Version};
 use sim::scenario::{ClientSpec, Direction, FaultKind};
 
 #[test]
@@ -11,21 +11,21 @@ fn an_abandoned_connect_outlives_a_restart_only_if_the_network_delays_it() {
         let mut run = single_node(Limits::default());
         let client = run.scenario.client(ClientSpec::durable("client", Version::V5));
         let fault = run.scenario.fault(30_000, 35_000, FaultKind::Stall { client, direction });
-        run.push(What::FaultStarted { fault });
+        run.push(EventKind::FaultStarted { fault });
         run.call(client, run.connect_of(client));
-        run.closes(client, Closer::Client);
+        run.closes(client, ClosedBy::Client);
         run.wait_ms(1_000);
-        run.goes_down(NodeDown::PowerLost, &[]);
+        run.goes_down(DownReason::PowerLost, &[]);
         run.starts();
         run.wait_ms(4_000);
-        let delayed_until = run.push(What::FaultEnded { fault });
+        let delayed_until = run.push(EventKind::FaultEnded { fault });
         let delayed_until = Some(run.history.records[delayed_until].at);
         run.join(client);
         disconnect(&mut run, client, 0x8E);
         if direction == Direction::ToBroker {
             run.history = run.with_sockets();
             let last = run.history.records.last_mut().expect("the sockets");
-            let What::Sockets(sockets) = &mut last.what else { panic!("{last}") };
+            let EventKind::Sockets(sockets) = &mut last.kind else { panic!("{last}") };
             let abandoned = sockets.values_mut().next().expect("the first socket");
             (abandoned.accepted_at, abandoned.packets[0].1, abandoned.eof_at) =
                 (delayed_until, delayed_until, delayed_until);
@@ -38,9 +38,9 @@ fn an_abandoned_connect_outlives_a_restart_only_if_the_network_delays_it() {
 fn a_connect_to_a_stopped_node_takes_nothing_over() {
     let mut run = single_node(Limits::default());
     let client = run.scenario.client(ClientSpec::durable("client", Version::V5));
-    run.goes_down(NodeDown::Killed, &[]);
+    run.goes_down(DownReason::Killed, &[]);
     run.call(client, run.connect_of(client));
-    run.closes(client, Closer::Network);
+    run.closes(client, ClosedBy::Network);
     run.starts();
     run.join(client);
     disconnect(&mut run, client, 0x8E);

@@ -1,28 +1,28 @@
 //! Tests of the explanations, with a model that is driven directly.
 
-use super::super::choices::Choices;
-use super::super::journal::Journal;
-use super::super::sessions::{Differences, Sessions};
-use super::{ConnId, Inspector, MessageKey, Model, Packet, References, ShardId};
+use super::super::choices::ChoicePath;
+use super::super::journal::ModelJournal;
+use super::super::sessions::{ArchitectureDifferences, ModelSessions};
+use super::{ConnId, FilterRefCounts, MessageKey, MismatchInspector, Packet, ReferenceModel, ShardId};
 use broker_core::TopicName;
 use broker_core::codec::packet::{Connect, Publish, QoS, Unsubscribe, Version, Will, WillProperties};
 use broker_core::ids::PacketId;
 use broker_core::limits::Limits;
 
-fn model() -> Model {
-    let mut sessions = Sessions::new(0, Differences::default(), None);
-    sessions.journal = Journal::enabled();
-    Model::new(Limits::default(), sessions)
+fn model() -> ReferenceModel {
+    let mut sessions = ModelSessions::new(0, ArchitectureDifferences::default(), None);
+    sessions.journal = ModelJournal::enabled();
+    ReferenceModel::new(Limits::default(), sessions)
 }
 
-fn connect(model: &mut Model, conn: u64, will: Option<Will>) {
+fn connect(model: &mut ReferenceModel, conn: u64, will: Option<Will>) {
     let mut packet = Connect { clean_start: false, will, ..Connect::new(Version::V5, "c") };
     packet.properties.session_expiry_s = Some(60);
-    model.connect(ConnId(conn), 0, &packet, &mut Choices::default());
+    model.connect(ConnId(conn), 0, &packet, &mut ChoicePath::default());
 }
 
-fn explain(model: &Model, conn: u64, packet: &Packet) -> String {
-    Inspector::install().explain_unexpected(model, ConnId(conn), Some(packet))
+fn explain(model: &ReferenceModel, conn: u64, packet: &Packet) -> String {
+    MismatchInspector::install().explain_unexpected(model, ConnId(conn), Some(packet))
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn an_unexpected_message_is_traced_to_its_publish_and_its_routing() {
     connect(&mut model, 1, None);
     assert!(explain(&model, 1, &packet).contains("no client has sent this message"));
 
-    model.handle(ConnId(1), &packet, &mut Choices::default());
+    model.handle(ConnId(1), &packet, &mut ChoicePath::default());
     let cause = explain(&model, 1, &packet);
     assert!(cause.contains("connection 1 published it"), "{cause}");
     assert!(cause.contains("none of the session's non-shared subscriptions [] selected it"), "{cause}");
@@ -67,7 +67,7 @@ fn a_request_is_described_in_the_terms_of_the_model() {
     connect(&mut model, 1, None);
     let id = PacketId::new(1).unwrap();
     let packet = Packet::Unsubscribe(Unsubscribe { id, user: Vec::new(), filters: vec!["a".into()] });
-    model.handle(ConnId(1), &packet, &mut Choices::default());
+    model.handle(ConnId(1), &packet, &mut ChoicePath::default());
     model.sessions.journal.begin_round(&[]);
     let cause = explain(&model, 1, &Packet::PingResp);
     assert!(
@@ -79,7 +79,7 @@ fn a_request_is_described_in_the_terms_of_the_model() {
 #[test]
 fn each_subscriber_must_account_for_one_reference() {
     let imbalance = |acquired, released, subscribers| {
-        References { acquired, released }.imbalance(ShardId(0), "a", subscribers).unwrap_or_default()
+        FilterRefCounts { acquired, released }.imbalance(ShardId(0), "a", subscribers).unwrap_or_default()
     };
     assert_eq!(imbalance(3, 2, 1), "");
     assert!(imbalance(1, 2, 0).starts_with("released a reference that it did not own in shard 0"));

@@ -7,7 +7,7 @@ use broker_core::ids::{NodeId, ShardId};
 use sim::scenario::{Architecture, FaultKind, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "answered-by-the-hearer",
+    "delegated-ack-failover",
     "a subscriber's gateway acknowledges a publish for a deposed leader, and newer subscribers miss it",
     "ours",
     make,
@@ -16,7 +16,7 @@ pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = Scenar
 const TOPICS: [&str; 3] = ["h/a", "h/b", "h/c"];
 
 fn make(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::in_cluster("answered-by-the-hearer", seed);
+    let mut builder = ScenarioBuilder::in_cluster("delegated-ack-failover", seed);
     let shards = *builder.rng.pick(&[1, 2, 4]);
     builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
     let subscriber_node = builder.any_node();

@@ -4,7 +4,7 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use broker_core::ids::NodeId;
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::Scenario;
 
 pub(in crate::generate::families::cluster) const PUBLISHER: ScenarioFamily = ScenarioFamily::new(
@@ -33,7 +33,7 @@ fn publisher(seed: u64) -> Scenario {
     }
     for name in ["clean", "durable"] {
         let subscriber = if name == "clean" { builder.clean(name) } else { builder.durable(name) };
-        builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+        builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
     }
     builder.maybe_slow_disk();
     builder.ends(9_000)
@@ -45,7 +45,7 @@ fn subscriber(seed: u64) -> Scenario {
     builder.work(publisher, (200, 8_000), (5, 60), RELIABLE, &["t/a", "t/b", "t/c"]);
     for name in ["one", "two"] {
         let subscriber = builder.durable(name);
-        builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+        builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
         builder.spec(subscriber).conduct.ack_ms.max = builder.ms(0, 300);
         builder.spec(subscriber).conduct.answers_in_order = builder.rng.chance(1, 2);
         builder.spec(subscriber).receive_max = *builder.rng.pick(&[None, Some(3), Some(20)]);

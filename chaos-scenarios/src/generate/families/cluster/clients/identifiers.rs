@@ -3,10 +3,10 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{EXACTLY_ONCE, RELIABLE, ScenarioBuilder};
 use crate::generate::families::cluster::bounds::{inject_fault, of_one_shard};
-use sim::scenario::{Architecture, Scenario, Span};
+use sim::scenario::{Architecture, RandomRange, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "identifiers-come-around",
+    "packet-id-wraparound",
     "after packet identifiers wrap around, two messages share one, or an acknowledgement completes the wrong message",
     "emqx#16296, emqx#17897, tbmq#207",
     make,
@@ -16,14 +16,14 @@ pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = Scenar
 const SHARDS: u16 = 64;
 
 fn make(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::in_cluster("identifiers-come-around", seed);
+    let mut builder = ScenarioBuilder::in_cluster("packet-id-wraparound", seed);
     builder.scenario.architecture = Architecture::Ownership { shards: SHARDS, replicas: 3 };
     let (shard, topics) = of_one_shard(SHARDS, 2);
     let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
     let subscriber = builder.durable("subscriber");
-    builder.subscribe(50, subscriber, "s/#", sim::history::Qos::ExactlyOnce);
+    builder.subscribe(50, subscriber, "s/#", sim::history::QoS::ExactlyOnce);
     builder.spec(subscriber).conduct.answers_in_order = builder.rng.chance(1, 3);
-    builder.spec(subscriber).conduct.ack_ms = Span { min: 0, max: *builder.rng.pick(&[0, 5, 40]) };
+    builder.spec(subscriber).conduct.ack_ms = RandomRange { min: 0, max: *builder.rng.pick(&[0, 5, 40]) };
     let weights = if builder.rng.chance(1, 2) { EXACTLY_ONCE } else { RELIABLE };
     for name in ["one", "two"] {
         let publisher = builder.durable(name);

@@ -1,6 +1,6 @@
 //! Scenarios of sessions, subscriptions and wills in a cluster.
 
-pub(super) mod clean_crowd;
+pub(super) mod clean_session_burst;
 pub(super) mod delegated_ack;
 pub(super) mod gateways;
 pub(super) mod identifiers;

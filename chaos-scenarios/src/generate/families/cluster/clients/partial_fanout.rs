@@ -2,21 +2,21 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{EXACTLY_ONCE, ScenarioBuilder};
-use sim::scenario::{Architecture, FaultKind, Scenario, Span};
+use sim::scenario::{Architecture, FaultKind, RandomRange, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "heard-by-one-of-two",
+    "partial-fan-out",
     "an unlogged publish that one gateway delivered is delivered again when it is retried through the log",
     "ours",
     make,
 );
 
 fn make(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::in_cluster("heard-by-one-of-two", seed);
+    let mut builder = ScenarioBuilder::in_cluster("partial-fan-out", seed);
     builder.scenario.architecture = Architecture::Ownership { shards: 1, replicas: 3 };
     // Slow commits leave time for other unlogged publishes.
     for node in &mut builder.scenario.topology.nodes {
-        node.sync_us = Span { min: 5_000, max: 40_000 };
+        node.sync_us = RandomRange { min: 5_000, max: 40_000 };
     }
     let unresponsive = builder.any_node();
     for node in builder.nodes.clone() {

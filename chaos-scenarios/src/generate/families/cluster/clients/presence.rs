@@ -6,7 +6,7 @@ use crate::generate::families::builder::ScenarioBuilder;
 use crate::generate::generator::cluster;
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Qos, Version};
+use sim::history::{ClientIndex, QoS, Version};
 use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -23,7 +23,7 @@ const END_MS: u64 = LOSS_MS + 20_000;
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster(FAMILY.name, seed);
     let listener = builder.durable("listener");
-    builder.subscribe(20, listener, "state/+", Qos::ExactlyOnce);
+    builder.subscribe(20, listener, "state/+", QoS::ExactlyOnce);
     let (nodes, lost) = (builder.nodes.clone(), builder.any_node());
     let others: Vec<NodeId> = nodes.iter().copied().filter(|node| *node != lost).collect();
     let loss_ms = LOSS_MS + builder.ms(0, 1_000);
@@ -56,7 +56,7 @@ fn make(seed: u64) -> Scenario {
         }
     }
     let reader = builder.durable("reader");
-    builder.subscribe(END_MS - 1_000, reader, "state/+", Qos::AtLeastOnce);
+    builder.subscribe(END_MS - 1_000, reader, "state/+", QoS::AtLeastOnce);
     builder.ends(END_MS)
 }
 
@@ -81,7 +81,7 @@ fn boot(builder: &mut ScenarioBuilder, client_id: &str, topic: &str, node: NodeI
     retain(builder, client, topic, at_ms + 1);
 }
 
-fn retain(builder: &mut ScenarioBuilder, client: ClientNo, topic: &str, at_ms: u64) {
-    let spec = PublishSpec { retain: true, ..PublishSpec::new(topic, Qos::AtLeastOnce) };
+fn retain(builder: &mut ScenarioBuilder, client: ClientIndex, topic: &str, at_ms: u64) {
+    let spec = PublishSpec { retain: true, ..PublishSpec::new(topic, QoS::AtLeastOnce) };
     builder.at(at_ms, client, Action::Publish(spec));
 }

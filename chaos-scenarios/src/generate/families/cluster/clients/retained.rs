@@ -4,8 +4,8 @@ use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use broker_core::ids::ShardId;
 use broker_core::time::Instant;
-use sim::history::Qos;
-use sim::scenario::{FaultKind, Scenario, Weights};
+use sim::history::QoS;
+use sim::scenario::{FaultKind, OpWeights, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "retained-failover",
@@ -19,7 +19,7 @@ fn make(seed: u64) -> Scenario {
     let topics = ["r/a", "r/b", "r/c", "r/d"];
     for name in ["one", "two"] {
         let writer = builder.durable(name);
-        builder.work(writer, (100, 6_000), (10, 100), Weights { retain: 3, clear: 1, ..NOTHING }, &topics);
+        builder.work(writer, (100, 6_000), (10, 100), OpWeights { retain: 3, clear: 1, ..NOTHING }, &topics);
     }
     for number in 0..builder.ms(3, 6) {
         let reader = builder.clean(&format!("reader{number}"));
@@ -29,7 +29,7 @@ fn make(seed: u64) -> Scenario {
         builder.subscribe(at_ms, reader, filter, qos);
     }
     let last = builder.durable("last");
-    builder.subscribe(7_500, last, "#", Qos::ExactlyOnce);
+    builder.subscribe(7_500, last, "#", QoS::ExactlyOnce);
     for _ in 0..builder.ms(1, 3) {
         let shard = ShardId(u16::try_from(builder.rng.below(8)).expect("few shards"));
         let (otherwise, at_ms) = (builder.any_node(), builder.ms(500, 5_500));

@@ -5,7 +5,7 @@ use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{SETTLED_MS, ScenarioBuilder, subscribe_to};
 use broker_core::ids::ShardId;
 use sim::history::Disconnect;
-use sim::scenario::{Action, FaultKind, Milestone, PublishSpec, Scenario, When};
+use sim::scenario::{Action, FaultKind, PublishSpec, Scenario, StepProgress, Trigger};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "sleeping-devices",
@@ -43,7 +43,7 @@ fn make(seed: u64) -> Scenario {
             let sleep = (Action::Disconnect(Disconnect::default()), 200);
             for (action, delay_ms) in subscribe.into_iter().chain([request]).map(|it| (it, 0)).chain([sleep])
             {
-                let when = When::After { step, milestone: Milestone::Done, delay_ms };
+                let when = Trigger::After { step, milestone: StepProgress::Done, delay_ms };
                 step = builder.scenario.step(when, device, action);
             }
         }

@@ -3,8 +3,8 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
 use broker_core::ids::ShardId;
-use sim::history::{ClientNo, Subscription};
-use sim::scenario::{Action, Architecture, FaultKind, Scenario, Weights};
+use sim::history::{ClientIndex, Subscription};
+use sim::scenario::{Action, Architecture, FaultKind, OpWeights, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "subscribing-while-others-publish",
@@ -25,12 +25,12 @@ fn make(seed: u64) -> Scenario {
         let publisher = builder.durable(&format!("publisher{node}"));
         builder.prefer_node(publisher, node);
         let retain = u16::from(builder.rng.chance(1, 2));
-        builder.work(publisher, (100, 4_500), (5, 50), Weights { retain, ..RELIABLE }, &TOPICS);
+        builder.work(publisher, (100, 4_500), (5, 50), OpWeights { retain, ..RELIABLE }, &TOPICS);
     }
     if builder.rng.chance(1, 3) {
         // Unlike QoS 1 and 2 messages, QoS 0 messages wait for a pending subscription.
         let publisher = builder.clean("unreliable");
-        builder.work(publisher, (100, 4_500), (5, 50), Weights { publish_qos0: 1, ..NOTHING }, &TOPICS);
+        builder.work(publisher, (100, 4_500), (5, 50), OpWeights { publish_qos0: 1, ..NOTHING }, &TOPICS);
     }
     for number in 0..builder.ms(1, 3) {
         let subscriber = builder.clean(&format!("subscriber{number}"));
@@ -45,7 +45,7 @@ fn make(seed: u64) -> Scenario {
 
 /// Lets a client subscribe again and again, to several filters at once and without waiting for the
 /// answers.
-fn subscribes_often(builder: &mut ScenarioBuilder, subscriber: ClientNo) {
+fn subscribes_often(builder: &mut ScenarioBuilder, subscriber: ClientIndex) {
     let mut at_ms = builder.ms(50, 500);
     while at_ms < 4_500 {
         for _ in 0..builder.ms(1, 4) {

@@ -3,8 +3,8 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, SETTLED_MS, ScenarioBuilder};
 use crate::generate::generator::cluster;
-use sim::history::Qos;
-use sim::scenario::{CleanStart, FaultKind, Roams, Scenario, Span, Weights};
+use sim::history::QoS;
+use sim::scenario::{CleanStart, FailoverPolicy, FaultKind, OpWeights, RandomRange, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "takeover-between-nodes",
@@ -15,15 +15,15 @@ pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = Scenar
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("takeover-between-nodes", seed);
-    let publishing = Weights { publish_qos1: 20, publish_qos2: 20, takeover: 1, drop: 1, ..NOTHING };
+    let publishing = OpWeights { publish_qos1: 20, publish_qos2: 20, takeover: 1, drop: 1, ..NOTHING };
     let publisher = builder.durable("publisher");
     builder.work(publisher, (200, 6_000), (5, 50), publishing, &["t/a", "t/b", "t/c"]);
-    builder.spec(publisher).roams = Roams::Next;
+    builder.spec(publisher).failover = FailoverPolicy::Next;
     let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t/#", Qos::ExactlyOnce);
+    builder.subscribe(20, subscriber, "t/#", QoS::ExactlyOnce);
     builder.spec(subscriber).conduct.ack_ms.max = builder.ms(0, 100);
-    builder.spec(subscriber).roams = Roams::Next;
-    builder.work(subscriber, (300, 6_000), (100, 900), Weights { takeover: 1, ..NOTHING }, &[]);
+    builder.spec(subscriber).failover = FailoverPolicy::Next;
+    builder.work(subscriber, (300, 6_000), (100, 900), OpWeights { takeover: 1, ..NOTHING }, &[]);
     if builder.rng.chance(1, 2) {
         // A second client with the same client identifier.
         let other = builder.durable("subscriber");
@@ -64,9 +64,10 @@ const BURSTS: u64 = 4;
 
 fn in_a_row(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("takeovers-in-a-row", seed);
-    builder.scenario.topology.peers.latency_us = Span { min: 50, max: builder.rng.between(300, 8_000) };
+    builder.scenario.topology.peers.latency_us =
+        RandomRange { min: 50, max: builder.rng.between(300, 8_000) };
     let listener = builder.durable("listener");
-    builder.subscribe(20, listener, "will/#", Qos::ExactlyOnce);
+    builder.subscribe(20, listener, "will/#", QoS::ExactlyOnce);
     for name in ["a", "b", "c", "d", "e", "f", "g", "h"] {
         let client = builder.durable_v5(name);
         builder.spec(client).session_expiry_s = *builder.rng.pick(&[1, 2, 3_600]);
@@ -123,7 +124,7 @@ fn behind_a_will(seed: u64) -> Scenario {
         builder.fault(SETTLED_MS, SETTLED_MS + 3_000, FaultKind::PeerLatency { from: slow, to, extra_ms });
     }
     let listener = builder.durable("listener");
-    builder.subscribe(20, listener, "will/#", Qos::ExactlyOnce);
+    builder.subscribe(20, listener, "will/#", QoS::ExactlyOnce);
     for name in ["a", "b", "c", "d", "e", "f", "g", "h"] {
         let client = builder.durable_v5(name);
         builder.prefer_node(client, here);

@@ -2,7 +2,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::ScenarioBuilder;
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -15,7 +15,7 @@ pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = Scenar
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("cluster-will", seed);
     let watcher = builder.durable("watcher");
-    builder.subscribe(20, watcher, "will/+", Qos::ExactlyOnce);
+    builder.subscribe(20, watcher, "will/+", QoS::ExactlyOnce);
     let affected = builder.any_node();
     for name in ["one", "two", "three", "four"] {
         let client = if builder.rng.chance(1, 2) { builder.durable(name) } else { builder.clean(name) };

@@ -2,7 +2,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
-use sim::scenario::{Architecture, FaultKind, Scenario, Span, Weights};
+use sim::scenario::{Architecture, FaultKind, OpWeights, RandomRange, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "subscribed-over-a-broken-link",
@@ -18,9 +18,9 @@ fn make(seed: u64) -> Scenario {
     let shards = *builder.rng.pick(&[1, 2]);
     builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
     // Keeps more frames in flight when a link breaks.
-    builder.scenario.topology.peers.latency_us = Span { min: 1_000, max: 5_000 };
+    builder.scenario.topology.peers.latency_us = RandomRange { min: 1_000, max: 5_000 };
     let writer = builder.durable("writer");
-    builder.work(writer, (100, 4_500), (1, 15), Weights { retain: 8, clear: 1, ..NOTHING }, &TOPICS);
+    builder.work(writer, (100, 4_500), (1, 15), OpWeights { retain: 8, clear: 1, ..NOTHING }, &TOPICS);
     let mut at_ms = builder.ms(500, 900);
     while at_ms < 4_000 {
         let home = builder.any_node();

@@ -4,11 +4,11 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::ScenarioBuilder;
 use crate::generate::generator::cluster;
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "clocks-apart",
+    "clock-skew-failover",
     "after a power loss the new leader uses its own wrong wall clock, and everything expires early",
     "ours",
     make,
@@ -21,7 +21,7 @@ const LASTS_S: u32 = 90;
 
 /// The clock faults around the power cut.
 #[derive(Clone, Copy, PartialEq)]
-enum Clocks {
+enum ClockFaults {
     /// The clocks are corrected one after the other before the cut.
     CorrectedBefore,
     /// One node boots with a wrong clock, which may be corrected later.
@@ -33,19 +33,19 @@ enum Clocks {
 }
 
 fn make(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::in_cluster("clocks-apart", seed);
+    let mut builder = ScenarioBuilder::in_cluster("clock-skew-failover", seed);
     let clocks = *builder.rng.pick(&[
-        Clocks::CorrectedBefore,
-        Clocks::CorrectedBefore,
-        Clocks::OneWrongAtBoot,
-        Clocks::OneWrongAtBoot,
-        Clocks::CorrectedAfter,
-        Clocks::CorrectedAfterSecondCut,
+        ClockFaults::CorrectedBefore,
+        ClockFaults::CorrectedBefore,
+        ClockFaults::OneWrongAtBoot,
+        ClockFaults::OneWrongAtBoot,
+        ClockFaults::CorrectedAfter,
+        ClockFaults::CorrectedAfterSecondCut,
     ]);
     for index in 0..builder.nodes.len() {
         let months = builder.rng.below(3);
         builder.scenario.topology.nodes[index].wall_ms -= months * MONTH_MS;
-        if clocks == Clocks::CorrectedBefore && months > 0 && builder.rng.chance(3, 4) {
+        if clocks == ClockFaults::CorrectedBefore && months > 0 && builder.rng.chance(3, 4) {
             let (node, at_ms) = (builder.nodes[index], builder.ms(500, 4_000));
             let by_ms = i64::try_from(months * MONTH_MS).expect("two months at most");
             builder.fault(at_ms, at_ms, FaultKind::WallJump { node, by_ms });
@@ -54,7 +54,7 @@ fn make(seed: u64) -> Scenario {
     for name in ["one", "two", "three", "four"] {
         let client = builder.durable_v5(name);
         builder.spec(client).session_expiry_s = LASTS_S;
-        builder.subscribe(50, client, "will/+", Qos::AtLeastOnce);
+        builder.subscribe(50, client, "will/+", QoS::AtLeastOnce);
         let qos = builder.reliable();
         builder.will(client, &format!("will/{name}"), qos, LASTS_S);
         if builder.rng.chance(1, 2) {
@@ -65,27 +65,27 @@ fn make(seed: u64) -> Scenario {
     let control = builder.durable_v5("control");
     for (at_ms, topic) in [(9_800, "will/before"), (15_000, "will/after")] {
         let spec =
-            PublishSpec { expiry_s: Some(LASTS_S), ..PublishSpec::new(topic, Qos::AtLeastOnce).retained() };
+            PublishSpec { expiry_s: Some(LASTS_S), ..PublishSpec::new(topic, QoS::AtLeastOnce).retained() };
         builder.at(at_ms, control, Action::Publish(spec));
     }
     let late = builder.durable_v5("late");
-    builder.subscribe(19_000, late, "will/+", Qos::AtLeastOnce);
+    builder.subscribe(19_000, late, "will/+", QoS::AtLeastOnce);
     let (nodes, wrong) = (builder.nodes.clone(), builder.any_node());
     for (from_ms, until_ms, kind) in cluster::blackout(&mut builder.rng, &nodes, 10_500) {
         let node = kind.node().expect("a power loss has a node");
         builder.fault(from_ms, until_ms + 2, kind);
         let corrected_ms = builder.ms(14_000, 17_000);
-        if clocks == Clocks::OneWrongAtBoot && node == wrong {
+        if clocks == ClockFaults::OneWrongAtBoot && node == wrong {
             let by_ms = *builder.rng.pick(&[2, 2, 24 * 365, -2]) * 3_600_000;
             builder.fault(from_ms + 1, from_ms + 1, FaultKind::WallJump { node, by_ms });
             if builder.rng.chance(1, 3) {
                 builder.fault(corrected_ms, corrected_ms, FaultKind::WallJump { node, by_ms: -by_ms });
             }
-        } else if clocks == Clocks::CorrectedAfter {
+        } else if clocks == ClockFaults::CorrectedAfter {
             builder.fault(corrected_ms, corrected_ms, FaultKind::WallJump { node, by_ms: 8 * 3_600_000 });
         }
     }
-    if clocks != Clocks::CorrectedAfterSecondCut {
+    if clocks != ClockFaults::CorrectedAfterSecondCut {
         return builder.ends(20_000);
     }
     for (from_ms, until_ms, kind) in cluster::blackout(&mut builder.rng, &nodes, 20_000) {
@@ -95,6 +95,6 @@ fn make(seed: u64) -> Scenario {
         builder.fault(corrected_ms, corrected_ms, FaultKind::WallJump { node, by_ms: 8 * 3_600_000 });
     }
     let last = builder.durable_v5("last");
-    builder.subscribe(28_000, last, "will/+", Qos::AtLeastOnce);
+    builder.subscribe(28_000, last, "will/+", QoS::AtLeastOnce);
     builder.ends(29_000)
 }

@@ -4,7 +4,7 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use crate::generate::generator::cluster;
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -20,7 +20,7 @@ fn make(seed: u64) -> Scenario {
         let publisher = builder.durable(name);
         builder.work(publisher, (200, 8_000), (10, 80), RELIABLE, &["t/a", "t/b", "t/c"]);
         let subscriber = builder.durable(&format!("of {name}"));
-        builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+        builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
     }
     for _ in 0..builder.ms(1, 3) {
         let nodes = builder.nodes.clone();

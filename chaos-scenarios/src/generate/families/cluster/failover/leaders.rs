@@ -3,8 +3,8 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use broker_core::ids::ShardId;
-use sim::history::{ClientNo, Qos};
-use sim::scenario::{FaultKind, Scenario, Weights};
+use sim::history::{ClientIndex, QoS};
+use sim::scenario::{FaultKind, OpWeights, Scenario};
 
 pub(in crate::generate::families::cluster) const UNCOMMITTED: ScenarioFamily = ScenarioFamily::new(
     "leader-dies",
@@ -28,9 +28,9 @@ pub(in crate::generate::families::cluster) const KILLED: ScenarioFamily = Scenar
 );
 
 /// Clients on every node, with traffic through all shards that a scenario may have.
-fn traffic(builder: &mut ScenarioBuilder) -> Vec<ClientNo> {
+fn traffic(builder: &mut ScenarioBuilder) -> Vec<ClientIndex> {
     let topics = ["t/a", "t/b", "t/c", "t/d", "t/e"];
-    let weights = Weights { publish_qos1: 10, publish_qos2: 10, retain: 1, ..NOTHING };
+    let weights = OpWeights { publish_qos1: 10, publish_qos2: 10, retain: 1, ..NOTHING };
     let mut clients = Vec::new();
     for node in builder.nodes.clone() {
         let publisher = builder.durable(&format!("publisher{node}"));
@@ -38,7 +38,7 @@ fn traffic(builder: &mut ScenarioBuilder) -> Vec<ClientNo> {
         builder.work(publisher, (200, 8_000), (10, 100), weights, &topics);
         let subscriber = builder.durable(&format!("subscriber{node}"));
         builder.prefer_node(subscriber, node);
-        builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+        builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
         clients.extend([publisher, subscriber]);
     }
     clients

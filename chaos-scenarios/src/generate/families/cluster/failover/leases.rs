@@ -5,25 +5,25 @@ use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
 use crate::generate::generator::cluster;
 use broker_core::ids::NodeId;
-use sim::history::{ClientNo, Qos};
-use sim::scenario::{FaultKind, Scenario, Weights};
+use sim::history::{ClientIndex, QoS};
+use sim::scenario::{FaultKind, OpWeights, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "lease-runs-out",
+    "lease-expiry",
     "a gateway keeps serving after its lease expired, its requests are applied twice, or its clients are never detached",
     "ours",
     outage,
 );
 
 pub(in crate::generate::families::cluster) const LONG_PAUSE: ScenarioFamily = ScenarioFamily::new(
-    "long-sleep",
+    "long-pause",
     "a node resumes after a long pause with stale clients and stale leadership",
     "ours",
     sleep,
 );
 
 pub(in crate::generate::families::cluster) const WITHIN: ScenarioFamily = ScenarioFamily::new(
-    "within-the-lease",
+    "valid-lease-kept",
     "the shards drop a gateway whose lease is still valid, and the sessions of connected clients expire",
     "ours",
     within_the_lease,
@@ -33,7 +33,7 @@ pub(in crate::generate::families::cluster) const WITHIN: ScenarioFamily = Scenar
 const TOPICS: [&str; 3] = ["t/a", "t/b", "t/c"];
 
 fn outage(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::in_cluster("lease-runs-out", seed);
+    let mut builder = ScenarioBuilder::in_cluster("lease-expiry", seed);
     let nodes = builder.nodes.clone();
     let order = cluster::shuffled(&mut builder.rng, &nodes);
     let (from_ms, lasts_ms) = (builder.ms(800, 3_000), cluster::longer_than_a_lease_ms(&mut builder.rng));
@@ -43,13 +43,13 @@ fn outage(seed: u64) -> Scenario {
     clients_of(&mut builder, order[1], end_ms);
     let kind = match at_home {
         // With these faults the clients stay until the node disconnects them.
-        true => *builder.rng.pick(&[Outage::Isolated, Outage::Paused]),
-        false => Outage::Any,
+        true => *builder.rng.pick(&[OutageCause::Isolated, OutageCause::Paused]),
+        false => OutageCause::Any,
     };
     let kind = match kind {
-        Outage::Isolated => FaultKind::Isolate { node: order[0] },
-        Outage::Paused => FaultKind::Pause { node: order[0] },
-        Outage::Any => cluster::outage(&mut builder.rng, &nodes),
+        OutageCause::Isolated => FaultKind::Isolate { node: order[0] },
+        OutageCause::Paused => FaultKind::Pause { node: order[0] },
+        OutageCause::Any => cluster::outage(&mut builder.rng, &nodes),
     };
     builder.fault(from_ms, from_ms + lasts_ms, kind);
     leave_for_others(&mut builder, &affected, &order[1..], (from_ms, from_ms + lasts_ms));
@@ -59,14 +59,14 @@ fn outage(seed: u64) -> Scenario {
 
 /// Why the affected node is unreachable.
 #[derive(Clone, Copy)]
-enum Outage {
+enum OutageCause {
     Isolated,
     Paused,
     Any,
 }
 
 fn sleep(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::in_cluster("long-sleep", seed);
+    let mut builder = ScenarioBuilder::in_cluster("long-pause", seed);
     let nodes = builder.nodes.clone();
     let (from_ms, lasts_ms) = (builder.ms(800, 3_000), cluster::longer_than_a_lease_ms(&mut builder.rng));
     let end_ms = from_ms + lasts_ms + builder.ms(500, 6_000);
@@ -90,16 +90,16 @@ fn sleep(seed: u64) -> Scenario {
 
 /// Clients of every kind that connect to this node first: a publisher, one that publishes retained
 /// messages, a durable subscriber and a clean one. Each may have a will.
-fn clients_of(builder: &mut ScenarioBuilder, node: NodeId, end_ms: u64) -> Vec<ClientNo> {
+fn clients_of(builder: &mut ScenarioBuilder, node: NodeId, end_ms: u64) -> Vec<ClientIndex> {
     let publisher = builder.durable(&format!("publisher{node}"));
     builder.work(publisher, (200, end_ms), (20, 250), RELIABLE, &TOPICS);
     let retaining = builder.durable(&format!("retaining{node}"));
-    let weights = Weights { retain: 3, clear: 1, publish_qos0: 1, ..NOTHING };
+    let weights = OpWeights { retain: 3, clear: 1, publish_qos0: 1, ..NOTHING };
     builder.work(retaining, (200, end_ms), (50, 600), weights, &["r/a", "r/b"]);
     let durable = builder.durable(&format!("durable{node}"));
     let clean = builder.clean(&format!("clean{node}"));
     for (subscriber, filter) in [(durable, "t/#"), (clean, "#")] {
-        builder.subscribe(50, subscriber, filter, Qos::ExactlyOnce);
+        builder.subscribe(50, subscriber, filter, QoS::ExactlyOnce);
     }
     let all = vec![publisher, retaining, durable, clean];
     for client in &all {
@@ -107,7 +107,7 @@ fn clients_of(builder: &mut ScenarioBuilder, node: NodeId, end_ms: u64) -> Vec<C
         builder.spec(*client).keep_alive_s = *builder.rng.pick(&[0, 0, 2, 10]);
         if builder.rng.chance(1, 3) {
             let delay_s = u32::try_from(builder.rng.below(4)).expect("below four");
-            builder.will(*client, "t/will", Qos::AtLeastOnce, delay_s);
+            builder.will(*client, "t/will", QoS::AtLeastOnce, delay_s);
         }
     }
     all
@@ -116,7 +116,7 @@ fn clients_of(builder: &mut ScenarioBuilder, node: NodeId, end_ms: u64) -> Vec<C
 /// Moves some of the clients to other nodes while their own node is unreachable.
 fn leave_for_others(
     builder: &mut ScenarioBuilder,
-    clients: &[ClientNo],
+    clients: &[ClientIndex],
     others: &[NodeId],
     (from_ms, until_ms): (u64, u64),
 ) {

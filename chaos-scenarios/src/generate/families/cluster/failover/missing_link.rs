@@ -3,7 +3,7 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use crate::generate::generator::cluster;
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -22,7 +22,7 @@ fn make(seed: u64) -> Scenario {
         let name = format!("sensor{node}");
         let sensor = if builder.rng.chance(1, 2) { builder.durable(&name) } else { builder.clean(&name) };
         builder.prefer_node(sensor, node);
-        builder.subscribe(50, sensor, "t/#", Qos::AtLeastOnce);
+        builder.subscribe(50, sensor, "t/#", QoS::AtLeastOnce);
         builder.work(sensor, (1_000, END_MS), (300, 900), RELIABLE, &["t/a", "t/b", "t/c", "t/d"]);
     }
     let from_ms = builder.ms(3_000, 12_000);

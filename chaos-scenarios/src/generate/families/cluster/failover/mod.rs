@@ -1,6 +1,5 @@
 //! Scenarios of leader changes, partitions and restarts in a cluster.
 
-pub(super) mod applied_late;
 pub(super) mod blackout;
 pub(super) mod broken_link;
 pub(super) mod clocks;
@@ -13,6 +12,7 @@ pub(super) mod partitions;
 pub(super) mod pause;
 pub(super) mod recovered;
 pub(super) mod restarts;
+pub(super) mod slow_apply;
 pub(super) mod stale_entries;
 pub(super) mod stale_requests;
 pub(super) mod stalled_disk;

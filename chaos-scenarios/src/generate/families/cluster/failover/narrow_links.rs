@@ -3,18 +3,18 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, SETTLED_MS, ScenarioBuilder};
 use broker_core::ids::NodeId;
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
 
 pub(in crate::generate::families::cluster) const ALL_LINKS: ScenarioFamily = ScenarioFamily::new(
-    "narrow-links",
+    "low-bandwidth-links",
     "a large message or a burst delays heartbeats and leases, is resent, and disconnects other clients",
     "ours",
     all_links,
 );
 
 pub(in crate::generate::families::cluster) const ONE_MEMBER: ScenarioFamily = ScenarioFamily::new(
-    "narrow-member",
+    "low-bandwidth-member",
     "a member whose links cannot carry the load keeps leading, and stalls the clients of the healthy members",
     "ours",
     one_member,
@@ -61,7 +61,7 @@ fn narrow(
 /// Adds a sensor at each node, and a subscriber for the sensors' readings and the cameras' pictures.
 fn add_bystanders(builder: &mut ScenarioBuilder, end_ms: u64) {
     let logger = builder.durable("logger");
-    builder.subscribe(50, logger, "#", Qos::AtLeastOnce);
+    builder.subscribe(50, logger, "#", QoS::AtLeastOnce);
     for node in builder.nodes.clone() {
         let name = format!("sensor{node}");
         let sensor = if builder.rng.chance(1, 2) { builder.durable(&name) } else { builder.clean(&name) };

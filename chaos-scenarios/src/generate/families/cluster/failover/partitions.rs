@@ -6,14 +6,14 @@ use crate::generate::generator::cluster;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "split-views",
+    "partial-partitions",
     "nodes disagree on reachability under partitions, bridges, rings and one-way links, and violate an invariant",
     "emqx PR#17269, emqx PR#14248",
     make,
 );
 
 fn make(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::in_cluster("split-views", seed);
+    let mut builder = ScenarioBuilder::in_cluster("partial-partitions", seed);
     for name in ["one", "two"] {
         let publisher = builder.durable(name);
         builder.work(publisher, (200, 8_000), (10, 80), RELIABLE, &["t/a", "t/b", "t/c"]);

@@ -2,18 +2,18 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "stand-still",
+    "process-pause",
     "a node resumes after a pause and still acts as the leader and as the owner of its sessions",
     "ours",
     make,
 );
 
 fn make(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::in_cluster("stand-still", seed);
+    let mut builder = ScenarioBuilder::in_cluster("process-pause", seed);
     for node in builder.nodes.clone() {
         let publisher = builder.durable(&format!("publisher{node}"));
         builder.prefer_node(publisher, node);
@@ -21,7 +21,7 @@ fn make(seed: u64) -> Scenario {
         let name = format!("subscriber{node}");
         let subscriber = if builder.rng.chance(1, 3) { builder.clean(&name) } else { builder.durable(&name) };
         builder.prefer_node(subscriber, node);
-        builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+        builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
         builder.spec(subscriber).keep_alive_s = *builder.rng.pick(&[0, 1, 3]);
     }
     for _ in 0..builder.ms(1, 3) {

@@ -4,7 +4,7 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use crate::generate::generator::cluster;
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families::cluster) const SNAPSHOT: ScenarioFamily = ScenarioFamily::new(
@@ -52,7 +52,7 @@ fn log(seed: u64) -> Scenario {
         node.snapshot_log_bytes = 16 << 20;
     }
     let sleeper = builder.durable("sleeper");
-    builder.subscribe(50, sleeper, "t/#", Qos::ExactlyOnce);
+    builder.subscribe(50, sleeper, "t/#", QoS::ExactlyOnce);
     builder.away(sleeper, 700, 16_000);
     // An isolated node keeps appending its own client's publishes.
     let mut at_ms = 1_000;

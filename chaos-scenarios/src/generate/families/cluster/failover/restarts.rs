@@ -3,7 +3,7 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use crate::generate::generator::cluster;
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -25,11 +25,11 @@ fn make(seed: u64) -> Scenario {
     }
     for name in ["three", "four"] {
         let subscriber = builder.durable(name);
-        builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
-        builder.will(subscriber, "t/will", Qos::AtLeastOnce, 0);
+        builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
+        builder.will(subscriber, "t/will", QoS::AtLeastOnce, 0);
     }
     let passing = builder.clean("passing");
-    builder.subscribe(50, passing, "t/#", Qos::AtLeastOnce);
+    builder.subscribe(50, passing, "t/#", QoS::AtLeastOnce);
     // Wait until each node leads its preferred shards again.
     builder.scenario.phases.until_led = true;
     let orderly = builder.rng.chance(2, 3);

@@ -4,7 +4,7 @@ use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use crate::generate::generator::cluster;
 use broker_core::ids::NodeId;
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families::cluster) const AFTER_PAUSE: ScenarioFamily = ScenarioFamily::new(
@@ -34,7 +34,7 @@ fn write_entries(builder: &mut ScenarioBuilder, until_ms: u64) -> [NodeId; 3] {
     let order = cluster::shuffled(&mut builder.rng, &builder.nodes);
     builder.read_shard_time(&TOPICS, 200, READ_MS);
     let subscriber = builder.durable("subscriber");
-    builder.subscribe(50, subscriber, "t/#", Qos::AtLeastOnce);
+    builder.subscribe(50, subscriber, "t/#", QoS::AtLeastOnce);
     let publisher = builder.durable("publisher");
     for client in [subscriber, publisher] {
         builder.prefer_node(client, order[1]);

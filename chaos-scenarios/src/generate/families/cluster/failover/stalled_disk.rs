@@ -5,7 +5,7 @@ use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use broker_core::internal::base::rng::mix;
 use broker_core::time::Instant;
-use sim::history::Qos;
+use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -22,7 +22,7 @@ const SLOW_END_MS: u64 = 20_000;
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::on_three_nodes(FAMILY.name, seed, &[2, 4]);
     let subscriber = builder.durable("subscriber");
-    builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+    builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
     let publisher = builder.durable("publisher");
     builder.work(publisher, (2_000, END_MS), (100, 300), RELIABLE, &TOPICS);
     let (node, from_ms) = (builder.any_node(), builder.ms(3_000, 4_000));

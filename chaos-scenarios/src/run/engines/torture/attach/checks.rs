@@ -1,6 +1,6 @@
 //! The checks before the first run, and the cleanup after each run.
 
-use super::probe::{ANSWER_TIMEOUT, Failure, FailureKind, Probe, retry};
+use super::probe::{ANSWER_TIMEOUT, ProbeClient, ProbeFailure, ProbeFailureKind, retry};
 use super::recipe::Cluster;
 use crate::run::engines::torture::features::Feature;
 use crate::run::engines::torture::namespace::{self, Namespace};
@@ -13,25 +13,29 @@ use std::time::{Duration, Instant};
 
 /// The optional MQTT features that the scenarios of a campaign use.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Needs {
+pub(super) struct RequiredFeatures {
     pub(super) retain: bool,
     pub(super) shared_subscriptions: bool,
 }
 
 /// Talks to a cluster within one namespace.
 #[derive(Clone, Copy)]
-pub(super) struct Checks<'a> {
+pub(super) struct ClusterChecks<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) namespace: &'a Namespace,
 }
 
-impl Checks<'_> {
+impl ClusterChecks<'_> {
     /// Checks that every node accepts the login and the topics, and that all links are up. Stores nothing in
     /// the broker. Returns the longest time that a login took.
-    pub(super) fn preflight(self, needs: Needs, is_stopped: &dyn Fn() -> bool) -> Result<Duration, String> {
+    pub(super) fn preflight(
+        self,
+        needs: RequiredFeatures,
+        is_stopped: &dyn Fn() -> bool,
+    ) -> Result<Duration, String> {
         let mut slowest = Duration::ZERO;
-        let gives_up = |failure: &Failure| {
-            matches!(failure.kind, FailureKind::Unreachable | FailureKind::Denied) || is_stopped()
+        let gives_up = |failure: &ProbeFailure| {
+            matches!(failure.kind, ProbeFailureKind::Unreachable | ProbeFailureKind::Denied) || is_stopped()
         };
         for node in self.cluster.nodes() {
             self.at_node(node, self.cluster.shell.timeout, &gives_up, &mut || {
@@ -41,7 +45,7 @@ impl Checks<'_> {
                 if needs.retain && probe.server.retain_available == Some(false) {
                     let message = "the broker retains no messages; add \"retained-power-loss\" to \
                                    `without`, or retain nothing in the scenario file";
-                    return Err(Failure::new(FailureKind::Denied, message.to_owned()));
+                    return Err(ProbeFailure::new(ProbeFailureKind::Denied, message.to_owned()));
                 }
                 if needs.shared_subscriptions {
                     probe.subscribe(&self.namespace.filter("$share/probe/#"), QoS::AtLeastOnce)?;
@@ -88,7 +92,8 @@ impl Checks<'_> {
         for node in self.cluster.nodes() {
             let ended = client_ids.iter().try_for_each(|client_id| {
                 self.at_node(node, timeout, &|_| false, &mut || {
-                    Probe::connect(endpoints, node, version, client_id, ANSWER_TIMEOUT).map(Probe::disconnect)
+                    ProbeClient::connect(endpoints, node, version, client_id, ANSWER_TIMEOUT)
+                        .map(ProbeClient::disconnect)
                 })
             });
             let clients = &self.namespace.clients;
@@ -114,7 +119,7 @@ impl Checks<'_> {
     }
 
     /// Deletes retained messages, and verifies that a new subscription to the namespace receives none.
-    fn delete_retained(self, node: NodeId, topics: &[&str]) -> Result<(), Failure> {
+    fn delete_retained(self, node: NodeId, topics: &[&str]) -> Result<(), ProbeFailure> {
         let mut probe = self.connect(node, self.newest_version(), "a")?;
         topics.iter().try_for_each(|topic| probe.delete_retained(topic))?;
         probe.subscribe(&self.namespace.filter("#"), QoS::AtLeastOnce)?;
@@ -126,14 +131,15 @@ impl Checks<'_> {
         probe.disconnect();
         match count {
             0 => Ok(()),
-            _ => {
-                Err(Failure::new(FailureKind::Busy, format!("{count} are still there after their deletion")))
-            }
+            _ => Err(ProbeFailure::new(
+                ProbeFailureKind::Busy,
+                format!("{count} are still there after their deletion"),
+            )),
         }
     }
 
     /// Sends a message from the next node to a subscriber at `node`.
-    fn round_trip(self, node: NodeId, version: Version) -> Result<(), Failure> {
+    fn round_trip(self, node: NodeId, version: Version) -> Result<(), ProbeFailure> {
         let qos = if self.lacks(Feature::Qos2) { QoS::AtLeastOnce } else { QoS::ExactlyOnce };
         let mut subscriber = self.connect(node, version, "a")?;
         subscriber.subscribe(&self.namespace.filter("#"), qos)?;
@@ -144,9 +150,10 @@ impl Checks<'_> {
             .and_then(|mut publisher| publisher.publish(&topic).map(|()| publisher.disconnect()));
         published.map_err(|failure| match next == node {
             true => failure,
-            false => {
-                Failure::new(failure.kind, format!("its publisher at node {}: {}", next.0, failure.message))
-            }
+            false => ProbeFailure::new(
+                failure.kind,
+                format!("its publisher at node {}: {}", next.0, failure.message),
+            ),
         })?;
         subscriber.await_message(&topic).map(|()| subscriber.disconnect())
     }
@@ -155,13 +162,14 @@ impl Checks<'_> {
     pub(super) fn answers(self, node: NodeId, timeout: Duration) -> bool {
         let client_id = self.namespace.client_id(&format!("n{}", node.0));
         let connected =
-            Probe::connect(&self.cluster.endpoints, node, self.newest_version(), &client_id, timeout);
-        !connected
-            .is_err_and(|failure| matches!(failure.kind, FailureKind::Unreachable | FailureKind::Silent))
+            ProbeClient::connect(&self.cluster.endpoints, node, self.newest_version(), &client_id, timeout);
+        !connected.is_err_and(|failure| {
+            matches!(failure.kind, ProbeFailureKind::Unreachable | ProbeFailureKind::Silent)
+        })
     }
 
-    fn connect(self, node: NodeId, version: Version, name: &str) -> Result<Probe, Failure> {
-        Probe::connect(
+    fn connect(self, node: NodeId, version: Version, name: &str) -> Result<ProbeClient, ProbeFailure> {
+        ProbeClient::connect(
             &self.cluster.endpoints,
             node,
             version,
@@ -175,8 +183,8 @@ impl Checks<'_> {
         self,
         node: NodeId,
         timeout: Duration,
-        gives_up: &dyn Fn(&Failure) -> bool,
-        attempt: &mut dyn FnMut() -> Result<(), Failure>,
+        gives_up: &dyn Fn(&ProbeFailure) -> bool,
+        attempt: &mut dyn FnMut() -> Result<(), ProbeFailure>,
     ) -> Result<(), String> {
         let address = self.cluster.endpoints.address(node);
         retry(timeout, gives_up, attempt).map_err(|error| format!("node {} ({address}): {error}", node.0))

@@ -2,7 +2,7 @@
 
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
-use sim::history::{Closer, FaultId, History, Record, What};
+use sim::history::{ClosedBy, EventKind, FaultId, History, Record};
 use std::collections::BTreeMap;
 
 /// The faults of nodes and links in one run.
@@ -18,7 +18,9 @@ pub(super) struct FaultLog {
 impl FaultLog {
     /// Whether the fault was injected.
     pub(super) fn contains(&self, id: FaultId) -> bool {
-        self.records.iter().any(|record| matches!(record.what, What::FaultStarted { fault } if fault == id))
+        self.records
+            .iter()
+            .any(|record| matches!(record.kind, EventKind::FaultStarted { fault } if fault == id))
     }
 
     /// Merges the log into a history whose run ended after the last fault.
@@ -26,20 +28,20 @@ impl FaultLog {
         let mut connections = BTreeMap::new();
         let last_at = self.records.iter().map(|record| record.at).max().unwrap_or(Instant::ZERO);
         for record in &mut history.records {
-            match &mut record.what {
-                What::Opened { conn, node, .. } => _ = connections.insert(*conn, (*node, record.at)),
+            match &mut record.kind {
+                EventKind::Opened { conn, node, .. } => _ = connections.insert(*conn, (*node, record.at)),
                 // The operating system closes the connections of a killed process gracefully. That is
                 // not the broker's decision.
-                What::Closed { conn, by: by @ Closer::Broker, .. } => {
+                EventKind::Closed { conn, by: by @ ClosedBy::Broker, .. } => {
                     let (node, opened_at) = connections[conn];
                     let mut outages = self.outages.iter();
                     if outages
                         .any(|(down, from, until)| *down == node && *from <= record.at && opened_at <= *until)
                     {
-                        *by = Closer::Network;
+                        *by = ClosedBy::Network;
                     }
                 }
-                What::Healed => record.at = record.at.max(last_at),
+                EventKind::Healed => record.at = record.at.max(last_at),
                 _ => {}
             }
         }
@@ -51,28 +53,29 @@ impl FaultLog {
 
 #[cfg(test)]
 mod tests {
-    use super::{Closer, FaultId, FaultLog, History, Instant, NodeId, Record, What};
+    use super::{ClosedBy, EventKind, FaultId, FaultLog, History, Instant, NodeId, Record};
     use broker_core::ids::ConnId;
-    use sim::history::ClientNo;
+    use sim::history::ClientIndex;
 
     #[test]
     fn a_slow_command_delays_the_heal_and_its_kill_is_not_a_close_by_the_broker() {
-        let (at, client, fault) = (Instant::from_millis, ClientNo(0), FaultId(0));
+        let (at, client, fault) = (Instant::from_millis, ClientIndex(0), FaultId(0));
         let mut history = History::default();
         for (number, node, opened, closed) in [(1, 1, 0, 5), (2, 1, 6, 15), (3, 2, 16, 17), (4, 1, 41, 42)] {
-            history.push(at(opened), What::Opened { client, conn: ConnId(number), node: NodeId(node) });
-            history.push(at(closed), What::Closed { client, conn: ConnId(number), by: Closer::Broker });
+            history.push(at(opened), EventKind::Opened { client, conn: ConnId(number), node: NodeId(node) });
+            history
+                .push(at(closed), EventKind::Closed { client, conn: ConnId(number), by: ClosedBy::Broker });
             if number == 3 {
-                history.push(at(30), What::Healed);
+                history.push(at(30), EventKind::Healed);
             }
         }
-        let records = [(10, What::FaultStarted { fault }), (40, What::FaultEnded { fault })];
-        let records = records.map(|(ms, what)| Record { at: at(ms), what }).to_vec();
+        let records = [(10, EventKind::FaultStarted { fault }), (40, EventKind::FaultEnded { fault })];
+        let records = records.map(|(ms, kind)| Record { at: at(ms), kind }).to_vec();
         FaultLog { records, outages: vec![(NodeId(1), at(10), at(40))] }.merge_into(&mut history);
-        let events = history.records.iter().filter_map(|record| match &record.what {
-            What::Closed { by, .. } => Some(format!("{by:?}")),
-            What::Opened { .. } => None,
-            What::Healed => Some(format!("healed@{}", record.at.as_millis())),
+        let events = history.records.iter().filter_map(|record| match &record.kind {
+            EventKind::Closed { by, .. } => Some(format!("{by:?}")),
+            EventKind::Opened { .. } => None,
+            EventKind::Healed => Some(format!("healed@{}", record.at.as_millis())),
             _ => Some("fault".to_owned()),
         });
         assert_eq!(

@@ -3,7 +3,7 @@
 //! Commands run in the order of the schedule, one after the other. So slow commands delay faults, but never
 //! make more of them overlap than the plan says.
 
-use super::checks::Checks;
+use super::checks::ClusterChecks;
 use super::history::FaultLog;
 use super::probe::ANSWER_TIMEOUT;
 use super::recipe::Cluster;
@@ -12,7 +12,7 @@ use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::time::Instant;
 use quorate_common::escape::plain;
-use sim::history::{NodeDown, Record, What};
+use sim::history::{DownReason, EventKind, Record};
 use sim::scenario::{Fault, FaultKind, Scenario};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -77,8 +77,8 @@ pub(super) fn schedule<'a>(cluster: &Cluster, scenario: &'a Scenario) -> Vec<(In
 }
 
 /// The faults of one run.
-pub(super) struct Injector<'a> {
-    checks: Checks<'a>,
+pub(super) struct FaultInjector<'a> {
+    checks: ClusterChecks<'a>,
     cluster: &'a Cluster,
     begun: std::time::Instant,
     /// The effects whose injection was attempted, and whose healing command has not succeeded yet.
@@ -90,15 +90,15 @@ pub(super) struct Injector<'a> {
     pub(super) log: FaultLog,
 }
 
-impl<'a> Injector<'a> {
+impl<'a> FaultInjector<'a> {
     /// `begun` is the start of the run.
-    pub(super) fn new(checks: Checks<'a>, begun: std::time::Instant) -> Self {
+    pub(super) fn new(checks: ClusterChecks<'a>, begun: std::time::Instant) -> Self {
         let (active, unconfirmed, healed, log) = Default::default();
-        Injector { checks, cluster: checks.cluster, begun, active, unconfirmed, healed, log }
+        FaultInjector { checks, cluster: checks.cluster, begun, active, unconfirmed, healed, log }
     }
 
     /// Follows the schedule until its end, or until `is_stopped`. Skips the faults that slow commands have
-    /// delayed beyond the end of the workload. [`Injector::heal`] must follow in every case.
+    /// delayed beyond the end of the workload. [`FaultInjector::heal`] must follow in every case.
     pub(super) fn run(&mut self, scenario: &Scenario, is_stopped: &dyn Fn() -> bool) -> Result<(), String> {
         let mut faults: Vec<&Fault> = Vec::new();
         for events in schedule(self.cluster, scenario).chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)) {
@@ -111,14 +111,17 @@ impl<'a> Injector<'a> {
             }
             let due = events.iter().map(|(.., fault)| *fault);
             if starts && self.now() < scenario.phases.heal_at() {
-                due.clone().for_each(|fault| self.record(self.now(), What::FaultStarted { fault: fault.id }));
+                due.clone()
+                    .for_each(|fault| self.record(self.now(), EventKind::FaultStarted { fault: fault.id }));
                 faults.extend(due);
                 self.apply(&faults, is_stopped)?;
             } else if !starts {
                 let ended: Vec<&Fault> =
                     faults.extract_if(.., |it| due.clone().any(|due| due.id == it.id)).collect();
                 self.apply(&faults, is_stopped)?;
-                ended.iter().for_each(|fault| self.record(self.now(), What::FaultEnded { fault: fault.id }));
+                ended
+                    .iter()
+                    .for_each(|fault| self.record(self.now(), EventKind::FaultEnded { fault: fault.id }));
             }
         }
         Ok(())
@@ -136,7 +139,7 @@ impl<'a> Injector<'a> {
             let Disruption::Kill(node) = disruption else { continue };
             self.await_healed(disruption, self.cluster.shell.timeout)?;
             let now = self.now();
-            self.record(now, What::NodeUp { node });
+            self.record(now, EventKind::NodeUp { node });
             self.log
                 .outages
                 .iter_mut()
@@ -188,7 +191,7 @@ impl<'a> Injector<'a> {
         if !wait_until(EFFECT_TIMEOUT, &mut || watch() || endpoints.connect_tcp(node, SILENCE).is_err()) {
             return Err(no_effect(command, &format!("node {} keeps its connections open", node.0)));
         }
-        self.record(down_at.unwrap_or(returned_at), What::NodeDown { node, why: NodeDown::Killed });
+        self.record(down_at.unwrap_or(returned_at), EventKind::NodeDown { node, why: DownReason::Killed });
         self.log.outages.push((node, from, returned_at));
         Ok(())
     }
@@ -269,8 +272,8 @@ impl<'a> Injector<'a> {
         )
     }
 
-    fn record(&mut self, at: Instant, what: What) {
-        self.log.records.push(Record { at, what });
+    fn record(&mut self, at: Instant, kind: EventKind) {
+        self.log.records.push(Record { at, kind });
     }
 
     fn now(&self) -> Instant {

@@ -19,12 +19,12 @@ pub(crate) use measure::MeasuredCluster;
 pub use recipe::Cluster;
 
 use super::namespace::Namespace;
-use super::{Attempt, PARTITION_FAMILY, PAUSE_FAMILY, portable};
+use super::{PARTITION_FAMILY, PAUSE_FAMILY, RunAttempt, portable};
 use crate::generate::families::{self, ScenarioFamily};
-use crate::run::engines::measurement::{Measured, Measurement};
+use crate::run::engines::measurement::{MeasuredRun, MeasurementSetup};
 use broker_core::ids::NodeId;
-use checks::Checks;
-use plan::Plan;
+use checks::ClusterChecks;
+use plan::CampaignPlan;
 use quorate_common::escape::plain;
 use sim::scenario::{Action, Scenario};
 use std::ops::Range;
@@ -40,12 +40,12 @@ const RESPONSE_TIMEOUT_MS_MIN: u64 = 3_000;
 
 /// The runs of one command on a running cluster.
 #[derive(Debug)]
-pub struct Campaign<'a> {
+pub struct AttachedCampaign<'a> {
     cluster: &'a Cluster,
     namespace: Namespace,
     /// The family and the seed of each run.
     pub runs: Vec<(&'static ScenarioFamily, u64)>,
-    plan: Plan,
+    plan: CampaignPlan,
     /// The latency between clients and nodes that the checkers allow for.
     latency: Duration,
     /// The number of runs that have begun.
@@ -56,14 +56,14 @@ pub struct Campaign<'a> {
 #[derive(Debug)]
 pub struct RunResult {
     /// The verdict. `None` if the run was stopped, or a fault could not be injected or healed.
-    pub attempt: Option<Attempt>,
+    pub attempt: Option<RunAttempt>,
     /// The number of faults that were skipped, because earlier commands took too long.
     pub skipped: usize,
     /// The errors of the run, the healing and the cleanup. After an error, no other run may follow.
     pub errors: Vec<String>,
 }
 
-impl<'a> Campaign<'a> {
+impl<'a> AttachedCampaign<'a> {
     /// Plans the seeds of `family`, or of all families that apply, in rotation. Does not contact the cluster.
     ///
     /// # Errors
@@ -92,8 +92,9 @@ impl<'a> Campaign<'a> {
             (variant.filter(|_| !family.is_from_file()).unwrap_or(family), seed)
         });
         let namespace = Namespace::random(&cluster.client_prefix, &cluster.topic_prefix)?;
-        let (runs, plan) = (runs.collect(), Plan::default());
-        let mut campaign = Campaign { cluster, namespace, runs, plan, latency: LATENCY_MIN, begun: 0 };
+        let (runs, plan) = (runs.collect(), CampaignPlan::default());
+        let mut campaign =
+            AttachedCampaign { cluster, namespace, runs, plan, latency: LATENCY_MIN, begun: 0 };
         for (family, seed) in &campaign.runs {
             let scenario = campaign.scenario(family, *seed)?;
             campaign.plan.add(cluster, &scenario);
@@ -112,7 +113,7 @@ impl<'a> Campaign<'a> {
     /// # Errors
     /// If a check fails. The message says what to change.
     pub(crate) fn preflight(&mut self, stop: &AtomicBool) -> Result<Option<String>, String> {
-        let checks = Checks { cluster: self.cluster, namespace: &self.namespace.of_run(0) };
+        let checks = ClusterChecks { cluster: self.cluster, namespace: &self.namespace.of_run(0) };
         self.latency = self.latency.max(checks.preflight(self.plan.needs, &|| stop.load(Ordering::SeqCst))?);
         let Some(command) = &self.cluster.common.version else { return Ok(None) };
         let first = NodeId(1);
@@ -133,7 +134,7 @@ impl<'a> Campaign<'a> {
             run_and_clean_up(self.cluster, &namespace, &mut scenario, None, stop);
         let attempt = performed.map(|(mut outcome, _)| {
             let trial = portable::judge(&self.cluster.common, family, &scenario, &mut outcome);
-            Attempt { scenario, outcome, trial }
+            RunAttempt { scenario, outcome, trial }
         });
         RunResult { attempt, skipped, errors }
     }
@@ -154,7 +155,7 @@ impl<'a> Campaign<'a> {
 /// Checks that a scenario cannot harm the cluster's other clients, and makes it last until the heal.
 fn prepare(cluster: &Cluster, scenario: &mut Scenario) -> Result<(), &'static str> {
     let mut workloads = scenario.clients.iter().filter_map(|client| client.workload.as_ref());
-    if workloads.any(|workload| workload.weights.misdeed > 0)
+    if workloads.any(|workload| workload.weights.violation > 0)
         || scenario.steps.iter().any(|step| matches!(step.action, Action::Misdeed(_)))
     {
         return Err(
@@ -176,11 +177,11 @@ fn run_and_clean_up(
     cluster: &Cluster,
     namespace: &Namespace,
     scenario: &mut Scenario,
-    measurement: Option<Measurement<'_>>,
+    measurement: Option<MeasurementSetup<'_>>,
     stop: &AtomicBool,
-) -> (Option<Measured>, usize, Vec<String>) {
+) -> (Option<MeasuredRun>, usize, Vec<String>) {
     namespace.apply(scenario);
-    let checks = Checks { cluster, namespace };
+    let checks = ClusterChecks { cluster, namespace };
     let planned = injector::schedule(cluster, scenario).len() / 2;
     let (performed, healed) = run::perform(checks, scenario, measurement, stop);
     let skipped = planned - injector::schedule(cluster, scenario).len() / 2;

@@ -1,6 +1,6 @@
 //! The plan that the user confirms before the first fault.
 
-use super::checks::Needs;
+use super::checks::RequiredFeatures;
 use super::injector::{Disruption, schedule};
 use super::recipe::Cluster;
 use crate::run::engines::torture::namespace::{self, Namespace};
@@ -15,8 +15,8 @@ const RUN_OVERHEAD: Duration = Duration::from_secs(7);
 
 /// A summary of the scenarios of a campaign.
 #[derive(Debug, Default)]
-pub(super) struct Plan {
-    pub(super) needs: Needs,
+pub(super) struct CampaignPlan {
+    pub(super) needs: RequiredFeatures,
     runs: usize,
     time: Duration,
     clients_max: usize,
@@ -29,7 +29,7 @@ pub(super) struct Plan {
     down_max: usize,
 }
 
-impl Plan {
+impl CampaignPlan {
     pub(super) fn add(&mut self, cluster: &Cluster, scenario: &Scenario) {
         self.runs += 1;
         self.time +=

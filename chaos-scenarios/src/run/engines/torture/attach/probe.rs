@@ -1,7 +1,7 @@
 //! A small blocking MQTT client for the checks before and after a run. Its traffic is not in the history.
 
 use super::endpoint::Endpoints;
-use crate::run::connection::{Connection, Error};
+use crate::run::connection::{BrokerConnection, Error};
 use broker_core::codec::packet::{ConnAckProperties, Connect, Publish, SubscriptionOptions};
 use broker_core::codec::{Packet, QoS, ReasonCode, Version};
 use broker_core::ids::{NodeId, PacketId};
@@ -19,13 +19,13 @@ const PREFIX_ADVICE: &str = "set `topic_prefix` to a topic below which the user 
 
 /// A failed request.
 #[derive(Debug)]
-pub(super) struct Failure {
-    pub(super) kind: FailureKind,
+pub(super) struct ProbeFailure {
+    pub(super) kind: ProbeFailureKind,
     pub(super) message: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FailureKind {
+pub(super) enum ProbeFailureKind {
     /// There is no connection, or it was closed.
     Unreachable,
     /// The node did not answer in time.
@@ -36,18 +36,18 @@ pub(super) enum FailureKind {
     Denied,
 }
 
-impl Failure {
-    pub(super) fn new(kind: FailureKind, message: String) -> Self {
-        Failure { kind, message }
+impl ProbeFailure {
+    pub(super) fn new(kind: ProbeFailureKind, message: String) -> Self {
+        ProbeFailure { kind, message }
     }
 
     fn refusal(request: &str, reason: ReasonCode, advice: &str) -> Self {
         let message = format!("{request} was refused: {}", reason.name());
         match reason {
             ReasonCode::ServerUnavailable | ReasonCode::ServerBusy | ReasonCode::UnspecifiedError => {
-                Failure::new(FailureKind::Busy, message)
+                ProbeFailure::new(ProbeFailureKind::Busy, message)
             }
-            _ => Failure::new(FailureKind::Denied, format!("{message}; {advice}")),
+            _ => ProbeFailure::new(ProbeFailureKind::Denied, format!("{message}; {advice}")),
         }
     }
 
@@ -55,42 +55,42 @@ impl Failure {
     fn of_connection(error: &Error, expected: &str) -> Self {
         const NO_TLS: &str = "check that `address` is a TLS listener";
         let (kind, advice) = match error {
-            Error::Unreachable(_) => (FailureKind::Unreachable, "check `hosts` and `address`"),
-            Error::HandshakeClosed => (FailureKind::Unreachable, NO_TLS),
+            Error::Unreachable(_) => (ProbeFailureKind::Unreachable, "check `hosts` and `address`"),
+            Error::HandshakeClosed => (ProbeFailureKind::Unreachable, NO_TLS),
             Error::Tls(rustls::Error::InvalidCertificate(_)) => {
-                (FailureKind::Denied, "check `ca`, and that `address` has the certificate's name")
+                (ProbeFailureKind::Denied, "check `ca`, and that `address` has the certificate's name")
             }
             Error::Tls(rustls::Error::AlertReceived(_)) => {
-                (FailureKind::Denied, "check `certificate` and `key`")
+                (ProbeFailureKind::Denied, "check `certificate` and `key`")
             }
-            Error::Tls(_) => (FailureKind::Denied, NO_TLS),
+            Error::Tls(_) => (ProbeFailureKind::Denied, NO_TLS),
             Error::Malformed(_) => (
-                FailureKind::Denied,
+                ProbeFailureKind::Denied,
                 "check `address` and `tls`; if the broker lacks MQTT 5.0, add \"mqtt-5\" to `without`",
             ),
             Error::Closed(_) => {
                 let advice =
                     if expected == "CONNACK" { "; check `address`, `tls` and `certificate`" } else { "" };
                 let message = format!("the connection ended before {expected}{advice}");
-                return Failure::new(FailureKind::Unreachable, message);
+                return ProbeFailure::new(ProbeFailureKind::Unreachable, message);
             }
             Error::Disconnected(reason) => {
-                return Failure::refusal(
+                return ProbeFailure::refusal(
                     &format!("the connection, before {expected},"),
                     *reason,
                     PREFIX_ADVICE,
                 );
             }
         };
-        Failure::new(kind, format!("{error}; {advice}"))
+        ProbeFailure::new(kind, format!("{error}; {advice}"))
     }
 }
 
 /// Repeats `attempt` until it succeeds, `gives_up` accepts its failure, or `timeout` has passed.
 pub(super) fn retry(
     timeout: Duration,
-    gives_up: &dyn Fn(&Failure) -> bool,
-    attempt: &mut dyn FnMut() -> Result<(), Failure>,
+    gives_up: &dyn Fn(&ProbeFailure) -> bool,
+    attempt: &mut dyn FnMut() -> Result<(), ProbeFailure>,
 ) -> Result<(), String> {
     let deadline = Instant::now() + timeout;
     loop {
@@ -103,8 +103,8 @@ pub(super) fn retry(
 }
 
 /// A connection with a clean session that ends with it.
-pub(super) struct Probe {
-    connection: Connection,
+pub(super) struct ProbeClient {
+    connection: BrokerConnection,
     runtime: Runtime,
     /// The limit for each wait.
     timeout: Duration,
@@ -116,7 +116,7 @@ pub(super) struct Probe {
     live: BTreeSet<String>,
 }
 
-impl Probe {
+impl ProbeClient {
     /// Connects with a clean start, which discards any session of `client_id`.
     pub(super) fn connect(
         endpoints: &Endpoints,
@@ -124,19 +124,19 @@ impl Probe {
         version: Version,
         client_id: &str,
         timeout: Duration,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, ProbeFailure> {
         let unreachable =
-            |why: String| Failure::new(FailureKind::Unreachable, format!("cannot connect: {why}"));
+            |why: String| ProbeFailure::new(ProbeFailureKind::Unreachable, format!("cannot connect: {why}"));
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| unreachable(error.to_string()))?;
         let connect = Connect::new(version, client_id);
-        let opening = Connection::open(&endpoints.dialer, endpoints.address(node), connect);
+        let opening = BrokerConnection::open(&endpoints.dialer, endpoints.address(node), connect);
         let connection = runtime
             .block_on(async { time::timeout(timeout, opening).await })
             .map_err(|_| unreachable("timed out".to_owned()))?
-            .map_err(|error| Failure::of_connection(&error, "CONNACK"))?;
+            .map_err(|error| ProbeFailure::of_connection(&error, "CONNACK"))?;
         let (server, retained, live) = Default::default();
-        let mut probe = Probe { connection, runtime, timeout, server, retained, live };
+        let mut probe = ProbeClient { connection, runtime, timeout, server, retained, live };
         let Packet::ConnAck(connack) = probe.answer("CONNACK")? else {
             return Err(unexpected("CONNACK"));
         };
@@ -148,14 +148,14 @@ impl Probe {
                 ReasonCode::ClientIdentifierNotValid => "set `client_prefix` to one that the broker accepts",
                 _ => "check `user` and `password_file`",
             };
-            return Err(Failure::refusal("the login", connack.reason, advice));
+            return Err(ProbeFailure::refusal("the login", connack.reason, advice));
         }
         probe.server = *connack.properties;
         Ok(probe)
     }
 
     /// Subscribes, and checks that the broker grants `qos`.
-    pub(super) fn subscribe(&mut self, filter: &str, qos: QoS) -> Result<(), Failure> {
+    pub(super) fn subscribe(&mut self, filter: &str, qos: QoS) -> Result<(), ProbeFailure> {
         let options = SubscriptionOptions { qos, ..SubscriptionOptions::default() };
         self.connection.queue_subscribe(&[filter], options);
         let Packet::SubAck(suback) = self.answer("SUBACK")? else {
@@ -163,11 +163,11 @@ impl Probe {
         };
         match suback.reasons[..] {
             [reason] if reason.is_error() => {
-                Err(Failure::refusal(&format!("the subscription to {filter}"), reason, PREFIX_ADVICE))
+                Err(ProbeFailure::refusal(&format!("the subscription to {filter}"), reason, PREFIX_ADVICE))
             }
             [granted] if granted.code() >= qos as u8 => Ok(()),
-            _ => Err(Failure::new(
-                FailureKind::Denied,
+            _ => Err(ProbeFailure::new(
+                ProbeFailureKind::Denied,
                 format!(
                     "the broker does not grant QoS {}; if it lacks QoS 2, add \"qos-2\" to `without`",
                     qos as u8
@@ -177,23 +177,23 @@ impl Probe {
     }
 
     /// Publishes with QoS 1.
-    pub(super) fn publish(&mut self, topic: &str) -> Result<(), Failure> {
+    pub(super) fn publish(&mut self, topic: &str) -> Result<(), ProbeFailure> {
         self.send_message(Publish::new(topic, "probe"))
     }
 
     /// Deletes the retained message of a topic.
-    pub(super) fn delete_retained(&mut self, topic: &str) -> Result<(), Failure> {
+    pub(super) fn delete_retained(&mut self, topic: &str) -> Result<(), ProbeFailure> {
         self.send_message(Publish { retain: true, ..Publish::new(topic, Bytes::new()) })
     }
 
-    fn send_message(&mut self, publish: Publish) -> Result<(), Failure> {
+    fn send_message(&mut self, publish: Publish) -> Result<(), ProbeFailure> {
         let request = format!("publishing to {}", publish.topic);
         // A probe has one request in flight.
         let (qos, id) = (QoS::AtLeastOnce, PacketId::new(1));
         self.connection.queue(&Packet::Publish(Publish { qos, id, ..publish }));
         match self.answer(&format!("the PUBACK for {request}"))? {
             Packet::PubAck(ack) if ack.reason.is_error() => {
-                Err(Failure::refusal(&request, ack.reason, PREFIX_ADVICE))
+                Err(ProbeFailure::refusal(&request, ack.reason, PREFIX_ADVICE))
             }
             Packet::PubAck(_) => Ok(()),
             _ => Err(unexpected("PUBACK")),
@@ -201,7 +201,7 @@ impl Probe {
     }
 
     /// Waits until a message on `topic` has arrived.
-    pub(super) fn await_message(&mut self, topic: &str) -> Result<(), Failure> {
+    pub(super) fn await_message(&mut self, topic: &str) -> Result<(), ProbeFailure> {
         let expected = format!("a message on {topic}, which access rules may drop silently");
         while !self.live.remove(topic) {
             if self.receive(&expected)?.is_some() {
@@ -218,7 +218,7 @@ impl Probe {
     }
 
     /// Returns the next packet that is not a PUBLISH.
-    fn answer(&mut self, expected: &str) -> Result<Packet, Failure> {
+    fn answer(&mut self, expected: &str) -> Result<Packet, ProbeFailure> {
         loop {
             if let Some(answer) = self.receive(expected)? {
                 return Ok(answer);
@@ -227,12 +227,14 @@ impl Probe {
     }
 
     /// Receives one packet. A PUBLISH is noted, and gives `None`.
-    fn receive(&mut self, expected: &str) -> Result<Option<Packet>, Failure> {
+    fn receive(&mut self, expected: &str) -> Result<Option<Packet>, ProbeFailure> {
         let packet = self
             .runtime
             .block_on(async { time::timeout(self.timeout, self.connection.receive()).await })
-            .map_err(|_| Failure::new(FailureKind::Silent, format!("timed out waiting for {expected}")))?
-            .map_err(|error| Failure::of_connection(&error, expected))?;
+            .map_err(|_| {
+                ProbeFailure::new(ProbeFailureKind::Silent, format!("timed out waiting for {expected}"))
+            })?
+            .map_err(|error| ProbeFailure::of_connection(&error, expected))?;
         let Packet::Publish(publish) = packet else { return Ok(Some(packet)) };
         let topics = if publish.retain { &mut self.retained } else { &mut self.live };
         topics.insert(publish.topic.to_string());
@@ -240,6 +242,6 @@ impl Probe {
     }
 }
 
-fn unexpected(expected: &str) -> Failure {
-    Failure::new(FailureKind::Busy, format!("expected {expected}, but received another packet"))
+fn unexpected(expected: &str) -> ProbeFailure {
+    ProbeFailure::new(ProbeFailureKind::Busy, format!("expected {expected}, but received another packet"))
 }

@@ -1,10 +1,10 @@
 //! Recipes for a cluster that is already running. `docs/guide/torture.md` describes the keys.
 
 use super::endpoint::Endpoints;
-use super::shell::Shell;
+use super::shell::ShellRunner;
 use crate::run::connection::{Dialer, read_password, tls_config};
 use crate::run::engines::torture::namespace::DEFAULT_PREFIX;
-use crate::run::engines::torture::portable::Capabilities;
+use crate::run::engines::torture::portable::FaultCapabilities;
 use crate::run::engines::torture::recipe::Recipe;
 use broker_core::TopicName;
 use broker_core::ids::NodeId;
@@ -29,7 +29,7 @@ const OWN_KEYS: [&str; 7] = ["hosts", "user", "password", "password_file", "ca",
 /// The keys of the file.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Keys {
+struct RecipeFile {
     name: String,
     #[serde(default)]
     about: String,
@@ -60,7 +60,7 @@ struct Keys {
 
 /// The command that injects a fault, and the command that heals it. Both contain placeholders.
 #[derive(Debug)]
-pub(super) struct Commands {
+pub(super) struct FaultCommands {
     pub(super) inject: String,
     pub(super) heal: String,
 }
@@ -74,12 +74,12 @@ pub struct Cluster {
     pub(super) endpoints: Arc<Endpoints>,
     pub(super) topic_prefix: String,
     pub(super) client_prefix: String,
-    pub(super) kill: Option<Commands>,
-    pub(super) pause: Option<Commands>,
-    pub(super) block: Option<Commands>,
+    pub(super) kill: Option<FaultCommands>,
+    pub(super) pause: Option<FaultCommands>,
+    pub(super) block: Option<FaultCommands>,
     /// The command that succeeds if `{host}` reaches `{peer}`. Present if and only if `block` is.
     pub(super) check_link: Option<String>,
-    pub(super) shell: Shell,
+    pub(super) shell: ShellRunner,
 }
 
 impl Cluster {
@@ -116,7 +116,7 @@ impl Cluster {
         cluster.map(Some).map_err(|problem| format!("cannot use the recipe {}: {problem}", path.display()))
     }
 
-    fn new(keys: Keys, folder: &Path) -> Result<Self, String> {
+    fn new(keys: RecipeFile, folder: &Path) -> Result<Self, String> {
         let nodes = u8::try_from(keys.hosts.len()).ok().filter(|count| (1..=9).contains(count));
         let nodes = nodes.ok_or("`hosts` must list 1 to 9 hosts")?;
         let parse_host = |host: &String| {
@@ -183,7 +183,7 @@ impl Cluster {
             pause: commands(["pause", "resume"], keys.pause, keys.resume, nodes)?,
             block: commands(["block", "unblock"], keys.block, keys.unblock, nodes)?,
             check_link: keys.check_link,
-            shell: Shell { folder: folder.to_owned(), timeout },
+            shell: ShellRunner { folder: folder.to_owned(), timeout },
         })
     }
 
@@ -202,8 +202,8 @@ impl Cluster {
         pairs.filter(|(node, peer)| node != peer).collect()
     }
 
-    pub(super) fn capabilities(&self) -> Capabilities {
-        Capabilities {
+    pub(super) fn capabilities(&self) -> FaultCapabilities {
+        FaultCapabilities {
             kill: self.kill.is_some(),
             pause: self.pause.is_some(),
             block: self.block.is_some(),
@@ -220,7 +220,7 @@ impl Cluster {
     }
 }
 
-fn endpoints(keys: &Keys, hosts: &[Host], folder: &Path) -> Result<Endpoints, String> {
+fn endpoints(keys: &RecipeFile, hosts: &[Host], folder: &Path) -> Result<Endpoints, String> {
     let [ca, certificate, key, password_file] = [&keys.ca, &keys.certificate, &keys.key, &keys.password_file]
         .map(|path| path.as_ref().map(|path| folder.join(path)));
     let has_files = ca.is_some() || certificate.is_some();
@@ -267,13 +267,13 @@ fn commands(
     inject: Option<String>,
     heal: Option<String>,
     nodes: u8,
-) -> Result<Option<Commands>, String> {
+) -> Result<Option<FaultCommands>, String> {
     match (inject, heal) {
         (None, None) => Ok(None),
         (Some(inject), Some(heal)) => {
             check_placeholders(inject_key, &inject, nodes)?;
             check_placeholders(heal_key, &heal, nodes)?;
-            Ok(Some(Commands { inject, heal }))
+            Ok(Some(FaultCommands { inject, heal }))
         }
         _ => Err(format!("`{heal_key}` heals the fault that `{inject_key}` injects; set both or neither")),
     }

@@ -8,17 +8,17 @@
 //! The injector has its own thread, so slow commands do not stall the clients, and it heals even if the
 //! clients panic. A run cannot end before its witnesses are served, and they wait for the heal.
 
-use super::checks::Checks;
+use super::checks::ClusterChecks;
 use super::endpoint::Endpoints;
-use super::injector::Injector;
+use super::injector::FaultInjector;
 use super::shell::POLL_INTERVAL;
 use crate::run::engines::clients::run_connection;
-use crate::run::engines::emulation::Emulation;
-use crate::run::engines::measurement::{Measured, Measurement};
+use crate::run::engines::emulation::EmulationSettings;
+use crate::run::engines::measurement::{MeasuredRun, MeasurementSetup};
 use crate::run::engines::run_context::{RunContext, SharedRunContext};
 use crate::run::engines::torture::TICK;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Version};
+use sim::history::{ClientIndex, Version};
 use sim::scenario::{ClientSpec, FaultKind, Scenario};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -49,16 +49,16 @@ pub(super) fn add_witnesses(scenario: &mut Scenario) {
 /// not injected from the scenario. Returns the outcome, which is `None` if the run was stopped, and the
 /// result of the healing.
 pub(super) fn perform(
-    checks: Checks<'_>,
+    checks: ClusterChecks<'_>,
     scenario: &mut Scenario,
-    measurement: Option<Measurement<'_>>,
+    measurement: Option<MeasurementSetup<'_>>,
     stop: &AtomicBool,
-) -> (Result<Option<Measured>, String>, Result<(), String>) {
+) -> (Result<Option<MeasuredRun>, String>, Result<(), String>) {
     let (is_aborted, is_healed) = (AtomicBool::new(false), Arc::new(AtomicBool::new(false)));
     let is_stopped = || stop.load(Ordering::SeqCst) || is_aborted.load(Ordering::SeqCst);
     let begun =
-        std::time::Instant::now() - Measurement::start_of(measurement).saturating_since(Instant::ZERO);
-    let mut injector = Injector::new(checks, begun);
+        std::time::Instant::now() - MeasurementSetup::start_of(measurement).saturating_since(Instant::ZERO);
+    let mut injector = FaultInjector::new(checks, begun);
     let (outcome, (injected, healed)) = std::thread::scope(|scope| {
         let faults = scope.spawn(|| {
             let injected = catch_panic(|| injector.run(scenario, &is_stopped));
@@ -92,11 +92,11 @@ pub(super) fn perform(
 fn run_clients(
     endpoints: &Arc<Endpoints>,
     scenario: &Scenario,
-    measurement: Option<Measurement<'_>>,
+    measurement: Option<MeasurementSetup<'_>>,
     begun: std::time::Instant,
     is_healed: &Arc<AtomicBool>,
     is_stopped: &dyn Fn() -> bool,
-) -> Result<Option<Measured>, String> {
+) -> Result<Option<MeasuredRun>, String> {
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default());
     let runtime = runtime.map_err(|error| format!("cannot start the clients: {error}"))?;
     let mut of_clients = scenario.clone();
@@ -106,13 +106,13 @@ fn run_clients(
         .retain(|it| it.kind.client().is_some() || matches!(it.kind, FaultKind::PowerLoss { .. }));
     let run_context = RunContext::new(of_clients, false, move || Instant::ZERO + begun.elapsed());
     if let Some(measurement) = measurement {
-        run_context.measure(measurement.environment, Emulation::default());
+        run_context.measure(measurement.environment, EmulationSettings::default());
     }
     let login = endpoints.clone();
     run_context.rewrite_packets(Box::new(move |packet| login.log_in(packet)));
     let first_witness = scenario.clients.len() - scenario.topology.nodes.len();
     let is_over = runtime.block_on(async {
-        for (client, index) in (0..).map(ClientNo).zip(0..scenario.clients.len()) {
+        for (client, index) in (0..).map(ClientIndex).zip(0..scenario.clients.len()) {
             let gate = (index >= first_witness).then(|| is_healed.clone());
             spawn_local(connect_client(run_context.clone(), endpoints.clone(), client, gate));
         }
@@ -137,7 +137,7 @@ fn run_clients(
 async fn connect_client(
     run_context: SharedRunContext,
     endpoints: Arc<Endpoints>,
-    client: ClientNo,
+    client: ClientIndex,
     gate: Option<Arc<AtomicBool>>,
 ) {
     loop {
@@ -160,7 +160,7 @@ fn catch_panic<T>(code: impl FnOnce() -> Result<T, String>) -> Result<T, String>
 
 #[cfg(test)]
 mod tests {
-    use super::{AtomicBool, Checks, add_witnesses, perform};
+    use super::{AtomicBool, ClusterChecks, add_witnesses, perform};
     use crate::generate::scenario_file::ScenarioFile;
     use crate::run::engines::torture::attach::Cluster;
     use crate::run::engines::torture::namespace::Namespace;
@@ -182,7 +182,7 @@ mod tests {
                     for = '5min' }, { kind = 'kill', node = 1, at = '10ms' }]";
         let mut scenario = ScenarioFile::parse("a.toml".as_ref(), text).unwrap().scenario(0);
         add_witnesses(&mut scenario);
-        let checks = Checks { cluster: &cluster, namespace: &Namespace::random("a", "a").unwrap() };
+        let checks = ClusterChecks { cluster: &cluster, namespace: &Namespace::random("a", "a").unwrap() };
         let (outcome, healed) = perform(checks, &mut scenario, None, &AtomicBool::new(false));
         assert_eq!((outcome.err().as_deref(), healed), (Some("chaos panicked, which is a bug"), Ok(())));
         assert!(dir.path().join("healed1").exists() && dir.path().join("healed2").exists());

@@ -17,12 +17,12 @@ const OUTPUT_BYTES_MAX: usize = 2_048;
 
 /// The directory and the time limit of all commands.
 #[derive(Debug)]
-pub(super) struct Shell {
+pub(super) struct ShellRunner {
     pub(super) folder: PathBuf,
     pub(super) timeout: Duration,
 }
 
-impl Shell {
+impl ShellRunner {
     /// Runs a command that must succeed, and returns the start of its output. Calls `poll` while it waits.
     pub(super) fn run(&self, command: &str, poll: &mut dyn FnMut()) -> Result<String, String> {
         let shown = plain(command);

@@ -9,7 +9,7 @@ use quorate_common::admin_types::v1::monitoring::AlertRecord;
 use quorate_common::admin_types::v1::{List, PageQuery};
 use quorate_node::observability::alert_tracker::AlertHost as _;
 use quorate_node::queries::page::Pager;
-use quorate_node::queries::search::Search;
+use quorate_node::queries::search::SearchTerm;
 
 pub(in crate::admin_api::v1) async fn test(
     call: Call,
@@ -26,7 +26,7 @@ pub(in crate::admin_api::v1) async fn history(
     (): (),
 ) -> Result<Json<List<AlertRecord>>, ApiError> {
     let pager = Pager::new(query.limit, query.cursor.as_deref())?;
-    let request = ListAlertRecords { pager, search: Search::parse(query.search)? };
+    let request = ListAlertRecords { pager, search: SearchTerm::parse(query.search)? };
     let members = call.cluster().read_all(&request).await;
     let page = request.pager.merge(members.responses.into_values(), newest_first);
     Ok(Json(List { is_complete: members.has_all_members, ..page }))

@@ -4,7 +4,7 @@
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
 use broker_core::ids::ShardId;
-use broker_core::internal::admin::{AdminError, Command, Outcome};
+use broker_core::internal::admin::{AdminCommand, AdminError, AdminOutcome};
 use broker_core::internal::backup::{BackupRequest, BackupResponse};
 use broker_core::internal::shard::admin::restore::RestoreOp;
 use bytes::Bytes;
@@ -49,11 +49,11 @@ fn decode(body: &[u8]) -> Result<BackupRequest, ApiError> {
 
 async fn execute(call: &Call, request: BackupRequest) -> Bytes {
     let result: Result<BackupResponse, AdminError> =
-        Node::execute_command(call.node(), Command::Backup(request)).await.and_then(
-            |outcome| match outcome {
-                Outcome::Backup(response) => Ok(response),
+        Node::execute_command(call.node(), AdminCommand::Backup(request)).await.and_then(|outcome| {
+            match outcome {
+                AdminOutcome::Backup(response) => Ok(response),
                 _ => Err(AdminError::Undecided),
-            },
-        );
+            }
+        });
     postcard::to_allocvec(&result).expect("encoding into memory does not fail").into()
 }

@@ -1,7 +1,7 @@
 //! The routes for connected clients.
 
-use crate::admin_api::activity::anti_entropy::Flush;
-use crate::admin_api::balancing::{Declaration, run_round};
+use crate::admin_api::activity::anti_entropy::FlushScope;
+use crate::admin_api::balancing::{MovableClients, run_round};
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
@@ -10,12 +10,12 @@ use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::balancing::{BalanceReport, BalanceRequest};
 use quorate_common::admin_types::v1::clients::{
-    ClientSelector, ClientsQuery, Connection, ConnectionDetails, IdQuery, Kicked,
+    ClientSelector, ClientsQuery, Connection, ConnectionDetails, IdQuery, KickResult,
 };
-use quorate_node::queries::clients::{Kick, ListClients, network, sort_key};
+use quorate_node::queries::clients::{KickClients, ListClients, network, sort_key};
 use quorate_node::queries::page::Pager;
-use quorate_node::queries::search::Search;
-use quorate_node::queries::sessions::Lookup;
+use quorate_node::queries::search::SearchTerm;
+use quorate_node::queries::sessions::LookupClient;
 use serde_json::json;
 
 pub(in crate::admin_api::v1) async fn list(
@@ -25,7 +25,7 @@ pub(in crate::admin_api::v1) async fn list(
 ) -> Result<Json<List<Connection>>, ApiError> {
     let given = |parameter: Option<String>| parameter.filter(|text| !text.is_empty());
     let request = ListClients {
-        search: Search::parse(query.search)?,
+        search: SearchTerm::parse(query.search)?,
         selector: ClientSelector { client: None, user: given(query.user), address: given(query.address) },
         sort: query.sort.unwrap_or_default(),
         pager: Pager::new(query.limit, query.cursor.as_deref())?,
@@ -41,7 +41,7 @@ pub(in crate::admin_api::v1) async fn show(
     IdQuery { id }: IdQuery,
     (): (),
 ) -> Result<Json<ConnectionDetails>, ApiError> {
-    let members = call.cluster().read_shards(&Lookup { client: id, queued: None }).await;
+    let members = call.cluster().read_shards(&LookupClient { client: id, queued: None }).await;
     let (mut connections, mut filters) = (Vec::new(), Vec::new());
     for found in members.responses.into_values() {
         connections.extend(found.connection);
@@ -55,7 +55,7 @@ pub(in crate::admin_api::v1) async fn show(
     details.connection.client.subscriptions = details.filters.len() as u64;
     call.server
         .activity
-        .refresh(call.cluster(), Flush::Device(details.connection.client.client.clone()))
+        .refresh(call.cluster(), FlushScope::Device(details.connection.client.client.clone()))
         .await;
     details.device = super::devices::with_view(&call, |view| view.get(&details.connection.client.client));
     (details.connection.published, details.connection.denied) =
@@ -67,14 +67,14 @@ pub(in crate::admin_api::v1) async fn kick(
     call: Call,
     (): (),
     Json(selector): Json<ClientSelector>,
-) -> Result<Json<Kicked>, ApiError> {
+) -> Result<Json<KickResult>, ApiError> {
     call.audit(to_json(&selector));
     if selector.client.is_none() && selector.user.is_none() && selector.address.is_none() {
         return Err(ApiError::bad_request("select the clients by `client`, `user` or `address`"));
     }
     network(&selector).map_err(ApiError::bad_request)?;
-    let mut kicked = Kicked { disconnected: 0, unreachable: Vec::new() };
-    for (node, response) in call.cluster().call_all(&Kick(selector)).await {
+    let mut kicked = KickResult { disconnected: 0, unreachable: Vec::new() };
+    for (node, response) in call.cluster().call_all(&KickClients(selector)).await {
         match response {
             Ok(count) => kicked.disconnected += count,
             Err(_) => kicked.unreachable.push(node.0),
@@ -95,7 +95,7 @@ pub(in crate::admin_api::v1) async fn balance(
     }
     let addresses = request.addresses.iter().map(|text| text.parse()).collect::<Result<_, _>>();
     let addresses = addresses.map_err(|error| ApiError::bad_request(format!("an address is {error}")))?;
-    let declaration = Declaration { prefixes: request.prefixes.clone(), addresses };
+    let declaration = MovableClients { prefixes: request.prefixes.clone(), addresses };
     let report = run_round(&call.server, declaration, request.dry_run).await;
     if report.moved > 0 {
         call.audit(

@@ -12,7 +12,7 @@ use quorate_common::admin_types::v1::sessions::SessionDeadLetterQuery;
 use quorate_common::admin_types::v1::{List, Role};
 use quorate_node::queries::dead_letters::{ListDeadLetters, RemoveDeadLetters};
 use quorate_node::queries::page::Pager;
-use quorate_node::queries::payload::Reveal;
+use quorate_node::queries::payload::Visibility;
 use serde_json::json;
 
 /// The maximum number of bytes of each payload that a response shows to the admin role.
@@ -52,8 +52,8 @@ async fn read(
     bytes_max: usize,
 ) -> Result<Json<List<DeadLetter>>, ApiError> {
     let reveal = match call.role {
-        Role::Admin => Reveal::Bytes(bytes_max),
-        Role::Monitor => Reveal::Nothing,
+        Role::Admin => Visibility::Bytes(bytes_max),
+        Role::Monitor => Visibility::Nothing,
     };
     let pager = Pager::new(query.limit, query.cursor.as_deref())?;
     let request = ListDeadLetters { bridge: query.bridge, reveal, pager };
@@ -85,7 +85,7 @@ async fn remove(
 ) -> Result<Json<DeadLettersRemoved>, ApiError> {
     call.audit(json!({ "bridge": selection.bridge, "id": selection.id }));
     let pager = Pager { limit: 1, after: None };
-    let oldest = ListDeadLetters { bridge: selection.bridge.clone(), reveal: Reveal::Nothing, pager };
+    let oldest = ListDeadLetters { bridge: selection.bridge.clone(), reveal: Visibility::Nothing, pager };
     let members = call.cluster().read_shards(&oldest).await;
     if !members.has_all_shards {
         return Err(ApiError::unavailable("a shard has no leader; check `quorate members`, and try again"));

@@ -1,6 +1,6 @@
 //! The routes for device records and the topic tree.
 
-use crate::admin_api::activity::anti_entropy::Flush;
+use crate::admin_api::activity::anti_entropy::FlushScope;
 use crate::admin_api::activity::{cluster_time_ms, records};
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
@@ -8,13 +8,13 @@ use crate::admin_api::v1::error::ApiError;
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::clients::IdQuery;
 use quorate_common::admin_types::v1::devices::{
-    Device, DeviceSummary, DevicesQuery, ForgetQuery, Forgotten, TopicNode, TopicTreeQuery, TopicValue,
+    Device, DeviceSummary, DevicesQuery, ForgetQuery, ForgetResult, TopicNode, TopicTreeQuery, TopicValue,
 };
 use quorate_common::admin_types::v1::messages::TopicQuery;
 use quorate_common::admin_types::v1::{List, PageQuery, Role};
 use quorate_node::queries::devices::DeviceView;
 use quorate_node::queries::page::Pager;
-use quorate_node::queries::search::Search;
+use quorate_node::queries::search::SearchTerm;
 use quorate_node::queries::topic_tree::{ListTopicLevel, ReadTopicValue};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -27,8 +27,9 @@ pub(in crate::admin_api::v1) async fn list(
     query: DevicesQuery,
     (): (),
 ) -> Result<Json<List<Device>>, ApiError> {
-    let (search, pager) = (Search::parse(query.search)?, Pager::new(query.limit, query.cursor.as_deref())?);
-    let flush = if pager.after.is_none() { Flush::All } else { Flush::Nothing };
+    let (search, pager) =
+        (SearchTerm::parse(query.search)?, Pager::new(query.limit, query.cursor.as_deref())?);
+    let flush = if pager.after.is_none() { FlushScope::All } else { FlushScope::Nothing };
     let is_complete = call.server.activity.refresh(call.cluster(), flush).await;
     Ok(Json(List { is_complete, ..with_view(&call, |view| view.list(search, query.state, &pager)) }))
 }
@@ -38,8 +39,9 @@ pub(in crate::admin_api::v1) async fn problems(
     query: PageQuery,
     (): (),
 ) -> Result<Json<List<Device>>, ApiError> {
-    let (search, pager) = (Search::parse(query.search)?, Pager::new(query.limit, query.cursor.as_deref())?);
-    let flush = if pager.after.is_none() { Flush::All } else { Flush::Nothing };
+    let (search, pager) =
+        (SearchTerm::parse(query.search)?, Pager::new(query.limit, query.cursor.as_deref())?);
+    let flush = if pager.after.is_none() { FlushScope::All } else { FlushScope::Nothing };
     let is_complete = call.server.activity.refresh(call.cluster(), flush).await;
     Ok(Json(List { is_complete, ..with_view(&call, |view| view.problems(search, &pager)) }))
 }
@@ -54,10 +56,10 @@ pub(in crate::admin_api::v1) async fn summary(
         return Ok(Json(summary));
     }
     // Without their latest traffic, the devices of other members would seem silent.
-    call.server.activity.refresh(call.cluster(), Flush::All).await;
+    call.server.activity.refresh(call.cluster(), FlushScope::All).await;
     let (users, pager) = (call.node().borrow().password_users(), Pager { limit: 1, after: None });
     Ok(Json(with_view(&call, |view| {
-        let unused_users = view.unused_users(&users, Search::default(), &pager).total;
+        let unused_users = view.unused_users(&users, SearchTerm::default(), &pager).total;
         let summary = DeviceSummary { problems: view.problem_count() as u64, unused_users };
         let lifetime = SUMMARY_LIFETIME + Duration::from_millis(view.devices.iter().count() as u64);
         cache.set(Some((summary, Instant::now() + lifetime)));
@@ -70,8 +72,9 @@ pub(in crate::admin_api::v1) async fn unused_users(
     query: PageQuery,
     (): (),
 ) -> Result<Json<List<String>>, ApiError> {
-    let (search, pager) = (Search::parse(query.search)?, Pager::new(query.limit, query.cursor.as_deref())?);
-    let is_complete = call.server.activity.refresh(call.cluster(), Flush::Nothing).await;
+    let (search, pager) =
+        (SearchTerm::parse(query.search)?, Pager::new(query.limit, query.cursor.as_deref())?);
+    let is_complete = call.server.activity.refresh(call.cluster(), FlushScope::Nothing).await;
     let users = call.node().borrow().password_users();
     Ok(Json(List { is_complete, ..with_view(&call, |view| view.unused_users(&users, search, &pager)) }))
 }
@@ -80,13 +83,13 @@ pub(in crate::admin_api::v1) async fn forget(
     call: Call,
     query: ForgetQuery,
     (): (),
-) -> Result<Json<Forgotten>, ApiError> {
+) -> Result<Json<ForgetResult>, ApiError> {
     call.audit(to_json(&query));
     if query.id.is_some() == query.search.as_ref().is_some_and(|text| !text.is_empty()) {
         return Err(ApiError::bad_request("select the devices by either `id` or a non-empty `search`"));
     }
-    let search = Search::parse(query.search)?;
-    let is_complete = call.server.activity.refresh(call.cluster(), Flush::All).await;
+    let search = SearchTerm::parse(query.search)?;
+    let is_complete = call.server.activity.refresh(call.cluster(), FlushScope::All).await;
     let names =
         with_view(&call, |view| query.id.map_or_else(|| view.matching(search), |id| view.group_of(&id)));
     if names.is_empty() {
@@ -98,7 +101,7 @@ pub(in crate::admin_api::v1) async fn forget(
     }
     call.server.device_summary.set(None);
     call.server.activity_file.save_now().await;
-    Ok(Json(Forgotten { forgotten: names.len() as u64 }))
+    Ok(Json(ForgetResult { forgotten: names.len() as u64 }))
 }
 
 pub(in crate::admin_api::v1) async fn show(
@@ -106,7 +109,7 @@ pub(in crate::admin_api::v1) async fn show(
     IdQuery { id }: IdQuery,
     (): (),
 ) -> Result<Json<Device>, ApiError> {
-    let is_complete = call.server.activity.refresh(call.cluster(), Flush::Device(id.clone())).await;
+    let is_complete = call.server.activity.refresh(call.cluster(), FlushScope::Device(id.clone())).await;
     let device = with_view(&call, |view| view.get(&id));
     device.map(Json).ok_or_else(|| ApiError::missing("device has used this client identifier", is_complete))
 }
@@ -116,7 +119,8 @@ pub(in crate::admin_api::v1) async fn list_topics(
     query: TopicTreeQuery,
     (): (),
 ) -> Result<Json<List<TopicNode>>, ApiError> {
-    let (search, pager) = (Search::parse(query.search)?, Pager::new(query.limit, query.cursor.as_deref())?);
+    let (search, pager) =
+        (SearchTerm::parse(query.search)?, Pager::new(query.limit, query.cursor.as_deref())?);
     let request = ListTopicLevel { parent: query.parent, search, pager };
     let members = call.cluster().read_all(&request).await;
     let mut list = request.merge(members.responses.into_values().flatten().collect());

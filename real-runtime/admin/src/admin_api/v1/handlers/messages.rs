@@ -7,21 +7,21 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_core::TopicName;
 use broker_core::codec::packet::{PublishProperties, QoS};
-use broker_core::internal::admin::{Command, Message};
+use broker_core::internal::admin::{AdminCommand, Message};
 use bytes::Bytes;
 use bytestring::ByteString;
 use futures_util::future::join_all;
 use quorate_common::admin_types::node::Subscription;
 use quorate_common::admin_types::v1::messages::{
-    FilterQuery, MessageDetails, PublishRequest, Published, RetainedDeleted, RetainedQuery,
+    FilterQuery, MessageDetails, PublishRequest, PublishResult, RetainedDeleted, RetainedQuery,
     SubscriptionsQuery, TopicQuery,
 };
 use quorate_common::admin_types::v1::{List, Role};
 use quorate_common::config::Config;
 use quorate_node::node::Node;
 use quorate_node::queries::page::Pager;
-use quorate_node::queries::payload::Reveal;
-use quorate_node::queries::search::Search;
+use quorate_node::queries::payload::Visibility;
+use quorate_node::queries::search::SearchTerm;
 use quorate_node::queries::topics::{CountFilters, ListRetained, parse_filter, topic_key};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -40,8 +40,8 @@ pub(in crate::admin_api::v1) async fn list_retained(
 ) -> Result<Json<List<MessageDetails>>, ApiError> {
     let request = ListRetained {
         filter: query.filter.filter(|filter| !filter.is_empty()),
-        search: Search::parse(query.search)?,
-        reveal: Reveal::Preview,
+        search: SearchTerm::parse(query.search)?,
+        reveal: Visibility::Preview,
         pager: Pager::new(query.limit, query.cursor.as_deref())?,
     };
     read_retained(&call, &request).await.map(Json)
@@ -53,8 +53,8 @@ pub(in crate::admin_api::v1) async fn show_retained(
     (): (),
 ) -> Result<Json<MessageDetails>, ApiError> {
     let reveal = match call.role {
-        Role::Admin => Reveal::Bytes(RETAINED_PAYLOAD_BYTES_MAX),
-        Role::Monitor => Reveal::Preview,
+        Role::Admin => Visibility::Bytes(RETAINED_PAYLOAD_BYTES_MAX),
+        Role::Monitor => Visibility::Preview,
     };
     let list = read_retained(&call, &first_matches(parse_topic(&topic)?.to_string(), reveal, 1)).await?;
     let message = list.items.into_iter().next();
@@ -68,7 +68,7 @@ pub(in crate::admin_api::v1) async fn delete_retained(
     (): (),
 ) -> Result<Json<RetainedDeleted>, ApiError> {
     call.audit(json!({ "filter": filter }));
-    let list = read_retained(&call, &first_matches(filter, Reveal::Nothing, DELETED_MAX)).await?;
+    let list = read_retained(&call, &first_matches(filter, Visibility::Nothing, DELETED_MAX)).await?;
     if !list.is_complete {
         return Err(ApiError::unavailable(
             "a shard could not be read, so nothing was deleted; check `quorate members`, and try again",
@@ -99,7 +99,7 @@ pub(in crate::admin_api::v1) async fn list_subscriptions(
     (): (),
 ) -> Result<Json<List<Subscription>>, ApiError> {
     let pager = Pager::new(query.limit, query.cursor.as_deref())?;
-    let members = call.cluster().read_shards(&CountFilters(Search::parse(query.search)?)).await;
+    let members = call.cluster().read_shards(&CountFilters(SearchTerm::parse(query.search)?)).await;
     let mut is_complete = members.has_all_members && members.has_all_shards;
     let mut counts: BTreeMap<String, u64> = BTreeMap::new();
     for part in members.responses.into_values() {
@@ -122,7 +122,7 @@ pub(in crate::admin_api::v1) async fn publish(
     call: Call,
     (): (),
     Json(request): Json<PublishRequest>,
-) -> Result<Json<Published>, ApiError> {
+) -> Result<Json<PublishResult>, ApiError> {
     let topic = parse_topic(&request.topic)?;
     let qos = QoS::try_from(request.qos).map_err(|_| ApiError::bad_request("`qos` must be 0, 1 or 2"))?;
     let payload = match (request.payload, request.payload_base64) {
@@ -137,13 +137,13 @@ pub(in crate::admin_api::v1) async fn publish(
         json!({ "topic": request.topic, "bytes": bytes, "qos": request.qos, "retain": request.retain }),
     );
     send(&call, topic, payload.into(), qos, request.retain).await?;
-    Ok(Json(Published { topic: request.topic, bytes }))
+    Ok(Json(PublishResult { topic: request.topic, bytes }))
 }
 
 async fn send(call: &Call, topic: TopicName, payload: Bytes, qos: QoS, retain: bool) -> Result<(), ApiError> {
     let (properties, publisher) = (PublishProperties::default(), ByteString::new());
     let message = Message { topic, payload, qos, retain, properties, publisher, expires_at: None };
-    Node::execute_command(call.node(), Command::Publish(message)).await?;
+    Node::execute_command(call.node(), AdminCommand::Publish(message)).await?;
     Ok(())
 }
 
@@ -152,10 +152,10 @@ fn parse_topic(text: &str) -> Result<TopicName, ApiError> {
         .map_err(|error| ApiError::bad_request(format!("the topic is invalid: {error}")))
 }
 
-fn first_matches(filter: String, reveal: Reveal, limit: usize) -> ListRetained {
+fn first_matches(filter: String, reveal: Visibility, limit: usize) -> ListRetained {
     ListRetained {
         filter: Some(filter),
-        search: Search::default(),
+        search: SearchTerm::default(),
         reveal,
         pager: Pager { limit, after: None },
     }

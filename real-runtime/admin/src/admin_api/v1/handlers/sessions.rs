@@ -3,24 +3,24 @@
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
-use broker_core::internal::admin::Command;
+use broker_core::internal::admin::AdminCommand;
 use broker_core::internal::base::collect::CollectBTree as _;
 use quorate_common::admin_types::v1::access::UserSessions;
 use quorate_common::admin_types::v1::clients::IdQuery;
 use quorate_common::admin_types::v1::sessions::{
-    SessionDeleted, SessionDetails, SessionSort, SessionSummary, SessionsQuery, SkipRequest, Skipped,
+    SessionDeleted, SessionDetails, SessionSort, SessionSummary, SessionsQuery, SkipRequest, SkipResult,
 };
 use quorate_common::admin_types::v1::{List, Role};
-use quorate_common::ending_groups::{self, EndingGroups};
+use quorate_common::ending_groups::{self, EndingSharedGroups};
 use quorate_node::node::Node;
 use quorate_node::queries::page::Pager;
-use quorate_node::queries::payload::Reveal;
-use quorate_node::queries::search::Search;
+use quorate_node::queries::payload::Visibility;
+use quorate_node::queries::search::SearchTerm;
 use quorate_node::queries::sessions::{
-    CountLocalSubscriptions, DeleteSession, FindGroups, Found, ListSessions, Lookup, QUEUED_MAX, QueueSizes,
-    deleted_sessions,
+    ClientLookupResult, CountLocalSubscriptions, DeleteSession, FindGroups, ListSessions, LookupClient,
+    QUEUED_MAX, QueueSizes, deleted_sessions,
 };
-use quorate_node::queries::stuck::{SkipMessage, Stuck};
+use quorate_node::queries::stuck::{SkipMessage, StuckMessageInfo};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,13 +52,17 @@ pub(super) async fn count_of_user(call: &Call, user: &str) -> UserSessions {
 
 async fn count_dropped(call: &Call, sessions: &[SessionSummary]) -> Option<u64> {
     let clients: BTreeSet<&str> = sessions.iter().map(|session| session.client.as_str()).collect_btree();
-    let mut groups = EndingGroups::new(&read_all(call, Some(ending_groups::SEARCH), None).await?, &clients);
+    let mut groups =
+        EndingSharedGroups::new(&read_all(call, Some(ending_groups::SEARCH), None).await?, &clients);
     for client in &clients {
         if !groups.has_unknown_members() {
             break;
         }
         groups.add(
-            &details(call, (*client).to_owned(), Reveal::Nothing).await.ok().filter(|it| it.is_complete)?,
+            &details(call, (*client).to_owned(), Visibility::Nothing)
+                .await
+                .ok()
+                .filter(|it| it.is_complete)?,
         );
     }
     Some(sessions.iter().map(|session| session.messages).sum::<u64>() + groups.messages(&clients))
@@ -84,7 +88,8 @@ async fn read_all(call: &Call, search: Option<&str>, user: Option<&str>) -> Opti
 /// queries of all shards: for the longest queues (if sorting by length), for the sessions, and for their
 /// exact queue sizes.
 async fn read_page(call: &Call, query: SessionsQuery) -> Result<List<SessionSummary>, ApiError> {
-    let (search, pager) = (Search::parse(query.search)?, Pager::new(query.limit, query.cursor.as_deref())?);
+    let (search, pager) =
+        (SearchTerm::parse(query.search)?, Pager::new(query.limit, query.cursor.as_deref())?);
     let mut lengths: BTreeMap<String, u64> = BTreeMap::new();
     if matches!(query.sort.unwrap_or_default(), SessionSort::Messages) {
         let longest = call.cluster().read_shards(&QueueSizes::Longest(search.clone())).await;
@@ -135,14 +140,14 @@ pub(in crate::admin_api::v1) async fn show(
     (): (),
 ) -> Result<Json<SessionDetails>, ApiError> {
     let reveal = match call.role {
-        Role::Admin => Reveal::Bytes(QUEUED_PAYLOAD_BYTES_MAX),
-        Role::Monitor => Reveal::Nothing,
+        Role::Admin => Visibility::Bytes(QUEUED_PAYLOAD_BYTES_MAX),
+        Role::Monitor => Visibility::Nothing,
     };
     details(&call, id, reveal).await.map(Json)
 }
 
-async fn details(call: &Call, id: String, reveal: Reveal) -> Result<SessionDetails, ApiError> {
-    let members = call.cluster().read_shards(&Lookup { client: id, queued: Some(reveal) }).await;
+async fn details(call: &Call, id: String, reveal: Visibility) -> Result<SessionDetails, ApiError> {
+    let members = call.cluster().read_shards(&LookupClient { client: id, queued: Some(reveal) }).await;
     let is_complete = members.has_all_shards;
     let session = members.responses.values().find_map(|found| found.session.clone());
     let session = session.ok_or_else(|| ApiError::missing(NO_SESSION, is_complete))?;
@@ -174,10 +179,12 @@ pub(in crate::admin_api::v1) async fn skip(
     call: Call,
     (): (),
     Json(SkipRequest { id, discard }): Json<SkipRequest>,
-) -> Result<Json<Skipped>, ApiError> {
+) -> Result<Json<SkipResult>, ApiError> {
     call.audit(json!({ "client": id, "discard": discard }));
-    let members =
-        call.cluster().read_shards(&Lookup { client: id.clone(), queued: Some(Reveal::Nothing) }).await;
+    let members = call
+        .cluster()
+        .read_shards(&LookupClient { client: id.clone(), queued: Some(Visibility::Nothing) })
+        .await;
     let session = members.responses.values().find_map(|found| found.session.as_ref());
     let session = session.ok_or_else(|| ApiError::missing(NO_SESSION, members.has_all_shards))?;
     let stuck = most_stuck(members.responses.values());
@@ -189,7 +196,7 @@ pub(in crate::admin_api::v1) async fn skip(
             Ok(Some(topic)) => {
                 call.audit(json!({ "topic": topic, "dead_letter": request.dead_letter }));
                 let was_connected = session.connected_to.is_some();
-                return Ok(Json(Skipped { topic, dead_letter: request.dead_letter, was_connected }));
+                return Ok(Json(SkipResult { topic, dead_letter: request.dead_letter, was_connected }));
             }
             Err(error) if members.responses.get(&node).is_some_and(|found| found.stuck.is_some()) => {
                 failure = ApiError::unavailable(format!("node {node}: {error}"));
@@ -201,7 +208,7 @@ pub(in crate::admin_api::v1) async fn skip(
 }
 
 /// The message at which the most connections have ended.
-fn most_stuck<'f>(found: impl Iterator<Item = &'f Found>) -> Option<&'f Stuck> {
+fn most_stuck<'f>(found: impl Iterator<Item = &'f ClientLookupResult>) -> Option<&'f StuckMessageInfo> {
     found.filter_map(|found| found.stuck.as_ref()).max_by_key(|stuck| stuck.details.closes)
 }
 
@@ -211,10 +218,10 @@ pub(in crate::admin_api::v1) async fn delete(
     (): (),
 ) -> Result<Json<SessionDeleted>, ApiError> {
     // A session can be deleted although a node does not answer. The deletion reports a missing session.
-    let found = details(&call, id.clone(), Reveal::Nothing).await.ok().filter(|found| found.is_complete);
+    let found = details(&call, id.clone(), Visibility::Nothing).await.ok().filter(|found| found.is_complete);
     let messages = found.as_ref().map(SessionDetails::dropped_by_deletion);
     call.audit(json!({ "client": id, "messages": messages }));
-    let command = Command::DeleteSession { client_id: id.as_str().into() };
+    let command = AdminCommand::DeleteSession { client_id: id.as_str().into() };
     let mut deleted = deleted_sessions(&Node::execute_command(call.node(), command).await?);
     if call.cluster().is_federated() {
         for (node, response) in call.cluster().call_all(&DeleteSession(id)).await {

@@ -10,9 +10,9 @@ use quorate_common::admin_types::cluster::{Cluster, Events};
 use quorate_common::admin_types::v1::bridges::Bridge;
 use quorate_common::admin_types::v1::monitoring::{EventsQuery, History, HistoryQuery, TraceQuery};
 use quorate_common::admin_types::v1::{List, PageQuery, WhoAmI};
-use quorate_node::node::inspect::request::Query;
+use quorate_node::node::inspect::request::QueryParams;
 use quorate_node::queries::page::Pager;
-use quorate_node::queries::search::Search;
+use quorate_node::queries::search::SearchTerm;
 use quorate_node::util::clock;
 
 /// The statistics history omits samples younger than this, because some members may not have recorded them
@@ -33,7 +33,7 @@ pub(in crate::admin_api::v1) async fn bridges(
     (): (),
 ) -> Result<Json<List<Bridge>>, ApiError> {
     let pager = Pager::new(query.limit, query.cursor.as_deref())?;
-    let search = Search::parse(query.search)?.into_matcher();
+    let search = SearchTerm::parse(query.search)?.into_matcher();
     let members = call.cluster().read_shards(&ListBridges).await;
     let mut found = bridges::merge(&members.responses);
     found.retain(|bridge| {
@@ -57,7 +57,7 @@ pub(in crate::admin_api::v1) async fn trace(
     (): (),
 ) -> Result<JsonLines, ApiError> {
     let query = serde_urlencoded::to_string(query).expect("the query consists of strings");
-    Ok(JsonLines(trace_stream::start(call.server, call.role, call.peer, &Query::parse(&query))?))
+    Ok(JsonLines(trace_stream::start(call.server, call.role, call.peer, &QueryParams::parse(&query))?))
 }
 
 pub(in crate::admin_api::v1) async fn history(

@@ -5,7 +5,7 @@ use quorate_node::node::member_calls::MemberCall;
 use quorate_node::observability::alert_tracker::AlertHost as _;
 use quorate_node::production::ProductionNode;
 use quorate_node::queries::page::{Pager, PartialPage};
-use quorate_node::queries::search::Search;
+use quorate_node::queries::search::SearchTerm;
 use quorate_node::util::clock;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -15,7 +15,7 @@ type SortKey = Reverse<(u64, u32, u64)>;
 #[derive(Serialize, Deserialize)]
 pub(in crate::admin_api::v1) struct ListAlertRecords {
     pub(in crate::admin_api::v1) pager: Pager<SortKey>,
-    pub(in crate::admin_api::v1) search: Search,
+    pub(in crate::admin_api::v1) search: SearchTerm,
 }
 
 impl MemberCall for ListAlertRecords {

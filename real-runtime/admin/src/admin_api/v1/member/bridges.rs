@@ -1,6 +1,6 @@
 //! Merges the bridge statuses that the members report.
 
-use crate::admin_api::member_responses::Responses;
+use crate::admin_api::member_responses::MemberResponses;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::bridge::{BridgeState, BridgeStatus};
 use quorate_common::admin_types::v1::bridges::Bridge;
@@ -25,7 +25,7 @@ impl ListBridges {
 }
 
 /// Merges the statuses that the members report for each bridge into one status per bridge.
-pub(in crate::admin_api::v1) fn merge(responses: &Responses<Vec<BridgeStatus>>) -> Vec<Bridge> {
+pub(in crate::admin_api::v1) fn merge(responses: &MemberResponses<Vec<BridgeStatus>>) -> Vec<Bridge> {
     let mut by_name: BTreeMap<&str, Vec<(NodeId, &BridgeStatus)>> = BTreeMap::new();
     for (node, statuses) in responses.iter() {
         statuses.iter().for_each(|status| by_name.entry(&status.name).or_default().push((*node, status)));

@@ -4,7 +4,7 @@
 //! can be added up without interpolation.
 
 use broker_core::ids::NodeId;
-use broker_core::view::{LATENCY_BOUNDS_US, Latency};
+use broker_core::view::{LATENCY_BOUNDS_US, LatencyHistogram};
 use quorate_common::admin_types::v1::monitoring::{NodeSample, Percentiles, Sample};
 use quorate_node::node::member_calls::MemberCall;
 use quorate_node::observability::node_metrics::NodeMetrics;
@@ -25,12 +25,12 @@ const RETENTION_MS: u64 = 3_600_000;
 
 /// The counts of the non-empty latency buckets, by upper bound in microseconds. The last bucket
 /// has the bound `u64::MAX`.
-type Buckets = Vec<(u64, u64)>;
+type LatencyBuckets = Vec<(u64, u64)>;
 
 /// One member's statistics for one sampling interval.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(in crate::admin_api::v1) struct Interval {
+pub(in crate::admin_api::v1) struct IntervalStats {
     time_ms: u64,
     /// The actual length of the sampling interval. It exceeds [`INTERVAL_MS`] if the process was suspended.
     elapsed_ms: u64,
@@ -42,7 +42,7 @@ pub(in crate::admin_api::v1) struct Interval {
     cpu_ms: u64,
     memory_bytes: Option<u64>,
     /// The latency histograms of acknowledgement, delivery, replication and fsync, in this order.
-    latencies: [Buckets; 4],
+    latencies: [LatencyBuckets; 4],
 }
 
 /// Asks a member for its statistics of the sampling intervals that end after `after_ms`.
@@ -53,12 +53,12 @@ pub(in crate::admin_api::v1) struct ReadHistory {
 
 impl MemberCall for ReadHistory {
     const NAME: &'static str = "history.read";
-    type Response = Vec<Interval>;
+    type Response = Vec<IntervalStats>;
 }
 
 /// Registers [`ReadHistory`], and spawns the task that samples `node`.
 pub(super) fn start(node: &ProductionNode) {
-    let intervals: Rc<RefCell<VecDeque<Interval>>> = Rc::default();
+    let intervals: Rc<RefCell<VecDeque<IntervalStats>>> = Rc::default();
     let recorded = intervals.clone();
     node.borrow().member_calls().register(async move |ReadHistory { after_ms }| {
         Ok(recorded.borrow().iter().filter(|interval| interval.time_ms > after_ms).cloned().collect())
@@ -77,7 +77,7 @@ pub(super) fn start(node: &ProductionNode) {
             let time_ms = (clock::wall().as_millis() + INTERVAL_MS / 5) / INTERVAL_MS * INTERVAL_MS;
             push(
                 &mut intervals.borrow_mut(),
-                Interval { time_ms, elapsed_ms, ..difference(&before.1, &after.1) },
+                IntervalStats { time_ms, elapsed_ms, ..difference(&before.1, &after.1) },
             );
             before = after;
         }
@@ -86,14 +86,14 @@ pub(super) fn start(node: &ProductionNode) {
 
 /// Appends the statistics of one sampling interval. Drops the stored intervals that have expired or are not
 /// older than the new one, so that the history stays bounded even if the wall clock is set back.
-fn push(intervals: &mut VecDeque<Interval>, new: Interval) {
+fn push(intervals: &mut VecDeque<IntervalStats>, new: IntervalStats) {
     intervals.retain(|old| old.time_ms < new.time_ms && new.time_ms - old.time_ms < RETENTION_MS);
     intervals.push_back(new);
 }
 
-fn difference(before: &NodeMetrics, after: &NodeMetrics) -> Interval {
+fn difference(before: &NodeMetrics, after: &NodeMetrics) -> IntervalStats {
     let growth = |read: fn(&NodeMetrics) -> u64| read(after).saturating_sub(read(before));
-    let buckets = |read: fn(&NodeMetrics) -> &Latency| {
+    let buckets = |read: fn(&NodeMetrics) -> &LatencyHistogram| {
         let counts = read(after).counts.into_iter().zip(read(before).counts);
         let bounds = LATENCY_BOUNDS_US.into_iter().chain([u64::MAX]);
         bounds.zip(counts.map(|(new, old)| new.saturating_sub(old))).filter(|(_, count)| *count > 0).collect()
@@ -102,7 +102,7 @@ fn difference(before: &NodeMetrics, after: &NodeMetrics) -> Interval {
         let earlier = before.view.counters.messages_dropped.get(reason).unwrap_or(&0);
         (count > earlier).then(|| (reason.name().to_owned(), count - earlier))
     });
-    Interval {
+    IntervalStats {
         received: growth(|metrics| metrics.view.counters.messages_received),
         sent: growth(|metrics| metrics.view.counters.messages_sent),
         dropped: growth(|metrics| metrics.view.counters.messages_dropped.values().sum()),
@@ -116,16 +116,16 @@ fn difference(before: &NodeMetrics, after: &NodeMetrics) -> Interval {
             buckets(|metrics| &metrics.view.latency.replicated),
             buckets(|metrics| &metrics.fsync_latency),
         ],
-        ..Interval::default()
+        ..IntervalStats::default()
     }
 }
 
 /// Sums the members' statistics for each sampling interval that ends at or before `until_ms`.
 pub(in crate::admin_api::v1) fn merge(
-    members: impl IntoIterator<Item = (NodeId, Vec<Interval>)>,
+    members: impl IntoIterator<Item = (NodeId, Vec<IntervalStats>)>,
     until_ms: u64,
 ) -> Vec<Sample> {
-    let mut by_time: BTreeMap<u64, Vec<(NodeId, Interval)>> = BTreeMap::new();
+    let mut by_time: BTreeMap<u64, Vec<(NodeId, IntervalStats)>> = BTreeMap::new();
     for (node, intervals) in members {
         for interval in intervals.into_iter().filter(|interval| interval.time_ms <= until_ms) {
             by_time.entry(interval.time_ms).or_default().push((node, interval));
@@ -134,11 +134,11 @@ pub(in crate::admin_api::v1) fn merge(
     by_time.into_iter().map(|(time_ms, intervals)| sample(time_ms, &intervals)).collect()
 }
 
-fn sample(time_ms: u64, intervals: &[(NodeId, Interval)]) -> Sample {
-    let rate = |count: u64, interval: &Interval| count as f64 * 1e3 / interval.elapsed_ms.max(1) as f64;
+fn sample(time_ms: u64, intervals: &[(NodeId, IntervalStats)]) -> Sample {
+    let rate = |count: u64, interval: &IntervalStats| count as f64 * 1e3 / interval.elapsed_ms.max(1) as f64;
     let rounded = |number: f64| (number * 1e3).round() / 1e3;
     let all = || intervals.iter().map(|(_, interval)| interval);
-    let total = |count: fn(&Interval) -> u64| rounded(all().map(|one| rate(count(one), one)).sum());
+    let total = |count: fn(&IntervalStats) -> u64| rounded(all().map(|one| rate(count(one), one)).sum());
     let [acknowledged, delivered, replicated, synced] = std::array::from_fn(|kind| {
         let mut buckets: BTreeMap<u64, u64> = BTreeMap::new();
         for (bound, count) in all().flat_map(|interval| &interval.latencies[kind]) {
@@ -192,11 +192,11 @@ fn quantile(buckets: &BTreeMap<u64, u64>, fraction: f64) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::{INTERVAL_MS, Interval, NodeId, Percentiles, VecDeque, merge, push};
+    use super::{INTERVAL_MS, IntervalStats, NodeId, Percentiles, VecDeque, merge, push};
 
     #[test]
     fn one_hour_is_kept_even_if_the_clock_is_set_back() {
-        let at = |step| Interval { time_ms: step * INTERVAL_MS, ..Interval::default() };
+        let at = |step| IntervalStats { time_ms: step * INTERVAL_MS, ..IntervalStats::default() };
         let mut intervals = VecDeque::new();
         (1..=1_000).for_each(|step| push(&mut intervals, at(step)));
         assert_eq!((intervals.len(), intervals[0].time_ms), (720, 281 * INTERVAL_MS));
@@ -206,14 +206,14 @@ mod tests {
 
     #[test]
     fn rates_and_histograms_of_members_are_added() {
-        let interval = |time_ms, elapsed_ms, bucket| Interval {
+        let interval = |time_ms, elapsed_ms, bucket| IntervalStats {
             time_ms,
             elapsed_ms,
             received: 100,
             dropped_by_reason: vec![("queue_full".to_owned(), 10)],
             cpu_ms: 500,
             latencies: [vec![bucket], vec![], vec![(u64::MAX, 1)], vec![]],
-            ..Interval::default()
+            ..IntervalStats::default()
         };
         let first = vec![interval(5_000, 5_000, (100, 50)), interval(10_000, 5_000, (100, 1))];
         let second = vec![interval(5_000, 2_000, (1_000, 50))];

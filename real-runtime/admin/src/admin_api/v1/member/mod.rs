@@ -14,13 +14,13 @@ use quorate_node::queries::{clients, dead_letters, sessions, stuck, topic_tree, 
 /// history.
 pub(in crate::admin_api) fn start(node: &ProductionNode, own: u32) {
     register(node, async move |call: clients::ListClients, node| call.run(&node, own));
-    register_shard_read(node, move |call: sessions::Lookup, browser| Ok(call.run(browser, own)));
+    register_shard_read(node, move |call: sessions::LookupClient, browser| Ok(call.run(browser, own)));
     register_shard_read(node, move |call: sessions::ListSessions, browser| Ok(call.run(browser, own)));
     register_shard_read(node, |call: sessions::QueueSizes, browser| Ok(call.run(browser)));
     register_shard_read(node, |call: sessions::FindGroups, browser| Ok(call.run(browser)));
     register_shard_read(node, |call: topics::ListRetained, browser| call.run(browser));
     register_shard_read(node, |call: topics::CountFilters, browser| Ok(call.run(browser)));
-    register(node, async |call: clients::Kick, node| call.run(&node));
+    register(node, async |call: clients::KickClients, node| call.run(&node));
     register_read(node, |call: sessions::CountLocalSubscriptions, browser| Ok(call.run(browser)));
     register(node, sessions::DeleteSession::run);
     register(node, stuck::SkipMessage::run);

@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf, duplex};
 
 /// Fault switches for the network path to one member.
 #[derive(Clone, Default)]
-pub(super) struct Way {
+pub(super) struct PathFaults {
     /// What the dialler writes is discarded.
     pub(super) muted: Rc<Cell<bool>>,
     /// The dialler's writes block.
@@ -24,7 +24,7 @@ pub(super) struct Way {
     waiting: Rc<RefCell<Vec<Waker>>>,
 }
 
-impl Way {
+impl PathFaults {
     pub(super) fn set(&self, what: &Cell<bool>, to: bool) {
         what.set(to);
         self.waiting.borrow_mut().drain(..).for_each(Waker::wake);
@@ -34,7 +34,7 @@ impl Way {
 /// One end of an in-memory connection, with the fault switches of its network path.
 pub(super) struct MemoryStream {
     inner: DuplexStream,
-    way: Way,
+    way: PathFaults,
     is_dialler: bool,
 }
 
@@ -79,33 +79,33 @@ impl AsyncWrite for MemoryStream {
 
 /// Connections that were dialled and not accepted yet.
 #[derive(Default)]
-struct Backlog {
+struct AcceptBacklog {
     lines: VecDeque<MemoryStream>,
     waker: Option<Waker>,
 }
 
-/// An in-memory network that addresses by port only. All connections to a port share one [`Way`].
+/// An in-memory network that addresses by port only. All connections to a port share one [`PathFaults`].
 #[derive(Clone, Default)]
-pub(super) struct Memory {
-    backlogs: Rc<RefCell<BTreeMap<u16, Rc<RefCell<Backlog>>>>>,
-    ways: Rc<RefCell<BTreeMap<u16, Way>>>,
+pub(super) struct MemoryNet {
+    backlogs: Rc<RefCell<BTreeMap<u16, Rc<RefCell<AcceptBacklog>>>>>,
+    ways: Rc<RefCell<BTreeMap<u16, PathFaults>>>,
 }
 
-impl Memory {
+impl MemoryNet {
     /// The network path to member `number`.
-    pub(super) fn way_to(&self, number: u32) -> Way {
+    pub(super) fn way_to(&self, number: u32) -> PathFaults {
         self.ways.borrow_mut().entry(port(number)).or_default().clone()
     }
 }
 
-pub(super) struct MemoryListener(Rc<RefCell<Backlog>>);
+pub(super) struct MemoryListener(Rc<RefCell<AcceptBacklog>>);
 
-impl Net for Memory {
+impl Net for MemoryNet {
     type Stream = MemoryStream;
     type Listener = MemoryListener;
 
     async fn bind(&self, address: SocketAddr) -> io::Result<MemoryListener> {
-        let backlog = Rc::<RefCell<Backlog>>::default();
+        let backlog = Rc::<RefCell<AcceptBacklog>>::default();
         // A later bind replaces an earlier one, as after a restart.
         self.backlogs.borrow_mut().insert(address.port(), backlog.clone());
         Ok(MemoryListener(backlog))

@@ -5,23 +5,23 @@ mod members;
 mod memory;
 mod unpaired;
 
-use super::{Membership, Node, SharedNode};
-use crate::auth::Anonymous;
+use super::{MemberConfig, Node, SharedNode};
+use crate::auth::AnonymousAuth;
 use crate::node::{Authenticator, EventLoopLimits, NodeParts, TurnTask};
 use crate::peer::frames::{FRAME_BYTES_MAX, read_frame};
 use crate::peer::handshake::{Identity, accept, dial};
 use crate::peer::links::KEEP_ALIVE_TIMEOUT;
-use crate::storage::{Completions, Storage, StorageError};
+use crate::storage::{Storage, StorageError, WriteCompletions};
 use crate::transport::{Listener, Net, Stream, TokioNet};
 use crate::util::clock::Clock;
 use crate::util::tasks::{run, run_in_virtual_time};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId, WriteId};
 use broker_core::time::Instant;
-use broker_core::wal::{Record, Snapshot};
+use broker_core::wal::{Snapshot, WalRecord};
 use broker_core::{Broker, Input, Output, TimerKind};
 use bytes::Bytes;
-use memory::{Memory, MemoryStream};
+use memory::{MemoryNet, MemoryStream};
 use quorate_common::secret::Secret;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -41,7 +41,7 @@ const QUEUE_BYTES_MAX: usize = 100_000;
 
 /// An input that a member's core received.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Notification {
+enum CoreInput {
     Up(u32),
     Frame(u32, Bytes),
     Down(u32),
@@ -51,25 +51,25 @@ enum Notification {
 
 /// A mock core that records its inputs and emits the outputs that the test queues.
 #[derive(Clone, Default)]
-struct Core {
-    notifications: Rc<RefCell<Vec<Notification>>>,
+struct MockCore {
+    notifications: Rc<RefCell<Vec<CoreInput>>>,
     outputs: Rc<RefCell<Vec<Output>>>,
     /// Whether to echo every frame to its sender.
     echoes: Rc<Cell<bool>>,
 }
 
-impl Broker for Core {
+impl Broker for MockCore {
     fn handle(&mut self, _: Instant, input: Input) {
         self.notifications.borrow_mut().push(match input {
-            Input::PeerUp { peer } => Notification::Up(peer.0),
+            Input::PeerUp { peer } => CoreInput::Up(peer.0),
             Input::PeerFrame { peer, frame } => {
                 if self.echoes.get() {
                     self.outputs.borrow_mut().push(Output::SendPeer { peer, frame: frame.clone() });
                 }
-                Notification::Frame(peer.0, frame)
+                CoreInput::Frame(peer.0, frame)
             }
-            Input::PeerDown { peer } => Notification::Down(peer.0),
-            Input::ChangeMembers { request, .. } => Notification::Asked(request),
+            Input::PeerDown { peer } => CoreInput::Down(peer.0),
+            Input::ChangeMembers { request, .. } => CoreInput::Asked(request),
             _ => return,
         });
     }
@@ -85,19 +85,19 @@ impl Broker for Core {
 
 /// A mock storage that stores nothing and can signal backpressure.
 #[derive(Clone, Default)]
-struct Disk {
+struct MockStorage {
     full: Rc<Cell<bool>>,
     waker: Rc<RefCell<Option<Waker>>>,
 }
 
-impl Storage for Disk {
-    fn persist(&mut self, _: WriteId, _: Vec<Record>, _: bool) {}
+impl Storage for MockStorage {
+    fn persist(&mut self, _: WriteId, _: Vec<WalRecord>, _: bool) {}
 
     fn snapshot(&mut self, _: Snapshot) {}
 
-    fn poll(&mut self, context: &mut Context<'_>) -> Result<Completions, StorageError> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Result<WriteCompletions, StorageError> {
         *self.waker.borrow_mut() = Some(context.waker().clone());
-        Ok(Completions::default())
+        Ok(WriteCompletions::default())
     }
 
     fn is_full(&self) -> bool {
@@ -106,15 +106,15 @@ impl Storage for Disk {
 }
 
 /// A member under test.
-struct Member<S> {
+struct TestMember<S> {
     number: u32,
-    core: Core,
-    disk: Disk,
+    core: MockCore,
+    disk: MockStorage,
     node: SharedNode<S>,
     turns: JoinHandle<Result<(), StorageError>>,
 }
 
-impl<S: Stream> Member<S> {
+impl<S: Stream> TestMember<S> {
     async fn start<N>(net: &N, number: u32, boot_epoch: u64, addresses: &BTreeMap<NodeId, SocketAddr>) -> Self
     where
         N: Net<Stream = S> + Clone + 'static,
@@ -133,7 +133,7 @@ impl<S: Stream> Member<S> {
     where
         N: Net<Stream = S> + Clone + 'static,
     {
-        let (core, disk) = (Core::default(), Disk::default());
+        let (core, disk) = (MockCore::default(), MockStorage::default());
         let bounds = EventLoopLimits {
             connections_max: 0,
             outbox_bytes_max: 0,
@@ -142,12 +142,12 @@ impl<S: Stream> Member<S> {
         let node = Node::new(NodeParts {
             broker: Box::new(core.clone()),
             storage: Box::new(disk.clone()),
-            authenticator: Authenticator::anonymous(Anonymous::new(Arc::from([]))),
+            authenticator: Authenticator::anonymous(AnonymousAuth::new(Arc::from([]))),
             clock: Clock::start(),
             bounds,
         });
         let turns = spawn_local(TurnTask::new(node.clone()));
-        let membership = Membership {
+        let membership = MemberConfig {
             identity: identity(number, boot_epoch),
             addresses: addresses.clone(),
             shards: 2,
@@ -155,7 +155,7 @@ impl<S: Stream> Member<S> {
             seed: u64::from(number),
         };
         Node::join(&node, net, listener, membership);
-        Member { number, core, disk, node, turns }
+        TestMember { number, core, disk, node, turns }
     }
 
     /// Makes the core send `frames` in one turn.
@@ -165,12 +165,12 @@ impl<S: Stream> Member<S> {
         self.node.borrow_mut().schedule_turn();
     }
 
-    fn notifications(&self) -> Vec<Notification> {
+    fn notifications(&self) -> Vec<CoreInput> {
         self.core.notifications.borrow().clone()
     }
 
     /// Runs all members until the inputs of this member's core satisfy `reached`.
-    async fn until(&self, what: &str, reached: impl Fn(&[Notification]) -> bool) {
+    async fn until(&self, what: &str, reached: impl Fn(&[CoreInput]) -> bool) {
         let wait = async {
             while !reached(&self.core.notifications.borrow()) {
                 sleep(Duration::from_millis(1)).await;
@@ -182,16 +182,16 @@ impl<S: Stream> Member<S> {
     }
 
     async fn until_up(&self, with: u32, times: usize) {
-        self.until("up", |notifications| count(notifications, &Notification::Up(with)) >= times).await;
+        self.until("up", |notifications| count(notifications, &CoreInput::Up(with)) >= times).await;
     }
 }
 
-fn count(notifications: &[Notification], what: &Notification) -> usize {
+fn count(notifications: &[CoreInput], what: &CoreInput) -> usize {
     notifications.iter().filter(|other| *other == what).count()
 }
 
 fn identity(number: u32, boot_epoch: u64) -> Identity {
-    Identity { cluster: "lab".to_owned(), node: NodeId(number), life: boot_epoch, secret: Secret::none() }
+    Identity { cluster: "lab".to_owned(), node: NodeId(number), boot_epoch, secret: Secret::none() }
 }
 
 fn port(number: u32) -> u16 {
@@ -203,9 +203,9 @@ fn addresses(members: u32) -> BTreeMap<NodeId, SocketAddr> {
 }
 
 /// Two members that are linked with each other.
-async fn pair(net: &Memory) -> (Member<MemoryStream>, Member<MemoryStream>) {
-    let one = Member::start(net, 1, 1, &addresses(2)).await;
-    let two = Member::start(net, 2, 1, &addresses(2)).await;
+async fn pair(net: &MemoryNet) -> (TestMember<MemoryStream>, TestMember<MemoryStream>) {
+    let one = TestMember::start(net, 1, 1, &addresses(2)).await;
+    let two = TestMember::start(net, 2, 1, &addresses(2)).await;
     one.until_up(2, 1).await;
     two.until_up(1, 1).await;
     (one, two)
@@ -221,14 +221,13 @@ fn frames() -> Vec<Bytes> {
 #[test]
 fn frames_are_delivered_in_order_in_both_directions() {
     run(async {
-        let (one, two) = pair(&Memory::default()).await;
+        let (one, two) = pair(&MemoryNet::default()).await;
         one.say(2, &frames());
         two.say(1, &frames());
         for (hearer, speaker) in [(&one, 2), (&two, 1)] {
             hearer.until("all frames", |notifications| notifications.len() > frames().len()).await;
-            let expected = [Notification::Up(speaker)].into_iter();
-            let expected =
-                expected.chain(frames().into_iter().map(|frame| Notification::Frame(speaker, frame)));
+            let expected = [CoreInput::Up(speaker)].into_iter();
+            let expected = expected.chain(frames().into_iter().map(|frame| CoreInput::Frame(speaker, frame)));
             assert_eq!(hearer.notifications(), expected.collect::<Vec<_>>());
         }
     });
@@ -241,26 +240,26 @@ fn members_link_over_loopback_sockets() {
         let (first, second) = (listener(1).await.expect("a port"), listener(2).await.expect("a port"));
         let address = |listener: &tokio::net::TcpListener| Listener::local_addr(listener).expect("bound");
         let addresses = BTreeMap::from([(NodeId(1), address(&first)), (NodeId(2), address(&second))]);
-        let one = Member::start_on(&TokioNet, first, 1, 1, &addresses);
-        let two = Member::start_on(&TokioNet, second, 2, 1, &addresses);
+        let one = TestMember::start_on(&TokioNet, first, 1, 1, &addresses);
+        let two = TestMember::start_on(&TokioNet, second, 2, 1, &addresses);
         one.until_up(2, 1).await;
         // The link may come up at member 1 first. Member 2 then buffers the frames until it has
         // established both connections too.
         one.say(2, &frames());
         two.until("all frames", |notifications| notifications.len() > frames().len()).await;
-        assert_eq!(two.notifications()[0], Notification::Up(1), "no frame precedes `Up`");
+        assert_eq!(two.notifications()[0], CoreInput::Up(1), "no frame precedes `Up`");
     });
 }
 
 #[test]
 fn broken_connection_takes_the_link_down_and_members_reconnect() {
     run(async {
-        let net = Memory::default();
+        let net = MemoryNet::default();
         let (one, two) = pair(&net).await;
         let way = net.way_to(2);
         way.set(&way.cut, true);
-        one.until("down", |notifications| notifications.contains(&Notification::Down(2))).await;
-        two.until("down", |notifications| notifications.contains(&Notification::Down(1))).await;
+        one.until("down", |notifications| notifications.contains(&CoreInput::Down(2))).await;
+        two.until("down", |notifications| notifications.contains(&CoreInput::Down(1))).await;
         one.say(2, &frames());
         way.set(&way.cut, false);
         one.until_up(2, 2).await;
@@ -268,10 +267,10 @@ fn broken_connection_takes_the_link_down_and_members_reconnect() {
         one.say(2, &[Bytes::from_static(b"new")]);
         two.until("the new frame", |notifications| notifications.len() > 3).await;
         let expected = [
-            Notification::Up(1),
-            Notification::Down(1),
-            Notification::Up(1),
-            Notification::Frame(1, Bytes::from_static(b"new")),
+            CoreInput::Up(1),
+            CoreInput::Down(1),
+            CoreInput::Up(1),
+            CoreInput::Frame(1, Bytes::from_static(b"new")),
         ];
         assert_eq!(two.notifications(), expected, "frames sent without a link are lost");
     });
@@ -280,31 +279,31 @@ fn broken_connection_takes_the_link_down_and_members_reconnect() {
 #[test]
 fn unresponsive_member_times_out_but_idle_member_does_not() {
     run(async {
-        let net = Memory::default();
+        let net = MemoryNet::default();
         let (one, two) = pair(&net).await;
         sleep(KEEP_ALIVE_TIMEOUT + Duration::from_millis(500)).await;
-        assert_eq!(one.notifications(), [Notification::Up(2)], "keep-alives are enough");
+        assert_eq!(one.notifications(), [CoreInput::Up(2)], "keep-alives are enough");
         let way = net.way_to(1);
         way.set(&way.muted, true);
         // No connection was closed, so only the timeout can detect the failure.
-        one.until("down", |notifications| notifications.contains(&Notification::Down(2))).await;
-        two.until("down", |notifications| notifications.contains(&Notification::Down(1))).await;
+        one.until("down", |notifications| notifications.contains(&CoreInput::Down(2))).await;
+        two.until("down", |notifications| notifications.contains(&CoreInput::Down(1))).await;
     });
 }
 
 #[test]
 fn full_send_queue_closes_the_link() {
     run(async {
-        let net = Memory::default();
+        let net = MemoryNet::default();
         let (one, _two) = pair(&net).await;
         let way = net.way_to(2);
         way.set(&way.clogged, true);
         let frame = Bytes::from(vec![1; QUEUE_BYTES_MAX / 4]);
         one.say(2, &vec![frame.clone(); 3]);
         sleep(Duration::from_millis(20)).await;
-        assert_eq!(one.notifications(), [Notification::Up(2)], "three frames fit in the queue");
+        assert_eq!(one.notifications(), [CoreInput::Up(2)], "three frames fit in the queue");
         one.say(2, &vec![frame; 2]);
-        one.until("down", |notifications| notifications.contains(&Notification::Down(2))).await;
+        one.until("down", |notifications| notifications.contains(&CoreInput::Down(2))).await;
         way.set(&way.clogged, false);
         one.until_up(2, 2).await;
     });
@@ -313,28 +312,26 @@ fn full_send_queue_closes_the_link() {
 #[test]
 fn frame_larger_than_the_queue_is_sent_if_the_queue_is_empty() {
     run(async {
-        let (one, two) = pair(&Memory::default()).await;
+        let (one, two) = pair(&MemoryNet::default()).await;
         let frame = Bytes::from(vec![1; 3 * QUEUE_BYTES_MAX]);
         one.say(2, std::slice::from_ref(&frame));
-        two.until("the frame", |notifications| {
-            notifications.contains(&Notification::Frame(1, frame.clone()))
-        })
-        .await;
+        two.until("the frame", |notifications| notifications.contains(&CoreInput::Frame(1, frame.clone())))
+            .await;
     });
 }
 
 #[test]
 fn storage_backpressure_pauses_peer_reads_without_timeout() {
     run(async {
-        let (one, two) = pair(&Memory::default()).await;
+        let (one, two) = pair(&MemoryNet::default()).await;
         two.disk.full.set(true);
         one.say(2, &[Bytes::from_static(b"x")]);
         sleep(KEEP_ALIVE_TIMEOUT + Duration::from_millis(500)).await;
-        assert_eq!(two.notifications(), [Notification::Up(1)]);
+        assert_eq!(two.notifications(), [CoreInput::Up(1)]);
         two.disk.full.set(false);
         two.disk.waker.borrow().as_ref().expect("the storage was polled").wake_by_ref();
         two.until("the frame", |notifications| notifications.len() > 1).await;
-        assert_eq!(two.notifications()[1], Notification::Frame(1, Bytes::from_static(b"x")));
+        assert_eq!(two.notifications()[1], CoreInput::Frame(1, Bytes::from_static(b"x")));
     });
 }
 
@@ -342,7 +339,7 @@ fn storage_backpressure_pauses_peer_reads_without_timeout() {
 fn closed_link_is_detected_during_storage_backpressure() {
     for behind in [1, 2] {
         run_in_virtual_time(async {
-            let net = Memory::default();
+            let net = MemoryNet::default();
             let (one, two) = pair(&net).await;
             let behind = if behind == 1 { &one } else { &two };
             behind.disk.full.set(true);
@@ -352,7 +349,7 @@ fn closed_link_is_detected_during_storage_backpressure() {
             }
             behind
                 .until("down", |notifications| {
-                    notifications.iter().any(|notifications| matches!(notifications, Notification::Down(_)))
+                    notifications.iter().any(|notifications| matches!(notifications, CoreInput::Down(_)))
                 })
                 .await;
             // The close must be detected by a read. Waiting for a keep-alive write to fail would
@@ -365,16 +362,16 @@ fn closed_link_is_detected_during_storage_backpressure() {
 #[test]
 fn newer_boot_epoch_replaces_older_but_not_vice_versa() {
     run(async {
-        let net = Memory::default();
+        let net = MemoryNet::default();
         let (one, _two) = pair(&net).await;
-        let later = Member::start(&net, 2, 2, &addresses(2)).await;
+        let later = TestMember::start(&net, 2, 2, &addresses(2)).await;
         later.until_up(1, 1).await;
         one.until_up(2, 2).await;
-        assert_eq!(one.notifications(), [Notification::Up(2), Notification::Down(2), Notification::Up(2)]);
+        assert_eq!(one.notifications(), [CoreInput::Up(2), CoreInput::Down(2), CoreInput::Up(2)]);
         // A dial with the older boot epoch is refused.
         let mut line = net.connect(addresses(2)[&NodeId(1)]).await.expect("the listener accepts");
         let refused = dial(&mut line, &identity(2, 1), NodeId(1), [0; 32], 0).await;
-        assert!(format!("{refused:?}").contains("OlderLife"), "{refused:?}");
+        assert!(format!("{refused:?}").contains("OlderBootEpoch"), "{refused:?}");
         assert_eq!(one.notifications().len(), 3);
     });
 }
@@ -386,8 +383,8 @@ const DUPLEX_NONCE: [u8; 32] = *b"as random as any other. talkback";
 fn both_directions_share_the_lower_nodes_connection_if_supported() {
     for (tested, other) in [(1, 2), (2, 1)] {
         run(async {
-            let net = Memory::default();
-            let one = Member::start(&net, tested, 1, &addresses(2)).await;
+            let net = MemoryNet::default();
+            let one = TestMember::start(&net, tested, 1, &addresses(2)).await;
             let mut listener = net.bind(addresses(2)[&NodeId(other)]).await.expect("the address is free");
             let (mut theirs, _) = listener.accept().await.expect("the node dials");
             accept(&mut theirs, &identity(other, 1), DUPLEX_NONCE, |_| Some(0)).await.expect("a member");
@@ -403,11 +400,11 @@ fn both_directions_share_the_lower_nodes_connection_if_supported() {
             let send_connection = if tested < other { &mut theirs } else { &mut ours };
             send_connection.write_all(b"\x04\0\0\0next").await.expect("the buffer has space");
             one.until("the next frame", |notifications| {
-                notifications.ends_with(&[Notification::Frame(other, "next".into())])
+                notifications.ends_with(&[CoreInput::Frame(other, "next".into())])
             })
             .await;
             assert_eq!(
-                one.notifications().contains(&Notification::Frame(other, "early".into())),
+                one.notifications().contains(&CoreInput::Frame(other, "early".into())),
                 tested < other
             );
             one.say(other, &["back".into()]);
@@ -449,8 +446,8 @@ fn protocol_violation_closes_the_link() {
     };
     for misdeed in [too_long, speaks, half_a_frame] {
         run(async {
-            let net = Memory::default();
-            let one = Member::start(&net, 1, 1, &addresses(2)).await;
+            let net = MemoryNet::default();
+            let one = TestMember::start(&net, 1, 1, &addresses(2)).await;
             let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("the address is free");
             let (mut other, _) = listener.accept().await.expect("the node dials");
             accept(&mut other, &identity(2, 1), [1; 32], |_| Some(0)).await.expect("a member");
@@ -458,8 +455,8 @@ fn protocol_violation_closes_the_link() {
             dial(&mut dialled, &identity(2, 1), NodeId(1), [0; 32], 0).await.expect("a member");
             one.until_up(2, 1).await;
             let kept_open = misdeed(dialled, other).await;
-            one.until("down", |notifications| notifications.contains(&Notification::Down(2))).await;
-            assert_eq!(one.notifications(), [Notification::Up(2), Notification::Down(2)]);
+            one.until("down", |notifications| notifications.contains(&CoreInput::Down(2))).await;
+            assert_eq!(one.notifications(), [CoreInput::Up(2), CoreInput::Down(2)]);
             drop(kept_open);
         });
     }
@@ -468,7 +465,7 @@ fn protocol_violation_closes_the_link() {
 #[test]
 fn a_member_is_ready_when_it_knows_all_leaders() {
     run(async {
-        let one = Member::start(&Memory::default(), 1, 1, &addresses(2)).await;
+        let one = TestMember::start(&MemoryNet::default(), 1, 1, &addresses(2)).await;
         let node = one.node.clone();
         let ready = spawn_local(async move { Node::leaders_known(&node).await });
         let known =
@@ -486,7 +483,7 @@ fn a_member_is_ready_when_it_knows_all_leaders() {
 #[test]
 fn shutdown_completes_despite_continuous_peer_traffic() {
     run(async {
-        let (one, two) = pair(&Memory::default()).await;
+        let (one, two) = pair(&MemoryNet::default()).await;
         [&one, &two].iter().for_each(|member| member.core.echoes.set(true));
         one.say(2, &[Bytes::from_static(b"ball")]);
         one.until("a rally", |notifications| notifications.len() > 100).await;

@@ -1,7 +1,7 @@
 //! Tests connections whose counterpart in the other direction is missing. The test plays member 2.
 
-use super::memory::{Memory, MemoryStream};
-use super::{LONG, Member, Notification, addresses, identity, run_in_virtual_time};
+use super::memory::{MemoryNet, MemoryStream};
+use super::{CoreInput, LONG, TestMember, addresses, identity, run_in_virtual_time};
 use crate::peer::frames::read_frame;
 use crate::peer::handshake::{accept, dial};
 use crate::transport::{Listener, Net as _};
@@ -11,7 +11,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, timeout};
 
 /// Dials member 1.
-async fn dial_one(net: &Memory) -> MemoryStream {
+async fn dial_one(net: &MemoryNet) -> MemoryStream {
     let mut line = net.connect(addresses(2)[&NodeId(1)]).await.expect("the listener accepts");
     dial(&mut line, &identity(2, 1), NodeId(1), [0; 32], 0).await.expect("a member");
     line
@@ -34,8 +34,8 @@ async fn until_closed(line: &mut MemoryStream) {
 fn an_inbound_connection_that_has_ended_is_not_paired() {
     for last_bytes in [&b""[..], b"\x05\0\0\0stale", b"\x09\0\0\0half"] {
         run_in_virtual_time(async {
-            let net = Memory::default();
-            let one = Member::start(&net, 1, 1, &addresses(2)).await;
+            let net = MemoryNet::default();
+            let one = TestMember::start(&net, 1, 1, &addresses(2)).await;
             let mut stale = dial_one(&net).await;
             stale.write_all(last_bytes).await.expect("the buffer has space");
             stale.shutdown().await.expect("the connection is open");
@@ -45,7 +45,7 @@ fn an_inbound_connection_that_has_ended_is_not_paired() {
             let mut inbound = dial_one(&net).await;
             inbound.write_all(b"\x05\0\0\0fresh").await.expect("the buffer has space");
             one.until("the frame", |notifications| notifications.len() > 1).await;
-            assert_eq!(one.notifications(), [Notification::Up(2), Notification::Frame(2, "fresh".into())]);
+            assert_eq!(one.notifications(), [CoreInput::Up(2), CoreInput::Frame(2, "fresh".into())]);
         });
     }
 }
@@ -53,8 +53,8 @@ fn an_inbound_connection_that_has_ended_is_not_paired() {
 #[test]
 fn early_frames_are_held_up_to_a_bound_and_delivered_after_peer_up() {
     run_in_virtual_time(async {
-        let net = Memory::default();
-        let one = Member::start(&net, 1, 1, &addresses(2)).await;
+        let net = MemoryNet::default();
+        let one = TestMember::start(&net, 1, 1, &addresses(2)).await;
         let mut inbound = dial_one(&net).await;
         let frame = [&1_000_u32.to_le_bytes()[..], &[7; 1_000]].concat();
         let frames = frame.repeat(1_000);
@@ -65,8 +65,8 @@ fn early_frames_are_held_up_to_a_bound_and_delivered_after_peer_up() {
         let _outbound = answer_one(&mut listener).await;
         timeout(LONG, writing).await.expect("the node resumes reading").expect("the connection is open");
         one.until("all frames", |notifications| notifications.len() > 1_000).await;
-        let mut expected = vec![Notification::Frame(2, vec![7; 1_000].into()); 1_001];
-        expected[0] = Notification::Up(2);
+        let mut expected = vec![CoreInput::Frame(2, vec![7; 1_000].into()); 1_001];
+        expected[0] = CoreInput::Up(2);
         assert_eq!(one.notifications(), expected);
     });
 }
@@ -74,8 +74,8 @@ fn early_frames_are_held_up_to_a_bound_and_delivered_after_peer_up() {
 #[test]
 fn unpaired_connections_time_out() {
     run_in_virtual_time(async {
-        let net = Memory::default();
-        let one = Member::start(&net, 1, 1, &addresses(2)).await;
+        let net = MemoryNet::default();
+        let one = TestMember::start(&net, 1, 1, &addresses(2)).await;
         until_closed(&mut dial_one(&net).await).await;
         let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("the address is free");
         until_closed(&mut answer_one(&mut listener).await).await;
@@ -87,9 +87,9 @@ fn unpaired_connections_time_out() {
 #[test]
 fn a_member_whose_links_fail_at_once_is_dialled_with_backoff() {
     run_in_virtual_time(async {
-        let net = Memory::default();
+        let net = MemoryNet::default();
         let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("the address is free");
-        let one = Member::start(&net, 1, 1, &addresses(2)).await;
+        let one = TestMember::start(&net, 1, 1, &addresses(2)).await;
         let begun = Instant::now();
         for links in 1..=20 {
             let _inbound = dial_one(&net).await;

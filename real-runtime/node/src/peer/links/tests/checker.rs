@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 const DIALS_PER_SECOND_MAX: u64 = 7;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Invariant {
+pub(super) enum LinkInvariant {
     /// A link's `Up` and `Down` events alternate, and frames are delivered only while it is up.
     Alternation,
     /// A connection is never reused after its link has gone down, and both connections of a link
@@ -30,7 +30,7 @@ pub(super) enum Invariant {
     NoLeak,
 }
 
-impl Invariant {
+impl LinkInvariant {
     #[track_caller]
     pub(super) fn require(self, holds: bool, details: impl FnOnce() -> String) {
         assert!(holds, "{self:?}: {}", details());
@@ -48,7 +48,7 @@ pub(super) fn links(nodes: usize) -> Vec<Link> {
 
 /// An uptime period: the time from a link's `Up` event to its `Down` event, as one node sees it.
 #[derive(Debug)]
-struct Period {
+struct UptimePeriod {
     number: u64,
     inbound: SocketId,
     sent: u64,
@@ -56,8 +56,8 @@ struct Period {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Checker {
-    periods: BTreeMap<Link, Period>,
+pub(super) struct LinkChecker {
+    periods: BTreeMap<Link, UptimePeriod>,
     last_period: u64,
     paired: BTreeSet<SocketId>,
     /// Maps the number of a link's uptime period at the sender to the number of the uptime period
@@ -69,13 +69,13 @@ pub(super) struct Checker {
     pub(super) changed_at: Instant,
 }
 
-impl Checker {
+impl LinkChecker {
     pub(super) fn on_dial(&mut self, now: Instant, link: Link, restarts_of_peer: u64) {
         let dials = self.dials.entry(link).or_default();
         dials.retain(|at| now.saturating_since(*at) < Duration::from_secs(1));
         dials.push_back(now);
         let holds = dials.len() as u64 <= DIALS_PER_SECOND_MAX + restarts_of_peer;
-        Invariant::DialRate
+        LinkInvariant::DialRate
             .require(holds, || format!("{link:?} was dialled {} times in a second", dials.len()));
     }
 
@@ -94,12 +94,12 @@ impl Checker {
     pub(super) fn on_up(&mut self, now: Instant, link: Link, sockets: [SocketId; 2], boot_epochs: [u64; 2]) {
         self.changed_at = now;
         self.last_period += 1;
-        let period = Period { number: self.last_period, inbound: sockets[1], sent: 0, received: 0 };
+        let period = UptimePeriod { number: self.last_period, inbound: sockets[1], sent: 0, received: 0 };
         let was_down = self.periods.insert(link, period).is_none();
-        Invariant::Alternation.require(was_down, || format!("{link:?} is up twice"));
+        LinkInvariant::Alternation.require(was_down, || format!("{link:?} is up twice"));
         let are_new = sockets.into_iter().all(|socket| self.paired.insert(socket));
-        Invariant::Pairing.require(are_new, || format!("{link:?} reuses one of {sockets:?}"));
-        Invariant::Pairing.require(boot_epochs[0] == boot_epochs[1], || {
+        LinkInvariant::Pairing.require(are_new, || format!("{link:?} reuses one of {sockets:?}"));
+        LinkInvariant::Pairing.require(boot_epochs[0] == boot_epochs[1], || {
             format!("{link:?} pairs the boot epochs {boot_epochs:?}")
         });
     }
@@ -129,7 +129,7 @@ impl Checker {
         let (number, expected) = (period.number, period.received);
         period.received += 1;
         let reader = *self.readers.entry(sender).or_insert(number);
-        Invariant::Prefix.require(sequence == expected && reader == number, || {
+        LinkInvariant::Prefix.require(sequence == expected && reader == number, || {
             format!(
                 "{link:?} reads frame {sequence} of period {sender} as frame {expected} of period {number}"
             )
@@ -140,11 +140,11 @@ impl Checker {
     pub(super) fn at_end(&self, link: Link) {
         let (sender, reader) = (self.periods.get(&link), self.periods.get(&(link.1, link.0)));
         let holds = sender.zip(reader).is_some_and(|(sender, reader)| sender.sent == reader.received);
-        Invariant::Convergence.require(holds, || format!("{link:?} ends as {sender:?} and {reader:?}"));
+        LinkInvariant::Convergence.require(holds, || format!("{link:?} ends as {sender:?} and {reader:?}"));
     }
 
-    fn period(&mut self, link: Link) -> &mut Period {
+    fn period(&mut self, link: Link) -> &mut UptimePeriod {
         let period = self.periods.get_mut(&link);
-        period.unwrap_or_else(|| panic!("{:?}: {link:?} has an event while down", Invariant::Alternation))
+        period.unwrap_or_else(|| panic!("{:?}: {link:?} has an event while down", LinkInvariant::Alternation))
     }
 }

@@ -1,21 +1,21 @@
 //! The simulated system: the nodes, the driver of their endpoints, and the final checks.
 
-use super::checker::{Checker, Invariant, Link, links};
-use super::faults::{Fault, FaultPlan, FaultSet, Injection};
-use super::sockets::{Socket, SocketId, Sockets};
+use super::checker::{Link, LinkChecker, LinkInvariant, links};
+use super::faults::{FaultPlan, FaultSet, LinkFault, PlannedFault};
+use super::sockets::{SimSocket, SimSockets, SocketId};
 use crate::peer::frames::KEEP_ALIVE;
 use crate::peer::handshake::{DUPLEX_KEEP_ALIVE_MARKER, Identity, Nonce};
 use crate::peer::links::established::EARLY_BYTES_MAX;
-use crate::peer::links::member::Outbound;
-use crate::peer::links::{Action, CloseReason, ConnectionId, Interest, Links};
+use crate::peer::links::member::OutboundState;
+use crate::peer::links::{CloseReason, ConnectionId, LinkAction, LinkManager, ReadInterest};
 use broker_core::ids::NodeId;
 use broker_core::time::Instant as NodeTime;
 use bytes::Bytes;
 use quorate_common::secret::Secret;
 use sans_io_sim::fault::{ClientFault, FaultId};
-use sans_io_sim::parts::Segment;
+use sans_io_sim::parts::PipeSegment;
 use sans_io_sim::world::{
-    ClientEvent, Ending, Exit, FaultPhase, Network, ServerEvent, StreamId, System, World,
+    ClientEvent, ExitReason, FaultPhase, NetworkConfig, RunEnd, ServerEvent, StreamId, System, World,
 };
 use sans_io_sim::{Duration, Instant, Node, Rng, panics};
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ const DIALS_PER_LINK_MAX: usize = 50;
 const SYN_ACK: Bytes = Bytes::from_static(&[0]);
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Scenario {
+pub(super) struct LinkScenario {
     pub(super) nodes: usize,
     pub(super) faults: FaultSet,
     /// How long each address lookup takes.
@@ -41,11 +41,11 @@ pub(super) struct Scenario {
     pub(super) recovery_max: Duration,
 }
 
-impl Scenario {
+impl LinkScenario {
     pub(super) fn plan(&self, seed: u64) -> FaultPlan {
         let mut plan = FaultPlan::draw(seed, self.nodes, self.faults);
         (plan.config.network, plan.config.clients) =
-            (Network::None, DIALS_PER_LINK_MAX * links(self.nodes).len());
+            (NetworkConfig::None, DIALS_PER_LINK_MAX * links(self.nodes).len());
         plan.config.end_at = plan.end + self.recovery_max + QUIET;
         // The simulator resets half-open connections at `heal_at`. Move that time past the end of the run,
         // because the nodes must detect such connections themselves.
@@ -54,7 +54,7 @@ impl Scenario {
     }
 }
 
-pub(super) enum Event {
+pub(super) enum SimEvent {
     Timer(Node),
     Resolved(Link, ConnectionId),
     Readable(SocketId),
@@ -63,43 +63,43 @@ pub(super) enum Event {
     Traffic,
 }
 
-struct Process {
-    endpoint: Links,
+struct SimProcess {
+    endpoint: LinkManager,
     /// The socket of each connection. `None` during the address lookup.
     sockets: BTreeMap<ConnectionId, Option<SocketId>>,
     timer_at: Option<Instant>,
 }
 
-pub(super) struct Cluster<'a> {
-    scenario: &'a Scenario,
+pub(super) struct SimCluster<'a> {
+    scenario: &'a LinkScenario,
     plan: &'a FaultPlan,
     rng: Rng,
-    sockets: Sockets<'a>,
-    processes: Vec<Option<Process>>,
-    checker: Checker,
+    sockets: SimSockets<'a>,
+    processes: Vec<Option<SimProcess>>,
+    checker: LinkChecker,
     records_actions: bool,
 }
 
 /// Returns the time from the end of the faults to the last link change, or the violation. Fills `history`
 /// with one line for each event.
 pub(super) fn run(
-    scenario: &Scenario,
+    scenario: &LinkScenario,
     plan: &FaultPlan,
     history: Option<&mut Vec<String>>,
 ) -> Result<Duration, String> {
-    let mut cluster = Cluster {
+    let mut cluster = SimCluster {
         scenario,
         plan,
         rng: Rng::from_seed(plan.config.seed).fork("cluster"),
-        sockets: Sockets::new(plan),
+        sockets: SimSockets::new(plan),
         processes: (0..scenario.nodes).map(|_| None).collect(),
-        checker: Checker::default(),
+        checker: LinkChecker::default(),
         records_actions: history.is_some(),
     };
     let mut world = World::new(plan.config.clone());
     panics::listen();
     let result = panics::guarded(|| {
-        assert_eq!(world.run(&mut cluster), Ending::TimeUp);
+        assert_eq!(world.run(&mut cluster), RunEnd::TimeUp);
         cluster.check_end()
     });
     if let Some(lines) = history {
@@ -127,47 +127,52 @@ fn nonce(number: u64) -> Nonce {
     nonce
 }
 
-fn node_time(world: &World<Cluster>) -> NodeTime {
+fn node_time(world: &World<SimCluster>) -> NodeTime {
     NodeTime::from_nanos(world.now().as_nanos())
 }
 
-impl System for Cluster<'_> {
+impl System for SimCluster<'_> {
     type Message = Bytes;
-    type Event = Event;
+    type Event = SimEvent;
     type Record = String;
 
     fn begin(&mut self, world: &mut World<Self>) {
         // Send frames just before each fault starts, so that the fault hits frames in transit.
         for injection in &self.plan.injections {
-            world.context.schedule(Instant::from_nanos(injection.at.as_nanos() - 1), Event::Traffic);
+            world.context.schedule(Instant::from_nanos(injection.at.as_nanos() - 1), SimEvent::Traffic);
         }
-        world.context.schedule(self.plan.end + self.scenario.recovery_max, Event::Traffic);
+        world.context.schedule(self.plan.end + self.scenario.recovery_max, SimEvent::Traffic);
     }
 
-    fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), Exit> {
+    fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), ExitReason> {
         let identity = Identity {
             cluster: "lab".to_owned(),
             node: node_id(node),
-            life: world.host(node).epoch().0,
+            boot_epoch: world.host(node).epoch().0,
             secret: Secret::from_bytes("secret"),
         };
-        let mut endpoint = Links::new(identity, self.rng.next_u64());
+        let mut endpoint = LinkManager::new(identity, self.rng.next_u64());
         let peers = (0..self.processes.len()).map(Node).filter(|it| *it != node);
         peers.for_each(|peer| endpoint.add_member(node_id(peer)));
-        self.processes[node.0] = Some(Process { endpoint, sockets: BTreeMap::new(), timer_at: None });
+        self.processes[node.0] = Some(SimProcess { endpoint, sockets: BTreeMap::new(), timer_at: None });
         self.run_actions(world, node);
         Ok(())
     }
 
-    fn handle_process_event(&mut self, world: &mut World<Self>, _: Node, event: Event) -> Result<(), Exit> {
+    fn handle_process_event(
+        &mut self,
+        world: &mut World<Self>,
+        _: Node,
+        event: SimEvent,
+    ) -> Result<(), ExitReason> {
         self.handle_event(world, event);
         Ok(())
     }
 
-    fn handle_event(&mut self, world: &mut World<Self>, event: Event) {
+    fn handle_event(&mut self, world: &mut World<Self>, event: SimEvent) {
         let now = node_time(world);
         match event {
-            Event::Timer(node) => {
+            SimEvent::Timer(node) => {
                 let process = self.process(node);
                 if process.timer_at.take_if(|planned| *planned == world.now()).is_some() {
                     for id in Vec::from_iter(process.endpoint.connections.keys().copied()) {
@@ -177,22 +182,22 @@ impl System for Cluster<'_> {
                     self.run_actions(world, node);
                 }
             }
-            Event::Resolved(link, id) if self.process(link.0).sockets.contains_key(&id) => {
+            SimEvent::Resolved(link, id) if self.process(link.0).sockets.contains_key(&id) => {
                 self.process(link.0).endpoint.on_resolved(now, id);
                 let socket = self.sockets.connect(world, link);
                 self.adopt(world, socket, id);
                 self.run_actions(world, link.0);
             }
-            Event::Resolved(..) => {}
-            Event::Readable(socket) => self.read(world, socket),
-            Event::WriteFailed(socket) => {
+            SimEvent::Resolved(..) => {}
+            SimEvent::Readable(socket) => self.read(world, socket),
+            SimEvent::WriteFailed(socket) => {
                 let node = self.sockets.get(socket).node;
                 let Some(id) = self.sockets.get(socket).owner else { return };
                 let why = CloseReason::Failed(io::ErrorKind::BrokenPipe.into());
                 self.process(node).endpoint.on_closed(now, id, why);
                 self.run_actions(world, node);
             }
-            Event::Traffic => {
+            SimEvent::Traffic => {
                 links(self.processes.len()).into_iter().for_each(|it| self.send_frame(world, it));
             }
         }
@@ -226,52 +231,57 @@ impl System for Cluster<'_> {
 
     fn on_fault(&mut self, world: &mut World<Self>, id: FaultId, phase: FaultPhase) {
         // Ignore the faults that are not in `injections`: packet faults, and the nodes' first starts.
-        let Some(&Injection { fault, link, at, duration }) = self.plan.injections.get(id.0 as usize) else {
+        let Some(&PlannedFault { fault, link, at, duration }) = self.plan.injections.get(id.0 as usize)
+        else {
             return;
         };
         let (now, node, peer) = (node_time(world), link.0, node_id(link.1));
         let links = self.processes[node.0].as_mut().map(|process| &mut process.endpoint);
         match (fault, links, self.sockets.pick_recent()) {
-            (Fault::Removal, Some(links), _) if phase == FaultPhase::Ended => {
+            (LinkFault::Removal, Some(links), _) if phase == FaultPhase::Ended => {
                 links.add_member(peer);
                 self.checker.forget_dials(link);
             }
             _ if phase == FaultPhase::Ended => {}
-            (Fault::Removal, Some(links), _) => links.remove_member(now, peer),
-            (Fault::AddressChange, Some(links), _) => {
+            (LinkFault::Removal, Some(links), _) => links.remove_member(now, peer),
+            (LinkFault::AddressChange, Some(links), _) => {
                 links.on_address_changed(now, peer);
                 self.checker.forget_dials(link);
             }
-            (Fault::Kill | Fault::PowerLoss, ..) => {
+            (LinkFault::Kill | LinkFault::PowerLoss, ..) => {
                 let Some(process) = self.processes[node.0].take() else { return };
                 process.sockets.into_values().flatten().for_each(|socket| self.sockets.close(world, socket));
                 self.checker.on_crash(node);
             }
-            (Fault::Stall, ..) => drop(self.sockets.stalls.insert(link, at + duration)),
-            (Fault::Reset, _, Some(stream)) => self.sockets.reset(world, stream),
-            (Fault::BlackHole, _, Some(stream)) => {
+            (LinkFault::Stall, ..) => drop(self.sockets.stalls.insert(link, at + duration)),
+            (LinkFault::Reset, _, Some(stream)) => self.sockets.reset(world, stream),
+            (LinkFault::BlackHole, _, Some(stream)) => {
                 self.sockets.inject(world, stream, ClientFault::HalfOpen, Duration::ZERO);
             }
-            (Fault::OneWayBlackHole, _, Some(stream)) => self.sockets.mute(stream),
-            (Fault::Duplicate, _, Some(stream)) => self.sockets.duplicate(world, stream),
-            (Fault::Removal | Fault::AddressChange, None, _)
-            | (Fault::Reset | Fault::BlackHole | Fault::OneWayBlackHole | Fault::Duplicate, _, None) => {}
+            (LinkFault::OneWayBlackHole, _, Some(stream)) => self.sockets.mute(stream),
+            (LinkFault::Duplicate, _, Some(stream)) => self.sockets.duplicate(world, stream),
+            (LinkFault::Removal | LinkFault::AddressChange, None, _)
+            | (
+                LinkFault::Reset | LinkFault::BlackHole | LinkFault::OneWayBlackHole | LinkFault::Duplicate,
+                _,
+                None,
+            ) => {}
         }
         self.run_actions(world, node);
     }
 }
 
-impl Cluster<'_> {
+impl SimCluster<'_> {
     fn check_end(&mut self) -> Duration {
         let recovery = self.checker.changed_at.saturating_since(self.plan.end);
         let is_in_time = recovery <= self.scenario.recovery_max;
-        Invariant::Convergence
+        LinkInvariant::Convergence
             .require(is_in_time, || format!("a link changed {recovery:?} after the faults"));
         let nodes = self.processes.len();
         links(nodes).into_iter().for_each(|link| self.checker.at_end(link));
         for node in (0..nodes).map(Node) {
             let open = self.process(node).sockets.len();
-            Invariant::NoLeak
+            LinkInvariant::NoLeak
                 .require(open == 2 * (nodes - 1), || format!("node {node} has {open} connections"));
         }
         recovery
@@ -288,25 +298,25 @@ impl Cluster<'_> {
     /// Delivers the data that has arrived at `socket`, as far as its process is willing to read.
     fn read(&mut self, world: &mut World<Self>, socket: SocketId) {
         let node = self.sockets.get(socket).node;
-        while let state @ &mut Socket { owner: Some(id), .. } = self.sockets.get(socket)
+        while let state @ &mut SimSocket { owner: Some(id), .. } = self.sockets.get(socket)
             && state.unread.segments() > 0
         {
             let endpoint =
                 &mut self.processes[node.0].as_mut().expect("an owned socket has a process").endpoint;
             let mut bytes_max = match endpoint.interest(id) {
                 _ if state.is_connecting => SYN_ACK.len(),
-                Interest::Paused => break,
-                Interest::Handshake(bytes) => bytes,
-                Interest::Frames | Interest::Liveness => EARLY_BYTES_MAX,
+                ReadInterest::Paused => break,
+                ReadInterest::Handshake(bytes) => bytes,
+                ReadInterest::Frames | ReadInterest::Liveness => EARLY_BYTES_MAX,
             };
             if self.rng.chance(1, 8) {
                 bytes_max = bytes_max.min(1 + self.rng.index(20));
             }
             match state.unread.take_part(world.now(), bytes_max, Bytes::split_to) {
-                Some(Segment::Data(_)) if std::mem::take(&mut state.is_connecting) => {
+                Some(PipeSegment::Data(_)) if std::mem::take(&mut state.is_connecting) => {
                     endpoint.on_connected(id, nonce(self.rng.next_u64()));
                 }
-                Some(Segment::Data(bytes)) => endpoint.on_bytes(node_time(world), id, bytes),
+                Some(PipeSegment::Data(bytes)) => endpoint.on_bytes(node_time(world), id, bytes),
                 Some(_) => endpoint.on_closed(node_time(world), id, CloseReason::Closed),
                 None => break,
             }
@@ -331,29 +341,33 @@ impl Cluster<'_> {
         let at = Instant::from_nanos(deadline.as_nanos()).max(world.now());
         if process.timer_at.is_none_or(|planned| at < planned) {
             process.timer_at = Some(at);
-            world.context.schedule_for(world.process(node), at, Event::Timer(node));
+            world.context.schedule_for(world.process(node), at, SimEvent::Timer(node));
         }
     }
 
-    fn run_action(&mut self, world: &mut World<Self>, node: Node, action: Action) {
-        let is_traffic =
-            matches!(action, Action::Send { .. } | Action::KeepAlive { .. } | Action::Frame { .. });
+    fn run_action(&mut self, world: &mut World<Self>, node: Node, action: LinkAction) {
+        let is_traffic = matches!(
+            action,
+            LinkAction::Send { .. } | LinkAction::KeepAlive { .. } | LinkAction::Frame { .. }
+        );
         if self.records_actions && !is_traffic {
             world.context.record(format!("node {node}: {action:?}"));
         }
         let now = world.now();
         match action {
-            Action::Dial { id, peer } => self.dial(world, (node, node_of(peer)), id),
-            Action::Send { id, message } => self.write(world, node, id, message.into()),
-            Action::KeepAlive { id } => self.write(world, node, id, Bytes::from_static(&KEEP_ALIVE)),
-            Action::Resume { id } => world.context.schedule(now, Event::Readable(self.socket(node, id))),
-            Action::Release { id, .. } => {
+            LinkAction::Dial { id, peer } => self.dial(world, (node, node_of(peer)), id),
+            LinkAction::Send { id, message } => self.write(world, node, id, message.into()),
+            LinkAction::KeepAlive { id } => self.write(world, node, id, Bytes::from_static(&KEEP_ALIVE)),
+            LinkAction::Resume { id } => {
+                world.context.schedule(now, SimEvent::Readable(self.socket(node, id)));
+            }
+            LinkAction::Release { id, .. } => {
                 let socket = self.process(node).sockets.remove(&id).expect("a connection is released once");
                 socket.into_iter().for_each(|socket| self.sockets.close(world, socket));
             }
-            Action::Up { peer } => {
+            LinkAction::Up { peer } => {
                 let member = &self.process(node).endpoint.members[&peer];
-                let (Outbound::Established(outbound), Some(inbound)) = (member.outbound, member.inbound)
+                let (OutboundState::Established(outbound), Some(inbound)) = (member.outbound, member.inbound)
                 else {
                     panic!("a link has two connections");
                 };
@@ -362,21 +376,21 @@ impl Cluster<'_> {
                 self.checker.on_up(now, (node, node_of(peer)), sockets, boot_epochs);
                 (0..self.rng.below(4)).for_each(|_| self.send_frame(world, (node, node_of(peer))));
             }
-            Action::Frame { peer, frame } => self.checker.on_frame((node, node_of(peer)), frame),
-            Action::Down { peer, why } => {
+            LinkAction::Frame { peer, frame } => self.checker.on_frame((node, node_of(peer)), frame),
+            LinkAction::Down { peer, why } => {
                 let inbound = self.checker.on_down(now, (node, node_of(peer)));
                 let is_in_use = self.sockets.get(inbound.remote()).owner.is_some();
                 let holds = !(matches!(why, CloseReason::Replaced) && is_in_use);
-                Invariant::NoStaleReplacement.require(holds, || format!("node {node} drops {inbound:?}"));
+                LinkInvariant::NoStaleReplacement.require(holds, || format!("node {node} drops {inbound:?}"));
             }
-            Action::DialFailed { .. } | Action::AcceptFailed { .. } => {}
+            LinkAction::DialFailed { .. } | LinkAction::AcceptFailed { .. } => {}
         }
     }
 
     fn dial(&mut self, world: &mut World<Self>, link @ (node, peer): Link, id: ConnectionId) {
         self.process(node).sockets.insert(id, None);
         let resolved_at = world.now() + self.scenario.lookup + self.sockets.delay(world.now(), 2_000);
-        world.context.schedule_for(world.process(node), resolved_at, Event::Resolved(link, id));
+        world.context.schedule_for(world.process(node), resolved_at, SimEvent::Resolved(link, id));
         self.checker.on_dial(world.now(), link, world.host(peer).epoch().0.saturating_sub(1));
     }
 
@@ -396,7 +410,7 @@ impl Cluster<'_> {
         self.process(node).sockets[&id].expect("the address is resolved")
     }
 
-    fn process(&mut self, node: Node) -> &mut Process {
+    fn process(&mut self, node: Node) -> &mut SimProcess {
         self.processes[node.0].as_mut().expect("the node runs")
     }
 }

@@ -2,21 +2,21 @@
 
 use super::checker::{Link, links};
 use sans_io_sim::fault::{Fault as WorldFault, FaultId, ScheduledFault};
-use sans_io_sim::rng::Span;
-use sans_io_sim::world::WorldConfig;
+use sans_io_sim::rng::RandomRange;
+use sans_io_sim::world::SimConfig;
 use sans_io_sim::{Duration, Instant, Node, Rng};
 
 /// The faults that a scenario allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FaultSet {
     All,
-    /// Only [`Fault::Kill`] and [`Fault::PowerLoss`].
+    /// Only [`LinkFault::Kill`] and [`LinkFault::PowerLoss`].
     Restarts,
 }
 
 /// A fault injected at one point in time.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Fault {
+pub(super) enum LinkFault {
     /// The process ends, and its host closes its sockets.
     Kill,
     /// The host loses power without closing its sockets, so its peers keep half-open connections.
@@ -52,8 +52,8 @@ pub(super) struct PacketFaults {
 
 /// One planned fault. It targets `link`, the first node of `link`, or a recent connection.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Injection {
-    pub(super) fault: Fault,
+pub(super) struct PlannedFault {
+    pub(super) fault: LinkFault,
     pub(super) link: Link,
     pub(super) at: Instant,
     pub(super) duration: Duration,
@@ -61,17 +61,17 @@ pub(super) struct Injection {
 
 #[derive(Clone, Debug)]
 pub(super) struct FaultPlan {
-    pub(super) config: WorldConfig,
+    pub(super) config: SimConfig,
     /// No fault has an effect on packets or processes after this time.
     pub(super) end: Instant,
     pub(super) packets: PacketFaults,
     /// The faults, indexed by their IDs in `config`.
-    pub(super) injections: Vec<Injection>,
+    pub(super) injections: Vec<PlannedFault>,
 }
 
 impl FaultPlan {
     pub(super) fn draw(seed: u64, nodes: usize, set: FaultSet) -> Self {
-        use Fault::{
+        use LinkFault::{
             AddressChange, BlackHole, Duplicate, Kill, OneWayBlackHole, PowerLoss, Removal, Reset, Stall,
         };
         let rng = &mut Rng::from_seed(seed).fork("faults");
@@ -85,7 +85,7 @@ impl FaultPlan {
             black_hole: percent(15),
             lose_close: percent(100),
         };
-        let kinds: &[Fault] = match set {
+        let kinds: &[LinkFault] = match set {
             FaultSet::All => &[
                 Kill,
                 PowerLoss,
@@ -100,12 +100,12 @@ impl FaultPlan {
             FaultSet::Restarts => &[Kill, PowerLoss],
         };
         let mut plan =
-            FaultPlan { config: WorldConfig::new(seed, nodes), end, packets, injections: Vec::new() };
+            FaultPlan { config: SimConfig::new(seed, nodes), end, packets, injections: Vec::new() };
         for _ in 0..rng.between(1, 8) {
             let (fault, link) = (*rng.pick(kinds), *rng.pick(&links(nodes)));
             let at = Instant::from_nanos(rng.between(1, end.as_nanos()));
             let duration = plan.duration(at, 5_000, rng);
-            plan.injections.push(Injection { fault, link, at, duration });
+            plan.injections.push(PlannedFault { fault, link, at, duration });
             plan.schedule(
                 at,
                 duration,
@@ -121,7 +121,7 @@ impl FaultPlan {
             plan.schedule(starts_at, Duration::ZERO, WorldFault::Join(node));
         }
         let max = *rng.pick(&[100, 2_000, 20_000, 60_000]);
-        plan.config.client_latency_us = Span { min: *rng.pick(&[1, max / 2, max]), max };
+        plan.config.client_latency_us = RandomRange { min: *rng.pick(&[1, max / 2, max]), max };
         plan
     }
 

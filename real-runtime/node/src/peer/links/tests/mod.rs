@@ -9,9 +9,9 @@ mod cluster;
 mod faults;
 mod sockets;
 
-use cluster::{Scenario, run};
+use cluster::{LinkScenario, run};
 use faults::{FaultPlan, FaultSet};
-use sans_io_sim::search::{Budget, Reducer, Tried};
+use sans_io_sim::search::{CaseReducer, ShrinkAttempt, ShrinkBudget};
 use std::env;
 use std::time::Duration;
 
@@ -27,12 +27,12 @@ fn seeds(default: u64) -> std::ops::Range<u64> {
     0..env::var("QUORATE_LINK_SEEDS").map_or(default, |text| text.parse().expect("a number of seeds"))
 }
 
-fn scenario(nodes: usize) -> Scenario {
-    Scenario { nodes, faults: FaultSet::All, lookup: Duration::ZERO, recovery_max: RECOVERY_MAX }
+fn scenario(nodes: usize) -> LinkScenario {
+    LinkScenario { nodes, faults: FaultSet::All, lookup: Duration::ZERO, recovery_max: RECOVERY_MAX }
 }
 
 /// Runs one simulation per seed, cycling through `scenarios`.
-fn campaign(default_seeds: u64, scenarios: &[Scenario]) {
+fn campaign(default_seeds: u64, scenarios: &[LinkScenario]) {
     let mut slowest = Duration::ZERO;
     for (seed, scenario) in seeds(default_seeds).zip(scenarios.iter().cycle()) {
         let plan = scenario.plan(seed);
@@ -45,10 +45,11 @@ fn campaign(default_seeds: u64, scenarios: &[Scenario]) {
 }
 
 /// Removes the faults that a failing run does not need, and describes the remaining run.
-fn explain(scenario: &Scenario, plan: FaultPlan) -> String {
-    let attempt = |plan: &FaultPlan| Tried { events: 1, fails: run(scenario, plan, None).err().map(drop) };
-    let budget = Budget { events: u64::MAX, in_vain: u64::MAX };
-    let mut shrunk = Reducer::new(plan, (), 1, budget, 1, |plan, _| plan, &attempt);
+fn explain(scenario: &LinkScenario, plan: FaultPlan) -> String {
+    let attempt =
+        |plan: &FaultPlan| ShrinkAttempt { events: 1, fails: run(scenario, plan, None).err().map(drop) };
+    let budget = ShrinkBudget { events: u64::MAX, in_vain: u64::MAX };
+    let mut shrunk = CaseReducer::new(plan, (), 1, budget, 1, |plan, _| plan, &attempt);
     shrunk.thin(
         |plan| plan.config.faults.len(),
         |plan, removed| {
@@ -72,14 +73,14 @@ fn links_converge_after_any_fault() {
 #[test]
 fn links_are_back_within_five_seconds_of_a_restart() {
     let recovery_max = Duration::from_secs(5);
-    campaign(300, &[Scenario { faults: FaultSet::Restarts, recovery_max, ..scenario(3) }]);
+    campaign(300, &[LinkScenario { faults: FaultSet::Restarts, recovery_max, ..scenario(3) }]);
 }
 
 #[test]
 fn members_whose_lookups_take_longer_than_the_pairing_timeout_still_link() {
     let lookup = Duration::from_secs(10);
-    let slow = Scenario { lookup, recovery_max: 3 * lookup, ..scenario(2) };
-    campaign(100, &[Scenario { faults: FaultSet::Restarts, ..slow }]);
+    let slow = LinkScenario { lookup, recovery_max: 3 * lookup, ..scenario(2) };
+    campaign(100, &[LinkScenario { faults: FaultSet::Restarts, ..slow }]);
 }
 
 #[test]

@@ -2,12 +2,12 @@
 //! simulated client, so that a client fault affects exactly one connection.
 
 use super::checker::Link;
-use super::cluster::{Cluster, Event};
+use super::cluster::{SimCluster, SimEvent};
 use super::faults::FaultPlan;
 use crate::peer::links::ConnectionId;
 use bytes::Bytes;
 use sans_io_sim::fault::{ClientFault, Fault, FaultId};
-use sans_io_sim::parts::{Pipe, Segment};
+use sans_io_sim::parts::{PipeSegment, SimPipe};
 use sans_io_sim::world::{StreamId, World};
 use sans_io_sim::{Duration, Instant, Node, Rng};
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ impl SocketId {
 }
 
 #[derive(Default)]
-pub(super) struct Socket {
+pub(super) struct SimSocket {
     pub(super) node: Node,
     /// The boot epoch of the process that owns or owned the socket.
     pub(super) boot_epoch: u64,
@@ -35,7 +35,7 @@ pub(super) struct Socket {
     /// The dialler waits for the SYN-ACK.
     pub(super) is_connecting: bool,
     /// The segments that have arrived and that the process has not read.
-    pub(super) unread: Pipe<Bytes>,
+    pub(super) unread: SimPipe<Bytes>,
     /// The FIN or reset for this socket is lost, so the socket stays half open.
     misses_close: bool,
     /// The remote end's FIN or reset has arrived, or would have arrived by now if it had not been lost.
@@ -45,60 +45,62 @@ pub(super) struct Socket {
 }
 
 #[derive(Default)]
-struct Connection {
+struct SimConnection {
     /// The acceptor's socket at index 0, and the dialler's at index 1.
-    sockets: [Socket; 2],
+    sockets: [SimSocket; 2],
     is_black_hole: bool,
     /// The dialler's first two writes (its handshake messages), recorded for replay.
     handshake: Vec<Bytes>,
 }
 
-pub(super) struct Sockets<'a> {
+pub(super) struct SimSockets<'a> {
     plan: &'a FaultPlan,
     rng: Rng,
     /// The connections, indexed by stream.
-    connections: Vec<Connection>,
+    connections: Vec<SimConnection>,
     /// Until when the packets from one node to another are held.
     pub(super) stalls: BTreeMap<Link, Instant>,
     last_fault: FaultId,
 }
 
-impl<'a> Sockets<'a> {
+impl<'a> SimSockets<'a> {
     pub(super) fn new(plan: &'a FaultPlan) -> Self {
         let (rng, (connections, stalls)) =
             (Rng::from_seed(plan.config.seed).fork("packets"), Default::default());
         // The IDs of packet faults start above those of the plan.
-        Sockets { plan, rng, connections, stalls, last_fault: FaultId(1_000) }
+        SimSockets { plan, rng, connections, stalls, last_fault: FaultId(1_000) }
     }
 
-    pub(super) fn get(&mut self, id: SocketId) -> &mut Socket {
+    pub(super) fn get(&mut self, id: SocketId) -> &mut SimSocket {
         &mut self.connections[id.stream.0].sockets[usize::from(id.is_dialler)]
     }
 
     /// Sends a SYN, and returns the dialler's socket.
-    pub(super) fn connect(&mut self, world: &mut World<Cluster>, (from, to): Link) -> SocketId {
+    pub(super) fn connect(&mut self, world: &mut World<SimCluster>, (from, to): Link) -> SocketId {
         assert!(self.connections.len() < self.plan.config.clients, "the nodes open too many connections");
         let id = SocketId { stream: world.connect(self.connections.len(), to), is_dialler: true };
         let sockets =
-            [to, from].map(|node| Socket { node, is_connecting: node == from, ..Socket::default() });
-        self.connections.push(Connection { sockets, ..Connection::default() });
+            [to, from].map(|node| SimSocket { node, is_connecting: node == from, ..SimSocket::default() });
+        self.connections.push(SimConnection { sockets, ..SimConnection::default() });
         self.inject_packet_fault(world, id);
         id
     }
 
-    pub(super) fn write(&mut self, world: &mut World<Cluster>, id: SocketId, bytes: Bytes) {
+    pub(super) fn write(&mut self, world: &mut World<SimCluster>, id: SocketId, bytes: Bytes) {
         let (now, remote_node) = (world.now(), self.get(id.remote()).node);
-        let Connection { sockets, is_black_hole, handshake } = &mut self.connections[id.stream.0];
+        let SimConnection { sockets, is_black_hole, handshake } = &mut self.connections[id.stream.0];
         if id.is_dialler && handshake.len() < 2 {
             handshake.push(bytes.clone());
         }
         // A write to a half-open socket provokes a reset only if the packet reaches a host with power.
-        let Socket { misses_close, is_remote_closed, is_muted, .. } = sockets[usize::from(id.is_dialler)];
+        let SimSocket { misses_close, is_remote_closed, is_muted, .. } = sockets[usize::from(id.is_dialler)];
         let stays_half_open = misses_close && (*is_black_hole || world.host(remote_node).is_powered_off());
         if is_remote_closed && !stays_half_open {
             let round_trip =
                 Duration::from_micros(self.rng.below(2 * self.plan.config.client_latency_us.max));
-            return world.context.schedule(now + round_trip + self.delay(now, 5_000), Event::WriteFailed(id));
+            return world
+                .context
+                .schedule(now + round_trip + self.delay(now, 5_000), SimEvent::WriteFailed(id));
         }
         if is_muted {
             return;
@@ -112,7 +114,7 @@ impl<'a> Sockets<'a> {
     }
 
     /// Closes a socket. If its host has lost power, the other end is not notified.
-    pub(super) fn close(&mut self, world: &mut World<Cluster>, id: SocketId) {
+    pub(super) fn close(&mut self, world: &mut World<SimCluster>, id: SocketId) {
         self.get(id).owner = None;
         let is_lost = self.get(id).is_muted
             || world.host(self.get(id).node).is_powered_off()
@@ -131,9 +133,9 @@ impl<'a> Sockets<'a> {
         let socket = &mut self.connections[id.stream.0].sockets[usize::from(id.is_dialler)];
         socket.is_remote_closed |= data.is_none();
         match data {
-            Some(bytes) => socket.unread.put(now, Duration::ZERO, Segment::Data(bytes)),
+            Some(bytes) => socket.unread.put(now, Duration::ZERO, PipeSegment::Data(bytes)),
             None if socket.misses_close => {}
-            None if self.rng.chance(3, 4) => socket.unread.put(now, Duration::ZERO, Segment::End),
+            None if self.rng.chance(3, 4) => socket.unread.put(now, Duration::ZERO, PipeSegment::End),
             // A reset may discard unread data.
             None => {
                 socket.unread.break_after(now, Duration::ZERO, self.rng.index(socket.unread.segments() + 1));
@@ -142,7 +144,7 @@ impl<'a> Sockets<'a> {
     }
 
     /// Breaks a connection and sends a reset to both ends. Either reset may be lost.
-    pub(super) fn reset(&mut self, world: &mut World<Cluster>, stream: StreamId) {
+    pub(super) fn reset(&mut self, world: &mut World<SimCluster>, stream: StreamId) {
         for is_dialler in [true, false] {
             let is_lost = self.draw(world.now(), self.plan.packets.lose_close);
             self.get(SocketId { stream, is_dialler }).misses_close |= is_lost;
@@ -158,8 +160,8 @@ impl<'a> Sockets<'a> {
     }
 
     /// Replays a part of the dialler's handshake on a new connection, which then stays silent.
-    pub(super) fn duplicate(&mut self, world: &mut World<Cluster>, stream: StreamId) {
-        let Connection { sockets: [acceptor, dialler], handshake, .. } = &self.connections[stream.0];
+    pub(super) fn duplicate(&mut self, world: &mut World<SimCluster>, stream: StreamId) {
+        let SimConnection { sockets: [acceptor, dialler], handshake, .. } = &self.connections[stream.0];
         let (link, messages) = ((dialler.node, acceptor.node), handshake.clone());
         let copy = self.connect(world, link);
         for message in messages.into_iter().take(self.rng.index(3)) {
@@ -175,7 +177,7 @@ impl<'a> Sockets<'a> {
     /// Starts a fault of one connection, before any packet in transit arrives.
     pub(super) fn inject(
         &mut self,
-        world: &mut World<Cluster>,
+        world: &mut World<SimCluster>,
         stream: StreamId,
         fault: ClientFault,
         duration: Duration,
@@ -199,7 +201,7 @@ impl<'a> Sockets<'a> {
     }
 
     /// Randomly decides which fault, if any, hits the packet that `from` has just sent.
-    fn inject_packet_fault(&mut self, world: &mut World<Cluster>, from: SocketId) {
+    fn inject_packet_fault(&mut self, world: &mut World<SimCluster>, from: SocketId) {
         let now = world.now();
         if now >= self.plan.end || self.connections[from.stream.0].is_black_hole {
             return;

@@ -2,7 +2,7 @@
 
 use super::name_constraints::NameConstraints;
 use crate::transport::tls::crl::Revocations;
-use crate::transport::tls::error::{Defect, PathError};
+use crate::transport::tls::error::{CertDefect, PathError};
 use crate::transport::tls::{anchors, issuer};
 use rustls::Error;
 use rustls::pki_types::UnixTime;
@@ -42,7 +42,7 @@ const RESOURCE_CLAIMS: [&[u8]; 2] =
 
 /// The peer's role in the TLS handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum CertificatePurpose {
     Client,
     Server,
 }
@@ -51,13 +51,13 @@ pub(crate) enum Purpose {
 pub(super) fn check(
     path: &[&X509Certificate<'_>],
     revocations: &Revocations,
-    purpose: Purpose,
+    purpose: CertificatePurpose,
     at: UnixTime,
 ) -> Result<(), Error> {
     for (depth, certificate) in path.iter().enumerate() {
         let check_one = || {
-            require(is_current(certificate, at), Defect::NotCurrent)?;
-            require(has_strong_key(certificate), Defect::WeakKey)?;
+            require(is_current(certificate, at), CertDefect::NotCurrent)?;
+            require(has_strong_key(certificate), CertDefect::WeakKey)?;
             check_extensions(certificate, depth == 0)?;
             check_usage(certificate, purpose, depth == 0)?;
             if let Some(above) = path.get(depth + 1) {
@@ -83,7 +83,7 @@ pub(super) fn is_current(certificate: &X509Certificate<'_>, at: UnixTime) -> boo
         .is_ok_and(|at| (validity.not_before.timestamp()..validity.not_after.timestamp()).contains(&at))
 }
 
-fn require(condition: bool, defect: Defect) -> Result<(), Defect> {
+fn require(condition: bool, defect: CertDefect) -> Result<(), CertDefect> {
     if condition { Ok(()) } else { Err(defect) }
 }
 
@@ -97,13 +97,13 @@ fn has_strong_key(certificate: &X509Certificate<'_>) -> bool {
     }
 }
 
-fn check_extensions(certificate: &X509Certificate<'_>, is_end_entity: bool) -> Result<(), Defect> {
+fn check_extensions(certificate: &X509Certificate<'_>, is_end_entity: bool) -> Result<(), CertDefect> {
     for extension in certificate.extensions() {
         let oid = &extension.oid;
         let is_unsupported = oid.as_bytes() == PROXY_CERT_INFO
             || (is_end_entity && RESOURCE_CLAIMS.contains(&oid.as_bytes()))
             || (extension.critical && !RESTRICTIONS.contains(oid) && !POLICIES.contains(oid));
-        require(!is_unsupported, Defect::UnsupportedExtension)?;
+        require(!is_unsupported, CertDefect::UnsupportedExtension)?;
         if RESTRICTIONS.contains(oid) || KEY_IDENTIFIERS.contains(oid) {
             let is_well_formed = match extension.parsed_extension() {
                 ParsedExtension::ParseError { .. } => false,
@@ -115,7 +115,7 @@ fn check_extensions(certificate: &X509Certificate<'_>, is_end_entity: bool) -> R
             };
             require(
                 is_well_formed && certificate.get_extension_unique(oid).is_ok(),
-                Defect::InvalidExtension,
+                CertDefect::InvalidExtension,
             )?;
         }
     }
@@ -125,20 +125,20 @@ fn check_extensions(certificate: &X509Certificate<'_>, is_end_entity: bool) -> R
 /// Checks the key usage, the extended key usage and the Netscape type. An absent one allows everything.
 fn check_usage(
     certificate: &X509Certificate<'_>,
-    purpose: Purpose,
+    purpose: CertificatePurpose,
     is_end_entity: bool,
-) -> Result<(), Defect> {
-    let is_server = purpose == Purpose::Server;
+) -> Result<(), CertDefect> {
+    let is_server = purpose == CertificatePurpose::Server;
     let for_purpose = |allows_client: bool, allows_server: bool| match purpose {
-        Purpose::Client => require(allows_client, Defect::NotForClients),
-        Purpose::Server => require(allows_server, Defect::NotForServers),
+        CertificatePurpose::Client => require(allows_client, CertDefect::NotForClients),
+        CertificatePurpose::Server => require(allows_server, CertDefect::NotForServers),
     };
     certificate.extensions().iter().try_for_each(|extension| match extension.parsed_extension() {
         ParsedExtension::KeyUsage(usage) if is_end_entity => require(
             usage.digital_signature() || usage.key_agreement() || (is_server && usage.key_encipherment()),
-            Defect::NoDigitalSignature,
+            CertDefect::NoDigitalSignature,
         ),
-        ParsedExtension::KeyUsage(usage) => require(usage.key_cert_sign(), Defect::NoCertSign),
+        ParsedExtension::KeyUsage(usage) => require(usage.key_cert_sign(), CertDefect::NoCertSign),
         ParsedExtension::ExtendedKeyUsage(usage) => for_purpose(usage.client_auth, usage.server_auth),
         ParsedExtension::NSCertType(kind) if is_end_entity => {
             for_purpose(kind.ssl_client(), kind.ssl_server())
@@ -148,25 +148,28 @@ fn check_usage(
 }
 
 /// Checks the relation of `certificate` to the CA that has signed it.
-fn check_link(certificate: &X509Certificate<'_>, ca: &X509Certificate<'_>) -> Result<(), Defect> {
+fn check_link(certificate: &X509Certificate<'_>, ca: &X509Certificate<'_>) -> Result<(), CertDefect> {
     // Reject SHA-1, the only weak algorithm that can pass the signature check between CAs in the CA file.
     let sha_1 = [oids::OID_PKCS1_SHA1WITHRSA, oids::OID_SHA1_WITH_RSA];
-    require(!sha_1.contains(&certificate.signature_algorithm.algorithm), Defect::WeakSignature)?;
-    require(!issuer::is_root(certificate), Defect::SubjectOfIssuer)?;
-    require(issuer::is_named_by(ca, certificate), Defect::OtherAuthority)
+    require(!sha_1.contains(&certificate.signature_algorithm.algorithm), CertDefect::WeakSignature)?;
+    require(!issuer::is_root(certificate), CertDefect::SubjectOfIssuer)?;
+    require(issuer::is_named_by(ca, certificate), CertDefect::OtherAuthority)
 }
 
 /// Checks that `ca` may issue the certificates `below` it in the chain. Self-issued CAs are exempt from its
 /// constraints (RFC 5280 section 6.1).
-fn check_ca(ca: &X509Certificate<'_>, below: &[&X509Certificate<'_>]) -> Result<(), Defect> {
-    require(anchors::is_ca(ca), Defect::NotCa)?;
+fn check_ca(ca: &X509Certificate<'_>, below: &[&X509Certificate<'_>]) -> Result<(), CertDefect> {
+    require(anchors::is_ca(ca), CertDefect::NotCa)?;
     let intermediates = || below[1..].iter().filter(|intermediate| !issuer::is_self_issued(intermediate));
-    let constraints = ca.basic_constraints().map_err(|_| Defect::InvalidExtension)?;
+    let constraints = ca.basic_constraints().map_err(|_| CertDefect::InvalidExtension)?;
     let length_max = constraints.and_then(|constraints| constraints.value.path_len_constraint);
-    require(length_max.is_none_or(|max| intermediates().count() as u64 <= max.into()), Defect::PathTooLong)?;
+    require(
+        length_max.is_none_or(|max| intermediates().count() as u64 <= max.into()),
+        CertDefect::PathTooLong,
+    )?;
     let Some(names) = NameConstraints::of(ca)? else { return Ok(()) };
     require(
         names.permit(below[0], true) && intermediates().all(|intermediate| names.permit(intermediate, false)),
-        Defect::NameNotPermitted,
+        CertDefect::NameNotPermitted,
     )
 }

@@ -12,11 +12,11 @@
 mod checks;
 mod name_constraints;
 
-pub(super) use checks::Purpose;
+pub(super) use checks::CertificatePurpose;
 
 use super::anchors::TrustAnchors;
 use super::crl::Revocations;
-use super::error::{Defect, PathError};
+use super::error::{CertDefect, PathError};
 use super::issuer::{self, CanonicalName};
 use super::{certificate, version_1};
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -53,15 +53,15 @@ impl PathValidator {
         &self,
         own: &CertificateDer<'_>,
         sent: &[CertificateDer<'_>],
-        purpose: Purpose,
+        purpose: CertificatePurpose,
         at: UnixTime,
     ) -> Result<(), Error> {
         let relabelled = self.accepts_version_1.then(|| version_1::as_version_3(own)).flatten();
         let provider = if relabelled.is_some() { version_1::provider() } else { super::provider() };
         let end_entity = EndEntityCert::try_from(relabelled.as_ref().unwrap_or(own)).map_err(from_webpki)?;
         let usage = match purpose {
-            Purpose::Client => KeyUsage::client_auth(),
-            Purpose::Server => KeyUsage::server_auth(),
+            CertificatePurpose::Client => KeyUsage::client_auth(),
+            CertificatePurpose::Server => KeyUsage::server_auth(),
         };
         let first_refusal = OnceCell::new();
         let check = |found: &VerifiedPath<'_>| {
@@ -80,7 +80,7 @@ impl PathValidator {
     pub(super) fn verify_pinned(
         &self,
         own: &CertificateDer<'_>,
-        purpose: Purpose,
+        purpose: CertificatePurpose,
         at: UnixTime,
     ) -> Option<Result<(), Error>> {
         let index = self.anchors.cas.iter().position(|ca| *ca.der == **own)?;
@@ -101,7 +101,7 @@ impl PathValidator {
         own: &CertificateDer<'_>,
         sent: &[CertificateDer<'_>],
         found: &VerifiedPath<'_>,
-        purpose: Purpose,
+        purpose: CertificatePurpose,
         at: UnixTime,
     ) -> Result<(), Error> {
         self.check_revocation(std::slice::from_ref(own))?;
@@ -126,7 +126,7 @@ impl PathValidator {
         &self,
         below: &[&X509Certificate<'_>],
         index: usize,
-        purpose: Purpose,
+        purpose: CertificatePurpose,
         at: UnixTime,
     ) -> Result<(), Error> {
         let ca = &self.anchors.cas[index];
@@ -146,7 +146,8 @@ impl PathValidator {
                 Err(error) => first_refusal.get_or_insert(error),
             };
         }
-        Err(first_refusal.unwrap_or_else(|| PathError::new(&parsed, below.len(), Defect::Unverified).into()))
+        Err(first_refusal
+            .unwrap_or_else(|| PathError::new(&parsed, below.len(), CertDefect::Unverified).into()))
     }
 
     /// Like mosquitto, this needs no CRL for the CAs of `path`, only for its first certificate.
@@ -178,7 +179,7 @@ impl PathValidator {
             if in_file.any(|ca| parse(&ca.der).is_ok_and(|ca| issuer::is_named_by(&ca, below)))
                 || first_sent.is_none_or(|first| first.as_raw() != chosen.as_raw())
             {
-                return Err(PathError::new(chosen, depth, Defect::Superseded).into());
+                return Err(PathError::new(chosen, depth, CertDefect::Superseded).into());
             }
         }
         Ok(())

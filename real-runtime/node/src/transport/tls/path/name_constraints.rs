@@ -4,7 +4,7 @@
 //! applies them to the e-mail addresses and the common name in a subject. The latter is a client's user name.
 
 use crate::transport::tls::certificate;
-use crate::transport::tls::error::Defect;
+use crate::transport::tls::error::CertDefect;
 use crate::transport::tls::issuer::CanonicalName;
 use x509_parser::asn1_rs::{Any, Class, FromDer as _, Sequence, Tag};
 use x509_parser::certificate::X509Certificate;
@@ -24,7 +24,7 @@ pub(super) struct NameConstraints<'a> {
 
 /// How a name relates to the subtree of one constraint.
 #[derive(PartialEq)]
-enum Relation {
+enum SubtreeRelation {
     OtherType,
     Inside,
     Outside,
@@ -34,10 +34,13 @@ enum Relation {
 
 impl<'a> NameConstraints<'a> {
     /// The constraints in `ca`, if it has any.
-    pub(super) fn of(ca: &X509Certificate<'a>) -> Result<Option<Self>, Defect> {
-        let extension =
-            ca.get_extension_unique(&OID_X509_EXT_NAME_CONSTRAINTS).map_err(|_| Defect::InvalidExtension)?;
-        extension.map(|extension| Self::parse(extension.value).ok_or(Defect::InvalidExtension)).transpose()
+    pub(super) fn of(ca: &X509Certificate<'a>) -> Result<Option<Self>, CertDefect> {
+        let extension = ca
+            .get_extension_unique(&OID_X509_EXT_NAME_CONSTRAINTS)
+            .map_err(|_| CertDefect::InvalidExtension)?;
+        extension
+            .map(|extension| Self::parse(extension.value).ok_or(CertDefect::InvalidExtension))
+            .transpose()
     }
 
     /// Unlike the parser of x509-parser, this one skips nothing that it does not understand.
@@ -90,9 +93,9 @@ impl<'a> NameConstraints<'a> {
     fn permit_name(&self, name: &GeneralName<'_>) -> bool {
         let permitted = || self.permitted.iter().map(|base| relation(name, base));
         let mut excluded = self.excluded.iter().map(|base| relation(name, base));
-        (permitted().all(|found| found == Relation::OtherType)
-            || permitted().any(|found| found == Relation::Inside))
-            && excluded.all(|found| matches!(found, Relation::OtherType | Relation::Outside))
+        (permitted().all(|found| found == SubtreeRelation::OtherType)
+            || permitted().any(|found| found == SubtreeRelation::Inside))
+            && excluded.all(|found| matches!(found, SubtreeRelation::OtherType | SubtreeRelation::Outside))
     }
 }
 
@@ -103,7 +106,7 @@ fn split_sequence(der: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((rest, &der[end - sequence.content.len()..end]))
 }
 
-fn relation(name: &GeneralName<'_>, base: &GeneralName<'_>) -> Relation {
+fn relation(name: &GeneralName<'_>, base: &GeneralName<'_>) -> SubtreeRelation {
     use GeneralName::{DNSName, DirectoryName, IPAddress, OtherName, RFC822Name, URI};
     let is_inside = match (name, base) {
         (DNSName(name), DNSName(base)) => is_in_domain(name, base),
@@ -114,14 +117,14 @@ fn relation(name: &GeneralName<'_>, base: &GeneralName<'_>) -> Relation {
             Some(CanonicalName::of(name).starts_with(&CanonicalName::of(base)))
         }
         (OtherName(kind, _), RFC822Name(_)) if kind.as_bytes() == UTF8_MAILBOX => None,
-        (OtherName(kind, _), OtherName(other, _)) if kind != other => return Relation::OtherType,
+        (OtherName(kind, _), OtherName(other, _)) if kind != other => return SubtreeRelation::OtherType,
         _ if std::mem::discriminant(name) == std::mem::discriminant(base) => None,
-        _ => return Relation::OtherType,
+        _ => return SubtreeRelation::OtherType,
     };
     match is_inside {
-        Some(true) => Relation::Inside,
-        Some(false) => Relation::Outside,
-        None => Relation::Undecidable,
+        Some(true) => SubtreeRelation::Inside,
+        Some(false) => SubtreeRelation::Outside,
+        None => SubtreeRelation::Undecidable,
     }
 }
 

@@ -1,6 +1,6 @@
 //! Encodes certificates and CRLs, including the invalid ones that `rcgen` cannot produce.
 
-use super::keys::{KeyId, Keys};
+use super::keys::{KeyId, TestKeys};
 use std::time::Duration;
 
 pub(super) const DAY: i64 = 86_400;
@@ -56,7 +56,7 @@ pub(super) struct Certificate {
     pub(super) extensions: Vec<Extension>,
     pub(super) has_key_id: bool,
     pub(super) authority_id: AuthorityId,
-    pub(super) signing: Signing,
+    pub(super) signing: SigningOptions,
     pub(super) is_in_file: bool,
     pub(super) is_sent: bool,
     pub(super) crl: Option<Crl>,
@@ -64,7 +64,7 @@ pub(super) struct Certificate {
 
 /// How an issuer signs a certificate or CRL. The default is correct.
 #[derive(Clone, Default)]
-pub(super) struct Signing {
+pub(super) struct SigningOptions {
     pub(super) is_forged: bool,
     pub(super) digest: Option<&'static str>,
     /// Writes the issuer's name in an equivalent encoding.
@@ -79,7 +79,7 @@ pub(super) struct Crl {
     pub(super) time_offset: i64,
     pub(super) extensions: Vec<Extension>,
     pub(super) entry_extensions: Vec<Extension>,
-    pub(super) signing: Signing,
+    pub(super) signing: SigningOptions,
 }
 
 pub(super) fn tlv(tag: u8, content: &[u8]) -> Vec<u8> {
@@ -146,7 +146,7 @@ impl Name {
     }
 }
 
-impl Signing {
+impl SigningOptions {
     fn issuer_name(&self, issuer: &Certificate) -> Vec<u8> {
         let mut name = issuer.subject.clone();
         if self.reencodes_issuer {
@@ -157,7 +157,7 @@ impl Signing {
     }
 
     /// Signs the DER fields that `fields` returns, given the encoded identifier of the signature algorithm.
-    fn sign(&self, keys: &Keys, key: KeyId, fields: impl FnOnce(Vec<u8>) -> Vec<Vec<u8>>) -> Vec<u8> {
+    fn sign(&self, keys: &TestKeys, key: KeyId, fields: impl FnOnce(Vec<u8>) -> Vec<Vec<u8>>) -> Vec<u8> {
         let algorithm = key.signature_algorithm(self.digest);
         let signed = sequence(&fields(algorithm.clone()));
         let signature = keys.sign(key, self.digest, if self.is_forged { b"other data" } else { &signed });
@@ -177,7 +177,7 @@ impl Certificate {
     }
 
     /// Encodes and signs the certificate. `issuers_issuer` is the name for the authority key identifier.
-    pub(super) fn encode(&self, issuer: &Self, issuers_issuer: &Name, keys: &Keys, now: i64) -> Vec<u8> {
+    pub(super) fn encode(&self, issuer: &Self, issuers_issuer: &Name, keys: &TestKeys, now: i64) -> Vec<u8> {
         let key = tlv(0x80, &key_id(issuer.key));
         let serial =
             |serial| [tlv(0xA1, &tlv(0xA4, &issuers_issuer.encode())), tlv(0x82, &[serial])].concat();
@@ -209,7 +209,7 @@ impl Certificate {
 }
 
 impl Crl {
-    pub(super) fn encode(&self, issuer: &Certificate, keys: &Keys, now: i64) -> Vec<u8> {
+    pub(super) fn encode(&self, issuer: &Certificate, keys: &TestKeys, now: i64) -> Vec<u8> {
         let if_version_2 = |field| if self.is_version_1 { Vec::new() } else { field };
         let entry = |serial: &u8| {
             let extensions = Some(&self.entry_extensions).filter(|list| !list.is_empty());

@@ -1,8 +1,8 @@
 //! Generates a chain from a seed: a valid chain first, to which [`VARIATIONS`] are then applied.
 
-use super::der::{self, AuthorityId, Certificate, Crl, DAY, Name, Signing, flags, sequence, tlv};
-use super::keys::{KeyId, Keys};
-use super::variations::{self, VARIATIONS, Variation};
+use super::der::{self, AuthorityId, Certificate, Crl, DAY, Name, SigningOptions, flags, sequence, tlv};
+use super::keys::{KeyId, TestKeys};
+use super::variations::{self, CertificateVariation, VARIATIONS};
 use rustls::pki_types::CertificateDer;
 use sans_io_sim::Rng;
 
@@ -11,56 +11,56 @@ pub(super) const HOST: &str = "broker.lab.example";
 
 /// The kind of peer that presents the certificate chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Peer {
+pub(super) enum PeerRole {
     Client,
     DialledMember,
     RemoteBroker,
 }
 
-pub(super) struct Chain {
+pub(super) struct CertificateChain {
     pub(super) seed: u64,
-    pub(super) peer: Peer,
+    pub(super) peer: PeerRole,
     /// The root comes first, and the end-entity certificate last.
     pub(super) levels: Vec<Certificate>,
     /// A second certificate with the same subject name as one of the chain's CAs.
-    pub(super) twin: Option<Twin>,
+    pub(super) twin: Option<DuplicateCa>,
     pub(super) variations: Vec<(&'static str, usize)>,
 }
 
-pub(super) struct Twin {
+pub(super) struct DuplicateCa {
     level: usize,
     certificate: Certificate,
     is_first: bool,
 }
 
-/// The encoded form of a [`Chain`].
-pub(super) struct Encoded {
+/// The encoded form of a [`CertificateChain`].
+pub(super) struct EncodedChain {
     /// The peer's own certificate, followed by the CA certificates that it sends.
     pub(super) sent: Vec<CertificateDer<'static>>,
     pub(super) ca_file: Vec<Vec<u8>>,
     pub(super) crls: Vec<Vec<u8>>,
 }
 
-impl Chain {
+impl CertificateChain {
     pub(super) fn generate(seed: u64) -> Self {
         let rng = &mut Rng::from_seed(seed);
         // Two of every three seeds apply the next of the `VARIATIONS` in turn, so a short run covers all.
         let first =
             (!seed.is_multiple_of(3)).then(|| &VARIATIONS[(seed - seed / 3) as usize % VARIATIONS.len()]);
         let peer = match first.is_some_and(|variation| variation.name.contains("CRL")) {
-            true => *rng.pick(&[Peer::Client, Peer::Client, Peer::DialledMember]),
+            true => *rng.pick(&[PeerRole::Client, PeerRole::Client, PeerRole::DialledMember]),
             false => *rng.pick(&[
-                Peer::Client,
-                Peer::Client,
-                Peer::Client,
-                Peer::DialledMember,
-                Peer::RemoteBroker,
+                PeerRole::Client,
+                PeerRole::Client,
+                PeerRole::Client,
+                PeerRole::DialledMember,
+                PeerRole::RemoteBroker,
             ]),
         };
         let intermediates_min = first.map_or(0, |variation| variation.target.intermediates_min());
         let last = rng.between(intermediates_min, 3) as usize + 1;
         let levels = (0..=last).map(|level| valid_certificate(seed, level, last, rng)).collect();
-        let mut chain = Chain { seed, peer, levels, twin: None, variations: Vec::new() };
+        let mut chain = CertificateChain { seed, peer, levels, twin: None, variations: Vec::new() };
         chain.distribute(rng);
         if rng.chance(1, 5) {
             chain.add_twin(rng);
@@ -101,10 +101,10 @@ impl Chain {
         }
         certificate.is_in_file = rng.chance(1, 2);
         certificate.is_sent = !certificate.is_in_file;
-        self.twin = Some(Twin { level, certificate, is_first: rng.chance(1, 2) });
+        self.twin = Some(DuplicateCa { level, certificate, is_first: rng.chance(1, 2) });
     }
 
-    fn apply(&mut self, variation: &Variation, rng: &mut Rng) {
+    fn apply(&mut self, variation: &CertificateVariation, rng: &mut Rng) {
         let levels = variation.target.levels(self.levels.len() - 1);
         let level = match &self.twin {
             _ if levels.is_empty() => return,
@@ -151,8 +151,8 @@ impl Chain {
         in_file.windows(2).any(|pair| pair[0].1.subject == pair[1].1.subject)
     }
 
-    pub(super) fn encode(&self, keys: &Keys, now: i64) -> Encoded {
-        let mut encoded = Encoded { sent: Vec::new(), ca_file: Vec::new(), crls: Vec::new() };
+    pub(super) fn encode(&self, keys: &TestKeys, now: i64) -> EncodedChain {
+        let mut encoded = EncodedChain { sent: Vec::new(), ca_file: Vec::new(), crls: Vec::new() };
         for (level, certificate) in self.certificates() {
             let issuer = level.checked_sub(1).map_or(certificate, |above| &self.levels[above]);
             let der = certificate.encode(issuer, &self.levels[level.saturating_sub(2)].subject, keys, now);
@@ -203,7 +203,7 @@ fn valid_certificate(seed: u64, level: usize, last: usize, rng: &mut Rng) -> Cer
         extensions: Vec::new(),
         has_key_id: rng.chance(3, 4),
         authority_id: *rng.pick(&[AuthorityId::Absent, AuthorityId::Key, AuthorityId::KeyAndSerial]),
-        signing: Signing::default(),
+        signing: SigningOptions::default(),
         is_in_file: false,
         is_sent: true,
         crl: None,

@@ -37,13 +37,13 @@ impl KeyId {
     }
 }
 
-pub(super) struct Keys<'a> {
+pub(super) struct TestKeys<'a> {
     folder: &'a Path,
     /// Each public key, and its key pair if `ring` can sign with it.
     keys: Vec<(Vec<u8>, Option<KeyPair>)>,
 }
 
-impl<'a> Keys<'a> {
+impl<'a> TestKeys<'a> {
     /// Generates the keys, and stores them in `folder` for OpenSSL.
     pub(super) fn generate(folder: &'a Path) -> Self {
         let by_openssl = |index: u8, options: &str| {
@@ -66,7 +66,7 @@ impl<'a> Keys<'a> {
             KeyId::P521 => by_openssl(index, "ec -pkeyopt ec_paramgen_curve:P-521"),
             _ => by_ring(index, &rcgen::PKCS_ECDSA_P256_SHA256),
         };
-        Keys { folder, keys: (0..=KeyId::P521.0).map(generate).collect() }
+        TestKeys { folder, keys: (0..=KeyId::P521.0).map(generate).collect() }
     }
 
     pub(super) fn public_key(&self, key: KeyId) -> Vec<u8> {

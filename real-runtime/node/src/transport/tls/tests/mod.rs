@@ -27,10 +27,10 @@ use super::anchors::TrustAnchors;
 use super::crl::{Crl, Revocations};
 use super::pem::certificates;
 use super::server_verifier::ServerVerifier;
-use super::verifier::Verifier;
-use generator::{Chain, Encoded, HOST, Peer};
-use keys::Keys;
-use openssl::{Errors, Query, pem};
+use super::verifier::ClientVerifier;
+use generator::{CertificateChain, EncodedChain, HOST, PeerRole};
+use keys::TestKeys;
+use openssl::{OpensslErrors, VerifyQuery, pem};
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::UnixTime;
 use std::collections::BTreeMap;
@@ -74,8 +74,8 @@ fn no_chain_is_admitted_that_openssl_refuses() {
     }
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (folder, now) = (folder.path(), UnixTime::now().as_secs().cast_signed());
-    let keys = Keys::generate(folder);
-    let chains: Vec<_> = seeds().map(Chain::generate).collect();
+    let keys = TestKeys::generate(folder);
+    let chains: Vec<_> = seeds().map(CertificateChain::generate).collect();
     let encoded: Vec<_> = chains.iter().map(|chain| chain.encode(&keys, now)).collect();
     let reference = openssl_verdicts(folder, &chains, &encoded, &keys, now);
 
@@ -123,11 +123,11 @@ fn seeds() -> Range<u64> {
 }
 
 /// Whether our verifier must accept the chain if OpenSSL does. Members cannot use X.509 version 1.
-fn is_ordinary(chain: &Chain) -> bool {
+fn is_ordinary(chain: &CertificateChain) -> bool {
     let is_version_1 = chain.levels.last().is_some_and(|leaf| leaf.version == 1);
     chain.variations.is_empty()
         && chain.twin.is_none()
-        && !(is_version_1 && chain.peer == Peer::DialledMember)
+        && !(is_version_1 && chain.peer == PeerRole::DialledMember)
 }
 
 /// Fails if the generator has missed a kind of chain. The run had `scale` times [`SEEDS_MIN`] seeds.
@@ -137,7 +137,7 @@ fn assert_coverage(counts: &BTreeMap<String, u64>, scale: u64) {
         assert!(count >= minimum * scale, "only {count} chains: {outcome} {meaning}");
     };
     at_least(90, "both admit", "");
-    for peer in [Peer::Client, Peer::DialledMember, Peer::RemoteBroker] {
+    for peer in [PeerRole::Client, PeerRole::DialledMember, PeerRole::RemoteBroker] {
         at_least(10, &format!("both admit: {peer:?}"), "");
     }
     for intermediates in 0..=3 {
@@ -149,19 +149,24 @@ fn assert_coverage(counts: &BTreeMap<String, u64>, scale: u64) {
 }
 
 /// Loads the CA file as a node does, and verifies the chain. A file that cannot be loaded admits nobody.
-fn our_verdict(folder: &Path, peer: Peer, encoded: &Encoded, now: i64) -> Result<(), Box<dyn Error>> {
+fn our_verdict(
+    folder: &Path,
+    peer: PeerRole,
+    encoded: &EncodedChain,
+    now: i64,
+) -> Result<(), Box<dyn Error>> {
     let path = &folder.join("ca.crt");
     let text = pem(CERTIFICATE, &encoded.ca_file) + &pem(CRL, &encoded.crls);
     fs::write(path, &text).expect("writable");
     let now = UnixTime::since_unix_epoch(Duration::from_secs(now.unsigned_abs()));
     let verifier = || -> Result<_, Box<dyn Error>> {
         let revocations = Arc::new(Revocations::of(&Crl::all_in(&text, path)?, &certificates(path)?)?);
-        Ok(Verifier::new(TrustAnchors::load(path, &revocations)?, revocations, true))
+        Ok(ClientVerifier::new(TrustAnchors::load(path, &revocations)?, revocations, true))
     };
     let server_verifier = match peer {
-        Peer::Client => return Ok(verifier()?.accepting_version_1().verify(&encoded.sent, now)?),
-        Peer::DialledMember => verifier()?.for_dialling(),
-        Peer::RemoteBroker => ServerVerifier::for_bridge(&certificates(path)?, path)?,
+        PeerRole::Client => return Ok(verifier()?.accepting_version_1().verify(&encoded.sent, now)?),
+        PeerRole::DialledMember => verifier()?.for_dialling(),
+        PeerRole::RemoteBroker => ServerVerifier::for_bridge(&certificates(path)?, path)?,
     };
     server_verifier.verify_server_cert(&encoded.sent[0], &encoded.sent[1..], &HOST.try_into()?, &[], now)?;
     Ok(())
@@ -170,18 +175,18 @@ fn our_verdict(folder: &Path, peer: Peer, encoded: &Encoded, now: i64) -> Result
 /// OpenSSL's errors for each seed, under the mapping in this module's documentation.
 fn openssl_verdicts(
     folder: &Path,
-    chains: &[Chain],
-    encoded: &[Encoded],
-    keys: &Keys,
+    chains: &[CertificateChain],
+    encoded: &[EncodedChain],
+    keys: &TestKeys,
     now: i64,
-) -> BTreeMap<u64, Errors> {
-    let verify = |selected: &[(&Chain, &Encoded)], is_reversed: bool| {
+) -> BTreeMap<u64, OpensslErrors> {
+    let verify = |selected: &[(&CertificateChain, &EncodedChain)], is_reversed: bool| {
         let (mut paths, mut revocations) = (Vec::new(), Vec::new());
         for (chain, encoded) in selected {
             let query = path_query(chain, encoded, is_reversed, now);
-            if chain.peer != Peer::RemoteBroker && !encoded.crls.is_empty() {
+            if chain.peer != PeerRole::RemoteBroker && !encoded.crls.is_empty() {
                 let trusted = query.trusted.clone() + &pem(CRL, reference_crls(chain, keys, now));
-                revocations.push(Query {
+                revocations.push(VerifyQuery {
                     flags: query.flags.clone() + " -crl_check_all",
                     trusted,
                     ..query.clone()
@@ -207,14 +212,14 @@ fn openssl_verdicts(
     verdicts
 }
 
-fn path_query(chain: &Chain, encoded: &Encoded, is_reversed: bool, now: i64) -> Query {
-    let purpose = if chain.peer == Peer::Client { "sslclient" } else { "sslserver" };
+fn path_query(chain: &CertificateChain, encoded: &EncodedChain, is_reversed: bool, now: i64) -> VerifyQuery {
+    let purpose = if chain.peer == PeerRole::Client { "sslclient" } else { "sslserver" };
     let partial = if chain.partial_chain_anchor().is_some() { "-partial_chain" } else { "" };
     let mut ca_file: Vec<_> = encoded.ca_file.iter().collect();
     if is_reversed {
         ca_file.reverse();
     }
-    Query {
+    VerifyQuery {
         seed: chain.seed,
         flags: format!("-auth_level 2 -purpose {purpose} -attime {now} {partial}"),
         leaf: pem(CERTIFICATE, &encoded.sent[..1]),
@@ -224,7 +229,7 @@ fn path_query(chain: &Chain, encoded: &Encoded, is_reversed: bool, now: i64) -> 
 }
 
 /// The CRLs from the anchor down, none of them outdated. A CA of the chain without one gets an empty CRL.
-fn reference_crls(chain: &Chain, keys: &Keys, now: i64) -> Vec<Vec<u8>> {
+fn reference_crls(chain: &CertificateChain, keys: &TestKeys, now: i64) -> Vec<Vec<u8>> {
     let levels = chain.partial_chain_anchor().unwrap_or(0)..chain.levels.len() - 1;
     let encode = |(level, ca): (usize, &der::Certificate)| {
         let mut crl =

@@ -9,11 +9,11 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 /// The numbers of OpenSSL's verification errors (`X509_V_ERR_*`), with their texts.
-pub(super) type Errors = BTreeMap<u32, String>;
+pub(super) type OpensslErrors = BTreeMap<u32, String>;
 
 /// One chain for `openssl verify`, in PEM.
 #[derive(Clone)]
-pub(super) struct Query {
+pub(super) struct VerifyQuery {
     pub(super) seed: u64,
     pub(super) flags: String,
     pub(super) leaf: String,
@@ -53,8 +53,8 @@ fn run(folder: &Path, arguments: &str) -> Output {
 
 /// The errors for each seed; none if OpenSSL admits the chain. Chains with equal flags share one run, in
 /// which they cannot affect each other because their names differ.
-pub(super) fn verify(folder: &Path, queries: &[Query]) -> BTreeMap<u64, Errors> {
-    let mut by_flags: BTreeMap<&str, Vec<&Query>> = BTreeMap::new();
+pub(super) fn verify(folder: &Path, queries: &[VerifyQuery]) -> BTreeMap<u64, OpensslErrors> {
+    let mut by_flags: BTreeMap<&str, Vec<&VerifyQuery>> = BTreeMap::new();
     for query in queries {
         by_flags.entry(&query.flags).or_default().push(query);
     }
@@ -81,12 +81,12 @@ pub(super) fn verify(folder: &Path, queries: &[Query]) -> BTreeMap<u64, Errors> 
 }
 
 /// Reads `SEED: OK`, `error NUMBER at DEPTH depth lookup: TEXT` and `error SEED: verification failed`.
-fn parse_verdicts(output: &str, verdicts: &mut BTreeMap<u64, Errors>) {
-    let mut errors = Errors::new();
+fn parse_verdicts(output: &str, verdicts: &mut BTreeMap<u64, OpensslErrors>) {
+    let mut errors = OpensslErrors::new();
     for line in output.lines() {
         let error = line.strip_prefix("error ").unwrap_or_default();
         if let Some(seed) = line.strip_suffix(": OK") {
-            verdicts.insert(seed.parse().expect(line), Errors::new());
+            verdicts.insert(seed.parse().expect(line), OpensslErrors::new());
         } else if let Some(seed) = error.strip_suffix(": verification failed") {
             errors = if errors.is_empty() { [(1, "unspecified".to_owned())].into() } else { errors };
             verdicts.insert(seed.parse().expect(line), std::mem::take(&mut errors));

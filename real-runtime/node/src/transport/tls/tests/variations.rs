@@ -4,7 +4,7 @@
 use super::der::{self, AuthorityId, Certificate, Crl, DAY, Extension, flags, oid, sequence, tlv};
 use super::generator::HOST;
 use super::keys::KeyId;
-use Target::{Any, Ca, Intermediate, Issued, Leaf, UpperCa};
+use VariationTarget::{Any, Ca, Intermediate, Issued, Leaf, UpperCa};
 use sans_io_sim::Rng;
 use std::ops::Range;
 
@@ -22,18 +22,18 @@ const IP: u8 = 0x87;
 const PERMITTED: u8 = 0xA0;
 const EXCLUDED: u8 = 0xA1;
 
-pub(super) struct Variation {
+pub(super) struct CertificateVariation {
     pub(super) name: &'static str,
-    pub(super) target: Target,
+    pub(super) target: VariationTarget,
     /// Changes the chain at the given level.
-    pub(super) apply: Apply,
+    pub(super) apply: VariationFn,
 }
 
-type Apply = fn(&mut [Certificate], usize, &mut Rng);
+type VariationFn = fn(&mut [Certificate], usize, &mut Rng);
 
 /// The certificates to which a variation can apply.
 #[derive(Clone, Copy)]
-pub(super) enum Target {
+pub(super) enum VariationTarget {
     Any,
     Ca,
     /// A CA that has issued another CA.
@@ -44,7 +44,7 @@ pub(super) enum Target {
     Leaf,
 }
 
-impl Target {
+impl VariationTarget {
     pub(super) fn levels(self, last: usize) -> Range<usize> {
         match self {
             Any => 0..last + 1,
@@ -61,11 +61,11 @@ impl Target {
     }
 }
 
-const fn vary(name: &'static str, target: Target, apply: Apply) -> Variation {
-    Variation { name, target, apply }
+const fn vary(name: &'static str, target: VariationTarget, apply: VariationFn) -> CertificateVariation {
+    CertificateVariation { name, target, apply }
 }
 
-pub(super) const VARIATIONS: &[Variation] = &[
+pub(super) const VARIATIONS: &[CertificateVariation] = &[
     // Versions and validity.
     vary("version 1", Intermediate, |chain, at, _| chain[at].version = 1),
     vary("version 2", Any, |chain, at, _| chain[at].version = 2),

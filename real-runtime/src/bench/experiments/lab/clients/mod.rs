@@ -1,12 +1,12 @@
-//! The devices and subscribers of the lab. Each drives a [`WorkloadClient`], and records a [`History`].
+//! The devices and subscribers of the lab. Each drives a [`WorkloadClient`], and records a [`LabHistory`].
 //!
 //! This file handles connections and publishes. [`receiving`] handles subscriptions and their messages.
 
 mod receiving;
 mod sys_topics;
 
-use super::history::{History, Incident, Link, Message, Payload, Stage};
-use super::roster::{Client, Kind, NODES, Roster, Topic};
+use super::history::{ClientIncident, DevicePayload, LabHistory, LinkState, RunStage, SentMessage};
+use super::roster::{Client, ClientRoster, DeviceKind, NODES, Topic};
 use broker_core::TopicName;
 use broker_core::auth::Password;
 use broker_core::codec::packet::{Connect, Publish, Will, WillProperties};
@@ -35,10 +35,10 @@ const TIMING: ClientTiming = ClientTiming {
 const SLEEP_INTERVALS: u32 = 3;
 
 /// The state that all clients share.
-pub(super) struct Context {
-    pub(super) roster: Roster,
+pub(super) struct ClientContext {
+    pub(super) roster: ClientRoster,
     pub(super) endpoints: Vec<Endpoint>,
-    pub(super) history: RefCell<History>,
+    pub(super) history: RefCell<LabHistory>,
     /// The interval between a device's sensor readings, and between two PINGREQ packets.
     pub(super) interval: Duration,
     /// The time after which a client leaves a node that does not answer its PINGREQ.
@@ -52,7 +52,7 @@ pub(super) struct Context {
     pub(super) started_wall: SystemTime,
 }
 
-impl Context {
+impl ClientContext {
     /// The current time in the history.
     pub(super) fn now(&self) -> Duration {
         self.started.elapsed()
@@ -71,7 +71,7 @@ impl Context {
                 retain: true,
                 topic: TopicName::parse(self.roster.topic(device, Topic::Presence).into())
                     .expect("it is valid"),
-                payload: Payload::Offline.to_string().into(),
+                payload: DevicePayload::Offline.to_string().into(),
                 properties: WillProperties::default(),
             }),
             _ => None,
@@ -92,7 +92,7 @@ impl Context {
 }
 
 /// Runs `client` until its task is aborted.
-pub(super) async fn run(context: Rc<Context>, client: Client, password: Password) {
+pub(super) async fn run(context: Rc<ClientContext>, client: Client, password: Password) {
     let (roster, connect) = (context.roster, context.connect_packet(client, password.clone()));
     let timing = ClientTiming { ping_timeout: context.ping_timeout, ..TIMING };
     let mut mqtt = WorkloadClient::new(connect, context.endpoints.clone(), roster.home(client), timing);
@@ -103,7 +103,7 @@ pub(super) async fn run(context: Rc<Context>, client: Client, password: Password
         mqtt.endpoints.truncate(NODES);
     }
     let mut state =
-        State { context: &context, client, mqtt, has_connected: false, tick: None, session: None };
+        ClientState { context: &context, client, mqtt, has_connected: false, tick: None, session: None };
     loop {
         match state.next_event().await {
             ClientEvent::Connecting => {
@@ -137,13 +137,13 @@ async fn with_cpu_time<T>(future: impl Future<Output = T>) -> (T, Duration) {
 }
 
 /// The reason for which a client leaves a working connection.
-enum Departure {
+enum DisconnectReason {
     Sleep,
     Home,
 }
 
-struct State<'a> {
-    context: &'a Context,
+struct ClientState<'a> {
+    context: &'a ClientContext,
     client: Client,
     mqtt: WorkloadClient,
     has_connected: bool,
@@ -153,17 +153,17 @@ struct State<'a> {
     session: Option<usize>,
 }
 
-impl State<'_> {
+impl ClientState<'_> {
     /// Keeps a client that shares its node's machine away until that node has recovered.
     async fn wait_for_home(&self) {
-        let Context { roster, history, .. } = self.context;
+        let ClientContext { roster, history, .. } = self.context;
         let has_fault = || history.borrow().fault_at(self.mqtt.node, self.context.now()).is_some();
         if roster.is_pinned(self.client) && has_fault() {
-            self.set_link(Link::Absent);
+            self.set_link(LinkState::Absent);
             while has_fault() {
                 sleep(RETRY_DELAY).await;
             }
-            self.set_link(Link::Trying(self.context.now()));
+            self.set_link(LinkState::Trying(self.context.now()));
         }
     }
 
@@ -191,10 +191,10 @@ impl State<'_> {
         }
         (self.has_connected, self.tick) = (true, Some(self.next_tick()));
         // Slow first logins, a few at a time, would only lengthen the run.
-        if self.context.roster.is(self.client, Kind::Slow) {
+        if self.context.roster.is(self.client, DeviceKind::Slow) {
             self.mqtt.timing.handshake_pause = SLOW_HANDSHAKE;
         }
-        self.set_link(Link::Connected(self.mqtt.node));
+        self.set_link(LinkState::Connected(self.mqtt.node));
         self.subscribe();
         if let Client::Device(device) = self.client {
             self.publish(device, Topic::Presence);
@@ -207,7 +207,7 @@ impl State<'_> {
     fn on_tick(&mut self) {
         self.tick = Some(self.next_tick());
         // On a slow cluster, new readings would keep a departing device from ever becoming idle.
-        let is_quiet = self.context.history.borrow().stage == Stage::Quiet || self.departure().is_some();
+        let is_quiet = self.context.history.borrow().stage == RunStage::Quiet || self.departure().is_some();
         if let (Client::Device(device), false) = (self.client, is_quiet) {
             self.publish(device, Topic::Reading);
             if !self.context.roster.is_full() {
@@ -219,38 +219,38 @@ impl State<'_> {
 
     /// The next time on this client's schedule. The schedules of the devices are spread evenly.
     fn next_tick(&self) -> Instant {
-        let Context { roster, interval, started, .. } = self.context;
+        let ClientContext { roster, interval, started, .. } = self.context;
         let offset = interval.mul_f64(self.client.number() as f64 / roster.devices as f64);
         let ticks = self.context.now().saturating_sub(offset).div_duration_f64(*interval) as u32;
         *started + offset + *interval * (ticks + 1)
     }
 
     /// The reason for which the client leaves as soon as it is idle.
-    fn departure(&self) -> Option<Departure> {
+    fn departure(&self) -> Option<DisconnectReason> {
         let (roster, history) = (self.context.roster, self.context.history.borrow());
-        match roster.is(self.client, Kind::Sleeper) {
-            true => (history.stage == Stage::Faults).then_some(Departure::Sleep),
+        match roster.is(self.client, DeviceKind::Sleeper) {
+            true => (history.stage == RunStage::Faults).then_some(DisconnectReason::Sleep),
             false => (self.context.returns_home.get() && self.mqtt.node != roster.home(self.client))
-                .then_some(Departure::Home),
+                .then_some(DisconnectReason::Home),
         }
     }
 
-    async fn depart(&mut self, departure: Departure) {
+    async fn depart(&mut self, departure: DisconnectReason) {
         match departure {
-            Departure::Home => {
+            DisconnectReason::Home => {
                 match self.mqtt.disconnect().await {
                     Ok(()) => self.end_connection(),
                     Err(error) => self.on_disconnect(&error.into()),
                 }
                 self.mqtt.node = self.context.roster.home(self.client);
             }
-            Departure::Sleep => {
+            DisconnectReason::Sleep => {
                 if let Err(error) = self.mqtt.abandon().await {
                     return self.on_disconnect(&error.into());
                 }
-                self.set_link(Link::Absent);
+                self.set_link(LinkState::Absent);
                 sleep(self.context.interval * SLEEP_INTERVALS).await;
-                self.set_link(Link::Trying(self.context.now()));
+                self.set_link(LinkState::Trying(self.context.now()));
             }
         }
     }
@@ -259,11 +259,11 @@ impl State<'_> {
         let roster = self.context.roster;
         let messages = &mut self.context.history.borrow_mut().devices[device].messages;
         let mut publish =
-            Publish::new(roster.topic(device, topic), Payload::new(topic, messages.len()).to_string());
+            Publish::new(roster.topic(device, topic), DevicePayload::new(topic, messages.len()).to_string());
         publish.qos = roster.qos(device, topic);
         publish.retain = true;
         self.mqtt.publish(publish);
-        messages.push(Message { topic, sent: self.context.now(), acknowledged: None });
+        messages.push(SentMessage { topic, sent: self.context.now(), acknowledged: None });
     }
 
     fn on_acknowledged(&self, number: u64, is_complete: bool) {
@@ -285,7 +285,7 @@ impl State<'_> {
     }
 
     fn end_connection(&mut self) {
-        self.set_link(Link::Trying(self.context.now()));
+        self.set_link(LinkState::Trying(self.context.now()));
         self.record_break();
         if let Some(session) = self.session.take_if(|_| !self.client.is_durable()) {
             self.context.history.borrow_mut().sessions[session].has_ended = true;
@@ -303,7 +303,7 @@ impl State<'_> {
         *last_break = Some(detected).max(*last_break);
     }
 
-    fn set_link(&self, link: Link) {
+    fn set_link(&self, link: LinkState) {
         self.context.history.borrow_mut().running.insert(self.client, link);
     }
 
@@ -311,7 +311,7 @@ impl State<'_> {
         self.context.history.borrow_mut().errors.push(self.incident(error));
     }
 
-    fn incident(&self, cause: String) -> Incident {
-        Incident { client: self.client, node: self.mqtt.node, at: self.context.now(), cause }
+    fn incident(&self, cause: String) -> ClientIncident {
+        ClientIncident { client: self.client, node: self.mqtt.node, at: self.context.now(), cause }
     }
 }

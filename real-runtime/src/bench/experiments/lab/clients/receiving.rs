@@ -1,11 +1,11 @@
 //! The subscriptions of a client, and the messages that it receives.
 
-use super::{State, sys_topics};
-use crate::experiments::lab::history::{Message, Payload};
+use super::{ClientState, sys_topics};
+use crate::experiments::lab::history::{DevicePayload, SentMessage};
 use crate::experiments::lab::roster::Client;
 use broker_core::codec::packet::Publish;
 
-impl State<'_> {
+impl ClientState<'_> {
     /// Subscribes, unless the client has no filters or its session already has its subscriptions.
     pub(super) fn subscribe(&mut self) {
         let filters = self.context.roster.filters(self.client);
@@ -37,9 +37,10 @@ impl State<'_> {
     /// Returns `None` unless a device has sent this message, and it matches a filter of this client.
     fn record_delivery(&self, publish: &Publish) -> Option<()> {
         let (roster, mut history) = (self.context.roster, self.context.history.borrow_mut());
-        let (device, payload) = (roster.device_of(&publish.topic)?, Payload::parse(&publish.payload)?);
+        let (device, payload) = (roster.device_of(&publish.topic)?, DevicePayload::parse(&publish.payload)?);
         let messages = &history.devices[device].messages;
-        let was_sent = |number| messages.get(number).is_some_and(|it: &Message| it.topic == payload.topic());
+        let was_sent =
+            |number| messages.get(number).is_some_and(|it: &SentMessage| it.topic == payload.topic());
         let is_valid =
             payload.number().is_none_or(was_sent) && roster.matches(self.client, device, payload.topic());
         let session = self.session.filter(|_| is_valid)?;

@@ -1,6 +1,6 @@
 //! Reads the presence events and silence alerts that a watcher receives below `$SYS`.
 
-use super::Context;
+use super::ClientContext;
 use crate::experiments::lab::roster::Client;
 use broker_core::codec::packet::Publish;
 use quorate_common::admin_types::node::{Alert, AlertState};
@@ -10,7 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 /// The fields of a presence event.
 #[derive(Deserialize)]
-struct Event {
+struct PresenceEventFields {
     /// Identifies a device even if its client identifiers are random.
     username: String,
     /// The `disconnected` events of older releases lack this field, and are ordered by `ts`.
@@ -19,7 +19,7 @@ struct Event {
 }
 
 /// Records the message in the history. Returns `None` if it is malformed, or is an alert about no device.
-pub(super) fn record(context: &Context, publish: &Publish) -> Option<()> {
+pub(super) fn record(context: &ClientContext, publish: &Publish) -> Option<()> {
     match publish.topic.rsplit('/').next()? {
         "connected" => record_event(context, &serde_json::from_slice(&publish.payload).ok()?, false),
         "disconnected" => record_event(context, &serde_json::from_slice(&publish.payload).ok()?, true),
@@ -29,7 +29,7 @@ pub(super) fn record(context: &Context, publish: &Publish) -> Option<()> {
     Some(())
 }
 
-fn record_event(context: &Context, event: &Event, is_disconnected: bool) {
+fn record_event(context: &ClientContext, event: &PresenceEventFields, is_disconnected: bool) {
     let mut history = context.history.borrow_mut();
     if let Some(device) = context.roster.device_named(&event.username) {
         let connected_at = event.connected_at.unwrap_or(event.ts);
@@ -44,7 +44,7 @@ fn record_event(context: &Context, event: &Event, is_disconnected: bool) {
     }
 }
 
-fn record_alert(context: &Context, alert: &Alert) -> Option<()> {
+fn record_alert(context: &ClientContext, alert: &Alert) -> Option<()> {
     let fired =
         (UNIX_EPOCH + Duration::from_millis(alert.since_ms)).duration_since(context.started_wall).ok()?;
     let mut history = context.history.borrow_mut();

@@ -1,14 +1,21 @@
 //! Enters the lab's history into the outcome ledger, which decides losses and wrong device states.
 
-use super::findings::{Findings, Rule};
-use crate::experiments::lab::history::{History, Link, Payload, Session, Stage};
-use crate::experiments::lab::roster::{Client, Kind, Topic};
-use quorate_ledger::{Balance, Consumer, DeviceState, Devices, Fate, Reading, Readings, Subscription};
+use super::findings::{LabFindings, Rule};
+use crate::experiments::lab::history::{DevicePayload, LabHistory, LinkState, RunStage, SubscriberSession};
+use crate::experiments::lab::roster::{Client, DeviceKind, Topic};
+use quorate_ledger::{
+    Consumer, DeliveryTotals, DeviceLedger, DeviceState, FinalSessionState, Reading, ReadingLedger,
+    Subscription,
+};
 use std::time::Duration;
 
 /// Adds the missing deliveries of the messages that were first sent up to `cutoff`.
-pub(super) fn check_readings(history: &History, cutoff: Duration, findings: &mut Findings) -> Balance {
-    let (roster, mut readings) = (history.roster, Readings::default());
+pub(super) fn check_readings(
+    history: &LabHistory,
+    cutoff: Duration,
+    findings: &mut LabFindings,
+) -> DeliveryTotals {
+    let (roster, mut readings) = (history.roster, ReadingLedger::default());
     // The indexes of each device's messages in the ledger.
     let mut indexes = Vec::new();
     for (device, publisher) in history.devices.iter().enumerate() {
@@ -45,9 +52,10 @@ pub(super) fn check_readings(history: &History, cutoff: Duration, findings: &mut
 
 /// Adds the devices that cannot connect, and the views that show a wrong state. Returns the number of
 /// entries in views that were judged.
-pub(super) fn check_devices(history: &History, cutoff: Duration, findings: &mut Findings) -> usize {
-    let (roster, mut devices) = (history.roster, Devices::default());
-    let listeners = history.sessions.iter().filter(|session| fate(history, session) == Fate::Connected);
+pub(super) fn check_devices(history: &LabHistory, cutoff: Duration, findings: &mut LabFindings) -> usize {
+    let (roster, mut devices) = (history.roster, DeviceLedger::default());
+    let listeners =
+        history.sessions.iter().filter(|session| fate(history, session) == FinalSessionState::Connected);
     let listeners: Vec<_> = listeners.map(|session| (session, view(session.client))).collect();
     for (number, device) in history.devices.iter().enumerate() {
         let Some(state) = state(history, number, cutoff) else { continue };
@@ -56,7 +64,7 @@ pub(super) fn check_devices(history: &History, cutoff: Duration, findings: &mut 
         for (session, view) in &listeners {
             if roster.matches(session.client, number, Topic::Presence) {
                 let last = session.received[number].iter().rfind(|it| it.topic() == Topic::Presence);
-                devices.show(&name, view, last.map(|payload| *payload != Payload::Offline));
+                devices.show(&name, view, last.map(|payload| *payload != DevicePayload::Offline));
             }
         }
         if roster.is_full() {
@@ -64,7 +72,7 @@ pub(super) fn check_devices(history: &History, cutoff: Duration, findings: &mut 
             devices.show(&name, view, None);
             device.events.iter().for_each(|event| devices.on_event(&name, view, *event));
         }
-        if history.stage == Stage::Healed && roster.room_of(number) < roster.watched_rooms() {
+        if history.stage == RunStage::Healed && roster.room_of(number) < roster.watched_rooms() {
             devices.show(&name, "the silence rule", Some(!device.is_reported_silent));
         }
     }
@@ -90,19 +98,19 @@ pub(super) fn check_devices(history: &History, cutoff: Duration, findings: &mut 
 }
 
 /// Whether the session has ended, may still hold messages, or must have delivered them.
-pub(super) fn fate(history: &History, session: &Session) -> Fate {
-    let is_absent = match history.roster.is(session.client, Kind::Sleeper) {
-        true => history.stage == Stage::Faults,
-        false => history.running.get(&session.client) == Some(&Link::Absent),
+pub(super) fn fate(history: &LabHistory, session: &SubscriberSession) -> FinalSessionState {
+    let is_absent = match history.roster.is(session.client, DeviceKind::Sleeper) {
+        true => history.stage == RunStage::Faults,
+        false => history.running.get(&session.client) == Some(&LinkState::Absent),
     };
     match (session.has_ended, is_absent) {
-        (true, _) => Fate::Ended,
-        (false, true) => Fate::Pending,
-        (false, false) => Fate::Connected,
+        (true, _) => FinalSessionState::Ended,
+        (false, true) => FinalSessionState::Pending,
+        (false, false) => FinalSessionState::Connected,
     }
 }
 
-fn consumer(history: &History, session: &Session) -> Consumer {
+fn consumer(history: &LabHistory, session: &SubscriberSession) -> Consumer {
     let (roster, client) = (history.roster, session.client);
     let subscription = |filter| Subscription {
         filter,
@@ -124,16 +132,16 @@ fn consumer(history: &History, session: &Session) -> Consumer {
 }
 
 /// The true state of `device`. One that has not started or that may be asleep has none.
-fn state(history: &History, device: usize, cutoff: Duration) -> Option<DeviceState> {
+fn state(history: &LabHistory, device: usize, cutoff: Duration) -> Option<DeviceState> {
     if history.devices[device].is_powered_off {
         return Some(DeviceState::Dead);
     }
-    let may_sleep = history.roster.kind(device) == Kind::Sleeper && history.stage == Stage::Faults;
+    let may_sleep = history.roster.kind(device) == DeviceKind::Sleeper && history.stage == RunStage::Faults;
     match *history.running.get(&Client::Device(device))? {
-        Link::Trying(since) if since <= cutoff => Some(DeviceState::Trying),
+        LinkState::Trying(since) if since <= cutoff => Some(DeviceState::Trying),
         _ if may_sleep => None,
-        Link::Connected(_) => Some(DeviceState::Connected),
-        Link::Trying(_) | Link::Absent => Some(DeviceState::Trying),
+        LinkState::Connected(_) => Some(DeviceState::Connected),
+        LinkState::Trying(_) | LinkState::Absent => Some(DeviceState::Trying),
     }
 }
 

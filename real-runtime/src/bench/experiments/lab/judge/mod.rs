@@ -10,28 +10,28 @@ mod outages;
 #[cfg(test)]
 mod tests;
 
-pub(super) use findings::{Findings, Rule};
+pub(super) use findings::{LabFindings, Rule};
 pub(super) use outages::{moves, waits};
 
-use super::history::{History, Incident, Link, Payload, Session};
-use super::roster::{Client, Kind, Topic};
+use super::history::{ClientIncident, DevicePayload, LabHistory, LinkState, SubscriberSession};
+use super::roster::{Client, DeviceKind, Topic};
 use broker_core::codec::QoS;
-use outages::Move;
-use quorate_ledger::{Arrival, Fate, Sequence};
+use outages::DeviceFailover;
+use quorate_ledger::{ArrivalOrder, FinalSessionState, SequenceTracker};
 use std::time::Duration;
 
 const TOPICS: [Topic; 2] = [Topic::Presence, Topic::Reading];
 
 /// The result of [`outstanding`].
-pub(super) struct Outstanding {
-    pub(super) findings: Findings,
+pub(super) struct OutstandingDeliveries {
+    pub(super) findings: LabFindings,
     /// The amounts that the ledger has judged and excepted.
     pub(super) summary: String,
 }
 
 /// The outstanding results of the messages that were first sent up to `cutoff`.
-pub(super) fn outstanding(history: &History, cutoff: Duration) -> Outstanding {
-    let mut findings = Findings::default();
+pub(super) fn outstanding(history: &LabHistory, cutoff: Duration) -> OutstandingDeliveries {
+    let mut findings = LabFindings::default();
     let balance = ledger::check_readings(history, cutoff, &mut findings);
     let views = ledger::check_devices(history, cutoff, &mut findings);
     check_subscribed(history, &mut findings);
@@ -41,7 +41,7 @@ pub(super) fn outstanding(history: &History, cutoff: Duration) -> Outstanding {
     // A member gets only a share of the messages, and QoS 0 may be lost in flight.
     let is_complete = |client: Client| !client.is_member() && client.subscription_qos() != QoS::AtMostOnce;
     for session in &history.sessions {
-        if is_complete(session.client) && ledger::fate(history, session) == Fate::Connected {
+        if is_complete(session.client) && ledger::fate(history, session) == FinalSessionState::Connected {
             for source in sources(history, session) {
                 check_current(history, session, source, cutoff, &mut findings);
             }
@@ -51,17 +51,17 @@ pub(super) fn outstanding(history: &History, cutoff: Duration) -> Outstanding {
     for (exception, count) in balance.excepted {
         summary += &format!("\n  {count} deliveries are not owed: {}", exception.text());
     }
-    Outstanding { findings, summary }
+    OutstandingDeliveries { findings, summary }
 }
 
 /// The violations up to `now` that no later event can repair. Silence alerts are due after `silence_limit`.
 pub(super) fn violations(
-    history: &History,
+    history: &LabHistory,
     now: Duration,
     deadline: Duration,
     silence_limit: Duration,
-) -> Findings {
-    let mut findings = Findings::default();
+) -> LabFindings {
+    let mut findings = LabFindings::default();
     for error in &history.errors {
         findings.add(Rule::NoClientError, error.to_string());
     }
@@ -89,40 +89,40 @@ pub(super) fn violations(
 }
 
 /// The connections that were lost while their node was healthy.
-pub(super) fn healthy_disconnects(history: &History) -> impl Iterator<Item = &Incident> {
+pub(super) fn healthy_disconnects(history: &LabHistory) -> impl Iterator<Item = &ClientIncident> {
     history.disconnects.iter().filter(|disconnect| history.fault_at(disconnect.node, disconnect.at).is_none())
 }
 
 /// The devices and topics that match a filter of `session`.
-fn sources(history: &History, session: &Session) -> impl Iterator<Item = (usize, Topic)> {
+fn sources(history: &LabHistory, session: &SubscriberSession) -> impl Iterator<Item = (usize, Topic)> {
     let all = (0..history.devices.len()).flat_map(|device| TOPICS.map(|topic| (device, topic)));
     all.filter(|(device, topic)| history.roster.matches(session.client, *device, *topic))
 }
 
 /// Checks that the clients other than devices are connected and subscribed, unless they wait for their node.
-fn check_subscribed(history: &History, findings: &mut Findings) {
+fn check_subscribed(history: &LabHistory, findings: &mut LabFindings) {
     for (&client, link) in history.running.iter().filter(|(client, _)| !matches!(client, Client::Device(_))) {
-        let is_subscribed = |session: &Session| {
+        let is_subscribed = |session: &SubscriberSession| {
             session.client == client && session.subscribed.is_some() && !session.has_ended
         };
         let is_ready = match link {
-            Link::Trying(_) => false,
-            Link::Connected(_) => history.sessions.iter().any(is_subscribed),
-            Link::Absent => true,
+            LinkState::Trying(_) => false,
+            LinkState::Connected(_) => history.sessions.iter().any(is_subscribed),
+            LinkState::Absent => true,
         };
         if !is_ready {
             let failure = history.failed_connects.iter().rfind(|failure| failure.client == client);
-            findings.add(Rule::Connected, failure.map_or(client.to_string(), Incident::to_string));
+            findings.add(Rule::Connected, failure.map_or(client.to_string(), ClientIncident::to_string));
         }
     }
 }
 
-fn check_acknowledged(history: &History, device: usize, cutoff: Duration, findings: &mut Findings) {
+fn check_acknowledged(history: &LabHistory, device: usize, cutoff: Duration, findings: &mut LabFindings) {
     if history.devices[device].is_powered_off {
         return;
     }
     for (number, message) in history.unacknowledged(device).filter(|(_, it)| it.sent <= cutoff) {
-        let (payload, client) = (Payload::new(message.topic, number), Client::Device(device));
+        let (payload, client) = (DevicePayload::new(message.topic, number), Client::Device(device));
         findings.add(Rule::Acknowledged, format!("`{payload}` of {client}"));
     }
 }
@@ -130,32 +130,34 @@ fn check_acknowledged(history: &History, device: usize, cutoff: Duration, findin
 /// Checks that the last message that `session` received on a topic is not outdated, which covers retained
 /// messages. Whether a device is online at all is for the ledger to decide.
 fn check_current(
-    history: &History,
-    session: &Session,
+    history: &LabHistory,
+    session: &SubscriberSession,
     (device, topic): (usize, Topic),
     cutoff: Duration,
-    findings: &mut Findings,
+    findings: &mut LabFindings,
 ) {
     let publisher = &history.devices[device];
     let last = session.received[device].iter().copied().rfind(|payload| payload.topic() == topic);
-    if topic == Topic::Presence && (publisher.is_powered_off || last.and_then(Payload::number).is_none()) {
+    if topic == Topic::Presence
+        && (publisher.is_powered_off || last.and_then(DevicePayload::number).is_none())
+    {
         return;
     }
     let newest = publisher.messages.iter().rposition(|message| {
         message.topic == topic && message.sent <= cutoff && message.acknowledged.is_some()
     });
-    if let Some(newest) = newest.filter(|newest| last.and_then(Payload::number) < Some(*newest)) {
+    if let Some(newest) = newest.filter(|newest| last.and_then(DevicePayload::number) < Some(*newest)) {
         let last = last.map_or("nothing".to_owned(), |last| format!("`{last}`"));
         let (client, expected, device) =
-            (session.client, Payload::new(topic, newest), Client::Device(device));
+            (session.client, DevicePayload::new(topic, newest), Client::Device(device));
         let case = format!("{client} shows {last} instead of `{expected}` for {device}");
         findings.add_for(Rule::CurrentState, client.to_string(), case);
     }
 }
 
-fn check_deadline(history: &History, now: Duration, deadline: Duration, findings: &mut Findings) {
+fn check_deadline(history: &LabHistory, now: Duration, deadline: Duration, findings: &mut LabFindings) {
     let mut exempt_periods = vec![Vec::new(); history.devices.len()];
-    for Move { disconnect, outage, exempt } in moves(history, now) {
+    for DeviceFailover { disconnect, outage, exempt } in moves(history, now) {
         if outage.saturating_sub(exempt.end - exempt.start) > deadline {
             findings.add(Rule::MovedInTime, format!("{outage:.1?} for {disconnect}"));
         }
@@ -171,9 +173,9 @@ fn check_deadline(history: &History, now: Duration, deadline: Duration, findings
 
 /// Checks that no alert fired although the cluster had just acknowledged a reading. A device that a fault has
 /// kept away is rightly reported, and so is one whose readings wait behind the bridge.
-fn check_alerts(history: &History, number: usize, silence_limit: Duration, findings: &mut Findings) {
+fn check_alerts(history: &LabHistory, number: usize, silence_limit: Duration, findings: &mut LabFindings) {
     let device = &history.devices[number];
-    for &fired in device.alerts.iter().filter(|_| history.roster.kind(number) != Kind::Remote) {
+    for &fired in device.alerts.iter().filter(|_| history.roster.kind(number) != DeviceKind::Remote) {
         let last = device.messages.iter().rfind(|message| {
             message.topic == Topic::Reading && message.acknowledged.is_some_and(|at| at < fired)
         });
@@ -188,18 +190,18 @@ fn check_alerts(history: &History, number: usize, silence_limit: Duration, findi
 /// Checks the order of first arrivals on a topic \[MQTT-4.6.0-5\]. QoS 1 allows duplicates. QoS 0 has no
 /// order across a publisher's connections, because the publisher cannot know when a message has arrived.
 fn check_order(
-    history: &History,
-    session: &Session,
+    history: &LabHistory,
+    session: &SubscriberSession,
     (device, topic): (usize, Topic),
-    findings: &mut Findings,
+    findings: &mut LabFindings,
 ) {
     if history.roster.qos(device, topic) == QoS::AtMostOnce {
         return;
     }
-    let mut sequence = Sequence::default();
+    let mut sequence = SequenceTracker::default();
     for number in numbers(&session.received[device], topic) {
-        if sequence.receive(number as u64) == Arrival::Late {
-            let (payload, device) = (Payload::new(topic, number), Client::Device(device));
+        if sequence.receive(number as u64) == ArrivalOrder::Late {
+            let (payload, device) = (DevicePayload::new(topic, number), Client::Device(device));
             findings.add(Rule::Ordered, format!("`{payload}` of {device} at {}", session.client));
         }
     }
@@ -208,24 +210,24 @@ fn check_order(
 /// Checks a session that has ended. It may lack the last messages of a topic, but none between its SUBACK and
 /// a message that it has received. \[MQTT-4.6.0-6\]
 fn check_gaps(
-    history: &History,
-    session: &Session,
+    history: &LabHistory,
+    session: &SubscriberSession,
     (device, topic): (usize, Topic),
-    findings: &mut Findings,
+    findings: &mut LabFindings,
 ) {
     let Some(subscribed) = session.subscribed else { return };
-    let mut sequence = Sequence::default();
+    let mut sequence = SequenceTracker::default();
     numbers(&session.received[device], topic).for_each(|number| _ = sequence.receive(number as u64));
     for number in sequence.missing(0..sequence.end()).flatten().map(|number| number as usize) {
         let message = history.devices[device].messages[number];
         if message.topic == topic && message.acknowledged.is_some() && message.sent >= subscribed {
-            let (client, payload, sent) = (session.client, Payload::new(topic, number), message.sent);
+            let (client, payload, sent) = (session.client, DevicePayload::new(topic, number), message.sent);
             let case = format!("{client} lacks `{payload}` of {}, from {sent:.1?}", Client::Device(device));
             findings.add_for(Rule::NoGap, client.to_string(), case);
         }
     }
 }
 
-fn numbers(received: &[Payload], topic: Topic) -> impl Iterator<Item = usize> {
+fn numbers(received: &[DevicePayload], topic: Topic) -> impl Iterator<Item = usize> {
     received.iter().filter(move |payload| payload.topic() == topic).filter_map(|payload| payload.number())
 }

@@ -1,14 +1,14 @@
 //! The times that devices wait: for an acknowledgement, and to publish again after a failover.
 
-use crate::experiments::lab::history::{Fault, FaultKind, History, Incident};
+use crate::experiments::lab::history::{ClientIncident, FaultKind, FaultPeriod, LabHistory};
 use crate::experiments::lab::roster::{Client, Topic};
 use broker_core::codec::QoS;
 use std::ops::Range;
 use std::time::Duration;
 
 /// A failover of a device: it lost its connection to a faulty node, and has to reconnect.
-pub(in crate::experiments::lab) struct Move<'a> {
-    pub(in crate::experiments::lab) disconnect: &'a Incident,
+pub(in crate::experiments::lab) struct DeviceFailover<'a> {
+    pub(in crate::experiments::lab) disconnect: &'a ClientIncident,
     /// The time from the start of the fault to the acknowledgement of the first reading on a new connection.
     /// For a device with QoS 0, its online status stands in for the reading.
     pub(in crate::experiments::lab) outage: Duration,
@@ -17,10 +17,13 @@ pub(in crate::experiments::lab) struct Move<'a> {
 }
 
 /// The failovers of all devices. The outage of an unfinished failover lasts until `now`.
-pub(in crate::experiments::lab) fn moves(history: &History, now: Duration) -> impl Iterator<Item = Move<'_>> {
+pub(in crate::experiments::lab) fn moves(
+    history: &LabHistory,
+    now: Duration,
+) -> impl Iterator<Item = DeviceFailover<'_>> {
     history.disconnects.iter().filter_map(move |disconnect| {
         let Client::Device(number) = disconnect.client else { return None };
-        let Fault { kind, began, .. } = *history.fault_at(disconnect.node, disconnect.at)?;
+        let FaultPeriod { kind, began, .. } = *history.fault_at(disconnect.node, disconnect.at)?;
         let device = &history.devices[number];
         let mut later = device.messages.iter().filter(|message| message.sent > disconnect.at);
         let exempt_until = match kind {
@@ -34,14 +37,14 @@ pub(in crate::experiments::lab) fn moves(history: &History, now: Duration) -> im
         let topic = if has_qos0 { Topic::Presence } else { Topic::Reading };
         let published = later.find(|message| message.topic == topic).and_then(|it| it.acknowledged);
         let until = published.or((!device.is_powered_off).then_some(now))?;
-        Some(Move { disconnect, outage: until - began, exempt: began..exempt_until })
+        Some(DeviceFailover { disconnect, outage: until - began, exempt: began..exempt_until })
     })
 }
 
 /// For each message of `device` with QoS 1 or 2, the period from its first transmission to its
 /// acknowledgement.
 pub(in crate::experiments::lab) fn waits(
-    history: &History,
+    history: &LabHistory,
     device: usize,
     now: Duration,
 ) -> impl Iterator<Item = Range<Duration>> {

@@ -1,7 +1,9 @@
 use super::{Rule, moves, outstanding, violations};
-use crate::experiments::lab::history::Payload::{Offline, Online, Reading};
-use crate::experiments::lab::history::{Fault, FaultKind, History, Incident, Link, Message, Payload, Stage};
-use crate::experiments::lab::roster::{Client, Roster, Topic, WEATHER_STATION, Workload};
+use crate::experiments::lab::history::DevicePayload::{Offline, Online, Reading};
+use crate::experiments::lab::history::{
+    ClientIncident, DevicePayload, FaultKind, FaultPeriod, LabHistory, LinkState, RunStage, SentMessage,
+};
+use crate::experiments::lab::roster::{Client, ClientRoster, LabWorkload, Topic, WEATHER_STATION};
 use broker_core::codec::QoS;
 use quorate_ledger::PresenceEvent;
 use std::time::Duration;
@@ -21,15 +23,15 @@ fn at(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-fn incident(client: Client, node: usize, seconds: u64) -> Incident {
-    Incident { client, node, at: at(seconds), cause: "connection reset".to_owned() }
+fn incident(client: Client, node: usize, seconds: u64) -> ClientIncident {
+    ClientIncident { client, node, at: at(seconds), cause: "connection reset".to_owned() }
 }
 
 /// A correct run. The first node is down from 10 s to 30 s. Device 0 and the dashboard of its room fail over,
 /// and device 1 is powered off before its last reading is acknowledged.
-fn failover() -> History {
-    let mut history = History::new(Roster { workload: Workload::Basic, devices: 2, rooms: 2 });
-    let message = |(topic, sent, acknowledged): (Topic, u64, Option<u64>)| Message {
+fn failover() -> LabHistory {
+    let mut history = LabHistory::new(ClientRoster { workload: LabWorkload::Basic, devices: 2, rooms: 2 });
+    let message = |(topic, sent, acknowledged): (Topic, u64, Option<u64>)| SentMessage {
         topic,
         sent: at(sent),
         acknowledged: acknowledged.map(at),
@@ -47,16 +49,16 @@ fn failover() -> History {
     history.devices[0].messages = moved.map(message).into();
     history.devices[1].messages =
         [(presence, 1, Some(2)), (reading, 1, Some(2)), (reading, 9, None)].map(message).into();
-    history.running.insert(Client::Device(0), Link::Connected(1));
+    history.running.insert(Client::Device(0), LinkState::Connected(1));
     history.power_off(1);
-    history.faults.push(Fault { kind: FaultKind::Kill, node: 0, began: at(10), ended: Some(at(30)) });
+    history.faults.push(FaultPeriod { kind: FaultKind::Kill, node: 0, began: at(10), ended: Some(at(30)) });
     history.disconnects = vec![incident(Client::Device(0), 0, 11), incident(Client::Dashboard(0), 0, 11)];
 
-    let mut session = |client, subscribed, received: [&[Payload]; 2]| {
+    let mut session = |client, subscribed, received: [&[DevicePayload]; 2]| {
         let index = history.begin_session(client);
         history.sessions[index].subscribed = Some(at(subscribed));
         history.sessions[index].received = received.map(Vec::from).into();
-        history.running.insert(client, Link::Connected(1));
+        history.running.insert(client, LinkState::Connected(1));
     };
     let before = [Online(0), Reading(1), Reading(2), Reading(3)];
     let after = [Offline, Reading(2), Reading(3), Online(4), Reading(5), Reading(6)];
@@ -71,13 +73,13 @@ fn failover() -> History {
 }
 
 /// The rules that [`failover`] violates after `change`.
-fn violated(change: impl FnOnce(&mut History)) -> Vec<Rule> {
+fn violated(change: impl FnOnce(&mut LabHistory)) -> Vec<Rule> {
     let mut history = failover();
     change(&mut history);
     rules(&history)
 }
 
-fn rules(history: &History) -> Vec<Rule> {
+fn rules(history: &LabHistory) -> Vec<Rule> {
     let mut findings = outstanding(history, END).findings;
     findings.extend(&violations(history, END, DEADLINE, SILENCE_LIMIT));
     let mut rules: Vec<Rule> = findings.cases().map(|(rule, ..)| rule).collect();
@@ -85,7 +87,7 @@ fn rules(history: &History) -> Vec<Rule> {
     rules
 }
 
-fn without(session: usize, device: usize, lost: Payload) -> Vec<Rule> {
+fn without(session: usize, device: usize, lost: DevicePayload) -> Vec<Rule> {
     violated(|history| history.sessions[session].received[device].retain(|payload| *payload != lost))
 }
 
@@ -160,7 +162,7 @@ fn a_slow_move_or_acknowledgement_fails() {
 #[test]
 fn a_client_that_does_not_return_fails() {
     assert_eq!(
-        violated(|it| it.running.extend([(Client::Device(0), Link::Trying(at(11)))])),
+        violated(|it| it.running.extend([(Client::Device(0), LinkState::Trying(at(11)))])),
         [Rule::Connected]
     );
     assert_eq!(violated(|history| history.sessions[DASHBOARD].subscribed = None), [Rule::Connected]);
@@ -186,7 +188,7 @@ fn the_deadline_counts_from_leaving_a_frozen_node_and_from_the_login_after_a_pow
 fn a_break_counts_from_the_fault_only_if_the_connection_was_open_then() {
     let mut history = failover();
     let detected_ms =
-        |history: &History, node, from, to| history.detection_time(node, &(at(from)..at(to))).as_millis();
+        |history: &LabHistory, node, from, to| history.detection_time(node, &(at(from)..at(to))).as_millis();
     assert_eq!(detected_ms(&history, Some(0), 1, 25), 11_500);
     assert_eq!(detected_ms(&history, None, 1, 25), 11_500);
     assert_eq!(detected_ms(&history, Some(1), 1, 25), 26_500);
@@ -208,10 +210,10 @@ fn findings_that_are_known_are_not_reported_again() {
 
 /// A run of the full workload in which `device` has published one reading at 20 s. Only the logger has
 /// received it, and not the `others`, whose sessions follow the logger's.
-fn one_reading(device: usize, others: &[Client]) -> History {
-    let mut history = History::new(Roster::new(Workload::Full, 30));
+fn one_reading(device: usize, others: &[Client]) -> LabHistory {
+    let mut history = LabHistory::new(ClientRoster::new(LabWorkload::Full, 30));
     let acknowledged = (history.roster.qos(device, Topic::Reading) != QoS::AtMostOnce).then_some(at(20));
-    history.devices[device].messages.push(Message { topic: Topic::Reading, sent: at(20), acknowledged });
+    history.devices[device].messages.push(SentMessage { topic: Topic::Reading, sent: at(20), acknowledged });
     for &client in [Client::Logger].iter().chain(others) {
         let session = history.begin_session(client);
         history.sessions[session].subscribed = Some(at(0));
@@ -251,7 +253,7 @@ fn a_failed_member_does_not_excuse_later_readings_of_its_group() {
 fn a_sleeping_device_is_owed_its_queue_once_it_stays_awake() {
     let mut history = one_reading(WEATHER_STATION, &[SLEEPER]);
     assert_eq!(rules(&history), []);
-    history.stage = Stage::Healed;
+    history.stage = RunStage::Healed;
     assert_eq!(rules(&history), [Rule::Delivered, Rule::CurrentState]);
 }
 
@@ -264,7 +266,7 @@ fn a_dead_device_needs_its_disconnected_event_and_its_silence_alert() {
     assert_eq!(rules(&history), [Rule::DeviceState]);
     history.devices[0].events.push(PresenceEvent { connected_at: 1, is_disconnected: true });
     assert_eq!(rules(&history), []);
-    history.stage = Stage::Healed;
+    history.stage = RunStage::Healed;
     assert_eq!(rules(&history), [Rule::DeviceState]);
     (history.devices[0].is_reported_silent, history.devices[0].alerts) = (true, vec![at(40)]);
     assert_eq!(rules(&history), []);

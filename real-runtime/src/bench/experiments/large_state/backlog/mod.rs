@@ -5,7 +5,7 @@ mod newcomers;
 mod readings;
 pub(crate) mod recorder;
 
-use super::bystander::Bystander;
+use super::latency_probe::LatencyProbe;
 use super::nodes::wait_until_serving;
 use super::{latency, mib, seconds};
 use crate::experiments::brokers::Brokers;
@@ -16,7 +16,7 @@ use quorate_loadgen::Endpoint;
 use quorate_loadgen::proc_stats::{host_description, peak, resident};
 use quorate_loadgen::report::markdown::{header, row};
 use quorate_loadgen::results::Percentiles;
-use readings::Load;
+use readings::BacklogLoad;
 use std::cell::Cell;
 use std::io;
 use std::pin::pin;
@@ -55,7 +55,7 @@ pub(crate) async fn run(
         for &messages in message_counts.iter().filter(|_| options.selects(name)) {
             eprintln!("{messages} messages, {name}");
             let (cells, peak) =
-                measure(options, count, Load { messages, payload_bytes }, memory_max_mib).await?;
+                measure(options, count, BacklogLoad { messages, payload_bytes }, memory_max_mib).await?;
             let line = row(&format!("{messages}, {name}"), cells);
             eprint!("{line}");
             if let Some(limit) = memory_max_mib.filter(|limit| peak > u64::from(*limit) << 20) {
@@ -71,7 +71,7 @@ pub(crate) async fn run(
 async fn measure(
     options: &Options,
     count: usize,
-    load: Load,
+    load: BacklogLoad,
     memory_max_mib: Option<u32>,
 ) -> Result<([String; COLUMNS.len()], u64), Failure> {
     let context = |action: &'static str| move |error| failed(action, error);
@@ -126,7 +126,7 @@ async fn with_bystander(
     served: &Cell<usize>,
     work: impl Future<Output = io::Result<()>>,
 ) -> io::Result<(Duration, Percentiles)> {
-    let bystander = Bystander::start(&endpoints[0]).await?;
+    let bystander = LatencyProbe::start(&endpoints[0]).await?;
     let started = Instant::now();
     match select(pin!(work), pin!(newcomers::run(endpoints, served))).await {
         Either::Left((result, _)) => result?,

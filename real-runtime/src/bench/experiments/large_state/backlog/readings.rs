@@ -4,9 +4,9 @@ use broker_core::codec::QoS;
 use broker_core::codec::packet::Publish;
 use bytestring::ByteString;
 use futures_util::future::try_join_all;
-use quorate_ledger::{Arrival, Sequence};
+use quorate_ledger::{ArrivalOrder, SequenceTracker};
 use quorate_loadgen::client::within;
-use quorate_loadgen::stamp::Stamp;
+use quorate_loadgen::stamp::PayloadHeader;
 use quorate_loadgen::{BenchClient, Endpoint};
 use std::io;
 use std::time::Duration;
@@ -24,7 +24,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The number and the size of the readings.
 #[derive(Clone, Copy)]
-pub(super) struct Load {
+pub(super) struct BacklogLoad {
     pub(super) messages: u32,
     pub(super) payload_bytes: usize,
 }
@@ -37,7 +37,7 @@ pub(super) async fn subscribe(endpoint: &Endpoint) -> io::Result<()> {
 }
 
 /// Publishes the readings, and waits for all acknowledgements.
-pub(super) async fn publish(endpoints: &[Endpoint], load: Load) -> io::Result<()> {
+pub(super) async fn publish(endpoints: &[Endpoint], load: BacklogLoad) -> io::Result<()> {
     let publishers = (0..PUBLISHERS).zip(endpoints.iter().cycle());
     try_join_all(publishers.map(|(index, endpoint)| run_publisher(endpoint, index, load))).await.map(drop)
 }
@@ -45,7 +45,7 @@ pub(super) async fn publish(endpoints: &[Endpoint], load: Load) -> io::Result<()
 async fn run_publisher(
     endpoint: &Endpoint,
     index: u32,
-    Load { messages, payload_bytes }: Load,
+    BacklogLoad { messages, payload_bytes }: BacklogLoad,
 ) -> io::Result<()> {
     let mut client = BenchClient::connect(endpoint, format!("sensors-{index}"), true).await?;
     let topics = topics();
@@ -60,12 +60,15 @@ async fn run_publisher(
 }
 
 /// Resumes the session. Fails unless all readings arrive intact, and in order for each topic.
-pub(super) async fn drain(endpoint: &Endpoint, Load { messages, payload_bytes }: Load) -> io::Result<()> {
+pub(super) async fn drain(
+    endpoint: &Endpoint,
+    BacklogLoad { messages, payload_bytes }: BacklogLoad,
+) -> io::Result<()> {
     let mut client = BenchClient::connect(endpoint, SUBSCRIBER_ID.to_owned(), false).await?;
     if !client.session_present() {
         return Err(io::Error::other("the subscriber's session was lost"));
     }
-    let mut verifier = Verifier::new(payload_bytes);
+    let mut verifier = ReadingVerifier::new(payload_bytes);
     while verifier.arrived < messages {
         unless_stalled(client.receive_messages(|reading| verifier.record(reading))).await.map_err(
             |error| {
@@ -89,32 +92,33 @@ fn topics() -> Vec<ByteString> {
 
 /// The reading with the overall index `number`. The sensors publish round-robin.
 fn reading(topics: &[ByteString], number: u32, payload_bytes: usize) -> Publish {
-    let stamp = Stamp { publisher: number % SENSORS, sequence: (number / SENSORS).into(), due: 0 };
+    let stamp = PayloadHeader { publisher: number % SENSORS, sequence: (number / SENSORS).into(), due: 0 };
     Publish::new(topics[stamp.publisher as usize].clone(), stamp.payload(payload_bytes))
 }
 
-struct Verifier {
+struct ReadingVerifier {
     payload_bytes: usize,
     topics: Vec<ByteString>,
     /// The received readings of each sensor.
-    received: Vec<Sequence>,
+    received: Vec<SequenceTracker>,
     arrived: u32,
     /// Redeliveries, which QoS 1 allows.
     duplicates: u64,
 }
 
-impl Verifier {
+impl ReadingVerifier {
     fn new(payload_bytes: usize) -> Self {
-        let received = vec![Sequence::default(); SENSORS as usize];
-        Verifier { payload_bytes, topics: topics(), received, arrived: 0, duplicates: 0 }
+        let received = vec![SequenceTracker::default(); SENSORS as usize];
+        ReadingVerifier { payload_bytes, topics: topics(), received, arrived: 0, duplicates: 0 }
     }
 
     fn record(&mut self, Publish { topic, payload, .. }: &Publish) -> io::Result<()> {
-        let is_intact = |stamp: &Stamp| {
+        let is_intact = |stamp: &PayloadHeader| {
             self.topics.get(stamp.publisher as usize) == Some(topic)
-                && *payload == Stamp { due: 0, ..*stamp }.payload(self.payload_bytes)
+                && *payload == PayloadHeader { due: 0, ..*stamp }.payload(self.payload_bytes)
         };
-        let Some(Stamp { publisher, sequence, .. }) = Stamp::of(payload).filter(is_intact) else {
+        let Some(PayloadHeader { publisher, sequence, .. }) = PayloadHeader::of(payload).filter(is_intact)
+        else {
             return Err(io::Error::other(format!("a reading on {topic} is corrupt")));
         };
         let received = &mut self.received[publisher as usize];
@@ -125,8 +129,8 @@ impl Verifier {
             )));
         }
         match received.receive(sequence) {
-            Arrival::Duplicate => self.duplicates += 1,
-            Arrival::Newest | Arrival::Late => self.arrived += 1,
+            ArrivalOrder::Duplicate => self.duplicates += 1,
+            ArrivalOrder::Newest | ArrivalOrder::Late => self.arrived += 1,
         }
         Ok(())
     }
@@ -145,11 +149,11 @@ impl Verifier {
 
 #[cfg(test)]
 mod tests {
-    use super::{SENSORS, Verifier, reading, topics};
+    use super::{ReadingVerifier, SENSORS, reading, topics};
 
     #[test]
     fn duplicates_are_counted_and_gaps_and_corruption_are_errors() {
-        let (topics, mut verifier) = (topics(), Verifier::new(200));
+        let (topics, mut verifier) = (topics(), ReadingVerifier::new(200));
         for number in [1, 0, SENSORS, 0] {
             verifier.record(&reading(&topics, number, 200)).expect("each topic is in order");
         }

@@ -2,12 +2,12 @@
 //!
 //! Both have a session with the same readings, and they take turns at going first.
 
-use super::readings::{self, Load, unless_stalled};
+use super::readings::{self, BacklogLoad, unless_stalled};
 use crate::experiments::brokers::Brokers;
 use crate::experiments::large_state::mib;
 use crate::experiments::{Options, failed, failure};
 use quorate_common::error::Failure;
-use quorate_loadgen::meter::Meter;
+use quorate_loadgen::meter::ResourceMeter;
 use quorate_loadgen::proc_stats::{host_description, peak};
 use quorate_loadgen::report::markdown::{header, row};
 use quorate_process::succeed;
@@ -23,14 +23,14 @@ const WINDOWS: [u16; 2] = [256, 4_096];
 const COLUMNS: [&str; 5] =
     ["discarded per second", "recorded per second", "ratio", "recorder's CPU per reading", "its peak memory"];
 
-struct Round {
+struct RecorderRound {
     discarding: Duration,
     recording: Duration,
     cpu_us: f64,
     peak_bytes: u64,
 }
 
-impl Round {
+impl RecorderRound {
     fn ratio(&self) -> f64 {
         self.discarding.div_duration_f64(self.recording)
     }
@@ -48,7 +48,7 @@ pub(crate) async fn run(options: &Options, messages: u32, payload_bytes: usize) 
             if !options.selects(&name) {
                 continue;
             }
-            let line = |round: &Round| {
+            let line = |round: &RecorderRound| {
                 let rate = |time: Duration| format!("{:.0}", f64::from(messages) / time.as_secs_f64());
                 let (ratio, cpu) = (format!("{:.2}", round.ratio()), format!("{:.1} µs", round.cpu_us));
                 row(&name, [rate(round.discarding), rate(round.recording), ratio, cpu, mib(round.peak_bytes)])
@@ -58,7 +58,7 @@ pub(crate) async fn run(options: &Options, messages: u32, payload_bytes: usize) 
                 let limits = format!("[limits]\ninflight_max = {window}\n");
                 let nodes = Brokers::start_settled(count, options.settle, &limits).await?;
                 let round =
-                    measure(&nodes, Load { messages, payload_bytes }, index.is_multiple_of(2)).await?;
+                    measure(&nodes, BacklogLoad { messages, payload_bytes }, index.is_multiple_of(2)).await?;
                 eprint!("{}", line(&round));
                 rounds.push(round);
             }
@@ -69,7 +69,11 @@ pub(crate) async fn run(options: &Options, messages: u32, payload_bytes: usize) 
     Ok(out)
 }
 
-async fn measure(nodes: &Brokers, load: Load, is_recorder_first: bool) -> Result<Round, Failure> {
+async fn measure(
+    nodes: &Brokers,
+    load: BacklogLoad,
+    is_recorder_first: bool,
+) -> Result<RecorderRound, Failure> {
     let context = |action: &'static str| move |error| failed(action, error);
     let endpoint = nodes.endpoint();
     let mut recorder = Brokers::quorate(None)?;
@@ -89,9 +93,9 @@ async fn measure(nodes: &Brokers, load: Load, is_recorder_first: bool) -> Result
     let started = Instant::now();
     recorder.start_all().map_err(failure)?;
     let processes = [recorder.pid()];
-    let meter = Meter::start(&processes)?;
+    let meter = ResourceMeter::start(&processes)?;
     await_rows(&database, load.messages.into()).await.map_err(context("record the queue"))?;
-    Ok(Round {
+    Ok(RecorderRound {
         recording: started.elapsed(),
         cpu_us: meter.cpu_us_per_message(load.messages.into())?,
         peak_bytes: peak(recorder.pid())?,

@@ -1,7 +1,8 @@
 //! The devices of one node in a reconnect storm. They run in a worker process, because the limit on open
 //! files applies per process.
 //!
-//! The worker reads an [`Assignment`] as a line of JSON, and prints a [`Report`] after each phase:
+//! The worker reads an [`WorkerAssignment`] as a line of JSON, and prints a [`WorkerReport`] after each
+//! phase:
 //!
 //! 1. The devices create their sessions and disconnect.
 //! 2. After another line of input, they all reconnect.
@@ -29,7 +30,7 @@ const TIMING: ClientTiming = ClientTiming::new(Duration::from_secs(30), Duration
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Assignment {
+pub(super) struct WorkerAssignment {
     pub(super) address: SocketAddr,
     pub(super) devices: Vec<u32>,
     /// The topic level after `dev/N/` in each device's topic filter.
@@ -37,7 +38,7 @@ pub(super) struct Assignment {
 }
 
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Report {
+pub(super) struct WorkerReport {
     /// Devices with a connection attempt that ended without a successful CONNACK.
     pub(super) refused: usize,
     /// Devices that lost an accepted connection.
@@ -46,7 +47,7 @@ pub(super) struct Report {
 
 /// The devices in each state. A device that retries is counted once.
 #[derive(Default)]
-struct Fleet {
+struct DeviceFleet {
     connected: HashSet<u32>,
     served: HashSet<u32>,
     refused: HashSet<u32>,
@@ -56,7 +57,7 @@ struct Fleet {
 
 /// Runs the worker.
 pub(crate) async fn run() -> io::Result<()> {
-    let Assignment { address, devices, last_level } = serde_json::from_str(&read_line()?)?;
+    let WorkerAssignment { address, devices, last_level } = serde_json::from_str(&read_line()?)?;
     let needed = devices.len() as u64 + EXTRA_FILES;
     if open_files().is_some_and(|limit| limit < needed) {
         return Err(io::Error::other(format!(
@@ -68,7 +69,7 @@ pub(crate) async fn run() -> io::Result<()> {
         let sessions = batch.iter().map(|device| create_session(&endpoint, *device, &last_level));
         timeout(PHASE_TIMEOUT, try_join_all(sessions)).await??;
     }
-    let fleet = Rc::new(RefCell::new(Fleet::default()));
+    let fleet = Rc::new(RefCell::new(DeviceFleet::default()));
     report(&fleet.borrow())?;
     read_line()?;
     for &device in &devices {
@@ -91,7 +92,7 @@ fn connect_packet(endpoint: &Endpoint, device: u32) -> Connect {
 }
 
 /// Keeps a device connected.
-async fn run_device(endpoint: Endpoint, device: u32, fleet: Rc<RefCell<Fleet>>) {
+async fn run_device(endpoint: Endpoint, device: u32, fleet: Rc<RefCell<DeviceFleet>>) {
     let mut client = WorkloadClient::new(connect_packet(&endpoint, device), vec![endpoint], 0, TIMING);
     loop {
         let (event, fleet) = (client.next_event(None).await, &mut *fleet.borrow_mut());
@@ -115,9 +116,9 @@ async fn run_device(endpoint: Endpoint, device: u32, fleet: Rc<RefCell<Fleet>>) 
 
 /// Waits until no device is `pending`, and prints the report.
 async fn finish_phase(
-    fleet: &RefCell<Fleet>,
+    fleet: &RefCell<DeviceFleet>,
     problem: &str,
-    pending: impl Fn(&Fleet) -> usize,
+    pending: impl Fn(&DeviceFleet) -> usize,
 ) -> io::Result<()> {
     let started = Instant::now();
     while pending(&fleet.borrow()) > 0 && started.elapsed() < PHASE_TIMEOUT {
@@ -136,8 +137,8 @@ async fn finish_phase(
     }
 }
 
-fn report(fleet: &Fleet) -> io::Result<()> {
-    let report = Report { refused: fleet.refused.len(), disconnected: fleet.disconnected.len() };
+fn report(fleet: &DeviceFleet) -> io::Result<()> {
+    let report = WorkerReport { refused: fleet.refused.len(), disconnected: fleet.disconnected.len() };
     writeln!(io::stdout(), "{}", serde_json::to_string(&report)?)
 }
 

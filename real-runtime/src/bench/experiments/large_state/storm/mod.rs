@@ -7,12 +7,12 @@ use super::{mib, seconds};
 use crate::experiments::brokers::Brokers;
 use crate::experiments::{Options, failed};
 use broker_core::codec::QoS;
-use devices::{Assignment, PHASE_TIMEOUT, Report};
+use devices::{PHASE_TIMEOUT, WorkerAssignment, WorkerReport};
 use quorate_common::error::Failure;
-use quorate_loadgen::meter::Meter;
+use quorate_loadgen::meter::ResourceMeter;
 use quorate_loadgen::proc_stats::{host_description, peak, resident};
 use quorate_loadgen::report::markdown::{header, row};
-use quorate_process::Process;
+use quorate_process::ChildProcess;
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::process::{ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -61,17 +61,17 @@ async fn measure(
     let empty = nodes.largest(resident)?;
     let mut workers = Vec::new();
     for (first, endpoint) in (0..).zip(&nodes.endpoints) {
-        let assignment = Assignment {
+        let assignment = WorkerAssignment {
             address: endpoint.address(),
             devices: (first..devices).step_by(NODES).collect(),
             last_level: last_level.to_owned(),
         };
-        workers.push(Worker::start(&assignment).map_err(context("start a worker process"))?);
+        workers.push(WorkerProcess::start(&assignment).map_err(context("start a worker process"))?);
     }
     finish_phase(&mut workers).map_err(context("create the sessions"))?;
     wait_until_idle(&processes).await?;
 
-    let (meter, started) = (Meter::start(&processes)?, Instant::now());
+    let (meter, started) = (ResourceMeter::start(&processes)?, Instant::now());
     workers.iter_mut().try_for_each(|worker| worker.send("")).map_err(context("start the storm"))?;
     finish_phase(&mut workers).map_err(context("reconnect the devices"))?;
     let elapsed = started.elapsed();
@@ -102,7 +102,7 @@ async fn publish_commands(nodes: &Brokers, devices: u32) -> io::Result<()> {
 async fn wait_until_idle(processes: &[u32]) -> Result<(), Failure> {
     let started = Instant::now();
     while started.elapsed() < IDLE_TIMEOUT {
-        let meter = Meter::start(processes)?;
+        let meter = ResourceMeter::start(processes)?;
         sleep(IDLE_INTERVAL).await;
         if meter.stop(0)?.0.is_some_and(|usage| usage.cpu_percent < IDLE_CPU_PERCENT) {
             return Ok(());
@@ -113,14 +113,14 @@ async fn wait_until_idle(processes: &[u32]) -> Result<(), Failure> {
 }
 
 /// Blocks until every worker has finished its current phase, and adds up their reports.
-fn finish_phase(workers: &mut [Worker]) -> io::Result<Report> {
-    let mut total = Report::default();
+fn finish_phase(workers: &mut [WorkerProcess]) -> io::Result<WorkerReport> {
+    let mut total = WorkerReport::default();
     for worker in workers {
         let mut line = String::new();
         if worker.output.read_line(&mut line)? == 0 {
             return Err(io::Error::other("a worker process failed"));
         }
-        let report: Report = serde_json::from_str(&line)?;
+        let report: WorkerReport = serde_json::from_str(&line)?;
         total.refused += report.refused;
         total.disconnected += report.disconnected;
     }
@@ -128,18 +128,18 @@ fn finish_phase(workers: &mut [Worker]) -> io::Result<Report> {
 }
 
 /// A process that runs [`devices::run`]. It is killed on drop.
-struct Worker {
-    child: Process,
+struct WorkerProcess {
+    child: ChildProcess,
     output: BufReader<ChildStdout>,
 }
 
-impl Worker {
-    fn start(assignment: &Assignment) -> io::Result<Self> {
+impl WorkerProcess {
+    fn start(assignment: &WorkerAssignment) -> io::Result<Self> {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("--storm-worker").stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = Process::spawn(&mut command)?;
+        let mut child = ChildProcess::spawn(&mut command)?;
         let output = BufReader::new(child.take_stdout().expect("stdout is piped"));
-        let mut worker = Worker { child, output };
+        let mut worker = WorkerProcess { child, output };
         worker.send(&serde_json::to_string(assignment)?)?;
         Ok(worker)
     }

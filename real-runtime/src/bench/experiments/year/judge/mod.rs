@@ -3,8 +3,8 @@
 #[cfg(test)]
 mod tests;
 
-use super::history::{History, NODES, NodeStatus, Period, Sample, Service};
-use quorate_ledger::{Exception, Loss};
+use super::history::{NODES, NodeService, NodeStatus, SoakHistory, StatusSample, TimeRange};
+use quorate_ledger::{LossExemption, MissingDelivery};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -19,7 +19,10 @@ const ENTRIES_SLACK: u64 = 60;
 
 /// The missing deliveries of the readings that were sent before `cutoff`: first those that an overflow
 /// explains, then the others.
-pub(super) fn missing(history: &History, cutoff: Duration) -> (Vec<Loss>, Vec<Loss>) {
+pub(super) fn missing(
+    history: &SoakHistory,
+    cutoff: Duration,
+) -> (Vec<MissingDelivery>, Vec<MissingDelivery>) {
     let losses = history.readings.balance().losses.into_iter();
     losses.filter(|loss| history.readings.published[loss.reading].sent_at < cutoff).partition(|loss| {
         history.overflow.iter().any(|it| it.consumer == loss.consumer && it.readings.contains(&loss.reading))
@@ -27,15 +30,16 @@ pub(super) fn missing(history: &History, cutoff: Duration) -> (Vec<Loss>, Vec<Lo
 }
 
 /// The lost readings, the drops without an alert, and the deliveries of expired messages.
-pub(super) fn outcomes(history: &History, cutoff: Duration) -> Vec<String> {
+pub(super) fn outcomes(history: &SoakHistory, cutoff: Duration) -> Vec<String> {
     let (readings, (mut dropped, lost)) = (&history.readings, missing(history, cutoff));
     dropped.retain(|loss| {
         let sent_at = readings.published[loss.reading].sent_at;
         !history.alerts_in(&(sent_at..sent_at + LASTING)).contains("messages_dropped")
     });
-    let describe = |losses: Vec<Loss>| losses.iter().map(|loss| readings.describe(loss)).collect::<Vec<_>>();
+    let describe =
+        |losses: Vec<MissingDelivery>| losses.iter().map(|loss| readings.describe(loss)).collect::<Vec<_>>();
     let delivered = readings.consumers.iter().flat_map(|it| &it.received).map(|it| &readings.published[*it]);
-    let expired = delivered.filter(|reading| reading.exception == Some(Exception::Expired));
+    let expired = delivered.filter(|reading| reading.exception == Some(LossExemption::Expired));
     let groups = [
         ("missing deliveries", describe(lost)),
         ("drops without the alert `messages_dropped`", describe(dropped)),
@@ -48,8 +52,8 @@ pub(super) fn outcomes(history: &History, cutoff: Duration) -> Vec<String> {
 }
 
 /// The periods between two successes of a service, from the start of the run until `end`.
-pub(super) fn outages(history: &History, end: Duration) -> Vec<(Service, Period)> {
-    let services = [Service::Connect, Service::Publish, Service::Deliver];
+pub(super) fn outages(history: &SoakHistory, end: Duration) -> Vec<(NodeService, TimeRange)> {
+    let services = [NodeService::Connect, NodeService::Publish, NodeService::Deliver];
     let mut outages = Vec::new();
     for service in services.into_iter().flat_map(|service| (0..NODES).map(service)) {
         let mut previous = Duration::ZERO;
@@ -63,8 +67,8 @@ pub(super) fn outages(history: &History, end: Duration) -> Vec<(Service, Period)
 }
 
 /// The refusals and stalls during which the status was green for [`LASTING`].
-pub(super) fn unreported_outages(history: &History, end: Duration) -> Vec<String> {
-    let unreported = |(service, period): (Service, Period)| {
+pub(super) fn unreported_outages(history: &SoakHistory, end: Duration) -> Vec<String> {
+    let unreported = |(service, period): (NodeService, TimeRange)| {
         history.samples_in(&period).split(|sample| !sample.is_green()).find_map(|green| {
             let (from, until) = (green.first()?.at, green.last()?.at);
             (until - from >= LASTING)
@@ -75,7 +79,7 @@ pub(super) fn unreported_outages(history: &History, end: Duration) -> Vec<String
 }
 
 /// The alerts of the quiet periods, except for the `tolerated` ones, and their nodes that stayed unready.
-pub(super) fn false_alerts(history: &History, tolerated: &[&str]) -> Vec<String> {
+pub(super) fn false_alerts(history: &SoakHistory, tolerated: &[&str]) -> Vec<String> {
     let mut first_seen = BTreeMap::new();
     for samples in history.quiet.iter().map(|period| history.samples_in(period)) {
         for sample in samples {
@@ -83,7 +87,7 @@ pub(super) fn false_alerts(history: &History, tolerated: &[&str]) -> Vec<String>
                 first_seen.entry(format!("the alert `{alert}`")).or_insert(sample.at);
             }
         }
-        for unready in samples.split(Sample::is_ready) {
+        for unready in samples.split(StatusSample::is_ready) {
             if let [first, .., last] = unready
                 && last.at - first.at >= LASTING
             {
@@ -98,7 +102,7 @@ pub(super) fn false_alerts(history: &History, tolerated: &[&str]) -> Vec<String>
 ///
 /// Usage rises and falls with each snapshot, and caches fill at first. So a resource grows if its lowest
 /// value in the last quarter exceeds its highest value in the second quarter.
-pub(super) fn growth(history: &History, period: &Period) -> Vec<String> {
+pub(super) fn growth(history: &SoakHistory, period: &TimeRange) -> Vec<String> {
     let complete = history
         .samples_in(period)
         .iter()

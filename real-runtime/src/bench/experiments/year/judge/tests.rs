@@ -1,8 +1,10 @@
 //! Gives the judge a flawless history, and then breaks it in one way at a time.
 
 use super::{false_alerts, growth, outcomes, unreported_outages};
-use crate::experiments::year::history::{History, NODES, NodeStatus, Overflow, Sample, Service};
-use quorate_ledger::{Consumer, Exception, Reading};
+use crate::experiments::year::history::{
+    NODES, NodeService, NodeStatus, QueueOverflow, SoakHistory, StatusSample,
+};
+use quorate_ledger::{Consumer, LossExemption, Reading};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -13,17 +15,19 @@ fn at(second: usize) -> Duration {
 }
 
 /// Each second has a green sample, a delivered reading, and a success of each service.
-fn flawless() -> History {
-    let (mut history, mut logger) = (History::default(), Consumer::durable("logger", "lab/#", 1));
+fn flawless() -> SoakHistory {
+    let (mut history, mut logger) = (SoakHistory::default(), Consumer::durable("logger", "lab/#", 1));
     for second in 0..SECONDS {
         let nodes = [(); NODES].map(|()| Some(NodeStatus { is_ready: true, ..NodeStatus::default() }));
-        history.samples.push(Sample { at: at(second), nodes });
+        history.samples.push(StatusSample { at: at(second), nodes });
         let (topics, sent_at) = (vec![(0, "lab/1".to_owned())], at(second));
         let reading = Reading { topics, qos: 1, sent_at, is_acknowledged: true, ..Reading::default() };
         history.readings.published.push(reading);
         logger.received.insert(second);
         for node in 0..NODES {
-            for service in [Service::Connect(node), Service::Publish(node), Service::Deliver(node)] {
+            for service in
+                [NodeService::Connect(node), NodeService::Publish(node), NodeService::Deliver(node)]
+            {
                 history.successes.entry(service).or_default().push(at(second));
             }
         }
@@ -32,19 +36,19 @@ fn flawless() -> History {
     history
 }
 
-fn change_status(history: &mut History, seconds: Range<usize>, change: impl Fn(&mut NodeStatus, u64)) {
+fn change_status(history: &mut SoakHistory, seconds: Range<usize>, change: impl Fn(&mut NodeStatus, u64)) {
     for sample in &mut history.samples[seconds] {
         change(sample.nodes[1].as_mut().expect("the node answers"), sample.at.as_secs());
     }
 }
 
-fn raise(history: &mut History, seconds: Range<usize>, alert: &str) {
+fn raise(history: &mut SoakHistory, seconds: Range<usize>, alert: &str) {
     change_status(history, seconds, |status, _| _ = status.alerts.insert(alert.to_owned()));
 }
 
 /// Asserts that the findings begin with the `expected` texts.
 #[track_caller]
-fn assert_finds(history: &History, expected: &[&str]) {
+fn assert_finds(history: &SoakHistory, expected: &[&str]) {
     let end = at(SECONDS);
     let harms = [outcomes(history, end), unreported_outages(history, end)].concat();
     let found = [harms, false_alerts(history, &[]), growth(history, &(at(0)..end))].concat();
@@ -58,7 +62,7 @@ fn a_missing_reading_needs_a_full_queue_and_its_alert() {
     assert_finds(&history, &[]);
     history.readings.consumers[0].received.remove(&50);
     assert_finds(&history, &["missing deliveries: 1"]);
-    history.overflow = Some(Overflow { consumer: 0, readings: 40..60 });
+    history.overflow = Some(QueueOverflow { consumer: 0, readings: 40..60 });
     raise(&mut history, 40..80, "queue_nearly_full");
     raise(&mut history, 75..80, "messages_dropped");
     assert_finds(&history, &["drops without the alert"]);
@@ -71,7 +75,7 @@ fn a_missing_reading_needs_a_full_queue_and_its_alert() {
 #[test]
 fn an_expired_message_must_not_arrive() {
     let mut history = flawless();
-    history.readings.published[7].exception = Some(Exception::Expired);
+    history.readings.published[7].exception = Some(LossExemption::Expired);
     assert_finds(&history, &["deliveries of expired messages: 1"]);
     history.readings.consumers[0].received.remove(&7);
     assert_finds(&history, &[]);
@@ -80,7 +84,7 @@ fn an_expired_message_must_not_arrive() {
 #[test]
 fn an_outage_must_show_for_as_long_as_it_lasts() {
     let mut history = flawless();
-    history.successes.entry(Service::Connect(2)).or_default().drain(20..80);
+    history.successes.entry(NodeService::Connect(2)).or_default().drain(20..80);
     assert_finds(&history, &["new clients at node 3 failed from 19s to 79s"]);
     raise(&mut history, 30..40, "memory_short");
     assert_finds(&history, &["new clients at node 3 failed from 40s"]);
@@ -91,7 +95,7 @@ fn an_outage_must_show_for_as_long_as_it_lasts() {
 #[test]
 fn a_service_that_never_works_is_an_outage() {
     let mut history = flawless();
-    history.successes.remove(&Service::Deliver(0));
+    history.successes.remove(&NodeService::Deliver(0));
     assert_finds(&history, &["deliveries at node 1 failed"]);
 }
 

@@ -6,28 +6,28 @@ use encoding_rs::{UTF_8, WINDOWS_1252};
 use quorate_common::text_file::utf16_encoding;
 
 /// A decoded file, with LF line endings.
-pub(super) struct Text {
+pub(super) struct DecodedText {
     pub(super) content: String,
     /// Whether the file is not Unicode, so that Windows-1252 was assumed.
     pub(super) is_guessed: bool,
 }
 
 /// A record with at least one non-empty cell.
-pub(super) struct Row {
+pub(super) struct CsvRow {
     /// The record's first line, from 1.
     pub(super) line: usize,
-    pub(super) cells: Vec<Cell>,
+    pub(super) cells: Vec<CsvCell>,
     pub(super) has_unbalanced_quote: bool,
 }
 
 /// A field, without its quotes and the whitespace outside them.
-pub(super) struct Cell {
+pub(super) struct CsvCell {
     pub(super) text: String,
     /// Whether the field has no quotes, and whitespace was removed.
     pub(super) is_trimmed: bool,
 }
 
-impl Row {
+impl CsvRow {
     /// The text in `column`, which is empty if the row is shorter.
     pub(super) fn text(&self, column: usize) -> &str {
         self.cells.get(column).map_or("", |cell| &cell.text)
@@ -40,14 +40,14 @@ impl Row {
 }
 
 /// Decodes UTF-8, UTF-16 or Windows-1252.
-pub(super) fn decode(bytes: &[u8]) -> Result<Text, &'static str> {
+pub(super) fn decode(bytes: &[u8]) -> Result<DecodedText, &'static str> {
     if let [b'P', b'K', 3, 4, ..] | [0xD0, 0xCF, 0x11, 0xE0, ..] = bytes {
         return Err("the file is a workbook; save its sheet as \"CSV UTF-8\"");
     }
     let eight_bit = if str::from_utf8(bytes).is_ok() { UTF_8 } else { WINDOWS_1252 };
     // A byte-order mark overrides the encoding.
     match utf16_encoding(bytes).unwrap_or(eight_bit).decode(bytes) {
-        (text, encoding, false) => Ok(Text {
+        (text, encoding, false) => Ok(DecodedText {
             content: text.replace("\r\n", "\n").replace('\r', "\n"),
             is_guessed: encoding == WINDOWS_1252,
         }),
@@ -59,11 +59,11 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Text, &'static str> {
 }
 
 /// Splits `text` into records as in RFC 4180. Omits empty records, and Excel's `sep=` line.
-pub(super) fn rows(mut text: &str, separator: char) -> impl Iterator<Item = Row> {
+pub(super) fn rows(mut text: &str, separator: char) -> impl Iterator<Item = CsvRow> {
     let mut line = 1;
     let all = std::iter::from_fn(move || {
         let start = Some(text).filter(|text| !text.is_empty())?;
-        let mut row = Row { line, cells: Vec::new(), has_unbalanced_quote: false };
+        let mut row = CsvRow { line, cells: Vec::new(), has_unbalanced_quote: false };
         loop {
             text = take_cell(text, separator, &mut row);
             let Some(rest) = text.strip_prefix(separator) else { break };
@@ -77,20 +77,20 @@ pub(super) fn rows(mut text: &str, separator: char) -> impl Iterator<Item = Row>
 }
 
 /// Appends the first cell of `text` to `row`, and returns the text after that cell.
-fn take_cell<'t>(text: &'t str, separator: char, row: &mut Row) -> &'t str {
+fn take_cell<'t>(text: &'t str, separator: char, row: &mut CsvRow) -> &'t str {
     let up_to_end = |text: &'t str| text.split_at(text.find([separator, '\n']).unwrap_or(text.len()));
     if let Some(quoted) = text.trim_start_matches(' ').strip_prefix('"') {
         if let Some(end) = closing_quote(quoted)
             && let (padding, rest) = up_to_end(&quoted[end + 1..])
             && padding.trim().is_empty()
         {
-            row.cells.push(Cell { text: quoted[..end].replace("\"\"", "\""), is_trimmed: false });
+            row.cells.push(CsvCell { text: quoted[..end].replace("\"\"", "\""), is_trimmed: false });
             return rest;
         }
         row.has_unbalanced_quote = true;
     }
     let (raw, rest) = up_to_end(text);
-    row.cells.push(Cell { text: raw.trim().to_owned(), is_trimmed: raw.trim() != raw });
+    row.cells.push(CsvCell { text: raw.trim().to_owned(), is_trimmed: raw.trim() != raw });
     rest
 }
 

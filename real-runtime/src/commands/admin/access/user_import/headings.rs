@@ -1,7 +1,7 @@
 //! The words that head the columns of names and passwords, and the recognition of a further header among
 //! the rows of data. As a user, such a row would be a login that anybody can guess.
 
-use super::csv::Row;
+use super::csv::CsvRow;
 
 /// Normalized headings of the user name. The second group counts only in the absence of the first.
 pub(super) const USER_HEADINGS: [&str; 2] =
@@ -37,13 +37,13 @@ fn normalized(cell: &str) -> String {
 }
 
 /// Whether `row` repeats `header`, apart from letter case and punctuation.
-pub(super) fn repeats(row: &Row, header: &Row) -> bool {
+pub(super) fn repeats(row: &CsvRow, header: &CsvRow) -> bool {
     (0..header.width()).all(|column| normalized(row.text(column)) == normalized(header.text(column)))
 }
 
 /// Whether `row` is probably the header of a table, in any order of columns. `name` and `password` are
 /// its cells in the columns that the file's first `header` has for them.
-pub(super) fn is_header(row: &Row, name: &str, password: &str, header: Option<&Row>) -> bool {
+pub(super) fn is_header(row: &CsvRow, name: &str, password: &str, header: Option<&CsvRow>) -> bool {
     let heads_users = |cell: &str| {
         USER_HEADINGS.into_iter().chain([OTHER_USER_HEADINGS]).any(|known| is_among(cell, known))
     };

@@ -1,6 +1,6 @@
 //! Finds the separator, the header row, and the columns of names and passwords.
 
-use super::csv::{self, Row};
+use super::csv::{self, CsvRow};
 use super::headings::{PASSWORD_HEADINGS, USER_HEADINGS, is_among};
 
 const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
@@ -9,26 +9,31 @@ const SEARCHED_ROWS_MAX: usize = 20;
 
 /// The command-line options that describe the file.
 #[derive(Default)]
-pub(super) struct Hints<'a> {
+pub(super) struct LayoutHints<'a> {
     pub(super) user_column: Option<&'a str>,
     pub(super) password_column: Option<&'a str>,
     pub(super) has_no_header: bool,
 }
 
 /// The position of the users in a file.
-pub(super) struct Layout {
+pub(super) struct ColumnLayout {
     pub(super) separator: char,
-    pub(super) header: Option<Row>,
+    pub(super) header: Option<CsvRow>,
     pub(super) user: usize,
     pub(super) password: Option<usize>,
 }
 
-impl Layout {
-    pub(super) fn detect(text: &str, hints: &Hints<'_>) -> Result<Self, String> {
+impl ColumnLayout {
+    pub(super) fn detect(text: &str, hints: &LayoutHints<'_>) -> Result<Self, String> {
         if hints.has_no_header {
             // Names rarely contain a separator, but passwords do.
             let first = text.chars().find(|character| SEPARATORS.contains(character));
-            return Ok(Layout { separator: first.unwrap_or(','), header: None, user: 0, password: Some(1) });
+            return Ok(ColumnLayout {
+                separator: first.unwrap_or(','),
+                header: None,
+                user: 0,
+                password: Some(1),
+            });
         }
         let mut candidates = Vec::new();
         for separator in SEPARATORS {
@@ -72,7 +77,7 @@ impl Layout {
             (_, password) if password == Some(users[0]) => {
                 Err("users and passwords need different columns".to_owned())
             }
-            (_, password) => Ok(Layout { separator, header: Some(header), user: users[0], password }),
+            (_, password) => Ok(ColumnLayout { separator, header: Some(header), user: users[0], password }),
         }
     }
 
@@ -85,7 +90,7 @@ impl Layout {
 }
 
 /// The columns of `row` with the `chosen` heading, or else with one of the `known` headings.
-fn columns(row: &Row, chosen: Option<&str>, known: &str) -> Vec<usize> {
+fn columns(row: &CsvRow, chosen: Option<&str>, known: &str) -> Vec<usize> {
     let is_match = |column: &usize| match chosen {
         Some(chosen) => row.text(*column).trim().to_lowercase() == chosen.trim().to_lowercase(),
         None => is_among(row.text(*column), known),

@@ -12,12 +12,12 @@ mod sheet;
 mod tests;
 
 use super::shared::{confirm_password_checks, notes};
-use crate::commands::admin::api::{AdminOptions, Api};
-use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::api::{AdminOptions, ApiClient};
+use crate::commands::admin::confirm::ConfirmFlag;
 use crate::commands::admin::render::{print_result, table};
 use broker_core::internal::base::collect::CollectBTree as _;
 use clap::Args;
-use layout::Hints;
+use layout::LayoutHints;
 use password_list::{Credential, TEXT_MARK, generate_password, stays_text};
 use quorate_common::admin_types::v1::access::{HashedUser, SettingsChanged, User, UserImport};
 use quorate_common::error::Failure;
@@ -27,7 +27,7 @@ use quorate_common::output::write_stderr;
 use quorate_common::text_file;
 use quorate_node::auth::Passwords;
 use serde::Serialize;
-use sheet::{Sheet, SheetUser, first_few};
+use sheet::{SheetUser, UserSheet, first_few};
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
@@ -40,7 +40,7 @@ const ROUTE: &str = "/users/import";
 
 /// The result of an import or a dry run.
 #[derive(Serialize)]
-struct Report {
+struct UserImportReport {
     is_dry_run: bool,
     added: Vec<String>,
     /// The number of existing users that were skipped.
@@ -63,7 +63,7 @@ struct Report {
 /// could misread gets a leading apostrophe, which is not part of it. The file stays if the command then fails; import
 /// it in that case. With flooding, routes or tree, also import it at each other node.
 #[derive(Args)]
-pub(super) struct Options {
+pub(super) struct UserImportOptions {
     /// A table with the column `user`, and optionally `password`; - for standard input
     file: PathBuf,
     /// The new file for generated passwords [default: ./NAME-passwords.csv for NAME.csv]
@@ -88,17 +88,17 @@ pub(super) struct Options {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    confirmation: Confirmation,
+    confirmation: ConfirmFlag,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(admin: &AdminOptions, options: &Options) -> Result<(), Failure> {
+pub(super) fn execute(admin: &AdminOptions, options: &UserImportOptions) -> Result<(), Failure> {
     let mut sheet = read(options, &options.file)?;
     let mut api = admin.connect()?;
     let skipped = remove_existing(&mut api, &mut sheet.users, options.skip_existing)?;
     let generated = sheet.users.iter().filter(|user| user.password.is_none()).count();
     let output = (generated > 0).then(|| output_path(options, &options.file)).transpose()?;
-    let mut report = Report {
+    let mut report = UserImportReport {
         is_dry_run: options.dry_run,
         added: sheet.users.iter().map(|user| user.name.clone()).collect(),
         skipped,
@@ -120,12 +120,12 @@ pub(super) fn execute(admin: &AdminOptions, options: &Options) -> Result<(), Fai
     print_result(admin.format, &report, |report| describe(report, &sheet.users))
 }
 
-fn read(options: &Options, path: &Path) -> Result<Sheet, Failure> {
+fn read(options: &UserImportOptions, path: &Path) -> Result<UserSheet, Failure> {
     let bytes = match path == "-" {
         true => text_file::read_stream(io::stdin(), FILE_BYTES_MAX),
         false => text_file::read_bytes(path, FILE_BYTES_MAX),
     };
-    let hints = Hints {
+    let hints = LayoutHints {
         user_column: options.user_column.as_deref(),
         password_column: options.password_column.as_deref(),
         has_no_header: options.no_header,
@@ -136,7 +136,11 @@ fn read(options: &Options, path: &Path) -> Result<Sheet, Failure> {
 }
 
 /// Removes the `users` that the cluster already has, and returns their number.
-fn remove_existing(api: &mut Api, users: &mut Vec<SheetUser>, may_skip: bool) -> Result<usize, Failure> {
+fn remove_existing(
+    api: &mut ApiClient,
+    users: &mut Vec<SheetUser>,
+    may_skip: bool,
+) -> Result<usize, Failure> {
     let known = api.list::<User>("/users", None)?.items.into_iter().filter(|user| !user.is_removed);
     let known: BTreeSet<String> = known.map(|user| user.name).collect_btree();
     let existing = users.extract_if(.., |user| known.contains(&user.name));
@@ -152,7 +156,7 @@ fn remove_existing(api: &mut Api, users: &mut Vec<SheetUser>, may_skip: bool) ->
     )))
 }
 
-fn output_path(options: &Options, input: &Path) -> Result<PathBuf, Failure> {
+fn output_path(options: &UserImportOptions, input: &Path) -> Result<PathBuf, Failure> {
     let stem = input.file_stem().filter(|stem| *stem != "-").unwrap_or("users".as_ref());
     let default = || format!("{}-passwords.csv", stem.display()).into();
     let path: PathBuf = options.output.clone().unwrap_or_else(default);
@@ -173,8 +177,8 @@ fn output_path(options: &Options, input: &Path) -> Result<PathBuf, Failure> {
 
 /// Completes the passwords, writes them to `output`, and commits the users. Returns the warnings.
 fn add(
-    options: &Options,
-    api: &mut Api,
+    options: &UserImportOptions,
+    api: &mut ApiClient,
     users: &[SheetUser],
     output: Option<&Path>,
 ) -> Result<Vec<String>, Failure> {
@@ -236,7 +240,7 @@ fn hash_all(credentials: &[Credential], for_scram: bool) -> Result<Vec<HashedUse
     })
 }
 
-fn describe(report: &Report, users: &[SheetUser]) -> String {
+fn describe(report: &UserImportReport, users: &[SheetUser]) -> String {
     let count = |count: usize, noun| counted(count as u64, noun);
     let row = |user: &SheetUser| {
         [user.name.clone(), if user.password.is_some() { "given" } else { "generated" }.to_owned()]

@@ -1,9 +1,9 @@
 //! Reads and validates the users of a file. No message quotes a password.
 
-use super::csv::{self, Row};
+use super::csv::{self, CsvRow};
 use super::formula_error::is_formula_error;
 use super::headings;
-use super::layout::{Hints, Layout};
+use super::layout::{ColumnLayout, LayoutHints};
 use super::password_list::{ORIGIN_HEADING, TEXT_MARK};
 use quorate_common::admin_types::v1::access::IMPORTED_USERS_MAX;
 use quorate_node::auth::{PasswordFileError, check_name};
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 const SHOWN_MAX: usize = 10;
 
 /// The valid contents of a file.
-pub(super) struct Sheet {
+pub(super) struct UserSheet {
     pub(super) users: Vec<SheetUser>,
     /// The assumptions under which the file was read.
     pub(super) notes: Vec<String>,
@@ -28,12 +28,12 @@ pub(super) struct SheetUser {
 }
 
 /// Parses the file. The error lists the wrong rows.
-pub(super) fn parse(bytes: &[u8], hints: &Hints<'_>) -> Result<Sheet, String> {
+pub(super) fn parse(bytes: &[u8], hints: &LayoutHints<'_>) -> Result<UserSheet, String> {
     let text = csv::decode(bytes)?;
     if text.content.trim().is_empty() {
         return Err("the file is empty; export the sheet again".to_owned());
     }
-    let layout = Layout::detect(&text.content, hints)?;
+    let layout = ColumnLayout::detect(&text.content, hints)?;
     let mut notes = column_notes(&layout)?;
     let is_marked = layout.other_headings().contains(&ORIGIN_HEADING);
     let (mut users, mut problems, mut first_lines) = (Vec::new(), Vec::new(), BTreeMap::new());
@@ -87,7 +87,7 @@ pub(super) fn parse(bytes: &[u8], hints: &Hints<'_>) -> Result<Sheet, String> {
             notes.push(format!("line {}: {note}", first_few(lines, ", ")));
         }
     }
-    Ok(Sheet { users, notes, is_encoding_guessed: !guessed.is_empty() })
+    Ok(UserSheet { users, notes, is_encoding_guessed: !guessed.is_empty() })
 }
 
 /// Joins the first `items`, and counts the others.
@@ -107,7 +107,7 @@ impl SheetUser {
 }
 
 /// Guards against generating passwords for devices whose passwords are under an unknown heading.
-fn column_notes(layout: &Layout) -> Result<Vec<String>, String> {
+fn column_notes(layout: &ColumnLayout) -> Result<Vec<String>, String> {
     let others: Vec<String> = layout.other_headings().iter().map(|heading| format!("{heading:?}")).collect();
     if layout.password.is_some() || others.is_empty() {
         return Ok(Vec::new());
@@ -124,7 +124,7 @@ fn column_notes(layout: &Layout) -> Result<Vec<String>, String> {
 }
 
 /// Whether `row` is a title, a repeated header or a Markdown code fence.
-fn is_decoration(row: &Row, layout: &Layout) -> bool {
+fn is_decoration(row: &CsvRow, layout: &ColumnLayout) -> bool {
     row.width() == 1 && row.text(0).starts_with("```")
         || layout
             .header
@@ -133,7 +133,7 @@ fn is_decoration(row: &Row, layout: &Layout) -> bool {
 }
 
 /// Reads a row of data. With `is_marked`, the file is a list that an earlier import has written.
-fn read_user(row: &Row, layout: &Layout, is_marked: bool) -> Result<SheetUser, String> {
+fn read_user(row: &CsvRow, layout: &ColumnLayout, is_marked: bool) -> Result<SheetUser, String> {
     if row.has_unbalanced_quote {
         return Err("a quotation mark is unbalanced".to_owned());
     }

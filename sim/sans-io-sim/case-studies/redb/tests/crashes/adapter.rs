@@ -3,7 +3,7 @@
 use super::{BackendError, redb};
 use redb::{Database, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition, TableError};
 use sans_io_sim::storage::{CrashTest, Process};
-use sans_io_sim::{Halt, disk::File};
+use sans_io_sim::{ProcessError, disk::File};
 
 const TABLE: TableDefinition<u64, &[u8]> = TableDefinition::new("values");
 
@@ -32,7 +32,7 @@ impl StorageBackend for Backend {
     }
 }
 
-fn open(process: &Process) -> Result<Database, Halt> {
+fn open(process: &Process) -> Result<Database, ProcessError> {
     let file = File::open_or_create(process.disk(), "db")?;
     process.disk().sync_dir()?;
     Ok(Database::builder().create_with_backend(Backend(file))?)

@@ -3,9 +3,9 @@
 mod register;
 
 use crate::fault::{Fault, PointKind, PointTrigger};
-use crate::machine::Plan;
+use crate::machine::RunPlan;
 use crate::{Failure, Instant, Node};
-use register::{Bug, at, campaign, failing, plan, report};
+use register::{SeededBug, at, campaign, failing, plan, report};
 
 const NODE: Node = Node(0);
 
@@ -15,7 +15,7 @@ fn text(failure: &Failure) -> String {
 }
 
 fn undone_rename() -> Failure {
-    let campaign = campaign(Bug::UnsyncedRename, 1);
+    let campaign = campaign(SeededBug::UnsyncedRename, 1);
     let after_answer = PointTrigger::new(PointKind::Answer).skip(1);
     report(
         &campaign,
@@ -30,7 +30,7 @@ fn a_report_names_the_rename_that_a_power_loss_undid() {
 
 #[test]
 fn a_report_names_the_failed_sync_and_the_reaction_to_it() {
-    let campaign = campaign(Bug::IgnoredSyncError, 1);
+    let campaign = campaign(SeededBug::IgnoredSyncError, 1);
     let faults = vec![(at(60), 50, Fault::FailSync(NODE)), (at(100), 20, Fault::PowerLoss(NODE))];
     let failure = report(&campaign, &plan(&campaign, &[(50, 0), (80, 0)], faults));
     assert!(failure.cause[0].ends_with("node 0 failed to sync 'value.tmp', and kept running."), "{failure}");
@@ -38,7 +38,7 @@ fn a_report_names_the_failed_sync_and_the_reaction_to_it() {
 
 #[test]
 fn a_report_names_the_takeover_and_the_first_index_that_differs() {
-    let campaign = campaign(Bug::None, 2);
+    let campaign = campaign(SeededBug::None, 2);
     let faults = vec![(at(100), 300, Fault::Isolate(Node(1)))];
     let failure = report(&campaign, &plan(&campaign, &[(50, 0), (200, 0), (250, 1)], faults));
     insta::assert_snapshot!("two_primaries", text(&failure));
@@ -46,7 +46,7 @@ fn a_report_names_the_takeover_and_the_first_index_that_differs() {
 
 #[test]
 fn a_report_of_a_long_run_is_short_but_hides_no_fault() {
-    let campaign = campaign(Bug::UnsyncedRename, 1);
+    let campaign = campaign(SeededBug::UnsyncedRename, 1);
     let writes: Vec<(u64, usize)> = (0..40).map(|index| (10 * index, 0)).collect();
     for (pauses, steps_max) in [(5, 25), (40, 60)] {
         let mut faults: Vec<_> =
@@ -65,12 +65,12 @@ fn a_report_of_a_long_run_is_short_but_hides_no_fault() {
 
 #[test]
 fn shrinking_keeps_the_one_trigger_that_matters_with_any_number_of_threads() {
-    let campaign = campaign(Bug::EarlyAnswer, 1);
+    let campaign = campaign(SeededBug::EarlyAnswer, 1);
     let writes: Vec<(u64, usize)> = (1..=10).map(|index| (40 * index, 0)).collect();
     let sync = |skip| PointTrigger::new(PointKind::DiskSync).label("value.tmp").skip(skip).relative().into();
     let mut faults: Vec<_> = (0..39).map(|index| (sync(index % 13), 1, Fault::Pause(NODE))).collect();
     faults.insert(20, (sync(9), 80, Fault::PowerLoss(NODE)));
-    let plan = failing(&campaign, &Plan { buggify: true, ..plan(&campaign, &writes, faults) });
+    let plan = failing(&campaign, &RunPlan { buggify: true, ..plan(&campaign, &writes, faults) });
     let failure = campaign.explain(0, &plan, 1);
     assert!(failure.reduced.starts_with("40 faults -> 1, 10 requests -> 1,"), "{failure}");
     assert!(
@@ -84,7 +84,7 @@ fn shrinking_keeps_the_one_trigger_that_matters_with_any_number_of_threads() {
 
 #[test]
 fn shrinking_replaces_a_trigger_whose_point_does_not_matter() {
-    let campaign = campaign(Bug::UnsyncedRename, 1);
+    let campaign = campaign(SeededBug::UnsyncedRename, 1);
     let faults = vec![(PointTrigger::new(PointKind::Answer).into(), 20, Fault::PowerLoss(NODE))];
     let failure = campaign.explain(0, &failing(&campaign, &plan(&campaign, &[(50, 0)], faults)), 1);
     assert!(failure.steps.iter().any(|step| step.ends_with("fault f0: node 0 loses power")), "{failure}");
@@ -108,10 +108,11 @@ fn the_state_at_a_time_follows_the_steps() {
 
 #[test]
 fn why_points_at_the_power_loss_whose_outcome_is_random() {
-    let campaign = campaign(Bug::UnsyncedRename, 1).clients(1, 1);
+    let campaign = campaign(SeededBug::UnsyncedRename, 1).clients(1, 1);
     // `why` replays the saved run and regenerates its requests from the workload, so the workload must
     // produce the same write as the plan below.
-    let campaign = crate::Campaign { workload: Some(Box::new(|_| register::Request::Put(1))), ..campaign };
+    let campaign =
+        crate::Campaign { workload: Some(Box::new(|_| register::RegisterRequest::Put(1))), ..campaign };
     let failure = report(
         &campaign,
         &plan(
@@ -122,6 +123,6 @@ fn why_points_at_the_power_loss_whose_outcome_is_random() {
     );
     let why = campaign.why(&failure).expect("the run fails");
     assert!(why.decisive_steps.iter().any(|step| step.event == "fault f1: node 0 loses power"), "{why}");
-    assert!(register::campaign(Bug::None, 1).why(&failure).is_none());
+    assert!(register::campaign(SeededBug::None, 1).why(&failure).is_none());
     assert!(campaign.why(&Failure::general("no run", "the campaign is vacuous")).is_none());
 }

@@ -1,15 +1,17 @@
 //! A replicated register with optional seeded bugs, and a builder for runs with fixed writes and faults.
 
-use crate::fault::{Fault, FaultId, ScheduledFault, Trigger};
-use crate::machine::{Plan, PlannedRequest, When};
-use crate::{Campaign, Duration, Failure, Halt, Input, Instant, Io, Machine, Node, RequestId, Violation};
+use crate::fault::{Fault, FaultId, FaultTrigger, ScheduledFault};
+use crate::machine::{PlannedRequest, RequestTime, RunPlan};
+use crate::{
+    Campaign, Duration, Failure, Input, Instant, Io, Machine, Node, ProcessError, RequestId, Violation,
+};
 
 /// A node becomes primary if it gets no first heartbeat within this time multiplied by (node number + 1).
 const TIMEOUT: Duration = Duration::from_millis(30);
 const HEARTBEAT: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Bug {
+pub(super) enum SeededBug {
     None,
     UnsyncedRename,
     IgnoredSyncError,
@@ -19,56 +21,57 @@ pub(super) enum Bug {
 
 /// The primary stores a value and copies it to the backup. A takeover has no quorum, so a partition
 /// makes the replicas differ.
-pub(super) struct Register {
+pub(super) struct ReplicatedRegister {
     is_primary: bool,
     version: u8,
     value: u8,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Request {
+pub(super) enum RegisterRequest {
     Put(u8),
     Get,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Message {
+pub(super) enum RegisterMessage {
     Heartbeat,
     Copy { version: u8, value: u8 },
 }
 
-impl Machine for Register {
-    type Message = Message;
-    type Request = Request;
+impl Machine for ReplicatedRegister {
+    type Message = RegisterMessage;
+    type Request = RegisterRequest;
     type Answer = u8;
 
-    fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt> {
+    fn open(io: &mut Io<'_, Self>) -> Result<Self, ProcessError> {
         let stored = io.disk().read_at("value", 0, 2).unwrap_or_default();
         let [version, value] = stored.try_into().unwrap_or([0; 2]);
         io.wake_in(TIMEOUT * (io.node().0 as u32 + 1));
-        Ok(Register { is_primary: false, version, value })
+        Ok(ReplicatedRegister { is_primary: false, version, value })
     }
 
-    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
         match input {
-            Input::Request(id, Request::Get) => io.answer(id, self.value),
-            Input::Request(id, Request::Put(value)) => {
-                let (version, is_early) = (self.version + 1, *io.config::<Bug>() == Bug::EarlyAnswer);
+            Input::Request(id, RegisterRequest::Get) => io.answer(id, self.value),
+            Input::Request(id, RegisterRequest::Put(value)) => {
+                let (version, is_early) =
+                    (self.version + 1, *io.config::<SeededBug>() == SeededBug::EarlyAnswer);
                 if is_early {
                     io.answer(id, value);
                 }
                 self.store(version, value, io)?;
-                io.peers().for_each(|peer| io.send(peer, Message::Copy { version, value }));
+                io.peers().for_each(|peer| io.send(peer, RegisterMessage::Copy { version, value }));
                 if !is_early {
                     io.answer(id, value);
                 }
             }
-            Input::Message(_, Message::Copy { version, value }) => self.store(version, value, io)?,
-            Input::Message(_, Message::Heartbeat) if !self.is_primary => io.wake_in(2 * TIMEOUT),
+            Input::Message(_, RegisterMessage::Copy { version, value }) => self.store(version, value, io)?,
+            Input::Message(_, RegisterMessage::Heartbeat) if !self.is_primary => io.wake_in(2 * TIMEOUT),
             Input::Wake => {
                 self.is_primary = true;
                 if !io.buggify("skipped heartbeat") {
-                    io.peers().for_each(|peer| io.send(peer, Message::Heartbeat));
+                    io.peers().for_each(|peer| io.send(peer, RegisterMessage::Heartbeat));
                 }
                 io.wake_in(HEARTBEAT);
             }
@@ -86,24 +89,24 @@ impl Machine for Register {
     }
 }
 
-impl Register {
-    fn store(&mut self, version: u8, value: u8, io: &mut Io<'_, Self>) -> Result<(), Halt> {
-        let (disk, bug) = (io.disk(), *io.config::<Bug>());
+impl ReplicatedRegister {
+    fn store(&mut self, version: u8, value: u8, io: &mut Io<'_, Self>) -> Result<(), ProcessError> {
+        let (disk, bug) = (io.disk(), *io.config::<SeededBug>());
         if !disk.list()?.contains(&"value.tmp".to_owned()) {
             disk.create("value.tmp", 0)?;
         }
         disk.write_at("value.tmp", 0, &[version, value])?;
         let tolerate = |result: Result<(), _>| {
-            result.or_else(|error| (bug == Bug::IgnoredSyncError).then_some(()).ok_or(error))
+            result.or_else(|error| (bug == SeededBug::IgnoredSyncError).then_some(()).ok_or(error))
         };
         tolerate(disk.sync("value.tmp"))?;
         disk.rename("value.tmp", "value")?;
-        if bug != Bug::UnsyncedRename {
+        if bug != SeededBug::UnsyncedRename {
             tolerate(disk.sync_dir())?;
         }
         (self.version, self.value) = (version, value);
         if io.peers().count() > 0 {
-            io.applied(version.into(), &Request::Put(value));
+            io.applied(version.into(), &RegisterRequest::Put(value));
         }
         Ok(())
     }
@@ -111,9 +114,9 @@ impl Register {
 
 /// A campaign that checks that acknowledged writes are durable. The written values must increase, so that a
 /// lower value in a later answer shows a lost write.
-pub(super) fn campaign(bug: Bug, nodes: usize) -> Campaign<Register> {
-    let campaign = Campaign::new(|_| Request::Get).config(bug).nodes(nodes).fault_classes(&[]);
-    campaign.last(Request::Get, Duration::from_millis(20)).check("writes are durable", |history| {
+pub(super) fn campaign(bug: SeededBug, nodes: usize) -> Campaign<ReplicatedRegister> {
+    let campaign = Campaign::new(|_| RegisterRequest::Get).config(bug).nodes(nodes).fault_classes(&[]);
+    campaign.last(RegisterRequest::Get, Duration::from_millis(20)).check("writes are durable", |history| {
         let operations = history.operations();
         let answered = operations.iter().filter(|operation| operation.node == Node(0));
         let answered: Vec<_> =
@@ -130,35 +133,38 @@ pub(super) fn campaign(bug: Bug, nodes: usize) -> Campaign<Register> {
 /// A plan whose faults all end by 500 ms. A write is (time in ms, node), and a fault is (trigger, duration in
 /// ms, fault).
 pub(super) fn plan(
-    campaign: &Campaign<Register>,
+    campaign: &Campaign<ReplicatedRegister>,
     writes: &[(u64, usize)],
-    faults: Vec<(Trigger, u64, Fault)>,
-) -> Plan<Request> {
+    faults: Vec<(FaultTrigger, u64, Fault)>,
+) -> RunPlan<RegisterRequest> {
     let requests = (0..).zip(writes).map(|(index, (millis, node)): (u8, _)| PlannedRequest {
         id: RequestId(index.into()),
         client: 0,
-        when: When::At(Instant::from_millis(*millis)),
-        request: Some((Node(*node), Request::Put(index + 1))),
+        when: RequestTime::At(Instant::from_millis(*millis)),
+        request: Some((Node(*node), RegisterRequest::Put(index + 1))),
     });
     let faults = (0..).zip(faults).map(|(id, (trigger, millis, fault))| {
         ScheduledFault::new(FaultId(id), trigger, Duration::from_millis(millis), fault)
     });
     let (requests, faults, heal_at) = (requests.collect(), faults.collect(), Instant::from_millis(500));
-    Plan { requests, faults, heal_at, buggify: false, ..campaign.plan(0) }
+    RunPlan { requests, faults, heal_at, buggify: false, ..campaign.plan(0) }
 }
 
-pub(super) fn at(millis: u64) -> Trigger {
+pub(super) fn at(millis: u64) -> FaultTrigger {
     Instant::from_millis(millis).into()
 }
 
 /// `plan` with the first seed that makes it fail.
-pub(super) fn failing(campaign: &Campaign<Register>, plan: &Plan<Request>) -> Plan<Request> {
-    let mut plans = (0..100).map(|seed| Plan { seed, ..plan.clone() });
+pub(super) fn failing(
+    campaign: &Campaign<ReplicatedRegister>,
+    plan: &RunPlan<RegisterRequest>,
+) -> RunPlan<RegisterRequest> {
+    let mut plans = (0..100).map(|seed| RunPlan { seed, ..plan.clone() });
     plans.find(|plan| campaign.judge(&campaign.perform(plan, false)).is_some()).expect("a seed fails")
 }
 
 /// The report of `plan` without shrinking.
-pub(super) fn report(campaign: &Campaign<Register>, plan: &Plan<Request>) -> Failure {
+pub(super) fn report(campaign: &Campaign<ReplicatedRegister>, plan: &RunPlan<RegisterRequest>) -> Failure {
     let plan = failing(campaign, plan);
     let outcome = campaign.perform(&plan, true);
     let finding = campaign.judge(&outcome).expect("the plan fails");

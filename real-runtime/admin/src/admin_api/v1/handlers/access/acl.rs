@@ -20,11 +20,11 @@ use quorate_node::access::bans::BanIndex;
 use quorate_node::access::rules::{self, RuleList};
 use quorate_node::access::{FileAccess, users};
 use quorate_node::queries::page::Pager;
-use quorate_node::queries::search::Search;
+use quorate_node::queries::search::SearchTerm;
 use serde_json::json;
 use std::cell::Cell;
 
-type Changed = Result<Json<SettingsChanged>, ApiError>;
+type ChangeReply = Result<Json<SettingsChanged>, ApiError>;
 
 pub(in crate::admin_api::v1) async fn list(
     call: Call,
@@ -32,7 +32,7 @@ pub(in crate::admin_api::v1) async fn list(
     (): (),
 ) -> Result<Json<RulePage>, ApiError> {
     let pager = Pager::new(query.limit, query.cursor.as_deref())?;
-    let search = Search::parse(query.search)?.into_matcher();
+    let search = SearchTerm::parse(query.search)?.into_matcher();
     let node = call.node().borrow();
     let rules = listed(node.file_access(), &node.settings()).into_iter().map(|(_, rule)| rule);
     let rules = rules
@@ -44,7 +44,7 @@ pub(in crate::admin_api::v1) async fn list(
     Ok(Json(RulePage { list: pager.page(rules, |rule: &Rule| rule.position), default }))
 }
 
-pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Json<NewRule>) -> Changed {
+pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Json<NewRule>) -> ChangeReply {
     let rule = parse(&request)?;
     call.audit(json!({ "rule": rule, "position": request.position }));
     let changed = commit(&call, |files, settings, changed| {
@@ -72,7 +72,7 @@ pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Jso
     changed.await.map(Json)
 }
 
-pub(in crate::admin_api::v1) async fn remove(call: Call, RuleQuery { id }: RuleQuery, (): ()) -> Changed {
+pub(in crate::admin_api::v1) async fn remove(call: Call, RuleQuery { id }: RuleQuery, (): ()) -> ChangeReply {
     call.audit(json!({ "id": id }));
     let is_last = Cell::new(false);
     let changed = commit(&call, |files, settings, _| {

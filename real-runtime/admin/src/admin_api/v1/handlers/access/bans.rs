@@ -8,15 +8,15 @@ use crate::admin_api::v1::error::ApiError;
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::access::{Ban, BanTarget, NewBan, SettingsChanged};
 use quorate_common::admin_types::v1::{List, PageQuery};
-use quorate_node::access::bans::{self, Target};
+use quorate_node::access::bans::{self, BannedClients};
 use quorate_node::queries::page::Pager;
-use quorate_node::queries::search::Search;
+use quorate_node::queries::search::SearchTerm;
 use serde_json::json;
 use std::net::IpAddr;
 
 const REASON_BYTES_MAX: usize = 1_000;
 
-type Changed = Result<Json<SettingsChanged>, ApiError>;
+type ChangeReply = Result<Json<SettingsChanged>, ApiError>;
 
 pub(in crate::admin_api::v1) async fn list(
     call: Call,
@@ -24,16 +24,16 @@ pub(in crate::admin_api::v1) async fn list(
     (): (),
 ) -> Result<Json<List<Ban>>, ApiError> {
     let pager = Pager::new(query.limit, query.cursor.as_deref())?;
-    let search = Search::parse(query.search)?.into_matcher();
+    let search = SearchTerm::parse(query.search)?.into_matcher();
     let now_ms = cluster_time_ms(call.node());
     let settings = call.node().borrow().settings();
     let active = bans::all(&settings).filter(|(_, ban)| ban.is_active(now_ms));
     let bans = active.map(|(target, bans::Ban { until_ms, reason })| {
         let ban = Ban { client: None, user: None, address: None, until_ms, reason };
         match target {
-            Target::Client(client) => Ban { client: Some(client), ..ban },
-            Target::User(user) => Ban { user: Some(user), ..ban },
-            Target::Address(network) => Ban { address: Some(network.to_string()), ..ban },
+            BannedClients::Client(client) => Ban { client: Some(client), ..ban },
+            BannedClients::User(user) => Ban { user: Some(user), ..ban },
+            BannedClients::Address(network) => Ban { address: Some(network.to_string()), ..ban },
         }
     });
     let bans = bans.filter(|ban| {
@@ -44,7 +44,7 @@ pub(in crate::admin_api::v1) async fn list(
     Ok(Json(pager.page(bans.collect(), |ban| (ban.address.clone(), ban.user.clone(), ban.client.clone()))))
 }
 
-pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Json<NewBan>) -> Changed {
+pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Json<NewBan>) -> ChangeReply {
     let NewBan { client, user, address, duration_s, reason } = request;
     let target = parse(&call, &BanTarget { client, user, address })?;
     if duration_s == Some(0) {
@@ -59,7 +59,7 @@ pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Jso
     commit(&call, |_, settings, _| Ok(bans::set(settings, &target, Some(&ban), now_ms))).await.map(Json)
 }
 
-pub(in crate::admin_api::v1) async fn remove(call: Call, query: BanTarget, (): ()) -> Changed {
+pub(in crate::admin_api::v1) async fn remove(call: Call, query: BanTarget, (): ()) -> ChangeReply {
     let (target, now_ms) = (parse(&call, &query)?, cluster_time_ms(call.node()));
     let changed = commit(&call, |_, settings, _| {
         match bans::all(settings).any(|(other, ban)| other == target && ban.is_active(now_ms)) {
@@ -70,16 +70,18 @@ pub(in crate::admin_api::v1) async fn remove(call: Call, query: BanTarget, (): (
     changed.await.map(Json)
 }
 
-fn parse(call: &Call, fields: &BanTarget) -> Result<Target, ApiError> {
+fn parse(call: &Call, fields: &BanTarget) -> Result<BannedClients, ApiError> {
     let target = match (&fields.client, &fields.user, &fields.address) {
-        (Some(client), None, None) => check_string("client", client).map(|()| Target::Client(client.clone())),
-        (None, Some(user), None) => check_string("user", user).map(|()| Target::User(user.clone())),
+        (Some(client), None, None) => {
+            check_string("client", client).map(|()| BannedClients::Client(client.clone()))
+        }
+        (None, Some(user), None) => check_string("user", user).map(|()| BannedClients::User(user.clone())),
         (None, None, Some(address)) => {
             // Clients are matched by their canonical address, so `::ffff:192.0.2.1` must be converted.
             let canonical = address.parse::<IpAddr>().map(|ip| ip.to_canonical().to_string());
             let network = canonical.as_ref().unwrap_or(address).parse();
             network
-                .map(Target::Address)
+                .map(BannedClients::Address)
                 .map_err(|error| ApiError::bad_request(format!("`address` is {error}")))
         }
         _ => Err(ApiError::bad_request("give exactly one of `client`, `user` and `address`")),

@@ -6,7 +6,7 @@ use crate::admin_api::v1::error::ApiError;
 use broker_core::TopicFilter;
 use broker_core::internal::admin::Settings;
 use quorate_common::admin_types::v1::access::SettingsChanged;
-use quorate_node::access::{Entry, FileAccess};
+use quorate_node::access::{FileAccess, SettingUpdate};
 use quorate_node::node::Node;
 use serde_json::json;
 
@@ -15,15 +15,16 @@ use serde_json::json;
 /// concurrently.
 pub(in crate::admin_api::v1::handlers) async fn commit(
     call: &Call,
-    plan: impl Fn(&FileAccess, &Settings, &mut SettingsChanged) -> Result<Vec<Entry>, ApiError>,
+    plan: impl Fn(&FileAccess, &Settings, &mut SettingsChanged) -> Result<Vec<SettingUpdate>, ApiError>,
 ) -> Result<SettingsChanged, ApiError> {
     commit_dyn(call, &plan).await
 }
 
-type Plan<'a> = dyn Fn(&FileAccess, &Settings, &mut SettingsChanged) -> Result<Vec<Entry>, ApiError> + 'a;
+type ChangeBuilder<'a> =
+    dyn Fn(&FileAccess, &Settings, &mut SettingsChanged) -> Result<Vec<SettingUpdate>, ApiError> + 'a;
 
 /// The body of [`commit`], compiled once for all routes.
-async fn commit_dyn(call: &Call, plan: &Plan<'_>) -> Result<SettingsChanged, ApiError> {
+async fn commit_dyn(call: &Call, plan: &ChangeBuilder<'_>) -> Result<SettingsChanged, ApiError> {
     let mut changed = Node::update_settings::<_, ApiError>(call.node(), |files, settings| {
         let mut changed = SettingsChanged::default();
         Ok((plan(files, settings, &mut changed)?, changed))

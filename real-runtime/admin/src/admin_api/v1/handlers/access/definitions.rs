@@ -3,14 +3,14 @@
 use super::commit::commit;
 use crate::admin_api::access::bridge_polls::AwaitBridgeSubscriptions;
 use crate::admin_api::access::drift::node_list;
-use crate::admin_api::access::file_tables::{FileTables, ListFileTables};
+use crate::admin_api::access::file_tables::{ConfigFileTables, ListFileTables};
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
 use crate::admin_api::v1::member::bridges::{self, ListBridges};
 use crate::alerts::check_destinations;
 use broker_core::ids::NodeId;
-use broker_core::internal::admin::Command;
+use broker_core::internal::admin::AdminCommand;
 use hyper::StatusCode;
 use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_common::admin_types::v1::definitions::{
@@ -25,9 +25,9 @@ use quorate_node::access::definitions::{self, BRIDGE_PREFIX, DESTINATION_PREFIX,
 use quorate_node::node::Node;
 use quorate_node::observability::alert_tracker::AlertHost as _;
 use quorate_node::queries::page::Pager;
-use quorate_node::queries::search::Search;
+use quorate_node::queries::search::SearchTerm;
 use quorate_node::queries::sessions::deleted_sessions;
-use quorate_node::transport::bridge_dialer::Credentials;
+use quorate_node::transport::bridge_dialer::BridgeCredentials;
 use quorate_node::util::tasks::spawn_blocking;
 use serde_json::json;
 
@@ -62,7 +62,7 @@ pub(in crate::admin_api::v1) async fn set_bridge(
     bridge_configs(std::slice::from_ref(&table), limits)
         .map_err(|error| invalid_definition(error.sentence))?;
     let checked = table.clone();
-    check_blocking(move || Credentials::read(&checked).map(drop)).await?;
+    check_blocking(move || BridgeCredentials::read(&checked).map(drop)).await?;
     let file = call.node().borrow().file_bridges().to_vec();
     let mut changed = commit(&call, |_, settings, _| {
         let others = definitions::bridges(&file, settings).into_iter().filter(|other| other.name != name);
@@ -109,7 +109,7 @@ pub(in crate::admin_api::v1) async fn remove_bridge(
     })
     .await?;
     if nodes.is_empty() {
-        let command = Command::DeleteSession { client_id: format!("$bridge/{name}").into() };
+        let command = AdminCommand::DeleteSession { client_id: format!("$bridge/{name}").into() };
         changed.deleted_sessions =
             Some(deleted_sessions(&Node::execute_command(call.node(), command).await?));
         changed.deleted_messages = members.has_all_shards.then_some(queued);
@@ -128,7 +128,7 @@ pub(in crate::admin_api::v1) async fn list_destinations(
     (): (),
 ) -> Result<Json<List<AlertDestination>>, ApiError> {
     let pager = Pager::new(query.limit, query.cursor.as_deref())?;
-    let search = Search::parse(query.search)?.into_matcher();
+    let search = SearchTerm::parse(query.search)?.into_matcher();
     let all = call.node().borrow().alert_destinations().into_iter().map(|destination| AlertDestination {
         name: destination.name,
         kind: destination.options.as_ref().ok().map(DestinationOptions::kind),
@@ -206,7 +206,7 @@ async fn check_blocking(check: impl FnOnce() -> Result<(), String> + Send + 'sta
 
 /// The responding members whose configuration file defines the bridge or alert destination that `has_table`
 /// looks for. A node of a federated architecture checks only its own file.
-async fn nodes_with(call: &Call, has_table: &dyn Fn(&FileTables) -> bool) -> Vec<NodeId> {
+async fn nodes_with(call: &Call, has_table: &dyn Fn(&ConfigFileTables) -> bool) -> Vec<NodeId> {
     let members = call.cluster().read_all(&ListFileTables).await;
     let counts = |node: NodeId| node == call.cluster().own_id() || !call.cluster().is_federated();
     members

@@ -8,7 +8,7 @@ use quorate_common::admin_types::v1::access::{Limit, LimitChange, SettingSource,
 use quorate_common::admin_types::v1::{List, PageQuery};
 use quorate_node::access::limits;
 use quorate_node::queries::page::Pager;
-use quorate_node::queries::search::Search;
+use quorate_node::queries::search::SearchTerm;
 use serde_json::json;
 
 pub(in crate::admin_api::v1) async fn list(
@@ -17,7 +17,7 @@ pub(in crate::admin_api::v1) async fn list(
     (): (),
 ) -> Result<Json<List<Limit>>, ApiError> {
     let pager = Pager::new(query.limit, query.cursor.as_deref())?;
-    let search = Search::parse(query.search)?.into_matcher();
+    let search = SearchTerm::parse(query.search)?.into_matcher();
     let node = call.node().borrow();
     let (file, settings) = (node.file_protection(), node.settings());
     let all = limits::ALL.map(|limit| {

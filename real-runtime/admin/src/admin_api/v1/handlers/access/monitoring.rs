@@ -1,7 +1,7 @@
 //! The routes for silence rules and the presence topics.
 
 use super::commit::{commit, parse_filter, parse_filter_in};
-use crate::admin_api::activity::anti_entropy::Flush;
+use crate::admin_api::activity::anti_entropy::FlushScope;
 use crate::admin_api::activity::{cluster_time_ms, records};
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
@@ -12,7 +12,7 @@ use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_common::admin_types::v1::devices::{
-    Forgotten, NewSilenceRule, PresenceTopics, SilenceQuery, SilenceRuleStatus,
+    ForgetResult, NewSilenceRule, PresenceTopics, SilenceQuery, SilenceRuleStatus,
 };
 use quorate_node::access::monitoring;
 use serde_json::json;
@@ -20,14 +20,14 @@ use serde_json::json;
 /// Each new topic is compared with every exclusion.
 const EXCLUSIONS_MAX: usize = 32;
 
-type Changed = Result<Json<SettingsChanged>, ApiError>;
+type ChangeReply = Result<Json<SettingsChanged>, ApiError>;
 
 pub(in crate::admin_api::v1) async fn list_rules(
     call: Call,
     (): (),
     (): (),
 ) -> Result<Json<List<SilenceRuleStatus>>, ApiError> {
-    let is_complete = call.server.activity.refresh(call.cluster(), Flush::Nothing).await;
+    let is_complete = call.server.activity.refresh(call.cluster(), FlushScope::Nothing).await;
     let silence = &records(call.node()).silence;
     let active: Vec<String> = silence.silent_topics().map(str::to_owned).collect();
     let rules = silence.rules().map(|(rule, topics)| {
@@ -47,7 +47,7 @@ pub(in crate::admin_api::v1) async fn set_rule(
     call: Call,
     (): (),
     Json(NewSilenceRule { filter, except, after_s }): Json<NewSilenceRule>,
-) -> Changed {
+) -> ChangeReply {
     let filter = parse_filter(&call, &filter)?;
     if after_s == 0 {
         return Err(ApiError::bad_request("`after_s` must be at least 1"));
@@ -88,7 +88,7 @@ pub(in crate::admin_api::v1) async fn set_rule(
     changed.await.map(Json)
 }
 
-pub(in crate::admin_api::v1) async fn remove_rule(call: Call, query: SilenceQuery, (): ()) -> Changed {
+pub(in crate::admin_api::v1) async fn remove_rule(call: Call, query: SilenceQuery, (): ()) -> ChangeReply {
     let filter = parse_filter(&call, &query.filter)?;
     let changed = commit(&call, |_, settings, _| {
         match monitoring::silence_rules(settings).iter().any(|rule| rule.filter == filter) {
@@ -105,15 +105,15 @@ pub(in crate::admin_api::v1) async fn forget(
     call: Call,
     query: SilenceQuery,
     (): (),
-) -> Result<Json<Forgotten>, ApiError> {
+) -> Result<Json<ForgetResult>, ApiError> {
     let filter = parse_filter(&call, &query.filter)?;
-    let is_complete = call.server.activity.refresh(call.cluster(), Flush::Nothing).await;
+    let is_complete = call.server.activity.refresh(call.cluster(), FlushScope::Nothing).await;
     let count = records(call.node()).silence.forget(&filter);
     if count == 0 {
         return Err(ApiError::missing("watched topic matches this filter", is_complete));
     }
     call.server.activity_file.save_now().await;
-    Ok(Json(Forgotten { forgotten: count as u64 }))
+    Ok(Json(ForgetResult { forgotten: count as u64 }))
 }
 
 pub(in crate::admin_api::v1) async fn show_presence(
@@ -128,7 +128,7 @@ pub(in crate::admin_api::v1) async fn set_presence(
     call: Call,
     (): (),
     Json(presence): Json<PresenceTopics>,
-) -> Changed {
+) -> ChangeReply {
     call.audit(to_json(&presence));
     commit(&call, |_, _, _| Ok(vec![monitoring::presence_entry(presence.enabled)])).await.map(Json)
 }

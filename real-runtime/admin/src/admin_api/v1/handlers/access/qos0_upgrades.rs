@@ -12,7 +12,7 @@ use quorate_node::access::qos0_upgrades::{entry, filters};
 /// Each QoS 0 message is compared with every filter.
 const FILTERS_MAX: usize = 64;
 
-type Changed = Result<Json<SettingsChanged>, ApiError>;
+type ChangeReply = Result<Json<SettingsChanged>, ApiError>;
 
 pub(in crate::admin_api::v1) async fn list(
     call: Call,
@@ -25,7 +25,11 @@ pub(in crate::admin_api::v1) async fn list(
     Ok(Json(List { total: items.len() as u64, items, next_cursor: None, is_complete: true }))
 }
 
-pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(upgrade): Json<Qos0Upgrade>) -> Changed {
+pub(in crate::admin_api::v1) async fn add(
+    call: Call,
+    (): (),
+    Json(upgrade): Json<Qos0Upgrade>,
+) -> ChangeReply {
     let filter = parse_filter(&call, &upgrade.filter)?;
     let changed = commit(&call, |_, settings, _| {
         let filters = filters(settings);
@@ -39,7 +43,7 @@ pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(upgrade): Jso
     changed.await.map(Json)
 }
 
-pub(in crate::admin_api::v1) async fn remove(call: Call, upgrade: Qos0Upgrade, (): ()) -> Changed {
+pub(in crate::admin_api::v1) async fn remove(call: Call, upgrade: Qos0Upgrade, (): ()) -> ChangeReply {
     let filter = parse_filter(&call, &upgrade.filter)?;
     let changed = commit(&call, |_, settings, _| match filters(settings).contains(&filter) {
         true => Ok(vec![entry(&filter, false)]),

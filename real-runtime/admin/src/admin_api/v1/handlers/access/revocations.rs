@@ -12,7 +12,7 @@ use quorate_common::admin_types::v1::access::{NewRevocation, Revocation, Revocat
 use quorate_common::admin_types::v1::{List, PageQuery};
 use quorate_node::access::revocations;
 use quorate_node::queries::page::Pager;
-use quorate_node::queries::search::Search;
+use quorate_node::queries::search::SearchTerm;
 use quorate_node::transport::tls::certificate;
 use quorate_node::util::clock;
 use rustls::pki_types::CertificateDer;
@@ -20,7 +20,7 @@ use rustls::pki_types::pem::PemObject as _;
 use serde_json::json;
 use std::collections::BTreeMap;
 
-type Changed = Result<Json<SettingsChanged>, ApiError>;
+type ChangeReply = Result<Json<SettingsChanged>, ApiError>;
 
 pub(in crate::admin_api::v1) async fn list(
     call: Call,
@@ -28,7 +28,7 @@ pub(in crate::admin_api::v1) async fn list(
     (): (),
 ) -> Result<Json<List<Revocation>>, ApiError> {
     let pager = Pager::new(query.limit, query.cursor.as_deref())?;
-    let search = Search::parse(query.search)?.into_matcher();
+    let search = SearchTerm::parse(query.search)?.into_matcher();
     let settings = call.node().borrow().settings();
     let all = revocations::all(&settings).map(|(fingerprint, stored)| Revocation {
         fingerprint: fingerprint.to_owned(),
@@ -39,7 +39,11 @@ pub(in crate::admin_api::v1) async fn list(
     Ok(Json(pager.page(found.collect(), |revocation| revocation.fingerprint.clone())))
 }
 
-pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Json<NewRevocation>) -> Changed {
+pub(in crate::admin_api::v1) async fn add(
+    call: Call,
+    (): (),
+    Json(request): Json<NewRevocation>,
+) -> ChangeReply {
     let (fingerprint, subject) = identify(&request.certificate)?;
     call.audit(json!({ "fingerprint": fingerprint, "subject": subject }));
     if let Some(node) = member_keys(&call).await.get(&fingerprint) {
@@ -57,7 +61,7 @@ pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Jso
     changed.await.map(Json)
 }
 
-pub(in crate::admin_api::v1) async fn remove(call: Call, query: RevocationQuery, (): ()) -> Changed {
+pub(in crate::admin_api::v1) async fn remove(call: Call, query: RevocationQuery, (): ()) -> ChangeReply {
     let fingerprint = query.fingerprint.to_ascii_lowercase();
     if fingerprint.len() != 64 || !fingerprint.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return Err(ApiError::bad_request(

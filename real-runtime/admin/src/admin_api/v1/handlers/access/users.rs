@@ -3,7 +3,7 @@
 use super::commit::{check_string, commit};
 use crate::admin_api::access::calls::FindUsers;
 use crate::admin_api::access::session_cleanup;
-use crate::admin_api::activity::anti_entropy::Flush;
+use crate::admin_api::activity::anti_entropy::FlushScope;
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
@@ -16,11 +16,11 @@ use quorate_common::admin_types::v1::access::{
     UserQuery, UserSessions, UsersQuery,
 };
 use quorate_common::config::{Config, explain_names};
-use quorate_node::access::users::{self, User as Stored};
+use quorate_node::access::users::{self, StoredUser as Stored};
 use quorate_node::access::{FileAccess, rules};
 use quorate_node::auth::{PasswordFileError, Passwords, SCRAM, check_name, password_line};
 use quorate_node::queries::page::Pager;
-use quorate_node::queries::search::Search;
+use quorate_node::queries::search::SearchTerm;
 use quorate_node::util::tasks::spawn_blocking;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -28,7 +28,7 @@ use std::collections::BTreeSet;
 /// Maximum size of an import. A larger change of the settings is committed in batches, and is not atomic.
 pub(in crate::admin_api::v1) const IMPORT_BYTES_MAX: usize = SETTINGS_BYTES_MAX;
 
-type Changed = Result<Json<SettingsChanged>, ApiError>;
+type ChangeReply = Result<Json<SettingsChanged>, ApiError>;
 
 pub(in crate::admin_api::v1) async fn list(
     call: Call,
@@ -36,15 +36,15 @@ pub(in crate::admin_api::v1) async fn list(
     (): (),
 ) -> Result<Json<UserPage>, ApiError> {
     let pager = Pager::<String>::new(query.limit, query.cursor.as_deref())?;
-    let mut page = read_page(&call, Search::parse(query.search)?, &pager);
+    let mut page = read_page(&call, SearchTerm::parse(query.search)?, &pager);
     if query.logins == Some(true) {
-        page.list.is_complete = call.server.activity.refresh(call.cluster(), Flush::Nothing).await;
+        page.list.is_complete = call.server.activity.refresh(call.cluster(), FlushScope::Nothing).await;
         with_view(&call, |view| view.add_last_logins(&mut page.list.items));
     }
     Ok(Json(page))
 }
 
-fn read_page(call: &Call, search: Search, pager: &Pager<String>) -> UserPage {
+fn read_page(call: &Call, search: SearchTerm, pager: &Pager<String>) -> UserPage {
     let search = search.into_matcher();
     let node = call.node().borrow();
     let (files, settings) = (node.file_access(), node.settings());
@@ -67,7 +67,11 @@ fn read_page(call: &Call, search: Search, pager: &Pager<String>) -> UserPage {
     UserPage { list, passwords_required: users::are_required(files, &settings) }
 }
 
-pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Json<UserPassword>) -> Changed {
+pub(in crate::admin_api::v1) async fn add(
+    call: Call,
+    (): (),
+    Json(request): Json<UserPassword>,
+) -> ChangeReply {
     let UserPassword { name, password, scram } = request;
     check_user(&call, &name)?;
     let hash = hash(password, scram.unwrap_or(false)).await?;
@@ -83,7 +87,11 @@ pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Jso
     changed.await.map(Json)
 }
 
-pub(in crate::admin_api::v1) async fn import(call: Call, (): (), Json(request): Json<UserImport>) -> Changed {
+pub(in crate::admin_api::v1) async fn import(
+    call: Call,
+    (): (),
+    Json(request): Json<UserImport>,
+) -> ChangeReply {
     let too_large = || ApiError::bad_request("the users do not fit into one commit; split the import");
     if request.users.len() > IMPORTED_USERS_MAX {
         return Err(too_large());
@@ -124,7 +132,7 @@ pub(in crate::admin_api::v1) async fn set_password(
     call: Call,
     (): (),
     Json(request): Json<UserPassword>,
-) -> Changed {
+) -> ChangeReply {
     let UserPassword { name, password, scram } = request;
     check_user(&call, &name)?;
     let uses_scram = {
@@ -173,7 +181,11 @@ async fn exists_on_a_member(call: &Call, name: &str) -> bool {
     }
 }
 
-pub(in crate::admin_api::v1) async fn remove(call: Call, UserQuery { name }: UserQuery, (): ()) -> Changed {
+pub(in crate::admin_api::v1) async fn remove(
+    call: Call,
+    UserQuery { name }: UserQuery,
+    (): (),
+) -> ChangeReply {
     check_user(&call, &name)?;
     let is_known = exists_on_a_member(&call, &name).await;
     // Count first, because the commit already ends the user's clean sessions, and groups with them.
@@ -201,7 +213,11 @@ pub(in crate::admin_api::v1) async fn remove(call: Call, UserQuery { name }: Use
 
 /// Removes a user's replicated password or deletion marker, so that the user's entries in the members'
 /// password files apply again.
-pub(in crate::admin_api::v1) async fn unset(call: Call, UserQuery { name }: UserQuery, (): ()) -> Changed {
+pub(in crate::admin_api::v1) async fn unset(
+    call: Call,
+    UserQuery { name }: UserQuery,
+    (): (),
+) -> ChangeReply {
     check_user(&call, &name)?;
     let changed = commit(&call, |files, settings, _| match users::get(settings, &name) {
         None => Err(ApiError::not_found(format!(

@@ -162,10 +162,7 @@ fn keep_retention(
 
 /// Whether all members apply the same rules. An older member would drop them from the policy.
 fn has_retention_rules(call: &Call) -> bool {
-    call.node()
-        .borrow()
-        .directory()
-        .is_none_or(|directory| directory.level() >= FeatureLevel::RETENTION_RULES)
+    call.node().borrow().metadata().is_none_or(|metadata| metadata.level() >= FeatureLevel::RETENTION_RULES)
 }
 
 fn needs_upgrade(change: &str) -> ApiError {

@@ -1,13 +1,13 @@
 //! The routes that read the archive, with the rights of the caller.
 
 use super::current_policy;
-use crate::admin_api::archive::queries::{Query, QueryFailure, QueryKind, QueryStream};
+use crate::admin_api::archive::queries::{ArchiveQuery, QueryFailure, QueryKind, QueryStream};
 use crate::admin_api::archive::{now_ms, routing};
-use crate::admin_api::archive_state::queries::Chunk;
-use crate::admin_api::v1::body::{Download, Json};
+use crate::admin_api::archive_state::queries::QueryChunk;
+use crate::admin_api::v1::body::{FileDownload, Json};
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
-use crate::admin_api::v1::repeated::Repeated;
+use crate::admin_api::v1::repeated::MultiValueQuery;
 use broker_core::TopicName;
 use broker_core::auth::Action;
 use futures_util::stream;
@@ -32,9 +32,9 @@ const WARNING_BYTES_MAX: usize = 14 << 10;
 
 pub(in crate::admin_api::v1) async fn export(
     call: Call,
-    Repeated(mut query): Repeated<ExportQuery>,
+    MultiValueQuery(mut query): MultiValueQuery<ExportQuery>,
     (): (),
-) -> Result<Download, ApiError> {
+) -> Result<FileDownload, ApiError> {
     repair_filters(&mut query.selection)?;
     let media_type = match query.format {
         ExportFormat::Csv => "text/csv; charset=utf-8",
@@ -47,9 +47,9 @@ pub(in crate::admin_api::v1) async fn export(
 
 pub(in crate::admin_api::v1) async fn database(
     call: Call,
-    Repeated(mut selection): Repeated<ReadingSelection>,
+    MultiValueQuery(mut selection): MultiValueQuery<ReadingSelection>,
     (): (),
-) -> Result<Download, ApiError> {
+) -> Result<FileDownload, ApiError> {
     repair_filters(&mut selection)?;
     let is_partial = selection.partial;
     download("application/vnd.sqlite3", start(&call, QueryKind::Database(selection), is_partial).await?).await
@@ -111,7 +111,8 @@ async fn start(
     is_partial: bool,
 ) -> Result<(QueryStream, Option<String>), ApiError> {
     current_policy(call)?;
-    let query = Query::new(kind, &call.permissions, UNIX_EPOCH + Duration::from_millis(now_ms() as u64));
+    let query =
+        ArchiveQuery::new(kind, &call.permissions, UNIX_EPOCH + Duration::from_millis(now_ms() as u64));
     let range = query.request(PathBuf::new()).map_err(ApiError::bad_request)?.range;
     let choice = routing::choose(&call.server, range).await.map_err(ApiError::unavailable)?;
     if let Some(lack) = choice.lack.as_ref().filter(|_| !is_partial) {
@@ -130,11 +131,11 @@ async fn collect<T: DeserializeOwned>(mut stream: QueryStream) -> Result<T, ApiE
     let mut json = Vec::new();
     loop {
         match stream.next().await {
-            Chunk::Data(bytes) => json.extend_from_slice(&bytes),
-            Chunk::End(_) => {
+            QueryChunk::Data(bytes) => json.extend_from_slice(&bytes),
+            QueryChunk::End(_) => {
                 return serde_json::from_slice(&json).map_err(|it| ApiError::unavailable(it.to_string()));
             }
-            Chunk::Failed(error) => return Err(ApiError::unavailable(error)),
+            QueryChunk::Failed(error) => return Err(ApiError::unavailable(error)),
         }
     }
 }
@@ -143,25 +144,25 @@ async fn collect<T: DeserializeOwned>(mut stream: QueryStream) -> Result<T, ApiE
 async fn download(
     media_type: &'static str,
     (mut stream, lack): (QueryStream, Option<String>),
-) -> Result<Download, ApiError> {
+) -> Result<FileDownload, ApiError> {
     let first = match stream.next().await {
-        Chunk::Failed(error) => return Err(ApiError::unavailable(error)),
+        QueryChunk::Failed(error) => return Err(ApiError::unavailable(error)),
         chunk => chunk,
     };
     let frames = stream::unfold(Some((stream, Some(first), lack)), async |state| {
         let (mut stream, first, lack) = state?;
         Some(match if let Some(chunk) = first { chunk } else { stream.next().await } {
-            Chunk::Data(bytes) => (Ok(Frame::data(bytes)), Some((stream, None, lack))),
-            Chunk::End(warnings) => {
+            QueryChunk::Data(bytes) => (Ok(Frame::data(bytes)), Some((stream, None, lack))),
+            QueryChunk::End(warnings) => {
                 (Ok(Frame::trailers(trailer(lack.into_iter().chain(warnings).collect()))), None)
             }
-            Chunk::Failed(error) => {
+            QueryChunk::Failed(error) => {
                 tracing::warn!(name: "download_failed", target: "storage", "a download was aborted: {}", plain(&error));
                 (Err(io::Error::other(error)), None)
             }
         })
     });
-    Ok(Download(media_type, Box::pin(StreamBody::new(frames))))
+    Ok(FileDownload(media_type, Box::pin(StreamBody::new(frames))))
 }
 
 fn trailer(mut warnings: Vec<String>) -> HeaderMap {

@@ -1,0 +1,111 @@
+//! The replica count: how many members hold each group, and the rules for changing that number.
+//!
+//! A change only sets the target. The planner then adds or removes one replica at a time.
+
+use super::{ClusterMetadata, MemberChange, Refusal};
+use crate::base::feature_level::FeatureLevel;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// Why a change of the replica count was refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum ReplicaCountError {
+    /// The cluster has not reached the feature level that supports changing the count.
+    NotUpgraded,
+    /// The count is zero.
+    Zero,
+    /// The count exceeds the number of serving members.
+    TooFewMembers {
+        /// The requested count.
+        replicas: u8,
+        /// The number of members that are neither drained nor leaving.
+        serving: usize,
+    },
+}
+
+impl fmt::Display for ReplicaCountError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ReplicaCountError::NotUpgraded => f.write_str(
+                "the replica count cannot change until every member runs a version that supports it; upgrade all \
+                 members, start those that are down, and try again",
+            ),
+            ReplicaCountError::Zero => f.write_str("a shard needs at least 1 replica; choose a higher count"),
+            ReplicaCountError::TooFewMembers { replicas, serving } => write!(
+                f,
+                "{replicas} replicas of each shard need {replicas} serving members, and the cluster has {serving}; add \
+                 members first, or choose a lower count"
+            ),
+        }
+    }
+}
+
+impl std::error::Error for ReplicaCountError {}
+
+impl MemberChange {
+    /// The lowest feature level that can decode and apply this change.
+    pub(crate) fn level(&self) -> FeatureLevel {
+        match self {
+            MemberChange::Replicas(_) | MemberChange::Address { .. } => FeatureLevel::MEMBER_CHANGES,
+            MemberChange::Join { .. }
+            | MemberChange::Drain(_)
+            | MemberChange::Serve(_)
+            | MemberChange::Leave(_)
+            | MemberChange::Replace { .. } => FeatureLevel::FIRST,
+        }
+    }
+}
+
+impl ClusterMetadata {
+    /// The replica count that the cluster was founded with. [`ClusterMetadata::shape`] has the current
+    /// count.
+    pub fn founding_replicas(&self) -> u8 {
+        self.founding_replicas.unwrap_or(self.replicas)
+    }
+
+    /// Checks that the cluster's feature level supports `change`. Otherwise some members could not
+    /// decode the change, so it must be neither sent nor proposed.
+    pub(crate) fn check_level(&self, change: &MemberChange) -> Result<(), Refusal> {
+        if change.level() <= self.level {
+            Ok(())
+        } else if matches!(change, MemberChange::Address { .. }) {
+            Err(Refusal::FixedAddresses)
+        } else {
+            Err(Refusal::ReplicaCount(ReplicaCountError::NotUpgraded))
+        }
+    }
+
+    /// Whether a node with this copy of the cluster metadata may replace it with `newer`.
+    ///
+    /// A founding member derives the first voters of each Raft group from the initial replica
+    /// count, so a member that began with a different count has incompatible Raft logs. A joining
+    /// node has no logs yet.
+    pub(crate) fn is_compatible_with(&self, newer: &ClusterMetadata) -> bool {
+        let is_joining = self.version == 0;
+        if !is_joining && self.key_levels != newer.key_levels {
+            return false;
+        }
+        self.shards == newer.shards && (is_joining || self.founding_replicas() == newer.founding_replicas())
+    }
+
+    /// Sets the target count. Returns whether the metadata has changed.
+    pub(super) fn set_replicas(&mut self, replicas: u8) -> Result<bool, Refusal> {
+        if replicas == self.replicas {
+            return Ok(false);
+        }
+        if replicas == 0 {
+            return Err(Refusal::ReplicaCount(ReplicaCountError::Zero));
+        }
+        let serving = self.serving().count();
+        if usize::from(replicas) > serving {
+            return Err(Refusal::ReplicaCount(ReplicaCountError::TooFewMembers { replicas, serving }));
+        }
+        self.founding_replicas.get_or_insert(self.replicas);
+        self.replicas = replicas;
+        Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,157 @@
+//! Makes a coverage point of each marker (a named code location) and each buggify point in the broker core,
+//! and of each variant of its log operations, WAL records, peer frames and commands.
+//! The core lists them, so campaigns must reach a new one without any change here.
+
+use broker_core::RoutingPolicy;
+use broker_core::internal::markers::{BuggifyPoint, CoveredVariant, Marker};
+use sim::ObservedRun;
+use sim::scenario::Architecture;
+use std::sync::LazyLock;
+
+/// The broker architectures in which a coverage marker or a buggify point can be reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum MarkerScope {
+    All,
+    /// The architectures without Raft replication: a standalone node, or a federation of such nodes.
+    Standalone,
+    Ownership,
+    /// Federations in which sessions migrate.
+    Routes,
+}
+
+impl MarkerScope {
+    fn contains(self, architecture: Architecture) -> bool {
+        match (self, architecture) {
+            (MarkerScope::All, _) => true,
+            (MarkerScope::Standalone, architecture) => !MarkerScope::Ownership.contains(architecture),
+            (MarkerScope::Ownership, architecture) => matches!(architecture, Architecture::Ownership { .. }),
+            (MarkerScope::Routes, Architecture::Federated(federation)) => {
+                federation.policy == RoutingPolicy::Routes
+            }
+            (MarkerScope::Routes, _) => false,
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+enum CoverageSource {
+    Marker(Marker),
+    Buggify(BuggifyPoint),
+    /// An index into [`CoveredVariant::ALL`].
+    Variant(usize),
+}
+
+impl CoverageSource {
+    /// How many of 1,000 runs must reach this marker or buggify point, in a campaign over all scenario
+    /// families.
+    fn minimum_per_mille(self) -> u64 {
+        match self {
+            // These points get a lower minimum, because they need a rare workload and a rare fault together.
+            CoverageSource::Marker(
+                Marker::CompactedPastFollower
+                | Marker::DiskBudgetProposed
+                | Marker::MessageSegmentRepaired
+                | Marker::Qos2RefusalChecking
+                | Marker::UnloggedDelegationDeclined
+                | Marker::UnloggedRetryDeduplicated,
+            )
+            | CoverageSource::Buggify(BuggifyPoint::DeclineDelegation) => 2,
+            // Only one seed in 50 has a bridge.
+            CoverageSource::Marker(marker) if marker.name().contains("bridge") => 1,
+            CoverageSource::Buggify(point) if point.name().contains("bridge") => 2,
+            CoverageSource::Marker(_) | CoverageSource::Buggify(_) => 10,
+            // One run of the campaign suffices.
+            CoverageSource::Variant(_) => 0,
+        }
+    }
+
+    fn scope(self) -> MarkerScope {
+        match self {
+            CoverageSource::Marker(
+                Marker::SnapshotStarted
+                | Marker::SnapshotEncoded
+                | Marker::SnapshotSliceEncoded
+                | Marker::SnapshotDiscarded
+                | Marker::SnapshotStored
+                | Marker::WalCompacted
+                | Marker::WalFallbackReleased
+                | Marker::WalSegmentAdded
+                | Marker::DiskFilled
+                | Marker::DiskFreed
+                | Marker::MessageSegmentsRestored
+                | Marker::SealedMessageExpired
+                | Marker::SealedMessageShared
+                | Marker::DiskBudgetProposed
+                | Marker::QueueBlockPacked
+                | Marker::RetainedCursorOpened
+                | Marker::HeldBehindRetainedCursor
+                | Marker::SessionTakenOver
+                | Marker::SessionDetached
+                | Marker::SessionEnded
+                | Marker::SessionOrphaned
+                | Marker::WillSent
+                | Marker::SubscriptionAdded
+                | Marker::ConnectionFrozen
+                | Marker::Qos2PublishAnswered
+                | Marker::Qos2ReceiptCommitting
+                | Marker::Qos2DeliveryReleased,
+            )
+            | CoverageSource::Buggify(
+                BuggifyPoint::EarlySnapshot
+                | BuggifyPoint::SlowSnapshotEncoding
+                | BuggifyPoint::EarlyProgress,
+            ) => MarkerScope::All,
+            CoverageSource::Marker(
+                Marker::MessageSegmentWriting
+                | Marker::MessagePageLoaded
+                | Marker::MessageSegmentDeleting
+                | Marker::MessageSegmentCompacting,
+            ) => MarkerScope::All,
+            CoverageSource::Marker(Marker::LazyCommit) => MarkerScope::Standalone,
+            CoverageSource::Marker(marker) if marker.name().starts_with("migration-") => MarkerScope::Routes,
+            CoverageSource::Buggify(BuggifyPoint::SmallMigrationChunks) => MarkerScope::Routes,
+            CoverageSource::Marker(_) | CoverageSource::Buggify(_) | CoverageSource::Variant(_) => {
+                MarkerScope::Ownership
+            }
+        }
+    }
+}
+
+/// All coverage markers, buggify points and variants of the broker core, with their names in reports.
+static ALL: LazyLock<Vec<(String, CoverageSource)>> = LazyLock::new(|| {
+    let markers = Marker::ALL
+        .iter()
+        .map(|marker| (format!("marker: {}", marker.name()), CoverageSource::Marker(*marker)));
+    let points = BuggifyPoint::ALL
+        .iter()
+        .map(|point| (format!("buggify: {}", point.name()), CoverageSource::Buggify(*point)));
+    let variants =
+        CoveredVariant::ALL.iter().enumerate().filter(|(_, variant)| variant.not_in_cluster.is_none());
+    let variants = variants
+        .map(|(index, variant)| (format!("variant: {}", variant.name), CoverageSource::Variant(index)));
+    markers.chain(points).chain(variants).collect()
+});
+
+/// How many of 1,000 runs must reach the coverage point `name`. `None` unless `name` belongs to a coverage
+/// marker, a buggify point or a variant of the broker core.
+pub fn minimum_per_mille(name: &str) -> Option<u64> {
+    ALL.iter().find(|(known, _)| known == name).map(|(_, source)| source.minimum_per_mille())
+}
+
+/// The coverage points that a campaign of `architecture` must reach.
+pub fn names(architecture: Architecture) -> impl Iterator<Item = &'static str> {
+    ALL.iter().filter(move |(_, source)| source.scope().contains(architecture)).map(|(name, _)| name.as_str())
+}
+
+/// The coverage points that a run reached, and how often.
+pub fn reached(run: &ObservedRun) -> impl Iterator<Item = (&'static str, u32)> {
+    // A backup uses the buggify point of migrations too, which does not count as a migration's coverage.
+    let migrates = MarkerScope::Routes.contains(run.scenario.architecture);
+    let points = ALL.iter().filter(move |(_, source)| migrates || source.scope() != MarkerScope::Routes);
+    let counts = points.map(|(name, source)| match *source {
+        CoverageSource::Marker(marker) => (name.as_str(), run.reach.of_marker(marker)),
+        CoverageSource::Buggify(point) => (name.as_str(), run.reach.of_buggify_point(point)),
+        CoverageSource::Variant(index) => (name.as_str(), run.reach.of_variant(index)),
+    });
+    counts.filter(|(_, count)| *count > 0)
+}
