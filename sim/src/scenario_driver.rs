@@ -10,7 +10,7 @@
 //!               advance, received, ended, record
 //!   engine ─────────────────────────────────────────► ScenarioDriver ──► History
 //!     ▲                                                  │
-//!     └────────────── Cue: open, write, close, faults ◄──┘
+//!     └──── EngineCommand: open, write, close, faults ◄──┘
 //! ```
 
 use crate::clients::{SimClients, Transport};

@@ -14,8 +14,8 @@
 //!
 //! impl RoutingStrategy for Star {
 //!     fn forwards(&self, hop: &Hop<'_>) -> bool {
-//!         let clean_queue = hop.members().next();
-//!         (clean_queue == Some(hop.node()) || clean_queue == Some(hop.to())) && hop.from() != Some(hop.to())
+//!         let hub = hop.members().next();
+//!         (hub == Some(hop.node()) || clean_queue == Some(hop.to())) && hop.from() != Some(hop.to())
 //!     }
 //! }
 //!

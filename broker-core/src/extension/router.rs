@@ -29,25 +29,25 @@ const TIMER_MIN: Duration = Duration::from_millis(1);
 ///
 /// /// A hub passes each message on to the nodes with a subscriber.
 /// struct Star {
-///     clean_queue: NodeId,
+///     hub: NodeId,
 /// }
 ///
 /// impl Router for Star {
 ///     fn next_hops(&mut self, message: &RoutedMessage<'_>, cx: &mut RouterContext) -> Vec<NodeId> {
-///         if cx.node() != self.clean_queue {
-///             return if message.from().is_none() { vec![self.clean_queue] } else { Vec::new() };
+///         if cx.node() != self.hub {
+///             return if message.from().is_none() { vec![self.hub] } else { Vec::new() };
 ///         }
 ///         let wants = |peer: &NodeId| message.has_subscriber(*peer) || message.is_retained();
 ///         cx.peers().filter(|peer| *peer != message.origin()).filter(wants).collect()
 ///     }
 ///
 ///     fn advertises(&self, _filter: &str, from: Option<NodeId>, to: NodeId) -> bool {
-///         from.is_none() && to == self.clean_queue
+///         from.is_none() && to == self.hub
 ///     }
 /// }
 ///
 /// const STAR: Extension = Extension::router("star", &[("hub", 1)], |cx| {
-///     Box::new(Star { clean_queue: NodeId(cx.parameter("hub") as u32) })
+///     Box::new(Star { hub: NodeId(cx.parameter("hub") as u32) })
 /// });
 /// ```
 pub trait Router {

@@ -1,4 +1,4 @@
-//! The hub: the gateway's subscription index, which matches messages to connected clean sessions.
+//! The gateway's subscription index, which matches messages to connected clean sessions.
 //!
 //! A shard keeps a single *clean-session queue* for all clean sessions of a gateway. The gateway uses this
 //! index to distribute each message from the shard among those sessions.

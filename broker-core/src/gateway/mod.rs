@@ -17,7 +17,7 @@
 //! | `inbound/` | `IntentQueue` | `InboundOrder`, `UnconfirmedRefusals` |
 //! | `outbound/` | `FanOut` | `DeliveryCursors`, `Qos0Backlog`, the three barriers, `SendBuffer` |
 //! | `flow_control/` | `LoadShedder` | `PauseReasons`, `RateLimiter` |
-//! | `stats/` | `Stats`, `SysPublisher`, `PacketTracer`, `Presence` | `ConnCounters` |
+//! | `stats/` | `GatewayStats`, `SysPublisher`, `PacketTracer`, `PresenceTracker` | `ConnCounters` |
 
 pub(crate) mod annotator;
 pub(crate) mod archive;
@@ -183,7 +183,7 @@ impl Gateway {
         }
     }
 
-    /// Borrows the open connection that has exactly this attachment.
+    /// Borrows the open connection that has exactly this fencing token.
     pub(crate) fn client_of(&mut self, session: FencingToken) -> Option<ClientHandle<'_>> {
         let client = self.client(self.conns.of_session(session.session_id)?)?;
         client.conn.connected().is_some_and(|connected| connected.session == session).then_some(client)

@@ -19,7 +19,7 @@ pub struct RaftConfig {
     pub outgoing: Vec<NodeId>,
     /// Members that replicate the log but do not vote.
     pub learners: Vec<NodeId>,
-    /// The epoch of the shard [`Assignment`](crate::membership::ReplicaAssignment) that this configuration
+    /// The epoch of the shard [`ReplicaAssignment`](crate::membership::ReplicaAssignment) that this configuration
     /// implements.
     pub epoch: u64,
 }

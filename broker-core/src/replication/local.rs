@@ -260,14 +260,14 @@ impl<T> LocalGroup<T> {
         self.durability
     }
 
-    /// The operations and tickets of the unapplied proposals, oldest first.
+    /// The operations and commit actions of the unapplied proposals, oldest first.
     pub(crate) fn pending(&self) -> impl DoubleEndedIterator<Item = (Option<&Op>, &T)> + ExactSizeIterator {
         self.queue
             .iter()
             .map(|proposal| (proposal.entry.as_ref().map(|entry| &entry.op), &proposal.on_commit))
     }
 
-    /// Replaces the ticket of the proposal at `place` in [`LocalGroup::pending`].
+    /// Replaces the commit action of the proposal at `place` in [`LocalGroup::pending`].
     pub(crate) fn replace_on_commit(&mut self, place: usize, on_commit: T) {
         self.queue[place].on_commit = on_commit;
     }

@@ -14,7 +14,7 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
 
-/// The result of applying an entry, returned to its proposer. Verdicts are cached for retries, so
+/// The result of applying an entry, returned to its proposer. Results are cached for retries, so
 /// the variant order is part of the on-disk format: add new variants at the end.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ApplyResult {

@@ -154,7 +154,7 @@ impl CleanSessionQueue {
     }
 }
 
-/// The IDs of queued messages that were first tried as unlogged publishes, keyed by gateway and hub
+/// The IDs of queued messages that were first tried as unlogged publishes, keyed by gateway and
 /// queue position. The gateway uses the ID to avoid delivering such a message twice.
 pub(super) type UnloggedIds = SharedMap<(GatewayId, QueuePos), UnloggedPublishId>;
 

@@ -1,7 +1,7 @@
-//! `sometimes` assertions: coverage points (*situations*) that a campaign must reach, because its success
+//! `sometimes` assertions: coverage points that a campaign must reach, because its success
 //! says nothing about a path that no run takes.
 //!
-//! The full campaigns fail if fewer runs than `minimum_runs` reach a situation. Situations are
+//! The full campaigns fail if fewer runs than `minimum_runs` reach a point. Points are
 //! either derived from the history, or are markers and buggify points of the core.
 
 mod cluster;

@@ -281,7 +281,7 @@ impl<N: Net> OperatorClient<N> {
         Err(Failure::run(OUTDATED_CLUSTER))
     }
 
-    /// Polls until a member returns a cluster metadata of at least `version`.
+    /// Polls until a member returns cluster metadata of at least `version`.
     ///
     /// # Errors
     /// If no member returns that version within a minute.
@@ -354,7 +354,7 @@ impl<N: Net> OperatorClient<N> {
         }
     }
 
-    /// Waits without a time limit until a cluster metadata of at least `version` shows that
+    /// Waits without a time limit until cluster metadata of at least `version` shows that
     /// rebalancing has finished. Calls `report` whenever the number of replicas left to move
     /// changes.
     ///

@@ -62,7 +62,7 @@ pub struct CpuModel {
     pub quota: Option<(Duration, Duration)>,
     /// The time from which operations cost CPU time.
     pub charged_from: Instant,
-    /// The measurement window: CPU operations and [`Stats::frames`](crate::RunStats::frames) count only
+    /// The measurement window: CPU operations and [`RunStats::frames`](crate::RunStats::frames) count only
     /// within it.
     pub counted: Range<Instant>,
 }

@@ -141,7 +141,7 @@ impl OwnershipNode {
         self.send(out, gateway.turn());
     }
 
-    /// Calls [`OwnershipNode::report_membership`] if a metadata after `version` has been adopted, and reports
+    /// Calls [`OwnershipNode::report_membership`] if metadata after `version` has been adopted, and reports
     /// a rise of the feature level.
     pub(super) fn report_directory_since(&mut self, version: u64, gateway: &mut Gateway) {
         if self.metadata.version() == version {

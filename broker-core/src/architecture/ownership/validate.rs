@@ -13,7 +13,7 @@ use crate::shard::ShardState;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// Whether a metadata has a valid shard count, assigns only existing groups, and has counters that
+/// Whether the metadata has a valid shard count, assigns only existing groups, and has counters that
 /// cannot overflow.
 pub(super) fn is_valid_metadata(metadata: &ClusterMetadata) -> bool {
     let (shards, _) = metadata.shape();

@@ -282,7 +282,7 @@ impl ClusterMetadata {
         self.assignments.values().map(|assignment| assignment.replicas.len()).sum()
     }
 
-    /// The number of replicas assigned to new nodes since `earlier`, an older metadata of the same
+    /// The number of replicas assigned to new nodes since `earlier`, older metadata of the same
     /// cluster.
     pub fn moved_since(&self, earlier: &ClusterMetadata) -> usize {
         let added = |(group, assignment): (&ShardId, &ReplicaAssignment)| {

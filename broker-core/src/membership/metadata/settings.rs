@@ -7,7 +7,7 @@ use crate::membership::settings::{ChangeId, Settings, SettingsChange, SettingsDe
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// A metadata that holds only the recent changes of its settings. From feature level 4 on, members send
+/// Cluster metadata that holds only the recent changes of its settings. From feature level 4 on, members send
 /// and store this form.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetadataUpdate {

@@ -22,7 +22,7 @@ pub(in crate::shard) struct BacklogLock {
 }
 
 /// The ID of the session state that holds the locked messages of `session` while its client is connected. As
-/// a participant, this *side queue* is sealed, encoded, counted and expired like any other queue.
+/// a session state, this *side queue* is sealed, encoded, counted and expired like any other queue.
 pub(in crate::shard) fn side_queue_of(session: SessionId) -> SessionId {
     SessionId(session.0 | SIDE_QUEUE_BIT)
 }

@@ -134,7 +134,7 @@ pub(super) struct SnapshotExtension {
     /// The disconnect and write times that decide whether a retained publish supersedes a late will message.
     #[serde(skip)]
     pub(super) late_wills: (WillTimes, RetainedWrites),
-    /// The index of the shared subscriptions' queues. The queues themselves are encoded as participants.
+    /// The index of the shared subscriptions' queues. The queues themselves are encoded as sessions.
     #[serde(skip)]
     pub(super) group_queues: GroupQueues,
     /// The sessions whose queues, summed over all shards, have reached their limit.
@@ -167,7 +167,7 @@ pub(super) struct SnapshotExtension {
     /// The members of shared subscriptions that have clean sessions.
     #[serde(skip)]
     pub(super) clean_members: SharedMap<SessionId, ()>,
-    /// The withdrawals of access that affect queued messages. Side queues are encoded as participants.
+    /// The withdrawals of access that affect queued messages. Side queues are encoded as sessions.
     #[serde(skip)]
     pub(super) locks: SharedMap<SessionId, BacklogLock>,
 }

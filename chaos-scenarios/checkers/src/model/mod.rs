@@ -51,7 +51,7 @@ use sim::scenario::Scenario;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// An index into `History::records`, called a *place*. A lower place happened earlier.
+/// An index into `History::records`. A record with a lower index happened earlier.
 pub type RecordIndex = usize;
 
 /// An index into [`Model::lifetimes`].

@@ -62,7 +62,7 @@ pub async fn obtain_node_id(
 async fn attempt(surveyor: &ClusterProber) -> Result<NodeId, RejoinBlocker> {
     let survey = surveyor.survey().await;
     let RejoinPlan::Replace { old, address } = survey.plan(0)? else { return Ok(survey.own) };
-    // A stale metadata could lack an earlier successor, whose ID this node would then reuse. So commit a
+    // Stale metadata could lack an earlier successor, whose ID this node would then reuse. So commit a
     // change without effect, the admission of an existing member, and plan again with at least its version.
     let barrier = MemberChange::Join { node: old, member: Member::plain(old, address) };
     let version = surveyor.commit(&survey, barrier).await?;

@@ -59,7 +59,7 @@ pub(super) enum RejoinBlocker {
 }
 
 impl ClusterSurvey {
-    /// Chooses the next step. A replacement needs a metadata of at least `version_min`.
+    /// Chooses the next step. A replacement needs metadata of at least `version_min`.
     pub(super) fn plan(&self, version_min: u64) -> Result<RejoinPlan, RejoinBlocker> {
         let (predecessor, addresses) = (self.predecessor(), self.member_addresses());
         let own_address = predecessor.and_then(|old| addresses.get(&old)).or(self.listed.get(&self.own));

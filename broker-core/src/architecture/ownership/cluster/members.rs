@@ -67,7 +67,7 @@ impl OwnershipNode {
         changed
     }
 
-    /// Adopts a metadata from a peer or from the local meta replica, if it is newer and
+    /// Adopts metadata from a peer or from the local meta replica, if it is newer and
     /// compatible, and forwards it to all peers. The caller must then call
     /// [`OwnershipNode::report_directory_since`].
     pub(crate) fn on_metadata(&mut self, metadata: ClusterMetadata, turn: &mut LoopTurn, out: &mut Frames) {

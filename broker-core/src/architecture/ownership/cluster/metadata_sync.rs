@@ -1,6 +1,6 @@
 //! Spreads the metadata among the members, without the settings that they already have.
 //!
-//! A member that adopts a metadata sends every peer a [`MetadataUpdate`]. The update includes the latest
+//! A member that adopts new metadata sends every peer a [`MetadataUpdate`]. The update includes the latest
 //! change of the settings if that is small. A receiver that lacks a revision requests the difference from
 //! one peer at a time. That peer sends the whole metadata only if its journal does not reach back so far.
 //!
@@ -28,7 +28,7 @@ pub(crate) struct MetadataSync {
     ahead: BTreeMap<NodeId, u64>,
     /// The peer with the unanswered request, and the version that its answer will at least have.
     requested: Option<(NodeId, u64)>,
-    /// A metadata that waits for this many bytes of disk space.
+    /// Metadata that waits for this many bytes of disk space.
     deferred: Option<(ClusterMetadata, u64)>,
 }
 
@@ -113,7 +113,7 @@ impl OwnershipNode {
         self.request_metadata(out);
     }
 
-    /// Sends a request to a peer with a newer metadata, unless one is unanswered.
+    /// Sends a request to a peer with newer metadata, unless one is unanswered.
     pub(super) fn request_metadata(&mut self, out: &mut Frames) {
         let (MetadataSync { ahead, requested, deferred }, own) =
             (&mut self.metadata_sync, self.metadata.version());

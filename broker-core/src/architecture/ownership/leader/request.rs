@@ -243,7 +243,7 @@ impl ShardLeader {
 
     /// Sends the answer to a gateway's request. If the answer confirms an attach, but the
     /// connection lost its session while the answer was delayed, an `Evicted` frame follows. The
-    /// gateway ignored any earlier `Evicted`, because it did not know the attachment yet.
+    /// gateway ignored any earlier `Evicted`, because it did not know the fencing token yet.
     pub(super) fn push_answer(
         &self,
         gateway: GatewayId,

@@ -38,7 +38,7 @@ pub(crate) struct PendingTakeovers {
     /// The blocked queries, by old connection and querying node.
     waiting: BTreeMap<(FencingToken, NodeId), BlockedQueries>,
     /// The queries that are ready to be answered, each with the querying node and the session's most
-    /// recent attachment when the query arrived.
+    /// recent connection when the query arrived.
     ready: Vec<(NodeId, SessionQuery, Option<FencingToken>)>,
 }
 
@@ -78,7 +78,7 @@ impl PendingTakeovers {
         self.end(.., |blocked| now.saturating_since(blocked.since) >= YIELD_TIMEOUT);
     }
 
-    /// Handles a query for the most recent attachment of a client's session. If the session is
+    /// Handles a query for the most recent connection of a client's session. If the session is
     /// connected through a reachable gateway, that gateway is asked to close the connection, and
     /// the answer waits. No connection is closed if the session belongs to another user.
     pub(crate) fn on_session_query(
@@ -121,7 +121,7 @@ impl PendingTakeovers {
     /// Answers the session queries that are no longer blocked.
     ///
     /// A connection that attached after a query arrived has not been asked to close, so an `Attach`
-    /// would evict it with uncommitted progress. The answer then names the attachment that the query
+    /// would evict it with uncommitted progress. The answer then names the connection that the query
     /// observed: the compare-and-set fails, and the gateway queries again if its client still waits.
     /// The leader must not repeat the query itself, because an abandoned query could then close every
     /// new connection of a client that reconnects quickly.

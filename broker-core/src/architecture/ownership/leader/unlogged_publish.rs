@@ -74,8 +74,8 @@ impl ShardLeader {
             && state.admits(session)
             && self.publisher_fencing.admit(&message.publisher, session, time, TOMBSTONE_TTL);
         let subscribers = state.unlogged_recipients(&message.topic).filter(|_| may)?;
-        // The message bypasses the queue that each gateway has for its clean sessions (the hub
-        // queue). To preserve order, everything in that queue must already have been sent.
+        // The message bypasses the queue that each gateway has for its clean sessions.
+        // To preserve order, everything in that queue must already have been sent.
         let is_next = |gateway: &GatewayId| {
             let next = self.pushes.clean_next(*gateway);
             next.zip(state.clean_queue(*gateway))

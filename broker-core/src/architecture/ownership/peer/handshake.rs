@@ -194,7 +194,7 @@ impl OwnershipNode {
     }
 
     /// Puts a link into service after its handshake. Sends the peer the cluster identity, the
-    /// directory, the clock reports, and an announcement for each group that this node leads.
+    /// metadata, the clock reports, and an announcement for each group that this node leads.
     fn on_handshake_complete(&mut self, peer: NodeId, turn: &mut LoopTurn) {
         self.peers.handshakes.remove(&peer);
         self.peers.up.insert(peer);

@@ -1,6 +1,6 @@
 //! Attaches new connections to their sessions.
 //!
-//! An attach is a compare-and-set. The gateway asks for the session's most recent attachment (its
+//! An attach is a compare-and-set. The gateway asks for the session's latest fencing token (its
 //! session ID and connection epoch), and the shard applies the attach only if that is unchanged.
 //! So a CONNECT that was delayed by a partition cannot take the session from a client that has
 //! since connected elsewhere. If the delayed client is still waiting, the gateway retries.
@@ -60,7 +60,7 @@ impl ShardClient {
         self.request_attach(Box::new(probe), PendingAttach { receipt, claim, attach }, gateway.now());
     }
 
-    /// Starts an attach by asking the shard for the session's most recent attachment.
+    /// Starts an attach by asking the shard for the session's latest fencing token.
     pub(super) fn begin_attach(
         &mut self,
         receipt: Receipt,

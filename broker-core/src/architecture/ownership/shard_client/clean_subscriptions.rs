@@ -1,6 +1,6 @@
-//! Hub subscriptions: the subscriptions that a gateway holds at the shards on behalf of its clean
-//! sessions. Each shard delivers the matching messages through one queue per gateway, the hub
-//! queue, and the gateway fans them out to its clients.
+//! The subscriptions that a gateway holds at the shards on behalf of its clean sessions. Each shard delivers
+//! the matching messages through one queue per gateway, the clean-session queue, and the gateway fans them
+//! out to its clients.
 
 use super::ShardClient;
 use super::multi_shard_ack::AckPartKind;

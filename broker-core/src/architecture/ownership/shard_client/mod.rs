@@ -68,7 +68,7 @@ pub(super) struct ShardClient {
     /// The shards whose leadership is being transferred.
     held_qos0: BTreeMap<ShardId, HeldQos0>,
     pub(super) recorded: RecordedTopics,
-    /// New connections that wait for the shard to report their session's most recent attachment,
+    /// New connections that wait for the shard to report their session's latest fencing token,
     /// which is the precondition of their attach request.
     arriving: BTreeMap<(ByteString, ConnId), PendingAttach>,
     /// The clients among `arriving` that may have a later connection at another node.

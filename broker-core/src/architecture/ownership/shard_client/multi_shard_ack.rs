@@ -123,7 +123,7 @@ impl MultiShardAck {
         self.receipt.conn()
     }
 
-    /// The session attachment of the waiting connection.
+    /// The fencing token of the waiting connection.
     pub(super) fn session(&self) -> FencingToken {
         self.session
     }

@@ -168,7 +168,7 @@ impl ShardClient {
             RequestContext::Attach { receipt, claim, attach } => match verdict {
                 // The attach's precondition failed: another connection attached first, or this
                 // request was the probe that precedes an attach with a will (see `attach`). Retry
-                // with the session's current attachment as the precondition.
+                // with the session's current fencing token as the precondition.
                 ApplyResult::AttachedSince { .. } if gateway.is_attaching(receipt.conn()) => {
                     gateway.conns.set_will_in_doubt(receipt.conn(), false);
                     self.begin_attach(receipt, claim, attach, gateway, out);
