@@ -15,7 +15,7 @@
 //! impl RoutingStrategy for Star {
 //!     fn forwards(&self, hop: &Hop<'_>) -> bool {
 //!         let hub = hop.members().next();
-//!         (hub == Some(hop.node()) || clean_queue == Some(hop.to())) && hop.from() != Some(hop.to())
+//!         (hub == Some(hop.node()) || hub == Some(hop.to())) && hop.from() != Some(hop.to())
 //!     }
 //! }
 //!
