@@ -79,9 +79,6 @@ impl FeatureLevel {
     pub(crate) const DISK_BUDGET: FeatureLevel = FeatureLevel::FOURTH;
     /// The retained messages of a subscription may exceed the limits of a session's queue.
     pub(crate) const PACED_RETAINED: FeatureLevel = FeatureLevel::FOURTH;
-    /// Members run the bridges and use the alert destinations in the replicated settings.
-    #[doc(hidden)]
-    pub const REPLICATED_BRIDGES: FeatureLevel = FeatureLevel::FOURTH;
     /// Members send and store only the changes of the settings, which may exceed 4 MiB.
     pub(crate) const SETTINGS_DELTAS: FeatureLevel = FeatureLevel::FOURTH;
 
@@ -115,9 +112,6 @@ impl FeatureLevel {
     /// Members keep copies of the archive.
     #[doc(hidden)]
     pub const ARCHIVE: FeatureLevel = FeatureLevel::SIXTH;
-    /// A rule for silent topics can exclude topics.
-    #[doc(hidden)]
-    pub const WATCH_EXCLUSIONS: FeatureLevel = FeatureLevel::SIXTH;
     /// Withdrawing a read permission locks the queued messages instead of dropping them.
     pub(crate) const LOCKED_QUEUES: FeatureLevel = FeatureLevel::SEVENTH;
 
