@@ -135,7 +135,7 @@ fn blackout() -> SimCase {
     SimCase::of(file.into_family(), seed, SeededBug::EarlyAcknowledgement)
 }
 
-const BLACKOUT_AT: Instant = Instant::from_nanos(1_410_252_750);
+const BLACKOUT_AT: Instant = Instant::from_nanos(2_410_252_750);
 
 #[test]
 fn a_message_that_a_power_loss_erased_is_in_no_queue() {
