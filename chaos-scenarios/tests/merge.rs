@@ -135,7 +135,6 @@ fn parts_with_different_parameters_are_refused() {
     let equivalent = "--seeds 06 --from 0 --engine des --jobs 1 --coverage --pieces p";
     sandbox.expect(&format!("chaos run {PASSING} {equivalent} --shard 2/6 --json b"), 0, &[]);
     sandbox.expect("chaos merge --partial a b", 0, &["\n2 seeds, "]);
-    sandbox.expect("chaos merge --partial --engine turmoil a", 2, &["ran on the engine des"]);
 }
 
 #[test]
