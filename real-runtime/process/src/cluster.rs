@@ -4,6 +4,7 @@ use crate::loopback::free_address;
 use crate::node::{LOG_FILE, Node, StartupStage};
 use crate::process::{failed, succeed};
 use crate::serve::{cluster_table, node_config, serve};
+use std::io::Read as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::{Deref, DerefMut};
 use std::path::{self, Path, PathBuf};
@@ -52,7 +53,14 @@ impl Cluster {
 
     /// Reads a text file in the cluster's directory.
     pub fn read(&self, name: &str) -> io::Result<String> {
-        fs::read_to_string(self.path(name)).map_err(|error| failed(&format!("read {name}"), error))
+        const BYTES_MAX: u64 = 256 << 20;
+        let mut text = String::new();
+        match fs::File::open(self.path(name)).and_then(|file| file.take(BYTES_MAX).read_to_string(&mut text))
+        {
+            Ok(bytes) if (bytes as u64) < BYTES_MAX => Ok(text),
+            Ok(_) => Err(failed(&format!("read {name}"), io::Error::from(io::ErrorKind::FileTooLarge))),
+            Err(error) => Err(failed(&format!("read {name}"), error)),
+        }
     }
 
     /// Writes a text file in the cluster's directory.

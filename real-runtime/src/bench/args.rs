@@ -1,6 +1,5 @@
 //! The command line of `bench`.
 
-use crate::experiments::Options;
 use clap::builder::RangedI64ValueParser;
 use clap::{ArgAction, Parser, ValueEnum, value_parser};
 use std::path::PathBuf;
@@ -144,6 +143,28 @@ pub(crate) enum YearLength {
 
 fn at_least(min: i64) -> RangedI64ValueParser<u32> {
     value_parser!(u32).range(min..)
+}
+
+/// The command-line options that all experiments share.
+#[derive(Clone, Debug)]
+pub(crate) struct Options {
+    /// The number of rounds. Each round runs every workload on every broker.
+    pub(crate) rounds: usize,
+    /// The number of deliveries per workload and round.
+    pub(crate) deliveries: u64,
+    /// The number of idle connections.
+    pub(crate) idle: usize,
+    /// The time that a new cluster gets to balance its shard leaders.
+    pub(crate) settle: Duration,
+    /// Measure only the brokers, architectures or scenarios whose name contains this string.
+    pub(crate) only: Option<String>,
+}
+
+impl Options {
+    /// Whether `--only` selects `name`.
+    pub(crate) fn selects(&self, name: &str) -> bool {
+        self.only.as_deref().is_none_or(|only| name.contains(only))
+    }
 }
 
 impl Args {

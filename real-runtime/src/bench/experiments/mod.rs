@@ -21,7 +21,7 @@ mod strace;
 mod timed;
 mod year;
 
-use crate::args::{Args, YearLength};
+use crate::args::{Args, Options, YearLength};
 use quorate_common::error::Failure;
 use quorate_common::secret::new_secret;
 use quorate_loadgen::progress::ProgressDisplay;
@@ -34,28 +34,6 @@ use std::time::Duration;
 
 /// The number of bytes in a mebibyte.
 const MIB: f64 = 1_048_576.0;
-
-/// The command-line options that all experiments share.
-#[derive(Clone, Debug)]
-pub(crate) struct Options {
-    /// The number of rounds. Each round runs every workload on every broker.
-    pub(crate) rounds: usize,
-    /// The number of deliveries per workload and round.
-    pub(crate) deliveries: u64,
-    /// The number of idle connections.
-    pub(crate) idle: usize,
-    /// The time that a new cluster gets to balance its shard leaders.
-    pub(crate) settle: Duration,
-    /// Measure only the brokers, architectures or scenarios whose name contains this string.
-    pub(crate) only: Option<String>,
-}
-
-impl Options {
-    /// Whether `--only` selects `name`.
-    fn selects(&self, name: &str) -> bool {
-        self.only.as_deref().is_none_or(|only| name.contains(only))
-    }
-}
 
 /// Runs the experiment that `args` selects, and prints its results.
 ///

@@ -78,7 +78,7 @@ impl DeployedCluster {
             }
         }
         // An outdated release may be unable to list its members.
-        outdated::check(&mut cluster)?;
+        outdated::check(&mut cluster.hosts, &cluster.lab.folder)?;
         Err(Failure::run(match errors.is_empty() {
             true => "the cluster has no other host; deploy a new one, and restore a backup (docs/guide/recovery.md)".to_owned(),
             false => format!("no host can list the members:\n  {}", errors.join("\n  ")),

@@ -58,7 +58,7 @@ pub(in crate::commands) fn add(AddOptions { existing, host, binaries }: &AddOpti
     check_joinable(&cluster)?;
     let mut host = connect(&mut cluster, &target)?;
     cluster.lock_all(Some(&host.address))?;
-    outdated::check(&mut cluster)?;
+    outdated::check(&mut cluster.hosts, &cluster.lab.folder)?;
     let member =
         cluster.members.iter().find(|member| member.address == host.address).map(|member| member.node);
     match (host.has_node_of(&cluster.lab)?, member) {
@@ -127,7 +127,7 @@ pub(in crate::commands) fn replace(options: &ReplaceOptions) -> Result<(), Failu
     let mut host = connect(&mut cluster, &target)?;
     cluster.members.retain(|member| member.address != address && member.address != host.address);
     cluster.lock_all(None)?;
-    outdated::check(&mut cluster)?;
+    outdated::check(&mut cluster.hosts, &cluster.lab.folder)?;
     let has_node = host.has_node_of(&cluster.lab)?;
     let is_replaced = !cluster::has_member(&mut cluster.hosts[0], node)?;
     let is_in_place =

@@ -57,7 +57,7 @@ pub(in crate::commands) fn upgrade(
     let mut programs = ClusterBinaries::new(&binaries.binary)?;
     let (mut cluster, members) = open(existing)?;
     if cluster.members.len() > 1 {
-        super::outdated::check(&mut cluster)?;
+        super::outdated::check(&mut cluster.hosts, &cluster.lab.folder)?;
     }
     let (mut outdated, mut rows) = (Vec::new(), Vec::new());
     for member in members {
