@@ -144,7 +144,8 @@ fn handles_signals(child: &Child) -> bool {
 fn the_state_of_a_node_and_its_events_are_printed_in_words() {
     let (status, text, _) = end(start(&["replay", "qos2-replay", "5", "--until", "0.006", "--dump", "1"]));
     assert_eq!(status, Some(0), "{text}");
-    for expected in ["node 1 reports Connected: conn 1, client_id \"publisher\"", "shard 0:\n", " epoch: 1\n"]
+    for expected in
+        ["node 1 reports Connected: conn 1, client_id \"publisher\"", "shard 0:\n", " session_id: 1\n"]
     {
         assert!(text.contains(expected), "{expected:?} is not in:\n{text}");
     }

@@ -77,7 +77,7 @@ pub enum EngineCommand {
         in_order: bool,
     },
     /// A fault begins. [`ScenarioDriver::client_faults`], [`ScenarioDriver::link_faults`] and
-    /// [`ScenarioDriver::faults`] describe its lasting effects. The engine must inject its other
+    /// [`ScenarioDriver::node_faults`] describe its lasting effects. The engine must inject its other
     /// effects.
     Begin(FaultKind),
     /// A fault ends. The engine restarts a node that the fault had brought down.

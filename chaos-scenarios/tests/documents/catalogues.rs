@@ -79,7 +79,7 @@ fn every_topic_fits_a_terminal_and_selects_by_name() {
     for (topic, name, start) in [
         ("scenarios", "torn", "torn-tail (ours)\n    a torn last write"),
         ("invariants", "1", "1 NoAcknowledgedLoss (MQTT-"),
-        ("exemptions", "ackowned", "1 NoAcknowledgedLoss\n    - "),
+        ("exemptions", "noacknowledgedloss", "1 NoAcknowledgedLoss\n    - "),
         ("faults", "low bandwidth", "peer-bandwidth (in reports: low bandwidth between nodes)\n    the link"),
         ("markers", "early-snapshot", "buggify  early-snapshot\n"),
         ("seeded-bugs", "01-ack", "01-acknowledge-before-the-disk\n"),

@@ -106,7 +106,7 @@ mod tests {
             .map(|(bug, search)| Measurement { bug, search, judged: None, is_required: false })
             .collect();
 
-        let expected = "| a | 7 | 1.5 | swarm 6 | Order: 2 before 1 |\n\
+        let expected = "| a | 7 | 1.5 | swarm 6 | PublishOrder: 2 before 1 |\n\
                         | b | not in 7 | 1.5 |  |  |\n\
                         | c |  |  |  | **does not apply** |\n\n\
                         1 caught, 1 not caught, 1 do not apply or compile.\n\n    \
