@@ -105,7 +105,7 @@ impl TrialResult {
     /// 3. other violations, in the order in which the history proves them;
     /// 4. missing or duplicated messages, which many faults cause, by the invariant's number;
     /// 5. a run that did not converge.
-    pub(crate) fn causes(&self) -> Vec<FailureCause> {
+    pub fn causes(&self) -> Vec<FailureCause> {
         let cause = |violated: Option<&ViolatedInvariant>| match violated {
             Some(ViolatedInvariant { number, violation, .. }) => {
                 // Violations of internal state end with run-specific values after a semicolon. Drop those.
