@@ -47,4 +47,6 @@ pub enum StateInvariant {
     ReplicasCatchUp,
     /// Once all faults have ended, the cluster completes its outstanding work and releases unused state.
     NoLeak,
+    /// A shard logs no request before it has reached the oldest feature level that serves clients.
+    LevelBeforeRequests,
 }

@@ -3,11 +3,12 @@
 
 use super::difference::FirstDifference;
 use crate::history::{StateInvariant, StateViolation};
+use broker_core::FeatureLevel;
 use broker_core::ids::{LogIndex, ShardId};
 use broker_core::internal::inspect::{self, StateView};
 use broker_core::internal::markers::{self, BuggifyPoint, Marker, SimulationHooks};
 use broker_core::internal::replication::local;
-use broker_core::internal::shard::ShardState;
+use broker_core::internal::shard::{Op, ShardState};
 use broker_core::membership::{ClusterMetadata, META, ShardMap};
 use bytes::Bytes;
 use sans_io_sim::panics;
@@ -128,6 +129,11 @@ impl ReferenceReplay {
         let (from, mut state) = earlier.unwrap_or(&self.initial).clone();
         let commands = self.commands[self.count_upto(from)..self.count_upto(index)].iter().flatten();
         let name = &self.name;
+        if let Some(command) = request_below_oldest_level(&state, commands.clone()) {
+            let (oldest, operation) = (FeatureLevel::OLDEST_SERVED, operation_name(command));
+            let message = format!("{name} serves below feature level {oldest}; it has logged {operation}");
+            return Err(StateViolation::new(StateInvariant::LevelBeforeRequests, message));
+        }
         panics::guarded(|| state.replay(commands)).and_then(|result| result).map_err(|error| {
             let message = format!("the log of {name} cannot be replayed up to index {index}; {error}");
             StateViolation::new(StateInvariant::ReplicasAgree, message)
@@ -213,6 +219,28 @@ impl ReferenceReplay {
 pub(super) fn operation_name(command: &[u8]) -> String {
     let text = local::decode_entry(command).map_or_else(|_| String::new(), |entry| format!("{:?}", entry.op));
     text.chars().take_while(char::is_ascii_alphanumeric).collect()
+}
+
+/// The first request among the `commands` that follow `state`, if it precedes the shard's rise to
+/// [`FeatureLevel::OLDEST_SERVED`].
+fn request_below_oldest_level<'a>(
+    state: &MachineState,
+    commands: impl Iterator<Item = &'a Bytes>,
+) -> Option<&'a Bytes> {
+    let MachineState::Shard(state) = state else { return None };
+    let mut level = state.level();
+    for command in commands {
+        if level >= FeatureLevel::OLDEST_SERVED {
+            break;
+        }
+        match local::decode_entry(command).ok()?.op {
+            Op::Level(raised) => level = raised,
+            // A federated node configures its queues before the rise. No client requests a `Backlog` entry.
+            Op::Boot(_) | Op::Lead(_) | Op::Backlog(_) => {}
+            _ => return Some(command),
+        }
+    }
+    None
 }
 
 /// The assertion of [`ShardState::check`] that `state` fails.

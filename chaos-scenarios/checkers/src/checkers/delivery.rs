@@ -51,7 +51,7 @@ pub(super) const NO_ACKNOWLEDGED_LOSS: Checker = Checker {
 ///   the clock error early. `SessionEnded` may be recorded 1 s plus the clock error before a session expiry.
 /// - For expired messages on disk, the broker records only their number. That record excuses each message of
 ///   that queue that may have expired by then.
-/// - An expired message counts towards `QueueFull`, except in a simulation at feature level 4 in which no
+/// - An expired message counts towards `QueueFull`, except in a simulation in which no
 ///   fault occurred and its client was offline, from 2 s before it was sent until 2 s after its expiry.
 /// - In the simulator, a message does not count if a durable session has drained its queue without receiving it.
 /// - `QueueFull` and `SlowConsumer` count a message until its client has acknowledged it, it was dropped, or
@@ -63,9 +63,6 @@ pub(super) const NO_ACKNOWLEDGED_LOSS: Checker = Checker {
 /// - A shared subscription's queue counts a message until a member has acknowledged it. For a member, a
 ///   shared message also counts in its later sessions. A group may end unless one session surely stayed a
 ///   member.
-/// - Below feature level 4, all clean sessions of a gateway share one limit, against which all sent and all
-///   requested retained messages count. A shard is assumed to have reached its cluster's feature level after
-///   2 s without a fault.
 /// - `SlowConsumer` is valid only with a backlog of a quarter of `outbox_bytes_max`, and with a message or a
 ///   matching subscription that may have had QoS 0.
 /// - A report that a message was locked counts as `NotAuthorized`. `BacklogSurvivesRevocation` (checker 100)
@@ -77,8 +74,8 @@ pub(super) const NO_ACKNOWLEDGED_LOSS: Checker = Checker {
 /// - For a shared subscription, a drop reason recorded for any member is accepted, with two limits.
 ///   `SessionEnded` is accepted only for a QoS 2 message in a group with a QoS 2 member. If some member is
 ///   always authorized, `NotAuthorized` is accepted only for such a message at a client that connected more
-///   than once, or at a node below feature level 3. For messages on disk the broker records only the number
-///   of drops, so a count for `SessionEnded` excuses that many such QoS 2 messages.
+///   than once. For messages on disk the broker records only the number of drops, so a count for
+///   `SessionEnded` excuses that many such QoS 2 messages.
 pub(super) const NO_SILENT_DROP: Checker = Checker {
     number: 2,
     name: "NoSilentDrop",

@@ -9,7 +9,6 @@
 use super::{Checker, Verdict, Violation};
 use crate::checkers::cases::is_judged;
 use crate::model::{FaultWindow, Model, RecordIndex};
-use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::membership::META;
@@ -25,10 +24,6 @@ use std::collections::{BTreeMap, BTreeSet};
 /// - While a node reports a problem, because a link whose handshake was refused is up but unused. The checker
 ///   then only requires that a refused node reports its problem and is not ready, and that a report of a
 ///   stalled disk or slow links ends with its cause: within 4 s, or 14 s for links.
-/// - A partial partition below feature level 3, where nodes infer leaders from their own links.
-/// - Below feature level 3, a restarted node outside a Raft group may count the destination of a replica move
-///   as a voter, because no frame of those levels lists the current voters. It then judges the quorum of the
-///   group's last leader by the voters that it counts. A new node may only report no leader for that reason.
 pub(super) const HEALTH_ACCURATE: Checker = Checker {
     number: 48,
     name: "HealthAccurate",
@@ -178,11 +173,6 @@ struct ActualClusterState<'a> {
     /// The latest term of each Raft group, and the leader elected in it (`None` once that node has gone
     /// down).
     elected: BTreeMap<ShardId, (u64, Option<NodeId>)>,
-    levels: BTreeMap<NodeId, FeatureLevel>,
-    /// The nodes that have been down.
-    restarted: BTreeSet<NodeId>,
-    /// The nodes that were not members from the start.
-    joined: BTreeSet<NodeId>,
     /// The latest health report of each running node.
     reports: BTreeMap<NodeId, &'a Health>,
 }
@@ -191,7 +181,6 @@ impl<'a> ActualClusterState<'a> {
     fn apply(&mut self, kind: &'a EventKind) -> HealthChange {
         match kind {
             EventKind::Health(health) => {
-                self.joined.extend((!health.is_member()).then_some(health.node));
                 self.reports.insert(health.node, health);
                 return HealthChange::Report;
             }
@@ -199,7 +188,6 @@ impl<'a> ActualClusterState<'a> {
             EventKind::PeerDown { node, peer } => drop(self.link_ends.remove(&(*node, *peer))),
             EventKind::NodeDown { node, .. } => {
                 self.reports.remove(node);
-                self.restarted.insert(*node);
                 self.link_ends.retain(|(end, _)| end != node);
                 self.elected
                     .values_mut()
@@ -209,8 +197,10 @@ impl<'a> ActualClusterState<'a> {
                 let latest = self.elected.entry(*shard).or_default();
                 *latest = (*latest).max((*term, Some(*node)));
             }
-            EventKind::Cluster { node, level, .. } => drop(self.levels.insert(*node, *level)),
-            EventKind::NodeUp { .. } | EventKind::FaultStarted { .. } | EventKind::FaultEnded { .. } => {}
+            EventKind::Cluster { .. }
+            | EventKind::NodeUp { .. }
+            | EventKind::FaultStarted { .. }
+            | EventKind::FaultEnded { .. } => {}
             _ => return HealthChange::Nothing,
         }
         HealthChange::World
@@ -223,15 +213,7 @@ impl<'a> ActualClusterState<'a> {
         {
             return None;
         }
-        let is_transitive = self.link_ends.iter().all(|&(one, via)| {
-            let mut onward = self.link_ends.iter().filter(|(from, _)| *from == via);
-            onward.all(|&(_, other)| self.is_linked(one, other))
-        });
-        let is_judged = |report: &&&Health| {
-            report.is_member()
-                && (is_transitive || self.levels.get(&report.node) > Some(&FeatureLevel::OWNED_SESSIONS))
-        };
-        let mut reports = self.reports.values().filter(is_judged);
+        let mut reports = self.reports.values().filter(|report| report.is_member());
         reports.find_map(|report| Some(format!("node {} reported {}", report.node, self.error_in(report)?)))
     }
 
@@ -246,7 +228,7 @@ impl<'a> ActualClusterState<'a> {
         for group in &report.groups {
             let led = self.leader_of(group.group).filter(|(leader, _)| self.is_linked(node, *leader));
             let leader = led.map(|(leader, _)| leader);
-            if group.leader != leader && !self.miscounts_quorum(node, group) {
+            if group.leader != leader {
                 let name = |leader: Option<NodeId>| {
                     leader.map_or_else(|| "nobody".to_owned(), |node| format!("node {node}"))
                 };
@@ -258,8 +240,7 @@ impl<'a> ActualClusterState<'a> {
                 ));
             }
             leaderless += usize::from(group.leader.is_none() && group.group != META);
-            let (center, actual) = led.unwrap_or((node, group));
-            let group = if self.cannot_know_voters(node, actual) { group } else { actual };
+            let (center, group) = led.unwrap_or((node, group));
             configured = configured.min(survived_failures(group, |_| true));
             // The state monitor compares `incomplete_copies` with the files on disk.
             let works = |voter| self.is_linked(center, voter) && !report.incomplete_copies.contains(&voter);
@@ -276,39 +257,6 @@ impl<'a> ActualClusterState<'a> {
         (reported != Some((configured, now))).then(|| {
             format!("a tolerance of {reported:?}, but it was {configured} as configured and {now} now")
         })
-    }
-
-    /// Whether `node` may not know the current voters of `group`. It then reports the replicas that the
-    /// cluster directory assigns, which change at the start of a replica move.
-    fn cannot_know_voters(&self, node: NodeId, group: &GroupHealth) -> bool {
-        self.restarted.contains(&node) && self.is_told_no_voters(node, group)
-    }
-
-    /// Whether `node` is outside `group`, at a feature level whose frames do not list the voters.
-    fn is_told_no_voters(&self, node: NodeId, group: &GroupHealth) -> bool {
-        self.levels.get(&node).is_some_and(|level| *level <= FeatureLevel::OWNED_SESSIONS)
-            && !group.voters.contains(&node)
-            && !group.outgoing.contains(&node)
-    }
-
-    /// Whether `node` misjudges the quorum of the latest election's winner, because it cannot know the current
-    /// voters. Its report must be right for the voters that it assumes.
-    fn miscounts_quorum(&self, node: NodeId, reported: &GroupHealth) -> bool {
-        let Some(&(_, Some(winner))) = self.elected.get(&reported.group) else { return false };
-        let Some(report) = self.reports.get(&winner) else { return false };
-        let Some(actual) = report.groups.iter().find(|own| own.group == reported.group) else { return false };
-        let has_quorum = |group| has_majority(group, |voter| self.is_linked(node, voter));
-        let is_consistent = match reported.leader {
-            Some(leader) => leader == winner && has_quorum(reported) && !has_quorum(actual),
-            // The node's own replica is still empty, and has no vote.
-            None => !has_majority(reported, |voter| voter != node && self.is_linked(node, voter)),
-        };
-        // A new member may fail to see a quorum, but must not report one that does not exist.
-        let is_cautious =
-            reported.leader.is_none() && self.joined.contains(&node) && self.is_told_no_voters(node, actual);
-        is_consistent
-            && self.is_linked(node, winner)
-            && (is_cautious || self.cannot_know_voters(node, actual))
     }
 
     /// The leader of a Raft group, if it reaches a quorum, and the group's health as that leader reports it.

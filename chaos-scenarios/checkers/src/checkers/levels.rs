@@ -6,9 +6,9 @@ use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
-use sim::history::{DownReason, EventKind};
+use sim::history::{DownReason, EventKind, StateInvariant};
 use sim::scenario::FaultKind;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Exemptions:
 /// - A member that joined or left while the feature level rose. The first level that a node reports.
@@ -19,16 +19,21 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) const FEATURE_LEVEL_SUPPORTED: Checker = Checker {
     number: 42,
     name: "FeatureLevelSupported",
-    statement: "a cluster uses a feature level only if every member supports it, and no member returns to a \
-                lower level",
+    statement: "no member or shard serves a client below feature level 6, a cluster uses a higher level only \
+                if every member supports it, and no member returns to a lower level",
     clause: "ours",
-    check: |model| Verdict::first(too_early(model).or_else(|| falls_back(model))),
+    check: |model| {
+        Verdict::first(
+            serves_below_oldest(model)
+                .or_else(|| shard_below_oldest(model))
+                .or_else(|| too_early(model))
+                .or_else(|| falls_back(model)),
+        )
+    },
 };
 
 /// Exemptions:
 /// - Frames that a node does not report as unreadable: the checker reads the broker's events.
-/// - One frame for each handshake that a member rejects because its peer's version supports only feature
-///   level 1. That version cannot decode the rejection.
 pub(super) const PEER_FRAMES_VALID: Checker = Checker {
     number: 44,
     name: "PeerFramesValid",
@@ -46,8 +51,37 @@ struct MemberReport<'a> {
     members: &'a [NodeId],
 }
 
+/// A member that accepts a client below [`FeatureLevel::OLDEST_SERVED`].
+fn serves_below_oldest(model: &Model<'_>) -> Option<Violation> {
+    let reports: Vec<MemberReport<'_>> = accounts(model).collect();
+    model.conns.values().find_map(|conn| {
+        let (accepted, node) = (conn.accepted()?, conn.node);
+        // A CONNACK can arrive after the next process of its node has reported a level.
+        let exit = model.faults.downs.iter().find(|down| down.node == node && down.index > conn.opened);
+        let until = exit.map_or(accepted, |down| down.index.min(accepted));
+        let report = reports.iter().rfind(|report| report.node == node && report.index < until)?;
+        model.cases.judged("accepted connections");
+        (report.level < FeatureLevel::OLDEST_SERVED).then(|| {
+            let what = format!("node {node} accepted {} at feature level {}", conn.client, report.level);
+            Violation::at(model, accepted, what).after([report.index])
+        })
+    })
+}
+
+/// A shard that has logged a request below [`FeatureLevel::OLDEST_SERVED`], as the simulator's state monitor
+/// reports it.
+fn shard_below_oldest(model: &Model<'_>) -> Option<Violation> {
+    model.history.records.iter().enumerate().find_map(|(index, record)| match &record.kind {
+        EventKind::StateViolation(found) if found.invariant == StateInvariant::LevelBeforeRequests => {
+            Some(Violation::at(model, index, found.message.clone()))
+        }
+        _ => None,
+    })
+}
+
 /// A member that uses a feature level which another member does not support. Members that joined while the
-/// level rose are ignored.
+/// level rose are ignored. Every member supports [`FeatureLevel::OLDEST_SERVED`], so a majority may commit that
+/// level.
 fn too_early(model: &Model<'_>) -> Option<Violation> {
     let mut known: BTreeMap<NodeId, MemberReport<'_>> = BTreeMap::new();
     for account in accounts(model) {
@@ -123,8 +157,8 @@ fn has_lost_its_disk(model: &Model<'_>, node: NodeId) -> bool {
 }
 
 /// Finds a member that does not use the newest feature level at the end of the run, when all members run the
-/// newest version. The level rises only while all members are linked, so with an absent member the expected
-/// level is the highest that any member has reported.
+/// newest version. Above [`FeatureLevel::OLDEST_SERVED`], the level rises only while all members are linked.
+/// With an absent member, the expected level is therefore that one, or the highest that any member has reported.
 pub(super) fn left_behind(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
     let last: BTreeMap<NodeId, MemberReport<'_>> =
         accounts(model).map(|account| (account.node, account)).collect();
@@ -135,6 +169,9 @@ pub(super) fn left_behind(model: &Model<'_>, end: RecordIndex) -> Option<Violati
     last.values().filter(is_up).find_map(|account| {
         let (node, level) = (account.node, account.level);
         let (expected, reason) = match account.members.iter().any(|member| stays_absent(model, *member)) {
+            true if highest < FeatureLevel::OLDEST_SERVED => {
+                (FeatureLevel::OLDEST_SERVED, "a majority could commit")
+            }
             true => (highest, "the cluster had reached"),
             false => (FeatureLevel::NEWEST, "all members could use"),
         };
@@ -155,25 +192,12 @@ fn stays_absent(model: &Model<'_>, member: NodeId) -> bool {
 }
 
 fn not_understood(model: &Model<'_>) -> Option<Violation> {
-    // Handshake rejections in flight to builds of feature level 1, which cannot decode them, by sender and
-    // receiver.
-    let mut rejections: BTreeSet<(NodeId, NodeId)> = BTreeSet::new();
     model.history.records.iter().enumerate().find_map(|(index, record)| match &record.kind {
-        EventKind::Broker {
-            node,
-            event: Event::PeerProgramTooOld { peer, newest: FeatureLevel::FIRST, .. },
-        } => {
-            rejections.insert((*node, *peer));
-            None
-        }
         EventKind::PeerUp { .. } => {
             model.cases.judged("links");
             None
         }
         EventKind::Broker { node, event: Event::PeerFrameRefused { peer } } => {
-            if rejections.remove(&(*peer, *node)) {
-                return None;
-            }
             let context = rejection_context(model, *node, *peer, index);
             let what =
                 format!("node {node} rejected a frame from node {peer} as malformed or invalid{context}");

@@ -40,8 +40,8 @@ pub(super) const KEEP_ALIVE: Checker = Checker {
 ///   never end.
 /// - Leader placement, unless the scenario waits for the preferred leaders. The feature level of a node that
 ///   is down.
-/// - A feature level that no member has reached, if a member has failed permanently and is not removed: the
-///   level rises only while all members are linked.
+/// - A feature level above 6 that no member has reached, if a member has failed permanently and is not removed:
+///   such a level needs links to all members.
 pub(super) const CONVERGES_CHECKER: Checker = Checker {
     number: CONVERGES,
     name: "Converges",

@@ -2,8 +2,8 @@
 
 use super::cases::is_judged;
 use super::{Checker, Violation, if_durable};
-use crate::model::expected_deliveries::{is_allowed, level_at};
-use crate::model::{DeliveryStatus, ExpectedDelivery, Model, Publication, SessionLifetime};
+use crate::model::expected_deliveries::is_allowed;
+use crate::model::{DeliveryStatus, ExpectedDelivery, Model, Publication, RecordIndex, SessionLifetime};
 use broker_core::FeatureLevel;
 use broker_core::auth::Action;
 use broker_core::event::{DropReason, Event};
@@ -100,4 +100,11 @@ fn may_be_resent(model: &Model<'_>, lifetime: &SessionLifetime<'_>, message: &Pu
         !model.scenario.faults.is_empty() || conn.closed.is_none_or(|(_, at, _)| sent_at <= at + CLOSE_DELAY)
     });
     may_be_open.count() > 1
+}
+
+/// The feature level of the node that recorded the event at `index`. A member uses the level that it last
+/// reported. Any other node uses its build's level.
+fn level_at(model: &Model<'_>, index: RecordIndex) -> FeatureLevel {
+    let EventKind::Broker { node, .. } = model.record(index).kind else { return FeatureLevel::NEWEST };
+    model.reported_level(node, index).unwrap_or_else(|| model.faults.program(node, model.at(index)))
 }

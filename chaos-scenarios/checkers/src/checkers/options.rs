@@ -16,8 +16,8 @@ use sim::scenario::BrokerOption;
 /// - A subscription whose filter was allowed at some time between its CONNECT and its SUBACK.
 /// - An upgraded message that nobody received, may have expired or has a recorded drop reason, and a session
 ///   that is not connected and idle at the end.
-/// - `backlog.when_full` is judged only for acknowledged messages that were sent once, without RETAIN and at
-///   feature level 4, and for durable sessions without a shared or QoS 0 subscription. If the broker
+/// - `backlog.when_full` is judged only for acknowledged messages that were sent once, without RETAIN,
+///   and for durable sessions without a shared or QoS 0 subscription. If the broker
 ///   reports only a count, the message must not be able to expire.
 /// - `refuse` lets a queue drop if its session may not read one of its topics, because a locked queue refuses nothing.
 /// - `drop_oldest` may drop the newest message if the client may be connected or has a QoS 2 subscription, or
@@ -108,7 +108,7 @@ fn first_delivery(model: &Model<'_>, message: &Publication<'_>) -> Option<Record
 fn wrong_overflow(model: &Model<'_>) -> Option<Violation> {
     let [refuses, drops_oldest] =
         [BrokerOption::RefuseWhenFull, BrokerOption::DropOldest].map(|it| model.scenario.has_option(it));
-    let level = FeatureLevel::new(4);
+    let level = FeatureLevel::OLDEST_SERVED;
     let proposed_at = model.level_reached_at(level).or_else(|| model.supported_from(level))? + POLICY_DELAY;
     model.drops.iter().find_map(|(&(client_id, tag), drops)| {
         let &(index, DropReason::QueueFull) = drops.first()? else { return None };

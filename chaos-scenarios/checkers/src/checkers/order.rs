@@ -33,8 +33,6 @@ use std::ops::Range;
 ///   position, ahead of the locked ones.
 /// - Below feature level 7, a resent message that a full queue may have refused.
 /// - With `"drop_oldest"`, a resent QoS 1 message whose first copy a full queue may have dropped.
-/// - Below feature level 3, a QoS 0 publish without RETAIN whose shard leader was re-elected before the
-///   delivery. The frames of those levels carry no Raft term, which is a documented limitation.
 pub(super) const PUBLISH_ORDER: Checker = Checker {
     number: 15,
     name: "PublishOrder",
@@ -103,8 +101,6 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                             => "the bridge or the other site may have rejected the message",
                         model.was_withheld(lifetime, message.tag, 0..other.index) && may_count_as_sent(model, lifetime, other)
                             => "a possibly sent message precedes the locked ones",
-                        may_be_stale_qos0(model, message, other, delivery)
-                            => "feature levels below 3 may reorder QoS 0",
                         bridges.is_some_and(|it| {
                             it.was_refused(it.site(message.tag.publisher), message.first().index..other.index)
                         })
@@ -188,22 +184,6 @@ fn was_subscribed(
     let received = model.deliveries_of(lifetime.no).iter().take_while(|it| it.index < overtaking.index);
     model.subs_of(lifetime.no).iter().any(is_earlier)
         || (!message.retain && received.filter_map(|it| model.published.get(&it.tag?)).any(is_predecessor))
-}
-
-/// Whether the QoS 0 `message` may have been delayed on its way to a leader, and accepted after that leader's
-/// reelection. `overtaking` is the delivery of the later message that arrived first.
-fn may_be_stale_qos0(
-    model: &Model<'_>,
-    message: &Publication<'_>,
-    overtaking: &Delivery<'_>,
-    delivery: &Delivery<'_>,
-) -> bool {
-    let Architecture::Ownership { .. } = model.scenario.architecture else { return false };
-    let (sent, shard) = (message.first(), model.scenario.placement().topic_shard(&message.topic));
-    let gateway = model.conns[&sent.conn].node;
-    message.qos == QoS::AtMostOnce
-        && !message.retain
-        && model.may_arrive_in_later_term(gateway, shard, sent.index..overtaking.index, delivery.index)
 }
 
 /// Whether the broker could know that `message` came before `later`. If they came on two

@@ -4,7 +4,6 @@ use super::{Checker, NOT_AT_REST, Violation, if_durable};
 use crate::checkers::cases::is_judged;
 use crate::model::bridges::BridgeHistory;
 use crate::model::{Delivery, Model, Publication, RecordIndex, SessionLifetime, SubscribedFilter};
-use broker_core::FeatureLevel;
 use broker_core::ids::ConnId;
 use sim::history::{EventKind, MessageId, Packet, QoS};
 use std::collections::BTreeMap;
@@ -13,8 +12,6 @@ use std::collections::BTreeMap;
 /// - Runs that may lose acknowledged data, such as a crash with `async` durability.
 /// - A message that its publisher sent in more than one session, or repeated after a connection that was not
 ///   accepted: packet identifiers end with their session.
-/// - A retransmission that a member refuses at feature level 1, whose log cannot query a packet identifier
-///   without releasing it.
 /// - A message that is delivered with QoS 1, and was locked after its first copy.
 /// - One further copy for each matching shared subscription, which MQTT requires. Copies with RETAIN, which
 ///   `RetainHandling` (checker 28) counts.
@@ -67,7 +64,6 @@ fn no_duplicate(model: &Model<'_>) -> Option<Violation> {
             let exact = message.qos == QoS::ExactlyOnce
                 && is_judged!(model, "received QoS 2 messages",
                     !model.sent_in_one_session(message) => "the message may have been sent in several sessions",
-                    is_refused_at_level_1(model, message) => "a retransmission was refused at feature level 1",
                     bridge.is_some_and(|it| it.may_repeat(message)) => "a bridge may repeat the message",
                 );
             let (Some(first), Some(last)) = (copies.first(), copies.last()) else { continue };
@@ -90,16 +86,6 @@ fn no_duplicate(model: &Model<'_>) -> Option<Violation> {
         }
     }
     None
-}
-
-/// Whether a member at feature level 1 has refused `message`, which was retransmitted more than once.
-pub(super) fn is_refused_at_level_1(model: &Model<'_>, message: &Publication<'_>) -> bool {
-    let mut drops = model.drops.get(&(None, message.tag)).into_iter().flatten();
-    message.sent.len() > 2
-        && drops.any(|&(index, _)| {
-            matches!(model.record(index).kind, EventKind::Broker { node, .. }
-                if model.reported_level(node, index) == Some(FeatureLevel::FIRST))
-        })
 }
 
 /// How many copies of a live message may reach a session: one for all its non-shared subscriptions together,

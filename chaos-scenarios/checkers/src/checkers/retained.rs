@@ -9,9 +9,9 @@ use crate::model::bridges::BridgeHistory;
 use crate::model::{
     Delivery, DeliveryKind, Model, Publication, RecordIndex, RetainedWrite, SessionLifetime, SubscribedFilter,
 };
+use broker_core::TopicName;
 use broker_core::auth::Action;
-use broker_core::time::{Duration, Instant};
-use broker_core::{FeatureLevel, TopicName};
+use broker_core::time::Duration;
 use sim::history::{MessageId, QoS};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,9 +32,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// - A missing message if the client may have lacked the permission, or if a write that may be the latest has
 ///   a recorded drop reason, or is the client's own under No Local. Without the broker's events, also if the
 ///   client set a Maximum Packet Size.
-/// - The client's own message despite No Local, in other brokers and federated architectures; for a session
-///   with Retain As Published on the topic or with subscriptions of an earlier session; and for a durable
-///   session, if the message may predate feature level 3.
+/// - The client's own message despite No Local, in other brokers and federated architectures, and for a session
+///   with Retain As Published on the topic or with subscriptions of an earlier session.
 /// - A live copy in place of the retained message, if its write was not complete before the SUBSCRIBE, if the
 ///   retained message may be in transit or lost, and in other brokers and federated architectures.
 /// - A missing message that may have been deleted, or have expired by 1 s plus the clock error
@@ -161,14 +160,10 @@ fn own_message(
     if !has_ordered_topics(model) {
         return None;
     }
-    // Below feature level 3, the stored copy of a durable session's subscription ignores No Local.
-    let supported_from =
-        if is_clean(model, lifetime) { Instant::ZERO } else { model.supported_from(FeatureLevel::new(3))? };
     reads(model, writes, lifetime).find_map(|RetainedRead { topic, tag, write, requested, delivered }| {
         let name = TopicName::parse(topic.into()).ok()?;
         let is_own = write.sent.iter().all(|(_, conn)| model.writer(*conn) == Some(lifetime.client_id));
-        let is_supported = supported_from <= model.at(write.first());
-        (is_own && is_supported && asking(subs, &name, delivered).all(|sub| sub.options.no_local)).then(|| {
+        (is_own && asking(subs, &name, delivered).all(|sub| sub.options.no_local)).then(|| {
             let what = format!(
                 "'{}' received its own retained message {tag} on '{topic}'; expected No Local to withhold it",
                 lifetime.client_id

@@ -1,6 +1,5 @@
 //! Shared subscriptions (checker 34).
 
-use super::qos2::is_refused_at_level_1;
 use super::{Checker, Violation, if_durable};
 use crate::checkers::cases::is_judged;
 use crate::model::{
@@ -130,8 +129,7 @@ fn surplus_copies(model: &Model<'_>) -> Option<Violation> {
     messages.into_iter().find_map(|(tag, SharedDeliveries { groups, shared })| {
         let indexes: Vec<RecordIndex> = shared.into_values().flatten().collect();
         let (copies, groups, last) = (indexes.len(), groups.len(), *indexes.iter().max()?);
-        let is_surplus = copies > groups && !is_refused_at_level_1(model, &model.published[&tag]);
-        is_surplus.then(|| {
+        (copies > groups).then(|| {
             let what = format!(
                 "{tag} has more QoS 2 copies for members of groups ({copies}) than matching groups ({groups})"
             );

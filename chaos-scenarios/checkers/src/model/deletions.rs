@@ -51,7 +51,7 @@ impl<'a> FaultTimeline<'a> {
             let covers_session = || {
                 matches!(request.command, OperatorCommand::DeleteSession(_))
                     || !request.is_ineffective()
-                    || self.records_owner(conn.client, conn.opened_at)
+                    || !self.scenario.is_stranger(conn.client)
             };
             request.deletes == Some(client_id)
                 && accepted < request.submitted

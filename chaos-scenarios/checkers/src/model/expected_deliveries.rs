@@ -6,11 +6,11 @@ use super::publishes::Publication;
 use super::settled_queues::{self, SettledQueue};
 use super::subscriptions::SubscribedFilter;
 use super::{LifetimeId, Model, RecordIndex, SessionLifetime};
+use broker_core::TopicName;
 use broker_core::auth::Action;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::ConnId;
 use broker_core::internal::message::is_node;
-use broker_core::{FeatureLevel, TopicName};
 use sim::history::{EventKind, MessageId, Packet, QoS};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -366,8 +366,8 @@ fn counted_expiry(
 /// counts only for QoS 2, because a QoS 1 message must then go to another member. \[MQTT-4.8.2-5\]
 ///
 /// `NotAuthorized` does not count if the member that holds `sub` may always read the topic, because the
-/// broker must then reassign the message. It cannot do so below feature level 3, or for a QoS 2 message that
-/// the denied member may have received on an earlier connection.
+/// broker must then reassign the message. It cannot do so for a QoS 2 message that the denied member
+/// may have received on an earlier connection.
 fn any_reason(
     model: &Model<'_>,
     message: &Publication<'_>,
@@ -380,20 +380,16 @@ fn any_reason(
     let has_reconnected = |client_id: Option<&str>| {
         client_id.and_then(|client_id| model.by_client_id.get(client_id)).is_some_and(|conns| conns.len() > 1)
     };
-    let counts = |client_id, index, reason| match reason {
+    let counts = |client_id, reason| match reason {
         DropReason::SessionEnded => stays,
-        DropReason::NotAuthorized => {
-            !may_always_read
-                || (stays && has_reconnected(client_id))
-                || level_at(model, index) < FeatureLevel::new(3)
-        }
+        DropReason::NotAuthorized => !may_always_read || (stays && has_reconnected(client_id)),
         _ => true,
     };
     let mut recorded = model.drops.iter().filter(|((holder, dropped), _)| {
         *dropped == message.tag && holder.is_none_or(|holder| may_queue_for_group(model, holder, sub))
     });
     recorded.find_map(|((client_id, _), list)| {
-        list.iter().copied().find(|(index, reason)| counts(*client_id, *index, *reason))
+        list.iter().copied().find(|(_, reason)| counts(*client_id, *reason))
     })
 }
 
@@ -408,11 +404,4 @@ fn may_queue_for_group(model: &Model<'_>, holder: &str, sub: &SubscribedFilter<'
         matches!(&model.record(*index).kind, EventKind::Sent { packet: Packet::Subscribe(subscribe), .. }
             if subscribe.filters.iter().any(|options| options.filter == sub.options.filter))
     })
-}
-
-/// The feature level of the node that recorded the event at `index`. A member uses the level that it last
-/// reported, which is 1 in a new cluster. Any other node uses its build's level.
-pub(crate) fn level_at(model: &Model<'_>, index: RecordIndex) -> FeatureLevel {
-    let EventKind::Broker { node, .. } = model.record(index).kind else { return FeatureLevel::NEWEST };
-    model.reported_level(node, index).unwrap_or_else(|| model.faults.program(node, model.at(index)))
 }

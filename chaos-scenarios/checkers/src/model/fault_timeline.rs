@@ -34,7 +34,7 @@ const ELECTION: Duration = Duration::from_secs(5);
 /// The faults, node downtimes and clock errors of a run, for use by the checkers.
 #[derive(Debug)]
 pub struct FaultTimeline<'a> {
-    scenario: &'a Scenario,
+    pub(super) scenario: &'a Scenario,
     /// The faults, each with the time during which it was active. Administrative commands and changes of the
     /// settings are omitted, because they must not disturb anything but their targets.
     pub windows: Vec<FaultWindow<'a>>,
@@ -294,15 +294,6 @@ impl<'a> FaultTimeline<'a> {
         pending.filter_map(|window| window.kind.upgrades_from()).min().unwrap_or(FeatureLevel::NEWEST)
     }
 
-    /// Whether the session of a connection certainly belongs to the user named like its client identifier.
-    /// Sessions have no owner below feature level 2, which a cluster reaches once all members have met.
-    pub(super) fn records_owner(&self, client: ClientIndex, opened_at: Instant) -> bool {
-        let mut nodes = self.scenario.topology.nodes.iter();
-        !self.scenario.is_stranger(client)
-            && !nodes.any(|spec| self.starts_older(spec.node, Instant::ZERO))
-            && self.caught_up_at(Instant::ZERO).is_some_and(|at| at <= opened_at)
-    }
-
     /// Whether a half-open link of `client` began or lasted between the two times.
     pub fn half_open(&self, client: ClientIndex, from: Instant, until: Instant) -> bool {
         self.windows.iter().any(|window| {
@@ -444,17 +435,17 @@ impl<'a> FaultTimeline<'a> {
 
     /// Whether all nodes had been down together before `from`, and no wall clock was stepped before the last
     /// restart up to `until`. A later step may then belong to that earlier outage, which the message has not
-    /// seen. Below feature level 6, the step counts for the last outage.
+    /// seen.
     fn is_between_uncorrected_outages(&self, from: Instant, until: Instant) -> bool {
         let nodes = &self.scenario.topology.nodes;
         let is_total = |at| nodes.iter().all(|spec| self.is_down_throughout(spec.node, at, at));
         let follows_outage = self.outages.iter().any(|(_, down, _)| *down < from && is_total(*down));
         let restarts = self.outages.iter().map(|(.., up)| *up);
         let restarted_at = restarts.filter(|up| *up <= until).max().unwrap_or(Instant::ZERO);
-        let may_be_corrected = self.windows.iter().any(|window| {
-            window.kind.upgrades_from().is_some()
-                || (matches!(window.kind, FaultKind::WallJump { .. }) && window.from <= restarted_at)
-        });
+        let may_be_corrected = self
+            .windows
+            .iter()
+            .any(|window| matches!(window.kind, FaultKind::WallJump { .. }) && window.from <= restarted_at);
         follows_outage && !may_be_corrected && self.forgetful().is_none()
     }
 

@@ -21,7 +21,6 @@ pub(crate) mod requests;
 mod session_lifetimes;
 mod settled_queues;
 mod sockets;
-mod stale_frames;
 mod subscriptions;
 mod tenure;
 mod writes;
@@ -194,8 +193,7 @@ impl<'a> Model<'a> {
         starts.find(|(at, node)| self.faults.program(*node, *at) >= level).map(|(at, _)| at)
     }
 
-    /// The feature level that `node` last reported before the record `index`. A cluster starts at level 1,
-    /// and stays there until its leader reaches all members.
+    /// The feature level that `node` last reported before the record `index`.
     pub(crate) fn reported_level(&self, node: NodeId, index: RecordIndex) -> Option<FeatureLevel> {
         self.history.records[..index].iter().rev().find_map(|record| match record.kind {
             EventKind::Cluster { node: reporter, level, .. } if reporter == node => Some(level),

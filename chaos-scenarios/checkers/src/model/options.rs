@@ -5,15 +5,8 @@ use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::internal::annotation::RECORDING_ID;
 use broker_core::time::Duration;
-use sim::history::{MessageId, QoS};
+use sim::history::QoS;
 use sim::scenario::BrokerOption;
-use std::collections::BTreeSet;
-
-/// The feature level from which a gateway upgrades QoS 0.
-const UPGRADES: FeatureLevel = FeatureLevel::new(5);
-
-/// The feature level from which a subscription can be recording.
-const RECORDING: FeatureLevel = FeatureLevel::new(6);
 
 /// The time within which a leader proposes its backlog policy.
 pub(crate) const POLICY_DELAY: Duration = Duration::from_secs(1);
@@ -26,11 +19,6 @@ impl SubscribedFilter<'_> {
 }
 
 impl Model<'_> {
-    /// Whether all nodes surely support recording subscriptions at `index`.
-    pub(crate) fn records_at(&self, index: RecordIndex) -> bool {
-        self.supported_from(RECORDING).is_some_and(|from| from <= self.at(index))
-    }
-
     /// Whether all nodes surely are at the feature level at which no publish is acknowledged and lost, at
     /// `index`.
     pub(crate) fn has_lossless_queues(&self, index: RecordIndex) -> bool {
@@ -104,25 +92,15 @@ impl Publication<'_> {
     }
 }
 
-/// Gives QoS 1 to the messages that `messages.upgrade_qos0` selects. If the gateway lacked the feature level
-/// when a message was sent, and the cluster reached it later, the deliveries decide.
+/// Gives QoS 1 to the messages that `messages.upgrade_qos0` selects.
 pub(super) fn upgrade_qos0(model: &mut Model<'_>) {
     if !model.scenario.has_option(BrokerOption::UpgradeQos0) {
         return;
     }
-    let is_upgraded = |message: &&Publication<'_>| {
-        let (sent, node) = (message.first().index, model.conns[&message.first().conn].node);
-        let level = model
-            .reported_level(node, sent)
-            .or_else(|| (!model.faults.is_cluster()).then(|| model.faults.program(node, model.at(sent))));
-        let mut copies = model.deliveries.iter().flatten().filter(|it| it.tag == Some(message.tag));
-        model.scenario.site_of(node) == 0
-            && (level >= Some(UPGRADES)
-                || model.level_reached_at(UPGRADES).is_some_and(|from| {
-                    copies.any(|it| it.publish.qos != QoS::AtMostOnce && from <= model.at(it.index))
-                }))
-    };
-    let selected = model.published.values().filter(|it| it.qos == QoS::AtMostOnce && it.may_be_upgraded());
-    let tags: BTreeSet<MessageId> = selected.filter(is_upgraded).map(|it| it.tag).collect();
-    model.published.values_mut().filter(|it| tags.contains(&it.tag)).for_each(|it| it.qos = QoS::AtLeastOnce);
+    for message in model.published.values_mut().filter(|it| it.qos == QoS::AtMostOnce && it.may_be_upgraded())
+    {
+        if model.scenario.site_of(model.conns[&message.first().conn].node) == 0 {
+            message.qos = QoS::AtLeastOnce;
+        }
+    }
 }

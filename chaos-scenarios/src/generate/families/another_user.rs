@@ -1,7 +1,4 @@
 //! Another user repeatedly tries to take a session.
-//!
-//! The attempts start after two seconds: a new cluster runs at feature level 1 until its members have met,
-//! and a session from that time has no owner until it is resumed.
 
 use super::ScenarioFamily;
 use super::builder::{NOTHING, ScenarioBuilder};

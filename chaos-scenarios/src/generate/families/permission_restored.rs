@@ -11,9 +11,7 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "an accepted QoS 2 message is duplicated because its publisher briefly lost the permission to publish",
     "ours",
     make,
-)
-// No older versions: at feature level 1, a gateway cannot ask a shard whether it accepted a publish.
-.of_one_version();
+);
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("permission-restored", seed);

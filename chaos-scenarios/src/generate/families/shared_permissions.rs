@@ -11,9 +11,7 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "a message is dispatched to a group member that may not read it, although another member may",
     "ours",
     make,
-)
-// All nodes run the current version, because older releases cannot redispatch a message.
-.of_one_version();
+);
 
 const TOPICS: [&str; 3] = ["job/a", "job/b", "job/c"];
 

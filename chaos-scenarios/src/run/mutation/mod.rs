@@ -20,13 +20,11 @@ pub use tally::MutantTally;
 use crate::check::first_site;
 use crate::check::trial::{self, TrialOutcome};
 use crate::run::campaign::PlannedRun;
-use broker_core::FeatureLevel;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 use chaos_checkers::model::Model;
 use edit::HistoryEdit;
 use sans_io_sim::search::{SearchTarget, SeedRunner, SeedSchedule};
-use sim::history::EventKind;
 use sim::scenario::FaultKind;
 
 /// A mutant is allowed if a correct broker could produce it by acting this much earlier or later.
@@ -129,8 +127,7 @@ fn allowance(reasons: &[(bool, &'static str)]) -> Option<&'static str> {
 }
 
 /// Whether a majority of the nodes has gone down, and had its wall clocks stepped forward, by the time `at`.
-/// Sessions and messages can then expire early: see `docs/reference/limitations.md`. Below feature level 5,
-/// one such node is enough.
+/// Sessions and messages can then expire early: see `docs/reference/limitations.md`.
 fn may_misjudge_outage(model: &Model<'_>, at: Instant) -> bool {
     let nodes = &model.scenario.topology.nodes;
     let wrong = nodes.iter().filter(|spec| {
@@ -138,11 +135,5 @@ fn may_misjudge_outage(model: &Model<'_>, at: Instant) -> bool {
         faults.any(|it| matches!(it.kind, FaultKind::WallJump { node, by_ms: 1.. } if *node == spec.node))
             && !model.faults.is_up_throughout(spec.node, Instant::ZERO, at)
     });
-    let mut records = model.history.records.iter().take_while(|record| record.at <= at);
-    let is_unchecked = records.any(|record| {
-        matches!(record.kind, EventKind::Cluster { node, level, .. } if level < FeatureLevel::new(5)
-            && !model.faults.is_up_throughout(node, Instant::ZERO, record.at)
-            && wrong.clone().any(|spec| spec.node == node))
-    });
-    is_unchecked || 2 * wrong.count() > nodes.len()
+    2 * wrong.count() > nodes.len()
 }

@@ -6,12 +6,8 @@ use crate::checkers::{Verdict, Violation};
 use crate::model::admin::AdminRequest;
 use crate::model::availability::{Availability, RequiredShards, before, deadline};
 use crate::model::{Model, SETTLING};
-use broker_core::FeatureLevel;
 use broker_core::internal::admin::AdminError;
 use sim::scenario::FaultKind;
-
-/// The feature level that introduced the deletion of sessions.
-const ADMINISTRATION: FeatureLevel = FeatureLevel::new(3);
 
 pub(super) fn check(model: &Model<'_>) -> Verdict {
     let requests = &model.faults.admin.requests;
@@ -43,10 +39,7 @@ fn late(model: &Model<'_>, availability: &Availability, request: &AdminRequest<'
 fn failed(model: &Model<'_>, availability: &Availability, request: &AdminRequest<'_>) -> Option<String> {
     let (_, at, result) = request.answer?;
     let (error, faults) = (result.as_ref().err()?, &model.faults);
-    let level = || model.reported_level(request.node, request.submitted);
     let has_cause = match error {
-        AdminError::NotUpgraded if faults.is_cluster() => level().is_none_or(|level| level < ADMINISTRATION),
-        AdminError::NotUpgraded => faults.program(request.node, at) < ADMINISTRATION,
         AdminError::RetainedFull => request.message().is_some_and(|it| it.retain && it.tag.is_some()),
         AdminError::QueueFull => request
             .message()
@@ -58,7 +51,7 @@ fn failed(model: &Model<'_>, availability: &Availability, request: &AdminRequest
         AdminError::Unavailable | AdminError::Undecided => {
             let from = before(request.submitted_at, SETTLING);
             let outages = availability.outages(request.node, RequiredShards::All, from);
-            (faults.is_cluster() && level().is_none())
+            (faults.is_cluster() && model.reported_level(request.node, request.submitted).is_none())
                 || outages.iter().any(|(begin, _)| *begin <= at)
                 || availability.impaired(from, at).next().is_some()
         }

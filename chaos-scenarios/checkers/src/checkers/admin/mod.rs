@@ -14,8 +14,8 @@ use super::{Checker, if_durable};
 /// Exemptions:
 /// - The deadline restarts after each outage of a shard. No answer is due after the node's process has ended.
 /// - A command may fail while its node is not a member, or has had an outage or an impairment within the
-///   last 12 s. It may fail with `DiskFull` if a disk was full or small, with `RetainedFull` if it retains a
-///   message, and with `NotUpgraded` below feature level 3.
+///   last 12 s. It may fail with `DiskFull` if a disk was full or small, and with `RetainedFull` if it retains a
+///   message.
 pub(super) const ADMIN_ANSWERED: Checker = Checker {
     number: 90,
     name: "AdminAnswered",

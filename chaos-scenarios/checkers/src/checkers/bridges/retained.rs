@@ -4,7 +4,6 @@ use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation, if_durable};
 use crate::model::bridges::BridgeHistory;
 use crate::model::{Model, RecordIndex, RetainedWrite};
-use broker_core::FeatureLevel;
 use broker_core::TopicName;
 use broker_core::event::{DropReason, Event};
 use broker_core::time::Instant;
@@ -16,7 +15,7 @@ use sim::scenario::{Architecture, FaultKind};
 /// - Topics that are written at several sites or by a will, or on which a broker has recorded a dropped or
 ///   refused message.
 /// - Topics with an expiry interval, except that a replaced message without one must be gone if all writes
-///   were queued, with one QoS, by a bridge at their own site and at feature level 6.
+///   were queued, with one QoS, by a bridge at their own site.
 /// - A last message that was dead-lettered, and topics with a resent dead letter, which may replace a newer
 ///   value. A deletion on a topic whose filter was removed.
 /// - A last message with QoS 0, unless it is outgoing, no node was disturbed from 2 s before it, and no
@@ -37,9 +36,6 @@ pub(in crate::checkers) const BRIDGE_RETAINED: Checker = Checker {
 };
 
 const TOPICS: &str = "retained topics at another site";
-
-/// The feature level from which a bridge forwards an expired retained message as a deletion.
-const BRIDGED_EXPIRY: FeatureLevel = FeatureLevel::new(6);
 
 fn check_topic(
     model: &Model<'_>,
@@ -112,16 +108,10 @@ fn check_replaced(
     end: RecordIndex,
 ) -> Option<Violation> {
     let home = bridges.site(writes[0].client);
-    // Each site has its own feature level.
-    let nodes = model.scenario.topology.nodes.iter().filter(|spec| model.scenario.site_of(spec.node) == home);
-    let mut levels = nodes.filter_map(|spec| model.reported_level(spec.node, writes[0].first()));
-    let supported_from =
-        model.supported_from(BRIDGED_EXPIRY).filter(|_| levels.all(|level| level >= BRIDGED_EXPIRY))?;
     let is_queued = |it: &RetainedWrite| {
         !it.will
             && (bridges.site(it.client), it.qos, it.sent.len()) == (home, writes[0].qos, 1)
             && it.qos != QoS::AtMostOnce
-            && supported_from <= model.at(it.first())
             && it.tag.and_then(|tag| model.published.get(&tag)).is_some_and(|it| bridges.must_queue(it))
     };
     if !writes.iter().all(is_queued) || bridges.letters.iter().any(|letter| letter.topic == topic) {

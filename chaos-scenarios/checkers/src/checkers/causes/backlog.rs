@@ -12,7 +12,7 @@ use crate::model::{Conn, Model, RecordIndex, SessionStart, held_until};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
-use broker_core::{FeatureLevel, TopicFilter, TopicName};
+use broker_core::{TopicFilter, TopicName};
 use sim::history::{EventKind, MessageId, Packet, Publish, QoS};
 use sim::scenario::{Architecture, Threshold};
 use std::cell::LazyCell;
@@ -145,9 +145,6 @@ pub(super) struct ClientBacklogs<'a> {
     /// Every PUBLISH and will message that clients sent. Each counts from its transmission until the broker
     /// has routed it.
     sent: QueueTotals,
-    /// The retained messages that clean sessions requested by subscribing. As an overestimate, they count as
-    /// queued for the rest of the run.
-    requested: QueueTotals,
     /// The size of the largest retained message of each topic.
     retained_bytes: BTreeMap<TopicName, u64>,
 }
@@ -193,8 +190,7 @@ impl<'a> ClientBacklogs<'a> {
         let unanswered = nodes
             .map(|node| (node, ledger(model.availability().and(Some(node)), |it| it.answered_at)))
             .collect();
-        let requested = QueueTotals::new(&requested_by_clean_sessions(model, &retained_bytes));
-        ClientBacklogs { by_client_id, by_shard, unanswered, by_group, sent, requested, retained_bytes }
+        ClientBacklogs { by_client_id, by_shard, unanswered, by_group, sent, retained_bytes }
     }
 
     /// An upper bound on the messages queued in `period` for `name`, a client identifier or a shared
@@ -227,12 +223,6 @@ impl<'a> ClientBacklogs<'a> {
     /// All messages that were sent by `at`.
     pub(super) fn sent_by(&self, at: Instant) -> QueueSize {
         self.sent.load(Period::new(Instant::ZERO, at))
-    }
-
-    /// All messages that can have entered a gateway's queue for clean sessions by `at`.
-    pub(super) fn of_gateway(&self, at: Instant) -> QueueSize {
-        let (sent, requested) = (self.sent_by(at), self.requested.load(Period::new(Instant::ZERO, at)));
-        QueueSize { messages: sent.messages + requested.messages, bytes: sent.bytes + requested.bytes }
     }
 
     /// The size of the largest retained message that any client sent to `topic`.
@@ -416,7 +406,7 @@ impl<'s> ModelledQueue<'s> {
 
     /// Marks queued messages as removed if they expired while the client was certainly offline.
     fn release_expired(&mut self, model: &Model<'_>, client_id: &str, transit: Duration) {
-        let (faults, level) = (&model.faults, FeatureLevel::new(4));
+        let faults = &model.faults;
         let is_federated = matches!(model.scenario.architecture, Architecture::Federated(_));
         // A search that visits fewer positions than a queue has may take longer than `EXPIRY_DELAY`.
         let is_searched_slowly = model.scenario.threshold(Threshold::ExpiryWork).is_some();
@@ -429,8 +419,6 @@ impl<'s> ModelledQueue<'s> {
         {
             return;
         }
-        let enabled_at =
-            if faults.is_cluster() { model.level_reached_at(level) } else { Some(Instant::ZERO) };
         let conns = || model.by_client_id[client_id].iter().map(|id| &model.conns[id]);
         for &(index, expired_at) in &self.expiring {
             let from = Period::ending(self.copies[index].added, EXPIRY_DELAY + transit).from;
@@ -439,10 +427,7 @@ impl<'s> ModelledQueue<'s> {
             let has_left = |conn: &Conn<'_>| {
                 conn.closed.is_some_and(|(_, at, _)| at <= from && faults.calm(conn.alive_at.min(at), until))
             };
-            let is_enabled = enabled_at.is_some_and(|at| at <= from)
-                && model.scenario.topology.nodes.iter().all(|node| faults.program(node.node, from) >= level);
-            if is_enabled
-                && faults.are_nodes_calm(from, until)
+            if faults.are_nodes_calm(from, until)
                 && conns().all(|conn| conn.opened_at > until || has_left(conn))
             {
                 self.copies[index].release(until);
@@ -538,31 +523,6 @@ fn group_ledger(
         }
     }
     QueueTotals::new(&queue.copies)
-}
-
-/// One copy of each matching retained message for each filter that a clean session subscribed to.
-fn requested_by_clean_sessions(
-    model: &Model<'_>,
-    retained_bytes: &BTreeMap<TopicName, u64>,
-) -> Vec<QueuedCopy> {
-    let conns = model.conns.values().filter(|conn| conn.expiry_s().0 == 0);
-    let mut copies = Vec::new();
-    for record in conns.flat_map(|conn| &conn.indexes).map(|index| model.record(*index)) {
-        let EventKind::Sent { packet: Packet::Subscribe(subscribe), .. } = &record.kind else { continue };
-        let requests =
-            subscribe.filters.iter().filter(|options| options.retain_handling != NEVER_SEND_RETAINED);
-        let filters = requests.filter_map(|options| super::exchanges::parse_filter(&options.filter));
-        for filter in filters.filter(|filter| filter.share().is_none()) {
-            let matching = retained_bytes.iter().filter(|(topic, _)| filter.matches(topic));
-            copies.extend(matching.map(|(_, bytes)| QueuedCopy {
-                added: record.at,
-                bytes: *bytes,
-                routed_at: None,
-                released: None,
-            }));
-        }
-    }
-    copies
 }
 
 /// Marks one queued message as removed at `at`. Of the `candidates` (indexes into `copies`), it picks the

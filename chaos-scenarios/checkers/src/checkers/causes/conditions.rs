@@ -12,13 +12,13 @@ use crate::model::availability::{
     coalesce, deadline,
 };
 use crate::model::{Conn, FaultWindow, Model};
+use broker_core::TopicName;
 use broker_core::auth::{Action, Permissions};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::limits::Limits;
 use broker_core::membership::{META, ShardMap};
 use broker_core::time::{Duration, Instant};
-use broker_core::{FeatureLevel, TopicName};
 use sim::history::{ClientIndex, EventKind};
 use sim::scenario::{Architecture, BuggifyPoint, FaultKind};
 use std::cell::OnceCell;
@@ -303,11 +303,11 @@ impl<'m, 'a> FaultIndex<'m, 'a> {
         })
     }
 
-    /// Whether `node` was surely in a healthy majority throughout `period`, at feature level 4. Its cluster
-    /// must then serve it, whatever happens to the other members.
+    /// Whether `node` was surely in a healthy majority throughout `period`. Its cluster must then serve it,
+    /// whatever happens to the other members.
     pub(super) fn is_in_majority(&self, node: NodeId, period: Period) -> bool {
-        self.model.availability().is_some_and(|it| it.is_in_majority(node, period.from, period.until))
-            && self.model.level_reached_at(FeatureLevel::new(4)).is_some_and(|at| at < period.from)
+        self.model.faults.is_cluster()
+            && self.model.availability().is_some_and(|it| it.is_in_majority(node, period.from, period.until))
     }
 
     /// Whether the shards may have been unreachable from `node` for long enough to expire its gateway's lease
@@ -353,8 +353,7 @@ impl<'m, 'a> FaultIndex<'m, 'a> {
 
     /// The time from which the process that `node` runs at `at` needs no disk write to renew its lease with the
     /// shard that has `served` these handshakes. The process must have accepted a client, which needs its first
-    /// sync. The shard must be at feature level 4, where it confirms renewals before a gateway's first commit.
-    /// `None` also if a member may have been fenced or removed.
+    /// sync. `None` also if a member may have been fenced or removed.
     fn ready_to_renew_at(&self, node: NodeId, served: &[Interval], at: Instant) -> Option<Instant> {
         let model = self.model;
         if self.had_fault(at, |kind| {
@@ -366,9 +365,7 @@ impl<'m, 'a> FaultIndex<'m, 'a> {
         let started = model.faults.ups.iter().rfind(|(index, up)| *up == node && model.at(*index) <= at)?.0;
         let conns = model.conns.values().filter(|conn| conn.node == node && conn.opened > started);
         let synced_at = model.at(conns.filter_map(Conn::accepted).min()?);
-        let announced_at = model.level_reached_at(FeatureLevel::new(4))? + RENEWAL_INTERVAL;
-        let later = served.iter().filter(|(sent_at, _)| *sent_at > announced_at);
-        later.map(|(_, answered_at)| synced_at.max(*answered_at)).min()
+        served.iter().map(|(_, answered_at)| synced_at.max(*answered_at)).min()
     }
 
     /// The intervals from CONNECT to CONNACK of the connections that `shard` has accepted.

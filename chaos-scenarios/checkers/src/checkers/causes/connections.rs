@@ -15,7 +15,7 @@ use broker_core::event::Event;
 use broker_core::ids::ConnId;
 use broker_core::membership::ShardMap;
 use broker_core::time::{Duration, Instant};
-use broker_core::{Availability, FeatureLevel, TopicName};
+use broker_core::{Availability, TopicName};
 use sim::history::{ClosedBy, Connect, EventKind, Packet, QoS, Version};
 use sim::scenario::{Architecture, FaultKind};
 
@@ -65,7 +65,7 @@ const UNAVAILABLE_IN_V311: [u8; 5] = [0x88, 0x89, 0x8B, 0x97, 0x9C];
 
 /// The reason codes of the broker's DISCONNECT, each with the cause that justifies it.
 const DISCONNECTS: [ReasonCodeRule; 11] = [
-    (0x8E, "another CONNECT with the client identifier", |end| end.has_rival() || end.has_stale_query()),
+    (0x8E, "another CONNECT with the client identifier", |end| end.has_rival()),
     (0x82, "a protocol violation by the client", |end| end.has_violated_protocol()),
     (0x83, "a partition under a policy that refuses requests", |end| {
         refuses_in_partition(end.cx, end.period)
@@ -284,8 +284,8 @@ impl<'c, 'm, 'a> ConnectionEnd<'c, 'm, 'a> {
     }
 
     /// Whether this connection's request for the session certainly came after that of `other`, which its node
-    /// had closed before. Either both took the same link, or a new leader was elected in between. From feature
-    /// level 3 on, a leader ignores the requests of earlier terms.
+    /// had closed before. Either both took the same link, or a new leader was elected in between. A leader
+    /// ignores the requests of earlier terms.
     fn has_outlived(&self, other: &Conn<'_>) -> bool {
         let (cx, model, conn) = (self.cx, self.cx.model, self.conn);
         let closed_at = other.removed_at(&model.faults).filter(|at| *at < conn.opened_at);
@@ -295,9 +295,8 @@ impl<'c, 'm, 'a> ConnectionEnd<'c, 'm, 'a> {
             return false;
         };
         let mut terms = availability.shards.get(usize::from(shard.0)).into_iter().flat_map(|it| &it.terms);
-        model.reported_level(other.node, other.opened) >= Some(FeatureLevel::new(3))
-            && (other.node == conn.node
-                || terms.any(|term| closed_at + cx.transit < term.from && term.from < conn.opened_at))
+        other.node == conn.node
+            || terms.any(|term| closed_at + cx.transit < term.from && term.from < conn.opened_at)
     }
 
     /// Whether the CONNECT of `other` never reached the session's shard, and so cannot have caused a
@@ -335,22 +334,6 @@ impl<'c, 'm, 'a> ConnectionEnd<'c, 'm, 'a> {
             }
         }
         false
-    }
-
-    /// Whether this connection's own CONNECT can have caused its takeover. Below feature level 3, the
-    /// gateway's request for the session carries no Raft term, so a leader that was reelected meanwhile can
-    /// mistake the delayed request for a new one.
-    fn has_stale_query(&self) -> bool {
-        let (model, conn) = (self.cx.model, self.conn);
-        let (Architecture::Ownership { shards, .. }, Some(client_id)) =
-            (model.scenario.architecture, conn.client_id())
-        else {
-            return false;
-        };
-        let session_shard = ShardMap::new(shards).session_shard(client_id);
-        let handshake = conn.opened..conn.accepted().unwrap_or(self.index);
-        model.may_arrive_in_later_term(conn.node, session_shard, handshake, self.index)
-            && self.cx.takeover_ends_at(conn, conn.opened_at).is_none_or(|end| self.period.from <= end)
     }
 
     fn has_violated_protocol(&self) -> bool {

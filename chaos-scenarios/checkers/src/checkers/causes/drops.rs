@@ -8,7 +8,6 @@ use super::{budget, exchanges, full_queues, occupancy};
 use crate::checkers::Violation;
 use crate::model::bridges::BridgeHistory;
 use crate::model::{Conn, Model, Publication, RecordIndex, SubscribedFilter};
-use broker_core::FeatureLevel;
 use broker_core::auth::Action;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::{ConnId, NodeId};
@@ -103,10 +102,9 @@ impl<'m, 'a> DroppedMessage<'_, 'm, 'a> {
                 cx.model.faults.is_cluster() && (!cx.is_stable(self.period) || self.has_later_connection()),
                 "no leader, link or node had failed, and its publisher had not reconnected",
             ),
-            DropReason::QueueFull if self.has_lossless_clean_queues() => {
+            DropReason::QueueFull => {
                 Some("the queue limits apply to each session, and not to a gateway".to_owned())
             }
-            DropReason::QueueFull => self.fits_queue(cx.backlogs().of_gateway(self.period.until)),
             DropReason::Expired => self.has_not_expired(),
             DropReason::SlowConsumer | DropReason::SessionEnded | DropReason::PacketTooLarge => {
                 Some("that drop reason applies only to a single session".to_owned())
@@ -120,17 +118,6 @@ impl<'m, 'a> DroppedMessage<'_, 'm, 'a> {
         let later = model.conns[&self.message.first().conn].opened + 1..self.index;
         let conns = self.message.client_id.and_then(|client_id| model.by_client_id.get(client_id));
         conns.into_iter().flatten().any(|id| later.contains(&model.conns[id].opened))
-    }
-
-    /// Whether a gateway's queue for clean sessions had no limit that could drop the message. That holds if
-    /// all shards had certainly reached feature level 4 before the message was sent, or before it was
-    /// dropped.
-    fn has_lossless_clean_queues(&self) -> bool {
-        let Some(raised_at) = self.cx.model.level_reached_at(FeatureLevel::new(4)) else { return false };
-        let delay = Duration::from_secs(2);
-        [self.period.from, self.period.until]
-            .into_iter()
-            .any(|at| raised_at + delay <= at && !self.cx.is_disrupted(Period::ending(at, delay)))
     }
 
     /// Checks the `reason` why a federated node did not forward the message to a peer. Returns the

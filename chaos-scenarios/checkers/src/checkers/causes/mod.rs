@@ -47,9 +47,9 @@ pub(super) use full_queues::{may_have_refused, may_refuse_operator};
 ///   from that change. In the simulator, one shard must also have been without a leader or out of the node's reach
 ///   for about 6 s, and the node must have kept no session of that shard. A full disk is an outage only once a
 ///   write has found it full. Delays of up to 0.2 s are no outage, and the node must have run for 8 s.
-/// - From feature level 4 on, a full disk or a low throughput limit explains an expired lease only if the shard
+/// - A full disk or a low throughput limit explains an expired lease only if the shard
 ///   may have lost its leader, the node had not served a client yet, or a member was removed or lost its data.
-/// - From feature level 4 on, a node that has been in a healthy majority for 10 s must not lose its lease or
+/// - A node that has been in a healthy majority for 10 s must not lose its lease or
 ///   reach a timeout of 10 s. This is checked only in the simulator, and only if the majority is fully
 ///   connected and has no healthy link to other members, because members do not relay traffic.
 /// - In the simulator, the node must also have reported the end of its lease, or a drain in its health.
@@ -73,8 +73,6 @@ pub(super) const REFUSAL_JUSTIFIED: Checker = Checker {
 ///   only without access rules, and only if the member never asked for QoS 0.
 /// - The reasons No Subscription Existed and Packet Identifier Not Found are checked against the state of
 ///   earlier connections only in durable runs, and not after a disruption between federated nodes.
-/// - Packet Identifier Not Found is allowed after a resent publish if the run has builds of feature level 1,
-///   or while the cluster of the receiving node is still at that level.
 /// - Packet identifiers for which the client sent an unsolicited or repeated acknowledgement are not checked.
 pub(super) const NACK_JUSTIFIED: Checker = Checker {
     number: 51,
@@ -96,8 +94,6 @@ pub(super) const NACK_JUSTIFIED: Checker = Checker {
 ///   have had a link to a leader of that shard while the connection was open, and the takeover must follow
 ///   as soon as the shards are available to both nodes. A later CONNECT on the same link, or a new leader, ends
 ///   that time. If packets follow the CONNECT, the connection counts as open until its node ends it.
-/// - Below feature level 3, a connection may take over itself, if its own request for the session reaches the
-///   shard's leader after that node was reelected.
 /// - A client that kept sending may get a keep-alive timeout if another CONNECT of that client was pending
 ///   during a fault, because the broker does not read a connection during its takeover.
 /// - Packet Too Large (0x95) is allowed if the client's Maximum Packet Size is below 64 bytes, because a

@@ -8,8 +8,8 @@ use super::occupancy;
 use super::period::Period;
 use crate::checkers::Violation;
 use crate::model::{Conn, Model, RecordIndex, SessionLifetime, SubscribedFilter, garbled_at};
+use broker_core::TopicName;
 use broker_core::time::Instant;
-use broker_core::{FeatureLevel, TopicName};
 use sim::history::{EventKind, Packet, Publish, QoS, Subscription};
 use sim::scenario::BrokerOption;
 use std::collections::BTreeMap;
@@ -252,11 +252,6 @@ impl<'m, 'a> ResponseChecker<'_, 'm, 'a> {
     fn is_unreleased(&self, conn: &Conn<'a>, id: u16, (sent, answered): (RecordIndex, RecordIndex)) -> bool {
         let model = self.cx.model;
         let lifetime = model.lifetime_of.get(&conn.id);
-        let mut nodes = model.scenario.topology.nodes.iter();
-        let had_level_1 =
-            nodes.any(|spec| model.faults.program(spec.node, Instant::ZERO) < FeatureLevel::OWNED_SESSIONS);
-        let is_at_level_1 =
-            |conn: &Conn<'_>, index| model.reported_level(conn.node, index) == Some(FeatureLevel::FIRST);
         let mut is_accepted = false;
         for index in (0..answered).rev().filter(|index| *index != sent) {
             let (EventKind::Sent { conn: on, packet, .. } | EventKind::Received { conn: on, packet, .. }) =
@@ -286,18 +281,6 @@ impl<'m, 'a> ResponseChecker<'_, 'm, 'a> {
                         return false;
                     }
                     is_accepted = true;
-                }
-                // At feature level 1, the broker's only way to check whether it knows the packet identifier
-                // of a refused retransmission is to release that identifier. A later PUBREL may then not find
-                // it.
-                Packet::Publish(publish)
-                    if is_sent
-                        && publish.id == id
-                        && publish.dup
-                        && is_related(&model.conns[on])
-                        && (had_level_1 || is_at_level_1(&model.conns[on], index)) =>
-                {
-                    return false;
                 }
                 Packet::Publish(publish)
                     if is_sent

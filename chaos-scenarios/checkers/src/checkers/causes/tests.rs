@@ -2,7 +2,6 @@
 //! is absent or has ended.
 
 mod leases;
-mod levels;
 mod reports;
 mod takeovers;
 
@@ -535,4 +534,18 @@ fn each_filter_of_a_clean_session_adds_the_retained_messages_to_the_hub_queue() 
         run.push(EventKind::Broker { node: NODE, event });
         assert_eq!(holds(&run, NO_SILENT_DROP), is_justified, "{count} filters, clean: {is_clean}");
     }
+}
+
+#[test]
+fn a_resend_does_not_release_its_packet_identifier() {
+    let mut run = cluster();
+    let client = run.durable("client");
+    let message = run.publishes(client, "t", QOS2, 3);
+    run.closes(client, ClosedBy::Client);
+    run.join(client);
+    run.republishes(client, message);
+    run.got(client, Packet::PubRec(Ack::ok(3)));
+    run.sends(client, Packet::PubRel(Ack::ok(3)));
+    run.got(client, Packet::PubComp(Ack { id: 3, reason: 0x92 }));
+    assert!(!holds(&run, NACK_JUSTIFIED));
 }

@@ -2,26 +2,27 @@
 
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::{Conn, Model, RecordIndex};
-use broker_core::FeatureLevel;
-use sim::history::{ClientIndex, EventKind};
+use sim::history::ClientIndex;
 use sim::scenario::{Architecture, CleanStart, ClientSpec};
 use std::collections::BTreeMap;
 
 /// Exemptions:
 /// - Sessions that may end: their client ever asks for a clean start, or their expiry is below an
 ///   hour.
-/// - Sessions that connected before every node reported feature level 2, which ties sessions to users, or on
-///   a single node with an older version.
+/// - Federated architectures, whose nodes do not share their sessions.
 pub(in crate::checkers) const SESSION_OWNER_ENFORCED: Checker = Checker {
     number: 43,
     name: "SessionOwnerEnforced",
-    statement: "only the user who created a session can resume it or take it over, from feature level 2 on",
+    statement: "only the user who created a session can resume it or take it over",
     clause: "ours",
     check: |model| Verdict::first(taken_by_another(model)),
 };
 
 /// A client that was given the session of another user.
 fn taken_by_another(model: &Model<'_>) -> Option<Violation> {
+    if matches!(model.scenario.architecture, Architecture::Federated(_)) {
+        return None;
+    }
     let mut owners: BTreeMap<&str, (RecordIndex, ClientIndex)> = BTreeMap::new();
     let accepted = model.conns.values().filter_map(|conn| Some((conn.accepted()?, conn)));
     let mut accepted: Vec<(RecordIndex, &Conn<'_>)> = accepted.collect();
@@ -35,7 +36,7 @@ fn taken_by_another(model: &Model<'_>) -> Option<Violation> {
                 format!("{} was given the session {client_id:?}, which belongs to {owner}", conn.client);
             return Some(Violation::at(model, index, what).after([*earlier]));
         }
-        if is_persistent(spec(model, conn.client)) && belongs(model, conn) {
+        if is_persistent(spec(model, conn.client)) {
             owners.insert(client_id, (index, conn.client));
         }
     }
@@ -65,20 +66,4 @@ pub(in crate::checkers) fn differ(model: &Model<'_>, one: ClientIndex, other: Cl
 /// longer than the client is ever offline.
 fn is_persistent(spec: &ClientSpec) -> bool {
     spec.keeps_session() && spec.clean_start == CleanStart::Never && spec.session_expiry_s >= 3_600
-}
-
-/// Whether the broker had reached the feature level that ties sessions to users when `conn` sent CONNECT.
-fn belongs(model: &Model<'_>, conn: &Conn<'_>) -> bool {
-    let Some((asked, at, _)) = conn.connect else { return false };
-    if model.scenario.architecture == Architecture::Centralized {
-        return model.faults.program(conn.node, at) >= FeatureLevel::OWNED_SESSIONS;
-    }
-    let mut levels: BTreeMap<_, FeatureLevel> =
-        model.scenario.topology.nodes.iter().map(|spec| (spec.node, FeatureLevel::FIRST)).collect();
-    for record in &model.history.records[..asked] {
-        if let EventKind::Cluster { node, level, .. } = record.kind {
-            levels.insert(node, level);
-        }
-    }
-    levels.values().all(|level| *level >= FeatureLevel::OWNED_SESSIONS)
 }

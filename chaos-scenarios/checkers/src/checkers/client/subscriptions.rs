@@ -143,8 +143,7 @@ fn overlap(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<Violatio
             .collect();
         let highest = heard.iter().filter_map(|sub| sub.granted()).map(|(_, qos)| qos).max()?;
         let got = copies.iter().map(|delivery| delivery.publish.qos).max()?;
-        let is_raised = heard.iter().any(|sub| sub.is_recording())
-            && (got > QoS::AtMostOnce || model.records_at(message.first().index));
+        let is_raised = heard.iter().any(|sub| sub.is_recording());
         let due: QoS = highest.min(if is_raised { message.qos.max(QoS::AtLeastOnce) } else { message.qos });
         let indexes = heard.iter().map(|sub| sub.requested);
         if got != due {

@@ -5,7 +5,6 @@ use super::if_ordered;
 use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::{Conn, Delivery, Model, Publication, RecordIndex, SessionLifetime};
-use broker_core::FeatureLevel;
 use broker_core::ids::ConnId;
 use broker_core::internal::annotation::ARRIVAL_PROPERTY;
 use broker_core::time::{Duration, Instant};
@@ -17,7 +16,7 @@ use std::ops::RangeInclusive;
 /// Exemptions:
 /// - Runs without `annotate-messages`, runs that may lose acknowledged data, and federated architectures.
 /// - Deliveries in MQTT 3.1.1, and administrators' messages.
-/// - A missing time, if the subscriber has a Maximum Packet Size or the message may predate feature level 4.
+/// - A missing time, if the subscriber has a Maximum Packet Size.
 /// - After a step of a wall clock, a time may still follow the clock's earlier setting. A will may be dated early if
 ///   a node has started with a clock that was set back, because such a node keeps its old clock offset.
 /// - Different times of a message that its publisher sent again.
@@ -35,7 +34,7 @@ pub(in crate::checkers) const ARRIVAL_TIME: Checker = Checker {
 /// - Runs without `annotate-messages`, runs that may lose acknowledged data, and federated architectures.
 /// - A message that nobody received and the broker did not acknowledge, because it may not have arrived.
 /// - Will messages, shared subscriptions, and subscriptions with No Local.
-/// - A message that may predate feature level 4, may have expired, or has a recorded drop reason.
+/// - A message that may have expired, or has a recorded drop reason.
 /// - A message that may have been sent on a connection that ended, because QoS 0 is never resent.
 /// - A session that is not connected and idle at the end.
 pub(in crate::checkers) const QOS0_QUEUED: Checker = Checker {
@@ -49,7 +48,7 @@ pub(in crate::checkers) const QOS0_QUEUED: Checker = Checker {
 /// Exemptions:
 /// - Runs that may lose acknowledged data, and federated architectures.
 /// - A message that nobody received and the broker did not acknowledge, because it may not have arrived.
-/// - Will messages, a message with a recorded drop reason, and one that may predate feature level 6.
+/// - Will messages, and a message with a recorded drop reason.
 /// - A message that was sent within a second of the SUBACK, which its gateway may not have known of.
 /// - A session that is not connected and idle at the end.
 pub(in crate::checkers) const RECORDING_COMPLETE: Checker = Checker {
@@ -59,8 +58,6 @@ pub(in crate::checkers) const RECORDING_COMPLETE: Checker = Checker {
     clause: "ours",
     check: |model| if_ordered(model, first_unrecorded),
 };
-
-const LEVEL: FeatureLevel = FeatureLevel::new(4);
 
 /// The error of a gateway's reading of its wall clock.
 const ROUNDING_MS: u64 = 3;
@@ -89,15 +86,13 @@ fn acceptances(model: &Model<'_>) -> BTreeMap<MessageId, RecordIndex> {
 }
 
 fn first_wrong_time(model: &Model<'_>) -> Option<Violation> {
-    let (supported_from, acceptances) = (model.supported_from(LEVEL), acceptances(model));
+    let acceptances = acceptances(model);
     let mut seen = BTreeMap::new();
     model.deliveries.iter().flatten().find_map(|delivery| {
         let (message, conn) = (model.published.get(&delivery.tag?)?, &model.conns[&delivery.conn]);
         let (times, sent) = (arrival_times(delivery), message.first().index);
         let is_judged = is_judged!(model, "deliveries",
             !conn.is_v5() => "the subscriber uses MQTT 3.1.1",
-            times.is_empty() && supported_from.is_none_or(|at| model.at(sent) < at)
-                => "the feature level may be too low",
             times.is_empty() && conn.connect?.2.packet_bytes_max.is_some() => "the time may not fit",
         );
         // A resent message can be accepted again after its first delivery.
@@ -170,7 +165,7 @@ fn earliest_will_at(model: &Model<'_>, conn: &Conn<'_>) -> Instant {
 }
 
 fn first_unqueued(model: &Model<'_>) -> Option<Violation> {
-    let (supported_from, acceptances) = (model.supported_from(LEVEL), acceptances(model));
+    let acceptances = acceptances(model);
     model.sessions().find_map(|(session, subs, deliveries)| {
         let received: BTreeSet<MessageId> = deliveries.iter().filter_map(|delivery| delivery.tag).collect();
         let (resumed, left_at) = (model.conns[session.conns.last()?].accepted()?, left_at(model, session));
@@ -181,7 +176,6 @@ fn first_unqueued(model: &Model<'_>) -> Option<Violation> {
             let matching = plain.filter(|sub| sub.matches(&message.topic));
             let qos = matching.filter_map(|sub| model.surely(session.no, sub, sent, *accepted)).max()?;
             let is_due = qos.min(message.qos) == QoS::AtMostOnce && is_judged!(model, "QoS 0 messages",
-                supported_from.is_none_or(|at| model.at(sent) < at) => "the feature level may be too low",
                 left_at.is_none_or(|at| model.at(sent) < at) => "the session may not have been absent",
                 !session.at_rest => crate::checkers::NOT_AT_REST,
                 model.may_have_expired(message, model.faults.last_at)
@@ -209,7 +203,6 @@ fn first_unrecorded(model: &Model<'_>) -> Option<Violation> {
             let sent = message.first().index;
             model.surely(session.no, sub, sent, accepted)?;
             let is_due = is_judged!(model, "recorded messages",
-                !model.records_at(sent) => "the feature level may be too low",
                 model.at(sent) < known_from => "the gateway may not have known the subscription",
                 !session.at_rest => crate::checkers::NOT_AT_REST,
                 message.expiry_s.is_none() && model.was_dropped_while_alive(session, tag)

@@ -2,7 +2,6 @@
 
 use crate::model::availability::DRAIN_TIMEOUT;
 use crate::model::{FaultWindow, Model};
-use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
@@ -21,9 +20,6 @@ const AFTER_CHANGE: Duration = Duration::from_millis(1_500);
 /// five network hops and four fsyncs.
 const HANDOVER_US_MAX: u64 = 800_000;
 
-/// The feature level from which a leadership transfer among healthy members loses no QoS 0 message.
-const DRAINING_LEVEL: FeatureLevel = FeatureLevel::new(6);
-
 /// The periods in which a leader, a link or a node was unreliable.
 pub(in crate::checkers) struct UnstablePeriods {
     unstable: Vec<(Instant, Instant)>,
@@ -41,14 +37,12 @@ impl UnstablePeriods {
         let mut outages: BTreeMap<(NodeId, Option<NodeId>), Instant> = BTreeMap::new();
         // The time by which the last lossless leadership transfer of each shard has ended.
         let mut transfers: BTreeMap<ShardId, Instant> = BTreeMap::new();
-        let drains_from = model.level_reached_at(DRAINING_LEVEL).map(|at| at + AFTER_CHANGE);
         // The meta group routes no messages.
         let is_routing = |shard: ShardId| usize::from(shard.0) < model.scenario.shards();
         for record in &model.history.records {
             let from = match record.kind {
                 EventKind::Broker { event: Event::HandingOver { shard, .. }, .. } if is_routing(shard) => {
-                    let drains = drains_from.is_some_and(|at| at <= record.at);
-                    if let Some(until) = lossless_until(model, record.at).filter(|_| drains) {
+                    if let Some(until) = lossless_until(model, record.at) {
                         transfers.insert(shard, until);
                         continue;
                     }

@@ -9,8 +9,7 @@ use crate::checkers::Violation;
 use crate::checkers::liveness::last_refusals;
 use crate::checkers::timing::expected_wills::WILL_DELIVERY;
 use crate::model::bridges::BridgeHistory;
-use crate::model::{Conn, Model, RecordIndex, RetainedWrite, SessionLifetime, SubscribedFilter, held_until};
-use broker_core::FeatureLevel;
+use crate::model::{Conn, Model, RecordIndex, RetainedWrite, SessionLifetime, SubscribedFilter};
 use broker_core::TopicName;
 use broker_core::time::Instant;
 use quorate_ledger::{DeviceLedger, DeviceState, MisreportedDevice};
@@ -21,9 +20,6 @@ const VIEWS: &str = "views of a device's state";
 
 /// Reason code 0x87, with which a client is refused however often it tries.
 const NOT_AUTHORIZED: u8 = 0x87;
-
-/// The feature level from which a late will message does not replace a newer announcement.
-const LATE_WILLS: FeatureLevel = FeatureLevel::new(4);
 
 pub(super) fn first_misreport(
     model: &Model<'_>,
@@ -117,13 +113,9 @@ fn has_ended_before(model: &Model<'_>, earlier: &Conn<'_>, later: &Conn<'_>) -> 
     let Some(accepted) = earlier.accepted().filter(|accepted| *accepted < later.opened) else {
         return earlier.connack.is_some() && earlier.accepted().is_none() && !earlier.unanswered();
     };
-    let dates_wills = !model.faults.is_cluster()
-        || model
-            .level_reached_at(LATE_WILLS)
-            .is_some_and(|at| at + WILL_DELIVERY <= held_until(model, earlier));
     let mut downs = model.faults.downs.iter().filter(|down| down.node == earlier.node);
     earlier.client_id() == later.client_id()
-        || (dates_wills && downs.any(|down| (accepted..later.opened).contains(&down.index)))
+        || downs.any(|down| (accepted..later.opened).contains(&down.index))
         || earlier.detached_at(&model.faults, Instant::ZERO).is_some_and(|at| at <= later.opened_at)
 }
 

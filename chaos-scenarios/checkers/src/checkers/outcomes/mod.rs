@@ -23,7 +23,6 @@ use crate::model::bridges::BridgeHistory;
 /// - A message that may have been in flight on a connection that broke, if MQTT forbids another delivery or
 ///   lets the message wait for an absent member. After a crash, that covers 1.2 s and a healthy delay.
 /// - A message that may have expired, be forbidden or too large, or meet a full queue or the retained limits.
-///   Below feature level 4, the clean sessions of a member share one queue.
 /// - A will message that no client has received, unless it was due as in `WillSent` or `WillOnTime`. A
 ///   subscription that was granted after the will's connection may have ended.
 /// - A device whose state topic has other writers, or whose last connections overlap.

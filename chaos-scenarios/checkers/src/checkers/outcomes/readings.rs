@@ -7,7 +7,6 @@ use crate::model::{
     Conn, FaultWindow, Model, NodeOutage, Publication, RecordIndex, SessionLifetime, SubAckResult,
     SubscribedFilter,
 };
-use broker_core::FeatureLevel;
 use broker_core::TopicName;
 use broker_core::auth::Action;
 use broker_core::limits::Limits;
@@ -27,22 +26,13 @@ const DETECTION: Duration = Duration::from_millis(1_200);
 /// Another fault within this time of a crash may delay its detection, or the election that records it.
 const DETECTION_SHADOW: Duration = Duration::from_secs(4);
 
-/// The feature level from which a cluster acts on a detected failure, and queues QoS 0 for groups.
-const LEVEL: FeatureLevel = FeatureLevel::new(5);
-
 /// An upper bound on the bytes that a message needs beside its topic, payload and user properties.
 const MESSAGE_OVERHEAD_BYTES: usize = 160;
 const USER_PROPERTY_OVERHEAD_BYTES: usize = 64;
 
 /// The ledger of a run. Its readings begin with `model.published`, and its consumers are `model.lives`.
 pub(crate) fn ledger(model: &Model<'_>, bridges: Option<&BridgeHistory<'_, '_>>) -> ReadingLedger {
-    let translator = LedgerBuilder {
-        model,
-        bridges,
-        supported_from: model.supported_from(LEVEL),
-        shares_limit_until: shares_limit_until(model),
-        wills: expected_wills(model),
-    };
+    let translator = LedgerBuilder { model, bridges, wills: expected_wills(model) };
     let indexes: BTreeMap<MessageId, usize> = model.published.keys().copied().zip(0..).collect();
     let mut published: Vec<Reading> =
         model.published.values().map(|message| translator.reading(message)).collect();
@@ -97,17 +87,6 @@ pub(super) fn queue_limits(model: &Model<'_>) -> Option<QueueLimits> {
     Some(QueueLimits { messages: messages.into(), bytes })
 }
 
-/// The time until which the clean sessions of a member can fill one common queue, which is a documented
-/// limitation below feature level 4. `None` if the limits are ample.
-fn shares_limit_until(model: &Model<'_>) -> Option<Instant> {
-    queue_limits(model).filter(|_| model.faults.is_cluster())?;
-    let first = model.scenario.topology.nodes[0].node;
-    let raised_at = model.level_reached_at(FeatureLevel::new(4));
-    let known_at =
-        raised_at.and_then(|at| model.announced_at(first, at).or_else(|| model.faults.caught_up_at(at)));
-    Some(known_at.unwrap_or(model.faults.last_at))
-}
-
 /// Whether the retained messages of the run can exceed the limits of any node.
 pub(super) fn may_exceed_retained_limits(model: &Model<'_>) -> bool {
     let topic_bytes = model.writes.keys().map(|topic| topic.len() as u64).max().unwrap_or(0);
@@ -130,8 +109,6 @@ fn since_start(at: Instant) -> Duration {
 struct LedgerBuilder<'m, 'a> {
     model: &'m Model<'a>,
     bridges: Option<&'m BridgeHistory<'m, 'a>>,
-    supported_from: Option<Instant>,
-    shares_limit_until: Option<Instant>,
     wills: BTreeMap<MessageId, ExpectedWill>,
 }
 
@@ -148,7 +125,6 @@ impl LedgerBuilder<'_, '_> {
         let exceptions = [
             (!is_allowed, LossExemption::Forbidden),
             (model.may_have_expired(message, model.faults.last_at), LossExemption::Expired),
-            (self.may_meet_shared_limit(message), LossExemption::QueueFull),
             (
                 message.retain
                     && !model.is_delivered_unretained(message)
@@ -163,8 +139,7 @@ impl LedgerBuilder<'_, '_> {
             }
             _ => unreachable!("a message is sent in a PUBLISH or a CONNECT"),
         };
-        let queues_qos0 =
-            model.queues_qos0(message) && self.supported_from.is_some_and(|from| from <= sent_at);
+        let queues_qos0 = model.queues_qos0(message);
         let will_at = self
             .wills
             .get(&message.tag)
@@ -181,15 +156,6 @@ impl LedgerBuilder<'_, '_> {
                 || (message.acknowledged.is_some() && message.refused.is_none()),
             exception: exceptions.into_iter().find(|(applies, _)| *applies).map(|(_, exception)| exception),
         }
-    }
-
-    /// Whether `message` goes to a clean session while all those of its node share a low queue limit.
-    fn may_meet_shared_limit(&self, message: &Publication<'_>) -> bool {
-        let model = self.model;
-        self.shares_limit_until.is_some_and(|until| model.at(message.first().index) <= until)
-            && model.sessions().any(|(lifetime, subs, _)| {
-                !model.is_durable(lifetime) && subs.iter().any(|sub| sub.matches(&message.topic))
-            })
     }
 
     /// The sites at which `message` is due. A bridge need not forward a message that the remote broker
@@ -334,7 +300,7 @@ impl LedgerBuilder<'_, '_> {
             kind => kind.client().is_some(),
         };
         let windows = faults.windows.iter().filter(|it| is_near(it.from, it.until) && !is_harmless(it));
-        self.supported_from.is_some_and(|from| from <= crash.at)
+        (faults.has_single_session_store() || !faults.is_cluster())
             && windows.count() <= 1
             && faults.downs.iter().filter(|down| is_near(down.at, down.at)).count() == 1
     }

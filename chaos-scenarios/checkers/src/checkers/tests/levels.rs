@@ -1,12 +1,11 @@
 use crate::checkers::divergence::NO_DIVERGENCE;
-use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
+use crate::checkers::history_builder::HistoryBuilder;
 use crate::checkers::levels::{FEATURE_LEVEL_SUPPORTED, PEER_FRAMES_VALID};
 use crate::checkers::liveness::CONVERGES_CHECKER;
-use crate::checkers::order::PUBLISH_ORDER;
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
-use sim::history::{DownReason, EventKind};
+use sim::history::{DownReason, EventKind, StateInvariant, StateViolation};
 use sim::scenario::FaultKind;
 
 const HERE: NodeId = NodeId(1);
@@ -28,6 +27,27 @@ fn founded() -> HistoryBuilder {
 }
 
 #[test]
+fn a_member_accepts_clients_only_from_the_oldest_served_level_on() {
+    for (level, holds) in [(FeatureLevel::new(5), false), (FeatureLevel::OLDEST_SERVED, true)] {
+        let mut builder = founded();
+        knows(&mut builder, HERE, level, &[1, 2, 3]);
+        builder.durable("alice");
+        knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
+        assert_eq!(builder.verdict(FEATURE_LEVEL_SUPPORTED).violation().is_none(), holds, "level {level}");
+    }
+}
+
+#[test]
+fn a_shard_that_serves_below_the_oldest_served_level_is_found() {
+    let mut builder = founded();
+    builder.push(EventKind::StateViolation(Box::new(StateViolation::new(
+        StateInvariant::LevelBeforeRequests,
+        "shard 0",
+    ))));
+    assert_eq!(builder.violation(FEATURE_LEVEL_SUPPORTED).what, "shard 0");
+}
+
+#[test]
 fn a_level_that_rises_before_every_member_knows_it_is_found() {
     for early in [false, true] {
         let mut builder = founded();
@@ -46,7 +66,7 @@ fn a_level_that_rises_before_every_member_knows_it_is_found() {
 
 #[test]
 fn a_level_may_rise_as_far_as_the_oldest_program_knows() {
-    let level = FeatureLevel::OWNED_SESSIONS;
+    let level = FeatureLevel::OLDEST_SERVED;
     for (rises_to, holds) in [(level, true), (FeatureLevel::NEWEST, false)] {
         let mut builder = founded();
         knows(&mut builder, HERE, rises_to, &[1, 2, 3]);
@@ -165,7 +185,14 @@ fn a_permanently_failed_member_keeps_the_level_from_rising_but_not_from_spreadin
     };
     let mut never_raised = with_failure();
     never_raised.ends();
-    never_raised.holds(&[CONVERGES_CHECKER]);
+    assert!(never_raised.violation(CONVERGES_CHECKER).what.contains("a majority could commit 6"));
+
+    let mut serving = with_failure();
+    for node in [HERE, ELSEWHERE] {
+        knows(&mut serving, node, FeatureLevel::OLDEST_SERVED, &[1, 2, 3]);
+    }
+    serving.ends();
+    serving.holds(&[CONVERGES_CHECKER, FEATURE_LEVEL_SUPPORTED]);
 
     let mut raised = with_failure();
     knows(&mut raised, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
@@ -197,24 +224,6 @@ fn a_member_that_is_not_understood_is_found() {
 }
 
 #[test]
-fn only_a_level_1_program_may_fail_to_decode_its_rejection() {
-    for (newest, frames, holds) in [
-        (FeatureLevel::FIRST, 1, true),
-        (FeatureLevel::FIRST, 2, false),
-        (FeatureLevel::OWNED_SESSIONS, 1, false),
-    ] {
-        let mut builder = founded();
-        let event = Event::PeerProgramTooOld { peer: HERE, level: FeatureLevel::NEWEST, newest };
-        builder.push(EventKind::Broker { node: ELSEWHERE, event });
-        for _ in 0..frames {
-            builder
-                .push(EventKind::Broker { node: HERE, event: Event::PeerFrameRefused { peer: ELSEWHERE } });
-        }
-        assert_eq!(builder.verdict(PEER_FRAMES_VALID).violation().is_none(), holds, "{newest} {frames}");
-    }
-}
-
-#[test]
 fn a_rejection_by_a_new_replica_mentions_the_missing_snapshot() {
     let (mut builder, shard) = (founded(), broker_core::ids::ShardId(0));
     builder.push(EventKind::Broker { node: ELSEWHERE, event: Event::Leading { shard, term: 9 } });
@@ -240,36 +249,5 @@ fn reports_of_a_second_history_are_violations() {
         assert!(builder.verdict(NO_DIVERGENCE).violation().is_none());
         builder.push(EventKind::Broker { node: HERE, event });
         assert!(builder.violation(NO_DIVERGENCE).what.contains("node 3"));
-    }
-}
-
-#[test]
-fn a_reelection_excuses_reordering_only_for_qos0_below_level_3() {
-    let (old, new) = (FeatureLevel::OWNED_SESSIONS, FeatureLevel::NEWEST);
-    for (level, qos, next_leader, holds) in
-        [(old, QOS0, 2, true), (old, QOS0, 3, false), (old, QOS1, 2, false), (new, QOS0, 2, false)]
-    {
-        let mut builder = HistoryBuilder::of_cluster();
-        knows(&mut builder, HERE, level, &[1, 2, 3]);
-        for shard in builder.scenario.leaders().into_keys() {
-            let event = Event::LeaderKnown { shard, leader: NodeId(2), term: 2 };
-            builder.push(EventKind::Broker { node: HERE, event });
-        }
-        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-        builder.subscribes(bob, "t", qos);
-        let [one, two] = [(); 2].map(|()| builder.says(alice, "t", qos));
-        builder.takes(bob, two, 1);
-        for shard in builder.scenario.leaders().into_keys() {
-            builder.push(EventKind::Broker {
-                node: NodeId(next_leader),
-                event: Event::Leading { shard, term: 4 },
-            });
-        }
-        builder.takes(bob, one, 2);
-        assert_eq!(
-            builder.verdict(PUBLISH_ORDER).violation().is_none(),
-            holds,
-            "{level:?} {qos:?} {next_leader}"
-        );
     }
 }

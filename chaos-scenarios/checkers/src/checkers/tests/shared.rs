@@ -1,11 +1,9 @@
 use crate::checkers::delivery::{NO_ACKNOWLEDGED_LOSS, NO_SILENT_DROP};
 use crate::checkers::history_builder::{HistoryBuilder, QOS1, QOS2};
 use crate::checkers::shared::SHARED_DELIVERED_ONCE;
-use broker_core::FeatureLevel;
 use broker_core::event::DropReason;
-use broker_core::ids::NodeId;
 use broker_core::time::Instant;
-use sim::history::{ClientIndex, ClosedBy, Connect, DownReason, EventKind, QoS};
+use sim::history::{ClientIndex, ClosedBy, Connect, DownReason, QoS};
 use sim::scenario::{AccessAction, AccessList, AccessRule};
 
 const GROUP: &str = "$share/g/t";
@@ -123,21 +121,13 @@ fn a_member_that_ended_excuses_the_loss_of_qos_2_only() {
 }
 
 #[test]
-fn an_unauthorized_member_excuses_a_loss_only_below_level_3() {
-    for level in [FeatureLevel::FIRST, FeatureLevel::OWNED_SESSIONS, FeatureLevel::NEWEST] {
-        let (mut builder, [alice, bob, _]) = a_group(QOS1);
-        let (action, filter) = (AccessAction::Subscribe, "t".to_owned());
-        let rules = vec![AccessRule { client: Some(bob), allow: false, action, filter }];
-        builder.scenario.acl.push(AccessList { from: Instant::ZERO, rules, otherwise: true });
-        let report = |level| EventKind::Cluster { node: NodeId(1), level, members: vec![NodeId(1)] };
-        builder.push(report(level));
-        let message = builder.says(alice, "t", QOS1);
-        builder.drops(bob, message, DropReason::NotAuthorized);
-        builder.push(report(FeatureLevel::NEWEST));
-        builder.ends();
-        match level == FeatureLevel::NEWEST {
-            true => assert_eq!(builder.violation(NO_ACKNOWLEDGED_LOSS).message, Some(message)),
-            false => builder.holds(&[NO_ACKNOWLEDGED_LOSS, NO_SILENT_DROP]),
-        }
-    }
+fn an_unauthorized_member_does_not_excuse_a_loss() {
+    let (mut builder, [alice, bob, _]) = a_group(QOS1);
+    let (action, filter) = (AccessAction::Subscribe, "t".to_owned());
+    let rules = vec![AccessRule { client: Some(bob), allow: false, action, filter }];
+    builder.scenario.acl.push(AccessList { from: Instant::ZERO, rules, otherwise: true });
+    let message = builder.says(alice, "t", QOS1);
+    builder.drops(bob, message, DropReason::NotAuthorized);
+    builder.ends();
+    assert_eq!(builder.violation(NO_ACKNOWLEDGED_LOSS).message, Some(message));
 }

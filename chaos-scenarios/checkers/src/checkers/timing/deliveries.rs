@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 ///   or link has been impaired since the session began.
 /// - Publishes that the broker did not acknowledge, and will messages that were neither due nor delivered to any
 ///   client, are not checked.
-/// - A shared subscription gets twice the time. It is checked only from feature level 4 on, and only if no
+/// - A shared subscription gets twice the time. It is checked only if no
 ///   member requested QoS 0. A message is due at any member, even one that joined later, if the group has
 ///   certainly existed since the publish and no other member can have been connected since then.
 /// - A message need not arrive if it may have expired by the deadline, has a recorded drop reason other than

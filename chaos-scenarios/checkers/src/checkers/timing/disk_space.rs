@@ -3,7 +3,6 @@
 use super::if_exact;
 use crate::checkers::{Checker, Violation};
 use crate::model::Model;
-use broker_core::FeatureLevel;
 use broker_core::codec::ReasonCode;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::NodeId;
@@ -13,8 +12,7 @@ use sim::scenario::{Architecture, CleanStart, FaultKind};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
-/// - Runs outside the simulator, clusters below feature level 4, and clusters in which a member lacks a
-///   replica of some shard.
+/// - Runs outside the simulator, and clusters in which a member lacks a replica of some shard.
 /// - Runs with any fault other than small disks, and runs whose queues are limited even while disks have
 ///   space.
 /// - A leader whose disk has just become full may refuse publishes for up to 3 s, until it has transferred
@@ -37,8 +35,7 @@ pub(in crate::checkers) const MINORITY_DISK_FULL_TOLERATED: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Runs outside the simulator, clusters below feature level 4, and clusters in which a member lacks a
-///   replica of some shard.
+/// - Runs outside the simulator, and clusters in which a member lacks a replica of some shard.
 /// - Runs with any fault other than small disks, and runs whose queues are limited even while disks have
 ///   space.
 /// - Runs with a disk of less than six times `queue_bytes_max`, or in which more than one client with a
@@ -75,7 +72,6 @@ type DiskFullPeriod = (NodeId, Instant, Instant);
 fn small_disks(model: &Model<'_>) -> Option<BTreeMap<NodeId, u64>> {
     let (scenario, nodes) = (model.scenario, &model.scenario.topology.nodes);
     let Architecture::Ownership { replicas, .. } = scenario.architecture else { return None };
-    model.level_reached_at(FeatureLevel::new(4))?;
     let is_judged = nodes.len() <= usize::from(replicas)
         && nodes.iter().all(|node| scenario.backlog_options(node).policy.is_unlimited);
     let disks = scenario.faults_that_happen().map(|fault| match fault.kind {

@@ -5,14 +5,13 @@ use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, before};
 use crate::model::{FaultWindow, Model};
-use broker_core::FeatureLevel;
 use broker_core::time::Duration;
 use sim::history::EventKind;
 use sim::scenario::{Architecture, FaultKind};
 use std::collections::BTreeMap;
 
 /// Exemptions:
-/// - Runs outside the simulator, clusters below feature level 4, and clusters with fewer than three members
+/// - Runs outside the simulator, and clusters with fewer than three members
 ///   or in which a member lacks a replica of some shard.
 /// - Disk stalls that overlap another node or link impairment, or follow one within 2 s, and clusters whose
 ///   other disks take 0.1 s or more for an fsync.
@@ -43,7 +42,6 @@ fn unhandled_stall(
     let is_judged = is_judged!(model, "disk stalls",
         !(3..=usize::from(replicas)).contains(&nodes.len()) => "not every member holds every shard",
         nodes.iter().any(|spec| spec.sync_us.max >= 100_000) => "the other disks are slow",
-        model.level_reached_at(FeatureLevel::new(4)).is_none_or(|at| at > calm_from) => "below feature level 4",
         availability.impaired(calm_from, fault.until).count() != 1 => "another node or link was impaired",
     );
     let connects = model.conns.values().filter(|conn| is_judged && conn.opened_at >= fault.from);

@@ -8,18 +8,17 @@ use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, Interval, deadline};
 use crate::model::requests::{self, RequestKind};
 use crate::model::{Conn, Model};
+use broker_core::TopicName;
 use broker_core::codec::ReasonCode;
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
-use broker_core::{FeatureLevel, TopicName};
 use sim::history::{EventKind, Packet};
 use sim::scenario::{Architecture, FaultKind};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
-/// - Runs outside the simulator, and clusters that received more than 64 KiB of messages below feature level
-///   4.
+/// - Runs outside the simulator.
 /// - Runs with a fault other than a bandwidth limit, or with a link below 1 Mbit/s. `CloseJustified` (checker
 ///   52) covers runs without any fault.
 pub(in crate::checkers) const NO_OVERLOAD_ON_SLOW_LINKS: Checker = Checker {
@@ -72,8 +71,7 @@ pub(in crate::checkers) const SLOW_LINK_MEMBER_HANDLED: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Runs outside the simulator, and clusters that reached feature level 4 less than 1 s before the link
-///   broke.
+/// - Runs outside the simulator.
 /// - Runs with any fault other than the one broken link.
 /// - Clusters that do not consist of exactly three members, each with a replica of every shard.
 pub(in crate::checkers) const BROKEN_LINK_TOLERATED: Checker = Checker {
@@ -86,8 +84,7 @@ pub(in crate::checkers) const BROKEN_LINK_TOLERATED: Checker = Checker {
             let [window] = &model.faults.windows[..] else { return None };
             let is_judged = matches!(window.kind, FaultKind::Bridge { .. })
                 && matches!(model.scenario.architecture, Architecture::Ownership { replicas: 3.., .. })
-                && model.scenario.topology.nodes.len() == 3
-                && model.level_reached_at(FeatureLevel::new(4))? + Duration::from_secs(1) <= window.from;
+                && model.scenario.topology.nodes.len() == 3;
             is_judged.then(|| lost_connection(model))?
         })
     },
@@ -119,13 +116,6 @@ type BusyPeriod = (Interval, BTreeMap<ShardId, u64>);
 
 /// The bandwidth of the slowest link in bytes per millisecond. `None` if the run is exempt.
 fn narrowest_rate(model: &Model<'_>) -> Option<u64> {
-    let has_lanes_at = model.level_reached_at(FeatureLevel::new(4))?;
-    let earlier = model.history.records.iter().take_while(|record| record.at < has_lanes_at);
-    let earlier_bytes = earlier.map(|record| match &record.kind {
-        EventKind::Sent { packet: Packet::Publish(publish), .. } => publish.payload.len() as u64,
-        _ => 0,
-    });
-    (earlier_bytes.sum::<u64>() <= BULK_BYTES).then_some(())?;
     let rates = model.faults.windows.iter().map(|window| match window.kind {
         FaultKind::PeerBandwidth { bytes_per_ms, .. } => *bytes_per_ms,
         _ => 0,

@@ -8,7 +8,6 @@ use crate::model::requests::{self, RequestKind};
 use crate::model::{
     Conn, Delivery, DeliveryKind, Model, RecordIndex, SessionLifetime, SessionStart, SubscribedFilter,
 };
-use broker_core::FeatureLevel;
 use broker_core::time::{Duration, Instant};
 use sim::history::{EventKind, Packet, QoS};
 
@@ -16,7 +15,6 @@ use sim::history::{EventKind, Packet, QoS};
 /// - Runs outside the simulator, and the federated architectures.
 /// - Deliveries after a node or link was impaired, a shard changed its leader, or the client had a fault, from 1 s
 ///   before their SUBSCRIBE. For a subscription of an earlier connection, the CONNECT takes its place.
-/// - A SUBSCRIBE or CONNECT less than 1 s after its cluster reached feature level 4.
 /// - A message may precede a SUBACK if an earlier subscription matches it too, or if the run's messages could
 ///   fill a queue.
 /// - A response may precede a message if its request was sent before the CONNACK or SUBACK, or if flow
@@ -43,8 +41,6 @@ pub(in crate::checkers) const PACKET_ORDER: Checker = Checker {
     },
 };
 
-/// The time in which all members learn of a new feature level.
-const LEVEL_SPREAD: Duration = Duration::from_secs(1);
 /// The time in which the shards work off the requests that a fault has delayed.
 const AFTERMATH: Duration = Duration::from_secs(1);
 /// The most QoS 2 messages that are in flight to an MQTT 3.1.1 client.
@@ -58,10 +54,6 @@ fn misordered(
     lifetime: &SessionLifetime<'_>,
     conn: &Conn<'_>,
 ) -> Option<Violation> {
-    let supported_from = match model.faults.is_cluster() {
-        true => model.level_reached_at(FeatureLevel::new(4))? + LEVEL_SPREAD,
-        false => Instant::ZERO,
-    };
     let outages = availability.outages(conn.node, RequiredShards::All, conn.opened_at).into_iter();
     let impairments = availability.impaired(before(conn.opened_at, AFTERMATH), NEVER);
     let impairments = impairments.filter(|one| one.from > Instant::ZERO).map(|one| (one.from, one.until));
@@ -77,7 +69,6 @@ fn misordered(
         let from = subs.first().filter(|_| is_new).map_or(conn.opened_at, |sub| model.at(sub.requested));
         let (since, until) = (before(from, AFTERMATH), model.at(delivery.index));
         if !is_judged!(model, "deliveries",
-            from < supported_from => "the feature level may be too low",
             faults.iter().any(|(begin, end)| *begin <= until && since <= *end) => "a fault affected the connection",
         ) {
             return None;

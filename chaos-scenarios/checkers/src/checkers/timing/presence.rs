@@ -6,7 +6,6 @@ use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, LEASE, before};
 use crate::model::{Conn, DeliveryKind, Model, Publication, RecordIndex, RetainedWrite, held_until};
-use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::time::{Duration, Instant};
 use sim::history::{EventKind, MessageId};
@@ -14,8 +13,7 @@ use sim::scenario::FaultKind;
 use std::collections::BTreeMap;
 
 /// Exemptions:
-/// - Runs outside the simulator, the federated architectures, runs that may lose acknowledged data, and
-///   connections that may have ended less than 2 s after their cluster reached feature level 4.
+/// - Runs outside the simulator, the federated architectures, and runs that may lose acknowledged data.
 /// - A will message may overwrite a retained message from its own client identifier, or one that was sent
 ///   shortly after the will message was due: within 0.25 s plus a response time and the clock error.
 /// - Delayed will messages on a single node, because a crash may extend the delay.
@@ -50,8 +48,8 @@ const ON_TIME: Duration = Duration::from_millis(250);
 const LIVENESS_AGE: Duration = Duration::from_secs(7);
 /// For this long after its end, a fault may still delay frames.
 const AFTERMATH: Duration = Duration::from_secs(3);
-/// The time after which all shards use a feature level that their cluster has reached.
-const LEVEL_DELAY: Duration = Duration::from_secs(2);
+/// The time after the end of a lease within which all shards have dropped its gateway.
+const LEASE_MARGIN: Duration = Duration::from_secs(2);
 
 /// For each will message that the broker suppressed in favour of a newer retained message, the first record
 /// that reports it.
@@ -85,10 +83,7 @@ fn overwrites(
 ) -> Option<Violation> {
     let (.., connect) = conn.connect?;
     let delay = Duration::from_secs(connect.will.as_ref()?.delay_s.min(conn.expiry_s().1).into());
-    let is_guaranteed = match model.faults.is_cluster() {
-        true => model.level_reached_at(FeatureLevel::new(4))? + LEVEL_DELAY <= held_until(model, conn),
-        false => delay.is_zero(),
-    };
+    let is_guaranteed = model.faults.is_cluster() || delay.is_zero();
     if !is_guaranteed || model.faults.forgetful().is_some() {
         return None;
     }
@@ -202,7 +197,7 @@ fn may_delay_frames(model: &Model<'_>, availability: &Availability, from: Instan
         | FaultKind::CrashLeader { .. }
         | FaultKind::CrashAtDiskOp { .. }
         | FaultKind::Stop { .. } => false,
-        FaultKind::Isolate { .. } => window.until <= window.from + LEASE + LEVEL_DELAY,
+        FaultKind::Isolate { .. } => window.until <= window.from + LEASE + LEASE_MARGIN,
         kind => kind.client().is_none() && availability.impaired(from, until).next().is_some(),
     })
 }

@@ -97,22 +97,15 @@ fn an_election_is_due_only_while_a_majority_is_connected() {
 fn a_node_in_a_healthy_majority_keeps_its_lease_whatever_the_leader_suffers() {
     let slow_disk = |node| FaultKind::SlowSync { node: NodeId(node), extra_ms: 30_000 };
     let block = |from, to| FaultKind::PeerBlock { from: NodeId(from), to: NodeId(to) };
-    for (level, fault, is_justified) in [
-        (4, slow_disk(2), false),
-        (3, slow_disk(2), true),
-        (4, slow_disk(1), true),
-        (4, FaultKind::Isolate { node: NodeId(2) }, false),
+    for (fault, is_justified) in [
+        (slow_disk(2), false),
+        (slow_disk(1), true),
+        (FaultKind::Isolate { node: NodeId(2) }, false),
         // The gateway still reaches the leader, which has a quorum.
-        (3, block(2, 3), false),
-        (3, block(2, 1), true),
+        (block(2, 3), false),
     ] {
         let mut run = cluster();
         run.push(EventKind::ExactTiming);
-        run.push(EventKind::Cluster {
-            node: NodeId(1),
-            level: FeatureLevel::new(level),
-            members: NODES.to_vec(),
-        });
         let client = run.durable("alice");
         run.wait_ms(5_000);
         inject(&mut run, fault.clone());
@@ -120,11 +113,7 @@ fn a_node_in_a_healthy_majority_keeps_its_lease_whatever_the_leader_suffers() {
         run.got(client, Packet::Disconnect(Disconnect { reason: 0x89, session_expiry_s: None }));
         run.closes(client, ClosedBy::Broker);
         run.push(EventKind::Healed);
-        assert_eq!(
-            run.verdict(CLOSE_JUSTIFIED).violation().is_none(),
-            is_justified,
-            "level {level}, {fault:?}"
-        );
+        assert_eq!(run.verdict(CLOSE_JUSTIFIED).violation().is_none(), is_justified, "{fault:?}");
     }
 }
 
@@ -249,15 +238,8 @@ fn a_message_is_due_at_a_subscriber_that_has_no_open_exchange() {
 
 #[test]
 fn backlog_of_a_group_is_due_at_a_new_member_unless_another_can_hold_it() {
-    for (level, is_absent, arrives, is_late) in
-        [(4, true, false, true), (4, true, true, false), (4, false, false, false), (3, true, false, false)]
-    {
+    for (is_absent, arrives, is_late) in [(true, false, true), (true, true, false), (false, false, false)] {
         let mut run = cluster();
-        run.push(EventKind::Cluster {
-            node: NodeId(1),
-            level: FeatureLevel::new(level),
-            members: NODES.to_vec(),
-        });
         let (alice, bob) = (run.durable("alice"), run.durable("bob"));
         run.subscribes(bob, "$share/g/t", QOS1);
         if is_absent {
@@ -278,7 +260,7 @@ fn backlog_of_a_group_is_due_at_a_new_member_unless_another_can_hold_it() {
         if !arrives {
             run.takes(bob, message, 1);
         }
-        assert_eq!(violates(run, &deliveries::DELIVERED_IN_TIME), is_late, "{level} {is_absent} {arrives}");
+        assert_eq!(violates(run, &deliveries::DELIVERED_IN_TIME), is_late, "{is_absent} {arrives}");
     }
 }
 
@@ -389,7 +371,6 @@ fn outages_add_up_only_if_no_renewal_is_due_between_them() {
 /// topic.
 fn retained_will() -> (HistoryBuilder, [ClientIndex; 3], MessageId) {
     let mut run = cluster();
-    run.push(EventKind::Cluster { node: NODES[0], level: FeatureLevel::new(4), members: NODES.to_vec() });
     run.wait_ms(3_000);
     let (listener, writer) = (run.durable("listener"), run.durable("writer"));
     run.subscribes(listener, "state", QOS1);
@@ -432,10 +413,9 @@ fn will_is_superseded_only_by_a_recent_write() {
     }
 }
 
-/// A history of a cluster that has been at feature level 4 for 2 s, and its connected client "operator".
-fn at_level_4() -> (HistoryBuilder, ClientIndex) {
+/// A history of a cluster that has run for 2 s, and its connected client "operator".
+fn with_operator() -> (HistoryBuilder, ClientIndex) {
     let mut run = cluster();
-    run.push(EventKind::Cluster { node: NODES[0], level: FeatureLevel::new(4), members: NODES.into() });
     run.wait_ms(2_000);
     let operator = run.durable("operator");
     (run, operator)
@@ -444,7 +424,7 @@ fn at_level_4() -> (HistoryBuilder, ClientIndex) {
 #[test]
 fn queued_message_precedes_the_acknowledgement_unless_a_fault_affects_the_connection() {
     for (is_late, has_fault) in [(false, false), (true, false), (true, true)] {
-        let (mut run, operator) = at_level_4();
+        let (mut run, operator) = with_operator();
         let device = run.durable("device");
         run.subscribes(device, "command", QOS1);
         run.leaves(device, 0);
@@ -467,7 +447,7 @@ fn queued_message_precedes_the_acknowledgement_unless_a_fault_affects_the_connec
 #[test]
 fn retained_message_lies_between_the_suback_and_the_next_response() {
     for position in 0..3 {
-        let (mut run, operator) = at_level_4();
+        let (mut run, operator) = with_operator();
         let (state, panel) = (run.retains(operator, "state"), run.clean("panel"));
         run.asks(panel, Subscription::plain("state", QOS1), None);
         let mut packets = vec![Packet::SubAck(AckReasons { id: 900, reasons: vec![1] }), Packet::PingResp];

@@ -6,7 +6,7 @@ use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
-use sim::history::{EventKind, History};
+use sim::history::History;
 use sim::scenario::{Architecture, FaultKind, Scenario};
 
 /// How long a node must be up after its wall clock was set, so that it surely noticed and recorded
@@ -21,9 +21,6 @@ const STEP_MS: u64 = 100;
 
 /// A new leader keeps its own estimate of shard time if the majority's differs by at most this much.
 const TOLERANCE_MS: u64 = 10_000;
-
-/// The feature level from which a downtime needs the agreement of a majority.
-const AGREEMENT_LEVEL: FeatureLevel = FeatureLevel::new(5);
 
 /// The clock faults and the pauses of a run.
 #[derive(Debug, Default)]
@@ -164,9 +161,8 @@ fn outvoted_until(
         Some((_, down, _)) if !faults.may_have_new_replica(*down) => at.max(*down),
         _ => at,
     };
-    let has_risen =
-        |member| risen_at(history, member, AGREEMENT_LEVEL).is_some_and(|risen_at| risen_at <= read_at);
-    if !is_replicated || nodes.len() < 3 || !nodes.iter().all(|spec| has_risen(spec.node)) {
+    let has_started = |member| serves_from(history, member).is_some_and(|from| from <= read_at);
+    if !is_replicated || nodes.len() < 3 || !nodes.iter().all(|spec| has_started(spec.node)) {
         return Instant::ZERO;
     }
     let weakening = faults.windows.iter().filter(|window| match *window.kind {
@@ -174,16 +170,14 @@ fn outvoted_until(
         FaultKind::Wipe { .. } | FaultKind::SetReplicas { .. } => true,
         _ => false,
     });
-    let mut later = history.records.iter().skip_while(|record| record.at < read_at);
-    let old_member =
-        later.find(|it| matches!(it.kind, EventKind::Cluster { level, .. } if level < AGREEMENT_LEVEL));
-    weakening.map(|window| window.from).chain(old_member.map(|record| record.at)).fold(NEVER, Instant::min)
+    weakening.map(|window| window.from).fold(NEVER, Instant::min)
 }
 
 /// Whether the node was up and able to write for long enough after `at` to notice that its wall
 /// clock was set.
 fn is_noticed(faults: &FaultTimeline<'_>, history: &History, node: NodeId, at: Instant) -> bool {
-    let Some(able_at) = able_at(faults, history, node, at) else { return false };
+    let serves_from = if faults.is_cluster() { serves_from(history, node) } else { Some(at) };
+    let Some(able_at) = serves_from.map(|from| from.max(at)) else { return false };
     let soon = able_at + NOTICED_BY_MEMBER_AFTER;
     let is_impaired =
         |kind: &FaultKind| kind.client().is_none() && !matches!(kind, FaultKind::WallJump { .. });
@@ -204,19 +198,11 @@ fn is_noticed(faults: &FaultTimeline<'_>, history: &History, node: NodeId, at: I
     !hindered && faults.is_up_throughout(node, at, until)
 }
 
-/// The first time, from `at` on, at which `node` can record the offset between its wall clock and a shard's
-/// clock. Both the node's build and its cluster need feature level 2 for that.
-fn able_at(faults: &FaultTimeline<'_>, history: &History, node: NodeId, at: Instant) -> Option<Instant> {
-    if !faults.is_cluster() {
-        return (faults.program(node, at) >= FeatureLevel::OWNED_SESSIONS).then_some(at);
-    }
-    risen_at(history, node, FeatureLevel::OWNED_SESSIONS).map(|risen_at| risen_at.max(at))
-}
-
-/// When `node` learned that its cluster has at least the feature level `least`.
-fn risen_at(history: &History, node: NodeId, least: FeatureLevel) -> Option<Instant> {
+/// When the member `node` first learned that its cluster serves clients.
+fn serves_from(history: &History, node: NodeId) -> Option<Instant> {
     let risen = history.events().find(|(_, whose, event)| {
-        *whose == node && matches!(event, Event::LevelRisen { level } if *level >= least)
+        *whose == node
+            && matches!(event, Event::LevelRisen { level } if *level >= FeatureLevel::OLDEST_SERVED)
     });
     risen.map(|(at, ..)| at)
 }

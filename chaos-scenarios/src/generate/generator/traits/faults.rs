@@ -3,6 +3,7 @@
 use super::builder::SwarmBuilder;
 use crate::generate::generator::cluster::{self, members};
 use broker_core::TopicName;
+use broker_core::ids::NodeId;
 use broker_core::membership::ShardMap;
 use broker_core::time::Instant;
 use sim::history::QoS;
@@ -121,7 +122,7 @@ pub(super) fn small_disks(builder: &mut SwarmBuilder<'_>) {
 
 /// One member loses its disk, or fails for good. The operator replaces a member with a bad disk.
 pub(super) fn lost_disk(builder: &mut SwarmBuilder<'_>) {
-    if !builder.is_cluster() || builder.has_fault(reduces_redundancy) {
+    if !builder.is_cluster() || !may_lose_member(builder) {
         return;
     }
     let node = builder.any_node();
@@ -133,6 +134,16 @@ pub(super) fn lost_disk(builder: &mut SwarmBuilder<'_>) {
         FaultKind::BitRot { node, bits },
         FaultKind::PermanentFailure { node },
     ]);
+    lose_member(builder, node, at_ms, kind);
+}
+
+/// Whether the cluster survives the loss of a member, in addition to its other faults.
+pub(super) fn may_lose_member(builder: &SwarmBuilder<'_>) -> bool {
+    !builder.has_fault(|kind| reduces_redundancy(kind) || matches!(kind, FaultKind::PermanentFailure { .. }))
+}
+
+/// Adds the fault `kind`, which destroys the member `node`, and a replacement if the cluster needs one.
+pub(super) fn lose_member(builder: &mut SwarmBuilder<'_>, node: NodeId, at_ms: u64, kind: FaultKind) {
     // A failed member with an older version must be replaced, or the feature level could never rise.
     // Replicas cannot move to a failed member either.
     let is_needed = builder.has_upgrade() || builder.has_fault(moves_replicas);

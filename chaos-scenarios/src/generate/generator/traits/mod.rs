@@ -14,6 +14,7 @@ mod builder;
 mod commands;
 mod devices;
 mod faults;
+mod founding;
 mod handovers;
 mod lifetimes;
 mod limits;
@@ -98,6 +99,7 @@ const TRAITS: &[SwarmTrait] = &[
     ("correlated power loss", 12, 1, faults::correlated_power_loss),
     ("full disks", 14, 40, faults::full_disks),
     ("lost disk", 16, 20, faults::lost_disk),
+    ("disturbed founding", 8, 5, founding::disturbed_founding),
     ("administration", 14, 3, faults::administration),
     ("drain", NEVER, 45, faults::drain),
     ("replica count", NEVER, 40, faults::replica_count),

@@ -140,9 +140,7 @@ pub(super) fn crowd(builder: &mut SwarmBuilder<'_>) {
 
 /// Lets another user ask for the session of a durable subscriber.
 pub(super) fn other_user(builder: &mut SwarmBuilder<'_>) {
-    // Sessions have no owner below feature level 2, which a cluster reaches once all members have met.
-    let is_early = builder.is_cluster() && builder.base.min == 0;
-    if is_early || builder.is_clean_only {
+    if builder.is_clean_only {
         return;
     }
     let (owner, other) = (builder.add_client("owner", true), builder.add_client("other", true));
