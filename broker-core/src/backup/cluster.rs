@@ -4,7 +4,6 @@ use super::summary::SettingsEntries;
 use crate::admin::AdminError;
 use crate::admin::backup::{BackupRequest, BackupResponse, BackupTopology};
 use crate::base::time::WallTime;
-use std::fmt;
 
 /// A running node or cluster, and the caller's clock and progress display.
 #[expect(async_fn_in_trait, reason = "the futures stay on the caller's thread")]
@@ -38,13 +37,16 @@ pub struct BackupProgress {
 }
 
 /// Why a request to a [`BackupCluster`] failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// The node refused the request or could not complete it.
+    #[error(transparent)]
     Node(AdminError),
     /// The connection failed, for the given reason. The request may have taken effect.
+    #[error("{0}")]
     Connection(String),
     /// The request cannot succeed, for the given reason.
+    #[error("{0}")]
     Fatal(String),
 }
 
@@ -63,15 +65,6 @@ impl CallError {
             self,
             CallError::Connection(_) | CallError::Node(Conflict | NotUpgraded | Unavailable | Undecided)
         )
-    }
-}
-
-impl fmt::Display for CallError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            CallError::Node(error) => error.fmt(f),
-            CallError::Connection(why) | CallError::Fatal(why) => f.write_str(why),
-        }
     }
 }
 

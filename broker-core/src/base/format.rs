@@ -52,37 +52,22 @@ impl Versions {
 }
 
 /// Why a value could not be decoded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
     /// The value has a format version that this build cannot read.
+    #[error("format version {0} is not supported by this build; upgrade to a newer release")]
     Version(u8),
     /// The value comes from a cluster whose feature level this build does not support.
+    #[error(
+        "the cluster uses feature level {0}, but this build supports levels up to {newest}; upgrade to a \
+         newer release",
+        newest = FeatureLevel::NEWEST
+    )]
     Level(FeatureLevel),
     /// The bytes are malformed.
+    #[error("the data is malformed and cannot be decoded")]
     Malformed,
 }
-
-impl fmt::Display for FormatError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            FormatError::Version(version) => {
-                write!(
-                    f,
-                    "format version {version} is not supported by this build; upgrade to a newer release"
-                )
-            }
-            FormatError::Level(level) => write!(
-                f,
-                "the cluster uses feature level {level}, but this build supports levels up to {}; upgrade to a \
-                 newer release",
-                FeatureLevel::NEWEST
-            ),
-            FormatError::Malformed => f.write_str("the data is malformed and cannot be decoded"),
-        }
-    }
-}
-
-impl std::error::Error for FormatError {}
 
 /// Serializes `value` and appends it to `out`.
 pub(crate) fn append<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {

@@ -6,16 +6,18 @@ use crate::ids::Lsn;
 use crate::replication::local::RecordError;
 use crate::replication::node_log::NodeLogError;
 use crate::shard::SnapshotError;
-use std::fmt;
 
 /// An error from opening a node on its recovered data.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
     /// The snapshot cannot be read.
+    #[error(transparent)]
     Snapshot(SnapshotError),
     /// A record cannot be read.
+    #[error(transparent)]
     Record(RecordError),
     /// A record is missing.
+    #[error("WAL record {expected} is missing (the next record is {found})")]
     Gap {
         /// The expected sequence number.
         expected: Lsn,
@@ -24,8 +26,13 @@ pub enum OpenError {
     },
     /// The node is configured as a cluster member with asynchronous durability, which Raft does not
     /// allow.
+    #[error(
+        "a cluster member cannot use asynchronous durability, because a power loss could erase entries that \
+         counted towards a quorum; set durability = \"sync\""
+    )]
     AsyncMember,
     /// The recovered data of a cluster member is unusable.
+    #[error(transparent)]
     Member(ownership::MemberOpenError),
 }
 
@@ -47,22 +54,3 @@ impl OpenError {
         )
     }
 }
-
-impl fmt::Display for OpenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            OpenError::Snapshot(error) => error.fmt(f),
-            OpenError::Record(error) => error.fmt(f),
-            OpenError::AsyncMember => f.write_str(
-                "a cluster member cannot use asynchronous durability, because a power loss could erase \
-                 entries that counted towards a quorum; set durability = \"sync\"",
-            ),
-            OpenError::Member(error) => error.fmt(f),
-            OpenError::Gap { expected, found } => {
-                write!(f, "WAL record {expected} is missing (the next record is {found})")
-            }
-        }
-    }
-}
-
-impl std::error::Error for OpenError {}

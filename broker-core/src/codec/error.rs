@@ -1,11 +1,11 @@
 //! Decoding errors.
 
 use super::reason::ReasonCode;
-use std::fmt;
 
 /// A packet that violates the MQTT specification or a limit. Displayed like "0x81 malformed packet:
 /// will topic is not UTF-8".
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}: {what} {why}")]
 pub struct DecodeError {
     /// The reason code for closing the connection (not sent in 3.1.1): 0x81, 0x82, 0x84, 0x90, 0x95
     /// or 0x97.
@@ -27,11 +27,3 @@ impl DecodeError {
         DecodeError { reason: ReasonCode::ProtocolError, what, why }
     }
 }
-
-impl fmt::Display for DecodeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {} {}", self.reason, self.what, self.why)
-    }
-}
-
-impl std::error::Error for DecodeError {}

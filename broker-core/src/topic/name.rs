@@ -96,39 +96,28 @@ impl fmt::Display for TopicName {
 }
 
 /// Why a string is not a valid topic name or topic filter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TopicError {
     /// The string is empty. \[MQTT-4.7.3-1\]
+    #[error("the topic is empty")]
     Empty,
     /// The string contains U+0000. \[MQTT-4.7.3-2\]
+    #[error("the topic contains U+0000")]
     Null,
     /// The string is longer than 65,535 bytes. \[MQTT-4.7.3-3\]
+    #[error("the topic is longer than 65535 bytes")]
     TooLong,
     /// A topic name contains `+` or `#`. \[MQTT-3.3.2-2\]
+    #[error("a topic name cannot contain '+' or '#'")]
     WildcardInName,
     /// `+` does not occupy a whole level. \[MQTT-4.7.1-2\]
+    #[error("'+' must fill a whole level, as in 'a/+/b'")]
     PlusNotAlone,
     /// `#` is not the whole last level. \[MQTT-4.7.1-1\]
+    #[error("'#' must be the last level, as in 'a/#'")]
     HashNotLast,
     /// The share name after `$share/` is empty or contains a wildcard, or no filter follows it.
     /// \[MQTT-4.8.2-1, 4.8.2-2\]
+    #[error("a shared subscription must be '$share/NAME/FILTER', with no '+', '#' or '/' in NAME")]
     BadShare,
 }
-
-impl fmt::Display for TopicError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            TopicError::Empty => "the topic is empty",
-            TopicError::Null => "the topic contains U+0000",
-            TopicError::TooLong => "the topic is longer than 65535 bytes",
-            TopicError::WildcardInName => "a topic name cannot contain '+' or '#'",
-            TopicError::PlusNotAlone => "'+' must fill a whole level, as in 'a/+/b'",
-            TopicError::HashNotLast => "'#' must be the last level, as in 'a/#'",
-            TopicError::BadShare => {
-                "a shared subscription must be '$share/NAME/FILTER', with no '+', '#' or '/' in NAME"
-            }
-        })
-    }
-}
-
-impl std::error::Error for TopicError {}

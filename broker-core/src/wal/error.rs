@@ -3,16 +3,22 @@
 use super::data::DataDirId;
 use super::disk::DiskError;
 use crate::base::ids::{Lsn, NodeId};
-use std::fmt;
 
 /// An error while opening or writing the WAL. Opening validates the data directory before it
 /// modifies any file.
-#[derive(Clone, Debug, PartialEq, Eq)]
+///
+/// The remedy for damage depends on whether the node is a cluster member, so the driver appends it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WalError {
     /// A disk operation failed. All later calls fail too, until the WAL is reopened. The exception
     /// is a snapshot that fails with a recoverable error, such as a full disk.
-    Disk(DiskError),
+    #[error("{0}")]
+    Disk(#[from] DiskError),
     /// A record that is known to have been durable is corrupt.
+    #[error(
+        "{file} is damaged: record {lsn} at byte {offset} is unreadable, although all records up to \
+         {proven} were durable; nothing was changed"
+    )]
     Damaged {
         /// The segment's file name.
         file: String,
@@ -24,6 +30,7 @@ pub enum WalError {
         proven: Lsn,
     },
     /// A file's header, or the content of a snapshot, is corrupt.
+    #[error("{file} is damaged: {reason}; nothing was changed")]
     Unreadable {
         /// The file name.
         file: String,
@@ -31,11 +38,19 @@ pub enum WalError {
         reason: &'static str,
     },
     /// A file is named like a segment or snapshot but has the wrong magic number.
+    #[error(
+        "{file} is not a Quorate file, or its header is damaged; nothing was changed; choose another data \
+         directory, or move the file away if it does not belong here"
+    )]
     NotOurs {
         /// The file name.
         file: String,
     },
     /// A file was written in a newer format than this version supports.
+    #[error(
+        "{file} has format version {found}, but this binary supports versions up to {known}; nothing was \
+         changed; run the newer binary that wrote it"
+    )]
     NewerFormat {
         /// The file name.
         file: String,
@@ -45,6 +60,10 @@ pub enum WalError {
         known: u32,
     },
     /// The data belongs to another node.
+    #[error(
+        "{file} holds the data of node {found}, but this is node {expected}; nothing was changed; correct \
+         the node ID or the path of the data directory"
+    )]
     OtherNode {
         /// The file name.
         file: String,
@@ -54,6 +73,10 @@ pub enum WalError {
         expected: NodeId,
     },
     /// The directory contains files from two different data directories.
+    #[error(
+        "{file} belongs to data directory {found}, but the other files belong to {expected}; nothing was \
+         changed; move away the files that do not belong here"
+    )]
     OtherData {
         /// The file whose header has a different data directory ID than the other files.
         file: String,
@@ -63,6 +86,11 @@ pub enum WalError {
         expected: DataDirId,
     },
     /// A segment that holds required records is missing.
+    #[error(
+        "records {from} to {upto} are missing: the WAL segment before {before} does not exist{}; nothing \
+         was changed",
+        unreadable_clause(.unreadable.as_deref())
+    )]
     Missing {
         /// The first record that is missing.
         from: Lsn,
@@ -74,6 +102,10 @@ pub enum WalError {
         unreadable: Option<String>,
     },
     /// The directory contains snapshots but no segment.
+    #[error(
+        "the WAL is missing: there is a snapshot up to record {newest}, but no wal-* segment; nothing was \
+         changed"
+    )]
     NoSegments {
         /// The last record that the newest snapshot covers.
         newest: Lsn,
@@ -99,69 +131,6 @@ impl WalError {
     }
 }
 
-impl From<DiskError> for WalError {
-    fn from(error: DiskError) -> Self {
-        WalError::Disk(error)
-    }
-}
-
-/// The remedy for damage depends on whether the node is a cluster member, so the driver appends it.
-const UNCHANGED: &str = "nothing was changed";
-
-impl fmt::Display for WalError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            WalError::Disk(error) => write!(f, "{error}"),
-            WalError::Damaged { file, offset, lsn, proven } => write!(
-                f,
-                "{file} is damaged: record {lsn} at byte {offset} is unreadable, although all records \
-                 up to {proven} were durable; {UNCHANGED}"
-            ),
-            WalError::Unreadable { file, reason } => write!(f, "{file} is damaged: {reason}; {UNCHANGED}"),
-            WalError::NotOurs { file } => write!(
-                f,
-                "{file} is not a Quorate file, or its header is damaged; nothing was changed; choose \
-                 another data directory, or move the file away if it does not belong here"
-            ),
-            WalError::NewerFormat { file, found, known } => write!(
-                f,
-                "{file} has format version {found}, but this binary supports versions up to {known}; \
-                 nothing was changed; run the newer binary that wrote it"
-            ),
-            WalError::OtherNode { file, found, expected } => write!(
-                f,
-                "{file} holds the data of node {found}, but this is node {expected}; nothing was \
-                 changed; correct the node ID or the path of the data directory"
-            ),
-            WalError::OtherData { file, found, expected } => write!(
-                f,
-                "{file} belongs to data directory {found}, but the other files belong to {expected}; \
-                 nothing was changed; move away the files that do not belong here"
-            ),
-            WalError::Missing { from, upto, before, unreadable } => {
-                write!(
-                    f,
-                    "records {from} to {upto} are missing: the WAL segment before {before} does not exist"
-                )?;
-                if let Some(file) = unreadable {
-                    write!(f, ", and {file}, which may cover them, is unreadable")?;
-                }
-                write!(f, "; {UNCHANGED}")
-            }
-            WalError::NoSegments { newest } => write!(
-                f,
-                "the WAL is missing: there is a snapshot up to record {newest}, but no wal-* segment; \
-                 {UNCHANGED}"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for WalError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            WalError::Disk(error) => Some(error),
-            _ => None,
-        }
-    }
+fn unreadable_clause(snapshot: Option<&str>) -> String {
+    snapshot.map(|file| format!(", and {file}, which may cover them, is unreadable")).unwrap_or_default()
 }

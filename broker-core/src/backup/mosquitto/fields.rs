@@ -5,35 +5,23 @@ use crate::codec::packet::PublishProperties;
 use crate::codec::{USER_PROPERTIES_MAX, decode_publish_properties};
 use bytes::{Buf as _, Bytes};
 use bytestring::ByteString;
-use std::fmt;
 
 /// Why a file cannot be read as `mosquitto.db`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DatabaseError {
     /// The file does not begin with mosquitto's magic number.
+    #[error("the file is not a mosquitto database")]
     NotADatabase,
     /// The file has this format version, which is not supported.
+    #[error("the database has format version {0}, but only 2 to 6 are supported")]
     UnknownVersion(u32),
     /// The file ends within the header or chunk at this offset.
+    #[error("the database is truncated in the chunk at byte {0}")]
     Truncated(usize),
     /// The chunk at this offset has the described defect.
+    #[error("the database is damaged at byte {0}: {1}")]
     Damaged(usize, &'static str),
 }
-
-impl fmt::Display for DatabaseError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotADatabase => f.write_str("the file is not a mosquitto database"),
-            Self::UnknownVersion(version) => {
-                write!(f, "the database has format version {version}, but only 2 to 6 are supported")
-            }
-            Self::Truncated(offset) => write!(f, "the database is truncated in the chunk at byte {offset}"),
-            Self::Damaged(offset, why) => write!(f, "the database is damaged at byte {offset}: {why}"),
-        }
-    }
-}
-
-impl std::error::Error for DatabaseError {}
 
 /// A parsed value, or a description of why its chunk is malformed.
 pub(super) type ParseResult<T> = Result<T, &'static str>;

@@ -46,7 +46,6 @@ use crate::topic::TopicName;
 use bytes::Bytes;
 use serde::Serialize;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::rc::Rc;
 
 /// The format versions, each with the feature level that introduced it.
@@ -173,13 +172,23 @@ pub(super) struct SnapshotExtension {
 }
 
 /// An error restoring a shard snapshot.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
     /// The snapshot has a format version that this binary does not support.
+    #[error(
+        "the shard snapshot has format version {0}, but this binary reads versions up to {newest}; run the \
+         binary that wrote it, or start with an empty data directory",
+        newest = VERSIONS.newest(FeatureLevel::NEWEST)
+    )]
     Version(u8),
     /// The snapshot cannot be decoded, or is inconsistent.
+    #[error("the shard snapshot is malformed and cannot be decoded")]
     Malformed,
     /// The snapshot is from a cluster with a different number of shards.
+    #[error(
+        "the snapshot is from a cluster of {held} shards, but {expected} are configured; the number of \
+         shards cannot change, so configure {held} again"
+    )]
     Shards {
         /// The number of shards recorded in the snapshot.
         held: u16,
@@ -187,25 +196,6 @@ pub enum SnapshotError {
         expected: u16,
     },
 }
-
-impl fmt::Display for SnapshotError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            SnapshotError::Version(version) => write!(
-                f,
-                "the shard snapshot has format version {version}, but this binary reads versions up to {}; run the binary that wrote it, or start with an empty data directory",
-                VERSIONS.newest(FeatureLevel::NEWEST)
-            ),
-            SnapshotError::Shards { held, expected } => write!(
-                f,
-                "the snapshot is from a cluster of {held} shards, but {expected} are configured; the number of shards cannot change, so configure {held} again"
-            ),
-            SnapshotError::Malformed => f.write_str("the shard snapshot is malformed and cannot be decoded"),
-        }
-    }
-}
-
-impl std::error::Error for SnapshotError {}
 
 /// Decodes a shard snapshot.
 pub(super) async fn decode(
