@@ -2,7 +2,7 @@
 //!
 //! A file is immutable, and its name holds its length and checksum. Its content is opaque here.
 
-use super::disk::{Disk, DiskError, DiskErrorKind};
+use super::disk::{Disk, DiskError, DiskErrorKind, if_present};
 use crate::base::backlog_policy::BacklogOptions;
 use crate::base::ids::{Offset, ShardId};
 use bytes::Bytes;
@@ -254,10 +254,7 @@ fn write(disk: &mut impl Disk, id: SegmentId, bytes: &[u8], part: Range<usize>) 
 
 fn remove(disk: &mut impl Disk, names: impl IntoIterator<Item = String>) -> Result<(), DiskError> {
     for name in names {
-        match disk.remove(&name) {
-            Err(error) if error.kind == DiskErrorKind::NotFound => {}
-            result => result?,
-        }
+        if_present(disk.remove(&name))?;
     }
     disk.sync_dir()
 }
