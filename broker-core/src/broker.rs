@@ -309,16 +309,6 @@ impl Node {
         self.gateway.turn().annotator.added_upgrades = filters;
     }
 
-    /// Sets the enhanced authentication methods that clients may use. \[MQTT-4.12\]
-    pub fn offer_auth_methods(&mut self, methods: &[&'static str]) {
-        self.gateway.offer_auth_methods(methods.iter().copied().map(ByteString::from_static).collect());
-    }
-
-    /// Sets the per-client rate limits.
-    pub fn limit_rates(&mut self, rates: RateLimits) {
-        self.gateway.limit_rates(rates);
-    }
-
     /// Returns the state of each shard that this node replicates, for inspection and
     /// comparison.
     pub fn shard_states(&self) -> Vec<&ShardState> {
@@ -329,12 +319,6 @@ impl Node {
     /// Always 0 for a standalone node.
     pub fn boot_epoch(&self) -> u64 {
         self.routing.boot_epoch()
-    }
-
-    /// Sets whether clients without a user name may connect (on by default). If not, an existing
-    /// anonymous session is claimed by the first user who resumes it.
-    pub fn allow_anonymous(&mut self, allowed: bool) {
-        self.gateway.admission.allow_anonymous(allowed);
     }
 
     /// Advances the clock to `now`, never backwards, and detects a suspension of the process.
@@ -488,11 +472,13 @@ impl Broker for Node {
     }
 
     fn set_rate_limits(&mut self, rates: RateLimits) {
-        self.limit_rates(rates);
+        self.gateway.limit_rates(rates);
     }
 
     fn set_auth_methods(&mut self, methods: &[&'static str]) {
-        self.offer_auth_methods(methods);
+        self.gateway
+            .admission
+            .set_auth_methods(methods.iter().copied().map(ByteString::from_static).collect());
     }
 
     fn request_snapshot(&mut self) {

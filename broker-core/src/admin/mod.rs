@@ -148,7 +148,8 @@ pub trait AdminApi {
     fn refuse_banned(&mut self, now: Instant, conn: ConnId);
     /// The remote address of a connection, as the driver reported it.
     fn peer_address(&self, conn: ConnId) -> Option<&str>;
-    /// Sets whether clients without a user name may connect.
+    /// Sets whether clients without a user name may connect (on by default). If not, an existing
+    /// anonymous session is claimed by the first user who resumes it.
     fn allow_anonymous(&mut self, allowed: bool);
     /// Makes a new connection anonymous: the user name and password of its CONNECT are discarded.
     fn ignore_credentials(&mut self, conn: ConnId);

@@ -110,11 +110,6 @@ impl Gateway {
         self.admission.set_client_ids(client_ids);
     }
 
-    /// Sets the authentication methods that clients may use.
-    pub(crate) fn offer_auth_methods(&mut self, methods: Vec<ByteString>) {
-        self.admission.set_auth_methods(methods);
-    }
-
     /// Takes the authentication steps that clients have sent since the last call.
     pub(crate) fn take_auth_requests(&mut self) -> Vec<AuthRequest> {
         std::mem::take(&mut self.shared.auth_requests)

@@ -217,7 +217,7 @@ impl ConnectAdmission {
         self.client_ids = client_ids;
     }
 
-    pub(in crate::gateway) fn set_auth_methods(&mut self, methods: Vec<ByteString>) {
+    pub(crate) fn set_auth_methods(&mut self, methods: Vec<ByteString>) {
         self.auth_methods = methods;
     }
 

@@ -1,6 +1,7 @@
 //! Enhanced authentication: multi-step exchanges with AUTH packets. \[MQTT-4.12\]
 
 use super::harness::Harness;
+use broker_core::Broker as _;
 use broker_core::auth::AuthResponse;
 use broker_core::codec::packet::{Auth, AuthProperties};
 use bytes::Bytes;
@@ -31,7 +32,7 @@ fn proven(user: &'static str) -> AuthResponse {
 fn harness(answers: &[AuthResponse]) -> Harness {
     let mut harness = Harness::new();
     harness.records_auth_requests = true;
-    harness.node().offer_auth_methods(&[METHOD]);
+    harness.node().set_auth_methods(&[METHOD]);
     harness.auth_answers.extend(answers.iter().cloned());
     harness
 }

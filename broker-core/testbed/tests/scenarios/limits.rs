@@ -159,14 +159,14 @@ fn shutdown_disconnects_clients_and_refuses_new_ones() {
 fn client_above_its_rate_limits_is_throttled() {
     let mut harness = Harness::new();
     harness.records_events = true;
-    harness.node().limit_rates(RateLimits { publishes_per_s: 2, bytes_per_s: 0 });
+    harness.node().set_rate_limits(RateLimits { publishes_per_s: 2, bytes_per_s: 0 });
     harness.connect_subscriber("sub", clean("s"), "t", QOS1);
     harness.connect("pub", clean("p"));
     let five = ["1", "2", "3", "4", "5"].map(|payload| publish("t", payload, QOS0, 0));
     harness.send_all("pub", &five);
     harness.advance(Duration::from_secs(2));
     harness.send_all("pub", &five[..2]);
-    harness.node().limit_rates(RateLimits { publishes_per_s: 0, bytes_per_s: 100 });
+    harness.node().set_rate_limits(RateLimits { publishes_per_s: 0, bytes_per_s: 100 });
     harness.connect("other", clean("o"));
     harness.send(
         "other",
@@ -250,7 +250,7 @@ fn draining_session_stays_connected_when_memory_is_full_unless_it_hangs() {
 #[test]
 fn rate_limited_packets_are_processed_after_close() {
     let mut harness = Harness::new();
-    harness.node().limit_rates(RateLimits { publishes_per_s: 2, bytes_per_s: 0 });
+    harness.node().set_rate_limits(RateLimits { publishes_per_s: 2, bytes_per_s: 0 });
     harness.connect_subscriber("sub", clean("s"), "t", QOS0);
     let five = ["1", "2", "3", "4", "5"].map(|payload| publish("t", payload, QOS0, 0));
     harness.connect("pub", clean("p"));

@@ -2,6 +2,7 @@
 
 use broker_core::ids::NodeId;
 use broker_core::internal::activity::{Diagnostics, TABLE_BYTES_MAX};
+use broker_core::internal::admin::AdminApi as _;
 use broker_core::internal::backlog::BacklogOptions;
 use broker_core::internal::bridge::BridgeHandle;
 use broker_core::membership::ClusterMetadata;
@@ -142,14 +143,14 @@ pub(super) fn open<S: Stream>(
     broker.allow_anonymous(listeners.admit_anonymous(passwords.is_some()));
     broker.bind_client_ids(config.client_ids());
     broker.accept_wide_subscriptions(config.wide_subscriptions);
-    broker.limit_rates(config.protection.rates());
+    broker.set_rate_limits(config.protection.rates());
     let memory_bytes = memory_monitor::limit_bytes(config.protection.memory_max_mib).unwrap_or(u64::MAX);
     let table_bytes_max = (memory_bytes / 32).min(TABLE_BYTES_MAX as u64) as usize;
     Diagnostics::of(&mut broker)
         .expect("a node has diagnostics")
         .record_activity(random_u64()?, table_bytes_max);
     if passwords.is_some() {
-        broker.offer_auth_methods(&[SCRAM]);
+        broker.set_auth_methods(&[SCRAM]);
     }
     identity.write(scanned.disk_mut())?;
     let mut wal = scanned.repair().map_err(|error| data_failure(config, &error))?;
