@@ -1,9 +1,9 @@
 //! MQTT exchanges from a client's side. These methods run the nodes until they are idle (`settle`), and wait
 //! for the broker's response.
 
-use super::packets::{QOS1, QOS2, ack, acknowledgement, durable, payloads, subscribe, with_qos};
+use super::packets::{QOS0, QOS1, QOS2, ack, acknowledgement, durable, payloads, subscribe, with_qos};
 use super::{TICK, Testbed};
-use broker_core::codec::packet::{ConnAck, Connect, Publish};
+use broker_core::codec::packet::{ConnAck, Connect, Publish, QoS};
 use broker_core::codec::{Packet, ReasonCode};
 use broker_core::ids::ConnId;
 
@@ -70,6 +70,15 @@ impl Testbed {
         None
     }
 
+    /// The next packet, which must be a PUBLISH. It is not acknowledged.
+    #[track_caller]
+    pub fn next_publish(&mut self, conn: ConnId) -> Publish {
+        match self.next(conn) {
+            Some(Packet::Publish(publish)) => publish,
+            other => panic!("expected PUBLISH, got {other:?}"),
+        }
+    }
+
     /// Closes a connection without DISCONNECT.
     pub fn drop_connection(&mut self, conn: ConnId) {
         self.close(conn);
@@ -82,6 +91,18 @@ impl Testbed {
         assert!(matches!(self.next(conn), Some(Packet::SubAck(_))), "SUBACK for {filter}");
     }
 
+    /// Connects to `node`, and subscribes with QoS 2.
+    pub fn subscriber_at(&mut self, node: u32, connect: Connect, filter: &str) -> ConnId {
+        let conn = self.connect_at(node, connect);
+        self.subscribe(conn, filter);
+        conn
+    }
+
+    /// Like [`Testbed::subscriber_at`], at the running nodes in turn.
+    pub fn subscriber(&mut self, connect: Connect, filter: &str) -> ConnId {
+        self.subscriber_at(self.next_node(), connect, filter)
+    }
+
     /// Creates a disconnected session with a subscription.
     pub fn add_absent_subscriber(&mut self, client_id: &str, filter: &str) {
         let conn = self.connect(client_id, false);
@@ -91,8 +112,16 @@ impl Testbed {
 
     /// Publishes with QoS 1, and waits for the acknowledgement.
     pub fn publish(&mut self, conn: ConnId, publish: Publish) {
+        assert!(self.try_publish(conn, publish).is_some_and(|reason| !reason.is_error()));
+    }
+
+    /// Publishes with QoS 1, and returns the reason code if the next packet is a PUBACK.
+    pub fn try_publish(&mut self, conn: ConnId, publish: Publish) -> Option<ReasonCode> {
         self.send(conn, with_qos(publish, QOS1, 1));
-        assert!(matches!(self.next(conn), Some(Packet::PubAck(ack)) if !ack.reason.is_error()));
+        match self.next(conn)? {
+            Packet::PubAck(ack) => Some(ack.reason),
+            _ => None,
+        }
     }
 
     /// Publishes with QoS 2, and completes the exchange.
@@ -101,6 +130,15 @@ impl Testbed {
         assert!(matches!(self.next(conn), Some(Packet::PubRec(ack)) if !ack.reason.is_error()));
         self.send(conn, Packet::PubRel(ack(1)));
         assert!(matches!(self.next(conn), Some(Packet::PubComp(_))));
+    }
+
+    /// Publishes with `qos`, and completes the exchange.
+    pub fn publish_with(&mut self, conn: ConnId, publish: Publish, qos: QoS) {
+        match qos {
+            QOS0 => self.send(conn, with_qos(publish, QOS0, 0)),
+            QOS1 => self.publish(conn, publish),
+            QOS2 => self.publish_qos2(conn, publish),
+        }
     }
 
     /// Acknowledges all deliveries, and returns them.

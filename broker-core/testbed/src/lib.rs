@@ -132,6 +132,13 @@ impl Testbed {
         bed
     }
 
+    /// Like [`Testbed::with`], and waits until the shards have their preferred leaders.
+    pub fn balanced(shape: ClusterSize, configure: impl FnOnce(&mut Config)) -> Self {
+        let mut bed = Testbed::with(shape, configure);
+        bed.advance(Duration::from_secs(20));
+        bed
+    }
+
     /// A testbed in which no node is running yet.
     pub fn stopped(config: Config) -> Self {
         Testbed {

@@ -7,6 +7,7 @@ use broker_core::codec::packet::{
 };
 use broker_core::codec::{Packet, ReasonCode, Version};
 use broker_core::ids::PacketId;
+use broker_core::internal::annotation::RECORDING_ID;
 use broker_core::{TopicFilter, TopicName};
 
 /// At most once.
@@ -65,6 +66,13 @@ pub fn disconnect() -> Packet {
 /// A SUBSCRIBE to one filter.
 pub fn subscribe(filter: &str, qos: QoS) -> Packet {
     Packet::Subscribe(subscription(&[filter], SubscriptionOptions { qos, ..Default::default() }))
+}
+
+/// A SUBSCRIBE with QoS 1 that creates a recording subscription.
+pub fn subscribe_recording(filter: &str) -> Packet {
+    let mut request = subscription(&[filter], SubscriptionOptions { qos: QOS1, ..Default::default() });
+    request.properties.subscription_id = Some(RECORDING_ID);
+    Packet::Subscribe(request)
 }
 
 /// The contents of a SUBSCRIBE with packet identifier 1.

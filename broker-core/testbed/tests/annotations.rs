@@ -6,7 +6,7 @@ use broker_core::internal::admin::browse::NodeBrowser;
 use broker_core::internal::admin::{AdminCommand, Message};
 use broker_core::internal::annotation::{ARRIVAL_PROPERTY, MessageOptions};
 use broker_core::internal::backlog::Overflow;
-use broker_core::{Federation, ForwardPolicy, RoutingPolicy};
+use broker_core::{Federation, RoutingPolicy};
 use quorate_testbed::prelude::*;
 use std::ops::Range;
 
@@ -22,11 +22,7 @@ fn recording(shape: ClusterSize, configure: impl FnOnce(&mut Config)) -> Testbed
 }
 
 fn routes(config: &mut Config) {
-    config.federation = Some(Federation {
-        policy: RoutingPolicy::Routes,
-        forward: ForwardPolicy::Durable,
-        ..Federation::default()
-    });
+    config.federation = Some(Federation { policy: RoutingPolicy::Routes, ..Federation::default() });
 }
 
 /// Publishes readings with QoS 0 at node 1, and returns their arrival time.

@@ -98,11 +98,8 @@ fn policy_decides_about_a_full_queue_while_disk_space_is_low() {
             let (mut bed, sensor) = with_logger(shape, overflow);
             publish_readings(&mut bed, sensor, 0..60);
             bed.set_free_space(1 << 29);
-            bed.send(sensor, publish("lab/heat", "reading 0060", QOS1, 1));
-            assert!(
-                matches!(bed.next(sensor), Some(Packet::PubAck(ack)) if ack.reason == reason),
-                "{overflow:?}"
-            );
+            let answer = bed.try_publish(sensor, message("lab/heat", "reading 0060"));
+            assert_eq!(answer, Some(reason), "{overflow:?}");
             let is_drop =
                 |event: &Event| matches!(event, Event::Dropped { .. } | Event::BacklogDropped { .. });
             assert_eq!(bed.has_event(is_drop), overflow != Overflow::Refuse);

@@ -10,26 +10,20 @@ fn strict() -> Testbed {
     bed
 }
 
-fn reason_for(bed: &mut Testbed, conn: ConnId, message: Publish) -> ReasonCode {
-    bed.send(conn, with_qos(message, QOS1, 1));
-    let Some(Packet::PubAck(ack)) = bed.next(conn) else { panic!("expected PUBACK") };
-    ack.reason
-}
-
 #[test]
 fn topics_and_properties_are_refused_and_their_neighbours_are_not() {
     let mut bed = strict();
     let conn = bed.connect_at(1, clean("sensor"));
     for character in "\u{1}\n\u{1f}\u{7f}\u{9f}\u{fdd0}\u{fdef}\u{fffe}\u{ffff}\u{1fffe}\u{10ffff}".chars() {
-        let reason = reason_for(&mut bed, conn, message(&format!("lab/{character}"), "refused"));
-        assert_eq!(reason, ReasonCode::TopicNameInvalid, "{character:?}");
+        let reason = bed.try_publish(conn, message(&format!("lab/{character}"), "refused"));
+        assert_eq!(reason, Some(ReasonCode::TopicNameInvalid), "{character:?}");
     }
     let mut messages = [(); 3].map(|()| message("lab/a", "refused"));
     messages[0].properties.user.push(("unit".into(), "K\r".into()));
     messages[1].properties.extras.get_or_insert_default().response_topic = Some("reply\n".into());
     messages[2].properties.extras.get_or_insert_default().content_type = Some("\t".into());
     for message in messages {
-        assert_eq!(reason_for(&mut bed, conn, message), ReasonCode::ImplementationSpecificError);
+        assert_eq!(bed.try_publish(conn, message), Some(ReasonCode::ImplementationSpecificError));
     }
     bed.publish(conn, message("lab/ ~\u{a0}\u{fdcf}\u{fdf0}\u{fffd}\u{10000}", "accepted\n"));
     assert_eq!(bed.payloads_of("logger"), ["accepted\n"]);

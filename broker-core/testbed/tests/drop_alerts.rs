@@ -36,8 +36,7 @@ fn the_queue_of_a_session_or_a_group_counts_however_it_ends() {
     for shape in [SINGLE, THREE] {
         for (end, (filter, cause, name)) in endings.iter().flat_map(|end| queues.map(|queue| (end, queue))) {
             let mut bed = Testbed::new(shape);
-            let logger = bed.connect_at(1, durable_for("logger", 60));
-            bed.subscribe(logger, filter);
+            let logger = bed.subscriber_at(1, durable_for("logger", 60), filter);
             bed.drop_connection(logger);
             publish_readings(&mut bed);
             assert_eq!(drops(&bed), []);

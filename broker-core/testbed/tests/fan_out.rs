@@ -21,7 +21,7 @@ fn frames(subscribers: usize) -> usize {
     let frames = count_frames(&mut bed, |bed| {
         bed.publish(control, message("alarm", "fire"));
         for siren in sirens {
-            let Some(Packet::Publish(publish)) = bed.next(siren) else { panic!("the alarm is missing") };
+            let publish = bed.next_publish(siren);
             bed.send(siren, acknowledgement(&publish).expect("QoS 1"));
         }
         bed.advance(Duration::from_secs(3));

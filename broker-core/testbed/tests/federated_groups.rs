@@ -29,9 +29,7 @@ fn connect(bed: &mut Testbed, node: u32, client_id: &str) -> ConnId {
 }
 
 fn subscriber(bed: &mut Testbed, node: u32, client_id: &str, filter: &str) -> ConnId {
-    let conn = connect(bed, node, client_id);
-    bed.subscribe(conn, filter);
-    conn
+    bed.subscriber_at(node, durable(client_id), filter)
 }
 
 fn member(bed: &mut Testbed, node: u32) -> ConnId {
@@ -41,12 +39,7 @@ fn member(bed: &mut Testbed, node: u32) -> ConnId {
 /// Publishes the numbers below `count`.
 fn publish(bed: &mut Testbed, conn: ConnId, count: usize, qos: QoS, retain: bool) {
     for number in 0..count {
-        let packet = Publish { qos, retain, ..message(TOPIC, &number.to_string()) };
-        match qos {
-            QOS0 => bed.send(conn, Packet::Publish(packet)),
-            QOS1 => bed.publish(conn, packet),
-            QOS2 => bed.publish_qos2(conn, packet),
-        }
+        bed.publish_with(conn, Publish { retain, ..message(TOPIC, &number.to_string()) }, qos);
     }
 }
 

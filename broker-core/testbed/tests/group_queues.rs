@@ -120,8 +120,7 @@ fn member_takes_more_when_it_leaves_the_group_that_divided_its_window() {
     const SPREAD: &str = "$share/other/#";
     let mut bed = Testbed::new(THREE);
     let sensor = bed.connect("sensor", false);
-    let member = bed.connect_with(with_receive_max(16, durable("member")));
-    bed.subscribe(member, SPREAD);
+    let member = bed.subscriber(with_receive_max(16, durable("member")), SPREAD);
     bed.subscribe(member, "$share/store/lab/heat");
     (0..40).for_each(|_| bed.publish(sensor, message("lab/heat", "21")));
     bed.send(member, unsubscribe(SPREAD));
@@ -134,8 +133,7 @@ fn member_takes_more_when_it_leaves_the_group_that_divided_its_window() {
 #[test]
 fn other_subscription_does_not_use_up_a_members_share() {
     let (mut bed, sensor) = start(Config::new(SINGLE));
-    let member = bed.connect_with(with_receive_max(1, durable("member")));
-    bed.subscribe(member, "other");
+    let member = bed.subscriber(with_receive_max(1, durable("member")), "other");
     bed.subscribe(member, GROUP);
     (0..5).for_each(|_| bed.publish(sensor, message("other", "other")));
     publish_readings(&mut bed, sensor, 0..10);
@@ -180,8 +178,7 @@ fn policy_decides_about_a_full_group_while_disk_space_is_low() {
             let (mut bed, sensor) = limited(shape, overflow);
             publish_readings(&mut bed, sensor, 0..60);
             bed.set_free_space(1 << 29);
-            bed.send(sensor, publish("lab/heat", "reading 0060", QOS1, 1));
-            assert!(matches!(bed.next(sensor), Some(Packet::PubAck(ack)) if ack.reason == reason));
+            assert_eq!(bed.try_publish(sensor, message("lab/heat", "reading 0060")), Some(reason));
             assert_eq!(drops(&bed, DropReason::QueueFull), u64::from(overflow != Overflow::Refuse));
             assert_eq!(bed.payloads_of("worker 0"), readings(kept), "{overflow:?}");
         }

@@ -9,11 +9,9 @@ const LEASE_OVER: Duration = Duration::from_secs(15);
 
 /// A cluster that queues QoS 0, and whose shards have their preferred leaders.
 fn cluster(shape: ClusterSize) -> Testbed {
-    let mut bed = Testbed::with(shape, |config| {
+    Testbed::balanced(shape, |config| {
         config.messages.get_or_insert_default().queue_qos0.push(topic_filter("lab/#"));
-    });
-    bed.advance(Duration::from_secs(20));
-    bed
+    })
 }
 
 fn join(bed: &mut Testbed, node: u32, connect: Connect, filter: &str, qos: QoS) -> ConnId {
@@ -27,12 +25,7 @@ fn join(bed: &mut Testbed, node: u32, connect: Connect, filter: &str, qos: QoS) 
 fn publish_everywhere(bed: &mut Testbed, qos: QoS) {
     let sensor = bed.connect_at(1, clean("sensor"));
     for (number, reading) in readings(0..COUNT).iter().enumerate() {
-        let publish = message(&format!("lab/{number}/heat"), reading);
-        match qos {
-            QoS::AtMostOnce => bed.send(sensor, with_qos(publish, qos, 0)),
-            QoS::AtLeastOnce => bed.publish(sensor, publish),
-            QoS::ExactlyOnce => bed.publish_qos2(sensor, publish),
-        }
+        bed.publish_with(sensor, message(&format!("lab/{number}/heat"), reading), qos);
     }
 }
 

@@ -127,8 +127,7 @@ fn congested_hub_queue_delays_its_publishers_until_the_gateway_catches_up_or_fai
         let mut bed = Testbed::new(ONE_SHARD);
         let leader = bed.leaders(1)[0];
         let gateway = leader % 3 + 1;
-        let panel = bed.connect_at(gateway, clean("panel"));
-        bed.subscribe(panel, "camera");
+        let panel = bed.subscriber_at(gateway, clean("panel"), "camera");
         let [camera, bystander] = crowd(&mut bed, leader, 2)[..] else { unreachable!("two clients") };
         bed.network.delayed = Some((leader, gateway));
         (1..16_384).for_each(|_| bed.publish(camera, state("camera")));

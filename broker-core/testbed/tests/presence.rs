@@ -20,8 +20,7 @@ fn connect(bed: &mut Testbed, node: u32, client_id: &str, topic: &str, delay_s: 
 
 /// A cluster with a durable listener, and all devices online at node 1.
 fn with_devices(shape: ClusterSize) -> Testbed {
-    let mut bed = Testbed::new(shape);
-    bed.advance(Duration::from_secs(20));
+    let mut bed = Testbed::balanced(shape, |_| {});
     bed.add_absent_subscriber("listener", "state/#");
     for device in 0..DEVICES {
         let conn = connect(&mut bed, 1, &format!("first-{device}"), &topic(device), 0);
@@ -173,8 +172,7 @@ fn devices_that_return_after_a_power_cut_stay_online() {
 
 #[test]
 fn times_of_writes_and_gateways_survive_a_restart_from_snapshots() {
-    let mut bed = Testbed::with(THREE, |config| config.snapshot_log_bytes = 1 << 10);
-    bed.advance(Duration::from_secs(20));
+    let mut bed = Testbed::balanced(THREE, |config| config.snapshot_log_bytes = 1 << 10);
     connect(&mut bed, 1, "first", "state/0", 0);
     bed.advance(Duration::from_secs(10));
     bed.kill(1);
@@ -190,8 +188,7 @@ fn times_of_writes_and_gateways_survive_a_restart_from_snapshots() {
 
 #[test]
 fn late_will_does_not_undo_a_deletion_and_counts_from_the_end_of_its_delay() {
-    let mut bed = Testbed::new(THREE);
-    bed.advance(Duration::from_secs(20));
+    let mut bed = Testbed::balanced(THREE, |_| {});
     for (topic, delay_s) in [("state/cleared", 0), ("state/after", 2), ("state/within", 6)] {
         connect(&mut bed, 1, topic, topic, delay_s);
     }
@@ -210,8 +207,7 @@ fn late_will_does_not_undo_a_deletion_and_counts_from_the_end_of_its_delay() {
 #[test]
 fn will_behind_a_broken_link_is_superseded_but_a_punctual_will_is_not() {
     for (link_delay, wills) in [(Duration::ZERO, DEVICES), (Duration::from_secs(3), 0)] {
-        let mut bed = Testbed::new(THREE);
-        bed.advance(Duration::from_secs(20));
+        let mut bed = Testbed::balanced(THREE, |_| {});
         bed.add_absent_subscriber("listener", "state/#");
         let devices: Vec<ConnId> = (0..DEVICES)
             .map(|device| connect(&mut bed, 1, &format!("first-{device}"), "state/all", 0))

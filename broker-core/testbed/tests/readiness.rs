@@ -60,8 +60,7 @@ fn commits_do_not_wait_for_a_restarted_member_that_is_ready() {
 
 #[test]
 fn later_lag_does_not_end_readiness() {
-    let mut bed = Testbed::new(ClusterSize::cluster(3, 1, 3));
-    bed.advance(Duration::from_secs(20));
+    let mut bed = Testbed::balanced(ClusterSize::cluster(3, 1, 3), |_| {});
     let leader = bed.leaders(1)[0];
     let follower = leader % 3 + 1;
     bed.add_absent_subscriber("archive", "picture");

@@ -4,7 +4,7 @@ use crate::backlog::readings;
 use broker_core::Broker as _;
 use broker_core::auth::{AclEntry, Action, Permissions};
 use broker_core::internal::admin::browse::NodeBrowser;
-use broker_core::internal::annotation::{GAP_TOPIC, MessageOptions, RECORDING_ID};
+use broker_core::internal::annotation::{GAP_TOPIC, MessageOptions};
 use broker_core::internal::backlog::Overflow;
 use quorate_testbed::prelude::*;
 use std::ops::Range;
@@ -20,9 +20,7 @@ fn start(shape: ClusterSize, configure: impl FnOnce(&mut Config)) -> Testbed {
     });
     bed.advance(WAIT);
     let recorder = bed.connect_at(1, durable("recorder"));
-    let mut request = subscription(&["lab/#"], SubscriptionOptions { qos: QOS1, ..Default::default() });
-    request.properties.subscription_id = Some(RECORDING_ID);
-    bed.send(recorder, Packet::Subscribe(request));
+    bed.send(recorder, subscribe_recording("lab/#"));
     assert_eq!(bed.drain(recorder), []);
     bed.drop_connection(recorder);
     bed
@@ -59,8 +57,7 @@ fn qos0_from_every_node_is_queued_for_the_recorder_alone() {
     for shape in [SINGLE, THREE, FIVE] {
         let mut bed = start(shape, |_| {});
         bed.add_absent_subscriber("pump", "lab/#");
-        let display = bed.connect_at(1, durable("display"));
-        bed.subscribe(display, "lab/#");
+        let display = bed.subscriber_at(1, durable("display"), "lab/#");
         let mut count = 0;
         for node in shape.nodes() {
             measure(&mut bed, node, count..count + 10);
@@ -199,9 +196,7 @@ fn a_recorder_is_disconnected_if_it_loses_the_right_to_its_filter() {
     };
     let mut bed = start(SINGLE, |_| {});
     let [recorder, display] = ["recorder", "display"].map(|name| bed.connect_at(1, durable(name)));
-    let mut request = subscription(&["lab/#"], SubscriptionOptions { qos: QOS1, ..Default::default() });
-    request.properties.subscription_id = Some(RECORDING_ID);
-    bed.send(recorder, Packet::Subscribe(request));
+    bed.send(recorder, subscribe_recording("lab/#"));
     bed.subscribe(display, "lab/#");
     for (filter, is_allowed) in [("lab/#", true), ("shed/#", false)] {
         for conn in [recorder, display] {

@@ -32,9 +32,7 @@ fn retain_all(bed: &mut Testbed) -> ConnId {
 
 /// A subscriber that gets one message, and no more until the test acknowledges it.
 fn slow_subscriber(bed: &mut Testbed, node: u32, connect: Connect) -> ConnId {
-    let conn = bed.connect_at(node, with_receive_max(1, connect));
-    bed.subscribe(conn, "lab/#");
-    conn
+    bed.subscriber_at(node, with_receive_max(1, connect), "lab/#")
 }
 
 fn histories(bed: &mut Testbed, conn: ConnId) -> PayloadsByTopic {
@@ -75,7 +73,7 @@ fn slow_subscriber_holds_one_batch_and_unsubscribing_cancels_the_rest() {
         let sensor = retain_all(&mut bed);
         let panel = slow_subscriber(&mut bed, 1, session("panel"));
         bed.advance(Duration::from_secs(3));
-        let Some(Packet::Publish(first)) = bed.next(panel) else { panic!("no retained message") };
+        let first = bed.next_publish(panel);
         bed.send(panel, unsubscribe("lab/#"));
         assert!(matches!(bed.next(panel), Some(Packet::UnsubAck(_))));
         bed.send_together(acknowledgement(&first).map(|ack| (panel, ack)));

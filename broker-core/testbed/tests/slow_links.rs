@@ -7,17 +7,10 @@ const MIB: usize = 1 << 20;
 
 /// A cluster that accepts large messages, and keeps them in memory.
 fn cluster(shape: ClusterSize) -> Testbed {
-    settled(shape, |config| {
+    Testbed::balanced(shape, |config| {
         (config.limits.packet_bytes_max, config.snapshot_log_bytes) = (16 << 20, 1 << 30);
         (config.backlog.segment_bytes, config.backlog.memory_bytes) = (64 << 20, 128 << 20);
     })
-}
-
-/// A cluster with its preferred leaders.
-fn settled(shape: ClusterSize, configure: impl FnOnce(&mut Config)) -> Testbed {
-    let mut bed = Testbed::with(shape, configure);
-    bed.advance(Duration::from_secs(20));
-    bed
 }
 
 fn limit_all_links(bed: &mut Testbed, mbit_per_s: usize) {
@@ -62,8 +55,7 @@ fn large_message_crosses_each_link_once_and_other_shards_are_served_meanwhile() 
     for (mbit_per_s, bytes) in [(10, 4 * MIB), (10, 16 * MIB - 100), (2, 3 * MIB)] {
         let mut bed = cluster(THREE);
         let gateway = bed.leaders(1)[0] % 3 + 1;
-        let archive = bed.connect_at(gateway, durable("archive"));
-        bed.subscribe(archive, &topics[0]);
+        let archive = bed.subscriber_at(gateway, durable("archive"), &topics[0]);
         let [camera, sensor] = ["camera", "sensor"].map(|name| bed.connect_at(gateway, durable(name)));
         limit_all_links(&mut bed, mbit_per_s);
         bed.send(camera, picture(&topics[0], bytes));
@@ -118,8 +110,7 @@ fn takeover_closes_the_old_connection_ahead_of_a_large_push() {
     let mut bed = cluster(ClusterSize::cluster(3, 1, 3));
     let leader = bed.leaders(1)[0];
     let gateway = leader % 3 + 1;
-    let old = bed.connect_at(gateway, durable("archive"));
-    bed.subscribe(old, "picture");
+    let old = bed.subscriber_at(gateway, durable("archive"), "picture");
     let camera = bed.connect_at(leader, durable("camera"));
     bed.network.slow_links.limit(leader, [gateway], 1);
     bed.publish(camera, Publish::new("picture", vec![7_u8; 2 * MIB]));
@@ -131,7 +122,7 @@ fn takeover_closes_the_old_connection_ahead_of_a_large_push() {
 #[test]
 fn restarted_member_gets_entries_snapshots_and_segments_once() {
     for (kept_entries_max, segment_bytes, mib) in [(1_000, 64 << 20, 4), (2, 64 << 20, 5), (2, 1 << 20, 5)] {
-        let mut bed = settled(ClusterSize::cluster(3, 1, 3), |config| {
+        let mut bed = Testbed::balanced(ClusterSize::cluster(3, 1, 3), |config| {
             (config.groups.kept_entries_max, config.snapshot_log_bytes) = (kept_entries_max, 1 << 30);
             (config.backlog.segment_bytes, config.backlog.memory_bytes) = (segment_bytes, 2 * segment_bytes);
         });

@@ -97,7 +97,7 @@ fn the_message_is_found_although_a_reset_loses_the_acknowledgements_before_it() 
         for _ in 0..12 {
             let conn = bed.connect("logger", true);
             while !bed.inbox(conn).iter().any(is_poison) {
-                let Some(Packet::Publish(publish)) = bed.next(conn) else { panic!("expected a message") };
+                let publish = bed.next_publish(conn);
                 bed.send_together(acknowledgement(&publish).map(|ack| (conn, ack)));
             }
             bed.drop_connection(conn);

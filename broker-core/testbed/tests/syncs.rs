@@ -26,8 +26,7 @@ fn set_sync_delay(bed: &mut Testbed, delay: Duration) {
 
 fn with_logger(receive_max: u16) -> (Testbed, ConnId) {
     let mut bed = cluster(16);
-    let logger = bed.connect_at(1, with_receive_max(receive_max, durable("logger")));
-    bed.subscribe(logger, "lab/#");
+    let logger = bed.subscriber_at(1, with_receive_max(receive_max, durable("logger")), "lab/#");
     (bed, logger)
 }
 
@@ -39,7 +38,7 @@ fn without_delay<T>(bed: &mut Testbed, action: impl FnOnce(&mut Testbed) -> T) -
 }
 
 fn receive(bed: &mut Testbed, conn: ConnId) -> Publish {
-    let Some(Packet::Publish(publish)) = bed.next(conn) else { panic!("expected a message") };
+    let publish = bed.next_publish(conn);
     bed.send_together(acknowledgement(&publish).map(|ack| (conn, ack)));
     publish
 }
@@ -269,8 +268,7 @@ fn a_subscriber_gets_retained_qos0_at_once_and_only_async_durability_shares_sync
             (clean("reader"), "$share/group/lab/#"),
         ] {
             let (mut bed, sensor) = single_node(durability);
-            let reader = bed.connect_with(Connect { keep_alive_s: 0, ..connect });
-            bed.subscribe(reader, filter);
+            let reader = bed.subscriber(Connect { keep_alive_s: 0, ..connect }, filter);
             let syncs = syncs_for(&mut bed, 200, |bed, _| {
                 bed.send(sensor, retain("lab/heat", "21.5", QOS0, 0));
                 receive(bed, reader);
@@ -315,8 +313,7 @@ fn a_deferred_publish_is_durable_before_a_client_can_rely_on_it() {
         });
         bed.power_off(1);
         bed.start(1);
-        let reader = bed.connect_with(clean("reader"));
-        bed.subscribe(reader, "lab/#");
+        let reader = bed.subscriber(clean("reader"), "lab/#");
         assert_eq!(payload(&receive(&mut bed, reader)), "21.5", "{event}");
     }
 }

@@ -3,19 +3,11 @@
 
 use broker_core::internal::topic::{RetainedTopics, SubscriptionTrie};
 use broker_core::{TopicFilter, TopicName};
-use bytestring::ByteString;
 use proptest::prelude::{
     Just, ProptestConfig, Strategy, any, prop_assert, prop_assert_eq, prop_oneof, proptest,
 };
+use quorate_testbed::packets::{topic_filter, topic_name};
 use std::collections::BTreeMap;
-
-fn filter(text: &str) -> TopicFilter {
-    TopicFilter::parse(&ByteString::from(text)).expect("a valid filter")
-}
-
-fn topic(text: &str) -> TopicName {
-    TopicName::parse(ByteString::from(text)).expect("a valid topic name")
-}
 
 /// A small vocabulary, so that filters and topics often match. `a!` tests the ordering: it has the
 /// prefix `a`, and `!` sorts before `/`.
@@ -27,7 +19,7 @@ fn any_topic() -> impl Strategy<Value = TopicName> {
     proptest::collection::vec(word(), 1..5)
         .prop_map(|levels| levels.join("/"))
         .prop_filter("a topic has a character", |text| !text.is_empty())
-        .prop_map(|text| topic(&text))
+        .prop_map(|text| topic_name(&text))
 }
 
 fn any_filter() -> impl Strategy<Value = TopicFilter> {
@@ -38,7 +30,7 @@ fn any_filter() -> impl Strategy<Value = TopicFilter> {
             levels.join("/")
         })
         .prop_filter("a filter has a character", |text| !text.is_empty())
-        .prop_map(|text| filter(&text))
+        .prop_map(|text| topic_filter(&text))
 }
 
 proptest! {
@@ -147,11 +139,11 @@ fn order(trie: &SubscriptionTrie<u32, TopicFilter>, topic: &TopicName) -> Vec<(u
 #[test]
 fn share_names_are_ignored() {
     let mut trie = SubscriptionTrie::new();
-    trie.insert(&filter("$share/g/a/+"), 1, filter("a/+"));
-    assert_eq!(order(&trie, &topic("a/b")), [(1, filter("a/+"))]);
+    trie.insert(&topic_filter("$share/g/a/+"), 1, topic_filter("a/+"));
+    assert_eq!(order(&trie, &topic_name("a/b")), [(1, topic_filter("a/+"))]);
     assert_eq!(
-        trie.remove(&filter("a/+"), &1),
-        Some(filter("a/+")),
+        trie.remove(&topic_filter("a/+"), &1),
+        Some(topic_filter("a/+")),
         "the same filter under another share name"
     );
 }
@@ -162,19 +154,19 @@ fn deepest_topic_does_not_overflow_stack() {
     let wild = format!("{}/#", "+/".repeat(32_766).trim_end_matches('/'));
     let mut trie = SubscriptionTrie::new();
     for text in [&deepest, &wild, "#", "/+/#"] {
-        trie.insert(&filter(text), 1, filter(text));
+        trie.insert(&topic_filter(text), 1, topic_filter(text));
     }
     let found: Vec<_> =
-        order(&trie, &topic(&deepest)).into_iter().map(|(_, filter)| filter.to_string()).collect();
+        order(&trie, &topic_name(&deepest)).into_iter().map(|(_, filter)| filter.to_string()).collect();
     assert_eq!(found, [deepest.as_str(), "#", "/+/#", &wild]);
-    assert!(trie.remove(&filter(&wild), &1).is_some());
+    assert!(trie.remove(&topic_filter(&wild), &1).is_some());
 
     let mut store = RetainedTopics::new();
-    store.set(topic(&deepest), 1);
+    store.set(topic_name(&deepest), 1);
     let mut found = 0;
-    store.for_each_match(&filter("#"), |_, _| found += 1);
-    store.for_each_match(&filter(&wild), |_, _| found += 1);
-    store.for_each_match(&filter(&deepest), |_, _| found += 1);
+    store.for_each_match(&topic_filter("#"), |_, _| found += 1);
+    store.for_each_match(&topic_filter(&wild), |_, _| found += 1);
+    store.for_each_match(&topic_filter(&deepest), |_, _| found += 1);
     assert_eq!((found, store.iter().count()), (3, 1));
-    assert_eq!(store.remove(&topic(&deepest)), Some(1));
+    assert_eq!(store.remove(&topic_name(&deepest)), Some(1));
 }

@@ -16,8 +16,7 @@ fn with_valves(shape: ClusterSize) -> Testbed {
     let mut bed = Testbed::new(shape);
     let control = bed.connect_with(clean("control"));
     for number in 0..VALVES {
-        let conn = bed.connect_with(valve(number));
-        bed.subscribe(conn, &format!("valve/{number}"));
+        let conn = bed.subscriber(valve(number), &format!("valve/{number}"));
         bed.send(conn, disconnect());
         bed.publish(control, expiring(&format!("valve/{number}"), "close", 3_600));
     }

@@ -19,15 +19,6 @@ fn with_full_logger(shape: ClusterSize) -> (Testbed, ConnId) {
     (bed, sensor)
 }
 
-/// Publishes with QoS 1, and returns the reason code of the PUBACK, if there is one.
-fn answer_to(bed: &mut Testbed, conn: ConnId, topic: &str, payload: &str) -> Option<ReasonCode> {
-    bed.send(conn, publish(topic, payload, QOS1, 1));
-    match bed.next(conn)? {
-        Packet::PubAck(ack) => Some(ack.reason),
-        _ => None,
-    }
-}
-
 fn refusals_by(bed: &Testbed, name: &str) -> usize {
     bed.count_events(|event| matches!(event, Event::PublishRefused { queue } if queue == name))
 }
@@ -37,9 +28,9 @@ fn the_only_subscriber_gets_every_acknowledged_message() {
     for shape in [SINGLE, THREE] {
         let (mut bed, _) = with_full_logger(shape);
         let sensor = bed.connect_with(clean("new"));
-        assert_eq!(answer_to(&mut bed, sensor, "lab/heat", "excess"), Some(ReasonCode::QuotaExceeded));
+        assert_eq!(bed.try_publish(sensor, message("lab/heat", "excess")), Some(ReasonCode::QuotaExceeded));
         let old = bed.connect_with(v3(clean("old")));
-        assert_eq!(answer_to(&mut bed, old, "lab/heat", "excess"), None);
+        assert_eq!(bed.try_publish(old, message("lab/heat", "excess")), None);
         bed.advance(WAIT);
         assert!(!bed.is_open(old));
         assert_eq!(refusals_by(&bed, "logger"), 2);
@@ -67,13 +58,17 @@ fn a_full_queue_misses_a_message_that_another_subscriber_takes() {
             let taker = bed.connect_with(connect);
             bed.send(taker, subscribe(filter, qos));
             assert_eq!(bed.drain(taker), []);
-            assert_eq!(answer_to(&mut bed, sensor, "lab/heat", "taken"), Some(ReasonCode::Success));
+            assert_eq!(bed.try_publish(sensor, message("lab/heat", "taken")), Some(ReasonCode::Success));
             assert_eq!(bed.drain_payloads(taker), ["taken"]);
 
             bed.drop_connection(taker);
             bed.advance(WAIT);
             let expected = if has_queue { ReasonCode::Success } else { ReasonCode::QuotaExceeded };
-            assert_eq!(answer_to(&mut bed, sensor, "lab/heat", "later"), Some(expected), "{filter} {qos:?}");
+            assert_eq!(
+                bed.try_publish(sensor, message("lab/heat", "later")),
+                Some(expected),
+                "{filter} {qos:?}"
+            );
         }
     }
 }
@@ -81,9 +76,9 @@ fn a_full_queue_misses_a_message_that_another_subscriber_takes() {
 #[test]
 fn on_a_single_node_a_clean_subscriber_with_a_full_queue_takes_nothing() {
     let (mut bed, sensor) = with_full_logger(SINGLE);
-    let viewer = bed.connect_with(with_receive_max(1, clean("viewer")));
-    bed.subscribe(viewer, "lab/#");
-    let is_taken = |_: &usize| answer_to(&mut bed, sensor, "lab/heat", "new") == Some(ReasonCode::Success);
+    let viewer = bed.subscriber(with_receive_max(1, clean("viewer")), "lab/#");
+    let is_taken =
+        |_: &usize| bed.try_publish(sensor, message("lab/heat", "new")) == Some(ReasonCode::Success);
     let taken = (0..2 * LIMIT).take_while(is_taken).count();
     assert_eq!((taken, bed.drain(viewer).len()), (LIMIT + 1, LIMIT + 1));
 }
@@ -136,10 +131,9 @@ fn only_a_group_with_a_durable_member_refuses() {
         for (connect, refusals) in [(clean("worker"), 0), (durable("worker"), 1)] {
             let (mut bed, sensor) = with_logger(shape, Overflow::default());
             bed.set_free_space(LOW_SPACE);
-            let worker = bed.connect_with(with_receive_max(1, connect));
-            bed.subscribe(worker, GROUP);
+            let worker = bed.subscriber(with_receive_max(1, connect), GROUP);
             let is_refused =
-                |_: &usize| answer_to(&mut bed, sensor, "jobs/a", "job") != Some(ReasonCode::Success);
+                |_: &usize| bed.try_publish(sensor, message("jobs/a", "job")) != Some(ReasonCode::Success);
             assert_eq!((0..2 * LIMIT).find(is_refused).is_some(), refusals > 0);
             assert_eq!(refusals_by(&bed, GROUP), refusals);
             bed.check();
@@ -152,9 +146,9 @@ fn a_durable_publisher_reconnects_before_a_later_message_can_overtake_a_refused_
     for shape in [SINGLE, THREE] {
         let (mut bed, _) = with_full_logger(shape);
         let sensor = bed.connect_with(durable("durable sensor"));
-        assert_eq!(answer_to(&mut bed, sensor, "lab/heat", "first"), Some(ReasonCode::QuotaExceeded));
+        assert_eq!(bed.try_publish(sensor, message("lab/heat", "first")), Some(ReasonCode::QuotaExceeded));
         bed.set_free_space(AMPLE_SPACE);
-        assert_eq!(answer_to(&mut bed, sensor, "lab/heat", "second"), None);
+        assert_eq!(bed.try_publish(sensor, message("lab/heat", "second")), None);
         assert!(!bed.is_open(sensor));
 
         let sensor = bed.connect("durable sensor", true);
@@ -200,17 +194,13 @@ fn a_retained_publish_beyond_the_limits_is_delivered_unless_it_is_refused() {
         bed.publish(new, retained("other", "fills the store"));
         bed.subscribe(viewer, "lab/#");
 
-        bed.send(new, retain("lab/a", "refused", QOS1, 1));
-        assert!(
-            matches!(bed.next(new), Some(Packet::PubAck(ack)) if ack.reason == ReasonCode::QuotaExceeded)
-        );
+        assert_eq!(bed.try_publish(new, retained("lab/a", "refused")), Some(ReasonCode::QuotaExceeded));
         bed.publish(old, retained("lab/a", "acknowledged"));
         bed.send(new, retain("lab/a", "QoS 0", QOS0, 0));
         assert_eq!(bed.drain_payloads(viewer), ["acknowledged", "QoS 0"]);
         assert_eq!(logged(&mut bed), ["acknowledged"]);
 
-        let late = bed.connect_with(clean("late"));
-        bed.subscribe(late, "lab/#");
+        let late = bed.subscriber(clean("late"), "lab/#");
         assert_eq!(bed.drain(late), []);
     }
 }

@@ -15,13 +15,6 @@ fn release(bed: &mut Testbed, conn: ConnId) {
     assert!(matches!(bed.next(conn), Some(Packet::PubComp(ack)) if ack.reason == ReasonCode::Success));
 }
 
-fn next_publish(bed: &mut Testbed, conn: ConnId) -> (u16, Publish) {
-    match bed.next(conn) {
-        Some(Packet::Publish(publish)) => (publish.id.expect("QoS 2").get(), publish),
-        other => panic!("expected PUBLISH, got {other:?}"),
-    }
-}
-
 /// Restores the state of a publisher whose message "first" awaits its PUBREL.
 fn unreleased_publish(from: ClusterSize, to: ClusterSize) -> (Testbed, ConnId) {
     let mut source = Testbed::new(from);
@@ -75,7 +68,7 @@ fn subscriber_gets_pubrel_for_the_identifiers_that_it_holds() {
         let [received, completed, unanswered] = ["received", "completed", "unanswered"].map(|text| {
             send_publish(&mut source, sensor, "a", text, false);
             release(&mut source, sensor);
-            next_publish(&mut source, logger).0
+            source.next_publish(logger).id.expect("QoS 2").get()
         });
         source.send(logger, Packet::PubRec(ack(received)));
         source.send(logger, Packet::PubRec(ack(completed)));
@@ -97,7 +90,8 @@ fn subscriber_gets_pubrel_for_the_identifiers_that_it_holds() {
             assert_eq!(target.next(logger), Some(Packet::PubRel(ack(unanswered))));
             target.send(logger, Packet::PubComp(ack(unanswered)));
         }
-        let (again, publish) = next_publish(&mut target, logger);
+        let publish = target.next_publish(logger);
+        let again = publish.id.expect("QoS 2").get();
         assert_eq!(payload(&publish), "unanswered");
         assert!(from.shards != to.shards || (again == unanswered && publish.dup), "the identifier is kept");
         target.send(logger, Packet::PubRec(ack(again)));

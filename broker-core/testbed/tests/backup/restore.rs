@@ -161,8 +161,7 @@ fn message_in_many_queues_is_stored_once() {
 #[test]
 fn messages_expire_in_the_file_but_sessions_do_not() {
     let mut source = Testbed::new(THREE);
-    let logger = source.connect_with(durable_for("logger", 100));
-    source.subscribe(logger, "a");
+    let logger = source.subscriber(durable_for("logger", 100), "a");
     source.drop_connection(logger);
     let sensor = source.connect("sensor", false);
     for seconds in [600, 7_200] {
@@ -226,8 +225,7 @@ fn session_keeps_its_owner() {
 fn share_of_a_clean_member_goes_to_a_durable_member() {
     let mut source = Testbed::new(THREE);
     source.add_absent_subscriber("durable", "$share/workers/jobs");
-    let member = source.connect_with(clean("clean"));
-    source.subscribe(member, "$share/workers/jobs");
+    let member = source.subscriber(clean("clean"), "$share/workers/jobs");
     let producer = source.connect("producer", false);
     ["1", "2", "3"].into_iter().for_each(|job| source.publish(producer, message("jobs", job)));
     let mut target = Testbed::new(FIVE);

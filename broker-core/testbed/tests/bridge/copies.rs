@@ -3,7 +3,7 @@
 use super::{config, connack, publishes, rule, suback};
 use broker_core::codec::encode;
 use broker_core::internal::activity::{ActivityTracker, Diagnostics, SilenceRule, TABLE_BYTES_MAX};
-use broker_core::internal::annotation::{MessageOptions, RECORDING_ID};
+use broker_core::internal::annotation::MessageOptions;
 use broker_core::internal::bridge::{BridgeConfig, BridgeProtocol};
 use bytes::BytesMut;
 use quorate_testbed::bridge::RemoteBrokerEnd;
@@ -303,8 +303,7 @@ fn a_bridged_deletion_is_no_sign_of_life() {
         let bridge = BridgeConfig { protocol, try_private, outgoing: Vec::new(), incoming, ..config() };
         let mut bed = Testbed::with(SINGLE, |config| config.bridges.push(bridge));
         Diagnostics::of(bed.node_mut(1)).expect("a node").record_activity(1, TABLE_BYTES_MAX);
-        let listener = bed.connect_with(clean("listener"));
-        bed.subscribe(listener, STATE);
+        let listener = bed.subscriber(clean("listener"), STATE);
         let mut mosquitto = FakeMosquitto { remote: bed.accept(connack(false)), value: "-80".to_owned() };
         mosquitto.serve(&mut bed, 3);
         let mut value_after = |retain| {
@@ -320,9 +319,7 @@ fn a_bridged_deletion_is_no_sign_of_life() {
 
 fn add_absent_recorder(bed: &mut Testbed) {
     let recorder = bed.connect("recorder", false);
-    let Packet::Subscribe(mut request) = subscribe("lab/#", QOS1) else { unreachable!() };
-    request.properties.subscription_id = Some(RECORDING_ID);
-    bed.send(recorder, Packet::Subscribe(request));
+    bed.send(recorder, subscribe_recording("lab/#"));
     assert!(matches!(bed.next(recorder), Some(Packet::SubAck(_))));
     bed.drop_connection(recorder);
 }

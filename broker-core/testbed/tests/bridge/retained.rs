@@ -33,18 +33,15 @@ fn serve(bed: &mut Testbed, remote: RemoteBrokerEnd) -> Vec<String> {
 fn the_latest_update_arrives_last_whatever_its_qos() {
     for shape in [SINGLE, THREE] {
         for (updates, expected) in [
-            ([("old", 1), ("new", 0)], &["new", "old", "new"][..]),
-            ([("old", 1), ("", 0)], &["", "old", ""]),
-            ([("", 1), ("new", 0)], &["new", "", "new"]),
-            ([("old", 0), ("new", 1)], &["old", "new"]),
-            ([("old", 0), ("", 1)], &["old", ""]),
+            ([("old", QOS1), ("new", QOS0)], &["new", "old", "new"][..]),
+            ([("old", QOS1), ("", QOS0)], &["", "old", ""]),
+            ([("", QOS1), ("new", QOS0)], &["new", "", "new"]),
+            ([("old", QOS0), ("new", QOS1)], &["old", "new"]),
+            ([("old", QOS0), ("", QOS1)], &["old", ""]),
         ] {
             let (mut bed, client) = start(shape, BridgeConfig { incoming: Vec::new(), ..config() });
             for (text, qos) in updates {
-                match qos {
-                    0 => bed.send(client, Packet::Publish(retained("out/a", text))),
-                    _ => bed.publish(client, retained("out/a", text)),
-                }
+                bed.publish_with(client, retained("out/a", text), qos);
             }
             bed.advance(Duration::from_secs(1));
             let remote = bed.accept(connack(true));
@@ -164,10 +161,7 @@ fn updates_that_expire_during_an_outage_delete_a_value_with_a_longer_lifetime() 
             let (mut bed, client) = start(shape, BridgeConfig { incoming: Vec::new(), ..config() });
             begin_outage(&mut bed, client, old_expiry_s);
             for update in [first, "newer"].map(|text| retained_for(text, 20)) {
-                match qos {
-                    QoS::AtMostOnce => bed.send(client, Packet::Publish(update)),
-                    _ => bed.publish(client, update),
-                }
+                bed.publish_with(client, update, qos);
                 bed.advance(Duration::from_secs(1));
             }
             bed.advance(Duration::from_secs(30));

@@ -7,12 +7,6 @@ use broker_core::Input;
 use broker_core::event::DropReason;
 use quorate_testbed::prelude::*;
 
-fn subscriber(bed: &mut Testbed, node: u32, connect: Connect) -> ConnId {
-    let conn = bed.connect_at(node, connect);
-    bed.subscribe(conn, "a");
-    conn
-}
-
 fn dropped_in_transit(bed: &Testbed) -> usize {
     bed.count_events(|event| matches!(event, Event::Dropped { reason: DropReason::InTransit, .. }))
 }
@@ -22,8 +16,8 @@ fn a_transfer_delivers_the_messages_on_a_slow_link_in_order() {
     for is_retained in [false, true] {
         for slow in 0..4 {
             let (mut bed, shard, leader, [one, other]) = cluster();
-            let viewer = subscriber(&mut bed, other, clean("viewer"));
-            let logger = subscriber(&mut bed, other, durable("logger"));
+            let viewer = bed.subscriber_at(other, clean("viewer"), "a");
+            let logger = bed.subscriber_at(other, durable("logger"), "a");
             let sensor = bed.connect_at(one, clean("sensor"));
             // These exceed the limit of one session in the new leader's buffer.
             let sent: Vec<String> = (0..400).map(|number| number.to_string()).collect();
@@ -62,7 +56,7 @@ fn a_silent_member_does_not_block_a_transfer() {
 #[test]
 fn messages_for_a_shard_without_a_leader_are_counted() {
     let (mut bed, _, leader, [one, other]) = cluster();
-    let viewer = subscriber(&mut bed, other, clean("viewer"));
+    let viewer = bed.subscriber_at(other, clean("viewer"), "a");
     let sensor = bed.connect_at(one, clean("sensor"));
     bed.kill(leader);
     bed.send(sensor, publish("a", "lost", QOS0, 0));

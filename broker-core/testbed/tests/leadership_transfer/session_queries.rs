@@ -45,8 +45,7 @@ fn a_connect_whose_client_has_hung_up_spares_the_later_connection() {
         let mut bed = balanced(1);
         let leader = leaders(&bed)[&ShardMap::new(SHARDS).session_shard("meter")];
         let [first, second] = others(leader);
-        let viewer = bed.connect_at(second, clean("viewer"));
-        bed.subscribe(viewer, "a");
+        let viewer = bed.subscriber_at(second, clean("viewer"), "a");
         bed.unlink(first, leader);
         publish_and_hang_up(&mut bed, first, clean("meter"));
         bed.advance(TICK);
@@ -65,8 +64,7 @@ fn a_connect_whose_client_has_hung_up_spares_the_later_connection() {
 fn a_connect_whose_client_has_hung_up_takes_over_an_earlier_connection() {
     let mut bed = balanced(1);
     let [first, second] = others(leaders(&bed)[&ShardMap::new(SHARDS).session_shard("meter")]);
-    let viewer = bed.connect_at(second, clean("viewer"));
-    bed.subscribe(viewer, "a");
+    let viewer = bed.subscriber_at(second, clean("viewer"), "a");
     let earlier = bed.connect_at(second, clean("meter"));
     bed.advance(Duration::from_secs(2));
     // With a will, the query follows a commit, and so the close.
@@ -83,8 +81,7 @@ fn a_client_that_returns_does_not_wait_behind_its_superseded_connect() {
     let mut bed = balanced(1);
     let leader = leaders(&bed)[&ShardMap::new(SHARDS).session_shard("meter")];
     let [first, second] = others(leader);
-    let viewer = bed.connect_at(second, clean("viewer"));
-    bed.subscribe(viewer, "a");
+    let viewer = bed.subscriber_at(second, clean("viewer"), "a");
     bed.unlink(first, leader);
     publish_and_hang_up(&mut bed, first, clean("meter"));
     bed.advance(TICK);

@@ -3,15 +3,15 @@
 use super::client::{ClientAction, ModelConn, PendingAction, PendingPublish};
 use super::gateway::{ModelGateway, Requester};
 use super::history::{PublishRecord, QueueOwner, SubscribeRecord};
-use super::world::{ClusterModel, NUMBERS, at_most, filter, gateway_id};
+use super::world::{ClusterModel, NUMBERS, at_most, gateway_id};
 use super::{FILTERS, GATEWAYS, TOPICS, WATCHER};
+use broker_core::TopicFilter;
 use broker_core::codec::packet::QoS;
 use broker_core::ids::ShardId;
 use broker_core::internal::shard::entry::{AttachPrecondition, OldConnection, StoredWill};
 use broker_core::internal::shard::session::NEVER_S;
 use broker_core::internal::shard::{ApplyResult, AttachOp, DetachOp, FencingToken, Op, PublishOp};
-use broker_core::{TopicFilter, TopicName};
-use bytestring::ByteString;
+use quorate_testbed::packets::{topic_filter, topic_name};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -77,7 +77,7 @@ impl ClusterModel {
         // The message number depends only on the script, because final states of different runs are compared
         // by it.
         this.numbers += 1;
-        let topic = TopicName::parse(ByteString::from(topic)).expect("valid");
+        let topic = topic_name(topic);
         let record = self.history.published.len();
         self.history.published.push(PublishRecord {
             number: this.numbers,
@@ -248,7 +248,7 @@ impl ClusterModel {
                 requests.push((home, Op::Detach(detach)));
             }
             PendingAction::Subscribe { filter: at, retained, record, left } => {
-                let wanted = filter(FILTERS[*at]);
+                let wanted = topic_filter(FILTERS[*at]);
                 let tag = self.history.subscribed.len() as u64;
                 let holder = if this.durable {
                     QueueOwner::Session(session.session_id)
@@ -278,7 +278,7 @@ impl ClusterModel {
                 *left = requests.len();
             }
             PendingAction::Unsubscribe { filter: at, left } => {
-                let filter = filter(FILTERS[*at]);
+                let filter = topic_filter(FILTERS[*at]);
                 let mut count = 0;
                 for subscribed in self.history.subscribed.iter_mut() {
                     if subscribed.client == client
@@ -420,7 +420,7 @@ impl ClusterModel {
                 };
                 *left -= 1;
                 if *left == 0 {
-                    let filter = filter(FILTERS[*at]);
+                    let filter = topic_filter(FILTERS[*at]);
                     for subscribed in self.history.subscribed.iter_mut() {
                         if subscribed.client == client && subscribed.filter == filter {
                             subscribed.ended.get_or_insert(step);

@@ -1,11 +1,12 @@
 //! Checks the invariants on the final state of a run.
 
 use super::shards::number;
-use super::world::{ClusterModel, NUMBERS, filter};
+use super::world::{ClusterModel, NUMBERS};
 use super::{DURABLE, WATCHER};
 use broker_core::ids::ShardId;
 use broker_core::internal::shard::Op;
 use broker_core::time::Duration;
+use quorate_testbed::packets::topic_filter;
 use std::collections::BTreeMap;
 
 /// The durable sessions with their subscriptions, and the retained messages of single-writer
@@ -22,7 +23,7 @@ impl ClusterModel {
         });
         let mut retained = BTreeMap::new();
         for state in &self.shards.states {
-            state.retained(&filter("own/#"), self.shards.clock, |message| {
+            state.retained(&topic_filter("own/#"), self.shards.clock, |message| {
                 let clean = message.publisher.starts_with("clean");
                 let before = if clean {
                     None
@@ -137,7 +138,7 @@ impl ClusterModel {
     fn retained(&self, topic: &str) -> Option<u64> {
         let mut kept = None;
         for state in &self.shards.states {
-            state.retained(&filter(topic), self.shards.clock, |message| kept = Some(number(message)));
+            state.retained(&topic_filter(topic), self.shards.clock, |message| kept = Some(number(message)));
         }
         kept
     }

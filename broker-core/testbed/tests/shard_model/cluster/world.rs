@@ -13,9 +13,8 @@ use broker_core::internal::shard::state::read::PendingPacket;
 use broker_core::internal::shard::{
     ApplyResult, DeliveryStep, FencingToken, GatewayId, Op, Producer, SideEffect,
 };
-use broker_core::{TopicFilter, TopicName};
 use bytes::Bytes;
-use bytestring::ByteString;
+use quorate_testbed::packets::{topic_filter, topic_name};
 use std::collections::BTreeMap;
 
 /// The step at which fault injection stops. After it, only steps that make progress are chosen.
@@ -119,7 +118,7 @@ impl ClusterModel {
         let attach = self.attach_of(WATCHER, false, None);
         let (verdict, _) = self.shards.apply(home, None, Op::Attach(Box::new(attach)));
         let ApplyResult::Attached { session, .. } = verdict else { panic!("{verdict:?}") };
-        let filters = vec![(filter("will/#"), at_most(QoS::ExactlyOnce))];
+        let filters = vec![(topic_filter("will/#"), at_most(QoS::ExactlyOnce))];
         self.shards.apply(home, None, Op::Subscribe { session, subscription_id: None, filters });
         let all: Vec<ShardId> = self.shards.all().collect();
         for to in all {
@@ -316,7 +315,7 @@ impl ClusterModel {
 
     pub(super) fn message(&self, client: usize, topic: &str, qos: QoS, retain: bool, number: u64) -> Message {
         Message {
-            topic: TopicName::parse(ByteString::from(topic)).expect("valid"),
+            topic: topic_name(topic),
             payload: Bytes::copy_from_slice(&number.to_be_bytes()),
             qos,
             retain,
@@ -333,10 +332,6 @@ impl ClusterModel {
 
 pub(super) fn gateway_id(slot: usize, boot_epoch: u64) -> GatewayId {
     GatewayId { node: NodeId(1 + u32::try_from(slot).expect("small")), boot_epoch, generation: 0 }
-}
-
-pub(super) fn filter(text: &str) -> TopicFilter {
-    TopicFilter::parse(&ByteString::from(text)).expect("valid")
 }
 
 pub(super) fn at_most(qos: QoS) -> SubscriptionOptions {
