@@ -33,7 +33,7 @@ use crate::base::ids::{NodeId, Offset, PacketId, QueuePos, SessionEpoch, Session
 use crate::base::incremental::IncrementalTask;
 use crate::base::time::{ClockOffset, Duration, WallTime};
 use crate::codec::ReasonCode;
-use crate::codec::packet::{PayloadFormat, PublishProperties, QoS, RetainHandling, SubscriptionOptions};
+use crate::codec::packet::{PayloadFormat, QoS, RetainHandling, SubscriptionOptions};
 use crate::membership::ShardMap;
 use crate::message::Message;
 use crate::message::recording::RecordingGap;
@@ -57,15 +57,8 @@ pub(crate) fn attach_as(user: &'static str) -> Op {
 }
 
 pub(super) fn message() -> Message {
-    Message {
-        topic: TopicName::parse("t".into()).expect("valid"),
-        payload: bytes::Bytes::from_static(b"21"),
-        qos: QoS::ExactlyOnce,
-        retain: false,
-        properties: PublishProperties::default(),
-        publisher: "sensor 2".into(),
-        expires_at: None,
-    }
+    let topic = TopicName::parse("t".into()).expect("valid");
+    Message { publisher: "sensor 2".into(), ..Message::new(topic, "21".into(), QoS::ExactlyOnce) }
 }
 
 /// A migrating session with two queue slots: a sent message and a pending PUBREL.
