@@ -94,7 +94,6 @@ impl FeatureLevel {
     /// A subscription that matches many retained messages gets them in batches, through a cursor.
     pub(crate) const RETAINED_CURSORS: FeatureLevel = FeatureLevel::FIFTH;
     /// Gateways mark the copies of old retained messages, and the messages whose QoS they have raised.
-    #[doc(hidden)]
     pub const MESSAGE_MARKS: FeatureLevel = FeatureLevel::FIFTH;
     /// QoS 0 is also queued for bridges, and for groups whose members all subscribe with QoS 0.
     pub(crate) const QOS0_FOR_ALL_QUEUES: FeatureLevel = FeatureLevel::FIFTH;
@@ -110,7 +109,6 @@ impl FeatureLevel {
     /// A recording subscription queues QoS 0, keeps expired messages, and is told of dropped ones.
     pub(crate) const RECORDING: FeatureLevel = FeatureLevel::SIXTH;
     /// Members keep copies of the archive.
-    #[doc(hidden)]
     pub const ARCHIVE: FeatureLevel = FeatureLevel::SIXTH;
     /// Withdrawing a read permission locks the queued messages instead of dropping them.
     pub(crate) const LOCKED_QUEUES: FeatureLevel = FeatureLevel::SEVENTH;
@@ -118,12 +116,10 @@ impl FeatureLevel {
     /// A recording subscription does not get a bridge's copy of the current retained message.
     pub(crate) const UNRECORDED_COPIES: FeatureLevel = FeatureLevel::SEVENTH;
     /// A filter of the archive can shorten the retention of a wider one, and its retention outlasts its removal.
-    #[doc(hidden)]
     pub const RETENTION_RULES: FeatureLevel = FeatureLevel::SEVENTH;
 
     /// A publish is refused if no queue or subscriber takes it, and a retained publish beyond the limits is
     /// delivered unless it is refused.
-    #[doc(hidden)]
     pub const LOSSLESS_QUEUES: FeatureLevel = FeatureLevel::SEVENTH;
 
     /// The lowest feature level at which a node serves clients, and which its peers must support.

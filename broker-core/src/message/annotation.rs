@@ -32,7 +32,6 @@ pub(crate) struct Annotation {
 
 impl Message {
     /// The Unix time at which the message reached the broker, if that was recorded.
-    #[doc(hidden)]
     pub fn arrived_at(&self) -> Option<WallTime> {
         let (high, low) = (self.properties.topic_alias?.get() - 1, self.properties.message_expiry_s? >> 1);
         Some(WallTime::from_millis(u64::from(high) << LOW_BITS | u64::from(low)))

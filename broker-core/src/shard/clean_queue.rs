@@ -79,7 +79,6 @@ impl CleanSessionQueue {
     }
 
     /// The number of subscribers of each filter.
-    #[doc(hidden)]
     pub fn subscriber_counts(&self) -> impl Iterator<Item = (&TopicFilter, u32)> {
         self.filters.iter().map(|(filter, count)| (filter, *count))
     }

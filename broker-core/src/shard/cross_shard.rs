@@ -95,7 +95,6 @@ pub enum CrossShardOp {
 
 impl CrossShardOp {
     /// The will that this operation publishes, and its expiry interval.
-    #[doc(hidden)]
     pub fn will(&self) -> Option<(&Rc<Message>, Option<u32>)> {
         match self {
             CrossShardOp::Publish { message, expiry_s }

@@ -227,7 +227,6 @@ impl Op {
     }
 
     /// The delivery progress that this operation reports, by session.
-    #[doc(hidden)]
     pub fn progress(&self) -> impl Iterator<Item = (FencingToken, &[(QueuePos, DeliveryStep)])> {
         let (one, batch) = match self {
             Op::Progress { session, steps } => (Some((*session, &steps[..])), &[][..]),

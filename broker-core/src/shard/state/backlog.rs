@@ -52,7 +52,6 @@ impl ShardState {
     }
 
     /// The message at `offset`, unless it has to be read from disk.
-    #[doc(hidden)]
     pub fn message_in_memory(&self, offset: Offset) -> Option<Rc<Message>> {
         self.topics.messages.loaded(offset).cloned().or_else(|| {
             let page = self.segments().read_unwritten(self.segments().page_of(offset)?.extent)?;

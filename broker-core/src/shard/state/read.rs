@@ -199,7 +199,6 @@ impl ShardState {
     }
 
     /// The number of durable sessions and clean subscriptions that read retained messages through a cursor.
-    #[doc(hidden)]
     pub fn retained_readers(&self) -> usize {
         self.topics.cursors.readers().count()
     }
