@@ -29,8 +29,8 @@ pub enum AdminError {
     Unavailable,
     /// The outcome is unknown, because no quorum responded in time.
     #[error(
-        "no quorum responded in time, so the command may or may not have taken effect; check `quorate \
-         members`, and try again"
+        "no quorum responded in time, so the command may or may not have taken effect; check \
+         `quorate members`, and try again"
     )]
     Undecided,
     /// There is no disk space for the command's data.
