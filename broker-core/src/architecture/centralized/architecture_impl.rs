@@ -2,20 +2,27 @@
 
 mod unawaited;
 
-use super::CentralizedNode;
+use super::{ALIVE_PERIOD, CentralizedNode};
 use crate::api::DiskSpace;
 use crate::architecture::Architecture;
 use crate::architecture::admin::AdminBackend;
+use crate::architecture::effects::OnCommit;
 use crate::architecture::inspect::{
     NodeInspector, ReplicaView, StateView, full_without_messages, overdue_deadline,
 };
-use crate::base::ids::{LogIndex, NodeId, WriteId};
-use crate::base::time::{Instant, WallTime};
+use crate::architecture::startup_clock::StartupClock;
+use crate::base::ids::{LogIndex, Lsn, NodeId, WriteId};
+use crate::base::time::{CORRECTION_WINDOW, ClockOffset, Duration, Instant, WallTime};
 use crate::gateway::{ClientIntent, Gateway, LeaderTotals};
 use crate::message::Message;
-use crate::shard::ShardState;
+use crate::shard::downtime::DowntimeOp;
+use crate::shard::{Op, ShardState};
 use crate::view::health::Health;
 use crate::wal::message_files::SegmentIoQueues;
+use std::rc::Rc;
+
+/// The requests for retained messages that one event-loop turn serves.
+const RETAINED_REQUESTS_PER_TURN: usize = 8;
 
 impl Architecture for CentralizedNode {
     fn machines(&self) -> Vec<&ShardState> {
@@ -51,7 +58,8 @@ impl Architecture for CentralizedNode {
     }
 
     fn on_persisted(&mut self, write: WriteId, gateway: &mut Gateway) {
-        CentralizedNode::on_persisted(self, write, gateway);
+        self.group.persisted(write);
+        CentralizedNode::advance(self, gateway);
     }
 
     fn request_snapshot(&mut self) {
@@ -62,12 +70,46 @@ impl Architecture for CentralizedNode {
         self.snapshots.end(is_stored);
     }
 
+    /// Proposes `Op::Tick` if an expiry is due, or to record in the log that the node is still
+    /// running. If WAL writes have stalled for too long, closes the connections that have a session
+    /// expiry or will delay.
     fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
-        CentralizedNode::on_timer(self, now, gateway);
+        self.admin.exports.drop_idle(now);
+        for _ in 0..RETAINED_REQUESTS_PER_TURN {
+            let Some((conn, op)) = self.retained_requests.pop_front() else { break };
+            self.serve_retained(conn, op, gateway);
+        }
+        let due = self.state.next_deadline().is_some_and(|at| at <= gateway.wall());
+        let silent = now.saturating_since(self.last_entry_at) >= ALIVE_PERIOD;
+        let timed = self.state.timed_sessions().len() > 0;
+        if self.stall_ends().is_some_and(|end| end <= now) {
+            gateway.close_sessions(self.state.timed_sessions());
+        }
+        if !self.tick_proposed && (due || (silent && timed)) {
+            self.tick_proposed = true;
+            self.propose(gateway, Op::Tick, OnCommit::Tick, true);
+        } else if silent {
+            self.last_entry_at = now;
+        }
     }
 
+    /// If the system clock has jumped relative to the shard's monotonic clock, appends a log entry
+    /// with the new offset between them. A jump soon after a restart also corrects the downtime.
     fn set_wall(&mut self, _: Instant, wall: WallTime, gateway: &Gateway) {
-        CentralizedNode::set_wall(self, wall, gateway);
+        let (now, time) = (gateway.now(), gateway.wall());
+        let first = StartupClock { started_at: now, first_wall: wall, recorded: self.clock };
+        let (startup, offset) = (*self.startup_clock.get_or_insert(first), ClockOffset::between(wall, time));
+        if offset.is_step_from(self.clock) && !startup.is_unset(now, wall, time) {
+            self.clock = offset;
+            self.propose(gateway, Op::Clock(offset), OnCommit::Silent, true);
+            // The offset comes first, or a crash between the two entries would count the downtime twice.
+            if now < startup.started_at + CORRECTION_WINDOW
+                && self.opened_at > Lsn(0)
+                && let Some(op) = DowntimeOp::correction(time, startup.time_by_wall(wall), Duration::ZERO)
+            {
+                self.propose(gateway, Op::Downtime(op), OnCommit::Silent, true);
+            }
+        }
     }
 
     fn set_room(&mut self, _: Instant, space: DiskSpace, gateway: &mut Gateway) {
@@ -89,11 +131,18 @@ impl Architecture for CentralizedNode {
     }
 
     fn is_reporting(&self) -> bool {
-        CentralizedNode::is_reporting(self)
+        self.reports_pending > 0
     }
 
+    /// Publishes broker-generated messages, such as `$SYS` statistics, unless disk space is low.
     fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
-        CentralizedNode::report(self, messages, gateway);
+        if self.disk_quota.is_short() {
+            return;
+        }
+        for message in messages {
+            self.reports_pending += 1;
+            self.propose(gateway, Op::Report(Rc::new(message)), OnCommit::Report, false);
+        }
     }
 }
 

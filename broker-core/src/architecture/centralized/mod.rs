@@ -23,8 +23,8 @@ use crate::architecture::snapshot_policy::SnapshotPolicy;
 use crate::architecture::startup_clock::StartupClock;
 use crate::architecture::{SHARD, effects};
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{ConnId, Lsn, PacketId, WriteId};
-use crate::base::time::{CORRECTION_WINDOW, ClockOffset, Duration, Instant, WallTime};
+use crate::base::ids::{ConnId, Lsn, PacketId};
+use crate::base::time::{ClockOffset, Duration, Instant};
 use crate::codec::ReasonCode;
 use crate::codec::packet::SubscriptionOptions;
 use crate::gateway::inbound::ResponseCodes;
@@ -50,9 +50,6 @@ use std::rc::Rc;
 /// session expiry or will delay. Recovery assumes that a crash happened within `ALIVE_INTERVAL` of
 /// the last entry, so this period must be shorter.
 const ALIVE_PERIOD: Duration = Duration::from_secs(4);
-
-/// The requests for retained messages that one event-loop turn serves.
-const RETAINED_REQUESTS_PER_TURN: usize = 8;
 
 /// The state that a standalone node has recovered from its disk.
 pub(crate) struct StandaloneState {
@@ -168,44 +165,9 @@ impl CentralizedNode {
         gateway.turn().annotator.level = self.max_level;
     }
 
-    /// If the system clock has jumped relative to the shard's monotonic clock, appends a log entry
-    /// with the new offset between them. A jump soon after a restart also corrects the downtime.
-    pub fn set_wall(&mut self, wall: WallTime, gateway: &Gateway) {
-        let (now, time) = (gateway.now(), gateway.wall());
-        let first = StartupClock { started_at: now, first_wall: wall, recorded: self.clock };
-        let (startup, offset) = (*self.startup_clock.get_or_insert(first), ClockOffset::between(wall, time));
-        if offset.is_step_from(self.clock) && !startup.is_unset(now, wall, time) {
-            self.clock = offset;
-            self.propose(gateway, Op::Clock(offset), OnCommit::Silent, true);
-            // The offset comes first, or a crash between the two entries would count the downtime twice.
-            if now < startup.started_at + CORRECTION_WINDOW
-                && self.opened_at > Lsn(0)
-                && let Some(op) = DowntimeOp::correction(time, startup.time_by_wall(wall), Duration::ZERO)
-            {
-                self.propose(gateway, Op::Downtime(op), OnCommit::Silent, true);
-            }
-        }
-    }
-
     /// Returns the shard state, with all committed entries applied.
     pub(crate) fn shard_state(&self) -> &ShardState {
         &self.state
-    }
-
-    /// Whether the previous `$SYS` report is still uncommitted.
-    pub(crate) fn is_reporting(&self) -> bool {
-        self.reports_pending > 0
-    }
-
-    /// Publishes broker-generated messages, such as `$SYS` statistics, unless disk space is low.
-    pub(crate) fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
-        if self.disk_quota.is_short() {
-            return;
-        }
-        for message in messages {
-            self.reports_pending += 1;
-            self.propose(gateway, Op::Report(Rc::new(message)), OnCommit::Report, false);
-        }
     }
 
     /// Handles a client's request.
@@ -269,35 +231,6 @@ impl CentralizedNode {
                     self.propose(gateway, op, OnCommit::Silent, true);
                 }
             }
-        }
-    }
-
-    /// Handles the completion of a WAL write, which makes it and all earlier writes durable.
-    pub(crate) fn on_persisted(&mut self, write: WriteId, gateway: &mut Gateway) {
-        self.group.persisted(write);
-        self.advance(gateway);
-    }
-
-    /// Proposes `Op::Tick` if an expiry is due, or to record in the log that the node is still
-    /// running. If WAL writes have stalled for too long, closes the connections that have a session
-    /// expiry or will delay.
-    pub fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
-        self.admin.exports.drop_idle(now);
-        for _ in 0..RETAINED_REQUESTS_PER_TURN {
-            let Some((conn, op)) = self.retained_requests.pop_front() else { break };
-            self.serve_retained(conn, op, gateway);
-        }
-        let due = self.state.next_deadline().is_some_and(|at| at <= gateway.wall());
-        let silent = now.saturating_since(self.last_entry_at) >= ALIVE_PERIOD;
-        let timed = self.state.timed_sessions().len() > 0;
-        if self.stall_ends().is_some_and(|end| end <= now) {
-            gateway.close_sessions(self.state.timed_sessions());
-        }
-        if !self.tick_proposed && (due || (silent && timed)) {
-            self.tick_proposed = true;
-            self.propose(gateway, Op::Tick, OnCommit::Tick, true);
-        } else if silent {
-            self.last_entry_at = now;
         }
     }
 

@@ -110,11 +110,11 @@ impl Architecture for FederatedNode {
     }
 
     fn set_wall(&mut self, now: Instant, wall: WallTime, gateway: &Gateway) {
-        Architecture::set_wall(&mut self.local, now, wall, gateway);
+        self.local.set_wall(now, wall, gateway);
     }
 
     fn set_room(&mut self, now: Instant, space: DiskSpace, gateway: &mut Gateway) {
-        Architecture::set_room(&mut self.local, now, space, gateway);
+        self.local.set_room(now, space, gateway);
     }
 
     fn advance(&mut self, gateway: &mut Gateway) {
@@ -150,7 +150,7 @@ impl Architecture for FederatedNode {
     }
 
     fn led(&self) -> LeaderTotals {
-        let mut totals = Architecture::led(&self.local);
+        let mut totals = self.local.led();
         if self.federation.forward == ForwardPolicy::Durable {
             // Exclude the sessions of peer nodes from the client statistics.
             let nodes = self.links.len();

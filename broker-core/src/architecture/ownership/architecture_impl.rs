@@ -28,34 +28,8 @@ use bytes::Bytes;
 const DISCONNECTS_PER_TICK: usize = 64;
 
 impl OwnershipNode {
-    /// Handles a client's request.
-    pub(crate) fn on_intent(&mut self, intent: ClientIntent, gateway: &mut Gateway) {
-        if self.fenced_by.is_some()
-            && let ClientIntent::Attach { receipt, .. } = &intent
-        {
-            return gateway.close_unavailable(receipt.conn(), FENCED);
-        }
-        let mut out = self.peers.take_frame_buffer();
-        self.shard_client.on_intent(intent, gateway, &mut out);
-        self.send(out, gateway.turn());
-    }
-
-    /// Sends new requests and handles loopback frames until none are left. The replicas advance
-    /// only at the end of the event-loop turn, so that each batches its work into one write and one
-    /// message per peer.
-    fn flush_requests(&mut self, gateway: &mut Gateway) {
-        while self.shard_client.has_requests() || self.peers.has_loopback() {
-            let mut out = self.peers.take_frame_buffer();
-            self.shard_client.send_all_requests(gateway.wall(), &mut out);
-            self.send(out, gateway.turn());
-            while let Some(frame) = self.peers.next_loopback() {
-                self.on_frame(self.node, frame, gateway);
-            }
-        }
-    }
-
     /// Applies committed entries and sends the resulting frames, until no work is left.
-    pub(crate) fn advance(&mut self, gateway: &mut Gateway) {
+    pub(super) fn advance_replicas(&mut self, gateway: &mut Gateway) {
         // The boot epoch is part of the gateway ID. If a crash lost it, the next start would reuse the ID,
         // and the shards would take its requests for duplicates.
         self.shard_client.is_boot_epoch_durable = self.log.durable() >= self.boot_epoch_record;
@@ -88,57 +62,13 @@ impl OwnershipNode {
         }
     }
 
-    /// Whether [`OwnershipNode::advance`] would find nothing to do.
+    /// Whether [`OwnershipNode::advance_replicas`] would find nothing to do.
     fn is_idle(&self) -> bool {
         !self.peers.has_loopback()
             && !self.replicas.any_dirty()
             && self.recovery.is_none()
             && self.shard_client.is_idle()
             && !self.has_pending_hellos()
-    }
-
-    /// Ends the event-loop turn.
-    pub(crate) fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
-        self.shed_leadership(now);
-        self.advance(gateway);
-        if self.replicas.expire_standby_deadlines(now) {
-            self.advance(gateway);
-        }
-        self.finish_turn(now, gateway.turn());
-    }
-
-    /// Drives elections, heartbeats, leases and other periodic work.
-    pub fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
-        let mut out = Vec::new();
-        if now >= self.ticks.next() + TICK {
-            self.peers.on_paused(self.ticks.next(), now);
-        }
-        if let Some(elapsed) = self.ticks.poll(now).filter(|_| !self.suspends_elections(now)) {
-            let version = self.metadata.version();
-            let is_idle = self.tick_groups(now, elapsed, gateway.turn(), &mut out);
-            self.report_directory_since(version, gateway);
-            gateway.redirect_clients(DISCONNECTS_PER_TICK);
-            self.shard_client.expire_held_qos0(gateway, &mut out);
-            self.shard_client.retry_superseded(gateway, &mut out);
-            self.shard_client.expire_leases(gateway);
-            self.shard_client.retry_timed_out_unlogged(now);
-            // Send deferred and periodic frames together with the heartbeats.
-            if elapsed.beats {
-                self.peers.send_deferred(gateway.turn());
-                self.unlogged.flush_confirmations(&mut out);
-                self.share_status(&mut out);
-                self.poll_clocks(gateway.turn(), &mut out);
-                if self.next_renewal <= now {
-                    self.next_renewal = now + LEASE_RENEWAL_INTERVAL;
-                    self.shard_client.renew(gateway, &mut out);
-                    self.shard_client.evict_idle_publishers(gateway.wall());
-                }
-            }
-            if is_idle && !self.transfers.is_active() && !gateway.admission.is_draining() {
-                self.ticks.skip_idle_tick();
-            }
-        }
-        self.send(out, gateway.turn());
     }
 
     /// Calls [`OwnershipNode::report_membership`] if metadata after `version` has been adopted, and reports
@@ -184,14 +114,6 @@ impl OwnershipNode {
         gateway.output(Output::Members { version: self.metadata.version(), members });
     }
 
-    /// Publishes the node's `$SYS` statistics.
-    pub(crate) fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
-        // A joining node cannot map topics to shards yet.
-        if self.known_key_levels().is_some() {
-            self.shard_client.report(messages, gateway.now());
-        }
-    }
-
     /// Emits the pending WAL write, starts or continues a snapshot, and sets the next timer deadline.
     fn finish_turn(&mut self, now: Instant, turn: &mut LoopTurn) {
         self.share_disk_status(turn);
@@ -232,15 +154,15 @@ impl OwnershipNode {
 
 impl Architecture for OwnershipNode {
     fn machines(&self) -> Vec<&ShardState> {
-        OwnershipNode::shard_states(self).collect()
+        self.shard_states().collect()
     }
 
     fn boot_epoch(&self) -> u64 {
-        OwnershipNode::boot_epoch(self)
+        self.log.boot_epoch()
     }
 
     fn metadata(&self) -> Option<&ClusterMetadata> {
-        Some(OwnershipNode::metadata(self))
+        Some(&self.metadata)
     }
 
     fn segment_port(&mut self) -> Option<&mut SegmentIoQueues> {
@@ -268,7 +190,14 @@ impl Architecture for OwnershipNode {
     }
 
     fn on_intent(&mut self, intent: ClientIntent, gateway: &mut Gateway) {
-        OwnershipNode::on_intent(self, intent, gateway);
+        if self.fenced_by.is_some()
+            && let ClientIntent::Attach { receipt, .. } = &intent
+        {
+            return gateway.close_unavailable(receipt.conn(), FENCED);
+        }
+        let mut out = self.peers.take_frame_buffer();
+        self.shard_client.on_intent(intent, gateway, &mut out);
+        self.send(out, gateway.turn());
     }
 
     fn on_persisted(&mut self, write: WriteId, gateway: &mut Gateway) {
@@ -276,7 +205,9 @@ impl Architecture for OwnershipNode {
         if self.log.deferred_since().is_none() {
             self.disk_stalls.on_synced(self.log.unsynced_age(gateway.now()));
         }
-        OwnershipNode::on_persisted(self, write);
+        for shard in self.log.persisted(write) {
+            self.replicas.on_persisted(shard);
+        }
     }
 
     fn request_snapshot(&mut self) {
@@ -287,13 +218,44 @@ impl Architecture for OwnershipNode {
         self.snapshots.end(is_stored);
     }
 
+    /// Drives elections, heartbeats, leases and other periodic work.
     fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
         gateway.expire_barriers();
-        OwnershipNode::on_timer(self, now, gateway);
+        let mut out = Vec::new();
+        if now >= self.ticks.next() + TICK {
+            self.peers.on_paused(self.ticks.next(), now);
+        }
+        if let Some(elapsed) = self.ticks.poll(now).filter(|_| !self.suspends_elections(now)) {
+            let version = self.metadata.version();
+            let is_idle = self.tick_groups(now, elapsed, gateway.turn(), &mut out);
+            self.report_directory_since(version, gateway);
+            gateway.redirect_clients(DISCONNECTS_PER_TICK);
+            self.shard_client.expire_held_qos0(gateway, &mut out);
+            self.shard_client.retry_superseded(gateway, &mut out);
+            self.shard_client.expire_leases(gateway);
+            self.shard_client.retry_timed_out_unlogged(now);
+            // Send deferred and periodic frames together with the heartbeats.
+            if elapsed.beats {
+                self.peers.send_deferred(gateway.turn());
+                self.unlogged.flush_confirmations(&mut out);
+                self.share_status(&mut out);
+                self.poll_clocks(gateway.turn(), &mut out);
+                if self.next_renewal <= now {
+                    self.next_renewal = now + LEASE_RENEWAL_INTERVAL;
+                    self.shard_client.renew(gateway, &mut out);
+                    self.shard_client.evict_idle_publishers(gateway.wall());
+                }
+            }
+            if is_idle && !self.transfers.is_active() && !gateway.admission.is_draining() {
+                self.ticks.skip_idle_tick();
+            }
+        }
+        self.send(out, gateway.turn());
     }
 
+    /// Starts the handshake on a new link to a node that claims to be the member `peer`.
     fn on_peer_up(&mut self, peer: NodeId, _: &mut Gateway) {
-        OwnershipNode::on_peer_up(self, peer);
+        self.peers.on_link_up(peer);
     }
 
     fn on_peer_frame(&mut self, peer: NodeId, frame: &Bytes, gateway: &mut Gateway) {
@@ -317,17 +279,32 @@ impl Architecture for OwnershipNode {
         self.set_disk_space(now, space, gateway.turn());
     }
 
+    /// Sends new requests and handles loopback frames until none are left. The replicas advance
+    /// only at the end of the event-loop turn, so that each batches its work into one write and one
+    /// message per peer.
     fn advance(&mut self, gateway: &mut Gateway) {
-        self.flush_requests(gateway);
+        while self.shard_client.has_requests() || self.peers.has_loopback() {
+            let mut out = self.peers.take_frame_buffer();
+            self.shard_client.send_all_requests(gateway.wall(), &mut out);
+            self.send(out, gateway.turn());
+            while let Some(frame) = self.peers.next_loopback() {
+                self.on_frame(self.node, frame, gateway);
+            }
+        }
     }
 
     fn advance_turn(&mut self, gateway: &mut Gateway) {
-        OwnershipNode::advance(self, gateway);
+        self.advance_replicas(gateway);
         gateway.pump_queue_caches();
     }
 
     fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
-        OwnershipNode::drain(self, now, gateway);
+        self.shed_leadership(now);
+        self.advance_replicas(gateway);
+        if self.replicas.expire_standby_deadlines(now) {
+            self.advance_replicas(gateway);
+        }
+        self.finish_turn(now, gateway.turn());
     }
 
     fn led(&self) -> LeaderTotals {
@@ -335,11 +312,11 @@ impl Architecture for OwnershipNode {
     }
 
     fn led_states(&self) -> Vec<&ShardState> {
-        OwnershipNode::led_shard_states(self).collect()
+        self.led_shard_states().collect()
     }
 
     fn shards(&self, _: NodeId, summarize: fn(&ShardState) -> ShardStats) -> Vec<ShardView> {
-        OwnershipNode::shards(self, summarize)
+        self.placement.all().map(|shard| self.shard_view(shard, summarize)).collect()
     }
 
     fn health(&self, _: NodeId) -> Health {
@@ -347,11 +324,14 @@ impl Architecture for OwnershipNode {
     }
 
     fn is_reporting(&self) -> bool {
-        OwnershipNode::is_reporting(self)
+        self.shard_client.is_reporting()
     }
 
     fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
-        OwnershipNode::report(self, messages, gateway);
+        // A joining node cannot map topics to shards yet.
+        if self.known_key_levels().is_some() {
+            self.shard_client.report(messages, gateway.now());
+        }
     }
 
     fn stop(&mut self, now: Instant) {

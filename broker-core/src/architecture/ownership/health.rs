@@ -192,13 +192,8 @@ impl OwnershipNode {
         led.map(|(_, replica)| &replica.state)
     }
 
-    /// This node's view of all shards. `summarize` summarizes the state of each shard that the node
-    /// leads.
-    pub(crate) fn shards(&self, summarize: fn(&ShardState) -> ShardStats) -> Vec<ShardView> {
-        self.placement.all().map(|shard| self.shard_view(shard, summarize)).collect()
-    }
-
-    fn shard_view(&self, shard: ShardId, summarize: fn(&ShardState) -> ShardStats) -> ShardView {
+    /// This node's view of `shard`. If the node leads it, `summarize` summarizes its state.
+    pub(super) fn shard_view(&self, shard: ShardId, summarize: fn(&ShardState) -> ShardStats) -> ShardView {
         let led = self.replicas.get(shard).filter(|replica| replica.serving_since().is_some());
         let held = led.map(|replica| {
             let connected = |node: &NodeId| *node == self.node || self.peers.is_up(*node);
@@ -208,10 +203,5 @@ impl OwnershipNode {
         });
         let GroupHealth { leader, term, .. } = self.group_health(shard);
         ShardView { shard, leader: if held.is_some() { Some(self.node) } else { leader }, term, held }
-    }
-
-    /// Whether part of an earlier `$SYS` report is still unanswered.
-    pub(crate) fn is_reporting(&self) -> bool {
-        self.shard_client.is_reporting()
     }
 }

@@ -42,7 +42,7 @@ mod validate;
 use crate::architecture::disk_quota::DiskQuota;
 use crate::architecture::snapshot_policy::SnapshotPolicy;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Lsn, NodeId, WriteId};
+use crate::base::ids::{Lsn, NodeId};
 use crate::base::time::{Duration, Instant};
 use crate::extension::PlacementPolicy;
 use crate::gateway::LoopTurn;
@@ -136,24 +136,9 @@ pub struct OwnershipNode {
 }
 
 impl OwnershipNode {
-    /// The node's boot epoch, which increases with every start.
-    pub(crate) fn boot_epoch(&self) -> u64 {
-        self.log.boot_epoch()
-    }
-
-    /// This node's copy of the cluster metadata. It may be stale.
-    pub(crate) fn metadata(&self) -> &ClusterMetadata {
-        &self.metadata
-    }
-
     /// The applied state of each shard of which this node has a replica.
     pub fn shard_states(&self) -> impl Iterator<Item = &ShardState> {
         self.replicas.iter().map(|(_, replica)| &replica.state)
-    }
-
-    /// Starts the handshake on a new link to a node that claims to be the member `peer`.
-    pub(crate) fn on_peer_up(&mut self, peer: NodeId) {
-        self.peers.on_link_up(peer);
     }
 
     /// Handles the loss of the link to `peer`.
@@ -167,13 +152,6 @@ impl OwnershipNode {
         self.metadata_sync.on_peer_down(peer);
         self.leaders.on_peer_down(peer);
         self.replicas.on_peer_down(peer);
-    }
-
-    /// Handles the report that `write` and all earlier writes are durable.
-    pub(crate) fn on_persisted(&mut self, write: WriteId) {
-        for shard in self.log.persisted(write) {
-            self.replicas.on_persisted(shard);
-        }
     }
 
     /// Ticks the Raft groups, and moves replicas and leaderships. Returns whether all groups are idle.
@@ -210,8 +188,8 @@ impl OwnershipNode {
         is_idle
     }
 
-    /// Advances the meta group, as [`OwnershipNode::advance`] does for shards. Returns true if it needs
-    /// another pass in this event-loop turn.
+    /// Advances the meta group, as [`OwnershipNode::advance_replicas`] does for shards. Returns true if it
+    /// needs another pass in this event-loop turn.
     fn advance_meta(&mut self, turn: &mut LoopTurn, out: &mut Frames) -> bool {
         let Some(meta) = self.replicas.take_dirty_meta() else { return false };
         let mut messages = Vec::new();
