@@ -13,7 +13,6 @@ use super::device_record::DeviceRecord;
 use super::silence::WatchState;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
-use std::fmt;
 
 const VERSION: u8 = 1;
 /// The maximum number of records of each table in a page, which bounds the pause of the event loop.
@@ -44,7 +43,8 @@ struct SyncPage<'a> {
 }
 
 /// A page is corrupt, or has an unknown version.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the records are corrupt, or from a newer version")]
 pub struct InvalidPage;
 
 impl SyncCursor {
@@ -122,11 +122,5 @@ impl SyncScan {
             None => self.since = next_since,
         }
         page
-    }
-}
-
-impl fmt::Display for InvalidPage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the records are corrupt, or from a newer version")
     }
 }

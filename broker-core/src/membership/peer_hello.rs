@@ -3,7 +3,6 @@
 
 use crate::base::feature_level::FeatureLevel;
 use serde::{Deserialize, Serialize};
-use std::fmt;
 
 /// Identifies a member's data directory and process, in addition to its node ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,21 +66,12 @@ impl Default for FeatureLevels {
 }
 
 /// Why a node is not the member that it claims to be.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum IdentityMismatch {
     /// The node has a different data directory, so the member's data is lost.
+    #[error("the data directory was lost or replaced with a new one")]
     OtherFolder,
     /// The node has an older copy of the data directory, or has lost the end of its WAL.
+    #[error("the data directory is an outdated copy, or has lost the end of its WAL")]
     OlderFolder,
-}
-
-impl fmt::Display for IdentityMismatch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            IdentityMismatch::OtherFolder => "the data directory was lost or replaced with a new one",
-            IdentityMismatch::OlderFolder => {
-                "the data directory is an outdated copy, or has lost the end of its WAL"
-            }
-        })
-    }
 }

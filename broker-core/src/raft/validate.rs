@@ -11,23 +11,31 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::format::FormatError;
 use crate::base::ids::{COUNTER_MAX, LogIndex, Term};
 use raft::{RawNode, StateRole};
-use std::fmt;
 
 /// The reason why a Raft message was rejected. The replica's term, vote and log are unchanged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StepError {
     /// The message has a format version that this binary does not support.
+    #[error("message format version {0} is not supported")]
     Version(u8),
     /// The message requires a feature level that this binary does not support.
+    #[error("the message requires feature level {0}, which is not supported")]
     Level(FeatureLevel),
     /// The message cannot be decoded.
+    #[error("the message cannot be decoded")]
     Malformed,
     /// The sender is this node itself.
+    #[error("the message's sender is this node itself")]
     Own,
     /// The message is inconsistent in itself, or contradicts this replica's state.
+    #[error("{0}")]
     Impossible(&'static str),
     /// The leader relies on entries that this replica acknowledged but has since lost from its
     /// disk. The node must be replaced by a new cluster member.
+    #[error(
+        "this replica acknowledged entry {had}, but its log now ends at entry {last}. Was the data directory \
+         restored from a copy? Replace this node with `quorate join --replace`; see docs/guide/recovery.md"
+    )]
     LostEntries {
         /// The last index in this replica's log.
         last: LogIndex,
@@ -36,38 +44,12 @@ pub enum StepError {
     },
     /// The committed logs of the leader and this replica diverge. This means that data directories
     /// were rolled back, for example by restoring a backup.
+    #[error("the committed logs of the leader and this replica diverge at or before entry {index}")]
     Diverged {
         /// The logs differ at or before this entry.
         index: LogIndex,
     },
 }
-
-impl fmt::Display for StepError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            StepError::Version(version) => write!(f, "message format version {version} is not supported"),
-            StepError::Level(level) => {
-                write!(f, "the message requires feature level {level}, which is not supported")
-            }
-            StepError::Malformed => f.write_str("the message cannot be decoded"),
-            StepError::Own => f.write_str("the message's sender is this node itself"),
-            StepError::Impossible(why) => f.write_str(why),
-            StepError::LostEntries { last, had } => write!(
-                f,
-                "this replica acknowledged entry {had}, but its log now ends at entry {last}. Was the data directory restored from a \
-                 copy? Replace this node with `quorate join --replace`; see docs/guide/recovery.md"
-            ),
-            StepError::Diverged { index } => {
-                write!(
-                    f,
-                    "the committed logs of the leader and this replica diverge at or before entry {index}"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for StepError {}
 
 impl From<FormatError> for StepError {
     fn from(why: FormatError) -> Self {

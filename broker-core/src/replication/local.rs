@@ -11,7 +11,6 @@ use crate::base::time::Instant;
 use crate::shard::{Op, ShardEntry};
 use bytes::Bytes;
 use std::collections::VecDeque;
-use std::fmt;
 
 /// The format versions of an [`ShardEntry`]. They differ from all record versions that cluster members
 /// write, so that the WAL of a standalone node can be told from the WAL of a cluster member.
@@ -24,29 +23,19 @@ pub(super) const VERSIONS: Versions = Versions(&[
 ]);
 
 /// An error decoding a WAL record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// The record with this LSN has this format version, which this binary does not support.
+    #[error(
+        "WAL record {0} has entry version {1}, but this binary reads versions up to {newest}; run the binary \
+         that wrote it, or start with an empty data directory",
+        newest = VERSIONS.newest(FeatureLevel::NEWEST)
+    )]
     Version(Lsn, u8),
     /// The record with this LSN has a valid checksum, but its body cannot be decoded.
+    #[error("WAL record {0} cannot be decoded")]
     Malformed(Lsn),
 }
-
-impl fmt::Display for RecordError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            RecordError::Version(lsn, version) => write!(
-                f,
-                "WAL record {lsn} has entry version {version}, but this binary reads versions up to \
-                 {}; run the binary that wrote it, or start with an empty data directory",
-                VERSIONS.newest(FeatureLevel::NEWEST)
-            ),
-            RecordError::Malformed(lsn) => write!(f, "WAL record {lsn} cannot be decoded"),
-        }
-    }
-}
-
-impl std::error::Error for RecordError {}
 
 /// Decodes the entry in a WAL record.
 ///

@@ -32,14 +32,19 @@ use crate::replication::node_log::{NodeLog, NodeLogError, OpenedNodeLog};
 use crate::replication::replica::PersistentReplica as StoredReplica;
 use crate::shard::{QueueLimits, ShardState};
 use std::collections::BTreeMap;
-use std::fmt;
 
 /// Why a member cannot open its data.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MemberOpenError {
     /// The log cannot be read.
+    #[error("{0}")]
     Log(NodeLogError),
     /// The configured number of shards differs from the number in the stored data.
+    #[error(
+        "the data directory has {} shards with {} replicas each, but the configuration has {} shards with {} \
+         replicas; the shard count cannot change, so configure the values that the cluster was created with",
+        .recorded.0, .recorded.1, .configured.0, .configured.1
+    )]
     OtherShape {
         /// The stored numbers of shards and of replicas per shard.
         recorded: (u16, u8),
@@ -47,8 +52,13 @@ pub enum MemberOpenError {
         configured: (u16, u8),
     },
     /// The node has no data, and is not among the configured founding members.
+    #[error("node {0} has no data and is not among the cluster's initial members")]
     NotFounder(NodeId),
     /// The cluster uses a feature level that this binary does not support.
+    #[error(
+        "the cluster uses feature level {used}, but this binary supports feature levels up to {newest}; \
+         upgrade this node to the version that the other members run"
+    )]
     Level {
         /// The cluster's feature level.
         used: FeatureLevel,
@@ -56,6 +66,7 @@ pub enum MemberOpenError {
         newest: FeatureLevel,
     },
     /// A stored replica contains data that this binary cannot apply.
+    #[error("cannot load the replica of shard {group}: {why}")]
     Group {
         /// The replica's group.
         group: ShardId,
@@ -63,33 +74,6 @@ pub enum MemberOpenError {
         why: FormatError,
     },
 }
-
-impl fmt::Display for MemberOpenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            MemberOpenError::Log(error) => error.fmt(f),
-            MemberOpenError::OtherShape { recorded, configured } => write!(
-                f,
-                "the data directory has {} shards with {} replicas each, but the configuration has {} shards with {} replicas; the \
-                 shard count cannot change, so configure the values that the cluster was created with",
-                recorded.0, recorded.1, configured.0, configured.1
-            ),
-            MemberOpenError::Level { used, newest } => write!(
-                f,
-                "the cluster uses feature level {used}, but this binary supports feature levels up to \
-                 {newest}; upgrade this node to the version that the other members run"
-            ),
-            MemberOpenError::Group { group, why } => {
-                write!(f, "cannot load the replica of shard {group}: {why}")
-            }
-            MemberOpenError::NotFounder(node) => {
-                write!(f, "node {node} has no data and is not among the cluster's initial members")
-            }
-        }
-    }
-}
-
-impl std::error::Error for MemberOpenError {}
 
 /// The settings for opening a cluster member, apart from those of its gateway.
 pub struct MemberSetup {

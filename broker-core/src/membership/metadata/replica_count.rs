@@ -5,17 +5,25 @@
 use super::{ClusterMetadata, MemberChange, Refusal};
 use crate::base::feature_level::FeatureLevel;
 use serde::{Deserialize, Serialize};
-use std::fmt;
 
 /// Why a change of the replica count was refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReplicaCountError {
     /// The cluster has not reached the feature level that supports changing the count.
+    #[error(
+        "the replica count cannot change until every member runs a version that supports it; upgrade all \
+         members, start those that are down, and try again"
+    )]
     NotUpgraded,
     /// The count is zero.
+    #[error("a shard needs at least 1 replica; choose a higher count")]
     Zero,
     /// The count exceeds the number of serving members.
+    #[error(
+        "{replicas} replicas of each shard need {replicas} serving members, and the cluster has {serving}; \
+         add members first, or choose a lower count"
+    )]
     TooFewMembers {
         /// The requested count.
         replicas: u8,
@@ -23,25 +31,6 @@ pub enum ReplicaCountError {
         serving: usize,
     },
 }
-
-impl fmt::Display for ReplicaCountError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ReplicaCountError::NotUpgraded => f.write_str(
-                "the replica count cannot change until every member runs a version that supports it; upgrade all \
-                 members, start those that are down, and try again",
-            ),
-            ReplicaCountError::Zero => f.write_str("a shard needs at least 1 replica; choose a higher count"),
-            ReplicaCountError::TooFewMembers { replicas, serving } => write!(
-                f,
-                "{replicas} replicas of each shard need {replicas} serving members, and the cluster has {serving}; add \
-                 members first, or choose a lower count"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for ReplicaCountError {}
 
 impl MemberChange {
     /// The lowest feature level that can decode and apply this change.

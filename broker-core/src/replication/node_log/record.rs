@@ -13,7 +13,6 @@ use crate::replication::replica::{HardState, LogEntry, SnapshotMeta};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fmt;
 
 /// The format versions of [`RecordBody`] and of node snapshots. They are disjoint from the record
 /// versions of a standalone node, so that the two kinds of log can be distinguished.
@@ -96,13 +95,18 @@ impl RecordBody {
 }
 
 /// An error reading a node's WAL or snapshot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NodeLogError {
     /// A record has a format version that this binary does not support.
+    #[error("WAL record {0} has version {1}, {advice}", advice = version_advice(*.1))]
     Version(Lsn, u8),
     /// A record has a valid checksum, but its body cannot be decoded.
+    #[error("WAL record {0} cannot be decoded")]
     Malformed(Lsn),
     /// A record's entries are not contiguous with the log of their group.
+    #[error(
+        "WAL record {lsn} continues shard {group} at entry {found}, but the next entry must be {expected}"
+    )]
     Gap {
         /// The LSN of the record.
         lsn: Lsn,
@@ -114,53 +118,26 @@ pub enum NodeLogError {
         found: LogIndex,
     },
     /// A record refers to a group that neither the snapshot nor an earlier record created.
+    #[error("WAL record {0} refers to shard {1}, which no earlier record or snapshot created")]
     UnknownGroup(Lsn, ShardId),
     /// The snapshot has a format version that this binary does not support.
+    #[error("the snapshot has version {0}, {advice}", advice = version_advice(*.0))]
     SnapshotVersion(u8),
     /// The snapshot cannot be decoded.
+    #[error("the node's snapshot cannot be decoded")]
     SnapshotMalformed,
     /// The cluster metadata in a record or in the snapshot cannot be decoded.
+    #[error("cannot load the cluster's membership directory: {0}")]
     Metadata(FormatError),
 }
 
-impl fmt::Display for NodeLogError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            NodeLogError::Version(lsn, version) => {
-                write!(f, "WAL record {lsn} has version {version}")?;
-                write_version_advice(f, *version)
-            }
-            NodeLogError::SnapshotVersion(version) => {
-                write!(f, "the snapshot has version {version}")?;
-                write_version_advice(f, *version)
-            }
-            NodeLogError::Malformed(lsn) => write!(f, "WAL record {lsn} cannot be decoded"),
-            NodeLogError::Gap { lsn, group, expected, found } => write!(
-                f,
-                "WAL record {lsn} continues shard {group} at entry {found}, but the next entry must be {expected}"
-            ),
-            NodeLogError::UnknownGroup(lsn, group) => write!(
-                f,
-                "WAL record {lsn} refers to shard {group}, which no earlier record or snapshot created"
-            ),
-            NodeLogError::SnapshotMalformed => f.write_str("the node's snapshot cannot be decoded"),
-            NodeLogError::Metadata(why) => {
-                write!(f, "cannot load the cluster's membership directory: {why}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for NodeLogError {}
-
-fn write_version_advice(f: &mut fmt::Formatter<'_>, version: u8) -> fmt::Result {
+fn version_advice(version: u8) -> String {
     if local::VERSIONS.is_readable_by(FeatureLevel::NEWEST, version) {
-        f.write_str(
-            ", which a standalone node writes; start this node without a cluster configuration, or as \
-             a member with an empty data directory",
-        )
+        "which a standalone node writes; start this node without a cluster configuration, or as a member \
+         with an empty data directory"
+            .to_owned()
     } else {
         let newest = VERSIONS.newest(FeatureLevel::NEWEST);
-        write!(f, ", but this binary reads versions up to {newest}; run the binary that wrote it")
+        format!("but this binary reads versions up to {newest}; run the binary that wrote it")
     }
 }
