@@ -511,7 +511,7 @@ impl Broker for Node {
     }
 
     fn segment_port(&mut self) -> Option<&mut SegmentIoQueues> {
-        self.routing.segment_port()
+        Some(self.routing.segment_port())
     }
 
     fn needs_sync_wakeup(&self) -> bool {

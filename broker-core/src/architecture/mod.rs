@@ -51,7 +51,6 @@ pub trait Architecture {
     }
 
     /// Applies the `[routing]` section, before the first input.
-    #[doc(hidden)]
     fn configure_routing(&mut self, _options: RoutingOptions, _gateway: &Gateway) {}
 
     /// The cluster metadata, if there is one.
@@ -60,40 +59,26 @@ pub trait Architecture {
     }
 
     /// Returns the internals that the simulator checks.
-    #[doc(hidden)]
     fn inspect(&self) -> Option<&dyn inspect::NodeInspector> {
         None
     }
 
-    /// The backend that executes administrative commands, if the architecture has one.
-    #[doc(hidden)]
-    fn admin(&self) -> Option<&dyn admin::AdminBackend> {
-        None
-    }
+    /// The backend that executes administrative commands.
+    fn admin(&self) -> &dyn admin::AdminBackend;
 
     /// Like [`Architecture::admin`], for submitting requests.
-    #[doc(hidden)]
-    fn admin_mut(&mut self) -> Option<&mut dyn admin::AdminBackend> {
-        None
-    }
+    fn admin_mut(&mut self) -> &mut dyn admin::AdminBackend;
 
     /// The queues for the I/O of message segments.
-    #[doc(hidden)]
-    fn segment_port(&mut self) -> Option<&mut SegmentIoQueues> {
-        None
-    }
+    fn segment_port(&mut self) -> &mut SegmentIoQueues;
 
     /// See [`Broker::needs_sync_wakeup`](crate::Broker::needs_sync_wakeup).
-    #[doc(hidden)]
     fn needs_sync_wakeup(&self) -> bool {
         true
     }
 
     /// Handles completed segment I/O and requests more. Returns true if the turn has more work.
-    #[doc(hidden)]
-    fn advance_backlog(&mut self, _gateway: &mut Gateway) -> bool {
-        false
-    }
+    fn advance_backlog(&mut self, gateway: &mut Gateway) -> bool;
 
     /// Handles a client's request.
     fn on_intent(&mut self, intent: ClientIntent, gateway: &mut Gateway);
@@ -102,8 +87,7 @@ pub trait Architecture {
     fn on_persisted(&mut self, write: WriteId, gateway: &mut Gateway);
 
     /// See [`Broker::request_snapshot`](crate::Broker::request_snapshot).
-    #[doc(hidden)]
-    fn request_snapshot(&mut self) {}
+    fn request_snapshot(&mut self);
 
     /// Handles the outcome of a snapshot: stored, or discarded for lack of disk space.
     fn on_snapshot(&mut self, is_stored: bool);
@@ -163,9 +147,7 @@ pub trait Architecture {
     }
 
     /// Returns the health of the members and Raft groups as observed by this node, `own`.
-    fn health(&self, own: NodeId) -> Health {
-        Health::unreplicated(own, [])
-    }
+    fn health(&self, own: NodeId) -> Health;
 
     /// Whether the previous `$SYS` report is still pending.
     fn is_reporting(&self) -> bool;

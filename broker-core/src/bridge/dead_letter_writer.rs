@@ -114,15 +114,13 @@ impl DeadLetterWriter {
             let request = cx.shared.next_id();
             self.submitted.insert(request, (packet, publish));
             cx.shared.has_local_work = true;
-            let result = match cx.routing.admin_mut() {
-                Some(_) if !has_space => Err(AdminError::RetainedFull),
-                Some(backend) => {
-                    marker!(BridgeDeadLetterWriting);
-                    let message = Rc::new(stored.to_stored(bridge));
-                    let shard = backend.placement().topic_shard(&message.topic);
-                    backend.submit(request, AdminStep::Shard(shard, Op::Report(message)), cx.gateway)
-                }
-                None => Err(AdminError::Unavailable),
+            let result = if has_space {
+                marker!(BridgeDeadLetterWriting);
+                let (backend, message) = (cx.routing.admin_mut(), Rc::new(stored.to_stored(bridge)));
+                let shard = backend.placement().topic_shard(&message.topic);
+                backend.submit(request, AdminStep::Shard(shard, Op::Report(message)), cx.gateway)
+            } else {
+                Err(AdminError::RetainedFull)
             };
             if let Err(error) = result {
                 self.on_response(bridge, request, &Err(error), local, cx);

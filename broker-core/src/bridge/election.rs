@@ -109,6 +109,6 @@ fn subscriptions(home: &ShardState, session: &str) -> OutgoingFilters {
 
 /// This node's replica of the shard that holds `session`.
 pub(super) fn home_shard<'r>(routing: &'r dyn Architecture, session: &str) -> Option<&'r ShardState> {
-    let shard = routing.admin()?.placement().session_shard(session);
+    let shard = routing.admin().placement().session_shard(session);
     routing.machines().into_iter().find(|state| state.shard() == shard)
 }

@@ -176,9 +176,7 @@ impl Bridges {
                 all.entry(name).or_insert_with_key(unconfigured).state = BridgeState::Stopped;
             }
             for runner in &self.runners {
-                let is_home = routing.admin().is_some_and(|backend| {
-                    backend.placement().session_shard(&runner.session) == shard.shard()
-                });
+                let is_home = routing.admin().placement().session_shard(&runner.session) == shard.shard();
                 if is_home && shard.session_of(&runner.session).is_none() {
                     all.entry(&runner.config.name).or_default().state = BridgeState::Stopped;
                 }

@@ -67,8 +67,9 @@ impl RetainedRepair {
         let is_queued = publish.qos != QoS::AtMostOnce;
         self.cancel(&publish.topic);
         if let Some(check_at) = self.topics.get_mut(&publish.topic) {
-            if is_queued && let Some(backend) = cx.routing.admin() {
-                let shard = backend.placement().topic_shard(&TopicName::of_parsed(publish.topic.clone()));
+            if is_queued {
+                let placement = cx.routing.admin().placement();
+                let shard = placement.topic_shard(&TopicName::of_parsed(publish.topic.clone()));
                 let queued_upto = cx.gateway.conns.sent_upto(conn, shard).unwrap_or_default();
                 let empty_from = match publish.properties.message_expiry_s {
                     _ if publish.payload.is_empty() => Some(cx.now),
@@ -97,15 +98,14 @@ impl RetainedRepair {
 
     /// Records the remote broker's retained `payload` on a local topic that is bridged both ways.
     pub(super) fn on_echo(&mut self, topic: &ByteString, payload: &[u8], cx: &BridgeContext<'_>) {
-        let (Some(backend), known) = (cx.routing.admin(), self.topics.get(topic).copied()) else { return };
-        match known {
+        match self.topics.get(topic) {
             Some(Some(_)) => return,
             Some(None) => {}
             None if self.bytes >= BYTES_MAX => return,
             None => self.bytes += topic.len() + size_of::<(ByteString, Option<Instant>)>(),
         }
         let (topic, at) = (ByteString::from(&**topic), cx.now + CHECK_DELAY);
-        let shard = backend.placement().topic_shard(&TopicName::of_parsed(topic.clone()));
+        let shard = cx.routing.admin().placement().topic_shard(&TopicName::of_parsed(topic.clone()));
         let suspicion = StaleReason::Echo(crc32c::crc32c(payload));
         self.topics.insert(topic.clone(), Some(at));
         self.checks.insert((at, topic), RetainedCheck { suspicion, shard, queued_upto: QueuePos::default() });
@@ -156,8 +156,8 @@ impl RetainedRepair {
 /// Whether this site no longer retains the payload of `publish` on its topic. False without a replica.
 pub(super) fn is_replaced(publish: &Publish, cx: &BridgeContext<'_>) -> bool {
     let topic = TopicName::of_parsed(publish.topic.clone());
-    let shard = cx.routing.admin().map(|backend| backend.placement().topic_shard(&topic));
-    let state = cx.routing.machines().into_iter().find(|state| Some(state.shard()) == shard);
+    let shard = cx.routing.admin().placement().topic_shard(&topic);
+    let state = cx.routing.machines().into_iter().find(|state| state.shard() == shard);
     state.and_then(|state| current(&publish.topic, state, cx)).is_some_and(|it| it.payload != publish.payload)
 }
 

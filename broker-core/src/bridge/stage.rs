@@ -85,7 +85,7 @@ impl OwnershipVerification {
         let asks_all = config.incoming.iter().any(|rule| rule.qos == QoS::ExactlyOnce);
         let (request, mut unanswered) = (cx.shared.next_id(), 0);
         let session = cx.dirty_gateway().conns.fencing_token(local.conn).ok_or(AdminError::Unavailable)?;
-        let backend = cx.routing.admin_mut().ok_or(AdminError::Unavailable)?;
+        let backend = cx.routing.admin_mut();
         for shard in
             backend.placement().all().filter(|shard| asks_all || *shard == session.session_id.shard())
         {
@@ -172,7 +172,7 @@ impl RelayState {
             remote
                 .send(&Packet::Publish(Publish { retain: true, ..Publish::new(topic.text().clone(), "1") }));
         }
-        let shards = cx.routing.admin().map_or(1, |backend| backend.placement().shards());
+        let shards = cx.routing.admin().placement().shards();
         let outgoing = OutgoingRelay::new(config, &verification.connack, sites.clone(), shards);
         cx.dirty_gateway().open_bridge_window(local.conn, outgoing.window, outgoing.retransmits_first);
         Ok(RelayState {

@@ -8,7 +8,7 @@ use crate::admin::{
     SETTINGS_BYTES_MAX, Settings,
 };
 use crate::api::Broker;
-use crate::architecture::admin::{AdminBackend, AdminStep, AdminStepResult};
+use crate::architecture::admin::{AdminStep, AdminStepResult};
 use crate::base::ids::{ConnId, NodeId};
 use crate::base::limits::Limits;
 use crate::base::time::Instant;
@@ -22,8 +22,6 @@ use crate::shard::{ApplyResult, Op};
 use bytestring::ByteString;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-
-const HAS_BACKEND: &str = "every architecture that a node opens supports administration";
 
 /// A request number that no command has, so that its responses are discarded.
 const NO_COMMAND: u64 = 0;
@@ -55,23 +53,23 @@ struct PendingCommand {
 
 impl AdminApi for Node {
     fn settings(&self) -> &Settings {
-        self.routing.admin().expect(HAS_BACKEND).settings()
+        self.routing.admin().settings()
     }
 
     fn introduced_members(&self) -> Vec<NodeId> {
-        self.routing.admin().expect(HAS_BACKEND).introduced_members()
+        self.routing.admin().introduced_members()
     }
 
     fn is_level_raise_pending(&self) -> bool {
-        self.routing.admin().expect(HAS_BACKEND).is_level_raise_pending()
+        self.routing.admin().is_level_raise_pending()
     }
 
     fn start_read_barrier(&mut self) -> Option<ReadBarrier> {
-        Some(self.routing.admin_mut().expect(HAS_BACKEND).start_read_barrier()).filter(|it| !it.0.is_empty())
+        Some(self.routing.admin_mut().start_read_barrier()).filter(|it| !it.0.is_empty())
     }
 
     fn has_reached(&self, barrier: &ReadBarrier) -> bool {
-        self.routing.admin().expect(HAS_BACKEND).has_reached(barrier)
+        self.routing.admin().has_reached(barrier)
     }
 
     fn submit(&mut self, now: Instant, command: AdminCommand) -> RequestId {
@@ -135,7 +133,7 @@ impl AdminApi for Node {
             return false;
         }
         self.advance_to(now);
-        let backend = self.routing.admin_mut().expect(HAS_BACKEND);
+        let backend = self.routing.admin_mut();
         for update in updates {
             // The next review repeats the updates that were refused or lost.
             if backend.submit(NO_COMMAND, update, &mut self.gateway).is_err() {
@@ -156,7 +154,7 @@ impl AdminApi for Node {
 impl Node {
     /// Passes the architecture's responses to the commands and bridges that await them.
     pub(super) fn dispatch_responses(&mut self) {
-        for (number, response) in self.routing.admin_mut().expect(HAS_BACKEND).take_responses() {
+        for (number, response) in self.routing.admin_mut().take_responses() {
             if Bridges::owns_request(number) {
                 self.bridges.push_response(number, response);
             } else {
@@ -181,7 +179,7 @@ impl Node {
         {
             return Err(AdminError::Unavailable);
         }
-        let backend: &mut dyn AdminBackend = self.routing.admin_mut().expect(HAS_BACKEND);
+        let backend = self.routing.admin_mut();
         let placement = backend.placement();
         let to_shard = |shard, op| AdminStep::Shard(shard, Op::Admin(Box::new(op)));
         let publish = |message: Message| {

@@ -37,9 +37,7 @@ impl<'n> ArchiveHandle<'n> {
 
     /// The shards in which any of `filters` can match.
     pub fn shards_of(self, filters: &[TopicFilter]) -> Vec<ShardId> {
-        let Some(placement) = self.0.routing.admin().map(|backend| backend.placement()) else {
-            return Vec::new();
-        };
+        let placement = self.0.routing.admin().placement();
         let can_match =
             |shard: &ShardId| filters.iter().any(|it| placement.filter_shards(it).contains(*shard));
         placement.all().filter(can_match).collect()

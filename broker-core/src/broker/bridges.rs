@@ -2,7 +2,6 @@
 
 use super::Node;
 use crate::api::{Broker, Output};
-use crate::architecture::admin::AdminBackend;
 use crate::bridge::Bridges;
 use crate::bridge::config::BridgeConfig;
 use crate::bridge::members::MemberReport;
@@ -93,7 +92,7 @@ impl Node {
 
     /// Gives the gateway the cluster's identity, which a new member learns after it has started.
     fn update_site(&mut self) {
-        if let Some(id) = self.routing.admin().and_then(AdminBackend::cluster_number) {
+        if let Some(id) = self.routing.admin().cluster_number() {
             self.gateway.admission.set_site(id);
         }
     }

@@ -30,7 +30,7 @@ impl<'n> NodeBrowser<'n> {
     /// The view of `broker` at `now`, if it is a [`Node`].
     pub fn of(broker: &'n dyn Broker, now: Instant) -> Option<Self> {
         let node = broker.inspect()?.downcast_ref::<Node>()?;
-        let backend = node.routing.admin()?;
+        let backend = node.routing.admin();
         // The node's clocks advance only on inputs, so add the time since the last one.
         let idle = now.saturating_since(node.now);
         let led = node.routing.led_states().into_iter();

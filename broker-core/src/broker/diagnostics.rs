@@ -31,9 +31,9 @@ impl<'n> Diagnostics<'n> {
         self.0.gateway.turn().activity.as_deref_mut()
     }
 
-    /// The files of queued messages, if the architecture keeps any.
-    pub fn segment_files(self) -> Option<&'n mut SegmentFiles> {
-        Some(self.0.routing.admin_mut()?.segment_files())
+    /// The files of queued messages.
+    pub fn segment_files(self) -> &'n mut SegmentFiles {
+        self.0.routing.admin_mut().segment_files()
     }
 
     /// Sets whether the node publishes connects and disconnects.

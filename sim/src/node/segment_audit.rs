@@ -81,7 +81,7 @@ impl SegmentAudit {
 }
 
 fn segment_files(broker: &mut dyn Broker) -> Option<&mut SegmentFiles> {
-    Diagnostics::of(broker)?.segment_files()
+    Diagnostics::of(broker).map(Diagnostics::segment_files)
 }
 
 fn is_damaged(cx: &NodeContext<'_>, file: SegmentFile) -> bool {

@@ -33,20 +33,20 @@ impl Architecture for CentralizedNode {
         Health { backlog: self.backlog_usage(), ..Health::unreplicated(own, []) }
     }
 
-    fn segment_port(&mut self) -> Option<&mut SegmentIoQueues> {
-        Some(&mut self.segment_files.port)
+    fn segment_port(&mut self) -> &mut SegmentIoQueues {
+        &mut self.segment_files.port
     }
 
     fn advance_backlog(&mut self, gateway: &mut Gateway) -> bool {
         self.advance_segments(gateway)
     }
 
-    fn admin(&self) -> Option<&dyn AdminBackend> {
-        Some(self)
+    fn admin(&self) -> &dyn AdminBackend {
+        self
     }
 
-    fn admin_mut(&mut self) -> Option<&mut dyn AdminBackend> {
-        Some(self)
+    fn admin_mut(&mut self) -> &mut dyn AdminBackend {
+        self
     }
 
     fn inspect(&self) -> Option<&dyn NodeInspector> {

@@ -26,7 +26,7 @@ impl Architecture for FederatedNode {
         self.boot_epoch
     }
 
-    fn segment_port(&mut self) -> Option<&mut SegmentIoQueues> {
+    fn segment_port(&mut self) -> &mut SegmentIoQueues {
         self.local.segment_port()
     }
 
@@ -34,12 +34,12 @@ impl Architecture for FederatedNode {
         self.local.advance_backlog(gateway)
     }
 
-    fn admin(&self) -> Option<&dyn AdminBackend> {
-        Some(&self.local)
+    fn admin(&self) -> &dyn AdminBackend {
+        &self.local
     }
 
-    fn admin_mut(&mut self) -> Option<&mut dyn AdminBackend> {
-        Some(&mut self.local)
+    fn admin_mut(&mut self) -> &mut dyn AdminBackend {
+        &mut self.local
     }
 
     fn inspect(&self) -> Option<&dyn NodeInspector> {

@@ -165,8 +165,8 @@ impl Architecture for OwnershipNode {
         Some(&self.metadata)
     }
 
-    fn segment_port(&mut self) -> Option<&mut SegmentIoQueues> {
-        Some(&mut self.backlog.files.port)
+    fn segment_port(&mut self) -> &mut SegmentIoQueues {
+        &mut self.backlog.files.port
     }
 
     fn needs_sync_wakeup(&self) -> bool {
@@ -177,12 +177,12 @@ impl Architecture for OwnershipNode {
         self.advance_segments(gateway.turn())
     }
 
-    fn admin(&self) -> Option<&dyn AdminBackend> {
-        Some(self)
+    fn admin(&self) -> &dyn AdminBackend {
+        self
     }
 
-    fn admin_mut(&mut self) -> Option<&mut dyn AdminBackend> {
-        Some(self)
+    fn admin_mut(&mut self) -> &mut dyn AdminBackend {
+        self
     }
 
     fn inspect(&self) -> Option<&dyn NodeInspector> {

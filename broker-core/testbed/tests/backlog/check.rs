@@ -20,7 +20,7 @@ fn with_backlog(shape: ClusterSize) -> (Testbed, FileContents) {
 }
 
 fn segment_files(bed: &mut Testbed) -> &mut SegmentFiles {
-    Diagnostics::of(bed.node_mut(1)).and_then(Diagnostics::segment_files).expect("a node has segment files")
+    Diagnostics::of(bed.node_mut(1)).expect("the broker is a node").segment_files()
 }
 
 /// Deletes, truncates or corrupts each of `names` on node 1.

@@ -99,7 +99,7 @@ fn compare(data: &Path, files: &[SegmentFile], previous: &FileListing) -> (FileL
 impl<S: Stream> Node<S> {
     /// The files of queued messages, if the core keeps any.
     pub(super) fn segment_files(&mut self) -> Option<&mut SegmentFiles> {
-        Diagnostics::of(&mut *self.broker)?.segment_files()
+        Diagnostics::of(&mut *self.broker).map(Diagnostics::segment_files)
     }
 
     /// Requests a check, and schedules the turn that begins it.
