@@ -13,7 +13,7 @@ use broker_core::internal::base::rng::Rng;
 use broker_core::internal::replication::{NodeLog, local};
 use broker_core::internal::shard::ShardState;
 use broker_core::membership::ShardMap;
-use broker_core::time::{Instant as CoreInstant, WallTime};
+use broker_core::time::WallTime;
 use broker_core::wal::disk::Disk as _;
 use broker_core::wal::{DataDirId, Recovered, Snapshot, Wal, WalOptions, WalRecord};
 use bytes::Bytes;
@@ -122,11 +122,11 @@ impl ParserFuzzer {
             }),
             target("snapshots of a member", of(&["NodeSnapshot"]), |input, _| {
                 let snapshot = Some(Snapshot { upto: Lsn(9), chunks: input.to_vec() });
-                NodeLog::open(&Recovered { snapshot, records: Vec::new() }, CoreInstant::ZERO).is_ok()
+                NodeLog::open(&Recovered { snapshot, records: Vec::new() }).is_ok()
             }),
             target("records of a member", of(&["Body"]), |input, _| {
                 let record = WalRecord { lsn: Lsn(1), body: input[0].clone() };
-                NodeLog::open(&Recovered { snapshot: None, records: vec![record] }, CoreInstant::ZERO).is_ok()
+                NodeLog::open(&Recovered { snapshot: None, records: vec![record] }).is_ok()
             }),
             target("files of the log", vec![log_file()], read_log),
             target("configurations", text(&[&template(), LAB]), |input, folder| {

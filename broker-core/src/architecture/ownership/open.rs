@@ -112,7 +112,7 @@ impl OwnershipNode {
         let last = recovered.records.last().map(|record| record.lsn);
         let last = last.or(recovered.snapshot.as_ref().map(|snapshot| snapshot.upto)).unwrap_or_default();
         let OpenedNodeLog { mut log, replicas: mut found, metadata: recorded } =
-            NodeLog::open_as(max_level, recovered, now).map_err(MemberOpenError::Log)?;
+            NodeLog::open_as(max_level, recovered).map_err(MemberOpenError::Log)?;
         check_levels(max_level, recorded.as_ref(), &found)?;
         let begins = recorded.is_none();
         let metadata = members::first_directory(node, &cluster, recorded, key.placement_policy())?;

@@ -3,9 +3,8 @@
 use super::{FormatTime, SalvagedShards};
 use crate::admin::Settings;
 use crate::architecture::ownership::inspect::{apply_meta_entry, restore_meta};
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{LogIndex, NodeId, ShardId, Term};
-use crate::base::time::{ClockOffset, Instant, WallTime};
+use crate::base::time::{ClockOffset, WallTime};
 use crate::membership::identity::{ClusterAffiliation, ClusterId};
 use crate::membership::{ClusterMetadata, META, ShardMap};
 use crate::replication::local;
@@ -54,8 +53,7 @@ impl SalvagedMembers {
             ));
         }
         let OpenedNodeLog { log, replicas, metadata } =
-            NodeLog::open_as(FeatureLevel::NEWEST, &Recovered { snapshot, records }, Instant::ZERO)
-                .map_err(|error| error.to_string())?;
+            NodeLog::open(&Recovered { snapshot, records }).map_err(|error| error.to_string())?;
         let metadata =
             metadata.ok_or("the beginning of its log is lost; use the directory of another member")?;
         let cluster = match log.affiliation() {

@@ -33,7 +33,7 @@ fn setup(node: u32) -> GroupSetup {
 }
 
 fn empty_log() -> NodeLog {
-    NodeLog::open(&Recovered::default(), Instant::ZERO).expect("an empty log opens").log
+    NodeLog::open(&Recovered::default()).expect("an empty log opens").log
 }
 
 /// A single replica whose fsyncs are controlled by the test.

@@ -52,8 +52,6 @@ pub struct NodeLog {
     writes: VecDeque<InFlightWrite>,
     next_write: WriteId,
     log_bytes: u64,
-    /// When the most recently synced write was submitted; initially, when the log was opened.
-    durable_since: Instant,
     /// The age at which a deferred write becomes urgent.
     deferral: Duration,
 }
@@ -83,8 +81,8 @@ impl NodeLog {
     ///
     /// # Errors
     /// If the snapshot or a record cannot be decoded, or the records are inconsistent.
-    pub fn open(recovered: &Recovered, now: Instant) -> Result<OpenedNodeLog, NodeLogError> {
-        NodeLog::open_as(FeatureLevel::NEWEST, recovered, now)
+    pub fn open(recovered: &Recovered) -> Result<OpenedNodeLog, NodeLogError> {
+        NodeLog::open_as(FeatureLevel::NEWEST, recovered)
     }
 
     /// Opens the log as a binary whose highest feature level is `max_level` would.
@@ -94,7 +92,6 @@ impl NodeLog {
     pub(crate) fn open_as(
         max_level: FeatureLevel,
         recovered: &Recovered,
-        now: Instant,
     ) -> Result<OpenedNodeLog, NodeLogError> {
         let mut found = recovery::read(max_level, recovered)?;
         let (replicas, metadata) = (std::mem::take(&mut found.node.replicas), found.node.metadata.clone());
@@ -110,7 +107,6 @@ impl NodeLog {
             writes: VecDeque::new(),
             next_write: WriteId(1),
             log_bytes: found.log_bytes,
-            durable_since: now,
             deferral: DEFERRAL_MIN,
         };
         Ok(OpenedNodeLog { log, replicas, metadata })
@@ -197,7 +193,7 @@ impl NodeLog {
         let mut groups = BTreeSet::new();
         // Complete only the writes up to `write`: later ones may have been submitted after its fsync began.
         while let Some(mut writing) = self.writes.pop_front_if(|writing| writing.id <= write) {
-            (self.durable, self.durable_since) = (writing.last, writing.at);
+            self.durable = writing.last;
             groups.append(&mut writing.groups);
         }
         groups
@@ -211,12 +207,6 @@ impl NodeLog {
     /// The LSN up to which all records are synced.
     pub fn durable(&self) -> Lsn {
         self.durable
-    }
-
-    /// The time from which a disk stall is measured: when the most recently synced write was
-    /// submitted. `None` if no write is waiting for fsync.
-    pub fn stalled_since(&self) -> Option<Instant> {
-        (!self.writes.is_empty()).then_some(self.durable_since)
     }
 
     /// How long the oldest urgent write has waited for its fsync.

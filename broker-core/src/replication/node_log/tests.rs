@@ -39,7 +39,7 @@ struct TestLog {
 impl TestLog {
     fn new() -> Self {
         let OpenedNodeLog { log, replicas, .. } =
-            NodeLog::open(&Recovered::default(), Instant::ZERO).expect("an empty log opens");
+            NodeLog::open(&Recovered::default()).expect("an empty log opens");
         assert!(replicas.is_empty());
         TestLog { log, disk: Recovered::default() }
     }
@@ -51,7 +51,7 @@ impl TestLog {
     }
 
     fn read(&self) -> Result<(NodeLog, BTreeMap<ShardId, PersistentReplica>), NodeLogError> {
-        NodeLog::open(&self.disk, Instant::ZERO).map(|found| (found.log, found.replicas))
+        NodeLog::open(&self.disk).map(|found| (found.log, found.replicas))
     }
 }
 
@@ -93,13 +93,12 @@ fn only_synced_records_are_durable() {
     let write = stored.log.take_write(Instant::from_millis(5)).expect("two records");
     let later = stored.log.append_update(GROUP, Some(hard(2, 1)), LogIndex(2), vec![]);
     assert!(stored.log.durable() < first && !stored.log.is_idle());
-    assert_eq!(stored.log.stalled_since(), Some(Instant::ZERO));
     assert_eq!(Vec::from_iter(stored.log.persisted(write.id)), [ShardId(1), GROUP]);
     assert!((first..later).contains(&stored.log.durable()), "the later record is not submitted yet");
     let write = stored.log.take_write(Instant::from_millis(6)).expect("one record");
     assert_eq!(write.records.len(), 1);
     assert_eq!(Vec::from_iter(stored.log.persisted(write.id)), [GROUP]);
-    assert!(stored.log.is_idle() && stored.log.stalled_since().is_none());
+    assert!(stored.log.is_idle());
 }
 
 #[test]
@@ -212,7 +211,7 @@ fn peer_identities_are_recovered_and_mismatches_rejected() {
         Recovered { records: Vec::new(), snapshot: Some(snapshot) },
     ];
     for disk in disks {
-        let mut log = NodeLog::open(&disk, Instant::ZERO).expect("the log is readable").log;
+        let mut log = NodeLog::open(&disk).expect("the log is readable").log;
         assert_eq!(log.data_dir_id(79), 77);
         assert_eq!(log.record_hello(peer, hello(6, 9, 11)), Err(IdentityMismatch::OtherFolder));
         assert_eq!(log.record_hello(peer, hello(5, 2, 11)), Err(IdentityMismatch::OlderFolder));
@@ -238,7 +237,7 @@ fn removed_replica_keeps_its_hard_state() {
     stored.log.append_update(GROUP, Some(hard(5, 1)), LogIndex(2), vec![]);
     stored.log.remove_replica(GROUP, hard(5, 1));
     stored.store();
-    let reopen = |disk: &Recovered| NodeLog::open(disk, Instant::ZERO).expect("the log is readable");
+    let reopen = |disk: &Recovered| NodeLog::open(disk).expect("the log is readable");
     let OpenedNodeLog { log, replicas, metadata: found } = reopen(&stored.disk);
     assert_eq!((replicas.len(), found), (0, Some(metadata.clone())));
     assert_eq!((log.was_replica_removed(GROUP), log.voted(GROUP)), (true, hard(5, 1)));
@@ -266,7 +265,7 @@ fn clock_offsets_are_recovered() {
     let records = stored.read().expect("the log is readable").0;
     let snapshot = stored.log.snapshot(BTreeMap::new());
     let disk = Recovered { snapshot: Some(snapshot), ..Recovered::default() };
-    let snapshot = NodeLog::open(&disk, Instant::ZERO).expect("the log is readable").log;
+    let snapshot = NodeLog::open(&disk).expect("the log is readable").log;
     assert_eq!([records.clocks(), snapshot.clocks()], [&clocks(), &clocks()]);
 }
 
@@ -332,10 +331,9 @@ fn older_binary_rejects_log_of_upgraded_cluster() {
     let mut stored = TestLog::new();
     stored.log.metadata(&raised());
     stored.store();
-    let opened = NodeLog::open(&stored.disk, Instant::ZERO).expect("this binary supports the feature level");
+    let opened = NodeLog::open(&stored.disk).expect("this binary supports the feature level");
     assert_eq!(opened.metadata, Some(raised()));
-    let refused =
-        NodeLog::open_as(FeatureLevel::FIRST, &stored.disk, Instant::ZERO).map(|opened| opened.metadata);
+    let refused = NodeLog::open_as(FeatureLevel::FIRST, &stored.disk).map(|opened| opened.metadata);
     assert_eq!(refused, Err(NodeLogError::Version(Lsn(1), VERSIONS.of(FeatureLevel::OWNED_SESSIONS))));
 }
 
@@ -344,7 +342,7 @@ fn directory_update_keeps_its_form_and_needs_an_earlier_directory() {
     let update = RecordBody::MetadataUpdate(crate::membership::metadata::MetadataUpdate::example());
     let record = |body: &Bytes| WalRecord { lsn: Lsn(1), body: body.clone() };
     let recovered = Recovered { snapshot: None, records: vec![record(&update.encode())] };
-    let error = |level| NodeLog::open_as(level, &recovered, Instant::ZERO).err();
+    let error = |level| NodeLog::open_as(level, &recovered).err();
     assert_eq!(error(FeatureLevel::FOURTH), Some(NodeLogError::Malformed(Lsn(1))));
     assert_eq!(error(FeatureLevel::THIRD), Some(NodeLogError::Version(Lsn(1), 24)));
     let decode = |body: &Bytes| RecordBody::decode(FeatureLevel::NEWEST, &record(body)).ok();
@@ -356,7 +354,7 @@ fn boot_epoch_near_overflow_is_rejected() {
     let node_state = |boot_epoch| snapshot::encode(NodeRecord { boot_epoch, ..NodeRecord::default() });
     let open = |snapshot, records| {
         let snapshot = Option::map(snapshot, |chunks| Snapshot { upto: Lsn(0), chunks });
-        NodeLog::open(&Recovered { snapshot, records }, Instant::ZERO).map(|mut opened| {
+        NodeLog::open(&Recovered { snapshot, records }).map(|mut opened| {
             opened.log.increment_boot_epoch();
             opened.log.boot_epoch()
         })

@@ -221,7 +221,7 @@ impl System for RaftTestCluster {
 
     fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), ExitReason> {
         world.host(node).disk.set_crash_model(CrashModel::HARSH);
-        let mut process = Process::open(node, self.seed, world.host(node).disk.clone(), world.now());
+        let mut process = Process::open(node, self.seed, world.host(node).disk.clone());
         self.summary.joins += process.reconcile_replicas(&self.views[node.0]);
         self.processes[node.0] = Some(process);
         // Snapshots in the first turn come from the node's own disk, so do not count them as installs.

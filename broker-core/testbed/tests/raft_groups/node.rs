@@ -71,15 +71,14 @@ pub(crate) fn node_id(node: Node) -> NodeId {
 
 impl Process {
     /// Recovers the node's state from `disk`.
-    pub(crate) fn open(node: Node, seed: u64, disk: Disk, now: Instant) -> Self {
+    pub(crate) fn open(node: Node, seed: u64, disk: Disk) -> Self {
         let [mut records, mut snapshots] =
             [RECORDS, SNAPSHOTS].map(|file| recover(&disk, file).expect("no I/O error"));
         let snapshot = snapshots.pop().map(|WalRecord { lsn: upto, body }| {
             records.retain(|record| record.lsn > upto);
             Snapshot { upto, chunks: postcard::from_bytes(&body).expect("the snapshot is intact") }
         });
-        let opened = NodeLog::open(&Recovered { snapshot, records }, NodeTime::from_nanos(now.as_nanos()))
-            .expect("the written log is readable");
+        let opened = NodeLog::open(&Recovered { snapshot, records }).expect("the written log is readable");
         let (replicas, syncs, proposed) = Default::default();
         let mut process =
             Process { id: node_id(node), replicas, seed, log: opened.log, disk, syncs, proposed };
