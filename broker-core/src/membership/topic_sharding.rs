@@ -81,14 +81,12 @@ impl ShardMap {
     }
 
     /// Hashes only the first `levels` levels of a topic. 0 hashes the whole topic.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_key_levels(self, levels: u8) -> Self {
         ShardMap { key_levels: levels, ..self }
     }
 
     /// The number of levels in the shard key, or 0 for the whole topic.
-    #[doc(hidden)]
     pub fn key_levels(&self) -> u8 {
         self.key_levels
     }

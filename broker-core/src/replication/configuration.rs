@@ -108,7 +108,6 @@ impl ConfigChange {
     ///
     /// # Errors
     /// If the bytes are malformed or have an unsupported version.
-    #[doc(hidden)]
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         let (version, value) = format::split_marked(bytes)?;
         if !VERSIONS.is_readable_by(FeatureLevel::NEWEST, version) {

@@ -482,7 +482,6 @@ impl ClusterMetadata {
     }
 
     /// The mapping of topics and sessions to shards.
-    #[doc(hidden)]
     pub fn placement(&self) -> ShardMap {
         ShardMap::new(self.shards).with_key_levels(self.key_levels)
     }

@@ -59,7 +59,6 @@ impl ClusterMetadata {
     }
 
     /// A copy with only the members and their assignments.
-    #[doc(hidden)]
     #[must_use]
     pub fn without_settings(&self) -> ClusterMetadata {
         ClusterMetadata { settings: Settings::default(), ..self.clone() }

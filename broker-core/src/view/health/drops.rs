@@ -24,7 +24,6 @@ pub struct QueueDrops {
 
 /// Why acknowledged messages were dropped, or publishes were refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub enum DropCause {
     /// A queue has reached its limit.
     QueueFull,

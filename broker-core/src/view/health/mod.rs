@@ -139,28 +139,24 @@ impl Health {
     }
 
     /// The acknowledged messages that the reporting node has dropped, by cause.
-    #[doc(hidden)]
     pub fn drops(&self) -> impl Iterator<Item = (DropCause, &QueueDrops)> {
         self.drops.0.iter().map(|(cause, drops)| (*cause, drops))
     }
 
     /// The number of connections that the reporting node has refused because a limit was reached or a disk
     /// was full, since its process started.
-    #[doc(hidden)]
     pub fn quota_refusals(&self) -> u64 {
         self.quota_refusals
     }
 
     /// The number of [dropped messages](Health::drops) and [refused connections](Health::quota_refusals).
     /// They leave no trace in the current state, so each increase needs an alert.
-    #[doc(hidden)]
     pub fn incidents(&self) -> u64 {
         self.quota_refusals + self.drops().map(|(_, drops)| drops.count).sum::<u64>()
     }
 
     /// Whether the reporting node is ready, and observes no state that needs an alert if it lasts. See also
     /// [`Health::incidents`]. The runtime has further alerts, such as those for certificates.
-    #[doc(hidden)]
     pub fn is_green(&self) -> bool {
         self.why_unready().is_none()
             && self.problems.is_empty()
