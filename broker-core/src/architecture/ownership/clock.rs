@@ -79,7 +79,7 @@ pub(super) struct ShardClock {
     /// Whether an entry has set the reference point since the replica started. Until then, the
     /// estimate depends on the wall clock.
     is_synchronized: bool,
-    /// Replaces an unsynchronized estimate at an election. `None` below feature level 5.
+    /// Replaces an unsynchronized estimate at an election.
     pub(super) agreed: Option<AgreedShardTime>,
 }
 

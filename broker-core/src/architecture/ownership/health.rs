@@ -3,7 +3,7 @@
 //!
 //! `Frame::LeaderAnnouncement` announces a new leader, but no frame of the Raft protocol tells other nodes
 //! that a leader has stepped down. So each member sends its [`PeerStatus`] to all peers whenever it changes.
-//! A status never affects routing. Below feature level 3 there is no such frame, and a node infers the same
+//! A status never affects routing. Until the leader's status arrives, a node infers the same
 //! facts from its own links and replicas.
 
 use super::OwnershipNode;

@@ -121,8 +121,7 @@ impl OwnershipNode {
     }
 
     /// Whether `shard` needs this replica for a quorum: the other replicas that are connected and
-    /// still store appends are not a majority. Always true below feature level 3, where members do
-    /// not report that they drop appends.
+    /// still store appends are not a majority.
     ///
     /// During a reconfiguration, the voters that the leader reports count. The assignment is only
     /// the target, and the leader postpones a step that would need a stalled follower. A new leader
