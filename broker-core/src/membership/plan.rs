@@ -20,44 +20,36 @@ impl ClusterMetadata {
 
     /// Like [`ClusterMetadata::next_op`], but adds replicas to reachable members first, and removes those
     /// of unreachable members first. Among reachable members, those with a `full` disk are the last
-    /// to gain a missing replica and the first to lose a surplus one.
+    /// to gain a missing replica and the first to lose a surplus one. `None` if the planner has to wait
+    /// or is done.
     pub(crate) fn next_op_with(
         &self,
         policy: &dyn PlacementPolicy,
         is_reachable: &dyn Fn(NodeId) -> bool,
         full: &[NodeId],
     ) -> Option<MetaOp> {
-        next_op(self, policy, is_reachable, full)
+        let plan = ReplicaDistribution::new(self, policy);
+        let unsettled =
+            self.assignments().iter().find(|(_, assignment)| !assignment.settled).map(|(group, _)| *group);
+        if let Some(group) = unsettled {
+            return plan.evacuate(group).or_else(|| plan.trim(group, |node| !is_reachable(node)));
+        }
+        let groups = || self.assignments().keys().copied();
+        // The removal comes first: a lost member blocks a rise of the feature level, and the other steps can
+        // take hours.
+        plan.remove_drained_member()
+            .or_else(|| groups().find_map(|group| plan.evacuate(group)))
+            .or_else(|| groups().find_map(|group| plan.trim(group, |node| !is_reachable(node))))
+            .or_else(|| groups().find_map(|group| plan.trim(group, |node| full.contains(&node))))
+            .or_else(|| groups().find_map(|group| plan.trim(group, |_| true)))
+            .or_else(|| {
+                groups()
+                    .find_map(|group| plan.fill(group, |node| is_reachable(node) && !full.contains(&node)))
+            })
+            .or_else(|| groups().find_map(|group| plan.fill(group, is_reachable)))
+            .or_else(|| groups().find_map(|group| plan.fill(group, |_| true)))
+            .or_else(|| plan.balance())
     }
-}
-
-/// The planner's next operation, or `None` if it has to wait or is done.
-fn next_op(
-    metadata: &ClusterMetadata,
-    policy: &dyn PlacementPolicy,
-    is_reachable: &dyn Fn(NodeId) -> bool,
-    full: &[NodeId],
-) -> Option<MetaOp> {
-    let plan = ReplicaDistribution::new(metadata, policy);
-    let unsettled =
-        metadata.assignments().iter().find(|(_, assignment)| !assignment.settled).map(|(group, _)| *group);
-    if let Some(group) = unsettled {
-        return plan.evacuate(group).or_else(|| plan.trim(group, |node| !is_reachable(node)));
-    }
-    let groups = || metadata.assignments().keys().copied();
-    // The removal comes first: a lost member blocks a rise of the feature level, and the other steps can take
-    // hours.
-    plan.remove_drained_member()
-        .or_else(|| groups().find_map(|group| plan.evacuate(group)))
-        .or_else(|| groups().find_map(|group| plan.trim(group, |node| !is_reachable(node))))
-        .or_else(|| groups().find_map(|group| plan.trim(group, |node| full.contains(&node))))
-        .or_else(|| groups().find_map(|group| plan.trim(group, |_| true)))
-        .or_else(|| {
-            groups().find_map(|group| plan.fill(group, |node| is_reachable(node) && !full.contains(&node)))
-        })
-        .or_else(|| groups().find_map(|group| plan.fill(group, is_reachable)))
-        .or_else(|| groups().find_map(|group| plan.fill(group, |_| true)))
-        .or_else(|| plan.balance())
 }
 
 /// The current distribution of replicas.
