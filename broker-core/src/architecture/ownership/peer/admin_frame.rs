@@ -48,8 +48,7 @@ impl AdminFrame {
 mod tests {
     use super::{AdminError, AdminFrame, ChangeId, ExportChunk, ExportRequest, FencingToken, MetadataUpdate};
     use crate::architecture::ownership::peer::frame::Frame;
-    use crate::base::feature_level::FeatureLevel;
-    use crate::base::format::tests::check_golden_bytes;
+    use crate::architecture::ownership::peer::frame::tests::check_golden_frames;
     use crate::base::ids::{NodeId, SessionEpoch, SessionId, ShardId};
     use crate::base::time::WallTime;
     use crate::shard::admin::tests::{BARRIER, exchanges, records, settings_change};
@@ -83,11 +82,6 @@ mod tests {
             AdminFrame::MetadataRequest { revision: 300 },
         ];
         let frames = frames.map(|frame| ("Admin", Frame::Admin(Box::new(frame))));
-        check_golden_bytes(
-            "Frame",
-            |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(),
-            Frame::encode,
-            &frames,
-        );
+        check_golden_frames(&frames);
     }
 }

@@ -729,4 +729,4 @@ pub(crate) struct DiskLatency {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

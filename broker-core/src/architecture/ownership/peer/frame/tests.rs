@@ -24,6 +24,11 @@ fn hello(levels: FeatureLevels) -> Frame {
     Frame::Hello(PeerHello { folder: 77, boot_epoch: 3, start: 5 }, levels)
 }
 
+/// Checks all stored encodings of frames, and that `new` are among them.
+pub(crate) fn check_golden_frames(new: &[(&str, Frame)]) {
+    check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, new);
+}
+
 #[test]
 fn frame_encodings_are_stable() {
     let (shard, gateway) = (SHARD, GATEWAY);
@@ -59,7 +64,7 @@ fn frame_encodings_are_stable() {
     };
     let volatile = Frame::Qos0PublishInTerm { shard, term: Term(2), session, wall, message: message.clone() };
     let query = Frame::SessionQueryInTerm { term: Term(2), client_id: client_id(), claim };
-    let new = [
+    check_golden_frames(&[
         ("Request", request(attach_as("alice"))),
         ("Answer", Frame::Answer { shard, gateway, sequence: 7, verdict: answer }),
         ("Introduction", hello(FeatureLevels::of(FeatureLevel::OWNED_SESSIONS, FeatureLevel::FIRST))),
@@ -105,8 +110,7 @@ fn frame_encodings_are_stable() {
         ("VolatilePushFrom", push),
         ("VolatileInTerm", volatile),
         ("AskSessionInTerm", query),
-    ];
-    check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
+    ]);
     check_golden_nested::<PushedItem>("Pushed", &[]);
 }
 
@@ -137,7 +141,7 @@ fn encodings_of_batches_and_segments_are_stable() {
     };
     let id = SegmentId { shard: SHARD, first: Offset(3), len: 1, checksum: 7 };
     let segment = |frame| Frame::Segment(Box::new(frame));
-    let new = [
+    check_golden_frames(&[
         ("Fetch", segment(SegmentFrame::Fetch(id, LogIndex(4)))),
         ("File", segment(SegmentFrame::File(id, Bytes::from_static(b"x")))),
         ("Obsolete", segment(SegmentFrame::Obsolete(id))),
@@ -145,21 +149,19 @@ fn encodings_of_batches_and_segments_are_stable() {
         ("ShardKey", Frame::ShardKey(2)),
         ("PushBatch", PushBatch::merge(&[&push(1), &push(2)]).expect("two pushes merge").1),
         ("Batch", Frame::Batch(vec![push(1).encode()])),
-    ];
-    check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
+    ]);
 }
 
 #[test]
 fn frames_of_level_4_are_stable() {
     let session = FencingToken { session_id: SessionId(7), epoch: SessionEpoch(1) };
     let verdict = ApplyResult::CleanBusy { tail: QueuePos(5_000), retained: 300 };
-    let new = [
+    check_golden_frames(&[
         ("DiskLatency", Frame::DiskLatency(super::DiskLatency { millis: 2_048, is_stalled: true })),
         ("HubBusy", Frame::Answer { shard: SHARD, gateway: GatewayId::default(), sequence: 2, verdict }),
         ("FlushFeed", Frame::FlushStream { shard: SHARD, session }),
         ("FeedFlushed", Frame::StreamFlushed { shard: SHARD, session }),
-    ];
-    check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
+    ]);
 }
 
 #[test]
@@ -167,21 +169,19 @@ fn frames_of_retained_cursors_are_stable() {
     let (session, end) = (FencingToken { session_id: SessionId(7), epoch: SessionEpoch(1) }, QueuePos(300));
     let answer =
         |verdict| Frame::Answer { shard: SHARD, gateway: GatewayId::default(), sequence: 2, verdict };
-    let new = [
+    check_golden_frames(&[
         ("RetainedPending", Frame::RetainedPending { shard: SHARD, session, end }),
         ("CursorOpened", answer(ApplyResult::CursorOpened { from: end })),
         ("RetainedBatch", answer(ApplyResult::RetainedBatch { end, is_last: true })),
-    ];
-    check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
+    ]);
 }
 
 #[test]
 fn frames_of_the_start_history_are_stable() {
-    let new = [
+    check_golden_frames(&[
         ("StartQuery", Frame::StartQuery(PeerHello { folder: 77, boot_epoch: 3, start: 5 })),
         ("StartResponse", Frame::StartResponse { is_in_history: true }),
-    ];
-    check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
+    ]);
 }
 
 #[test]
@@ -189,45 +189,43 @@ fn clock_reports_are_stable() {
     let (time, by_wall) = (WallTime::from_millis(5), Some(WallTime::from_millis(300)));
     let frame =
         Frame::Clocks(vec![super::ClockReport { shard: ShardId(2), time, is_synchronized: true, by_wall }]);
-    let decode = |bytes: &Bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok();
-    check_golden_bytes("Frame", decode, Frame::encode, &[("Clocks", frame)]);
+    check_golden_frames(&[("Clocks", frame)]);
 }
 
 #[test]
 fn frames_of_deferred_syncs_are_stable() {
-    let new = [
+    check_golden_frames(&[
         ("DeferrableAppend", Frame::DeferrableAppend { shard: SHARD, message: Bytes::from_static(b"a") }),
         ("Expedite", Frame::Expedite { shard: SHARD }),
-    ];
-    check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
+    ]);
 }
 
 #[test]
 fn frames_of_drained_transfers_are_stable() {
-    let new = [
+    check_golden_frames(&[
         ("Drain", Frame::Drain { shard: SHARD, term: Term(2), sent: 300 }),
         ("Drained", Frame::Drained { shard: SHARD, term: Term(2), sent: 300 }),
-    ];
-    check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
+    ]);
 }
 
 #[test]
 fn recorded_filters_are_stable() {
     let filters = Some(vec![crate::topic::TopicFilter::parse(&"lab/#".into()).expect("valid")]);
-    let new = [("RecordedFilters", Frame::RecordedFilters { shard: SHARD, term: Term(2), filters })];
-    check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
+    check_golden_frames(&[(
+        "RecordedFilters",
+        Frame::RecordedFilters { shard: SHARD, term: Term(2), filters },
+    )]);
 }
 
 #[test]
 fn frames_of_hung_up_clients_are_stable() {
     let Op::AttachAs { claim, attach } = attach_as("alice") else { unreachable!("an attach") };
     let client_id = attach.client_id;
-    let new = [
+    check_golden_frames(&[
         ("Superseded", Frame::Superseded { shard: SHARD, client_id: client_id.clone() }),
         (
             "SessionQueryWithAge",
             Frame::SessionQueryWithAge { shard: SHARD, term: Term(2), client_id, claim, age_ms: 300 },
         ),
-    ];
-    check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
+    ]);
 }

@@ -1,6 +1,6 @@
 use super::{Bytes, Frame, FrameReassembly, Instant, Lane, LinkFrame, LinkSender, ShardId};
+use crate::architecture::ownership::peer::frame::tests::check_golden_frames;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::format::tests::check_golden_bytes;
 use crate::base::rng::Rng;
 use crate::membership::ShardMap;
 use std::collections::{BTreeMap, VecDeque};
@@ -117,6 +117,6 @@ fn encodings_are_stable_and_refused_at_level_3() {
         LinkFrame::Slow(true),
     ]);
     let new: Vec<_> = frames.map(|frame| ("Link", Frame::Link(frame))).collect();
-    check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
+    check_golden_frames(&new);
     assert!(new.iter().all(|(_, frame)| Frame::decode(FeatureLevel::THIRD, &frame.encode()).is_err()));
 }
