@@ -1,6 +1,6 @@
 //! Tests of the entries that a leader keeps in memory for its followers.
 
-use super::{GroupLimits, GroupSetup, RaftGroup, RaftMessage, TestReplica, elect, empty_log, members, setup};
+use super::{GroupLimits, GroupSetup, RaftMessage, TestReplica, elect, setup};
 use crate::base::ids::{LogIndex, NodeId, Term};
 use bytes::Bytes;
 use raft::Storage as _;
@@ -10,12 +10,7 @@ const ENTRY_BYTES: usize = 20_000;
 
 /// Makes node 1 the leader, with default limits and about 2 MB of entries in its log.
 fn leader() -> (TestReplica, Term) {
-    let setup = GroupSetup { limits: GroupLimits::default(), ..setup(1) };
-    let mut log = empty_log();
-    let group = RaftGroup::bootstrap(setup, &members(), vec![], &mut log);
-    let mut subject =
-        TestReplica { log, group, writing: None, sent: Vec::new(), applied: Vec::new(), snapshots: 0 };
-    subject.turn(true);
+    let mut subject = TestReplica::with_setup(GroupSetup { limits: GroupLimits::default(), ..setup(1) });
     let term = elect(&mut subject);
     (0..ENTRIES).for_each(|_| {
         subject.group.propose(Bytes::from(vec![1; ENTRY_BYTES])).expect("the replica is the leader");
@@ -24,9 +19,8 @@ fn leader() -> (TestReplica, Term) {
     (subject, term)
 }
 
-fn take(subject: &mut TestReplica, from: u32, term: Term, index: u64) {
-    let taken = RaftMessage::Appended { term, index: LogIndex(index), commit: LogIndex(1), refused: None };
-    subject.receive(from, &taken).expect("the response is valid");
+fn take(subject: &mut TestReplica, from: u32, index: u64) {
+    subject.receive_ack(from, LogIndex(index));
     subject.turn(true);
 }
 
@@ -44,8 +38,8 @@ fn kept(subject: &mut TestReplica) -> usize {
 fn entries_are_kept_for_lagging_follower_while_it_responds() {
     let (mut subject, term) = leader();
     let last = subject.group.last().0;
-    take(&mut subject, 3, term, 10);
-    take(&mut subject, 2, term, last);
+    take(&mut subject, 3, 10);
+    take(&mut subject, 2, last);
     assert_eq!(subject.group.applied(), LogIndex(last));
     assert_eq!(kept(&mut subject) as u64, last - 10, "the entries that node 3 lacks are kept");
     subject.group.unreachable(NodeId(3));
@@ -53,7 +47,7 @@ fn entries_are_kept_for_lagging_follower_while_it_responds() {
     // Node 2 keeps responding while node 3 stays silent.
     for _ in 0..30 {
         subject.group.tick();
-        take(&mut subject, 2, term, last);
+        take(&mut subject, 2, last);
     }
     let few = kept(&mut subject);
     assert!((20..30).contains(&few), "{few} entries are kept for a silent follower");

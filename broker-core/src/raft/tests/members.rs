@@ -18,14 +18,19 @@ fn acknowledge_all(subject: &mut TestReplica, from: &[u32]) {
         taken = subject.group.last();
         subject.turn(true);
         for node in from {
-            let RaftRole::Leader { term } = subject.group.role() else {
-                panic!("the replica is not the leader")
-            };
-            let answer = RaftMessage::Appended { term, index: taken, commit: LogIndex(1), refused: None };
-            subject.receive(*node, &answer).expect("the response is valid");
+            assert!(matches!(subject.group.role(), RaftRole::Leader { .. }), "the replica is not the leader");
+            subject.receive_ack(*node, taken);
         }
         subject.turn(true);
     }
+}
+
+/// A leader whose two followers have acknowledged its whole log.
+fn leader() -> TestReplica {
+    let mut subject = TestReplica::new(1);
+    elect(&mut subject);
+    acknowledge_all(&mut subject, &[2, 3]);
+    subject
 }
 
 /// Takes one step towards the membership `wanted`. True if that appended an entry.
@@ -46,9 +51,7 @@ fn replica_is_replaced_in_three_steps() {
 
     assert!(steps(&mut subject, &wanted));
     let last = subject.group.last();
-    subject
-        .receive(2, &RaftMessage::Appended { term: Term(2), index: last, commit: LogIndex(1), refused: None })
-        .expect("the response is valid");
+    subject.receive_ack(2, last);
     subject.turn(false);
     assert!(subject.group.needs_advance(), "the new learner must be contacted");
     subject.turn(true);
@@ -59,9 +62,7 @@ fn replica_is_replaced_in_three_steps() {
     assert!(!steps(&mut subject, &wanted), "the learner has not caught up");
 
     acknowledge_all(&mut subject, &[4]);
-    subject
-        .receive(4, &RaftMessage::Appended { term: Term(2), index: last, commit: LogIndex(1), refused: None })
-        .expect("the response is valid");
+    subject.receive_ack(4, last);
     assert!(
         subject.group.is_caught_up(NodeId(4)) && !subject.group.can_transfer_to(NodeId(4)),
         "a learner cannot become leader"
@@ -95,15 +96,10 @@ fn a_voter_is_not_removed_if_the_others_would_lack_a_quorum() {
 
 #[test]
 fn a_group_settles_only_when_its_configuration_is_durable() {
-    let mut subject = TestReplica::new(1);
-    let term = elect(&mut subject);
-    acknowledge_all(&mut subject, &[2, 3]);
+    let mut subject = leader();
     let wanted = nodes([1, 2]);
     assert!(steps(&mut subject, &wanted));
-    let index = subject.group.last();
-    subject
-        .receive(2, &RaftMessage::Appended { term, index, commit: LogIndex(1), refused: None })
-        .expect("the response is valid");
+    subject.receive_ack(2, subject.group.last());
     subject.turn(false);
     assert!(
         subject.group.members().is_exactly(&wanted) && !subject.group.reconfigure_towards(&wanted, EPOCH)
@@ -114,9 +110,7 @@ fn a_group_settles_only_when_its_configuration_is_durable() {
 
 #[test]
 fn unchanged_members_settle_only_when_the_epoch_is_committed() {
-    let mut subject = TestReplica::new(1);
-    elect(&mut subject);
-    acknowledge_all(&mut subject, &[2, 3]);
+    let mut subject = leader();
     let wanted = nodes([1, 2, 3]);
     assert!(steps(&mut subject, &wanted));
     assert!(!steps(&mut subject, &wanted), "the change is pending");
@@ -133,8 +127,7 @@ fn an_acknowledgement_of_a_deleted_replica_does_not_count_for_its_successor() {
     assert!(steps(&mut subject, &wanted));
     acknowledge_all(&mut subject, &[2, 3]);
 
-    let delayed = RaftMessage::Appended { term, index, commit: LogIndex(1), refused: None };
-    subject.receive(4, &delayed).expect("the response is valid");
+    subject.receive_ack(4, index);
     assert!(!steps(&mut subject, &wanted), "the learner lacks the entry that added it");
 
     let empty = RaftMessage::Appended { term, index, commit: LogIndex(0), refused: Some(position(0, 0)) };
@@ -161,9 +154,7 @@ fn a_removed_replica_keeps_only_its_recorded_vote() {
 #[test]
 fn no_step_relies_on_a_stalled_follower() {
     for wanted in [nodes([1, 2]), nodes([2, 3])] {
-        let mut subject = TestReplica::new(1);
-        elect(&mut subject);
-        acknowledge_all(&mut subject, &[2, 3]);
+        let mut subject = leader();
         let before = subject.group.last();
         let mut has_begun = |stalled: &[NodeId]| {
             assert!(!subject.group.reconfigure_despite(&wanted, EPOCH, stalled));
@@ -177,9 +168,7 @@ fn no_step_relies_on_a_stalled_follower() {
 
 #[test]
 fn departing_leader_tries_remaining_voters_in_turn() {
-    let mut subject = TestReplica::new(1);
-    elect(&mut subject);
-    acknowledge_all(&mut subject, &[2, 3]);
+    let mut subject = leader();
     for target in [2, 3, 2] {
         assert!(!steps(&mut subject, &nodes([2, 3])));
         assert_eq!(subject.group.transfer_target(), Some(NodeId(target)));
@@ -189,32 +178,22 @@ fn departing_leader_tries_remaining_voters_in_turn() {
 
 #[test]
 fn departing_leader_transfers_to_remaining_voter() {
-    let mut subject = TestReplica::new(1);
-    elect(&mut subject);
-    acknowledge_all(&mut subject, &[2, 3]);
+    let mut subject = leader();
     let wanted = nodes([3, 4]);
     assert!(steps(&mut subject, &wanted));
     acknowledge_all(&mut subject, &[2, 3, 4]);
-    let index = subject.group.last();
-    subject
-        .receive(4, &RaftMessage::Appended { term: Term(2), index, commit: LogIndex(1), refused: None })
-        .expect("the response is valid");
+    subject.receive_ack(4, subject.group.last());
     assert!(!steps(&mut subject, &wanted));
     assert_eq!(subject.group.transfer_target(), Some(NodeId(3)));
 }
 
 #[test]
 fn new_replica_is_added_as_extra_voter_if_no_voter_stays() {
-    let mut subject = TestReplica::new(1);
-    elect(&mut subject);
-    acknowledge_all(&mut subject, &[2, 3]);
+    let mut subject = leader();
     let wanted = nodes([4, 5, 6]);
     assert!(steps(&mut subject, &wanted));
     acknowledge_all(&mut subject, &[2, 3, 4]);
-    let index = subject.group.last();
-    subject
-        .receive(4, &RaftMessage::Appended { term: Term(2), index, commit: LogIndex(1), refused: None })
-        .expect("the response is valid");
+    subject.receive_ack(4, subject.group.last());
     assert!(steps(&mut subject, &wanted));
     acknowledge_all(&mut subject, &[2, 3, 4]);
     let beside = RaftConfig { epoch: EPOCH, ..RaftConfig::of(&nodes([1, 2, 3, 4])) };
@@ -234,8 +213,7 @@ fn removed_leader_steps_down_after_leaving_joint_consensus() {
     subject.turn(true);
     let index = subject.group.last();
     for node in [2, 3] {
-        let answer = RaftMessage::Appended { term: Term(2), index, commit: LogIndex(1), refused: None };
-        subject.receive(node, &answer).expect("the response is valid");
+        subject.receive_ack(node, index);
     }
     subject.turn(true);
     assert_eq!(subject.group.role(), RaftRole::Follower { leader: None, term: Term(2) });
@@ -309,9 +287,7 @@ fn snapshot_is_cached_while_transfers_use_it() {
 
 #[test]
 fn slightly_lagging_follower_counts_as_caught_up() {
-    let mut subject = TestReplica::new(1);
-    elect(&mut subject);
-    acknowledge_all(&mut subject, &[2, 3]);
+    let mut subject = leader();
     for _ in 0..64 {
         subject.group.propose(Bytes::from_static(b"a")).expect("the replica is the leader");
     }

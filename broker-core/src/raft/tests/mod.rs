@@ -32,10 +32,6 @@ fn setup(node: u32) -> GroupSetup {
     GroupSetup { group: GROUP, node: NodeId(node), seed: 1, limits }
 }
 
-fn empty_log() -> NodeLog {
-    NodeLog::open(&Recovered::default()).expect("an empty log opens").log
-}
-
 /// A single replica whose fsyncs are controlled by the test.
 struct TestReplica {
     log: NodeLog,
@@ -49,8 +45,12 @@ struct TestReplica {
 
 impl TestReplica {
     fn new(node: u32) -> Self {
-        let mut log = empty_log();
-        let group = RaftGroup::bootstrap(setup(node), &members(), vec![], &mut log);
+        TestReplica::with_setup(setup(node))
+    }
+
+    fn with_setup(setup: GroupSetup) -> Self {
+        let mut log = NodeLog::open(&Recovered::default()).expect("an empty log opens").log;
+        let group = RaftGroup::bootstrap(setup, &members(), vec![], &mut log);
         let mut subject =
             TestReplica { log, group, writing: None, sent: Vec::new(), applied: Vec::new(), snapshots: 0 };
         subject.turn(true);
@@ -82,6 +82,14 @@ impl TestReplica {
 
     fn receive(&mut self, from: u32, wire: &RaftMessage) -> Result<(), StepError> {
         self.group.step(NodeId(from), &wire.encode())
+    }
+
+    /// Receives the follower `from`'s acknowledgement of the log up to `index`, in the current term.
+    #[track_caller]
+    fn receive_ack(&mut self, from: u32, index: LogIndex) {
+        let term = self.group.term();
+        let ack = RaftMessage::Appended { term, index, commit: LogIndex(1), refused: None };
+        self.receive(from, &ack).expect("the response is valid");
     }
 
     fn sent(&mut self) -> Vec<(NodeId, RaftMessage)> {
@@ -135,18 +143,13 @@ fn removed_replica_keeps_its_vote() {
 #[test]
 fn backpressure_starts_at_half_of_uncommitted_limit() {
     let mut subject = TestReplica::new(1);
-    let term = elect(&mut subject);
+    elect(&mut subject);
     subject.group.propose(Bytes::from(vec![1; 1_000])).expect("the replica is the leader");
     assert!(subject.group.has_capacity());
     subject.group.propose(Bytes::from_static(b"1")).expect("the proposal is within the limit");
     assert!(!subject.group.has_capacity());
     subject.turn(true);
-    subject
-        .receive(
-            2,
-            &RaftMessage::Appended { term, index: subject.group.last(), commit: LogIndex(1), refused: None },
-        )
-        .expect("the response is valid");
+    subject.receive_ack(2, subject.group.last());
     subject.turn(true);
     assert!(subject.group.has_capacity());
 }
@@ -248,8 +251,7 @@ fn group_is_settled_while_only_waiting_for_fsync() {
 fn entries_in_flight_on_lost_link_are_resent() {
     let mut subject = TestReplica::new(1);
     let term = elect(&mut subject);
-    let taken = RaftMessage::Appended { term, index: LogIndex(2), commit: LogIndex(1), refused: None };
-    subject.receive(2, &taken).expect("the first entry of the term");
+    subject.receive_ack(2, LogIndex(2));
     subject.turn(true);
     assert!(subject.group.is_caught_up(NodeId(2)) && !subject.group.is_caught_up(NodeId(3)));
     subject.sent();
@@ -282,8 +284,7 @@ fn leadership_transfer_aborts_on_decline_or_link_loss() {
     let mut subject = TestReplica::new(1);
     let term = elect(&mut subject);
     for from in [2, 3] {
-        let taken = RaftMessage::Appended { term, index: LogIndex(2), commit: LogIndex(1), refused: None };
-        subject.receive(from, &taken).expect("the first entry of the term");
+        subject.receive_ack(from, LogIndex(2));
     }
     subject.turn(true);
     assert!(subject.group.can_transfer_to(NodeId(2)) && subject.group.can_transfer_to(NodeId(3)));

@@ -8,10 +8,9 @@ use bytes::Bytes;
 /// A leader whose followers have its whole log, up to index 2.
 fn leader() -> TestReplica {
     let mut subject = TestReplica::new(1);
-    let term = elect(&mut subject);
+    elect(&mut subject);
     for from in [2, 3] {
-        let taken = RaftMessage::Appended { term, index: LogIndex(2), commit: LogIndex(1), refused: None };
-        subject.receive(from, &taken).expect("the first entry of the term");
+        subject.receive_ack(from, LogIndex(2));
     }
     subject.turn(true);
     subject.sent();
