@@ -115,7 +115,7 @@ impl<N: Net> OperatorClient<N> {
     pub fn new(net: N, cluster: &ClusterOptions, secret: Secret) -> Self {
         let identity = Identity { cluster: cluster.handshake_name(), node: OPERATOR, boot_epoch: 0, secret };
         let mut members = cluster.member_addresses();
-        members.entry(NodeId(cluster.node)).or_insert_with(|| cluster.listen_address());
+        members.entry(NodeId(cluster.node)).or_insert_with(|| cluster.listen.clone());
         Self::over(
             AdminTransport::Direct(net, identity),
             members.into_iter().collect(),

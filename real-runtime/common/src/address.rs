@@ -1,7 +1,7 @@
 //! Network addresses with an IP address or a host name: `192.0.2.1:1883`, `[::1]:1883`,
 //! `broker-1.lab:7001`.
 
-use serde::de::Error as _;
+use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -206,8 +206,22 @@ impl Serialize for Address {
 
 impl<'de> Deserialize<'de> for Address {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(from)?;
-        text.parse().map_err(|error| D::Error::custom(format_args!("{text:?} is {error}")))
+        from.deserialize_str(AddressVisitor)
+    }
+}
+
+/// Parses inside the deserializer, so that an error has the position of the element, not that of its list.
+struct AddressVisitor;
+
+impl Visitor<'_> for AddressVisitor {
+    type Value = Address;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string")
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<Address, E> {
+        text.parse().map_err(|error| E::custom(format_args!("{text:?} is {error}")))
     }
 }
 

@@ -165,10 +165,7 @@ pub(super) fn ports(config: &Config) -> Ports {
     let monitoring = config.monitoring.as_ref().and_then(|monitoring| monitoring.listen.first());
     Ports {
         clients: clients.map_or(DEFAULT_PORTS.clients, Address::port),
-        members: config
-            .cluster
-            .as_ref()
-            .map_or(DEFAULT_PORTS.members, |cluster| cluster.listen_address().port()),
+        members: config.cluster.as_ref().map_or(DEFAULT_PORTS.members, |cluster| cluster.listen.port()),
         monitoring: monitoring.map_or(DEFAULT_PORTS.monitoring, Address::port),
     }
 }

@@ -26,11 +26,9 @@ pub(crate) struct ServeOptions {
 
 impl ServeOptions {
     pub(crate) fn to_args(&self) -> ServeArgs {
-        let listen = || self.listen.iter();
         ServeArgs {
             config: self.config.clone(),
-            listen: listen().filter_map(Address::socket_addr).collect(),
-            listen_names: listen().filter(|address| address.socket_addr().is_none()).cloned().collect(),
+            listen: self.listen.clone(),
             data: self.data.clone(),
             until_stdin_ends: self.until_stdin_ends,
         }

@@ -54,8 +54,7 @@ fn dev_takes_its_options() {
 fn serve_takes_its_options() {
     let expected = ServeArgs {
         config: Some(PathBuf::from("q.toml")),
-        listen: vec!["127.0.0.1:1".parse().expect("v4"), "[::1]:2".parse().expect("v6")],
-        listen_names: vec!["localhost:3".parse().expect("a name")],
+        listen: ["127.0.0.1:1", "localhost:3", "[::1]:2"].map(|text| text.parse().expect(text)).to_vec(),
         data: Some(PathBuf::from("d")),
         until_stdin_ends: true,
     };

@@ -195,7 +195,7 @@ impl SimNode {
                         boot_epoch,
                         secret: Secret::none(),
                     },
-                    addresses: addresses.iter().map(|(node, at)| (*node, at.peers)).collect(),
+                    addresses: addresses.iter().map(|(node, at)| (*node, at.peers.into())).collect(),
                     shards: cluster.shards,
                     queue_bytes_max: PEER_QUEUE_BYTES_MAX,
                     seed: self.host.borrow_mut().rng.next_u64(),

@@ -1,7 +1,6 @@
 //! Wraps an engine's network in TLS, for both client and peer connections.
 
 use broker_core::internal::base::rng::Rng;
-use quorate_common::address::Address;
 use quorate_common::config::Config;
 use quorate_node::certs::{CertsArgs, DAYS, issue};
 use quorate_node::transport::Net;
@@ -39,7 +38,7 @@ impl<'a> Certificates<'a> {
         let folder = self.folder.display();
         let text = format!("listen = []\ncertificate = \"{folder}/node.crt\"\nkey = \"{folder}/node.key\"");
         let mut tls: quorate_common::config::TlsOptions = toml::from_str(&text).map_err(io::Error::other)?;
-        tls.listen = config.listen.drain(..).map(Address::from).collect();
+        tls.listen = std::mem::take(&mut config.listen);
         config.tls = Some(tls);
         if let Some(cluster) = &mut config.cluster {
             cluster.ca = Some(self.folder.join("ca.crt"));

@@ -75,7 +75,7 @@ pub(super) struct MdnsBrowser {
 impl MdnsBrowser {
     /// Starts browsing for members of `cluster`.
     pub(super) fn start(cluster: &ClusterOptions) -> mdns_sd::Result<Self> {
-        let listen = cluster.listen_address();
+        let listen = &cluster.listen;
         let interface_ip = match listen.socket_addr() {
             Some(socket_addr) => socket_addr.ip(),
             None if listen.is_loopback() => Ipv4Addr::LOCALHOST.into(),

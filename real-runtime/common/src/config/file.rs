@@ -1,8 +1,7 @@
 //! Reads the configuration file. Every error names the file, the line, the key and the remedy.
 
 use super::environment::{self, ExpansionError, VariableExpansions, VariableLookup};
-use super::host_names::{HostNames, InvalidValue};
-use super::hostname_node_id::HostnameNodeId;
+use super::hostname_node_id::{HostnameNodeId, InvalidValue};
 use super::invalid_option::InvalidOption;
 use super::{Config, options, paths};
 use crate::error::Failure;
@@ -95,10 +94,8 @@ impl ConfigSource {
         let mut preprocessed = table.clone();
         expansions.apply(preprocessed.get_mut());
         let node_id = HostnameNodeId::extract(preprocessed.get_mut()).map_err(value_failure)?;
-        let names = HostNames::extract(preprocessed.get_mut()).map_err(value_failure)?;
         let mut config = Config::deserialize(toml::Deserializer::from(preprocessed)).map_err(type_failure)?;
         node_id.apply(&mut config);
-        names.apply(&mut config);
         if !config.listener.is_empty() {
             remove_default_addresses(&mut config, table.get_ref());
         }
@@ -308,6 +305,7 @@ fn suggestion(section: &str, name: &str) -> Option<(&'static str, &'static str)>
 #[cfg(test)]
 mod tests {
     use super::{Config, ConfigSource, InvalidOption};
+    use crate::address::Address;
     use std::env::VarError;
     use std::path::Path;
 
@@ -361,6 +359,44 @@ mod tests {
             let rejection = rejection(text);
             assert!(rejection.starts_with(expected), "{text:?}: {rejection}");
             assert!(!rejection.contains('\n'), "{text:?}: one line: {rejection:?}");
+        }
+    }
+
+    #[test]
+    fn host_names_and_ip_addresses_can_be_mixed() {
+        let config = source(
+            "listen = [\"localhost:1883\", \"192.0.2.1:1883\"]\n[cluster]\nname = \"lab\"\nnode = 2\nlisten = \"b:7001\"\n\
+             members = [{ address = \"192.0.2.1:7001\", node = 1 }, { address = \"b:7001\", node = 2 }]",
+        )
+        .parse()
+        .expect("a valid configuration");
+        let texts = |addresses: Vec<Address>| addresses.iter().map(ToString::to_string).collect::<Vec<_>>();
+        assert_eq!(texts(config.plaintext_addresses()), ["192.0.2.1:1883", "localhost:1883"]);
+        let cluster = config.cluster.expect("a cluster member");
+        assert_eq!(cluster.listen.to_string(), "b:7001");
+        assert_eq!(texts(cluster.member_addresses().into_values().collect()), ["192.0.2.1:7001", "b:7001"]);
+        let founders: Vec<String> =
+            cluster.setup().founders.into_values().map(|member| member.address).collect();
+        assert_eq!(founders, ["192.0.2.1:7001", "b:7001"]);
+    }
+
+    #[test]
+    fn invalid_address_is_rejected_with_its_line_and_an_example() {
+        let cluster = "[cluster]\nname = \"lab\"\nnode = 1\n";
+        for (text, expected) in [
+            (
+                "\nlisten = [\"localhost:1\",\n \"here\"]".to_owned(),
+                "q.toml:3: `listen`: \"here\" is not a valid address; write it like",
+            ),
+            (format!("{cluster}listen = \"a:b\"\nmembers = []"), "q.toml:4: `cluster.listen`: \"a:b\" is no"),
+            (
+                format!("{cluster}listen = \"a:1\"\nmembers = [{{ node = 1, address = \"1.2.3:4\" }}]"),
+                "q.toml:5: `cluster.members`: \"1.2.3:4\" is no",
+            ),
+            ("listen = [1883]".to_owned(), "q.toml:1: `listen`: "),
+        ] {
+            let rejection = rejection(&text);
+            assert!(rejection.starts_with(expected), "{rejection}");
         }
     }
 

@@ -2,13 +2,23 @@
 //! the host name, so that all members can share one configuration file.
 
 use super::Config;
-use super::host_names::InvalidValue;
 use std::io;
 use toml::Spanned;
 use toml::de::{DeInteger, DeTable, DeValue};
 
 /// The value of `cluster.node` that derives the node ID from the host name.
 const FROM_HOST_NAME: &str = "hostname";
+
+/// An invalid value found while preprocessing the TOML table.
+#[derive(Debug)]
+pub(super) struct InvalidValue {
+    /// The dotted key, including its section.
+    pub(super) key: &'static str,
+    /// The byte offset of the value in the file.
+    pub(super) offset: usize,
+    /// The error message.
+    pub(super) reason: String,
+}
 
 /// The node ID derived from the host name, if the configuration asks for that.
 #[derive(Debug)]

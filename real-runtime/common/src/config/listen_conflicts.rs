@@ -34,7 +34,7 @@ fn listen_addresses(config: &Config) -> Vec<(String, String, Address)> {
     let listeners = Listeners::new(config);
     let clients =
         listeners.iter().map(|listener| (listener.key(), listener.option_name(), listener.addresses.clone()));
-    let members = config.cluster.as_ref().map(|cluster| cluster.listen_address());
+    let members = config.cluster.as_ref().map(|cluster| cluster.listen.clone());
     let monitoring = config.monitoring.clone().map(|monitoring| (monitoring.listen, monitoring.listen_tls));
     let (http, https) = monitoring.unwrap_or_default();
     let others = [

@@ -14,7 +14,6 @@ mod discovery;
 mod during_partition;
 mod environment;
 mod file;
-mod host_names;
 mod hostname_node_id;
 mod invalid_option;
 mod listen_conflicts;
@@ -35,7 +34,6 @@ pub use architecture::ArchitectureOption;
 pub use credentials::Credentials;
 pub use discovery::{DiscoveryMethod, ParseDiscoveryError};
 pub use file::ConfigSource;
-pub use host_names::MemberNames;
 pub use hostname_node_id::host_name;
 pub use invalid_option::InvalidOption;
 pub use listeners::{ListenerConfig, ListenerSource, Listeners, TlsFiles};
@@ -75,7 +73,7 @@ use sections::routing::RoutingSection;
 use sections::sharding::ShardingOptions;
 use sections::validation::ValidationSection;
 use serde::{Deserialize, Serialize};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 /// The path of the password file in the template's example.
@@ -108,11 +106,9 @@ section! {
         /// every IPv4 address, and `[::]` every IPv6 address; for both, list both. If the host does
         /// not have an address yet, Quorate waits for it. Without `password_file` or
         /// `allow_anonymous` only loopback addresses are accepted.
-        ///
-        /// This field holds the IP addresses. Host names are in `listen_names`.
-        pub listen: Vec<SocketAddr> = vec![
-            SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1883),
-            SocketAddr::new(IpAddr::V6(Ipv6Addr::LOCALHOST), 1883),
+        pub listen: Vec<Address> = vec![
+            SocketAddr::from((Ipv4Addr::LOCALHOST, 1883)).into(),
+            SocketAddr::from((Ipv6Addr::LOCALHOST, 1883)).into(),
         ],
         /// The directory for the write-ahead log and its snapshots, relative to the working
         /// directory, or to this file's directory if the data or the other files are there. It is
@@ -163,12 +159,6 @@ section! {
         /// true, they receive only the messages they may read, as in mosquitto. Otherwise such a
         /// SUBSCRIBE is refused with 0x87 (v3.1.1: 0x80).
         pub wide_subscriptions: bool = false,
-    }
-    other_fields {
-        /// The MQTT listen addresses that are given as host names. In the file they are part of
-        /// `listen`.
-        #[serde(skip)]
-        pub listen_names: Vec<Address> = Vec::new(),
     }
     sections {
         /// The expansion of environment variables.
@@ -284,8 +274,9 @@ impl Config {
 
     /// All plaintext MQTT listen addresses, with IP addresses first and host names after them.
     pub fn plaintext_addresses(&self) -> Vec<Address> {
-        let numbers = self.listen.iter().copied().map(Address::from);
-        numbers.chain(self.listen_names.iter().cloned()).collect()
+        let mut addresses = self.listen.clone();
+        addresses.sort_by_key(|address| address.socket_addr().is_none());
+        addresses
     }
 
     /// Validates only the access rules.

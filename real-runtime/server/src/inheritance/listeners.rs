@@ -47,7 +47,7 @@ impl InheritedListeners {
         let advertised = cluster.member_addresses().remove(&NodeId(cluster.node));
         Ok(Some(InheritedListeners {
             tables: tables.iter().map(with_ca).collect::<Result<_, BundleError>>()?,
-            member_addresses: advertised.into_iter().chain([cluster.listen_address()]).collect(),
+            member_addresses: advertised.into_iter().chain([cluster.listen.clone()]).collect(),
             has_tls_listen: config.tls.as_ref().is_some_and(|tls| !tls.listen.is_empty()),
         }))
     }

@@ -1,7 +1,6 @@
 //! The arguments of `quorate serve`.
 
 use quorate_common::address::Address;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
 /// Arguments of `quorate serve`.
@@ -9,11 +8,8 @@ use std::path::PathBuf;
 pub struct ServeArgs {
     /// The configuration file.
     pub config: Option<PathBuf>,
-    /// The `--listen` values that are IP addresses. If this or `listen_names` is non-empty, the two
-    /// replace the configured listen addresses.
-    pub listen: Vec<SocketAddr>,
-    /// The `--listen` values that have host names.
-    pub listen_names: Vec<Address>,
+    /// If not empty, replaces the configured listen addresses.
+    pub listen: Vec<Address>,
     /// Overrides the configured data directory.
     pub data: Option<PathBuf>,
     /// Whether to shut down at EOF on standard input.

@@ -46,8 +46,7 @@ impl OptionValues {
                 None => drop(values.insert(name.clone(), value.clone())),
             }
         }
-        // Host names are kept in fields that are not serialized.
-        values.insert("listen".to_owned(), format!("{:?}", config.plaintext_addresses()).into());
+        // The order of the members has no effect.
         if let Some(cluster) = &config.cluster {
             values.insert("cluster.members".to_owned(), format!("{:?}", cluster.member_addresses()).into());
         }

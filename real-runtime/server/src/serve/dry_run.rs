@@ -89,7 +89,7 @@ async fn run_startup(config: &Config) -> Result<DryRunReport, Failure> {
 async fn fetch_directory(config: &Config, prepared: &PreparedStartup<DryRunNet>) -> Option<ClusterMetadata> {
     let cluster = config.cluster.as_ref().filter(|cluster| cluster.federation().is_none())?;
     let node = NodeId(cluster.node);
-    let address = cluster.member_addresses().remove(&node).unwrap_or_else(|| cluster.listen_address());
+    let address = cluster.member_addresses().remove(&node).unwrap_or_else(|| cluster.listen.clone());
     let client = OperatorClient::new(prepared.net.clone(), cluster, prepared.secret.clone());
     timeout(RESPONSE_TIMEOUT, client.for_one(node, address).metadata()).await.ok()?.ok()
 }

@@ -149,7 +149,7 @@ async fn try_bind_cluster_port<N: Net + Clone + 'static>(
     let Some(cluster) = &config.cluster else { return Ok(None) };
     let handshake_timeout = Duration::from_millis(u64::from(config.limits.connect_timeout_ms));
     let bind_one = async move |net: &SecureNet<N>, addr| net.bind_for_members(addr, handshake_timeout).await;
-    Ok(bind(net, &[cluster.listen_address()], "`cluster.listen`", bind_one).await?.pop())
+    Ok(bind(net, std::slice::from_ref(&cluster.listen), "`cluster.listen`", bind_one).await?.pop())
 }
 
 /// The URL of the monitoring listener at `bound`. An HTTPS listener keeps its configured host name, because
@@ -386,7 +386,7 @@ mod tests {
     #[test]
     fn shutdown_interrupts_a_pending_dns_lookup() {
         let name = "broker.lab:1883".parse().expect("a name");
-        let config = Config { listen: Vec::new(), listen_names: vec![name], ..Config::default() };
+        let config = Config { listen: vec![name], ..Config::default() };
         let net = SecureNet::new(HangingResolver, TlsKeys::load(&config).expect("no TLS is configured"));
         let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
         let bound =

@@ -223,9 +223,8 @@ fn load_config(args: &ServeArgs) -> Result<Config, Failure> {
         Some(source) => source.parse()?,
         None => Default::default(),
     };
-    if !args.listen.is_empty() || !args.listen_names.is_empty() {
+    if !args.listen.is_empty() {
         config.listen.clone_from(&args.listen);
-        config.listen_names.clone_from(&args.listen_names);
     }
     if let Some(data) = &args.data {
         config.data.clone_from(data);
@@ -363,7 +362,6 @@ async fn serve(
             spawn_local(find_members(net.clone(), cluster.clone(), secret.clone(), node.clone()));
         }
         peers = Some((listener, membership(cluster, secret, boot_epoch)?));
-        node.borrow_mut().set_member_addresses(cluster.member_addresses());
         spawn_local(announce_ready(node.clone(), password_tags, config.clone()));
     }
     lines.extend(dashboard_lines);
@@ -432,7 +430,7 @@ fn announce(cluster: &ClusterOptions, address: SocketAddr) -> Option<MdnsAnnounc
 }
 
 fn membership(cluster: &ClusterOptions, secret: Secret, boot_epoch: u64) -> Result<MemberConfig, Failure> {
-    let addresses = cluster.addresses();
+    let addresses = cluster.member_addresses();
     let identity =
         Identity { cluster: cluster.handshake_name(), node: NodeId(cluster.node), boot_epoch, secret };
     let (shards, queue_bytes_max) = (cluster.effective_shards(), cluster.queue_bytes_max);

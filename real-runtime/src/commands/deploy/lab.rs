@@ -163,7 +163,7 @@ impl DeploymentDir {
         let founder = |path: PathBuf| {
             let config: Config =
                 ConfigSource::read(&path)?.without_resolving_paths().for_admin_command().parse()?;
-            let peers = config.cluster.as_ref().map(|cluster| cluster.listen_address().host());
+            let peers = config.cluster.as_ref().map(|cluster| cluster.listen.host());
             let address = peers.or_else(|| Some(config.tls.as_ref()?.listen.first()?.host()));
             let address = address
                 .ok_or_else(|| Failure::run(format!("{} names no address of its host", path.display())))?;

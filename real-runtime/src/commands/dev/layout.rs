@@ -177,7 +177,7 @@ fn check_joined<'a>(
     joined.try_for_each(|number| {
         let cluster = read_config(folder, *number)?.and_then(|config| config.cluster);
         let Some(known) = cluster.map(|cluster| cluster.listen) else { return Ok(()) };
-        if known == peer_address(args, *number) {
+        if known.socket_addr() == Some(peer_address(args, *number)) {
             return Ok(());
         }
         let port = known.port().saturating_sub(PEER_PORT_OFFSET + *number - 1);
@@ -445,7 +445,7 @@ mod tests {
                 assert_eq!(config.check(), Ok(()));
                 let cluster = config.cluster.expect("a cluster member");
                 assert_eq!((cluster.joins, cluster.members.len()), (joins, 2));
-                assert!(node.joins_at.is_none_or(|address| address == cluster.listen));
+                assert!(node.joins_at.is_none_or(|address| Some(address) == cluster.listen.socket_addr()));
             }
         }
         let elsewhere = DevArgs { port: more.port + 10, ..more.clone() };

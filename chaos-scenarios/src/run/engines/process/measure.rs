@@ -65,7 +65,7 @@ pub(super) fn configure(
     config.routing = (&measurement.environment.routing).into();
     if !uses_relays(scenario, measurement) {
         for member in config.cluster.iter_mut().flat_map(|cluster| &mut cluster.members) {
-            member.address = setup::members_address(net, NodeId(member.node));
+            member.address = setup::members_address(net, NodeId(member.node)).into();
         }
     }
 }

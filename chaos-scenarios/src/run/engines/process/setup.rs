@@ -4,7 +4,7 @@ use broker_core::ids::NodeId;
 use broker_core::{ClusterSetup, Durability, Federation};
 use quorate_common::config::{
     ArchitectureOption, ClusterOptions, Config, DiscoveryMethod, DurabilityOption, LogFormat, LogLevel,
-    LogOptions, MemberNames, MemberOption, NetOptions, StorageOptions,
+    LogOptions, MemberOption, NetOptions, StorageOptions,
 };
 use quorate_process::loopback::{CLIENTS_PORT, MEMBERS_PORT, host_of};
 use sim::scenario::{Architecture, FaultKind, NodeSpec, RandomRange, Scenario};
@@ -108,8 +108,8 @@ pub(super) fn configuration(scenario: &Scenario, spec: &NodeSpec, net: Ipv4Addr,
             let members = founders.map(|member| MemberOption {
                 node: member.node.0,
                 address: match member.node == spec.node {
-                    true => members_address(net, spec.node),
-                    false => relay_address(net, spec.node, member.node),
+                    true => members_address(net, spec.node).into(),
+                    false => relay_address(net, spec.node, member.node).into(),
                 },
             });
             Some(ClusterOptions {
@@ -121,10 +121,9 @@ pub(super) fn configuration(scenario: &Scenario, spec: &NodeSpec, net: Ipv4Addr,
                 },
                 forward: federation.map(|it| it.forward).unwrap_or_default(),
                 during_partition: federation.map(|it| it.partition_policy).unwrap_or_default(),
-                listen: members_address(net, spec.node),
+                listen: members_address(net, spec.node).into(),
                 joins: spec.joins,
                 members: members.collect(),
-                names: MemberNames::default(),
                 discover: DiscoveryMethod::default(),
                 announce: false,
                 secret_file: None,
@@ -137,7 +136,7 @@ pub(super) fn configuration(scenario: &Scenario, spec: &NodeSpec, net: Ipv4Addr,
         }
     };
     Config {
-        listen: vec![clients_address(net, spec.node)],
+        listen: vec![clients_address(net, spec.node).into()],
         data,
         durability: match spec.durability {
             Durability::Sync => DurabilityOption::Sync,

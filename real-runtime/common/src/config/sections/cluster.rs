@@ -6,7 +6,6 @@ use crate::config::Config;
 use crate::config::DiscoveryMethod;
 use crate::config::DurabilityOption;
 use crate::config::during_partition::deserialize_policy;
-use crate::config::host_names::MemberNames;
 use crate::config::invalid_option::{InvalidOption, check_range, invalid};
 use crate::config::schema::section;
 use crate::error::Failure;
@@ -19,7 +18,6 @@ use broker_core::membership::Member;
 use broker_core::{ClusterSetup, Federation, ForwardPolicy, PartitionPolicy, SHARDS_MAX};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
 /// Minimum number of replicas needed to tolerate the crash of one member.
@@ -45,10 +43,8 @@ section! {
         pub node: u32,
         /// The listen address for connections from other members, with an IP address or a host
         /// name. Without `secret_file` it must be a loopback address.
-        ///
-        /// If the file gives a host name, only the port is valid here and the name is in `names`.
         #[example = "\"127.0.0.1:7001\""]
-        pub listen: SocketAddr,
+        pub listen: Address,
         /// The founding members, including this node, each with its ID and the address at which the
         /// other members reach it; identical on all founders. A host name, as in
         /// "broker-1.lab:7001", is resolved on each connection attempt. Addresses may change
@@ -128,11 +124,6 @@ section! {
         #[serde(default = "default_queue_bytes_max")]
         pub queue_bytes_max: u64,
     }
-    other_fields {
-        /// The host names given in the file for `listen` and `members`.
-        #[serde(skip)]
-        pub names: MemberNames,
-    }
 }
 
 /// An element of `cluster.members`.
@@ -141,9 +132,8 @@ section! {
 pub struct MemberOption {
     /// The member's node ID.
     pub node: u32,
-    /// The member's peer address. If the file gives a host name, only the port is valid here and
-    /// the name is in `ClusterOptions::names`.
-    pub address: SocketAddr,
+    /// The member's peer address.
+    pub address: Address,
 }
 
 fn default_shards() -> u16 {
@@ -203,25 +193,9 @@ impl ClusterOptions {
         }
     }
 
-    /// The peer addresses of the configured members, omitting those that are given by host name.
-    pub fn addresses(&self) -> BTreeMap<NodeId, SocketAddr> {
-        let numbers = self.member_addresses().into_iter();
-        numbers.filter_map(|(node, address)| Some((node, address.socket_addr()?))).collect_btree()
-    }
-
     /// The peer addresses of all configured members.
     pub fn member_addresses(&self) -> BTreeMap<NodeId, Address> {
-        self.members.iter().map(|member| (NodeId(member.node), self.address_of(member))).collect_btree()
-    }
-
-    /// The listen address for peer connections.
-    pub fn listen_address(&self) -> Address {
-        self.names.listen.clone().unwrap_or(Address::Number(self.listen))
-    }
-
-    /// The peer address of `member`, with its host name if it has one.
-    fn address_of(&self, member: &MemberOption) -> Address {
-        self.names.members.get(&member.node).cloned().unwrap_or(Address::Number(member.address))
+        self.members.iter().map(|member| (NodeId(member.node), member.address.clone())).collect_btree()
     }
 
     /// Reads the cluster secret. Returns `Secret::none()` if no file is configured.
@@ -328,8 +302,7 @@ fn check_members(cluster: &ClusterOptions) -> Result<(), InvalidOption> {
     let refuse = |message: String| Err(invalid("cluster.members", message));
     let mut nodes = BTreeSet::new();
     let mut addresses = BTreeSet::new();
-    for member in &cluster.members {
-        let (node, address) = (&member.node, cluster.address_of(member));
+    for MemberOption { node, address } in &cluster.members {
         if *node == 0 {
             return refuse("`cluster.members` contains node ID 0; node IDs start at 1".to_owned());
         }
@@ -344,12 +317,11 @@ fn check_members(cluster: &ClusterOptions) -> Result<(), InvalidOption> {
                  members connect to it"
             ));
         }
-        if addresses.contains(&address) {
+        if !addresses.insert(address) {
             return refuse(format!(
                 "{address} is listed twice in `cluster.members`; give each member a unique address"
             ));
         }
-        addresses.insert(address);
     }
     let node = cluster.node;
     if !cluster.joins && cluster.discover != DiscoveryMethod::Listed {
@@ -403,7 +375,7 @@ fn check_secret(cluster: &ClusterOptions) -> Result<(), InvalidOption> {
         return Ok(());
     }
     let remedy = "set `cluster.secret_file`, with the same secret on all members";
-    let listen = cluster.listen_address();
+    let listen = &cluster.listen;
     if !listen.is_loopback() {
         return Err(invalid(
             "cluster.listen",

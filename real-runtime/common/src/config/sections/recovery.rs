@@ -60,9 +60,6 @@ impl ClusterOptions {
         for member in self.members.iter_mut().filter(|member| member.node == self.node) {
             member.node = successor.0;
         }
-        if let Some(name) = self.names.members.remove(&self.node) {
-            self.names.members.insert(successor.0, name);
-        }
         (self.node, self.joins) = (successor.0, true);
     }
 }

@@ -9,7 +9,6 @@ use crate::peer::links::{CloseReason, ConnectionId, LinkManager};
 use crate::transport::{Listener, Net, Stream, connect_to_any};
 use crate::util::deadline_timer::DeadlineTimer;
 use broker_core::ids::NodeId;
-use broker_core::internal::base::collect::CollectBTree as _;
 use quorate_common::address::Address;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -35,7 +34,7 @@ pub struct MemberConfig {
     /// The configured peer addresses of the members. They serve as the member list until the core
     /// reports its own. After that, an address here only overrides the one that the core reports
     /// for the same member. This node's own address is ignored.
-    pub addresses: BTreeMap<NodeId, SocketAddr>,
+    pub addresses: BTreeMap<NodeId, Address>,
     /// Number of shards in the cluster. 0 if the architecture is not sharded.
     pub shards: u16,
     /// The link to a member is closed when its send queue exceeds this many bytes.
@@ -45,12 +44,6 @@ pub struct MemberConfig {
 }
 
 impl<S: Stream> Node<S> {
-    /// Sets the addresses at which to dial members; they may be host names. Each overrides the
-    /// entry in [`MemberConfig::addresses`]. Call this before [`Node::join`].
-    pub fn set_member_addresses(&mut self, addresses: BTreeMap<NodeId, Address>) {
-        self.peers.configured = addresses;
-    }
-
     /// Starts maintaining links to the other members: dials them over `net`, accepts their
     /// connections on `listener`, and follows membership changes.
     ///
@@ -65,9 +58,6 @@ impl<S: Stream> Node<S> {
         // `peers` is replaced below. Keep the waker of any task that is already waiting in
         // `leaders_known` for this node to become ready.
         let readiness_waker = shared.borrow().peers.readiness_waker.clone();
-        let mut addresses: BTreeMap<NodeId, Address> =
-            addresses.into_iter().map(|(node, address)| (node, address.into())).collect_btree();
-        addresses.append(&mut shared.borrow_mut().peers.configured);
         let links = LinkManager::new(identity, seed).with_expiring_boot_epochs(shards > 0);
         shared.borrow_mut().peers = PeerConnections {
             queue_bytes_max: usize::try_from(queue_bytes_max).unwrap_or(usize::MAX),

@@ -52,7 +52,7 @@ fn joining_node_has_no_founders_and_lists_members_to_contact() {
     let config = config(&[CLUSTER, JOINS].concat());
     assert_eq!(check(&config), Ok(()));
     let cluster = config.cluster.expect("[cluster] is set");
-    assert_eq!((cluster.setup().founders.len(), cluster.addresses().len()), (0, 1));
+    assert_eq!((cluster.setup().founders.len(), cluster.member_addresses().len()), (0, 1));
     assert_eq!(cluster.warning(), None, "a joining node does not know the cluster size");
 }
 

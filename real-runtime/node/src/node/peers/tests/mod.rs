@@ -149,7 +149,7 @@ impl<S: Stream> TestMember<S> {
         let turns = spawn_local(TurnTask::new(node.clone()));
         let membership = MemberConfig {
             identity: identity(number, boot_epoch),
-            addresses: addresses.clone(),
+            addresses: addresses.iter().map(|(node, address)| (*node, (*address).into())).collect(),
             shards: 2,
             queue_bytes_max: QUEUE_BYTES_MAX as u64,
             seed: u64::from(number),
