@@ -34,11 +34,15 @@ pub enum Host {
 }
 
 /// The error returned when parsing an `Address` fails.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "not a valid address; write it like \"192.0.2.1:1883\", \"[2001:db8::1]:1883\" or \"broker.lab:1883\""
+)]
 pub struct ParseAddressError;
 
 /// The error returned when a string is neither an IP address nor a host name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("neither an IP address nor a host name")]
 pub struct ParseHostError;
 
 impl Address {
@@ -179,24 +183,6 @@ impl fmt::Display for Host {
         }
     }
 }
-
-impl fmt::Display for ParseAddressError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(
-            "not a valid address; write it like \"192.0.2.1:1883\", \"[2001:db8::1]:1883\" or \"broker.lab:1883\"",
-        )
-    }
-}
-
-impl fmt::Display for ParseHostError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("neither an IP address nor a host name")
-    }
-}
-
-impl std::error::Error for ParseAddressError {}
-
-impl std::error::Error for ParseHostError {}
 
 impl Serialize for Address {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {

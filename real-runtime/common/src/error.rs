@@ -1,10 +1,10 @@
 //! The fatal error of a command: a message and an exit status.
 
 use crate::output::write_stderr;
-use std::fmt;
 
 /// A fatal error. Its message is one sentence that states the problem and the remedy.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 pub struct Failure {
     kind: FailureKind,
     message: String,
@@ -49,11 +49,3 @@ impl Failure {
         std::process::exit(i32::from(self.status()))
     }
 }
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for Failure {}

@@ -19,7 +19,8 @@ pub enum DiscoveryMethod {
 }
 
 /// The error returned when parsing a `DiscoveryMethod` fails.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("not a discovery method; write \"dns:NAME:PORT\" or \"mdns\"")]
 pub struct ParseDiscoveryError;
 
 impl FromStr for DiscoveryMethod {
@@ -46,14 +47,6 @@ impl fmt::Display for DiscoveryMethod {
         }
     }
 }
-
-impl fmt::Display for ParseDiscoveryError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("not a discovery method; write \"dns:NAME:PORT\" or \"mdns\"")
-    }
-}
-
-impl std::error::Error for ParseDiscoveryError {}
 
 impl Serialize for DiscoveryMethod {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {

@@ -1,10 +1,10 @@
 //! The error of configuration validation, and the range check that most numeric options use.
 
-use std::fmt;
 use std::ops::RangeInclusive;
 
 /// A validation error for one configuration key.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{sentence}")]
 pub struct InvalidOption {
     /// The dotted key, including its section.
     pub key: String,
@@ -29,11 +29,3 @@ pub(super) fn check_range(key: &str, value: u64, bounds: RangeInclusive<u64>) ->
 pub(super) fn invalid(key: &str, message: String) -> InvalidOption {
     InvalidOption { key: key.to_owned(), sentence: message }
 }
-
-impl fmt::Display for InvalidOption {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.sentence)
-    }
-}
-
-impl std::error::Error for InvalidOption {}

@@ -6,7 +6,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::Uri;
 use percent_encoding::{CONTROLS, percent_decode_str, utf8_percent_encode};
-use std::fmt;
 
 /// An `http` or `https` URL with a host.
 #[derive(Clone)]
@@ -18,49 +17,31 @@ pub struct WebhookUrl {
 }
 
 /// The reason why a URL cannot be used for a webhook.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UrlError {
+    #[error("the URL is malformed")]
     Malformed,
+    #[error("the URL does not start with http:// or https://")]
     UnsupportedScheme,
+    #[error("the URL has no host")]
     MissingHost,
+    #[error("the port is not a number from 1 to 65535")]
     InvalidPort,
     /// A redirect leads from HTTPS to HTTP.
+    #[error("the redirect leads from HTTPS to HTTP")]
     Downgrade,
 }
 
-impl fmt::Display for UrlError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Malformed => "the URL is malformed",
-            Self::UnsupportedScheme => "the URL does not start with http:// or https://",
-            Self::MissingHost => "the URL has no host",
-            Self::InvalidPort => "the port is not a number from 1 to 65535",
-            Self::Downgrade => "the redirect leads from HTTPS to HTTP",
-        })
-    }
-}
-
-impl std::error::Error for UrlError {}
-
 /// The error returned when the value of a webhook option is invalid.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "`{key}` is invalid: {defect}; write it like \"https://chat.example/hook\", with special \
+     characters percent-encoded"
+)]
 pub struct InvalidWebhook {
     key: &'static str,
     defect: UrlError,
 }
-
-impl fmt::Display for InvalidWebhook {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "`{}` is invalid: {}; write it like \"https://chat.example/hook\", with special \
-             characters percent-encoded",
-            self.key, self.defect
-        )
-    }
-}
-
-impl std::error::Error for InvalidWebhook {}
 
 impl WebhookUrl {
     /// Parses the value of `alerts.webhook`.

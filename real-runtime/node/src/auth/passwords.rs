@@ -13,7 +13,6 @@ use base64::engine::general_purpose::STANDARD;
 use broker_core::internal::base::shared_map::SyncMap;
 use bytes::Bytes;
 use quorate_common::{mosquitto_conf, text_file};
-use std::fmt;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -38,9 +37,10 @@ pub struct Passwords {
 }
 
 /// Why a password file cannot be used.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum PasswordFileError {
     /// An I/O operation failed.
+    #[error("cannot {doing} the password file {path}: {error}; correct the path or its permissions")]
     Io {
         /// The operation: "read" or "write".
         doing: &'static str,
@@ -50,6 +50,10 @@ pub enum PasswordFileError {
         error: io::Error,
     },
     /// A line is not `USER:HASH`.
+    #[error(
+        "{path}:{line}: the line is not USER:HASH: {why}; remove the line, and set the password with \
+         `quorate passwd`"
+    )]
     BadLine {
         /// The path of the password file.
         path: PathBuf,
@@ -59,23 +63,33 @@ pub enum PasswordFileError {
         why: &'static str,
     },
     /// The file exceeds the size limit.
+    #[error(
+        "{0} exceeds the limit of {limit_mib} MiB for a password file; correct the path",
+        limit_mib = FILE_BYTES_MAX >> 20
+    )]
     TooLarge(PathBuf),
     /// The user is not in the file.
+    #[error("{0} has no user `{1}`; nothing was changed")]
     NoSuchUser(PathBuf, String),
     /// The user name is not valid in a password file.
+    #[error("{0}")]
     BadName(NameError),
     /// The password could not be hashed.
+    #[error("cannot hash the password: {0}; choose a shorter password")]
     Hash(String),
     /// The file is a `mosquitto.conf`.
+    #[error("{0}: {advice}", advice = mosquitto_conf::ADVICE)]
     MosquittoConf(PathBuf),
 }
 
 /// The reason why a user name is not valid in a password file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     /// The name is empty.
+    #[error("the user name is empty; choose a name of at least one character")]
     Empty,
     /// The name begins with `#`, or contains `:` or a control character.
+    #[error("a user name cannot begin with '#' or contain ':' or control characters; choose another name")]
     Character,
 }
 
@@ -312,44 +326,6 @@ fn replace(path: &Path, lines: &[&str]) -> Result<(), PasswordFileError> {
         error,
     })
 }
-
-impl fmt::Display for PasswordFileError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            PasswordFileError::Io { doing, path, error } => write!(
-                f,
-                "cannot {doing} the password file {}: {error}; correct the path or its permissions",
-                path.display()
-            ),
-            PasswordFileError::BadLine { path, line, why } => write!(
-                f,
-                "{}:{line}: the line is not USER:HASH: {why}; remove the line, and set the password with `quorate passwd`",
-                path.display()
-            ),
-            PasswordFileError::TooLarge(path) => {
-                let (path, limit_mib) = (path.display(), FILE_BYTES_MAX >> 20);
-                write!(f, "{path} exceeds the limit of {limit_mib} MiB for a password file; correct the path")
-            }
-            PasswordFileError::NoSuchUser(path, user) => {
-                write!(f, "{} has no user `{user}`; nothing was changed", path.display())
-            }
-            PasswordFileError::BadName(NameError::Empty) => {
-                f.write_str("the user name is empty; choose a name of at least one character")
-            }
-            PasswordFileError::BadName(NameError::Character) => f.write_str(
-                "a user name cannot begin with '#' or contain ':' or control characters; choose another name",
-            ),
-            PasswordFileError::MosquittoConf(path) => {
-                write!(f, "{}: {}", path.display(), mosquitto_conf::ADVICE)
-            }
-            PasswordFileError::Hash(why) => {
-                write!(f, "cannot hash the password: {why}; choose a shorter password")
-            }
-        }
-    }
-}
-
-impl std::error::Error for PasswordFileError {}
 
 #[cfg(test)]
 mod tests {

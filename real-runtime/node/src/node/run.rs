@@ -8,7 +8,6 @@ use crate::storage::StorageError;
 use crate::transport::{Net, Stream};
 use crate::util::tasks::unconstrained;
 use quorate_common::config::LoginPolicy;
-use std::fmt;
 use std::future::{Future as _, poll_fn};
 use std::pin::{Pin, pin};
 use std::task::Poll;
@@ -28,13 +27,16 @@ pub struct NodeHandles<N: Net> {
 }
 
 /// The reason why a node did not shut down gracefully.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum RunError {
     /// The disk failed, so nothing more could be acknowledged.
+    #[error("the disk failed: {0}")]
     Disk(StorageError),
     /// The task that runs the node's event loop panicked or was cancelled.
+    #[error("the event loop failed: {0}; please report this bug")]
     Bug(JoinError),
     /// A second shutdown request arrived.
+    #[error("stopped immediately by a second signal")]
     AtOnce,
 }
 
@@ -122,18 +124,6 @@ async fn until_stopped<S: Stream>(
 fn event_loop_result(ended: Result<Result<(), StorageError>, JoinError>) -> Result<(), RunError> {
     ended.map_err(RunError::Bug)?.map_err(RunError::Disk)
 }
-
-impl fmt::Display for RunError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            RunError::Disk(error) => write!(f, "the disk failed: {error}"),
-            RunError::Bug(error) => write!(f, "the event loop failed: {error}; please report this bug"),
-            RunError::AtOnce => f.write_str("stopped immediately by a second signal"),
-        }
-    }
-}
-
-impl std::error::Error for RunError {}
 
 #[cfg(test)]
 mod tests;

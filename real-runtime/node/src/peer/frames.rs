@@ -3,7 +3,6 @@
 
 use broker_core::codec::PACKET_BYTES_MAX;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use std::fmt;
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
@@ -35,16 +34,11 @@ pub(crate) fn take_all(buffer: &mut BytesMut) -> Bytes {
 }
 
 /// Error for a frame that exceeds `FRAME_BYTES_MAX`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a frame of {bytes} bytes exceeds the limit of {} bytes", FRAME_BYTES_MAX)]
 pub struct FrameTooLong {
     /// The length that the frame claims to have.
     pub bytes: usize,
-}
-
-impl fmt::Display for FrameTooLong {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a frame of {} bytes exceeds the limit of {FRAME_BYTES_MAX} bytes", self.bytes)
-    }
 }
 
 /// Appends the header of a frame of `bytes` bytes.

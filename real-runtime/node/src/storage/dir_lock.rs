@@ -2,7 +2,6 @@
 
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
-use std::fmt;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Read as _};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
@@ -23,9 +22,13 @@ pub struct DirLock {
 }
 
 /// The reason why a data directory cannot be used.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
     /// Another process is using the directory.
+    #[error(
+        "data directory {folder} is in use by {}; stop it first, or choose another directory with --data",
+        .process.map_or_else(|| "another process".to_owned(), |process| format!("process {process}"))
+    )]
     InUse {
         /// The directory.
         folder: PathBuf,
@@ -33,6 +36,10 @@ pub enum DataDirError {
         process: Option<u32>,
     },
     /// A file system operation on the directory failed.
+    #[error(
+        "data directory {folder} {what}: {error}; correct its permissions, or choose another directory \
+         with --data"
+    )]
     Unusable {
         /// The directory.
         folder: PathBuf,
@@ -153,27 +160,6 @@ fn in_use(folder: &Path, process: Option<u32>) -> DataDirError {
 fn unusable(folder: &Path, error: io::Error) -> DataDirError {
     DataDirError::Unusable { folder: folder.to_owned(), what: "cannot be locked", error }
 }
-
-impl fmt::Display for DataDirError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            DataDirError::InUse { folder, process } => {
-                write!(f, "data directory {} is in use by ", folder.display())?;
-                match process {
-                    Some(process) => write!(f, "process {process}")?,
-                    None => write!(f, "another process")?,
-                }
-                write!(f, "; stop it first, or choose another directory with --data")
-            }
-            DataDirError::Unusable { folder, what, error } => {
-                write!(f, "data directory {} {what}: {error}; ", folder.display())?;
-                write!(f, "correct its permissions, or choose another directory with --data")
-            }
-        }
-    }
-}
-
-impl std::error::Error for DataDirError {}
 
 #[cfg(test)]
 mod tests {

@@ -20,7 +20,6 @@ use broker_core::internal::backlog::SegmentIoQueues;
 use broker_core::view::LatencyHistogram;
 use broker_core::wal::{DiskSpace, Snapshot, WalError, WalRecord};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::task::Context;
 
 /// The name of the [identity file](data_dir_identity).
@@ -112,27 +111,12 @@ impl WriteCompletions {
 }
 
 /// A fatal storage error.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StorageError {
     /// The log could not be written.
-    Wal(WalError),
+    #[error("{0}")]
+    Wal(#[from] WalError),
     /// The disk thread has panicked, which is a bug.
+    #[error("the disk thread panicked; please report this bug")]
     ThreadGone,
 }
-
-impl From<WalError> for StorageError {
-    fn from(error: WalError) -> Self {
-        StorageError::Wal(error)
-    }
-}
-
-impl fmt::Display for StorageError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            StorageError::Wal(error) => write!(f, "{error}"),
-            StorageError::ThreadGone => f.write_str("the disk thread panicked; please report this bug"),
-        }
-    }
-}
-
-impl std::error::Error for StorageError {}

@@ -38,7 +38,6 @@ pub use {
 };
 
 use quorate_common::address::Address;
-use std::fmt;
 use std::future::{Future, ready};
 use std::io;
 use std::net::SocketAddr;
@@ -155,18 +154,11 @@ pub trait Listener {
 }
 
 /// Error for a connection that was rejected or failed before it reached the node.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{peer}: {why}")]
 pub struct RejectedConnection {
     /// The peer's address.
     pub peer: SocketAddr,
     /// The reason, as a log message.
     pub why: String,
 }
-
-impl fmt::Display for RejectedConnection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.peer, self.why)
-    }
-}
-
-impl std::error::Error for RejectedConnection {}

@@ -3,25 +3,30 @@
 use quorate_common::error::Failure;
 use quorate_common::version::OUTDATED_CLUSTER;
 use std::error::Error;
-use std::fmt;
 use std::path::{Path, PathBuf};
 
 /// The error returned when the secrets and settings for a joining node (the join bundle) cannot be
 /// collected or decoded.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum BundleError {
     /// A file cannot be read, or its content is malformed.
-    Read {
-        path: PathBuf,
-        source: Box<dyn Error>,
-    },
+    #[error("cannot read {path}: {source}")]
+    Read { path: PathBuf, source: Box<dyn Error> },
     /// The member's configuration file has become invalid since startup.
+    #[error("{0}")]
     Config(Failure),
     /// The member's configuration file has lost all its access rules since startup.
+    #[error(
+        "{0} no longer has access rules, so the new member would allow everything; restore the rules, or \
+         restart this node"
+    )]
     RulesRemoved(PathBuf),
+    #[error("cannot encode the settings: {0}")]
     EncodeToml(toml::ser::Error),
     /// The member's release sends no settings.
+    #[error("{}", OUTDATED_CLUSTER)]
     OutdatedMember,
+    #[error("invalid JSON in the settings: {0}")]
     Json(serde_json::Error),
 }
 
@@ -30,23 +35,3 @@ impl BundleError {
         BundleError::Read { path: path.to_owned(), source: Box::new(source) }
     }
 }
-
-impl fmt::Display for BundleError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Read { path, source } => write!(f, "cannot read {}: {source}", path.display()),
-            Self::Config(failure) => failure.fmt(f),
-            Self::RulesRemoved(path) => write!(
-                f,
-                "{} no longer has access rules, so the new member would allow everything; restore the rules, \
-                 or restart this node",
-                path.display()
-            ),
-            Self::EncodeToml(error) => write!(f, "cannot encode the settings: {error}"),
-            Self::OutdatedMember => f.write_str(OUTDATED_CLUSTER),
-            Self::Json(error) => write!(f, "invalid JSON in the settings: {error}"),
-        }
-    }
-}
-
-impl Error for BundleError {}

@@ -11,35 +11,20 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, Error};
-use std::fmt;
 use std::path::{Path, PathBuf};
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The error returned when this node's certificate cannot be used between members.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(super) enum MemberCertificateError {
     /// A certificate file cannot be read or parsed.
+    #[error("cannot read {path}: {source}")]
     Read { path: PathBuf, source: Box<dyn std::error::Error> },
     /// Other members would reject `certificate` when they verify it against `ca`.
+    #[error("other members will refuse the certificate in {certificate}: {}", explain(.source, .ca))]
     Rejected { certificate: PathBuf, ca: PathBuf, source: Error },
 }
-
-impl fmt::Display for MemberCertificateError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Read { path, source } => write!(f, "cannot read {}: {source}", path.display()),
-            Self::Rejected { certificate, ca, source } => write!(
-                f,
-                "other members will refuse the certificate in {}: {}",
-                certificate.display(),
-                explain(source, ca)
-            ),
-        }
-    }
-}
-
-impl std::error::Error for MemberCertificateError {}
 
 /// Verifies this node's certificate for use between members. Succeeds if the cluster does not use
 /// TLS.

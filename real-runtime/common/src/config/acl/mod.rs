@@ -181,23 +181,14 @@ impl fmt::Display for NameProblem<'_> {
 }
 
 /// The error returned when the filter of a rule is invalid.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidFilter {
+    #[error("{0}")]
     Syntax(TopicError),
     /// The filter is a shared subscription.
+    #[error("rules apply to topics, so omit the '$share/NAME/' prefix")]
     Shared,
 }
-
-impl fmt::Display for InvalidFilter {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Syntax(error) => error.fmt(f),
-            Self::Shared => f.write_str("rules apply to topics, so omit the '$share/NAME/' prefix"),
-        }
-    }
-}
-
-impl std::error::Error for InvalidFilter {}
 
 impl AclAction {
     fn actions(self) -> &'static [Action] {

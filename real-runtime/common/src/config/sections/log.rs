@@ -123,35 +123,21 @@ impl LogLevel {
 }
 
 /// The error returned when a value of `log.level` is invalid.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ParseLogLevelError {
+    #[error(
+        "`{0}` is not a log level; the levels are {levels}, and an area can have its own, as in \
+         \"info,peers=debug\"",
+        levels = LEVELS.map(|level| level.0).join(", ")
+    )]
     UnknownLevel(String),
+    #[error("`{0}` is not a log area; the areas are {areas}", areas = LOG_AREAS.join(", "))]
     UnknownArea(String),
     /// The given part of the comma-separated value sets the default level, or the level of an area,
     /// a second time.
+    #[error("`{0}` sets a level that is already set; remove one of the two")]
     Duplicate(String),
 }
-
-impl fmt::Display for ParseLogLevelError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::UnknownLevel(name) => write!(
-                f,
-                "`{name}` is not a log level; the levels are {}, and an area can have its own, as in \
-                 \"info,peers=debug\"",
-                LEVELS.map(|(name, ..)| name).join(", ")
-            ),
-            Self::UnknownArea(area) => {
-                write!(f, "`{area}` is not a log area; the areas are {}", LOG_AREAS.join(", "))
-            }
-            Self::Duplicate(part) => {
-                write!(f, "`{part}` sets a level that is already set; remove one of the two")
-            }
-        }
-    }
-}
-
-impl std::error::Error for ParseLogLevelError {}
 
 fn level(name: &str) -> Result<LevelFilter, ParseLogLevelError> {
     let known = LEVELS.into_iter().find(|(known, ..)| *known == name);

@@ -32,7 +32,8 @@ pub struct IpNetwork {
 }
 
 /// The error returned when parsing a `IpNetwork` fails.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("neither an IP address nor a network; write it like \"192.0.2.1\" or \"10.0.0.0/8\"")]
 pub struct ParseNetworkError;
 
 impl IpNetwork {
@@ -74,14 +75,6 @@ impl fmt::Display for IpNetwork {
         }
     }
 }
-
-impl fmt::Display for ParseNetworkError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("neither an IP address nor a network; write it like \"192.0.2.1\" or \"10.0.0.0/8\"")
-    }
-}
-
-impl std::error::Error for ParseNetworkError {}
 
 impl Serialize for IpNetwork {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
