@@ -1,8 +1,7 @@
 //! The configuration, the types of the admin API and the text formats that the node and the commands
 //! share. No code here runs for each message.
 //!
-//! **Internal to Quorate.** Only the items that `real-runtime` re-exports and documents are covered by the
-//! compatibility promise.
+//! **Internal to Quorate,** and not covered by the compatibility promise.
 
 #![allow(missing_docs, reason = "most items are public only for the other crates of the workspace")]
 

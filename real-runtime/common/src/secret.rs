@@ -87,25 +87,21 @@ impl Secret {
 
     /// Derives the key of an invitation that expires at `until_s`, in Unix seconds. The key reveals
     /// nothing about the secret, and members derive it again to verify an invited node.
-    #[doc(hidden)]
     pub fn invitation(&self, until_s: u64) -> Secret {
         Secret(self.prove(&[b"quorate invitation", &until_s.to_le_bytes()]).to_vec())
     }
 
     /// The raw bytes, for encoding an invitation token.
-    #[doc(hidden)]
     pub fn bytes(&self) -> &[u8] {
         &self.0
     }
 
     /// Computes the HMAC of `parts`, which proves knowledge of the secret.
-    #[doc(hidden)]
     pub fn prove(&self, parts: &[&[u8]]) -> [u8; PROOF_BYTES] {
         self.mac(parts).finalize().into_bytes().into()
     }
 
     /// Checks in constant time whether `proof` is the HMAC of `parts`.
-    #[doc(hidden)]
     pub fn verify(&self, parts: &[&[u8]], proof: &[u8; PROOF_BYTES]) -> bool {
         self.mac(parts).verify_slice(proof).is_ok()
     }

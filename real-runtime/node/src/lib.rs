@@ -1,8 +1,7 @@
 //! The event loop of a node, with its transports, peer links, authentication and storage. The simulators
 //! run this crate on their own networks.
 //!
-//! **Internal to Quorate.** Only the items that `real-runtime` re-exports and documents are covered by the
-//! compatibility promise.
+//! **Internal to Quorate,** and not covered by the compatibility promise.
 
 #![allow(missing_docs, reason = "most items are public only for the other crates of the workspace")]
 

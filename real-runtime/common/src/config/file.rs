@@ -48,27 +48,23 @@ impl ConfigSource {
     }
 
     /// Wraps in-memory `text`, using `path` in error messages. Relative paths are not resolved.
-    #[doc(hidden)]
     pub fn from_text(path: &Path, text: String) -> Self {
         let variables: VariableLookup = |name| std::env::var(name);
         ConfigSource { path: path.to_owned(), text, resolves_paths: false, is_optional: |_| false, variables }
     }
 
     /// Disables path resolution, so that parsing leaves relative paths as they are written.
-    #[doc(hidden)]
     pub fn without_resolving_paths(self) -> Self {
         ConfigSource { resolves_paths: false, ..self }
     }
 
     /// Prepares the file for a command that only contacts the node. Such a command need not have the
     /// environment variables of the node's bridges and alert destinations.
-    #[doc(hidden)]
     pub fn for_admin_command(self) -> Self {
         ConfigSource { is_optional: |name| ["alerts", "bridge", "email", "webhooks"].contains(&name), ..self }
     }
 
     /// Prepares the file for a command that needs only the admin socket, which is in the data directory.
-    #[doc(hidden)]
     pub fn for_admin_socket(self) -> Self {
         ConfigSource { is_optional: |name| name != "data", ..self }
     }
@@ -140,7 +136,6 @@ impl ConfigSource {
 
     /// Finds an unset environment variable to which the option or table `key` refers. A number in `key`
     /// selects a repeated table, counted from 1.
-    #[doc(hidden)]
     pub fn unset_variable(&self, key: &str) -> Option<String> {
         let file = DeTable::parse(&self.text).ok().filter(|file| environment::is_enabled(file.get_ref()))?;
         let mut parts = key.split('.');

@@ -17,7 +17,6 @@ use std::path::{Component, Path, PathBuf};
 
 impl Config {
     /// The keys and paths of all configured input files.
-    #[doc(hidden)]
     pub fn input_files(&mut self) -> Vec<(&'static str, &mut PathBuf)> {
         let mut files = vec![("password_file", self.password_file.as_mut())];
         if let Some(tls) = &mut self.tls {

@@ -161,7 +161,6 @@ impl Passwords {
 
     /// Hashes `password` with Argon2id or, if `for_scram` is set, into a SCRAM-SHA-256 verifier.
     /// Takes tens of milliseconds. A generated password gets SHA-512 or a cheaper verifier instead.
-    #[doc(hidden)]
     pub fn hash(password: &[u8], for_scram: bool) -> Result<String, PasswordFileError> {
         if !for_scram {
             return hash(password);

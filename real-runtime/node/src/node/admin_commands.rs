@@ -57,13 +57,11 @@ impl<S> Drop for PendingGuard<'_, S> {
 
 impl<S: Stream> Node<S> {
     /// This node's copy of the replicated settings.
-    #[doc(hidden)]
     pub fn settings(&self) -> Settings {
         admin::of(&*self.broker).map(|admin| admin.settings().clone()).unwrap_or_default()
     }
 
     /// Notifies its waiters whenever this node's copy of the settings has changed.
-    #[doc(hidden)]
     pub fn settings_changed(&self) -> Rc<Notify> {
         self.commands.settings_changed.clone()
     }
@@ -77,7 +75,6 @@ impl<S: Stream> Node<S> {
     }
 
     /// Closes a client's connection with 0x9C (use another server), once its packets are answered.
-    #[doc(hidden)]
     pub fn redirect(&mut self, conn: broker_core::ids::ConnId, server_reference: Option<&str>) {
         if let Some(admin) = admin::of_mut(&mut *self.broker) {
             admin.redirect(self.clock.now(), conn, server_reference.map(Into::into));
@@ -86,7 +83,6 @@ impl<S: Stream> Node<S> {
     }
 
     /// Sets whether all clients are refused because a restore is expected.
-    #[doc(hidden)]
     pub fn set_awaiting_restore(&mut self, is_awaiting: bool) {
         if let Some(admin) = admin::of_mut(&mut *self.broker) {
             admin.set_awaiting_restore(is_awaiting);
@@ -96,8 +92,7 @@ impl<S: Stream> Node<S> {
     /// Runs `command`. A change of the settings returns once this node has applied it.
     ///
     /// # Errors
-    /// If the command is refused, or its outcome is unknown after [`COMMAND_TIMEOUT`].
-    #[doc(hidden)]
+    /// If the command is refused, or its outcome is unknown after `COMMAND_TIMEOUT`.
     pub async fn execute_command(
         shared: &SharedNode<S>,
         command: AdminCommand,
@@ -117,10 +112,9 @@ impl<S: Stream> Node<S> {
         timeout(COMMAND_TIMEOUT, outcome).await.unwrap_or(Err(AdminError::Undecided))
     }
 
-    /// Waits while the cluster is about to raise its feature level, for at most [`LEVEL_RAISE_TIMEOUT`]. A
+    /// Waits while the cluster is about to raise its feature level, for at most `LEVEL_RAISE_TIMEOUT`. A
     /// raise above level 6 needs all members, so a cluster that loses a member before the raise lacks the new
     /// features until that member returns.
-    #[doc(hidden)]
     pub async fn await_level_raise(shared: &SharedNode<S>) {
         let raised = poll_fn(|context| {
             let node = &mut *shared.borrow_mut();
@@ -140,7 +134,6 @@ impl<S: Stream> Node<S> {
 
     /// Waits until the shards that this node leads have applied the entries whose sync is deferred, so that a
     /// read shows the last acknowledgements and disconnects.
-    #[doc(hidden)]
     pub async fn await_read_barrier(shared: &SharedNode<S>) {
         let barrier = admin::of_mut(&mut *shared.borrow_mut().broker).and_then(AdminApi::start_read_barrier);
         let Some(barrier) = barrier else { return };

@@ -69,19 +69,16 @@ impl AdminState {
 impl<S: Stream> Node<S> {
     /// Sets the source of the secrets handed to invited nodes. Without a source, their requests are
     /// refused.
-    #[doc(hidden)]
     pub fn set_join_bundle_source(&mut self, join_bundle: JoinBundleSource) {
         self.admin.join_bundle = Some(join_bundle);
     }
 
     /// Writes a line to the audit log, if there is one.
-    #[doc(hidden)]
     pub fn record_audit(&mut self, event: &str, details: serde_json::Value) {
         self.audit.record(event, details);
     }
 
     /// The operations that other members can ask of this node.
-    #[doc(hidden)]
     pub fn member_calls(&self) -> MemberCalls {
         self.admin.member_calls.clone()
     }

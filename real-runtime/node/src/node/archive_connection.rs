@@ -102,19 +102,16 @@ impl<S: Stream> Drop for ArchiveConnection<S> {
 
 impl<S: Stream> Node<S> {
     /// The shards in which any of `filters` can match.
-    #[doc(hidden)]
     pub fn shards_of(&mut self, filters: &[TopicFilter]) -> Vec<ShardId> {
         ArchiveHandle::of(&mut *self.broker).map(|port| port.shards_of(filters)).unwrap_or_default()
     }
 
     /// See [`ArchiveHandle::queues`].
-    #[doc(hidden)]
     pub fn archive_queues(&mut self) -> BTreeMap<NodeId, (u64, u64)> {
         ArchiveHandle::of(&mut *self.broker).map(ArchiveHandle::queues).unwrap_or_default()
     }
 
     /// The space that the log has for new messages.
-    #[doc(hidden)]
     pub fn unreserved_disk_bytes(&self) -> u64 {
         self.disk_space.bytes.saturating_sub(self.disk_space.reserve)
     }

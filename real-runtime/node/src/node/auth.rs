@@ -356,14 +356,12 @@ impl Authenticator {
 
 impl<S: Stream> Node<S> {
     /// The cache of verified passwords, which each change of users replaces. `None` without passwords.
-    #[doc(hidden)]
     pub fn password_cache(&self) -> Option<Arc<PasswordCache>> {
         let AuthBackend::Passwords(gate) = &self.authenticator.gate else { return None };
         Some(gate.cache().clone())
     }
 
     /// The number of logins that were queued for a slow password check.
-    #[doc(hidden)]
     pub fn password_cache_misses(&self) -> u64 {
         self.authenticator.cache_misses
     }

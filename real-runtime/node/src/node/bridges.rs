@@ -52,20 +52,17 @@ struct BridgeSocket {
 
 impl<S: Stream> Node<S> {
     /// See [`BridgeHandle::site_id`].
-    #[doc(hidden)]
     pub fn site_id(&mut self) -> Option<u64> {
         BridgeHandle::of(&mut *self.broker)?.site_id()
     }
 
     /// Sets the `[[bridge]]` tables of the configuration file, and runs them with the replicated bridges.
-    #[doc(hidden)]
     pub fn set_bridges(&mut self, file: &[BridgeOptions], limits: &Limits) {
         (self.bridges.file, self.bridges.limits) = (file.to_vec(), Some(limits.clone()));
         self.reconfigure_bridges();
     }
 
     /// The `[[bridge]]` tables of the configuration file, including those that replicated settings override.
-    #[doc(hidden)]
     pub fn file_bridges(&self) -> &[BridgeOptions] {
         &self.bridges.file
     }
@@ -76,20 +73,17 @@ impl<S: Stream> Node<S> {
     }
 
     /// The names of the bridges that this node can run.
-    #[doc(hidden)]
     pub fn bridge_names(&self) -> Vec<String> {
         self.bridges.options.values().map(|table| table.name.clone()).collect()
     }
 
     /// Reports this node's state of the bridges in `names`, for another member that polls it.
-    #[doc(hidden)]
     pub fn report_bridges(&mut self, names: &[String]) -> Vec<MemberReport> {
         let port = BridgeHandle::of(&mut *self.broker);
         names.iter().map(|name| port.as_ref().map(|port| port.report(name)).unwrap_or_default()).collect()
     }
 
     /// Passes the members' reports on the bridge `name` to the core, which decides whether to take it over.
-    #[doc(hidden)]
     pub fn on_bridge_poll(&mut self, name: &str, reports: Vec<(NodeId, MemberReport)>) {
         if let Some(mut port) = BridgeHandle::of(&mut *self.broker) {
             port.on_poll(name, reports);
@@ -145,14 +139,13 @@ impl<S: Stream> Node<S> {
         self.schedule_turn();
     }
 
-    #[doc(hidden)]
+    /// The status of each bridge on this node.
     pub fn bridge_statuses(&self) -> Vec<BridgeStatus> {
         bridge::statuses(&*self.broker)
     }
 
     /// Waits until new bridges have subscribed to their outgoing topics. After a timeout it returns without
     /// an error, because the bridge reports its own problem.
-    #[doc(hidden)]
     pub async fn await_bridge_subscriptions(node: &SharedNode<S>) {
         let deadline = Instant::now() + SUBSCRIPTION_TIMEOUT;
         while Instant::now() < deadline

@@ -225,7 +225,6 @@ impl<S: Stream> Node<S> {
     /// Logs a failed accept. `listener` names the listener in the log line. Returns true if the
     /// error comes from the operating system rather than from one peer, in which case the listener
     /// should back off.
-    #[doc(hidden)]
     pub fn on_accept_error(&mut self, listener: &'static str, error: io::Error) -> bool {
         let now = self.clock.now();
         match error.downcast::<RejectedConnection>() {
@@ -254,7 +253,6 @@ impl<S: Stream> Node<S> {
     }
 
     /// Sets the latency budget. It takes effect only in a runtime with the hooks of [`pacing::install`].
-    #[doc(hidden)]
     pub fn set_latency_budget(&mut self, budget: Duration) {
         self.pacer = LoopPacer::new(budget);
     }
@@ -265,7 +263,6 @@ impl<S: Stream> Node<S> {
     }
 
     /// The cluster metadata (members and shard placement), as far as the core knows it.
-    #[doc(hidden)]
     pub fn metadata(&self) -> Option<&ClusterMetadata> {
         self.broker.metadata()
     }

@@ -33,7 +33,6 @@ impl<S: Stream> Node<S> {
     ///
     /// # Errors
     /// If that client could not connect with MQTT.
-    #[doc(hidden)]
     pub async fn authenticate_reader(
         shared: &SharedNode<S>,
         login: Option<(&str, &[u8])>,
@@ -64,7 +63,6 @@ impl<S: Stream> Node<S> {
     }
 
     /// Like [`Node::authenticate_reader`] without a login. A refusal gives `None`, and is no failed login.
-    #[doc(hidden)]
     pub fn anonymous_reader(&mut self, peer: SocketAddr, client_ids: &ClientIdPolicy) -> Option<Permissions> {
         let forced_id = forced_id(client_ids, None)?;
         self.admit_reader(&forced_id, None, peer).ok()?;

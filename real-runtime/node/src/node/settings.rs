@@ -69,7 +69,6 @@ pub(super) struct AccessState {
 
 impl<S: Stream> Node<S> {
     /// Sets the configuration options that the replicated settings override or depend on.
-    #[doc(hidden)]
     pub fn configure_access(&mut self, config: &Config, listeners: Listeners, transport: TransportHook) {
         self.authenticator.configure(config, listeners);
         self.access.protection = Some(config.protection.clone());
@@ -80,7 +79,6 @@ impl<S: Stream> Node<S> {
     }
 
     /// Replaces the rules and the passwords from the node's files in one step.
-    #[doc(hidden)]
     pub fn replace_files(&mut self, acl: Option<Arc<[AclRule]>>, passwords: Option<Arc<Passwords>>) {
         // Apply pending replicated changes first: a new password closes connections only if it is applied as
         // a replicated change, not as part of a file reload.
@@ -101,33 +99,28 @@ impl<S: Stream> Node<S> {
     }
 
     /// Replaces the `[protection]` options, of which the [run-time limits](limits) take effect.
-    #[doc(hidden)]
     pub fn replace_protection(&mut self, protection: ProtectionOptions) {
         self.access.protection = Some(protection);
         self.apply_limits_and_revocations(&self.settings());
     }
 
     /// The `[protection]` options of this node's configuration file.
-    #[doc(hidden)]
     pub fn file_protection(&self) -> ProtectionOptions {
         self.access.protection.clone().unwrap_or_default()
     }
 
     /// The users and rules of this node's files.
-    #[doc(hidden)]
     pub fn file_access(&self) -> &FileAccess {
         &self.authenticator.files
     }
 
     /// The users who can log in with a password.
-    #[doc(hidden)]
     pub fn password_users(&self) -> Arc<Passwords> {
         self.authenticator.users().cloned().unwrap_or_default()
     }
 
     /// The first `count` names after `after` among the users with a password or an entry in the password
     /// file that match `search`, and the total number of these users.
-    #[doc(hidden)]
     pub fn user_names(&self, search: &ListQuery, after: &str, count: usize) -> (Vec<String>, usize) {
         let (passwords, hidden) = (self.password_users(), &self.access.hidden_users);
         let later_hidden = hidden.range::<str, _>((Bound::Excluded(after), Bound::Unbounded));
@@ -149,14 +142,12 @@ impl<S: Stream> Node<S> {
         self.authenticator.has_rules()
     }
 
-    /// See [`FileAccess::digests`].
-    #[doc(hidden)]
+    /// See `FileAccess::digests`.
     pub fn file_digests(&self) -> &[Vec<u8>; 2] {
         self.access.file_digests.get_or_init(|| self.file_access().digests())
     }
 
     /// Records the files and security settings in which the members differ, for an alert.
-    #[doc(hidden)]
     pub fn set_member_differences(&mut self, differences: Vec<String>) {
         self.access.member_differences = differences;
     }
@@ -169,7 +160,6 @@ impl<S: Stream> Node<S> {
     ///
     /// # Errors
     /// If `plan` fails, or the change is not committed.
-    #[doc(hidden)]
     pub async fn update_settings<T, E: From<AdminError>>(
         shared: &SharedNode<S>,
         plan: impl Fn(&FileAccess, &Settings) -> Result<(Vec<SettingUpdate>, T), E>,
@@ -222,7 +212,6 @@ impl<S: Stream> Node<S> {
 
     /// Takes the client identifiers that block another user's clean start, each with its owner, once there are any.
     /// This node does not know these owners.
-    #[doc(hidden)]
     pub fn poll_ownerless_sessions(&mut self, context: &Context<'_>) -> Poll<BTreeMap<String, String>> {
         if self.access.ownerless_sessions.is_empty() {
             self.access.cleanup_waker = Some(context.waker().clone());
@@ -233,7 +222,6 @@ impl<S: Stream> Node<S> {
 
     /// Passes the current permissions of some disconnected sessions to their shards, so that a withdrawal locks
     /// their queues. Each call continues with further sessions.
-    #[doc(hidden)]
     pub fn review_absent_sessions(&mut self) {
         let Some(admin) = admin::of_mut(&mut *self.broker) else { return };
         let current =

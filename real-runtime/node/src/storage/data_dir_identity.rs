@@ -132,7 +132,6 @@ pub fn adopt_rejoined_id(config: &mut Config) {
 
 impl PendingIdentity {
     /// Whether the data directory is new to the cluster.
-    #[doc(hidden)]
     pub fn is_new(&self) -> bool {
         self.0.is_some()
     }

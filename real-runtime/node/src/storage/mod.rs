@@ -64,25 +64,21 @@ pub trait Storage {
 
     /// Takes the I/O requests for message segment files from `port`, and adds the completions of earlier
     /// requests. A new completion wakes the task that has called [`Storage::poll`].
-    #[doc(hidden)]
     fn exchange_segments(&mut self, port: &mut SegmentIoQueues) {
         let _ = port;
     }
 
     /// The files of the log that are known to be damaged or missing, each with its damage.
-    #[doc(hidden)]
     fn damaged_files(&self) -> BTreeMap<String, String> {
         BTreeMap::new()
     }
 
     /// Whether the storage has asked for a snapshot since the last call, to replace damaged files.
-    #[doc(hidden)]
     fn take_snapshot_request(&mut self) -> bool {
         false
     }
 
     /// Sets whether a completed write must wake the task that has called [`Storage::poll`]. On by default.
-    #[doc(hidden)]
     fn wake_on_sync(&mut self, wakes: bool) {
         let _ = wakes;
     }

@@ -75,7 +75,6 @@ impl ConnectionLimiter {
     }
 
     /// Replaces the per-address limits of this instance and its clones.
-    #[doc(hidden)]
     pub fn set_limits(&self, limits: AdmissionLimits) {
         self.limits.set(limits);
     }

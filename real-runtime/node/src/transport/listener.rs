@@ -31,10 +31,8 @@ where
     /// WebSocket, over plaintext or TLS.
     Web(Box<WebSocketListener<L>>),
     /// Another listener, which follows the address of its host name.
-    #[doc(hidden)]
     Named(Box<RebindingListener<Self>>),
     /// A listener of a simulated host.
-    #[doc(hidden)]
     Simulated(Box<SecureListener<Box<dyn SimListener>>>),
 }
 
@@ -103,7 +101,6 @@ where
 {
     /// Tells a WebSocket listener whether its clients need a password or a certificate. If so, it can
     /// allow more origins. This does not enforce authentication, and does not affect other listeners.
-    #[doc(hidden)]
     pub fn with_authentication_required(mut self, is_required: bool) -> Self {
         if let SecureListener::Web(sockets) = &mut self {
             sockets.requires_authentication = is_required;
@@ -112,7 +109,6 @@ where
     }
 
     /// Calls `on_move` with the old and the new address whenever this listener follows its host name.
-    #[doc(hidden)]
     pub fn report_moves(&mut self, on_move: Box<dyn Fn(SocketAddr, SocketAddr)>) {
         if let SecureListener::Named(named) = self {
             named.on_move = Some(on_move);

@@ -147,7 +147,6 @@ pub trait Listener {
         let _ = (stream, disconnect);
     }
     /// Converts `stream` to a socket that another thread can serve. By default, returns it as the error.
-    #[doc(hidden)]
     fn into_socket(stream: Self::Stream) -> Result<TcpStream, Self::Stream> {
         Err(stream)
     }

@@ -84,8 +84,7 @@ impl<N: Net> SecureNet<N> {
     }
 
     /// Sets the number of concurrent handshakes on listeners for clients, which may exceed
-    /// [`HANDSHAKES_MAX`].
-    #[doc(hidden)]
+    /// `HANDSHAKES_MAX`.
     pub fn with_client_handshakes(self, handshakes_max: usize) -> Self {
         SecureNet { client_handshakes_max: Some(handshakes_max.max(1)), ..self }
     }
@@ -102,7 +101,6 @@ impl<N: Net> SecureNet<N> {
     }
 
     /// Applies the certificates, proxies and connection limit of `listener` to the addresses bound next.
-    #[doc(hidden)]
     pub fn with_listener(mut self, listener: &ListenerConfig) -> Self {
         if let ListenerSource::Table(_) = listener.source {
             let admission = self.admission().for_table(listener.connections_max);
@@ -115,7 +113,6 @@ impl<N: Net> SecureNet<N> {
 
     /// Configures this network for monitoring listeners. Load balancers probe them without a PROXY header,
     /// and must not be locked out by the limits on MQTT clients or by stalled handshakes.
-    #[doc(hidden)]
     pub fn for_monitoring(self) -> Self {
         SecureNet {
             admissions: Default::default(),
@@ -127,13 +124,11 @@ impl<N: Net> SecureNet<N> {
     }
 
     /// Maximum number of concurrent handshakes, and of connections, of a monitoring listener.
-    #[doc(hidden)]
     pub fn slots_per_listener(&self) -> usize {
         self.handshakes_max
     }
 
     /// The admission control of the client listeners.
-    #[doc(hidden)]
     pub fn admission(&self) -> &ConnectionLimiter {
         &self.admissions.0
     }

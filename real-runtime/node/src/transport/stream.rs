@@ -29,7 +29,6 @@ pub enum SecureStream<S> {
     /// Plaintext from a proxy that terminates TLS, with the user in the client's certificate.
     Certified(Box<SecureStream<S>>, Box<str>),
     /// A connection of a simulated host.
-    #[doc(hidden)]
     Simulated(Box<SecureStream<Box<dyn SimSocket>>>),
 }
 

@@ -202,13 +202,11 @@ impl AclAction {
 
 impl AclRule {
     /// The user name, if the rule applies to exactly one user.
-    #[doc(hidden)]
     pub fn only_user(&self) -> Option<&str> {
         self.user.as_deref().filter(|user| *user != ANONYMOUS && !user.contains('*'))
     }
 
     /// Validates the filter, with dummy names substituted for `%c` and `%u`.
-    #[doc(hidden)]
     pub fn check(&self) -> Result<(), InvalidFilter> {
         let filter = self.filter.replace("%c", "c").replace("%u", "u");
         let filter = TopicFilter::parse(&ByteString::from(filter)).map_err(InvalidFilter::Syntax)?;
@@ -258,7 +256,6 @@ impl AclRule {
     ///
     /// # Errors
     /// As for [`permissions`].
-    #[doc(hidden)]
     #[inline]
     pub fn rules_for(
         &self,

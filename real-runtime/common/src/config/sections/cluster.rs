@@ -150,7 +150,6 @@ fn default_queue_bytes_max() -> u64 {
 
 impl ClusterOptions {
     /// The default of `cluster.replicas`.
-    #[doc(hidden)]
     pub const DEFAULT_REPLICAS: u8 = 3;
 
     /// Converts these options to the core's cluster settings.

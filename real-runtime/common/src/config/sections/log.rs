@@ -100,7 +100,6 @@ impl LogLevel {
     }
 
     /// The default log level, which applies to the log areas that have no level of their own.
-    #[doc(hidden)]
     pub fn rest(self) -> LevelFilter {
         match self {
             LogLevel::ByArea(levels) => levels.rest,
@@ -112,7 +111,6 @@ impl LogLevel {
     }
 
     /// The areas that have an override, with their levels.
-    #[doc(hidden)]
     pub fn areas(self) -> impl Iterator<Item = (&'static str, LevelFilter)> {
         let areas = match self {
             LogLevel::ByArea(levels) => levels.areas,

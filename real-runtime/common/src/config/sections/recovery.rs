@@ -55,7 +55,6 @@ pub fn configured_id(node: NodeId) -> NodeId {
 
 impl ClusterOptions {
     /// Turns these options into those of `successor`, which has rejoined at this node's address.
-    #[doc(hidden)]
     pub fn rejoin_as(&mut self, successor: NodeId) {
         for member in self.members.iter_mut().filter(|member| member.node == self.node) {
             member.node = successor.0;

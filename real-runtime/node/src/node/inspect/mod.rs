@@ -50,31 +50,26 @@ pub(super) struct InspectState {
 
 impl<S: Stream> Node<S> {
     /// Sets the data directory, for reporting disk usage.
-    #[doc(hidden)]
     pub fn set_data_dir(&mut self, data: PathBuf) {
         self.inspect_state.data = data;
     }
 
     /// Sets the URLs of this node's dashboard, to which the other members' dashboards link.
-    #[doc(hidden)]
     pub fn set_dashboards(&mut self, urls: Vec<String>) {
         self.inspect_state.dashboards = urls;
     }
 
     /// Adds the URL of a client listener to the node's report.
-    #[doc(hidden)]
     pub fn add_listener_url(&mut self, url: String) {
         self.inspect_state.listeners.push(url);
     }
 
     /// The facts about the host that the core does not know.
-    #[doc(hidden)]
     pub fn host_state(&mut self) -> &mut HostState {
         &mut self.inspect_state.host
     }
 
     /// Collects the current metrics.
-    #[doc(hidden)]
     pub fn metrics(&self) -> NodeMetrics {
         NodeMetrics {
             view: self.broker.view().map(MonitoringView::node).unwrap_or_default(),
@@ -85,7 +80,6 @@ impl<S: Stream> Node<S> {
     }
 
     /// Like [`Self::metrics`], without the shards and the disk, whose figures need a scan.
-    #[doc(hidden)]
     pub fn traffic_metrics(&self) -> NodeMetrics {
         NodeMetrics {
             view: self.browse().map(|browser| browser.traffic()).unwrap_or_default(),
@@ -99,19 +93,16 @@ impl<S: Stream> Node<S> {
     ///
     /// # Errors
     /// If the core provides none.
-    #[doc(hidden)]
     pub fn browse(&self) -> Result<NodeBrowser<'_>, RequestError> {
         NodeBrowser::of(&*self.broker, self.clock.now()).ok_or(RequestError::NoView)
     }
 
     /// The records of devices and topics, if the core keeps them.
-    #[doc(hidden)]
     pub fn activity(&mut self) -> Option<&mut ActivityTracker> {
         Diagnostics::of(&mut *self.broker)?.activity()
     }
 
     /// The Unix time in milliseconds on which the members agree, for bans and activity records.
-    #[doc(hidden)]
     pub fn cluster_time_ms(&mut self) -> u64 {
         let now = self.clock.now();
         self.activity().map_or_else(|| clock::wall().as_millis(), |activity| activity.clock.now_ms(now))
@@ -135,7 +126,6 @@ impl<S: Stream> Node<S> {
     }
 
     /// The health of the cluster as this node observes it.
-    #[doc(hidden)]
     pub fn health(&self) -> Health {
         let mut health = self.broker.view().and_then(MonitoringView::health).unwrap_or_default();
         health.problems.extend_from_slice(&self.inspect_state.host.problems);
@@ -147,7 +137,6 @@ impl<S: Stream> Node<S> {
     ///
     /// # Errors
     /// See [`Self::inspect`].
-    #[doc(hidden)]
     pub async fn inspect_after_barrier(
         shared: &SharedNode<S>,
         request: &ApiRequest,
@@ -164,7 +153,6 @@ impl<S: Stream> Node<S> {
     ///
     /// # Errors
     /// If the core does not provide a [`MonitoringView`] of its state, or too many traces are active.
-    #[doc(hidden)]
     pub fn inspect(&mut self, request: &ApiRequest) -> Result<Value, RequestError> {
         if let ApiRequest::Trace(filter, after) = request {
             return self.read_trace(filter, *after);

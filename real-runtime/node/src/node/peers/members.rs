@@ -100,19 +100,16 @@ impl<S: Stream> Node<S> {
 
     /// Whether the core has a member list from the cluster, rather than only the list in this
     /// node's configuration.
-    #[doc(hidden)]
     pub fn knows_members(&self) -> bool {
         self.broker.metadata().is_some_and(|metadata| metadata.version() > 0)
     }
 
     /// The nodes that have ever introduced themselves to this node's data directory.
-    #[doc(hidden)]
     pub fn introduced_members(&self) -> Vec<NodeId> {
         admin::of(&*self.broker).map(AdminApi::introduced_members).unwrap_or_default()
     }
 
     /// Dials the discovered members in `found`, unless the core already knows the membership.
-    #[doc(hidden)]
     pub fn dial_discovered(&mut self, mut found: BTreeMap<NodeId, Address>) {
         if !self.knows_members() {
             found.remove(&self.peers.links.own());
@@ -135,7 +132,6 @@ impl<S: Stream> Node<S> {
 
     /// The disconnected members, each with the seconds since its link was lost, or `None` if it was
     /// never connected.
-    #[doc(hidden)]
     pub fn lost_members(&self) -> BTreeMap<NodeId, Option<u64>> {
         let now = self.clock.now();
         let lost =

@@ -69,7 +69,6 @@ impl FileDisk {
     }
 
     /// Like [`FileDisk::open_lazily`], but does not take the lock. For read-only use.
-    #[doc(hidden)]
     pub fn open_unlocked(folder: &Path) -> Result<FileDisk, DataDirError> {
         Self::open_with(folder, |folder| Ok(DirLock::unlocked(folder)))
     }

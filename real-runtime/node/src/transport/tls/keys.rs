@@ -111,7 +111,6 @@ impl TlsKeys {
     }
 
     /// Starts with `files`.
-    #[doc(hidden)]
     pub fn new(files: LoadedTlsConfigs) -> Self {
         TlsKeys {
             files: Rc::new(RefCell::new(files)),
@@ -121,7 +120,6 @@ impl TlsKeys {
     }
 
     /// The files in use, for another thread.
-    #[doc(hidden)]
     pub fn files(&self) -> LoadedTlsConfigs {
         self.files.borrow().clone()
     }
@@ -132,13 +130,11 @@ impl TlsKeys {
     }
 
     /// The file of a CRL in use whose revocations `files` have lost.
-    #[doc(hidden)]
     pub fn crl_lost_in(&self, files: &LoadedTlsConfigs) -> Option<PathBuf> {
         self.files.borrow().revocations.lost_in(&files.revocations).map(Path::to_owned)
     }
 
     /// Replaces the keys that the replicated settings revoke, and ends their open connections.
-    #[doc(hidden)]
     pub fn set_revoked_keys(&self, fingerprints: BTreeSet<String>) {
         let has_new = !fingerprints.is_subset(&self.revoked_keys.borrow());
         self.revoked_keys.replace(fingerprints);
@@ -159,13 +155,11 @@ impl TlsKeys {
     }
 
     /// The fingerprint of the key of the node's own certificate.
-    #[doc(hidden)]
     pub fn own_fingerprint(&self) -> Option<String> {
         self.files.borrow().fingerprint.clone()
     }
 
     /// A digest of the CAs and CRLs for `peer_kind`. Empty if there is no CA.
-    #[doc(hidden)]
     pub fn trust_digest(&self, peer_kind: PeerKind) -> Vec<u8> {
         self.files.borrow().verifier(peer_kind).map(ClientVerifier::digest).unwrap_or_default()
     }
@@ -185,7 +179,6 @@ impl TlsKeys {
     }
 
     /// The times at which the loaded certificates and CRLs expire.
-    #[doc(hidden)]
     pub fn expiries(&self) -> CertificateExpiries {
         self.files.borrow().expiries.clone()
     }
@@ -194,7 +187,6 @@ impl TlsKeys {
     ///
     /// # Errors
     /// If the verification, which runs on another thread, has panicked.
-    #[doc(hidden)]
     pub async fn disconnect_rejected(&self) -> Result<(), JoinError> {
         let (files, open) = (self.files.borrow().clone(), self.peer_certificates.borrow().open());
         let verify_all = move || {
@@ -274,13 +266,11 @@ impl LoadedTlsConfigs {
     ///
     /// # Errors
     /// If a certificate, key or CRL file is unusable.
-    #[doc(hidden)]
     pub fn load_for(config: &Config, listeners: &Listeners) -> Result<Self, TlsConfigError> {
         Self::load_keeping(config, listeners, RevocationRecord::default())
     }
 
     /// Like [`LoadedTlsConfigs::load_for`], but the `earlier` revocations apply even if no CRL has them.
-    #[doc(hidden)]
     pub fn load_keeping(
         config: &Config,
         listeners: &Listeners,
@@ -332,19 +322,16 @@ impl LoadedTlsConfigs {
     }
 
     /// All revocations in effect.
-    #[doc(hidden)]
     pub fn revocation_record(&self) -> RevocationRecord {
         self.revocations.record()
     }
 
     /// The number of revocations in effect whose CRL is missing.
-    #[doc(hidden)]
     pub fn revocations_without_crl(&self) -> usize {
         self.revocations.count_without_list()
     }
 
     /// The number of revocations in effect that `new` lacks.
-    #[doc(hidden)]
     pub fn revocations_dropped_by(&self, new: &LoadedTlsConfigs) -> usize {
         self.revocations.count_dropped_by(&new.revocations)
     }
