@@ -43,11 +43,6 @@ impl AnonymousAuth {
         &self.acl
     }
 
-    /// Whether there are access rules.
-    pub(crate) fn has_rules(&self) -> bool {
-        !self.acl.is_empty()
-    }
-
     /// Replaces the access rules.
     pub(crate) fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
         self.acl = acl;
@@ -122,11 +117,6 @@ impl PasswordAuth {
 
     pub(crate) fn acl(&self) -> &Arc<[AclRule]> {
         &self.acl
-    }
-
-    /// Whether there are access rules.
-    pub(crate) fn has_rules(&self) -> bool {
-        !self.acl.is_empty()
     }
 
     /// Replaces the access rules.

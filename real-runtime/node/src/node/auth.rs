@@ -202,10 +202,7 @@ impl Authenticator {
     }
 
     pub(super) fn has_rules(&self) -> bool {
-        match &self.gate {
-            AuthBackend::Anonymous(gate) => gate.has_rules(),
-            AuthBackend::Passwords(gate) => gate.has_rules(),
-        }
+        !self.acl().is_empty()
     }
 
     /// Replaces the access rules.
