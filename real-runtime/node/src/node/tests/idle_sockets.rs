@@ -1,6 +1,6 @@
 //! Tests the parking of idle sockets with a mock `IdleSockets`.
 
-use super::{Fixture, LONG};
+use super::{Fixture, LONG, connect};
 use crate::node::{IdleSockets, ParkOutcome, ParkingTask};
 use crate::util::tasks::run_in_virtual_time;
 use broker_core::ids::ConnId;
@@ -11,7 +11,7 @@ use std::io;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::time::{sleep, timeout};
 
 #[derive(Clone, Default)]
@@ -71,8 +71,7 @@ fn idle_client_is_parked_and_unparked_on_read_or_write() {
         });
         let drawer = MockIdleSockets::default();
         tokio::task::spawn_local(ParkingTask::new(fixture.node.clone(), Box::new(drawer.clone())));
-        let ((mut first, far), (mut second, other_far)) = (duplex(100), duplex(100));
-        assert!(fixture.open(far) && fixture.open(other_far));
+        let (mut first, mut second) = (connect(&fixture, 100), connect(&fixture, 100));
         let mut received = [0; 1];
         for _ in 0..3 {
             drawer.has(&[1, 2]).await;
@@ -105,8 +104,7 @@ fn active_client_is_never_parked() {
         let fixture = Fixture::new(super::echo);
         let drawer = MockIdleSockets::default();
         tokio::task::spawn_local(ParkingTask::new(fixture.node.clone(), Box::new(drawer.clone())));
-        let (mut near, far) = duplex(100);
-        assert!(fixture.open(far));
+        let mut near = connect(&fixture, 100);
         for _ in 0..1_000 {
             near.write_all(b"x").await.expect("the buffer has space");
             timeout(LONG, near.read_exact(&mut [0])).await.expect("no timeout").expect("the bytes arrive");

@@ -97,19 +97,19 @@ impl Broker for ScriptedCore {
 
 /// A mock storage controlled by the test.
 #[derive(Clone, Default)]
-struct MockStorage(Rc<RefCell<DiskState>>);
+pub(super) struct MockStorage(pub(super) Rc<RefCell<DiskState>>);
 
 #[derive(Default)]
-struct DiskState {
+pub(super) struct DiskState {
     asked: Vec<WriteId>,
     reports: WriteCompletions,
     failed: bool,
-    full: bool,
+    pub(super) full: bool,
     waker: Option<Waker>,
 }
 
 impl MockStorage {
-    fn change(&self, change: impl FnOnce(&mut DiskState)) {
+    pub(super) fn change(&self, change: impl FnOnce(&mut DiskState)) {
         let mut state = self.0.borrow_mut();
         change(&mut state);
         if let Some(waker) = &state.waker {
@@ -192,6 +192,13 @@ impl<S: crate::transport::Stream> Fixture<S> {
     }
 }
 
+/// Opens a connection that buffers `capacity` bytes in each direction, and returns the client's end.
+fn connect(fixture: &Fixture<DuplexStream>, capacity: usize) -> DuplexStream {
+    let (near, far) = duplex(capacity);
+    assert!(fixture.open(far));
+    near
+}
+
 fn echo(_: Instant, input: &Input, out: &mut Vec<Output>) {
     if let Input::ClientBytes { conn, bytes } = input {
         out.push(Output::SendClient { conn: *conn, bytes: bytes.clone() });
@@ -213,8 +220,7 @@ fn credentials(user: Option<&'static str>) -> Credentials {
 fn echoed_bytes_are_intact_and_reported_as_sent() {
     run(async {
         let fixture = Fixture::new(echo);
-        let (near, far) = duplex(3_000);
-        assert!(fixture.open(far));
+        let near = connect(&fixture, 3_000);
         let data: Vec<u8> = (0..100_000_u32).map(|i| i.to_le_bytes()[0]).collect();
         let expected = data.clone();
         let (mut reading, mut writing) = tokio::io::split(near);
@@ -324,8 +330,7 @@ fn concurrent_input_is_batched_into_one_write_per_client() {
 fn full_outbox_pauses_reading() {
     run(async {
         let fixture = Fixture::new(echo);
-        let (mut near, far) = duplex(100);
-        assert!(fixture.open(far));
+        let mut near = connect(&fixture, 100);
         let flood = async { near.write_all(&[0; 1_000_000]).await };
         assert!(timeout(Duration::from_millis(200), flood).await.is_err(), "the flood is stopped");
         let received = fixture.observed.borrow().received;
@@ -344,8 +349,7 @@ fn full_outbox_pauses_reading() {
 fn storage_backpressure_pauses_client_reads() {
     run(async {
         let fixture = Fixture::new(echo);
-        let (mut near, far) = duplex(1_000);
-        assert!(fixture.open(far));
+        let mut near = connect(&fixture, 1_000);
         fixture.disk.change(|disk| disk.full = true);
         near.write_all(b"hello").await.expect("the buffer has space");
         assert!(timeout(Duration::from_millis(50), near.read_u8()).await.is_err());
@@ -363,8 +367,7 @@ fn core_can_pause_and_resume_reading() {
             Input::Persisted { .. } => out.push(Output::ReadClient { conn: ConnId(1), on: true }),
             _ => {}
         });
-        let (mut near, far) = duplex(10);
-        assert!(fixture.open(far));
+        let mut near = connect(&fixture, 10);
         near.write_all(b"first").await.expect("the buffer has space");
         fixture.until("the first is read", |observed| observed.received == 5).await;
         // Let the current event-loop turn finish, because reading is paused only at its end.
@@ -387,8 +390,7 @@ fn close_flushes_the_outbox_first() {
                 out.push(Output::CloseClient { conn: *conn });
             }
         });
-        let (mut near, far) = duplex(64);
-        assert!(fixture.open(far));
+        let mut near = connect(&fixture, 64);
         near.write_all(b"x").await.expect("the buffer has space");
         let mut all = Vec::new();
         timeout(LONG, near.read_to_end(&mut all)).await.expect("no timeout").expect("no error");
@@ -413,8 +415,7 @@ fn close_times_out_if_the_client_does_not_read() {
                 out.push(Output::CloseClient { conn: *conn });
             }
         });
-        let (_near, far) = duplex(64);
-        assert!(fixture.open(far));
+        let _near = connect(&fixture, 64);
         let begun = tokio::time::Instant::now();
         while fixture.node.borrow().connections() > 0 {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -428,8 +429,7 @@ fn close_times_out_if_the_client_does_not_read() {
 fn client_close_is_reported_to_the_core() {
     run(async {
         let fixture = Fixture::new(nothing);
-        let (near, far) = duplex(64);
-        assert!(fixture.open(far));
+        let near = connect(&fixture, 64);
         drop(near);
         fixture.until("closed", |observed| observed.closed.contains(&ConnId(1))).await;
     });
@@ -472,8 +472,7 @@ fn writes_are_submitted_and_reported_when_durable() {
                 out.push(Output::Persist { write: WriteId(7), records, urgent: true });
             }
         });
-        let (mut near, far) = duplex(64);
-        assert!(fixture.open(far));
+        let mut near = connect(&fixture, 64);
         near.write_all(b"x").await.expect("the buffer has space");
         fixture.until("read", |observed| observed.received == 1).await;
         tokio::task::yield_now().await;
@@ -488,8 +487,7 @@ fn writes_are_submitted_and_reported_when_durable() {
 fn disk_failure_stops_the_node_before_any_output() {
     run(async {
         let fixture = Fixture::new(echo);
-        let (mut near, far) = duplex(64);
-        assert!(fixture.open(far));
+        let mut near = connect(&fixture, 64);
         fixture.until("open", |observed| observed.opened.len() == 1).await;
         fixture.disk.0.borrow_mut().failed = true;
         near.write_all(b"x").await.expect("the buffer has space");
@@ -508,8 +506,7 @@ fn shutdown_completes_after_the_last_client_closes() {
                 out.push(Output::CloseClient { conn: ConnId(1) });
             }
         });
-        let (mut near, far) = duplex(64);
-        assert!(fixture.open(far));
+        let mut near = connect(&fixture, 64);
         fixture.node.borrow_mut().shut_down();
         assert!(!fixture.open(duplex(1).1), "no new client");
         let mut all = Vec::new();
@@ -521,14 +518,18 @@ fn shutdown_completes_after_the_last_client_closes() {
     });
 }
 
+/// An authenticator whose only user is `alice`, with the password of [`credentials`].
+fn alice_only(limits: AuthLimits) -> Authenticator {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let path = folder.path().join("passwords");
+    Passwords::set(&path, "alice", b"secret").expect("a new file");
+    let passwords = Arc::new(Passwords::read(&path).expect("the file is valid"));
+    Authenticator::passwords(PasswordAuth::new(Arc::from([]), passwords, false), limits)
+}
+
 #[test]
 fn password_checks_are_asynchronous_and_bounded() {
     run(async {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let path = folder.path().join("passwords");
-        Passwords::set(&path, "alice", b"secret").expect("a new file");
-        let passwords = Arc::new(Passwords::read(&path).expect("the file is valid"));
-        let gate = PasswordAuth::new(Arc::from([]), passwords, false);
         let ask_all = |_: Instant, input: &Input, out: &mut Vec<Output>| {
             if let Input::ClientOpened { conn, .. } = input {
                 let users = [None, Some("alice"), Some("bob"), Some("alice")];
@@ -537,13 +538,8 @@ fn password_checks_are_asynchronous_and_bounded() {
                 );
             }
         };
-        let fixture = Fixture::with(
-            None,
-            Authenticator::passwords(gate, AuthLimits { at_once_max: 2, waiting_max: 2 }),
-            ask_all,
-        );
-        let (_near, far) = duplex(1);
-        assert!(fixture.open(far));
+        let fixture = Fixture::with(None, alice_only(AuthLimits { at_once_max: 2, waiting_max: 2 }), ask_all);
+        let _near = connect(&fixture, 1);
         fixture.until("all are answered", |observed| observed.decisions.len() == 4).await;
         let mut decisions = fixture.observed.borrow().decisions.clone();
         // The request without a user name and the one over the queue limit are answered
@@ -557,14 +553,6 @@ fn password_checks_are_asynchronous_and_bounded() {
 #[test]
 fn password_check_is_skipped_for_closed_connection() {
     run(async {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let path = folder.path().join("passwords");
-        Passwords::set(&path, "alice", b"secret").expect("a new file");
-        let gate = PasswordAuth::new(
-            Arc::from([]),
-            Arc::new(Passwords::read(&path).expect("the input is valid")),
-            false,
-        );
         let ask_and_close = |_: Instant, input: &Input, out: &mut Vec<Output>| {
             if let Input::ClientOpened { conn, .. } = input {
                 let conn = *conn;
@@ -578,7 +566,7 @@ fn password_check_is_skipped_for_closed_connection() {
             }
         };
         let bounds = AuthLimits { at_once_max: 1, waiting_max: 3 };
-        let fixture = Fixture::with(None, Authenticator::passwords(gate, bounds), ask_and_close);
+        let fixture = Fixture::with(None, alice_only(bounds), ask_and_close);
         let near_ends: Vec<_> =
             (0..3).map(|_| duplex(1)).map(|(near, far)| (near, fixture.open(far))).collect();
         assert!(near_ends.iter().all(|(_, taken)| *taken));

@@ -4,9 +4,10 @@ use super::{
 };
 use crate::peer::hello::{Challenge, HEADER_BYTES, HandshakeHeader, Hello, Message};
 use broker_core::ids::NodeId;
-use std::future::{Future, poll_fn};
+use futures_util::future::join;
+use std::future::Future;
 use std::io;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{
@@ -50,7 +51,7 @@ fn handshake_as(
 ) -> (HandshakeResult, HandshakeResult) {
     let (mut near, mut far) = duplex(BUFFER_BYTES);
     run(async {
-        both(
+        join(
             dial(&mut near, one, NodeId(wanted), [1; 32], min_boot_epoch),
             accept(&mut far, two, [2; 32], |node| (1..=3).contains(&node.0).then_some(min_boot_epoch)),
         )
@@ -173,7 +174,7 @@ async fn dial_with(proof: impl FnOnce(&Challenge) -> [u8; 32]) -> (Message, Hand
         near.write_all(&Message::Proof(proof(&challenge)).encode()).await.expect("the buffer has space");
         next(&mut near).await
     };
-    both(dialler, accept(&mut far, &two, [9; 32], |_| Some(0))).await
+    join(dialler, accept(&mut far, &two, [9; 32], |_| Some(0))).await
 }
 
 fn hello(nonce: u8) -> Hello {
@@ -207,7 +208,7 @@ async fn recorded_handshake(nonces: (Nonce, Nonce)) -> Vec<u8> {
     let mut near = RecordingStream { inner: near, said: Vec::new() };
     let (one, two) = (member(1), member(2));
     let outcomes =
-        both(dial(&mut near, &one, NodeId(2), nonces.0, 0), accept(&mut far, &two, nonces.1, |_| Some(0)));
+        join(dial(&mut near, &one, NodeId(2), nonces.0, 0), accept(&mut far, &two, nonces.1, |_| Some(0)));
     let (dialler, acceptor) = outcomes.await;
     assert!(dialler.is_ok() && acceptor.is_ok(), "{dialler:?}, {acceptor:?}");
     near.said
@@ -251,27 +252,6 @@ impl AsyncWrite for RecordingStream {
     }
 }
 
-/// Polls both futures concurrently to completion.
-async fn both<A: Future, B: Future>(one: A, two: B) -> (A::Output, B::Output) {
-    let (mut one, mut two) = (pin!(one), pin!(two));
-    let (mut of_one, mut of_two) = (None, None);
-    poll_fn(|context| {
-        if of_one.is_none()
-            && let Poll::Ready(output) = one.as_mut().poll(context)
-        {
-            of_one = Some(output);
-        }
-        if of_two.is_none()
-            && let Poll::Ready(output) = two.as_mut().poll(context)
-        {
-            of_two = Some(output);
-        }
-        if of_one.is_some() && of_two.is_some() { Poll::Ready(()) } else { Poll::Pending }
-    })
-    .await;
-    (of_one.expect("the future completed"), of_two.expect("the future completed"))
-}
-
 /// Replays recorded handshake bytes to member 2.
 async fn replay(heard: &[u8], nonce: Nonce) -> HandshakeResult {
     let (mut near, mut far) = duplex(BUFFER_BYTES);
@@ -301,7 +281,7 @@ fn dialler_refuses_acceptor_without_the_secret() {
         far.write_all(&Message::Challenge(challenge).encode()).await.expect("the buffer has space");
         next(&mut far).await
     });
-    let (dialled, told) = run(both(dial(&mut near, &one, NodeId(2), [1; 32], 0), outcome));
+    let (dialled, told) = run(join(dial(&mut near, &one, NodeId(2), [1; 32], 0), outcome));
     assert!(matches!(dialled, Err(HandshakeError::Refused { why: Refusal::WrongSecret, .. })));
     assert_eq!(told, Message::Refused(Some(Refusal::WrongSecret)), "a refused dialler receives no proof");
 }
@@ -320,7 +300,7 @@ fn tampered_boot_epoch_invalidates_the_proof() {
             far.write_all(&Message::Challenge(challenge).encode()).await.expect("the buffer has space");
             next(&mut far).await
         };
-        both(dial(&mut near, &one, NodeId(2), [1; 32], 0), forger).await.0
+        join(dial(&mut near, &one, NodeId(2), [1; 32], 0), forger).await.0
     });
     assert!(matches!(outcome, Err(HandshakeError::Refused { why: Refusal::WrongSecret, .. })), "{outcome:?}");
 }

@@ -19,6 +19,7 @@ use std::task::Poll;
 use std::time::Duration;
 use tokio::io::{AsyncRead as _, AsyncReadExt as _, AsyncWrite as _, AsyncWriteExt as _, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::task::spawn_local;
 use tokio_rustls::{TlsConnector, client};
 
 /// Returns a client socket, the server's stream for it, and the pool to which that stream is
@@ -73,7 +74,7 @@ fn tls_connection_migrates_with_its_session_state() {
         let mut listener = net.bind_for_clients(any, handshake_timeout).await.expect("a port");
         let address = listener.local_addr().expect("bound");
         let connector = trust::with_ca_file(&folder.path().join("ca.crt")).expect("an authority");
-        let writer = tokio::task::spawn_local(async move {
+        let writer = spawn_local(async move {
             let socket = TcpStream::connect(address).await?;
             let mut stream = connector.connect(ServerName::from(address.ip()), socket).await?;
             let mut answer = [0; 5];
@@ -102,27 +103,30 @@ fn tls_connection_migrates_with_its_session_state() {
     });
 }
 
+/// Sends `data` and ends the stream, while reading the response to its end.
+async fn send_and_read_echo(client: TcpStream, data: Vec<u8>) -> std::io::Result<Vec<u8>> {
+    let (mut from, mut to) = client.into_split();
+    let writer = spawn_local(async move {
+        to.write_all(&data).await?;
+        to.shutdown().await
+    });
+    let mut echo = Vec::new();
+    from.read_to_end(&mut echo).await?;
+    writer.await.expect("no panic").map(|()| echo)
+}
+
 #[test]
 fn bytes_arrive_in_order_before_end_of_stream() {
     run(async {
         let (client, mut stream, _threads) = offloaded_connection().await;
         let data: Vec<u8> = (0..10 * PIPE_BYTES_MAX).map(|i| (i % 251) as u8).collect();
-        let (sent, (mut from, mut to)) = (data.clone(), client.into_split());
-        let writer = tokio::task::spawn_local(async move {
-            to.write_all(&sent).await?;
-            to.shutdown().await
-        });
-        let reader = tokio::task::spawn_local(async move {
-            let mut echo = Vec::new();
-            from.read_to_end(&mut echo).await.map(|_| echo)
-        });
+        let exchange = spawn_local(send_and_read_echo(client, data.clone()));
         let mut received = Vec::new();
         while stream.read_buf(&mut received).await.expect("the client is connected") > 0 {}
         assert!(received == data);
         stream.write_all(&received).await.expect("the client is connected");
         stream.shutdown().await.expect("the client reads everything");
-        writer.await.expect("no panic").expect("a connection");
-        assert!(reader.await.expect("no panic").expect("a connection") == data);
+        assert!(exchange.await.expect("no panic").expect("a connection") == data);
     });
 }
 
@@ -131,15 +135,7 @@ fn socket_migrates_back_and_forth_under_traffic() {
     run(async {
         let (client, mut stream, mut threads) = offloaded_connection().await;
         let data: Vec<u8> = (0..100 * PIPE_BYTES_MAX).map(|i| (i % 251) as u8).collect();
-        let (sent, (mut from, mut to)) = (data.clone(), client.into_split());
-        let writer = tokio::task::spawn_local(async move {
-            to.write_all(&sent).await?;
-            to.shutdown().await
-        });
-        let reader = tokio::task::spawn_local(async move {
-            let mut echo = Vec::new();
-            from.read_to_end(&mut echo).await.map(|_| echo)
-        });
+        let exchange = spawn_local(send_and_read_echo(client, data.clone()));
         let mut returns = 0;
         let mut piece = vec![0; 10_000];
         loop {
@@ -161,8 +157,7 @@ fn socket_migrates_back_and_forth_under_traffic() {
             }
         }
         stream.shutdown().await.expect("the client reads everything");
-        writer.await.expect("no panic").expect("a connection");
-        assert!(reader.await.expect("no panic").expect("a connection") == data);
+        assert!(exchange.await.expect("no panic").expect("a connection") == data);
         assert!(returns > 3, "{returns}");
     });
 }
@@ -204,7 +199,7 @@ fn slow_client_blocks_the_writer() {
         assert!(tokio::time::timeout(limit, fill_buffers).await.is_err());
         let SecureStream::Distant(proxy, _) = &stream else { panic!("the socket is offloaded") };
         assert!(proxy.waiting_bytes() <= PIPE_BYTES_MAX);
-        let reading = tokio::task::spawn_local(async move {
+        let reading = spawn_local(async move {
             let (mut client, mut all) = (client, Vec::new());
             client.read_to_end(&mut all).await.map(|_| all.len())
         });
@@ -259,7 +254,7 @@ impl TlsFixture {
     async fn connect(&mut self) -> (client::TlsStream<TcpStream>, std::io::Result<SecureStream<TcpStream>>) {
         let address = self.listener.local_addr().expect("bound");
         let socket = TcpStream::connect(address).await.expect("the listener accepts");
-        let client = tokio::task::spawn_local(self.connector.connect(ServerName::from(address.ip()), socket));
+        let client = spawn_local(self.connector.connect(ServerName::from(address.ip()), socket));
         let stream = self.listener.accept().await.map(|(stream, _)| stream);
         (client.await.expect("no panic").expect("a handshake"), stream)
     }

@@ -7,18 +7,18 @@ mod unpaired;
 
 use super::{MemberConfig, Node, SharedNode};
 use crate::auth::AnonymousAuth;
+use crate::node::tests::MockStorage;
 use crate::node::{Authenticator, EventLoopLimits, NodeParts, TurnTask};
 use crate::peer::frames::{FRAME_BYTES_MAX, read_frame};
 use crate::peer::handshake::{Identity, accept, dial};
 use crate::peer::links::KEEP_ALIVE_TIMEOUT;
-use crate::storage::{Storage, StorageError, WriteCompletions};
+use crate::storage::StorageError;
 use crate::transport::{Listener, Net, Stream, TokioNet};
 use crate::util::clock::Clock;
 use crate::util::tasks::{run, run_in_virtual_time};
 use broker_core::event::Event;
-use broker_core::ids::{NodeId, ShardId, WriteId};
+use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
-use broker_core::wal::{Snapshot, WalRecord};
 use broker_core::{Broker, Input, Output, TimerKind};
 use bytes::Bytes;
 use memory::{MemoryNet, MemoryStream};
@@ -30,7 +30,6 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Waker};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::task::{JoinHandle, spawn_local};
@@ -80,28 +79,6 @@ impl Broker for MockCore {
 
     fn deadline(&self) -> Option<(Instant, TimerKind)> {
         None
-    }
-}
-
-/// A mock storage that stores nothing and can signal backpressure.
-#[derive(Clone, Default)]
-struct MockStorage {
-    full: Rc<Cell<bool>>,
-    waker: Rc<RefCell<Option<Waker>>>,
-}
-
-impl Storage for MockStorage {
-    fn persist(&mut self, _: WriteId, _: Vec<WalRecord>, _: bool) {}
-
-    fn snapshot(&mut self, _: Snapshot) {}
-
-    fn poll(&mut self, context: &mut Context<'_>) -> Result<WriteCompletions, StorageError> {
-        *self.waker.borrow_mut() = Some(context.waker().clone());
-        Ok(WriteCompletions::default())
-    }
-
-    fn is_full(&self) -> bool {
-        self.full.get()
     }
 }
 
@@ -324,12 +301,11 @@ fn frame_larger_than_the_queue_is_sent_if_the_queue_is_empty() {
 fn storage_backpressure_pauses_peer_reads_without_timeout() {
     run(async {
         let (one, two) = pair(&MemoryNet::default()).await;
-        two.disk.full.set(true);
+        two.disk.0.borrow_mut().full = true;
         one.say(2, &[Bytes::from_static(b"x")]);
         sleep(KEEP_ALIVE_TIMEOUT + Duration::from_millis(500)).await;
         assert_eq!(two.notifications(), [CoreInput::Up(1)]);
-        two.disk.full.set(false);
-        two.disk.waker.borrow().as_ref().expect("the storage was polled").wake_by_ref();
+        two.disk.change(|disk| disk.full = false);
         two.until("the frame", |notifications| notifications.len() > 1).await;
         assert_eq!(two.notifications()[1], CoreInput::Frame(1, Bytes::from_static(b"x")));
     });
@@ -342,7 +318,7 @@ fn closed_link_is_detected_during_storage_backpressure() {
             let net = MemoryNet::default();
             let (one, two) = pair(&net).await;
             let behind = if behind == 1 { &one } else { &two };
-            behind.disk.full.set(true);
+            behind.disk.0.borrow_mut().full = true;
             let begun = tokio::time::Instant::now();
             for way in [1, 2].map(|to| net.way_to(to)) {
                 way.set(&way.cut, true);
