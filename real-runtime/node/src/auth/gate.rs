@@ -72,12 +72,6 @@ impl PasswordAuth {
         PasswordAuth { acl, passwords, cache, allows_anonymous }
     }
 
-    /// Replaces the passwords and clears the cache. Checks in progress finish with the old
-    /// passwords.
-    pub fn replace(&mut self, passwords: Arc<Passwords>) {
-        (self.passwords, self.cache) = (passwords.clone(), Arc::new(PasswordCache::new(passwords)));
-    }
-
     /// Replaces the passwords, and returns the users who were added, removed or given another password. The
     /// other users stay in the password cache. If `candidates` is given, only those users are compared.
     pub(crate) fn update(
@@ -266,7 +260,8 @@ mod tests {
         assert!(matches!(elsewhere.authenticate(&right), Decision::Allowed(_)));
         assert!(!gate.is_slow(&right) && gate.is_slow(&wrong));
         assert!(matches!(gate.authenticate(&right), Decision::Allowed(_)));
-        gate.replace(passwords);
+        let hash = Passwords::hash(b"two", true).expect("a hash");
+        gate.update(Arc::new(passwords.overlaid([("alice", Some(hash))])), None);
         assert!(gate.is_slow(&right));
     }
 

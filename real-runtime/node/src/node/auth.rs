@@ -150,7 +150,10 @@ impl Authenticator {
     /// Puts the rules into effect, and returns whether they have changed.
     pub(super) fn apply_acl(&mut self, acl: Arc<[AclRule]>) -> bool {
         let has_changed = acl != *self.acl();
-        self.replace_acl(acl);
+        match &mut self.gate {
+            AuthBackend::Anonymous(gate) => gate.replace_acl(acl),
+            AuthBackend::Passwords(gate) => gate.replace_acl(acl),
+        }
         has_changed
     }
 
@@ -203,14 +206,6 @@ impl Authenticator {
 
     pub(super) fn has_rules(&self) -> bool {
         !self.acl().is_empty()
-    }
-
-    /// Replaces the access rules.
-    fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
-        match &mut self.gate {
-            AuthBackend::Anonymous(gate) => gate.replace_acl(acl),
-            AuthBackend::Passwords(gate) => gate.replace_acl(acl),
-        }
     }
 
     /// The permissions of a client that was admitted as `user`, or `None` if it must be

@@ -102,12 +102,7 @@ impl TlsKeys {
     /// # Errors
     /// As [`LoadedTlsConfigs::load_for`].
     pub fn load(config: &Config) -> Result<Self, TlsConfigError> {
-        Self::load_for(config, &Listeners::without_tables(config))
-    }
-
-    /// Loads the certificates of the cluster and of `listeners`.
-    pub(crate) fn load_for(config: &Config, listeners: &Listeners) -> Result<Self, TlsConfigError> {
-        LoadedTlsConfigs::load_for(config, listeners).map(TlsKeys::new)
+        LoadedTlsConfigs::load_for(config, &Listeners::without_tables(config)).map(TlsKeys::new)
     }
 
     /// Starts with `files`.
