@@ -39,7 +39,7 @@ pub(super) fn execute(options: &CheckOptions) -> Result<(), Failure> {
 /// # Errors
 /// With the same error that a real start would report. Also if the node would start with a
 /// certificate that its peers reject.
-pub fn run(path: &Path) -> Result<(), Failure> {
+fn run(path: &Path) -> Result<(), Failure> {
     let mut config = ConfigSource::read(path)?.checked()?;
     adopt_rejoined_id(&mut config);
     let report = dry_run(&config)?;

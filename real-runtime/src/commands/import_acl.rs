@@ -18,7 +18,7 @@ use quorate_common::error::Failure;
 use quorate_common::{mosquitto_conf, text_file};
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// Maximum size of the ACL file in bytes.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -42,17 +42,12 @@ pub(crate) struct ImportAclOptions {
     file: PathBuf,
 }
 
-/// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &ImportAclOptions) -> Result<(), Failure> {
-    run(&options.file)
-}
-
 /// Converts the ACL file at `path` and prints the rules. Comments in the output point out
 /// differences from mosquitto.
 ///
 /// # Errors
 /// If the file cannot be read, or has a line that is invalid or cannot be converted.
-pub fn run(path: &Path) -> Result<(), Failure> {
+pub(super) fn execute(ImportAclOptions { file: path }: &ImportAclOptions) -> Result<(), Failure> {
     let text = text_file::read_ignoring_comments(path, FILE_BYTES_MAX).map_err(|error| {
         let limit = match error.kind() {
             std::io::ErrorKind::FileTooLarge => format!(", the limit is {} MiB", FILE_BYTES_MAX >> 20),

@@ -2,6 +2,7 @@
 
 use crate::commands::invitation::token::{InvitationToken, now_s};
 use crate::commands::node_selector::{self, ConnectionOptions};
+use crate::commands::operator_client::check_dynamic_membership;
 use crate::commands::output::print_line;
 use crate::commands::prepare::{DEFAULT_PORTS, Ports};
 use crate::commands::{members, saved_connection};
@@ -19,17 +20,6 @@ use std::path::{Path, PathBuf};
 /// Maximum validity of an invitation token: one week.
 const INVITATION_HOURS_MAX: i64 = 168;
 const FILE_BYTES_MAX: u64 = 1 << 20;
-
-/// Arguments of `quorate invite`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct InviteArgs {
-    /// The directory created by `quorate prepare`.
-    pub folder: PathBuf,
-    /// The host of the new node.
-    pub host: Host,
-    /// Validity of the token, in hours.
-    pub hours: u16,
-}
 
 const AFTER_HELP: &str = "\
     With DIR and no connection option, the token lists the founders, and no node is contacted.\n\n\
@@ -58,13 +48,13 @@ pub(super) fn execute(options: &InviteOptions) -> Result<(), Failure> {
     let hours = options.hours.unwrap_or(1);
     let first = options.folder.as_ref();
     if let (Some(folder), Some(host)) = (first, options.host.as_ref()) {
-        let args = InviteArgs { folder: folder.clone(), host: host.clone(), hours };
-        return invite(&args, node_selector::has_options(connection).then_some(connection));
+        let connection = node_selector::has_options(connection).then_some(connection);
+        return print_line(&token(folder, host, hours, connection)?);
     }
     // A single argument is the address. Clap's `allow_missing_positional` rejects `DIR --hours 2 ADDRESS`.
     let host =
         first.filter(|first| !first.join("certs").is_dir()).and_then(|first| first.to_str()?.parse().ok());
-    let host = host.ok_or_else(|| {
+    let host: Host = host.ok_or_else(|| {
         Failure::usage(
             "specify the IP address or name of the new host, as in `quorate invite lab 192.168.1.8`",
         )
@@ -79,17 +69,18 @@ pub(super) fn execute(options: &InviteOptions) -> Result<(), Failure> {
             ));
         }
     };
-    invite(&InviteArgs { folder, host, hours }, Some(connection))
+    print_line(&token(&folder, &host, hours, Some(connection))?)
 }
 
-/// Prints the token. With `connection` options, it lists the current members instead of the founders.
-fn invite(args: &InviteArgs, connection: Option<&ConnectionOptions>) -> Result<(), Failure> {
-    print_line(&token(args, connection)?)
-}
-
-/// Issues a certificate for the new host, adds the host to the connection file, and returns its token.
-pub(super) fn token(args: &InviteArgs, connection: Option<&ConnectionOptions>) -> Result<String, Failure> {
-    let (folder, host) = (&args.folder, args.host.to_string());
+/// Issues a certificate for the new host, adds the host to the connection file in `folder`, and returns a token
+/// that is valid for `hours`. With `connection` options, it lists the current members instead of the founders.
+pub(super) fn token(
+    folder: &Path,
+    new_host: &Host,
+    hours: u16,
+    connection: Option<&ConnectionOptions>,
+) -> Result<String, Failure> {
+    let host = new_host.to_string();
     let certs = folder.join("certs");
     check_ca_key(folder)?;
     let member_dir = first_member_dir(folder)?;
@@ -102,13 +93,7 @@ pub(super) fn token(args: &InviteArgs, connection: Option<&ConnectionOptions>) -
             folder.display()
         )));
     };
-    if cluster.federation().is_some() {
-        return Err(Failure::usage(format!(
-            "the {} architecture has a static membership; edit `cluster.members` in the configuration of \
-             each member, and restart the members",
-            cluster.architecture.name()
-        )));
-    }
+    check_dynamic_membership(cluster)?;
     let Some(secret) = cluster.secret_file.as_ref().filter(|_| cluster.ca.is_some()) else {
         return Err(Failure::usage(format!(
             "{} does not configure a cluster that can be joined over TLS; set `cluster.ca` and \
@@ -130,7 +115,7 @@ pub(super) fn token(args: &InviteArgs, connection: Option<&ConnectionOptions>) -
         text_file::read(&path, FILE_BYTES_MAX)
             .map_err(|error| Failure::run(format!("cannot read {}: {error}", path.display())))
     };
-    let expires_at_s = now_s() + 3_600 * u64::from(args.hours);
+    let expires_at_s = now_s() + 3_600 * u64::from(hours);
     let token = InvitationToken {
         expires_at_s,
         key: secret.invitation(expires_at_s).bytes().to_vec(),
@@ -144,7 +129,7 @@ pub(super) fn token(args: &InviteArgs, connection: Option<&ConnectionOptions>) -
         certificate: read(&format!("{name}.crt"))?,
         certificate_key: read(&format!("{name}.key"))?,
     };
-    saved_connection::add_node(folder, &args.host.at(token.ports.monitoring))?;
+    saved_connection::add_node(folder, &new_host.at(token.ports.monitoring))?;
     Ok(token.encode())
 }
 

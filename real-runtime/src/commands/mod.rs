@@ -1,8 +1,7 @@
 //! The `quorate` command line.
 //!
-//! Each subcommand has a module with its clap definition (`Options`), its entry point (`execute`)
-//! and, where it can be called as a library, its argument struct and `run`. This module only
-//! assembles the definitions and dispatches. The doc comments of options are their help texts.
+//! Each subcommand has a module with its clap definition (`Options`) and its entry point (`execute`). This
+//! module only assembles the definitions and dispatches. The doc comments of options are their help texts.
 
 #[cfg(not(madsim))]
 mod add_sensor;
@@ -10,25 +9,25 @@ mod add_sensor;
 mod archive;
 mod backup;
 mod bench;
-pub mod certs;
-pub mod check;
+mod certs;
+mod check;
 mod completions;
 mod config;
 #[cfg(not(madsim))]
 mod deploy;
-pub mod dev;
+mod dev;
 #[cfg(not(madsim))]
 mod export;
 mod health;
 pub mod import_acl;
 pub mod import_mosquitto;
 mod install;
-pub mod invite;
-pub mod join;
+mod invite;
+mod join;
 mod man;
-pub mod members;
-pub mod passwd;
-pub mod prepare;
+mod members;
+mod passwd;
+mod prepare;
 #[cfg(not(madsim))]
 mod recorder;
 mod serve;

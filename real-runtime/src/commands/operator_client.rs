@@ -1,7 +1,7 @@
 //! Creates the client of the cluster port from a member's configuration.
 
 use quorate_admin::admin_client::OperatorClient;
-use quorate_common::config::{Config, ConfigSource};
+use quorate_common::config::{ClusterOptions, Config, ConfigSource};
 use quorate_common::error::Failure;
 use quorate_node::transport::tls::TlsKeys;
 use quorate_node::transport::{SecureNet, TokioNet};
@@ -36,6 +36,13 @@ pub(crate) fn client_from_config(
             path.display()
         )));
     };
+    check_dynamic_membership(cluster)?;
+    let keys = TlsKeys::load(config)?;
+    Ok(OperatorClient::new(SecureNet::new(TokioNet, keys), cluster, cluster.secret()?))
+}
+
+/// Refuses a federated architecture, whose members cannot change at run time.
+pub(super) fn check_dynamic_membership(cluster: &ClusterOptions) -> Result<(), Failure> {
     if cluster.federation().is_some() {
         return Err(Failure::usage(format!(
             "the {} architecture has a static membership; edit `cluster.members` in the configuration of \
@@ -43,8 +50,7 @@ pub(crate) fn client_from_config(
             cluster.architecture.name()
         )));
     }
-    let keys = TlsKeys::load(config)?;
-    Ok(OperatorClient::new(SecureNet::new(TokioNet, keys), cluster, cluster.secret()?))
+    Ok(())
 }
 
 /// Adds the cause to the `failure` of a client from [`client_from_file`], if its certificate or CA has

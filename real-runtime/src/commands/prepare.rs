@@ -75,19 +75,6 @@ action = \"subscribe\"
 filter = \"public/#\"
 ";
 
-/// Arguments of `quorate prepare`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct PrepareArgs {
-    /// The output directory.
-    pub folder: PathBuf,
-    /// The host of each node.
-    pub addresses: Vec<Host>,
-    /// The password file to copy to each node.
-    pub passwords: PathBuf,
-    /// A file with `[[acl]]` rules.
-    pub rules: Option<PathBuf>,
-}
-
 const AFTER_HELP: &str = "Example:\n  quorate prepare lab 192.168.1.5 192.168.1.6 192.168.1.7";
 
 /// Create a directory for each node of an encrypted cluster, to copy to its host
@@ -116,19 +103,6 @@ pub(crate) struct PrepareOptions {
     replicas: ReplicasArg,
 }
 
-/// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &PrepareOptions) -> Result<(), Failure> {
-    check_directory(&options.folder)?;
-    let args = PrepareArgs {
-        folder: options.folder.clone(),
-        addresses: options.addresses.clone(),
-        passwords: options.passwords.clone().unwrap_or_else(|| "passwords".into()),
-        rules: options.rules.clone(),
-    };
-    let has_passwords = options.passwords.is_some() || args.passwords.symlink_metadata().is_ok();
-    run(&args, options.architecture.or_default(), options.replicas.count, has_passwords)
-}
-
 /// Refuses a new directory that is named like a host, because the user has omitted the directory.
 pub(super) fn check_directory(folder: &Path) -> Result<(), Failure> {
     let name = folder.to_string_lossy();
@@ -154,20 +128,16 @@ pub(super) fn create_default(folder: &Path, addresses: &[Host]) -> Result<(), Fa
     write_nodes(folder, addresses, texts.collect(), &[("passwords".to_owned(), String::new())], |_| Ok(()))
 }
 
-/// Generates the node directories. The replica count defaults to 5 for five or more nodes, and to 3
-/// otherwise. Unless `has_passwords` is set, the nodes get an empty password file.
+/// Generates the node directories.
 ///
 /// # Errors
 /// If a file cannot be read or written, or the directory already contains a cluster. The input is
 /// validated before anything is written.
-fn run(
-    args: &PrepareArgs,
-    architecture: ArchitectureOption,
-    replicas: Option<u8>,
-    has_passwords: bool,
-) -> Result<(), Failure> {
-    let folder = &args.folder;
-    let replicas = check_architecture(architecture, &args.addresses, replicas)?;
+pub(super) fn execute(options: &PrepareOptions) -> Result<(), Failure> {
+    let (folder, addresses, architecture) =
+        (&options.folder, &options.addresses, options.architecture.or_default());
+    check_directory(folder)?;
+    let replicas = check_architecture(architecture, addresses, options.replicas.count)?;
     if folder.join("node-1/quorate.toml").exists() {
         let join = replicas.map_or("", |_| ", or add a node to that cluster with `quorate members join`");
         return Err(Failure::run(format!(
@@ -175,8 +145,10 @@ fn run(
             folder.display()
         )));
     }
-    let passwords = if has_passwords { read_passwords(&args.passwords)? } else { String::new() };
-    let rules = match &args.rules {
+    let password_file = options.passwords.as_deref().unwrap_or(Path::new("passwords"));
+    let has_passwords = options.passwords.is_some() || password_file.symlink_metadata().is_ok();
+    let passwords = if has_passwords { read_passwords(password_file)? } else { String::new() };
+    let rules = match &options.rules {
         Some(path) => {
             let source = ConfigSource::read(path)?;
             source.parse()?.check_acl().map_err(|error| source.failure(&error))?;
@@ -185,14 +157,14 @@ fn run(
         None => RULES.to_owned(),
     };
     let count = replicas.unwrap_or(ClusterOptions::DEFAULT_REPLICAS);
-    let configurations: Vec<String> = (1..=args.addresses.len())
-        .map(|number| configuration(&args.addresses, number, architecture, count, &rules))
+    let configurations: Vec<String> = (1..=addresses.len())
+        .map(|number| configuration(addresses, number, architecture, count, &rules))
         .collect();
     for (text, number) in configurations.iter().zip(1..) {
         ConfigSource::from_text(&folder.join(format!("node-{number}/quorate.toml")), text.clone())
             .checked()?;
     }
-    write_nodes(folder, &args.addresses, configurations, &[("passwords".to_owned(), passwords)], print_line)?;
+    write_nodes(folder, addresses, configurations, &[("passwords".to_owned(), passwords)], print_line)?;
     print_line(
         "copy each node's directory to its host, and run `quorate serve --config quorate.toml` in it\n\
          to start a node at boot instead, run `sudo quorate install DIR` on its host",
@@ -418,8 +390,10 @@ pub(super) fn configuration(
 
 #[cfg(test)]
 mod tests {
-    use super::{ArchitectureOption, PrepareArgs, configuration, run};
+    use super::{ArchitectureOption, Failure, configuration, execute};
     use crate::commands::import_acl::convert;
+    use crate::commands::{Cli, Command};
+    use clap::Parser as _;
     use quorate_common::config::ConfigSource;
     use std::fs;
     use std::path::Path;
@@ -439,58 +413,47 @@ mod tests {
         }
     }
 
+    /// Prepares `dir/lab` with the password file `dir/passwords`.
+    fn prepare(dir: &Path, arguments: &str) -> Result<(), Failure> {
+        let line = format!("quorate prepare {0}/lab --passwords {0}/passwords {arguments}", dir.display());
+        let cli = Cli::try_parse_from(line.split_whitespace()).expect("a valid command line");
+        let Some(Command::Prepare(options)) = cli.command else { panic!("{line}") };
+        execute(&options)
+    }
+
     #[test]
     fn five_nodes_get_five_replicas_unless_another_count_is_given() {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let passwords = folder.path().join("passwords");
-        fs::write(&passwords, "").expect("writable");
-        let prepared = |nodes: u8, replicas: Option<u8>| {
-            let args = PrepareArgs {
-                folder: folder.path().join(format!("{nodes}-{replicas:?}")),
-                addresses: (1..=nodes)
-                    .map(|node| format!("127.0.0.{node}").parse().expect("a valid host"))
-                    .collect(),
-                passwords: passwords.clone(),
-                rules: None,
-            };
-            run(&args, ArchitectureOption::Ownership, replicas, true).map_err(|_| args.folder.exists())?;
-            let source =
-                ConfigSource::read(&args.folder.join("node-3/quorate.toml")).expect("the file was written");
+        let prepared = |nodes: u8, flags: &str| {
+            let folder = tempfile::tempdir().expect("a temporary directory");
+            let lab = folder.path().join("lab");
+            fs::write(folder.path().join("passwords"), "").expect("writable");
+            let hosts = Vec::from_iter((1..=nodes).map(|node| format!("127.0.0.{node}"))).join(" ");
+            prepare(folder.path(), &format!("{hosts} {flags}")).map_err(|_| lab.exists())?;
+            let source = ConfigSource::read(&lab.join("node-3/quorate.toml")).expect("the file was written");
             Ok(source.parse().expect("valid").cluster.expect("a cluster member").replicas)
         };
-        assert_eq!([prepared(4, None), prepared(5, None), prepared(5, Some(3))], [Ok(3), Ok(5), Ok(3)]);
-        assert_eq!(prepared(4, Some(5)), Err(false), "refused before anything is written");
+        assert_eq!([prepared(4, ""), prepared(5, ""), prepared(5, "--replicas 3")], [Ok(3), Ok(5), Ok(3)]);
+        assert_eq!(prepared(4, "--replicas 5"), Err(false), "refused before anything is written");
     }
 
     #[test]
     fn invalid_input_is_reported_before_anything_is_written() {
+        const HOSTS: &str = "127.0.0.1 127.0.0.2 127.0.0.3";
         let folder = tempfile::tempdir().expect("a temporary directory");
-        let mut args = PrepareArgs {
-            folder: folder.path().join("lab"),
-            addresses: ["127.0.0.1", "127.0.0.2", "127.0.0.1"]
-                .map(|text| text.parse().expect("a valid host"))
-                .to_vec(),
-            passwords: folder.path().join("passwords"),
-            rules: None,
-        };
-        let error_of = |args: &PrepareArgs| {
-            run(args, ArchitectureOption::default(), None, true)
-                .expect_err("the arguments are invalid")
-                .to_string()
-        };
-        assert!(error_of(&args).contains("the same address"));
-        args.addresses.truncate(2);
-        assert!(error_of(&args).contains("at least 3 hosts"));
-        args.addresses.push("127.0.0.3".parse().expect("a valid host"));
-        assert!(error_of(&args).contains("quorate passwd"));
-        fs::write(&args.passwords, "").expect("writable");
-        args.rules = Some(folder.path().join("rules"));
-        fs::write(folder.path().join("rules"), "[[acl]]\naccess = \"maybe\"\n").expect("writable");
-        assert!(error_of(&args).contains("maybe"), "{}", error_of(&args));
-        assert!(!args.folder.exists());
+        let error_of =
+            |arguments: &str| prepare(folder.path(), arguments).expect_err("invalid input").to_string();
+        assert!(error_of("127.0.0.1 127.0.0.2 127.0.0.1").contains("the same address"));
+        assert!(error_of("127.0.0.1 127.0.0.2").contains("at least 3 hosts"));
+        assert!(error_of(HOSTS).contains("quorate passwd"));
+        fs::write(folder.path().join("passwords"), "").expect("writable");
+        let rules = folder.path().join("rules");
+        let arguments = format!("{HOSTS} --acl {}", rules.display());
+        fs::write(&rules, "[[acl]]\naccess = \"maybe\"\n").expect("writable");
+        assert!(error_of(&arguments).contains("maybe"), "{}", error_of(&arguments));
+        assert!(!folder.path().join("lab").exists());
         let imported = convert("user alice\ntopic lab/#\n").expect("a valid ACL file");
-        fs::write(folder.path().join("rules"), imported).expect("writable");
-        run(&args, ArchitectureOption::default(), None, true).expect("the arguments are valid");
-        assert!(error_of(&args).contains("already contains a cluster"));
+        fs::write(&rules, imported).expect("writable");
+        prepare(folder.path(), &arguments).expect("the arguments are valid");
+        assert!(error_of(&arguments).contains("already contains a cluster"));
     }
 }

@@ -5,7 +5,7 @@ use super::host::RemoteHost;
 use super::lab::{HostReplacement, HostSpec};
 use super::program::ClusterBinaries;
 use super::{BinaryOptions, ClusterOptions, checks, outdated, warn};
-use crate::commands::invite::{self, InviteArgs};
+use crate::commands::invite;
 use crate::commands::output::print_line;
 use crate::commands::prepare::DEFAULT_PORTS;
 use crate::commands::saved_connection;
@@ -229,10 +229,7 @@ fn join(cluster: &mut DeployedCluster, host: &mut RemoteHost, options: &[&str]) 
     host.report("joining the cluster")?;
     cluster.lab.hosts.ssh.insert(host.address.to_string(), host.name().to_owned());
     cluster.lab.save()?;
-    let token = invite::token(
-        &InviteArgs { folder: cluster.lab.folder.clone(), host: host.address.clone(), hours: 1 },
-        None,
-    )?;
+    let token = invite::token(&cluster.lab.folder, &host.address, 1, None)?;
     host.send_units()?;
     // The token lists the founders, which may all have been replaced.
     let via = cluster.hosts[0].address.to_string();

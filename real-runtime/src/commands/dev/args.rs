@@ -11,9 +11,9 @@ const DEV_NODES_MAX: i64 = 16;
 /// listeners.
 const DEV_PORT_MAX: i64 = 65_000;
 
-/// Arguments of `quorate dev`.
+/// The cluster that [`DevOptions`] describe, with the defaults applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DevArgs {
+pub(crate) struct DevArgs {
     /// Number of nodes.
     pub nodes: u16,
     /// MQTT port of the first node. The other nodes use consecutive ports.

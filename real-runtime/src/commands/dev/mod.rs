@@ -9,8 +9,7 @@ mod log_filter;
 mod previous_run;
 mod supervise;
 
-pub use args::DevArgs;
-pub(super) use args::DevOptions;
+pub(super) use args::{DevArgs, DevOptions};
 pub(super) use dashboards::{dashboards, data_dirs};
 
 use crate::commands::output::start_queues;
