@@ -7,7 +7,6 @@ use bytes::BytesMut;
 use bytestring::ByteString;
 use quorate_node::mqtt_client::{self, MqttClient, Publisher, acknowledgement};
 use quorate_node::transport::SecureStream;
-use std::fmt;
 use std::io;
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -29,13 +28,15 @@ pub struct BenchClient {
 }
 
 /// A request that the broker refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BrokerRefusal {
     /// CONNECT was refused with this reason code.
+    #[error("CONNECT was refused: {0}")]
     Connect(ReasonCode),
-    /// SUBSCRIBE was refused.
+    #[error("SUBSCRIBE was refused")]
     Subscribe,
     /// The broker granted a lower QoS than requested. Holds the requested QoS.
+    #[error("the subscription was granted a QoS below {}", *.0 as u8)]
     Qos(QoS),
 }
 
@@ -246,15 +247,3 @@ pub fn encoded(packet: &Packet) -> Vec<u8> {
 fn unexpected(expected: &str, found: &Packet) -> io::Error {
     io::Error::other(format!("expected {expected}, but received {:?}", found.packet_type()))
 }
-
-impl fmt::Display for BrokerRefusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            BrokerRefusal::Connect(reason) => write!(f, "CONNECT was refused: {reason}"),
-            BrokerRefusal::Subscribe => f.write_str("SUBSCRIBE was refused"),
-            BrokerRefusal::Qos(qos) => write!(f, "the subscription was granted a QoS below {}", *qos as u8),
-        }
-    }
-}
-
-impl std::error::Error for BrokerRefusal {}

@@ -144,42 +144,27 @@ pub struct LoadPlan {
 }
 
 /// The reason why the load options are invalid for a workload.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
+    #[error(
+        "workload `{}` has no subscribers; omit --subscribers, and set the number of concurrent clients with \
+         --publishers",
+        .0.name()
+    )]
     UnusedSubscribers(Workload),
+    #[error("workload `{}` has one subscriber per publisher; omit --publishers or --subscribers", .0.name())]
     UnequalPairs(Workload),
+    #[error(
+        "workload `persistent` needs --qos 1 or 2, because brokers do not queue QoS 0 messages for offline \
+         clients"
+    )]
     PersistentWithQos0,
+    #[error(
+        "cannot track message loss for {publishers} publishers and {subscribers} subscribers; reduce their \
+         product to {PAIRS_MAX} at most"
+    )]
     TooManyPairs { publishers: u32, subscribers: u32 },
 }
-
-impl fmt::Display for PlanError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            PlanError::UnusedSubscribers(workload) => write!(
-                f,
-                "workload `{}` has no subscribers; omit --subscribers, and set the number of concurrent \
-                 clients with --publishers",
-                workload.name()
-            ),
-            PlanError::UnequalPairs(workload) => write!(
-                f,
-                "workload `{}` has one subscriber per publisher; omit --publishers or --subscribers",
-                workload.name()
-            ),
-            PlanError::PersistentWithQos0 => f.write_str(
-                "workload `persistent` needs --qos 1 or 2, because brokers do not queue QoS 0 messages for \
-                 offline clients",
-            ),
-            PlanError::TooManyPairs { publishers, subscribers } => write!(
-                f,
-                "cannot track message loss for {publishers} publishers and {subscribers} subscribers; reduce \
-                 their product to {PAIRS_MAX} at most"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for PlanError {}
 
 impl LoadPlan {
     /// Builds the plan for `workload` from the command-line options.

@@ -15,8 +15,8 @@ use broker_core::codec::packet::{Connect, Publish};
 use broker_core::codec::{Packet, QoS, ReasonCode, Version};
 use quorate_node::mqtt_client::{Publisher, Subscriber};
 use std::collections::VecDeque;
+use std::io;
 use std::time::Duration;
-use std::{fmt, io};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 /// An MQTT client that reconnects until it is dropped. A sensor [publishes](Self::publish), and a logger
@@ -83,13 +83,16 @@ pub enum ClientEvent {
 }
 
 /// The reason why a connection, or an attempt to connect, has ended.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum ConnectionError {
     /// The transport has failed, or a timeout has expired.
+    #[error(transparent)]
     Io(io::Error),
     /// The node has sent CONNACK or DISCONNECT with this reason.
+    #[error("the node refuses the client: {0}")]
     Refused(ReasonCode),
     /// The node has refused a request, or sent a packet that the client cannot expect.
+    #[error("unexpected {0:?}")]
     UnexpectedPacket(Box<Packet>),
 }
 
@@ -350,16 +353,6 @@ impl From<io::Error> for ConnectionError {
         match error.get_ref().and_then(|cause| cause.downcast_ref()) {
             Some(BrokerRefusal::Connect(reason)) => ConnectionError::Refused(*reason),
             _ => ConnectionError::Io(error),
-        }
-    }
-}
-
-impl fmt::Display for ConnectionError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ConnectionError::Io(error) => error.fmt(f),
-            ConnectionError::Refused(reason) => write!(f, "the node refuses the client: {reason}"),
-            ConnectionError::UnexpectedPacket(packet) => write!(f, "unexpected {packet:?}"),
         }
     }
 }

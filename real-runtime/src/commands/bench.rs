@@ -14,7 +14,6 @@ use quorate_loadgen::{
 };
 use quorate_node::transport::tls::trust;
 use std::ffi::OsString;
-use std::fmt;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -135,7 +134,7 @@ pub(crate) struct BenchOptions {
 fn number(range: RangeInclusive<u64>) -> impl Fn(&str) -> Result<u32, ValueError> + Clone {
     move |text| {
         let number = text.parse::<u32>().ok().filter(|number| range.contains(&u64::from(*number)));
-        number.ok_or_else(|| ValueError::Number(range.clone()))
+        number.ok_or(ValueError::Number { min: *range.start(), max: *range.end() })
     }
 }
 
@@ -234,34 +233,21 @@ fn brokers(options: &BenchOptions) -> Result<Vec<BrokerSpec>, Failure> {
 }
 
 /// An invalid option value.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 enum ValueError {
+    #[error("expected NAME=ADDRESS, such as mosquitto=localhost:1884")]
     MissingName,
+    #[error("{0}")]
     Address(<Address as FromStr>::Err),
-    Number(RangeInclusive<u64>),
+    #[error("expected a whole number from {min} to {max}")]
+    Number { min: u64, max: u64 },
+    #[error("expected a process ID, such as 1234 or mosquitto=1234")]
     Pid,
+    #[error("expected a topic without wildcards or a leading $, such as bench")]
     Prefix,
+    #[error("expected a factor above 0 and up to {SCALE_MAX}, such as 0.1")]
     Scale,
 }
-
-impl fmt::Display for ValueError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ValueError::MissingName => f.write_str("expected NAME=ADDRESS, such as mosquitto=localhost:1884"),
-            ValueError::Address(error) => write!(f, "{error}"),
-            ValueError::Number(range) => {
-                write!(f, "expected a whole number from {} to {}", range.start(), range.end())
-            }
-            ValueError::Pid => f.write_str("expected a process ID, such as 1234 or mosquitto=1234"),
-            ValueError::Scale => write!(f, "expected a factor above 0 and up to {SCALE_MAX}, such as 0.1"),
-            ValueError::Prefix => {
-                f.write_str("expected a topic without wildcards or a leading $, such as bench")
-            }
-        }
-    }
-}
-
-impl std::error::Error for ValueError {}
 
 /// Parses `NAME=ADDRESS[,ADDRESS...]`.
 fn parse_beside(text: &str) -> Result<BrokerSpec, ValueError> {

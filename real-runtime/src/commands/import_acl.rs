@@ -17,7 +17,7 @@ use quorate_common::config::{ANONYMOUS, AclAccess, AclAction, AclRule, InvalidFi
 use quorate_common::error::Failure;
 use quorate_common::{mosquitto_conf, text_file};
 use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
+use std::fmt::Write as _;
 use std::path::PathBuf;
 
 /// Maximum size of the ACL file in bytes.
@@ -72,66 +72,41 @@ pub fn convert(text: &str) -> Result<String, ImportError> {
 }
 
 /// The error returned when a line of an ACL file is invalid or cannot be converted.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{line}: {kind}")]
 pub struct ImportError {
     /// The line number, from 1.
     line: usize,
     kind: LineError,
 }
 
-impl fmt::Display for ImportError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.line, self.kind)
-    }
-}
-
-impl std::error::Error for ImportError {}
-
 /// The defect of a line, with the offending text.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 enum LineError {
+    #[error("the file mixes CR with other line endings; save it with LF or CRLF")]
     CarriageReturn,
+    #[error("{0:?} has a tab, which mosquitto does not treat as a separator; use a space")]
     Tab(String),
+    #[error("{0:?} is not `user`, `topic` or `pattern` with a value; correct the line")]
     UnknownKeyword(String),
+    #[error(
+        "no [[acl]] rule can match exactly the user {0:?}, because `*` is a wildcard there and NUL is not \
+         allowed; rename the user"
+    )]
     WildcardInUser(String),
+    #[error(
+        "{0:?} has `%c` or `%u`, which is literal text in a `topic` line but always substituted in [[acl]] \
+         rules; spell out the name, or use a `pattern` line, which applies to all clients"
+    )]
     PlaceholderInTopic(String),
+    #[error(
+        "{0:?} is not an access type; write `read`, `write`, `readwrite` or `deny` (required if the topic \
+         contains a space)"
+    )]
     UnknownAccess(String),
+    #[error("{0:?} has an invalid topic filter: {1}")]
     InvalidFilter(String, InvalidFilter),
 }
-
-impl fmt::Display for LineError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::CarriageReturn => {
-                f.write_str("the file mixes CR with other line endings; save it with LF or CRLF")
-            }
-            Self::Tab(line) => {
-                write!(f, "{line:?} has a tab, which mosquitto does not treat as a separator; use a space")
-            }
-            Self::UnknownKeyword(line) => {
-                write!(f, "{line:?} is not `user`, `topic` or `pattern` with a value; correct the line")
-            }
-            Self::WildcardInUser(name) => write!(
-                f,
-                "no [[acl]] rule can match exactly the user {name:?}, because `*` is a wildcard there and NUL \
-                 is not allowed; rename the user"
-            ),
-            Self::PlaceholderInTopic(value) => write!(
-                f,
-                "{value:?} has `%c` or `%u`, which is literal text in a `topic` line but always substituted \
-                 in [[acl]] rules; spell out the name, or use a `pattern` line, which applies to all clients"
-            ),
-            Self::UnknownAccess(word) => write!(
-                f,
-                "{word:?} is not an access type; write `read`, `write`, `readwrite` or `deny` (required if \
-                 the topic contains a space)"
-            ),
-            Self::InvalidFilter(value, error) => write!(f, "{value:?} has an invalid topic filter: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for LineError {}
 
 /// A parsed ACL file.
 #[derive(Default)]
