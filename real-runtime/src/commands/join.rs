@@ -305,8 +305,7 @@ fn checked(text: String) -> Result<Config, Failure> {
     ConfigSource::from_text(Path::new(CONFIG_FILE), text).checked()
 }
 
-/// Fetches the cluster's secrets and settings from a member, authenticating with the token. During
-/// a rolling upgrade, prefers a member that sends its complete settings.
+/// Fetches the cluster's secrets and settings from a member, authenticating with the token.
 async fn fetch_bundle(
     token: &InvitationToken,
     contacts: &[Address],

@@ -142,7 +142,7 @@ pub(super) fn with_default_file(options: &ConnectionOptions) -> Result<Connectio
     let Some(path) = found.filter(|_| !has_options(options) && connection_file(options).is_none()) else {
         return Ok(options.clone());
     };
-    // Released versions use a local node that needs no credentials.
+    // A local node that needs no credentials takes precedence.
     if local_socket().is_some() || local_listener().is_some_and(|nodes| is_open(&nodes)) {
         return Ok(options.clone());
     }

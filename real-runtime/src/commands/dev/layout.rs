@@ -70,11 +70,6 @@ pub(super) struct DevClusterDir {
     pub(super) lock: DirLock,
 }
 
-/// Whether the architecture replicates shards.
-pub(super) fn is_replicated(args: &DevArgs) -> bool {
-    args.architecture.is_replicated()
-}
-
 fn is_federated(args: &DevArgs) -> bool {
     args.architecture.federation(ForwardPolicy::default(), PartitionPolicy::default()).is_some()
 }
@@ -82,7 +77,7 @@ fn is_federated(args: &DevArgs) -> bool {
 /// Validates `args` and `--replicas`, locks the cluster directory, and writes the node
 /// configurations.
 pub(super) fn prepare(args: &DevArgs, replicas: Option<u8>) -> Result<DevClusterDir, Failure> {
-    if replicas.is_some() && !is_replicated(args) {
+    if replicas.is_some() && !args.architecture.is_replicated() {
         return Err(Failure::usage(format!(
             "the {} architecture has no replicas; omit --replicas",
             args.architecture.name()
@@ -279,7 +274,7 @@ fn configuration(
         ("architecture".to_owned(), Value::from(args.architecture.name())),
         ("secret_file".to_owned(), path(folder.join(SECRET))?),
     ]);
-    if is_replicated(args) {
+    if args.architecture.is_replicated() {
         cluster.insert("replicas".to_owned(), Value::from(i64::from(replicas)));
     }
     let net = Table::from_iter([("shutdown_timeout_ms".to_owned(), Value::from(SHUTDOWN_TIMEOUT_MS))]);

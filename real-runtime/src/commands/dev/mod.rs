@@ -54,8 +54,7 @@ fn run(args: &DevArgs, replicas: Option<u8>, log_filter: Option<LogFilter>) -> R
     })?;
     runtime::current_thread()?.block_on(async {
         let signals = StopSignals::install().map_err(|error| runtime::signals_failure(&error))?;
-        let is_replicated = layout::is_replicated(args);
-        let reconcile = is_replicated.then(|| {
+        let reconcile = args.architecture.is_replicated().then(|| {
             let (sender, joins_printed) = oneshot::channel();
             (Box::pin(join::reconcile(nodes.clone(), replicas, sender)) as BackgroundTask, joins_printed)
         });

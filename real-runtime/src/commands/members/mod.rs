@@ -54,7 +54,7 @@ pub(super) fn execute(options: &MembersOptions) -> Result<(), Failure> {
 }
 
 /// Creates the client that the connection options select. With only `--config`, it dials the cluster port,
-/// which needs no HTTP listener and works with members of every version.
+/// which needs no HTTP listener.
 async fn connect(
     connection: &ConnectionOptions,
     is_change: bool,

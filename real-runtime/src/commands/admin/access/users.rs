@@ -117,7 +117,7 @@ fn remove(
 ) -> Result<(), Failure> {
     let path = with_query("/user", &[("name", name)]);
     let response = api.send(Method::GET, &path, None)?;
-    // A node of an earlier release cannot count.
+    // A node of c8cb122c lacks this route.
     let is_unknown = response.status == StatusCode::METHOD_NOT_ALLOWED;
     let counts = if is_unknown { UserSessions::default() } else { api.decode(response)? };
     let losses = match counts.sessions {

@@ -3,6 +3,7 @@
 use super::dead_letters;
 use crate::commands::admin::api::AdminOptions;
 use crate::commands::admin::definitions;
+use crate::commands::admin::listing::or_dash;
 use crate::commands::admin::render::{print_result, table};
 use clap::{Args, Subcommand};
 use quorate_common::admin_types::v1::bridges::Bridge;
@@ -35,18 +36,17 @@ pub(in crate::commands) fn execute(BridgesOptions { admin, action }: &BridgesOpt
 }
 
 fn list(admin: &AdminOptions) -> Result<(), Failure> {
-    let optional = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let row = |bridge: &Bridge| {
         [
             bridge.name.clone(),
             bridge.state.clone(),
-            optional(bridge.node.map(|node| node.to_string())),
-            optional(bridge.address.clone()),
+            or_dash(bridge.node),
+            or_dash(bridge.address.as_ref()),
             bridge.queued_messages.to_string(),
             bridge.sent.to_string(),
             bridge.received.to_string(),
             bridge.dropped.to_string(),
-            optional(bridge.error.clone().or_else(|| {
+            or_dash(bridge.error.clone().or_else(|| {
                 (bridge.dead_letters > 0).then(|| format!("{} dead-lettered", bridge.dead_letters))
             })),
         ]

@@ -13,9 +13,7 @@ use std::time::{Duration, UNIX_EPOCH};
 struct PresenceEventFields {
     /// Identifies a device even if its client identifiers are random.
     username: String,
-    /// The `disconnected` events of older releases lack this field, and are ordered by `ts`.
-    connected_at: Option<u64>,
-    ts: u64,
+    connected_at: u64,
 }
 
 /// Records the message in the history. Returns `None` if it is malformed, or is an alert about no device.
@@ -32,8 +30,9 @@ pub(super) fn record(context: &ClientContext, publish: &Publish) -> Option<()> {
 fn record_event(context: &ClientContext, event: &PresenceEventFields, is_disconnected: bool) {
     let mut history = context.history.borrow_mut();
     if let Some(device) = context.roster.device_named(&event.username) {
-        let connected_at = event.connected_at.unwrap_or(event.ts);
-        history.devices[device].events.push(PresenceEvent { connected_at, is_disconnected });
+        history.devices[device]
+            .events
+            .push(PresenceEvent { connected_at: event.connected_at, is_disconnected });
     } else if event.username == Client::Bridge.to_string() {
         if is_disconnected {
             let detected = history.detection_time(None, &(history.bridge_connected..context.now()));
