@@ -62,6 +62,14 @@ impl SequenceTracker {
     pub fn missing_count(&self, acknowledged: Range<u64>) -> u64 {
         self.missing(acknowledged).map(|gap| gap.end - gap.start).sum()
     }
+
+    /// Bounds the memory by forgetting all but the latest `gaps_max` gaps. Returns the number of readings in the
+    /// forgotten gaps, which no longer count as missing, and would arrive as duplicates.
+    #[must_use]
+    pub fn forget_old_gaps(&mut self, gaps_max: usize) -> u64 {
+        let excess = self.gaps.len().saturating_sub(gaps_max);
+        self.gaps.drain(..excess).map(|gap| gap.end - gap.start).sum()
+    }
 }
 
 #[cfg(test)]
@@ -76,6 +84,16 @@ mod tests {
         let (newest, late, duplicate) = (ArrivalOrder::Newest, ArrivalOrder::Late, ArrivalOrder::Duplicate);
         assert_eq!(arrivals, [newest, late, duplicate, duplicate, late, late]);
         assert_eq!((sequence.end(), sequence.gaps.len()), (4, 0));
+    }
+
+    #[test]
+    fn many_gaps_take_bounded_memory_and_are_still_counted() {
+        let (mut sequence, mut forgotten) = (SequenceTracker::default(), 0);
+        for number in (1..20_000).step_by(2) {
+            sequence.receive(number);
+            forgotten += sequence.forget_old_gaps(1_000);
+        }
+        assert_eq!((sequence.gaps.len(), forgotten + sequence.missing_count(0..20_000)), (1_000, 10_000));
     }
 
     #[test]

@@ -42,7 +42,7 @@ const CRATES: &[(&str, &[&str])] = &[
         "real-runtime/server",
         &["broker-core", "quorate-admin", "quorate-common", "quorate-madsim", "quorate-node"],
     ),
-    ("real-runtime/loadgen", &["broker-core", "quorate-common", "quorate-node"]),
+    ("real-runtime/loadgen", &["broker-core", "quorate-common", "quorate-ledger", "quorate-node"]),
     ("real-runtime/recorder", &["broker-core", "quorate-common", "quorate-node"]),
     (
         "real-runtime",

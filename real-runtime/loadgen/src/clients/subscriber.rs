@@ -2,11 +2,11 @@
 
 use crate::client::BenchClient;
 use crate::plan::Workload;
-use crate::run::arrivals::ArrivalOrder;
 use crate::run::{BenchRun, RunPhase};
 use crate::stamp::PayloadHeader;
 use broker_core::codec::packet::Publish;
 use futures_util::future::{Either, select};
+use quorate_ledger::ArrivalOrder;
 use quorate_node::mqtt_client;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -19,6 +19,8 @@ use tokio::time::sleep;
 /// `OFFLINE_TIME`.
 const ONLINE_TIME: Duration = Duration::from_secs(2);
 const OFFLINE_TIME: Duration = Duration::from_millis(500);
+/// Maximum number of tracked gaps per publisher. Beyond it, the oldest gap counts as permanently lost.
+const GAPS_MAX: usize = 1_000;
 
 pub(crate) struct Subscriber<'a> {
     run: &'a BenchRun,
@@ -127,7 +129,11 @@ impl<'a> Subscriber<'a> {
             return Ok(());
         }
         let mut stats = run.stats.borrow_mut();
-        let arrival = arrivals.record(sequence);
+        let end_before = arrivals.end();
+        let arrival = arrivals.receive(sequence);
+        if arrival == ArrivalOrder::Newest {
+            stats.forgotten += arrivals.forget_old_gaps(GAPS_MAX);
+        }
         let newest = self.newest.entry(publisher).or_default();
         match arrival {
             ArrivalOrder::Duplicate => {
@@ -141,11 +147,7 @@ impl<'a> Subscriber<'a> {
         // Count the deliveries that earn the publisher new send credit. Skipped sequence numbers
         // count as lost and earn credit too, except in a shared subscription, where they may still
         // be in flight to another member.
-        let settled = match arrival {
-            _ if is_shared => 1,
-            ArrivalOrder::Next(advanced) => advanced,
-            _ => 0,
-        };
+        let settled = if is_shared { 1 } else { arrivals.end() - end_before };
         run.settle(publisher, settled);
         Ok(())
     }

@@ -1,13 +1,12 @@
 //! The state shared by the clients of one run.
 
-pub(crate) mod arrivals;
 pub(crate) mod send_credit;
 pub(crate) mod stats;
 
 use crate::endpoint::Endpoint;
 use crate::plan::{LoadPlan, PublishRate, Workload};
 use crate::schedule_timer::nanos;
-use arrivals::SequenceTracker;
+use quorate_ledger::SequenceTracker;
 use send_credit::SendCredit;
 use stats::RunStats;
 use std::cell::{Cell, RefCell};
@@ -238,10 +237,10 @@ impl BenchRun {
             let received = received.borrow();
             let lost = |publisher: &u32| {
                 let sent = self.credits[*publisher as usize].sent();
-                received.get(publisher).map_or(sent, |arrivals| arrivals.lost(sent))
+                received.get(publisher).map_or(sent, |arrivals| arrivals.missing_count(0..sent))
             };
             publishers_of(index).iter().map(lost).collect::<Vec<_>>()
         });
-        missing.sum()
+        missing.sum::<u64>() + self.stats.borrow().forgotten
     }
 }

@@ -28,6 +28,8 @@ pub(crate) struct RunStats {
     pub(crate) arrived: u64,
     pub(crate) duplicates: u64,
     pub(crate) reordered: u64,
+    /// Missing deliveries that are no longer tracked, and count as lost.
+    pub(crate) forgotten: u64,
     /// The number of subscriber reconnections.
     pub(crate) reconnects: u64,
     /// The number of failed connections. `failure` holds the first error.
@@ -60,6 +62,7 @@ impl Default for RunStats {
             arrived: 0,
             duplicates: 0,
             reordered: 0,
+            forgotten: 0,
             reconnects: 0,
             failed: 0,
             failure: None,
