@@ -9,8 +9,7 @@
 //! The experiments of the `bench` binary start their own brokers, and share the [client], the
 //! [meter] and the report formats with `quorate bench`. Under faults, they use a [`WorkloadClient`].
 //!
-//! **Internal to Quorate.** Only the items that `real-runtime` re-exports and documents are covered by the
-//! compatibility promise.
+//! **Internal to Quorate.** This crate is not covered by the compatibility promise.
 
 #![allow(missing_docs, reason = "most items are public only for the other crates of the workspace")]
 
@@ -33,10 +32,7 @@ pub mod target;
 mod workload_client;
 
 pub use client::BenchClient;
-pub use endpoint::Endpoint;
-pub use proc_stats::{cpu, peak, resident};
-
-pub use endpoint::Login;
+pub use endpoint::{Endpoint, Login};
 pub use plan::{LoadOptions, LoadPlan, PlanError, PublishRate, Workload};
 pub use preset::WorkloadPreset;
 pub use target::BrokerSpec;
@@ -127,8 +123,7 @@ fn check_files(plans: &[LoadPlan], files: Option<u64>) -> Result<(), Failure> {
 /// Runs each workload on all brokers. The brokers alternate within each round, so that background
 /// load on the host affects them equally.
 async fn measure(request: &BenchRequest) -> Result<Vec<BrokerComparison>, Failure> {
-    let mut progress = ProgressDisplay::new()
-        .map_err(|error| Failure::run(format!("cannot install the signal handlers: {error}")))?;
+    let mut progress = ProgressDisplay::new()?;
     let mut targets = Vec::with_capacity(request.brokers.len());
     for broker in &request.brokers {
         ResourceMeter::start(&broker.processes)?;

@@ -1,6 +1,6 @@
 //! Measures the CPU and memory usage of the broker and the benchmark during the measurement window.
 
-use super::proc_stats::{cpu, resident};
+use super::proc_stats::{resident, total_cpu};
 use quorate_common::error::Failure;
 use rustix::time::{ClockId, clock_gettime};
 use serde::Serialize;
@@ -78,10 +78,6 @@ impl<'a> ResourceMeter<'a> {
         });
         Ok((usage, percent(own_cpu().saturating_sub(self.own_cpu))))
     }
-}
-
-fn total_cpu(processes: &[u32]) -> Result<Duration, Failure> {
-    processes.iter().map(|process| cpu(*process)).sum()
 }
 
 fn own_cpu() -> Duration {

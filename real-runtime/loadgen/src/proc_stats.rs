@@ -24,6 +24,11 @@ pub fn cpu(process: u32) -> Result<Duration, Failure> {
     ticks.map(|ticks| tick() * ticks).ok_or_else(|| parse_error(process, "stat"))
 }
 
+/// The sum of [`cpu`] over `processes`.
+pub fn total_cpu(processes: &[u32]) -> Result<Duration, Failure> {
+    processes.iter().map(|process| cpu(*process)).sum()
+}
+
 /// Resident memory in bytes.
 ///
 /// # Errors

@@ -2,6 +2,7 @@
 
 use super::run::BenchRun;
 use futures_util::future::{Either, select};
+use quorate_common::error::Failure;
 use quorate_node::os::shutdown::ShutdownSignal as _;
 use quorate_node::os::signals::StopSignals;
 use std::future::poll_fn;
@@ -31,9 +32,10 @@ impl ProgressDisplay {
     ///
     /// # Errors
     /// If the handlers cannot be installed.
-    pub fn new() -> io::Result<Self> {
+    pub fn new() -> Result<Self, Failure> {
         let is_terminal = io::stderr().is_terminal();
-        let signals = StopSignals::install()?;
+        let signals = StopSignals::install()
+            .map_err(|error| Failure::run(format!("cannot install the signal handlers: {error}")))?;
         Ok(ProgressDisplay { signals, has_stopped: false, is_terminal, title: String::new(), last: None })
     }
 

@@ -8,6 +8,7 @@ mod subscriber;
 use crate::client::BenchClient;
 use crate::plan::Workload;
 use crate::run::BenchRun;
+use futures_util::future::join_all;
 use std::io;
 use std::rc::Rc;
 use subscriber::Subscriber;
@@ -46,7 +47,7 @@ impl ClientTasks {
             return Ok(clients);
         }
         let is_durable = plan.is_durable;
-        let subscribers = run_batched(run, plan.subscribers, async move |run, index| {
+        let subscribers = run_batched(plan.subscribers, |index| async move {
             let endpoint = run.subscriber_endpoint(index, 0);
             let mut client = BenchClient::connect(endpoint, run.subscriber_id(index), !is_durable).await?;
             client.subscribe(&run.filter(index), run.plan.qos).await?;
@@ -62,8 +63,7 @@ impl ClientTasks {
                 }
             });
         }
-        let publishers =
-            run_batched(run, plan.publishers, async |run, index| publisher::connect(&run, index).await);
+        let publishers = run_batched(plan.publishers, |index| publisher::connect(run, index));
         for (index, client) in (0..).zip(publishers.await?) {
             let run = run.clone();
             clients.publishers.spawn_local(async move {
@@ -93,7 +93,7 @@ impl ClientTasks {
 }
 
 /// Deletes the run's persistent sessions, by connecting to every node with a clean session.
-pub(crate) async fn delete_sessions(run: &Rc<BenchRun>) -> io::Result<()> {
+pub(crate) async fn delete_sessions(run: &BenchRun) -> io::Result<()> {
     if !run.plan.is_durable {
         return Ok(());
     }
@@ -101,13 +101,13 @@ pub(crate) async fn delete_sessions(run: &Rc<BenchRun>) -> io::Result<()> {
         Workload::WakeDurable => run.plan.clients(),
         _ => run.plan.subscribers,
     };
-    for node in 0..run.endpoints.len() {
-        let deleting = run_batched(run, sessions, async move |run, index| {
+    for endpoint in &run.endpoints {
+        let deleting = run_batched(sessions, |index| async move {
             let id = match index.checked_sub(run.plan.subscribers) {
                 Some(publisher) => run.publisher_id(publisher),
                 None => run.subscriber_id(index),
             };
-            let connect = || BenchClient::connect(&run.endpoints[node], id.clone(), true);
+            let connect = || BenchClient::connect(endpoint, id.clone(), true);
             let mut client = connect().await;
             for _ in 0..DELETE_RETRIES {
                 if client.is_ok() {
@@ -125,25 +125,14 @@ pub(crate) async fn delete_sessions(run: &Rc<BenchRun>) -> io::Result<()> {
 
 /// Runs `task` for each index below `count` in concurrent batches, and returns the results in
 /// order.
-async fn run_batched<T: 'static>(
-    run: &Rc<BenchRun>,
-    count: u32,
-    task: impl AsyncFn(Rc<BenchRun>, u32) -> io::Result<T> + Copy + 'static,
-) -> io::Result<Vec<T>> {
+async fn run_batched<T, F>(count: u32, task: impl Fn(u32) -> F) -> io::Result<Vec<T>>
+where
+    F: Future<Output = io::Result<T>>,
+{
     let mut results = Vec::with_capacity(count as usize);
     for begin in (0..count).step_by(CONNECT_BATCH as usize) {
-        let mut batch = JoinSet::new();
-        for index in begin..count.min(begin + CONNECT_BATCH) {
-            let run = run.clone();
-            batch.spawn_local(async move { (index, task(run, index).await) });
-        }
         // Wait for the whole batch even if one task fails, so that no client connects afterwards.
-        let mut batch_results = Vec::with_capacity(batch.len());
-        while let Some(result) = batch.join_next().await {
-            batch_results.push(result.map_err(io::Error::other)?);
-        }
-        batch_results.sort_unstable_by_key(|(index, _)| *index);
-        for (_, result) in batch_results {
+        for result in join_all((begin..count.min(begin + CONNECT_BATCH)).map(&task)).await {
             results.push(result?);
         }
     }

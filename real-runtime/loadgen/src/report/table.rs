@@ -1,8 +1,7 @@
 //! Renders benchmark results as text tables.
 
 use crate::plan::{PublishRate, Workload};
-use crate::results::BrokerComparison;
-use crate::results::{Percentiles, RunResults};
+use crate::results::{BrokerComparison, RunResults};
 use quorate_common::table::{Column, Table};
 
 /// The CPU usage, in percent of a core, at which the benchmark itself may be the bottleneck.
@@ -59,18 +58,9 @@ pub(crate) fn lines(comparison: &BrokerComparison) -> Vec<TableRow> {
     if connects {
         lines.push(count("failed", |results| results.failed));
     } else {
-        let acknowledged =
-            |of: fn(Percentiles) -> u64| move |results: &RunResults| results.acknowledged.map(of);
         if comparison.plan.qos as u8 > 0 {
-            for (title, of) in [
-                ("acknowledged, p50", (|latency| latency.p50_us) as fn(Percentiles) -> u64),
-                ("acknowledged, p99", |latency| latency.p99_us),
-            ] {
-                let of = acknowledged(of);
-                lines.push(line(title, &|rounds| {
-                    median_and_range(rounds, |results| of(results).map(|us| us as f64), &duration)
-                }));
-            }
+            lines.push(time("acknowledged, p50", |results| Some(results.acknowledged?.p50_us)));
+            lines.push(time("acknowledged, p99", |results| Some(results.acknowledged?.p99_us)));
         }
         lines.push(count("lost", |results| results.lost));
         lines.push(count("duplicated", |results| results.duplicates));

@@ -88,9 +88,7 @@ pub(crate) fn run(args: &Args) -> Result<(), Failure> {
 
 /// Runs `work`, and fails if a stop signal arrives first.
 async fn until_interrupted<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let mut progress =
-        ProgressDisplay::new().map_err(|error| failed("install the signal handlers", error))?;
-    progress.unless_stopped(work).await.ok_or_else(|| Failure::run("interrupted"))?
+    ProgressDisplay::new()?.unless_stopped(work).await.ok_or_else(|| Failure::run("interrupted"))?
 }
 
 /// A random password and its hash.

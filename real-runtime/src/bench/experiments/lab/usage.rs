@@ -3,7 +3,7 @@
 use super::clients::ClientContext;
 use super::judge;
 use quorate_common::error::Failure;
-use quorate_loadgen::proc_stats::{cpu, host_description};
+use quorate_loadgen::proc_stats::{host_description, total_cpu};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
@@ -64,8 +64,4 @@ impl CpuUsage {
             "outage_max_ms": outages_ms.last(),
         })
     }
-}
-
-fn total_cpu(processes: &[u32]) -> Result<Duration, Failure> {
-    processes.iter().map(|process| cpu(*process)).sum()
 }

@@ -13,7 +13,7 @@ pub(super) mod sensors;
 pub(super) mod system_calls;
 
 use super::brokers::Brokers;
-use super::{Options, failed, failure};
+use super::{Options, failure};
 use broker_core::codec::QoS;
 use quorate_common::error::Failure;
 use quorate_loadgen::progress::ProgressDisplay;
@@ -60,10 +60,8 @@ struct Testbed {
 
 impl Testbed {
     fn new() -> Result<Self, Failure> {
-        let progress =
-            ProgressDisplay::new().map_err(|error| failed("install the signal handlers", error))?;
         let (targets, processes, quotas, peers) = Default::default();
-        Ok(Testbed { targets, processes, quotas, progress, peers, disk: None })
+        Ok(Testbed { targets, processes, quotas, progress: ProgressDisplay::new()?, peers, disk: None })
     }
 
     fn add(&mut self, name: impl Into<String>, nodes: Brokers) {
