@@ -6,14 +6,14 @@
 //! message in flight.
 
 use super::brokers::Brokers;
-use super::{Options, failed};
+use super::{Options, failed, median_row};
 use broker_core::codec::packet::{Connect, Publish};
 use broker_core::codec::{Packet, QoS, Version};
 use quorate_common::error::Failure;
 use quorate_loadgen::client::{encoded, subscribe_packet};
 use quorate_loadgen::meter::ResourceMeter;
 use quorate_loadgen::proc_stats::host_description;
-use quorate_loadgen::report::markdown::{header, median_and_range, row};
+use quorate_loadgen::report::markdown::header;
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
@@ -52,10 +52,7 @@ pub(super) fn run(options: &Options) -> Result<String, Failure> {
     );
     out += &header("", TITLES);
     for (name, _, rounds) in nodes {
-        let cell = |column: usize| {
-            median_and_range(&rounds.iter().map(|round| round[column]).collect::<Vec<_>>(), 1.0)
-        };
-        out += &row(name, (0..TITLES.len()).map(cell));
+        out += &median_row(name, &rounds);
     }
     Ok(out)
 }

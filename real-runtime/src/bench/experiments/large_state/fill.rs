@@ -6,6 +6,7 @@ use bytes::Bytes;
 use quorate_loadgen::client::subscribe_packet;
 use quorate_loadgen::{BenchClient, Endpoint};
 use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// The number of queued messages per offline client.
@@ -56,13 +57,10 @@ async fn subscribe(
 ) -> io::Result<()> {
     for (number, filters) in filters.chunks(per_session).enumerate() {
         let mut client = BenchClient::connect(endpoint, format!("{id_prefix}-{number}"), false).await?;
-        let mut packets = Vec::new();
         for filters in filters.chunks(BATCH) {
             client.queue(&subscribe_packet(filters.iter().map(String::as_str), qos));
             client.send().await?;
-            while !packets.drain(..).any(|packet| matches!(packet, Packet::SubAck(_))) {
-                client.receive(&mut packets).await?;
-            }
+            while !matches!(client.next_packet().await?, Packet::SubAck(_)) {}
         }
     }
     Ok(())
@@ -75,8 +73,8 @@ pub(super) struct Publisher {
 
 impl Publisher {
     pub(super) async fn connect(endpoint: &Endpoint) -> io::Result<Self> {
-        static NUMBER: std::sync::atomic::AtomicUsize = std::sync::atomic::AtomicUsize::new(0);
-        let number = NUMBER.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        static NUMBER: AtomicUsize = AtomicUsize::new(0);
+        let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         Ok(Publisher { client: BenchClient::connect(endpoint, format!("publisher-{number}"), true).await? })
     }
 

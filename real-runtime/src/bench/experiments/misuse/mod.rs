@@ -17,6 +17,7 @@ use quorate_loadgen::results::Percentiles;
 use quorate_loadgen::{BenchClient, Endpoint};
 use quorate_process::loopback::free_address;
 use std::io;
+use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 use tokio::runtime::LocalRuntime;
@@ -28,16 +29,6 @@ const SCENARIO_TIME: Duration = Duration::from_secs(5);
 const BYSTANDER_DELAY: Duration = Duration::from_millis(5);
 /// The timeout for a message. After it, the message counts as lost and the benchmark fails.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The effects of one kind of misuse.
-struct MisuseImpact {
-    /// The number of abusive operations that the clients performed.
-    operations: u64,
-    /// The round-trip time of the well-behaved client's messages.
-    latency: Percentiles,
-    /// The broker's peak resident memory, in bytes.
-    peak_bytes: u64,
-}
 
 /// Measures a baseline and then each kind of misuse, and returns a Markdown table.
 pub(super) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, Failure> {
@@ -53,36 +44,37 @@ pub(super) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, F
     for misuse in [None].into_iter().chain(all) {
         let name = misuse.map_or("none", MisuseKind::name);
         eprintln!("{name}");
-        let MisuseImpact { operations, latency, peak_bytes } = measure(runtime, misuse)?;
-        let latency = format!("{:.1}, {:.1}", latency.p50_us as f64 / 1e3, latency.p99_us as f64 / 1e3);
-        out += &row(name, [operations.to_string(), latency, format!("{:.0}", peak_bytes as f64 / MIB)]);
+        out += &row(name, measure(runtime, misuse)?);
     }
     Ok(out)
 }
 
-fn measure(runtime: &LocalRuntime, misuse: Option<MisuseKind>) -> Result<MisuseImpact, Failure> {
-    let target = TargetNode::start()?;
-    let (plain, tls) = (target.broker.endpoint().address(), target.tls);
+/// Returns the cells of a row.
+fn measure(runtime: &LocalRuntime, misuse: Option<MisuseKind>) -> Result<[String; 3], Failure> {
+    let (broker, tls) = start_node()?;
+    let plain = broker.endpoint().address();
     // Run the misbehaving clients on another thread, so that they do not delay the bystander's
     // task.
     let misbehaving = misuse.map(|misuse| thread::spawn(move || misuse.run(plain, tls, SCENARIO_TIME)));
-    let latencies = runtime.block_on(run_bystander(target.broker.endpoint()));
+    let latencies = runtime.block_on(run_bystander(broker.endpoint()));
     let mut latencies = latencies.map_err(|error| failed("run the bystander", error))?;
     let operations = match misbehaving.map(thread::JoinHandle::join) {
         None => 0,
         Some(Ok(operations)) => operations?,
         Some(Err(_)) => return Err(failed("run the misbehaving clients", "their thread panicked")),
     };
-    let peak_bytes = proc_stats::peak(target.broker.pid())?;
+    let peak_bytes = proc_stats::peak(broker.pid())?;
     let connecting =
-        runtime.block_on(BenchClient::connect(target.broker.endpoint(), "liveness-check".to_owned(), true));
+        runtime.block_on(BenchClient::connect(broker.endpoint(), "liveness-check".to_owned(), true));
     connecting.map_err(|error| failed("connect after the scenario", error))?;
     if latencies.is_empty() {
         // The well-behaved client took the whole scenario to connect and measured nothing, so
         // record the timeout as its latency.
         latencies.push(MESSAGE_TIMEOUT);
     }
-    Ok(MisuseImpact { operations, latency: Percentiles::from_samples(latencies), peak_bytes })
+    let latency = Percentiles::from_samples(latencies);
+    let latency = format!("{:.1}, {:.1}", latency.p50_us as f64 / 1e3, latency.p99_us as f64 / 1e3);
+    Ok([operations.to_string(), latency, format!("{:.0}", peak_bytes as f64 / MIB)])
 }
 
 /// Runs the bystander, which publishes to its own subscription. Returns each message's round-trip
@@ -120,19 +112,12 @@ async fn run_bystander(endpoint: &Endpoint) -> io::Result<Vec<Duration>> {
     Ok(latencies)
 }
 
-/// A node with a password file and a TLS listener, which also accepts anonymous clients.
-struct TargetNode {
-    broker: Brokers,
-    tls: std::net::SocketAddr,
-}
-
-impl TargetNode {
-    fn start() -> Result<Self, Failure> {
-        let broker = Brokers::quorate(None)?;
-        broker.write("passwords", &format!("alice:{}\n", new_password()?.1)).map_err(failure)?;
-        let (passwords, tls) = (broker.path("passwords"), free_address().map_err(failure)?);
-        let table = broker.tls_table(tls)?;
-        let options = format!("{LOG_ERRORS}allow_anonymous = true\npassword_file = {passwords:?}\n{table}");
-        Ok(TargetNode { broker: broker.with_nodes(1, &options)?.start()?, tls })
-    }
+/// Starts a node with a password file, which also accepts anonymous clients. Also returns its TLS address.
+fn start_node() -> Result<(Brokers, SocketAddr), Failure> {
+    let broker = Brokers::quorate(None)?;
+    broker.write("passwords", &format!("alice:{}\n", new_password()?.1)).map_err(failure)?;
+    let (passwords, tls) = (broker.path("passwords"), free_address().map_err(failure)?);
+    let table = broker.tls_table(tls)?;
+    let options = format!("{LOG_ERRORS}allow_anonymous = true\npassword_file = {passwords:?}\n{table}");
+    Ok((broker.with_nodes(1, &options)?.start()?, tls))
 }

@@ -3,8 +3,8 @@
 
 use super::Testbed;
 use crate::experiments::brokers::{Brokers, commands};
-use crate::experiments::failed;
 use crate::experiments::large_state::nodes::{SnapshotProgress, snapshots};
+use crate::experiments::{failed, progress};
 use futures_util::future::{Either, select};
 use quorate_common::error::Failure;
 use quorate_loadgen::LoadPlan;
@@ -36,9 +36,7 @@ pub(super) async fn measure(
         for (target, nodes) in clusters.iter().enumerate() {
             let title = format!("sensors, round {round} of {rounds}");
             let (run, cells) = measure_once(testbed, target, nodes, &title, plan).await?;
-            let line = row(&testbed.targets[target].name, cells);
-            eprint!("{line}");
-            table += &line;
+            table += &progress(row(&testbed.targets[target].name, cells));
             results[target].push(run);
         }
     }
