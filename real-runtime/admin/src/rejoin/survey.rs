@@ -92,19 +92,16 @@ impl ClusterProber {
         let mut client = self.client.for_one(ANY_NODE, address.clone());
         let json = serde_json::to_string(&GetDataStatus).expect("the request is representable as JSON");
         let call = AdminRequest::Call { name: GetDataStatus::NAME.to_owned(), json };
-        let introduced = match client.request_from(ANY_NODE, address, &call).await {
-            Ok(AdminResponse::Seen(Ok(json))) => match serde_json::from_slice(json.as_bytes()) {
-                Ok(DataStatus::Empty { node }) => return Ok(ProbedNodeState::Empty(node)),
-                Ok(DataStatus::Started { introduced }) => Some(introduced),
-                Err(_) => return Err(AdminError::NotUnderstood),
-            },
-            Ok(_) | Err(AdminError::NotUnderstood) => None,
-            Err(error) => return Err(error),
+        let AdminResponse::Seen(Ok(json)) = client.request_from(ANY_NODE, address, &call).await? else {
+            return Err(AdminError::NotUnderstood);
+        };
+        let introduced = match serde_json::from_slice(json.as_bytes()) {
+            Ok(DataStatus::Empty { node }) => return Ok(ProbedNodeState::Empty(node)),
+            Ok(DataStatus::Started { introduced }) => introduced,
+            Err(_) => return Err(AdminError::NotUnderstood),
         };
         let response = client.request_from(ANY_NODE, address, &AdminRequest::Members).await?;
         let AdminResponse::Members(metadata) = response else { return Err(AdminError::NotUnderstood) };
-        // A member that does not know the call may have met every member.
-        let introduced = introduced.unwrap_or_else(|| metadata.members().keys().copied().collect());
         Ok(ProbedNodeState::Started { metadata, introduced })
     }
 }
