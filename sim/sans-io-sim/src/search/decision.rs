@@ -6,7 +6,6 @@
 //! only makes the failure more likely. The window locates random draws, and need not contain the defect.
 
 use super::parallel::in_order;
-use super::why::{FailureRate, divide};
 use crate::rng::mix;
 use crate::time::Instant;
 use std::fmt;
@@ -21,6 +20,25 @@ const CONFIRMATION_FACTOR: usize = 3;
 const SUBDIVISIONS_MAX: usize = 3;
 /// The largest p-value at which a rise of the failure rate counts as real, and not as sampling noise.
 const SIGNIFICANCE_LEVEL: f64 = 0.01;
+
+/// How often a failing run still fails if its random number generator is reseeded at a given time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FailureRate {
+    /// The simulated time at which the run's random numbers are reseeded.
+    pub from: Instant,
+    /// The number of repetitions that fail.
+    pub failed: usize,
+    /// The number of repetitions.
+    pub runs: usize,
+}
+
+impl FailureRate {
+    /// `failed` of `runs` repetitions fail if they are reseeded at `from`.
+    pub const fn new(from: Instant, failed: usize, runs: usize) -> Self {
+        FailureRate { from, failed, runs }
+    }
+}
 
 /// The plan for measuring how often a failing run still fails if it is reseeded at various times.
 ///
@@ -97,6 +115,13 @@ impl SamplingPlan {
         }
         chances
     }
+}
+
+/// Divides the time from `from` to `until` into `parts` equal intervals, and returns their boundaries.
+fn divide(from: Instant, until: Instant, parts: u64) -> Vec<Instant> {
+    let length = u128::from(until.as_nanos() - from.as_nanos());
+    let offset = |index: u64| (length * u128::from(index) / u128::from(parts.max(1))) as u64;
+    (0..=parts).map(|index| Instant::from_nanos(from.as_nanos() + offset(index))).collect()
 }
 
 fn is_decided(chance: &FailureRate) -> bool {

@@ -4,10 +4,8 @@ mod decision;
 mod parallel;
 mod runner;
 mod shrink;
-mod why;
 
-pub use decision::{CausalityConclusion, SamplingPlan};
+pub use decision::{CausalityConclusion, FailureRate, SamplingPlan};
 pub use parallel::in_order;
 pub use runner::{SearchTarget, SeedRunner, SeedSchedule};
 pub use shrink::{CaseReducer, ShrinkAttempt, ShrinkBudget};
-pub use why::{FailureRate, decisive_window, failure_chances};
