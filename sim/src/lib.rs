@@ -52,9 +52,7 @@ mod world_config;
 pub use broker_factory::{BrokerFactory, CoreFactory};
 #[doc(hidden)]
 pub use markers::{MarkerCounts, ProbeObserver};
-#[doc(hidden)]
-pub use run::{ObservedRun, run_guided, run_measured, run_observed, run_probed};
-pub use run::{RunOptions, RunOutcome, RunStats, run};
+pub use run::{RunOptions, RunOutcome, RunStats, run, run_guided, run_measured, run_probed};
 pub use sans_io_sim::panics;
 pub use sans_io_sim::world::TraceHash;
 pub use trace::TraceEvent;

@@ -59,6 +59,9 @@ pub struct RunOutcome {
     pub states: BTreeMap<NodeId, BTreeMap<ShardId, String>>,
     /// The statistics of the run.
     pub stats: RunStats,
+    /// The coverage markers and fault injection (buggify) points that the broker reached. The counts are zero
+    /// in a measured run, and on an external engine.
+    pub markers: MarkerCounts,
     /// The reason why the run crashed: the broker's panic message, or a report of a livelock.
     pub crash: Option<String>,
 }
@@ -104,6 +107,7 @@ impl RunOutcome {
             events,
             states: BTreeMap::new(),
             stats,
+            markers: MarkerCounts::default(),
             crash,
         }
     }
@@ -146,32 +150,14 @@ pub fn run(scenario: &Scenario, factory: &dyn BrokerFactory, options: RunOptions
     simulate(scenario, factory, options, RunExtras::default()).0
 }
 
-/// A run's outcome, with the scenario that replays it and the instrumented code locations that it reached.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct ObservedRun {
-    /// [`run`] gives the same outcome for this scenario.
-    pub scenario: Scenario,
-    /// The result.
-    pub outcome: RunOutcome,
-    /// The coverage markers and fault injection (buggify) points in the broker that the run reached.
-    pub reach: MarkerCounts,
-}
-
-/// Like [`run`], and also counts how often the broker reaches each `marker!` in its code.
-pub fn run_observed(scenario: Scenario, factory: &dyn BrokerFactory, options: RunOptions) -> ObservedRun {
-    let (outcome, reach, _) = simulate(&scenario, factory, options, RunExtras::default());
-    ObservedRun { scenario, outcome, reach }
-}
-
-/// Like [`run_observed`], with a nemesis that adds faults and steps to the scenario while it runs. These are
-/// deterministic: they depend only on the scenario and the broker code.
-pub fn run_guided(mut scenario: Scenario, factory: &dyn BrokerFactory, options: RunOptions) -> ObservedRun {
-    let nemesis = BrokerNemesis::new(&mut scenario);
-    let (outcome, reach, nemesis) =
-        simulate(&scenario, factory, options, RunExtras { nemesis: Some(nemesis), ..RunExtras::default() });
-    nemesis.expect("the run returns its nemesis").add_injections_to(&mut scenario);
-    ObservedRun { scenario, outcome, reach }
+/// Like [`run`], with a nemesis that adds faults and steps to `scenario` while it runs. These are
+/// deterministic: they depend only on the scenario and the broker code. [`run`] gives the same outcome for the
+/// extended scenario.
+pub fn run_guided(scenario: &mut Scenario, factory: &dyn BrokerFactory, options: RunOptions) -> RunOutcome {
+    let extras = RunExtras { nemesis: Some(BrokerNemesis::new(scenario)), ..RunExtras::default() };
+    let (outcome, nemesis) = simulate(scenario, factory, options, extras);
+    nemesis.expect("the run returns its nemesis").add_injections_to(scenario);
+    outcome
 }
 
 /// Like [`run`], and passes the diagnostic events (probes) of all broker cores to `observer`. Observing them
@@ -210,14 +196,13 @@ struct RunExtras<'a> {
     stores: Vec<SessionStore>,
 }
 
-/// Runs `scenario`. Returns the outcome, the coverage markers and fault injection (buggify) points that the
-/// broker reached, and the nemesis.
+/// Runs `scenario`. Returns the outcome and the nemesis.
 fn simulate(
     scenario: &Scenario,
     factory: &dyn BrokerFactory,
     options: RunOptions,
     extras: RunExtras<'_>,
-) -> (RunOutcome, MarkerCounts, Option<BrokerNemesis>) {
+) -> (RunOutcome, Option<BrokerNemesis>) {
     let mut config = world_config(scenario);
     config.end_at = options.until.map_or(config.end_at, |until| time::to_engine(until).min(config.end_at));
     config.reseed = options.reseed.map(|(at, seed)| (time::to_engine(at), seed));
@@ -268,7 +253,8 @@ fn simulate(
     if options.states {
         outcome.states = system.states();
     }
-    (outcome, system.hooks.take_reach(), system.nemesis)
+    outcome.markers = system.hooks.take_reach();
+    (outcome, system.nemesis)
 }
 
 /// Restores the run's backup, if it completed one, into a new cluster, and records that cluster's run.
@@ -284,9 +270,9 @@ fn restore(
     let stores = system.backup.stores.take();
     let clients_keep_state = stores.is_some();
     let extras = RunExtras { backup: Some(file), stores: stores.unwrap_or_default(), ..RunExtras::default() };
-    let (RunOutcome { history, trace, crash, .. }, reach, _) =
+    let (RunOutcome { history, trace, crash, markers, .. }, _) =
         simulate(&scenario, factory, RunOptions::default(), extras);
-    system.hooks.add_variants(&reach);
+    system.hooks.add_variants(&markers);
     context.trace("restored", &[trace.0], b"");
     let run = RestoreRun { scenario, history, clients_keep_state };
     context.record(EventKind::Backup(BackupEvent::Restored(Box::new(run))));

@@ -8,7 +8,7 @@ use broker_core::internal::markers::Marker;
 use broker_core::time::Instant;
 use sim::history::{QoS, Version};
 use sim::scenario::{Action, BuggifyPoint, ClientSpec, FaultKind, PublishSpec, Scenario, Trigger};
-use sim::{CoreFactory, RunOptions, run, run_guided, run_observed};
+use sim::{CoreFactory, RunOptions, run, run_guided};
 
 /// Three nodes and two shards, and one publisher.
 fn cluster(seed: u64) -> Scenario {
@@ -30,14 +30,14 @@ fn cluster(seed: u64) -> Scenario {
 #[test]
 fn the_scenario_of_a_guided_run_replays_it() {
     let (mut injected, mut actions) = (0, 0);
-    for scenario in (0..8).flat_map(|seed| [cluster(seed), random_scenario(seed)]) {
+    for mut scenario in (0..8).flat_map(|seed| [cluster(seed), random_scenario(seed)]) {
         let (known, steps) = (scenario.faults.len(), scenario.steps.len());
-        let guided = run_guided(scenario, &CoreFactory, RunOptions::default());
-        let (scenario, added) = (&guided.scenario, &guided.scenario.faults[known..]);
+        let guided = run_guided(&mut scenario, &CoreFactory, RunOptions::default());
+        let added = &scenario.faults[known..];
         assert_eq!(scenario.check(), Ok(()));
         assert!(added.iter().all(|fault| fault.until <= scenario.phases.heal_at()), "{added:?}");
-        let replayed = run(scenario, &CoreFactory, RunOptions::default());
-        assert_eq!(replayed.trace, guided.outcome.trace, "{} {}", scenario.name, scenario.seed);
+        let replayed = run(&scenario, &CoreFactory, RunOptions::default());
+        assert_eq!(replayed.trace, guided.trace, "{} {}", scenario.name, scenario.seed);
         injected += added.iter().filter(|fault| fault.from > Instant::ZERO).count();
         actions += scenario.steps.len() - steps;
     }
@@ -50,20 +50,23 @@ fn a_buggify_point_acts_only_on_its_node_and_while_its_fault_lasts() {
     let mut scenario = cluster(1);
     scenario.topology.nodes.iter_mut().for_each(|spec| spec.snapshot_log_bytes = 1 << 30);
     let point = BuggifyPoint::EarlySnapshot;
-    let plain = run_observed(scenario.clone(), &CoreFactory, RunOptions::default());
-    assert_eq!((plain.reach.of_buggify_point(point), plain.reach.of_marker(Marker::SnapshotStarted)), (0, 0));
+    let plain = run(&scenario, &CoreFactory, RunOptions::default());
+    assert_eq!(
+        (plain.markers.of_buggify_point(point), plain.markers.of_marker(Marker::SnapshotStarted)),
+        (0, 0)
+    );
 
     scenario.fault(4_000, 5_000, FaultKind::Buggify { point, node: Some(NodeId(2)), one_in: 1 });
-    let buggified = run_observed(scenario, &CoreFactory, RunOptions::default());
+    let buggified = run(&scenario, &CoreFactory, RunOptions::default());
     let snapshots =
-        buggified.outcome.history.events().filter(|(_, _, event)| matches!(event, Event::Snapshot { .. }));
+        buggified.history.events().filter(|(_, _, event)| matches!(event, Event::Snapshot { .. }));
     let snapshots: Vec<(u64, NodeId)> = snapshots.map(|(at, node, _)| (at.as_millis(), node)).collect();
     assert!(!snapshots.is_empty());
     assert!(
         snapshots.iter().all(|(at_ms, node)| (4_000..5_000).contains(at_ms) && *node == NodeId(2)),
         "{snapshots:?}"
     );
-    assert_eq!(buggified.reach.of_marker(Marker::SnapshotStarted) as usize, snapshots.len());
+    assert_eq!(buggified.markers.of_marker(Marker::SnapshotStarted) as usize, snapshots.len());
 }
 
 #[test]

@@ -93,8 +93,7 @@ impl SimCase {
 
     /// Runs the case and judges the run.
     pub fn trial(&self) -> TrialResult {
-        let run = sim::run_observed(self.scenario.clone(), &self.seeded_bug, RunOptions::default());
-        trial::judge_observed(self.family, &run)
+        trial::judge_observed(self.family, &self.scenario, &self.perform(RunOptions::default()))
     }
 }
 

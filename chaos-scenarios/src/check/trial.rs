@@ -10,7 +10,7 @@ use chaos_checkers::{coverage_points, losses};
 use serde::{Deserialize, Serialize};
 use sim::history::EventKind;
 use sim::scenario::Scenario;
-use sim::{CoreFactory, ObservedRun, RunOptions, RunOutcome, TraceHash};
+use sim::{CoreFactory, RunOptions, RunOutcome, TraceHash};
 use std::collections::BTreeMap;
 
 /// The result of a run. Two runs of the same family and seed have the same result.
@@ -179,14 +179,19 @@ impl TrialResult {
 
 /// Runs `family` with `seed` and judges the run.
 pub fn run(family: &ScenarioFamily, seed: u64) -> TrialResult {
-    judge_observed(family, &family.run(seed, family.seeded_bug))
+    let (scenario, outcome) = family.run(seed, family.seeded_bug);
+    judge_observed(family, &scenario, &outcome)
 }
 
 /// Like [`judge`], and also counts the markers, buggify points and features that the run reached as coverage.
-pub(crate) fn judge_observed(family: &ScenarioFamily, run: &ObservedRun) -> TrialResult {
-    let model = Model::new(&run.scenario, &run.outcome.history);
-    let mut trial = judge_model(family, &model, &run.outcome);
-    trial.coverage_points.extend(coverage_points::markers::reached(run));
+pub(crate) fn judge_observed(
+    family: &ScenarioFamily,
+    scenario: &Scenario,
+    outcome: &RunOutcome,
+) -> TrialResult {
+    let model = Model::new(scenario, &outcome.history);
+    let mut trial = judge_model(family, &model, outcome);
+    trial.coverage_points.extend(coverage_points::markers::reached(scenario.architecture, &outcome.markers));
     pairs::record(&model, &trial.coverage_points, &mut trial.coverage);
     trial
 }

@@ -4,7 +4,7 @@
 
 use broker_core::RoutingPolicy;
 use broker_core::internal::markers::{BuggifyPoint, CoveredVariant, Marker};
-use sim::ObservedRun;
+use sim::MarkerCounts;
 use sim::scenario::Architecture;
 use std::sync::LazyLock;
 
@@ -143,15 +143,18 @@ pub fn names(architecture: Architecture) -> impl Iterator<Item = &'static str> {
     ALL.iter().filter(move |(_, source)| source.scope().contains(architecture)).map(|(name, _)| name.as_str())
 }
 
-/// The coverage points that a run reached, and how often.
-pub fn reached(run: &ObservedRun) -> impl Iterator<Item = (&'static str, u32)> {
+/// The coverage points that a run of `architecture` reached, and how often.
+pub fn reached(
+    architecture: Architecture,
+    markers: &MarkerCounts,
+) -> impl Iterator<Item = (&'static str, u32)> {
     // A backup uses the buggify point of migrations too, which does not count as a migration's coverage.
-    let migrates = MarkerScope::Routes.contains(run.scenario.architecture);
+    let migrates = MarkerScope::Routes.contains(architecture);
     let points = ALL.iter().filter(move |(_, source)| migrates || source.scope() != MarkerScope::Routes);
-    let counts = points.map(|(name, source)| match *source {
-        CoverageSource::Marker(marker) => (name.as_str(), run.reach.of_marker(marker)),
-        CoverageSource::Buggify(point) => (name.as_str(), run.reach.of_buggify_point(point)),
-        CoverageSource::Variant(index) => (name.as_str(), run.reach.of_variant(index)),
+    let counts = points.map(move |(name, source)| match *source {
+        CoverageSource::Marker(marker) => (name.as_str(), markers.of_marker(marker)),
+        CoverageSource::Buggify(point) => (name.as_str(), markers.of_buggify_point(point)),
+        CoverageSource::Variant(index) => (name.as_str(), markers.of_variant(index)),
     });
     counts.filter(|(_, count)| *count > 0)
 }

@@ -70,9 +70,9 @@ pub struct ViolationTrace {
 /// violation's message. `bug` replaces the scenario family's seeded bug.
 pub fn run(family: &ScenarioFamily, seed: u64, bug: Option<SeededBug>) -> TrialResult {
     let bug = bug.unwrap_or(family.seeded_bug);
-    let run = family.run(seed, bug);
-    let mut trial = trial::judge_observed(family, &run);
-    ViolationTrace::attach(&mut trial, &run.scenario, &run.outcome, &bug);
+    let (scenario, outcome) = family.run(seed, bug);
+    let mut trial = trial::judge_observed(family, &scenario, &outcome);
+    ViolationTrace::attach(&mut trial, &scenario, &outcome, &bug);
     trial
 }
 

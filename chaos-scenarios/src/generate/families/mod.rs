@@ -26,7 +26,7 @@ use crate::generate::seeded_bugs::SeededBug;
 use broker_core::internal::base::rng::Rng;
 use chaos_checkers::architectures::{self, Architecture, Shortcoming};
 use sim::scenario::Scenario;
-use sim::{ObservedRun, RunOptions};
+use sim::{RunOptions, RunOutcome};
 use std::fmt::Debug;
 use std::panic::RefUnwindSafe;
 
@@ -266,13 +266,17 @@ impl ScenarioFamily {
 
     /// The scenario of `seed` for brokers with the seeded `bug`, which affects the faults of a nemesis.
     pub(crate) fn scenario_with(&self, seed: u64, bug: SeededBug) -> Scenario {
-        if self.is_guided { self.run(seed, bug).scenario } else { self.generate(seed) }
+        if self.is_guided { self.run(seed, bug).0 } else { self.generate(seed) }
     }
 
-    /// Runs `seed` in the simulator.
-    pub(crate) fn run(&self, seed: u64, bug: SeededBug) -> ObservedRun {
-        let run = if self.is_guided { sim::run_guided } else { sim::run_observed };
-        run(self.generate(seed), &bug, RunOptions::default())
+    /// Runs `seed` in the simulator. Returns the scenario that replays the run, and the outcome.
+    pub(crate) fn run(&self, seed: u64, bug: SeededBug) -> (Scenario, RunOutcome) {
+        let mut scenario = self.generate(seed);
+        let outcome = match self.is_guided {
+            true => sim::run_guided(&mut scenario, &bug, RunOptions::default()),
+            false => sim::run(&scenario, &bug, RunOptions::default()),
+        };
+        (scenario, outcome)
     }
 
     /// The architecture of the scenario of `seed`.

@@ -98,19 +98,19 @@ impl SearchTarget for MutationTasks<'_> {
 
 fn mutate(task: &PlannedRun) -> MutantTally {
     let mut tally = MutantTally::default();
-    let run = task.family.run(task.seed, task.family.seeded_bug);
-    let trial = trial::judge(task.family, &run.scenario, &run.outcome);
+    let (scenario, outcome) = task.family.run(task.seed, task.family.seeded_bug);
+    let trial = trial::judge(task.family, &scenario, &outcome);
     if trial.ending() != TrialOutcome::Holds {
         tally.add_failed_run(&trial);
         return tally;
     }
-    let original = Model::new(&run.scenario, &run.outcome.history);
+    let original = Model::new(&scenario, &outcome.history);
     for mutation in &MUTATIONS {
         let mut rng = Rng::from_seed(task.seed).fork(mutation.name);
         let Some(mut mutant) = (mutation.draw)(&original, &mut rng) else { continue };
         mutant.allowance = mutant.allowance.or(original.faults.forgetful());
         let history = mutant.edit.apply(original.history);
-        let is_rejected = first_site::violates_any(&Model::new(&run.scenario, &history), mutation.invariants);
+        let is_rejected = first_site::violates_any(&Model::new(&scenario, &history), mutation.invariants);
         tally.add(task, mutation, &mutant, is_rejected);
     }
     tally
