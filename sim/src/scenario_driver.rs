@@ -24,30 +24,12 @@ use crate::time;
 use crate::world_config::{engine_fault, engine_node, fault_kind, world_config};
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId, ShardId};
-use broker_core::time::{Duration, Instant};
+use broker_core::time::Instant;
 use bytes::Bytes;
 use sans_io_sim::fault::FaultId;
-pub use sans_io_sim::fault::{LinkFaults, NodeFaults};
+pub use sans_io_sim::fault::{LinkFaults, NodeFaults, PathFaults};
 use sans_io_sim::world::{DueEvent, FaultPhase};
 use std::collections::BTreeMap;
-
-/// The network faults of a client: the combined effect of the active faults on the path between one
-/// client and its node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ClientLinkFaults {
-    /// The extra latency in each direction.
-    pub extra: Duration,
-    /// The maximum size of a segment in bytes.
-    pub fragment: Option<u32>,
-    /// Data for the broker is held back.
-    pub stalled_to_broker: bool,
-    /// Data for the client is held back.
-    pub stalled_to_client: bool,
-    /// The number of bytes that the client reads every 10 ms.
-    pub sip_bytes: Option<u32>,
-    /// New connections get no response.
-    pub black_hole: bool,
-}
 
 /// A command for the external engine.
 #[derive(Clone, Debug)]
@@ -202,16 +184,8 @@ impl ScenarioDriver {
     }
 
     /// The effect of the active faults on the network between `client` and its node.
-    pub fn client_faults(&self, client: ClientIndex) -> ClientLinkFaults {
-        let path = self.context.faults().path_faults(client.index());
-        ClientLinkFaults {
-            extra: path.extra,
-            fragment: path.fragment_bytes,
-            stalled_to_broker: path.stalled_to_server,
-            stalled_to_client: path.stalled_to_client,
-            sip_bytes: path.read_bytes,
-            black_hole: path.black_hole,
-        }
+    pub fn client_faults(&self, client: ClientIndex) -> PathFaults {
+        self.context.faults().path_faults(client.index())
     }
 
     /// The effect of the active faults on the network from one node to another.

@@ -7,7 +7,7 @@ use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
 use quorate_node::transport::Net;
 use sim::history::{ClientIndex, ClosedBy};
-use sim::scenario_driver::ClientLinkFaults;
+use sim::scenario_driver::PathFaults;
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::io;
@@ -113,8 +113,8 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<'a, S> {
     }
 
     /// Writes the bytes that are due. Returns an error if the peer accepts no more bytes.
-    fn send(&mut self, faults: &ClientLinkFaults, context: &mut Context<'_>) -> Result<SendResult, ()> {
-        let bytes_max = faults.fragment.map_or(usize::MAX, |max| max.max(1) as usize);
+    fn send(&mut self, faults: &PathFaults, context: &mut Context<'_>) -> Result<SendResult, ()> {
+        let bytes_max = faults.fragment_bytes.map_or(usize::MAX, |max| max.max(1) as usize);
         loop {
             let bytes = match self.run_context.to_send(self.conn, faults.extra, bytes_max) {
                 PendingBytes::Nothing => {
@@ -133,7 +133,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<'a, S> {
                 Poll::Ready(_) => return Err(()),
                 Poll::Pending => return Ok(SendResult::Some(None)),
             }
-            if faults.fragment.is_some() {
+            if faults.fragment_bytes.is_some() {
                 // Flush after each fragment, so that every fragment leaves separately.
                 let _ = Pin::new(&mut self.stream).poll_flush(context);
             }
@@ -141,12 +141,13 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<'a, S> {
     }
 
     /// Reads the available bytes. Returns the time at which to read again, if no wake-up will come.
-    fn read(&mut self, faults: &ClientLinkFaults, context: &mut Context<'_>) -> Option<Instant> {
+    fn read(&mut self, faults: &PathFaults, context: &mut Context<'_>) -> Option<Instant> {
         let now = self.run_context.now();
         let mut buffer = [0; READ_BYTES];
         while self.end.is_none() {
-            let mut read_max = faults.fragment.map_or(READ_BYTES, |max| max.max(1) as usize).min(READ_BYTES);
-            if let Some(read_bytes_max) = faults.sip_bytes {
+            let mut read_max =
+                faults.fragment_bytes.map_or(READ_BYTES, |max| max.max(1) as usize).min(READ_BYTES);
+            if let Some(read_bytes_max) = faults.read_bytes {
                 if now < self.next_read_at {
                     return Some(self.next_read_at);
                 }
@@ -189,14 +190,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for ConnectionTask<'_, S> {
                 ConnectionState::Broken => return Poll::Ready(Some(ClosedBy::Network)),
                 ConnectionState::HalfOpen => return Poll::Pending,
                 // A close travels the same way as the data, so a stall holds it up too.
-                ConnectionState::Closing { in_order: false } if faults.stalled_to_broker => {
+                ConnectionState::Closing { in_order: false } if faults.stalled_to_server => {
                     return Poll::Pending;
                 }
                 ConnectionState::Closing { in_order: false } => return Poll::Ready(None),
                 ConnectionState::Open | ConnectionState::Closing { in_order: true } => {}
             }
             let mut sent = SendResult::Some(None);
-            if !faults.stalled_to_broker && this.write_failed_at.is_none() {
+            if !faults.stalled_to_server && this.write_failed_at.is_none() {
                 match this.send(&faults, context) {
                     Ok(progress) => sent = progress,
                     // Keep reading: the broker's last bytes may still arrive.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use sim::RunOutcome;
 use sim::history::{ClientIndex, ClosedBy, DownReason, EventKind};
 use sim::scenario::{FaultKind, Scenario};
-use sim::scenario_driver::{ClientLinkFaults, EngineCommand, LinkFaults, NodeFaults, ScenarioDriver};
+use sim::scenario_driver::{EngineCommand, LinkFaults, NodeFaults, PathFaults, ScenarioDriver};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -77,7 +77,7 @@ pub(super) enum ConnectionState {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ConnectionView {
     pub(super) state: ConnectionState,
-    pub(super) faults: ClientLinkFaults,
+    pub(super) faults: PathFaults,
 }
 
 impl RunContext {
