@@ -4,11 +4,11 @@
 
 use broker_core::internal::base::rng::Rng;
 use broker_core::wal::disk::{Disk, DiskError, DiskErrorKind};
-pub use sans_io_sim::disk::{DiskCounters, PowerLoss};
 use sans_io_sim::{disk, rng};
+use std::ops::Deref;
 
 /// A simulated disk. Clones are handles to the same disk: the simulator keeps one to inject faults, while the
-/// WAL owns another.
+/// WAL owns another. It dereferences to the engine's disk, which has the methods that inject faults.
 #[derive(Clone, Debug)]
 pub struct SimDisk {
     medium: disk::Disk,
@@ -23,7 +23,7 @@ impl SimDisk {
         SimDisk { medium }
     }
 
-    /// The underlying disk of the engine.
+    /// The underlying disk of the engine, for the methods that this type shadows.
     pub(crate) fn medium(&self) -> &disk::Disk {
         &self.medium
     }
@@ -35,48 +35,16 @@ impl SimDisk {
     }
 
     /// See [`disk::Disk::power_loss`].
-    pub fn power_loss(&self, rng: &mut Rng) -> PowerLoss {
+    pub fn power_loss(&self, rng: &mut Rng) -> disk::PowerLoss {
         self.medium.power_loss(&mut to_engine_rng(rng))
     }
+}
 
-    /// See [`disk::Disk::process_crash`].
-    pub fn process_crash(&self) {
-        self.medium.process_crash();
-    }
+impl Deref for SimDisk {
+    type Target = disk::Disk;
 
-    /// See [`disk::Disk::crash_after_ops`].
-    pub fn crash_after_ops(&self, ops: u64) {
-        self.medium.crash_after_ops(ops);
-    }
-
-    /// See [`disk::Disk::set_capacity`].
-    pub fn set_capacity(&self, bytes: Option<u64>) {
-        self.medium.set_capacity(bytes);
-    }
-
-    /// See [`disk::Disk::set_syncs_fail`].
-    pub fn set_syncs_fail(&self, fail: bool) {
-        self.medium.set_syncs_fail(fail);
-    }
-
-    /// See [`disk::Disk::rot`].
-    pub fn rot(&self, name: &str, offset: u64, mask: u8) -> bool {
-        self.medium.rot(name, offset, mask)
-    }
-
-    /// See [`disk::Disk::counters`].
-    pub fn counters(&self) -> DiskCounters {
-        self.medium.counters()
-    }
-
-    /// See [`disk::Disk::used_bytes`].
-    pub fn used_bytes(&self) -> u64 {
-        self.medium.used_bytes()
-    }
-
-    /// See [`disk::Disk::is_crashed`].
-    pub(crate) fn is_crashed(&self) -> bool {
-        self.medium.is_crashed()
+    fn deref(&self) -> &disk::Disk {
+        &self.medium
     }
 }
 
