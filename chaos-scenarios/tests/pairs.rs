@@ -47,7 +47,7 @@ fn every_option_belongs_to_a_feature_or_to_the_runtime() {
 
 #[test]
 fn the_dense_swarm_draws_every_fault_and_varies_every_setting_of_nodes_and_clients() {
-    let mut unused: BTreeSet<&str> = FaultKind::NAMES.iter().copied().collect();
+    let mut unused: BTreeSet<&str> = FaultKind::names().into_iter().collect();
     let mut values = BTreeMap::new();
     for scenario in (0..400).map(|seed| dense_swarm().scenario(seed)) {
         assert_eq!(scenario.check(), Ok(()), "seed {}", scenario.seed);

@@ -54,7 +54,7 @@ fn cluster() {
         assert_pairs(&summary);
         assert_reach(&summary, |_| true);
         let injected = |name: &&str| summary.faults.get(name).is_some_and(|times| *times > 0);
-        let never: Vec<&str> = FaultKind::NAMES.iter().copied().filter(|name| !injected(name)).collect();
+        let never: Vec<&str> = FaultKind::names().into_iter().filter(|name| !injected(name)).collect();
         assert!(never.is_empty(), "no seed had {never:?}");
         let vacuous = cases::below_minimum(&summary.coverage);
         assert!(vacuous.is_empty(), "too few judged cases:\n{}", vacuous.join("\n"));

@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn every_label_belongs_to_an_existing_name() {
-        let mut names = [FaultKind::NAMES, &PHASES].concat();
+        let mut names = [FaultKind::names().as_slice(), &PHASES].concat();
         names.extend(coverage_points::names());
         names.extend(coverage_points::names_of_cluster());
         for (name, _) in LABELS {

@@ -92,7 +92,7 @@ pub fn coverage(coverage: &Coverage) -> String {
         "fault",
         (1..=PHASES.len()).map(|number| format!("{number:>8}")).collect::<String>()
     );
-    for &fault in FaultKind::NAMES {
+    for fault in FaultKind::names() {
         let cells = counts(coverage, fault).map(|count| match count {
             0 => style(format!("{:>8}", "0")).red().bold().to_string(),
             count => format!("{count:>8}"),
@@ -169,7 +169,7 @@ pub(crate) fn markdown(engine: Engine, summary: &Summary, notes: &str) -> String
     let _ =
         writeln!(text, "\n| fault, by the protocol phase at its start | {} |", PHASES.map(label).join(" | "));
     let _ = writeln!(text, "|---|{}", "---:|".repeat(PHASES.len()));
-    for &fault in FaultKind::NAMES {
+    for fault in FaultKind::names() {
         let cells: Vec<String> = counts(&summary.coverage, fault)
             .map(|count| if count == 0 { "**0**".to_owned() } else { count.to_string() })
             .collect();

@@ -71,7 +71,7 @@ fn every_fault_is_listed_and_occurs_in_a_scenario() {
     let scenarios = (families::ALL.iter().chain(families::cluster::all()))
         .flat_map(|family| (0..if family.is_guided() { 4 } else { 60 }).map(|seed| family.scenario(seed)));
     let used = scenarios.flat_map(|scenario| scenario.faults).map(|fault| fault.kind.name()).collect();
-    assert_eq!([listed, used].map(Vec::from_iter), [FaultKind::NAMES; 2]);
+    assert_eq!([listed, used].map(Vec::from_iter), [FaultKind::names().as_slice(); 2]);
 }
 
 #[test]

@@ -402,6 +402,6 @@ fn the_reference_page_lists_every_key_fault_and_action() {
     assert!(missing.is_empty(), "docs/reference/scenario-files.md lacks {missing:#?}");
 
     let names: BTreeSet<&str> = kinds().iter().map(|(_, kind)| kind.name()).collect();
-    let unnamed: Vec<_> = FaultKind::NAMES.iter().filter(|name| !names.contains(**name)).collect();
-    assert_eq!(unnamed, [&"lost node that is replaced"], "only `replace` with `lost` has a second name");
+    let unnamed: Vec<_> = FaultKind::names().into_iter().filter(|name| !names.contains(*name)).collect();
+    assert_eq!(unnamed, ["lost node that is replaced"], "only `replace` with `lost` has a second name");
 }

@@ -1,13 +1,7 @@
 use super::FaultKind;
-use super::table::NAMES;
 use crate::history::ClientIndex;
 use broker_core::ids::NodeId;
 use std::collections::BTreeSet;
-
-#[test]
-fn all_names_are_sorted_and_distinct() {
-    assert_eq!(FaultKind::NAMES, Vec::from_iter(BTreeSet::from_iter(NAMES.iter().copied())));
-}
 
 #[test]
 fn keywords_are_distinct() {
