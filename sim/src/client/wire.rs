@@ -11,7 +11,7 @@ mod v3;
 mod v5;
 
 use crate::history::{Packet, Version};
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 
 /// The credentials in CONNECT. The simulated node identifies the client by its password.
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,12 +42,8 @@ pub(crate) fn to_mqtt31(packet: &Packet, frame: Bytes) -> Bytes {
             let header_len = 2 + frame[1..].iter().take_while(|byte| **byte >= 0x80).count();
             let rest = frame[header_len..].strip_prefix(b"\0\x04MQTT\x04").expect("the CONNECT is of 3.1.1");
             let body = [b"\0\x06MQIsdp\x03", rest].concat();
-            let (mut header, mut len) = (vec![frame[0]], body.len());
-            while len >= 0x80 {
-                header.push(len.to_le_bytes()[0] | 0x80);
-                len >>= 7;
-            }
-            header.push(len.to_le_bytes()[0]);
+            let mut header = vec![frame[0]];
+            put_varint(&mut header, body.len()).expect("a CONNECT is shorter than 256 MiB");
             [header, body].concat().into()
         }
         Packet::PubRel(_) | Packet::Subscribe(_) | Packet::Unsubscribe(_) => {
@@ -97,18 +93,40 @@ impl PacketReader {
 /// The length of the frame at the start of `bytes`, if its header is complete. \[MQTT-1.5.5\]
 fn frame_len(bytes: &[u8]) -> Result<Option<usize>, String> {
     let mut rest = bytes.get(1..).unwrap_or_default();
-    let mut remaining = 0_usize;
+    match read_varint(&mut rest) {
+        Some(remaining) => Ok(Some(bytes.len() - rest.len() + remaining as usize)),
+        // The Remaining Length may still be incomplete.
+        None if bytes.len() < 5 => Ok(None),
+        None => Err("a remaining length of more than four bytes".to_owned()),
+    }
+}
+
+fn take<'a>(rest: &mut &'a [u8], len: usize) -> Option<&'a [u8]> {
+    let (taken, left) = rest.split_at_checked(len)?;
+    *rest = left;
+    Some(taken)
+}
+
+fn read_varint(rest: &mut &[u8]) -> Option<u32> {
+    let mut value = 0_u32;
     for index in 0..4 {
-        if !rest.has_remaining() {
-            return Ok(None);
-        }
-        let byte = rest.get_u8();
-        remaining |= usize::from(byte & 0x7f) << (7 * index);
+        let byte = take(rest, 1)?[0];
+        value |= u32::from(byte & 0x7f) << (7 * index);
         if byte & 0x80 == 0 {
-            return Ok(Some(2 + index + remaining));
+            return Some(value);
         }
     }
-    Err("a remaining length of more than four bytes".to_owned())
+    None
+}
+
+fn put_varint(out: &mut Vec<u8>, value: usize) -> Option<()> {
+    let mut value = u32::try_from(value).ok().filter(|value| *value < 1 << 28)?;
+    while value >= 0x80 {
+        out.push((value & 0x7f) as u8 | 0x80);
+        value >>= 7;
+    }
+    out.push(value as u8);
+    Some(())
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Separates the subscription identifiers of a 5.0 PUBLISH from the rest of the packet.
 
+use super::{put_varint, read_varint, take};
 use bytes::{Buf, BufMut};
 
 /// Splits `frame`, which is a whole PUBLISH. Returns the packet without its subscription
@@ -47,35 +48,7 @@ pub(super) fn extract(frame: &[u8]) -> Option<(Vec<u8>, Vec<u32>)> {
     Some((out, ids))
 }
 
-fn take<'a>(rest: &mut &'a [u8], len: usize) -> Option<&'a [u8]> {
-    let (taken, left) = rest.split_at_checked(len)?;
-    *rest = left;
-    Some(taken)
-}
-
 fn skip_length_prefixed(rest: &mut &[u8]) -> Option<()> {
     let len = usize::from(take(rest, 2)?.get_u16());
     take(rest, len).map(drop)
-}
-
-fn read_varint(rest: &mut &[u8]) -> Option<u32> {
-    let mut value = 0_u32;
-    for index in 0..4 {
-        let byte = take(rest, 1)?[0];
-        value |= u32::from(byte & 0x7f) << (7 * index);
-        if byte & 0x80 == 0 {
-            return Some(value);
-        }
-    }
-    None
-}
-
-fn put_varint(out: &mut Vec<u8>, value: usize) -> Option<()> {
-    let mut value = u32::try_from(value).ok().filter(|value| *value < 1 << 28)?;
-    while value >= 0x80 {
-        out.put_u8((value & 0x7f) as u8 | 0x80);
-        value >>= 7;
-    }
-    out.put_u8(value as u8);
-    Some(())
 }
