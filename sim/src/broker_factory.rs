@@ -54,7 +54,6 @@ impl BrokerFactory for CoreFactory {
 
 /// Implements methods of [`Broker`] by forwarding them to the wrapped broker in a field, as in
 /// `forward_broker!(core: set_wall, deadline);`. A method that is not listed keeps its default.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! forward_broker {
     ($field:ident: $($method:ident),+ $(,)?) => {

@@ -20,7 +20,6 @@ mod state_violation;
 pub use admin::AdminEvent;
 pub use backup::{BackupEvent, DamagedRange, ReportedLosses, RestoreRun, SalvageReport};
 pub use bridge::{BridgeEvent, DeadLetterAction};
-#[doc(hidden)]
 pub use display::group_name;
 pub use packet::{
     Ack, AckReasons, ConnAck, Connect, Disconnect, MessageId, Packet, Publish, QoS, Subscribe, Subscription,

@@ -34,7 +34,6 @@ mod context;
 pub mod disk;
 pub mod history;
 mod markers;
-#[doc(hidden)]
 pub mod measure;
 mod monitor;
 mod nemesis;
@@ -50,7 +49,6 @@ mod trace;
 mod world_config;
 
 pub use broker_factory::{BrokerFactory, CoreFactory};
-#[doc(hidden)]
 pub use markers::{MarkerCounts, ProbeObserver};
 pub use run::{RunOptions, RunOutcome, RunStats, run, run_guided, run_measured, run_probed};
 pub use sans_io_sim::panics;

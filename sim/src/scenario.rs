@@ -14,7 +14,6 @@ mod sites;
 mod step;
 
 pub use admin::{BridgeCommand, OperatorCommand};
-#[doc(hidden)]
 pub use broker_core::internal::markers::{BuggifyPoint, Threshold};
 pub use client::{
     Backoff, CleanStart, ClientBehaviour, ClientSpec, FailoverPolicy, OpWeights, RandomRange, WillSpec,

@@ -102,32 +102,27 @@ impl ScenarioDriver {
     }
 
     /// Makes this a run that measures performance. Call it before [`ScenarioDriver::advance`].
-    #[doc(hidden)]
     pub fn measure(&mut self, environment: &MeasurementEnvironment) {
         self.clients.measure(&self.scenario, environment);
         self.wan.clone_from(&environment.wan);
     }
 
     /// Takes the readings of a run that measures performance.
-    #[doc(hidden)]
     pub fn take_measurements(&mut self) -> Measurements {
         self.clients.take_measurements(Measurements::default())
     }
 
     /// Counts a frame between two nodes, in a measured run.
-    #[doc(hidden)]
     pub fn count_frame(&mut self, now: Instant, from: NodeId, to: NodeId, frame: &[u8]) {
         self.clients.meter.iter_mut().for_each(|meter| meter.on_frame(now, from, to, frame));
     }
 
     /// The client whose network faults apply to a connection from `client` to `node`. See [`Wan::uplinks`].
-    #[doc(hidden)]
     pub fn path(&self, client: ClientIndex, node: NodeId) -> ClientIndex {
         self.wan.path(client, engine_node(&self.scenario, node).0, self.context.core_now())
     }
 
     /// The node that last reported to lead each shard.
-    #[doc(hidden)]
     pub fn leaders(&self) -> &BTreeMap<ShardId, NodeId> {
         &self.view.leaders
     }

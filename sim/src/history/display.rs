@@ -10,7 +10,6 @@ use bytes::Bytes;
 use std::fmt;
 
 /// The name of a Raft group: a shard, or the meta group, which holds the cluster metadata.
-#[doc(hidden)]
 pub fn group_name(group: ShardId) -> String {
     if group == META { "the meta group".to_owned() } else { format!("shard {group}") }
 }

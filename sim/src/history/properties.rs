@@ -26,7 +26,6 @@ impl Publish {
 impl Connect {
     /// The will as the PUBLISH that a subscriber must receive, with the Will Properties that a simulated
     /// client sends.
-    #[doc(hidden)]
     pub fn will_message(&self) -> Option<Publish> {
         let will = self.will.as_ref()?;
         let (topic, payload) = (will.topic.clone(), will.payload.clone());

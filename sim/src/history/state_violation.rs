@@ -14,7 +14,6 @@ pub struct StateViolation {
 
 impl StateViolation {
     /// Creates a violation of `invariant`.
-    #[doc(hidden)]
     pub fn new(invariant: StateInvariant, message: impl Into<String>) -> Self {
         StateViolation { invariant, message: message.into() }
     }

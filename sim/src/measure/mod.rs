@@ -1,6 +1,6 @@
 //! Runs that measure performance. Computation takes time in them, and clients are located at sites.
 //!
-//! They skip the state monitor and the core's audits. This module is not covered by the compatibility promise.
+//! They skip the state monitor and the core's audits.
 
 mod traffic;
 mod wan;

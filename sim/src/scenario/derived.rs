@@ -17,7 +17,6 @@ const SEGMENT_BYTES: [u32; 3] = [400, 1_200, 4_000];
 
 impl Scenario {
     /// The value to which a [`FaultKind::LowThreshold`] lowers `threshold`.
-    #[doc(hidden)]
     pub fn threshold(&self, threshold: Threshold) -> Option<u32> {
         let values = self.faults_that_happen().filter_map(|fault| match fault.kind {
             FaultKind::LowThreshold { threshold: lowered, value } if lowered == threshold => Some(value),
@@ -27,7 +26,6 @@ impl Scenario {
     }
 
     /// Whether the scenario has [`FaultKind::AnnotateMessages`] with the options that subscribers notice.
-    #[doc(hidden)]
     pub fn annotates_messages(&self) -> bool {
         self.faults_that_happen().any(|fault| fault.kind == FaultKind::AnnotateMessages { defaults: false })
     }
@@ -51,14 +49,12 @@ impl Scenario {
     }
 
     /// Whether the scenario lowers a threshold that limits the messages for each round trip.
-    #[doc(hidden)]
     pub fn is_throttled(&self) -> bool {
         Threshold::ALL.iter().any(|it| it.limits_throughput() && self.threshold(*it).is_some())
     }
 
     /// The node's settings for storing queued messages on disk. As in a configuration file, the default queue
     /// limits apply only when disk space is low, but lowered limits always apply.
-    #[doc(hidden)]
     pub fn backlog_options(&self, node: &NodeSpec) -> BacklogOptions {
         let mut options =
             BacklogOptions::new(node.segment_bytes, u16::try_from(self.shards()).unwrap_or(u16::MAX));
@@ -91,7 +87,6 @@ impl Scenario {
     }
 
     /// The shard key and the placement policy of the new cluster.
-    #[doc(hidden)]
     pub fn founding_key(&self) -> FoundingKey {
         FoundingKey { extension: self.extension(), ..self.shard_key() }
     }
@@ -118,7 +113,6 @@ impl Scenario {
     }
 
     /// The mapping of topics and sessions to shards.
-    #[doc(hidden)]
     pub fn placement(&self) -> ShardMap {
         ShardMap::new(u16::try_from(self.shards().max(1)).unwrap_or(u16::MAX))
             .with_key_levels(self.shard_key().levels)

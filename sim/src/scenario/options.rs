@@ -59,14 +59,12 @@ impl Scenario {
     }
 
     /// Whether the nodes of the first site have `option`.
-    #[doc(hidden)]
     pub fn has_option(&self, option: BrokerOption) -> bool {
         self.faults_that_happen()
             .any(|fault| matches!(fault.kind, FaultKind::Configure { option: it } if it == option))
     }
 
     /// Whether `node` has `option`.
-    #[doc(hidden)]
     pub fn has_option_at(&self, node: NodeId, option: BrokerOption) -> bool {
         self.has_option(option) && self.site_of(node) == 0
     }
@@ -83,14 +81,12 @@ impl Scenario {
     }
 
     /// Whether a full queue can refuse a publish at any node.
-    #[doc(hidden)]
     pub fn refuses_when_full(&self) -> bool {
         let mut values = self.topology.nodes.iter().map(|spec| self.overflow(spec.node));
         values.any(|overflow| matches!(overflow, Overflow::Refuse | Overflow::RefuseIfAllFull))
     }
 
     /// The latency budget of the nodes of the first site.
-    #[doc(hidden)]
     pub fn latency_budget(&self) -> Duration {
         let ms = if self.has_option(BrokerOption::LatencyBudget) { BUDGET_MS_MAX } else { 0 };
         Duration::from_millis(u64::from(ms))

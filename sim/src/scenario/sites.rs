@@ -64,13 +64,11 @@ impl Scenario {
     }
 
     /// The number of bridges.
-    #[doc(hidden)]
     pub fn bridge_count(&self) -> usize {
         self.sites().map_or(0, |sites| sites.bridges.len())
     }
 
     /// The index of the site that `node` belongs to. 0 without bridges.
-    #[doc(hidden)]
     pub fn site_of(&self, node: NodeId) -> usize {
         self.sites().map_or(0, |sites| sites.of(node))
     }

@@ -318,7 +318,6 @@ impl Disk {
     }
 
     /// Whether a power loss would change nothing.
-    #[doc(hidden)]
     pub fn is_synced(&self) -> bool {
         let state = self.lock();
         state.names.is_synced() && state.files.values().all(file::SimFile::is_synced)

@@ -174,7 +174,6 @@ impl<E, R> WorldContext<E, R> {
     ///
     /// # Panics
     /// If `from` is not in the future, or before [`WorldContext::schedule_faults`].
-    #[doc(hidden)]
     pub fn add_fault(&mut self, id: FaultId, from: Instant, duration: Duration, fault: Fault) {
         let events = [
             (from, WorldEvent::FaultStart(self.schedule.len())),

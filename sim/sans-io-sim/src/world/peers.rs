@@ -53,7 +53,6 @@ impl<M: SizedPayload> PeerNetwork<M> {
 
 impl<S: System> World<S> {
     /// Gives the link between two nodes its own latency and bandwidth, before the run.
-    #[doc(hidden)]
     pub fn set_link_config(&mut self, one: Node, other: Node, config: LinkConfig) {
         self.peers.mesh.set_config(one, other, config);
     }

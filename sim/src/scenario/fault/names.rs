@@ -13,7 +13,6 @@ impl FaultKind {
     }
 
     /// The value of `kind` in a scenario file.
-    #[doc(hidden)]
     pub const fn keyword(&self) -> &'static str {
         self.row().keyword
     }

@@ -65,7 +65,6 @@ macro_rules! fault_table {
 
         impl FaultKind {
             /// One fault of each kind, with placeholders in its fields.
-            #[doc(hidden)]
             pub fn placeholders() -> Vec<FaultKind> {
                 vec![$(FaultKind::$variant $placeholders),*]
             }

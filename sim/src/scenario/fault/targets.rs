@@ -65,13 +65,11 @@ impl FaultKind {
     }
 
     /// Whether the fault changes the members or the replicas of a cluster.
-    #[doc(hidden)]
     pub const fn changes_membership(&self) -> bool {
         self.row().flags.changes_membership
     }
 
     /// Whether the end of the fault has no effect.
-    #[doc(hidden)]
     pub const fn is_instantaneous(&self) -> bool {
         self.row().flags.instantaneous
     }
