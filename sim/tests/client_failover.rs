@@ -1,13 +1,11 @@
 //! Client failover: the node that a client connects to when it has several. The nodes here are
 //! standalone.
 
+use crate::support::simulation::{at, ends_quiescent, simulate};
 use broker_core::ids::NodeId;
-use broker_core::time::Instant;
+use sim::RunOutcome;
 use sim::history::{ClientIndex, Disconnect, EventKind, QoS, Version};
-use sim::scenario::{
-    Action, ClientSpec, FailoverPolicy, FaultKind, NodeSpec, PublishSpec, Scenario, Trigger,
-};
-use sim::{CoreFactory, RunOptions, RunOutcome, run};
+use sim::scenario::{Action, ClientSpec, FailoverPolicy, FaultKind, NodeSpec, PublishSpec, Scenario};
 
 /// Three nodes, and a client that knows all of them.
 fn scenario(seed: u64, failover: FailoverPolicy) -> (Scenario, ClientIndex) {
@@ -27,16 +25,6 @@ fn visited(outcome: &RunOutcome, client: ClientIndex) -> Vec<u32> {
         _ => None,
     });
     opened.collect()
-}
-
-fn simulate(scenario: &Scenario) -> RunOutcome {
-    let outcome = run(scenario, &CoreFactory, RunOptions::default());
-    assert_eq!(outcome.crash, None, "seed {}", scenario.seed);
-    outcome
-}
-
-fn at(ms: u64) -> Trigger {
-    Trigger::At(Instant::from_millis(ms))
 }
 
 /// The client disconnects and reconnects, three times.
@@ -78,8 +66,7 @@ fn a_pipelining_client_leaves_a_failed_node_after_the_heal() {
     scenario.step(at(600), client, Action::Publish(PublishSpec::new("t", QoS::AtLeastOnce)));
     let outcome = simulate(&scenario);
     assert_eq!(visited(&outcome, client), [1, 1, 2]);
-    let end = outcome.history.records.last().map(|record| &record.kind);
-    assert!(matches!(end, Some(EventKind::End { restless }) if restless.is_empty()), "{end:?}");
+    assert!(ends_quiescent(&outcome), "{:?}", outcome.history.records.last());
 }
 
 #[test]

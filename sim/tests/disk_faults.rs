@@ -2,38 +2,29 @@
 //! report each of them.
 
 use crate::support::random_scenario::random_scenario;
+use crate::support::simulation::{count, ends_quiescent, simulate};
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
-use sim::history::{DownReason, EventKind, History, Packet};
-use sim::scenario::{FaultKind, Scenario};
-use sim::{CoreFactory, RunOptions, RunOutcome, run};
+use sim::RunOutcome;
+use sim::history::{DownReason, EventKind, Packet};
+use sim::scenario::FaultKind;
 
 const NODE: NodeId = NodeId(1);
 
 /// Runs the clients of a random scenario under one disk fault.
-fn run_with_fault(seed: u64, from_ms: u64, until_ms: u64, kind: FaultKind) -> (Scenario, RunOutcome) {
+fn run_with_fault(seed: u64, from_ms: u64, until_ms: u64, kind: FaultKind) -> RunOutcome {
     run_with_faults(seed, vec![(from_ms, until_ms, kind)])
 }
 
 /// Runs the clients of a random scenario under disk faults. Each fault has a start, an end and a
 /// kind.
-fn run_with_faults(seed: u64, faults: Vec<(u64, u64, FaultKind)>) -> (Scenario, RunOutcome) {
+fn run_with_faults(seed: u64, faults: Vec<(u64, u64, FaultKind)>) -> RunOutcome {
     let mut scenario = random_scenario(seed);
     scenario.faults.clear();
     for (from_ms, until_ms, kind) in faults {
         scenario.fault(from_ms, until_ms, kind);
     }
-    let outcome = run(&scenario, &CoreFactory, RunOptions::default());
-    assert_eq!(outcome.crash, None, "seed {seed}");
-    (scenario, outcome)
-}
-
-fn count(history: &History, wanted: impl Fn(&EventKind) -> bool) -> usize {
-    history.records.iter().filter(|record| wanted(&record.kind)).count()
-}
-
-fn ends_quiescent(history: &History) -> bool {
-    matches!(history.records.last().map(|record| &record.kind), Some(EventKind::End { restless }) if restless.is_empty())
+    simulate(&scenario)
 }
 
 #[test]
@@ -42,10 +33,9 @@ fn a_node_recovers_from_torn_tails_after_power_losses() {
     for seed in 0..40 {
         // A record can be torn only while it is being written. A slow disk keeps many records in that state.
         let slow = (1_500, 2_000, FaultKind::SlowSync { node: NODE, extra_ms: 50 });
-        let (_, outcome) =
-            run_with_faults(seed, vec![slow, (2_000, 2_300, FaultKind::PowerLoss { node: NODE })]);
-        torn += count(&outcome.history, |kind| matches!(kind, EventKind::LogRead { torn_tail: true, .. }));
-        assert!(ends_quiescent(&outcome.history), "seed {seed}");
+        let outcome = run_with_faults(seed, vec![slow, (2_000, 2_300, FaultKind::PowerLoss { node: NODE })]);
+        torn += count(&outcome, |kind| matches!(kind, EventKind::LogRead { torn_tail: true, .. }));
+        assert!(ends_quiescent(&outcome), "seed {seed}");
     }
     assert!(torn > 0, "forty power losses under load must tear at least one record");
 }
@@ -54,7 +44,7 @@ fn a_node_recovers_from_torn_tails_after_power_losses() {
 fn bit_rot_is_detected_or_harmless() {
     let (mut refused, mut recovered) = (0, 0);
     for seed in 0..40 {
-        let (_, outcome) = run_with_fault(seed, 3_000, 3_200, FaultKind::BitRot { node: NODE, bits: 3 });
+        let outcome = run_with_fault(seed, 3_000, 3_200, FaultKind::BitRot { node: NODE, bits: 3 });
         // A node detects a damaged WAL at startup, and a damaged file of queued messages when it reads the
         // file.
         let is_detection = |kind: &EventKind| {
@@ -63,10 +53,10 @@ fn bit_rot_is_detected_or_harmless() {
                 EventKind::NodeRefused { .. } | EventKind::Broker { event: Event::SegmentDamaged { .. }, .. }
             )
         };
-        match count(&outcome.history, is_detection) {
+        match count(&outcome, is_detection) {
             0 => {
                 recovered += 1;
-                assert!(ends_quiescent(&outcome.history), "seed {seed}");
+                assert!(ends_quiescent(&outcome), "seed {seed}");
             }
             _ => refused += 1,
         }
@@ -79,11 +69,11 @@ fn a_failed_sync_or_write_restarts_the_node_once() {
     for seed in 0..20 {
         for kind in [FaultKind::FailSync { node: NODE }, FaultKind::FailWrite { node: NODE }] {
             let name = kind.name();
-            let (_, outcome) = run_with_fault(seed, 1_000, 4_000, kind);
+            let outcome = run_with_fault(seed, 1_000, 4_000, kind);
             let failed =
                 |kind: &EventKind| matches!(kind, EventKind::NodeDown { why: DownReason::DiskFailed(_), .. });
-            assert_eq!(count(&outcome.history, failed), 1, "seed {seed}: {name}");
-            assert!(ends_quiescent(&outcome.history), "seed {seed}: {name}");
+            assert_eq!(count(&outcome, failed), 1, "seed {seed}: {name}");
+            assert!(ends_quiescent(&outcome), "seed {seed}: {name}");
         }
     }
 }
@@ -92,22 +82,15 @@ fn a_failed_sync_or_write_restarts_the_node_once() {
 fn a_full_disk_is_reported_once_and_does_not_stop_the_node() {
     let (mut refused, mut acknowledged_later) = (0, 0);
     for seed in 0..40 {
-        let (_, outcome) = run_with_fault(seed, 1_000, 4_000, FaultKind::DiskFull { node: NODE });
+        let outcome = run_with_fault(seed, 1_000, 4_000, FaultKind::DiskFull { node: NODE });
         let event = |wanted: Event| {
-            count(
-                &outcome.history,
-                |kind| matches!(kind, EventKind::Broker { event, .. } if *event == wanted),
-            )
+            count(&outcome, |kind| matches!(kind, EventKind::Broker { event, .. } if *event == wanted))
         };
-        assert_eq!(
-            count(&outcome.history, |kind| matches!(kind, EventKind::NodeDown { .. })),
-            0,
-            "seed {seed}"
-        );
+        assert_eq!(count(&outcome, |kind| matches!(kind, EventKind::NodeDown { .. })), 0, "seed {seed}");
         let episodes = event(Event::DiskFull);
         assert_eq!(event(Event::DiskSpaceRecovered), episodes, "seed {seed}");
         assert!(episodes <= 1, "seed {seed}: {episodes}");
-        assert!(ends_quiescent(&outcome.history), "seed {seed}");
+        assert!(ends_quiescent(&outcome), "seed {seed}");
         refused += episodes;
         let is_again =
             |kind: &EventKind| matches!(kind, EventKind::Broker { event: Event::DiskSpaceRecovered, .. });
@@ -124,11 +107,10 @@ fn a_full_disk_is_reported_once_and_does_not_stop_the_node() {
 fn a_node_survives_a_crash_in_each_early_disk_call_of_recovery() {
     for ops in 1..=12 {
         let kind = FaultKind::CrashInRecovery { node: NODE, ops, times: 2 };
-        let (_, outcome) = run_with_fault(u64::from(ops), 2_000, 4_000, kind);
-        let downs = count(&outcome.history, |kind| {
-            matches!(kind, EventKind::NodeDown { why: DownReason::PowerLost, .. })
-        });
+        let outcome = run_with_fault(u64::from(ops), 2_000, 4_000, kind);
+        let downs =
+            count(&outcome, |kind| matches!(kind, EventKind::NodeDown { why: DownReason::PowerLost, .. }));
         assert!((1..=3).contains(&downs), "{ops}: {downs}");
-        assert!(ends_quiescent(&outcome.history), "{ops}");
+        assert!(ends_quiescent(&outcome), "{ops}");
     }
 }

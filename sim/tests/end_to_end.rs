@@ -1,5 +1,6 @@
 //! An end-to-end test: one QoS 2 message, from client to client, across a power loss.
 
+use crate::support::simulation::{at, ends_quiescent, simulate};
 use sim::history::{ClientIndex, EventKind, Packet, Publish, QoS, Subscription, Version};
 use sim::scenario::{Action, ClientSpec, FaultKind, PublishSpec, Scenario, StepProgress, Trigger};
 use sim::{CoreFactory, RunOptions, RunOutcome, run};
@@ -14,7 +15,6 @@ fn one_message_across_a_power_loss(seed: u64) -> Scenario {
         filters: vec![Subscription::plain("a/+", QoS::ExactlyOnce)],
         subscription_id: None,
     };
-    let at = |ms| Trigger::At(broker_core::time::Instant::from_millis(ms));
     let subscribed = scenario.step(at(10), subscriber, subscribe);
     let after = |step| Trigger::After { step, milestone: StepProgress::Done, delay_ms: 5 };
     let gone = scenario.step(after(subscribed), subscriber, Action::Drop);
@@ -40,8 +40,7 @@ fn deliveries(outcome: &RunOutcome, client: ClientIndex) -> Vec<&Publish> {
 fn an_acknowledged_qos_2_message_survives_a_power_loss_and_arrives_once() {
     for seed in 0..50 {
         let scenario = one_message_across_a_power_loss(seed);
-        let outcome = run(&scenario, &CoreFactory, RunOptions::default());
-        assert_eq!(outcome.crash, None, "seed {seed}");
+        let outcome = simulate(&scenario);
         let delivered = deliveries(&outcome, ClientIndex(1));
         assert_eq!(delivered.len(), 1, "seed {seed}: {delivered:?}");
         let completed = outcome
@@ -49,11 +48,7 @@ fn an_acknowledged_qos_2_message_survives_a_power_loss_and_arrives_once() {
             .of_client(ClientIndex(0))
             .filter(|record| matches!(record.kind, EventKind::Received { packet: Packet::PubComp(_), .. }));
         assert_eq!(completed.count(), 1, "seed {seed}");
-        let Some(EventKind::End { restless }) = outcome.history.records.last().map(|record| &record.kind)
-        else {
-            panic!("the last record of a history must be `End`");
-        };
-        assert!(restless.is_empty(), "seed {seed}: {restless:?} have pending work");
+        assert!(ends_quiescent(&outcome), "seed {seed}: {:?}", outcome.history.records.last());
     }
 }
 

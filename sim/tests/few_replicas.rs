@@ -1,12 +1,12 @@
 //! Membership changes in clusters with so few replicas that no other replica could take over as a
 //! group's leader.
 
+use crate::support::simulation::{at, count};
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
-use broker_core::time::Instant;
 use sim::history::{ClientIndex, DownReason, EventKind, Packet, QoS, Subscription, Version};
 use sim::scenario::{Action, ClientSpec, FaultKind, NodeSpec, PublishSpec, Scenario, StepProgress, Trigger};
-use sim::{CoreFactory, RunOptions, RunOutcome, run};
+use sim::{CoreFactory, RunOptions, run};
 
 const MESSAGES: u64 = 200;
 
@@ -20,8 +20,8 @@ fn scenario(seed: u64, replicas: u8) -> (Scenario, ClientIndex) {
     let subscriber = scenario.client(spec("subscriber"));
     let publisher = scenario.client(spec("publisher"));
     let filters = vec![Subscription::plain("t/#", QoS::ExactlyOnce)];
-    let at = Trigger::At(Instant::from_millis(3_000));
-    let subscribed = scenario.step(at, subscriber, Action::Subscribe { filters, subscription_id: None });
+    let subscribed =
+        scenario.step(at(3_000), subscriber, Action::Subscribe { filters, subscription_id: None });
     for number in 0..MESSAGES {
         let publish = PublishSpec::new(&format!("t/{}", number % 8), QoS::ExactlyOnce);
         let when = Trigger::After { step: subscribed, milestone: StepProgress::Done, delay_ms: 100 * number };
@@ -32,10 +32,6 @@ fn scenario(seed: u64, replicas: u8) -> (Scenario, ClientIndex) {
     scenario.fault(14_000, 14_000, FaultKind::Leave { node: NodeId(1) });
     scenario.phases.safety_ms = 30_000;
     (scenario, subscriber)
-}
-
-fn count(outcome: &RunOutcome, is_it: impl Fn(&EventKind) -> bool) -> usize {
-    outcome.history.records.iter().filter(|record| is_it(&record.kind)).count()
 }
 
 #[test]

@@ -1,15 +1,11 @@
 //! Tests, in simulated time, that a latency budget delays light traffic within its bound, and no backlog.
 
+use crate::support::simulation::{at, simulate};
 use broker_core::time::{Duration, Instant};
 use sim::history::{ClientIndex, EventKind, Packet, QoS, Subscription, Version};
-use sim::scenario::{Action, BrokerOption, ClientSpec, FaultKind, PublishSpec, Scenario, Trigger};
-use sim::{CoreFactory, RunOptions, run};
+use sim::scenario::{Action, BrokerOption, ClientSpec, FaultKind, PublishSpec, Scenario};
 
 const BUDGET: Duration = Duration::from_millis(100);
-
-fn at(ms: u64) -> Trigger {
-    Trigger::At(Instant::from_millis(ms))
-}
 
 /// One node and a cluster, in which a sensor sends `count` readings to the returned subscriber.
 fn labs(count: u64, every_ms: u64) -> [(Scenario, ClientIndex); 2] {
@@ -33,8 +29,7 @@ fn deliveries(scenario: Scenario, count: usize) -> [Vec<Instant>; 2] {
     let mut paced = scenario.clone();
     paced.fault(0, 0, FaultKind::Configure { option: BrokerOption::LatencyBudget });
     [scenario, paced].map(|scenario| {
-        let outcome = run(&scenario, &CoreFactory, RunOptions::default());
-        assert_eq!(outcome.crash, None);
+        let outcome = simulate(&scenario);
         let records = outcome.history.records.iter();
         let received =
             records.filter(|it| matches!(it.kind, EventKind::Received { packet: Packet::Publish(_), .. }));

@@ -1,12 +1,13 @@
 //! Log compaction under heavy traffic: how much log the members of a cluster retain, and how often
 //! they take snapshots.
 
+use crate::support::simulation::{at, count};
 use broker_core::ids::{Lsn, NodeId};
 use broker_core::time::Instant;
 use broker_core::wal::Recovered;
 use broker_core::{Broker, Input, Output, Setup};
 use sim::history::{Disconnect, EventKind, Packet, QoS, Subscription, Version};
-use sim::scenario::{Action, ClientSpec, PublishSpec, Scenario, Trigger};
+use sim::scenario::{Action, ClientSpec, PublishSpec, Scenario};
 use sim::{RunOptions, run};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -91,10 +92,6 @@ impl Broker for RecordingCore {
     sim::forward_broker!(core: set_wall, deadline, set_room, snapshot_given_up, may_stop, metadata);
 }
 
-fn at(ms: u64) -> Trigger {
-    Trigger::At(Instant::from_millis(ms))
-}
-
 /// Runs three nodes to which a client publishes 80 MB with `qos`. `subscriber` subscribes to all
 /// topics, and then disconnects if `leaves` is set. Returns the writes of each node, and the number
 /// of delivered messages.
@@ -130,7 +127,7 @@ fn written(qos: QoS, subscriber: ClientSpec, leaves: bool) -> (BTreeMap<NodeId, 
     let outcome = run(&scenario, &open, RunOptions { until, ..RunOptions::default() });
     assert_eq!(outcome.crash, None);
     let is_delivery = |kind: &EventKind| matches!(kind, EventKind::Received { client, packet: Packet::Publish(_), .. } if *client == subscriber);
-    let received = outcome.history.records.iter().filter(|record| is_delivery(&record.kind)).count();
+    let received = count(&outcome, is_delivery);
     let nodes = nodes.into_inner().into_iter();
     (nodes.map(|(node, written)| (node, written.take())).collect(), received)
 }

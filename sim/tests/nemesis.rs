@@ -2,12 +2,13 @@
 //! the broker's fault injection (buggify) points.
 
 use crate::support::random_scenario::random_scenario;
+use crate::support::simulation::{at, simulate};
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::internal::markers::Marker;
 use broker_core::time::Instant;
 use sim::history::{QoS, Version};
-use sim::scenario::{Action, BuggifyPoint, ClientSpec, FaultKind, PublishSpec, Scenario, Trigger};
+use sim::scenario::{Action, BuggifyPoint, ClientSpec, FaultKind, PublishSpec, Scenario};
 use sim::{CoreFactory, RunOptions, run, run_guided};
 
 /// Three nodes and two shards, and one publisher.
@@ -18,11 +19,7 @@ fn cluster(seed: u64) -> Scenario {
     let publisher = scenario.client(ClientSpec { nodes, ..ClientSpec::durable("publisher", Version::V5) });
     for number in 0..50 {
         let publish = PublishSpec::new(&format!("t/{}", number % 8), QoS::ExactlyOnce);
-        scenario.step(
-            Trigger::At(Instant::from_millis(3_000 + 100 * number)),
-            publisher,
-            Action::Publish(publish),
-        );
+        scenario.step(at(3_000 + 100 * number), publisher, Action::Publish(publish));
     }
     scenario
 }
@@ -50,14 +47,14 @@ fn a_buggify_point_acts_only_on_its_node_and_while_its_fault_lasts() {
     let mut scenario = cluster(1);
     scenario.topology.nodes.iter_mut().for_each(|spec| spec.snapshot_log_bytes = 1 << 30);
     let point = BuggifyPoint::EarlySnapshot;
-    let plain = run(&scenario, &CoreFactory, RunOptions::default());
+    let plain = simulate(&scenario);
     assert_eq!(
         (plain.markers.of_buggify_point(point), plain.markers.of_marker(Marker::SnapshotStarted)),
         (0, 0)
     );
 
     scenario.fault(4_000, 5_000, FaultKind::Buggify { point, node: Some(NodeId(2)), one_in: 1 });
-    let buggified = run(&scenario, &CoreFactory, RunOptions::default());
+    let buggified = simulate(&scenario);
     let snapshots =
         buggified.history.events().filter(|(_, _, event)| matches!(event, Event::Snapshot { .. }));
     let snapshots: Vec<(u64, NodeId)> = snapshots.map(|(at, node, _)| (at.as_millis(), node)).collect();

@@ -10,6 +10,7 @@ use sim::history::{EventKind, Record};
 use sim::scenario::{FaultKind, RandomRange, Scenario};
 use sim::{RunOptions, RunOutcome, run};
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// A cluster of stub cores, without clients.
 fn cluster(seed: u64, nodes: u32) -> Scenario {
@@ -19,13 +20,22 @@ fn cluster(seed: u64, nodes: u32) -> Scenario {
     scenario
 }
 
+/// Runs `scenario` on stub cores, and asserts the link invariants.
 fn simulate(scenario: &Scenario) -> (RunOutcome, EventLog) {
     let (factory, log) = stub_cores();
     let outcome = run(scenario, &factory, RunOptions::default());
     drop(factory);
     assert_eq!(outcome.crash, None, "seed {}", scenario.seed);
     let log = std::rc::Rc::into_inner(log).expect("the run is over").into_inner();
+    assert_in_order(scenario.seed, &log);
     (outcome, log)
+}
+
+/// Like [`simulate`], for a cluster with one fault.
+fn with_fault(seed: u64, nodes: u32, during_ms: Range<u64>, kind: FaultKind) -> (RunOutcome, EventLog) {
+    let mut scenario = cluster(seed, nodes);
+    scenario.fault(during_ms.start, during_ms.end, kind);
+    simulate(&scenario)
 }
 
 /// The events that each process received from each peer, in order.
@@ -98,7 +108,6 @@ fn all_nodes_connect_and_frames_keep_their_order() {
     for seed in 0..20 {
         let scenario = cluster(seed, 5);
         let (outcome, log) = simulate(&scenario);
-        assert_in_order(seed, &log);
         assert_eq!(by_link(&log).len(), 20, "seed {seed}: each of five nodes must have four peers");
         for ((node, _, peer), entries) in by_link(&log) {
             assert_eq!(ups(&outcome, node.0, peer.0).len(), 1, "seed {seed}: a healthy link comes up once");
@@ -122,10 +131,7 @@ fn a_standalone_node_has_no_links() {
 #[test]
 fn a_killed_process_is_detected_at_once_and_reconnects() {
     for seed in 0..50 {
-        let mut scenario = cluster(seed, 3);
-        scenario.fault(2_000, 4_000, FaultKind::Kill { node: NodeId(2) });
-        let (outcome, log) = simulate(&scenario);
-        assert_in_order(seed, &log);
+        let (outcome, _) = with_fault(seed, 3, 2_000..4_000, FaultKind::Kill { node: NodeId(2) });
         for peer in [1, 3] {
             let downs = downs(&outcome, peer, 2);
             assert_eq!(downs.len(), 1, "seed {seed}");
@@ -141,10 +147,7 @@ fn a_killed_process_is_detected_at_once_and_reconnects() {
 #[test]
 fn a_power_loss_is_detected_by_timeout() {
     for seed in 0..50 {
-        let mut scenario = cluster(seed, 3);
-        scenario.fault(2_000, 6_000, FaultKind::PowerLoss { node: NodeId(2) });
-        let (outcome, log) = simulate(&scenario);
-        assert_in_order(seed, &log);
+        let (outcome, _) = with_fault(seed, 3, 2_000..6_000, FaultKind::PowerLoss { node: NodeId(2) });
         assert_eq!(downs(&outcome, 1, 2), [Instant::from_millis(5_000)], "seed {seed}");
         assert_eq!(ups(&outcome, 1, 2).len(), 2, "seed {seed}");
     }
@@ -153,10 +156,7 @@ fn a_power_loss_is_detected_by_timeout() {
 #[test]
 fn a_host_that_restarts_before_the_timeout_resets_the_old_link() {
     for seed in 0..50 {
-        let mut scenario = cluster(seed, 3);
-        scenario.fault(2_000, 2_500, FaultKind::PowerLoss { node: NodeId(2) });
-        let (outcome, log) = simulate(&scenario);
-        assert_in_order(seed, &log);
+        let (outcome, _) = with_fault(seed, 3, 2_000..2_500, FaultKind::PowerLoss { node: NodeId(2) });
         let downs = downs(&outcome, 1, 2);
         assert_eq!(downs.len(), 1, "seed {seed}");
         assert!(
@@ -169,17 +169,13 @@ fn a_host_that_restarts_before_the_timeout_resets_the_old_link() {
 #[test]
 fn a_paused_process_times_out_and_sees_the_link_down_when_it_resumes() {
     for seed in 0..20 {
-        let mut scenario = cluster(seed, 3);
-        scenario.fault(1_000, 5_500, FaultKind::Pause { node: NodeId(2) });
-        let (outcome, log) = simulate(&scenario);
-        assert_in_order(seed, &log);
+        let (outcome, log) = with_fault(seed, 3, 1_000..5_500, FaultKind::Pause { node: NodeId(2) });
         assert_eq!(downs(&outcome, 1, 2), [Instant::from_millis(4_000)], "seed {seed}");
         let received: Vec<&LoggedEvent> = by_link(&log)[&(NodeId(2), 1, NodeId(1))].clone();
         let down = received.iter().find(|entry| entry.4 == LinkEvent::Down).expect("the link must go down");
         assert!(down.2 >= Instant::from_millis(5_500), "seed {seed}: received an event while paused");
-        let mut short = cluster(seed, 3);
-        short.fault(1_000, 3_500, FaultKind::Pause { node: NodeId(2) });
-        assert!(downs(&simulate(&short).0, 1, 2).is_empty(), "seed {seed}: timed out too early");
+        let (short, _) = with_fault(seed, 3, 1_000..3_500, FaultKind::Pause { node: NodeId(2) });
+        assert!(downs(&short, 1, 2).is_empty(), "seed {seed}: timed out too early");
     }
 }
 
@@ -201,10 +197,7 @@ fn linked<'a>(records: impl Iterator<Item = &'a Record>) -> Vec<(u32, u32)> {
 
 /// The links that are still up after `kind` has lasted for seven seconds.
 fn left_by(seed: u64, nodes: u32, kind: FaultKind) -> Vec<(u32, u32)> {
-    let mut scenario = cluster(seed, nodes);
-    scenario.fault(1_000, 8_000, kind);
-    let (outcome, log) = simulate(&scenario);
-    assert_in_order(seed, &log);
+    let (outcome, _) = with_fault(seed, nodes, 1_000..8_000, kind);
     let healed: Vec<Instant> = (2..=nodes).flat_map(|peer| ups(&outcome, 1, peer).last().copied()).collect();
     assert_eq!(healed.len(), nodes as usize - 1, "seed {seed}: all nodes must reconnect");
     linked(outcome.history.records.iter().take_while(|record| !matches!(record.kind, EventKind::Healed)))
@@ -232,10 +225,8 @@ fn a_partition_ends_the_links_between_its_groups_and_no_others() {
 #[test]
 fn a_block_of_one_direction_ends_the_whole_link() {
     for seed in 0..20 {
-        let mut scenario = cluster(seed, 3);
-        scenario.fault(1_000, 7_000, FaultKind::PeerBlock { from: NodeId(1), to: NodeId(2) });
-        let (outcome, log) = simulate(&scenario);
-        assert_in_order(seed, &log);
+        let (outcome, _) =
+            with_fault(seed, 3, 1_000..7_000, FaultKind::PeerBlock { from: NodeId(1), to: NodeId(2) });
         assert_eq!(
             downs(&outcome, 2, 1),
             [Instant::from_millis(4_000)],
@@ -252,10 +243,7 @@ fn a_block_of_one_direction_ends_the_whole_link() {
 fn a_short_partition_ends_a_link_only_if_it_is_black_holed() {
     let mut lost = 0;
     for seed in 0..60 {
-        let mut scenario = cluster(seed, 2);
-        scenario.fault(1_000, 2_000, FaultKind::Isolate { node: NodeId(1) });
-        let (outcome, log) = simulate(&scenario);
-        assert_in_order(seed, &log);
+        let (outcome, _) = with_fault(seed, 2, 1_000..2_000, FaultKind::Isolate { node: NodeId(1) });
         let down = downs(&outcome, 1, 2);
         assert!(down.iter().all(|at| *at >= Instant::from_millis(4_000)), "seed {seed}: {down:?}");
         lost += usize::from(!down.is_empty());
@@ -266,10 +254,7 @@ fn a_short_partition_ends_a_link_only_if_it_is_black_holed() {
 #[test]
 fn a_clogged_node_receives_frames_late_and_keeps_its_links() {
     for seed in 0..20 {
-        let mut scenario = cluster(seed, 3);
-        scenario.fault(1_000, 3_500, FaultKind::Clog { node: NodeId(2) });
-        let (outcome, log) = simulate(&scenario);
-        assert_in_order(seed, &log);
+        let (outcome, log) = with_fault(seed, 3, 1_000..3_500, FaultKind::Clog { node: NodeId(2) });
         assert!(downs(&outcome, 1, 2).is_empty() && downs(&outcome, 2, 3).is_empty(), "seed {seed}");
         let received = by_link(&log)[&(NodeId(2), 1, NodeId(1))]
             .iter()
@@ -282,11 +267,8 @@ fn a_clogged_node_receives_frames_late_and_keeps_its_links() {
 #[test]
 fn a_flapping_link_goes_down_repeatedly() {
     for seed in 0..10 {
-        let mut scenario = cluster(seed, 3);
         let flap = FaultKind::Flap { a: NodeId(1), b: NodeId(2), period_ms: 1_000 };
-        scenario.fault(1_000, 6_000, flap);
-        let (outcome, log) = simulate(&scenario);
-        assert_in_order(seed, &log);
+        let (outcome, _) = with_fault(seed, 3, 1_000..6_000, flap);
         assert!(downs(&outcome, 1, 2).len() >= 3, "seed {seed}: {:?}", downs(&outcome, 1, 2));
         assert!(downs(&outcome, 1, 3).is_empty(), "seed {seed}");
     }
@@ -343,8 +325,7 @@ fn random_faults(seed: u64) -> Scenario {
 fn frames_keep_their_order_and_links_reconnect_under_random_faults() {
     for seed in 0..300 {
         let scenario = random_faults(seed);
-        let (outcome, log) = simulate(&scenario);
-        assert_in_order(seed, &log);
+        let (outcome, _) = simulate(&scenario);
         let nodes = scenario.topology.nodes.len();
         let up = linked(outcome.history.records.iter());
         assert_eq!(up.len(), nodes * (nodes - 1), "seed {seed}: all nodes must reconnect after the heal");

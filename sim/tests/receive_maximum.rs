@@ -1,9 +1,8 @@
 //! Tests that deliveries complete when a session resumes with a smaller Receive Maximum than they began with.
 
-use broker_core::time::Instant;
+use crate::support::simulation::{at, ends_quiescent, simulate};
 use sim::history::{ClientIndex, EventKind, MessageId, Packet, QoS, Subscription, Version};
-use sim::scenario::{Action, ClientBehaviour, ClientSpec, PublishSpec, RandomRange, Scenario, Trigger};
-use sim::{CoreFactory, RunOptions, run};
+use sim::scenario::{Action, ClientBehaviour, ClientSpec, PublishSpec, RandomRange, Scenario};
 use std::collections::BTreeSet;
 
 const MESSAGES: u32 = 60;
@@ -24,7 +23,6 @@ fn a_narrow_successor(seed: u64, qos: QoS, cut_ms: u64) -> Scenario {
         connect_at: None,
         ..ClientSpec::durable("subscriber", Version::V5)
     });
-    let at = |ms| Trigger::At(Instant::from_millis(ms));
     let filters = vec![Subscription::plain("a", QoS::ExactlyOnce)];
     scenario.step(at(10), wide, Action::Subscribe { filters, subscription_id: None });
     for number in 0..u64::from(MESSAGES) {
@@ -40,8 +38,7 @@ fn a_session_resumed_with_a_small_window_receives_all_messages() {
     for seed in 0..60 {
         for qos in [QoS::AtLeastOnce, QoS::ExactlyOnce] {
             let cut_ms = 200 + 10 * seed;
-            let outcome = run(&a_narrow_successor(seed, qos, cut_ms), &CoreFactory, RunOptions::default());
-            assert_eq!(outcome.crash, None, "seed {seed}");
+            let outcome = simulate(&a_narrow_successor(seed, qos, cut_ms));
             let received: BTreeSet<MessageId> = outcome
                 .history
                 .records
@@ -56,11 +53,7 @@ fn a_session_resumed_with_a_small_window_receives_all_messages() {
                 })
                 .collect();
             assert_eq!(received.len(), MESSAGES as usize, "seed {seed} {qos:?}: messages are missing");
-            let end = outcome.history.records.last().map(|record| &record.kind);
-            assert!(
-                matches!(end, Some(EventKind::End { restless }) if restless.is_empty()),
-                "seed {seed} {qos:?}: {end:?}"
-            );
+            assert!(ends_quiescent(&outcome), "seed {seed} {qos:?}: {:?}", outcome.history.records.last());
         }
     }
 }

@@ -1,11 +1,12 @@
 //! The operator changes the replica count while nodes fail or restart.
 
+use crate::support::simulation::simulate;
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
+use sim::RunOutcome;
 use sim::history::{EventKind, Packet, QoS, Version};
 use sim::scenario::{Action, ClientSpec, FaultKind, NodeSpec, PublishSpec, Scenario, Trigger};
-use sim::{CoreFactory, RunOptions, RunOutcome, run};
 use std::collections::{BTreeMap, BTreeSet};
 
 const SHARDS: u16 = 2;
@@ -31,8 +32,7 @@ fn assert_serves(mut scenario: Scenario, at_ms: u64) -> RunOutcome {
         scenario.step(Trigger::At(Instant::from_millis(at_ms + 1_000)), client, Action::Publish(publish));
     }
     scenario.phases.safety_ms = at_ms + 2_000;
-    let outcome = run(&scenario, &CoreFactory, RunOptions::default());
-    assert_eq!(outcome.crash, None);
+    let outcome = simulate(&scenario);
     let acknowledged = outcome.history.records.iter().filter(
         |record| matches!(&record.kind, EventKind::Received { packet: Packet::PubAck(ack), .. } if ack.reason < 0x80),
     );

@@ -1,20 +1,16 @@
 //! The counters that nodes publish under `$SYS/brokers/NODE/`.
 
+use crate::support::simulation::{at, count, simulate};
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
-use broker_core::time::Instant;
+use sim::RunOutcome;
 use sim::history::{ClientIndex, Disconnect, EventKind, Packet, QoS, Subscription, Version};
-use sim::scenario::{Action, ClientSpec, FaultKind, PublishSpec, Scenario, Trigger};
-use sim::{CoreFactory, RunOptions, RunOutcome, run};
+use sim::scenario::{Action, ClientSpec, FaultKind, PublishSpec, Scenario};
 use std::collections::BTreeMap;
 
 const KEPT: u32 = 10;
 const DROPPED: u32 = 25;
 const DROPPED_TOPICS: &str = "$SYS/brokers/+/publish/messages/dropped";
-
-fn at(ms: u64) -> Trigger {
-    Trigger::At(Instant::from_millis(ms))
-}
 
 /// A subscriber is offline while its queue overflows. Another client subscribes to the nodes'
 /// counters of dropped messages.
@@ -55,14 +51,13 @@ fn counted(outcome: &RunOutcome, watcher: ClientIndex) -> BTreeMap<String, u32> 
 
 /// The number of `Dropped` events in the history.
 fn recorded(outcome: &RunOutcome) -> usize {
-    let is_drop = |kind: &EventKind| matches!(kind, EventKind::Broker { event: Event::Dropped { .. }, .. });
-    outcome.history.records.iter().filter(|record| is_drop(&record.kind)).count()
+    count(outcome, |kind| matches!(kind, EventKind::Broker { event: Event::Dropped { .. }, .. }))
 }
 
 #[test]
 fn a_dropped_message_is_recorded_by_each_replica_and_counted_once() {
     let (scenario, watcher) = overflows(Scenario::cluster("counts", 1, 3, 2, 3));
-    let outcome = run(&scenario, &CoreFactory, RunOptions::default());
+    let outcome = simulate(&scenario);
     let counted = counted(&outcome, watcher);
     assert_eq!((counted.len(), counted.values().sum()), (3, DROPPED), "{counted:?}");
     assert_eq!(recorded(&outcome), 3 * DROPPED as usize);
@@ -72,7 +67,7 @@ fn a_dropped_message_is_recorded_by_each_replica_and_counted_once() {
 fn a_restarted_node_does_not_count_replayed_drops() {
     let (mut scenario, watcher) = overflows(Scenario::single_node("counts", 1));
     scenario.fault(6_000, 6_100, FaultKind::Kill { node: NodeId(1) });
-    let outcome = run(&scenario, &CoreFactory, RunOptions::default());
+    let outcome = simulate(&scenario);
     let counted = counted(&outcome, watcher);
     assert_eq!(counted.into_values().collect::<Vec<u32>>(), [0]);
     assert!(recorded(&outcome) > DROPPED as usize, "the log replay must record the drops again");

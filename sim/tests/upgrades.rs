@@ -1,12 +1,13 @@
 //! Upgrades: nodes that start with an older binary, and are later restarted with the current
 //! binary.
 
+use crate::support::simulation::simulate;
 use broker_core::broker::OpenOptions;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use broker_core::wal::Recovered;
-use broker_core::{Broker, FeatureLevel, Setup};
+use broker_core::{FeatureLevel, Setup};
 use sim::history::{DownReason, EventKind};
 use sim::scenario::{FaultKind, NodeSpec, Scenario};
 use sim::{BrokerFactory, CoreFactory, RunOptions, RunOutcome, run};
@@ -16,21 +17,16 @@ use std::collections::BTreeMap;
 const NODE: NodeId = NodeId(1);
 const UPGRADE: FaultKind = FaultKind::Upgrade { node: NODE, orderly: true };
 
-/// Opens production cores, and records the feature level of each binary.
-#[derive(Default)]
-struct RecordingFactory(RefCell<Vec<FeatureLevel>>);
-
-impl BrokerFactory for RecordingFactory {
-    fn open(
-        &self,
-        options: OpenOptions,
-        setup: Setup,
-        recovered: Recovered,
-        now: Instant,
-    ) -> Result<Box<dyn Broker>, String> {
-        self.0.borrow_mut().push(options.max_level);
+/// Runs `scenario`, which must not crash. Also returns the feature level of the binary at each start.
+fn run_with_levels(scenario: &Scenario) -> (RunOutcome, Vec<FeatureLevel>) {
+    let levels = RefCell::new(Vec::new());
+    let open = |options: OpenOptions, setup: Setup, recovered: Recovered, now: Instant| {
+        levels.borrow_mut().push(options.max_level);
         CoreFactory.open(options, setup, recovered, now)
-    }
+    };
+    let outcome = run(scenario, &open, RunOptions::default());
+    assert_eq!(outcome.crash, None);
+    (outcome, levels.into_inner())
 }
 
 /// Runs a single node under these faults. Returns the time of each process start in milliseconds, and whether
@@ -40,11 +36,8 @@ fn starts(faults: &[(u64, u64, FaultKind)]) -> (Vec<(u64, bool)>, RunOutcome) {
     for (from_ms, until_ms, kind) in faults {
         scenario.fault(*from_ms, *until_ms, kind.clone());
     }
-    let factory = RecordingFactory::default();
-    let outcome = run(&scenario, &factory, RunOptions::default());
-    assert_eq!(outcome.crash, None);
+    let (outcome, programs) = run_with_levels(&scenario);
     let ups = outcome.history.records.iter().filter(|record| matches!(record.kind, EventKind::NodeUp { .. }));
-    let programs = factory.0.into_inner();
     let starts: Vec<_> = ups.map(|record| record.at.as_millis()).zip(programs.iter().copied()).collect();
     assert_eq!(starts.len(), programs.len(), "every start must succeed");
     (starts.into_iter().map(|(at, program)| (at, program == FeatureLevel::NEWEST)).collect(), outcome)
@@ -104,11 +97,8 @@ fn members_are_upgraded_one_by_one() {
     for (node, at_ms) in [(2, 2_000), (3, 3_000)] {
         scenario.fault(at_ms, at_ms + 500, FaultKind::Upgrade { node: NodeId(node), orderly: false });
     }
-    let factory = RecordingFactory::default();
-    let outcome = run(&scenario, &factory, RunOptions::default());
-    assert_eq!(outcome.crash, None);
     let (new, old) = (FeatureLevel::NEWEST, FeatureLevel::OLDEST_SERVED);
-    assert_eq!(factory.0.into_inner(), [new, old, old, new, new]);
+    assert_eq!(run_with_levels(&scenario).1, [new, old, old, new, new]);
 }
 
 #[test]
@@ -116,9 +106,7 @@ fn a_level_that_is_no_longer_supported_runs_as_the_oldest_served_level() {
     let mut scenario = Scenario::single_node("upgrade", 1);
     let upgrade = FaultKind::UpgradeFrom { node: NODE, orderly: true, level: FeatureLevel::new(2) };
     scenario.fault(2_000, 2_500, upgrade);
-    let factory = RecordingFactory::default();
-    assert_eq!(run(&scenario, &factory, RunOptions::default()).crash, None);
-    assert_eq!(factory.0.into_inner(), [FeatureLevel::OLDEST_SERVED, FeatureLevel::NEWEST]);
+    assert_eq!(run_with_levels(&scenario).1, [FeatureLevel::OLDEST_SERVED, FeatureLevel::NEWEST]);
 }
 
 #[test]
@@ -129,10 +117,8 @@ fn a_cluster_stays_at_the_old_level_until_its_last_member_is_upgraded() {
         let upgrade = FaultKind::UpgradeFrom { node: NodeId(node), orderly: node == 2, level };
         scenario.fault(at_ms, at_ms + 500, upgrade);
     }
-    let factory = RecordingFactory::default();
-    let outcome = run(&scenario, &factory, RunOptions::default());
-    assert_eq!(outcome.crash, None);
-    assert_eq!(factory.0.into_inner(), [[level; 3], [FeatureLevel::NEWEST; 3]].concat());
+    let (outcome, levels) = run_with_levels(&scenario);
+    assert_eq!(levels, [[level; 3], [FeatureLevel::NEWEST; 3]].concat());
     let mut early = outcome.history.records.iter().take_while(|record| record.at.as_millis() < 5_000);
     assert!(
         early.any(|record| matches!(record.kind, EventKind::Cluster { level: used, .. } if used == level))
@@ -154,9 +140,7 @@ fn joined_at(join_at: Option<Instant>) -> RunOutcome {
         let join = scenario.faults.last_mut().expect("the fault was just added");
         (join.from, join.until) = (at, at);
     }
-    let outcome = run(&scenario, &CoreFactory, RunOptions::default());
-    assert_eq!(outcome.crash, None);
-    outcome
+    simulate(&scenario)
 }
 
 /// The time at which the first member began to use the newest feature level.

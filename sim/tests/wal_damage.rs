@@ -12,6 +12,14 @@ fn disk() -> SimDisk {
     SimDisk::new(Rng::from_seed(1))
 }
 
+/// An open WAL on a new disk, and its model.
+fn empty_wal() -> (SimDisk, WalModel, Wal<SimDisk>) {
+    let disk = disk();
+    let mut model = WalModel::default();
+    let wal = open(&disk, &mut model).unwrap();
+    (disk, model, wal)
+}
+
 /// A WAL of three segments that was closed cleanly.
 fn three_segments(disk: &SimDisk) -> WalModel {
     let mut model = WalModel::default();
@@ -27,9 +35,7 @@ fn three_segments(disk: &SimDisk) -> WalModel {
 
 #[test]
 fn a_preallocated_segment_is_used_for_the_next_rollover() {
-    let disk = disk();
-    let mut model = WalModel::default();
-    let mut wal = open(&disk, &mut model).unwrap();
+    let (disk, mut model, mut wal) = empty_wal();
     assert_eq!((wal.report().segments, image(&disk).len()), (1, 1));
     wal.prepare().unwrap();
     assert_eq!(image(&disk).len(), 2);
@@ -52,9 +58,7 @@ fn a_preallocated_segment_is_used_for_the_next_rollover() {
 #[test]
 fn a_segment_is_used_to_its_end() {
     for (body, segments) in [(4096 - 512 - 24, 1), (4096 - 512 - 24 + 1, 2)] {
-        let disk = disk();
-        let mut model = WalModel::default();
-        let mut wal = open(&disk, &mut model).unwrap();
+        let (disk, mut model, mut wal) = empty_wal();
         append(&mut wal, &mut model, 1, body - WalModel::MARK_BYTES);
         assert_eq!(image(&disk).len(), segments, "with {body} bytes");
     }
@@ -62,9 +66,7 @@ fn a_segment_is_used_to_its_end() {
 
 #[test]
 fn durable_records_are_not_synced_again() {
-    let disk = disk();
-    let mut model = WalModel::default();
-    let mut wal = open(&disk, &mut model).unwrap();
+    let (disk, mut model, mut wal) = empty_wal();
     append(&mut wal, &mut model, 1, 100);
     let before = disk.counters().syncs;
     for _ in 0..3 {
@@ -80,9 +82,7 @@ fn durable_records_are_not_synced_again() {
 
 #[test]
 fn a_snapshot_does_not_wait_for_later_records() {
-    let disk = disk();
-    let mut model = WalModel::default();
-    let mut wal = open(&disk, &mut model).unwrap();
+    let (_, mut model, mut wal) = empty_wal();
     append(&mut wal, &mut model, 1, 100);
     sync(&mut wal, &mut model);
     append(&mut wal, &mut model, 2, 100);
@@ -152,9 +152,7 @@ fn rot_anywhere_in_a_closed_log_is_refused_or_harmless() {
 
 #[test]
 fn rot_in_the_last_sync_alone_looks_like_a_torn_tail_and_loses_no_more_than_it() {
-    let disk = disk();
-    let mut model = WalModel::default();
-    let mut wal = open(&disk, &mut model).unwrap();
+    let (disk, mut model, mut wal) = empty_wal();
     append(&mut wal, &mut model, 3, 100);
     sync(&mut wal, &mut model);
     let before_last_sync = model.durable;
@@ -171,9 +169,7 @@ fn rot_in_the_last_sync_alone_looks_like_a_torn_tail_and_loses_no_more_than_it()
 
 #[test]
 fn a_later_record_that_survived_an_earlier_one_is_no_damage_when_neither_was_synced() {
-    let disk = disk();
-    let mut model = WalModel::default();
-    let mut wal = open(&disk, &mut model).unwrap();
+    let (disk, mut model, mut wal) = empty_wal();
     append(&mut wal, &mut model, 1, 400);
     sync(&mut wal, &mut model);
     append(&mut wal, &mut model, 4, 600);
@@ -196,9 +192,7 @@ fn a_later_record_that_survived_an_earlier_one_is_no_damage_when_neither_was_syn
 
 #[test]
 fn the_same_gap_is_damage_when_a_later_record_proves_that_it_was_synced() {
-    let disk = disk();
-    let mut model = WalModel::default();
-    let mut wal = open(&disk, &mut model).unwrap();
+    let (disk, mut model, mut wal) = empty_wal();
     append(&mut wal, &mut model, 1, 400);
     append(&mut wal, &mut model, 1, 600);
     sync(&mut wal, &mut model);
@@ -214,9 +208,7 @@ fn the_same_gap_is_damage_when_a_later_record_proves_that_it_was_synced() {
 
 #[test]
 fn an_unreadable_snapshot_is_replaced_by_the_one_before_and_the_records_after_it() {
-    let disk = disk();
-    let mut model = WalModel::default();
-    let mut wal = open(&disk, &mut model).unwrap();
+    let (disk, mut model, mut wal) = empty_wal();
     for _ in 0..4 {
         append(&mut wal, &mut model, 10, 500);
         sync(&mut wal, &mut model);
@@ -249,9 +241,7 @@ fn an_unreadable_snapshot_is_replaced_by_the_one_before_and_the_records_after_it
 
 #[test]
 fn a_snapshot_proves_that_the_records_it_covers_were_synced() {
-    let disk = disk();
-    let mut model = WalModel::default();
-    let mut wal = open(&disk, &mut model).unwrap();
+    let (disk, mut model, mut wal) = empty_wal();
     append(&mut wal, &mut model, 3, 100);
     wal.store_snapshot(&model.snapshot(3)).unwrap();
     assert_eq!(wal.durable_lsn(), Lsn(3), "the records are synced before the snapshot");
@@ -263,9 +253,7 @@ fn a_snapshot_proves_that_the_records_it_covers_were_synced() {
 
 #[test]
 fn a_restarted_snapshot_leaves_nothing_of_the_abandoned_one() {
-    let disk = disk();
-    let mut model = WalModel::default();
-    let mut wal = open(&disk, &mut model).unwrap();
+    let (disk, mut model, mut wal) = empty_wal();
     append(&mut wal, &mut model, 3, 100);
     sync(&mut wal, &mut model);
     drop(wal.begin_snapshot(model.snapshot(2)).unwrap());
@@ -282,8 +270,7 @@ fn a_restarted_snapshot_leaves_nothing_of_the_abandoned_one() {
 #[test]
 #[should_panic(expected = "this snapshot job was superseded by a later one")]
 fn an_abandoned_snapshot_cannot_continue() {
-    let mut model = WalModel::default();
-    let mut wal = open(&disk(), &mut model).unwrap();
+    let (_, mut model, mut wal) = empty_wal();
     append(&mut wal, &mut model, 3, 100);
     sync(&mut wal, &mut model);
     let mut abandoned = wal.begin_snapshot(model.snapshot(2)).unwrap();
@@ -401,9 +388,7 @@ fn snapshots_without_a_log_are_refused() {
 
 #[test]
 fn a_full_disk_stops_the_log_and_loses_nothing() {
-    let disk = disk();
-    let mut model = WalModel::default();
-    let mut wal = open(&disk, &mut model).unwrap();
+    let (disk, mut model, mut wal) = empty_wal();
     append(&mut wal, &mut model, 10, 300);
     sync(&mut wal, &mut model);
     disk.set_capacity(Some(disk.used_bytes() + 1000));

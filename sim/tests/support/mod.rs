@@ -2,4 +2,5 @@
 
 pub(crate) mod peers;
 pub(crate) mod random_scenario;
+pub(crate) mod simulation;
 pub(crate) mod wal;
