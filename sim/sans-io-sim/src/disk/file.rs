@@ -16,7 +16,6 @@ pub(super) type LostBytes = BTreeMap<usize, Range<usize>>;
 /// The outcome of a power loss for the unsynced sectors of one file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct SectorOutcomes {
-    pub(super) survived: u64,
     pub(super) lost: u64,
     pub(super) torn: u64,
     /// The file's length before and after the power loss.
@@ -212,7 +211,6 @@ impl SimFile {
         let (cut_at, undone_from) = self.lengths.cuts(length);
         let torn = lost.values().filter(|bytes| bytes.len() < SECTOR).count();
         let outcomes = SectorOutcomes {
-            survived: self.unsynced_sectors().filter(|sector| !lost.contains_key(sector)).count() as u64,
             lost: (lost.len() - torn) as u64,
             torn: torn as u64,
             len: (self.len(), length.bytes),

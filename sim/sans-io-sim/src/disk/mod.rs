@@ -94,8 +94,6 @@ pub struct Disk {
 /// The statistics of one power loss.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PowerLoss {
-    /// Unsynced sectors that had reached the medium.
-    pub sectors_survived: u64,
     /// Unsynced sectors that had not reached the medium.
     pub sectors_lost: u64,
     /// Unsynced sectors of which only the first bytes had reached the medium.
@@ -176,7 +174,6 @@ impl Disk {
         for (id, file) in &mut state.files {
             let (length, lost) = file.draw(state.model, rng);
             let outcomes = file.power_loss(length, &lost);
-            loss.sectors_survived += outcomes.survived;
             loss.sectors_lost += outcomes.lost;
             loss.sectors_torn += outcomes.torn;
             let is_damaged = outcomes.lost + outcomes.torn > 0
