@@ -308,7 +308,7 @@ impl<'a> BrokerSystem<'a> {
             measurements: Measurements::default(),
             view: ClusterView::default(),
             monitors: (0..scenario.sites().map_or(1, |sites| sites.nodes.len()))
-                .map(|_| StateMonitor::new())
+                .map(|_| StateMonitor::default())
                 .collect(),
             sites: scenario.sites(),
             bridges: bridges::BridgeDriver::default(),

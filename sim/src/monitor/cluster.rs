@@ -9,7 +9,7 @@ use super::prefixes::{RecordKind, TruncationKind};
 use super::reference::MachineState;
 use super::replica::{BaseStateOrigin, ReplicaTracker, check_applied};
 use super::snapshots::SnapshotCheck;
-use super::{elections, membership};
+use super::{CheckResult, elections, membership};
 use crate::history::StateInvariant::{
     DurableBeforeSend, DurableCommit, ElectionSafety, LogMatching, MembershipAgrees, RecoveryComplete,
     SnapshotRestores, StateConsistent,
@@ -27,8 +27,6 @@ use std::collections::BTreeMap;
 
 /// The index at which a group is bootstrapped.
 const BOOTSTRAP: LogIndex = LogIndex(1);
-
-type CheckResult = Result<(), StateViolation>;
 
 #[derive(Debug)]
 pub(super) struct ClusterMonitor {

@@ -2,13 +2,12 @@
 //!
 //! An unjustified vote or leader does harm only if a second fault follows, so both are checked immediately.
 
+use super::CheckResult;
 use super::group::{GroupHistory, describe};
 use crate::history::StateInvariant::{ElectionSafety, MembershipAgrees, StateConsistent};
 use crate::history::{StateViolation, group_name};
 use broker_core::ids::{LogIndex, NodeId, Term};
 use broker_core::internal::inspect::{RaftClaim, ReplicaView};
-
-type CheckResult = Result<(), StateViolation>;
 
 /// Records and checks the vote, vote request or acknowledgement in a Raft message from `node` to `peer`. The
 /// synced log of `node` ends at `end`.

@@ -70,11 +70,11 @@ pub(crate) struct RunningNode<'a> {
     pub(crate) is_low_on_space: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct StateMonitor {
-    /// Whether checks run. False after a violation or an injected loss of synced data, and if the broker
-    /// under test does not expose its internal state.
-    is_active: bool,
+    /// Whether checks have stopped. True after a violation or an injected loss of synced data, and if the
+    /// broker under test does not expose its internal state.
+    is_disabled: bool,
     journals: BTreeMap<NodeId, WalJournal>,
     /// The nodes whose disks a fault has damaged. Their recovery may lose synced data.
     damaged: Vec<NodeId>,
@@ -91,25 +91,9 @@ pub(crate) struct StateMonitor {
 }
 
 impl StateMonitor {
-    pub(crate) fn new() -> Self {
-        StateMonitor {
-            is_active: true,
-            journals: BTreeMap::new(),
-            damaged: Vec::new(),
-            cluster: None,
-            standalones: BTreeMap::new(),
-            next_cross_shard_check: Instant::ZERO,
-            links: LinkCounters::default(),
-            progress: ProgressMonitor::default(),
-            setups: BTreeMap::new(),
-            sampler: None,
-            crash_points: CrashPoints::default(),
-        }
-    }
-
     /// Turns all checks off.
     pub(crate) fn disable(&mut self) {
-        self.is_active = false;
+        self.is_disabled = true;
     }
 
     /// Wraps the disk of a new process, so that the monitor can try power losses within WAL operations.
@@ -144,7 +128,7 @@ impl StateMonitor {
             let Some(problem) = problem else { return Ok(()) };
             if is_damaged {
                 // Stops all checks: a fault has destroyed synced data, which the invariants rely on.
-                monitor.is_active = false;
+                monitor.is_disabled = true;
                 return Ok(());
             }
             Err(StateViolation::new(
@@ -167,7 +151,7 @@ impl StateMonitor {
         self.links.on_start(setup.node);
         self.check(context, |monitor| {
             let Some(core) = core_of(broker) else {
-                monitor.is_active = false;
+                monitor.is_disabled = true;
                 return Ok(());
             };
             let node = setup.node;
@@ -465,10 +449,10 @@ impl StateMonitor {
     }
 
     fn check(&mut self, context: &mut SimContext, check: impl FnOnce(&mut StateMonitor) -> CheckResult) {
-        if self.is_active
+        if !self.is_disabled
             && let Err(violation) = self.try_crash_points().and_then(|()| check(self))
         {
-            self.is_active = false;
+            self.is_disabled = true;
             context.record(EventKind::StateViolation(Box::new(violation)));
         }
     }
