@@ -11,7 +11,7 @@ use sim::history::{
     MessageId, Packet, Publish, QoS, Record, SocketTimes, Subscribe, Subscription, Unsubscribe, Version,
     Will,
 };
-use sim::scenario::{ClientSpec, FaultKind, Scenario};
+use sim::scenario::{AccessAction, AccessList, AccessRule, ClientSpec, FaultKind, Scenario};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const QOS0: QoS = QoS::AtMostOnce;
@@ -49,6 +49,13 @@ impl HistoryBuilder {
     /// Starts an empty history of a three-node cluster. Clients connect to the first node.
     pub(crate) fn of_cluster() -> Self {
         HistoryBuilder { scenario: Scenario::cluster("tale", 0, 3, 4, 3), ..HistoryBuilder::new() }
+    }
+
+    /// Starts a history of a single node with [`Self::publisher_and_subscriber`].
+    pub(crate) fn with_subscriber(filter: &str, qos: QoS) -> (Self, ClientIndex, ClientIndex) {
+        let mut builder = HistoryBuilder::new();
+        let (alice, bob) = builder.publisher_and_subscriber(filter, qos);
+        (builder, alice, bob)
     }
 
     /// The verdict of `checker` on the history so far.
@@ -100,6 +107,16 @@ impl HistoryBuilder {
         }
     }
 
+    /// Whether `checker` finds a violation.
+    pub(crate) fn violates(&self, checker: Checker) -> bool {
+        self.verdict(checker).violation().is_some()
+    }
+
+    /// The message that a violation of `checker` is about, if there is one.
+    pub(crate) fn reported_message(&self, checker: Checker) -> Option<MessageId> {
+        self.verdict(checker).violation()?.message
+    }
+
     /// Asserts that each of `checkers` holds.
     pub(crate) fn holds(&self, checkers: &[Checker]) {
         for checker in checkers {
@@ -144,6 +161,13 @@ impl HistoryBuilder {
         client
     }
 
+    /// Adds and connects the durable clients "alice" and "bob", and subscribes Bob to `filter`.
+    pub(crate) fn publisher_and_subscriber(&mut self, filter: &str, qos: QoS) -> (ClientIndex, ClientIndex) {
+        let (alice, bob) = (self.durable("alice"), self.durable("bob"));
+        self.subscribes(bob, filter, qos);
+        (alice, bob)
+    }
+
     /// The CONNECT that the client's `ClientSpec` describes.
     pub(crate) fn connect_of(&self, client: ClientIndex) -> Connect {
         let spec = &self.scenario.clients[client.index()];
@@ -164,6 +188,24 @@ impl HistoryBuilder {
         let connect = self.connect_of(client);
         let present = !connect.clean_start && self.was_here.get(&client).copied().unwrap_or(false);
         self.join_as(client, connect, present)
+    }
+
+    /// The network ends the client's connection, and the client connects again.
+    pub(crate) fn reconnects(&mut self, client: ClientIndex) {
+        self.closes(client, ClosedBy::Network);
+        self.join(client);
+    }
+
+    /// Connects with Clean Start, and gets a new session.
+    pub(crate) fn join_clean(&mut self, client: ClientIndex) -> ConnId {
+        self.join_as(client, Connect { clean_start: true, ..self.connect_of(client) }, false)
+    }
+
+    /// Resumes the client's session with a will message, and returns the will's tag.
+    pub(crate) fn resumes_with_will(&mut self, client: ClientIndex, topic: &str, delay_s: u32) -> MessageId {
+        let (tag, will) = self.will(client, topic, delay_s);
+        self.join_as(client, Connect { will: Some(will), ..self.connect_of(client) }, true);
+        tag
     }
 
     /// Records `connect`, and a CONNACK with the given Session Present flag.
@@ -218,6 +260,12 @@ impl HistoryBuilder {
     pub(crate) fn leaves(&mut self, client: ClientIndex, reason: u8) {
         self.sends(client, Packet::Disconnect(Disconnect { reason, session_expiry_s: None }));
         self.closes(client, ClosedBy::Client);
+    }
+
+    /// The broker sends DISCONNECT with `reason`, and closes the connection.
+    pub(crate) fn gets_disconnect(&mut self, client: ClientIndex, reason: u8) {
+        self.got(client, Packet::Disconnect(Disconnect { reason, session_expiry_s: None }));
+        self.closes(client, ClosedBy::Broker);
     }
 
     pub(crate) fn sends(&mut self, client: ClientIndex, packet: Packet) -> usize {
@@ -351,8 +399,18 @@ impl HistoryBuilder {
     pub(crate) fn drops(&mut self, client: ClientIndex, tag: MessageId, reason: DropReason) {
         let client_id = ByteString::from(self.scenario.clients[client.index()].client_id.as_str());
         let (topic, payload) = (self.sent[&tag].topic.clone(), tag.payload(0));
-        let event = Event::Dropped { client_id: Some(client_id), topic, payload, reason };
+        self.emits(Event::Dropped { client_id: Some(client_id), topic, payload, reason });
+    }
+
+    /// The first node records `event`.
+    pub(crate) fn emits(&mut self, event: Event) {
         self.push(EventKind::Broker { node: NODE, event });
+    }
+
+    /// Adds an access list that takes effect at `from`, and denies `action` on `filter` to all clients.
+    pub(crate) fn denies_all(&mut self, action: AccessAction, filter: &str, from: Instant) {
+        let rule = AccessRule { client: None, allow: false, action, filter: filter.to_owned() };
+        self.scenario.acl.push(AccessList { from, rules: vec![rule], otherwise: true });
     }
 
     pub(crate) fn fault(&mut self, kind: FaultKind, ms: u64) {

@@ -14,11 +14,9 @@ fn model(builder: &HistoryBuilder) -> Model<'_> {
 fn a_session_lives_on_over_connections_until_one_begins_anew() {
     let mut builder = HistoryBuilder::new();
     let alice = builder.durable("alice");
+    builder.reconnects(alice);
     builder.closes(alice, ClosedBy::Network);
-    builder.join(alice);
-    builder.closes(alice, ClosedBy::Network);
-    let clean = Connect { clean_start: true, ..builder.connect_of(alice) };
-    builder.join_as(alice, clean, false);
+    builder.join_clean(alice);
     builder.ends();
     let model = model(&builder);
     let lifetimes: Vec<_> = model
@@ -39,8 +37,7 @@ fn after_an_unanswered_clean_start_nobody_knows_whose_session_is_resumed() {
     builder.closes(alice, ClosedBy::Network);
     let clean = Connect { clean_start: true, ..builder.connect_of(alice) };
     builder.call(alice, clean);
-    builder.closes(alice, ClosedBy::Network);
-    builder.join(alice);
+    builder.reconnects(alice);
     let model = model(&builder);
     assert_eq!(model.lifetimes[1].began, SessionStart::Perhaps);
     // The inherited subscription may exist, but no delivery to it is required.
@@ -56,10 +53,7 @@ fn what_session_present_must_be_follows_from_what_came_before() {
     let first = builder.conn(alice);
     builder.closes(alice, ClosedBy::Network);
     let second = builder.join(alice);
-    let third = {
-        let clean = Connect { clean_start: true, ..builder.connect_of(alice) };
-        builder.join_as(alice, clean, false)
-    };
+    let third = builder.join_clean(alice);
     let model = model(&builder);
     let expected = |conn| model.expectation(&model.conns[&conn]);
     assert_eq!(expected(first), ExpectedSessionPresent::Gone(NoSessionReason::NeverWas));
@@ -116,8 +110,7 @@ fn a_message_has_its_sendings_and_its_answers() {
     let mut builder = HistoryBuilder::new();
     let alice = builder.durable("alice");
     let message = builder.publishes(alice, "t", QOS2, 3);
-    builder.closes(alice, ClosedBy::Network);
-    builder.join(alice);
+    builder.reconnects(alice);
     builder.republishes(alice, message);
     builder.acknowledged(alice, message);
     let again = builder.publishes(alice, "t", QOS2, 3);
@@ -134,13 +127,10 @@ fn a_message_has_its_sendings_and_its_answers() {
 
 #[test]
 fn copies_are_told_from_resends() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     let message = builder.says(alice, "t", QOS1);
     let first = builder.hears(bob, message, 1);
-    builder.closes(bob, ClosedBy::Network);
-    builder.join(bob);
+    builder.reconnects(bob);
     let again = Publish { dup: true, ..builder.copy(message, 1) };
     builder.takes_as(bob, again);
     builder.takes(bob, message, 2);
@@ -166,9 +156,7 @@ fn a_subscription_binds_from_its_answer_until_it_may_be_given_up() {
     assert_eq!(expected, [(bound, DeliveryStatus::Silently)]);
     assert!(before.published.contains_key(&early) && before.published.contains_key(&unreliable));
 
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     builder.says(alice, "t", QOS1);
     builder.unsubscribes(bob, "t");
     builder.ends();

@@ -9,9 +9,7 @@ use crate::checkers::messages::MESSAGE_INTEGRITY;
 use crate::checkers::retained::RETAINED_LATEST;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::admin::AdminError;
-use sim::history::{
-    AdminEvent, ClientIndex, ClosedBy, Connect, Disconnect, EventKind, FaultId, MessageId, Packet, Publish,
-};
+use sim::history::{AdminEvent, ClientIndex, Connect, EventKind, FaultId, MessageId, Publish};
 use sim::scenario::OperatorCommand;
 
 const FAULT: FaultId = FaultId(7);
@@ -37,8 +35,7 @@ fn execute(run: &mut HistoryBuilder, command: OperatorCommand, result: Result<u6
 }
 
 fn dismiss(run: &mut HistoryBuilder, client: ClientIndex, reason: u8) {
-    run.got(client, Packet::Disconnect(Disconnect { reason, session_expiry_s: None }));
-    run.closes(client, ClosedBy::Broker);
+    run.gets_disconnect(client, reason);
 }
 
 #[test]
@@ -124,7 +121,7 @@ fn a_kick_publishes_the_will_but_a_ban_need_not() {
         record(&mut run, AdminEvent::Closed { conn, reason });
         dismiss(&mut run, alice, reason);
         run.ends();
-        assert_eq!(run.verdict(WILL_SENT).violation().is_some(), reason == 0x98);
+        assert_eq!(run.violates(WILL_SENT), reason == 0x98);
     }
 }
 

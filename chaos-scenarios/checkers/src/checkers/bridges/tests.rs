@@ -33,7 +33,7 @@ fn sites() -> (HistoryBuilder, ClientIndex, ClientIndex) {
 
 fn connects(builder: &mut HistoryBuilder) {
     let event = connection_event("site2".to_owned(), String::new(), None);
-    builder.push(EventKind::Broker { node: NodeId(1), event });
+    builder.emits(event);
 }
 
 fn dead_letter(builder: &mut HistoryBuilder, tag: MessageId, fate: DeadLetterAction) {
@@ -158,7 +158,7 @@ fn an_expired_message_deletes_only_the_one_that_it_has_replaced() {
         let stale = old.map(|old| String::from_utf8_lossy(&old.payload(0)).into());
         ends_with_retained(&mut builder, ["up/a", "north/up/a"], [None, stale]);
         assert_eq!(builder.verdict(BRIDGE_MAPPING).violation().is_none(), has_replaced);
-        assert_eq!(builder.verdict(BRIDGE_RETAINED).violation().is_some(), has_replaced);
+        assert_eq!(builder.violates(BRIDGE_RETAINED), has_replaced);
     }
 }
 
@@ -169,7 +169,7 @@ fn the_state_topics_follow_the_connection() {
     {
         let (mut builder, local, _) = sites();
         let event = connection_event("site2".to_owned(), String::new(), Some(String::new()));
-        builder.push(EventKind::Broker { node: NodeId(1), event });
+        builder.emits(event);
         if is_reported {
             let state = Publish { topic: STATES[0].into(), payload: "0".into(), ..Publish::default() };
             builder.got(local, Packet::Publish(state));

@@ -51,11 +51,6 @@ fn refuse_connect(run: &mut HistoryBuilder, version: Version, reason: u8) {
     run.closes(client, ClosedBy::Broker);
 }
 
-fn disconnect(run: &mut HistoryBuilder, client: ClientIndex, reason: u8) {
-    run.got(client, Packet::Disconnect(Disconnect { reason, session_expiry_s: None }));
-    run.closes(client, ClosedBy::Broker);
-}
-
 fn answer_publish(run: &mut HistoryBuilder, client: ClientIndex, retain: bool, reason: u8) {
     run.publishes_with(client, Publish { topic: "t".into(), qos: QOS1, id: 1, retain, ..Publish::default() });
     run.got(client, Packet::PubAck(Ack { id: 1, reason }));
@@ -74,7 +69,7 @@ fn no_reason_code_is_justified_on_a_healthy_broker() {
             refuse_connect(&mut run, Version::V5, reason);
             let client = run.durable("client");
             answer_publish(&mut run, client, true, reason);
-            disconnect(&mut run, client, reason);
+            run.gets_disconnect(client, reason);
             assert_eq!(
                 [REFUSAL_JUSTIFIED, NACK_JUSTIFIED, CLOSE_JUSTIFIED].map(|checker| holds(&run, checker)),
                 [false; 3],
@@ -136,7 +131,7 @@ fn a_full_disk_justifies_refusals_only_until_it_has_space() {
         run.fault(FaultKind::DiskFull { node: NODE }, 1_000);
         run.wait_ms(after_ms);
         answer_publish(&mut run, client, false, 0x97);
-        run.push(EventKind::Broker { node: NODE, event: Event::DiskFull });
+        run.emits(Event::DiskFull);
         assert_eq!([holds(&run, NACK_JUSTIFIED), holds(&run, NODE_FAILURE_JUSTIFIED)], [is_justified; 2]);
     }
 }
@@ -171,7 +166,7 @@ fn memory_pressure_justifies_refusals_only_while_it_lasts_and_by_its_severity() 
         let (mut run, client) = pressed();
         answer_subscribe(&mut run, client, 0x97);
         assert_eq!(holds(&run, NACK_JUSTIFIED), refuses_subscription);
-        disconnect(&mut run, client, 0x97);
+        run.gets_disconnect(client, 0x97);
         assert!(!holds(&run, CLOSE_JUSTIFIED), "the client has no backlog");
     }
 }
@@ -305,7 +300,7 @@ fn an_answered_publish_does_not_count_against_receive_maximum() {
             run.got(client, Packet::PubRec(Ack { id: 1, reason: 0x87 }));
         }
         run.publishes(client, "t", QOS1, 2);
-        disconnect(&mut run, client, 0x93);
+        run.gets_disconnect(client, 0x93);
         assert_eq!(holds(&run, CLOSE_JUSTIFIED), !is_answered);
     }
 }
@@ -332,7 +327,7 @@ fn only_a_later_connect_takes_a_session_over() {
     run.join(client);
     run.got_on(client, old, Packet::Disconnect(Disconnect { reason: 0x8E, session_expiry_s: None }));
     assert!(holds(&run, CLOSE_JUSTIFIED));
-    disconnect(&mut run, client, 0x8E);
+    run.gets_disconnect(client, 0x8E);
     assert!(!holds(&run, CLOSE_JUSTIFIED));
 }
 
@@ -341,8 +336,7 @@ fn an_abandoned_connect_explains_a_takeover_only_if_it_could_reach_a_leader() {
     for is_linked in [true, false] {
         let mut run = cluster();
         for shard in run.scenario.leaders().into_keys() {
-            let event = Event::LeaderKnown { shard, leader: NodeId(2), term: 2 };
-            run.push(EventKind::Broker { node: NODE, event });
+            run.emits(Event::LeaderKnown { shard, leader: NodeId(2), term: 2 });
         }
         if !is_linked {
             run.push(EventKind::PeerDown { node: NODE, peer: NodeId(2) });
@@ -350,10 +344,9 @@ fn an_abandoned_connect_explains_a_takeover_only_if_it_could_reach_a_leader() {
         let client = run.scenario.client(ClientSpec::durable("client", Version::V5));
         let conn = run.call(client, run.connect_of(client));
         run.closes(client, ClosedBy::Client);
-        let event = Event::Disconnected { conn, client_id: None, code: 0x80, why: String::new() };
-        run.push(EventKind::Broker { node: NODE, event });
+        run.emits(Event::Disconnected { conn, client_id: None, code: 0x80, why: String::new() });
         run.join(client);
-        disconnect(&mut run, client, 0x8E);
+        run.gets_disconnect(client, 0x8E);
         assert_eq!(holds(&run, CLOSE_JUSTIFIED), is_linked);
     }
 }
@@ -369,7 +362,7 @@ fn an_acknowledged_resend_does_not_explain_a_close() {
         run.got(client, Packet::PubRec(Ack { id: 1, reason }));
         run.wait_ms(5_000);
         run.publishes_with(client, Publish { id: 2, ..publish });
-        disconnect(&mut run, client, 0x89);
+        run.gets_disconnect(client, 0x89);
         assert_eq!(holds(&run, CLOSE_JUSTIFIED), is_justified);
     }
 }
@@ -405,7 +398,7 @@ fn an_election_needs_a_recent_fault() {
         let mut run = cluster();
         run.fault(FaultKind::Isolate { node: NodeId(2) }, 100);
         run.wait_ms(after_ms);
-        run.push(EventKind::Broker { node: NODE, event: Event::Leading { shard: ShardId(0), term: 5 } });
+        run.emits(Event::Leading { shard: ShardId(0), term: 5 });
         assert_eq!(holds(&run, NODE_FAILURE_JUSTIFIED), is_justified);
     }
 }
@@ -531,7 +524,7 @@ fn each_filter_of_a_clean_session_adds_the_retained_messages_to_the_hub_queue() 
         }
         let event =
             Event::Dropped { client_id: None, topic: "a/b".into(), payload, reason: DropReason::QueueFull };
-        run.push(EventKind::Broker { node: NODE, event });
+        run.emits(event);
         assert_eq!(holds(&run, NO_SILENT_DROP), is_justified, "{count} filters, clean: {is_clean}");
     }
 }

@@ -234,15 +234,14 @@ mod tests {
     use super::{ARRIVAL_PROPERTY, ARRIVAL_TIME, FaultKind, QOS0_QUEUED};
     use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
     use broker_core::event::Event;
-    use broker_core::ids::{NodeId, WriteId};
-    use sim::history::EventKind;
+    use broker_core::ids::WriteId;
 
     /// A display gets a reading at once, with its true time. A recorder returns a minute later, and gets the
     /// reading with one arrival time for each of `errors_ms`, or not at all.
     fn history(errors_ms: Option<&[i64]>) -> HistoryBuilder {
         let mut builder = HistoryBuilder::new();
         builder.starts();
-        builder.push(EventKind::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
+        builder.emits(Event::Durable { write: WriteId(1) });
         builder.fault(FaultKind::AnnotateMessages { defaults: false }, 0);
         let [sensor, display, recorder] = ["sensor", "display", "recorder"].map(|name| builder.durable(name));
         builder.subscribes(display, "a", QOS1);

@@ -124,15 +124,14 @@ mod tests {
     use crate::checkers::history_builder::{HistoryBuilder, QOS1};
     use crate::model::Model;
     use broker_core::event::Event;
-    use broker_core::ids::{NodeId, WriteId};
+    use broker_core::ids::WriteId;
     use sim::history::{Ack, EventKind, Packet};
 
     #[test]
     fn a_loss_mentions_a_refused_predecessor_and_a_reconnection() {
         let mut run = HistoryBuilder::of_cluster();
-        run.push(EventKind::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
-        let (alice, bob) = (run.durable("alice"), run.durable("bob"));
-        run.subscribes(bob, "t", QOS1);
+        run.emits(Event::Durable { write: WriteId(1) });
+        let (alice, bob) = run.publisher_and_subscriber("t", QOS1);
         run.leaves(bob, 0);
         run.publishes(alice, "t", QOS1, 3);
         run.got(alice, Packet::PubAck(Ack { id: 3, reason: 0x97 }));

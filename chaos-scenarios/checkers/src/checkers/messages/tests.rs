@@ -12,7 +12,7 @@ use sim::scenario::FaultKind;
 /// A history of this broker in the simulator, with a publisher and a durable subscriber.
 fn history() -> (HistoryBuilder, ClientIndex, ClientIndex) {
     let mut builder = HistoryBuilder::new();
-    builder.push(EventKind::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
+    builder.emits(Event::Durable { write: WriteId(1) });
     builder.push(EventKind::ExactTiming);
     let (publisher, subscriber) = (builder.durable("publisher"), builder.durable("subscriber"));
     (builder, publisher, subscriber)
@@ -148,7 +148,7 @@ fn a_takeover_resends_a_message_only_if_its_puback_may_be_unread() {
             Packet::Disconnect(Disconnect { reason: 0x8e, session_expiry_s: None }),
         );
         builder.takes_as(subscriber, Publish { dup: true, ..builder.copy(message, 1) });
-        assert_eq!(builder.verdict(NO_EXTRA_DELIVERY).violation().is_some(), is_read);
+        assert_eq!(builder.violates(NO_EXTRA_DELIVERY), is_read);
     }
 }
 

@@ -2,14 +2,14 @@ use super::END_TO_END_OUTCOMES;
 use crate::checkers::history_builder::{HistoryBuilder, QOS1, QOS2};
 use crate::checkers::is_liveness_failure;
 use broker_core::event::{DropReason, Event};
-use broker_core::ids::{NodeId, WriteId};
-use sim::history::{ClosedBy, Connect, EventKind, Will};
+use broker_core::ids::WriteId;
+use sim::history::{ClosedBy, Connect, Will};
 
 /// An empty history of a Quorate node.
 fn history() -> HistoryBuilder {
     let mut builder = HistoryBuilder::new();
     builder.starts();
-    builder.push(EventKind::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
+    builder.emits(Event::Durable { write: WriteId(1) });
     builder
 }
 
@@ -110,8 +110,7 @@ fn a_will_is_owed_to_a_group() {
         let [device, worker] = ["device", "worker"].map(|name| builder.durable(name));
         builder.subscribes(worker, "$share/g/state", QOS1);
         builder.leaves(device, 0);
-        let (tag, will) = builder.will(device, "state", 0);
-        builder.join_as(device, Connect { will: Some(will), ..builder.connect_of(device) }, true);
+        let tag = builder.resumes_with_will(device, "state", 0);
         builder.closes(device, ClosedBy::Network);
         if is_delivered {
             builder.takes(worker, tag, 1);

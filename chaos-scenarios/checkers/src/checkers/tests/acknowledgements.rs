@@ -7,9 +7,7 @@ use sim::history::{Ack, AckReasons, ClientIndex, ClosedBy, EventKind, Packet, Pu
 
 #[test]
 fn a_pubrel_after_a_refusal_is_found() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS2);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS2);
     let message = builder.says(alice, "t", QOS2);
     builder.hears(bob, message, 1);
     builder.sends(bob, Packet::PubRec(Ack { id: 1, reason: 0x83 }));
@@ -21,9 +19,7 @@ fn a_pubrel_after_a_refusal_is_found() {
 #[test]
 fn a_pubrel_may_follow_a_lost_refusal_only_for_a_withheld_message() {
     for (reconnects, is_withheld) in [(true, true), (true, false), (false, true)] {
-        let mut builder = HistoryBuilder::new();
-        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-        builder.subscribes(bob, "t", QOS2);
+        let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS2);
         let message = builder.says(alice, "t", QOS2);
         builder.hears(bob, message, 1);
         builder.sends(bob, Packet::PubRec(Ack { id: 1, reason: 0x83 }));
@@ -41,9 +37,7 @@ fn a_pubrel_may_follow_a_lost_refusal_only_for_a_withheld_message() {
 
 #[test]
 fn an_identifier_that_was_refused_may_be_used_again() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS2);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS2);
     let message = builder.says(alice, "t", QOS2);
     builder.hears(bob, message, 1);
     builder.sends(bob, Packet::PubRec(Ack { id: 1, reason: 0x83 }));

@@ -55,17 +55,12 @@ fn a_clean_session_ends_with_its_own_node() {
 fn qos_0_is_owed_while_nodes_are_left_in_peace() {
     for (peace_ms, expected) in [(1_000, false), (PEACE_MS, true)] {
         let mut builder = HistoryBuilder::of_cluster();
-        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-        builder.subscribes(bob, "t", QOS0);
+        let (alice, _) = builder.publisher_and_subscriber("t", QOS0);
         leads_elsewhere(&mut builder);
         builder.wait_ms(peace_ms);
         builder.says(alice, "t", QOS0);
         builder.ends();
-        assert_eq!(
-            builder.verdict(SUBACK_EFFECTIVE).violation().is_some(),
-            expected,
-            "after {peace_ms} ms without faults"
-        );
+        assert_eq!(builder.violates(SUBACK_EFFECTIVE), expected, "after {peace_ms} ms without faults");
     }
 }
 
@@ -73,8 +68,7 @@ fn qos_0_is_owed_while_nodes_are_left_in_peace() {
 fn a_takeover_may_be_news_to_a_shard_for_a_moment_and_no_longer() {
     for (wait_ms, found) in [(100, false), (PEACE_MS, true)] {
         let mut builder = HistoryBuilder::of_cluster();
-        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-        builder.subscribes(bob, "t", QOS1);
+        let (alice, bob) = builder.publisher_and_subscriber("t", QOS1);
         let old = builder.conn(bob);
         builder.join(bob);
         builder.wait_ms(wait_ms);
@@ -83,7 +77,7 @@ fn a_takeover_may_be_news_to_a_shard_for_a_moment_and_no_longer() {
         builder.got_on(bob, old, Packet::Publish(copy));
         builder.closes_conn(bob, old, ClosedBy::Broker);
         builder.ends();
-        assert_eq!(builder.verdict(FENCING).violation().is_some(), found, "{wait_ms} ms after the takeover");
+        assert_eq!(builder.violates(FENCING), found, "{wait_ms} ms after the takeover");
     }
 }
 
@@ -93,8 +87,7 @@ fn no_partition_excuses_serving_an_old_connection_beyond_the_lease() {
     let pause = FaultKind::Pause { node: ELSEWHERE };
     for (kind, lasts_ms, found) in [(&cut, 10_400, false), (&cut, 10_600, true), (&pause, 10_600, false)] {
         let mut builder = HistoryBuilder::of_cluster();
-        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-        builder.subscribes(bob, "t", QOS1);
+        let (alice, bob) = builder.publisher_and_subscriber("t", QOS1);
         let old = builder.conn(bob);
         builder.join(bob);
         builder.fault(kind.clone(), lasts_ms);
@@ -103,7 +96,7 @@ fn no_partition_excuses_serving_an_old_connection_beyond_the_lease() {
         builder.got_on(bob, old, Packet::Publish(copy));
         builder.closes_conn(bob, old, ClosedBy::Broker);
         builder.ends();
-        assert_eq!(builder.verdict(FENCING).violation().is_some(), found, "after {lasts_ms} ms of {kind:?}");
+        assert_eq!(builder.violates(FENCING), found, "after {lasts_ms} ms of {kind:?}");
     }
 }
 
@@ -116,7 +109,7 @@ fn an_old_connection_is_closed_within_the_lease() {
         builder.join(bob);
         builder.fault(FaultKind::Isolate { node: NodeId(1) }, lasts_ms);
         builder.closes_conn(bob, old, ClosedBy::Broker);
-        assert_eq!(builder.verdict(FENCING).violation().is_some(), found, "closed after {lasts_ms} ms");
+        assert_eq!(builder.violates(FENCING), found, "closed after {lasts_ms} ms");
     }
 }
 
@@ -124,21 +117,15 @@ fn an_old_connection_is_closed_within_the_lease() {
 fn a_first_copy_with_dup_is_excused_until_the_shard_knows_of_the_connection() {
     for (wait_ms, found) in [(100, false), (PEACE_MS, true)] {
         let mut builder = HistoryBuilder::of_cluster();
-        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-        builder.subscribes(bob, "t", QOS1);
-        builder.closes(bob, ClosedBy::Network);
-        builder.join(bob);
+        let (alice, bob) = builder.publisher_and_subscriber("t", QOS1);
+        builder.reconnects(bob);
         builder.wait_ms(wait_ms);
         let message = builder.says(alice, "t", QOS1);
         let mut copy = builder.copy(message, 4);
         copy.dup = true;
         builder.takes_as(bob, copy);
         builder.ends();
-        assert_eq!(
-            builder.verdict(FIRST_SEND_DUP0).violation().is_some(),
-            found,
-            "{wait_ms} ms after CONNACK"
-        );
+        assert_eq!(builder.violates(FIRST_SEND_DUP0), found, "{wait_ms} ms after CONNACK");
     }
 }
 
@@ -155,7 +142,7 @@ fn a_connect_that_was_put_off_may_still_be_carried_out() {
         let resume = builder.connect_of(alice);
         builder.join_as(alice, resume, false);
         builder.ends();
-        assert_eq!(builder.verdict(SESSION_RESUMED).violation().is_some(), found, "refused with {reason:#x}");
+        assert_eq!(builder.violates(SESSION_RESUMED), found, "refused with {reason:#x}");
     }
 }
 
@@ -169,11 +156,7 @@ fn a_subscription_that_was_refused_for_want_of_time_may_have_been_in_force() {
         let message = builder.says(alice, "t", QOS1);
         builder.takes(bob, message, 4);
         builder.ends();
-        assert_eq!(
-            builder.verdict(UNSUBSCRIBE_STOPS).violation().is_some(),
-            found,
-            "refused with {reason:#x}"
-        );
+        assert_eq!(builder.violates(UNSUBSCRIBE_STOPS), found, "refused with {reason:#x}");
     }
 }
 
@@ -188,11 +171,7 @@ fn a_session_has_ended_everywhere_when_nodes_were_left_in_peace_for_long() {
         let resume = Connect { clean_start: false, ..builder.connect_of(alice) };
         builder.join_as(alice, resume, true);
         builder.ends();
-        assert_eq!(
-            builder.verdict(SESSION_PRESENT_ACCURATE).violation().is_some(),
-            found,
-            "after {peace_ms} ms without faults"
-        );
+        assert_eq!(builder.violates(SESSION_PRESENT_ACCURATE), found, "after {peace_ms} ms without faults");
     }
 }
 
@@ -210,11 +189,9 @@ fn every_node_that_went_down_has_to_come_back() {
 #[test]
 fn exactly_once_is_exactly_once_on_any_number_of_nodes() {
     let mut builder = HistoryBuilder::of_cluster();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS2);
+    let (alice, bob) = builder.publisher_and_subscriber("t", QOS2);
     let message = builder.publishes(alice, "t", QOS2, 7);
-    builder.closes(alice, ClosedBy::Network);
-    builder.join(alice);
+    builder.reconnects(alice);
     builder.republishes(alice, message);
     builder.acknowledged(alice, message);
     builder.takes(bob, message, 4);

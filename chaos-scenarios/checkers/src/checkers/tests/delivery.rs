@@ -9,15 +9,13 @@ use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
 use crate::model::{DeliveryStatus, Model};
 use broker_core::Durability;
 use broker_core::event::{DropReason, Event};
-use broker_core::ids::{NodeId, WriteId};
-use sim::history::{ClientIndex, ClosedBy, Connect, DownReason, EventKind, MessageId, Publish, Subscription};
+use broker_core::ids::WriteId;
+use sim::history::{ClientIndex, DownReason, EventKind, MessageId, Publish, Subscription};
 use sim::scenario::{BrokerOption, FaultKind};
 
 #[test]
 fn a_message_lost_for_a_connected_subscriber_is_found() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, _) = HistoryBuilder::with_subscriber("t", QOS1);
     let lost = builder.says(alice, "t", QOS1);
     builder.ends();
     assert_eq!(builder.violation(NO_ACKNOWLEDGED_LOSS).message, Some(lost));
@@ -33,9 +31,7 @@ fn a_message_lost_for_a_connected_subscriber_is_found() {
 
 #[test]
 fn a_message_lost_in_a_crash_is_found() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS2);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS2);
     let lost = builder.says(alice, "t", QOS2);
     builder.goes_down(DownReason::PowerLost, &[alice, bob]);
     builder.starts();
@@ -49,8 +45,7 @@ fn a_message_lost_in_a_crash_is_found() {
 fn with_writes_in_the_background_a_crash_excuses_everything() {
     let mut builder = HistoryBuilder::new();
     builder.scenario.topology.nodes[0].durability = Durability::Async;
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (alice, bob) = builder.publisher_and_subscriber("t", QOS1);
     builder.says(alice, "t", QOS1);
     builder.goes_down(DownReason::PowerLost, &[alice, bob]);
     builder.starts();
@@ -79,9 +74,7 @@ fn what_was_not_acknowledged_or_not_surely_wanted_may_be_missing() {
 
 #[test]
 fn what_is_queued_for_a_client_that_is_away_is_not_missing_yet() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     builder.leaves(bob, 0);
     builder.says(alice, "t", QOS1);
     builder.ends();
@@ -90,9 +83,7 @@ fn what_is_queued_for_a_client_that_is_away_is_not_missing_yet() {
 
 #[test]
 fn a_message_lost_while_its_session_was_away_is_found() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     builder.leaves(bob, 0);
     let lost = builder.says(alice, "t", QOS1);
     builder.join(bob);
@@ -103,11 +94,8 @@ fn a_message_lost_while_its_session_was_away_is_found() {
 
 #[test]
 fn a_resumed_session_that_hears_nothing_is_found() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
-    builder.closes(bob, ClosedBy::Network);
-    builder.join(bob);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
+    builder.reconnects(bob);
     let lost = builder.says(alice, "t", QOS1);
     builder.ends();
     assert_eq!(builder.violation(RESUMED_SUBSCRIPTIONS_ACTIVE).message, Some(lost));
@@ -117,12 +105,9 @@ fn a_resumed_session_that_hears_nothing_is_found() {
 #[test]
 fn qos_0_is_owed_while_nothing_is_at_fault() {
     for resumed in [false, true] {
-        let mut builder = HistoryBuilder::new();
-        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-        builder.subscribes(bob, "t", QOS0);
+        let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS0);
         if resumed {
-            builder.closes(bob, ClosedBy::Network);
-            builder.join(bob);
+            builder.reconnects(bob);
         }
         let lost = builder.says(alice, "t", QOS0);
         builder.ends();
@@ -141,9 +126,7 @@ fn a_new_message_swallowed_because_its_identifier_was_used_before_is_found() {
     for (qos, violated, other) in
         [(QOS1, QOS1_NEW_AFTER_ACK, QOS2_NEW_AFTER_COMP), (QOS2, QOS2_NEW_AFTER_COMP, QOS1_NEW_AFTER_ACK)]
     {
-        let mut builder = HistoryBuilder::new();
-        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-        builder.subscribes(bob, "t", QOS2);
+        let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS2);
         let first = builder.says(alice, "t", qos);
         builder.takes(bob, first, 1);
         let second = builder.says(alice, "t", qos);
@@ -155,9 +138,7 @@ fn a_new_message_swallowed_because_its_identifier_was_used_before_is_found() {
 
 #[test]
 fn a_message_lost_while_its_subscription_was_replaced_is_found() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     let lost = builder.publishes(alice, "t", QOS1, 3);
     builder.subscribes(bob, "t", QOS2);
     builder.acknowledged(alice, lost);
@@ -167,9 +148,7 @@ fn a_message_lost_while_its_subscription_was_replaced_is_found() {
 
 #[test]
 fn a_replacement_with_qos_0_excuses_what_was_under_way() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     let lost = builder.publishes(alice, "t", QOS1, 3);
     builder.subscribes(bob, "t", QOS0);
     builder.acknowledged(alice, lost);
@@ -181,8 +160,7 @@ fn a_replacement_with_qos_0_excuses_what_was_under_way() {
 fn a_true_reason_excuses_and_a_false_one_does_not() {
     let mut builder = HistoryBuilder::new();
     builder.scenario.topology.nodes[0].limits.queue_messages_max = 2;
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (alice, bob) = builder.publisher_and_subscriber("t", QOS1);
     builder.leaves(bob, 0);
     let kept = [builder.says(alice, "t", QOS1), builder.says(alice, "t", QOS1)];
     let over = builder.says(alice, "t", QOS1);
@@ -207,17 +185,13 @@ fn every_reason_can_be_caught_lying() {
         DropReason::RetainedFull,
     ];
     for reason in reasons {
-        let mut builder = HistoryBuilder::new();
-        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-        builder.subscribes(bob, "t", QOS1);
+        let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
         let lost = builder.says(alice, "t", QOS1);
         builder.drops(bob, lost, reason);
         builder.ends();
         assert_eq!(builder.violation(NO_SILENT_DROP).message, Some(lost), "{reason:?}");
     }
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     let lost = builder.says(alice, "t", QOS1);
     builder.drops(bob, lost, DropReason::SessionEnded);
     builder.ends();
@@ -226,9 +200,7 @@ fn every_reason_can_be_caught_lying() {
 
 #[test]
 fn a_message_that_may_expire_needs_a_reason_and_a_true_one() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     builder.leaves(bob, 0);
     let short = Publish { topic: "t".into(), qos: QOS1, id: 3, expiry_s: Some(2), ..Publish::default() };
     let lost = builder.publishes_with(alice, short);
@@ -239,13 +211,11 @@ fn a_message_that_may_expire_needs_a_reason_and_a_true_one() {
     builder.ends();
     builder.holds(&[NO_ACKNOWLEDGED_LOSS, NO_SILENT_DROP]);
 
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, _) = HistoryBuilder::with_subscriber("t", QOS1);
     let long = Publish { topic: "t".into(), qos: QOS1, id: 3, expiry_s: Some(60), ..Publish::default() };
     let lost = builder.publishes_with(alice, long);
     builder.acknowledged(alice, lost);
-    builder.push(EventKind::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
+    builder.emits(Event::Durable { write: WriteId(1) });
     builder.ends();
     assert_eq!(builder.violation(NO_ACKNOWLEDGED_LOSS).message, Some(lost));
     assert_eq!(builder.violation(NO_SILENT_DROP).message, Some(lost));
@@ -262,10 +232,9 @@ fn without_the_brokers_own_account_reasons_are_unknown() {
 /// A history of the simulator, in which the durable session of Bob has not received a message.
 fn undelivered() -> (HistoryBuilder, ClientIndex, MessageId) {
     let mut builder = HistoryBuilder::new();
-    builder.push(EventKind::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
+    builder.emits(Event::Durable { write: WriteId(1) });
     builder.push(EventKind::ExactTiming);
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (alice, bob) = builder.publisher_and_subscriber("t", QOS1);
     let message = builder.says(alice, "t", QOS1);
     (builder, bob, message)
 }
@@ -279,11 +248,11 @@ fn a_counted_drop_excuses_no_message_behind_one_that_was_kept() {
         let newer = builder.says(ClientIndex(0), "t", QOS1);
         let event =
             Event::BacklogDropped { client_id: "bob".into(), count: 1, reason: DropReason::QueueFull };
-        builder.push(EventKind::Broker { node: NodeId(1), event });
+        builder.emits(event);
         builder.join(bob);
         builder.takes(bob, if keeps_older { older } else { newer }, 1);
         builder.ends();
-        let lost = builder.verdict(NO_SILENT_DROP).violation().and_then(|violation| violation.message);
+        let lost = builder.reported_message(NO_SILENT_DROP);
         assert_eq!(lost, keeps_older.then_some(newer));
     }
 }
@@ -303,7 +272,7 @@ fn a_full_durable_queue_drops_an_acknowledged_message_only_if_another_subscriber
         let message = builder.says(alice, "t", QOS1);
         builder.drops(bob, message, DropReason::QueueFull);
         builder.ends();
-        let lost = builder.verdict(QUEUED_OR_REFUSED).violation().and_then(|violation| violation.message);
+        let lost = builder.reported_message(QUEUED_OR_REFUSED);
         assert_eq!(lost, (!has_taker && !allows_drops).then_some(message));
     }
 }
@@ -322,15 +291,14 @@ fn the_queue_of_an_ended_session_needs_a_drop_record() {
     for record in ["none", "message", "count"] {
         let (mut builder, bob, message) = undelivered();
         builder.leaves(bob, 0);
-        builder.join_as(bob, Connect { clean_start: true, ..builder.connect_of(bob) }, false);
+        builder.join_clean(bob);
         if record == "message" {
             builder.drops(bob, message, reason);
         } else if record == "count" {
-            let event = Event::BacklogDropped { client_id: "bob".into(), count: 1, reason };
-            builder.push(EventKind::Broker { node: NodeId(1), event });
+            builder.emits(Event::BacklogDropped { client_id: "bob".into(), count: 1, reason });
         }
         builder.ends();
-        let lost = builder.verdict(NO_SILENT_DROP).violation().and_then(|violation| violation.message);
+        let lost = builder.reported_message(NO_SILENT_DROP);
         assert_eq!(lost, (record == "none").then_some(message), "{record}");
     }
 }
@@ -367,7 +335,7 @@ fn the_queue_of_an_ended_group_needs_a_drop_record() {
     let (client_id, topic) = (Some("$share/g/u".into()), "u".into());
     let event =
         Event::Dropped { client_id, topic, payload: message.payload(0), reason: DropReason::SessionEnded };
-    builder.push(EventKind::Broker { node: NodeId(1), event });
+    builder.emits(event);
     builder.holds(&[NO_SILENT_DROP]);
 }
 
@@ -400,6 +368,6 @@ fn a_fault_of_another_client_does_not_excuse_a_lost_qos_0_message() {
         builder.says(ClientIndex(0), "t", QOS0);
         builder.fault(FaultKind::ClientStall { client: ClientIndex(stalled) }, 500);
         builder.ends();
-        assert_eq!(builder.verdict(SUBACK_EFFECTIVE).violation().is_some(), stalled == 2, "{stalled}");
+        assert_eq!(builder.violates(SUBACK_EFFECTIVE), stalled == 2, "{stalled}");
     }
 }

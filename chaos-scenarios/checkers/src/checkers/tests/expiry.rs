@@ -3,14 +3,12 @@ use crate::checkers::delivery::{NO_ACKNOWLEDGED_LOSS, SUBACK_EFFECTIVE};
 use crate::checkers::expiry::MESSAGE_EXPIRY;
 use crate::checkers::history_builder::{HistoryBuilder, QOS1};
 use broker_core::time::Instant;
-use sim::history::{ClientIndex, ClosedBy, MessageId, Publish};
-use sim::scenario::{AccessAction, AccessList, AccessRule};
+use sim::history::{ClientIndex, MessageId, Publish};
+use sim::scenario::AccessAction;
 
 /// Alice sends Bob a message that expires in 5 s while he is offline. Bob reconnects after `away_ms`.
 fn bob_was_away(away_ms: u64) -> (HistoryBuilder, ClientIndex, MessageId) {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     builder.leaves(bob, 0);
     builder.wait_ms(2_000);
     let publish = Publish { topic: "t".into(), qos: QOS1, id: 3, expiry_s: Some(5), ..Publish::default() };
@@ -71,8 +69,7 @@ fn what_may_have_been_sent_on_a_connection_without_an_answer_does_not_expire() {
     let connect = builder.connect_of(bob);
     builder.call(bob, connect);
     builder.wait_ms(8_000);
-    builder.closes(bob, ClosedBy::Network);
-    builder.join(bob);
+    builder.reconnects(bob);
     let publish = Publish { expiry_s: Some(1), dup: true, ..builder.copy(message, 1) };
     builder.takes_as(bob, publish);
     builder.holds(&[MESSAGE_EXPIRY]);
@@ -82,10 +79,8 @@ fn what_may_have_been_sent_on_a_connection_without_an_answer_does_not_expire() {
 fn what_the_access_list_denies_is_found_on_both_sides() {
     for action in [AccessAction::Subscribe, AccessAction::Publish] {
         let mut builder = HistoryBuilder::new();
-        let rule = AccessRule { client: None, allow: false, action, filter: "secret/#".to_owned() };
-        builder.scenario.acl.push(AccessList { from: Instant::ZERO, rules: vec![rule], otherwise: true });
-        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-        builder.subscribes(bob, "#", QOS1);
+        builder.denies_all(action, "secret/#", Instant::ZERO);
+        let (alice, bob) = builder.publisher_and_subscriber("#", QOS1);
         let fine = builder.says(alice, "public", QOS1);
         let secret = builder.says(alice, "secret/x", QOS1);
         builder.takes(bob, fine, 1);
@@ -98,15 +93,8 @@ fn what_the_access_list_denies_is_found_on_both_sides() {
 #[test]
 fn what_the_access_list_denies_is_not_owed() {
     let mut builder = HistoryBuilder::new();
-    let rule = AccessRule {
-        client: None,
-        allow: false,
-        action: AccessAction::Publish,
-        filter: "secret/#".to_owned(),
-    };
-    builder.scenario.acl.push(AccessList { from: Instant::ZERO, rules: vec![rule], otherwise: true });
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "#", QOS1);
+    builder.denies_all(AccessAction::Publish, "secret/#", Instant::ZERO);
+    let (alice, _) = builder.publisher_and_subscriber("#", QOS1);
     builder.says(alice, "secret/x", QOS1);
     builder.ends();
     builder.holds(&[NO_ACKNOWLEDGED_LOSS, SUBACK_EFFECTIVE]);

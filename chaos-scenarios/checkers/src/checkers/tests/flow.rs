@@ -5,9 +5,7 @@ use sim::history::{Ack, ClosedBy, Packet, Subscription};
 
 #[test]
 fn an_identifier_used_for_two_messages_at_once_is_found() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS2);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS2);
     let [one, two, three] = [(); 3].map(|()| builder.says(alice, "t", QOS2));
     builder.takes(bob, one, 1);
     builder.hears(bob, two, 1);
@@ -19,13 +17,10 @@ fn an_identifier_used_for_two_messages_at_once_is_found() {
 
 #[test]
 fn an_identifier_in_flight_is_not_given_away_over_a_reconnect() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS2);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS2);
     let [one, two] = [(); 2].map(|()| builder.says(alice, "t", QOS1));
     builder.hears(bob, one, 1);
-    builder.closes(bob, ClosedBy::Network);
-    builder.join(bob);
+    builder.reconnects(bob);
     builder.hears(bob, two, 1);
     assert_eq!(builder.violation(PACKET_ID_UNIQUE).message, Some(two));
 }
@@ -50,8 +45,7 @@ fn more_in_flight_than_the_client_takes_is_found() {
 fn every_limit_that_a_client_can_see_is_held() {
     let mut builder = HistoryBuilder::new();
     builder.scenario.topology.nodes[0].limits.inflight_max = 1;
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS2);
+    let (alice, bob) = builder.publisher_and_subscriber("t", QOS2);
     let [one, two] = [(); 2].map(|()| builder.says(alice, "t", QOS1));
     builder.hears(bob, one, 1);
     builder.holds(&[LIMITS_RESPECTED]);
@@ -68,8 +62,7 @@ fn every_limit_that_a_client_can_see_is_held() {
 
     let mut builder = HistoryBuilder::new();
     builder.scenario.topology.nodes[0].limits.queue_messages_max = 1;
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS2);
+    let (alice, bob) = builder.publisher_and_subscriber("t", QOS2);
     builder.leaves(bob, 0);
     builder.wait_ms(2_000);
     let [one, two] = [(); 2].map(|()| builder.says(alice, "t", QOS1));

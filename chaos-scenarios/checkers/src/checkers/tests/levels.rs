@@ -126,16 +126,16 @@ fn a_pause_delays_only_a_pending_write_of_its_own_node() {
 fn a_full_disk_delays_the_write_of_a_level_until_space_returns() {
     for space_returns in [false, true] {
         let mut builder = founded();
-        builder.push(EventKind::Broker { node: HERE, event: Event::DiskFull });
+        builder.emits(Event::DiskFull);
         knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
         if space_returns {
-            builder.push(EventKind::Broker { node: HERE, event: Event::DiskSpaceRecovered });
+            builder.emits(Event::DiskSpaceRecovered);
         }
         builder.wait_ms(100);
         builder.goes_down(DownReason::Killed, &[]);
         builder.starts();
         knows(&mut builder, HERE, FeatureLevel::FIRST, &[1, 2, 3]);
-        assert_eq!(builder.verdict(FEATURE_LEVEL_SUPPORTED).violation().is_some(), space_returns);
+        assert_eq!(builder.violates(FEATURE_LEVEL_SUPPORTED), space_returns);
     }
 }
 
@@ -144,13 +144,13 @@ fn an_orderly_stop_discards_only_a_level_that_waits_for_disk_space() {
     for (is_full_at_write, is_full_at_stop) in [(true, true), (true, false), (false, true)] {
         let mut builder = founded();
         if is_full_at_write {
-            builder.push(EventKind::Broker { node: HERE, event: Event::DiskFull });
+            builder.emits(Event::DiskFull);
         }
         knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
         builder.wait_ms(100);
         if is_full_at_write != is_full_at_stop {
             let event = if is_full_at_stop { Event::DiskFull } else { Event::DiskSpaceRecovered };
-            builder.push(EventKind::Broker { node: HERE, event });
+            builder.emits(event);
         }
         builder.goes_down(DownReason::Stopped, &[]);
         builder.starts();
@@ -219,7 +219,7 @@ fn a_permanently_failed_member_keeps_the_level_from_rising_but_not_from_spreadin
 fn a_member_that_is_not_understood_is_found() {
     let mut builder = founded();
     builder.holds(&[PEER_FRAMES_VALID]);
-    builder.push(EventKind::Broker { node: HERE, event: Event::PeerFrameRefused { peer: ELSEWHERE } });
+    builder.emits(Event::PeerFrameRefused { peer: ELSEWHERE });
     assert!(builder.violation(PEER_FRAMES_VALID).what.contains("rejected a frame from node 3"));
 }
 
@@ -227,8 +227,8 @@ fn a_member_that_is_not_understood_is_found() {
 fn a_rejection_by_a_new_replica_mentions_the_missing_snapshot() {
     let (mut builder, shard) = (founded(), broker_core::ids::ShardId(0));
     builder.push(EventKind::Broker { node: ELSEWHERE, event: Event::Leading { shard, term: 9 } });
-    builder.push(EventKind::Broker { node: HERE, event: Event::ReplicaBegun { shard } });
-    builder.push(EventKind::Broker { node: HERE, event: Event::PeerFrameRefused { peer: ELSEWHERE } });
+    builder.emits(Event::ReplicaBegun { shard });
+    builder.emits(Event::PeerFrameRefused { peer: ELSEWHERE });
     assert!(
         builder
             .violation(PEER_FRAMES_VALID)
@@ -247,7 +247,7 @@ fn reports_of_a_second_history_are_violations() {
     for event in events {
         let mut builder = founded();
         assert!(builder.verdict(NO_DIVERGENCE).violation().is_none());
-        builder.push(EventKind::Broker { node: HERE, event });
+        builder.emits(event);
         assert!(builder.violation(NO_DIVERGENCE).what.contains("node 3"));
     }
 }

@@ -40,16 +40,11 @@ fn what_went_with_a_session_that_was_replaced_unseen_is_not_waited_for() {
         let connect = Connect { clean_start: true, ..builder.connect_of(alice) };
         let conn = if seen { builder.join_as(alice, connect, false) } else { builder.call(alice, connect) };
         let event = Event::Connected { conn, client_id: "alice".into(), protocol: 5, session_present: false };
-        builder.push(EventKind::Broker { node: NodeId(1), event });
-        builder.closes(alice, ClosedBy::Network);
-        builder.join(alice);
+        builder.emits(event);
+        builder.reconnects(alice);
         builder.ends_with(&[alice]);
-        assert_eq!(
-            builder.verdict(CONVERGES_CHECKER) == Verdict::Holds,
-            !seen,
-            "{:?}",
-            builder.verdict(CONVERGES_CHECKER)
-        );
+        let verdict = builder.verdict(CONVERGES_CHECKER);
+        assert_eq!(verdict == Verdict::Holds, !seen, "{verdict:?}");
     }
 }
 
@@ -62,18 +57,13 @@ fn a_session_that_was_replaced_unseen_stays_so_until_the_client_hears_of_it() {
         builder.closes(alice, ClosedBy::Client);
         let conn = builder.call(alice, Connect { clean_start: true, ..builder.connect_of(alice) });
         let event = Event::Connected { conn, client_id: "alice".into(), protocol: 5, session_present: false };
-        builder.push(EventKind::Broker { node: NodeId(1), event });
-        builder.closes(alice, ClosedBy::Network);
-        builder.join(alice);
+        builder.emits(event);
+        builder.reconnects(alice);
         builder.closes(alice, ClosedBy::Client);
         builder.join_as(alice, builder.connect_of(alice), !told);
         builder.ends_with(&[alice]);
-        assert_eq!(
-            builder.verdict(CONVERGES_CHECKER) == Verdict::Holds,
-            !told,
-            "{:?}",
-            builder.verdict(CONVERGES_CHECKER)
-        );
+        let verdict = builder.verdict(CONVERGES_CHECKER);
+        assert_eq!(verdict == Verdict::Holds, !told, "{verdict:?}");
     }
 }
 
@@ -88,20 +78,15 @@ fn what_went_with_a_session_that_ended_and_was_begun_unseen_is_not_waited_for() 
             builder.call(alice, builder.connect_of(alice));
         }
         if ended {
-            let event = Event::SessionEnded { client_id: "alice".into(), why: SessionEnd::Expired };
-            builder.push(EventKind::Broker { node: NodeId(1), event });
+            builder.emits(Event::SessionEnded { client_id: "alice".into(), why: SessionEnd::Expired });
         }
         if asked_between {
             builder.closes(alice, ClosedBy::Client);
         }
         builder.join(alice);
         builder.ends_with(&[alice]);
-        assert_eq!(
-            builder.verdict(CONVERGES_CHECKER) == Verdict::Holds,
-            ended && asked_between,
-            "{:?}",
-            builder.verdict(CONVERGES_CHECKER)
-        );
+        let verdict = builder.verdict(CONVERGES_CHECKER);
+        assert_eq!(verdict == Verdict::Holds, ended && asked_between, "{verdict:?}");
     }
 }
 
@@ -118,12 +103,8 @@ fn a_node_that_was_replaced_or_has_left_need_not_come_back() {
         builder.goes_down(DownReason::PowerLost, &[]);
         builder.ends();
         let drained = matches!(kind, FaultKind::Drain { .. });
-        assert_eq!(
-            builder.verdict(CONVERGES_CHECKER) == Verdict::Holds,
-            !drained,
-            "{kind:?}: {:?}",
-            builder.verdict(CONVERGES_CHECKER)
-        );
+        let verdict = builder.verdict(CONVERGES_CHECKER);
+        assert_eq!(verdict == Verdict::Holds, !drained, "{kind:?}: {verdict:?}");
     }
 }
 
@@ -142,12 +123,8 @@ fn what_went_with_a_session_that_was_taken_over_unseen_is_not_waited_for() {
         );
         builder.join(alice);
         builder.ends_with(&[alice]);
-        assert_eq!(
-            builder.verdict(CONVERGES_CHECKER) == Verdict::Holds,
-            clean_start,
-            "{:?}",
-            builder.verdict(CONVERGES_CHECKER)
-        );
+        let verdict = builder.verdict(CONVERGES_CHECKER);
+        assert_eq!(verdict == Verdict::Holds, clean_start, "{verdict:?}");
     }
 }
 
@@ -205,8 +182,7 @@ fn a_silent_client_that_is_kept_is_found() {
 fn a_client_that_is_closed_in_time_is_no_finding() {
     let (mut builder, alice) = with_keep_alive(2);
     builder.wait_ms(3_000);
-    builder.got(alice, Packet::Disconnect(Disconnect { reason: 0x8d, session_expiry_s: None }));
-    builder.closes(alice, ClosedBy::Broker);
+    builder.gets_disconnect(alice, 0x8d);
     builder.holds(&[KEEP_ALIVE]);
 }
 
@@ -215,17 +191,14 @@ fn a_client_that_is_closed_too_soon_is_found() {
     for keep_alive_s in [0, 4] {
         let (mut builder, alice) = with_keep_alive(keep_alive_s);
         builder.wait_ms(2_000);
-        builder.got(alice, Packet::Disconnect(Disconnect { reason: 0x8d, session_expiry_s: None }));
-        builder.closes(alice, ClosedBy::Broker);
+        builder.gets_disconnect(alice, 0x8d);
         assert_eq!(builder.violation(KEEP_ALIVE).client, Some(alice));
     }
 }
 
 #[test]
 fn a_queue_that_is_not_drained_in_time_is_found() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     let messages = [(); 3].map(|()| builder.says(alice, "t", QOS1));
     builder.push(EventKind::Healed);
     builder.wait_ms(10_000);

@@ -2,7 +2,6 @@ use crate::checkers::delivery::NO_SILENT_DROP;
 use crate::checkers::history_builder::{HistoryBuilder, QOS1};
 use crate::checkers::locked_backlog::BACKLOG_SURVIVES_REVOCATION;
 use broker_core::event::{DropReason, Event};
-use broker_core::ids::NodeId;
 use broker_core::time::Duration;
 use sim::history::{ClientIndex, EventKind, MessageId};
 use sim::scenario::{AccessAction, AccessList, AccessRule};
@@ -20,8 +19,7 @@ fn withdrawal(is_standing: bool) -> (HistoryBuilder, ClientIndex, MessageId) {
     let mut builder = HistoryBuilder::new();
     builder.push(EventKind::ExactTiming);
     builder.starts();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (alice, bob) = builder.publisher_and_subscriber("t", QOS1);
     builder.leaves(bob, 0);
     set_access(&mut builder, bob, !is_standing);
     let message = builder.says(alice, "t", QOS1);
@@ -58,7 +56,7 @@ fn a_message_under_a_standing_denial_may_be_skipped() {
 fn a_message_may_stay_locked_if_the_broker_reports_that() {
     let (mut builder, _, message) = withdrawal(false);
     let (client_id, topic, payload) = ("bob".into(), "t".into(), message.payload(0));
-    builder.push(EventKind::Broker { node: NodeId(1), event: Event::Locked { client_id, topic, payload } });
+    builder.emits(Event::Locked { client_id, topic, payload });
     builder.ends();
     builder.holds(&[BACKLOG_SURVIVES_REVOCATION, NO_SILENT_DROP]);
 }

@@ -36,9 +36,7 @@ fn numbers_and_names_are_unique_and_in_order() {
 
 #[test]
 fn nothing_is_wrong_with_a_tale_in_which_everything_arrives() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "a/+", QOS2);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("a/+", QOS2);
     for qos in [QOS0, QOS1, QOS2] {
         let message = builder.says(alice, "a/b", qos);
         builder.takes(bob, message, 7);

@@ -5,13 +5,10 @@ use sim::history::{Ack, ClosedBy, Packet, Publish};
 
 #[test]
 fn a_replay_that_is_delivered_again_is_found() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS2);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS2);
     let message = builder.publishes(alice, "t", QOS2, 3);
     builder.takes(bob, message, 1);
-    builder.closes(alice, ClosedBy::Network);
-    builder.join(alice);
+    builder.reconnects(alice);
     builder.republishes(alice, message);
     builder.acknowledged(alice, message);
     builder.ends();
@@ -24,9 +21,7 @@ fn a_replay_that_is_delivered_again_is_found() {
 
 #[test]
 fn a_message_by_a_group_and_by_an_own_subscription_is_no_duplicate() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS2);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS2);
     builder.subscribes(bob, "$share/g/t", QOS2);
     let message = builder.says(alice, "t", QOS2);
     builder.takes(bob, message, 1);
@@ -42,8 +37,7 @@ fn a_replay_on_a_new_session_of_the_publisher_is_a_new_message() {
     builder.subscribes(bob, "t", QOS2);
     let message = builder.publishes(alice, "t", QOS2, 3);
     builder.takes(bob, message, 1);
-    builder.closes(alice, ClosedBy::Network);
-    builder.join(alice);
+    builder.reconnects(alice);
     builder.republishes(alice, message);
     builder.takes(bob, message, 2);
     builder.ends();
@@ -52,15 +46,12 @@ fn a_replay_on_a_new_session_of_the_publisher_is_a_new_message() {
 
 #[test]
 fn a_publish_after_its_pubrel_is_found() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS2);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS2);
     let message = builder.says(alice, "t", QOS2);
     builder.hears(bob, message, 1);
     builder.sends(bob, Packet::PubRec(Ack::ok(1)));
     builder.got(bob, Packet::PubRel(Ack::ok(1)));
-    builder.closes(bob, ClosedBy::Network);
-    builder.join(bob);
+    builder.reconnects(bob);
     builder.holds(&[NO_PUBLISH_AFTER_REL]);
     let again = Publish { dup: true, ..builder.copy(message, 1) };
     builder.got(bob, Packet::Publish(again));
@@ -69,9 +60,7 @@ fn a_publish_after_its_pubrel_is_found() {
 
 #[test]
 fn a_pubrel_that_never_comes_is_found() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS2);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS2);
     let message = builder.says(alice, "t", QOS2);
     builder.hears(bob, message, 1);
     builder.sends(bob, Packet::PubRec(Ack::ok(1)));
@@ -82,16 +71,13 @@ fn a_pubrel_that_never_comes_is_found() {
 #[test]
 fn a_pubrel_that_is_not_sent_again_is_found() {
     for again in [true, false] {
-        let mut builder = HistoryBuilder::new();
-        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-        builder.subscribes(bob, "t", QOS2);
+        let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS2);
         let message = builder.says(alice, "t", QOS2);
         builder.hears(bob, message, 1);
         builder.sends(bob, Packet::PubRec(Ack::ok(1)));
         builder.got(bob, Packet::PubRel(Ack::ok(1)));
         builder.fault(sim::scenario::FaultKind::Reset { client: bob }, 0);
-        builder.closes(bob, ClosedBy::Network);
-        builder.join(bob);
+        builder.reconnects(bob);
         if again {
             builder.got(bob, Packet::PubRel(Ack::ok(1)));
             builder.sends(bob, Packet::PubComp(Ack::ok(1)));
@@ -106,9 +92,7 @@ fn a_pubrel_that_is_not_sent_again_is_found() {
 
 #[test]
 fn a_begun_handshake_is_finished_even_if_its_message_expires() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS2);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS2);
     let short = Publish { topic: "t".into(), qos: QOS2, id: 3, expiry_s: Some(1), ..Publish::default() };
     let message = builder.publishes_with(alice, short);
     builder.acknowledged(alice, message);
@@ -118,9 +102,7 @@ fn a_begun_handshake_is_finished_even_if_its_message_expires() {
     builder.ends();
     assert_eq!(builder.violation(NO_EXPIRY_INFLIGHT).message, Some(message));
 
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     let short = Publish { topic: "t".into(), qos: QOS1, id: 3, expiry_s: Some(1), ..Publish::default() };
     let message = builder.publishes_with(alice, short);
     builder.acknowledged(alice, message);

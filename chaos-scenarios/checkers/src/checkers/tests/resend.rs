@@ -1,21 +1,16 @@
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
 use crate::checkers::order::PUBLISH_ORDER;
 use crate::checkers::resend::{DUP_NOT_PROPAGATED, FIRST_SEND_DUP0, NO_OTHER_RESEND, RESEND_UNACKED};
-use sim::history::{
-    Ack, ClientIndex, ClosedBy, DownReason, EventKind, MessageId, Packet, Publish, Subscription,
-};
+use sim::history::{Ack, ClientIndex, DownReason, EventKind, MessageId, Packet, Publish, Subscription};
 
 /// Bob has not acknowledged two messages. He loses his connection and reconnects.
 fn bob_is_back() -> (HistoryBuilder, ClientIndex, [MessageId; 2]) {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS2);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS2);
     let messages = [builder.says(alice, "t", QOS1), builder.says(alice, "t", QOS1)];
     builder.hears(bob, messages[0], 1);
     builder.hears(bob, messages[1], 2);
     builder.fault(sim::scenario::FaultKind::Reset { client: bob }, 0);
-    builder.closes(bob, ClosedBy::Network);
-    builder.join(bob);
+    builder.reconnects(bob);
     (builder, bob, messages)
 }
 
@@ -67,9 +62,7 @@ fn resends_out_of_order_are_found() {
 
 #[test]
 fn a_resend_on_the_same_connection_is_found() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS2);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS2);
     let message = builder.says(alice, "t", QOS1);
     builder.hears(bob, message, 1);
     builder.holds(&[NO_OTHER_RESEND]);
@@ -80,9 +73,7 @@ fn a_resend_on_the_same_connection_is_found() {
 
 #[test]
 fn a_second_pubrel_on_the_same_connection_is_found() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS2);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS2);
     let message = builder.says(alice, "t", QOS2);
     builder.takes(bob, message, 1);
     builder.holds(&[NO_OTHER_RESEND]);
@@ -92,12 +83,9 @@ fn a_second_pubrel_on_the_same_connection_is_found() {
 
 #[test]
 fn a_dup_flag_that_passes_through_is_found() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     let message = builder.publishes(alice, "t", QOS1, 3);
-    builder.closes(alice, ClosedBy::Network);
-    builder.join(alice);
+    builder.reconnects(alice);
     builder.republishes(alice, message);
     let publish = Publish { dup: true, ..builder.copy(message, 1) };
     builder.takes_as(bob, publish);
@@ -107,9 +95,7 @@ fn a_dup_flag_that_passes_through_is_found() {
 
 #[test]
 fn a_first_send_with_dup_is_found_unless_an_earlier_connection_may_have_carried_it() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     let message = builder.says(alice, "t", QOS1);
     builder.goes_down(DownReason::Killed, &[alice, bob]);
     builder.starts();
@@ -125,9 +111,7 @@ fn a_first_send_with_dup_is_found_unless_an_earlier_connection_may_have_carried_
 
 #[test]
 fn dup_on_qos_0_is_found() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     let message = builder.says(alice, "t", QOS0);
     let publish = Publish { dup: true, ..builder.copy(message, 0) };
     builder.takes_as(bob, publish);
@@ -136,15 +120,12 @@ fn dup_on_qos_0_is_found() {
 
 #[test]
 fn order_is_kept_and_a_repeated_run_is_legal() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     let [one, two, three] = [(); 3].map(|()| builder.says(alice, "t", QOS1));
     builder.hears(bob, one, 1);
     builder.hears(bob, two, 2);
     builder.hears(bob, three, 3);
-    builder.closes(bob, ClosedBy::Network);
-    builder.join(bob);
+    builder.reconnects(bob);
     for (id, message) in [(1, one), (2, two), (3, three)] {
         again(&mut builder, bob, message, id);
     }
@@ -153,9 +134,7 @@ fn order_is_kept_and_a_repeated_run_is_legal() {
 
 #[test]
 fn a_message_that_overtakes_another_is_found() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     let [one, two, three] = [(); 3].map(|()| builder.says(alice, "t", QOS1));
     builder.takes(bob, one, 1);
     builder.takes(bob, three, 3);
@@ -166,12 +145,9 @@ fn a_message_that_overtakes_another_is_found() {
 
 #[test]
 fn a_resend_does_not_excuse_being_overtaken_on_the_first_connection() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     let [one, two] = [1, 2].map(|id| builder.publishes(alice, "t", QOS1, id));
-    builder.closes(alice, ClosedBy::Network);
-    builder.join(alice);
+    builder.reconnects(alice);
     builder.republishes(alice, one);
     builder.takes(bob, two, 1);
     builder.takes(bob, one, 2);
@@ -192,8 +168,7 @@ fn a_copy_with_retain_is_the_first_live_copy_only_under_retain_as_published() {
         let (one, two) = (builder.publishes_with(alice, retained), builder.publishes(alice, "t", QOS1, 2));
         builder.subscribes(bob, "t", QOS1);
         builder.takes_as(bob, Publish { retain: true, ..builder.copy(one, 1) });
-        builder.closes(alice, ClosedBy::Network);
-        builder.join(alice);
+        builder.reconnects(alice);
         builder.republishes(alice, one);
         builder.takes(bob, two, 2);
         builder.takes(bob, one, 3);
@@ -203,12 +178,9 @@ fn a_copy_with_retain_is_the_first_live_copy_only_under_retain_as_published() {
 
 #[test]
 fn order_is_not_asked_of_what_was_sent_again_after_the_other() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     let one = builder.publishes(alice, "t", QOS1, 1);
-    builder.closes(alice, ClosedBy::Network);
-    builder.join(alice);
+    builder.reconnects(alice);
     let two = builder.publishes(alice, "t", QOS1, 2);
     builder.republishes(alice, one);
     builder.takes(bob, two, 1);
@@ -221,8 +193,7 @@ fn a_message_that_was_queued_for_an_offline_session_has_no_dup() {
     let mut builder = HistoryBuilder::new();
     builder.starts();
     builder.push(EventKind::ExactTiming);
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (alice, bob) = builder.publisher_and_subscriber("t", QOS1);
     builder.leaves(bob, 0);
     builder.wait_ms(2_000);
     let message = builder.says(alice, "t", QOS1);

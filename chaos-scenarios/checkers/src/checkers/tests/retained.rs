@@ -184,9 +184,7 @@ fn a_group_is_given_no_retained_messages() {
 
 #[test]
 fn retain_set_on_what_was_published_without_is_found() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     let message = builder.says(alice, "t", QOS1);
     given(&mut builder, bob, message, 1);
     assert_eq!(builder.violation(RETAIN_HANDLING).message, Some(message));
@@ -238,12 +236,8 @@ fn what_no_local_keeps_back_by_the_time_it_takes_effect_need_not_come() {
         builder.acknowledged(alice, message);
         builder.ends();
         let may_be_kept_back = no_local && filter == "t";
-        assert_eq!(
-            builder.verdict(RETAIN_HANDLING) == Verdict::Holds,
-            may_be_kept_back,
-            "{:?}",
-            builder.verdict(RETAIN_HANDLING)
-        );
+        let verdict = builder.verdict(RETAIN_HANDLING);
+        assert_eq!(verdict == Verdict::Holds, may_be_kept_back, "{verdict:?}");
     }
 }
 
@@ -304,7 +298,7 @@ fn an_own_retained_message_violates_no_local() {
         builder.drops(bob, own, DropReason::QueueFull);
         builder.subscribes_with(alice, Subscription { no_local, ..Subscription::plain("t", QOS1) }, None);
         given(&mut builder, alice, own, 1);
-        assert_eq!(builder.verdict(RETAINED_LATEST).violation().is_some(), no_local);
+        assert_eq!(builder.violates(RETAINED_LATEST), no_local);
     }
 }
 
@@ -336,9 +330,7 @@ fn qos_0_that_may_be_the_retained_message_may_be_lost_with_the_connection() {
 #[test]
 fn a_queued_live_copy_does_not_replace_the_retained_message() {
     for is_given in [true, false] {
-        let mut builder = HistoryBuilder::new();
-        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-        builder.subscribes(bob, "t", QOS1);
+        let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
         let tag = builder.retains(alice, "t");
         // The rule applies only to histories with the broker's events.
         builder.drops(alice, tag, DropReason::QueueFull);

@@ -1,3 +1,4 @@
+use crate::checkers::Checker;
 use crate::checkers::client::sessions::{
     CLEAN_START_DISCARDS, DISCARD_AT_EXPIRY, KEEP_UNTIL_EXPIRY, SESSION_PRESENT_ACCURATE, SESSION_RESUMED,
 };
@@ -5,6 +6,10 @@ use crate::checkers::client::subscriptions::UNSUBSCRIBE_STOPS;
 use crate::checkers::history_builder::{HistoryBuilder, QOS1, QOS2};
 use broker_core::event::DropReason;
 use sim::history::{Ack, ClientIndex, ClosedBy, Connect, Disconnect, DownReason, Packet};
+
+/// The checkers that judge the Session Present flag.
+const SESSION_PRESENT_CHECKERS: [Checker; 4] =
+    [SESSION_RESUMED, SESSION_PRESENT_ACCURATE, KEEP_UNTIL_EXPIRY, DISCARD_AT_EXPIRY];
 
 fn clean(builder: &HistoryBuilder, client: ClientIndex) -> Connect {
     Connect { clean_start: true, ..builder.connect_of(client) }
@@ -16,12 +21,9 @@ fn short(builder: &HistoryBuilder, client: ClientIndex) -> Connect {
 
 #[test]
 fn a_message_of_a_discarded_session_is_found() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     builder.closes(bob, ClosedBy::Network);
-    let connect = clean(&builder, bob);
-    builder.join_as(bob, connect, false);
+    builder.join_clean(bob);
     builder.holds(&[CLEAN_START_DISCARDS, SESSION_PRESENT_ACCURATE]);
     let message = builder.says(alice, "t", QOS1);
     builder.takes(bob, message, 1);
@@ -31,15 +33,12 @@ fn a_message_of_a_discarded_session_is_found() {
 
 #[test]
 fn a_pubrel_of_a_discarded_session_is_found() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS2);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS2);
     let message = builder.says(alice, "t", QOS2);
     builder.hears(bob, message, 1);
     builder.sends(bob, Packet::PubRec(Ack::ok(1)));
     builder.closes(bob, ClosedBy::Network);
-    let connect = clean(&builder, bob);
-    builder.join_as(bob, connect, false);
+    builder.join_clean(bob);
     builder.holds(&[CLEAN_START_DISCARDS]);
     builder.got(bob, Packet::PubRel(Ack::ok(1)));
     builder.violation(CLEAN_START_DISCARDS);
@@ -47,9 +46,7 @@ fn a_pubrel_of_a_discarded_session_is_found() {
 
 #[test]
 fn a_pubrel_is_owed_for_each_message_that_is_withheld_and_for_no_other() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS2);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS2);
     builder.closes(bob, ClosedBy::Network);
     let message = builder.says(alice, "t", QOS2);
     let connect = builder.connect_of(bob);
@@ -93,7 +90,7 @@ fn a_session_may_be_gone_after_an_unanswered_clean_start() {
     builder.closes(bob, ClosedBy::Network);
     let connect = builder.connect_of(bob);
     builder.join_as(bob, connect, false);
-    builder.holds(&[SESSION_RESUMED, SESSION_PRESENT_ACCURATE, KEEP_UNTIL_EXPIRY, DISCARD_AT_EXPIRY]);
+    builder.holds(&SESSION_PRESENT_CHECKERS);
 }
 
 #[test]
@@ -143,12 +140,7 @@ fn an_expired_session_is_not_present_and_one_that_has_time_left_is() {
         builder.join_as(bob, connect, present);
         match broken {
             Some(checker) => assert_eq!(builder.violation(checker).client, Some(bob)),
-            None => builder.holds(&[
-                SESSION_RESUMED,
-                SESSION_PRESENT_ACCURATE,
-                KEEP_UNTIL_EXPIRY,
-                DISCARD_AT_EXPIRY,
-            ]),
+            None => builder.holds(&SESSION_PRESENT_CHECKERS),
         }
     }
 }
@@ -169,7 +161,7 @@ fn a_session_is_kept_from_the_last_ping_that_was_answered() {
         }
         builder.closes(bob, ClosedBy::Network);
         builder.join_as(bob, connect, false);
-        assert_eq!(builder.verdict(KEEP_UNTIL_EXPIRY).violation().is_some(), answers == 2);
+        assert_eq!(builder.violates(KEEP_UNTIL_EXPIRY), answers == 2);
     }
 }
 
@@ -215,12 +207,7 @@ fn the_expiry_of_a_goodbye_that_was_heard_counts_and_no_other() {
         builder.join_as(alice, builder.connect_of(alice), session_present);
         match broken {
             Some(checker) => drop(builder.violation(checker)),
-            None => builder.holds(&[
-                SESSION_RESUMED,
-                SESSION_PRESENT_ACCURATE,
-                KEEP_UNTIL_EXPIRY,
-                DISCARD_AT_EXPIRY,
-            ]),
+            None => builder.holds(&SESSION_PRESENT_CHECKERS),
         }
     }
 }

@@ -3,7 +3,7 @@ use crate::checkers::history_builder::{HistoryBuilder, QOS1, QOS2};
 use crate::checkers::shared::SHARED_DELIVERED_ONCE;
 use broker_core::event::DropReason;
 use broker_core::time::Instant;
-use sim::history::{ClientIndex, ClosedBy, Connect, DownReason, QoS};
+use sim::history::{ClientIndex, ClosedBy, DownReason, QoS};
 use sim::scenario::{AccessAction, AccessList, AccessRule};
 
 const GROUP: &str = "$share/g/t";
@@ -44,8 +44,7 @@ fn what_a_member_that_ended_did_not_acknowledge_may_go_to_another() {
         let message = builder.says(alice, "t", qos);
         builder.hears(bob, message, 1);
         builder.closes(bob, ClosedBy::Network);
-        let clean = Connect { clean_start: true, ..builder.connect_of(bob) };
-        builder.join_as(bob, clean, false);
+        builder.join_clean(bob);
         builder.takes(carol, message, 1);
         match legal {
             true => builder.holds(&[SHARED_DELIVERED_ONCE]),
@@ -59,8 +58,7 @@ fn what_a_member_that_stays_has_not_acknowledged_yet_stays_with_it() {
     let (mut builder, [alice, bob, carol]) = a_group(QOS1);
     let message = builder.says(alice, "t", QOS1);
     builder.hears(bob, message, 1);
-    builder.closes(bob, ClosedBy::Network);
-    builder.join(bob);
+    builder.reconnects(bob);
     builder.takes(carol, message, 1);
     assert_eq!(builder.violation(SHARED_DELIVERED_ONCE).message, Some(message));
 }
@@ -99,8 +97,7 @@ fn a_member_that_ended_excuses_the_loss_of_qos_2_only() {
         let message = builder.says(alice, "t", qos);
         builder.hears(bob, message, 1);
         builder.closes(bob, ClosedBy::Network);
-        let clean = Connect { clean_start: true, ..builder.connect_of(bob) };
-        builder.join_as(bob, clean, false);
+        builder.join_clean(bob);
         builder.drops(bob, message, DropReason::SessionEnded);
         builder.ends();
         match excused {
@@ -113,8 +110,7 @@ fn a_member_that_ended_excuses_the_loss_of_qos_2_only() {
     let (mut builder, [alice, bob, _]) = a_group(QOS1);
     let message = builder.says(alice, "t", QOS1);
     builder.closes(bob, ClosedBy::Network);
-    let clean = Connect { clean_start: true, ..builder.connect_of(bob) };
-    builder.join_as(bob, clean, false);
+    builder.join_clean(bob);
     builder.drops(bob, message, DropReason::SessionEnded);
     builder.ends();
     assert_eq!(builder.violation(NO_ACKNOWLEDGED_LOSS).message, Some(message));

@@ -5,9 +5,7 @@ use sim::history::{AckReasons, Packet, Publish, Subscribe, Subscription};
 
 #[test]
 fn what_is_sent_after_unsuback_is_found_and_what_was_sent_before_is_not() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     let before = builder.says(alice, "t", QOS1);
     builder.unsubscribes(bob, "t");
     builder.takes(bob, before, 1);
@@ -19,9 +17,7 @@ fn what_is_sent_after_unsuback_is_found_and_what_was_sent_before_is_not() {
 
 #[test]
 fn what_nobody_asked_for_is_found() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS1);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS1);
     let message = builder.says(alice, "u", QOS1);
     builder.takes(bob, message, 1);
     assert_eq!(builder.violation(UNSUBSCRIBE_STOPS).message, Some(message));
@@ -81,9 +77,7 @@ fn a_message_that_comes_back_to_its_publisher_against_its_wish_is_found() {
 
 #[test]
 fn subscriptions_that_change_meanwhile_are_not_judged() {
-    let mut builder = HistoryBuilder::new();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "t", QOS2);
+    let (mut builder, alice, bob) = HistoryBuilder::with_subscriber("t", QOS2);
     let message = builder.publishes(alice, "t", QOS2, 3);
     builder.subscribes(bob, "t", QOS1);
     builder.acknowledged(alice, message);

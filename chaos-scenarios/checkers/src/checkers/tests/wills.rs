@@ -5,18 +5,15 @@ use broker_core::event::{DropReason, Event, SessionEnd};
 use broker_core::ids::{NodeId, WriteId};
 use broker_core::time::Duration;
 use sim::history::{ClientIndex, ClosedBy, ConnAck, Connect, DownReason, EventKind, MessageId, Packet};
-use sim::scenario::{AccessAction, AccessList, AccessRule, FaultKind};
+use sim::scenario::{AccessAction, FaultKind};
 
 /// Bob subscribes to the will topic, and Alice connects with a will message.
 fn alice_has_a_will(delay_s: u32) -> (HistoryBuilder, ClientIndex, ClientIndex, MessageId) {
     let mut builder = HistoryBuilder::new();
     builder.starts();
-    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-    builder.subscribes(bob, "w", QOS1);
+    let (alice, bob) = builder.publisher_and_subscriber("w", QOS1);
     builder.leaves(alice, 0);
-    let (tag, will) = builder.will(alice, "w", delay_s);
-    let connect = Connect { will: Some(will), ..builder.connect_of(alice) };
-    builder.join_as(alice, connect, true);
+    let tag = builder.resumes_with_will(alice, "w", delay_s);
     (builder, alice, bob, tag)
 }
 
@@ -37,18 +34,15 @@ fn a_will_that_is_never_sent_is_found() {
 #[test]
 fn a_will_that_its_subscriber_may_not_read_needs_a_drop_record() {
     let (mut builder, alice, _, will) = alice_has_a_will(0);
-    builder.push(EventKind::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
+    builder.emits(Event::Durable { write: WriteId(1) });
     builder.push(EventKind::ExactTiming);
     let from = builder.history.records.last().unwrap().at;
-    let rule =
-        AccessRule { client: None, allow: false, action: AccessAction::Subscribe, filter: "w".to_owned() };
-    builder.scenario.acl.push(AccessList { from, rules: vec![rule], otherwise: true });
+    builder.denies_all(AccessAction::Subscribe, "w", from);
     builder.closes(alice, ClosedBy::Client);
     builder.ends();
     assert_eq!(builder.violation(WILL_SENT).message, Some(will));
     let (client_id, reason) = (Some("bob".into()), DropReason::NotAuthorized);
-    let event = Event::Dropped { client_id, topic: "w".into(), payload: will.payload(0), reason };
-    builder.push(EventKind::Broker { node: NodeId(1), event });
+    builder.emits(Event::Dropped { client_id, topic: "w".into(), payload: will.payload(0), reason });
     builder.holds(&[WILL_SENT]);
 }
 
@@ -57,12 +51,10 @@ fn a_qos0_will_is_owed_only_to_a_connected_subscriber() {
     for is_connected in [true, false] {
         let mut builder = HistoryBuilder::new();
         builder.starts();
-        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-        builder.subscribes(bob, "w", QOS0);
+        let (alice, bob) = builder.publisher_and_subscriber("w", QOS0);
         builder.leaves(alice, 0);
         builder.wait_ms(5_000);
-        let (_, will) = builder.will(alice, "w", 0);
-        builder.join_as(alice, Connect { will: Some(will), ..builder.connect_of(alice) }, true);
+        builder.resumes_with_will(alice, "w", 0);
         if !is_connected {
             builder.leaves(bob, 0);
         }
@@ -72,7 +64,7 @@ fn a_qos0_will_is_owed_only_to_a_connected_subscriber() {
             builder.join(bob);
         }
         builder.ends();
-        assert_eq!(builder.verdict(WILL_SENT).violation().is_some(), is_connected);
+        assert_eq!(builder.violates(WILL_SENT), is_connected);
     }
 }
 
@@ -171,12 +163,9 @@ fn only_a_second_session_at_another_federated_node_lets_the_will_be_sent() {
         builder.scenario.architecture = architectures::find(name).expect("a known architecture").kind;
         builder.starts();
         builder.wait_ms(60_000);
-        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-        builder.subscribes(bob, "w", QOS1);
+        let (alice, bob) = builder.publisher_and_subscriber("w", QOS1);
         builder.leaves(alice, 0);
-        let (tag, will) = builder.will(alice, "w", 60);
-        let connect = Connect { will: Some(will), ..builder.connect_of(alice) };
-        builder.join_as(alice, connect, true);
+        let tag = builder.resumes_with_will(alice, "w", 60);
         if is_down {
             builder.goes_down(DownReason::PowerLost, &[alice, bob]);
             builder.starts();
@@ -232,8 +221,7 @@ fn a_will_is_due_although_its_client_came_back_if_that_was_after_the_delay() {
 fn the_will_of_a_refused_connect_is_found() {
     for reason in [None, Some(0x87), Some(0x88), Some(0x9c)] {
         let mut builder = HistoryBuilder::of_cluster();
-        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-        builder.subscribes(bob, "w", QOS1);
+        let (alice, bob) = builder.publisher_and_subscriber("w", QOS1);
         builder.leaves(alice, 0);
         let (tag, will) = builder.will(alice, "w", 0);
         let connect = Connect { will: Some(will), ..builder.connect_of(alice) };
@@ -243,11 +231,7 @@ fn the_will_of_a_refused_connect_is_found() {
         }
         builder.closes(alice, ClosedBy::Broker);
         builder.takes(bob, tag, 1);
-        assert_eq!(
-            builder.verdict(WILL_SUPPRESSED).violation().is_some(),
-            reason.is_some(),
-            "CONNACK {reason:?}"
-        );
+        assert_eq!(builder.violates(WILL_SUPPRESSED), reason.is_some(), "CONNACK {reason:?}");
     }
 }
 
@@ -258,13 +242,11 @@ fn a_will_is_not_due_if_its_right_is_revoked_before_the_gateway_closes_the_conne
         builder.closes(alice, ClosedBy::Client);
         let close = builder.history.records.last().unwrap();
         let (conn, from) = (close.kind.conn().unwrap(), close.at + Duration::from_millis(500));
-        let rule =
-            AccessRule { client: None, allow: false, action: AccessAction::Publish, filter: "w".to_owned() };
-        builder.scenario.acl.push(AccessList { from, rules: vec![rule], otherwise: true });
+        builder.denies_all(AccessAction::Publish, "w", from);
         builder.wait_ms(gateway_delay_ms);
         let event =
             Event::Disconnected { conn, client_id: Some("alice".into()), code: 0x80, why: String::new() };
-        builder.push(EventKind::Broker { node: NodeId(1), event });
+        builder.emits(event);
         builder.ends();
         match is_due {
             true => assert_eq!(builder.violation(WILL_SENT).message, Some(will)),
@@ -277,13 +259,13 @@ fn a_will_is_not_due_if_its_right_is_revoked_before_the_gateway_closes_the_conne
 fn a_later_connack_makes_a_will_due_unless_it_resumes_the_session_within_the_delay() {
     for (delay_s, resumes, is_due) in [(0, true, true), (60, false, true), (60, true, false)] {
         let (mut builder, alice, _, will) = alice_has_a_will(delay_s);
-        builder.push(EventKind::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
+        builder.emits(Event::Durable { write: WriteId(1) });
         // The broker cannot notice this close.
         builder.fault(FaultKind::HalfOpen { client: alice }, 100);
         builder.closes(alice, ClosedBy::Client);
         builder.join_as(alice, Connect { clean_start: !resumes, ..builder.connect_of(alice) }, resumes);
         builder.ends();
-        let missing = builder.verdict(WILL_SENT).violation().and_then(|violation| violation.message);
+        let missing = builder.reported_message(WILL_SENT);
         assert_eq!(missing, is_due.then_some(will), "{delay_s} {resumes}");
     }
 }
@@ -293,19 +275,17 @@ fn the_reported_end_of_a_session_makes_its_will_due() {
     for has_ended in [false, true] {
         let mut builder = HistoryBuilder::new();
         builder.starts();
-        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
-        builder.subscribes(bob, "w", QOS1);
+        let (alice, _) = builder.publisher_and_subscriber("w", QOS1);
         builder.leaves(alice, 0);
         let (tag, will) = builder.will(alice, "w", 3_600);
         let connect = Connect { client_id: "once".into(), will: Some(will), ..builder.connect_of(alice) };
         builder.join_as(alice, connect, false);
         builder.closes(alice, ClosedBy::Network);
         if has_ended {
-            let event = Event::SessionEnded { client_id: "once".into(), why: SessionEnd::Expired };
-            builder.push(EventKind::Broker { node: NodeId(1), event });
+            builder.emits(Event::SessionEnded { client_id: "once".into(), why: SessionEnd::Expired });
         }
         builder.ends();
-        let missing = builder.verdict(WILL_SENT).violation().and_then(|violation| violation.message);
+        let missing = builder.reported_message(WILL_SENT);
         assert_eq!(missing, has_ended.then_some(tag));
     }
 }

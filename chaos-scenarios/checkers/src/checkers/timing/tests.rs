@@ -12,8 +12,8 @@ use broker_core::event::{Event, SessionEnd};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
 use sim::history::{
-    AckReasons, ClientIndex, ClosedBy, ConnAck, Connect, Disconnect, DownReason, EventKind, MessageId,
-    Packet, Publish, Subscription, Unsubscribe, Will,
+    AckReasons, ClientIndex, ClosedBy, ConnAck, Connect, DownReason, EventKind, MessageId, Packet, Publish,
+    Subscription, Unsubscribe, Will,
 };
 use sim::scenario::{ClientSpec, FaultKind, Scenario};
 
@@ -110,8 +110,7 @@ fn a_node_in_a_healthy_majority_keeps_its_lease_whatever_the_leader_suffers() {
         run.wait_ms(5_000);
         inject(&mut run, fault.clone());
         run.wait_ms(18_000);
-        run.got(client, Packet::Disconnect(Disconnect { reason: 0x89, session_expiry_s: None }));
-        run.closes(client, ClosedBy::Broker);
+        run.gets_disconnect(client, 0x89);
         run.push(EventKind::Healed);
         assert_eq!(run.verdict(CLOSE_JUSTIFIED).violation().is_none(), is_justified, "{fault:?}");
     }
@@ -240,8 +239,7 @@ fn a_message_is_due_at_a_subscriber_that_has_no_open_exchange() {
 fn backlog_of_a_group_is_due_at_a_new_member_unless_another_can_hold_it() {
     for (is_absent, arrives, is_late) in [(true, false, true), (true, true, false), (false, false, false)] {
         let mut run = cluster();
-        let (alice, bob) = (run.durable("alice"), run.durable("bob"));
-        run.subscribes(bob, "$share/g/t", QOS1);
+        let (alice, bob) = run.publisher_and_subscriber("$share/g/t", QOS1);
         if is_absent {
             run.closes(bob, ClosedBy::Client);
         }

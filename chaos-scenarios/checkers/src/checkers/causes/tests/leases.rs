@@ -1,6 +1,6 @@
 //! Tests the outages that justify a close for an expired lease.
 
-use super::{CLOSE_JUSTIFIED, cluster, disconnect, holds};
+use super::{CLOSE_JUSTIFIED, cluster, holds};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::membership::META;
@@ -15,7 +15,7 @@ fn a_lease_expires_only_in_a_long_outage_of_its_own_node() {
         let client = run.durable("client");
         run.fault(FaultKind::Isolate { node: NodeId(isolated) }, lasts_ms);
         run.wait_ms(after_ms);
-        disconnect(&mut run, client, 0x89);
+        run.gets_disconnect(client, 0x89);
         assert_eq!(holds(&run, CLOSE_JUSTIFIED), is_justified, "{isolated} {lasts_ms} {after_ms}");
     }
 }
@@ -28,7 +28,7 @@ fn an_expired_lease_closes_idle_connections_too() {
         // Enough sessions to have one in each shard.
         let idle: Vec<_> = (0..40).map(|number| run.durable(&format!("idle{number}"))).collect();
         run.fault(FaultKind::Isolate { node: NodeId(1) }, 8_000);
-        disconnect(&mut run, client, 0x89);
+        run.gets_disconnect(client, 0x89);
         for other in idle {
             run.sends(other, Packet::PingReq);
             if is_answered {
@@ -46,10 +46,10 @@ fn a_small_disk_is_an_outage_only_once_it_is_full() {
         let client = run.durable("client");
         run.fault(FaultKind::SmallDisk { node: NodeId(1), bytes: 1 << 20 }, 1_000);
         if is_full {
-            run.push(EventKind::Broker { node: NodeId(1), event: Event::DiskFull });
+            run.emits(Event::DiskFull);
         }
         run.wait_ms(10_000);
-        disconnect(&mut run, client, 0x89);
+        run.gets_disconnect(client, 0x89);
         assert_eq!(holds(&run, CLOSE_JUSTIFIED), is_full);
     }
 }
@@ -68,7 +68,7 @@ fn an_outage_counts_from_a_leader_change_only_until_the_next_renewal() {
         run.push(EventKind::Broker { node: NodeId(2), event: Event::Leading { shard, term: 2 } });
         run.wait_ms(gap_ms);
         run.fault(FaultKind::Isolate { node: NodeId(1) }, lasts_ms);
-        disconnect(&mut run, client, 0x89);
+        run.gets_disconnect(client, 0x89);
         assert_eq!(holds(&run, CLOSE_JUSTIFIED), is_justified, "{shard:?} {gap_ms} {lasts_ms}");
     }
 }
@@ -81,6 +81,6 @@ fn a_lease_cannot_expire_just_after_a_restart() {
     run.starts();
     let client = run.durable("client");
     run.wait_ms(1_000);
-    disconnect(&mut run, client, 0x89);
+    run.gets_disconnect(client, 0x89);
     assert!(!holds(&run, CLOSE_JUSTIFIED));
 }

@@ -1,6 +1,6 @@
 //! Takeovers by a CONNECT that its client has abandoned.
 
-use super::{CLOSE_JUSTIFIED, disconnect, holds, single_node};
+use super::{CLOSE_JUSTIFIED, holds, single_node};
 use broker_core::limits::Limits;
 use sim::history::{ClosedBy, DownReason, EventKind, Version};
 use sim::scenario::{ClientSpec, Direction, FaultKind};
@@ -21,7 +21,7 @@ fn an_abandoned_connect_outlives_a_restart_only_if_the_network_delays_it() {
         let delayed_until = run.push(EventKind::FaultEnded { fault });
         let delayed_until = Some(run.history.records[delayed_until].at);
         run.join(client);
-        disconnect(&mut run, client, 0x8E);
+        run.gets_disconnect(client, 0x8E);
         if direction == Direction::ToBroker {
             run.history = run.with_sockets();
             let last = run.history.records.last_mut().expect("the sockets");
@@ -43,6 +43,6 @@ fn a_connect_to_a_stopped_node_takes_nothing_over() {
     run.closes(client, ClosedBy::Network);
     run.starts();
     run.join(client);
-    disconnect(&mut run, client, 0x8E);
+    run.gets_disconnect(client, 0x8E);
     assert!(!holds(&run, CLOSE_JUSTIFIED));
 }
