@@ -11,7 +11,7 @@ mod upgrades;
 
 pub use cluster::MIXED;
 
-use crate::model::{DeliveryKind, Model, RecordIndex};
+use crate::model::{Conn, DeliveryKind, Model, RecordIndex};
 use broker_core::event::{DropReason, Event};
 use sim::history::{DownReason, EventKind, Packet, QoS};
 use sim::scenario::FaultKind;
@@ -169,17 +169,15 @@ fn windows(model: &Model<'_>, wanted: impl Fn(&FaultKind) -> bool) -> usize {
 /// How often a node went down between a QoS 1 or 2 publish and its acknowledgement. `wanted` picks
 /// the reasons for going down.
 fn downs(model: &Model<'_>, wanted: impl Fn(&DownReason) -> bool) -> usize {
-    let under_way = |index: RecordIndex| {
-        model
-            .published
-            .values()
-            .filter(|message| message.qos != QoS::AtMostOnce && message.will_of.is_none())
-            .any(|message| {
-                message.first().index < index
-                    && message.acknowledged.is_none_or(|acknowledged| acknowledged > index)
-            })
-    };
-    model.faults.downs.iter().filter(|down| wanted(down.why) && under_way(down.index)).count()
+    model.faults.downs.iter().filter(|down| wanted(down.why) && is_under_way(model, down.index)).count()
+}
+
+/// Whether any QoS 1 or 2 publish awaited its acknowledgement at the record `index`.
+fn is_under_way(model: &Model<'_>, index: RecordIndex) -> bool {
+    let reliable = model.published.values().filter(|message| message.qos != QoS::AtMostOnce);
+    reliable.filter(|message| message.will_of.is_none()).any(|message| {
+        message.first().index < index && message.acknowledged.is_none_or(|acknowledged| acknowledged > index)
+    })
 }
 
 fn crashes_in_recovery(model: &Model<'_>) -> usize {
@@ -198,12 +196,12 @@ fn takeovers_in_flight(model: &Model<'_>) -> usize {
     let dismissed =
         model.conns.values().filter(|conn| conn.dismissed.is_some_and(|(_, sent)| sent.reason == 0x8e));
     let in_flight = dismissed.filter(|conn| {
-        let received = conn.indexes.iter().filter(|index| {
-            matches!(&model.record(**index).kind, EventKind::Received { packet: Packet::Publish(publish), .. } if publish.qos != QoS::AtMostOnce)
-        });
-        let ended = conn.indexes.iter().filter(|index| {
-            matches!(&model.record(**index).kind, EventKind::Sent { packet: Packet::PubAck(_) | Packet::PubComp(_), .. })
-        });
+        let received = model.received_on(conn).filter(
+            |(_, packet)| matches!(packet, Packet::Publish(publish) if publish.qos != QoS::AtMostOnce),
+        );
+        let ended = model
+            .sent_on(conn)
+            .filter(|(_, packet)| matches!(packet, Packet::PubAck(_) | Packet::PubComp(_)));
         received.count() > ended.count()
     });
     in_flight.count()
@@ -213,24 +211,22 @@ fn deliveries(model: &Model<'_>, wanted: impl Fn(DeliveryKind) -> bool) -> usize
     model.deliveries.iter().flatten().filter(|delivery| wanted(delivery.copy)).count()
 }
 
-/// PUBRELs whose PUBLISH did not come on the same connection.
 fn expected_pubrels(model: &Model<'_>) -> usize {
-    let resumed = model.conns.values().filter(|conn| conn.resumed());
-    let expected = resumed.map(|conn| {
-        let mut begun: Vec<u16> = Vec::new();
-        let mut expected = 0;
-        for index in &conn.indexes {
-            match &model.record(*index).kind {
-                EventKind::Received { packet: Packet::Publish(publish), .. } => begun.push(publish.id),
-                EventKind::Received { packet: Packet::PubRel(ack), .. } if !begun.contains(&ack.id) => {
-                    expected += 1;
-                }
-                _ => {}
-            }
+    model.conns.values().filter(|conn| conn.resumed()).map(|conn| owed_pubrels(model, conn)).sum()
+}
+
+/// The PUBRELs on `conn` whose PUBLISH did not come on the same connection.
+fn owed_pubrels(model: &Model<'_>, conn: &Conn<'_>) -> usize {
+    let mut begun: Vec<u16> = Vec::new();
+    let mut owed = 0;
+    for (_, packet) in model.received_on(conn) {
+        match packet {
+            Packet::Publish(publish) => begun.push(publish.id),
+            Packet::PubRel(ack) if !begun.contains(&ack.id) => owed += 1,
+            _ => {}
         }
-        expected
-    });
-    expected.sum()
+    }
+    owed
 }
 
 fn resent(model: &Model<'_>, qos: QoS) -> usize {
@@ -289,13 +285,7 @@ fn wills_after_crash(model: &Model<'_>) -> usize {
     let wills = model.published.values().filter(|message| message.will_of.is_some());
     let after = wills.filter(|will| {
         let conn = &model.conns[&will.will_of.expect("a will has a connection")];
-        let first = model
-            .deliveries
-            .iter()
-            .flatten()
-            .filter(|delivery| delivery.tag == Some(will.tag))
-            .map(|delivery| delivery.index)
-            .min();
+        let first = model.first_delivery(will.tag);
         let (Some(first), Some(accepted)) = (first, conn.accepted()) else { return false };
         model.faults.crashes().any(|down| (accepted..first).contains(&down.index) && conn.open_at(down.index))
     });

@@ -4,7 +4,7 @@
 use crate::coverage::Coverage;
 use crate::model::{DeliveryStatus, ExpectedSessionPresent, Model, RecordIndex, SessionLifetime};
 use broker_core::event::{DropReason, Event};
-use sim::history::{EventKind, MessageId, QoS};
+use sim::history::{MessageId, QoS};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The exemption of each lost message, by message and by client identifier or group.
@@ -71,10 +71,8 @@ pub(crate) fn of_lost_sessions<'m, 'a>(model: &'m Model<'a>) -> Vec<(MessageId, 
 /// Adds the messages that were dropped while they were on disk. The broker reports only their number.
 fn add_counted_drops<'m>(model: &'m Model<'_>, losses: &mut LossExemptions<'m>) {
     let mut reports = BTreeSet::new();
-    for (index, record) in model.history.records.iter().enumerate() {
-        let EventKind::Broker { event: Event::BacklogDropped { client_id, count, reason }, .. } =
-            &record.kind
-        else {
+    for (index, _, event) in model.events() {
+        let Event::BacklogDropped { client_id, count, reason } = event else {
             continue;
         };
         let session = model

@@ -292,7 +292,7 @@ fn report(model: &Model<'_>, expected: &ExpectedDelivery) -> Violation {
         expected.tag, message.topic, message.qos as u8, sub.options.filter,
     );
     let answered = sub.granted().map(|(index, _)| index);
-    let conn = &model.conns[lifetime.conns.last().expect("a session lifetime has a connection")];
+    let conn = model.last_conn(lifetime);
     let mut violation = Violation::at(model, expected.acknowledged, what)
         .about(expected.tag)
         .after(message.sent.iter().map(|sending| sending.index))

@@ -4,7 +4,7 @@
 use super::{Checker, Verdict, Violation};
 use crate::model::Model;
 use broker_core::event::Event;
-use sim::history::{EventKind, group_name};
+use sim::history::group_name;
 use sim::scenario::FaultKind;
 
 /// Exemptions:
@@ -31,8 +31,7 @@ fn first_report(model: &Model<'_>) -> Option<Violation> {
             .filter(|fault| fault.kind.node() == Some(node))
             .any(|fault| matches!(fault.kind, FaultKind::BitRot { .. } | FaultKind::SegmentRot { .. }))
     };
-    model.history.records.iter().enumerate().find_map(|(record_index, record)| {
-        let EventKind::Broker { node, event } = &record.kind else { return None };
+    model.events().find_map(|(record_index, node, event)| {
         let what = match event {
             Event::ReplicaDiverged { shard, leader, index } => {
                 format!(
@@ -47,7 +46,7 @@ fn first_report(model: &Model<'_>) -> Option<Violation> {
             Event::EmptyMemberFenced { by } if !loses_data => {
                 format!("node {node} fenced itself after a report of node {by}, but no fault destroyed data")
             }
-            Event::SegmentDamaged { file, reason } if !has_rot(*node) => {
+            Event::SegmentDamaged { file, reason } if !has_rot(node) => {
                 format!("node {node} cannot read {file}, although no fault damaged its disk: {reason}")
             }
             _ => return None,

@@ -134,7 +134,7 @@ fn waited(
     // message is judged like a queued one.
     let shared = model.subs_of(lifetime.no).iter().any(|sub| sub.is_shared() && sub.matches(&message.topic));
     // Include connections without a CONNACK: the broker may have accepted one and sent the message there.
-    let list = model.by_client_id.get(lifetime.client_id).into_iter().flatten().map(|id| &model.conns[id]);
+    let list = model.conns_of(lifetime.client_id);
     let sent_at = model.at(message.first().index);
     let earlier_conn = list.filter(|other| other.id != conn.id).any(|other| {
         !ended_before(model, other, sent_at)

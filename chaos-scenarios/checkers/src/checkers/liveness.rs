@@ -63,12 +63,7 @@ fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let (accepted, _, connack) = conn.connack.filter(|(_, _, connack)| connack.reason == 0)?;
     let keep_alive_s = connack.keep_alive_s.unwrap_or(connect.keep_alive_s);
     let limit = Duration::from_millis(1_500 * u64::from(keep_alive_s));
-    let sent: Vec<RecordIndex> = conn
-        .indexes
-        .iter()
-        .copied()
-        .filter(|index| matches!(model.record(*index).kind, EventKind::Sent { .. }))
-        .collect();
+    let sent: Vec<RecordIndex> = model.sent_on(conn).map(|(index, _)| index).collect();
     let last_sent = *sent.last()?;
     let delayed = model.faults.delayed_until(conn.client, conn.node, conn.opened_at, model.faults.last_at);
     let unheard = model.faults.half_open(conn.client, conn.opened_at, model.faults.last_at);
@@ -258,9 +253,9 @@ fn wrong_leader(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
         return None;
     }
     let mut leaders: BTreeMap<ShardId, (RecordIndex, NodeId)> = BTreeMap::new();
-    for (index, record) in model.history.records.iter().enumerate() {
-        if let EventKind::Broker { node, event: Event::Leading { shard, .. } } = &record.kind {
-            leaders.insert(*shard, (index, *node));
+    for (index, node, event) in model.events() {
+        if let Event::Leading { shard, .. } = event {
+            leaders.insert(*shard, (index, node));
         }
     }
     let wrong = |(shard, wanted): (ShardId, NodeId)| {
@@ -305,12 +300,7 @@ fn has_ended_unseen(model: &Model<'_>, before: &Conn<'_>, after: &Conn<'_>) -> b
     else {
         return false;
     };
-    let ended = model.history.records[from..until].iter().any(|record| match &record.kind {
-        EventKind::Broker { event: Event::SessionEnded { client_id, .. }, .. } => {
-            after.client_id() == Some(client_id.as_ref())
-        }
-        _ => false,
-    });
+    let ended = model.session_ended_within(after, from..until);
     let between = |conn: &Conn<'_>| conn.connect.is_some_and(|(index, ..)| (from..asked).contains(&index));
     let mut conns = model.conns.values();
     ended

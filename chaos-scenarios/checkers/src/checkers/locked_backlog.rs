@@ -95,7 +95,7 @@ fn has_counted_drops(model: &Model<'_>, expected: &ExpectedDelivery) -> bool {
 /// one.
 fn may_be_resent(model: &Model<'_>, lifetime: &SessionLifetime<'_>, message: &Publication<'_>) -> bool {
     let sent_at = model.at(message.first().index);
-    let conns = model.by_client_id[lifetime.client_id].iter().map(|conn| &model.conns[conn]);
+    let conns = model.conns_of(lifetime.client_id);
     let may_be_open = conns.filter(|conn| {
         !model.scenario.faults.is_empty() || conn.closed.is_none_or(|(_, at, _)| sent_at <= at + CLOSE_DELAY)
     });

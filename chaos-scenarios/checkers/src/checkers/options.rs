@@ -4,7 +4,7 @@
 use super::acknowledged_drops::may_be_denied;
 use super::cases::is_judged;
 use super::{Checker, NOT_AT_REST, Violation, if_durable};
-use crate::model::{Conn, Model, POLICY_DELAY, Publication, RecordIndex};
+use crate::model::{Conn, Model, POLICY_DELAY, Publication};
 use broker_core::FeatureLevel;
 use broker_core::event::{DropReason, Event};
 use broker_core::time::Instant;
@@ -58,7 +58,7 @@ fn accepted_character(model: &Model<'_>) -> Option<Violation> {
         |it: &&Publication<'_>| model.refuses_characters(&model.conns[&it.first().conn], it.topic.as_str());
     model.published.values().filter(is_forbidden).find_map(|message| {
         model.cases.judged("topics with a forbidden character");
-        let index = message.acknowledged.or_else(|| first_delivery(model, message))?;
+        let index = message.acknowledged.or_else(|| model.first_delivery(message.tag))?;
         let what = format!("{} was accepted, although its topic has a forbidden character", message.tag);
         Some(Violation::at(model, index, what).about(message.tag))
     })
@@ -81,7 +81,7 @@ fn granted_filter(model: &Model<'_>) -> Option<Violation> {
 /// An upgraded message has no acknowledgement, but a delivery to any client proves that it was stored.
 fn lost_upgraded_message(model: &Model<'_>) -> Option<Violation> {
     model.published.values().filter(|it| it.is_upgraded()).find_map(|message| {
-        let (tag, sent, stored) = (message.tag, message.first().index, first_delivery(model, message)?);
+        let (tag, sent, stored) = (message.tag, message.first().index, model.first_delivery(message.tag)?);
         model.sessions().find_map(|(lifetime, subs, deliveries)| {
             let mut plain = subs
                 .iter()
@@ -98,10 +98,6 @@ fn lost_upgraded_message(model: &Model<'_>) -> Option<Violation> {
             })
         })
     })
-}
-
-fn first_delivery(model: &Model<'_>, message: &Publication<'_>) -> Option<RecordIndex> {
-    model.deliveries.iter().flatten().filter(|it| it.tag == Some(message.tag)).map(|it| it.index).min()
 }
 
 /// The first drop from a full queue that `backlog.when_full` rules out.

@@ -178,7 +178,7 @@ struct Qos2Exchange {
 /// `concerned` picks.
 pub(super) fn unfinished(model: &Model<'_>, concerned: impl Fn(MessageId) -> bool) -> Option<Violation> {
     for lifetime in &model.lifetimes {
-        let last = &model.conns[lifetime.conns.last().expect("a session lifetime has a connection")];
+        let last = model.last_conn(lifetime);
         let accepted = last.accepted().expect("each connection of a session lifetime was accepted");
         for (id, exchange) in exchanges(model, lifetime) {
             let silent = exchange.received.is_some() && exchange.released.is_none();

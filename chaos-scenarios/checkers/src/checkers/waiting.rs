@@ -2,7 +2,8 @@
 
 use super::{Checker, Verdict, Violation};
 use crate::checkers::cases::is_judged;
-use crate::model::{Conn, Model, RecordIndex};
+use crate::model::requests::RequestKind;
+use crate::model::{Conn, Model, RecordIndex, garbled_at};
 use broker_core::time::{Duration, Instant};
 use sim::history::{ClosedBy, EventKind, Packet};
 use std::collections::BTreeMap;
@@ -35,58 +36,29 @@ const RESPONSE_MAX: Duration = Duration::from_secs(3);
 /// shutting down, use another server, server moved.
 const TRY_AGAIN: [u8; 5] = [0x88, 0x89, 0x8b, 0x9c, 0x9d];
 
-/// A request that awaits its response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum PendingRequest {
-    Publish(u16),
-    Release(u16),
-    Subscribe(u16),
-    Unsubscribe(u16),
-    Ping,
-}
-
-impl PendingRequest {
-    fn sent(packet: &Packet) -> Option<Self> {
-        match packet {
-            Packet::Publish(publish) if publish.id != 0 => Some(PendingRequest::Publish(publish.id)),
-            Packet::PubRel(release) => Some(PendingRequest::Release(release.id)),
-            Packet::Subscribe(subscribe) => Some(PendingRequest::Subscribe(subscribe.id)),
-            Packet::Unsubscribe(unsubscribe) => Some(PendingRequest::Unsubscribe(unsubscribe.id)),
-            Packet::PingReq => Some(PendingRequest::Ping),
-            _ => None,
-        }
-    }
-
-    fn answered_by(packet: &Packet) -> Option<Self> {
-        match packet {
-            Packet::PubAck(ack) | Packet::PubRec(ack) => Some(PendingRequest::Publish(ack.id)),
-            Packet::PubComp(ack) => Some(PendingRequest::Release(ack.id)),
-            Packet::SubAck(granted) => Some(PendingRequest::Subscribe(granted.id)),
-            Packet::UnsubAck(granted) => Some(PendingRequest::Unsubscribe(granted.id)),
-            Packet::PingResp => Some(PendingRequest::Ping),
-            _ => None,
-        }
-    }
+/// The request that a client's `packet` makes, unless it is a CONNECT or a part of a delivery.
+fn request_of(packet: &Packet) -> Option<RequestKind> {
+    RequestKind::sent(packet).filter(|kind| !matches!(kind, RequestKind::Connect | RequestKind::Receipt(_)))
 }
 
 /// A request on an accepted connection that was answered late, or never.
 fn unanswered(model: &Model<'_>) -> Option<Violation> {
     for conn in model.conns.values() {
-        let Some(accepted) = conn.accepted().filter(|_| !is_garbled(model, conn)) else { continue };
-        let mut waiting: BTreeMap<PendingRequest, RecordIndex> = BTreeMap::new();
+        let Some(accepted) = conn.accepted().filter(|_| garbled_at(model, conn).is_none()) else { continue };
+        let mut waiting: BTreeMap<RequestKind, RecordIndex> = BTreeMap::new();
         let mut late = None;
         // The broker answers pipelined requests in order, so each wait counts from the previous response.
         let mut answered_at = Instant::ZERO;
         for index in conn.indexes.iter().copied().filter(|index| *index > accepted) {
             match &model.record(index).kind {
                 EventKind::Sent { packet, .. } => {
-                    if let Some(request) = PendingRequest::sent(packet) {
+                    if let Some(request) = request_of(packet) {
                         waiting.entry(request).or_insert(index);
                     }
                 }
                 EventKind::Received { packet, .. } => {
                     let answered =
-                        PendingRequest::answered_by(packet).and_then(|request| waiting.remove(&request));
+                        RequestKind::answered_by(packet).and_then(|request| waiting.remove(&request));
                     let is_late =
                         |asked: &RecordIndex| waited(model, conn, (*asked, answered_at), model.at(index));
                     late = late.or(answered.filter(is_late));
@@ -106,14 +78,6 @@ fn unanswered(model: &Model<'_>) -> Option<Violation> {
         }
     }
     None
-}
-
-/// Whether the client sent a malformed packet. The broker may then parse the next packet as part of it.
-fn is_garbled(model: &Model<'_>, conn: &Conn<'_>) -> bool {
-    let mut indexes = conn.indexes.iter();
-    indexes.any(|index| {
-        matches!(model.record(*index).kind, EventKind::Sent { packet: Packet::Garbage { .. }, .. })
-    })
 }
 
 /// Whether the client waited too long for the answer to the request that it sent at `asked`. The

@@ -1,6 +1,6 @@
 //! Coverage points that only a cluster can reach.
 
-use super::{CoveragePoint, upgrades, windows};
+use super::{CoveragePoint, is_under_way, owed_pubrels, upgrades, windows};
 use crate::checkers::backup;
 use crate::model::{Conn, Model, RecordIndex};
 use broker_core::event::Event;
@@ -118,11 +118,8 @@ fn leaders_moved(model: &Model<'_>) -> usize {
 
 /// Planned leadership transfers that began while a publish was under way.
 fn handed_over(model: &Model<'_>) -> usize {
-    let records = model.history.records.iter().enumerate();
-    let begun = records.filter(|(_, record)| {
-        matches!(record.kind, EventKind::Broker { event: Event::HandingOver { .. }, .. })
-    });
-    begun.filter(|(index, _)| is_under_way(model, *index)).count()
+    let begun = model.events().filter(|(.., event)| matches!(event, Event::HandingOver { .. }));
+    begun.filter(|(index, ..)| is_under_way(model, *index)).count()
 }
 
 /// Planned leadership transfers that failed. Either another node than the chosen one led the shard
@@ -144,8 +141,7 @@ fn hand_overs_lost(model: &Model<'_>) -> usize {
 
 /// Counts the replicas that moved to another node. A move counts when the old replica is removed.
 fn replicas_moved(model: &Model<'_>) -> usize {
-    let given_up = |(_, _, event): &(_, _, &Event)| matches!(event, Event::ReplicaGivenUp { .. });
-    model.history.events().filter(given_up).count()
+    super::events(model, |event| matches!(event, Event::ReplicaGivenUp { .. }))
 }
 
 /// Counts the nodes that went down during a replica move: after the new replica was created, and before the
@@ -215,13 +211,6 @@ fn leaders_down(model: &Model<'_>) -> usize {
     count
 }
 
-fn is_under_way(model: &Model<'_>, index: RecordIndex) -> bool {
-    let reliable = model.published.values().filter(|message| message.qos != QoS::AtMostOnce);
-    reliable.filter(|message| message.will_of.is_none()).any(|message| {
-        message.first().index < index && message.acknowledged.is_none_or(|acknowledged| acknowledged > index)
-    })
-}
-
 /// How often all nodes were without power at once.
 fn blackouts(model: &Model<'_>) -> usize {
     let nodes = model.scenario.topology.nodes.len();
@@ -283,29 +272,13 @@ fn resumed_while_down(model: &Model<'_>) -> usize {
 }
 
 fn resent_elsewhere(model: &Model<'_>) -> usize {
+    let is_resend = |packet: &Packet| matches!(packet, Packet::Publish(publish) if publish.dup);
     let resumed = resumed_elsewhere(model);
-    let resent = resumed.iter().filter(|(_, after)| {
-        after.indexes.iter().any(|index| {
-            matches!(&model.record(*index).kind, EventKind::Received { packet: Packet::Publish(publish), .. } if publish.dup)
-        })
-    });
-    resent.count()
+    resumed.iter().filter(|(_, after)| model.received_on(after).any(|(_, packet)| is_resend(packet))).count()
 }
 
 fn released_elsewhere(model: &Model<'_>) -> usize {
-    let resumed = resumed_elsewhere(model);
-    let expected = resumed.iter().filter(|(_, after)| {
-        let mut begun: Vec<u16> = Vec::new();
-        after.indexes.iter().any(|index| match &model.record(*index).kind {
-            EventKind::Received { packet: Packet::Publish(publish), .. } => {
-                begun.push(publish.id);
-                false
-            }
-            EventKind::Received { packet: Packet::PubRel(ack), .. } => !begun.contains(&ack.id),
-            _ => false,
-        })
-    });
-    expected.count()
+    resumed_elsewhere(model).iter().filter(|(_, after)| owed_pubrels(model, after) > 0).count()
 }
 
 fn taken_over_elsewhere(model: &Model<'_>) -> usize {

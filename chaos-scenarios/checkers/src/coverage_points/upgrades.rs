@@ -17,14 +17,13 @@ pub(super) fn is_old(model: &Model<'_>, node: NodeId, index: RecordIndex) -> Opt
 pub(super) fn handed_on(model: &Model<'_>) -> usize {
     let mut old: BTreeSet<NodeId> = BTreeSet::new();
     let mut count = 0;
-    for (index, record) in model.history.records.iter().enumerate() {
-        let EventKind::Broker { node, event: Event::Recovered { sessions, messages, .. } } = &record.kind
-        else {
+    for (index, node, event) in model.events() {
+        let Event::Recovered { sessions, messages, .. } = event else {
             continue;
         };
-        match is_old(model, *node, index) {
-            Some(true) => drop(old.insert(*node)),
-            _ => count += usize::from(old.remove(node) && sessions + messages > 0),
+        match is_old(model, node, index) {
+            Some(true) => drop(old.insert(node)),
+            _ => count += usize::from(old.remove(&node) && sessions + messages > 0),
         }
     }
     count
@@ -52,11 +51,8 @@ pub(super) fn mixed(model: &Model<'_>) -> usize {
 
 /// How often a leader sent a shard snapshot to a member that ran a different version.
 pub(super) fn states_sent(model: &Model<'_>) -> usize {
-    let records = model.history.records.iter().enumerate();
-    let between_versions = records.filter(|(index, record)| match &record.kind {
-        EventKind::Broker { node, event: Event::StateTaken { from, .. } } => {
-            is_old(model, *node, *index) != is_old(model, *from, *index)
-        }
+    let between_versions = model.events().filter(|(index, node, event)| match event {
+        Event::StateTaken { from, .. } => is_old(model, *node, *index) != is_old(model, *from, *index),
         _ => false,
     });
     between_versions.count()

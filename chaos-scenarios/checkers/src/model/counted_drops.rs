@@ -10,7 +10,7 @@ use super::{Delivery, DeliveryStatus, Model, RecordIndex, expected_deliveries};
 use broker_core::TopicName;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::ConnId;
-use sim::history::{EventKind, MessageId, Packet, QoS};
+use sim::history::{MessageId, Packet, QoS};
 use sim::scenario::BrokerOption;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,12 +33,8 @@ pub(super) fn attribute(model: &mut Model<'_>) {
         return;
     }
     let mut reports: BTreeMap<&str, Vec<(RecordIndex, u64)>> = BTreeMap::new();
-    for (index, record) in model.history.records.iter().enumerate() {
-        if let EventKind::Broker {
-            event: Event::BacklogDropped { client_id, count, reason: DropReason::QueueFull },
-            ..
-        } = &record.kind
-        {
+    for (index, _, event) in model.events() {
+        if let Event::BacklogDropped { client_id, count, reason: DropReason::QueueFull } = event {
             reports.entry(client_id).or_default().push((index, *count));
         }
     }
@@ -149,9 +145,7 @@ fn behind_older_until(model: &Model<'_>, client_id: &str, tag: MessageId) -> Opt
 
 /// Whether `delivery` has QoS 1 and no PUBACK. `drop_oldest` never removes a QoS 2 message in flight.
 fn is_unacknowledged(model: &Model<'_>, delivery: &Delivery<'_>) -> bool {
-    let mut later = model.conns[&delivery.conn].indexes.iter().filter(|index| **index > delivery.index);
-    delivery.publish.qos == QoS::AtLeastOnce && !later.any(|index| {
-        let kind = &model.record(*index).kind;
-        matches!(kind, EventKind::Sent { packet: Packet::PubAck(ack), .. } if ack.id == delivery.publish.id)
-    })
+    let mut later = model.sent_on(&model.conns[&delivery.conn]).filter(|(index, _)| *index > delivery.index);
+    delivery.publish.qos == QoS::AtLeastOnce
+        && !later.any(|(_, packet)| matches!(packet, Packet::PubAck(ack) if ack.id == delivery.publish.id))
 }

@@ -70,7 +70,7 @@ impl<'a> Model<'a> {
 }
 
 pub(super) fn read<'a>(model: &Model<'a>) -> Vec<Vec<Delivery<'a>>> {
-    model.lifetimes.iter().map(|lifetime| read_lifetime(model, &lifetime.conns)).collect()
+    model.lifetimes.iter().map(|lifetime| read_lifetime(model, lifetime)).collect()
 }
 
 /// A QoS 1 or 2 delivery to a client, remembered in order to recognize its retransmissions.
@@ -82,15 +82,12 @@ struct DeliveryExchange {
     over_on: Option<ConnId>,
 }
 
-fn read_lifetime<'a>(model: &Model<'a>, conns: &[ConnId]) -> Vec<Delivery<'a>> {
-    let mut indexes: Vec<RecordIndex> =
-        conns.iter().flat_map(|conn| model.conns[conn].indexes.iter().copied()).collect();
-    indexes.sort_unstable();
+fn read_lifetime<'a>(model: &Model<'a>, lifetime: &SessionLifetime<'_>) -> Vec<Delivery<'a>> {
     let mut deliveries = Vec::new();
     let mut firsts: BTreeMap<(MessageId, bool), RecordIndex> = BTreeMap::new();
     let mut exchanges: BTreeMap<u16, DeliveryExchange> = BTreeMap::new();
     let mut seen_on: BTreeSet<(ConnId, u16, Option<MessageId>)> = BTreeSet::new();
-    for index in indexes {
+    for index in model.indexes_of(lifetime) {
         match &model.record(index).kind {
             // Skip `$SYS` messages, which no client has published.
             EventKind::Received { packet: Packet::Publish(publish), .. } if publish.is_report() => {}

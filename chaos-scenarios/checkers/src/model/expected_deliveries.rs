@@ -89,10 +89,8 @@ fn excuse_counted_drops(model: &Model<'_>, expected: &mut [ExpectedDelivery]) {
         expected.iter_mut().filter(|it| it.missing == DeliveryStatus::Silently).collect();
     missing.sort_by_key(|expected| expected.sent);
     let reason = DropReason::SessionEnded;
-    for (index, record) in model.history.records.iter().enumerate() {
-        let EventKind::Broker { event: Event::BacklogDropped { client_id, count, reason: why }, .. } =
-            &record.kind
-        else {
+    for (index, _, event) in model.events() {
+        let Event::BacklogDropped { client_id, count, reason: why } = event else {
             continue;
         };
         let lifetimes =

@@ -17,6 +17,7 @@ mod fault_timeline;
 mod obligations;
 mod options;
 mod publishes;
+mod queries;
 pub(crate) mod requests;
 mod session_lifetimes;
 mod settled_queues;
@@ -267,8 +268,7 @@ impl<'a> Model<'a> {
 
     /// Whether every client with this identifier was allowed to read `topic` during the whole run.
     pub(crate) fn may_always_read(&self, client_id: &str, topic: &TopicName) -> bool {
-        let mut clients =
-            self.by_client_id.get(client_id).into_iter().flatten().map(|conn| self.conns[conn].client);
+        let mut clients = self.conns_of(client_id).map(|conn| conn.client);
         let run = (Instant::ZERO, self.faults.last_at);
         self.scenario.acl.is_empty()
             || clients.all(|client| self.allowed_on(client, Action::Subscribe, topic, run) == Some(true))
@@ -329,7 +329,7 @@ impl<'a> Model<'a> {
 
     /// The client of the scenario that used `lifetime` last.
     pub fn client_of(&self, lifetime: &SessionLifetime<'_>) -> ClientIndex {
-        self.conns[lifetime.conns.last().expect("a session lifetime has a connection")].client
+        self.last_conn(lifetime).client
     }
 }
 

@@ -48,7 +48,7 @@ pub(super) fn read(model: &Model<'_>) -> Vec<Option<SettledQueue>> {
         }
     }
     let reported_end = |lifetime: &SessionLifetime<'_>| {
-        let accepted = last_conn(model, lifetime).accepted()?;
+        let accepted = model.last_conn(lifetime).accepted()?;
         ends.get(lifetime.client_id)?.iter().copied().find(|index| *index > accepted)
     };
     let has_converged = model.faults.end.is_some_and(
@@ -79,8 +79,8 @@ pub(super) fn read(model: &Model<'_>) -> Vec<Option<SettledQueue>> {
 /// last connection long before the client noticed, and an unanswered CONNECT may have shortened the expiry
 /// interval. The report is lost only with the node or the leader that had to make it.
 fn unreported_expiry(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<RecordIndex> {
-    let last = Some(last_conn(model, lifetime)).filter(|_| !lifetime.at_rest)?;
-    let conns = model.by_client_id[lifetime.client_id].iter().map(|conn| &model.conns[conn]);
+    let last = Some(model.last_conn(lifetime)).filter(|_| !lifetime.at_rest)?;
+    let conns = model.conns_of(lifetime.client_id);
     let conns = conns.filter(|conn| conn.id == last.id || conn.unanswered());
     // `may_end` covers an interval of 0.
     let intervals_s = conns.flat_map(|conn| [requested_expiry_s(conn), conn.expiry_s().0]);
@@ -95,10 +95,6 @@ fn unreported_expiry(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Optio
             EventKind::NodeDown { .. } | EventKind::Broker { event: Event::Leading { .. }, .. }
         )
     })
-}
-
-fn last_conn<'m, 'a>(model: &'m Model<'a>, lifetime: &SessionLifetime<'_>) -> &'m Conn<'a> {
-    &model.conns[lifetime.conns.last().expect("a session lifetime has a connection")]
 }
 
 fn requested_expiry_s(conn: &Conn<'_>) -> u32 {

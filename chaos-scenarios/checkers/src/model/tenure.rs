@@ -3,7 +3,7 @@
 use super::availability::LEASE_SURVIVES;
 use super::{Conn, Model};
 use broker_core::time::Instant;
-use sim::history::{EventKind, Packet};
+use sim::history::Packet;
 use sim::scenario::FaultKind;
 
 /// The time until which `conn` certainly held its session.
@@ -27,10 +27,8 @@ pub(crate) fn held_until(model: &Model<'_>, conn: &Conn<'_>) -> Instant {
     let expiries = windows.map(|window| window.from.max(conn.alive_at));
     // A takeover or a deletion publishes the will while the old connection may still get responses. A CONNECT
     // that was abandoned earlier can only make the gateway close the connection.
-    let same_client = conn.client_id().into_iter().flat_map(|client_id| &model.by_client_id[client_id]);
-    let rivals = same_client.map(|id| &model.conns[id]).filter(|other| {
-        other.id != conn.id
-            && (other.unanswered() || other.accepted() > Some(conn.opened))
+    let rivals = model.rivals(conn).filter(|other| {
+        (other.unanswered() || other.accepted() > Some(conn.opened))
             && !other.is_abandoned_before(conn, faults)
     });
     let is_abandoned = |other: &Conn<'_>| other.closed.is_some_and(|(closed, ..)| closed < conn.opened);
@@ -42,8 +40,6 @@ pub(crate) fn held_until(model: &Model<'_>, conn: &Conn<'_>) -> Instant {
 /// When the client first sent a malformed packet. The broker may then misread later packets as the remainder
 /// of the malformed one.
 pub(crate) fn garbled_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
-    let mut records = conn.indexes.iter().map(|index| model.record(*index));
-    let garbage =
-        records.find(|record| matches!(record.kind, EventKind::Sent { packet: Packet::Garbage { .. }, .. }));
-    garbage.map(|record| record.at)
+    let (index, _) = model.sent_on(conn).find(|(_, packet)| matches!(packet, Packet::Garbage { .. }))?;
+    Some(model.at(index))
 }

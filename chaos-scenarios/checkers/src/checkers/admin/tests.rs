@@ -34,10 +34,6 @@ fn execute(run: &mut HistoryBuilder, command: OperatorCommand, result: Result<u6
     record(run, AdminEvent::Answered { fault: FAULT, result });
 }
 
-fn dismiss(run: &mut HistoryBuilder, client: ClientIndex, reason: u8) {
-    run.gets_disconnect(client, reason);
-}
-
 #[test]
 fn a_deletion_ends_only_its_own_session_and_only_if_it_took_effect() {
     // The result, whether alice's session is the target and is resumed, and the checker that objects.
@@ -74,7 +70,7 @@ fn a_deletion_closes_the_connection_and_publishes_a_delayed_will() {
         run.push(EventKind::End { restless: Vec::new() });
         assert!(run.violation(ADMIN_EFFECTIVE).what.contains("stayed open"));
         run.history.records.pop();
-        dismiss(&mut run, alice, 0x8E);
+        run.gets_disconnect(alice, 0x8E);
         run.join_as(alice, run.connect_of(alice), false);
         if is_correct {
             run.takes(bob, tag, 1);
@@ -94,13 +90,13 @@ fn a_kick_closes_only_its_connection_with_its_reason_code() {
         (run, alice, bob)
     };
     let (mut run, alice, bob) = kick();
-    dismiss(&mut run, alice, 0x98);
+    run.gets_disconnect(alice, 0x98);
     run.holds(&[CLOSE_JUSTIFIED, ADMIN_EFFECTIVE]);
-    dismiss(&mut run, bob, 0x98);
+    run.gets_disconnect(bob, 0x98);
     assert_eq!(run.violation(CLOSE_JUSTIFIED).client, Some(bob));
 
     let (mut run, alice, _) = kick();
-    dismiss(&mut run, alice, 0x8E);
+    run.gets_disconnect(alice, 0x8E);
     assert!(run.violation(ADMIN_EFFECTIVE).what.contains("ended with 0x8E"));
 
     let (mut run, alice, _) = kick();
@@ -119,7 +115,7 @@ fn a_kick_publishes_the_will_but_a_ban_need_not() {
         let (_, will) = run.will(alice, "will", 0);
         let conn = run.join_as(alice, Connect { will: Some(will), ..run.connect_of(alice) }, true);
         record(&mut run, AdminEvent::Closed { conn, reason });
-        dismiss(&mut run, alice, reason);
+        run.gets_disconnect(alice, reason);
         run.ends();
         assert_eq!(run.violates(WILL_SENT), reason == 0x98);
     }
@@ -136,7 +132,7 @@ fn a_redirect_waits_for_the_acknowledgements() {
         if is_acknowledged {
             run.acknowledged(alice, tag);
         }
-        dismiss(&mut run, alice, 0x9C);
+        run.gets_disconnect(alice, 0x9C);
         assert_eq!(run.verdict(ADMIN_EFFECTIVE).violation().is_none(), is_acknowledged);
     }
 }
@@ -197,7 +193,7 @@ fn a_listing_has_exactly_the_established_state() {
         let (mut run, alice, bob) = start();
         let tag = run.retains(alice, "a");
         execute(&mut run, OperatorCommand::DeleteSession(bob), Ok(1));
-        dismiss(&mut run, bob, 0x8E);
+        run.gets_disconnect(bob, 0x8E);
         let clients = [(alice, "alice"), (bob, "bob")];
         let count = |missing, extra| 1 + usize::from(wrong == extra) - usize::from(wrong == missing);
         let conns = clients.iter().take(count("open connection", "does not have"));

@@ -9,7 +9,6 @@ mod salvage;
 use super::{Checker, Verdict, Violation, if_durable};
 use crate::checkers::liveness;
 use crate::model::{Model, RecordIndex};
-use broker_core::event::Event;
 use evidence::BackupHistories;
 use sim::history::{BackupEvent, ClientIndex, DownReason, EventKind, History, RestoreRun, SalvageReport};
 
@@ -164,12 +163,7 @@ fn is_replaced_unseen(source: &Model<'_>, client: ClientIndex) -> bool {
     own().any(|conn| {
         let Some((sent, _, connect)) = conn.connect else { return false };
         let is_unanswered = conn.unanswered() || conn.connack.is_some_and(|(index, ..)| index > until);
-        let has_ended = source.history.records[from..until].iter().any(|record| match &record.kind {
-            EventKind::Broker { event: Event::SessionEnded { client_id, .. }, .. } => {
-                conn.client_id() == Some(client_id.as_ref())
-            }
-            _ => false,
-        });
+        let has_ended = source.session_ended_within(conn, from..until);
         (from..until).contains(&sent) && is_unanswered && (connect.clean_start || has_ended)
     })
 }

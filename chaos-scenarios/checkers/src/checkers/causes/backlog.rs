@@ -269,7 +269,7 @@ impl<'s> ModelledQueue<'s> {
     ) -> Self {
         let mut queue = ModelledQueue::default();
         let mut filters: BTreeMap<&str, (TopicFilter, Instant)> = BTreeMap::new();
-        let conns = model.by_client_id[client_id].iter().map(|id| &model.conns[id]);
+        let conns = model.conns_of(client_id);
         for &index in conns.flat_map(|conn| &conn.indexes) {
             let record = model.record(index);
             let EventKind::Sent { packet: Packet::Subscribe(subscribe), .. } = &record.kind else { continue };
@@ -348,7 +348,7 @@ impl<'s> ModelledQueue<'s> {
     /// queue by the end of the run has received each reliable copy, or the broker has recorded its drop.
     fn forget_unqueued(&mut self, model: &Model<'_>, client_id: &str) {
         let sessions = || model.sessions().filter(|(lifetime, ..)| lifetime.client_id == client_id);
-        let mut conns = model.by_client_id[client_id].iter().map(|id| &model.conns[id]);
+        let mut conns = model.conns_of(client_id);
         let has_counted_drops = || {
             let mut events = model.history.events();
             events.any(
@@ -419,7 +419,7 @@ impl<'s> ModelledQueue<'s> {
         {
             return;
         }
-        let conns = || model.by_client_id[client_id].iter().map(|id| &model.conns[id]);
+        let conns = || model.conns_of(client_id);
         for &(index, expired_at) in &self.expiring {
             let from = Period::ending(self.copies[index].added, EXPIRY_DELAY + transit).from;
             let until = expired_at + EXPIRY_DELAY + transit;
@@ -447,7 +447,7 @@ impl<'s> ModelledQueue<'s> {
         // Mark at most one queued copy of each message as removed, because a retransmission cannot be told
         // from the delivery of a second copy.
         let mut released: BTreeSet<(MessageId, bool)> = BTreeSet::new();
-        for conn in model.by_client_id[client_id].iter().map(|id| &model.conns[id]) {
+        for conn in model.conns_of(client_id) {
             for (publish, received_at, at) in settled_deliveries(model, conn, transit) {
                 if let Some(tag) = publish.tag().filter(|tag| released.insert((*tag, publish.retain))) {
                     let is_retained = publish.retain && !self.keeps_retain;

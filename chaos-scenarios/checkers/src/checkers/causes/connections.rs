@@ -10,7 +10,7 @@ use crate::checkers::Violation;
 use crate::checkers::cases::is_judged;
 use crate::checkers::messages::UnstablePeriods;
 use crate::model::availability::LEASE;
-use crate::model::{Conn, ConnectionClose, RecordIndex};
+use crate::model::{Conn, ConnectionClose, RecordIndex, garbled_at};
 use broker_core::event::Event;
 use broker_core::ids::ConnId;
 use broker_core::membership::ShardMap;
@@ -181,7 +181,7 @@ impl<'c, 'm, 'a> ConnectionEnd<'c, 'm, 'a> {
     /// `None` if the client sent no CONNECT, or sent malformed bytes. Both justify any refusal or close.
     fn new(cx: &'c FaultIndex<'m, 'a>, conn: &'m Conn<'a>, index: RecordIndex) -> Option<Self> {
         let (_, _, connect) = conn.connect?;
-        if !is_judged!(cx.model, "connections", exchanges::has_sent_garbage(cx.model, conn) => "the client sent garbage")
+        if !is_judged!(cx.model, "connections", garbled_at(cx.model, conn).is_some() => "the client sent garbage")
         {
             return None;
         }
@@ -262,7 +262,7 @@ impl<'c, 'm, 'a> ConnectionEnd<'c, 'm, 'a> {
             other.node != self.conn.node
                 && stability.as_ref().is_some_and(|it| !it.holds(other.opened_at, self.period.until))
         };
-        let others = occupancy::with_same_client_id(cx.model, self.conn);
+        let others = cx.model.rivals(self.conn);
         let has_arrived = |other: &&Conn<'_>| match cx.model.faults.socket(other) {
             Some(socket) => socket.first_read_at().is_some_and(|at| at <= self.period.until),
             None => other.opened < self.index,
@@ -366,7 +366,7 @@ impl<'c, 'm, 'a> ConnectionEnd<'c, 'm, 'a> {
     /// Whether the session may exist and belong to another user.
     fn has_foreign_session(&self) -> bool {
         let (scenario, own) = (self.cx.model.scenario, self.conn.client);
-        occupancy::with_same_client_id(self.cx.model, self.conn).any(|other| {
+        self.cx.model.rivals(self.conn).any(|other| {
             other.client != own
                 && (scenario.is_stranger(own) || scenario.is_stranger(other.client))
                 && occupancy::may_hold_session(self.cx, other, self.lifetime())
@@ -386,7 +386,7 @@ impl<'c, 'm, 'a> ConnectionEnd<'c, 'm, 'a> {
         self.connect.clean_start
             || self.cx.is_federated()
             // An unanswered CONNECT may have created the session again.
-            || occupancy::with_same_client_id(model, self.conn).any(|other| other.unanswered())
+            || model.rivals(self.conn).any(|other| other.unanswered())
             || !lifetimes.any(|session| session.conns.windows(2).any(spans_connect))
     }
 
@@ -572,9 +572,7 @@ impl<'c, 'm, 'a> ConnectionEnd<'c, 'm, 'a> {
         if timeout.is_zero() || Period::new(conn.alive_at, self.period.until).length() + slack < timeout {
             return false;
         }
-        let records = conn.indexes.iter().map(|index| cx.model.record(*index));
-        let sent =
-            records.filter(|record| matches!(record.kind, EventKind::Sent { .. })).map(|record| record.at);
+        let sent = cx.model.sent_on(conn).map(|(index, _)| cx.model.at(index));
         let times: Vec<Instant> =
             sent.filter(|at| *at < self.period.until).chain([self.period.until]).collect();
         let mut silences = times.windows(2).map(|pair| Period::new(pair[0], pair[1]));
@@ -611,11 +609,7 @@ impl<'c, 'm, 'a> ConnectionEnd<'c, 'm, 'a> {
 /// The period in which the broker can have decided on a close that the client observed at `seen_at`. Faults
 /// of the connection delay the close, and so does earlier data that the client was still receiving.
 fn estimate_decision(cx: &FaultIndex<'_, '_>, conn: &Conn<'_>, seen_at: Instant) -> Period {
-    let records = conn.indexes.iter().rev().map(|index| cx.model.record(*index));
-    let mut arrivals = records
-        .filter(|record| matches!(record.kind, EventKind::Received { .. }))
-        .map(|record| record.at)
-        .peekable();
+    let mut arrivals = cx.model.received_on(conn).rev().map(|(index, _)| cx.model.at(index)).peekable();
     let mut period = Period::ending(seen_at, cx.transit);
     while period.from > conn.alive_at {
         let delayed = cx.delayed_since(conn, period).filter(|since| *since < period.from + cx.transit);

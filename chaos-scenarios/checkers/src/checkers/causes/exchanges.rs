@@ -126,13 +126,6 @@ impl<'a> ConnectionExchanges<'a> {
     }
 }
 
-/// Whether the client sent arbitrary bytes (`Packet::Garbage`), which the broker may have parsed as any
-/// packet.
-pub(super) fn has_sent_garbage(model: &Model<'_>, conn: &Conn<'_>) -> bool {
-    let mut records = conn.indexes.iter().map(|index| &model.record(*index).kind);
-    records.any(|kind| matches!(kind, EventKind::Sent { packet: Packet::Garbage { .. }, .. }))
-}
-
 /// Parses a filter. `$queue/FILTER` is a shared subscription.
 pub(super) fn parse_filter(text: &ByteString) -> Option<TopicFilter> {
     let shared =

@@ -123,21 +123,12 @@ pub(super) fn is_superseded(cx: &FaultIndex<'_, '_>, conn: &Conn<'_>, at: Instan
     else {
         return false;
     };
-    let later = with_same_client_id(model, conn).filter(|other| other.opened_at > attached_by);
+    let later = model.rivals(conn).filter(|other| other.opened_at > attached_by);
     let accepted_at = later.filter_map(Conn::accepted).map(|index| model.at(index)).next();
     accepted_at
         .filter(|accepted_at| *accepted_at < at)
         .and_then(|at| faults.caught_up_at(at))
         .is_some_and(|known| known < at)
-}
-
-/// The other connections with the client identifier of `conn`, in the order of their CONNECT.
-pub(super) fn with_same_client_id<'m, 'a>(
-    model: &'m Model<'a>,
-    conn: &Conn<'a>,
-) -> impl Iterator<Item = &'m Conn<'a>> + use<'m, 'a> {
-    let (own, list) = (conn.id, conn.client_id().and_then(|client_id| model.by_client_id.get(client_id)));
-    list.into_iter().flatten().filter(move |id| **id != own).map(|id| &model.conns[id])
 }
 
 /// Whether the subscriptions of the session of `conn`, other than `filter`, may have reached their

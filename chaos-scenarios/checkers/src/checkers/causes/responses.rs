@@ -52,12 +52,11 @@ pub(super) fn first_unjustified(cx: &FaultIndex<'_, '_>) -> Option<Violation> {
 
 /// Whether the connection received a SUBACK, or another response that is not a plain success.
 fn needs_judging(model: &Model<'_>, conn: &Conn<'_>) -> bool {
-    conn.indexes.iter().any(|index| match &model.record(*index).kind {
-        EventKind::Received { packet: Packet::SubAck(_) | Packet::UnsubAck(_), .. } => true,
-        EventKind::Received {
-            packet: Packet::PubAck(ack) | Packet::PubRec(ack) | Packet::PubRel(ack) | Packet::PubComp(ack),
-            ..
-        } => ack.reason != 0,
+    model.received_on(conn).any(|(_, packet)| match packet {
+        Packet::SubAck(_) | Packet::UnsubAck(_) => true,
+        Packet::PubAck(ack) | Packet::PubRec(ack) | Packet::PubRel(ack) | Packet::PubComp(ack) => {
+            ack.reason != 0
+        }
         _ => false,
     })
 }
@@ -69,8 +68,8 @@ fn unjustified_pubrel(
     conn: &Conn<'_>,
     exchanges: &ConnectionExchanges<'_>,
 ) -> Option<Violation> {
-    conn.indexes.iter().find_map(|&index| {
-        let EventKind::Received { packet: Packet::PubRel(ack), .. } = &model.record(index).kind else {
+    model.received_on(conn).find_map(|(index, packet)| {
+        let Packet::PubRel(ack) = packet else {
             return None;
         };
         let why = match ack.reason {
@@ -358,7 +357,7 @@ fn subscribers<'m, 'a>(
         let alive_at =
             lifetime.conns.iter().map(|conn| model.conns[conn].alive_at).max().unwrap_or(Instant::ZERO);
         let exists_until = if lifetime.at_rest { model.faults.last_at } else { alive_at };
-        let last = &model.conns[lifetime.conns.last().expect("a lifetime has a connection")];
+        let last = model.last_conn(lifetime);
         let deletion = model.faults.possible_deletion(last, exists_until);
         let exists_until = deletion.map_or(exists_until, |deletion| deletion.submitted_at);
         // A shared subscription skips a member that may not read the topic, or that is offline with QoS 0.

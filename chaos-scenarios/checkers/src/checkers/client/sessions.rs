@@ -207,7 +207,7 @@ fn wrongly_resumed(model: &Model<'_>, concerned: impl Fn(NoSessionReason) -> boo
             };
             let client_id = conn.client_id().unwrap_or_default();
             let what = format!("Session Present is set for '{client_id}', although {why}");
-            let earlier = model.by_client_id.get(client_id).into_iter().flatten().map(|id| &model.conns[id]);
+            let earlier = model.conns_of(client_id);
             let closed = earlier.filter(|other| other.id < conn.id).filter_map(|other| other.closed);
             let closed = closed.map(|(index, _, _)| index).max();
             Some(Violation::at(model, conn.accepted()?, what).after(closed))
@@ -227,6 +227,6 @@ fn lost_while_away(model: &Model<'_>) -> Option<Violation> {
         "{} was sent while '{}' was offline, was acknowledged, and was never delivered to it",
         away.tag, lifetime.client_id
     );
-    let back = model.conns[lifetime.conns.last().expect("a lifetime has a connection")].accepted();
+    let back = model.last_conn(lifetime).accepted();
     Some(Violation::at(model, away.acknowledged, what).about(away.tag).after([away.sent]).after(back))
 }

@@ -122,13 +122,8 @@ fn one_connection(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<V
 /// well-formed packets, one CONNECT and no more messages than the broker's Receive Maximum, and did not miss
 /// its keep alive.
 fn behaved(model: &Model<'_>, conn: &Conn<'_>) -> bool {
-    let sent = |wanted: &dyn Fn(&Packet) -> bool| {
-        let packets = conn.indexes.iter().filter_map(|index| match &model.record(*index).kind {
-            EventKind::Sent { packet, .. } => Some(packet),
-            _ => None,
-        });
-        packets.filter(|packet| wanted(packet)).count()
-    };
+    let sent =
+        |wanted: &dyn Fn(&Packet) -> bool| model.sent_on(conn).filter(|(_, packet)| wanted(packet)).count();
     let in_flight = sent(&|packet| matches!(packet, Packet::Publish(publish) if publish.id != 0));
     let receive_max = conn.connack.map_or(u16::MAX, |(_, _, connack)| connack.receive_max);
     let silent = conn.dismissed.is_some_and(|(_, dismissed)| dismissed.reason == KEEP_ALIVE_TIMEOUT);

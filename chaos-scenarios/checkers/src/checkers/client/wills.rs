@@ -3,7 +3,7 @@
 use crate::checkers::cases::is_judged;
 use crate::checkers::delivery::{QOS0_DELAY_MAX, reachable};
 use crate::checkers::messages::has_ordered_topics;
-use crate::checkers::timing::due_wills::{due_at, rivals};
+use crate::checkers::timing::due_wills::due_at;
 use crate::checkers::timing::presence::superseded_wills;
 use crate::checkers::{Checker, Violation, if_durable};
 use crate::model::availability::before;
@@ -12,7 +12,7 @@ use broker_core::Availability;
 use broker_core::auth::Action;
 use broker_core::event::Event;
 use broker_core::time::{Duration, Instant};
-use sim::history::{Disconnect, EventKind, QoS};
+use sim::history::{Disconnect, QoS};
 use sim::scenario::Architecture;
 
 /// Exemptions:
@@ -162,7 +162,7 @@ fn unsent(
     let due_at = due_at(model, will, conn).filter(|due_at| *due_at < model.faults.last_at);
     let is_abnormal = conn.accepted().is_some() && conn.closed.is_some() && !conn.has_withdrawn_will();
     let is_delayed = conn.connect?.2.will.as_ref()?.delay_s > 0;
-    let has_returned = || rivals(model, conn).any(|other| other.opened > conn.opened);
+    let has_returned = || model.rivals(conn).any(|other| other.opened > conn.opened);
     let is_judged = (is_abnormal || due_at.is_some())
         && is_judged!(model, "abnormal closes with a will",
             model.may(conn, Action::Publish, &will.topic) != Some(true) => "the will may be forbidden",
@@ -231,13 +231,11 @@ fn is_qos0_due(
             && other.opened_at <= conn.alive_at
             && other.accepted().is_none_or(|accepted| accepted > conn.opened)
     };
-    let same_client = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id));
-    let is_full_disk = |kind: &EventKind| matches!(kind, EventKind::Broker { event: Event::DiskFull, .. });
     model.faults.end.is_some()
         && model.faults.calm(from, until)
         && lifetime.conns.iter().any(|reader| is_listening(&model.conns[reader]))
-        && !same_client.into_iter().flatten().any(|other| is_rival(&model.conns[other]))
-        && !model.history.records.iter().any(|record| is_full_disk(&record.kind))
+        && !model.namesakes(conn).any(is_rival)
+        && !model.events().any(|(.., event)| matches!(event, Event::DiskFull))
 }
 
 /// Whether the session is eligible for the will message: the broker recorded no drop. If a drop may lack a
@@ -289,11 +287,7 @@ fn suppressed(model: &Model<'_>, conn: &Conn<'_>, seen: RecordIndex) -> Option<(
     }
     let (_, _, connect) = conn.connect?;
     let delay = Duration::from_secs(connect.will.as_ref()?.delay_s.into());
-    let list = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id))?;
-    let next = list
-        .iter()
-        .map(|id| &model.conns[id])
-        .filter(|other| other.accepted().is_some_and(|index| index > accepted));
+    let next = model.namesakes(conn).filter(|other| other.accepted().is_some_and(|index| index > accepted));
     let next = next.min_by_key(|other| other.accepted())?;
     let (back, back_at, _) = next.connack?;
     // Only a resumed session cancels the will message. A new session ends the old one, which publishes it.

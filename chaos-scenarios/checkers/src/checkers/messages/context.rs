@@ -63,15 +63,14 @@ fn subscriber_change(
 ) -> Option<String> {
     let client_id =
         model.conns.get(&violation.conn?)?.client_id().filter(|id| Some(*id) != message.client_id)?;
-    let conns = model.by_client_id.get(client_id)?.iter().map(|id| &model.conns[id]);
+    let conns = model.conns_of(client_id);
     let mut accepted = conns.filter(|conn| conn.accepted().is_some_and(|index| index <= until)).rev();
     let next = accepted.next().filter(|conn| conn.accepted() > Some(message.first().index))?;
     Some(format!("'{client_id}' {}", reconnection(model, accepted.next()?, next)))
 }
 
 fn successor<'m, 'a>(model: &'m Model<'a>, conn: &Conn<'a>) -> Option<&'m Conn<'a>> {
-    let mut conns = model.by_client_id.get(conn.client_id()?)?.iter().map(|id| &model.conns[id]);
-    conns.find(|other| other.opened > conn.opened && other.accepted().is_some())
+    model.namesakes(conn).find(|other| other.opened > conn.opened && other.accepted().is_some())
 }
 
 fn reconnection(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> String {

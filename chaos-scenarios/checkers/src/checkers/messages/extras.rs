@@ -8,7 +8,7 @@ use crate::model::{
     Conn, Delivery, DeliveryKind, Model, Publication, RecordIndex, SessionLifetime, SessionStart,
     SubscribedFilter, TAKEN_OVER,
 };
-use sim::history::{EventKind, Packet, QoS};
+use sim::history::{Packet, QoS};
 use std::cell::LazyCell;
 
 /// Exemptions:
@@ -96,11 +96,8 @@ fn resent_after_takeover(
 ) -> Option<Violation> {
     let old = &model.conns[&model.record(first).kind.conn()?];
     let (dismissed, _) = old.dismissed.filter(|(_, disconnect)| disconnect.reason == TAKEN_OVER)?;
-    let acknowledged = old.indexes.iter().copied().find(|index| {
-        let EventKind::Sent { packet: Packet::PubAck(ack), .. } = &model.record(*index).kind else {
-            return false;
-        };
-        *index > first && ack.id == resend.publish.id
+    let (acknowledged, _) = model.sent_on(old).find(|(index, packet)| {
+        *index > first && matches!(packet, Packet::PubAck(ack) if ack.id == resend.publish.id)
     })?;
     // Judge only a single takeover, because a second CONNECT does not wait for one that is in progress.
     let is_next = model.by_client_id[session.client_id].windows(2).any(|pair| pair == [old.id, resend.conn]);
@@ -119,12 +116,7 @@ fn resent_after_takeover(
 
 /// Whether the broker answered a request or a ping that the client sent after the record `sent`.
 fn was_read(model: &Model<'_>, conn: &Conn<'_>, sent: RecordIndex) -> bool {
-    let indexes = conn.indexes.iter().copied();
-    let pings = indexes
-        .clone()
-        .filter(|index| matches!(model.record(*index).kind, EventKind::Sent { packet: Packet::PingReq, .. }));
-    let answers = indexes.filter(|index| {
-        matches!(model.record(*index).kind, EventKind::Received { packet: Packet::PingResp, .. })
-    });
-    conn.alive_at > model.at(sent) || pings.zip(answers).any(|(ping, _)| ping > sent)
+    let pings = model.sent_on(conn).filter(|(_, packet)| matches!(packet, Packet::PingReq));
+    let answers = model.received_on(conn).filter(|(_, packet)| matches!(packet, Packet::PingResp));
+    conn.alive_at > model.at(sent) || pings.zip(answers).any(|((ping, _), _)| ping > sent)
 }

@@ -237,7 +237,7 @@ impl LedgerBuilder<'_, '_> {
     }
 
     fn fate(&self, lifetime: &SessionLifetime<'_>, is_replaced: bool) -> FinalSessionState {
-        let last = &self.model.conns[lifetime.conns.last().expect("a lifetime has a connection")];
+        let last = self.model.last_conn(lifetime);
         let is_half_open =
             self.model.faults.half_open(last.client, last.opened_at, self.model.faults.last_at);
         if lifetime.at_rest {

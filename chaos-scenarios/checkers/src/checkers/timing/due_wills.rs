@@ -39,22 +39,13 @@ pub(in crate::checkers) fn due_at(
     // A client that resumes its session before that time may have cancelled the will. Some other brokers also
     // cancel it at a Clean Start.
     let is_cancelled = |due_at: Instant| {
-        rivals(model, conn).filter_map(|other| other.connect).any(|(sent, sent_at, connect)| {
+        model.rivals(conn).filter_map(|other| other.connect).any(|(sent, sent_at, connect)| {
             sent > accepted && sent_at <= due_at && !(connect.clean_start && has_ordered_topics(model))
         })
     };
     let timed = timed.filter(|due_at| delay_s == 0 || !is_cancelled(*due_at));
     let proven = proven_due(model, conn, delay_s).map(|index| model.at(index) + Duration::from_secs(1));
     timed.into_iter().chain(proven).min()
-}
-
-/// The other connections with the client identifier of `conn`, in the order of their CONNECT.
-pub(in crate::checkers) fn rivals<'m, 'a>(
-    model: &'m Model<'a>,
-    conn: &Conn<'_>,
-) -> impl Iterator<Item = &'m Conn<'a>> + use<'m, 'a> {
-    let (list, id) = (conn.client_id().and_then(|client_id| model.by_client_id.get(client_id)), conn.id);
-    list.into_iter().flatten().filter(move |other| **other != id).map(|other| &model.conns[other])
 }
 
 /// A record which proves that the will message of `conn` was due, whatever faults were active. A later
@@ -65,7 +56,7 @@ fn proven_due(model: &Model<'_>, conn: &Conn<'_>, delay_s: u32) -> Option<Record
     let accepted = conn.accepted().filter(|_| has_ordered_topics(model))?;
     let is_later = |other: &&Conn<'_>| other.connect.is_some_and(|(sent, ..)| sent > accepted);
     let alone_until =
-        rivals(model, conn).map(|other| other.opened).min().unwrap_or(model.history.records.len());
+        model.rivals(conn).map(|other| other.opened).min().unwrap_or(model.history.records.len());
     let report = (accepted..alone_until).find(|index| {
         let EventKind::Broker { event, .. } = &model.record(*index).kind else { return false };
         match event {
@@ -80,10 +71,10 @@ fn proven_due(model: &Model<'_>, conn: &Conn<'_>, delay_s: u32) -> Option<Record
         return report;
     }
     if delay_s == 0 {
-        return rivals(model, conn).filter(is_later).find_map(Conn::accepted);
+        return model.rivals(conn).filter(is_later).find_map(Conn::accepted);
     }
     let next =
-        rivals(model, conn).filter(is_later).find(|other| other.accepted().is_some() && !other.resumed())?;
+        model.rivals(conn).filter(is_later).find(|other| other.accepted().is_some() && !other.resumed())?;
     // Any other CONNECT before that CONNACK may have resumed the session, and so cancelled the will message.
     let may_resume = |other: &Conn<'_>| {
         other.id != next.id
@@ -94,7 +85,7 @@ fn proven_due(model: &Model<'_>, conn: &Conn<'_>, delay_s: u32) -> Option<Record
             && Some(other.opened) < next.accepted()
             && other.connect.is_some_and(|(.., connect)| !connect.clean_start)
     };
-    next.accepted().filter(|_| !rivals(model, conn).any(may_resume))
+    next.accepted().filter(|_| !model.rivals(conn).any(may_resume))
 }
 
 /// Whether the gateway has reported a new session for `conn` before the record `until`. The client may have
@@ -129,7 +120,7 @@ fn was_attached_before(model: &Model<'_>, earlier: &Conn<'_>, later: &Conn<'_>) 
 /// delay. `None` if the client may have resumed the session before.
 fn deleted_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
     let (answered, at) = model.faults.certain_deletion(conn, RecordIndex::MAX)?.acknowledged()?;
-    let mut others = model.by_client_id[conn.client_id()?].iter().map(|id| &model.conns[id]);
+    let mut others = model.conns_of(conn.client_id()?);
     let may_resume = |other: &Conn<'_>| {
         let is_earlier = other.accepted().is_some_and(|accepted| accepted < conn.opened);
         other.id != conn.id && other.opened < answered && !is_earlier

@@ -2,6 +2,7 @@
 //! will message like an acknowledged publish.
 
 use super::due_wills::due_at;
+use super::first_arrivals;
 use super::presence::superseded_wills;
 use super::timers::will_deadlines;
 use crate::model::{Model, held_until};
@@ -22,7 +23,7 @@ pub(in crate::checkers) struct ExpectedWill {
 
 /// The will messages that some client has received, or that were due.
 pub(in crate::checkers) fn expected_wills(model: &Model<'_>) -> BTreeMap<MessageId, ExpectedWill> {
-    let arrivals = LazyCell::new(|| first_arrivals(model));
+    let arrivals = LazyCell::new(|| first_arrivals(model, model.deliveries.iter().flatten()));
     let superseded = LazyCell::new(|| superseded_wills(model));
     let deadlines = LazyCell::new(|| will_deadlines(model));
     let wills = model.published.values().filter_map(|will| {
@@ -36,13 +37,4 @@ pub(in crate::checkers) fn expected_wills(model: &Model<'_>) -> BTreeMap<Message
         (latest < model.faults.last_at).then(will)
     });
     wills.collect()
-}
-
-fn first_arrivals(model: &Model<'_>) -> BTreeMap<MessageId, Instant> {
-    let mut arrivals: BTreeMap<MessageId, Instant> = BTreeMap::new();
-    for delivery in model.deliveries.iter().flatten() {
-        let (Some(tag), at) = (delivery.tag, model.at(delivery.index)) else { continue };
-        arrivals.entry(tag).and_modify(|first| *first = at.min(*first)).or_insert(at);
-    }
-    arrivals
 }

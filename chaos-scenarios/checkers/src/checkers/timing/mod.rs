@@ -24,11 +24,13 @@ pub(super) mod timers;
 
 use super::{Verdict, Violation};
 use crate::model::availability::{Availability, Interval, NEVER, RequiredShards, deadline};
-use crate::model::{Conn, Model, Publication, RecordIndex, SessionLifetime, SubscribedFilter, garbled_at};
+use crate::model::{
+    Conn, Delivery, Model, Publication, RecordIndex, SessionLifetime, SubscribedFilter, garbled_at,
+};
 use broker_core::time::{Duration, Instant};
-use sim::history::{EventKind, Packet, QoS};
+use sim::history::{EventKind, MessageId, Packet, QoS};
 use sim::scenario::FaultKind;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A message and the record of its acknowledgement.
 type AckedMessage<'m, 'a> = (RecordIndex, &'m Publication<'a>);
@@ -90,6 +92,19 @@ fn served_until(model: &Model<'_>, conn: &Conn<'_>) -> Instant {
         model.faults.socket(conn).and_then(|it| it.accepted_at.map_or(Some(conn.opened_at), |_| it.exit_at));
     let ends = [garbled_at(model, conn), exit].into_iter().flatten();
     disconnects.chain(ends).fold(conn.kept_until, Instant::min)
+}
+
+/// When each message first arrived, among `deliveries`.
+fn first_arrivals<'d, 'a: 'd>(
+    model: &Model<'_>,
+    deliveries: impl Iterator<Item = &'d Delivery<'a>>,
+) -> BTreeMap<MessageId, Instant> {
+    let mut arrivals: BTreeMap<MessageId, Instant> = BTreeMap::new();
+    for delivery in deliveries {
+        let (Some(tag), at) = (delivery.tag, model.at(delivery.index)) else { continue };
+        arrivals.entry(tag).and_modify(|first| *first = at.min(*first)).or_insert(at);
+    }
+    arrivals
 }
 
 /// Formats a time in seconds, for violation reports.

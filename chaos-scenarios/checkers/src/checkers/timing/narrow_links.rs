@@ -129,9 +129,8 @@ fn transmission_time(bytes: u64, bytes_per_ms: u64) -> Duration {
 
 fn lost_connection(model: &Model<'_>) -> Option<Violation> {
     model.cases.count("connections", None, model.conns.len());
-    model.history.records.iter().enumerate().find_map(|(index, record)| {
-        let EventKind::Broker { node, event: Event::Disconnected { conn, code, why, .. } } = &record.kind
-        else {
+    model.events().find_map(|(index, node, event)| {
+        let Event::Disconnected { conn, code, why, .. } = event else {
             return None;
         };
         (*code == ReasonCode::ServerBusy as u8).then(|| {

@@ -141,7 +141,7 @@ fn flow_limited_from(model: &Model<'_>, lifetime: &SessionLifetime<'_>, conn: &C
 
 /// Whether the node may suspect that the session is stuck on a message.
 fn may_be_isolated(model: &Model<'_>, lifetime: &SessionLifetime<'_>, conn: &Conn<'_>) -> bool {
-    let namesakes = || model.by_client_id[lifetime.client_id].iter().map(|id| &model.conns[id]);
+    let namesakes = || model.conns_of(lifetime.client_id);
     let earlier = namesakes().filter(|other| other.node == conn.node && other.opened < conn.opened);
     // A connection without a CONNACK may never have been attached, and then leaves the suspicion in place.
     let attached = earlier.clone().rfind(|other| other.accepted().is_some()).map_or(0, |other| other.opened);

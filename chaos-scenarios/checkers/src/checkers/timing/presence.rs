@@ -54,11 +54,8 @@ const LEASE_MARGIN: Duration = Duration::from_secs(2);
 /// For each will message that the broker suppressed in favour of a newer retained message, the first record
 /// that reports it.
 pub(in crate::checkers) fn superseded_wills(model: &Model<'_>) -> BTreeMap<MessageId, RecordIndex> {
-    let records = model.history.records.iter().enumerate().rev();
-    let reports = records.filter_map(|(index, record)| match &record.kind {
-        EventKind::Broker { event: Event::WillSuperseded { payload, .. }, .. } => {
-            Some((MessageId::parse(payload)?, index))
-        }
+    let reports = model.events().rev().filter_map(|(index, _, event)| match event {
+        Event::WillSuperseded { payload, .. } => Some((MessageId::parse(payload)?, index)),
         _ => None,
     });
     reports.collect()

@@ -178,9 +178,7 @@ fn barrier_outages(
 fn competing_connects(model: &Model<'_>, conn: &Conn<'_>, until: Instant) -> u32 {
     let timeouts = model.scenario.topology.nodes.iter().map(|spec| spec.limits.connect_timeout_ms);
     let timeout = Duration::from_millis(timeouts.max().unwrap_or(0).into());
-    let namesakes = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id));
-    let others = namesakes.into_iter().flatten().filter(|id| **id != conn.id).map(|id| &model.conns[id]);
-    let pending = others.filter(|other| {
+    let pending = model.rivals(conn).filter(|other| {
         let decided_at = other.connack.map_or(other.opened_at + timeout, |(_, at, _)| at);
         other.opened_at <= until && conn.opened_at <= decided_at
     });
@@ -195,9 +193,7 @@ fn predecessor_backlog(
     conn: &Conn<'_>,
     connect: &Request,
 ) -> Duration {
-    let namesakes = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id));
-    let others = namesakes.into_iter().flatten().map(|id| &model.conns[id]);
-    let closed = others.filter(|other| {
+    let closed = model.namesakes(conn).filter(|other| {
         other.node == conn.node && other.closed.is_some_and(|(index, ..)| index < connect.sent)
     });
     let is_barrier = |request: &&Request| {
@@ -275,9 +271,7 @@ fn may_wait_for_yield(
     conn: &Conn<'_>,
     (from, until): Interval,
 ) -> bool {
-    let namesakes = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id));
-    let others = namesakes.into_iter().flatten().filter(|id| **id != conn.id).map(|id| &model.conns[id]);
-    let mut others = others.filter(|other| other.opened_at <= until).peekable();
+    let mut others = model.rivals(conn).filter(|other| other.opened_at <= until).peekable();
     let is_busy = |other: &Conn<'_>| {
         let is_recent = other.closed.is_none_or(|(_, at, _)| at + YIELD_TIMEOUT >= from);
         let is_pending = |request: &&Request| request.answered.is_none_or(|index| model.at(index) >= from);

@@ -320,18 +320,16 @@ impl<'m, 'a> TimerChecker<'m, 'a> {
                 && !is_abandoned()
                 && !other.is_abandoned_before(conn, &model.faults)
         };
-        let namesakes = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id));
         self.model.faults.reported_close(conn.id).is_some_and(|close| {
             close.code == TAKEN_OVER
                 && (close.at <= until || model.faults.possible_deletion(conn, until).is_none())
-        }) || namesakes.into_iter().flatten().rev().any(|id| is_rival(&model.conns[id]))
+        }) || model.namesakes(conn).rev().any(is_rival)
     }
 
     /// Whether the gateway may still hold `conn` at `at`, to process the packets that were pipelined after
     /// an unanswered CONNECT.
     fn awaits_attach(&self, conn: &Conn<'a>, at: Instant) -> bool {
-        let records = conn.indexes.iter().map(|index| &self.model.record(*index).kind);
-        let is_pipelined = records.filter(|kind| matches!(kind, EventKind::Sent { .. })).nth(1).is_some();
+        let is_pipelined = self.model.sent_on(conn).nth(1).is_some();
         let ended_at = conn.removed_at(&self.model.faults);
         conn.connack.is_none() && is_pipelined && ended_at.is_none_or(|ended_at| ended_at >= at)
     }
@@ -373,7 +371,7 @@ impl<'m, 'a> TimerChecker<'m, 'a> {
             ));
             bounds.push((self.first_request_after(conn.node, shard, exit), "its gateway had restarted"));
         }
-        let namesakes = self.model.by_client_id[conn.client_id()?].iter().map(|id| &self.model.conns[id]);
+        let namesakes = self.model.conns_of(conn.client_id()?);
         let next = namesakes.filter(|next| Some(next.opened) > conn.accepted()).find_map(Conn::accepted);
         bounds.extend(next.map(|index| (self.model.at(index), "its client had reconnected")));
         bounds.push((self.silent_lease_end(conn, shard), "its silent gateway's lease had to expire"));
