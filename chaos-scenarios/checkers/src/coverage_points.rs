@@ -134,7 +134,6 @@ pub fn names_of_cluster() -> impl Iterator<Item = &'static str> {
 
 /// How many runs must reach the coverage point `name`, in a campaign of `runs` runs over all scenario
 /// families. It is at least 1.
-#[doc(hidden)]
 pub fn minimum_runs(name: &str, runs: u64) -> u64 {
     // A coverage point that is derived from the history must be reached in only 1 of 1,000 runs, because it
     // may need one scenario family, and each family gets about 5 of 1,000 runs.

@@ -113,7 +113,6 @@ impl fmt::Display for LatencyDistribution {
 
 /// Adds a run's failover, leadership transfer and fault-free response times to the histograms in `coverage`.
 /// Only simulated runs provide samples.
-#[doc(hidden)]
 pub fn sample(model: &Model<'_>, coverage: &mut Coverage) {
     let Some(availability) = model.availability() else { return };
     for leadership in &availability.shards {
@@ -153,7 +152,6 @@ pub fn sample(model: &Model<'_>, coverage: &mut Coverage) {
 }
 
 /// Adds the response time of each CONNECT and PUBLISH of a run.
-#[doc(hidden)]
 pub fn sample_times(model: &Model<'_>, coverage: &mut Coverage) {
     for request in model.conns.values().flat_map(|conn| requests::of(model, conn)) {
         let (metric, answered) = match (request.kind, request.answered) {
@@ -166,7 +164,6 @@ pub fn sample_times(model: &Model<'_>, coverage: &mut Coverage) {
 }
 
 /// One line for each response time and failover time that has samples, in milliseconds.
-#[doc(hidden)]
 pub fn times(coverage: &Coverage) -> Vec<String> {
     let line = |(metric, units_per_ms): (Metric, f64)| {
         let LatencyDistribution { samples, percentiles, .. } = LatencyDistribution::of(metric, coverage)?;

@@ -37,7 +37,7 @@ pub(super) const HEALTH_ACCURATE: Checker = Checker {
 
 /// How long a health report may lag: a silent link is closed after 3 s, and the simulator's sample of the
 /// report may be 0.7 s old.
-pub const LAG_MAX: Duration = Duration::from_secs(4);
+pub(super) const LAG_MAX: Duration = Duration::from_secs(4);
 
 /// The problems that only a delaying fault can cause, each with the time for which it may outlast that fault.
 /// Slow links are reported for 10 s longer, so that leaderships do not move back and forth.

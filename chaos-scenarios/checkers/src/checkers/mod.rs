@@ -43,8 +43,6 @@ mod waiting;
 pub(crate) mod history_builder;
 
 #[doc(hidden)]
-pub use health::LAG_MAX as HEALTH_LAG_MAX;
-#[doc(hidden)]
 pub use messages::add_context;
 
 use crate::coverage::Coverage;
@@ -110,11 +108,9 @@ const NOT_AT_REST: &str = "the session is not connected and idle at the end";
 pub(crate) const CONTEXT_SEPARATOR: &str = "; context: ";
 
 /// Separates the message of a violation from the diagnosis that is appended to it.
-#[doc(hidden)]
 pub const CAUSE_SEPARATOR: &str = "; observed: ";
 
 /// The checkers that report a missing or duplicated message. That is a symptom of many different bugs.
-#[doc(hidden)]
 pub const SYMPTOMS: [u8; 15] = [
     delivery::NO_ACKNOWLEDGED_LOSS.number,
     delivery::NO_SILENT_DROP.number,
@@ -293,14 +289,12 @@ pub fn judge(model: &Model<'_>, coverage: &mut Coverage) -> Vec<(&'static Checke
 }
 
 /// Whether a run violates any of the invariants with these `numbers`.
-#[doc(hidden)]
 pub fn violates_any(model: &Model<'_>, numbers: &[u8]) -> bool {
     let mut checkers = all().iter().filter(|it| numbers.contains(&it.number) && applies(model, it.number));
     checkers.any(|checker| (checker.check)(model).violation().is_some())
 }
 
 /// Whether a `violation` of the invariant with this `number` shows only a lack of progress.
-#[doc(hidden)]
 pub fn is_liveness_failure(number: u8, violation: &Violation) -> bool {
     number == CONVERGES
         || state::is_liveness(number)
@@ -308,7 +302,6 @@ pub fn is_liveness_failure(number: u8, violation: &Violation) -> bool {
 }
 
 /// Whether the checker with this number can judge the run as a whole.
-#[doc(hidden)]
 pub fn applies(model: &Model<'_>, number: u8) -> bool {
     model.scenario.bridge_count() == 0
         || ACROSS_BRIDGES.contains(&number)
@@ -318,14 +311,12 @@ pub fn applies(model: &Model<'_>, number: u8) -> bool {
 
 impl Violation {
     /// The violation's text, without the appended context and cause.
-    #[doc(hidden)]
     pub fn statement(&self) -> &str {
         let end = [CONTEXT_SEPARATOR, CAUSE_SEPARATOR].into_iter().filter_map(|it| self.what.find(it)).min();
         &self.what[..end.unwrap_or(self.what.len())]
     }
 
     /// The diagnosed cause that was appended to the violation's text after the run, if any.
-    #[doc(hidden)]
     pub fn diagnosed_cause(&self) -> Option<&str> {
         self.what.split_once(CAUSE_SEPARATOR).map(|(_, cause)| cause)
     }

@@ -41,7 +41,6 @@ impl Model<'_> {
     }
 
     /// Whether the node of `conn` must refuse `topic` for a control character or a Unicode noncharacter.
-    #[doc(hidden)]
     pub fn refuses_characters(&self, conn: &Conn<'_>, topic: &str) -> bool {
         let is_noncharacter = |code: u32| code & 0xFFFE == 0xFFFE || (0xFDD0..=0xFDEF).contains(&code);
         topic.chars().any(|it| it.is_control() || is_noncharacter(it.into()))
@@ -50,7 +49,6 @@ impl Model<'_> {
 
     /// Whether the rules for client identifiers refuse `conn`. A client's user name is its identifier, unless
     /// it logs in as another user.
-    #[doc(hidden)]
     pub fn refuses_client_id(&self, conn: &Conn<'_>) -> bool {
         let has = |option| self.scenario.has_option_at(conn.node, option);
         conn.connect.is_some_and(|(.., connect)| match connect.client_id.chars().next() {
@@ -64,7 +62,6 @@ impl Model<'_> {
     }
 
     /// Whether the access rules denied the filter of `sub` from the CONNECT until a SUBACK granted it.
-    #[doc(hidden)]
     pub fn is_wide(&self, sub: &SubscribedFilter<'_>) -> bool {
         let Some((granted, _)) = sub.granted().filter(|_| !self.scenario.acl.is_empty()) else {
             return false;
@@ -79,7 +76,6 @@ impl Model<'_> {
 
 impl Publication<'_> {
     /// Whether the broker has raised the QoS of this PUBLISH from 0 to 1.
-    #[doc(hidden)]
     pub fn is_upgraded(&self) -> bool {
         self.qos == QoS::AtLeastOnce
             && self.first().id == 0
