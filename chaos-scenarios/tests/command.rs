@@ -60,6 +60,19 @@ fn the_examples_of_the_help_do_what_they_say() {
 }
 
 #[test]
+fn a_former_scenario_name_is_refused_with_the_current_one() {
+    for (arguments, expected) in [
+        (&["run", "--scenario", "in-peace"][..], "use 'no-faults'"),
+        (&["replay", "in-peace"], "use 'no-faults'"),
+        (&["replay", "cluster/in-peace", "1"], "use 'cluster/no-faults'"),
+        (&["replay", "no-such-scenario", "1"], "unknown scenario"),
+    ] {
+        let (status, _, error) = end(start(arguments));
+        assert!(status == Some(2) && error.contains(expected), "{arguments:?}: {error}");
+    }
+}
+
+#[test]
 fn a_closed_output_pipe_is_no_error() {
     for arguments in [&["list"][..], &["replay", "qos2-replay", "5", "--history"], &["completions", "bash"]] {
         let mut child = start(arguments);

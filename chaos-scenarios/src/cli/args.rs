@@ -3,7 +3,7 @@
 use super::file;
 use super::parsers::{self, one_of};
 use crate::check::case::SimCase;
-use crate::generate::families::{self, ScenarioFamily};
+use crate::generate::families::{self, ScenarioFamily, former_names};
 use crate::generate::seeded_bugs::SeededBug;
 use crate::run::engines::Engine;
 use crate::run::engines::conformance::SCRIPTS;
@@ -28,10 +28,13 @@ impl CaseArgs {
     /// The run that the arguments name: a seed of a scenario, or a file. `bug` overrides a file's seeded bug.
     pub(crate) fn load(&self, bug: Option<SeededBug>) -> Result<SimCase, String> {
         operations::check_engine(&self.scenario, Engine::Des)?;
-        let mut case = match (self.seed, self.file()) {
-            (seed, Some(path)) => file::case(path, seed)?,
-            (None, None) => return Err(format!("a seed is required after {}", self.scenario)),
-            (Some(seed), None) => SimCase::of(family(&self.scenario)?, seed, bug.unwrap_or(SeededBug::None)),
+        let mut case = match self.file() {
+            Some(path) => file::case(path, self.seed)?,
+            None => {
+                let family = family(&self.scenario)?;
+                let seed = self.seed.ok_or_else(|| format!("a seed is required after {}", self.scenario))?;
+                SimCase::of(family, seed, bug.unwrap_or(SeededBug::None))
+            }
         };
         if let Some(bug) = bug {
             case.seeded_bug = bug;
@@ -48,9 +51,12 @@ impl CaseArgs {
 /// The built-in scenario family with this name.
 pub(crate) fn family(name: &str) -> Result<&'static ScenarioFamily, String> {
     let found = families::find(name).or_else(|| SCRIPTS.iter().find(|script| script.name == name));
-    found
-        .or((name == operations::FAMILY.name).then_some(&operations::FAMILY))
-        .ok_or_else(|| format!("unknown scenario '{name}'; `chaos list` lists the scenarios"))
+    found.or((name == operations::FAMILY.name).then_some(&operations::FAMILY)).ok_or_else(|| {
+        match families::find(&former_names::current(name)) {
+            Some(family) => format!("the scenario '{name}' has been renamed; use '{}'", family.name),
+            None => format!("unknown scenario '{name}'; `chaos list` lists the scenarios"),
+        }
+    })
 }
 
 #[derive(Args)]
