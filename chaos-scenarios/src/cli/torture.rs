@@ -13,9 +13,9 @@ use crate::run::engines::torture::report::{self, BrokerUnderTest, ReportedRun, p
 use crate::run::engines::torture::{Recipe, torture as attempt, turn};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
+use sans_io_sim::search::in_order;
 use std::path::Path;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The default number of concurrent runs, which are mostly idle.
 const JOBS: usize = 6;
@@ -75,26 +75,17 @@ pub(crate) fn torture(args: &TortureArgs) -> Result<u8, String> {
         ProgressStyle::with_template("{bar:40} {pos}/{len} runs, {eta} left")
             .expect("the template is well formed"),
     );
-    let (next, trials) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
-    std::thread::scope(|scope| {
-        for _ in 0..jobs {
-            scope.spawn(|| {
-                while let Some((family, seed, faults)) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let trial = attempt(&recipe, family, *seed, *faults);
-                    if trial.is_err() {
-                        // Stop all runs: the same error would occur in each of them, or a signal has
-                        // interrupted the command.
-                        next.store(runs.len(), Ordering::Relaxed);
-                    }
-                    trials.lock().expect("no thread panicked").push((*seed, *faults, trial));
-                    bar.inc(1);
-                }
-            });
-        }
-    });
+    // An error stops all runs: it would occur in each of them, or a signal has interrupted the command.
+    let has_error = AtomicBool::new(false);
+    let perform = |&(family, seed, faults): &(&'static ScenarioFamily, u64, bool)| {
+        let trial = attempt(&recipe, family, seed, faults);
+        has_error.fetch_or(trial.is_err(), Ordering::Relaxed);
+        (seed, faults, trial)
+    };
+    let goes_on = || !has_error.load(Ordering::Relaxed);
+    let trials =
+        Vec::from_iter(in_order(&runs, jobs, perform, goes_on, |_| false, |_| bar.inc(1)).into_values());
     bar.finish_and_clear();
-    let mut trials = trials.into_inner().expect("no thread panicked");
-    trials.sort_by_key(|(seed, faults, _)| (*seed, !*faults));
     let (name, about, version) = (&recipe.name, &recipe.about, recipe.version());
     finish(args, &BrokerUnderTest { file, name, about, version, has_all_baselines: true }, &trials)
 }

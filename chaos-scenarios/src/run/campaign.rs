@@ -19,8 +19,12 @@ use crate::generate::families::{self, ScenarioFamily};
 use crate::run::regressions;
 use broker_core::internal::base::collect::CollectBTree as _;
 use chaos_checkers::coverage_points;
-use sans_io_sim::search::{SearchTarget, SeedRunner, SeedSchedule};
+use sans_io_sim::search::in_order;
 use std::collections::BTreeSet;
+
+/// The size of a batch, for each thread. The results of a batch stay in memory until its slowest run has
+/// ended. Batches are large, so that threads rarely wait for that run.
+const BATCH_RUNS_PER_JOB: usize = 500;
 
 /// One planned run.
 #[derive(Clone, Copy, Debug)]
@@ -109,57 +113,30 @@ pub(crate) fn run_while(
     perform: impl Fn(&PlannedRun) -> TrialResult + Sync,
     until_failure: bool,
     goes_on: impl Fn() -> bool + Sync,
-    done: impl FnMut(&TrialResult),
+    mut done: impl FnMut(&TrialResult),
 ) -> Summary {
-    let runner =
-        SeedRunner::new(jobs).stop_at_failure(until_failure).cancel_when(|| !goes_on()).on_progress(done);
     let mut summary = empty_summary(tasks);
     let mut lists_markers = false;
-    let target = PlannedRuns { tasks, jobs, perform, is_failure };
-    runner.run(&target, 0..tasks.len() as u64, |index, trial| {
-        let task = tasks[index as usize];
-        // Only the simulator reports the core's coverage markers.
-        let is_marker = |name: &&str| coverage_points::markers::minimum_per_mille(name).is_some();
-        if !lists_markers && trial.coverage_points.keys().any(is_marker) {
-            lists_markers = true;
-            let markers = coverage_points::markers::names(task.family.architecture(trial.seed));
-            summary.coverage_points.extend(markers.map(|name| (name, 0)));
+    let is_last = |trial: &TrialResult| until_failure && trial.ending() != TrialOutcome::Holds;
+    for batch in tasks.chunks(jobs.max(1).saturating_mul(BATCH_RUNS_PER_JOB)) {
+        let trials = in_order(batch, jobs, &perform, &goes_on, is_last, &mut done);
+        let is_over = trials.len() < batch.len() || trials.values().any(is_last);
+        for (index, trial) in trials {
+            let task = batch[index];
+            // Only the simulator reports the core's coverage markers.
+            let is_marker = |name: &&str| coverage_points::markers::minimum_per_mille(name).is_some();
+            if !lists_markers && trial.coverage_points.keys().any(is_marker) {
+                lists_markers = true;
+                let markers = coverage_points::markers::names(task.family.architecture(trial.seed));
+                summary.coverage_points.extend(markers.map(|name| (name, 0)));
+            }
+            summary.count(trial, task.regression);
         }
-        summary.count(trial, task.regression);
-    });
+        if is_over {
+            break;
+        }
+    }
     summary
-}
-
-/// Adapts a list of tasks to the campaign runner, which passes a task's index as the seed.
-struct PlannedRuns<'a, P> {
-    tasks: &'a [PlannedRun],
-    jobs: usize,
-    perform: P,
-    is_failure: fn(&TrialResult) -> bool,
-}
-
-impl<P: Fn(&PlannedRun) -> TrialResult + Sync> SearchTarget for PlannedRuns<'_, P> {
-    type Report = TrialResult;
-    type Coverage = ();
-    type Corpus = ();
-
-    fn run(&self, index: u64, (): &()) -> (TrialResult, ()) {
-        ((self.perform)(&self.tasks[index as usize]), ())
-    }
-
-    fn is_failure(&self, trial: &TrialResult) -> bool {
-        (self.is_failure)(trial)
-    }
-
-    /// The results of a batch stay in memory until its slowest run has ended. Batches are large, so that
-    /// threads rarely wait for that run.
-    fn schedule(&self) -> SeedSchedule {
-        SeedSchedule::independent(self.jobs.max(1) as u64 * 500)
-    }
-}
-
-fn is_failure(trial: &TrialResult) -> bool {
-    trial.ending() != TrialOutcome::Holds
 }
 
 /// Removes the known regression seeds, so that a seeded bug must be found by search.
@@ -188,25 +165,19 @@ mod tests {
     use super::*;
     use crate::check::trial;
 
-    /// The indexes and seeds of the runs that a campaign reports if it stops at the first seed ending in 3 or
-    /// 8.
-    fn places_run(jobs: usize) -> Vec<(u64, u64)> {
-        let tasks = tasks(0, 40, None);
-        let tasks: Vec<PlannedRun> = unknown(tasks).into_iter().take(12).collect();
-        let perform = |task: &PlannedRun| trial::run(task.family, task.seed);
-        let target = PlannedRuns { tasks: &tasks, jobs, perform, is_failure: |trial| trial.seed % 5 == 3 };
-        let mut runs = Vec::new();
-        SeedRunner::new(jobs)
-            .stop_at_failure(true)
-            .run(&target, 0..12, |index, trial| runs.push((index, trial.seed)));
-        runs
-    }
-
     #[test]
     fn a_campaign_ends_at_the_first_failure_in_order_on_however_many_threads() {
-        let ran = places_run(1);
-        assert_eq!(ran, [(0, 0), (1, 1), (2, 2), (3, 3)]);
-        assert_eq!(places_run(4), ran);
+        let tasks = unknown(tasks(0, 12, None));
+        let perform = |task: &PlannedRun| TrialResult {
+            crash: (task.seed % 5 == 3).then(|| "a panic".to_owned()),
+            ..trial::run(task.family, task.seed)
+        };
+        let json = |summary: &Summary| serde_json::to_string(summary).expect("a summary has a JSON form");
+        let expected = run_by(&tasks[..4], 1, perform, |_| {});
+        assert_eq!((expected.seeds, expected.crashes, expected.failures[0].seed), (4, 1, 3));
+        for jobs in [1, 4] {
+            assert_eq!(json(&run_while(&tasks, jobs, perform, true, || true, |_| {})), json(&expected));
+        }
     }
 
     #[test]

@@ -24,7 +24,7 @@ use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 use chaos_checkers::model::Model;
 use edit::HistoryEdit;
-use sans_io_sim::search::{SearchTarget, SeedRunner, SeedSchedule};
+use sans_io_sim::search::in_order;
 use sim::scenario::FaultKind;
 
 /// A mutant is allowed if a correct broker could produce it by acting this much earlier or later.
@@ -70,30 +70,10 @@ struct Mutant {
 /// run is complete.
 pub fn run(tasks: &[PlannedRun], jobs: usize, on_run: &dyn Fn()) -> MutantTally {
     let mut total = MutantTally::default();
-    let runner = SeedRunner::new(jobs).stop_at_failure(false).on_progress(|_: &MutantTally| on_run());
-    runner.run(&MutationTasks(tasks), 0..tasks.len() as u64, |_, tally| total.merge(tally));
+    for tally in in_order(tasks, jobs, mutate, || true, |_| false, |_| on_run()).into_values() {
+        total.merge(tally);
+    }
     total
-}
-
-/// Adapts the tasks to the campaign runner, which passes a task's index as the seed.
-struct MutationTasks<'a>(&'a [PlannedRun]);
-
-impl SearchTarget for MutationTasks<'_> {
-    type Report = MutantTally;
-    type Coverage = ();
-    type Corpus = ();
-
-    fn run(&self, index: u64, (): &()) -> (MutantTally, ()) {
-        (mutate(&self.0[index as usize]), ())
-    }
-
-    fn is_failure(&self, _: &MutantTally) -> bool {
-        false
-    }
-
-    fn schedule(&self) -> SeedSchedule {
-        SeedSchedule::independent(self.0.len().max(1) as u64)
-    }
 }
 
 fn mutate(task: &PlannedRun) -> MutantTally {
