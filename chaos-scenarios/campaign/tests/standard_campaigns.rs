@@ -9,7 +9,6 @@
 use chaos_scenarios::check::architectures;
 use chaos_scenarios::check::trial::{TrialOutcome, TrialResult};
 use chaos_scenarios::check::{cases, coverage_points, pairs};
-use chaos_scenarios::explain::violation_trace;
 use chaos_scenarios::generate::families;
 use chaos_scenarios::run::campaign::{self, PlannedRun, Summary};
 use chaos_scenarios::run::mutation;
@@ -143,8 +142,7 @@ fn assert_pairs(summary: &Summary) {
 /// Runs `tasks` on all cores, reports progress, and asserts that every invariant holds.
 fn run(name: &str, tasks: &[PlannedRun]) -> Summary {
     let mut done = 0;
-    let perform = |task: &PlannedRun| violation_trace::run(task.family, task.seed, None);
-    let summary = campaign::run_by(tasks, jobs(), perform, |trial| {
+    let summary = campaign::run(tasks, jobs(), |trial| {
         done += 1;
         if trial.ending() != TrialOutcome::Holds {
             writeln!(io::stderr(), "failed: {}", replay_command(trial)).expect("stderr is open");

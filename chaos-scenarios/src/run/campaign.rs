@@ -15,7 +15,7 @@ pub use summary::Summary;
 
 use crate::check::trial::{TrialOutcome, TrialResult};
 use crate::explain::violation_trace;
-use crate::generate::families::{self, ScenarioFamily};
+use crate::generate::families::{self, ScenarioFamily, by_architecture};
 use crate::run::regressions;
 use broker_core::internal::base::collect::CollectBTree as _;
 use chaos_checkers::coverage_points;
@@ -38,6 +38,13 @@ pub struct PlannedRun {
     pub regression: bool,
 }
 
+impl PlannedRun {
+    /// A run that is not a known regression.
+    pub const fn new(family: &'static ScenarioFamily, seed: u64) -> Self {
+        PlannedRun { family, seed, regression: false }
+    }
+}
+
 /// The tasks for `seeds` seeds from `from` on. The regressions come first. Then all families take
 /// turns, unless `only` names a single one.
 pub fn tasks(from: u64, seeds: u64, only: Option<&'static ScenarioFamily>) -> Vec<PlannedRun> {
@@ -45,48 +52,41 @@ pub fn tasks(from: u64, seeds: u64, only: Option<&'static ScenarioFamily>) -> Ve
         Some(only) => only.name == family.name,
         None => families::ALL.iter().any(|single| single.name == family.name),
     });
-    let fresh = (from..from.saturating_add(seeds)).map(|seed| PlannedRun {
-        family: only.unwrap_or_else(|| families::turn(seed)),
-        seed,
-        regression: false,
-    });
-    known.into_iter().chain(fresh).collect()
+    known.chain(fresh(from, seeds, |seed| only.unwrap_or_else(|| families::turn(seed)))).collect()
 }
 
 /// Like [`tasks`], with the families of several nodes.
 pub fn tasks_of_cluster(from: u64, seeds: u64) -> Vec<PlannedRun> {
-    let seeds = from..from.saturating_add(seeds);
-    let fresh = seeds.map(|seed| PlannedRun {
-        family: families::cluster::campaign_turn(seed),
-        seed,
-        regression: false,
-    });
-    known(ScenarioFamily::is_of_cluster).into_iter().chain(fresh).collect()
+    known(ScenarioFamily::is_of_cluster).chain(fresh(from, seeds, families::cluster::campaign_turn)).collect()
 }
 
 /// Like [`tasks`], with the families of an architecture.
 pub fn tasks_of_architecture(name: &str, from: u64, seeds: u64) -> Vec<PlannedRun> {
     match name {
-        "centralized" => return tasks(from, seeds, None),
-        "ownership" => return tasks_of_cluster(from, seeds),
-        _ => {}
+        "centralized" => tasks(from, seeds, None),
+        "ownership" => tasks_of_cluster(from, seeds),
+        _ => {
+            let known = known(|family| by_architecture::belongs_to(family, name));
+            known.chain(fresh(from, seeds, |seed| by_architecture::turn(name, seed))).collect()
+        }
     }
-    let seeds = from..from.saturating_add(seeds);
-    let fresh = seeds.map(|seed| PlannedRun {
-        family: families::by_architecture::turn(name, seed),
-        seed,
-        regression: false,
-    });
-    known(|family| families::by_architecture::belongs_to(family, name)).into_iter().chain(fresh).collect()
+}
+
+/// The runs of `seeds` seeds from `from` on. `turn` selects the family of a seed.
+pub(super) fn fresh(
+    from: u64,
+    seeds: u64,
+    turn: impl Fn(u64) -> &'static ScenarioFamily,
+) -> impl Iterator<Item = PlannedRun> {
+    (from..from.saturating_add(seeds)).map(move |seed| PlannedRun::new(turn(seed), seed))
 }
 
 /// The regressions of the families that `concerned` selects.
-fn known(concerned: impl Fn(&ScenarioFamily) -> bool) -> Vec<PlannedRun> {
-    let known = regressions::all().into_iter().filter_map(|regression| {
+fn known(concerned: impl Fn(&ScenarioFamily) -> bool) -> impl Iterator<Item = PlannedRun> {
+    regressions::all().into_iter().filter_map(move |regression| {
         let family = families::find(&regression.family).filter(|family| concerned(family))?;
         Some(PlannedRun { family, seed: regression.seed, regression: true })
-    });
-    known.collect()
+    })
 }
 
 /// Executes all runs on `jobs` threads. Calls `done` for each run when it ends, in no particular order.
@@ -142,7 +142,7 @@ pub(crate) fn run_while(
 /// Removes the known regression seeds, so that a seeded bug must be found by search.
 pub fn unknown(tasks: Vec<PlannedRun>) -> Vec<PlannedRun> {
     let known: BTreeSet<(&'static str, u64)> =
-        known(|_| true).iter().map(|task| (task.family.name, task.seed)).collect_btree();
+        known(|_| true).map(|task| (task.family.name, task.seed)).collect_btree();
     tasks.into_iter().filter(|task| !known.contains(&(task.family.name, task.seed))).collect()
 }
 

@@ -19,11 +19,7 @@ fn cores() -> usize {
 
 /// The first `count` cluster runs that `engine` supports.
 fn tasks(engine: Engine, count: usize) -> Vec<PlannedRun> {
-    let tasks = (0..).map(|seed| PlannedRun {
-        family: cluster::turn(seed).for_other_engines(),
-        seed,
-        regression: false,
-    });
+    let tasks = (0..).map(|seed| PlannedRun::new(cluster::turn(seed).for_other_engines(), seed));
     tasks.filter(|task| engine.plays(task.family, task.seed)).take(count).collect()
 }
 
@@ -52,11 +48,7 @@ pub(crate) fn seeds_hold(engine: Engine, count: usize) {
 /// Checks that `count` seeds of the scenario `operations` hold, that they judge each case often enough, and
 /// that the first seed gives the same run again.
 pub(crate) fn operations_hold(engine: Engine, count: u32) {
-    let tasks = Vec::from_iter((0..count.into()).map(|seed| PlannedRun {
-        family: &operations::FAMILY,
-        seed,
-        regression: false,
-    }));
+    let tasks = Vec::from_iter((0..count.into()).map(|seed| PlannedRun::new(&operations::FAMILY, seed)));
     let (perform, mut trials) =
         (|task: &PlannedRun| subprocess::trial(program(), engine, task, &[]), Vec::new());
     let summary = campaign::run_by(&tasks, cores(), perform, |trial| trials.push(trial.clone()));

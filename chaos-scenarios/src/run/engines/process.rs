@@ -29,7 +29,7 @@ use super::measurement::{MeasuredRun, MeasurementSetup};
 use super::run_context::{RunContext, SharedRunContext};
 use super::tls::{Certificates, EncryptedNet, is_encrypted};
 use crate::generate::families;
-use crate::run::campaign::PlannedRun;
+use crate::run::campaign::{self, PlannedRun};
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
@@ -123,8 +123,7 @@ pub fn tasks(from: u64, seeds: u64) -> Vec<PlannedRun> {
         }
         _ => families::cluster::turn(seed).for_other_engines(),
     };
-    let seeds = from..from.saturating_add(seeds);
-    seeds.map(|seed| PlannedRun { family: family(seed), seed, regression: false }).collect()
+    campaign::fresh(from, seeds, family).collect()
 }
 
 /// Adapts a scenario to this engine. Returns `None` if the engine does not support it.
