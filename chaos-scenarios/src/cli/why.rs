@@ -3,11 +3,11 @@
 use super::args::{CaseArgs, JobsArg, SeededBugArg, StrictArg};
 use super::print::print;
 use crate::check::case::SimCase;
-use crate::explain::why::{CausalityReport, FailureRate, why as measure};
+use crate::explain::why::{CausalityReport, why as measure};
 use broker_core::time::Instant;
 use clap::Args;
 use indicatif::ProgressBar;
-use sans_io_sim::search::SamplingPlan;
+use sans_io_sim::search::{FailureRate, SamplingPlan};
 use sim::RunOptions;
 use sim::history::EventKind;
 use std::fmt::Write as _;
@@ -49,11 +49,11 @@ pub(crate) fn why(args: &WhyArgs) -> Result<u8, String> {
     let mut text = format!("the run fails because {reason}\n");
     // Writing to a string cannot fail.
     let _ = writeln!(text, "         reseeded at   fails in the same way");
-    for FailureRate { from, failed, runs } in chances {
+    for FailureRate { from, failed, runs, .. } in chances {
         let bar = "█".repeat(failed * BAR / runs);
-        let _ = writeln!(text, "{:>20}   {:>3} % {bar}", seconds(*from), failed * 100 / runs);
+        let _ = writeln!(text, "{:>20}   {:>3} % {bar}", seconds(from.as_nanos()), failed * 100 / runs);
     }
-    let _ = writeln!(text, "{:>20}   the failure is established", seconds(*seen_at));
+    let _ = writeln!(text, "{:>20}   the failure is established", seconds(seen_at.as_nanos()));
     let conclusion = found.conclusion();
     let _ = writeln!(text, "\n{conclusion}");
     if let Some((before, after)) = conclusion.window() {
@@ -80,6 +80,6 @@ fn records(case: &SimCase, window: Range<Instant>) -> String {
     if lines.is_empty() { "  (none)\n".to_owned() } else { lines.concat() }
 }
 
-fn seconds(at: Instant) -> String {
-    format!("{:.4} s", at.as_nanos() as f64 / 1e9)
+fn seconds(nanos: u64) -> String {
+    format!("{:.4} s", nanos as f64 / 1e9)
 }

@@ -6,20 +6,8 @@ use super::established::established_at;
 use crate::check::case::SimCase;
 use crate::check::trial;
 use broker_core::time::Instant;
-use sans_io_sim::search::{self, CausalityConclusion, SamplingPlan};
+use sans_io_sim::search::{CausalityConclusion, FailureRate, SamplingPlan};
 use sim::RunOptions;
-
-/// A measured failure rate: how often a failing run still fails for the same cause if it is repeated with
-/// other random numbers from a given time on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FailureRate {
-    /// The simulated time from which the repetitions of the run use other random numbers.
-    pub from: Instant,
-    /// The number of reseeded repetitions of the run that still fail.
-    pub failed: usize,
-    /// The total number of reseeded repetitions of the run.
-    pub runs: usize,
-}
 
 /// The result of [`why`].
 #[derive(Clone, Debug)]
@@ -59,7 +47,6 @@ pub fn why(
     let cited_at = cited.map_or(seen_at, |index| outcome.history.records[*index].at.min(seen_at));
     let chances =
         SamplingPlan::new(points, runs).measure(to_engine(cited_at), to_engine(seen_at), jobs, fails, on_run);
-    let chances = chances.into_iter().map(from_engine).collect();
     let reason = judged.finding().map(|finding| finding.violation.statement().to_owned());
     Some(CausalityReport { reason: reason.or(judged.crash).unwrap_or_default(), seen_at, chances })
 }
@@ -67,22 +54,10 @@ pub fn why(
 impl CausalityReport {
     /// The conclusion that the measured failure rates support.
     pub(crate) fn conclusion(&self) -> CausalityConclusion {
-        CausalityConclusion::of(&engine_chances(&self.chances))
+        CausalityConclusion::of(&self.chances)
     }
-}
-
-fn engine_chances(chances: &[FailureRate]) -> Vec<search::FailureRate> {
-    chances.iter().map(|it| search::FailureRate::new(to_engine(it.from), it.failed, it.runs)).collect()
 }
 
 fn to_engine(at: Instant) -> sans_io_sim::Instant {
     sans_io_sim::Instant::from_nanos(at.as_nanos())
-}
-
-fn from_engine(chance: search::FailureRate) -> FailureRate {
-    FailureRate {
-        from: Instant::from_nanos(chance.from.as_nanos()),
-        failed: chance.failed,
-        runs: chance.runs,
-    }
 }
