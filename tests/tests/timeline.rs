@@ -45,7 +45,7 @@ fn a_browser_renders_the_violation() {
 fn failure_page() -> (String, String) {
     let family = families::find("qos2-replay").expect("the scenario exists");
     let seeds = (0..100).map(|seed| SimCase::of(family, seed, SeededBug::EarlyAcknowledgement));
-    let small = seeds.into_iter().find_map(|case| shrink::shrink(&case, 2, &|_, _| {}));
+    let small = seeds.into_iter().find_map(|case| shrink::shrink(&case, 2, &|_, _| {}, &|| true));
     let shrink::ShrinkResult { case, .. } = small.expect("one of 100 seeds detects this bug");
     let outcome = case.perform(RunOptions { events: true, ..RunOptions::default() });
     let judged = trial::judge(case.family, &case.scenario, &outcome);

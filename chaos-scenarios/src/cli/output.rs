@@ -51,14 +51,11 @@ impl OutputArgs {
         let pairs = if self.pairs { pairs::matrix(&summary.coverage) } else { String::new() };
         // A single scenario reaches few of the coverage points, so their table would be mostly zeros.
         let is_brief = summary.families.len() == 1 && !self.verbose && !self.coverage;
-        let tables = if is_brief {
-            report::brief
-        } else if self.pairs {
-            report::full_with_pairs
-        } else {
-            report::full
+        let tables = match is_brief {
+            true => report::brief(engine, summary, &origin.bug_option),
+            false => report::full(engine, summary, &origin.bug_option, self.pairs),
         };
-        print(&format!("{}{covered}{pairs}{notes}{last}\n", tables(engine, summary, &origin.bug_option)))?;
+        print(&format!("{tables}{covered}{pairs}{notes}{last}\n"))?;
         Ok(super::status(summary.ending()))
     }
 }

@@ -6,7 +6,7 @@ use super::print::{note, print};
 use crate::check::case::{SimCase, commit};
 use crate::check::trial::{self, TrialOutcome};
 use crate::explain::report::FailureReport;
-use crate::explain::shrink::{RunSize, ShrinkResult, shrink_while};
+use crate::explain::shrink::{self, RunSize, ShrinkResult};
 use crate::explain::violation_trace::ViolationTrace;
 use crate::generate::scenario_file::{shell_argument, to_toml};
 use clap::Args;
@@ -49,7 +49,7 @@ pub(crate) fn shrink(args: &ShrinkArgs) -> Result<u8, String> {
             "{faults} faults, {clients} clients, {published} messages after {runs} runs"
         ));
     };
-    let shrunk = shrink_while(&case, args.jobs.count()?, &show_progress, &interrupt::goes_on);
+    let shrunk = shrink::shrink(&case, args.jobs.count()?, &show_progress, &interrupt::goes_on);
     let is_stopped = !interrupt::goes_on();
     bar.finish_and_clear();
     let shrunk = shrunk.ok_or(match case.family.shortcomings() {

@@ -236,17 +236,9 @@ fn checked(summary: &Summary) -> String {
     format!("checked: {published} publishes, {} deliveries, {connections} connections", messages - published)
 }
 
-/// All summary tables, without the last line.
-pub fn full(engine: Engine, summary: &Summary, bug_option: &str) -> String {
-    all_tables(engine, summary, bug_option, false)
-}
-
-/// Like [`full`], but lists every pair of features and faults that has too few runs.
-pub(crate) fn full_with_pairs(engine: Engine, summary: &Summary, bug_option: &str) -> String {
-    all_tables(engine, summary, bug_option, true)
-}
-
-fn all_tables(engine: Engine, summary: &Summary, bug_option: &str, lists_all_pairs: bool) -> String {
+/// All summary tables, without the last line. With `lists_all_pairs`, the list of the pairs of features and
+/// faults that have too few runs is not shortened.
+pub(crate) fn full(engine: Engine, summary: &Summary, bug_option: &str, lists_all_pairs: bool) -> String {
     let mut text = String::new();
     // Writing to a string cannot fail.
     let _ = writeln!(text, "{:<26}{:>8}{:>8}", "scenario", "seeds", "failed");

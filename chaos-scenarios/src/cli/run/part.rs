@@ -49,7 +49,6 @@ impl<'a> ProvenanceRecorder<'a> {
             directory: Path::new(directory),
             piece_runs: size.map_or(PIECE_RUNS, |size| usize::try_from(size).unwrap_or(usize::MAX)),
             manifest: &manifest,
-            saves_failures: true,
         };
         let mut resumed_runs = 0;
         let on_resumed = |runs: usize| {

@@ -61,13 +61,9 @@ pub struct ShrinkResult {
 }
 
 /// Minimizes `case` on `jobs` threads. After each successful reduction, calls `on_progress` with the size and
-/// the number of runs so far. Returns `None` if the case does not fail.
-pub fn shrink(case: &SimCase, jobs: usize, on_progress: &dyn Fn(RunSize, usize)) -> Option<ShrinkResult> {
-    shrink_while(case, jobs, on_progress, &|| true)
-}
-
-/// Like [`shrink`], but stops once `should_continue` returns false, with the smallest case so far.
-pub(crate) fn shrink_while(
+/// the number of runs so far. Stops once `should_continue` returns false, with the smallest case so far.
+/// Returns `None` if the case does not fail.
+pub fn shrink(
     case: &SimCase,
     jobs: usize,
     on_progress: &dyn Fn(RunSize, usize),

@@ -1,4 +1,4 @@
-use super::{ShrinkResult, shrink, shrink_while, to_json};
+use super::{ShrinkResult, shrink, to_json};
 use crate::check::case::SimCase;
 use crate::generate::families;
 use crate::generate::seeded_bugs::SeededBug;
@@ -19,7 +19,7 @@ fn failing() -> SimCase {
 fn shrunk_case_is_small_and_has_the_same_cause() {
     let case = failing();
     let ShrinkResult { case: small, cause, before, after, .. } =
-        shrink(&case, 2, &|_, _| {}).expect("it fails");
+        shrink(&case, 2, &|_, _| {}, &|| true).expect("it fails");
     assert_eq!(Some(&cause), case.trial().cause().as_ref());
     assert_eq!(small.trial().cause(), Some(cause));
     assert!(before.faults > after.faults && after.faults <= 2, "{before:?} to {after:?}");
@@ -29,13 +29,13 @@ fn shrunk_case_is_small_and_has_the_same_cause() {
 #[test]
 fn the_number_of_threads_makes_no_difference() {
     let case = failing();
-    let rest = |jobs| to_json(&shrink(&case, jobs, &|_, _| {}).expect("it fails").case.scenario);
+    let rest = |jobs| to_json(&shrink(&case, jobs, &|_, _| {}, &|| true).expect("it fails").case.scenario);
     assert_eq!(rest(1), rest(3));
 }
 
 #[test]
 fn passing_run_is_not_shrunk() {
-    assert!(shrink(&case(0, SeededBug::None), 1, &|_, _| {}).is_none());
+    assert!(shrink(&case(0, SeededBug::None), 1, &|_, _| {}, &|| true).is_none());
 }
 
 #[test]
@@ -54,17 +54,17 @@ fn interrupted_shrink_returns_the_smallest_case_so_far() {
     let runs = AtomicUsize::new(0);
     let should_continue = || runs.fetch_add(1, Ordering::Relaxed) < 30;
     let ShrinkResult { case: smaller, cause, before, after, .. } =
-        shrink_while(&case, 1, &|_, _| {}, &should_continue).expect("it fails");
+        shrink(&case, 1, &|_, _| {}, &should_continue).expect("it fails");
     assert_eq!(smaller.trial().cause(), Some(cause));
     assert!(after.published < before.published, "{before:?} to {after:?}");
-    let whole = shrink_while(&case, 1, &|_, _| {}, &|| false).expect("it fails");
+    let whole = shrink(&case, 1, &|_, _| {}, &|| false).expect("it fails");
     assert_eq!(to_json(&whole.case.scenario), to_json(&case.scenario));
 }
 
 #[test]
 fn the_seed_changes_only_where_it_has_to() {
     let case = failing();
-    let small = shrink(&case, 2, &|_, _| {}).expect("it fails").case;
+    let small = shrink(&case, 2, &|_, _| {}, &|| true).expect("it fails").case;
     let mut asked = small.clone();
     asked.scenario.seed = case.scenario.seed;
     assert!(small.scenario.seed == case.scenario.seed || asked.trial().cause() != small.trial().cause());

@@ -6,7 +6,7 @@
 
 use super::manifest::{CampaignManifest, SEEDED_BUG_KEY, hash_text};
 use super::{PlannedRun, Summary, result_file, run_while};
-use crate::check::trial::{TrialOutcome, TrialResult};
+use crate::check::trial::TrialResult;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, Permissions};
 use std::io::{self, Write as _};
@@ -25,8 +25,6 @@ pub(crate) struct CheckpointStore<'a> {
     pub piece_runs: usize,
     /// The identity of the campaign.
     pub manifest: &'a CampaignManifest,
-    /// Whether a checkpoint is also saved if some of its runs failed.
-    pub saves_failures: bool,
 }
 
 #[derive(Deserialize)]
@@ -76,9 +74,7 @@ impl CheckpointStore<'_> {
                 total.join(summary);
             } else if keep_running() {
                 let summary = run_while(tasks, jobs, &perform, false, &keep_running, &mut on_trial);
-                if summary.seeds + summary.regressions == tasks.len() as u64
-                    && (self.saves_failures || summary.ending() == TrialOutcome::Holds)
-                {
+                if summary.seeds + summary.regressions == tasks.len() as u64 {
                     self.save(&path, tasks, &summary)?;
                 }
                 total.join(summary);
@@ -169,8 +165,7 @@ mod tests {
             scenario_file: None,
             sweep: Vec::new(),
         };
-        let checkpoints =
-            CheckpointStore { directory, piece_runs: 3, manifest: &manifest, saves_failures: false };
+        let checkpoints = CheckpointStore { directory, piece_runs: 3, manifest: &manifest };
         let perform = |task: &PlannedRun| trial::run(task.family, task.seed);
         let mut resumed = 0;
         let summary = checkpoints.run(&tasks(), 1, perform, keep_running, |_| {}, |runs| resumed += runs)?;
