@@ -13,7 +13,6 @@ use std::future::{Future, poll_fn};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
-use std::rc::Rc;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::spawn_local;
@@ -31,7 +30,7 @@ pub(super) async fn connect_client<N: Net + Clone + 'static>(
     run_context: SharedRunContext,
     net: N,
     client: ClientIndex,
-    address_of: Rc<dyn Fn(NodeId) -> SocketAddr>,
+    address_of: impl Fn(NodeId) -> SocketAddr,
     linger: Duration,
 ) {
     loop {

@@ -18,7 +18,7 @@ use sim::scenario::Scenario;
 use sim::scenario_driver::LinkFaults;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
@@ -26,8 +26,6 @@ use std::rc::Rc;
 const TICK: Duration = Duration::from_millis(1);
 /// The range of a message's latency; the upper bound is exclusive.
 const LATENCY: (Duration, Duration) = (Duration::from_micros(100), Duration::from_millis(5));
-const CLIENTS_PORT: u16 = 1883;
-const PEERS_PORT: u16 = 7001;
 
 /// State shared by the tasks of a run. They all run on one thread, but madsim requires `Send` task
 /// constructors, so the state is passed through a thread-local variable.
@@ -50,7 +48,7 @@ pub(super) fn run(scenario: &Scenario, events: bool) -> RunOutcome {
     let time = runtime.block_on(async { TimeHandle::current() });
     let run_context = RunContext::new(scenario.clone(), events, move || Instant::ZERO + time.elapsed());
     let mut supervisor = NodeSupervisor::new(scenario);
-    let addresses = supervisor.sim_nodes().keys().map(|node| (*node, addresses_of(*node)));
+    let addresses = supervisor.sim_nodes().keys().map(|node| (*node, ListenAddresses::at(node_ip(*node))));
     let socket_faults = SocketFaults::new(scenario.seed);
     let participants = SharedRunState {
         run_context: run_context.clone(),
@@ -121,16 +119,11 @@ fn client_host(handle: &Handle, client: ClientIndex) -> NodeHandle {
         PARTICIPANTS.with_borrow(|participants| {
             let participants = participants.as_ref().expect("a run is in progress");
             let addresses = participants.addresses.clone();
-            let address_of: Rc<dyn Fn(NodeId) -> SocketAddr> = Rc::new(move |node| addresses[&node].clients);
+            let address_of = move |node: NodeId| addresses[&node].clients;
             connect_client(participants.run_context.clone(), MadsimNet, client, address_of, Duration::ZERO)
         })
     };
     handle.create_node().name(client.to_string()).ip(ip(1, client.0)).init(process).build()
-}
-
-fn addresses_of(node: NodeId) -> ListenAddresses {
-    let ip = node_ip(node);
-    ListenAddresses { clients: (ip, CLIENTS_PORT).into(), peers: (ip, PEERS_PORT).into() }
 }
 
 fn node_ip(node: NodeId) -> IpAddr {

@@ -47,7 +47,7 @@ use sim::scenario::{FaultKind, Scenario};
 use sim::scenario_driver::EngineCommand;
 use std::cell::Cell;
 use std::future::poll_fn;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::task::Poll;
@@ -341,14 +341,8 @@ fn start_clients<N>(run_context: &SharedRunContext, scenario: &Scenario, net: Ip
 where
     N: Net + Clone + 'static,
 {
-    let address_of: Rc<dyn Fn(NodeId) -> SocketAddr> = Rc::new(move |node| setup::clients_address(net, node));
+    let address_of = move |node: NodeId| setup::clients_address(net, node);
     for client in (0..).map(sim::history::ClientIndex).take(scenario.clients.len()) {
-        spawn_local(connect_client(
-            run_context.clone(),
-            over.clone(),
-            client,
-            address_of.clone(),
-            Duration::ZERO,
-        ));
+        spawn_local(connect_client(run_context.clone(), over.clone(), client, address_of, Duration::ZERO));
     }
 }

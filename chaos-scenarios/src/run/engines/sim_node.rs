@@ -28,7 +28,7 @@ use sim::scenario::{NodeSpec, Scenario};
 use sim::scenario_driver::NodeFaults;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -42,6 +42,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 const DISK_QUEUE_BYTES_MAX: [u64; 3] = [4 << 10, 64 << 10, 4 << 20];
 /// When more bytes than this wait to be sent to one member, the node closes the link to it.
 const PEER_QUEUE_BYTES_MAX: u64 = 64 << 20;
+const CLIENTS_PORT: u16 = 1883;
+pub(super) const PEERS_PORT: u16 = 7001;
 
 /// Where a node listens.
 #[derive(Clone, Copy, Debug)]
@@ -50,6 +52,13 @@ pub(super) struct ListenAddresses {
     pub(super) clients: SocketAddr,
     /// The listener for other members.
     pub(super) peers: SocketAddr,
+}
+
+impl ListenAddresses {
+    /// The listeners of the host with this address.
+    pub(super) fn at(ip: IpAddr) -> Self {
+        ListenAddresses { clients: (ip, CLIENTS_PORT).into(), peers: (ip, PEERS_PORT).into() }
+    }
 }
 
 /// An in-process node. It outlives the crashes and restarts of its simulated process.

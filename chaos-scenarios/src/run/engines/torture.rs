@@ -224,8 +224,7 @@ async fn drive(
     begun.set(Some(std::time::Instant::now()));
     for (client, spec) in (0..).map(ClientIndex).zip(&scenario.clients) {
         let addresses: Vec<SocketAddr> = hosts.iter().map(|host| host.address(spec.version)).collect();
-        let address_of: Rc<dyn Fn(NodeId) -> SocketAddr> =
-            Rc::new(move |node| addresses[node.0 as usize - 1]);
+        let address_of = move |node: NodeId| addresses[node.0 as usize - 1];
         spawn_local(connect_client(run_context.clone(), TokioNet, client, address_of, Duration::ZERO));
     }
     while !run_context.advance() {

@@ -8,7 +8,7 @@ pub(super) mod net;
 
 use super::clients::connect_client;
 use super::run_context::{RunContext, SharedRunContext};
-use super::sim_node::{ListenAddresses, SimNode};
+use super::sim_node::{ListenAddresses, PEERS_PORT, SimNode};
 use super::socket_faults::SocketFaults;
 use super::supervisor::{HostControl, NodeSupervisor};
 use super::tls::{Certificates, is_encrypted};
@@ -23,7 +23,6 @@ use sim::scenario::Scenario;
 use sim::scenario_driver::LinkFaults;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::rc::Rc;
 
 /// How far each host advances before the next host has its turn.
@@ -38,8 +37,6 @@ const SEGMENTS_MAX: [usize; 3] = [32, 128, 1_024];
 /// How long a client's closed socket lingers. Otherwise turmoil answers a node's late segments with a reset
 /// that can overtake the client's last bytes, which real TCP would not accept.
 const LINGER: Duration = Duration::from_millis(20);
-const CLIENTS_PORT: u16 = 1883;
-const PEERS_PORT: u16 = 7001;
 
 /// The hosts and the network between them.
 struct Network<'sim> {
@@ -141,12 +138,8 @@ pub(super) fn run(scenario: &Scenario, events: bool) -> RunOutcome {
     let run_context = RunContext::new(scenario.clone(), events, now);
     let mut supervisor = NodeSupervisor::new(scenario);
 
-    let address = |node: &NodeId| sim.lookup(name(*node));
-    let addresses = supervisor.sim_nodes().keys().map(|node| {
-        let ip = address(node);
-        let own = ListenAddresses { clients: (ip, CLIENTS_PORT).into(), peers: (ip, PEERS_PORT).into() };
-        (*node, own)
-    });
+    let addresses =
+        supervisor.sim_nodes().keys().map(|node| (*node, ListenAddresses::at(sim.lookup(name(*node)))));
     let addresses: Rc<BTreeMap<NodeId, ListenAddresses>> = Rc::new(addresses.collect());
     let clients = (0..).map(ClientIndex).take(scenario.clients.len());
     let participants = SharedRunState {
@@ -217,7 +210,7 @@ impl SharedRunState<'_> {
         for client in clients {
             let (run_context, net, addresses) =
                 (self.run_context.clone(), net.clone(), self.addresses.clone());
-            let address_of: Rc<dyn Fn(NodeId) -> SocketAddr> = Rc::new(move |node| addresses[&node].clients);
+            let address_of = move |node: NodeId| addresses[&node].clients;
             sim.client(client.to_string(), async move {
                 connect_client(run_context, net, client, address_of, LINGER).await;
                 Ok(())

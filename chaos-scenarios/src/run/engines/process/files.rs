@@ -3,11 +3,9 @@
 
 use super::setup;
 use crate::generate::families::ScenarioFamily;
-use crate::generate::scenario_file::fault_kinds;
 use crate::generate::seeded_bugs::SeededBug;
 use crate::run::engines::Engine;
 use sim::scenario::{FaultKind, Scenario};
-use std::mem::discriminant;
 
 /// Checks that the engine `process` supports everything in a scenario file.
 ///
@@ -50,12 +48,8 @@ pub(in crate::run::engines) fn check_scenario(
     check_fault: &dyn Fn(&FaultKind) -> Result<(), &'static str>,
 ) -> Result<(), String> {
     for fault in &scenario.faults {
-        check_fault(&fault.kind).map_err(|advice| {
-            let found =
-                fault_kinds().into_iter().find(|(_, kind)| discriminant(kind) == discriminant(&fault.kind));
-            let kind = found.map_or(fault.kind.name(), |(kind, _)| kind);
-            format!("{runner} cannot inject `{kind}`; {advice}")
-        })?;
+        check_fault(&fault.kind)
+            .map_err(|advice| format!("{runner} cannot inject `{}`; {advice}", fault.kind.keyword()))?;
     }
     let setting = if !scenario.acl.is_empty() {
         "[[acl]]"
