@@ -1,11 +1,11 @@
 //! A run depends only on its scenario. Its trace is the same in this process, in another one, and
 //! on any number of threads.
 
+use crate::documents::chaos;
 use chaos_scenarios::check::trial;
 use chaos_scenarios::generate::families;
 use chaos_scenarios::run::campaign;
 use quorate_testbed::length::short_or_full;
-use std::process::Command;
 
 #[test]
 fn seeds_give_the_same_trace_in_this_process_and_in_another() {
@@ -20,10 +20,7 @@ fn seeds_give_the_same_trace_in_this_process_and_in_another() {
 
 /// The last line of `chaos replay`.
 fn trace_of(family: &str, seed: u64) -> String {
-    let replay =
-        Command::new(env!("CARGO_BIN_EXE_chaos")).args(["replay", family, &seed.to_string()]).output();
-    let replay = replay.expect("the chaos command can be started");
-    let text = String::from_utf8(replay.stdout).expect("chaos writes UTF-8");
+    let (_, text) = chaos(&["replay", family, &seed.to_string()]);
     text.lines().last().unwrap_or_default().to_owned()
 }
 
@@ -37,11 +34,6 @@ fn a_campaign_does_not_depend_on_the_number_of_threads() {
 
 #[test]
 fn the_last_line_has_its_released_form() {
-    let chaos = |arguments: &[&str]| {
-        let output = Command::new(env!("CARGO_BIN_EXE_chaos")).args(arguments).output();
-        let output = output.expect("the chaos command can be started");
-        (output.status.code(), String::from_utf8(output.stdout).expect("chaos writes UTF-8"))
-    };
     let (status, text) =
         chaos(&["run", "--scenario", "torn-tail", "--seeds", "3", "--from", "5", "--jobs", "2"]);
     assert_eq!(

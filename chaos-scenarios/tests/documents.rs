@@ -42,7 +42,7 @@ fn hold(page: &str, mark: &str, generated: &str) {
 }
 
 /// The exit status and the standard output of `chaos`, run in the root of the repository.
-fn chaos(arguments: &[&str]) -> (Option<i32>, String) {
+pub(crate) fn chaos(arguments: &[&str]) -> (Option<i32>, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
     let output = command.args(arguments).current_dir(root()).output().expect("chaos starts");
     let text = String::from_utf8(output.stdout).expect("the output is UTF-8");

@@ -4,25 +4,29 @@
 use broker_core::Setup;
 use broker_core::limits::Limits;
 use chaos_scenarios::check::architectures;
-use chaos_scenarios::check::fault_free::{FaultFreeCheck, compare_twins, compare_with_single_node};
+use chaos_scenarios::check::fault_free::{
+    CheckReport, FaultFreeCheck, compare_twins, compare_with_single_node,
+};
 use quorate_testbed::length::short_or_full;
 use sim::{BrokerFactory, CoreFactory};
 use std::ops::Range;
 
+fn run(name: &str, seed: u64, verbose: bool) -> CheckReport {
+    let check = FaultFreeCheck::find(name).expect("the check exists");
+    check.run(seed, verbose, |_| unreachable!("no process is profiled")).expect("the check applies")
+}
+
+fn assert_check_holds(name: &str, seeds: Range<u64>) {
+    for seed in seeds {
+        let CheckReport { lines, violation } = run(name, seed, false);
+        assert_eq!(violation, None, "cargo run --bin chaos -- replay {name} {seed}\n{}", lines.join("\n"));
+    }
+}
+
+/// Asserts that the check of this kind holds on every architecture.
 fn assert_holds(kind: &str, seeds: Range<u64>) {
     for architecture in architectures::ALL {
-        let check = FaultFreeCheck::find(&format!("{kind}/{}", architecture.name)).expect("the check exists");
-        for seed in seeds.clone() {
-            let report = check
-                .run(seed, false, |_| unreachable!("no process is profiled"))
-                .expect("the process is running");
-            assert_eq!(
-                report.violation,
-                None,
-                "cargo run --bin chaos -- replay {check} {seed}\n{}",
-                report.lines.join("\n")
-            );
-        }
+        assert_check_holds(&format!("{kind}/{}", architecture.name), seeds.clone());
     }
 }
 
@@ -46,26 +50,14 @@ fn io_and_turns_grow_linearly_in_every_architecture() {
 
 #[test]
 fn a_seed_selects_the_same_script_every_time() {
-    let check = FaultFreeCheck::find("reference/ownership").expect("the check exists");
-    let lines = |seed| {
-        check
-            .run(seed, true, |_| unreachable!("no process is profiled"))
-            .expect("the process is running")
-            .lines
-    };
+    let lines = |seed| run("reference/ownership", seed, true).lines;
     assert_eq!(lines(7), lines(7));
     assert_ne!(lines(7), lines(8));
 }
 
 #[test]
 fn cluster_delivers_whatever_a_single_node_delivers() {
-    let check = FaultFreeCheck::find("differential/ownership").expect("the check exists");
-    for seed in 0..short_or_full(2, 24) {
-        let report = check
-            .run(seed, false, |_| unreachable!("no process is profiled"))
-            .expect("the process is running");
-        assert_eq!(report.violation, None, "cargo run --bin chaos -- replay {check} {seed}");
-    }
+    assert_check_holds("differential/ownership", 0..short_or_full(2, 24));
 }
 
 #[test]
@@ -83,13 +75,7 @@ fn comparison_finds_messages_that_only_the_cluster_drops() {
 #[test]
 fn twin_runs_have_the_same_outcomes() {
     for name in ["twins/ownership", "twins/single-log"] {
-        let check = FaultFreeCheck::find(name).expect("the check exists");
-        for seed in 0..short_or_full(4, 100) {
-            let report = check
-                .run(seed, false, |_| unreachable!("no process is profiled"))
-                .expect("the process is running");
-            assert_eq!(report.violation, None, "cargo run --bin chaos -- replay {check} {seed}");
-        }
+        assert_check_holds(name, 0..short_or_full(4, 100));
     }
 }
 

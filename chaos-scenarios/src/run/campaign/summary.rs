@@ -183,19 +183,11 @@ mod tests {
             causes: Vec::new(),
         };
         let broken = |number, name| ViolatedInvariant { number, name, violation: violation.clone() };
+        let family = families::find("cluster-swarm").expect("the family exists");
         summary.add(TrialResult {
-            family: "cluster-swarm",
-            seed: 6,
-            trace: Default::default(),
-            simulated_ms: 0,
-            messages: 0,
-            published: 0,
-            connections: 0,
-            faults: BTreeMap::new(),
             broken: vec![broken(1, "NoAcknowledgedLoss"), broken(15, "PublishOrder")],
             crash: None,
-            coverage_points: BTreeMap::new(),
-            coverage: Coverage::default(),
+            ..TrialResult::broken_off(family, 6, String::new())
         });
         assert_eq!(
             summary.line_until_failure(),
