@@ -2,15 +2,12 @@
 //! [`coverage_points`] counts the coverage points that it reached. A [`trial`] combines these results.
 
 pub mod case;
-#[doc(hidden)]
 pub mod fault_free;
 pub(crate) mod first_site;
 pub(crate) mod operations;
-#[doc(hidden)]
 pub mod pairs;
 pub mod trial;
 
 #[doc(inline)]
 pub use chaos_checkers::{architectures, checkers, coverage, coverage_points, model, registry::Registry};
-#[doc(hidden)]
 pub use chaos_checkers::{checkers::cases, latency};

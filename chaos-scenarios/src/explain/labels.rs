@@ -38,7 +38,7 @@ const LABELS: [(&str, &str); 19] = [
 
 /// The label that reports print for the fault, protocol phase or coverage point `name`. Usually `name`
 /// itself.
-pub fn label(name: &str) -> &str {
+pub(crate) fn label(name: &str) -> &str {
     LABELS.iter().find(|(key, _)| *key == name).map_or(name, |(_, label)| label)
 }
 

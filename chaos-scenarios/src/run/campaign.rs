@@ -1,15 +1,10 @@
 //! Campaigns: many seeds, run on several threads. Each run has its own simulated world. The results are
 //! merged in the order of the seeds, so they do not depend on the number of threads.
 
+pub(crate) mod checkpoints;
+pub(crate) mod manifest;
+pub(crate) mod result_file;
 mod summary;
-
-// Public only for the `chaos` command. These modules are not part of the stable API.
-#[doc(hidden)]
-pub mod checkpoints;
-#[doc(hidden)]
-pub mod manifest;
-#[doc(hidden)]
-pub mod result_file;
 
 pub use summary::Summary;
 

@@ -20,7 +20,7 @@ type NamedFile<'a, T> = (&'a str, &'a T);
 ///
 /// # Errors
 /// If a file is unusable, or the files are not the parts of one campaign.
-pub fn merge(names: &[String], partial: bool) -> Result<(RunOrigin, Summary), String> {
+pub(crate) fn merge(names: &[String], partial: bool) -> Result<(RunOrigin, Summary), String> {
     let files = load(names)?;
     let recorded: Vec<NamedFile<Provenance>> =
         files.iter().map(|(name, file)| (*name, &file.provenance)).collect();

@@ -5,13 +5,9 @@ pub mod campaign;
 #[doc(hidden)]
 pub mod connection;
 #[cfg(not(madsim))]
-#[doc(hidden)]
-pub mod demo;
+pub(crate) mod demo;
 pub mod engines;
-#[doc(hidden)]
-pub mod merge;
-#[doc(hidden)]
+pub(crate) mod merge;
 pub mod mutation;
 pub mod regressions;
-#[doc(hidden)]
-pub mod report;
+pub(crate) mod report;

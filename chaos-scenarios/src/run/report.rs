@@ -19,7 +19,7 @@ use std::fmt::Write as _;
 use std::io;
 
 /// How the runs of a summary were made.
-pub struct RunOrigin {
+pub(crate) struct RunOrigin {
     /// The engine of the runs.
     pub engine: Engine,
     /// The `--seeded-bug` option for replay commands, with a leading space. Empty without a seeded bug.
@@ -80,7 +80,7 @@ pub(crate) fn junit(engine: Engine, summary: &Summary, notes: &str) -> io::Resul
 }
 
 /// The coverage tables, with zero counts in red.
-pub fn coverage(coverage: &Coverage) -> String {
+pub(crate) fn coverage(coverage: &Coverage) -> String {
     let mut text = String::from("\ninjected faults, by the protocol phase at their start\n");
     // Writing to a string cannot fail.
     for (number, phase) in PHASES.iter().enumerate() {
@@ -205,7 +205,7 @@ fn latencies(summary: &Summary, indent: &str) -> String {
 pub(crate) const FAILURES_SHOWN_MAX: usize = 20;
 
 /// Formats a failed run as its replay command and the cause of the failure.
-pub fn failure(engine: Engine, trial: &TrialResult, bug_option: &str) -> String {
+pub(crate) fn failure(engine: Engine, trial: &TrialResult, bug_option: &str) -> String {
     let crash = trial.crash.as_ref().map(|message| format!("the broker crashed: {message}"));
     let first = trial.finding().map(|violated| format!("{}: {}", violated.name, violated.violation));
     let why = first.or(crash).unwrap_or_default();

@@ -2,7 +2,7 @@
 //! load.
 //!
 //! The history checkers do not judge these runs. A check is named `KIND/ARCHITECTURE`, and a seed selects
-//! its input. The general campaigns interleave some checks ([`FaultFreeCheck::scheduled`]) with their seeds.
+//! its input. The general campaigns interleave some checks (`FaultFreeCheck::scheduled`) with their seeds.
 
 mod cost;
 mod differential;
@@ -10,9 +10,7 @@ mod reference;
 mod testbed;
 mod twins;
 
-#[doc(hidden)]
 pub use differential::compare_with_single_node;
-#[doc(hidden)]
 pub use twins::compare_twins;
 
 use crate::check::trial::{TrialResult, ViolatedInvariant};
@@ -100,7 +98,7 @@ impl FaultFreeCheck {
     }
 
     /// Runs the check. A passing script has no lines unless `verbose` is set. `workload` returns a
-    /// command that prints [`FaultFreeCheck::run_workload`] for a size, line by line.
+    /// command that prints `FaultFreeCheck::run_workload` for a size, line by line.
     ///
     /// # Errors
     /// If instructions cannot be counted, for example because valgrind is not installed, or if the check

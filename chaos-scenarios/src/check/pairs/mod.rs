@@ -73,7 +73,7 @@ fn all() -> impl Iterator<Item = [&'static str; 2]> {
         .filter(|pair| !features::EXCLUSIVE.contains(pair))
 }
 
-/// The pairs that fewer than [`RUNS_MIN`] runs reached.
+/// The pairs that fewer than `RUNS_MIN` runs reached.
 pub fn missing(coverage: &Coverage) -> Vec<[&'static str; 2]> {
     all().filter(|[one, other]| runs(coverage, one, other) < RUNS_MIN).collect()
 }

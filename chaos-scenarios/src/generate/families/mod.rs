@@ -197,14 +197,12 @@ impl ScenarioFamily {
     }
 
     /// Whether a nemesis adds faults to the family's scenarios. Creating such a scenario costs a run.
-    #[doc(hidden)]
     pub fn is_guided(&self) -> bool {
         self.is_guided
     }
 
     /// The family that replaces this one on engines other than the simulator. They cannot reproduce the exact
     /// timing of a nemesis's faults, and are too slow for the cluster swarm's extra clients and idle periods.
-    #[doc(hidden)]
     pub fn for_other_engines(&'static self) -> &'static Self {
         let swarms = [
             general::CLUSTER_SWARM,

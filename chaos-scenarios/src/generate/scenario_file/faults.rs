@@ -93,7 +93,7 @@ impl<'a> FaultTargets<'a> {
 }
 
 /// Every kind of fault with its keyword. The fields are placeholders.
-pub fn kinds() -> Vec<(&'static str, FaultKind)> {
+pub(crate) fn kinds() -> Vec<(&'static str, FaultKind)> {
     FaultKind::placeholders().into_iter().map(|kind| (kind.keyword(), kind)).collect()
 }
 
@@ -108,7 +108,7 @@ pub(crate) fn parameters(scenario: &Scenario, kind: &FaultKind) -> Vec<(String, 
 }
 
 /// The values of the key `option` of the fault `configure`.
-pub fn broker_options() -> Vec<&'static str> {
+pub(crate) fn broker_options() -> Vec<&'static str> {
     BROKER_OPTIONS.iter().map(|(name, _)| *name).collect()
 }
 

@@ -33,9 +33,7 @@ mod tests;
 mod topology;
 mod values;
 
-pub(crate) use faults::parameters as fault_parameters;
-#[doc(hidden)]
-pub use faults::{broker_options, kinds as fault_kinds};
+pub(crate) use faults::{broker_options, kinds as fault_kinds, parameters as fault_parameters};
 #[doc(inline)]
 pub use quorate_common::escape::shell_argument;
 

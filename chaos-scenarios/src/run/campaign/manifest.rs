@@ -20,7 +20,7 @@ pub(crate) const SEEDED_BUG_KEY: &str = "mistake";
 
 /// The build and the parameters, which all parts of a campaign share.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct CampaignManifest {
+pub(crate) struct CampaignManifest {
     /// The hash of the executable that made the runs.
     pub build: String,
     /// The hash of the `quorate` executable, for the engine `process`.
@@ -36,7 +36,7 @@ pub struct CampaignManifest {
 
 /// A scenario file. Only its content is compared, because the path may differ between machines.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ScenarioFile {
+pub(crate) struct ScenarioFile {
     /// The path on the command line.
     pub path: String,
     /// The hash of the content.
@@ -120,7 +120,7 @@ impl CampaignManifest {
 
 /// One of `count` parts of a campaign: every `count`th run, starting with run number `index`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct CampaignPart {
+pub(crate) struct CampaignPart {
     /// From 1 to `count`.
     pub index: usize,
     /// The number of parts.

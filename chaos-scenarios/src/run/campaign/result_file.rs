@@ -15,7 +15,7 @@ const UTF8_BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
 
 /// The origin of a result file's runs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Provenance {
+pub(crate) struct Provenance {
     /// The campaign.
     #[serde(flatten)]
     pub manifest: CampaignManifest,

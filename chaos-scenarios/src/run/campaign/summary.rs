@@ -92,14 +92,12 @@ impl Summary {
     }
 
     /// Describes the first latency percentile that exceeds its bound.
-    #[doc(hidden)]
     pub fn latency_violation(&self) -> Option<String> {
         LatencyDistribution::all(&self.coverage).iter().find_map(LatencyDistribution::violation)
     }
 
     /// The coverage points that too few runs reached, each with its minimum. The minimums are meant for a
     /// campaign of all families and a thousand seeds or more.
-    #[doc(hidden)]
     pub fn below_minimum(&self) -> BTreeMap<&'static str, u64> {
         let minimums =
             self.coverage_points.keys().map(|name| (*name, coverage_points::minimum_runs(name, self.seeds)));

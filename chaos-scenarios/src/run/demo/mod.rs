@@ -33,7 +33,7 @@ use tokio::task::spawn_local;
 
 /// A step of the start. Each is reported once.
 #[derive(Clone, Copy, Debug)]
-pub enum StartupProgress {
+pub(crate) enum StartupProgress {
     /// The page is served at this address.
     Listening(SocketAddr),
     /// The sensors of both clusters have begun to take readings.
@@ -45,7 +45,7 @@ pub enum StartupProgress {
 ///
 /// # Errors
 /// If `port` is taken, a cluster does not start, a file or process operation fails, or `report` fails.
-pub fn run(
+pub(crate) fn run(
     quorate: &Path,
     architectures: [ArchitectureOption; 2],
     port: u16,

@@ -15,7 +15,6 @@ mod emulation;
 mod madsim;
 #[cfg(not(madsim))]
 pub(crate) mod measurement;
-#[doc(hidden)]
 pub mod operations;
 mod panics;
 #[cfg(not(madsim))]

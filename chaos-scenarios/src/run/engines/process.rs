@@ -19,8 +19,7 @@ pub(in crate::run) mod relay;
 mod setup;
 pub(super) mod volume;
 
-#[doc(hidden)]
-pub use files::check_file;
+pub(crate) use files::check_file;
 pub(super) use files::{check_file_with, check_scenario};
 
 use super::clients::connect_client;

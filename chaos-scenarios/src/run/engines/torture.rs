@@ -1,15 +1,13 @@
 //! The engine for third-party brokers. It runs them as real processes, injects faults with signals or
 //! commands, and checks the history that their clients observed. `attach` tests a running cluster.
 
-#[doc(hidden)]
-pub mod attach;
+pub(crate) mod attach;
 mod features;
 mod host;
 mod namespace;
 mod portable;
 mod recipe;
-#[doc(hidden)]
-pub mod report;
+pub(crate) mod report;
 
 pub use recipe::Recipe;
 

@@ -5,7 +5,7 @@
 //!
 //! Two rules keep the result meaningful:
 //!
-//! - Only a violation of the invariants in [`Mutation::invariants`] counts. An edit has side effects, and a
+//! - Only a violation of the invariants in `Mutation::invariants` counts. An edit has side effects, and a
 //!   checker that objects to a side effect would miss the real defect.
 //! - Some mutants are behaviour that MQTT or the README allows. The mutation decides that from the original
 //!   run, before the checkers run and without their exemptions.

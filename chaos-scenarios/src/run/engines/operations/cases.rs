@@ -4,7 +4,6 @@ macro_rules! cases {
     ($($number:literal $invariant:literal { $($case:ident $minimum:literal $statement:literal,)* })*) => {
         /// One statement of an invariant.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum Case {
             $($(#[doc = $statement] $case,)*)*
         }

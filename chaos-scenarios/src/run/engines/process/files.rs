@@ -11,7 +11,7 @@ use sim::scenario::{FaultKind, Scenario};
 ///
 /// # Errors
 /// The first unsupported setting, and what to do about it.
-pub fn check_file(family: &ScenarioFamily) -> Result<(), String> {
+pub(crate) fn check_file(family: &ScenarioFamily) -> Result<(), String> {
     check_file_with(family, "the engine process", &check_fault)
 }
 

@@ -16,10 +16,10 @@ use std::path::Path;
 use std::time::Duration;
 
 /// A seed, whether it ran with its faults, and the result.
-pub type ReportedRun = (u64, bool, Result<RunAttempt, String>);
+pub(crate) type ReportedRun = (u64, bool, Result<RunAttempt, String>);
 
 /// The broker that a report is about.
-pub struct BrokerUnderTest<'a> {
+pub(crate) struct BrokerUnderTest<'a> {
     /// The recipe, as the command line names it.
     pub file: &'a str,
     /// The broker's name.

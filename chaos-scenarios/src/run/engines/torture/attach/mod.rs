@@ -1,5 +1,4 @@
-//! Tests a cluster that is already running, and that other clients use. Only the `chaos` command uses this
-//! module; it is not a stable interface.
+//! Tests a cluster that is already running, and that other clients use.
 //!
 //! Every run has its own client identifiers and topics. However a run ends, the cluster is healed, and the
 //! run's sessions and retained messages are removed. The checkers see only faults whose effect was verified.
@@ -16,7 +15,7 @@ mod run;
 mod shell;
 
 pub(crate) use measure::MeasuredCluster;
-pub use recipe::Cluster;
+pub(crate) use recipe::Cluster;
 
 use super::namespace::Namespace;
 use super::{PARTITION_FAMILY, PAUSE_FAMILY, RunAttempt, portable};
@@ -40,7 +39,7 @@ const RESPONSE_TIMEOUT_MS_MIN: u64 = 3_000;
 
 /// The runs of one command on a running cluster.
 #[derive(Debug)]
-pub struct AttachedCampaign<'a> {
+pub(crate) struct AttachedCampaign<'a> {
     cluster: &'a Cluster,
     namespace: Namespace,
     /// The family and the seed of each run.
@@ -54,7 +53,7 @@ pub struct AttachedCampaign<'a> {
 
 /// The result of one run.
 #[derive(Debug)]
-pub struct RunResult {
+pub(crate) struct RunResult {
     /// The verdict. `None` if the run was stopped, or a fault could not be injected or healed.
     pub attempt: Option<RunAttempt>,
     /// The number of faults that were skipped, because earlier commands took too long.
@@ -68,7 +67,7 @@ impl<'a> AttachedCampaign<'a> {
     ///
     /// # Errors
     /// If a scenario cannot run on this cluster.
-    pub fn new(
+    pub(crate) fn new(
         cluster: &'a Cluster,
         family: Option<&'static ScenarioFamily>,
         seeds: Range<u64>,
@@ -125,7 +124,13 @@ impl<'a> AttachedCampaign<'a> {
 
     /// Runs a seed, with or without its faults. Then heals the cluster, waits until it serves, and cleans up.
     /// Setting `stop` ends the run early, but not these steps.
-    pub fn run(&mut self, family: &ScenarioFamily, seed: u64, faults: bool, stop: &AtomicBool) -> RunResult {
+    pub(crate) fn run(
+        &mut self,
+        family: &ScenarioFamily,
+        seed: u64,
+        faults: bool,
+        stop: &AtomicBool,
+    ) -> RunResult {
         let mut scenario = self.scenario(family, seed).expect("the plan contains this scenario");
         scenario.faults.retain(|_| faults);
         self.begun += 1;

@@ -67,7 +67,7 @@ pub(super) struct FaultCommands {
 
 /// A running cluster, as its recipe describes it.
 #[derive(Debug)]
-pub struct Cluster {
+pub(crate) struct Cluster {
     /// The keys that all recipes have.
     pub(super) common: Recipe,
     hosts: Vec<Host>,
