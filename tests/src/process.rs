@@ -85,6 +85,13 @@ impl Process {
         self.signal(Signal::HUP);
     }
 
+    /// Sends SIGHUP, and waits for a further line of standard error that contains `text`.
+    #[track_caller]
+    pub fn reload(&mut self, text: &str) {
+        self.hang_up();
+        self.expect_log(text);
+    }
+
     /// Sends SIGKILL, and waits until the process has exited.
     pub fn kill(mut self) {
         self.child.kill().unwrap_or_else(|error| panic!("cannot kill `{}`: {error}", self.name));

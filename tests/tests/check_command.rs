@@ -205,8 +205,7 @@ fn a_node_finds_its_files_and_its_data_from_any_working_directory() {
         let mut reader = Client::connect(node.address(), v3("reader"));
         reader.subscribe("a");
         assert_eq!(reader.next_payload("a"), "kept");
-        node.hang_up();
-        node.expect_log("reloaded the password file");
+        node.reload("reloaded the password file");
         node.kill();
     }
     assert!(contents(elsewhere.root()).is_empty() && contents(links.root()).len() == 1);

@@ -30,8 +30,7 @@ fn new_host_joins_with_a_token() {
     );
     (1..=3).for_each(|node| dir.append(&format!("lab/node-{node}/quorate.toml"), &tables));
     for member in &mut members {
-        member.hang_up();
-        member.expect_log("reloaded the alert destinations");
+        member.reload("reloaded the alert destinations");
     }
 
     let invitation = dir.succeed(&format!("invite lab {}", hosts[3]));

@@ -271,24 +271,20 @@ fn sighup_reloads_password_file_and_ignores_an_invalid_one() {
         (4, 0),
         "the password file must not be reloaded before SIGHUP"
     );
-    broker.hang_up();
-    broker.expect_log("reloaded the password file");
+    broker.reload("reloaded the password file");
     assert_eq!((code(("bob", "two")), code(("alice", "one")), code(("alice", "three"))), (0, 4, 0));
     alice.publish("a", "still connected");
 
     let good = dir.read("passwords");
     dir.write("passwords", "alice\n");
-    broker.hang_up();
-    broker.expect_log("the previous users stay in effect");
+    broker.reload("the previous users stay in effect");
     assert_eq!(code(("bob", "two")), 0);
     fs::remove_file(dir.path("passwords")).expect("the file exists");
-    broker.hang_up();
-    broker.expect_log("cannot read the password file");
+    broker.reload("cannot read the password file");
     assert_eq!(code(("bob", "two")), 0);
 
     dir.write("passwords", good);
-    broker.hang_up();
-    broker.expect_log("reloaded the password file");
+    broker.reload("reloaded the password file");
     drop(alice);
     broker.stop();
 }
@@ -301,13 +297,11 @@ fn sighup_reloads_log_levels() {
     let (mut broker, address) = dir.serve(&config("info,clients=off"));
     Client::connect(address, v3("unseen"));
     write("info,clients=debug");
-    broker.hang_up();
-    broker.expect_log("reloaded the [log] options level=info,clients=debug before=info,clients=off");
+    broker.reload("reloaded the [log] options level=info,clients=debug before=info,clients=off");
     Client::connect(address, v3("seen"));
     broker.expect_log("connected conn=2 client=\"seen\"");
     write("loud");
-    broker.hang_up();
-    broker.expect_log(
+    broker.reload(
         "cannot reload the [log] options; the previous ones stay in effect: q.toml:2: `log.level`: `loud` is \
          not a log level",
     );
@@ -331,19 +325,16 @@ fn reload_revokes_permissions_of_connected_clients() {
     assert_eq!(alice.next_payload("secret"), "before");
 
     write("open");
-    broker.hang_up();
-    broker.expect_log("reloaded the access rules");
+    broker.reload("reloaded the access rules");
     bob.publish("open", "after");
     assert_eq!(alice.next_payload("open"), "after");
     assert_eq!(alice.try_subscribe("secret"), 0x80);
 
     write("a/#/b");
-    broker.hang_up();
-    broker.expect_log("the previous rules stay in effect");
+    broker.reload("the previous rules stay in effect");
     write("open");
     dir.succeed("passwd passwords bob --delete");
-    broker.hang_up();
-    broker.expect_log("authorization to connect was revoked");
+    broker.reload("authorization to connect was revoked");
     bob.await_orderly_close();
     let mut alice = alice.buffered();
     alice.publish("open", "still connected");
@@ -394,8 +385,7 @@ fn missing_password_file_is_logged_and_sighup_is_harmless() {
     let mut broker = dir.start(WITHOUT_CONFIG);
     let address = broker.address();
     broker.expect_log("no password file is configured, so any client can read and publish every message");
-    broker.hang_up();
-    broker.expect_log("no configuration file or password file to reload");
+    broker.reload("no configuration file or password file to reload");
     assert_eq!(connack(address, v3("c")), [0, 0]);
 }
 

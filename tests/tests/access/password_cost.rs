@@ -39,8 +39,7 @@ fn member_that_reloads_later_refuses_the_old_password_and_gets_the_new_tag() {
     assert_eq!(login(one, "c", "alice", "one"), ACCEPTED);
     eventually(|| cache_metric(&dir, 2, "users") == 1);
     dir.succeed_with_input("passwd --stdin passwords-1 alice", "new");
-    first.hang_up();
-    first.expect_log("reloaded the password file");
+    first.reload("reloaded the password file");
     assert_eq!(login(one, "c", "alice", "new"), ACCEPTED);
     // Members share cached password checks as HMAC tags. Once node 2 has cached bob's tag, it has also
     // received and ignored the earlier tag for alice's new password.
@@ -48,8 +47,7 @@ fn member_that_reloads_later_refuses_the_old_password_and_gets_the_new_tag() {
     eventually(|| cache_metric(&dir, 2, "users") == 2);
 
     dir.write("passwords-2", dir.read("passwords-1"));
-    second.hang_up();
-    second.expect_log("reloaded the password file");
+    second.reload("reloaded the password file");
     assert_eq!(login(two, "c", "alice", "one"), BAD_LOGIN);
     eventually(|| cache_metric(&dir, 2, "users") == 2);
     let misses = cache_metric(&dir, 2, "misses_total");

@@ -100,8 +100,7 @@ fn version_1_certificates_log_in_until_they_are_revoked() {
             }
         }
         dir.succeed("certs . --revoke ec");
-        node.hang_up();
-        node.expect_log("reloaded the certificates");
+        node.reload("reloaded the certificates");
         assert!(logs_in(&dir, address, "rsa", "") && !logs_in(&dir, address, "ec", ""));
         node.expect_log("it is revoked");
     }

@@ -76,8 +76,7 @@ fn empty_user_name_is_anonymous_also_after_a_reload() {
     let mut device = Client::connect(address, login("c", ""));
     assert_eq!(["a", "b"].map(|topic| retain(&mut device, topic, "1")), [true, false]);
     dir.write("q.toml", options("b"));
-    node.hang_up();
-    node.expect_log("reloaded");
+    node.reload("reloaded");
     assert_eq!(["a", "b"].map(|topic| retain(&mut device, topic, "1")), [false, true]);
 }
 

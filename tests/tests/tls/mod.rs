@@ -124,16 +124,14 @@ fn a_new_certificate_is_used_without_a_restart() {
     let after =
         CertificateDer::from_pem_file(dir.path("certs/broker.crt")).expect("the certificate is valid");
     assert_ne!(dir.read("certs/broker.crt"), before);
-    broker.hang_up();
-    broker.expect_log("reloaded the certificates");
+    broker.reload("reloaded the certificates");
     let mut late = encrypt(dir.root(), address, Some("lamp"));
     late.flush().expect("the client trusts the new certificate");
     assert_eq!(late.conn.peer_certificates().and_then(|chain| chain.first()), Some(&after));
     lamp.subscribe("still/there");
     // An invalid key file leaves the current certificate in use.
     dir.write("certs/broker.key", "no key");
-    broker.hang_up();
-    broker.expect_log("cannot reload the certificates; the previous ones stay in effect");
+    broker.reload("cannot reload the certificates; the previous ones stay in effect");
     encrypt(dir.root(), address, Some("lamp")).flush().expect("the previous certificate is served");
     drop((lamp, late));
     broker.stop();

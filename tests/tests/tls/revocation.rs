@@ -12,7 +12,7 @@ use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tests::tls::{TlsStream, client_config, encrypt, encrypt_with};
-use tests::{Client, Cluster, Process, Workdir, eventually, v3};
+use tests::{Client, Cluster, Workdir, eventually, v3};
 use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message};
 
 /// An MQTT 5.0 CONNECT for the client `c`, with a retained will on the topic `will`.
@@ -35,11 +35,6 @@ fn read(dir: &Workdir, name: &str) -> String {
 
 fn write(dir: &Workdir, name: &str, content: impl AsRef<[u8]>) {
     dir.write(&format!("certs/{name}"), content);
-}
-
-fn reload(broker: &mut Process) {
-    broker.hang_up();
-    broker.expect_log("reloaded the certificates");
 }
 
 fn issuer(dir: &Workdir, name: &str) -> Issuer<'static, KeyPair> {
@@ -131,7 +126,7 @@ fn a_deleted_crl_applies_until_the_operator_reloads() {
     std::fs::remove_file(dir.path("certs/ca.crl")).expect("the file exists");
     broker.expect_log("ca.crl is missing or older than before");
     assert!(!is_admitted());
-    reload(&mut broker);
+    broker.reload("reloaded the certificates");
     assert!(is_admitted());
 }
 
@@ -166,7 +161,7 @@ fn revocations_outlast_a_restart_without_their_crl_until_the_operator_reloads() 
     broker.await_output("lack earlier entries");
     assert_eq!(accepts(address), [false, true]);
     broker.await_output("certificate_unusable");
-    reload(&mut broker);
+    broker.reload("reloaded the certificates");
     broker.await_output("are accepted again");
     eventually(|| dir.read("data/revocations").is_empty());
     broker.stop();
@@ -221,7 +216,7 @@ fn a_reload_disconnects_revoked_clients_in_every_state() {
     let mut in_handshake = encrypt_with(&stolen, address);
     in_handshake.conn.write_tls(&mut in_handshake.sock).expect("ClientHello");
     in_handshake.sock.peek(&mut [0]).expect("ServerHello");
-    reload(&mut broker);
+    broker.reload("reloaded the certificates");
 
     let disconnect = browser.read().expect("DISCONNECT").into_data();
     assert_eq!((disconnect[0], disconnect[2]), (0xE0, 0x87));
@@ -251,7 +246,7 @@ fn a_reload_disconnects_clients_of_a_removed_authority() {
     let mut guest = encrypt_with(&config, address);
     assert!(logs_in(&mut guest));
     write(&dir, "ca.crt", own);
-    reload(&mut broker);
+    broker.reload("reloaded the certificates");
     assert_eq!(guest.read(&mut [0]).expect("an orderly end"), 0);
     assert!(!logs_in(&mut encrypt_with(&config, address)));
     lamp.ping();
@@ -264,11 +259,10 @@ fn a_reload_applies_the_limits_of_a_renewed_authority() {
     let (mut broker, address) = start(&dir);
     let mut lamp = Client::connect(encrypt(dir.root(), address, Some("lamp")), v3("lamp"));
     renew_ca(&dir, |_| {});
-    reload(&mut broker);
+    broker.reload("reloaded the certificates");
     lamp.ping();
     renew_ca(&dir, |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
-    broker.hang_up();
-    broker.expect_log("closing a connection whose certificate is no longer accepted");
+    broker.reload("closing a connection whose certificate is no longer accepted");
 }
 
 #[test]
@@ -310,19 +304,18 @@ fn crl_applies_from_every_file_and_invalid_crl_is_reported() {
     append("broker.crt", pem(3));
     append("broker.key", pem(4));
     write(&dir, "ca.crl", crl(&ca, 5).der());
-    reload(&mut broker);
+    broker.reload("reloaded the certificates");
     assert_eq!(users.map(accepts), [false, false, false, false, false, true]);
     assert!(accepts("below"));
     write(&dir, "ca.crl", pem(5) + &pem(7));
-    reload(&mut broker);
+    broker.reload("reloaded the certificates");
     assert!(!accepts("below"), "a certificate from a revoked intermediate CA must be refused");
 
     let forger = Issuer::from_ca_cert_pem(&read(&dir, "ca.crt"), KeyPair::generate().expect("a key"));
     let forged = crl(&forger.expect("an authority"), 6).pem().expect("PEM");
     for (content, why) in [(&*forged, "is not signed by the configured CA"), ("", "ca.crl is damaged")] {
         write(&dir, "ca.crl", content);
-        broker.hang_up();
-        broker.expect_log(why);
+        broker.reload(why);
         assert!(!accepts("beside") && accepts("kept"), "the previous CRLs stay in effect");
         let checked = dir.run("check q.toml");
         assert!(!checked.status.success() && checked.stderr.contains(why), "{checked:?}");
@@ -350,8 +343,7 @@ fn a_revoked_member_loses_its_link_until_it_has_a_new_key() {
     second.expect_log("\"peer_linked\"");
     // Only the first member learns of the revocation.
     dir.succeed("certs certs --new-key node-2");
-    first.hang_up();
-    first.expect_log("\"certificate_rejected\"");
+    first.reload("\"certificate_rejected\"");
     first.expect_log("\"peer_lost\"");
     // A restart resets the rate limits of the log.
     first.kill();
