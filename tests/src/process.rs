@@ -262,6 +262,13 @@ impl FinishedProcess {
         self
     }
 
+    /// Asserts that any program failed with `status`, and that its standard error contains `text`.
+    #[track_caller]
+    pub fn assert_failure(&self, status: i32, text: &str) {
+        assert_eq!(self.status.code(), Some(status), "expected {text:?}: {self:?}");
+        assert!(self.stderr.contains(text), "expected {text:?}: {self:?}");
+    }
+
     /// Asserts that `quorate` failed with `status` and exactly one error message, and returns the message.
     #[track_caller]
     pub fn error(&self, status: i32) -> &str {

@@ -152,7 +152,7 @@ fn a_failed_start_is_explained_and_leaves_no_file() {
         (format!("--port 0 --quorate {}", chaos_binary().display()), "ended with status 2"),
     ] {
         let finished = run(&mut command(&dir, &arguments));
-        assert!(finished.status.code() == Some(2) && finished.stderr.contains(expected), "{finished:?}");
+        finished.assert_failure(2, expected);
         assert!(is_empty(&dir));
     }
 }

@@ -74,8 +74,7 @@ fn new_host_joins_with_a_token() {
     assert!(shown.contains(&format!("\n4     {}:{} ", hosts[3], peer_port)), "{shown}");
 
     let again = dir.run(&format!("join {token}"));
-    assert_eq!(again.status.code(), Some(1));
-    assert!(again.stderr.contains("already contains a node"), "{again:?}");
+    again.assert_failure(1, "already contains a node");
 
     // The token cannot add a second member, whether or not the first one is running.
     let twice = || dir.run(&format!("join --folder again {token}"));

@@ -128,7 +128,7 @@ fn unsuitable_arguments_are_refused_before_anything_is_written() {
         ("mesh 127.0.0.1", "single-log"),
     ] {
         let refused = dir.run(&format!("prepare lab --architecture {arguments}"));
-        assert!(refused.status.code() == Some(2) && refused.stderr.contains(expected), "{refused:?}");
+        refused.assert_failure(2, expected);
         assert!(!dir.path("lab").exists());
     }
 }

@@ -5,18 +5,10 @@ use broker_core::codec::{Packet, QoS, ReasonCode, Version};
 use chaos_scenarios::study::deployment::Deployment;
 use rustix::process::Signal;
 use std::net::{SocketAddr, TcpListener};
-use tests::{
-    Client, ConnectExt as _, FinishedProcess, Process, Workdir, chaos_binary, eventually, qos1, send_signal,
-    v5,
-};
+use tests::{Client, ConnectExt as _, Process, Workdir, chaos_binary, eventually, qos1, send_signal, v5};
 
 fn record(dir: &Workdir, arguments: &str) -> Process {
     Process::start(&mut dir.program(chaos_binary(), &format!("record {arguments}")))
-}
-
-#[track_caller]
-fn assert_fails(finished: &FinishedProcess, text: &str) {
-    assert!(finished.status.code() == Some(2) && finished.stderr.contains(text), "{text}: {finished:?}");
 }
 
 /// A node with a login, on which `alice` may use `lab/#`. Returns its plaintext and its TLS port.
@@ -84,7 +76,7 @@ fn errors_name_the_cause_and_write_no_file() {
         (format!("{login} --out certs --force"), "not a regular file"),
         (format!("{login} --out missing/lab.toml"), "cannot write missing/lab.toml"),
     ] {
-        assert_fails(&record(&dir, &arguments).finish(), text);
+        record(&dir, &arguments).finish().assert_failure(2, text);
     }
     assert!(!dir.path("deployment.toml").exists());
     assert_eq!(dir.read("password"), "secret\n");

@@ -161,8 +161,7 @@ fn second_signal_exits_immediately() {
     broker.expect_log("stopping");
     broker.terminate();
     let finished = broker.finish();
-    assert_eq!(finished.status.code(), Some(1));
-    assert!(finished.stderr.contains("quorate: stopped immediately by a second signal"), "{finished:?}");
+    finished.assert_failure(1, "quorate: stopped immediately by a second signal");
 }
 
 #[test]

@@ -42,7 +42,7 @@ fn a_salvage_has_the_readings_of_a_killed_node() {
     }
     fs::remove_dir_all(nodes.path("1/archive")).unwrap();
     let partial = nodes.run("backup --data 1 rest.backup");
-    assert!(partial.status.code() == Some(3) && partial.stderr.contains("no given directory"), "{partial:?}");
+    partial.assert_failure(3, "no given directory");
     nodes.succeed("backup --verify --no-archive rest.backup");
 }
 

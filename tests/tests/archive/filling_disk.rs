@@ -91,7 +91,7 @@ fn a_backup_without_room_for_the_archive_saves_the_rest_and_takes_no_space() {
     lab.record(0..2_300);
     let saved = lab.disk.folder().join("saved");
     let backup = run(&mut lab.quorate(&format!("backup --keep 2 {}/", saved.display())));
-    assert!(backup.status.code() == Some(3) && backup.stderr.contains("too little free"), "{backup:?}");
+    backup.assert_failure(3, "too little free");
     let files = succeed(lab.disk.command("ls".as_ref()).arg("-A").arg(saved)).stdout;
     assert!(
         files.contains(".backup") && files.contains(".quorate-failed") && !files.contains(".db"),

@@ -97,10 +97,7 @@ fn torture(dir: &Workdir, options: &str) -> FinishedProcess {
 
 #[track_caller]
 fn assert_error(finished: &FinishedProcess, expected: &str) {
-    assert!(
-        finished.status.code() == Some(2) && finished.stderr.contains(expected),
-        "{expected}: {finished:?}"
-    );
+    finished.assert_failure(2, expected);
     assert_eq!(finished.stdout, "", "there is no report");
 }
 
@@ -140,7 +137,7 @@ fn an_experiment_needs_a_confirmation_cleans_up_and_stops_at_the_first_error() {
     assert!(broker.dir.read("runs.csv").contains(",real,"));
     broker.write_recipe("pause = 'echo >>paused; echo denied; exit 7'\nresume = 'true'");
     let failed = compare("--seeds 3 --yes");
-    assert!(failed.status.code() == Some(2) && failed.stderr.contains("| denied"), "{failed:?}");
+    failed.assert_failure(2, "| denied");
     assert_eq!(broker.dir.read("paused"), "\n\n");
     broker.assert_clean();
 }

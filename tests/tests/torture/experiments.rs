@@ -79,6 +79,6 @@ fn an_experiment_that_real_nodes_would_change_is_refused() {
         ("loss = 1", "quorate-cluster", "cannot inject `packet-loss`"),
     ] {
         let finished = compare(&Workdir::new(), keys, on);
-        assert!(finished.status.code() == Some(2) && finished.stderr.contains(expected), "{finished:?}");
+        finished.assert_failure(2, expected);
     }
 }
