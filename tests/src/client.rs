@@ -123,6 +123,14 @@ pub fn is_admitted(address: SocketAddr, client_id: &str) -> bool {
     return_code(address, v3(client_id)) == Some(0)
 }
 
+/// Connects, subscribes to `topic`, and returns the payload of its retained QoS 1 message.
+#[track_caller]
+pub fn read_retained(address: SocketAddr, topic: &str) -> String {
+    let mut reader = Client::connect(address, v3("reader"));
+    reader.subscribe(topic);
+    reader.next_payload(topic)
+}
+
 /// Whether `error` is a lost connection, as after a kill of the broker.
 pub fn is_connection_lost(error: &io::Error) -> bool {
     use ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionRefused, ConnectionReset, UnexpectedEof};
@@ -320,6 +328,13 @@ impl Client {
     #[track_caller]
     pub fn subscribe(&mut self, filter: &str) {
         self.subscribe_at(QoS::AtLeastOnce, &[filter]);
+    }
+
+    /// Subscribes at QoS 1 and disconnects, so that a durable session queues the matching messages.
+    #[track_caller]
+    pub fn subscribe_and_leave(mut self, filter: &str) {
+        self.subscribe(filter);
+        self.disconnect();
     }
 
     /// Subscribes at QoS 1, and returns the SUBACK code.

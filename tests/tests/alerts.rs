@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
-use tests::{Client, FinishedProcess, TIMEOUT, Workdir, v3};
+use tests::{Client, FinishedProcess, TIMEOUT, Workdir, read_retained, v3};
 
 /// An SMTP server without TLS. Answers each session's RCPT with the next of `replies`, and returns
 /// everything that the client sent in that session.
@@ -223,9 +223,7 @@ fn damaged_snapshot_is_a_warning_and_an_alert_that_is_retried() {
     let (server, sessions) = smtp_server(&["451 later", "250 OK"]);
     let (mut node, address) = dir.serve(&email(server, "encryption = 'none'"));
     node.expect_log("is damaged");
-    let mut client = Client::connect(address, v3("reader"));
-    client.subscribe("kept");
-    assert_eq!(client.next_payload("kept"), "21.5");
+    assert_eq!(read_retained(address, "kept"), "21.5");
     node.expect_log("cannot send an alert by e-mail");
     let [refused, accepted] = [(); 2].map(|()| sessions.recv_timeout(TIMEOUT).expect("a session"));
     assert!(!refused.contains("Subject"), "{refused}");

@@ -7,7 +7,7 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use tests::{Client, FinishedProcess, Process, Workdir, free_address, v3};
+use tests::{Client, FinishedProcess, Process, Workdir, free_address, read_retained, v3};
 
 /// The base configuration: an ephemeral port, and small log segments that are quick to create.
 const BASE: &str = "listen = ['127.0.0.1:0']\nstorage.segment_bytes = 65536\n";
@@ -202,9 +202,7 @@ fn a_node_finds_its_files_and_its_data_from_any_working_directory() {
     std::os::unix::fs::symlink(own.path("q.toml"), links.path("q.toml")).expect("the file is writable");
     for folder in [&own, &links] {
         let mut node = Process::start(elsewhere.command("serve --config").arg(folder.path("q.toml")));
-        let mut reader = Client::connect(node.address(), v3("reader"));
-        reader.subscribe("a");
-        assert_eq!(reader.next_payload("a"), "kept");
+        assert_eq!(read_retained(node.address(), "a"), "kept");
         node.reload("reloaded the password file");
         node.kill();
     }

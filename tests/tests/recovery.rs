@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use tests::{Client, Cluster, Process, free_address, succeed, v3};
+use tests::{Client, Cluster, Process, free_address, read_retained, succeed, v3};
 
 /// Starts three members, and stores a retained message.
 fn start() -> (Cluster, [Process; 3]) {
@@ -17,12 +17,6 @@ fn ready(node: &mut Process) -> SocketAddr {
     let address = node.address();
     node.expect_line("cluster ready");
     address
-}
-
-fn assert_has_the_message(address: SocketAddr) {
-    let mut client = Client::connect(address, v3("reader"));
-    client.subscribe("kept");
-    assert_eq!(client.next_payload("kept"), "21.5");
 }
 
 const REPLACE: &str = "join --replace 3 --config 3.toml";
@@ -47,7 +41,7 @@ fn empty_member_is_replaced_with_the_command_that_the_errors_name() {
     successor.expect_line("node 4 takes the place of node 3; 3.toml now configures node 4");
     let address = ready(&mut successor);
     cluster.succeed("members --config 1.toml --wait");
-    assert_has_the_message(address);
+    assert_eq!(read_retained(address, "kept"), "21.5");
     cluster.run(REPLACE).assert_error(2, "quorate serve --config 3.toml");
     successor.kill();
     ready(&mut cluster.start("serve --config 3.toml"));
@@ -73,7 +67,7 @@ fn interrupted_replacement_of_a_damaged_member_is_repeated_and_keeps_its_data() 
     fs::remove_file(&kept).expect("the path can be removed");
     assert!(cluster.succeed(&format!("{REPLACE} --no-serve")).contains("node 4 takes the place of node 3"));
     assert_eq!(fs::read(kept.join("wal-0000000000000001")).expect("the old WAL is kept"), bytes);
-    assert_has_the_message(ready(&mut cluster.start("serve --config 3.toml")));
+    assert_eq!(read_retained(ready(&mut cluster.start("serve --config 3.toml")), "kept"), "21.5");
 }
 
 #[test]
@@ -89,14 +83,14 @@ fn member_keeps_its_id_and_data_at_a_new_address() {
     cluster.succeed(&format!("members --config 1.toml address 3 {new}"));
     cluster.replace("3.toml", old, new);
     let mut third = cluster.start("serve --config 3.toml");
-    assert_has_the_message(ready(&mut third));
+    assert_eq!(read_retained(ready(&mut third), "kept"), "21.5");
     let table = cluster.succeed("members --config 1.toml");
     assert!(table.contains(&format!("\n3     {new} ")) && !table.contains(old), "{table}");
 
     // Node 1 restarts with the old address in its configuration, and needs node 3 for a quorum.
     first.kill();
     second.kill();
-    assert_has_the_message(ready(&mut cluster.start("serve --config 1.toml")));
+    assert_eq!(read_retained(ready(&mut cluster.start("serve --config 1.toml")), "kept"), "21.5");
 }
 
 #[test]
@@ -123,5 +117,5 @@ fn rolled_back_member_stays_refused_until_its_latest_data_is_back() {
     rename(&cluster, "3", "copy");
     rename(&cluster, "latest", "3");
     cluster.start_nodes(&[3]);
-    assert_has_the_message(cluster.address(3));
+    assert_eq!(read_retained(cluster.address(3), "kept"), "21.5");
 }

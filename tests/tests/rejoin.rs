@@ -1,7 +1,7 @@
 //! Tests `recovery.rejoin`: members with empty data directories return under their own configuration.
 
 use std::fs;
-use tests::{Client, Cluster, Process, http, v3};
+use tests::{Client, Cluster, Process, http, read_retained, v3};
 
 const CONFIG: &str = "recovery.rejoin = true\nmonitoring.listen = ['{http}']";
 
@@ -27,12 +27,6 @@ fn rename(cluster: &Cluster, from: &str, to: &str) {
     fs::rename(cluster.path(from), cluster.path(to)).expect("the directory can be renamed");
 }
 
-fn assert_has_the_message(cluster: &Cluster, node: u8) {
-    let mut client = Client::connect(cluster.address(node), v3("reader"));
-    client.subscribe("kept");
-    assert_eq!(client.next_payload("kept"), "21.5");
-}
-
 fn members(cluster: &Cluster) -> Vec<u32> {
     let table = cluster.succeed("members --config 1.toml");
     table.lines().filter_map(|line| line.split(' ').next()?.parse().ok()).collect()
@@ -55,7 +49,7 @@ fn every_member_can_lose_its_data_as_soon_as_the_previous_one_is_ready() {
 
     drop(nodes);
     let _nodes = [1, 2].map(|node| serve(&cluster, node)).map(ready);
-    assert_has_the_message(&cluster, 1);
+    assert_eq!(read_retained(cluster.address(1), "kept"), "21.5");
 }
 
 #[test]
@@ -77,7 +71,7 @@ fn two_emptied_members_wait_for_a_majority_and_a_replaced_disk_stays_refused() {
     rename(&cluster, "old-2", "2");
     let _second = serve(&cluster, 2);
     let third = ready(third);
-    assert_has_the_message(&cluster, 3);
+    assert_eq!(read_retained(cluster.address(3), "kept"), "21.5");
 
     third.kill();
     rename(&cluster, "3", "new-3");

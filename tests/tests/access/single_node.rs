@@ -156,9 +156,7 @@ fn last_rule_locks_a_backlog_and_removal_of_its_user_counts_it() {
     let (mut node, address) = dir.serve_node(1);
     dir.succeed("acl add allow all lab/# --yes --config 1.toml");
     for client in ["logger", "display"] {
-        let mut subscriber = resume(address, client, ("alice", "one"));
-        subscriber.subscribe("lab/#");
-        subscriber.disconnect();
+        resume(address, client, ("alice", "one")).subscribe_and_leave("lab/#");
     }
     let mut sensor = Client::connect(address, v3("sensor").login(("alice", "one")));
     ["1", "2"].into_iter().for_each(|reading| sensor.publish("lab/freezer", reading));

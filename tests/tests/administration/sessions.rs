@@ -14,9 +14,7 @@ fn ask(nodes: &Cluster, line: &str) -> Value {
 
 /// Creates a durable session with a subscription, and waits until it is offline.
 fn subscribe_and_leave(nodes: &Cluster, client_id: &str, filter: &str) {
-    let mut client = Client::when_available(nodes.address(1), &v3(client_id).durable());
-    client.subscribe(filter);
-    client.disconnect();
+    Client::when_available(nodes.address(1), &v3(client_id).durable()).subscribe_and_leave(filter);
     eventually(|| ask(nodes, &format!("show {client_id}"))["connected_to"].is_null());
 }
 

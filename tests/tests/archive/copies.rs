@@ -106,9 +106,7 @@ fn a_damaged_reading_is_never_exported_and_costs_a_single_node_no_other_one() {
 #[test]
 fn at_its_budget_the_archive_has_a_gap_and_an_offline_logger_loses_nothing() {
     let mut nodes = start(3, "archive.size_max_mib = 1\nbacklog.when_full = 'refuse'");
-    let mut logger = Client::connect(nodes.address(2), v5("logger").durable());
-    logger.subscribe("lab/#");
-    logger.disconnect();
+    Client::connect(nodes.address(2), v5("logger").durable()).subscribe_and_leave("lab/#");
     publish(&nodes, 1, 0..5_000, 1_000);
     let export = nodes.run("export --config 3.toml --format jsonl --raw").assert_success();
     assert!(export.stderr.contains("disk budget, so messages from"), "{}", export.stderr);

@@ -46,9 +46,7 @@ fn a_narrower_filter_shortens_the_retention_and_a_removed_one_keeps_it_in_all_co
 fn an_unchecked_queue_is_named_as_a_guess_and_only_if_readings_were_deleted() {
     let nodes = start(1, "");
     let delete = |filter: &str| nodes.run(&format!("archive delete {filter} --yes --config 1.toml"));
-    let mut logger = Client::connect(nodes.address(1), v3("logger").durable());
-    logger.subscribe("lab/#");
-    logger.disconnect();
+    Client::connect(nodes.address(1), v3("logger").durable()).subscribe_and_leave("lab/#");
     let mut sensor = Client::connect(nodes.address(1), v3("sensor"));
     (0..25).for_each(|_| sensor.publish("lab/freezer", "-80"));
 
@@ -75,9 +73,7 @@ fn a_deletion_is_counted_and_names_the_other_places_with_their_commands() {
     let run = |line: &str| nodes.run(&format!("{line} --config 1.toml"));
     for (client, filter) in [("logger", "lab/#"), ("worker", "$share/pool/lab/+/pulse"), ("cook", "lab/oven")]
     {
-        let mut subscriber = Client::connect(nodes.address(1), v3(client).durable());
-        subscriber.subscribe(filter);
-        subscriber.disconnect();
+        Client::connect(nodes.address(1), v3(client).durable()).subscribe_and_leave(filter);
     }
     let mut sensor = Client::connect(nodes.address(1), v3("sensor"));
     ["lab/p07/pulse", "lab/p07/pulse", "lab/oven"]

@@ -9,9 +9,7 @@ use tests::{Client, ConnectExt as _, Workdir, v5};
 fn every_format_reports_a_gap_and_http_1_0_is_refused() {
     let nodes = start(1, "archive.size_max_mib = 1\nmonitoring.listen = ['{http}']");
     // The logger takes the readings that the full archive cannot.
-    let mut logger = Client::connect(nodes.address(1), v5("logger").durable());
-    logger.subscribe("lab/#");
-    logger.disconnect();
+    Client::connect(nodes.address(1), v5("logger").durable()).subscribe_and_leave("lab/#");
     publish(&nodes, 1, 0..3_000, 1_000);
     for file in ["all.csv", "all.json", "all.jsonl", "all.db"] {
         let export = nodes.run(&format!("export --config 1.toml lab/# other/# -o {file}")).assert_success();

@@ -78,9 +78,7 @@ fn command(disk: &SmallDisk, dir: &Workdir, line: &str) -> Command {
 #[test]
 fn a_forgotten_session_gives_way_before_the_archive() {
     let Some(lab) = SmallDiskNode::start(400) else { return };
-    let mut laptop = Client::connect(lab.address, v5("laptop").durable());
-    laptop.subscribe("#");
-    laptop.disconnect();
+    Client::connect(lab.address, v5("laptop").durable()).subscribe_and_leave("#");
     lab.publish("camera/1", 0..4_200);
     lab.record(0..1_500);
 }

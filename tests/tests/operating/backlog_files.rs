@@ -22,9 +22,7 @@ fn has_files(nodes: &Cluster, node: u8, wanted: &FileContents) -> bool {
 fn with_backlog() -> (Cluster, FileContents) {
     let storage = "[storage]\nsegment_bytes = 65536\nsnapshot_log_bytes = 65536\n";
     let nodes = Cluster::builder(3).shards(1).config(storage).start();
-    let mut logger = Client::when_available(nodes.address(1), &v3("logger").durable());
-    logger.subscribe("lab/#");
-    logger.disconnect();
+    Client::when_available(nodes.address(1), &v3("logger").durable()).subscribe_and_leave("lab/#");
     let mut sensor = Client::connect(nodes.address(1), v3("sensor"));
     (0..200).for_each(|number| sensor.publish("lab/camera", &format!("{number:03} ").repeat(4_000)));
     eventually(|| files(&nodes, 1).len() > 30);

@@ -61,9 +61,7 @@ fn a_correction_after_a_power_cut_expires_old_commands_and_raises_no_false_alert
     connect.clean_start = false;
     let (mut node, _) = boot(&dir, 1, -8);
     let address = node.address();
-    let mut valve = Client::connect(address, connect.clone());
-    valve.subscribe("valve/set");
-    valve.disconnect();
+    Client::connect(address, connect.clone()).subscribe_and_leave("valve/set");
     command(address, "stale");
     node.kill();
 
