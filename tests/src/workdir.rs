@@ -45,6 +45,13 @@ impl Workdir {
         dir
     }
 
+    /// A directory whose file `q.toml` has this content.
+    pub fn with_config(config: &str) -> Self {
+        let dir = Workdir::new();
+        dir.write("q.toml", config);
+        dir
+    }
+
     /// The path of the directory.
     pub fn root(&self) -> &Path {
         self.folder.path()
@@ -78,6 +85,11 @@ impl Workdir {
         let text = self.read(name);
         assert!(text.contains(old), "{name} does not contain {old:?}:\n{text}");
         self.write(name, text.replace(old, new));
+    }
+
+    /// Renames a file or a directory.
+    pub fn rename(&self, from: &str, to: &str) {
+        fs::rename(self.path(from), self.path(to)).expect(from);
     }
 
     /// A command for an installed program.

@@ -14,12 +14,6 @@ const BASE: &str = "listen = ['127.0.0.1:0']\nstorage.segment_bytes = 65536\n";
 
 const SERVE_FILE: &str = "serve --config q.toml";
 
-fn dir_with(config: &str) -> Workdir {
-    let dir = Workdir::new();
-    dir.write("q.toml", config);
-    dir
-}
-
 /// Runs `quorate check` and asserts that it modified no files.
 fn check(dir: &Workdir) -> FinishedProcess {
     let before = contents(dir.root());
@@ -85,7 +79,7 @@ fn check_and_serve_reject_the_same_configurations() {
         ("data = 'dangling'", "cannot be created"),
         (&taken, "the address is in use"),
     ] {
-        let dir = dir_with(&format!("{BASE}{options}"));
+        let dir = Workdir::with_config(&format!("{BASE}{options}"));
         dir.write("short", "abc\n");
         std::os::unix::fs::symlink("missing/data", dir.path("dangling")).expect("the file is writable");
         both_refuse(&dir, expected);
@@ -95,7 +89,7 @@ fn check_and_serve_reject_the_same_configurations() {
 #[test]
 fn check_reads_the_data() {
     // The audit file is in the data directory, which does not exist until the node first starts.
-    let dir = dir_with(&format!("{BASE}audit_file = 'quorate-data/audit'"));
+    let dir = Workdir::with_config(&format!("{BASE}audit_file = 'quorate-data/audit'"));
 
     assert!(check(&dir).status.success());
     store_a_message(&mut dir.command(SERVE_FILE));
@@ -119,7 +113,7 @@ fn check_reads_the_data() {
 #[test]
 fn check_works_beside_a_running_member() {
     let config = format!("{BASE}{}", cluster());
-    let dir = dir_with(&config);
+    let dir = Workdir::with_config(&config);
 
     let mut node = dir.start(SERVE_FILE);
     let address = node.address();
@@ -140,7 +134,8 @@ fn check_warns_of_a_shadowed_rule_and_of_an_address_that_a_start_waits_for() {
     };
     let rules = rule("allow", "lab/#") + &rule("deny", "lab/door");
     // This address is reserved for documentation. It is only bound, never dialled.
-    let dir = dir_with(&format!("listen = ['192.0.2.213:1883']\nallow_anonymous = true\n{rules}"));
+    let dir =
+        Workdir::with_config(&format!("listen = ['192.0.2.213:1883']\nallow_anonymous = true\n{rules}"));
     let checked = check(&dir);
     assert!(checked.status.success(), "{checked:?}");
     for warning in
@@ -160,7 +155,7 @@ fn check_rejects_certificates_that_peers_would_reject() {
     };
     let (ours, foreign) = (authority(), authority());
     let tls = "[tls]\nlisten = []\ncertificate = 'node.crt'\nkey = 'node.key'\n";
-    let dir = dir_with(&format!("{BASE}{tls}{}ca = 'ca.crt'\n", cluster()));
+    let dir = Workdir::with_config(&format!("{BASE}{tls}{}ca = 'ca.crt'\n", cluster()));
 
     dir.write("ca.crt", ours.pem());
     for (issuer, name, usages, is_expired, expected) in [
@@ -191,8 +186,9 @@ fn check_rejects_certificates_that_peers_would_reject() {
 
 #[test]
 fn a_node_finds_its_files_and_its_data_from_any_working_directory() {
-    let own =
-        dir_with(&format!("{BASE}password_file = 'passwords'\nallow_anonymous = true\naudit_file = 'audit'"));
+    let own = Workdir::with_config(&format!(
+        "{BASE}password_file = 'passwords'\nallow_anonymous = true\naudit_file = 'audit'"
+    ));
     let elsewhere = Workdir::new();
     own.write("passwords", "");
     store_a_message(&mut own.command(SERVE_FILE));
@@ -211,8 +207,9 @@ fn a_node_finds_its_files_and_its_data_from_any_working_directory() {
 
 #[test]
 fn paths_that_rely_on_the_working_directory_keep_working() {
-    let etc =
-        dir_with(&format!("{BASE}password_file = 'passwords'\nallow_anonymous = true\naudit_file = 'audit'"));
+    let etc = Workdir::with_config(&format!(
+        "{BASE}password_file = 'passwords'\nallow_anonymous = true\naudit_file = 'audit'"
+    ));
     let state = Workdir::new();
     state.write("passwords", "");
     store_a_message(state.command("serve --config").arg(etc.path("q.toml")));

@@ -51,8 +51,9 @@ fn memory_limit_rejects_publishes_and_new_clients_until_memory_is_freed() {
 #[test]
 #[cfg(target_os = "linux")]
 fn a_node_sheds_load_before_its_address_space_is_exhausted() {
-    let dir = Workdir::new();
-    dir.write("q.toml", "[limits]\nretained_bytes_max = 4000000000\n[protection]\nmemory_max_mib = 4000");
+    let dir = Workdir::with_config(
+        "[limits]\nretained_bytes_max = 4000000000\n[protection]\nmemory_max_mib = 4000",
+    );
     let mut shell = dir.program("sh", "-c");
     shell.arg(format!("ulimit -v 1000000 && exec \"$0\" {SERVE}")).arg(quorate_binary());
     let mut node = Process::start(&mut shell);

@@ -101,11 +101,8 @@ fn rolled_back_member_stays_refused_until_its_latest_data_is_back() {
     cluster.start_nodes(&[3]);
     Client::connect(cluster.address(3), v3("sensor")).publish_retained("kept", "21.5");
     cluster.kill(3);
-    let rename = |cluster: &Cluster, from, to| {
-        fs::rename(cluster.path(from), cluster.path(to)).expect("the directory can be renamed");
-    };
-    rename(&cluster, "3", "latest");
-    rename(&cluster, "copy", "3");
+    cluster.rename("3", "latest");
+    cluster.rename("copy", "3");
     // These starts raise the copy's boot epoch above the next one of the latest data.
     for _ in 0..3 {
         cluster.start_node(3);
@@ -114,8 +111,8 @@ fn rolled_back_member_stays_refused_until_its_latest_data_is_back() {
         assert!(report.contains(ADVICE) && report.matches("cannot serve").count() == 1, "{report}");
         cluster.kill(3);
     }
-    rename(&cluster, "3", "copy");
-    rename(&cluster, "latest", "3");
+    cluster.rename("3", "copy");
+    cluster.rename("latest", "3");
     cluster.start_nodes(&[3]);
     assert_eq!(read_retained(cluster.address(3), "kept"), "21.5");
 }

@@ -23,10 +23,6 @@ fn start() -> (Cluster, [Process; 3]) {
     (cluster, nodes)
 }
 
-fn rename(cluster: &Cluster, from: &str, to: &str) {
-    fs::rename(cluster.path(from), cluster.path(to)).expect("the directory can be renamed");
-}
-
 fn members(cluster: &Cluster) -> Vec<u32> {
     let table = cluster.succeed("members --config 1.toml");
     table.lines().filter_map(|line| line.split(' ').next()?.parse().ok()).collect()
@@ -56,8 +52,8 @@ fn every_member_can_lose_its_data_as_soon_as_the_previous_one_is_ready() {
 fn two_emptied_members_wait_for_a_majority_and_a_replaced_disk_stays_refused() {
     let (cluster, nodes) = start();
     drop(nodes);
-    rename(&cluster, "2", "old-2");
-    rename(&cluster, "3", "old-3");
+    cluster.rename("2", "old-2");
+    cluster.rename("3", "old-3");
     let [mut second, mut third] = [2, 3].map(|node| serve(&cluster, node));
     let survivor_is_down = format!("the node at {} may have the cluster's data", cluster.peer_address(1));
     second.expect_log(&survivor_is_down);
@@ -68,14 +64,14 @@ fn two_emptied_members_wait_for_a_majority_and_a_replaced_disk_stays_refused() {
     second.stop();
     assert!(!cluster.path("2").exists() && !cluster.path("3").exists());
 
-    rename(&cluster, "old-2", "2");
+    cluster.rename("old-2", "2");
     let _second = serve(&cluster, 2);
     let third = ready(third);
     assert_eq!(read_retained(cluster.address(3), "kept"), "21.5");
 
     third.kill();
-    rename(&cluster, "3", "new-3");
-    rename(&cluster, "old-3", "3");
+    cluster.rename("3", "new-3");
+    cluster.rename("old-3", "3");
     let mut replaced = serve(&cluster, 3);
     replaced.expect_log("not in the member list");
     assert_eq!(http::request(cluster.http_address(3), "GET", "/ready", "", "").status(), 503);

@@ -13,7 +13,7 @@ use quorate_node::peer::handshake::{HandshakeError, Identity, OPERATOR, dial, no
 use std::thread;
 use std::time::{Duration, Instant};
 use tests::workload::{PublisherSpec, Workload, median_and_maximum};
-use tests::{Cluster, number_from_env};
+use tests::{Cluster, block_on, number_from_env};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -102,8 +102,7 @@ fn lost_members(cluster: &Cluster, node: u8) -> Vec<NodeId> {
         stream.write_all(&encode(&AdminRequest::Links)).await?;
         Ok::<_, HandshakeError>(read_frame(&mut stream).await?.and_then(|frame| decode(&frame)))
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    match runtime.block_on(async { timeout(ANSWER_MAX, request).await }) {
+    match block_on(async { timeout(ANSWER_MAX, request).await }) {
         Ok(Ok(Some(AdminResponse::Links(lost)))) => lost.into_keys().collect(),
         other => panic!("node {node} does not report its links: {other:?}"),
     }

@@ -77,8 +77,7 @@ fn start_limited(dir: &Workdir, limits: &str, line: &str) -> Process {
 
 #[test]
 fn clients_are_refused_before_file_descriptors_run_out() {
-    let dir = Workdir::new();
-    dir.write("q.toml", SMALL_SEGMENTS);
+    let dir = Workdir::with_config(SMALL_SEGMENTS);
     let mut broker = start_limited(&dir, "ulimit -n 200", SERVE);
     let address = broker.address();
     let mut clients = Vec::new();
@@ -126,8 +125,7 @@ fn client_flood_does_not_block_peer_links() {
 
 #[test]
 fn keeps_serving_when_stderr_is_closed() {
-    let dir = Workdir::new();
-    dir.write("q.toml", "log.level = 'debug'");
+    let dir = Workdir::with_config("log.level = 'debug'");
     let (reader, stderr) = io::pipe().expect("a pipe can be created");
     drop(reader);
     let mut broker =
@@ -186,8 +184,7 @@ fn acknowledged_messages_survive_a_kill() {
 
 #[test]
 fn write_failure_stops_node_and_keeps_acknowledged_messages() {
-    let dir = Workdir::new();
-    dir.write("q.toml", SMALL_SEGMENTS);
+    let dir = Workdir::with_config(SMALL_SEGMENTS);
     // Limit the file size. The large message gets a log segment of its own, which exceeds the
     // limit.
     let mut broker = start_limited(&dir, "trap '' XFSZ; ulimit -f 512", SERVE);

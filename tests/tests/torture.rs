@@ -11,10 +11,10 @@ use sim::history::{EventKind, Packet, QoS, Version};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
-use tempfile::{NamedTempFile, tempdir};
+use tempfile::NamedTempFile;
 use tests::installed::{has_loopback_network, runs, skip};
 use tests::sources::{files_in, read, root};
-use tests::{chaos_binary, quorate_binary};
+use tests::{Workdir, chaos_binary, quorate_binary, succeed};
 
 const SERVE: &str = "quorate serve --listen {host}:1883 --data {dir}/data";
 
@@ -160,12 +160,9 @@ fn the_histories_of_a_cluster_are_written() {
         return;
     }
     let recipe = save(&read(&root().join("chaos-scenarios/recipes/quorate-cluster.toml")));
-    let folder = tempdir().expect("a temporary folder can be created");
-    let mut chaos = Command::new(chaos_binary());
-    chaos.arg("torture").arg(recipe.path()).args(["--seeds", "1", "--histories"]).arg(folder.path());
-    let output = chaos.output().expect("chaos starts");
-    assert!(output.status.success(), "{output:?}");
-    assert!(read(&folder.path().join("cluster/queued-at-crash-0.txt")).contains("PUBLISH"));
+    let dir = Workdir::with_binary(chaos_binary());
+    succeed(dir.command("torture --seeds 1 --histories").arg(dir.root()).arg(recipe.path()));
+    assert!(dir.read("cluster/queued-at-crash-0.txt").contains("PUBLISH"));
 }
 
 #[test]
@@ -173,26 +170,15 @@ fn a_scenario_file_runs_on_real_processes() {
     if !has_loopback_network() {
         return;
     }
-    let folder = tempdir().expect("a temporary folder can be created");
+    let dir = Workdir::with_binary(chaos_binary());
     let scenario = "duration = '2s'\nfault = [{ kind = 'power-loss', for = '100ms' }]\n\
                     client = [{ name = 'a', count = 2, publish = 't/{n}', subscribe = 't/+' }]";
-    std::fs::write(folder.path().join("my lab.toml"), scenario).expect("the file can be written");
-    let mut chaos = Command::new(chaos_binary());
-    chaos.args([
-        "run",
-        "my lab.toml",
-        "--engine",
-        "process",
-        "--seeds",
-        "1",
-        "--json",
-        "out.json",
-        "--quorate",
-    ]);
-    let finished = tests::succeed(chaos.arg(quorate_binary()).current_dir(&folder));
+    dir.write("my lab.toml", scenario);
+    let mut chaos = dir.command("run --engine process --seeds 1 --json out.json --quorate");
+    let finished = succeed(chaos.arg(quorate_binary()).arg("my lab.toml"));
     assert!(
         finished.stdout.contains("1 seeds, 0 violations, 0 liveness failures, 0 crashes"),
         "{finished:?}"
     );
-    assert!(read(&folder.path().join("out.json")).contains("\"kill\": 1"));
+    assert!(dir.read("out.json").contains("\"kill\": 1"));
 }

@@ -24,7 +24,7 @@ fn login(nodes: &Cluster, node: u8, user: &str, client: &str) -> Client {
 }
 
 fn ask(nodes: &Cluster, node: u8, line: &str) -> Value {
-    serde_json::from_str(&nodes.succeed(&format!("{line} --json --config {node}.toml"))).expect("JSON")
+    nodes.json(&format!("{line} --config {node}.toml"))
 }
 
 /// The values at `pointer` in the items of a list.

@@ -9,7 +9,7 @@ use tests::{Client, Cluster, ConnectExt as _, Process, eventually, poll_until, q
 const GROUP: &str = "$share/store/+/heat";
 
 fn ask(nodes: &Cluster, line: &str) -> Value {
-    serde_json::from_str(&nodes.succeed(&format!("sessions {line} --json --config 1.toml"))).expect("JSON")
+    nodes.json(&format!("sessions {line} --config 1.toml"))
 }
 
 /// Creates a durable session with a subscription, and waits until it is offline.

@@ -27,8 +27,7 @@ secret_file = '/dev/env/SECRET'
 
 #[test]
 fn node_runs_from_the_environment_and_prints_no_secret() {
-    let dir = Workdir::new();
-    dir.write("q.toml", CONFIG);
+    let dir = Workdir::with_config(CONFIG);
     dir.set_password("alice", "pw");
     dir.succeed("certs certs node,127.0.0.1");
     let options = [

@@ -169,7 +169,7 @@ impl Fixture {
     }
 
     fn rename(&self, from: &str, to: &str) {
-        fs::rename(self.dir.path(from), self.dir.path(to)).expect(from);
+        self.dir.rename(from, to);
     }
 
     fn after_disturbance(&mut self) {

@@ -11,17 +11,11 @@ use tests::{Client, ConnectExt as _, Workdir, v3};
 const SETUP: &str = "recorder lab/# r.db --config q.toml --setup-only";
 const PASSWORDS: &str = "password_file = 'passwords'\n";
 
-fn with_sensor() -> Workdir {
-    let dir = Workdir::new();
-    dir.set_password("sensor", "secret");
-    dir
-}
-
 #[test]
 fn rules_that_deny_topics_stay_in_force() {
     let rules = [("allow", "publish", "#"), ("deny", "subscribe", "lab/secret/#"), ("deny", "all", "#")];
     for is_replicated in [false, true] {
-        let dir = with_sensor();
+        let dir = Workdir::with_users(&[("sensor", "secret")]);
         let tables = rules.iter().filter(|_| !is_replicated).map(|(access, action, filter)| {
             format!("[[acl]]\naccess = '{access}'\naction = '{action}'\nfilter = '{filter}'\n")
         });
@@ -57,7 +51,7 @@ fn a_filter_that_matches_no_known_topic_gets_a_warning() {
 
 #[test]
 fn a_new_setup_offers_the_queue_of_a_lost_recorder() {
-    let old = with_sensor();
+    let old = Workdir::with_users(&[("sensor", "secret")]);
     let (_node, address) = old.serve(&format!("{CONFIG}{PASSWORDS}"));
     old.succeed(SETUP);
     Client::connect(address, v3("sensor").login(("sensor", "secret"))).publish("lab/a", "queued");
@@ -76,7 +70,7 @@ fn a_new_setup_offers_the_queue_of_a_lost_recorder() {
 
 #[test]
 fn the_login_file_is_private_and_whole() {
-    let dir = with_sensor();
+    let dir = Workdir::with_users(&[("sensor", "secret")]);
     let (_node, address) = dir.serve(&format!("{CONFIG}{PASSWORDS}"));
     dir.succeed(SETUP);
     let (path, whole) = (dir.path("r.db.login"), dir.read("r.db.login"));
@@ -98,7 +92,7 @@ fn the_login_file_is_private_and_whole() {
 
 #[test]
 fn the_listener_that_accepts_the_password_is_saved() {
-    let dir = with_sensor();
+    let dir = Workdir::with_users(&[("sensor", "secret")]);
     dir.succeed("certs certs localhost,127.0.0.1");
     let (certificates, passwords) = (tests::free_address(), tests::free_address());
     let _node = dir.serve(&format!(
