@@ -1,4 +1,4 @@
-//! The sources of the workspace, for tests that read them.
+//! Lists and reads files, especially the sources of the workspace.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -41,10 +41,8 @@ pub fn sources() -> Vec<PathBuf> {
 
 /// The Rust files in a folder and below it.
 pub fn rust_files(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
     let mut files = Vec::new();
-    for entry in entries {
-        let path = entry.expect("the read succeeds").path();
+    for path in entries(folder) {
         if path.is_dir() {
             if path.file_name().is_some_and(|name| name != "target") {
                 files.extend(rust_files(&path));
@@ -59,13 +57,25 @@ pub fn rust_files(folder: &Path) -> Vec<PathBuf> {
 
 /// The files with this extension in a folder, not in those below it.
 pub fn files_in(folder: &Path, extension: &str) -> Vec<PathBuf> {
+    entries(folder).into_iter().filter(|path| has_extension(path, extension)).collect()
+}
+
+/// The entries of a folder whose names begin with `prefix`.
+pub fn files_with_prefix(folder: &Path, prefix: &str) -> Vec<PathBuf> {
+    entries(folder).into_iter().filter(|path| file_name(path).starts_with(prefix)).collect()
+}
+
+/// The sorted paths of the entries of a folder.
+pub fn entries(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
-    let mut files: Vec<PathBuf> = entries
-        .map(|entry| entry.expect("the read succeeds").path())
-        .filter(|path| has_extension(path, extension))
-        .collect();
-    files.sort();
-    files
+    let mut paths = Vec::from_iter(entries.map(|entry| entry.expect("the read succeeds").path()));
+    paths.sort();
+    paths
+}
+
+/// The last component of `path`.
+pub fn file_name(path: &Path) -> &str {
+    path.file_name().and_then(|name| name.to_str()).expect("the file name is UTF-8")
 }
 
 /// Whether a file has this extension.

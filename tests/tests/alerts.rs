@@ -5,10 +5,11 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use std::io::{BufRead as _, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
+use tests::sources::files_with_prefix;
 use tests::{Client, FinishedProcess, TIMEOUT, Workdir, read_retained, v3};
 
 /// An SMTP server without TLS. Answers each session's RCPT with the next of `replies`, and returns
@@ -192,12 +193,8 @@ fn unusable_destinations_are_refused() {
     }
 }
 
-fn snapshots(data: &Path) -> Vec<String> {
-    let names = fs::read_dir(data)
-        .expect("the file is readable")
-        .flatten()
-        .filter_map(|entry| entry.file_name().into_string().ok());
-    names.filter(|name| name.starts_with("snapshot-") && !name.contains('.')).collect()
+fn newest_snapshot(data: &Path) -> Option<PathBuf> {
+    files_with_prefix(data, "snapshot-").into_iter().rfind(|path| path.extension().is_none())
 }
 
 #[test]
@@ -208,13 +205,13 @@ fn damaged_snapshot_is_a_warning_and_an_alert_that_is_retried() {
     let mut client = Client::connect(address, v3("sensor"));
     client.publish_retained("kept", "21.5");
     let deadline = Instant::now() + TIMEOUT + Duration::from_secs(30);
-    while snapshots(&data).is_empty() {
+    while newest_snapshot(&data).is_none() {
         assert!(Instant::now() < deadline, "timed out waiting for a snapshot");
         client.publish_retained("filler", &"x".repeat(8_000));
     }
     drop(client);
     node.stop();
-    let snapshot = data.join(snapshots(&data).into_iter().max().expect("a snapshot"));
+    let snapshot = newest_snapshot(&data).expect("a snapshot");
     let mut bytes = fs::read(&snapshot).expect("the file is readable");
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;

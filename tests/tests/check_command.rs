@@ -7,6 +7,7 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use tests::sources::entries;
 use tests::{Client, FinishedProcess, Process, Workdir, free_address, read_retained, v3};
 
 /// The base configuration: an ephemeral port, and small log segments that are quick to create.
@@ -24,9 +25,7 @@ fn check(dir: &Workdir) -> FinishedProcess {
 
 fn contents(folder: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
     let mut found = BTreeMap::new();
-    for path in
-        fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("the file is readable").path())
-    {
+    for path in entries(folder) {
         if path.is_dir() {
             found.extend(contents(&path));
         }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
+use tests::sources::{entries, file_name, files_with_prefix};
 use tests::{Client, Cluster, ConnectExt as _, FinishedProcess, SERVE, Workdir, free_address, v3};
 
 /// Writes `config`, and runs a node that must exit by itself.
@@ -35,9 +36,8 @@ fn only_member(address: SocketAddr) -> String {
 
 /// The contents of every file in the data directory.
 fn contents(data: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let files =
-        fs::read_dir(data).expect("a folder").map(|entry| entry.expect("the file is readable").path());
-    files.filter(|path| path.is_file()).map(|path| (path.clone(), fs::read(path).expect("a file"))).collect()
+    let files = entries(data).into_iter().filter(|path| path.is_file());
+    files.map(|path| (path.clone(), fs::read(path).expect("a file"))).collect()
 }
 
 /// Creates the directory `data` with a session and a queued message, by running a broker and shutting
@@ -53,16 +53,12 @@ fn dir_with_data() -> Workdir {
 
 /// Modifies the first segment of the log, and returns its name.
 fn edit_segment(dir: &Workdir, edit: impl FnOnce(&mut [u8])) -> String {
-    let mut files = contents(&dir.path("data")).into_iter();
-    let (path, mut bytes) =
-        files.find(|(path, _)| name(path).starts_with("wal-")).expect("the log has a segment");
+    let segments = files_with_prefix(&dir.path("data"), "wal-");
+    let path = segments.first().expect("the log has a segment");
+    let mut bytes = fs::read(path).expect("a file");
     edit(&mut bytes);
-    fs::write(&path, bytes).expect("the file is writable");
-    name(&path).to_owned()
-}
-
-fn name(path: &Path) -> &str {
-    path.file_name().and_then(|name| name.to_str()).expect("the file name is ASCII")
+    fs::write(path, bytes).expect("the file is writable");
+    file_name(path).to_owned()
 }
 
 #[test]

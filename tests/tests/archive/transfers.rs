@@ -3,18 +3,13 @@
 use super::{await_copies, exported, numbers, publish, start};
 use std::fs;
 use std::io::{Read as _, Write as _};
+use tests::sources::files_in;
 use tests::{Cluster, dial, eventually, http};
 
 #[test]
 fn rotating_backups_share_one_copy_and_a_restore_brings_it_back() {
     let nodes = start(1, "");
-    let files = |extension: &str| {
-        let names = fs::read_dir(nodes.path("saved")).unwrap().map(|entry| entry.unwrap().path());
-        let mut names =
-            Vec::from_iter(names.filter(|path| path.extension().is_some_and(|it| it == extension)));
-        names.sort();
-        names
-    };
+    let files = |extension: &str| files_in(&nodes.path("saved"), extension);
     let back_up = || nodes.succeed("backup --config 1.toml --keep 2 saved/");
     assert!(nodes.succeed("backup --config 1.toml --no-archive plain.backup").contains("lacks the readings"));
     for round in 0..3 {

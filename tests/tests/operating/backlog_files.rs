@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use tests::sources::{file_name, files_with_prefix};
 use tests::{Client, Cluster, ConnectExt as _, eventually, poll_until, v3};
 
 type FileContents = BTreeMap<String, Vec<u8>>;
 
 fn files(nodes: &Cluster, node: u8) -> FileContents {
-    let entries = fs::read_dir(nodes.path(&node.to_string())).expect("the directory exists").flatten();
-    let all = entries.map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry.path()));
-    let segments = all.filter(|(name, _)| name.starts_with("messages-"));
-    segments.map(|(name, path)| (name, fs::read(path).expect("the file is readable"))).collect()
+    let segments = files_with_prefix(&nodes.path(&node.to_string()), "messages-").into_iter();
+    segments
+        .map(|path| (file_name(&path).to_owned(), fs::read(&path).expect("the file is readable")))
+        .collect()
 }
 
 fn has_files(nodes: &Cluster, node: u8, wanted: &FileContents) -> bool {

@@ -4,6 +4,7 @@ use serde_json::json;
 use std::fs;
 use std::os::unix::fs::FileExt as _;
 use tests::installed::{are_installed, report_skipped, runs};
+use tests::sources::files_with_prefix;
 use tests::{Client, Cluster, Process, Workdir, eventually, poll_until, quorate_binary, succeed, v3};
 
 /// Runs `quorate certs` with a clock that is `days` behind.
@@ -114,9 +115,7 @@ fn deleted_and_truncated_files_stop_a_rolling_restart_at_once() {
         file.set_len(file.metadata().expect("the file is open").len() / 2).expect("the file is writable");
     };
     let spare_of = |node| {
-        let files = fs::read_dir(nodes.path(node)).expect("the directory exists").flatten();
-        let spares = files.filter(|file| file.file_name().to_string_lossy().starts_with("spare-"));
-        spares.map(|file| file.path()).min().expect("a log has a reserve file")
+        files_with_prefix(&nodes.path(node), "spare-").into_iter().next().expect("a log has a reserve file")
     };
 
     let short_spare = spare_of("3");
