@@ -1,6 +1,7 @@
 //! The tables of an archive's file. `docs/guide/archive.md` documents them for users.
 
 use super::error::ArchiveError;
+use crate::sqlite_files::read_header;
 use rusqlite::Connection;
 
 /// `PRAGMA application_id`: "QARC" in ASCII.
@@ -58,13 +59,7 @@ CREATE TABLE state (
 
 /// Returns whether the file has the tables, or else is empty.
 pub(super) fn check(connection: &Connection) -> Result<bool, ArchiveError> {
-    let header = connection.query_row(
-        "SELECT application_id, user_version, (SELECT count(*) FROM sqlite_schema)
-         FROM pragma_application_id, pragma_user_version",
-        [],
-        |row| Ok((row.get::<_, i32>(0)?, row.get::<_, i32>(1)?, row.get::<_, i64>(2)?)),
-    );
-    match header? {
+    match read_header(connection)? {
         (0, 0, 0) => Ok(false),
         (APPLICATION_ID, VERSION, _) => Ok(true),
         (APPLICATION_ID, version, _) if version > VERSION => Err(ArchiveError::Other(format!(

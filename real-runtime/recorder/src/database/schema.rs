@@ -3,6 +3,7 @@
 //! `docs/reference/recorder.md` documents them for users.
 
 use crate::archive::schema as archive;
+use crate::sqlite_files::read_header;
 use rusqlite::{Connection, ErrorCode};
 
 /// `PRAGMA application_id`: "QREC" in ASCII.
@@ -82,13 +83,7 @@ pub(crate) enum SchemaError {
 
 /// Identifies the file without changing it.
 pub(crate) fn check(connection: &Connection) -> Result<DatabaseContent, SchemaError> {
-    let header = connection.query_row(
-        "SELECT application_id, user_version, (SELECT count(*) FROM sqlite_schema)
-         FROM pragma_application_id, pragma_user_version",
-        [],
-        |row| Ok((row.get::<_, i32>(0)?, row.get::<_, i32>(1)?, row.get::<_, i64>(2)?)),
-    );
-    match header {
+    match read_header(connection) {
         Ok((0, 0, 0)) => Ok(DatabaseContent::Empty),
         Ok((APPLICATION_ID, VERSION, _)) => Ok(DatabaseContent::Current),
         Ok((archive::APPLICATION_ID, archive::VERSION, _)) => Err(SchemaError::Archive),
