@@ -161,7 +161,10 @@ fn the_histories_of_a_cluster_are_written() {
     }
     let recipe = save(&read(&root().join("chaos-scenarios/recipes/quorate-cluster.toml")));
     let dir = Workdir::with_binary(chaos_binary());
-    succeed(dir.command("torture --seeds 1 --histories").arg(dir.root()).arg(recipe.path()));
+    let mut chaos = dir.command("torture");
+    chaos.arg(recipe.path()).args(["--seeds", "1", "--histories"]).arg(dir.root());
+    let output = chaos.output().expect("chaos starts");
+    assert!(output.status.success(), "{output:?}");
     assert!(dir.read("cluster/queued-at-crash-0.txt").contains("PUBLISH"));
 }
 

@@ -148,15 +148,15 @@ impl Fixture {
             }
             RandomAction::Move if !self.is_disturbed => {
                 self.moved = self.new_name();
-                self.rename(&current, &self.moved);
+                self.dir.rename(&current, &self.moved);
                 self.archives.push(self.moved.clone());
                 self.after_disturbance();
             }
             RandomAction::Rename if !self.is_disturbed => {
                 self.current = self.new_name();
-                self.rename(&current, &self.current);
+                self.dir.rename(&current, &self.current);
                 self.after_disturbance();
-                self.rename(&format!("{current}.login"), &format!("{}.login", self.current));
+                self.dir.rename(&format!("{current}.login"), &format!("{}.login", self.current));
                 self.start();
             }
             _ => {}
@@ -166,10 +166,6 @@ impl Fixture {
     fn new_name(&mut self) -> String {
         self.names += 1;
         format!("{}.db", self.names)
-    }
-
-    fn rename(&self, from: &str, to: &str) {
-        self.dir.rename(from, to);
     }
 
     fn after_disturbance(&mut self) {
@@ -228,7 +224,7 @@ impl Fixture {
             let had_reader = self.reader.take().is_some();
             if said.contains("the file is gone") {
                 self.may_have_gaps = true;
-                self.rename(&log, &format!("{}-wal", self.moved));
+                self.dir.rename(&log, &format!("{}-wal", self.moved));
             } else if said.contains("does not fit") {
                 fs::remove_file(self.dir.path(&log)).expect("the log exists");
             } else if let Some((_, paths)) = said.split_once(", and move ") {
