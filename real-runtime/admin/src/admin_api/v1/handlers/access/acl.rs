@@ -1,6 +1,6 @@
 //! The routes for access rules.
 
-use super::commit::{check_string, commit};
+use super::commit::{ChangeReply, check_string, commit};
 use crate::admin_api::activity::cluster_time_ms;
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
@@ -13,7 +13,7 @@ use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::PageQuery;
 use quorate_common::admin_types::v1::access::{
     AclDecision, AclTest, AclTestQuery, NewRule, Rule, RuleAccess, RuleAction, RulePage, RuleQuery,
-    SettingSource, SettingsChanged,
+    SettingSource,
 };
 use quorate_common::config::{self, ANONYMOUS, AclAccess, AclAction, AclRule};
 use quorate_node::access::bans::BanIndex;
@@ -23,8 +23,6 @@ use quorate_node::queries::page::Pager;
 use quorate_node::queries::search::SearchTerm;
 use serde_json::json;
 use std::cell::Cell;
-
-type ChangeReply = Result<Json<SettingsChanged>, ApiError>;
 
 pub(in crate::admin_api::v1) async fn list(
     call: Call,

@@ -1,12 +1,12 @@
 //! The routes for bans.
 
-use super::commit::{check_string, commit};
+use super::commit::{ChangeReply, check_string, commit};
 use crate::admin_api::activity::cluster_time_ms;
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
 use quorate_common::admin_types::to_json;
-use quorate_common::admin_types::v1::access::{Ban, BanTarget, NewBan, SettingsChanged};
+use quorate_common::admin_types::v1::access::{Ban, BanTarget, NewBan};
 use quorate_common::admin_types::v1::{List, PageQuery};
 use quorate_node::access::bans::{self, BannedClients};
 use quorate_node::queries::page::Pager;
@@ -15,8 +15,6 @@ use serde_json::json;
 use std::net::IpAddr;
 
 const REASON_BYTES_MAX: usize = 1_000;
-
-type ChangeReply = Result<Json<SettingsChanged>, ApiError>;
 
 pub(in crate::admin_api::v1) async fn list(
     call: Call,

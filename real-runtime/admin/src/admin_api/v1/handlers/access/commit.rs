@@ -1,6 +1,7 @@
 //! Commits a change of the replicated settings, and validates the strings that go into it.
 
 use crate::admin_api::access::calls::{AwaitRevision, REVISION_TIMEOUT};
+use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
 use broker_core::TopicFilter;
@@ -9,6 +10,9 @@ use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_node::access::{FileAccess, SettingUpdate};
 use quorate_node::node::Node;
 use serde_json::json;
+
+/// The response of a route that changes the settings.
+pub(super) type ChangeReply = Result<Json<SettingsChanged>, ApiError>;
 
 /// Commits the changes to the replicated settings that `plan` returns, and waits until the connected members
 /// have applied them. `plan` can add details to the response, and is called again if the settings change

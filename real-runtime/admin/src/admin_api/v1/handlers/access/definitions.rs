@@ -1,6 +1,6 @@
 //! The routes that define bridges and alert destinations for the whole cluster.
 
-use super::commit::commit;
+use super::commit::{ChangeReply, commit};
 use crate::admin_api::access::bridge_polls::AwaitBridgeSubscriptions;
 use crate::admin_api::access::drift::node_list;
 use crate::admin_api::access::file_tables::{ConfigFileTables, ListFileTables};
@@ -12,7 +12,6 @@ use crate::alerts::check_destinations;
 use broker_core::ids::NodeId;
 use broker_core::internal::admin::AdminCommand;
 use hyper::StatusCode;
-use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_common::admin_types::v1::definitions::{
     AlertDestination, BridgeDetails, BridgeRemoval, NameQuery,
 };
@@ -51,7 +50,7 @@ pub(in crate::admin_api::v1) async fn set_bridge(
     call: Call,
     NameQuery { name }: NameQuery,
     Json(definition): Json<BridgeDefinition>,
-) -> Result<Json<SettingsChanged>, ApiError> {
+) -> ChangeReply {
     check_name(&call, "bridge", &name)?;
     if call.cluster().is_federated() {
         let message = "this architecture runs no bridges; use a single node or the default architecture";
@@ -83,7 +82,7 @@ pub(in crate::admin_api::v1) async fn remove_bridge(
     call: Call,
     BridgeRemoval { name, discard_queue }: BridgeRemoval,
     (): (),
-) -> Result<Json<SettingsChanged>, ApiError> {
+) -> ChangeReply {
     check_name(&call, "bridge", &name)?;
     call.audit(json!({ "discard_queue": discard_queue }));
     let nodes = nodes_with(&call, &|tables| tables.bridges.contains_key(&name)).await;
@@ -144,7 +143,7 @@ pub(in crate::admin_api::v1) async fn set_destination(
     call: Call,
     NameQuery { name }: NameQuery,
     Json(definition): Json<DestinationDefinition>,
-) -> Result<Json<SettingsChanged>, ApiError> {
+) -> ChangeReply {
     check_name(&call, "destination", &name)?;
     call.audit(json!({ "kind": definition.kind }));
     let options = definition.to_options().map_err(invalid_definition)?;
@@ -163,7 +162,7 @@ pub(in crate::admin_api::v1) async fn remove_destination(
     call: Call,
     NameQuery { name }: NameQuery,
     (): (),
-) -> Result<Json<SettingsChanged>, ApiError> {
+) -> ChangeReply {
     check_name(&call, "destination", &name)?;
     let nodes = nodes_with(&call, &|tables| tables.destinations.contains_key(&name)).await;
     let mut changed =

@@ -1,10 +1,10 @@
 //! The routes for the limits that can change at run time.
 
-use super::commit::commit;
+use super::commit::{ChangeReply, commit};
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
-use quorate_common::admin_types::v1::access::{Limit, LimitChange, SettingSource, SettingsChanged};
+use quorate_common::admin_types::v1::access::{Limit, LimitChange, SettingSource};
 use quorate_common::admin_types::v1::{List, PageQuery};
 use quorate_node::access::limits;
 use quorate_node::queries::page::Pager;
@@ -33,7 +33,7 @@ pub(in crate::admin_api::v1) async fn set(
     call: Call,
     (): (),
     Json(LimitChange { name, value }): Json<LimitChange>,
-) -> Result<Json<SettingsChanged>, ApiError> {
+) -> ChangeReply {
     let limit = limits::Limit::named(&name).ok_or_else(|| {
         let names = limits::ALL.map(|limit| limit.name).join(", ");
         ApiError::bad_request(format!("only these limits can change at run time: {names}"))

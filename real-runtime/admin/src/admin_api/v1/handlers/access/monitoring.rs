@@ -1,6 +1,6 @@
 //! The routes for silence rules and the presence topics.
 
-use super::commit::{commit, parse_filter, parse_filter_in};
+use super::commit::{ChangeReply, commit, parse_filter, parse_filter_in};
 use crate::admin_api::activity::anti_entropy::FlushScope;
 use crate::admin_api::activity::{cluster_time_ms, records};
 use crate::admin_api::v1::body::Json;
@@ -10,7 +10,6 @@ use broker_core::TopicName;
 use broker_core::internal::activity::{RULES_MAX, SilenceRule};
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::List;
-use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_common::admin_types::v1::devices::{
     ForgetResult, NewSilenceRule, PresenceTopics, SilenceQuery, SilenceRuleStatus,
 };
@@ -19,8 +18,6 @@ use serde_json::json;
 
 /// Each new topic is compared with every exclusion.
 const EXCLUSIONS_MAX: usize = 32;
-
-type ChangeReply = Result<Json<SettingsChanged>, ApiError>;
 
 pub(in crate::admin_api::v1) async fn list_rules(
     call: Call,

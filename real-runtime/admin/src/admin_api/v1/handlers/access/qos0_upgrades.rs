@@ -1,18 +1,15 @@
 //! The routes for the topics whose QoS 0 messages are upgraded to QoS 1.
 
-use super::commit::{commit, parse_filter};
+use super::commit::{ChangeReply, commit, parse_filter};
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
 use quorate_common::admin_types::v1::List;
-use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_common::admin_types::v1::messages::Qos0Upgrade;
 use quorate_node::access::qos0_upgrades::{entry, filters};
 
 /// Each QoS 0 message is compared with every filter.
 const FILTERS_MAX: usize = 64;
-
-type ChangeReply = Result<Json<SettingsChanged>, ApiError>;
 
 pub(in crate::admin_api::v1) async fn list(
     call: Call,

@@ -1,6 +1,6 @@
 //! The routes for revoked certificates.
 
-use super::commit::commit;
+use super::commit::{ChangeReply, commit};
 use crate::admin_api::access::calls::GetKeyFingerprint;
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
@@ -8,7 +8,7 @@ use crate::admin_api::v1::error::ApiError;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
 use hyper::StatusCode;
-use quorate_common::admin_types::v1::access::{NewRevocation, Revocation, RevocationQuery, SettingsChanged};
+use quorate_common::admin_types::v1::access::{NewRevocation, Revocation, RevocationQuery};
 use quorate_common::admin_types::v1::{List, PageQuery};
 use quorate_node::access::revocations;
 use quorate_node::queries::page::Pager;
@@ -19,8 +19,6 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use serde_json::json;
 use std::collections::BTreeMap;
-
-type ChangeReply = Result<Json<SettingsChanged>, ApiError>;
 
 pub(in crate::admin_api::v1) async fn list(
     call: Call,

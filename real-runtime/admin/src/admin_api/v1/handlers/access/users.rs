@@ -1,6 +1,6 @@
 //! The routes for users. No response contains a password hash.
 
-use super::commit::{check_string, commit};
+use super::commit::{ChangeReply, check_string, commit};
 use crate::admin_api::access::calls::FindUsers;
 use crate::admin_api::access::session_cleanup;
 use crate::admin_api::activity::anti_entropy::FlushScope;
@@ -27,8 +27,6 @@ use std::collections::BTreeSet;
 
 /// Maximum size of an import. A larger change of the settings is committed in batches, and is not atomic.
 pub(in crate::admin_api::v1) const IMPORT_BYTES_MAX: usize = SETTINGS_BYTES_MAX;
-
-type ChangeReply = Result<Json<SettingsChanged>, ApiError>;
 
 pub(in crate::admin_api::v1) async fn list(
     call: Call,
